@@ -232,6 +232,7 @@ func TestRebuildsDecideNothingAgain(t *testing.T) {
 		}, newAccounts(Account.Deposited, eventsource.FormerApp("bank")), 30},
 		{func() {
 			c.must(c.admin.DeleteTopics(c.ctx, "accounts-outcomes"))
+			c.config.AcceptLostRecords = true
 			c.config.AppID = "restored"
 			c.config.StateDir = t.TempDir()
 		}, newAccounts(Account.Deposited), 30},

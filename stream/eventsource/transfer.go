@@ -16,8 +16,8 @@ import (
 )
 
 // Export writes all of the entity's events as JSON lines in the [Event] format, and returns the number of events.
-// Each key's events are in order. Export is read-only, so the app can keep running. Package program offers the same
-// function as --export-events.
+// Each key's events are in order. The app can keep running. Package program offers the same function as --export-events.
+// If Export finds that compaction has removed events, it marks the topic as lost, and the app stops processing.
 //
 // A command that was written to [Entity.Commands] may have recorded no event, for example because it was rejected. The
 // file lists such commands after the events, so that [Entity.Import] can restore their outcomes. Pending timeouts,

@@ -187,8 +187,8 @@ func (t *transfer) check(ctx context.Context, lines io.Reader) (*keys, error) {
 	if err := rescue.EachLine(lines, t.copies.addLine); err != nil {
 		return nil, fmt.Errorf("read the file: %w", err)
 	}
-	if len(t.copies.headers) == 0 && t.last.Number == 0 {
-		return nil, errors.New("the file is empty, and the cluster knows no such vault")
+	if len(t.copies.headers) == 0 && t.last.Number == 0 && !t.config.AcceptLostRecords {
+		return nil, errors.New("the file is empty, and the cluster knows no such vault: to start one afresh, import with --accept-lost-records")
 	}
 	if err := t.askProcesses(ctx); err != nil {
 		t.config.Logger.Warn().Err(err).Msg("importing without asking every process for its latest keys and erasures")

@@ -93,7 +93,7 @@ type Vault struct {
 // applies to this initial work. Open one vault per process, and close it when you are done.
 //
 // OpenVault uses config's connection settings, StartTimeout, ReplicationFactor and Logger. If config.AppID is set,
-// that app's savepoints will include the vault.
+// that app's savepoints will include the vault, and OpenVault won't recreate a vault that the app has used.
 //
 // On a Leat cluster, OpenVault protects the topic against deletion, or logs a warning if it may not.
 func OpenVault(ctx context.Context, config stream.Config, topic string, options ...Option) (*Vault, error) {
@@ -118,7 +118,7 @@ func OpenVault(ctx context.Context, config stream.Config, topic string, options 
 		return nil, fmt.Errorf("personal: open the vault: %w", err)
 	}
 	plantopic.Protect(ctx, v.topic.Client, v.log, topic)
-	v.listed = &rescue.Vault{Topic: topic, App: config.AppID, Cluster: cluster, Check: v.topic.Check, Loss: v.topic.Loss, WriteCopy: v.writeCopy}
+	v.listed = &rescue.Vault{Topic: topic, ID: v.topic.ID, App: config.AppID, Cluster: cluster, Check: v.topic.Check, Loss: v.topic.Loss, WriteCopy: v.writeCopy}
 	v.listed.Register()
 	v.heartbeats = coalesce.New(0, v.heartbeat)
 	background, stop := context.WithCancel(context.Background())

@@ -42,15 +42,16 @@ func (c *Creator) permanent(topic string) (spec state.Spec, found bool) {
 	return spec, false
 }
 
-// refuseDeletion returns an error if an event topic's settings would delete records. The app doesn't correct such
+// RefuseDeletion returns an error if an event topic's settings would delete records. The app doesn't correct such
 // settings itself, because someone must first check whether events have already been lost.
-func refuseDeletion(topic string, found map[string]client.ConfigEntry, required map[string]string) error {
-	deleting := maps.Clone(required)
+func RefuseDeletion(topic string, found map[string]client.ConfigEntry) error {
+	deleting, _ := plantopic.CompareConfig(found, plantopic.Config("delete"))
 	maps.DeleteFunc(deleting, func(name, _ string) bool { return name != "cleanup.policy" && !strings.HasPrefix(name, "retention.") })
 	if len(deleting) == 0 {
 		return nil
 	}
-	return fmt.Errorf("topic %q must keep its events forever, but its settings %v would delete them: check that none are missing, and run\n\t%s",
+	return fmt.Errorf("topic %q must keep its events forever, but its settings %v would delete them: "+
+		"run the following command, and then check with --export-events that none are missing\n\t%s",
 		topic, valuesOf(found, deleting), alterCommand(topic, deleting))
 }
 
@@ -74,7 +75,7 @@ func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 		required, useful := plantopic.CompareConfig(found[t.Name], t.Config)
 		spec, permanent := c.permanent(t.Name)
 		if spec.Kind == state.Events {
-			if err := refuseDeletion(t.Name, found[t.Name], required); err != nil {
+			if err := RefuseDeletion(t.Name, found[t.Name]); err != nil {
 				return err
 			}
 		}

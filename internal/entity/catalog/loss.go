@@ -46,6 +46,7 @@ const (
 	Deleted   Damage = "was deleted"
 	Replaced  Damage = "was replaced by another topic with the same name"
 	Truncated Damage = "has lost its oldest records"
+	Compacted Damage = "has gaps in its keys' versions"
 	// Rewound is only visible to a process that has read the lost records.
 	Rewound Damage = "has lost its newest records"
 )
@@ -64,9 +65,13 @@ func (l *Loss) Error() string {
 		holders = "the running processes"
 		steps = "run the program with `--import-events %s=FILE`, and only then restart the processes"
 	}
-	return fmt.Sprintf("topic %s %s, and %s may hold the last copy, so keep them: run the app's program with `--export-events %s=FILE`, "+
+	message := fmt.Sprintf("topic %s %s, and %s may hold the last copy, so keep them: run the app's program with `--export-events %s=FILE`, "+
 		"and export every other lost entity and vault before you stop anything; then %s; "+
 		"for details, or to start afresh, see docs/operations/lost-topics.md", l.Topic, l.Damage, holders, l.Name, fmt.Sprintf(steps, l.Name))
+	if strings.HasPrefix(l.Name, VaultPrefix) && (l.Damage == Replaced || l.Damage == Rewound) { // an import looks the same
+		return "if you have already imported this process's keys and exported all other lost topics, restart the process; otherwise: " + message
+	}
+	return message
 }
 
 // Is supports [errors.Is].
@@ -78,6 +83,24 @@ type Identity struct {
 	// CatalogID is the ID of the catalog topic in which the identity was recorded. A savepoint or a mirror gives both
 	// topics new IDs, so the identity in a copied catalog doesn't count.
 	CatalogID string `json:"catalog_id"`
+	// HasGaps is set by [RecordGaps], and Stores by [RecordStores]. An import clears both.
+	HasGaps bool     `json:"has_gaps,omitempty"`
+	Stores  StoreIDs `json:"stores,omitzero"`
+}
+
+// amend changes the identity in a catalog, unless the catalog is empty.
+func amend(ctx context.Context, c *client.Client, owner string, change func(*Identity)) error {
+	for {
+		last, err := Read(ctx, c, owner)
+		next := last
+		change(&next.Identity)
+		if err != nil || last.Number == 0 || next == last {
+			return err
+		}
+		if _, err := Replace(ctx, c, owner, last, next); !errors.Is(err, ErrChanged) {
+			return err
+		}
+	}
 }
 
 // NoTopic is the [Identity.TopicID] while an import recreates the topic. It matches no topic, so that one stays lost.
@@ -178,6 +201,9 @@ func CheckEvents(ctx context.Context, c *client.Client, entity, app string) erro
 	last, id, err := o.Recorded(ctx, c)
 	if err != nil {
 		return err
+	}
+	if last.Identity.HasGaps {
+		return &Loss{o, Compacted}
 	}
 	if id != "" {
 		return o.Probe(ctx, c, id)

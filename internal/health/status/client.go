@@ -126,7 +126,7 @@ func noResponse(address string, err error) error {
 	case isCertificate:
 		return fmt.Errorf("%s: %w: check the trust store and the hosts of the certificate", address, certificate)
 	case isNetwork && network.Op == "dial" && httpguard.IsLoopback(address):
-		return fmt.Errorf("%w: if the process runs on another machine, give the app a Config.Query.Token", network)
+		return fmt.Errorf("%w: the process has probably stopped; if it runs on another machine instead, give the app a Config.Query.Token", network)
 	case isNetwork:
 		return fmt.Errorf("%s: %w", address, network)
 	case errors.Is(err, context.DeadlineExceeded):

@@ -56,6 +56,7 @@ const (
 	RefoldedState        = "refolded-state"
 	UnreadableBatch      = "unreadable-batch"
 	LostTopic            = "lost-topic"
+	LossySettings        = "lossy-settings"
 	SetAsideEvents       = "set-aside-events"
 	MissingTopic         = "missing-topic"
 	OutOfSpace           = "out-of-space"
@@ -101,7 +102,11 @@ var ProblemKinds = []ProblemKind{
 	{AppRestarts, Critical, "A process has crashed {count} in a row, and has only just restarted", "time",
 		"Look for the reason at the end of the previous process's log. If there is none, check whether it ran out of memory."},
 	{MissingTopic, Critical, "Topic {subject} was deleted", "",
-		"Create the topic again, and the app will continue by itself."},
+		"If it is an entity's `-outcomes`, `-decided` or `-pending` topic, don't create it, because commands could be applied twice: " +
+			"see `docs/operations/lost-topics.md`. Create any other topic again, and the app will continue by itself."},
+	{LossySettings, Critical, "The settings of topic {subject} will delete records that can't be recomputed", "",
+		"Change the settings back now with `leat topic alter`, and restart no process until then. A vault needs `cleanup.policy=compact`. " +
+			"Events need `cleanup.policy=delete`, `retention.ms=-1` and `retention.bytes=-1`."},
 	{FailingTasks, Critical, "Errors have stopped {count}", "task",
 		"Fix the cause of the error, or give the operator a policy with `OnError`."},
 	{FailingSource, Critical, "Source {subject} cannot read", "",

@@ -107,6 +107,9 @@ func (r *reset) risksOfLostEvents(ctx context.Context) (risks []string, err erro
 		if err := catalog.CheckEvents(ctx, r.cfg.Client, e.Name, r.cfg.App); err != nil {
 			return nil, err
 		}
+		if err := catalog.FindGaps(ctx, r.cfg.Client, e.Name); err != nil && !errors.Is(err, client.ErrNotAuthorized) {
+			return nil, err
+		}
 	}
 	for _, t := range r.manifest.Topics {
 		if !r.hasEvents(t.Topic) || len(r.manifest.StoresOfKeptInput(t.Topic)) == 0 {

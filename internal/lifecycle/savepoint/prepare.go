@@ -267,7 +267,8 @@ func (r *restore) prepareTopic(ctx context.Context, t *topic) error {
 	case r.report.Moved:
 		return r.prepareCopy(ctx, t, now)
 	case isDatabase && !isSame:
-		return fmt.Errorf("topic %s was deleted since the save, and a restore never rewinds it: restore the savepoint on another cluster", t.Name)
+		return fmt.Errorf("topic %s was deleted since the save, and a restore never rewinds it: restore the savepoint on another cluster; "+
+			"to recover events or a vault on this one, see docs/operations/lost-topics.md", t.Name)
 	case r.kept[t.Name]:
 		return nil
 	case isSame && t.Kind == letters:

@@ -90,13 +90,24 @@ func (l *Log) Export(ctx context.Context, to io.Writer) (events int64, err error
 		return 0, err
 	}
 	w := bufio.NewWriter(to)
+	var versions catalog.Sequence
+	afterGap := 0
 	for _, p := range partitions {
 		if err := l.Each(ctx, p, func(r *plan.Record) error {
 			events++
+			if versions.Add(r) {
+				afterGap++
+			}
 			return WriteLine(w, r.Value)
 		}); err != nil {
 			return events, err
 		}
+	}
+	if afterGap > 0 {
+		if err := catalog.FindGaps(ctx, l.Client, l.Entity.Name); err != nil { // compaction may have run during the export
+			return events, err
+		}
+		l.Logger.Warn().Int("events", afterGap).Msg("another producer has written events that skip a version of their key: correct them before an import")
 	}
 	if err := l.exportNotes(ctx, w, pendingBefore); err != nil {
 		return events, err
@@ -158,6 +169,13 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 		return 0, err
 	}
 	defer w.Close()
+	if !isLost {
+		err = catalog.FindGaps(ctx, l.Client, name)
+		isLost = errors.Is(err, catalog.ErrLost)
+		if err != nil && !isLost {
+			return 0, err
+		}
+	}
 	im := &importing{Log: l, seed: maphash.MakeSeed(), keys: map[string]*history{}, recreates: isLost}
 	program, err := im.check(ctx, last, lines)
 	if err != nil {

@@ -26,8 +26,8 @@ import (
 const listedKeys = 10
 
 // CheckComplete returns an error that describes what is missing if a lost topic is recreated from rescued events.
-// rescued holds each key's last version before its first gap.
-func (l *Log) CheckComplete(ctx context.Context, rescued map[string]int64) error {
+// rescued holds each key's last version before its first gap. newest holds the highest versions seen, and may be nil.
+func (l *Log) CheckComplete(ctx context.Context, rescued, newest map[string]int64) error {
 	app, err := l.Owner(ctx)
 	if err != nil {
 		return err
@@ -35,6 +35,12 @@ func (l *Log) CheckComplete(ctx context.Context, rescued map[string]int64) error
 	known, err := catalog.KnownVersions(ctx, l.Client, l.Entity.Name, app)
 	if err != nil {
 		return fmt.Errorf("it is unknown whether events are missing: %w", err)
+	}
+	hasSnapshots := len(known) > 0
+	for key, version := range newest {
+		if version > rescued[key] {
+			known[key] = max(known[key], version)
+		}
 	}
 	count, err := l.partitionCount(ctx)
 	if err != nil {
@@ -68,7 +74,7 @@ func (l *Log) CheckComplete(ctx context.Context, rescued map[string]int64) error
 	if len(missing) > 0 {
 		return errors.New(strings.Join(missing, ", and "))
 	}
-	if len(known) == 0 {
+	if !hasSnapshots {
 		l.Logger.Warn().Str("entity", l.Entity.Name).Msg("the entity's snapshots are gone too, so it is unknown whether each key's latest events were rescued")
 	}
 	return nil
@@ -140,7 +146,7 @@ func (im *importing) checkRescued(ctx context.Context, lines io.ReadSeeker) erro
 		return err
 	}
 
-	missing := errors.Join(im.CheckComplete(ctx, rescued), im.checkPendingTopic(ctx))
+	missing := errors.Join(im.CheckComplete(ctx, rescued, nil), im.checkPendingTopic(ctx))
 	if afterGap > 0 {
 		missing = errors.Join(missing, fmt.Errorf("%d events follow a missing event of their key, and will remain only in the file", afterGap))
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/coalesce"
+	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
 // retryPause is the time after which a topic that could not be read is tried again.
@@ -112,14 +113,11 @@ func (t *Topic) open(ctx context.Context) error {
 		return t.explain(err)
 	}
 	// Somebody may have added partitions to our topic, which does no harm. Its settings tell it from a stranger's topic.
-	isAsCreated := func(name string) bool { return settings[t.cfg.Name][name].Value == t.cfg.Settings[name] }
-	looksOwn := isAsCreated("cleanup.policy") && isAsCreated("message.timestamp.type")
-	if n := len(found.Partitions); n != 1 && !looksOwn {
+	if n := len(found.Partitions); n != 1 && !t.looksOwn(settings[t.cfg.Name]) {
 		return fmt.Errorf("topic %q has %d partitions and other settings than a vault, so it probably belongs to something else: choose another name", t.cfg.Name, n)
 	}
-	if policy := settings[t.cfg.Name]["cleanup.policy"].Value; policy != "compact" {
-		return fmt.Errorf("topic %q has cleanup.policy=%s, so the cluster can delete records that are needed: "+
-			"run `leat topic alter %[1]s --config cleanup.policy=compact`", t.cfg.Name, policy)
+	if err := rescue.CheckVaultPolicy(t.cfg.Name, settings[t.cfg.Name]); err != nil {
+		return err
 	}
 	if t.cfg.Check != nil {
 		if err := t.cfg.Check(settings[t.cfg.Name]); err != nil {
@@ -143,6 +141,11 @@ func (t *Topic) open(ctx context.Context) error {
 		return err
 	}
 	return t.recordID(ctx)
+}
+
+func (t *Topic) looksOwn(settings map[string]client.ConfigEntry) bool {
+	isAsCreated := func(name string) bool { return settings[name].Value == t.cfg.Settings[name] }
+	return isAsCreated("cleanup.policy") && isAsCreated("message.timestamp.type")
 }
 
 func (t *Topic) findOrCreate(ctx context.Context) (*client.Topic, error) {

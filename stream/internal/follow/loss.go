@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
 const (
@@ -28,13 +29,42 @@ func (t *Topic) checkCatalog(ctx context.Context) (hasAccess bool, err error) {
 	switch {
 	case errors.Is(err, client.ErrNotAuthorized):
 		t.warnOfCatalog(err)
-		return false, nil
+		return false, t.checkMarks(ctx)
 	case err == nil && last.Importing:
 		err = fmt.Errorf("an import into topic %s is running or was interrupted: wait for it to finish, or run it again", t.cfg.Name)
 	case err == nil && id != "":
 		err = t.original.Probe(ctx, t.Client, id)
+	case err == nil:
+		err = t.checkMarks(ctx)
 	}
 	return true, err
+}
+
+// checkMarks returns a [catalog.Loss] if the app has used the vault before, and no vault is there now. Another ID alone
+// isn't a loss, because a savepoint or a mirror may have moved the vault here.
+func (t *Topic) checkMarks(ctx context.Context) error {
+	program := rescue.Program{App: t.cfg.Cluster.AppID, StateDir: t.cfg.Cluster.StateDir, Client: t.Client}
+	id, err := program.MarkedID(ctx, t.cfg.Name)
+	if err != nil || id == "" {
+		return err
+	}
+	_, err = t.original.Find(ctx, t.Client, id)
+	loss, isLost := errors.AsType[*catalog.Loss](err)
+	if !isLost || loss.Damage != catalog.Replaced {
+		return err
+	}
+	settings, err := t.Client.TopicConfigs(ctx, t.cfg.Name)
+	if err != nil {
+		return err
+	}
+	end, err := t.Client.ListOffset(ctx, t.partition, client.LatestOffset)
+	if err != nil {
+		return err
+	}
+	if end == 0 || !t.looksOwn(settings[t.cfg.Name]) { // every vault has at least a heartbeat
+		return loss
+	}
+	return nil
 }
 
 // recordID stores the topic's ID in its catalog, so that no later process mistakes a lost topic for a new one.

@@ -32,7 +32,7 @@ func ExportEvents(ctx context.Context, l *eventlog.Log, with status.Credentials,
 	if err != nil {
 		return 0, err
 	}
-	c := &collector{entity: l.Entity, to: bufio.NewWriter(to), seed: maphash.MakeSeed(), seen: map[uint64]bool{}, versions: map[string]int64{}}
+	c := &collector{entity: l.Entity, to: bufio.NewWriter(to), seed: maphash.MakeSeed(), seen: map[uint64]bool{}, versions: map[string]int64{}, newest: map[string]int64{}}
 	// Always ask the processes. If all topics were deleted and a new process has created them again, nobody else knows.
 	unanswered := Processes{App: app, Client: l.Client, Credentials: with, Log: l.Logger}.EachLine(ctx, o, c.add)
 	if !isLost && len(c.seen) == 0 {
@@ -44,7 +44,7 @@ func ExportEvents(ctx context.Context, l *eventlog.Log, with status.Credentials,
 		unanswered,
 		l.EachRemaining(ctx, func(r *plan.Record) error { return c.add(r.Value) }),
 		l.ExportNotes(ctx, c.to),
-		l.CheckComplete(ctx, c.versions),
+		l.CheckComplete(ctx, c.versions, c.newest),
 	)
 	if missing != nil {
 		err = eventlog.MarkIncomplete(c.to)
@@ -71,7 +71,11 @@ func looksLost(ctx context.Context, l *eventlog.Log, stateDir string) (bool, err
 		return true, err
 	}
 	err = catalog.CheckEvents(ctx, l.Client, o.Name, l.App)
+	if err == nil {
+		err = catalog.RecordGaps(ctx, l.Client, o.Name) // the processes serve their copies only once the catalog shows the loss
+	}
 	if errors.Is(err, catalog.ErrLost) {
+		l.Logger.Info().AnErr("reason", err).Msg("the topic is lost, so the export collects its copies")
 		return true, nil
 	} else if err != nil {
 		return false, err
@@ -102,13 +106,14 @@ type collector struct {
 	to     *bufio.Writer
 	seed   maphash.Seed
 	seen   map[uint64]bool
-	// versions holds each key's last version before its first gap.
-	versions map[string]int64
+	// versions holds each key's last version before its first gap, and newest its highest version.
+	versions, newest map[string]int64
 }
 
 func (c *collector) add(event []byte) error {
 	if e, err := c.entity.Code.Normalize(event); err == nil { // an invalid event is exported anyway; an import will report it
 		event = e.JSON
+		c.newest[e.Key] = max(c.newest[e.Key], e.Version)
 		if e.Version == c.versions[e.Key]+1 {
 			c.versions[e.Key] = e.Version
 		}

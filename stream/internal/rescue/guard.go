@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/topics"
@@ -43,17 +44,23 @@ type Config struct {
 type Guard struct {
 	cfg     Config
 	started time.Time
-	// isPinned and isRecorded belong to Settle.
-	isPinned, isRecorded bool
+	// Only Settle sets isPinned and isRecorded.
+	isPinned   atomic.Bool
+	isRecorded bool
 
 	// checking is held during a check, so that Halt and Resume are called in order.
 	checking sync.Mutex
 	mu       sync.Mutex
 	losses   map[string]*catalog.Loss // by topic; replaced but never modified
+	// gaps holds the losses that a probe can't see, and lossy holds the result of each topic's last settings check.
+	gaps  map[string]*catalog.Loss
+	lossy map[string]error
 }
 
 // NewGuard returns a Guard. It does not ask the cluster yet.
-func NewGuard(cfg Config) *Guard { return &Guard{cfg: cfg, started: time.Now()} }
+func NewGuard(cfg Config) *Guard {
+	return &Guard{cfg: cfg, started: time.Now(), gaps: map[string]*catalog.Loss{}, lossy: map[string]error{}}
+}
 
 // Settle calls Config.Settle unless a topic is lost. It then pins the events topics' IDs, and records them in the
 // catalogs. A process that has settled before ignores the loss here, because an error would remove it from its group.
@@ -61,7 +68,7 @@ func (g *Guard) Settle(ctx context.Context, hasTasks, wasAway bool) error {
 	// After its first call, Config.Settle does nothing unless the process was away or is getting its first tasks. Other
 	// rebalances therefore need no check. If the topic vanishes after the check, the pinned ID exposes any replacement.
 	mayCreateTopics := wasAway || (hasTasks && !g.isRecorded)
-	if !g.isPinned {
+	if !g.isPinned.Load() {
 		// Check again, because the process may have waited long for its group.
 		if err := cmp.Or(g.cfg.checkCluster(ctx), CheckReader(ctx, g.cfg.Program)); err != nil {
 			return err
@@ -72,11 +79,11 @@ func (g *Guard) Settle(ctx context.Context, hasTasks, wasAway bool) error {
 	if err := g.cfg.Settle(ctx, hasTasks, wasAway); err != nil {
 		return err
 	}
-	if !g.isPinned {
+	if !g.isPinned.Load() {
 		if err := g.pin(ctx); err != nil {
 			return err
 		}
-		g.isPinned = true
+		g.isPinned.Store(true)
 	}
 	if !hasTasks || g.isRecorded {
 		return nil
@@ -86,9 +93,23 @@ func (g *Guard) Settle(ctx context.Context, hasTasks, wasAway bool) error {
 		if err := o.Record(ctx, g.cfg.Client, plantopic.TopicID(id)); err != nil {
 			return err
 		}
+		if err := g.recordStores(ctx, o.Name); err != nil {
+			return err
+		}
 	}
 	g.isRecorded = true
 	return nil
+}
+
+func (g *Guard) recordStores(ctx context.Context, entity string) error {
+	accepted, err := g.cfg.checkStores(ctx, entity)
+	if err != nil {
+		return err
+	}
+	if accepted != "" {
+		g.cfg.Monitor.Log.Warn().Str("loss", accepted).Msg("continuing because lost records are accepted")
+	}
+	return catalog.RecordStores(ctx, g.cfg.Client, entity)
 }
 
 func (g *Guard) pin(ctx context.Context) error {
@@ -108,6 +129,10 @@ func (g *Guard) pin(ctx context.Context) error {
 // Watch checks the topics at an interval until ctx ends. servesKeys says whether the query port would serve a lost
 // vault's keys. If it wouldn't, Watch warns as soon as the process has a vault, because the fix needs a restart.
 func (g *Guard) Watch(ctx context.Context, interval time.Duration, servesKeys bool) {
+	var settings sync.WaitGroup // a search for gaps can take long, and must not delay the other checks
+	defer settings.Wait()
+	settings.Go(func() { g.watchSettings(ctx, checksPerSettings*interval) })
+	marked := map[*Vault]bool{}
 	mustWarn := !servesKeys
 	for {
 		if mustWarn && len(g.vaults()) > 0 {
@@ -119,6 +144,7 @@ func (g *Guard) Watch(ctx context.Context, interval time.Duration, servesKeys bo
 			return
 		}
 		g.update(ctx)
+		g.markVaults(ctx, marked)
 	}
 }
 
@@ -185,6 +211,12 @@ func (g *Guard) findLosses(ctx context.Context, before map[string]*catalog.Loss)
 }
 
 func (g *Guard) probe(ctx context.Context, o catalog.Original) error {
+	g.mu.Lock()
+	loss := g.gaps[o.Topic]
+	g.mu.Unlock()
+	if loss != nil {
+		return loss
+	}
 	id, isPinned := g.cfg.IDs.Pinned(o.Topic)
 	if !isPinned {
 		return nil
@@ -223,11 +255,18 @@ func (g *Guard) Outlast(ctx context.Context, fatal error) error {
 	return fatal
 }
 
-// Problems returns the lost topics, and the events that were set aside.
+// Problems returns the lost topics, the settings that would lose records, and the events that were set aside.
 func (g *Guard) Problems() []status.Problem {
 	problems := g.cfg.Copies.problems()
 	for topic, loss := range g.currentLosses() {
 		problems = append(problems, status.Problem{Kind: status.LostTopic, Subject: topic, Detail: loss.Error()})
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for topic, risk := range g.lossy {
+		if risk != nil {
+			problems = append(problems, status.Problem{Kind: status.LossySettings, Subject: topic, Detail: risk.Error()})
+		}
 	}
 	return problems
 }
@@ -244,6 +283,11 @@ type Copy struct {
 
 // CopyOf returns the process's copy of a topic.
 func (g *Guard) CopyOf(ctx context.Context, topic string) (held Copy) {
+	for _, o := range g.cfg.own() {
+		if o.Topic == topic && g.currentLosses()[topic] == nil { // the export may have just found gaps
+			g.noteGaps(catalog.CheckEvents(ctx, g.cfg.Client, o.Name, g.cfg.App))
+		}
+	}
 	g.check(ctx)
 	losses := g.currentLosses()
 	for _, loss := range losses {

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/state/badger"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // Program describes the program that is about to use events topics.
@@ -23,6 +24,8 @@ type Program struct {
 	Plan     *plan.Physical
 	Client   *client.Client
 	StateDir string
+	// AcceptLoss lets the program start although an entity's command IDs or pending work are lost.
+	AcceptLoss bool
 }
 
 // own returns the events topics of the program's entities.
@@ -57,8 +60,30 @@ func CheckStart(ctx context.Context, p Program) error {
 		if err := checkDirectory(ctx, p.Client, p.StateDir, o); err != nil {
 			return err
 		}
+		// The start will be refused for compaction anyway, but the remedy depends on whether events are already gone.
+		if settings, err := p.settingsOf(ctx, o.Topic); err == nil && compacts(settings) {
+			if err := catalog.RecordGaps(ctx, p.Client, o.Name); err != nil {
+				return err
+			}
+		}
+		if _, err := p.checkStores(ctx, o.Name); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// checkStores returns an error if an entity's command IDs or pending work are lost. If the program accepts that, it
+// describes the loss instead.
+func (p Program) checkStores(ctx context.Context, entity string) (accepted string, err error) {
+	lost, err := catalog.LostStores(ctx, p.Client, entity)
+	if err != nil || lost == "" || p.AcceptLoss {
+		return lost, err
+	}
+	return "", &report.HistoryError{
+		What: lost,
+		Do:   "see docs/operations/lost-topics.md for how to limit the damage, and start once with --accept-lost-records (Config.AcceptLostRecords)",
+	}
 }
 
 func (p Program) checkCluster(ctx context.Context) error {

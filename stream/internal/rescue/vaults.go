@@ -33,7 +33,8 @@ func (c Cluster) matches(other Cluster) bool {
 // Vault is an open vault, as the app in the same process sees it. A vault is opened with a configuration and not with
 // an app, so the two find each other through a list that the whole process shares.
 type Vault struct {
-	Topic string
+	// Topic and ID are the name and the ID of the vault's topic.
+	Topic, ID string
 	// App and Cluster come from the vault's configuration. If App is "", the vault belongs to all of the process's apps
 	// on that cluster.
 	App     string
