@@ -256,11 +256,12 @@ func (d *Decision) invoke(next invocation, state any) (rejection, failure error)
 	return rejection, nil
 }
 
-// applyEvents applies the recorded events that s doesn't include yet.
+// applyEvents applies the recorded events that s doesn't include yet. Only their data is decoded, because the other
+// fields come from a validated message, and survive JSON.
 func (d *Decision) applyEvents(s *snapshot) error {
 	for _, effect := range d.effects {
 		if e, ok := effect.value.(Event); ok && e.Version > s.Version {
-			if err := s.applyStored(d.def, effect.encoded); err != nil {
+			if err := s.applyData(d.def, e, e.Data.(json.RawMessage)); err != nil {
 				return err
 			}
 		}

@@ -20,8 +20,11 @@ var fixedOffsets = jsonv2.WithUnmarshalers(jsonv2.UnmarshalFunc(func(data []byte
 	return nil
 }))
 
-// leniently decodes like encoding/json, but with [fixedOffsets].
-var leniently = jsonv2.JoinOptions(json.DefaultOptionsV1(), fixedOffsets)
+// These are the options for decoding the user's types.
+var (
+	withFixedOffsets         = jsonv2.JoinOptions(json.DefaultOptionsV1(), fixedOffsets)
+	strictlyWithFixedOffsets = jsonv2.JoinOptions(strictly, fixedOffsets)
+)
 
 // zonesByOffset holds one location for each offset, so that == holds between a time and its decoded copy. JSON can
 // express only a few thousand offsets.

@@ -196,7 +196,16 @@ func (s *snapshot) apply(d *definition, e Event) (err error) {
 
 // applyStored adds all parts of the next stored event.
 func (s *snapshot) applyStored(d *definition, encoded []byte) error {
-	parts, err := d.decodeEvent(encoded)
+	envelope, data, err := decodeEnvelope(encoded)
+	if err != nil {
+		return err
+	}
+	return s.applyData(d, envelope, data)
+}
+
+// applyData adds all parts of the next event, whose envelope is already decoded.
+func (s *snapshot) applyData(d *definition, envelope Event, data json.RawMessage) error {
+	parts, err := d.decodeData(envelope, data)
 	if err != nil {
 		return err
 	}

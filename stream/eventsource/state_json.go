@@ -45,7 +45,7 @@ func (d *definition) encodeState(state any) (encodedState, error) {
 func (d *definition) decodeState(data []byte) (_ any, err error) {
 	defer recoverTo(&err)
 	value := reflect.New(d.state)
-	err = jsonv2.Unmarshal(data, value.Interface(), leniently)
+	err = jsonv2.Unmarshal(data, value.Interface(), withFixedOffsets)
 	return value.Elem().Interface(), err
 }
 

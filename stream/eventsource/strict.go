@@ -84,11 +84,11 @@ func (d *definition) strictnessOf(t reflect.Type) *strictness {
 
 // unmarshal decodes data into the zero value that pointer points to. It returns an error if a part of the data is lost.
 func (s *strictness) unmarshal(data []byte, pointer reflect.Value) error {
-	if s.plain && jsonv2.Unmarshal(data, pointer.Interface(), strictly, fixedOffsets) == nil {
+	if s.plain && jsonv2.Unmarshal(data, pointer.Interface(), strictlyWithFixedOffsets) == nil {
 		return nil
 	}
 	pointer.Elem().SetZero()
-	if err := jsonv2.Unmarshal(data, pointer.Interface(), leniently); err != nil {
+	if err := jsonv2.Unmarshal(data, pointer.Interface(), withFixedOffsets); err != nil {
 		return err
 	}
 	if !s.plain {

@@ -107,7 +107,7 @@ func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 	return nil
 }
 
-// protectEntities protects those of the topics that an entity can't recompute.
+// protectEntities protects each given topic that an entity can't recompute.
 func (c *Creator) protectEntities(ctx context.Context, topics []string) {
 	var protected []string
 	for _, topic := range topics {
