@@ -19,7 +19,7 @@ func init() {
 }
 
 func (a *App) rescueProgram(c *client.Client) rescue.Program {
-	return rescue.Program{App: a.cfg.AppID, Plan: a.plan, Client: c, StateDir: a.cfg.StateDir, AcceptLoss: a.cfg.AcceptLostRecords}
+	return rescue.Program{App: a.cfg.AppID, Plan: a.plan, Client: c, StateDir: a.cfg.StateDir}
 }
 
 // openGuard sets p.copies and p.guard. The state backends must be open.

@@ -232,7 +232,7 @@ func TestRebuildsDecideNothingAgain(t *testing.T) {
 		}, newAccounts(Account.Deposited, eventsource.FormerApp("bank")), 30},
 		{func() {
 			c.must(c.admin.DeleteTopics(c.ctx, "accounts-outcomes"))
-			c.config.AcceptLostRecords = true
+			c.acceptLostStores(newAccounts(Account.Deposited))
 			c.config.AppID = "restored"
 			c.config.StateDir = t.TempDir()
 		}, newAccounts(Account.Deposited), 30},

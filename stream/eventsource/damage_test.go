@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/personal"
 )
 
@@ -81,15 +82,21 @@ func TestEventsWithGapsAreLost(t *testing.T) {
 	}
 }
 
+func (c *cluster) acceptLostStores(entity eventsource.AnyEntity) {
+	_, err := c.run(entity, "--import-events", "accounts="+os.DevNull, "--accept-lost-records")
+	c.must(err)
+}
+
 func TestLostCommandIDsAndPendingWorkMustBeAccepted(t *testing.T) {
 	c := newCluster(t)
 	c.use(plainWallets(), 1, Paid{1})
 	c.deleteTopics("accounts-outcomes", "accounts-decided", "accounts-pending")
 	c.createTopic("accounts-decided", nil)
 	c.expectError(c.newApp(plainWallets()).Run(c.ctx), "accounts-outcomes", "accounts-decided", "accounts-pending", "--accept-lost-records")
-	c.config.AcceptLostRecords = true
+	_, err := c.importLines("")
+	c.expectError(err, "accounts-outcomes", "--accept-lost-records")
+	c.acceptLostStores(plainWallets())
 	c.use(plainWallets(), 3, Paid{2})
-	c.config.AcceptLostRecords = false
 	c.use(plainWallets(), 3)
 }
 

@@ -17,7 +17,7 @@ import (
 // prepareTopics creates any missing topics that the topology reads, writes or declares. If create is false, it
 // instead returns an error that lists the commands to create them. It never recreates a lost events topic.
 func (r *Running) prepareTopics(ctx context.Context, create bool) error {
-	program := rescue.Program{App: r.Config.AppID, Plan: r.plan, Client: r.client, StateDir: r.Config.StateDir, AcceptLoss: r.Config.AcceptLostRecords}
+	program := rescue.Program{App: r.Config.AppID, Plan: r.plan, Client: r.client, StateDir: r.Config.StateDir}
 	if err := rescue.CheckStart(ctx, program); err != nil {
 		return err
 	}

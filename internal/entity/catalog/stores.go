@@ -2,9 +2,11 @@ package catalog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
@@ -39,8 +41,18 @@ func RecordStores(ctx context.Context, c *client.Client, entity string) error {
 // LostStores describes the topics that were deleted or replaced since [RecordStores]. It returns "" if there are none.
 func LostStores(ctx context.Context, c *client.Client, entity string) (string, error) {
 	last, id, err := EventsOf(entity).Recorded(ctx, c)
-	recorded := last.Identity.Stores
-	if err != nil || id == "" || recorded == (StoreIDs{}) {
+	if err != nil {
+		return "", err
+	}
+	var recorded StoreIDs
+	if id != "" {
+		recorded = last.Identity.Stores
+	}
+	lostCatalog := false
+	if last.Number == 0 {
+		lostCatalog, err = hasRecordedEvents(ctx, c, entity)
+	}
+	if err != nil || (recorded == StoreIDs{} && !lostCatalog) {
 		return "", err
 	}
 	now, err := currentStores(ctx, c, entity)
@@ -49,7 +61,9 @@ func LostStores(ctx context.Context, c *client.Client, entity string) (string, e
 	}
 	var lost []string
 	compare := func(before, now, suffix, effect string) {
-		if before != "" && before != now {
+		hasChanged := before != "" && before != now
+		wentWithCatalog := lostCatalog && now == ""
+		if hasChanged || wentWithCatalog {
 			lost = append(lost, fmt.Sprintf("topic %s%s was deleted or replaced, so %s", entity, suffix, effect))
 		}
 	}
@@ -57,4 +71,25 @@ func LostStores(ctx context.Context, c *client.Client, entity string) (string, e
 	compare(recorded.Decided, now.Decided, "-decided", "a command that a stream sends again may be applied twice")
 	compare(recorded.Pending, now.Pending, "-pending", "pending timeouts, calls and parked messages are lost")
 	return strings.Join(lost, "; "), nil
+}
+
+// hasRecordedEvents reports whether an app or an import has written one of the partitions' first events. Unlike a mirror,
+// they use transactions.
+func hasRecordedEvents(ctx context.Context, c *client.Client, entity string) (found bool, err error) {
+	name := EventsOf(entity).Topic
+	topics, err := c.Topics(ctx, name)
+	if err != nil || topics[name] == nil {
+		return false, err
+	}
+	errEnough := errors.New("one record is enough")
+	for _, p := range topics[name].All() {
+		_, err := ReadCommitted(ctx, c, p, 0, func(r *plan.Record) error {
+			found = found || r.Transactional
+			return errEnough
+		})
+		if err != nil && !errors.Is(err, errEnough) {
+			return false, err
+		}
+	}
+	return found, nil
 }

@@ -102,8 +102,9 @@ var ProblemKinds = []ProblemKind{
 	{AppRestarts, Critical, "A process has crashed {count} in a row, and has only just restarted", "time",
 		"Look for the reason at the end of the previous process's log. If there is none, check whether it ran out of memory."},
 	{MissingTopic, Critical, "Topic {subject} was deleted", "",
-		"If it is an entity's `-outcomes`, `-decided` or `-pending` topic, don't create it, because commands could be applied twice: " +
-			"see `docs/operations/lost-topics.md`. Create any other topic again, and the app will continue by itself."},
+		"If it is an input or an output, create it again, and the app will continue by itself. " +
+			"Don't create a changelog, or an entity's `-outcomes`, `-decided` or `-pending` topic, because an empty one gives wrong results. " +
+			"For a changelog, stop the app, and reset it or restore a savepoint. For an entity's topic, see `docs/operations/lost-topics.md`."},
 	{LossySettings, Critical, "The settings of topic {subject} will delete records that can't be recomputed", "",
 		"Change the settings back now with `leat topic alter`, and restart no process until then. A vault needs `cleanup.policy=compact`. " +
 			"Events need `cleanup.policy=delete`, `retention.ms=-1` and `retention.bytes=-1`."},
@@ -168,7 +169,8 @@ var ProblemKinds = []ProblemKind{
 			"For a rollup, check that samples are arriving."},
 	{SetAsideEvents, Warning, "Topic {subject} lacks events that a process has set aside in {count}", "file",
 		"Copy the files from `set-aside` in the state directory, stop the app, and pass them to `--import-events`. " +
-			"If their keys have recorded other events since, the import is refused, and you must send the commands again with new IDs. Then remove the files."},
+			"If their keys have recorded other events since, the import is refused, and you must send the commands again with new IDs. " +
+			"Remove the files afterwards, or at once if you have given up these events on purpose."},
 	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",
 		"Check the topic's retention and the brokers' logs. If you still have the records, produce them again."},
 	{MissedDeletions, Warning, "The app may have missed deletions in topic {subject}", "",

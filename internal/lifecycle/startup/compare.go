@@ -269,26 +269,43 @@ func (c *Checker) withoutPlan(ctx context.Context, commits deploy.Commits, admit
 		return nil, err
 	}
 	if planIsLost {
-		return c.topics.Manifest(), c.checkNeverRebuilt(ctx, commits)
+		return c.topics.Manifest(), c.checkOnlyPlanIsLost(ctx, commits)
 	}
 	saved, err := plantopic.ReadLastingFormats(ctx, c.client, c.app)
 	return v.manifest.FirstPredecessor(saved), err
 }
 
-// checkNeverRebuilt returns an error if the plan topic was lost after a rebuild. A rebuild replaces changelogs, and
-// only the plan recorded which ones are current.
-func (c *Checker) checkNeverRebuilt(ctx context.Context, commits deploy.Commits) error {
-	if read, _, _ := c.topics.Plan().Topics(c.app); !slices.ContainsFunc(read, commits.HasRead) {
+// checkOnlyPlanIsLost returns an error unless an app whose plan is gone can continue from its stores and offsets.
+func (c *Checker) checkOnlyPlanIsLost(ctx context.Context, commits deploy.Commits) error {
+	read, _, _ := c.topics.Plan().Topics(c.app)
+	if !slices.ContainsFunc(read, commits.HasRead) {
 		return nil
 	}
 	names, err := c.client.TopicNames(ctx)
-	if slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, plan.RebuildApp(c.app, "")) }) {
-		return &report.PlanError{Differences: []string{fmt.Sprintf("the plan in topic %s is gone, and only it said which changelogs a rebuild "+
-			"has replaced: restore a savepoint; or, only if the inputs still have all of their records, "+
-			"start over by deleting those of the topics %v that exist and running `leat app reset %s`",
-			plan.ManifestTopicName(c.app), c.topics.Manifest().OwnTopics(), c.app)}}
+	if err != nil {
+		return err
 	}
-	return err
+	manifest := c.topics.Manifest()
+	isFromRebuild := func(name string) bool { return strings.HasPrefix(name, plan.RebuildApp(c.app, "")) }
+	isMissing := func(name string) bool { return !slices.Contains(names, name) }
+	mayBeImported := func(input string) bool { return manifest.ReadsEvents(input) && !commits.HasRead(input) }
+	var obstacle string
+	switch {
+	case slices.ContainsFunc(names, isFromRebuild):
+		obstacle = "only it said which changelogs a rebuild has replaced"
+	case commits.FollowReset(): // another process is creating the topics
+		return nil
+	case slices.ContainsFunc(manifest.OwnTopics(), isMissing):
+		obstacle = "so are some of the app's other topics"
+	case slices.ContainsFunc(read, mayBeImported):
+		obstacle = "so are the offsets that say which events the stores include"
+	default:
+		return nil
+	}
+	return &report.PlanError{Differences: []string{fmt.Sprintf("the plan in topic %s is gone, and %s: "+
+		"restore a savepoint; or, only if the inputs still have all of their records, "+
+		"start over by deleting those of the topics %v that exist and running `leat app reset %s`",
+		plan.ManifestTopicName(c.app), obstacle, manifest.OwnTopics(), c.app)}}
 }
 
 // statelessPredecessor handles an app that has read input but has no recorded plan. If the program has state but none

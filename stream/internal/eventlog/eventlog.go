@@ -178,6 +178,9 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 	}
 	im := &importing{Log: l, seed: maphash.MakeSeed(), keys: map[string]*history{}, recreates: isLost}
 	program, err := im.check(ctx, last, lines)
+	if err == nil {
+		err = im.checkStores(ctx)
+	}
 	if err != nil {
 		return 0, fmt.Errorf("nothing was imported: %w", err)
 	}

@@ -47,6 +47,8 @@ type pendingWork struct {
 	Parked   int `json:"parked"`
 	// TopicID identifies the topic that holds the work. If the importing entity still has that topic, nothing is lost.
 	TopicID string `json:"topic_id"`
+	// IsLost is set instead of the other fields if that topic was lost along with the events.
+	IsLost bool `json:"lost,omitempty"`
 }
 
 func (p pendingWork) isEmpty() bool { return p.Timeouts+p.Calls+p.Parked == 0 }
@@ -80,6 +82,13 @@ func (l *Log) exportNotes(ctx context.Context, to io.Writer, before pendingWork)
 
 // ExportNotes writes the lines that follow the events, for an app that isn't processing.
 func (l *Log) ExportNotes(ctx context.Context, to io.Writer) error {
+	// If all topics were deleted, the import will see a new entity, so the file must tell it what else is lost.
+	if err := l.checkPendingTopic(ctx); errors.Is(err, errPendingLost) {
+		l.Logger.Warn().Str("entity", l.Entity.Name).Msg(err.Error())
+		return errors.Join(l.exportOutcomes(ctx, to), json.NewEncoder(to).Encode(note{Pending: &pendingWork{IsLost: true}}))
+	} else if err != nil {
+		return err
+	}
 	quiet := *l
 	quiet.Logger = zerolog.Nop() // the pending work stays in its topic, so there is no reason to advise a savepoint
 	return quiet.exportNotes(ctx, to, pendingWork{})
@@ -118,10 +127,12 @@ func (im *importing) checkNote(ctx context.Context, n note) error {
 	case n.Decided != nil:
 		_, err := n.Decided.decode()
 		return err
-	case n.Pending != nil:
+	case n.Pending != nil && !n.Pending.IsLost:
 		return im.checkPending(ctx, n.Pending)
-	case im.recreates: // checkRescued finds out whether other exports in the file have filled the gaps
+	case im.recreates: // checkRescued finds out what is still missing, and reports it all together
 		return nil
+	case n.Pending != nil:
+		return im.acceptLoss(errPendingLost.Error())
 	case im.AcceptLoss:
 		im.Logger.Warn().Str("entity", im.Entity.Name).Msg("importing an incomplete export")
 		return nil

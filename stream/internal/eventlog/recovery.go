@@ -104,6 +104,9 @@ func (l *Log) Owner(ctx context.Context) (string, error) {
 // partitionCount returns the partition count for a new events topic. After a rescale, it may differ from the program's.
 func (l *Log) partitionCount(ctx context.Context) (int32, error) {
 	names := []string{l.Entity.Name + entityinfo.CommandsSuffix}
+	for _, suffix := range entityinfo.MemorySuffixes {
+		names = append(names, l.Entity.Name+suffix)
+	}
 	if l.App != "" {
 		names = append(names, catalog.StatesTopic(l.Entity.Name, l.App))
 	}
@@ -173,14 +176,34 @@ func (im *importing) checkRemainder(ctx context.Context, inFile map[uint64]bool)
 	})
 }
 
+// checkStores makes the operator accept the loss of the entity's other topics, because the import will clear their IDs
+// from the catalog.
+func (l *Log) checkStores(ctx context.Context) error {
+	lost, err := catalog.LostStores(ctx, l.Client, l.Entity.Name)
+	if err != nil || lost == "" {
+		return err
+	}
+	return l.acceptLoss(lost)
+}
+
+func (l *Log) acceptLoss(lost string) error {
+	if !l.AcceptLoss {
+		return fmt.Errorf("%s: see docs/operations/lost-topics.md for how to limit the damage, and import with --accept-lost-records (Config.AcceptLostRecords)", lost)
+	}
+	l.Logger.Warn().Str("loss", lost).Msg("continuing because lost records are accepted")
+	return nil
+}
+
 // checkPendingTopic returns an error if the entity's pending work was deleted along with its events.
 func (l *Log) checkPendingTopic(ctx context.Context) error {
 	topics, err := l.Client.Topics(ctx, l.pendingTopic())
 	if err != nil || topics[l.pendingTopic()] != nil {
 		return err
 	}
-	return fmt.Errorf("topic %s is gone too, so any pending timeouts, calls and parked messages are lost", l.pendingTopic())
+	return errPendingLost
 }
+
+var errPendingLost = errors.New("the entity's -pending topic is gone too, so any pending timeouts, calls and parked messages are lost")
 
 // EachRemaining calls each for every event in the topic, which need not exist.
 func (l *Log) EachRemaining(ctx context.Context, each func(*plan.Record) error) error {

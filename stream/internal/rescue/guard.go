@@ -102,12 +102,8 @@ func (g *Guard) Settle(ctx context.Context, hasTasks, wasAway bool) error {
 }
 
 func (g *Guard) recordStores(ctx context.Context, entity string) error {
-	accepted, err := g.cfg.checkStores(ctx, entity)
-	if err != nil {
+	if err := g.cfg.checkStores(ctx, entity); err != nil {
 		return err
-	}
-	if accepted != "" {
-		g.cfg.Monitor.Log.Warn().Str("loss", accepted).Msg("continuing because lost records are accepted")
 	}
 	return catalog.RecordStores(ctx, g.cfg.Client, entity)
 }

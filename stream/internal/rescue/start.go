@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -15,7 +16,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/state/badger"
-	"github.com/leatlog/leat/stream/report"
 )
 
 // Program describes the program that is about to use events topics.
@@ -24,8 +24,6 @@ type Program struct {
 	Plan     *plan.Physical
 	Client   *client.Client
 	StateDir string
-	// AcceptLoss lets the program start although an entity's command IDs or pending work are lost.
-	AcceptLoss bool
 }
 
 // own returns the events topics of the program's entities.
@@ -66,24 +64,24 @@ func CheckStart(ctx context.Context, p Program) error {
 				return err
 			}
 		}
-		if _, err := p.checkStores(ctx, o.Name); err != nil {
+		if err := p.checkStores(ctx, o.Name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkStores returns an error if an entity's command IDs or pending work are lost. If the program accepts that, it
-// describes the loss instead.
-func (p Program) checkStores(ctx context.Context, entity string) (accepted string, err error) {
+// checkStores returns an error if an entity's command IDs or pending work are lost.
+//
+// Only an import accepts that loss. Starting with --accept-lost-records would also accept the loss of any changelog that
+// was deleted at the same time, and its store would continue empty.
+func (p Program) checkStores(ctx context.Context, entity string) error {
 	lost, err := catalog.LostStores(ctx, p.Client, entity)
-	if err != nil || lost == "" || p.AcceptLoss {
-		return lost, err
+	if err != nil || lost == "" {
+		return err
 	}
-	return "", &report.HistoryError{
-		What: lost,
-		Do:   "see docs/operations/lost-topics.md for how to limit the damage, and start once with --accept-lost-records (Config.AcceptLostRecords)",
-	}
+	return fmt.Errorf("%s: see docs/operations/lost-topics.md for how to limit the damage; to accept the loss, stop the app "+
+		"and run its program with `--import-events %s=%s --accept-lost-records`, which keeps all events", lost, entity, os.DevNull)
 }
 
 func (p Program) checkCluster(ctx context.Context) error {
