@@ -90,7 +90,7 @@ func (r *restorer) leaveOut(record *Record, why string) {
 // Close drops uncommitted writes and closes the engine. An event store first checkpoints its committed events, because it
 // may be closing over the loss of its changelog. Other stores can restore what their last checkpoint lacks.
 func (s *Store) Close() error {
-	if s.closed || s.cfg.Spec.Kind != state.Events {
+	if s.closed || s.failed || s.cfg.Spec.Kind != state.Events {
 		return s.logged.Close()
 	}
 	return errors.Join(s.keepEvents(), s.logged.Close())

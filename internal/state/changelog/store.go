@@ -29,6 +29,14 @@ type Store struct {
 	position state.Position
 	strays   Strays // set when the restore finishes
 	written  uint64 // fingerprint of the last record since the last Commit or Abort, or 0
+	// failed is set once a write to the engine has failed. The engine may have lost rows, so a checkpoint would lie.
+	failed bool
+}
+
+// noteFailure returns err, and sets s.failed unless err is nil.
+func (s *Store) noteFailure(err error) error {
+	s.failed = s.failed || err != nil
+	return err
 }
 
 // Open opens one of a task's stores. bounds is the current offset range of the store's changelog partition.
@@ -112,7 +120,7 @@ func (s *Store) LogID() state.LogID { return s.position.Log }
 // Restore applies committed changelog records, skipping any that were already applied or are past the end of the
 // restore. next is the offset that follows the fetch, and epoch is the last record's leader epoch, or -1.
 func (s *Store) Restore(records []Record, next int64, epoch int32) error {
-	return s.restorer.Add(records, next, epoch)
+	return s.noteFailure(s.restorer.Add(records, next, epoch))
 }
 
 // Restored completes the restore and makes the store readable. It writes the restored rows to disk, which can take
@@ -149,7 +157,7 @@ func (s *Store) End() int64 {
 // After an error, close the store and open it again.
 func (s *Store) Commit() error {
 	if err := s.logged.Commit(); err != nil {
-		return err
+		return s.noteFailure(err)
 	}
 	if s.writer != nil {
 		s.position.Offset = s.End()
@@ -168,7 +176,7 @@ func (s *Store) Commit() error {
 // Checkpoint makes the committed state durable. Call it directly after Commit.
 func (s *Store) Checkpoint(now time.Time) error {
 	s.position.AsOf = now.UnixMilli() // we are the only writer, so our offset is the changelog's current end
-	return s.checkpoint(s.position, now)
+	return s.noteFailure(s.checkpoint(s.position, now))
 }
 
 // Follow applies committed changelog records to a standby. Unlike [Store.Restore], it continues past the end offset
@@ -189,7 +197,7 @@ func (s *Store) keep(ctx context.Context) error {
 		return nil
 	}
 	if err := s.restorer.Finish(ctx); err != nil {
-		return err
+		return s.noteFailure(err)
 	}
 	s.kept = s.restorer.next
 	return nil
