@@ -136,6 +136,8 @@ type importing struct {
 	lines []lineRef
 	// recreates is set if the topic is lost, so that the file replaces it.
 	recreates bool
+	// losses describes what the operator must accept before anything is imported.
+	losses []string
 }
 
 // Import adds the events that are not stored yet, and returns their number. If the topic is lost, Import recreates it.
@@ -179,7 +181,7 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 	im := &importing{Log: l, seed: maphash.MakeSeed(), keys: map[string]*history{}, recreates: isLost}
 	program, err := im.check(ctx, last, lines)
 	if err == nil {
-		err = im.checkStores(ctx)
+		err = im.checkLosses(ctx)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("nothing was imported: %w", err)
@@ -294,23 +296,13 @@ func (l *Log) createTopics(ctx context.Context) (int32, error) {
 		return 0, err
 	}
 	t := client.NewTopic{Name: l.topic(), Partitions: partitions, Replication: cmp.Or(l.Replication, -1), Config: plantopic.Config("delete")}
-	events, err := offline.CreateTopic(ctx, l.Client, t)
+	events, err := l.createLasting(ctx, t, "cleanup.policy", "retention.ms", "retention.bytes")
 	if err != nil {
 		return 0, err
 	}
-	l.Client.ExpectTopics()
-	settings, err := l.Client.TopicConfigs(ctx, t.Name)
-	if err != nil {
-		return 0, err
-	}
-	for _, name := range []string{"cleanup.policy", "retention.ms", "retention.bytes"} {
-		if has, shown := settings[t.Name][name]; shown && has.Value != t.Config[name] {
-			return 0, fmt.Errorf("nothing was imported, because topic %q would delete events: run `leat topic alter %[1]s --config %s=%s`", t.Name, name, t.Config[name])
-		}
-	}
-	decided, err := offline.CreateTopic(ctx, l.Client, client.NewTopic{
+	decided, err := l.createLasting(ctx, client.NewTopic{
 		Name: l.decidedTopic(), Partitions: int32(len(events.Partitions)), Replication: t.Replication, Config: plantopic.Config("compact"),
-	})
+	}, "cleanup.policy")
 	if err != nil {
 		return 0, err
 	}
@@ -320,6 +312,25 @@ func (l *Log) createTopics(ctx context.Context) (int32, error) {
 	}
 	_, err = offline.CreateTopic(ctx, l.Client, catalog.Topic(l.Entity.Name, t.Replication))
 	return int32(len(events.Partitions)), err
+}
+
+// createLasting creates a topic unless it exists. It returns an error if one of the required settings differs from t's.
+func (l *Log) createLasting(ctx context.Context, t client.NewTopic, required ...string) (*client.Topic, error) {
+	topic, err := offline.CreateTopic(ctx, l.Client, t)
+	if err != nil {
+		return nil, err
+	}
+	l.Client.ExpectTopics()
+	settings, err := l.Client.TopicConfigs(ctx, t.Name)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range required {
+		if has, shown := settings[t.Name][name]; shown && has.Value != t.Config[name] {
+			return nil, fmt.Errorf("nothing was imported, because topic %q would delete records: run `leat topic alter %[1]s --config %s=%s`", t.Name, name, t.Config[name])
+		}
+	}
+	return topic, nil
 }
 
 // write writes the file's new events and their commands' outcomes. [importing.check] must have validated the file.

@@ -121,7 +121,8 @@ func (l *Log) countPending(ctx context.Context) (pendingWork, error) {
 	return pendingWork{Timeouts: counts["timeout"], Calls: counts["call"], Parked: counts["parked"], TopicID: plantopic.TopicID(topic.ID)}, nil
 }
 
-// checkNote returns an error if a note is damaged, or if it shows that the import would lose events or pending work.
+// checkNote returns an error if a note is damaged, or if it shows that the import would lose pending work. It
+// adds what is already lost to im.losses.
 func (im *importing) checkNote(ctx context.Context, n note) error {
 	switch {
 	case n.Decided != nil:
@@ -129,16 +130,13 @@ func (im *importing) checkNote(ctx context.Context, n note) error {
 		return err
 	case n.Pending != nil && !n.Pending.IsLost:
 		return im.checkPending(ctx, n.Pending)
-	case im.recreates: // checkRescued finds out what is still missing, and reports it all together
-		return nil
 	case n.Pending != nil:
-		return im.acceptLoss(errPendingLost.Error())
-	case im.AcceptLoss:
-		im.Logger.Warn().Str("entity", im.Entity.Name).Msg("importing an incomplete export")
-		return nil
+		im.losses = append(im.losses, errPendingLost.Error())
+	case !im.recreates: // otherwise checkRescued finds out whether other exports in the file have filled the gaps
+		im.losses = append(im.losses, "an export in the file was incomplete, and the cluster can't tell whether events are still missing, "+
+			"so join the exports from all processes and state directories")
 	}
-	return errors.New("an export in the file was incomplete, and the cluster can't tell whether events are still missing: " +
-		"join the exports from all processes and state directories, and import with --accept-lost-records (Config.AcceptLostRecords)")
+	return nil
 }
 
 func (l *Log) checkPending(ctx context.Context, work *pendingWork) error {

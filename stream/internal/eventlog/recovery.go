@@ -176,21 +176,23 @@ func (im *importing) checkRemainder(ctx context.Context, inFile map[uint64]bool)
 	})
 }
 
-// checkStores makes the operator accept the loss of the entity's other topics, because the import will clear their IDs
-// from the catalog.
-func (l *Log) checkStores(ctx context.Context) error {
-	lost, err := catalog.LostStores(ctx, l.Client, l.Entity.Name)
-	if err != nil || lost == "" {
+// checkLosses makes the operator accept all losses together. They include the entity's other topics, because the import
+// will clear their IDs from the catalog.
+func (im *importing) checkLosses(ctx context.Context) error {
+	stores, err := catalog.LostStores(ctx, im.Client, im.Entity.Name)
+	if stores != "" {
+		im.losses = append(im.losses, stores)
+	}
+	if err != nil || len(im.losses) == 0 {
 		return err
 	}
-	return l.acceptLoss(lost)
-}
-
-func (l *Log) acceptLoss(lost string) error {
-	if !l.AcceptLoss {
-		return fmt.Errorf("%s: see docs/operations/lost-topics.md for how to limit the damage, and import with --accept-lost-records (Config.AcceptLostRecords)", lost)
+	slices.Sort(im.losses)
+	lost := strings.Join(slices.Compact(im.losses), "; ")
+	if !im.AcceptLoss {
+		return fmt.Errorf("%s: see docs/operations/lost-topics.md for how to limit the damage, "+
+			"and import with --accept-lost-records (Config.AcceptLostRecords)", lost)
 	}
-	l.Logger.Warn().Str("loss", lost).Msg("continuing because lost records are accepted")
+	im.Logger.Warn().Str("loss", lost).Msg("continuing because lost records are accepted")
 	return nil
 }
 
