@@ -40,6 +40,8 @@ type App struct {
 	loggedReady atomic.Bool
 	// rebalanced is signaled when a rebalance ends.
 	rebalanced chan struct{}
+	// entrance is [query.Config.Entrance]. Only package program sets it.
+	entrance func() (query.Entrance, error)
 
 	pausing sync.Mutex // held while paused is propagated to the workers
 	paused  atomic.Bool
@@ -119,7 +121,8 @@ func (a *App) onState(from, to State) {
 // records will be reprocessed on the next start. An App can only run once.
 //
 // If this is the app's last running process, Run also finishes the records in flight before it returns. It gives up on
-// them after 3 seconds without progress, or 15 seconds in total. A paused process skips this step.
+// them after 3 seconds without progress, or 15 seconds in total. A paused process skips this step. If the stop gives a new
+// version's processes the majority, Run hands the tasks over to them instead, which may take up to 30 seconds.
 //
 // If an events topic or a vault is lost, the App stops processing, but Run doesn't return. See [ErrTopicLost].
 //
@@ -190,16 +193,9 @@ func (a *App) run(ctx context.Context) (err error) {
 		})()
 	}
 	defer start(func(ctx context.Context) { a.runRebuild(ctx, p) })()
-	defer start(func(ctx context.Context) {
-		if !p.awaitCatchUp(ctx) {
-			return
-		}
-		p.member.Run(ctx, member.Parts{
-			Runners: p.runners, Standbys: p.standbys, Address: a.cfg.queryPort().Published(p.queries.Address()), SetOwners: p.queries.SetOwners,
-		})
-	})()
+	defer start(func(ctx context.Context) { a.runMember(ctx, p) })()
 	defer func() {
-		if err == nil && p.startup.IsSettled() {
+		if view, _ := p.member.View(); err == nil && p.startup.IsSettled() && view.Self.Program == view.Census.Program {
 			a.writeIntent(ctx, p, plantopic.Stopped)
 		}
 	}()
@@ -213,7 +209,6 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, stopWorkers()) }()
 	defer start(p.whenSettled(p.sources.Run))() // sources run even during a drain, because a join may need the rest of a snapshot
 	defer start(p.tidy)()
-	defer start(func(ctx context.Context) { a.publishStuckDeploy(ctx, p) })()
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(p.whenSettled(func(ctx context.Context) { a.watchRecords(ctx, p) }))()
 	defer start(p.whenSettled(func(ctx context.Context) {
@@ -223,6 +218,11 @@ func (a *App) run(ctx context.Context) (err error) {
 		p.watcher.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign)
 	}))()
 
+	defer start(func(ctx context.Context) {
+		if err := p.handover.Run(ctx); err != nil {
+			a.monitor.Fail(err)
+		}
+	})()
 	drained := make(chan struct{})
 	defer start(p.whenSettled(func(ctx context.Context) {
 		if a.cfg.Drain && p.drain.AwaitDrained(ctx, p.restWorkers, a.applyPause) {
@@ -245,6 +245,17 @@ func (a *App) run(ctx context.Context) (err error) {
 	}
 	p.member.Stopping()
 	return err
+}
+
+// runMember keeps the process in the app's group until ctx ends.
+func (a *App) runMember(ctx context.Context, p *process) {
+	if p.rebuild != nil && !p.rebuild.awaitChangelogs(ctx) {
+		return
+	}
+	p.member.Run(ctx, member.Parts{
+		Runners: p.runners, Standbys: p.standbys, Address: a.cfg.queryPort().Published(p.queries.Address()), SetOwners: p.queries.SetOwners,
+		SetCensus: p.queries.SetCensus, BeginDrain: p.beginDrain, EndDrain: p.endDrain,
+	})
 }
 
 // start calls run on a new goroutine. stop cancels run's context and waits for it to return.

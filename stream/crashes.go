@@ -71,7 +71,8 @@ func (a *App) markRunning() (end func(crashed bool)) {
 // keepIntent records in the plan topic that the app is meant to be running. It does so immediately and after each
 // rebalance, until ctx is done.
 func (a *App) keepIntent(ctx context.Context, p *process) {
-	if !a.monitor.KnowsOfCrash() {
+	// A process that hands the app over doesn't record a stop, so its successor would mistake it for a crash.
+	if !a.monitor.KnowsOfCrash() && !p.handover.HasMetPredecessor() {
 		if err := a.countCrashesInCluster(ctx, p); err != nil && ctx.Err() == nil {
 			a.monitor.Log.Info().Err(err).Msg("could not check whether the previous process crashed")
 		}

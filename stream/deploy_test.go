@@ -112,7 +112,8 @@ func TestDeployKeepsUnfinishedRecords(t *testing.T) {
 	if !compared.Compatible() || strings.Count(compared.String(), "have drained and stopped") != len(all) {
 		t.Errorf("while the app runs, the comparison is:\n%s", compared)
 	}
-	successor := c.startWaiting(after)
+	successor := c.start(after, func(cfg *stream.Config) { testhook.Tune(cfg).StopTimeout = time.Second })
+	await.True(t, "the successor is ready", func() bool { return successor.Ready() == nil })
 	c.produce(in, keyed(0, 10)...)
 	c.awaitOffset(in, 10)
 	app.stopped() // its drain makes no progress

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
@@ -212,7 +213,11 @@ func TestDeployKeepsRedrivenLetters(t *testing.T) {
 			app.stopped()
 			mended.Store(true)
 			c.redrive(dead, 1)
-			c.refusal(version(false), "redriven dead letters wait")
+			compared := must(admin.ComparePlan(t.Context(), version(false), c.appConfig()))(t)
+			if !strings.Contains(compared.String(), "redriven dead letters wait") {
+				t.Errorf("the comparison has no warning:\n%v", compared)
+			}
+			c.drain(version(false))
 
 			app = c.start(version(true, policy), nil)
 			c.reader(out).values("a")

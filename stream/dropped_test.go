@@ -75,20 +75,22 @@ func TestReplaceOperatorWithOpenWindows(t *testing.T) {
 }
 
 // If the repartition came back with its unread record, the rebuilt count would include that record twice.
-func TestDroppedRepartitionComesBackUnderANewName(t *testing.T) {
+func TestDroppedRepartitionComesBackWithoutItsRecords(t *testing.T) {
 	t.Parallel()
 	a := &advised{cluster: newCluster(t)}
 	in := a.topic("in", 1)
 	out := a.topic("out", 1)
-	program := func(repartition string, failure error) *topology.Plan {
+	copies := a.topic("copies", 1)
+	program := func(failure error) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
 			check := func(r *topology.Record[string, string]) (string, error) { return r.Value, failure }
-			checked := from(in).Repartition(repartition).MapValuesRecord(check, topology.OnError(topology.Retry(1000, time.Millisecond)))
+			checked := from(in).Repartition("spread").MapValuesRecord(check, topology.OnError(topology.Retry(1000, time.Millisecond)))
+			checked.To(textTopic(copies))
 			checked.GroupByKey().Reduce("all", func(a, b string) string { return a + b }).To(textTopic(out))
 		})
 	}
 	a.produce(in, row("k", "a", 1))
-	app := a.start(program("spread", errors.New("stuck")), nil)
+	app := a.start(program(errors.New("stuck")), nil)
 	a.awaitOffset(in, 1)
 	app.stoppedWithoutDrain()
 
@@ -99,12 +101,12 @@ func TestDroppedRepartitionComesBackUnderANewName(t *testing.T) {
 		return build(t, top)
 	}
 	a.refusal(without("other"), `t.Dropped("spread")`)
+	a.produce(in, row("other", "x", 2))
 	app = a.start(without("spread"), nil)
-	app.reach(stream.Running)
+	a.awaitOffset(in, 2)
 	app.stopped()
 
-	a.refusal(program("spread", nil), "give the operator a new name")
 	a.produce(in, row("k", "b", 2))
-	a.start(program("again", nil), nil)
-	a.awaitRows(out, map[string]string{"k": "ab"})
+	a.start(program(nil), nil)
+	a.awaitRows(out, map[string]string{"k": "ab", "other": "x"})
 }

@@ -21,6 +21,7 @@ import (
 //
 // First, it waits for finite sources to end and for other sources to catch up. If a source keeps failing, EndInput
 // returns the source's error. If another process is running the sources, EndInput waits for that process to leave.
+// After a deploy, it also waits until the tables' outputs have been corrected or filled.
 //
 // Next, every fully read partition immediately counts as idle. Watermarks advance to the latest event time in any
 // partition, and windows that close by then emit their final results.
@@ -32,10 +33,17 @@ import (
 // Provisional results flow through downstream stateful operators without changing their state. If they can't be
 // forwarded, for example through a repartition topic that another process reads, the app logs an error and calls
 // Config.OnError. See docs/guides/files.md.
+//
+// If another version takes over the app, EndInput returns [ErrSuperseded].
 func (a *App) EndInput(ctx context.Context) error {
 	err := ErrNotRunning
 	if p := a.process.Load(); p != nil {
-		err = a.endInput(ctx, p)
+		serving, cancel := p.queries.UntilSuperseded(ctx)
+		defer cancel()
+		err = a.endInput(serving, p)
+		if err != nil && p.queries.IsSuperseded() {
+			err = fmt.Errorf("%w: end the input in a process of that version", ErrSuperseded)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("stream: end the input: %w", err)
@@ -45,6 +53,9 @@ func (a *App) EndInput(ctx context.Context) error {
 
 func (a *App) endInput(ctx context.Context, p *process) error {
 	if err := a.awaitSources(ctx, p); err != nil {
+		return err
+	}
+	if err := a.awaitCorrections(ctx, p); err != nil {
 		return err
 	}
 	defer p.meter.EndInput()()
@@ -79,6 +90,24 @@ func (a *App) awaitSources(ctx context.Context, p *process) error {
 			return cmp.Or(ctx.Err(), ErrNotRunning)
 		}
 	}
+}
+
+// awaitCorrections waits until all of the app's tasks have corrected their outputs after a deploy.
+func (a *App) awaitCorrections(ctx context.Context, p *process) error {
+	topics := progress.NewEndOfInput(a.plan, a.cfg.AppID).Topics
+	for len(p.startup.Deployment().Backfills) > 0 {
+		s, err := p.poller.Ends(ctx, topics)
+		if a.process.Load() != p || a.State() == Stopping {
+			return cmp.Or(ctx.Err(), ErrNotRunning)
+		}
+		if err != nil || !s.HasBackfills(a.plan, a.cfg.AppID, p.startup.Deployment()) {
+			return err
+		}
+		if !pause.For(ctx, 100*time.Millisecond) {
+			return ctx.Err()
+		}
+	}
+	return nil
 }
 
 // awaitProcessed waits until the app has processed everything currently in its input topics, and has written the

@@ -1,16 +1,12 @@
 package stream
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/health/symptom"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -50,8 +46,8 @@ type Health struct {
 	CatchUp *report.CatchUp `json:"catch_up,omitempty"`
 	// Rebuild is the progress of the rebuild in which this process takes part, or nil.
 	Rebuild *report.Rebuild `json:"rebuild,omitempty"`
-	// WaitsForOthers is set while the process is waiting for another version of the program to stop. It receives no tasks
-	// until then.
+	// WaitsForOthers is set while another version of the program has all tasks. This process is either prepared to take over,
+	// or its version has been superseded.
 	WaitsForOthers bool `json:"waits_for_others,omitempty"`
 	// Paused is set between [App.Pause] and [App.Resume].
 	Paused bool `json:"paused"`
@@ -101,9 +97,9 @@ func (a *App) Live() error {
 // Ready returns nil once the process has started, which tells a rolling deploy that it can replace the next process.
 // Use it for a readiness probe.
 //
-// A process becomes ready when all its tasks are running. It also becomes ready when it is only waiting for the
-// previous version to stop, because the deploy would otherwise deadlock. If it has to rebuild stores, the rebuild
-// must first have nearly caught up.
+// A process becomes ready when all its tasks are running. A new version's process also becomes ready when it is prepared
+// to take over but its version doesn't have the majority yet, because the rollout would otherwise deadlock. It is prepared
+// once it has nearly caught up with the stores that it has to rebuild or restore.
 //
 // The process then stays ready until it stops, even during rebalances, since those affect all processes at once.
 func (a *App) Ready() error {
@@ -114,25 +110,6 @@ func (a *App) Ready() error {
 		return fmt.Errorf("stream: the app is not ready: its state is %s", state)
 	}
 	return nil
-}
-
-// publishStuckDeploy writes a note to the plan topic if this process has waited too long for another version to stop.
-// The leat command and the console can't query the process directly, because it hasn't joined the group. The note
-// expires unless it is refreshed.
-func (a *App) publishStuckDeploy(ctx context.Context, p *process) {
-	for pause.For(ctx, plantopic.StallInterval) {
-		h := a.monitor.Health()
-		i := slices.IndexFunc(h.Problems, func(p report.Problem) bool { return p.Kind == status.StuckProcess && !p.Ending })
-		if !h.WaitsForOthers || i < 0 {
-			continue
-		}
-		stalls := []plantopic.Stall{{AwaitsOthers: true, Detail: h.Problems[i].Detail}}
-		if err := plantopic.WriteStalls(ctx, p.client, a.cfg.AppID, stalls, a.cfg.tuning.Now()); err != nil && ctx.Err() == nil {
-			a.monitor.Seldom("stuck deploy", func(int) {
-				a.monitor.Log.Warn().Err(err).Msg("writing to the plan topic failed, so `leat app describe` won't show that the deploy is stuck")
-			})
-		}
-	}
 }
 
 // addHealth fills in the fields of h that the monitor doesn't track itself.
@@ -160,8 +137,10 @@ func (a *App) addWork(work *symptom.Process) {
 	if p == nil {
 		return
 	}
-	if p.rebuild != nil && !p.rebuild.supervisor.HasCaughtUp() {
-		work.Joining = false // the process hasn't asked to join yet
+	view, _ := p.member.View()
+	isRestoring := view.Census.Serving > 0 && !view.IsServing() && !p.standbys.AreWarm()
+	if isRestoring || (p.deployer.IsRebuilding() && !p.rebuild.supervisor.HasCaughtUp()) {
+		work.Joining = false // the process doesn't want any tasks yet
 	}
 	if s := a.rebuildStanding.Load(); s != nil {
 		work.Offsets.Topics = s.UpToCut(work.Offsets.Topics)

@@ -2,7 +2,10 @@ package stream_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
+	"path"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -65,19 +69,21 @@ func (c counting) plan(t *testing.T) *topology.Plan {
 	return p
 }
 
-// manifests returns what the app has written to its topic.
+// manifests returns the manifests that the app has had, oldest first.
 func (c *cluster) manifests() []string {
 	c.t.Helper()
 	var found []string
+	seen := map[string]bool{}
 	_, err := c.client.ReadToEnd(c.t.Context(), client.Partition{Topic: plan.ManifestTopicName(c.prefix + "app")}, 0, func(r *plan.Record) error {
-		if strings.HasPrefix(string(r.Key), c.prefix+"app/intent") || strings.HasPrefix(string(r.Key), c.prefix+"app/consumed/") {
+		revision := path.Dir(string(r.Key))
+		if path.Dir(revision) != c.prefix+"app/lifecycle" || seen[revision] {
 			return nil
 		}
-		if string(r.Key) != c.prefix+"app" {
-			c.t.Errorf("a record with the key %q", r.Key)
-		}
-		found = append(found, string(r.Value))
-		return nil
+		seen[revision] = true
+		var record transition.Record
+		err := json.Unmarshal(r.Value, &record)
+		found = slices.Compact(append(found, string(record.Manifest)))
+		return err
 	})
 	if err != nil {
 		c.t.Fatal(err)
@@ -408,11 +414,17 @@ func TestManifestThatCannotBeRead(t *testing.T) {
 	first := c.start(p, nil)
 	first.reach(stream.Running)
 	first.stopped()
-	c.produce(plan.ManifestTopicName(app), plan.Record{Timestamp: 1, Key: []byte(app), Value: []byte(`{"format":99,"app":"x"}`)})
-	if err := c.start(p, nil).wait(); !errors.Is(err, deploy.ErrManifest) || !strings.Contains(err.Error(), "produce the app's last plan") {
+	readable := c.lifecycle()
+	record := func(manifest []byte) {
+		if err := transition.Amend(t.Context(), plantopic.NewLog(c.client, app), c.lifecycle(), readable.Program, manifest); err != nil {
+			t.Fatal(err)
+		}
+	}
+	record([]byte(`{"format":99,"app":"x"}`))
+	if err := c.start(p, nil).wait(); !errors.Is(err, deploy.ErrManifest) || !strings.Contains(err.Error(), "version of Leat that wrote it") {
 		t.Errorf("Run returned %v", err)
 	}
-	c.produce(plan.ManifestTopicName(app), plan.Record{Timestamp: 2, Key: []byte(app), Value: []byte(c.manifests()[0])})
+	record(readable.Manifest)
 	accepted := c.start(p, nil)
 	accepted.reach(stream.Running)
 	accepted.stopped()

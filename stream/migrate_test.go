@@ -46,13 +46,12 @@ func TestRollingMigration(t *testing.T) {
 	next := c.startWaiting(after.plan(t))
 	c.produce(before.in, words(2)...)
 	got.reach(r, 2, tenWords...)
-	old.cutOff() // it loses its session, and returns when the next program has run
+	old.cutOff() // it loses its session, and returns when the next program runs
 	next.reach(stream.Running)
-	next.stopped()
 	old.cut.Store(false)
-	if err := old.wait(); err == nil || !strings.Contains(err.Error(), "has taken over the app") {
-		t.Errorf("the absent process ended with %v", err)
-	}
+	await.True(t, "the absent process is superseded", func() bool { return old.Health().WaitsForOthers })
+	old.stopped()
+	next.stopped()
 
 	app := c.start(after.plan(t), nil)
 	app.reach(stream.Running)

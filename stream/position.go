@@ -77,9 +77,23 @@ func (a *App) Await(ctx context.Context, positions ...Position) error {
 	if err != nil {
 		return err
 	}
-	err = awaitAll(ctx, p.included, positions)
+	err = p.await(ctx, positions)
 	if errors.Is(err, coalesce.ErrClosed) {
 		return ErrNotRunning
+	}
+	return err
+}
+
+// await follows positions through the topology that processes them, which changes if another version takes over.
+func (p *process) await(ctx context.Context, positions []Position) error {
+	serving, cancel := p.queries.UntilSuperseded(ctx)
+	defer cancel()
+	err := awaitAll(serving, p.included, positions)
+	if err == nil {
+		err = p.queries.AwaitHandover(ctx) // the offsets may have come from the next version
+	}
+	if p.queries.IsSuperseded() {
+		return awaitAll(ctx, p.includedBySuccessor, positions)
 	}
 	return err
 }

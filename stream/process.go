@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/assign"
@@ -25,6 +26,7 @@ import (
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream/internal/budget"
+	"github.com/leatlog/leat/stream/internal/handover"
 	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/poller"
@@ -46,6 +48,8 @@ const (
 	tidyInterval = 30 * time.Second
 	// alignmentLead is how many records, in total, a sub-topology's tasks may run ahead. See [worker.Alignment].
 	alignmentLead = 200_000
+	// commitsPerCutover is a generous estimate of how many commits in a row a rebuild needs in order to finish.
+	commitsPerCutover = 20
 	// formerTimeout is how long to wait for a sign of life from the process that last used the state directory.
 	formerTimeout = 200 * time.Millisecond
 )
@@ -53,6 +57,7 @@ const (
 // process holds the components of a running App. This file and process_topics.go wire them together, and no other code
 // knows about all of them. A component may use those listed below it, but reaches those above it only through callbacks:
 //
+//	handover   takes part in deploys
 //	query      answers queries and serves the query port
 //	included   waits until the results reflect an input position
 //	sources    copies records from external systems to topics
@@ -91,6 +96,11 @@ type process struct {
 	sources      *sources.Sources
 	included     *included.Tracker
 	queries      *query.Service
+	handover     *handover.Handover
+	// targets holds the [task.Config.Targets] of the current handover, or nil.
+	targets atomic.Pointer[plan.Offsets]
+	// includedBySuccessor replaces included while another version has taken over.
+	includedBySuccessor *included.Tracker
 	// rebuild is nil unless the process has started with stores to rebuild.
 	rebuild *rebuildRun
 	// rebuildHang is the rebuild's error if one of its workers hung and had to be abandoned.
@@ -137,7 +147,7 @@ func (a *App) closeAfter(p *process, err error) error {
 // the cluster are left to [startup.Deployer.Settle].
 func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.budget = budget.Budget(a.cfg.MemoryBytes)
-	if a.follower == nil { // a rebuild borrows its app's budget, and the app opens no store until the rebuild has stopped
+	if a.follower == nil { // a rebuild borrows its app's budget
 		p.atEnd(p.budget.Enforce(a.monitor.Log))
 	}
 	connection := a.cfg.client()
@@ -152,6 +162,9 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.topicParts = a.newTopicParts(p.client, p.poller)
 	p.atEnd(p.positions.Close)
 	p.poller.Complete = func(s *progress.Snapshot) *progress.Snapshot {
+		if a.cfg.Drain { // unlike the drain at a stop, this one has time to finish the corrections
+			return s.Correcting(a.plan, a.cfg.AppID, p.startup.Deployment())
+		}
 		return s.Backfilling(a.plan, a.cfg.AppID, p.startup.Deployment())
 	}
 	if err := p.client.Reach(ctx); err != nil {
@@ -161,6 +174,9 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 		return err
 	}
 	if err := a.prepareSchemas(ctx, true); err != nil {
+		return err
+	}
+	if err := a.finishBeforeStart(ctx, p.client); err != nil {
 		return err
 	}
 	if err := rescue.CheckStart(ctx, a.rescueProgram(p.client)); err != nil {
@@ -184,7 +200,28 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := a.openSources(ctx, p); err != nil {
 		return err
 	}
-	return a.prepareRebuild(ctx, p)
+	if err := a.prepareRebuild(ctx, p); err != nil {
+		return err
+	}
+	p.handover = handover.New(a.handoverConfig(p))
+	return nil
+}
+
+func (a *App) handoverConfig(p *process) handover.Config {
+	cfg := handover.Config{
+		Monitor: a.monitor, Member: p.member, Deployer: p.deployer, Drain: p.drain, AreWarm: p.standbys.AreWarm, CheckTopics: p.guard.Recheck,
+		Finish:     func(ctx context.Context) error { return a.finishOperation(ctx, p.client) },
+		SetTargets: p.setTargets, OrderDelay: a.cfg.OrderDelay, CommitInterval: a.cfg.CommitInterval,
+		DrainTimeout: a.cfg.tuning.StopTimeout / 2, DrainPatience: a.cfg.tuning.DrainPatience, SessionTimeout: a.cfg.SessionTimeout,
+		Patience: a.cfg.tuning.StopTimeout + commitsPerCutover*a.cfg.CommitInterval,
+	}
+	if a.entrance != nil { // the process serves HTTP requests
+		cfg.Notice = a.cfg.tuning.StopTimeout / 2
+	}
+	if p.rebuild != nil {
+		cfg.Rebuild = p.rebuild.supervisor
+	}
+	return cfg
 }
 
 func (a *App) openSources(ctx context.Context, p *process) (err error) {
@@ -268,7 +305,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	}
 	p.atEnd(p.member.Close)
 	p.standbys = standby.New(standby.Config{
-		Worker: engine, Fetcher: p.client.NewFetcher(committed), Damages: damages, Monitor: m,
+		Worker: engine, Client: p.client, Fetcher: p.client.NewFetcher(committed), Damages: damages, Monitor: m,
 		Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning.AcceptableLag, IsHalted: p.guard.IsHalted,
 	})
 	p.atEnd(p.standbys.Close)
@@ -292,10 +329,13 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	}
 	p.included = included.New(cfg.AppID, p.topics.Manifest().Flow(), p.poller.Ends)
 	p.atEnd(p.included.Close)
+	p.includedBySuccessor = included.NewRemote(p.client, cfg.AppID)
+	p.atEnd(p.includedBySuccessor.Close)
 	p.queries, err = query.Start(query.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
 		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Rebuild: a.rebuildQueries, Process: p.member.Process, Listener: cfg.tuning.QueryListener,
 		Startup: p.startup, Health: func() monitor.Health { return monitor.Health(a.Health()) }, CopyOf: p.guard.CopyOf,
+		Lifecycle: p.deployer.Lifecycle(), Program: p.deployer.Program(), Entrance: a.entrance,
 	})
 	if err != nil {
 		return err
@@ -351,7 +391,7 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
 		Now: cfg.tuning.Now, Pause: pause.For, Topics: workerTopics{&p.topicParts}, Observer: m, Failpoint: a.failpoint,
 		Hurry: p.meter.Hurry, FromReset: p.startup.FromReset, Announce: p.announce,
-		Drain: cfg.Drain, Cut: cut, Deployment: p.startup.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
+		Drain: cfg.Drain, Targets: p.currentTargets, Cut: cut, Deployment: p.startup.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
 		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning.DiskTimeout},
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),
 		CacheBytes:       func() int { return p.budget.Cache(a.plan, m.Owned()) },
@@ -383,8 +423,8 @@ func (a *App) memberConfig(p *process) member.Config {
 		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(cfg.tuning.AcceptableLag), WarmUps: cfg.tuning.WarmUps},
 		InstanceID: cfg.InstanceID, StateDir: cfg.StateDir, LivenessListen: cfg.LivenessListen, Workers: cfg.Workers,
 		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout, ExactlyOnce: cfg.Guarantee == ExactlyOnce,
-		BeforeStores: p.awaitHandover,
-		BeforeTasks:  func(ctx context.Context) error { return a.prepareSchemas(ctx, false) },
+		Lifecycle: p.deployer.Lifecycle(), Program: p.deployer.Program(), IsRebuilding: p.deployer.IsRebuilding,
+		BeforeTasks: func(ctx context.Context) error { return a.prepareSchemas(ctx, false) },
 	}
 }
 
@@ -401,6 +441,38 @@ func (p *process) whenSettled(run func(context.Context)) func(context.Context) {
 func (p *process) restWorkers() {
 	for _, r := range p.runners {
 		defer r.Rest()()
+	}
+}
+
+// beginDrain makes the process continue as if Config.Drain were set, except that it doesn't stop afterwards.
+func (p *process) beginDrain() {
+	defer p.meter.BeginDrain()
+	for _, r := range p.runners {
+		defer r.BeginDrain()()
+	}
+}
+
+func (p *process) currentTargets() plan.Offsets {
+	if targets := p.targets.Load(); targets != nil {
+		return *targets
+	}
+	return nil
+}
+
+func (p *process) setTargets(targets plan.Offsets) {
+	before := p.currentTargets()
+	p.targets.Store(&targets)
+	if targets.Exceeds(before) {
+		p.wakeWorkers()
+	}
+}
+
+// endDrain undoes beginDrain. All tasks must be closed.
+func (p *process) endDrain() {
+	p.targets.Store(nil)
+	p.meter.EndDrain()
+	for _, r := range p.runners {
+		r.EndDrain()
 	}
 }
 
@@ -430,6 +502,8 @@ func (p *process) wakeWorkers() {
 // tidy periodically purges old records from internal topics, until ctx is done.
 func (p *process) tidy(ctx context.Context) {
 	for pause.For(ctx, tidyInterval) {
-		p.purger.Purge(ctx)
+		if view, _ := p.member.View(); view.Census.Admits(p.deployer.Program()) { // the next generation may replace the topics
+			p.purger.Purge(ctx)
+		}
 	}
 }

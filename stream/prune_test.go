@@ -2,7 +2,6 @@ package stream_test
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -10,9 +9,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -80,23 +78,22 @@ func TestPruneDuringARollback(t *testing.T) {
 
 	run(with)
 	run(without)
-	if report := must(pruneWith("announcing a prune", func() { run(with) }))(t); len(report.Deleted) > 0 {
+	if report := must(pruneWith("prune: committing", func() { run(with) }))(t); len(report.Deleted) > 0 {
 		t.Fatalf("the rollback came first, but the prune has deleted %q", report.Deleted)
 	}
 
 	run(without)
-	compared := must(c.client.ListOffset(ctx, client.Partition{Topic: plan.ManifestTopicName(c.prefix + "app")}, client.LatestOffset))(t)
-	if _, err := pruneWith("deleting unused topics", interrupt); err == nil {
+	if _, err := pruneWith("prune: deleting topics", interrupt); err == nil {
 		t.Fatal("the interrupted prune has succeeded")
 	}
-	if err := c.start(with, nil).wait(); !errors.Is(err, plantopic.ErrPruning) {
-		t.Fatalf("the prune came first, and the rollback returns %v", err)
-	}
+	name := c.prefix + "app-spread-repartition"
+	doomed := must(c.client.Topics(t.Context(), name))(t)[name]
 	run(without)
-	must(admin.Prune(t.Context(), c.appConfig(), admin.PruneOptions{}))(t)
-	manifest := deploy.NewManifest(plan.Open(with), c.prefix+"app", nil)
-	if err := plantopic.CheckNotPrunedSince(t.Context(), c.client, manifest, compared); !errors.Is(err, plantopic.ErrPruning) {
-		t.Errorf("a rollback that has compared its plan before the prune gets %v", err)
+	if h := must(plantopic.ReadHistory(t.Context(), c.client, c.prefix+"app"))(t); h.Unfinished.Kind != transition.Prune {
+		t.Error("the current version has finished the prune, although it may lack the permission")
 	}
 	run(with)
+	if now := must(c.client.Topics(t.Context(), name))(t)[name]; now.ID == doomed.ID {
+		t.Error("the prune came first, but the rollback uses its topic")
+	}
 }

@@ -30,9 +30,18 @@ var (
 	// ErrNotOwner is returned if another process owns the key and can't be asked, because the query uses [Here] or the
 	// owner has no query port. The error wraps a [*report.NotOwnerError].
 	ErrNotOwner = report.ErrNotOwner
+	// ErrSuperseded is returned during a rolling deploy if a newer version has taken over, and this program can't read that
+	// version's store. Respond with status 503, so that the client tries another process. Package program avoids this error
+	// by forwarding requests to the newer version.
+	ErrSuperseded = query.ErrSuperseded
 	// ErrStale is returned, along with the context's error, if the store didn't catch up to [MaxStaleness] in time.
 	ErrStale error = query.ErrStale
 )
+
+func init() {
+	query.Of = func(app any) *query.Service { return app.(*App).queries() }
+	query.SetEntrance = func(app any, entrance func() (query.Entrance, error)) { app.(*App).entrance = entrance }
+}
 
 // Entry is a key-value pair read from a store.
 type Entry[K, V any] struct {

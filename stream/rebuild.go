@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -14,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/cutover"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/state/badger"
+	"github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/runner"
@@ -32,8 +33,6 @@ type rebuildRun struct {
 	log        zerolog.Logger
 	// earlier lists the IDs of rebuilds that existed before the cutover. They are all obsolete once it completes.
 	earlier []string
-	// handedOver is closed by [App.handOver].
-	handedOver chan struct{}
 }
 
 // prepareRebuild sets p.rebuild if the deploy needs a rebuild.
@@ -43,7 +42,9 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	pruned := cut.Plan(a.plan, a.cfg.AppID, pending, p.topics.Layout().Partitions)
-	follower := rebuild.New(rebuild.Config{Client: p.client, Serving: serving, Rebuild: pending, Plan: pruned, IdleTimeout: a.cfg.IdleTimeout})
+	follower := rebuild.New(rebuild.Config{
+		Client: p.client, Lifecycle: p.deployer.Lifecycle(), Serving: serving, Rebuild: pending, Plan: pruned, IdleTimeout: a.cfg.IdleTimeout,
+	})
 	earlier, err := rebuild.List(ctx, p.client, a.cfg.AppID)
 	if err != nil {
 		return err
@@ -59,12 +60,10 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	r := &rebuildRun{app: app, stores: pending.Stores, earlier: append(earlier, pending.ID)}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.supervisor = cutover.NewSupervisor(cutover.Config{
-		Follower: follower, Checker: p.deployer.Checker(), Log: r.log, Stores: pending.Stores, Stages: len(app.plan.SubTopologies),
+		Follower: follower, Log: r.log, Stores: pending.Stores, Stages: len(app.plan.SubTopologies),
 		Wake: r.wake, Publish: app.rebuildStanding.Store,
 	})
-	r.handedOver = make(chan struct{})
 	p.rebuild = r
-	p.deployer.AwaitRebuild = r.supervisor.AwaitComplete
 	return nil
 }
 
@@ -81,6 +80,7 @@ func (a *App) rebuildConfig(id string) Config {
 	cfg.OnState = nil
 	cfg.OnRestore = nil
 	cfg.Stores = nil
+	cfg.MemoryBytes = max(budget.Smallest, cfg.MemoryBytes/2) // the rest is for the stores that the app restores meanwhile
 	if cfg.StateDir != "" {
 		cfg.StateDir = filepath.Join(cfg.StateDir, rebuildDirectory, id)
 	}
@@ -113,7 +113,6 @@ func (a *App) runRebuild(ctx context.Context, p *process) {
 	if !p.startup.AwaitSettled(ctx) {
 		return
 	}
-	a.handOver(ctx, p)
 	for wait := rebuild.PollInterval; ; wait *= 2 {
 		err := a.removeRebuilds(ctx, p)
 		if err == nil || !pause.For(ctx, wait) {
@@ -159,12 +158,19 @@ func (a *App) rebuildQueries(store string) *query.Service {
 	return p.rebuild.app.queries()
 }
 
-// awaitCatchUp waits until the process may join its group, and reports whether that happened before ctx ended.
-func (p *process) awaitCatchUp(ctx context.Context) bool {
-	if p.rebuild == nil {
-		return true
+// awaitChangelogs waits until the rebuild has created its changelogs, which the app's standbys will follow. It reports
+// whether that happened before ctx ended.
+func (r *rebuildRun) awaitChangelogs(ctx context.Context) bool {
+	const interval = 20 * time.Millisecond
+	for !r.supervisor.HasCaughtUp() {
+		if p := r.app.process.Load(); p != nil && p.startup.IsSettled() {
+			break
+		}
+		if !pause.For(ctx, interval) {
+			return false
+		}
 	}
-	return p.rebuild.supervisor.AwaitCatchUp(ctx)
+	return true
 }
 
 // run runs the rebuild until the serving program has been replaced, or until ctx ends.
@@ -190,39 +196,5 @@ func (r *rebuildRun) run(ctx context.Context) (result error) {
 func (r *rebuildRun) wake() {
 	if p := r.app.process.Load(); p != nil {
 		p.wakeWorkers()
-	}
-}
-
-// awaitHandover waits until the process's rebuild, if it has one, has released its memory and its files.
-func (p *process) awaitHandover(ctx context.Context) error {
-	if p.rebuild == nil {
-		return nil
-	}
-	select {
-	case <-p.rebuild.handedOver:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// handOver moves a stopped rebuild's store files into place, and then lets the app open its stores.
-func (a *App) handOver(ctx context.Context, p *process) {
-	if p.rebuild == nil {
-		return
-	}
-	defer close(p.rebuild.handedOver)
-	disk, isOnDisk := p.disk.(*badger.Backend)
-	if !isOnDisk || a.cfg.Stores != nil {
-		return
-	}
-	scratch := p.rebuild.app
-	files := cutover.Files{
-		Adopter:    cutover.App{ID: a.cfg.AppID, Plan: p.topics.Plan(), StateDir: a.cfg.StateDir},
-		Rebuild:    cutover.App{ID: scratch.cfg.AppID, Plan: scratch.plan, StateDir: scratch.cfg.StateDir},
-		Deployment: p.startup.Deployment, IDs: p.topicIDs, Held: disk.Held,
-	}
-	if err := files.Move(ctx, p.topics.Layout().Tasks); err != nil && ctx.Err() == nil {
-		p.rebuild.log.Warn().Err(err).Msg("could not reuse local files; the tasks will restore those stores from their changelogs")
 	}
 }

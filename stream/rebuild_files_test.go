@@ -7,7 +7,8 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-func TestCutoverReusesLocalStores(t *testing.T) {
+// The rebuilt store comes from its changelog, but the store that it replaces is already on the disk.
+func TestCutoverReusesThePreviousStore(t *testing.T) {
 	r := newRebuilding(t)
 	r.produce(r.in, keyed(0, 1000)...)
 	r.produce(r.in, row("k", "a", 2000), row("k", "x", 2001), row("k", "y", 2002))
@@ -16,7 +17,7 @@ func TestCutoverReusesLocalStores(t *testing.T) {
 		cfg.StateDir = dir
 		cfg.OnRestore = func(p report.RestoreProgress) {
 			const markers = 10 // transaction markers can follow a checkpoint
-			if p.Total > markers {
+			if p.Store != "all" && p.Total > markers {
 				t.Errorf("task %s restores %d offsets of store %q", p.Task, p.Total, p.Store)
 			}
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -253,34 +252,6 @@ func TestCorrectionsSurviveAKill(t *testing.T) {
 	r.expect(r.rows, strings.Join(want, " "))
 }
 
-// A suspended process records its plan, although the previous program has processed another record meanwhile.
-func TestLateCutoverIsRebuiltAgain(t *testing.T) {
-	r := newRebuilding(t)
-	app := r.prefix + "app"
-	readManifest := func() []byte { return must(must(plantopic.ReadManifest(t.Context(), r.client, app))(t).Encode())(t) }
-	writeManifest := func(encoded []byte) {
-		if err := plantopic.Write(t.Context(), r.client, app, app, encoded, time.Now()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	r.produce(r.in, row("k", "a", 1), row("k", "x", 2))
-	r.run(r.concatenating(1, "y"))
-	before := readManifest()
-	offsets := must(r.client.CommittedOffsets(t.Context(), app, nil))(t)
-	r.run(r.concatenating(2, "x"))
-	adopted := readManifest()
-
-	writeManifest(before)
-	if err := r.client.CommitOffsets(t.Context(), app, offsets); err != nil {
-		t.Fatal(err)
-	}
-	r.produce(r.in, row("k", "b", 3))
-	r.run(r.concatenating(1, "y"))
-	writeManifest(adopted)
-	r.run(r.concatenating(2, "x"))
-	r.awaitRows(r.rows, map[string]string{"k": "ab"})
-}
-
 func TestVersionBeforeAnOutputWritesAllRows(t *testing.T) {
 	r := newRebuilding(t)
 	program := func(version int, f func(string) string) *topology.Plan {
@@ -389,39 +360,6 @@ func TestFirstStoreOfAnAppIncludesThePast(t *testing.T) {
 	r.run(r.concatenating(1, "x"))
 	r.expect(r.rows, "k=ab")
 	r.expect(r.events, "k=a k=b")
-}
-
-func TestRebuildIsRefusedWhileDeadLettersWait(t *testing.T) {
-	r := newRebuilding(t)
-	program := func(version int, bad string) *topology.Plan {
-		return planOf(t, func(from func(string) texts) {
-			check := func(record *topology.Record[string, string]) (bool, error) {
-				if strings.Contains(bad, record.Value) {
-					return false, strconv.ErrSyntax
-				}
-				return true, nil
-			}
-			from(r.in).FilterRecord(check, topology.Version(version), topology.OnError(topology.DeadLetter(r.events))).
-				GroupByKey().Reduce("all", concatenate).To(textTopic(r.rows))
-		})
-	}
-	r.produce(r.in, row("k", "x", 1), row("k", "y", 2), row("k", "a", 3))
-	r.run(program(1, "xy"))
-	r.expect(r.events, "k=x k=y")
-	r.refusal(program(2, "y"), "--discard")
-	must(admin.Redrive(t.Context(), r.appConfig(), r.events, admin.RedriveOptions{Discard: true}))(t)
-	r.run(program(2, "y"))
-	r.expect(r.rows, "k=a k=xa")
-	r.expect(r.events, "")
-
-	// A process that is already ready must fail while the previous version still runs.
-	r.start(program(2, "y"), nil).reach(stream.Running)
-	next := r.start(program(3, ""), nil)
-	r.awaitReady(next)
-	r.produce(r.in, row("k", "y", 4))
-	if err := next.wait(); !strings.Contains(fmt.Sprint(err), "dead letters are waiting") {
-		t.Fatalf("the process has ended with %v", err)
-	}
 }
 
 func TestRebuildIsRefusedIfTheInputsDoNotExplainAStore(t *testing.T) {
@@ -589,12 +527,9 @@ func TestCorrectionsPassSuppress(t *testing.T) {
 
 func TestRebuildReplacesAStuckRepartition(t *testing.T) {
 	r := newRebuilding(t)
-	program := func(grouping string, f func(all, next string) string, dropped ...string) *topology.Plan {
+	program := func(grouping string, f func(all, next string) string) *topology.Plan {
 		top := topology.New()
 		top.From(textTopic(r.in)).GroupBy(grouping, everything).Aggregate("all", f).To(textTopic(r.rows))
-		for _, name := range dropped {
-			top.Dropped(name)
-		}
 		return must(top.Build())(t)
 	}
 	r.produce(r.in, row("k", "a", 1))
@@ -604,8 +539,7 @@ func TestRebuildReplacesAStuckRepartition(t *testing.T) {
 	if stuck.wait() == nil {
 		t.Fatal("the first program hasn't failed")
 	}
-	r.refusal(program("second", concatenate), `t.Dropped("first")`)
-	r.run(program("second", concatenate, "first"))
+	r.run(program("second", concatenate))
 	r.expect(r.rows, "all=a")
 }
 

@@ -21,7 +21,7 @@ import (
 )
 
 // After a reset, every process starts with empty state, even if it was offline and still has state on disk. If the
-// reset is interrupted at any step, the app refuses to start until the reset is repeated.
+// reset is interrupted at any step, repeating it is enough.
 func TestReset(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -39,7 +39,7 @@ func TestReset(t *testing.T) {
 	}
 	r := c.reader(out)
 	mine, other := t.TempDir(), t.TempDir()
-	deleted := 4 // the last is the redrive topic
+	deleted := 3 // the last is the redrive topic
 	for interrupted, steps := true, 1; interrupted; steps += slow.Size(100, 1) {
 		app := c.start(p, onDisk(mine))
 		got := newCounts()
@@ -60,14 +60,11 @@ func TestReset(t *testing.T) {
 			t.Fatal("the reset was not interrupted")
 		}
 		if interrupted {
-			if err := c.start(p, onDisk(mine)).wait(); err == nil || !strings.Contains(err.Error(), "leat app reset") {
-				t.Fatalf("after %d steps the app ended with %v", steps, err)
-			}
 			if _, err := admin.Reset(t.Context(), cfg, admin.ResetOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		deleted = 3
+		deleted = 2
 		// Another process has the app's new life to itself for a while.
 		app = c.start(p, onDisk(other))
 		got = newCounts()
@@ -113,7 +110,7 @@ func interruptReset(t *testing.T, cfg stream.Config, options admin.ResetOptions,
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	cfg.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
-		if message == "finished a step of the reset" {
+		if strings.HasPrefix(message, "reset: ") {
 			steps--
 			if steps == 0 {
 				cancel()
@@ -213,7 +210,7 @@ func TestRepeatedResetStillReadsWhatFedTheState(t *testing.T) {
 	c.awaitOffset(stored, 3)
 	app.stopped()
 	options := admin.ResetOptions{Offset: 2}
-	for steps := 1; steps <= 6; steps++ {
+	for steps := 1; steps <= 9; steps++ {
 		interruptReset(t, c.appConfig(), options, steps)
 	}
 	if a, b := c.committedOffset(counted), c.committedOffset(stored); a != 0 || b != 0 {

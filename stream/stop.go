@@ -2,39 +2,34 @@ package stream
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/drain"
-	"github.com/leatlog/leat/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/internal/pause"
 )
 
 // An app's last process drains on a clean shutdown, because the next version may remove an operator that still has
-// records in flight. The process stays in the group while it drains, so a waiting successor can't start.
+// records in flight. If that version is already waiting, its handover includes the drain instead.
 //
 // Correctness doesn't depend on this drain. Unfinished records stay where they are, and a successor that can't
 // process them refuses to start. So one rule covers failing operators, hung calls and an unreachable cluster: give up
-// as soon as the drain stops making progress. But if a rebuild is waiting to take over, giving up would cause an outage,
-// so the process uses all the time that it has.
+// as soon as the drain stops making progress.
 
 // stopDrainInterval is how long the tasks run between checks for records in flight.
 const stopDrainInterval = 50 * time.Millisecond
 
-// drainAtStop finishes the records in flight if this is the app's last process. It returns an error only if the app
-// fails meanwhile.
+// drainAtStop takes part in a handover, or finishes the records in flight if this is the app's last process. It returns
+// an error only if the app fails meanwhile.
 func (a *App) drainAtStop(p *process) error {
 	if !p.startup.IsSettled() || a.cfg.Drain || p.guard.IsHalted() {
 		return nil
 	}
-	ctx, giveUp := context.WithTimeout(context.Background(), a.cfg.tuning.StopTimeout/2)
+	ctx, giveUp := context.WithTimeout(context.Background(), a.cfg.tuning.StopTimeout)
 	defer giveUp()
-	d := &stopDrain{app: a, process: p, stalled: time.AfterFunc(a.cfg.tuning.DrainPatience, giveUp)}
-	defer d.stalled.Stop()
-
+	d := &stopDrain{app: a, process: p}
 	ended := make(chan error)
 	go func() { ended <- d.run(ctx) }()
 	select {
@@ -57,8 +52,6 @@ type stopDrain struct {
 	process *process
 	// stalled aborts the drain when it fires. Any progress resets the timer.
 	stalled *time.Timer
-	// hasSuccessor is set if a rebuild is running. The timer is then off.
-	hasSuccessor bool
 	// inFlight and restored are the latest measurements of progress.
 	inFlight drain.InFlight
 	restored int64
@@ -69,32 +62,20 @@ type stopDrain struct {
 // run drains until this process has nothing left to finish. It may leave the workers paused.
 func (d *stopDrain) run(ctx context.Context) error {
 	p := d.process
-	rebuilds, err := rebuild.Running(ctx, p.client, d.app.cfg.AppID, p.deployer.Checker().AdoptedRebuilds())
-	if err != nil {
-		d.app.monitor.Log.Debug().Err(err).Msg("could not look for a rebuild; stopping as if there were none")
-	}
-	d.hasSuccessor = len(rebuilds) > 0
-	canDrain := len(p.topics.Manifest().DrainablePlaces()) > 0
-	switch {
-	case d.hasSuccessor:
-		d.stalled.Stop()
-	case canDrain:
-		d.stalled.Reset(d.app.cfg.tuning.DrainPatience)
-	default:
+	if !p.handover.BeforeStop(ctx) || len(p.topics.Manifest().DrainablePlaces()) == 0 {
 		return nil
 	}
+	ctx, giveUp := context.WithTimeout(ctx, d.app.cfg.tuning.StopTimeout/2)
+	defer giveUp()
+	d.stalled = time.AfterFunc(d.app.cfg.tuning.DrainPatience, giveUp)
+	defer d.stalled.Stop()
 	isLast, err := p.member.AwaitLast(ctx, d.app.cfg.tuning.Now())
 	if err != nil || !isLast {
 		return err
 	}
-	for _, rebuildApp := range rebuilds {
-		if err := d.finishBacklog(ctx, rebuildApp); err != nil {
-			d.app.monitor.Log.Warn().Err(err).Msg("the app stops without catching up; if the next version refuses to start, start this one again")
-		}
-	}
 	sinks := p.topics.Manifest().SinkTopics()
 	needsTasks := func(place deploy.Place) bool { return !slices.Contains(sinks, place.Topic) }
-	for canDrain && !d.app.isPaused() {
+	for !d.app.isPaused() {
 		if err := d.measure(ctx); err != nil || len(d.inFlight.Places) == 0 {
 			return err
 		}
@@ -115,32 +96,18 @@ func (d *stopDrain) run(ctx context.Context) error {
 	return nil
 }
 
-// finishBacklog spends up to a third of the drain's time on unread input, if a rebuild needs all partitions to stop at
-// about the same event time. See [deploy.Skew].
-func (d *stopDrain) finishBacklog(ctx context.Context, rebuildApp string) error {
-	p := d.process
-	if isAwaited, err := rebuild.AwaitsCatchUp(ctx, p.client, rebuildApp); err != nil || !isAwaited {
-		return err
-	}
-	deadline, _ := ctx.Deadline()
-	if d.app.isPaused() || !p.backlog.Finish(ctx, time.Until(deadline)/3) {
-		return errors.New("the app is paused or too far behind")
-	}
-	return rebuild.ConfirmCatchUp(ctx, p.client, rebuildApp)
-}
-
 // measure looks for records in flight. It first pauses the workers and commits, so that the result stays true.
 func (d *stopDrain) measure(ctx context.Context) error {
 	if err := awaitWorkers(ctx, d.process.restWorkers); err != nil {
 		return err
 	}
-	inFlight, err := d.process.drain.InFlight(ctx)
+	inFlight, err := d.process.drain.InFlight(ctx, d.process.topics.Manifest().DrainablePlaces())
 	if err != nil {
 		return err
 	}
 	restored := d.app.monitor.RestoredOffsets()
 	hasProgressed := inFlight.Progress != d.inFlight.Progress || restored != d.restored
-	if hasProgressed && !d.hasSuccessor {
+	if hasProgressed {
 		d.stalled.Reset(d.app.cfg.tuning.DrainPatience)
 	}
 	d.inFlight = inFlight
@@ -155,12 +122,9 @@ func (d *stopDrain) resume(ctx context.Context) error {
 		d.begun = true
 		d.app.monitor.Log.Info().Str("waiting", fmt.Sprint(d.inFlight.Places)).Msg("draining the app before it stops")
 		p.member.Stopping() // a process that joins now wouldn't drain, so it must not take any of the tasks
-		for _, r := range p.runners {
-			if err := awaitWorkers(ctx, r.BeginDrain()); err != nil {
-				return err
-			}
+		if err := awaitWorkers(ctx, p.beginDrain); err != nil {
+			return err
 		}
-		p.meter.BeginDrain()
 	}
 	d.app.applyPause()
 	return nil

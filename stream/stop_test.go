@@ -7,9 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/testhook"
@@ -67,11 +66,7 @@ func testRemovalOfRepartition(t *testing.T, stopFirst func(*running)) {
 	after := planOf(t, func(from func(string) texts) { from(in).To(textTopic(out)) })
 	releases := func(cfg *stream.Config) {
 		drainsPatiently(cfg)
-		cfg.Logger = cfg.Logger.Level(zerolog.InfoLevel).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, text string) {
-			if text == "draining the app before it stops" {
-				draining.Store(true)
-			}
-		}))
+		onLog("draining the app", func() { draining.Store(true) })(cfg)
 	}
 	first, second := c.start(before, releases), c.start(before, releases)
 	awaitSharing(t, first, second)
@@ -107,25 +102,10 @@ func testRemovalOfRepartition(t *testing.T, stopFirst func(*running)) {
 	}
 }
 
-// Static members keep their tasks when they stop, so none of them drains. The refusal has to come while they still run.
-func TestStaticMembersPromiseNoDrain(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t)
-	in := c.topic("in", 2)
-	static := func(id string) *running {
-		return c.start(moving[string](t, in), func(cfg *stream.Config) { cfg.InstanceID = id })
-	}
-	awaitSharing(t, static("a"), static("b"))
-	after := planOf(t, func(from func(string) texts) { from(in) })
-	if got := c.losses(after, "the app is running"); !slices.Equal(got, []string{"moved"}) {
-		t.Errorf("the plan is refused for %q", got)
-	}
-}
-
 // One producer is an hour behind the other. A drain up to the latest event time would have to read its records for an hour.
 func TestDrainEndsAlthoughAProducerIsLate(t *testing.T) {
 	r := newRebuilding(t)
-	program := r.trailing()
+	program := r.trailing(1)
 	r.produce(r.in, row("0", "punctual", minute(60)))
 	app := r.start(program, drainsPatiently)
 	r.awaitRows(r.rows, map[string]string{"all": "punctual"})
@@ -141,6 +121,10 @@ func TestDrainEndsAlthoughAProducerIsLate(t *testing.T) {
 	writeUntil("late records are flowing", func() bool { return len(want) > 30 })
 	app.stop()
 	writeUntil("the app has drained", func() bool { return app.State() == stream.Stopped })
-	r.run(r.trailing(r.events)) // this deploy is refused if records are in flight
+	manifest := must(plantopic.ReadManifest(t.Context(), r.client, r.prefix+"app"))(t)
+	if waiting := must(plantopic.Waiting(t.Context(), r.client, manifest.App, manifest.Places()))(t); len(waiting) > 0 {
+		t.Fatalf("the drain has left records in %v", waiting)
+	}
+	r.run(program)
 	r.awaitRows(r.rows, map[string]string{"all": want})
 }

@@ -206,11 +206,13 @@ func TestPartialAggregatesOfAFormerProgram(t *testing.T) {
 	d.send("words", rec("", "az", 20))
 	d.commit()
 	d.expect("totals: a=az @20", "counts: a=#3 @20")
-	if !refused(extended) {
-		t.Error("a second aggregation changes the structure, but may start before the topic is empty")
+	if refused(extended) {
+		t.Error("a program that can merge the partial aggregates must wait until the topic is empty")
 	}
 
-	replaced := program(func(g *topology.Grouped[string, string]) { g.Reduce("all", join).To(totals) })
+	replaced := program(func(g *topology.Grouped[string, string]) {
+		g.Aggregate("n", func(n int64, _ string) int64 { return n + 1 }, topology.Migrate(2, func(n int64) int64 { return n })).To(counts)
+	})
 	if !refused(replaced) {
 		t.Error("a program that cannot merge the partial aggregates may start before the topic is empty")
 	}

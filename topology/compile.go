@@ -193,6 +193,7 @@ func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator
 	o.WithHistory = n.WithHistory
 	o.AppendOnly = n.AppendOnly
 	o.SkipsUpdates = n.SkipsUpdates
+	o.Mergeable = n.Mergeable
 	o.HasDeadLetters = n.DeadLetter != ""
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)

@@ -97,10 +97,10 @@ func TestPlaceMustBeEmptyIfAnOperatorMovesAcrossIt(t *testing.T) {
 		share             bool // the two programs have the same structure
 	}{
 		{"to:a repartition:r to:b", "repartition:r to:a to:b", "r", false},
-		{"count repartition:r to:b", "repartition:r count to:b", "by-value r", false},
+		{"count repartition:r to:b", "repartition:r count to:b", "r", false},
 		{"repartition:r repartition:q to:a", "repartition:q repartition:r to:a", "q r", false},
 		{"call key repartition:r to:a", "key repartition:r call to:a", "r call", false},
-		{"call key repartition:r to:a", "key call repartition:r to:a", "r call", false},
+		{"call key repartition:r to:a", "key call repartition:r to:a", "call", false},
 		{"filter repartition:r to:a", "repartition:r filter to:a", "r", false},
 		{"named:x repartition:r named:y to:a", "named:y repartition:r named:x to:a", "r", false},
 		{"filter to:a branch repartition:r to:a", "branch repartition:r to:a filter to:a", "r", false},
@@ -111,16 +111,17 @@ func TestPlaceMustBeEmptyIfAnOperatorMovesAcrossIt(t *testing.T) {
 		{"mapped-suppress to:a", "suppress map to:a", "suppress", false},
 		{"filter call to:a", "call map to:a", "call", false},
 		{"call to:a from:x repartition:r to:b", "repartition:r to:a from:x call to:b", "r call", false},
-		{"repartition:r to:a", "repartition:r filter to:a to:b", "r", false},
 		{"filter repartition:r last to:a", "repartition:r last filter to:a", "r", false},
-		{"filter repartition:r to:a", "filter to:b branch filter repartition:r map to:a", "r", false},
-		{"merge:x repartition:r to:a", "repartition:r to:a", "r", false},
 
 		{"repartition:r to:a", "repartition:r filter to:a", "", false},
+		{"repartition:r to:a", "repartition:r filter to:a to:b", "", false},
+		{"filter repartition:r to:a", "filter to:b branch filter repartition:r map to:a", "", false},
+		{"merge:x repartition:r to:a", "repartition:r to:a", "", false},
 		{"repartition:r filter to:a", "filter repartition:r filter to:a", "", true},
 		{"filter key repartition:r to:a", "key filter repartition:r to:a", "", true},
 		{"to:a hourly to:b", "to:a hourly to:a to:b", "", false},
 		{"filter hourly to:a", "hourly filter to:a", "", true},
+		{"call to:a", "count call to:a to:b", "", false},
 		{"peek call to:a", "call peek to:a", "", true},
 	} {
 		one, other := chainOf(t, c.one), chainOf(t, c.other)
@@ -139,7 +140,7 @@ func TestPlaceMustBeEmptyIfAnOperatorMovesAcrossIt(t *testing.T) {
 // that are too new.
 func TestPlacesInFrontOfANewCopyOfATableMustBeEmpty(t *testing.T) {
 	old := chainOf(t, "lookup:first key repartition:r call repartition:later to:a")
-	if got := placesToDrain(old, chainOf(t, "lookup:first key repartition:r call lookup:second repartition:later to:a")); got != "later r call" {
+	if got := placesToDrain(old, chainOf(t, "lookup:first key repartition:r call lookup:second repartition:later to:a")); got != "r call" {
 		t.Errorf("drain %q", got)
 	}
 	if got := placesToDrain(old, chainOf(t, "lookup:first lookup:second key repartition:r call repartition:later to:a")); got != "" {

@@ -106,8 +106,16 @@ func (c decisionCase) compare(t *testing.T, next release) *deploy.Comparison {
 	if c.past != nil {
 		c.past(running)
 	}
+	encoded, err := running.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	stored, err := deploy.DecodeManifest(encoded)
+	if err != nil || stored.Structure() != running.Structure() {
+		t.Fatalf("the manifest doesn't survive its encoding: %v", err)
+	}
 	next.isNext = true
-	return deploy.NewComparison(running, manifest(next), historyOf(running))
+	return deploy.NewComparison(stored, manifest(next), historyOf(running))
 }
 
 func (c decisionCase) run(t *testing.T) {
@@ -228,7 +236,9 @@ var obstacles = map[string]decisionCase{
 		r.read(changed(r, "in", "other")).GroupByKey().Count("n", advised[topology.TableOption](r, r.version, topology.Migrate(2, keepCount)))
 	}},
 	"a removed topic": {want: "refuse n", why: "removed or recreated topic gone", program: func(r release) { r.count(r.read("in")) },
-		past: func(m *deploy.Manifest) { m.Stores[0].FormerInputs = []string{"gone"} }},
+		past: func(m *deploy.Manifest) {
+			m.Entries = []deploy.Entry{{Place: "store n", MissedUntil: plan.NoTime, Ranges: []deploy.Range{{Topic: "gone", Until: deploy.UnknownCut}}}}
+		}},
 	"a foreign-key join's sides are swapped": {
 		want: "keep a, keep b, rebuild n, rebuild n-foreign-keys, rebuild n-origins, rebuild n-subscriptions",
 		program: func(r release) {
@@ -244,7 +254,7 @@ var obstacles = map[string]decisionCase{
 	}},
 	"a store upstream has started from now": {want: "refuse n, keep rows", why: "lacks its earlier records", advice: "raise the version of that store",
 		program: func(r release) { r.count(r.read("in").ToTable("rows", topology.Version(advised(r, 1, 2))).Stream()) },
-		past:    func(m *deploy.Manifest) { m.Starts = []deploy.Start{{Place: "store rows", Time: 1}} }},
+		past:    func(m *deploy.Manifest) { m.Entries = []deploy.Entry{{Place: "store rows", MissedUntil: 1}} }},
 	"tasks with more partitions": {want: "refuse n", why: "different partition counts", program: func(r release) {
 		s := r.read("in")
 		s.Merge(r.read("wide")).To(r.output())

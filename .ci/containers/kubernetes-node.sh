@@ -93,7 +93,7 @@ start_control_plane() {
   await kubectl get --raw /readyz
   daemon kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
     --service-account-private-key-file "$key" --node-monitor-grace-period 10m --flex-volume-plugin-dir /var/lib/volume-plugins \
-    --controllers statefulset,serviceaccount,endpointslice,persistentvolume-binder,pvc-protection,pv-protection,disruption,nodelifecycle
+    --controllers deployment,replicaset,statefulset,serviceaccount,endpointslice,persistentvolume-binder,pvc-protection,pv-protection,disruption,nodelifecycle
   daemon kube-scheduler --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0
 }
 

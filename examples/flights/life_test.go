@@ -85,7 +85,7 @@ func (l *life) rescale() {
 	if status, log := l.try("killed-in-rescale", "--rescale", "12"); status != -1 {
 		l.t.Fatalf("the program was not killed in its rescale, but ended with status %d:\n%s", status, log)
 	}
-	if status, log := l.try("current"); status != 1 || !strings.Contains(log, "a rescale of the app is not complete") {
+	if status, log := l.try("current", "--plan"); status == 0 || !strings.Contains(log, "a rescale of the app is not complete") {
 		l.t.Fatalf("in the middle of a rescale, the program ended with status %d:\n%s", status, log)
 	}
 	before := l.departures()

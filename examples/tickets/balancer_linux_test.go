@@ -23,6 +23,11 @@ type balancer struct {
 
 	// cutShort counts the saga waits that were interrupted by a stopping process.
 	requests, cutShort atomic.Int64
+	// While expectsOutage is set, failed requests are only counted, and their callers repeat them.
+	expectsOutage atomic.Bool
+	failures      atomic.Int64
+	// pace is each caller's pause before a request.
+	pace time.Duration
 }
 
 func (b *balancer) add(address string) {
@@ -45,6 +50,7 @@ func (b *balancer) addresses() []string {
 
 // call sends a request with a deadline of 30 seconds. served is false if no process is ready, as during the rescale.
 func (b *balancer) call(line, id, body string) (status int, answer string, served bool) {
+	time.Sleep(b.pace)
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(b.t.Context(), 30*time.Second)
 	defer cancel()
@@ -59,6 +65,10 @@ func (b *balancer) call(line, id, body string) (status int, answer string, serve
 		return 0, "", false
 	}
 	b.requests.Add(1)
+	if isTemporary(status) && b.expectsOutage.Load() {
+		b.failures.Add(1)
+		return 0, "", false
+	}
 	if took := time.Since(began); took > 5*time.Second {
 		b.t.Logf("%s %s took %v", began.Format(time.TimeOnly), line, took.Round(time.Second))
 	}
@@ -86,7 +96,7 @@ func (b *balancer) forward(ctx context.Context, line, id, body string) (address 
 		},
 	})
 	status, answer = request(ctx, address, line, id, body)
-	if attempts > 1 {
+	if attempts > 1 && !b.expectsOutage.Load() {
 		b.t.Errorf("%s at %s: the connection broke, and net/http repeated the request", line, address)
 	}
 	return address, status, answer

@@ -33,7 +33,7 @@ func (l *life) call(line, id, body string) (status int, answer string) {
 		status, answer = request(attempt, l.anyAddress(), line, id, body)
 		cancel()
 		switch {
-		case status == 0, status == http.StatusAccepted, status == http.StatusServiceUnavailable, status == http.StatusGatewayTimeout:
+		case isTemporary(status):
 			l.retries.Add(1)
 		case isFinal(status):
 			return status, answer
@@ -43,6 +43,11 @@ func (l *life) call(line, id, body string) (status int, answer string) {
 		}
 	}
 	return 0, ""
+}
+
+// isTemporary reports whether a status is to be expected while processes fail.
+func isTemporary(status int) bool {
+	return slices.Contains([]int{0, http.StatusAccepted, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}, status)
 }
 
 // isFinal reports whether a status is one of the shop's regular answers.

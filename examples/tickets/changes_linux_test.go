@@ -115,9 +115,7 @@ func (s *changingShop) rescale(partitions int32) {
 }
 
 func (s *changingShop) startReady(dir string, arguments ...string) *process {
-	encoded, err := json.Marshal(s.release)
-	s.must(err)
-	s.releaseJSON = string(encoded)
+	s.releaseJSON = s.release.encode()
 	p := s.launch(fmt.Sprint(s.started.Add(1)), dir, arguments)
 	s.note(func() { s.processes = append(s.processes, p) })
 	s.await("process "+p.Name+" is ready", func() bool {

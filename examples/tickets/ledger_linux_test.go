@@ -13,8 +13,9 @@ import (
 
 // ledger is a payment service that fails and hangs. It keeps its own record of what it has done, from which the invariants are checked.
 type ledger struct {
-	t   *testing.T
-	url string
+	t       *testing.T
+	url     string
+	handler http.Handler
 
 	mu       sync.Mutex
 	random   *rand.Rand
@@ -39,6 +40,7 @@ func newLedger(t *testing.T, seed uint64) *ledger {
 	l := &ledger{t: t, random: rand.New(rand.NewPCG(seed, 1)), payments: map[string]*payment{}, finished: map[string]int{}}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /{process}/{kind}", l.serve)
+	l.handler = mux
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	l.url = server.URL

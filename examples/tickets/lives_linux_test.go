@@ -118,7 +118,7 @@ type life struct {
 	client   *client.Client
 	database *pgtest.Server
 	ledger   *ledger
-	// balancer and releaseJSON are only set in TestChanges. The processes then run that release instead of a build.
+	// balancer and releaseJSON are only set if the processes run a release instead of a build.
 	balancer    *balancer
 	releaseJSON string
 	// build is the number of the deployed build, and builds is the highest number used so far.
@@ -395,6 +395,11 @@ func (l *life) await(what string, condition func() bool) {
 }
 
 func (l *life) anyAddress() (address string) {
+	if l.balancer != nil {
+		if ready := l.balancer.addresses(); len(ready) > 0 {
+			return ready[rand.IntN(len(ready))]
+		}
+	}
 	l.note(func() {
 		if len(l.processes) > 0 {
 			address = l.processes[rand.IntN(len(l.processes))].address

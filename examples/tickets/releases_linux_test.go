@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"log"
 	"net/http"
 	"os"
 	"time"
@@ -23,6 +24,22 @@ type release struct {
 	Invoices, Settles bool
 	// Receipts adds a saga that reacts to Settled.
 	Receipts bool
+	// Crashes makes the process exit as soon as it has to add to the revenue.
+	Crashes bool
+}
+
+const crashMessage = "this release crashes"
+
+func (r release) encode() string {
+	encoded, _ := json.Marshal(r) // can't fail for plain data
+	return string(encoded)
+}
+
+func (r release) revenueOf(cents int64) int64 {
+	if r.Crashes {
+		log.Fatal(crashMessage)
+	}
+	return cents
 }
 
 // releaseVariable names the environment variable that makes the test binary run the shop. Its value is a release, as
@@ -147,7 +164,7 @@ func runRelease[S any](r release, seats *eventsource.Entity[S]) {
 	allOrders := orders.States("all-orders", orderEvents)
 	allOrders.ToSink("rows", postgres.Upsert(os.Getenv("DATABASE_URL"), "orders", toRow, postgres.CreateTable()))
 	allSeats := seats.States("all-seats", t.From(seats.Events()))
-	revenue := orderEvents.MapValues(centsPaid).GroupBy("together", func(int64) string { return "all" }).Sum("revenue", topology.Identity)
+	revenue := orderEvents.MapValues(centsPaid).GroupBy("together", func(int64) string { return "all" }).Sum("revenue", r.revenueOf)
 
 	program.Main("tickets", t, program.Configure(func(c *stream.Config) { c.Workers = 1 }), program.Serve(func(ctx context.Context, p *program.Running) error {
 		seat := seats.Client(p.Config, p.App)

@@ -58,6 +58,8 @@ const (
 	HungDiskKeepsLeading Name = "hung-disk-keeps-leading"
 	// DeletionFailsTheDisk: compaction mistakes the deletion of its log for a disk failure.
 	DeletionFailsTheDisk Name = "deletion-fails-the-disk"
+	// UnfencedCommit: an operation commits even if it has been abandoned in the meantime.
+	UnfencedCommit Name = "unfenced-commit"
 	// OutOfSyncElected: any live replica may lead.
 	OutOfSyncElected Name = "out-of-sync-elected"
 	// LeaderEpochStays: the leader changes without a new leader epoch.

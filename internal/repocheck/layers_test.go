@@ -90,6 +90,7 @@ var layers = []layer{
 	}},
 	{"deploys", []entry{
 		{"internal/lifecycle/deploy", pure},
+		{"internal/lifecycle/transition", pure},
 	}},
 	{"storage and clients", []entry{
 		{"broker/internal/access/authorize", impure},
@@ -218,6 +219,9 @@ var layers = []layer{
 	{"group membership", []entry{
 		{"internal/testenv/moving", impure},
 		{"stream/internal/member", impure},
+	}},
+	{"deploys in a process", []entry{
+		{"stream/internal/handover", impure},
 	}},
 	{"the app", []entry{
 		{"stream", impure},

@@ -138,6 +138,18 @@ func (e *engine) orderForScans() {
 		return
 	}
 	defer e.writing.Unlock()
+	e.orderBuffer()
+}
+
+// PrepareScans sorts the buffer now, so that no later scan has to. That can take a second for a large buffer.
+func (e *engine) PrepareScans() {
+	e.writing.Lock()
+	defer e.writing.Unlock()
+	e.orderBuffer()
+}
+
+// orderBuffer makes the buffer keep its keys sorted. The caller must hold e.writing.
+func (e *engine) orderBuffer() {
 	if !e.buffer.Ordered() {
 		e.view.Lock()
 		defer e.view.Unlock()

@@ -31,8 +31,8 @@ type PruneReport struct {
 // topic's records haven't reached the target, or if the sink's input was a table. Without the topic, a re-added table
 // sink could leave stale rows in its target unnoticed.
 //
-// Run one Prune at a time, and repeat it if it fails. Until it has finished, a program that needs one of the topics
-// will refuse to start. The error is [stream.ErrNoApp] if the cluster has no such app.
+// If Prune fails, repeat it. The current version can run and restart meanwhile, but a deploy has to finish the prune
+// first. The error is [stream.ErrNoApp] if the cluster has no such app.
 func Prune(ctx context.Context, cfg stream.Config, options PruneOptions) (*PruneReport, error) {
 	if err := member.CheckAppID(cfg.AppID); err != nil {
 		return nil, err

@@ -52,7 +52,8 @@ func (r *RedriveReport) Warnings() []string { return redrive.Report(*r).Warnings
 // redrive count.
 //
 // Redrive skips dead letters that were redriven before, which the app's plan topic keeps track of. A dead letter that
-// can no longer take effect is kept until you discard it.
+// can no longer take effect is kept until you discard it. Stores that were rebuilt after the failure skip the record,
+// because the rebuild has already read it.
 //
 // cfg needs the connection settings, and also AppID if the topic holds dead letters from several apps. A stopped app
 // will process the dead letters when it next runs.

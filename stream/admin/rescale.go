@@ -7,20 +7,11 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/rescale"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/topology"
 )
-
-// rescaleSaveInterval is how often a rescale saves its progress. It limits the work that is repeated after an
-// interruption.
-const rescaleSaveInterval = 30 * time.Second
-
-// senderDelay is how long Leat's command senders may take to notice new partitions. A client checks every two
-// seconds, and an app every five.
-const senderDelay = 8 * time.Second
 
 // RescaleOptions configures [Rescale].
 type RescaleOptions struct {
@@ -49,8 +40,8 @@ type RescaleReport struct {
 // docs/guides/rescale.md.
 //
 // Rescale first reads all state and unread input. If anything can't be redistributed, it returns an error without
-// making changes. If it fails after that point or is interrupted, call it again: the app won't start until the
-// rescale is complete. You don't need to delete state directories. If there is nothing to do, Rescale returns
+// making changes. If it fails after that point or is interrupted, call it again or start the app, which
+// finishes it first. You don't need to delete state directories. If there is nothing to do, Rescale returns
 // immediately, even if the app is running.
 //
 // Starting a second Rescale of the same app makes the first one fail. This protection relies on transactions, so with
@@ -78,8 +69,7 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options R
 		App: cfg.AppID, Plan: plan.Open(p).For(cfg.AppID), Client: c, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(),
 		Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,
 		ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg), Now: time.Now,
-		SaveInterval: rescaleSaveInterval, SenderDelay: senderDelay,
-		Stopped: func(ctx context.Context) error { return offline.CheckStopped(ctx, c, cfg.AppID) },
+		SaveInterval: rescale.SaveInterval, SenderDelay: rescale.SenderDelay,
 	})
 	if errors.Is(err, rescale.ErrNoPlan) {
 		err = stream.ErrNoApp

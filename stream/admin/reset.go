@@ -42,8 +42,9 @@ type ResetOptions struct {
 //   - Results depend on records that retention or compaction has removed. Windowed operators are an exception: if an
 //     input has lost its oldest records, they skip the windows that may be incomplete.
 //
-// If Reset fails or is interrupted, call it again: the app won't start until the reset is complete. You don't need to
-// delete state directories, because the app ignores local data from deleted topics.
+// If Reset fails or is interrupted, call it again. It has either changed nothing, or it is committed, in which case
+// the app's next start will finish it too. You don't need to delete state directories, because the app ignores
+// local data from deleted topics.
 //
 // Reset returns [stream.ErrNoApp] if the cluster holds no data for the app.
 func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*ResetReport, error) {
@@ -56,7 +57,7 @@ func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*Reset
 	}
 	defer c.Close()
 	report, err := reset.Run(ctx, reset.Config{
-		App: cfg.AppID, Client: c, Log: cfg.Logger,
+		App: cfg.AppID, Client: c, Log: cfg.Logger, AtLeastOnce: cfg.Guarantee == stream.AtLeastOnce,
 		Time: options.Time, Offset: options.Offset, DryRun: options.DryRun, AcceptLostRecords: cfg.AcceptLostRecords,
 	})
 	if errors.Is(err, reset.ErrNoApp) {

@@ -124,8 +124,9 @@ type RestoreReport struct {
 // records, they must be an exact copy of the original, and Restore locates the app's position among them. Sink
 // targets receive each record once.
 //
-// Restore runs all checks before it changes anything. If it fails after that point or is interrupted, call it again:
-// the app won't start until the restore is complete. You don't need to delete state directories.
+// Restore runs all checks before it changes anything. If it fails after that point or is interrupted, call it again.
+// A starting process also finishes it, if it can read dir. If the savepoint is gone, restore another one or call [Reset].
+// You don't need to delete state directories.
 func Restore(ctx context.Context, cfg stream.Config, dir string, options RestoreOptions) (*RestoreReport, error) {
 	restoring, err := savepointConfig(cfg, dir, options.DryRun)
 	if err != nil {

@@ -20,6 +20,9 @@ import (
 //
 // instead of deferring the call. Use [Go] for long-running work, and for anything that waits for [Running.AwaitReady].
 //
+// If a deploy has handed the app over to another version, the program forwards requests to that version until it is
+// stopped. See docs/operations/production.md.
+//
 // On shutdown, the program closes its port and keeps the app running for up to 30 seconds, so that requests in flight can
 // finish. The request contexts of WebSockets and server-sent events are canceled immediately.
 func Serve(f func(ctx context.Context, r *Running) error) Part { return Part{run: f, adds: addsPages} }

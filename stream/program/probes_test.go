@@ -39,16 +39,19 @@ func startProbed(t *testing.T, top *topology.Topology, bootstrap string, parts .
 	return running
 }
 
-// get returns the status and the body of a page.
-func (p *probed) get(path string) (int, string) {
-	var url string
+func (p *probed) url() (url string) {
 	await.True(p.t, "the program has a port", func() (found bool) {
 		_, url, found = strings.Cut(p.log.String(), `"url":"`)
 		return found
 	})
 	url, _, _ = strings.Cut(url, `"`)
+	return url
+}
+
+// get returns the status and the body of a page.
+func (p *probed) get(path string) (int, string) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := client.Get(url + path)
+	response, err := client.Get(p.url() + path)
 	if err != nil {
 		p.t.Fatal(err)
 	}

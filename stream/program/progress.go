@@ -2,11 +2,12 @@ package program
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/health/monitor"
+	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/pause"
 )
 
@@ -16,14 +17,15 @@ const progressInterval = 5 * time.Second
 // showProgress logs progress through a backlog or rebuild, until ctx is done. It is needed on a terminal, where the
 // app's own progress messages are filtered out.
 func (r *Running) showProgress(ctx context.Context) {
-	loggedWait := false
+	loggedWait := ""
 	for r.Config.Logger.GetLevel() > zerolog.InfoLevel && pause.For(ctx, progressInterval) {
 		switch h := r.App.Health(); {
 		case h.WaitsForOthers:
-			if !loggedWait {
-				r.log.Info().Msg(monitor.WaitingMessage)
+			i := slices.IndexFunc(h.Problems, func(p status.Problem) bool { return p.Kind == status.OtherVersion })
+			if i >= 0 && h.Problems[i].Detail != loggedWait {
+				loggedWait = h.Problems[i].Detail
+				r.log.Info().Msg(loggedWait)
 			}
-			loggedWait = true
 		case h.Rebuild != nil:
 			r.log.Info().Msg("rebuilding " + h.Rebuild.String())
 		case h.CatchUp != nil:

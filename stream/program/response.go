@@ -13,12 +13,17 @@ const eventStream = "text/event-stream"
 
 // watchedResponse notices if its handler turns it into a stream: server-sent events, or a WebSocket. A stream doesn't end
 // by itself, so a stopping program cancels the handler's context, and waits only briefly for the handler to return.
+//
+// It can also discard a failure, so that another process can answer instead.
 type watchedResponse struct {
 	http.ResponseWriter
 	web    *web
 	cancel context.CancelFunc
 	// stopWatching is nil unless the response is a stream.
 	stopWatching func() bool
+	// discardsFailure is asked if the response begins with a status of 500 or more. It may be nil. isDiscarded is its answer.
+	discardsFailure func() bool
+	isDiscarded     bool
 }
 
 func (w *web) watch(out http.ResponseWriter, cancel context.CancelFunc) *watchedResponse {
@@ -43,8 +48,40 @@ func (r *watchedResponse) close() {
 	}
 }
 
+// WriteHeader implements [http.ResponseWriter].
+func (r *watchedResponse) WriteHeader(status int) {
+	if status >= http.StatusInternalServerError && r.discardsFailure != nil {
+		r.isDiscarded = r.discardsFailure()
+	}
+	if status >= http.StatusOK {
+		r.discardsFailure = nil
+	}
+	if !r.isDiscarded {
+		r.ResponseWriter.WriteHeader(status)
+	}
+}
+
+// Write implements [http.ResponseWriter].
+func (r *watchedResponse) Write(p []byte) (int, error) {
+	r.discardsFailure = nil
+	if r.isDiscarded {
+		return len(p), nil
+	}
+	return r.ResponseWriter.Write(p)
+}
+
+// restart begins a new response after a discarded one.
+func (r *watchedResponse) restart() {
+	r.isDiscarded = false
+	clear(r.Header())
+}
+
 // FlushError supports [http.ResponseController].
 func (r *watchedResponse) FlushError() error {
+	r.discardsFailure = nil
+	if r.isDiscarded {
+		return nil
+	}
 	if strings.HasPrefix(r.Header().Get("Content-Type"), eventStream) {
 		r.markAsStream()
 	}

@@ -2,12 +2,14 @@ package program
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	stdlog "log"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -18,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/query"
 )
 
 // web is a program's HTTP server.
@@ -38,6 +41,11 @@ type web struct {
 	streams, open atomic.Int32
 	// lastRequest is when the latest request arrived, in nanoseconds since the Unix epoch.
 	lastRequest atomic.Int64
+	// isLeaving is set once the program has been told to stop, and entrance is no longer offered to other processes.
+	isLeaving atomic.Bool
+	entrance  query.Entrance
+	// seldom logs at most one message a minute.
+	seldom zerolog.Logger
 }
 
 const (
@@ -65,6 +73,8 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer stream.T
 		return nil, fmt.Errorf("--http %s: %w: choose another address, or \"\" for none", o.http, err)
 	}
 	w.url = "http://" + l.Addr().String()
+	w.entrance = query.Entrance{Port: strconv.Itoa(l.Addr().(*net.TCPAddr).Port), Key: rand.Text()}
+	w.seldom = log.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})
 	log.Info().Str("url", w.url).Msg("serving /health and /metrics")
 	var handler http.Handler = w
 	if tracer != nil {
@@ -107,9 +117,9 @@ func (w *web) ServeHTTP(out http.ResponseWriter, request *http.Request) {
 	request.MultipartForm = routed.MultipartForm // copy it back, so that the server removes the form's temporary files
 }
 
-func (w *web) route(out http.ResponseWriter, request *http.Request) {
+func (w *web) route(out *watchedResponse, request *http.Request) {
 	if r, exists := w.running.Load().(*Running); exists {
-		r.servePage(out, request)
+		w.dispatch(out, request, r)
 	} else if request.URL.Path == "/livez" {
 		answerProbe(out, nil)
 	} else {
@@ -128,6 +138,7 @@ func answerProbe(w http.ResponseWriter, err error) {
 // addPages registers the built-in health and metrics handlers.
 func (w *web) addPages(r *Running, c *cluster) {
 	r.URL = w.url
+	w.offerEntrance(r)
 	r.Mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { answerProbe(w, r.App.Live()) })
 	r.Mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answerProbe(w, r.checkReady()) })
 	r.Mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
@@ -183,6 +194,7 @@ func (w *web) outlast(ctx context.Context, log zerolog.Logger) (_ context.Contex
 
 // finishRequests closes the port, ends the streams and waits for the other requests.
 func (w *web) finishRequests(ctx context.Context, log zerolog.Logger) {
+	w.isLeaving.Store(true)
 	if time.Since(time.Unix(0, w.lastRequest.Load())) < time.Second {
 		pause.For(ctx, arrivalGrace)
 	}

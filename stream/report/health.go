@@ -146,6 +146,9 @@ type TaskHealth struct {
 	// WaitsFor names the topic that a join or other ordered operator is waiting on, because earlier records may still
 	// arrive there. It is "" if the task isn't waiting.
 	WaitsFor string `json:"waits_for,omitempty"`
+	// Correcting names the store whose outputs the task is correcting or filling after a deploy, or is "". The task keeps
+	// processing its input meanwhile.
+	Correcting string `json:"correcting,omitempty"`
 	// Stuck is set if the task fails to start or its worker is blocked, for example by a function that never returns.
 	Stuck bool `json:"stuck,omitempty"`
 	// Failure is the last failure of a task that has not recovered, or nil.

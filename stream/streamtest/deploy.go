@@ -22,8 +22,8 @@ func init() {
 // the records sent so far, and table outputs receive corrections. If a real app would refuse the new version, or if
 // the rebuild fails, Deploy returns an error and the previous version keeps running.
 //
-// Like [Driver.Crash], Deploy discards uncommitted work. But if the change requires a drain, the previous version
-// first processes and commits all records.
+// Like [Driver.Crash], Deploy discards uncommitted work. But if the change requires a drain, or if a rebuilt store
+// would receive records out of order, the previous version first processes and commits all records.
 //
 // In a test, records never expire and dead letters count as discarded, so a real app may refuse a rebuild that
 // succeeds here. A topic counts as compacted only if the topology declares it so.
@@ -34,7 +34,12 @@ func (d *Driver) Deploy(top *topology.Topology) error {
 	next := plan.Open(built).For(appID).Using(d.registry)
 	readBack(next)
 	change, err := d.cluster.Compare(next)
-	if err == nil && change.NeedsDrain && d.err == nil {
+	var targets plan.Offsets
+	if err == nil && change.Refusal() == nil {
+		targets, err = change.ChooseTargets(nil)
+	}
+	needsCommit := err == nil && (change.NeedsDrain || len(targets) > 0)
+	if needsCommit && d.err == nil {
 		d.Commit()
 		change, err = d.cluster.Compare(next)
 	}

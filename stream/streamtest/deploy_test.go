@@ -153,3 +153,19 @@ func TestRecordsThatReachARebuiltStoreTooLateAreCounted(t *testing.T) {
 		})
 	}
 }
+
+func TestDeployLetsALaggingPartitionCatchUp(t *testing.T) {
+	trails := topology.NewTopic("trails", serde.String, serde.String)
+	d := streamtest.New(t, countingPages(strings.Clone, topology.Version(1)), streamtest.Partitions(2), streamtest.ManualCommit())
+	d.Input(pageViews).Send("0", "b", minute(5))
+	d.Commit()
+	d.Input(pageViews).Send("1", "a", minute(1))
+
+	top := topology.New()
+	top.From(pageViews).GroupBy("all", func(string) string { return "all" }).Reduce("trail", func(a, b string) string { return a + b }).To(trails)
+	mustDeploy(t, d, top)
+	d.Commit()
+	if got := d.Output(trails).Read(); len(got) != 1 || got[0].Value != "ab" {
+		t.Errorf("the output has %v, want ab", got)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // Member is a recipient of tasks: either one of an app's processes, or one of a process's workers.
@@ -32,6 +33,11 @@ type Member struct {
 	Liveness Endpoint
 	// Version is for display only, and doesn't affect the assignment.
 	Version Version
+	// Program, Status and IsDraining are described at [transition.Member].
+	Program    string
+	Status     transition.Status
+	IsDraining bool
+	Outline    Outline
 }
 
 // Version identifies the program that a process runs, by its build version and a short hash of its plan.

@@ -7,10 +7,11 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // version is the first byte of every message. Messages of other versions are refused.
-const version = 8
+const version = 9
 
 // The group protocol's name consists of the assignor's name and the message version.
 const (
@@ -32,6 +33,10 @@ func AppendMember(dst []byte, m Member) []byte {
 		dst = appendTask(dst, r.Task)
 		dst = binary.AppendUvarint(dst, r.Offset)
 	}
+	dst = appendAddress(dst, m.Program)
+	dst = binary.AppendUvarint(dst, uint64(m.Status))
+	dst = appendFlag(dst, m.IsDraining)
+	dst = appendOutline(dst, m.Outline)
 	dst = appendAddress(appendAddress(dst, m.Version.Build), m.Version.Plan)
 	return appendEndpoint(appendAddress(appendAddress(dst, m.Address), m.Process), m.Liveness)
 }
@@ -50,6 +55,10 @@ func DecodeMember(b []byte) (Member, error) {
 		t := d.task()
 		m.Restored = append(m.Restored, Restored{Task: t, Offset: d.uvarint(math.MaxUint64)})
 	}
+	m.Program = d.address()
+	m.Status = transition.Status(d.uvarint(uint64(transition.Stopping)))
+	m.IsDraining = d.flag()
+	m.Outline = d.outline()
 	m.Version = Version{d.address(), d.address()}
 	m.Address = d.address()
 	m.Process = d.address()
@@ -59,6 +68,9 @@ func DecodeMember(b []byte) (Member, error) {
 
 // Told is the assignment message that the group leader sends to a member.
 type Told struct {
+	// Program is the recipient's program, to which the task IDs refer.
+	Program string
+	Census  transition.Census
 	// CopyOf is the member's process ID if it is a duplicate and must be replaced, and otherwise "". See [Copies].
 	CopyOf string
 	// GivesUp is set if the member must release some tasks and then rejoin. A process that replaces a static member
@@ -75,6 +87,7 @@ type Told struct {
 // AppendTold appends an encoded assignment to dst.
 func AppendTold(dst []byte, told Told) []byte {
 	dst = appendAddress(append(dst, version), told.CopyOf)
+	dst = appendCensus(appendAddress(dst, told.Program), told.Census)
 	dst = appendTasks(appendFlag(dst, told.GivesUp), told.Tasks)
 	dst = binary.AppendUvarint(dst, uint64(len(told.Standbys)))
 	for _, s := range told.Standbys {
@@ -101,11 +114,13 @@ func DecodeTold(b []byte) (Told, error) {
 	d := decoder{b: b}
 	d.version()
 	told.CopyOf = d.address()
-	told.GivesUp = d.uvarint(1) == 1
+	told.Program = d.address()
+	told.Census = d.census()
+	told.GivesUp = d.flag()
 	told.Tasks = d.tasks()
 	for range d.count() {
 		s := Standby{Task: d.task()}
-		s.WarmUp = d.uvarint(1) == 1
+		s.WarmUp = d.flag()
 		told.Standbys = append(told.Standbys, s)
 	}
 	for range d.count() {
@@ -137,6 +152,65 @@ func Owners(shares []Share, members []Member) []Owner {
 		}
 	}
 	return out
+}
+
+func appendCensus(dst []byte, c transition.Census) []byte {
+	dst = binary.AppendUvarint(dst, uint64(c.Revision))
+	for _, text := range []string{c.Program, string(c.Phase), c.Successor} {
+		dst = appendAddress(dst, text)
+	}
+	for _, count := range []int{c.Serving, c.Staying, c.Prepared} {
+		dst = binary.AppendUvarint(dst, uint64(count))
+	}
+	for _, set := range []bool{c.AllowsTasks, c.IsDraining, c.IsIdle} {
+		dst = appendFlag(dst, set)
+	}
+	return dst
+}
+
+func (d *decoder) census() transition.Census {
+	return transition.Census{
+		Revision: int64(d.uvarint(math.MaxInt64)),
+		Program:  d.address(), Phase: transition.Phase(d.address()), Successor: d.address(),
+		Serving: int(d.number()), Staying: int(d.number()), Prepared: int(d.number()),
+		AllowsTasks: d.flag(), IsDraining: d.flag(), IsIdle: d.flag(),
+	}
+}
+
+func appendOutline(dst []byte, o Outline) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(o)))
+	for _, sub := range o {
+		dst = binary.AppendUvarint(dst, uint64(sub.Tasks))
+		dst = binary.AppendUvarint(dst, uint64(len(sub.Sources)))
+		for _, s := range sub.Sources {
+			dst = binary.AppendUvarint(appendAddress(dst, s.Topic), uint64(s.Partitions))
+		}
+		dst = binary.AppendUvarint(dst, uint64(len(sub.Changelogs)))
+		for _, topic := range sub.Changelogs {
+			dst = appendAddress(dst, topic)
+		}
+	}
+	return dst
+}
+
+// maxTasks limits an outline, because the leader allocates memory for each of its tasks.
+const maxTasks = 1 << 20
+
+func (d *decoder) outline() (o Outline) {
+	for range d.count() {
+		sub := SubTopology{Tasks: d.number()}
+		for range d.count() {
+			sub.Sources = append(sub.Sources, Source{Topic: d.address(), Partitions: d.number()})
+		}
+		for range d.count() {
+			sub.Changelogs = append(sub.Changelogs, d.address())
+		}
+		o = append(o, sub)
+	}
+	if o.taskCount() > maxTasks {
+		d.fail("a program has more than %d tasks", maxTasks)
+	}
+	return o
 }
 
 func appendFlag(dst []byte, set bool) []byte {
@@ -198,6 +272,10 @@ func (d *decoder) uvarint(limit uint64) uint64 {
 	d.b = d.b[n:]
 	return v
 }
+
+func (d *decoder) flag() bool { return d.uvarint(1) == 1 }
+
+func (d *decoder) number() int32 { return int32(d.uvarint(math.MaxInt32)) }
 
 // count reads the length of a list. Each element takes at least two bytes, so a length above half of the remaining
 // bytes is an error.

@@ -66,6 +66,8 @@ type Task struct {
 	// SavedAt is the time of the savepoint if a restore has set Rewound to RewoundUnknown, and otherwise 0. The rollup
 	// must look for lost samples after the records that came with the savepoint, so Rewound applies only to later records.
 	SavedAt int64 `cbor:"10,keyasint,omitzero" unit:"time"`
+	// FailedInRebuild is set if the task belongs to a rebuild, and has dropped a record after an error.
+	FailedInRebuild bool `cbor:"11,keyasint,omitzero"`
 }
 
 // RewoundUnknown is the value of [Task.Rewound] if nobody knows how far the results had come, as when the cluster was lost.
@@ -81,7 +83,7 @@ type Work struct {
 	// not drop these stores.
 	Holding NameSet `cbor:"2,keyasint,omitzero"`
 	// WantedHorizon asks the app to process its inputs up to this event time, because one of the task's records can't be
-	// processed until then. It is set only during a drain or a rebuild, when tasks would otherwise stop reading. See
+	// processed until then. It is set only during a drain, when tasks would otherwise stop reading. See
 	// progress.Snapshot.Draining.
 	WantedHorizon int64    `cbor:"3,keyasint,omitzero" unit:"time"`
 	Deployed      Deployed `cbor:"4,keyasint,omitzero"`

@@ -202,3 +202,6 @@ func (in Input) Due() int64 {
 // UntilNextProgram is a special value for [Input.Postponed]. It means that only a newer program can read the
 // partition's next record, or that the record arrived too late for a drain.
 const UntilNextProgram = 1<<63 - 1
+
+// FirstUnread returns the offset from which a task has read nothing. A task that sorts its input reads beyond its commit.
+func (c Commit) FirstUnread() int64 { return max(c.Offset, c.Checkpoint.Input.ReadUntil()) }

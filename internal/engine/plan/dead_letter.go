@@ -34,6 +34,8 @@ const (
 	HeaderExpires = "leat.expires"
 	// HeaderExpired is set if a redrive came too late for the operator. The dead letter can't be redriven again.
 	HeaderExpired = "leat.expired"
+	// HeaderGeneration is the [Deployment.Generation] in which the record first failed. It is left out if it is 0.
+	HeaderGeneration = "leat.generation"
 	// HeaderID identifies a sink's dead letter, so that a redrive can skip duplicates. Sinks write outside transactions,
 	// and can write the same letter twice.
 	HeaderID = "leat.id"

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"encoding/base64"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -17,41 +16,31 @@ type Deployment struct {
 	Generation int64
 	// Backfills lists the backfills that some task may not have finished, in the order in which tasks run them.
 	Backfills []Backfill
+	// Blocking is the last generation whose backfills a task must finish before it reads input, or 0. Later backfills
+	// only bring table outputs up to date, and run alongside the input.
+	Blocking int64
 	// Began maps each windowed store that a deploy added to the event time at which the store started.
 	Began map[string]int64
+	// Recomputed has the operators whose store or output a rebuild has filled, by name.
+	Recomputed map[string]Recomputed
 	// Ranks decide which source or timer goes first when event times are equal. They are sorted by Number.
 	Ranks []Rank
 	// Rebuilt says how far the adopted rebuilds had advanced in their ordered sources. A record with an earlier turn is
 	// out of order for a rebuilt store, even if the app's own task has never seen a later record.
 	Rebuilt Turns
-	// HeadStart describes the records that the last rebuild has processed before the app.
-	HeadStart HeadStart
+	// InFlight describes the records that deploys have found in each repartition topic, oldest deploy first.
+	InFlight map[string][]InFlight
+	// RebuiltIn maps each rebuilt store to the generation that adopted it. See [Stamp.RebuiltIn].
+	RebuiltIn map[string]int64
 }
 
-// HeadStart names the stores that are ahead of the app's offsets, and says by how much. Package cut explains why.
-type HeadStart struct {
-	Stores []string
-	Inputs []HeadStartInput
-}
-
-// HeadStartInput has a rebuild's final offsets in one input topic.
-type HeadStartInput struct {
-	Topic string
-	// TopicID is in base64, or is "" if the cluster has no IDs.
-	TopicID string
-	Offsets []int64
-}
-
-// Until returns the offset below which the stores include a partition's records, or 0 if they aren't ahead there. That
-// is also the case if the topic has been recreated.
-func (h HeadStart) Until(topic string, id [16]byte, partition int32) int64 {
-	for _, in := range h.Inputs {
-		isRecreated := in.TopicID != "" && in.TopicID != base64.RawURLEncoding.EncodeToString(id[:])
-		if in.Topic == topic && !isRecreated && int(partition) < len(in.Offsets) {
-			return in.Offsets[partition]
-		}
-	}
-	return 0
+// Recomputed describes an operator's last rebuild. The rebuild has read the records of all earlier dead letters, so the
+// operator must skip those records if they are redriven.
+type Recomputed struct {
+	// Generation is the deploy that adopted the rebuild.
+	Generation int64
+	// Doubt says what may be missing if the operator skips such a record, and what to do. It is "" if nothing is.
+	Doubt string
 }
 
 // Turns holds turns by full topic name and partition.
@@ -96,10 +85,17 @@ func (d *Deployment) BackfillsOf(sub *SubTopology) []Backfill {
 	})
 }
 
+// Blocks reports whether a task must finish a backfill before it reads input.
+func (d *Deployment) Blocks(b Backfill) bool { return b.Generation <= d.Blocking }
+
 // DeployedContext is a [Context] that knows its app's deploy history.
 type DeployedContext interface {
 	// Deployment does not change while the task runs.
 	Deployment() *Deployment
+	// HasBackfill reports whether the task has yet to finish a backfill from a store.
+	HasBackfill(store string) bool
+	// IsRebuild reports whether the task computes stores that another app's task will adopt.
+	IsRebuild() bool
 }
 
 // Backfiller is a [Processor] with tables.

@@ -27,6 +27,8 @@ const (
 	DropNullValue DropReason = "null-value"
 	// DropDuplicate means that a record with the same key passed recently.
 	DropDuplicate DropReason = "duplicate"
+	// DropRebuilt means that a rebuild has already read a redriven record for the operator.
+	DropRebuilt DropReason = "rebuilt"
 	// DropUnmatched means that an inner join found no table row or stream partner for the record, even after any wait.
 	DropUnmatched DropReason = "unmatched"
 	// DropProvisional means that a provisional result reached a stateful operator. See [HeaderProvisional].

@@ -31,6 +31,8 @@ type Operator struct {
 	CopyOf string `json:"-"`
 	// SkipsUpdates is set if the operator passes on a table's updates, and may omit the intermediate ones.
 	SkipsUpdates bool `json:"-"`
+	// Mergeable is set for an aggregation that accepts partial aggregates.
+	Mergeable bool `json:"-"`
 	// HasDeadLetters is set if the operator sends failed records to a dead-letter topic.
 	HasDeadLetters bool `json:"-"`
 	// StoreSuffix is what Leat appends to the user's name to form the store name, or "".

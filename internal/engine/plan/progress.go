@@ -40,9 +40,6 @@ type InputProgress struct {
 	// once the task has read each of its ordered sources up to Needed, it can sort and process the records below Due.
 	// This guarantee is called a proof of order. Both are nil until the first proof is complete.
 	Due, Needed []int64
-	// ValidBefore restricts the guarantee of Due and Needed to records before this event time, because a rebuild has
-	// postponed later records upstream. It is 0 if there is no such limit.
-	ValidBefore int64 `json:",omitempty"`
 	// Withheld describes the results that upstream operators were still holding, such as open windows. They aren't in any
 	// topic yet, so the guarantee of Due and Needed doesn't cover them. Withheld.Time is unused.
 	Withheld Watermark

@@ -10,10 +10,16 @@ type Stamp struct {
 	Origin Origin
 	// Redriven is set for a reprocessed dead letter and its results, which must not be dropped as late.
 	Redriven bool
-	// InHeadStart is set if a rebuild has already applied the record to the stores in [Deployment.HeadStart], so those
-	// stores must skip it.
-	InHeadStart bool
+	// RebuiltIn is 0 unless a rebuild may have processed the record before the app, because the record was [InFlight].
+	// A store that was rebuilt in this generation or a later one already includes the record, and must skip it.
+	RebuiltIn int64
+	// FailedBefore is set for a reprocessed dead letter and its results. It is one more than the letter's
+	// [HeaderGeneration]. Operators that were [Recomputed] in this generation or later must skip the record.
+	FailedBefore int32
 }
+
+// FirstGeneration is the earliest generation in which a store can have been rebuilt.
+const FirstGeneration = 1
 
 // Origin says where a record came from, which decides whether it can be late.
 type Origin uint8

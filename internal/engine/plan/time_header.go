@@ -5,7 +5,8 @@ import "encoding/binary"
 // HeaderTime is the last header of every record in a repartition topic. It holds a stamp, or marks the record as a
 // watermark or a partial aggregate. A watermark record has neither key nor value. The value of the header is a kind and
 // three varints. A stamp continues with a varint for its rank, and with its path. For a redriven record, 8 is added to
-// the kind, and for a record in a rebuild's head start, 16:
+// the kind. If [Stamp.RebuiltIn] is [FirstGeneration], 16 is added. If it is later, 32 is added, and it precedes the rank.
+// If 64 is added, a varint for FailedBefore comes directly before the rank:
 //
 //	stamp     | its Origin, 0 to 2 | Time minus the timestamp of the record | partition | offset | rank | path |
 //	watermark | 3                  | Time                                   | 0         | 0      |
@@ -15,8 +16,10 @@ const HeaderTime = "leat.time"
 const (
 	kindWatermark = byte(Exempt) + 1 + iota
 	kindPartial
-	kindRedriven    = 8
-	kindInHeadStart = 16
+	kindRedriven     = 8
+	kindRebuiltFirst = 16
+	kindRebuiltLater = 32
+	kindFailedBefore = 64
 )
 
 // AppendStamp appends the [HeaderTime] value for a record with this timestamp. The path comes last, so the caller can
@@ -26,10 +29,21 @@ func AppendStamp(dst []byte, s *Stamp, timestamp int64) []byte {
 	if s.Redriven {
 		kind |= kindRedriven
 	}
-	if s.InHeadStart {
-		kind |= kindInHeadStart
+	if s.RebuiltIn == FirstGeneration {
+		kind |= kindRebuiltFirst
+	} else if s.RebuiltIn > FirstGeneration {
+		kind |= kindRebuiltLater
+	}
+	if s.FailedBefore != 0 {
+		kind |= kindFailedBefore
 	}
 	dst = appendTimeHeader(dst, kind, s.Time-timestamp, int64(s.Partition), s.Offset)
+	if kind&kindRebuiltLater != 0 {
+		dst = binary.AppendVarint(dst, s.RebuiltIn)
+	}
+	if s.FailedBefore != 0 {
+		dst = binary.AppendVarint(dst, int64(s.FailedBefore))
+	}
 	return append(binary.AppendVarint(dst, int64(s.Rank)), s.Path...)
 }
 
@@ -40,19 +54,24 @@ func StampOf(r *Record) Stamp {
 	if ok && h.kind == kindPartial {
 		return Stamp{Turn: Turn{Time: r.Timestamp + h.time}, Origin: Exempt}
 	}
-	origin := Origin(h.kind &^ (kindRedriven | kindInHeadStart))
+	origin := Origin(h.kind &^ (kindRedriven | kindRebuiltFirst | kindRebuiltLater | kindFailedBefore))
 	if !ok || origin > Exempt {
 		return Stamp{Turn: Turn{Time: r.Timestamp}}
 	}
-	rank, size := binary.Varint(h.rest)
+	in := varintReader{rest: h.rest}
+	var failedBefore int32
+	if h.kind&kindFailedBefore != 0 {
+		failedBefore = int32(in.next())
+	}
+	rank := in.next()
 	turn := Turn{
 		Time:      r.Timestamp + h.time,
 		Rank:      int32(rank),
 		Partition: int32(h.partitionOrCount),
 		Offset:    h.offset,
-		Path:      string(h.rest[max(0, size):]),
+		Path:      string(in.rest),
 	}
-	return Stamp{Turn: turn, Origin: origin, Redriven: h.kind&kindRedriven != 0, InHeadStart: h.kind&kindInHeadStart != 0}
+	return Stamp{Turn: turn, Origin: origin, Redriven: h.kind&kindRedriven != 0, RebuiltIn: h.rebuiltIn, FailedBefore: failedBefore}
 }
 
 // AppendPartial appends the [HeaderTime] value for a partial aggregate of several records. None of them was late, so
@@ -112,6 +131,7 @@ type timeHeader struct {
 	time             int64
 	partitionOrCount int64
 	offset           int64
+	rebuiltIn        int64
 	rest             []byte // a stamp's rank and path
 }
 
@@ -135,6 +155,11 @@ func parseTimeHeader(r *Record) (h timeHeader, ok bool) {
 	h.time = in.next()
 	h.partitionOrCount = in.next()
 	h.offset = in.next()
+	if h.kind&kindRebuiltLater != 0 {
+		h.rebuiltIn = in.next()
+	} else if h.kind&kindRebuiltFirst != 0 {
+		h.rebuiltIn = FirstGeneration
+	}
 	h.rest = in.rest
 	if in.failed {
 		return timeHeader{}, false

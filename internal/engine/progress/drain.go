@@ -164,21 +164,57 @@ func (t *Tracker) needsLaterInput(source plan.Source) bool {
 	})
 }
 
-// Backfilling returns a snapshot in which tasks with pending backfills are marked as busy. Otherwise a task that
-// hasn't started since the deploy would look idle to the other tasks.
+// Backfilling returns a snapshot in which tasks are marked as busy if their input waits for a backfill. Otherwise a
+// task that hasn't started since the deploy would look idle to the other tasks.
 func (s *Snapshot) Backfilling(p *plan.Physical, app string, d *plan.Deployment) *Snapshot {
-	for i := 0; d != nil && len(d.Backfills) > 0 && i < len(p.SubTopologies); i++ {
-		backfills := d.BackfillsOf(&p.SubTopologies[i])
-		for _, source := range p.SubTopologies[i].Sources {
-			if len(backfills) == 0 || source.Redrive {
-				continue
+	return s.busyUntil(lastBackfills(p, app, d, d.Blocks))
+}
+
+// Correcting is like [Snapshot.Backfilling], but also marks the tasks whose corrections run alongside their input.
+func (s *Snapshot) Correcting(p *plan.Physical, app string, d *plan.Deployment) *Snapshot {
+	return s.busyUntil(lastBackfills(p, app, d, anyBackfill))
+}
+
+func anyBackfill(plan.Backfill) bool { return true }
+
+// busyUntil marks a topic's tasks as busy unless they have finished the backfills of the topic's generation.
+func (s *Snapshot) busyUntil(generations map[string]int64) *Snapshot {
+	for topic, generation := range generations {
+		s = s.Edit([]string{topic}, func(_ string, _ int, p *Partition) {
+			if p.Checkpoint.Work.Deployed.Backfilled < generation {
+				p.Calling = checkpoint.LongAgo
 			}
-			s = s.Edit([]string{source.FullName(app)}, func(_ string, _ int, p *Partition) {
-				if p.Checkpoint.Work.Deployed.Backfilled < backfills[len(backfills)-1].Generation {
-					p.Calling = checkpoint.LongAgo
-				}
-			})
-		}
+		})
 	}
 	return s
+}
+
+// HasBackfills reports whether any task has yet to commit the end of a backfill, including the corrections that run
+// alongside its input.
+func (s *Snapshot) HasBackfills(p *plan.Physical, app string, d *plan.Deployment) bool {
+	for topic, generation := range lastBackfills(p, app, d, anyBackfill) {
+		isPending := func(p Partition) bool { return p.Checkpoint.Work.Deployed.Backfilled < generation }
+		if !s.Exists(topic) || slices.ContainsFunc(s.Topics[topic], isPending) {
+			return true
+		}
+	}
+	return false
+}
+
+// lastBackfills returns the generation of each task's last matching backfill, by source topic. d may be nil.
+func lastBackfills(p *plan.Physical, app string, d *plan.Deployment, matches func(plan.Backfill) bool) map[string]int64 {
+	if d == nil || len(d.Backfills) == 0 {
+		return nil
+	}
+	generations := map[string]int64{}
+	for _, sub := range p.SubTopologies {
+		for _, b := range d.BackfillsOf(&sub) {
+			for _, source := range sub.Sources {
+				if matches(b) && !source.Redrive {
+					generations[source.FullName(app)] = b.Generation
+				}
+			}
+		}
+	}
+	return generations
 }

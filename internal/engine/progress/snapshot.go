@@ -55,9 +55,6 @@ type Partition struct {
 	End, Stable int64
 	// Unread says what lies between Committed and End.
 	Unread Content
-	// Horizon is the event time at which a rebuild stops reading the partition, if the rebuild may read further than the
-	// serving program. Otherwise it is 0.
-	Horizon int64
 }
 
 // Content classifies a range of unread offsets.

@@ -80,8 +80,6 @@ type round struct {
 	// withheld holds each repartition topic's watermark, merged over all snapshots that have served as targets. Only
 	// proofs of order use it.
 	withheld map[string]plan.Watermark
-	// horizon is the least [Partition.Horizon] that applied when a stage finished, or 0.
-	horizon int64
 }
 
 // NewTracker returns the tracker of a sub-topology.
@@ -180,7 +178,6 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 			if s.Ordered {
 				inputs[i].Due = proven.first.Ends(topic)
 				inputs[i].Needed = snapshot.Ends(topic)
-				inputs[i].ValidBefore = proven.horizon
 				inputs[i].Withheld = t.withheld(proven, s)
 			}
 		}
@@ -271,14 +268,12 @@ func (t *Tracker) withheld(r *round, source plan.Source) (w plan.Watermark) {
 func (r *round) advance(snapshot *Snapshot) bool {
 	for len(r.stages) > 0 {
 		oldestCall := int64(0)
-		horizon := r.horizon
 		for _, topic := range r.stages[0] {
 			now, then := snapshot.Topics[topic], r.targets.Topics[topic]
 			for i, p := range now[:min(len(now), len(then))] {
 				if p.Behind(min(then[i].End, p.End)) { // the end offset drops if the topic is recreated
 					return false
 				}
-				horizon = plan.EarlierDue(horizon, p.Horizon)
 				if p.Calling != 0 && (oldestCall == 0 || p.Calling < oldestCall) {
 					oldestCall = p.Calling
 				}
@@ -293,7 +288,6 @@ func (r *round) advance(snapshot *Snapshot) bool {
 		r.stages = r.stages[1:]
 		r.targets = snapshot
 		r.reached = 0
-		r.horizon = horizon
 	}
 	return true
 }

@@ -17,8 +17,6 @@ type Counter struct {
 	// Waiting is the number of waiting letters. Example shows the operator and error of the last letter read.
 	Waiting int64
 	Example string
-	// Operators lists the operators that the letters came from.
-	Operators []string
 
 	// The count covers the offsets [begin, next) in each partition of the topic with this ID.
 	id          [16]byte
@@ -41,9 +39,6 @@ func (c *Counter) Update(ctx context.Context, cl *client.Client) error {
 		c.next[partition] = letter.Offset + 1
 		if _, about := plan.SplitDeadLetter(letter.Headers); string(about[plan.HeaderApp]) == c.App {
 			c.Waiting++
-			if operator := string(about[plan.HeaderOperator]); !slices.Contains(c.Operators, operator) {
-				c.Operators = append(c.Operators, operator)
-			}
 			c.Example = fmt.Sprintf("%.300s: %.1000s", about[plan.HeaderOperator], about[plan.HeaderError])
 		}
 		return nil

@@ -57,7 +57,7 @@ func (r Report) Warnings() []string { return append(r.OverwriteWarnings(), r.Exp
 // ExpiryWarnings returns a warning for each operator that some letters will reach too late.
 func (r Report) ExpiryWarnings() (warnings []string) {
 	for _, operator := range slices.Sorted(maps.Keys(r.ExpiredAt)) {
-		warnings = append(warnings, fmt.Sprintf("%d of the dead letters come too late for operator %s, because its windows have closed or its history has passed, "+
+		warnings = append(warnings, fmt.Sprintf("%d of the dead letters come too late for operator %s, because its windows have closed, its history has passed or a store has been rebuilt, "+
 			"and stay dead letters until you discard them", r.ExpiredAt[operator], printable.String(operator)))
 	}
 	return warnings
@@ -232,10 +232,13 @@ func (r *redrive) openProducer(ctx context.Context) error {
 func (r *redrive) readProgress(ctx context.Context, id string) error {
 	planTopic := plan.ManifestTopicName(r.report.App)
 	_, err := eachDeadLetter(ctx, r.client, planTopic, nil, func(_ int32, record *plan.Record) error {
-		if string(record.Key) != r.redrivenKey() || record.Value == nil {
+		if string(record.Key) != r.redrivenKey() {
 			return nil
 		}
 		r.redriven = redriven{}
+		if record.Value == nil { // a reset
+			return nil
+		}
 		if err := json.Unmarshal(record.Value, &r.redriven); err != nil {
 			return fmt.Errorf("the progress of the last redrive, at offset %d of topic %q, is invalid: %w", record.Offset, planTopic, err)
 		}

@@ -13,6 +13,11 @@ import (
 // If a deploy adds operators downstream of a table, the task backfills them with the table's rows. It does so before it
 // reads any input, and its watermarks stand still meanwhile. So the new operators get each row once, and before the
 // row's first update.
+//
+// If the rows only go to table outputs, the backfill is a correction, and takes turns with the input. Suppose that an
+// output has 5 for a key, and the rebuilt table has 7. If a record makes that 8 before the scan reaches the key, the
+// output receives 8 as an ordinary update. The scan always reads the current row, so it repeats the 8, and never sends
+// the 7. If the record makes it 5 again, the scan finds no difference, but the update has already set the output right.
 type deploys struct {
 	current   checkpoint.Deployed
 	committed checkpoint.Deployed
@@ -22,7 +27,10 @@ type deploys struct {
 	backfills []plan.Backfill
 }
 
-func (d *deploys) isBackfilling() bool { return len(d.backfills) > 0 }
+// isBackfilling reports whether the task's input has to wait for a backfill.
+func (t *Task) isBackfilling() bool {
+	return len(t.deploys.backfills) > 0 && t.cfg.Deployment.Blocks(t.deploys.backfills[0])
+}
 
 // mergeCommitted takes the state from one source's checkpoint. The sources disagree if a deploy has merged two tasks.
 // Backfills then continue from the source that is furthest behind.
@@ -42,7 +50,7 @@ func (d *deploys) mergeCommitted(saved checkpoint.Deployed) {
 func (d *deploys) beginNextBackfill(generation int64) {
 	d.current.Table = 0
 	d.current.Next = ""
-	if d.isBackfilling() {
+	if len(d.backfills) > 0 {
 		d.current.Table = d.backfills[0].ID()
 		generation = d.backfills[0].Generation - 1
 	}
@@ -75,13 +83,47 @@ func (t *Task) startBackfills() {
 
 // Backfilling returns the name of the store whose rows the task is passing to new operators, or "".
 func (t *Task) Backfilling() string {
-	if !t.deploys.isBackfilling() {
+	if !t.isBackfilling() {
 		return ""
 	}
 	return t.deploys.backfills[0].Store
 }
 
-// backfill passes up to budget rows to the new operators. Like [Task.Process], it returns 0 if the task is waiting.
+// Correcting returns the name of the store whose outputs the task is bringing up to date alongside its input, or "".
+func (t *Task) Correcting() string {
+	if len(t.deploys.backfills) == 0 || t.isBackfilling() {
+		return ""
+	}
+	return t.deploys.backfills[0].Store
+}
+
+// CanCorrect reports whether [Task.Correct] has work to do now.
+func (t *Task) CanCorrect() bool { return t.Correcting() != "" && t.blocked == 0 }
+
+// Correct advances the corrections by about budget rows. The owner calls it once per time slice, however much input is
+// waiting. Errors are handled like those of [Task.Process].
+func (t *Task) Correct(budget int) error {
+	for budget > 0 && t.CanCorrect() {
+		rows, err := t.backfill(budget)
+		if err != nil || t.isInterrupted() {
+			return err
+		}
+		budget -= rows
+	}
+	return nil
+}
+
+// KeepStores makes the task forget the stores that sub lacks, which the owner must then close. sub.Stores must be a
+// prefix of the task's stores.
+func (t *Task) KeepStores(sub *plan.SubTopology) {
+	for _, spec := range t.cfg.Sub.Stores[len(sub.Stores):] {
+		delete(t.stores, spec.Name)
+	}
+	t.cfg.Sub = sub
+	t.cfg.Stores = t.cfg.Stores[:len(sub.Stores)]
+}
+
+// backfill advances the first backfill by up to budget rows. Like [Task.Process], it returns 0 if the task is waiting.
 func (t *Task) backfill(budget int) (rows int, err error) {
 	defer t.recoverTo(&err)
 	if t.blocked > 0 {
@@ -105,3 +147,11 @@ func (t *Task) backfill(budget int) (rows int, err error) {
 
 // Deployment implements plan.DeployedContext.
 func (c taskContext) Deployment() *plan.Deployment { return c.t.cfg.Deployment }
+
+// HasBackfill implements plan.DeployedContext.
+func (c taskContext) HasBackfill(store string) bool {
+	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool { return b.Store == store })
+}
+
+// IsRebuild implements plan.DeployedContext.
+func (c taskContext) IsRebuild() bool { return c.t.cfg.Cut != nil }

@@ -49,7 +49,7 @@ func (t *Task) Begin(source int, offset int64, committed bool, saved checkpoint.
 	if t.drain.active {
 		s.postponed = saved.Input.Postponed
 	}
-	if t.drain.active || t.cfg.Cut != nil {
+	if t.drain.active {
 		t.drain.wanted = max(t.drain.wanted, saved.Work.WantedHorizon)
 	}
 	if s.postponed == checkpoint.UntilNextProgram { // the previous run left the next record to this one
@@ -79,6 +79,7 @@ func (t *Task) mergeCommitted(saved *checkpoint.Task) {
 	c.StreamTime = max(c.StreamTime, saved.StreamTime)
 	c.Rewound = max(c.Rewound, saved.Rewound)
 	c.SavedAt = max(c.SavedAt, saved.SavedAt)
+	c.FailedInRebuild = c.FailedInRebuild || saved.FailedInRebuild
 	if saved.LatestTurn.Compare(&c.LatestTurn) > 0 {
 		c.LatestTurn = saved.LatestTurn
 	}
@@ -155,6 +156,7 @@ func (t *Task) saveTask() checkpoint.Task {
 		Closed:     t.closedWindows(),
 		Tallies:    t.saveTallies(),
 	}
+	saved.FailedInRebuild = t.committed.FailedInRebuild || t.rebuild.hasFailedRecord
 	hasCaughtUp := t.records > 0 && t.time.streamTime >= max(t.committed.Rewound, t.committed.SavedAt)
 	if !hasCaughtUp {
 		saved.Rewound = t.committed.Rewound
@@ -274,7 +276,7 @@ func (t *Task) Rewind(outputs []Output, isolating bool) error {
 		}
 	}
 	t.failures = failures{}
-	t.merge.unreadable = nil
+	t.drain.unreadable = nil
 	t.blocked = 0
 	t.calls.pending = nil
 	t.WriteTo(outputs)

@@ -50,8 +50,8 @@ func (c taskContext) Reads(source int) bool { return c.t.Reads(source) }
 func (c taskContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 	t := c.t
 	stamp := t.running.input.stamp(r, eventTime)
-	if r.Offset < t.running.rebuiltUntil {
-		stamp.InHeadStart = true
+	if stamp.RebuiltIn == 0 { // a mark from upstream is never later than the one that follows from the offset
+		stamp.RebuiltIn = t.running.rebuiltIn(r.Offset)
 	}
 	t.time.streamTime = max(t.time.streamTime, stamp.Time)
 	return stamp
@@ -91,7 +91,7 @@ func (c taskContext) Latest() plan.Turn {
 
 // Watermark implements plan.Context.
 func (c taskContext) Watermark(source int) plan.Watermark {
-	if c.t.deploys.isBackfilling() {
+	if c.t.isBackfilling() {
 		return plan.Watermark{Time: plan.NoTime, Busy: true}
 	}
 	return c.t.sources[source].input.watermark(c.t.drain.horizon)
@@ -111,6 +111,9 @@ func (c taskContext) Progress() plan.Progress { return c.t.cfg.Progress() }
 
 // Dropped implements plan.Context.
 func (c taskContext) Dropped(operator string, reason plan.DropReason, err error) {
+	if reason == plan.DropError && c.t.cfg.Cut != nil {
+		c.t.rebuild.hasFailedRecord = true
+	}
 	c.t.tallyDrop(operator, reason, err)
 	c.t.cfg.Dropped(operator, reason, err)
 }

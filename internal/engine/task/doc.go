@@ -11,6 +11,7 @@
 //	Begin            for each source, with its committed offset and checkpoint
 //	Start            after all stores are restored
 //	Add, Process     for new records, and Punctuate at least once a second
+//	Correct          in turns with Process, while a deploy's corrections are pending
 //	Prepare          before a commit, to flush the caches
 //	Offsets          to learn what to commit
 //	Committed        after the commit, to apply the changes to the stores

@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/watermark"
 )
 
 // drain is a task's part in draining an app: finishing the records in flight while reading as little input as possible.
@@ -13,14 +14,17 @@ import (
 // asks for a horizon just after 12:00, and all tasks process their input up to that horizon and postpone the rest.
 // Watermarks stop there too. Otherwise they would close more windows, whose results would need more input, and so on
 // to the end of the backlog. progress.Snapshot.Draining computes the horizon from the tasks' checkpoints.
+//
+// In a handover, the next version can also ask for more input, by giving a partition a target offset. Package cut explains why.
 type drain struct {
 	active bool
 	// horizon is the event time at which the drain stops: later input, and input at that time, is left for the next run.
 	// It only grows.
 	horizon int64
-	// wanted is the greatest horizon that this task has asked for. In a rebuild, it asks all tasks to read further past
-	// the serving program's offsets; see head_start.go.
+	// wanted is the greatest horizon that this task has asked for.
 	wanted int64
+	// unreadable is the record given to [Task.LeaveToNextProgram], or nil.
+	unreadable *Record
 }
 
 const (
@@ -34,7 +38,6 @@ const (
 // owner must call [Task.Rewind] next.
 func (t *Task) BeginDrain() {
 	t.drain.active = true
-	t.merge.draining = true
 	for _, s := range t.sources {
 		// Keep any horizon that an interrupted drain has requested. Dropping the request would move the app's horizon back.
 		t.drain.wanted = max(t.drain.wanted, s.committed.Work.WantedHorizon)
@@ -49,6 +52,59 @@ func (d *drain) resetHorizon() {
 	}
 }
 
+// followTargets applies the latest [Config.Targets].
+func (t *Task) followTargets() {
+	if !t.drain.active || t.cfg.Targets == nil {
+		return
+	}
+	targets := t.cfg.Targets()
+	for _, s := range t.merge.sources {
+		s.target = targets.At(s.topic, s.number)
+	}
+}
+
+// checkDrainLimit implements [source.checkLimit] for a drain. time is from the head's turn.
+func (s *source) checkDrainLimit(time int64) reach {
+	var mustWait bool
+	switch {
+	case s.isUnreadable() || s.arrivedTooLate(time):
+		s.announceStop()
+		return beyondFinalLimit
+	case s.isBeforeTarget(): // the drain must finish the head, just like a record in flight
+		mustWait = s.awaitHorizon(time, s.horizonForTarget(time))
+	default:
+		mustWait = s.input.postponeHead(time)
+	}
+	if mustWait {
+		return beyondLimit
+	}
+	return withinLimit
+}
+
+func (s *source) isBeforeTarget() bool {
+	if s.inherits() {
+		return s.start < s.target
+	}
+	return s.buffer.offset() < s.target
+}
+
+// horizonForTarget returns a horizon that covers the fetched records before the target, so that they don't each need their
+// own request. It returns plan.NoTime if the head, which has the given time, needs no new request.
+func (s *source) horizonForTarget(time int64) int64 {
+	if !s.spec.Ordered || s.inherits() || time < max(s.drain.horizon, s.drain.wanted) {
+		return plan.NoTime
+	}
+	clock := watermark.PartitionTime{Time: time, Jump: plan.NoTime}
+	records := recordsBefore(s.buffer.records, s.target)
+	for i := range records {
+		if r := &records[i]; !s.input.(externalInput).isLoadedFirst(r) {
+			eventTime, _ := s.host.eventTime(s.index, r)
+			clock, _ = clock.After(eventTime, r.Timestamp, s.spec.Guards)
+		}
+	}
+	return clock.Time + 1 - s.spec.DisorderMS
+}
+
 // leavesUnread reports whether the drain needs no record at all from an input topic.
 func (d *drain) leavesUnread(spec *plan.Source) bool {
 	return d.horizon == closedHorizon || !spec.Timed
@@ -56,13 +112,13 @@ func (d *drain) leavesUnread(spec *plan.Source) bool {
 
 // awaitHorizon reports whether a record in flight must wait until the drain's horizon has passed the record's time.
 // Only ordered records wait. The drain must finish them, so awaitHorizon also requests a later horizon. The request
-// extends to upstreamWatermark, so that the following records don't each need their own.
-func (p *partition) awaitHorizon(time, upstreamWatermark int64) bool {
+// extends to atLeast, so that the following records don't each need their own.
+func (p *partition) awaitHorizon(time, atLeast int64) bool {
 	isWithin := p.drain.horizon != closedHorizon && time < p.drain.horizon
 	if isWithin || !p.spec.Ordered {
 		return false
 	}
-	p.requestHorizon(max(closedHorizon+1, time+1, upstreamWatermark))
+	p.requestHorizon(max(closedHorizon+1, time+1, atLeast))
 	p.host.hurry()
 	return true
 }
@@ -112,13 +168,13 @@ func (s *source) arrivedTooLate(time int64) bool {
 // A record in an internal topic is in flight, so a drain can't leave it behind.
 func (t *Task) LeaveToNextProgram(r Record) {
 	if spec := t.sources[r.Source].spec; !spec.Internal && !spec.Redrive {
-		t.merge.unreadable = &r
+		t.drain.unreadable = &r
 	}
 }
 
 // isUnreadable reports whether a source's head is the record given to [Task.LeaveToNextProgram].
-func (m *merge) isUnreadable(s *source) bool {
-	return m.unreadable != nil && *m.unreadable == Record{Source: s.index, Offset: s.input.head(1)[0].Offset}
+func (s *source) isUnreadable() bool {
+	return s.drain.unreadable != nil && *s.drain.unreadable == Record{Source: s.index, Offset: s.input.head(1)[0].Offset}
 }
 
 // announceStop tells drains and rebuilds that this run will get no further in the partition.

@@ -21,8 +21,6 @@ type externalInput interface {
 	greatestSeen() int64
 	// seeAhead raises greatestSeen as far as the fetched records allow without much work.
 	seeAhead()
-	// partitionTime returns the partition time before the first record in the buffer.
-	partitionTime() watermark.PartitionTime
 	isLoadedFirst(r *plan.Record) bool
 }
 

@@ -247,8 +247,6 @@ func (in *topicInput) follow(time int64) bool {
 	return true
 }
 
-func (in *topicInput) partitionTime() watermark.PartitionTime { return in.time }
-
 func (in *topicInput) greatestSeen() int64 { return max(in.seen, in.reached()) }
 
 // seeAhead raises seen to the last fetched record's event time, without decoding the records in between. Those

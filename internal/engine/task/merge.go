@@ -15,16 +15,15 @@ import (
 //
 // Unordered sources take part in the comparison, which keeps all sources close together in event time, and so keeps
 // few windows open. But their heads never wait for an ordered source.
+//
+// A source can have a read limit, beyond which its heads don't run. See limit.go.
 type merge struct {
 	// sources are the sources that the task reads, by rank. ordered has the ordered ones among them.
 	sources []*source
 	ordered []*source
 	// awaited is the source for which the earliest ordered head waits, or nil. It is only for diagnosis.
 	awaited *source
-	// unreadable is the record given to [Task.LeaveToNextProgram], or nil.
-	unreadable *Record
 
-	draining bool
 	host     host
 	wallTime func() int64
 }
@@ -42,7 +41,6 @@ func newMerge(all []*source, cfg *Config, h host) merge {
 	return merge{
 		sources:  sources,
 		ordered:  slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return !s.spec.Ordered }),
-		draining: cfg.Drain,
 		host:     h,
 		wallTime: cfg.WallTime,
 	}
@@ -66,7 +64,7 @@ func (m *merge) next() (*source, error) {
 
 // canBatch reports whether there is nothing to merge, so that whole batches can run without a look at their turns.
 func (m *merge) canBatch() bool {
-	if len(m.sources) != 1 || m.draining || m.sources[0].cut.isSorted() {
+	if len(m.sources) != 1 || m.sources[0].hasLimit() {
 		return false
 	}
 	return len(m.ordered) == 0 || m.ordered[0].orderedInput().canBatch()
@@ -76,7 +74,7 @@ func (m *merge) canBatch() bool {
 type candidate struct {
 	source *source
 	turn   plan.Turn
-	// postponed is set if the head is beyond the horizon of a drain, or beyond the cut of a rebuild.
+	// postponed is set if the head is beyond its source's read limit.
 	postponed bool
 }
 
@@ -98,19 +96,14 @@ func (m *merge) earliest() *source {
 			}
 			continue
 		}
-		c := candidate{source: s, turn: turn, postponed: s.isBeyondCut(turn)}
-		if c.postponed && s.cut.hasEnd {
-			// Ignore a head that the serving program hasn't processed. That program may already have processed later records from
-			// other sources, and the rebuild would never finish if those waited for this head.
+		reach := withinLimit
+		if s.hasLimit() {
+			reach = s.checkLimit(turn)
+		}
+		if reach == beyondFinalLimit {
 			continue
 		}
-		if m.draining {
-			if m.isUnreadable(s) || s.arrivedTooLate(turn.Time) {
-				s.announceStop()
-				continue
-			}
-			c.postponed = s.input.postponeHead(turn.Time)
-		}
+		c := candidate{source: s, turn: turn, postponed: reach == beyondLimit}
 		switch {
 		case s.spec.Ordered && c.isBefore(&ordered): // even if it is postponed, no ordered head may overtake it
 			ordered = c
@@ -131,7 +124,7 @@ func (m *merge) mayRun(c *candidate) bool {
 		return false
 	}
 	for _, s := range m.ordered {
-		if s.orderedInput().mayPrecede(c.turn, s == c.source) && m.awaitEarlier(s, c.turn.Time) {
+		if s.orderedInput().mayPrecede(c.turn, s == c.source) && !m.tryProof(s, c.turn.Time) {
 			m.awaited = s
 			m.host.hurry()
 			return false
@@ -139,18 +132,6 @@ func (m *merge) mayRun(c *candidate) bool {
 	}
 	m.awaited = nil
 	return true
-}
-
-// awaitEarlier reports whether an ordered source can still receive a record at or before time. If a rebuild or an
-// upstream operator is holding such a record back, it asks for the record's release.
-func (m *merge) awaitEarlier(s *source, time int64) bool {
-	if s.cut.headStart != nil && s.hasConfirmedCut() {
-		return s.requestLaterCut(time)
-	}
-	if s.ahead.hasNext {
-		return s.requestUntil(time)
-	}
-	return m.awaitHeadStart(s, time) || !m.tryProof(s, time)
 }
 
 // awaitsChunk reports whether the merge waits for an unordered source without a head, see fetchWaitMS.

@@ -19,9 +19,9 @@ func (m *merge) tryProof(s *source, time int64) bool {
 	if !m.hasDueRecord(&s.proof) || !s.hasExaminedNeeded(&s.proof) {
 		return false
 	}
-	// Skip the remaining checks at the end of a replay or a rebuild. They wait for input to become idle, which will never
-	// happen there.
-	if s.proof.ReplayEnded || s.hasAllBeforeCut() {
+	// Skip the remaining checks at the end of a replay, or at a final read limit. They wait for input to become idle, which
+	// will never happen there.
+	if s.proof.ReplayEnded || s.hasExaminedAll() {
 		return true
 	}
 

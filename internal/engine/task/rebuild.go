@@ -13,15 +13,12 @@ type Cut struct {
 	Inputs map[string][]checkpoint.Commit
 	// Bounds limits event time, by store and partition.
 	Bounds map[string][]plan.Bounds
-	// Step is the step that tasks should complete next. Drained is set if the serving program has no records in flight,
+	// Step is the step that tasks should complete next. Drained is set if the serving program has drained or stopped,
 	// and the rebuild may finish at this cut. Until then, only Step.Cut is valid, and tasks just read up to Inputs.
 	Step    checkpoint.Step
 	Drained bool
-	// Ends holds the end offsets of the topics that will receive no further records before the cut. They exclude the
-	// extra records that HeadStarts allows, because only the task knows where those end.
+	// Ends holds the end offsets of the topics that will receive no further records before the cut.
 	Ends map[string][]int64
-	// HeadStarts has the input topics in which tasks read beyond Inputs.
-	HeadStarts map[string]*HeadStartLimit
 }
 
 // ReadUntil returns the offset from which the serving program has processed no record in an input partition.
@@ -38,11 +35,6 @@ func (c *Cut) of(topic string, partition int32) (own partitionCut) {
 		own.end = ends[partition]
 		own.hasEnd = true
 	}
-	if h := c.HeadStarts[topic]; h != nil && int(partition) < len(h.Available) {
-		own.headStart = h
-		own.available = h.Available[partition]
-	}
-	own.number = c.Step.Cut
 	return own
 }
 
@@ -54,12 +46,6 @@ type partitionCut struct {
 	// end is the partition's final offset before the cut. It is valid if hasEnd is set.
 	end    int64
 	hasEnd bool
-	// headStart is nil unless the partition is read beyond the serving program's offset. available is how far it can be
-	// read now.
-	headStart *HeadStartLimit
-	available int64
-	// number identifies the cut, and grows with each of the serving program's commits.
-	number int64
 }
 
 func (c partitionCut) readUntil() int64 { return max(c.offset, c.input.ReadUntil()) }
@@ -77,12 +63,6 @@ func (s *source) isBeyondCut(turn plan.Turn) bool {
 		head.Turn.Rank = released.Turn.Rank // the two programs number their sources differently
 	}
 	return head.Offset >= s.cut.offset && !s.cut.input.Processed(head)
-}
-
-// hasAllBeforeCut reports whether an ordered source has examined every record that it will receive before the cut.
-func (s *source) hasAllBeforeCut() bool {
-	examined, ok := s.orderedInput().examinedUntil()
-	return ok && s.cut.hasEnd && examined >= s.cut.end
 }
 
 // isAtCut reports whether a source has processed all input records that belong to the cut.
@@ -113,6 +93,8 @@ type rebuild struct {
 	// resting is set while the task must neither run its operators nor commit, because the app may have adopted its
 	// changelogs. Even without records, a watermark could close a window or expire a row.
 	resting bool
+	// hasFailedRecord is set once the operators have dropped a record after an error.
+	hasFailedRecord bool
 }
 
 // startRebuild resets the rebuild state for new operators. In a rebuild, they don't run until followCut has set their
@@ -126,7 +108,6 @@ func (t *Task) followCut() {
 		r.cut = cut
 		partition := t.cfg.ID.Partition
 		for _, s := range t.merge.sources {
-			s.ahead.wanted = 0 // the request may stem from a wrong timestamp; a record that still waits will repeat it
 			s.cut = cut.of(s.topic, partition)
 		}
 		for _, spec := range t.cfg.Sub.Stores {
@@ -140,6 +121,13 @@ func (t *Task) followCut() {
 		r.resting = false
 		t.punctuateSoon()
 	}
+}
+
+// ReadLimit returns the offset from which the owner must hold back a source's fetched records for now. In a rebuild,
+// the owner calls it whenever an input topic needs its next chunk.
+func (t *Task) ReadLimit(source int) int64 {
+	t.followCut()
+	return t.sources[source].cut.readUntil()
 }
 
 // mayRest reports whether the task has committed the rebuild's final step for the current cut, and has received no
@@ -160,14 +148,12 @@ func (t *Task) restIfCommitted() {
 }
 
 // owesStep reports whether a source has read far enough to complete the rebuild's next step, but hasn't done so yet.
-// It waits until all of the task's sources have finished their head starts, because a record in one source can
-// require reading further in another.
 func (t *Task) owesStep(s *source) bool {
 	cut := t.rebuild.cut
 	if cut == nil || !cut.Drained || s.step.Includes(cut.Step) {
 		return false
 	}
-	return s.isAtCut() && !slices.ContainsFunc(t.merge.sources, (*source).hasHeadStartLeft)
+	return s.isAtCut()
 }
 
 // noticeStep asks for a commit if that would complete a step.

@@ -22,10 +22,10 @@ type source struct {
 	// rebuiltTurn is how far the adopted rebuilds had advanced in this source. It is used only to count out-of-order
 	// records. Raising the task's latest turn instead would also postpone updates to stores that weren't rebuilt.
 	rebuiltTurn plan.Turn
-	// rebuiltUntil is the offset below which the rebuilt stores already include the records.
-	rebuiltUntil int64
-	// ahead is used only in a rebuild, see head_start.go.
-	ahead readAheadState
+	// inFlight describes the records that deploys have found in a repartition topic.
+	inFlight []plan.InFlight
+	// target is the offset up to which a drain must read the partition, or 0.
+	target int64
 	// proof is the proof of order that an ordered source is using, see proof.go.
 	proof plan.Progress
 	// fetchedAtIdleStep is how far the source had been fetched when the task last skipped idle partitions. It is used to
@@ -59,7 +59,7 @@ func (t *Task) newSource(index int) *source {
 	}
 	if d := t.cfg.Deployment; d != nil {
 		s.rebuiltTurn = d.Rebuilt.At(s.topic, int(s.number))
-		s.rebuiltUntil = d.HeadStart.Until(s.topic, s.topicID, s.number)
+		s.inFlight = d.InFlight[s.topic]
 	}
 	if spec.Timed {
 		s.times.AheadMS = spec.Guards.AheadMS
@@ -75,7 +75,6 @@ func (s *source) reopen() {
 	s.shift = s.committed.Input.Shift
 	s.postponed = 0
 	s.step = s.committed.Input.Step
-	s.ahead = readAheadState{}
 	s.proof = plan.Progress{}
 	s.fetchedAtIdleStep = 0
 	s.mustRefetch = false
@@ -93,14 +92,6 @@ func (s *source) readAhead() error {
 
 // orderedInput returns the input of a source that is ordered.
 func (s *source) orderedInput() orderedInput { return s.input.(orderedInput) }
-
-// wasRebuilt reports whether the rebuilt stores already include one of the source's records.
-func (s *source) wasRebuilt(r *plan.Record) bool {
-	if s.spec.Internal {
-		return plan.StampOf(r).InHeadStart
-	}
-	return r.Offset < s.rebuiltUntil
-}
 
 func (s *source) hasHead() bool { return len(s.input.head(1)) > 0 }
 

@@ -67,10 +67,11 @@ func (t *Task) Watermarks(tell func(plan.OperatorWatermark)) {
 // Standing says how far the task has advanced, and what it is waiting for.
 func (t *Task) Standing() *symptom.Standing {
 	standing := &symptom.Standing{
-		Blocked:   t.blocked > 0,
-		Backfills: t.deploys.isBackfilling(),
-		Inputs:    make([]symptom.Input, 0, len(t.sources)),
-		Calls:     t.oldestCalls(),
+		Blocked:    t.blocked > 0,
+		Backfills:  t.isBackfilling(),
+		Correcting: t.Correcting(),
+		Inputs:     make([]symptom.Input, 0, len(t.sources)),
+		Calls:      t.oldestCalls(),
 	}
 	if t.merge.awaited != nil {
 		standing.Awaits = t.merge.awaited.topic

@@ -162,7 +162,7 @@ func (t *Task) Start(isolating bool) (err error) {
 // Process returns early when a source needs its next chunk, when Config.Interrupt is set, when an operator blocks the
 // input, and before the record given to Isolate.
 func (t *Task) Process(budget int) (int, error) {
-	if t.deploys.isBackfilling() {
+	if t.isBackfilling() {
 		return t.backfill(budget)
 	}
 	t.effort = effort{}
@@ -173,6 +173,7 @@ func (t *Task) Process(budget int) (int, error) {
 		}
 		defer t.noticeStep()
 	}
+	t.followTargets()
 	if err := t.followProgress(); err != nil {
 		return 0, err
 	}
@@ -199,7 +200,7 @@ func (t *Task) nextSource() (*source, error) {
 		return nil, t.wrap(err)
 	}
 	if t.failures.stopBefore(s) {
-		if t.merge.isUnreadable(s) {
+		if s.isUnreadable() {
 			s.announceStop()
 		}
 		return nil, nil
@@ -239,6 +240,9 @@ func (t *Task) runBatch(s *source, limit int) (int, error) {
 		limit = 1
 	}
 	records := t.failures.cutBeforeIsolated(s, s.input.head(limit))
+	if n := t.passSuperseded(s, records); n > 0 {
+		return n, s.input.consume(n)
+	}
 	if s.wasSplit() {
 		records = t.ownPrefix(s, records)
 		if len(records) == 0 {

@@ -177,8 +177,6 @@ func (c *unsortedClock) follow(time int64) bool {
 	return true
 }
 
-func (c *unsortedClock) partitionTime() watermark.PartitionTime { return c.time.PartitionTime }
-
 func (c *unsortedClock) greatestSeen() int64 { return max(c.seen, c.time.Time, c.floor) }
 
 // seeAhead has nothing to do, because sorting already reads ahead.

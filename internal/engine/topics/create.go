@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -41,12 +42,32 @@ func NewCreator(set *Set, replication int16, log zerolog.Logger) *Creator {
 	}
 }
 
-// TombstoneRetention returns how many milliseconds a changelog keeps its tombstones. It returns 0 until
-// [Creator.CreateInternal] has read the topic's settings.
-func (c *Creator) TombstoneRetention(topic string) int64 {
+// TombstoneRetention returns how many milliseconds a changelog keeps its tombstones, or 0 if the app may not read that
+// setting. It asks the cluster unless [Creator.CreateInternal] or an earlier call has done so.
+func (c *Creator) TombstoneRetention(ctx context.Context, topic string) (int64, error) {
+	c.tombstonesMu.Lock()
+	ms, isKnown := c.tombstones[topic]
+	c.tombstonesMu.Unlock()
+	if isKnown {
+		return ms, nil
+	}
+	found, err := c.client.TopicConfigs(ctx, topic)
+	if err != nil && !errors.Is(err, client.ErrNotAuthorized) { // settleConfigs warns of the missing permission
+		return 0, err
+	}
+	return c.noteTombstoneRetention(topic, found[topic]), nil
+}
+
+// noteTombstoneRetention records and returns the tombstone retention in a topic's settings, or 0 if they lack it.
+func (c *Creator) noteTombstoneRetention(topic string, settings map[string]client.ConfigEntry) int64 {
+	ms, err := strconv.ParseInt(settings["delete.retention.ms"].Value, 10, 64)
+	if err != nil {
+		ms = 0
+	}
 	c.tombstonesMu.Lock()
 	defer c.tombstonesMu.Unlock()
-	return c.tombstones[topic]
+	c.tombstones[topic] = ms
+	return ms
 }
 
 // PlanTopic describes the topic that contains the plan of the app.

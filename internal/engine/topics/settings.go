@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/rs/zerolog"
@@ -97,11 +96,7 @@ func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 			}
 		}
 		// Use the previous value even if it was just raised, because compaction may already have removed tombstones.
-		if ms, err := strconv.ParseInt(found[t.Name]["delete.retention.ms"].Value, 10, 64); err == nil {
-			c.tombstonesMu.Lock()
-			c.tombstones[t.Name] = ms
-			c.tombstonesMu.Unlock()
-		}
+		c.noteTombstoneRetention(t.Name, found[t.Name])
 	}
 	c.protectEntities(ctx, names)
 	return nil

@@ -99,6 +99,7 @@ func (w *Worker) commit(ctx context.Context) error {
 	w.cfg.Observer.Committed(dirty, offsets, w.cfg.Now().Sub(begin))
 	for _, t := range dirty {
 		t.sendReplies()
+		t.releasePreviousStores()
 	}
 	w.failpoint("before checkpoint")
 	defer w.failpoint("after checkpoint")

@@ -24,6 +24,8 @@ type Config struct {
 	// These fields are documented in stream.Config. No defaults are applied here.
 	CommitInterval, TransactionTimeout, CheckpointInterval time.Duration
 	AcceptLostRecords, Drain                               bool
+	// Targets can be nil, see [task.Config].
+	Targets func() plan.Offsets
 	// Cut is nil unless the app is a rebuild, see [task.Config].
 	Cut         func() *task.Cut
 	RestartTask func(report.TaskFailure) bool
@@ -50,7 +52,8 @@ type Config struct {
 	Pause func(ctx context.Context, d time.Duration) bool
 	// Disk reports whether on-disk stores have free space.
 	Disk Disk
-	// Standby hands over a task's standby stores. It returns one for each store that has a changelog, or none at all.
+	// Standby hands over a task's standby stores. The task takes those that it needs, closes the others, and opens any
+	// that are missing.
 	Standby func(plan.TaskID) []*changelog.Store
 	// Holds reports whether a changelog still contains a record. If a local store's last record is gone, the store is
 	// restored from scratch.
@@ -64,6 +67,8 @@ type Config struct {
 	FromReset func(state.LogID) bool
 	// Deployment returns the app's deploy history. It is called when a task opens.
 	Deployment func() *plan.Deployment
+	// CorrectionRows is how many rows a task corrects in one time slice. The default is defaultCorrectionRows.
+	CorrectionRows int
 	// SortBytes returns the sort memory per source for a task that is opening.
 	SortBytes func() int
 	// UncommittedBytes is a worker's memory budget for uncommitted store writes. A worker with a backlog may postpone
@@ -97,7 +102,7 @@ type Topics interface {
 	Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (map[client.Partition]Position, error)
 	// Bounds returns a changelog's start offset and high watermark. The caller fills in Bounds.Time.
 	Bounds(ctx context.Context, p client.Partition) (changelog.Bounds, error)
-	// PlanID returns the id of the plan topic. Stores without a changelog are valid until a reset deletes that topic.
+	// PlanID returns an ID that changes with each reset and restore. Stores without a changelog are valid until then.
 	PlanID() state.LogID
 	// Progress returns how far a sub-topology's input has been processed, see progress.Tracker. A change can unblock
 	// records, so step the worker after each one.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -88,24 +89,33 @@ func (t *Task) lookUp(ctx context.Context) (err error) {
 	}
 	var copies []*changelog.Store
 	if cfg.Standby != nil {
-		copies = cfg.Standby(t.ID)
+		copies = slices.Clone(cfg.Standby(t.ID))
 	}
 	defer func() { closeAll(copies) }()
 	committed := committedEnds(read, t.found.positions)
 	if cfg.Deployment != nil {
 		t.found.deployment = cfg.Deployment()
 	}
-	t.found.sub = t.withPreviousStores(t.found.deployment, t.found.positions)
+	t.found.sub = cfg.WithPreviousStores(t.ID, t.found.deployment, t.found.positions)
+	if err := cfg.SetAsidePreviousStores(ctx, t.ID, t.found.deployment, t.found.sub.Stores); err != nil {
+		return err
+	}
 	for _, spec := range t.found.sub.Stores {
 		var copied *changelog.Store
-		if !spec.NoChangelog && len(copies) > 0 {
-			copied, copies = copies[0], copies[1:]
+		if i := slices.IndexFunc(copies, func(s *changelog.Store) bool { return s.Spec() == spec }); i >= 0 {
+			copied = copies[i]
+			copies = slices.Delete(copies, i, i+1)
 		}
 		s, err := t.takeOver(ctx, spec, copied, committed)
 		if err != nil {
 			return fmt.Errorf("store %q: %w", spec.Name, err)
 		}
 		t.found.stores = append(t.found.stores, s)
+	}
+	closeAll(copies)
+	copies = nil
+	if err := cfg.RemovePreviousStores(t.ID, t.found.deployment, t.found.sub.Stores); err != nil {
+		t.warnOfLeftovers(err)
 	}
 	return nil
 }
@@ -244,6 +254,7 @@ func (t *Task) create() (err error) {
 	cfg.Hurry = w.cfg.Hurry
 	cfg.Sparing = w.cfg.Sparing
 	cfg.Drain = w.cfg.Drain || w.draining
+	cfg.Targets = w.cfg.Targets
 	cfg.Cut = w.cfg.Cut
 	for _, p := range t.Sources {
 		cfg.Partitions = append(cfg.Partitions, t.layout.Partitions[p.Topic])

@@ -26,7 +26,7 @@ func (f *rebuildFeed) Next() (*Chunk, error) {
 		f.rest = new(*fetched)
 	}
 	rest := f.rest
-	limit := max(f.task.ReadLimit(f.source, rest.Records), f.next)
+	limit := max(f.task.ReadLimit(f.source), f.next)
 	if rest.Next <= limit {
 		f.next = rest.Next
 		f.rest = nil

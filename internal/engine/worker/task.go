@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,9 @@ import (
 
 // taskBudget is the number of records in one time slice.
 const taskBudget = 4096
+
+// defaultCorrectionRows is small enough that corrections delay a task's input by only about a millisecond at a time.
+const defaultCorrectionRows = 1024
 
 // phase is a stage in a task's life cycle, see the package comment.
 type phase uint8
@@ -50,7 +54,7 @@ type Task struct {
 	phase  phase
 
 	// job opens the task or finishes its restore. Until it is done, only the job may access the found field and its
-	// stores.
+	// stores. A running task's job only removes its previous stores.
 	job    Job
 	cancel context.CancelFunc
 	found  found
@@ -122,6 +126,9 @@ func (t *Task) process() (worked bool, err error) {
 	if worked, err = t.advanceCalls(); err != nil {
 		return worked, err
 	}
+	if err := t.correct(); err != nil {
+		return true, err
+	}
 	if t.timersDue() {
 		worked = true
 		if err := t.Operators.Punctuate(); err != nil {
@@ -155,6 +162,28 @@ func (t *Task) process() (worked bool, err error) {
 		}
 	}
 	return worked, nil
+}
+
+// canCorrect reports whether a running task has corrections to make now. After [Worker.BeginDrain], it leaves them to the
+// next run, because they would keep filling the sinks' topics.
+func (t *Task) canCorrect() bool { return !t.worker.draining && t.Operators.CanCorrect() }
+
+// correct advances the task's corrections. They don't count as work in a time slice, so the worker still commits
+// early when it runs out of input.
+func (t *Task) correct() error {
+	if !t.canCorrect() {
+		return nil
+	}
+	err := t.Operators.Correct(cmp.Or(t.worker.cfg.CorrectionRows, defaultCorrectionRows))
+	if err == nil && t.Operators.Correcting() == "" {
+		t.worker.log.Info().Stringer("task", t.ID).Msg("the task's outputs are up to date with its tables")
+	}
+	return err
+}
+
+// hasWorkWithoutInput reports whether a running task needs another time slice even if no record arrives.
+func (t *Task) hasWorkWithoutInput() bool {
+	return t.hasCalls() || t.timersDue() || t.canCorrect()
 }
 
 // timersDue reports whether an operator has asked for a punctuation that is due.
@@ -215,6 +244,9 @@ func (t *Task) run() {
 	}
 	if table := t.Operators.Backfilling(); table != "" {
 		w.log.Info().Stringer("task", t.ID).Str("store", table).Msg("backfilling new operators or outdated outputs with a table's rows; the task's input is paused meanwhile")
+	}
+	if t.canCorrect() {
+		w.log.Info().Stringer("task", t.ID).Str("store", t.Operators.Correcting()).Msg("bringing a table's outputs up to date, alongside the task's input")
 	}
 	w.cfg.Observer.Started(t)
 }

@@ -199,7 +199,7 @@ func (w *Worker) Step(ctx context.Context) (worked bool, err error) {
 			w.lastWorked = w.now
 		}
 		resumed, err := w.runDue(!ran)
-		worked = ran || resumed || err != nil || slices.ContainsFunc(w.tasks, func(t *Task) bool { return w.runs(t) && (t.hasCalls() || t.timersDue()) })
+		worked = ran || resumed || err != nil || slices.ContainsFunc(w.tasks, func(t *Task) bool { return w.runs(t) && t.hasWorkWithoutInput() })
 		return err
 	})
 	return worked && err == nil && ctx.Err() == nil, err
@@ -228,6 +228,9 @@ func (w *Worker) BeginDrain(ctx context.Context) error {
 		return nil
 	})
 }
+
+// EndDrain undoes [Worker.BeginDrain] for the tasks that the worker opens from now on.
+func (w *Worker) EndDrain() { w.draining = false }
 
 // AtRest reports whether all tasks have started, and have finished everything that is due at the end of their input.
 // See [task.Task.AtRest].

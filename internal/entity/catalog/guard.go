@@ -116,7 +116,7 @@ func (g *Guard) Claim(ctx context.Context) ([]deploy.Difference, error) {
 		if err != nil {
 			return nil, err
 		}
-		members, err := Members(ctx, g.Client, g.App)
+		members, err := plantopic.CountServing(ctx, g.Client, g.App)
 		if err != nil {
 			return nil, err
 		}

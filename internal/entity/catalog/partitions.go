@@ -115,7 +115,7 @@ func RecordSplit(ctx context.Context, c *client.Client, entity string, from, to 
 	if last.Program == nil {
 		return fmt.Errorf("the catalog of entity %s is missing: restore topic %[1]s%s from a backup", entity, entityinfo.CatalogSuffix)
 	}
-	if last.Program.Splits.Lineage.Partitions() == to {
+	if last.Program.Splits.Lineage.Partitions() >= to { // the caller may have been frozen during a further rescale
 		return nil
 	}
 	name := entity + entityinfo.EventsSuffix

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // Verdict sums up an app's health in one word.
@@ -35,10 +36,14 @@ type Assessment struct {
 	// or unknown. It is resetting, rescaling or half-restored while that operation is incomplete.
 	State   string  `json:"state"`
 	Verdict Verdict `json:"health"`
+	// Unfinished describes a committed operation that has work left, and says how to finish it. Its text is untrusted.
+	Unfinished string `json:"unfinished,omitempty"`
 	// Problems is sorted by severity. If no problems were found, it is empty after a complete check and nil after an
 	// incomplete one.
 	Problems  []status.Problem `json:"problems"`
 	Unchecked []Gap            `json:"unchecked,omitempty"`
+	// Deploy is nil unless the app has processes of another version.
+	Deploy *Deploy `json:"deploy,omitempty"`
 }
 
 // Gap is something that couldn't be checked.
@@ -60,8 +65,12 @@ const (
 // Assess judges an app's health.
 func Assess(f *Facts, now time.Time) Assessment {
 	own := status.Explain(f.problems(now))
-	a := Assessment{State: f.state(status.Failing(own)), Unchecked: f.gaps()}
+	a := Assessment{State: f.state(status.Failing(own)), Unchecked: f.gaps(), Deploy: f.deploy()}
 	a.Problems = append(a.Problems, own...)
+	if f.Unfinished.Kind != "" {
+		refusal := f.Unfinished.Refusal()
+		a.Unfinished = refusal.What + ": " + refusal.Do
+	}
 	for _, rebuild := range f.RunningRebuilds() {
 		a.addRebuild(rebuild.App, Assess(rebuild, now))
 	}
@@ -114,22 +123,11 @@ func (a *Assessment) addRebuild(id string, rebuild Assessment) {
 }
 
 // lockedState returns the state that prevents the app from starting, such as "retired", or "" if the app may start.
-func (f *Facts) lockedState() string {
-	switch {
-	case f.Mark == plantopic.Retired:
-		return "retired"
-	case f.Mark == plantopic.Restoring:
-		return "half-restored"
-	case f.Manifest != nil && f.Manifest.Resetting:
-		return "resetting"
-	case f.Manifest != nil && f.Manifest.Rescaling != 0:
-		return "rescaling"
-	}
-	return ""
-}
+func (f *Facts) lockedState() string { return lockedStates[f.Unfinished.Kind] }
 
-// incompleteOperations names the operation that has to finish before an app can leave a locked state.
-var incompleteOperations = map[string]string{"half-restored": "restore", "resetting": "reset", "rescaling": "rescale"}
+var lockedStates = map[transition.Kind]string{
+	transition.Move: "retired", transition.Restore: "half-restored", transition.Reset: "resetting", transition.Rescale: "rescaling",
+}
 
 // isAbsent reports whether the app could run, but is known to have no process.
 func (f *Facts) isAbsent() bool {
@@ -139,7 +137,7 @@ func (f *Facts) isAbsent() bool {
 func (f *Facts) hasCrashed() bool { return f.isAbsent() && f.Intent == plantopic.Running }
 
 func (f *Facts) problems(now time.Time) (problems []status.Problem) {
-	for _, answer := range f.answers() {
+	for _, answer := range answersOf(f.Members()) {
 		for _, p := range answer.Problems[:min(len(answer.Problems), maxProblems)] {
 			// A process that hosts a rebuild also reports the rebuild's problems. Don't list them twice.
 			isAssessedSeparately := slices.ContainsFunc(f.Rebuilds, func(r *Facts) bool { return r.App == p.Rebuild && len(r.answers()) > 0 })
@@ -149,11 +147,7 @@ func (f *Facts) problems(now time.Time) (problems []status.Problem) {
 		}
 	}
 	for _, stall := range f.Stalls[:min(len(f.Stalls), maxProblems)] {
-		kind := status.UnreadableBatch
-		if stall.AwaitsOthers {
-			kind = status.StuckProcess
-		}
-		problems = append(problems, status.Problem{Kind: kind, Subject: stall.Topic, Count: 1, Detail: stall.Detail})
+		problems = append(problems, status.Problem{Kind: status.UnreadableBatch, Subject: stall.Topic, Count: 1, Detail: stall.Detail})
 	}
 	for _, rebuild := range f.Rebuilds {
 		if rebuild.hasCrashed() {
@@ -161,12 +155,12 @@ func (f *Facts) problems(now time.Time) (problems []status.Problem) {
 		}
 	}
 	isOverdue := now.Sub(f.IntentTime) >= DeployTime
-	operation, isIncomplete := incompleteOperations[f.lockedState()]
+	isIncomplete := f.Unfinished.HoldsApp() && f.Unfinished.Kind != transition.Move
 	switch {
 	case f.hasCrashed():
 		problems = append(problems, status.Problem{Kind: status.Down})
 	case isOverdue && isIncomplete: // ignore the backlog: the operation may have deleted the committed offsets
-		problems = append(problems, status.Problem{Kind: status.Stopped, Subject: operation})
+		problems = append(problems, status.Problem{Kind: status.Stopped, Subject: string(f.Unfinished.Kind), Detail: f.Unfinished.Refusal().Do})
 	case isOverdue && f.isAbsent() && f.Backlog > 0:
 		problems = append(problems, status.Problem{Kind: status.Stopped, Count: f.Backlog})
 	}
@@ -183,12 +177,13 @@ func (f *Facts) gaps() (gaps []Gap) {
 	case f.isAbsent() && f.Manifest != nil && f.Intent == plantopic.NoIntent:
 		gaps = append(gaps, Gap{"The app hasn't completed a start on this cluster", "if it should be running, read its log"})
 	}
-	silent := slices.DeleteFunc(slices.Clone(f.Processes), func(p Process) bool { return p.Status != nil })
+	members := f.Members()
+	silent := slices.DeleteFunc(slices.Clone(members), func(p Process) bool { return p.Status != nil })
 	if len(silent) == 0 {
 		return gaps
 	}
-	gap := Gap{fmt.Sprintf("%d of %d processes couldn't be checked", len(silent), len(f.Processes)), silent[0].Err.Error()}
-	if len(f.Processes) == 1 {
+	gap := Gap{fmt.Sprintf("%d of %d processes couldn't be checked", len(silent), len(members)), silent[0].Err.Error()}
+	if len(members) == 1 {
 		gap.Title = "The app's process couldn't be checked"
 	}
 	if f.Rebalancing && silent[0].Address == "" {
@@ -207,6 +202,8 @@ func (f *Facts) state(isFailing bool) string {
 		return "stopped"
 	case isFailing:
 		return "failing"
+	case len(f.Processes) == 0 && len(f.Others) > 0:
+		return "stopped"
 	case f.Rebalancing:
 		return "rebalancing"
 	case len(f.answers()) == 0:

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 func TestAssess(t *testing.T) {
@@ -43,7 +44,7 @@ func TestAssess(t *testing.T) {
 		"crashed":                      {&Facts{Intent: plantopic.Running}, "down failing 1 0"},
 		"stopped for a deploy":         {&Facts{Intent: plantopic.Stopped, IntentTime: now, Backlog: 5}, "stopped stopped 0 0"},
 		"stopped for longer":           {&Facts{Intent: plantopic.Stopped, IntentTime: now.Add(-DeployTime), Backlog: 5}, "stopped stopped 1 0"},
-		"retired after a crash":        {&Facts{Intent: plantopic.Running, Mark: plantopic.Retired, Backlog: 5}, "retired stopped 0 0"},
+		"retired after a crash":        {&Facts{Intent: plantopic.Running, Unfinished: plantopic.Unfinished{Kind: transition.Move}, Backlog: 5}, "retired stopped 0 0"},
 		"stalled before joining":       {&Facts{Intent: plantopic.Running, Stalls: []plantopic.Stall{{}}}, "failing failing 1 0"},
 		"only a rebuild runs":          {rebuilding(&Facts{Backlog: 5}, app(fine)), "rebuilding healthy 0 0"},
 		"a failing rebuild":            {rebuilding(app(fine), app(with(status.FailingTasks))), "rebuilding failing 1 0"},
@@ -51,8 +52,8 @@ func TestAssess(t *testing.T) {
 		"a stopped rebuild":            {rebuilding(app(fine), &Facts{Intent: plantopic.Stopped}), "running healthy 0 0"},
 		"a crashed rebuild":            {rebuilding(app(fine), &Facts{Intent: plantopic.Running}), "running warning 1 0"},
 		"a failing rebuild's host":     {rebuilding(app(host), app(with(status.FailingTasks))), "rebuilding failing 1 0"},
-		"a reset in progress":          {&Facts{Manifest: &deploy.Manifest{Resetting: true}, IntentTime: now}, "resetting stopped 0 0"},
-		"an abandoned reset":           {&Facts{Manifest: &deploy.Manifest{Resetting: true}}, "resetting stopped 1 0"},
+		"a reset in progress":          {&Facts{Unfinished: plantopic.Unfinished{Kind: transition.Reset}, IntentTime: now}, "resetting stopped 0 0"},
+		"an abandoned reset":           {&Facts{Unfinished: plantopic.Unfinished{Kind: transition.Reset}}, "resetting stopped 1 0"},
 	} {
 		a := Assess(c.facts, now)
 		if got := fmt.Sprintf("%s %s %d %d", a.State, a.Verdict, a.ProblemCount(), len(a.Unchecked)); got != c.want {

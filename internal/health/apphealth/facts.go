@@ -15,16 +15,17 @@ type Facts struct {
 	App string
 
 	// These fields describe the app's group. They are incomplete if GroupErr is set.
-	Processes   []Process
+	Processes   []Process // those that serve the app
+	Others      []Process // those of other versions, during a deploy
 	Rebalancing bool
-	Backlog     int64 // the lag in offsets, which is only measured if the group is empty
+	Backlog     int64 // the lag in offsets, which is only measured if no process serves the app
 	GroupErr    error
 
-	// These fields come from the app's plan topic, and are incomplete if PlanErr is set. If a process has reported its
-	// status, the fields other than Stalls aren't needed, and may be left empty.
+	// These fields come from the app's plan topic, and are incomplete if PlanErr is set. If a serving process has
+	// answered, the fields other than Stalls and Unfinished aren't needed, and may be left empty.
 	Stalls     []plantopic.Stall // reported by processes that haven't been able to join the group
 	Manifest   *deploy.Manifest  // nil if the manifest is missing or this release can't read it
-	Mark       plantopic.MarkState
+	Unfinished plantopic.Unfinished
 	Intent     plantopic.Intent
 	IntentTime time.Time
 	PlanErr    error
@@ -41,8 +42,14 @@ type Process struct {
 	Err                  error
 }
 
-func (f *Facts) answers() (answers []*status.Status) {
-	for _, p := range f.Processes {
+// Members returns the serving processes, followed by the others.
+func (f *Facts) Members() []Process { return slices.Concat(f.Processes, f.Others) }
+
+// answers returns the answers of the serving processes.
+func (f *Facts) answers() []*status.Status { return answersOf(f.Processes) }
+
+func answersOf(processes []Process) (answers []*status.Status) {
+	for _, p := range processes {
 		if p.Status != nil {
 			answers = append(answers, p.Status)
 		}
@@ -50,9 +57,11 @@ func (f *Facts) answers() (answers []*status.Status) {
 	return answers
 }
 
-// mayBeRunning reports whether the app might have a live process, including one that stalled before joining the group.
+// mayBeRunning reports whether the app might have a live process, including one that stalled before joining the group
+// or is about to take over.
 func (f *Facts) mayBeRunning() bool {
-	return len(f.Processes) > 0 || len(f.Stalls) > 0 || f.GroupErr != nil
+	hasCandidate := slices.ContainsFunc(f.Others, func(p Process) bool { return p.Role == status.Preparing || p.Role == status.Prepared })
+	return len(f.Processes) > 0 || hasCandidate || len(f.Stalls) > 0 || f.GroupErr != nil
 }
 
 // RunningRebuilds returns the rebuilds that aren't known to have stopped.

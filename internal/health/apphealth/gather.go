@@ -51,7 +51,6 @@ func (g *Gatherer) Gather(ctx context.Context, app string) *Facts {
 	// Read the group before the plan topic. A process records a clean stop in the plan topic and then leaves the group,
 	// so in the other order a clean stop could look like a crash.
 	f.GroupErr = g.readGroup(ctx, f)
-	g.askProcesses(ctx, f)
 	hasAnswers := len(f.answers()) > 0
 	f.PlanErr = g.readPlanTopic(ctx, f, !hasAnswers || len(rebuilds) > 0)
 	if hasAnswers && errors.Is(f.PlanErr, client.ErrNotAuthorized) {
@@ -83,8 +82,17 @@ func (g *Gatherer) readGroup(ctx context.Context, f *Facts) error {
 		return err
 	}
 	f.Rebalancing = len(group.Members) > 0 && group.State != "Stable"
+	var members []Process
 	for _, m := range group.Members {
-		f.Processes = append(f.Processes, Process{Process: status.ProcessOf(f.App, m), MemberID: m.ID, InstanceID: m.InstanceID})
+		members = append(members, Process{Process: status.ProcessOf(f.App, m), MemberID: m.ID, InstanceID: m.InstanceID})
+	}
+	g.askProcesses(ctx, members)
+	for _, p := range members {
+		if p.Role == status.Serving {
+			f.Processes = append(f.Processes, p)
+		} else {
+			f.Others = append(f.Others, p)
+		}
 	}
 	return nil
 }
@@ -105,12 +113,12 @@ func (g *Gatherer) backlog(ctx context.Context, app string, manifest *deploy.Man
 	return sum, nil
 }
 
-func (g *Gatherer) askProcesses(ctx context.Context, f *Facts) {
+func (g *Gatherer) askProcesses(ctx context.Context, members []Process) {
 	ctx, cancel := context.WithTimeout(ctx, g.Timeout)
 	defer cancel()
 	var asking sync.WaitGroup // in parallel, so that one unresponsive process can't use up the whole timeout
-	for i := range f.Processes {
-		p := &f.Processes[i]
+	for i := range members {
+		p := &members[i]
 		if i >= maxProcesses {
 			p.Err = fmt.Errorf("only an app's first %d processes are asked", maxProcesses)
 			continue
@@ -120,9 +128,8 @@ func (g *Gatherer) askProcesses(ctx context.Context, f *Facts) {
 	asking.Wait()
 }
 
-// readPlanTopic reads the app's plan topic to find processes that are stuck before joining the group. If everything
-// is true, it also reads the manifest, whether the app is retired or being restored, and whether it was stopped on
-// purpose.
+// readPlanTopic reads the app's plan topic to find an unfinished operation, and processes that are stuck before joining
+// the group. If everything is true, it also reads the manifest, and whether the app was stopped on purpose.
 func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool) (err error) {
 	if g.excludes(plan.ManifestTopicName(f.App)) {
 		return fmt.Errorf("the topic is excluded: %w", client.ErrNotAuthorized)
@@ -131,18 +138,22 @@ func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool)
 		return nil
 	}
 	f.Stalls, err = plantopic.ReadStalls(ctx, g.Client, f.App, time.Now())
-	if err != nil || !everything {
-		return err
-	}
-	f.Manifest, err = plantopic.ReadManifest(ctx, g.Client, f.App)
-	if err != nil && !errors.Is(err, deploy.ErrManifest) {
-		return err
-	}
-	history, err := plantopic.ReadHistory(ctx, g.Client, f.App)
 	if err != nil {
 		return err
 	}
-	f.Mark = history.Mark.State
+	record, err := plantopic.NewLog(g.Client, f.App).Read(ctx)
+	if err == nil {
+		f.Unfinished, err = plantopic.UnfinishedOf(record)
+	}
+	if err == nil && everything {
+		f.Manifest, err = plantopic.ManifestOf(record)
+	}
+	if err != nil && !errors.Is(err, deploy.ErrManifest) {
+		return err
+	}
+	if !everything {
+		return nil
+	}
 	life, err := plantopic.ReadLife(ctx, g.Client, f.App)
 	f.Intent = life.Intent
 	f.IntentTime = life.IntentTime

@@ -58,6 +58,7 @@ func (m *Monitor) taskHealth(id plan.TaskID) report.TaskHealth {
 		t.Inputs = r.inputs()
 		standing, _ := r.lastStanding()
 		t.WaitsFor = standing.Awaits
+		t.Correcting = standing.Correcting
 	}
 	for _, in := range t.Inputs {
 		t.Lag += in.Lag

@@ -59,10 +59,11 @@ type Monitor struct {
 
 	mu         sync.RWMutex
 	state      report.State
-	assigned   bool // the group has settled
-	waits      bool // waiting for another version's processes to stop
-	started    bool // the process has been ready at least once
-	full       bool // tasks wait for space on the disk
+	assigned   bool   // the group has settled
+	waits      bool   // see SetWaitsForOthers
+	deployWait string // see SetDeployWait
+	started    bool   // the process has been ready at least once
+	full       bool   // tasks wait for space on the disk
 	owned      []plan.TaskID
 	running    map[plan.TaskID]*RunningTask
 	restores   map[plan.TaskID]map[string]report.RestoreProgress

@@ -356,6 +356,9 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	symptoms := m.symptoms
 	crashes := m.crashes
 	checks := m.checks
+	if m.deployWait != "" {
+		recent = append(recent, status.Problem{Kind: status.OtherVersion, Detail: m.deployWait})
+	}
 	m.mu.RUnlock()
 	for _, check := range checks {
 		recent = append(recent, check()...)
@@ -415,9 +418,6 @@ func (h *Health) standstills() (problems []status.Problem) {
 	}
 	for _, topic := range h.MissingTopics {
 		add(status.MissingTopic, topic, 0, "")
-	}
-	if h.WaitsForOthers {
-		add(status.OtherVersion, "", 0, "")
 	}
 	if h.State == report.OutOfSpace {
 		add(status.OutOfSpace, "", 0, "")

@@ -48,8 +48,11 @@ func (m *Monitor) SetState(to report.State) { m.update(func() { m.state = to }) 
 // SetAssigned sets whether the group has settled.
 func (m *Monitor) SetAssigned(assigned bool) { m.update(func() { m.assigned = assigned }) }
 
-// SetWaitsForOthers records whether this process is waiting to join the group until another version's processes have
-// left.
+// SetDeployWait records why a deploy leaves this process without tasks. The reason is "" if the process serves the app, or
+// is simply busy with its preparations.
+func (m *Monitor) SetDeployWait(reason string) { m.update(func() { m.deployWait = reason }) }
+
+// SetWaitsForOthers records whether this process is ready although another version has the tasks.
 func (m *Monitor) SetWaitsForOthers(waits bool) { m.update(func() { m.waits = waits }) }
 
 // WasReady reports whether the process has ever been running, or waiting for another version to stop.

@@ -93,8 +93,8 @@ func withEarlier(found, earlier []status.Problem) []status.Problem {
 func (w *watch) work(now time.Time) *symptom.Process {
 	w.mu.RLock()
 	work := &symptom.Process{
-		Joining: w.state == report.Rebalancing && !w.waits, Resting: w.state == report.OutOfSpace,
-		AwaitsOthers: w.waits, Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets,
+		Joining: w.state == report.Rebalancing && w.deployWait == "", Resting: w.state == report.OutOfSpace,
+		DeployWait: w.deployWait, Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets,
 	}
 	for _, id := range w.owned {
 		t := symptom.Task{ID: id, Failure: w.failures[id]}

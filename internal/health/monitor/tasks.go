@@ -154,6 +154,9 @@ func (m *Monitor) Measure(t *worker.Task) {
 		for i, s := range t.Stores {
 			x.StoreBytes.WithLabelValues(name, t.Sub.Stores[i].Name).Set(float64(s.Size()))
 		}
+		for _, released := range r.Sub.Stores[len(t.Stores):] {
+			x.StoreBytes.DeleteLabelValues(name, released.Name)
+		}
 	}
 }
 

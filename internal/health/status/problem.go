@@ -113,9 +113,9 @@ var ProblemKinds = []ProblemKind{
 	{FailingSource, Critical, "Source {subject} cannot read", "",
 		"Fix the cause of the error, and the source will retry by itself. Windows and joins wait until then. " +
 			"If the source has stopped because its position is gone, restore the missing input and restart the process, or start over with `--restart-source`."},
-	{StuckProcess, Critical, "A process is waiting for the brokers or for a rebalance", "",
+	{StuckProcess, Critical, "A process is waiting for the brokers, a rebalance or a deploy", "",
 		"Check that the process can reach every broker, and look for another process that is stuck or keeps restarting. " +
-			"If the process is waiting for another version, finish the deploy or roll it back."},
+			"If a deploy is stuck, finish it or roll it back."},
 	{StuckTasks, Critical, "The app is stuck in {count}", "task",
 		"If an operator is named, the stack shows where its function hangs. " +
 			"Fix the function or give its calls a timeout, because a restart will hit the same record again. " +
@@ -205,7 +205,7 @@ var ProblemKinds = []ProblemKind{
 		"Correct the rule or the sender. The problem's detail describes the mismatch."},
 	{PausedTasks, Hint, "The program has paused {count}", "task",
 		"To continue, call `App.Resume` or restart the process."},
-	{OtherVersion, Hint, "A process is waiting for another version's processes to stop", "",
+	{OtherVersion, Hint, "A process has no tasks, because another version runs the app", "",
 		"This is normal during a deploy. Otherwise, stop one of the two versions. `leat app describe` shows which version has the tasks."},
 	{LateRecords, Hint, "Operator {subject} has dropped {count}", "late record",
 		"Increase `Grace`, or handle the records with `Late`. If their partition had been idle, increase `IdleTimeout`. For a versioned table, keep a longer history. " +

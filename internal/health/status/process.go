@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // Process describes a member of an app's group. All fields except App and Host are supplied by the member, and are
@@ -20,19 +21,47 @@ type Process struct {
 	Workers  int            `json:"workers"`
 	Tasks    []string       `json:"tasks"`
 	Standbys []string       `json:"standbys"`
+	Role     Role           `json:"role"`
+	// Phase is the phase of the app's handover, as the process was last told.
+	Phase transition.Phase `json:"-"`
+}
+
+// Role is a process's part in a deploy.
+type Role string
+
+// Only serving processes have tasks. The others run another version, whose task IDs mean something else.
+const (
+	Serving Role = "serving"
+	// Preparing and Prepared processes want to take over.
+	Preparing Role = "preparing"
+	Prepared  Role = "prepared"
+	// Superseded processes have handed the app over.
+	Superseded Role = "superseded"
+	// Leaving processes of another version have been told to stop.
+	Leaving Role = "leaving"
+)
+
+// otherRoles has the roles of processes that don't run the recorded program.
+var otherRoles = map[transition.Status]Role{
+	transition.Preparing: Preparing, transition.Prepared: Prepared, transition.Admitted: Superseded, transition.Stopping: Leaving,
 }
 
 // ProcessOf decodes a group member's metadata. The metadata is missing during a rebalance, and another release may
-// use a different format. In both cases, the result has no address and no tasks.
+// use a different format. In both cases, the result has no address and no tasks, and counts as serving.
 func ProcessOf(app string, m client.GroupMember) Process {
-	p := Process{App: app, ID: m.ID, Host: strings.TrimPrefix(m.Host, "/"), Tasks: []string{}, Standbys: []string{}}
-	if joined, err := assign.DecodeMember(m.Joined); err == nil {
+	p := Process{App: app, ID: m.ID, Host: strings.TrimPrefix(m.Host, "/"), Tasks: []string{}, Standbys: []string{}, Role: Serving}
+	joined, err := assign.DecodeMember(m.Joined)
+	if err == nil {
 		p.ID = joined.Process
 		p.Address = joined.Address
 		p.Workers = joined.Capacity
 		p.Version = joined.Version
 	}
 	if told, err := assign.DecodeTold(m.Assigned); err == nil {
+		p.Phase = told.Census.Phase
+		if told.Program != told.Census.Program {
+			p.Role = otherRoles[joined.Status]
+		}
 		for _, id := range told.Tasks {
 			p.Tasks = append(p.Tasks, id.String())
 		}

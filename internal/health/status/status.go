@@ -132,11 +132,12 @@ type Store struct {
 
 // The states of a [Task].
 const (
-	TaskRunning   = "running"
-	TaskRestoring = "restoring"
-	TaskFailing   = "failing"
-	TaskStandby   = "standby"
-	TaskWarmingUp = "warming-up"
+	TaskRunning    = "running"
+	TaskCorrecting = "correcting"
+	TaskRestoring  = "restoring"
+	TaskFailing    = "failing"
+	TaskStandby    = "standby"
+	TaskWarmingUp  = "warming-up"
 )
 
 // Task is a task or a standby of a process.

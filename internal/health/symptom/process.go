@@ -15,10 +15,10 @@ type Process struct {
 	Resting bool
 	// Paused is set if the program has paused the tasks.
 	Paused bool
-	// AwaitsOthers is set while processes of another version keep this one out of the group.
-	AwaitsOthers bool
-	Tasks        []Task
-	Sinks        []report.SinkHealth
+	// DeployWait says why a deploy leaves this process without tasks, or is "".
+	DeployWait string
+	Tasks      []Task
+	Sinks      []report.SinkHealth
 	// Globals has the partitions of each global table, by its topic.
 	Globals map[string][]Partition
 	// Offsets is the last measurement of all topics that the app reads, in any process.
@@ -77,7 +77,9 @@ type Standing struct {
 	Blocked bool
 	// Backfills is set while the task feeds existing table rows to new operators. It reads no input until that is done.
 	Backfills bool
-	Calls     []Calls
+	// Correcting names the store whose outputs the task is bringing up to date alongside its input, or is "".
+	Correcting string
+	Calls      []Calls
 }
 
 // Input is a source partition of a task.

@@ -24,7 +24,7 @@ const (
 	InSink                 // the sink
 	InTime                 // the source whose watermark has stopped
 	InPause                // the topic, whose records wait for the program to resume
-	InDeploy               // none: the process waits for another version to stop
+	InDeploy               // none: another version has the tasks
 )
 
 // Stall describes work that is stuck or can't keep up.
@@ -276,8 +276,8 @@ func (s *Stalls) ofDeliberateWaits(p *Process) (queues []queue) {
 	add := func(stall Stall) {
 		queues = append(queues, queue{Stall: stall, waits: true, patience: 60 * s.limits.Patience})
 	}
-	if p.AwaitsOthers {
-		add(Stall{Place: InDeploy, Task: NoTask, Why: "a deploy is stuck: the process can't take over until the other version's processes have stopped"})
+	if p.DeployWait != "" {
+		add(Stall{Place: InDeploy, Task: NoTask, Why: "a deploy is stuck: " + p.DeployWait})
 	}
 	if !p.Paused {
 		return queues

@@ -91,7 +91,7 @@ func TestForgottenPauseOrDeployIsAStall(t *testing.T) {
 	offsets := Offsets{Topics: map[string][]Partition{"busy": {{End: 5, Lag: 5}}, "idle": {{End: 5}}}}
 	for place, p := range map[Place]*Process{
 		InPause:  {Paused: true, Resting: true, Tasks: []Task{{Topics: []string{"busy", "idle"}}}, Offsets: offsets},
-		InDeploy: {AwaitsOthers: true},
+		InDeploy: {DeployWait: "superseded"},
 	} {
 		after := observer(p)
 		if got := after(29 * time.Minute); len(got) != 0 {

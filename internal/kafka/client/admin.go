@@ -138,6 +138,25 @@ func (c *Client) unfinishedOnSome(ctx context.Context, brokers map[int32]string,
 	return waiting
 }
 
+// DeleteTopicByID deletes a topic, but never a later one with the same name. A cluster without topic IDs can't tell
+// them apart.
+func (c *Client) DeleteTopicByID(ctx context.Context, t *Topic) error {
+	if t.ID == [16]byte{} {
+		return c.DeleteTopics(ctx, t.Name)
+	}
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	req.TopicNames = []string{t.Name} // only sent to brokers that are too old to accept an ID
+	req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: t.ID}}
+	resp, err := req.RequestWith(ctx, c.kgo)
+	if err == nil && len(resp.Topics) > 0 {
+		err = withMessage(codeError(resp.Topics[0].ErrorCode), textOf(resp.Topics[0].ErrorMessage))
+	}
+	if err != nil {
+		return fmt.Errorf("client: delete topic %q: %w", t.Name, c.closedOr(err))
+	}
+	return nil
+}
+
 // DeleteTopics deletes topics. It joins the per-topic errors.
 func (c *Client) DeleteTopics(ctx context.Context, names ...string) error {
 	responses, err := Admin(c).DeleteTopics(ctx, names...)

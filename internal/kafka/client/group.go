@@ -13,6 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// ErrOtherProtocol means that a group has refused a member, because the others have another [GroupConfig.Protocol].
+var ErrOtherProtocol = errors.New("its members use another protocol")
+
 // GroupConfig configures a consumer group member that uses the classic protocol. The caller controls the assignment:
 // each member sends user data when it joins, and the leader's Assign function computes the assignment from that data.
 type GroupConfig struct {
@@ -31,8 +34,6 @@ type GroupConfig struct {
 	// Joining, if set, is called once the group has admitted this member under a new ID (KIP-394), possibly while the
 	// join is still waiting for other members. It is the place to remove dead members. Removing them any earlier could
 	// leave the group empty, which would delay the next rebalance by group.initial.rebalance.delay.ms.
-	//
-	// Joining is also called with an empty ID before each call to OtherProtocol.
 	Joining func(ctx context.Context, member string)
 	// UserData returns the data that this member sends to the leader's Assign function. It is called before every join.
 	UserData func() []byte
@@ -42,9 +43,6 @@ type GroupConfig struct {
 	// Assigned is called with each new assignment for this member, while heartbeats continue. It returns true to rejoin
 	// immediately, for example after giving up a task.
 	Assigned func(userData []byte) (rejoin bool, err error)
-	// OtherProtocol is called each time the group rejects this member because the others use another Protocol.
-	// The member tries again until they have left. Run fails if OtherProtocol is nil.
-	OtherProtocol func(err error)
 	// Lost is called when the group has removed this member, or has rebalanced without it. Other members may own
 	// its partitions now, and its commits are rejected.
 	Lost func(err error)
@@ -138,11 +136,8 @@ func (g *Group) run(ctx context.Context) error {
 			g.lose(fmt.Errorf("%w: %w", ErrFenced, err))
 		case errors.Is(err, kerr.RebalanceInProgress):
 			continue
-		case errors.Is(err, kerr.InconsistentGroupProtocol) && g.cfg.OtherProtocol != nil:
-			if g.cfg.Joining != nil {
-				g.cfg.Joining(ctx, "")
-			}
-			g.cfg.OtherProtocol(fmt.Errorf("client: group %q: %w", g.cfg.Group, err))
+		case errors.Is(err, kerr.InconsistentGroupProtocol):
+			return fmt.Errorf("client: group %q: %w: %w", g.cfg.Group, ErrOtherProtocol, err)
 		case passes(err):
 			g.client.log.Warn().Err(err).Str("group", g.cfg.Group).Msg("group: cannot join, trying again")
 		case errors.Is(err, kerr.FencedInstanceID):

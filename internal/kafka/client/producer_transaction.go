@@ -44,7 +44,7 @@ func (p *Producer) SendOffsets(ctx context.Context, g *Group, offsets map[Partit
 		if err != nil {
 			return err
 		}
-		err = p.sendOffsetsOnce(ctx, g, member, generation, offsets)
+		err = p.sendOffsetsOnce(ctx, committer{g.cfg.Group, member, g.instance(), generation}, offsets)
 		if err == nil {
 			return nil
 		}
@@ -61,7 +61,26 @@ func (p *Producer) SendOffsets(ctx context.Context, g *Group, offsets map[Partit
 	}
 }
 
-func (p *Producer) sendOffsetsOnce(ctx context.Context, g *Group, member string, generation int32, offsets map[Partition]Offset) error {
+// SetOffsets is like [Producer.SendOffsets] for a producer that isn't a member of the group. Only its transactional ID
+// fences it. An offset of -1 reads as if none had been committed.
+func (p *Producer) SetOffsets(ctx context.Context, group string, offsets map[Partition]Offset) error {
+	err := p.client.patience().retry(ctx, func() error {
+		return p.sendOffsetsOnce(ctx, committer{group: group, generation: -1}, offsets)
+	})
+	if err != nil {
+		return p.broken(fmt.Errorf("%w: offsets of group %q: %w", ErrProducerFailed, group, err))
+	}
+	return nil
+}
+
+// committer says in whose name offsets are committed.
+type committer struct {
+	group, member string
+	instance      *string
+	generation    int32
+}
+
+func (p *Producer) sendOffsetsOnce(ctx context.Context, by committer, offsets map[Partition]Offset) error {
 	p.mu.Lock()
 	if p.err != nil {
 		defer p.mu.Unlock()
@@ -77,7 +96,7 @@ func (p *Producer) sendOffsetsOnce(ctx context.Context, g *Group, member string,
 		add.TransactionalID = p.cfg.TransactionalID
 		add.ProducerID = id
 		add.ProducerEpoch = epoch
-		add.Group = g.cfg.Group
+		add.Group = by.group
 		resp, err := add.RequestWith(ctx, p.kgo)
 		if err != nil {
 			return p.client.closedOr(err)
@@ -93,10 +112,10 @@ func (p *Producer) sendOffsetsOnce(ctx context.Context, g *Group, member string,
 	req.TransactionalID = p.cfg.TransactionalID
 	req.ProducerID = id
 	req.ProducerEpoch = epoch
-	req.Group = g.cfg.Group
-	req.MemberID = member
-	req.Generation = generation
-	req.InstanceID = g.instance()
+	req.Group = by.group
+	req.MemberID = by.member
+	req.Generation = by.generation
+	req.InstanceID = by.instance
 	for _, topic := range byTopic(maps.Keys(offsets)) {
 		t := kmsg.NewTxnOffsetCommitRequestTopic()
 		t.Topic = topic.Topic

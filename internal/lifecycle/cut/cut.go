@@ -21,16 +21,11 @@ type Rebuild struct {
 	serving, own *deploy.Manifest
 	plan         *plan.Physical
 	inputs       []string
-	// adopted has the stores that the app will take over.
-	adopted []string
+	// lacksInput is [deploy.Rebuild.LacksInput].
+	lacksInput bool
 	// loadFirst lists the inputs whose current rows precede all other input. See [deploy.Rebuild.LoadToEnd] for
 	// loadToEnd.
 	loadFirst, loadToEnd []string
-	// merged holds the groups of input topics whose partitions are merged by event time. The rebuild reads each group up
-	// to a common time; see "The head start" in the package comment. It is nil if the deploy doesn't allow a head start.
-	merged [][]string
-	// awaitsStop is the result of AwaitsStop.
-	awaitsStop bool
 	// idleMS has each input's idle time.
 	idleMS map[string]int64
 	// timed lists the stores that depend on event time. feeds describes what is upstream of each such store and each
@@ -79,22 +74,14 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 			r.feeds[o.Store] = feed{topics, stores}
 		}
 	}
-	r.adopted = pending.Stores
+	r.lacksInput = pending.LacksInput
 	r.loadFirst = pending.LoadFirst
 	r.loadToEnd = pending.LoadToEnd
-	r.awaitsStop = len(pending.NewlyMerged(p, serving)) > 0
-	if pending.AllowsHeadStart {
-		for _, group := range r.own.MergedInputs {
-			r.merged = append(r.merged, group.Topics)
-		}
-	}
 	return r
 }
 
-// AwaitsStop reports whether the rebuild may finish only at the serving program's final cut. Other rebuilds finish
-// whenever nothing is in flight, and continue if the cut moves. But if the serving program doesn't keep its partitions in
-// step, finishing early would process 12:05 although the next cut may add 12:01.
-func (r *Rebuild) AwaitsStop() bool { return r.awaitsStop }
+// MergesInputs reports whether the rebuild orders the records of several partitions by event time.
+func (r *Rebuild) MergesInputs() bool { return len(r.own.MergedInputs) > 0 }
 
 // ServingTopics returns the topics that a snapshot of the serving program must include. places lists the repartition
 // topics among them, which must also be inspected for unread records.
@@ -122,6 +109,8 @@ func (r *Rebuild) OwnTopics() (topics []string, places []deploy.Place) {
 type Position struct {
 	// Cut tells the tasks what to do next.
 	Cut *task.Cut
+	// ServingHasRecords is set if records are in flight in the serving program.
+	ServingHasRecords bool
 
 	*Rebuild
 	served, rebuilt *progress.Snapshot
@@ -129,8 +118,9 @@ type Position struct {
 	commits deploy.Commits
 }
 
-// At returns the rebuild's position. isFinal reports whether the serving program has stopped at the cut with a number.
-func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal func(number int64) bool) *Position {
+// At returns the rebuild's position. isFinal is set if the serving program has stopped for good.
+// The rebuild then finishes even with records in flight, so a comparison must have accepted those records first.
+func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool) *Position {
 	topics, places := r.ServingTopics()
 	cut := &task.Cut{
 		Inputs: map[string][]checkpoint.Commit{}, Bounds: map[string][]plan.Bounds{}, Ends: map[string][]int64{},
@@ -142,14 +132,10 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal func(number int
 			cut.Step.Cut += commit.Offset + commit.Checkpoint.Task.Commits
 		}
 	}
-	mayFinish := !r.awaitsStop || isFinal(cut.Step.Cut) || p.ServingHasGivenUp()
-	cut.Drained = mayFinish && len(served.Waiting(places)) == 0
-	cut.HeadStarts = p.headStarts()
-	for _, h := range cut.HeadStarts { // extending a head start also raises the cut's number
-		cut.Step.Cut += h.Time
-	}
+	p.ServingHasRecords = len(served.Waiting(places)) > 0
+	cut.Drained = isFinal || p.mayFinishEarly()
 	for _, topic := range r.inputs {
-		cut.Inputs[topic] = p.targetsIn(topic)
+		cut.Inputs[topic] = p.limitsIn(topic)
 		for partition := 0; cut.Drained && partition < len(p.commits[topic]); partition++ {
 			cut.Ends[topic] = append(cut.Ends[topic], cut.ReadUntil(topic, int32(partition)))
 		}
@@ -174,21 +160,55 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal func(number int
 	return p
 }
 
-// targetsIn returns the commits that the rebuild must reach in an input. They are the serving program's, unless the
+// mayFinishEarly reports whether the rebuild may finish at a cut that can still move. If the next cut may add a record from
+// 12:01, finishing now could process 12:05 too soon. That is harmless only if the serving program has done the same.
+func (p *Position) mayFinishEarly() bool {
+	if p.ServingHasRecords {
+		return false
+	}
+	hasUnread := func(group plan.MergedInputs) bool {
+		return slices.ContainsFunc(group.Topics, func(topic string) bool { return len(p.UnreadIn(topic)) > 0 })
+	}
+	isInOrder := p.serving.Merges(p.own.MergedInputs...) && !slices.ContainsFunc(p.own.MergedInputs, hasUnread)
+	return isInOrder || p.ServingHasGivenUp()
+}
+
+// UnreadIn returns the partitions of an input that the serving program hasn't read to the end.
+func (p *Position) UnreadIn(topic string) (partitions []int32) {
+	for i, commit := range p.commits[topic] {
+		if commit.FirstUnread() < p.served.Topics[topic][i].End {
+			partitions = append(partitions, int32(i))
+		}
+	}
+	return partitions
+}
+
+// limitsIn returns the commits that the rebuild must reach in an input. They are the serving program's, unless the
 // rebuild loads all rows that the topic had when the rebuild began.
-func (p *Position) targetsIn(topic string) []checkpoint.Commit {
+func (p *Position) limitsIn(topic string) []checkpoint.Commit {
 	if !slices.Contains(p.loadToEnd, topic) {
 		return p.commits[topic]
 	}
-	targets := slices.Clone(p.commits[topic])
+	limits := slices.Clone(p.commits[topic])
 	own := p.rebuilt.Topics[topic]
 	for i, end := range readableEnds(p.served.Topics[topic]) {
 		if hasBegun := i < len(own) && own[i].Checkpoint.Task.Commits > 0; hasBegun {
 			end = max(own[i].Checkpoint.Input.LoadedUntil(), own[i].Committed)
 		}
-		targets[i].Offset = max(targets[i].Offset, end)
+		limits[i].Offset = max(limits[i].Offset, end)
 	}
-	return targets
+	return limits
+}
+
+func readableEnds(partitions []progress.Partition) []int64 {
+	ends := make([]int64, len(partitions))
+	for i, at := range partitions {
+		ends[i] = at.Stable
+		if at.Stable == progress.Unknown {
+			ends[i] = at.End
+		}
+	}
+	return ends
 }
 
 // FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition, at the current cut.
@@ -209,7 +229,6 @@ func (p *Position) FirstCheckpoint(topic string, partition int32) checkpoint.Che
 // ServingHasGivenUp reports whether the serving program has left the rest of an input partition to its successor, for
 // example because it can't read the next record. Waiting for that partition would deadlock the deploy.
 func (p *Position) ServingHasGivenUp() bool {
-	hasGivenUp := func(c checkpoint.Commit) bool { return c.Checkpoint.Input.Postponed == checkpoint.UntilNextProgram }
 	return slices.ContainsFunc(p.inputs, func(topic string) bool { return slices.ContainsFunc(p.commits[topic], hasGivenUp) })
 }
 
@@ -263,15 +282,20 @@ func (p *Position) Complete() bool {
 
 // Outcome returns what the app has to record when it adopts a complete rebuild.
 func (p *Position) Outcome() deploy.Outcome {
-	offsets := map[string][]int64{}
-	reached := map[string]int64{}
-	for topic := range p.Cut.HeadStarts {
-		reached[topic] = p.greatestTime([]string{topic})
+	return deploy.Outcome{CoversAll: !p.lacksInput && !p.hasFailedRecords(), LatestTurns: p.latestTurns()}
+}
+
+// hasFailedRecords reports whether any of the rebuild's tasks has dropped a record after an error.
+func (p *Position) hasFailedRecords() bool {
+	topics, _ := p.OwnTopics()
+	for _, topic := range topics {
 		for _, at := range p.rebuilt.Topics[topic] {
-			offsets[topic] = append(offsets[topic], at.Committed)
+			if at.Checkpoint.Task.FailedInRebuild {
+				return true
+			}
 		}
 	}
-	return deploy.Outcome{HeadStart: deploy.HeadStart{Stores: p.adopted, Offsets: offsets}, Reached: reached, LatestTurns: p.latestTurns()}
+	return false
 }
 
 func (p *Position) latestTurns() plan.Turns {
@@ -387,12 +411,7 @@ func (p *Position) CheckSeamless() error {
 // partition that has later records never counts as idle, because they may belong to open windows.
 func (p *Position) EndAtCut(s *progress.Snapshot) *progress.Snapshot {
 	return s.Edit(p.inputs, func(topic string, i int, at *progress.Partition) {
-		end := at.End // only the task knows where a head start ends
-		if headStart := p.Cut.HeadStarts[topic]; headStart != nil {
-			at.Horizon = headStart.Time + 1
-		} else {
-			end = max(p.Cut.ReadUntil(topic, int32(i)), at.Committed)
-		}
+		end := max(p.Cut.ReadUntil(topic, int32(i)), at.Committed)
 		isAtCut := at.Committed >= end || at.Checkpoint.Input.Step.Cut >= p.Cut.Step.Cut
 		if isAtCut && at.Committed < at.End {
 			at.Unread = progress.Postponed

@@ -15,7 +15,8 @@
 // # Reaching a cut
 //
 // While records are in flight in the serving program, the rebuild only follows the offsets. Once the serving program
-// is drained, the rebuild takes these steps. Tasks confirm each of them with a [checkpoint.Step].
+// is drained or has stopped for good, the rebuild takes these steps. Tasks confirm each of them with a [checkpoint.Step].
+// Records that are still in flight then end up in the rebuilt stores, so the app must not apply them again; see [plan.InFlight].
 //
 //  1. Each task processes its input up to the cut.
 //  2. When a store has received all of its records, and the stores upstream are finished, it is finished too: its
@@ -27,19 +28,17 @@
 // A task that has committed its rest writes nothing more, even after a restart, unless it receives a record or the
 // serving program commits again. So when all tasks rest and all topics are empty, the app can take over the changelogs.
 //
-// # The head start
+// # Choosing the cut
 //
 // A program that doesn't need order reads its partitions at different speeds. Suppose that it stops after 12:05 in
 // partition 0, but before 12:01 in partition 1. A rebuilt store that ended at those offsets would receive 12:01 after 12:05.
 //
-// So the rebuild also reads partition 1 up to 12:05, which is the greatest time that it has reached anywhere. Those
-// extra records are its head start. The manifest records the offsets at which the rebuild has ended, and the app continues
-// at its own offsets. It marks the records in between with [plan.Stamp.InHeadStart], and the rebuilt stores skip them.
-// Extending the head start counts as a new cut, which all tasks must confirm again.
+// So once the serving program has drained, its successor asks a [Chooser] for targets. Here, the target for partition 1 is
+// the offset after its last record up to 12:05. The serving program reads that far and drains again, and the rebuild
+// follows its commits as usual. The second drain may need further input, so the successor repeats the choice until no
+// partition lags. Targets are offsets because the two programs may assign event times differently.
 //
-// Not every deploy allows that, see [deploy.Rebuild.AllowsHeadStart]. For example, an output stream would miss the results
-// of the skipped records. Such a rebuild stops at the serving program's offsets, so the deploy waits until that program has
-// caught up. See [deploy.Skew].
+// If the serving program is gone or stuck, the cut stays where it is. See [Chooser.FindBacklog].
 //
 // The package is pure. Each process computes the next step from the committed offsets, so none of them has to lead.
 package cut

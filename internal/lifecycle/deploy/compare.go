@@ -44,6 +44,8 @@ type Difference struct {
 
 	// forgetsWaiting is set if the new plan keeps a store or topic, but can't correctly process the records waiting in it.
 	forgetsWaiting bool
+	// supersedesWaiting is set if nothing needs the records that the change gives up.
+	supersedesWaiting bool
 	// instead suggests a code change that would preserve the waiting records, or is "".
 	instead string
 	// needsManualDrain is set if the change makes the running processes fail, so they won't drain when they stop.
@@ -55,8 +57,8 @@ type Difference struct {
 	store string
 	// isRoutine hides the difference unless it causes a refusal.
 	isRoutine bool
-	// retired is set for an output that was removed earlier and is being re-added.
-	retired *Retirement
+	// resumption is set for an output that was removed earlier and is being re-added.
+	resumption *resumption
 	// leftovers lists the places whose records cause the incompatibility, see [Difference.Leftovers].
 	leftovers []Place
 }
@@ -119,6 +121,10 @@ type comparison struct {
 	republished []*ManifestOperator
 	// loadFirst lists the inputs that the rebuild loads before all others.
 	loadFirst []string
+	// rebuild is nil unless the deploy recomputes stores.
+	rebuild *Rebuild
+	// inFlight says, by topic, how tasks must treat the records that the previous program leaves there.
+	inFlight map[string]plan.InFlight
 }
 
 // add adds a difference. topic is the internal topic that it concerns, or "".
@@ -140,7 +146,7 @@ func (c *comparison) changed(class Class, operator, topic, what string, was, now
 func (c *comparison) repartitions() {
 	for _, now := range c.new.Repartitions {
 		c.told = append(c.told, now.Operator)
-		was := cmp.Or(find(c.old.Repartitions, now.Topic), find(c.old.RetiredRepartitions, now.Topic))
+		was := c.old.anyRepartition(now.Topic)
 		if was == nil {
 			c.add(New, now.Operator, now.Topic, now.internalName()+" is new", "")
 			continue
@@ -160,12 +166,6 @@ func (c *comparison) repartitions() {
 		default:
 			c.partitions(Incompatible, name, now.Topic, was, &now, c.resizedRepartition(now.Topic, was.Partitions, now.Partitions))
 			c.found[len(c.found)-1].movesWaiting = true
-		}
-		if was.Partials != now.Partials && (was.Combined || now.Combined) {
-			c.add(Safe, now.Operator, now.Topic,
-				fmt.Sprintf("%s: the aggregation that merges its partial aggregates changed from %s to %s", name, cmp.Or(was.Partials, "none"), cmp.Or(now.Partials, "none")),
-				"the two programs cannot read each other's records, so "+mustFinishWaiting)
-			c.found[len(c.found)-1].forgetsWaiting = true
 		}
 	}
 	for _, was := range c.old.Repartitions {
@@ -228,7 +228,7 @@ func (c *comparison) topics() {
 
 // resumesStream reports whether t is a stream output that an earlier deploy removed, and that won't be backfilled.
 func (c *comparison) resumesStream(t ManifestTopic) bool {
-	if t.Role != "sink" || find(c.old.RetiredOutputs, "topic "+t.Topic) == nil {
+	if t.Role != "sink" || c.old.retired("topic "+t.Topic) == nil {
 		return false
 	}
 	writer := find(c.new.Operators, t.Operator)

@@ -29,7 +29,7 @@ func running() *deploy.Manifest {
 			{Name: "by-user", KindLabel: "group-by", Inputs: []string{"orders"}},
 			{Name: "by-user.repartition", KindLabel: "repartition", Properties: prop.Properties{Role: prop.Repartition}, Inputs: []string{"by-user"}, Topic: "by-user"},
 			{Name: "big", KindLabel: "filter", Inputs: []string{"orders"}},
-			{Name: "joined", KindLabel: "join-streams", Store: "joined"},
+			{Name: "joined", KindLabel: "join-streams", Store: "joined", Windows: &plan.Windows{Kind: "join", BeforeMS: 1000, AfterMS: 1000}},
 			{Name: "orders", KindLabel: "from", Properties: prop.Properties{Role: prop.Source}, Topic: "orders"},
 			{Name: "rate", KindLabel: "aggregate", Store: "rate", Windows: windows()},
 			{Name: "totals", KindLabel: "count", Store: "totals"},
@@ -47,9 +47,9 @@ func running() *deploy.Manifest {
 	}
 }
 
-// compare has no history, so it refuses each rebuild. It leaves out the drain that most changes need.
+// compare has no history, so it refuses each rebuild. It leaves out the drain that some changes need.
 func compare(old, new *deploy.Manifest) []deploy.Difference {
-	return slices.DeleteFunc(deploy.Compare(old, new), func(d deploy.Difference) bool { return strings.HasSuffix(d.What, "when the structure changes") })
+	return slices.DeleteFunc(deploy.Compare(old, new), func(d deploy.Difference) bool { return strings.Contains(d.What, "must be drained") })
 }
 
 func TestCompare(t *testing.T) {
@@ -287,7 +287,7 @@ func TestManifestEncoding(t *testing.T) {
 		t.Errorf("got %+v, %v", back, err)
 	}
 	for name, data := range map[string]string{
-		"no JSON": "x", "no manifest": "{}", "later format": `{"format":3,"app":"shop"}`, "no app": `{"format":2}`, "null": "null",
+		"no JSON": "x", "no manifest": "{}", "later format": `{"format":4,"app":"shop"}`, "no app": `{"format":2}`, "null": "null",
 	} {
 		if _, err := deploy.DecodeManifest([]byte(data)); !errors.Is(err, deploy.ErrManifest) {
 			t.Errorf("%s: error %v", name, err)

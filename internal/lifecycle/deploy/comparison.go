@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // Comparison compares the plan of a program with the one that its app ran last.
@@ -30,6 +32,9 @@ type Comparison struct {
 	// Program is the new manifest, with the changelogs that its stores will use. It doesn't list retired stores and
 	// topics yet.
 	Program *Manifest `json:"program"`
+
+	// inFlight holds the entries for [Comparison.NoteInFlight], by topic.
+	inFlight map[string]plan.InFlight
 }
 
 // NewComparison compares a program's manifest with the deployed one, which may be nil. If history is nil, a deploy
@@ -41,33 +46,18 @@ func NewComparison(running, program *Manifest, history *History) *Comparison {
 	if running == nil {
 		return result
 	}
-	c := &comparison{old: running, new: program, history: history}
+	c := &comparison{old: running, new: program, history: history, inFlight: map[string]plan.InFlight{}}
 	c.decide()
-	result.Rebuild = c.replaceChangelogs()
+	c.rebuild = c.replaceChangelogs()
+	result.Rebuild = c.rebuild
+	result.inFlight = c.inFlight
 	result.Differences = append(result.Differences, c.differences()...)
+	result.Differences = append(result.Differences, c.unconvertedStores()...)
 	for _, store := range slices.Sorted(maps.Keys(c.decisions)) {
 		result.Decisions = append(result.Decisions, *c.decisions[store])
 	}
 	result.Class = ClassOf(result.Differences)
 	return result
-}
-
-// MayReplay reports whether the rebuild may process the records that failed in one of the previous program's operators.
-func (c *Comparison) MayReplay(operator string) bool {
-	if find(c.Program.Operators, operator) != nil {
-		return slices.Contains(c.Rebuild.Operators, operator)
-	}
-	// The operator's default name may have changed, so any similar operator counts.
-	was := find(c.Running.Operators, operator)
-	return slices.ContainsFunc(c.Rebuild.Operators, func(name string) bool {
-		return was == nil || find(c.Program.Operators, name).Properties == was.Properties
-	})
-}
-
-// RefuseRebuild refuses the deploy because its rebuild would count some records twice.
-func (c *Comparison) RefuseRebuild(operator, why, do string) {
-	what := why + ", and a rebuild would count their records twice"
-	c.Amend([]Difference{{Class: Incompatible, Operator: operator, What: what, Do: do}})
 }
 
 // RefuseHistory refuses to write an output's history, because its topic isn't empty.

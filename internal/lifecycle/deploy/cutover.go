@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -10,43 +11,28 @@ import (
 
 // This file records the switch to rebuilt stores, and the corrections that their outputs still need.
 
-// Cutover records at which input offsets the app has adopted a rebuild. It stays in the manifest until the new program
-// has committed.
-//
-// The manifest write isn't fenced. If a process is suspended just before that write, the group can readmit the previous
-// program, which then processes records that the rebuilt stores lack. The next start notices that the offsets have
-// moved, and rebuilds the stores again.
-type Cutover struct {
-	Rebuild    string `json:"rebuild"`
-	Generation int64  `json:"generation"`
-	// Retirement has the inputs and a checksum of their offsets.
-	Retirement
-}
-
-// isPending reports whether no task of the new program has committed yet. c may be nil.
-func (c *Cutover) isPending(commits Commits) bool {
-	if c == nil {
-		return false
+// awaitsFirstCommit reports whether the app has adopted rebuilt stores, but no task has committed since.
+func (m *Manifest) awaitsFirstCommit(commits Commits) bool {
+	var generation int64
+	for _, e := range m.Entries {
+		if _, isStore := e.store(); isStore && e.Rebuilt != NotRebuilt {
+			generation = max(generation, e.Generation)
+		}
 	}
 	for _, partitions := range commits {
 		for _, commit := range partitions {
 			deployed := commit.Checkpoint.Work.Deployed
-			isCorrecting := deployed.Backfilled == c.Generation-1 && deployed.Table != 0
-			if deployed.Backfilled >= c.Generation || isCorrecting {
+			isCorrecting := deployed.Table != 0 // perhaps for an earlier deploy, whose corrections come first
+			if deployed.Backfilled >= generation || isCorrecting {
 				return false
 			}
 		}
 	}
-	return true
+	return generation > 0
 }
 
-// missed reports whether a store lacks records that the previous program has processed after the cutover.
-func (c *Cutover) missed(s *ManifestStore, commits Commits) bool {
-	return c.isPending(commits) && s.Rebuild == c.Rebuild && c.isOutdated(commits)
-}
-
-// Correction records that an output may hold outdated rows from a table. Each task sends the corrected rows before it
-// reads any input.
+// Correction records that an output may hold outdated rows from a table. Each task sends the corrected rows after the
+// cutover; see pending.go.
 type Correction struct {
 	Generation int64  `json:"generation"`
 	Store      string `json:"store"`
@@ -63,16 +49,17 @@ func (c Correction) isPending(m *Manifest, commits Commits) bool {
 	return s != nil && m.backfilledIn(s, commits) < c.Generation
 }
 
-// partitionsOf returns the partition count of a topic that the app reads.
+// partitionsOf returns the partition count of a topic that the app reads, or 0 if the topic has been deleted.
 func (m *Manifest) partitionsOf(topic string) int32 {
-	return find(slices.Concat(m.Topics, m.Repartitions), topic).Partitions
+	return cmp.Or(find(slices.Concat(m.Topics, m.Repartitions), topic), &ManifestTopic{}).Partitions
 }
 
 // IsCuttingOver reports whether the app has adopted a rebuild, but hasn't caught up with it or corrected all outputs yet.
 func (m *Manifest) IsCuttingOver(commits Commits) bool {
 	isPending := func(c Correction) bool { return c.isPending(m, commits) }
-	isBehind := len(m.HeadStart.aheadOf(commits)) > 0
-	return isBehind || m.Cutover.isPending(commits) || slices.ContainsFunc(m.Corrections, isPending)
+	hasEarlierRecords := func(t ManifestTopic) bool { return len(t.stillInFlight(commits)) > 0 }
+	isBehind := m.CheckConverted(commits) != nil || slices.ContainsFunc(m.Repartitions, hasEarlierRecords)
+	return isBehind || m.awaitsFirstCommit(commits) || slices.ContainsFunc(m.Corrections, isPending)
 }
 
 // CorrectsWith reports whether a correction may still need a retired changelog.
@@ -83,51 +70,47 @@ func (m *Manifest) CorrectsWith(changelog string) bool {
 	})
 }
 
-// cutOver retires the stores that a rebuild replaces, and sets Cutover and Corrections. It reports whether the deploy
-// needs a new generation for them.
-func (m *Manifest) cutOver(old *Manifest, commits Commits) (needsGeneration bool) {
-	if old.Cutover.isPending(commits) {
-		m.Cutover = old.Cutover
-	}
+// continueCorrections sets Corrections, and reports whether this deploy has added any.
+func (m *Manifest) continueCorrections(old *Manifest, commits Commits) (needsGeneration bool) {
 	for _, c := range old.Corrections {
+		if previous := find(old.RetiredStores, c.Previous); previous != nil {
+			c.Previous = m.retiredName(previous) // the name changes if m uses it again
+		}
 		if c.isPending(old, commits) {
 			m.Corrections = append(m.Corrections, c)
 		}
 	}
 
-	cutover := &Cutover{Generation: m.Generation + 1}
-	for _, c := range m.corrections(old) {
-		c.Generation = cutover.Generation
+	for _, c := range m.withUnfinished(m.corrections(old), old, commits) {
+		c.Generation = m.Generation + 1
 		m.Corrections = append(m.Corrections, c)
 		needsGeneration = true
 	}
-	for _, s := range m.Stores {
-		if was := old.anyStore(s.Name); was != nil && m.isReplaced(s.Name) {
-			previous := *was
-			previous.Name = m.retiredName(was)
-			m.RetiredStores = append(m.RetiredStores, previous)
-			needsGeneration = true
-		}
-		if m.isRebuilt(s.Name) {
-			cutover.Rebuild = s.Rebuild
-			cutover.Topics = append(cutover.Topics, m.inputsFeeding(find(m.Operators, s.Operator))...)
+	return needsGeneration
+}
+
+// Outcome is what the app has to know about a complete rebuild.
+type Outcome struct {
+	// CoversAll is set if the rebuild had all input, and no record failed in it.
+	CoversAll bool
+	// LatestTurns says how far the rebuild's tasks have advanced in their ordered sources, by the app's topic names.
+	LatestTurns plan.Turns
+}
+
+// Adopt records the outcome of the deploy's rebuild. Call it after [Manifest.Succeed], with the same old and commits.
+func (m *Manifest) Adopt(rebuilt Outcome, old *Manifest, commits Commits) {
+	m.adoptTurns(rebuilt.LatestTurns, commits)
+	for i, e := range m.Entries {
+		if rebuilt.CoversAll && e.Rebuilt == SomeRecords && e.Generation > old.Generation {
+			m.Entries[i].Rebuilt = AllRecords
 		}
 	}
-	m.sortOwn()
-	if cutover.Rebuild == "" {
-		return needsGeneration
-	}
-	slices.Sort(cutover.Topics)
-	cutover.Topics = slices.Compact(cutover.Topics)
-	cutover.Sum = commits.sum(cutover.Topics)
-	m.Cutover = cutover
-	return true
 }
 
 // adoptTurns records the latest turns of a complete rebuild.
 //
 // Suppose that the rebuilt store includes 12:05, and then receives 12:01 from another partition, because the producer was
-// late or the rebuild had no head start. The record must be counted as out of order. The app's checkpoints don't always
+// late or the previous program missed its targets. The record must be counted as out of order. The app's checkpoints don't always
 // show that: the repartition topic may be new, or the previous program may have filtered out the record from 12:05.
 //
 // To keep the manifest small, it leaves out the topics whose checkpoints have already reached the rebuild's turns.

@@ -46,9 +46,6 @@ func (c *comparison) decide() {
 	var outdated []*ManifestOperator
 	for _, o := range c.new.storeOperators() {
 		why := c.whyOutdated(o)
-		if why == "" && c.interruptsHeadStart(o.Store) {
-			why = "the app hasn't caught up with the store's last rebuild"
-		}
 		c.decisions[o.Store] = &Decision{Action: Keep, Store: o.Store, Why: why}
 		if why != "" {
 			outdated = append(outdated, o)
@@ -102,7 +99,8 @@ func (c *comparison) whyOutdated(o *ManifestOperator) string {
 	if change, found := c.redefinition(was, now); found {
 		return change.What
 	}
-	heldRecords := was.Retired != nil && was.Retired.Held
+	retired := c.old.retired(storePlace(o.Store))
+	heldRecords := retired != nil && retired.Held
 	switch {
 	case heldRecords && now.isReplaceable():
 		return "re-added"
@@ -114,8 +112,6 @@ func (c *comparison) whyOutdated(o *ManifestOperator) string {
 		return "re-added"
 	case c.hasNewVersion(was, now):
 		return "version changed"
-	case c.history != nil && c.old.Cutover.missed(was, c.history.Commits):
-		return "an earlier program has processed more input since its rebuild"
 	}
 	return ""
 }
@@ -209,12 +205,15 @@ func (c *comparison) decideWithoutReplay(o *ManifestOperator) {
 // a store that was removed and then re-added unchanged, with none of its input processed in between.
 func (c *comparison) hasMissedRecords(o *ManifestOperator) bool {
 	was := find(c.old.RetiredStores, o.Store)
-	if was == nil || was.Retired == nil || c.history == nil {
+	e := c.old.retired(storePlace(o.Store))
+	if was == nil || e == nil || c.history == nil {
 		return true
 	}
 	now := find(c.new.Stores, o.Store)
 	_, isRedefined := c.redefinition(was, now)
-	return isRedefined || c.hasNewVersion(was, now) || was.Retired.isOutdated(c.history.Commits)
+	isOtherInput := func(topic string) bool { return !e.reads(topic, c.new.inputID(topic)) }
+	continues := !slices.ContainsFunc(c.new.inputsFeeding(o), isOtherInput) && c.old.Cuts[e.End].isCurrent(c.history.Commits, c.new.topicsBefore(o)...)
+	return isRedefined || c.hasNewVersion(was, now) || !continues
 }
 
 // hasSomethingToLose reports whether starting an operator's store empty would lose state or give wrong results.
@@ -225,7 +224,7 @@ func (c *comparison) hasSomethingToLose(o *ManifestOperator) bool {
 		// A store that a rollback re-adds is treated as new, unless an output still holds its earlier rows.
 		hasRowsInOutput := c.existed(o) && !c.new.canBeFilled(o) && o.Past != prop.InWindows &&
 			slices.ContainsFunc(c.new.outputsOf(o).tables, func(sink *ManifestOperator) bool {
-				return c.old.hasPlace(c.new.place(sink)) || find(c.old.RetiredOutputs, c.new.place(sink)) != nil
+				return c.old.hasPlace(c.new.place(sink)) || c.old.retired(c.new.place(sink)) != nil
 			})
 		return hasRowsInOutput || (needsWholePast && c.hasMissedInput(o))
 	}

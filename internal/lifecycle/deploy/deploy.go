@@ -3,10 +3,8 @@ package deploy
 import (
 	"cmp"
 	"fmt"
-	"hash/crc32"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -25,25 +23,9 @@ import (
 //
 // In both cases, all tasks must switch at the same moment. Programs with different stores or outputs therefore never
 // run together, see [Manifest.Structure]. Once the group has admitted the new program, the previous one can no longer
-// commit, and the first new process records a [Start] in the manifest. Each such deploy has a number, its generation.
+// commit, and the first new process records an [Entry] in the ledger. Each such deploy has a number, its generation.
 // A task commits its backfill progress along with its offsets (see [checkpoint.Deployed]), so a crash neither skips
 // nor repeats a row.
-
-// Start records when a deploy added a store or an output. A windowed store also has a Start after a reset, if its
-// input has lost records; see truncated.go.
-type Start struct {
-	// Place is `store NAME` or `topic NAME`.
-	Place      string `json:"place"`
-	Generation int64  `json:"generation"`
-	// Time is the latest event time at which the store or output may have missed a record, or NoTime. It accounts for
-	// results omitted by upstream joins and sessions that were added in the same deploy.
-	Time int64 `json:"time"`
-	// Offsets holds the inputs' committed offsets at the time of the deploy, by topic and partition. They are only for
-	// display and tests, and are removed when a later deploy adds another Start.
-	Offsets map[string][]int64 `json:"offsets,omitempty"`
-}
-
-func (s Start) name() string { return s.Place }
 
 // Commits holds an app's committed offsets, by topic and partition. Partitions without a commit have the zero value.
 type Commits map[string][]checkpoint.Commit
@@ -108,19 +90,6 @@ func (c Commits) reached(topics []string) int64 {
 	return time
 }
 
-// sum returns a checksum of the offsets of some topics.
-func (c Commits) sum(topics []string) uint32 {
-	h := crc32.NewIEEE()
-	for _, topic := range topics {
-		for partition, commit := range c[topic] {
-			if commit.Offset > 0 {
-				fmt.Fprintln(h, topic, partition, commit.Offset)
-			}
-		}
-	}
-	return h.Sum32()
-}
-
 // hold reports whether any checkpoint lists a store as holding unfinished work.
 func (c Commits) hold(store string) bool {
 	for _, partitions := range c {
@@ -131,47 +100,12 @@ func (c Commits) hold(store string) bool {
 	return false
 }
 
-// Retirement records how far the app had read when a deploy removed a store or an output.
-type Retirement struct {
-	// Topics lists the upstream topics, and Sum is a checksum of their committed offsets.
-	Topics []string `json:"topics"`
-	Sum    uint32   `json:"sum"`
-	// Held is set if records were waiting in the store.
-	Held bool `json:"held,omitempty"`
-}
-
-// isOutdated reports whether the app has processed records since the retirement.
-func (r *Retirement) isOutdated(commits Commits) bool { return commits.sum(r.Topics) != r.Sum }
-
-// Translate updates each [Retirement] after the app's records have been copied to new offsets. before and after are
-// the app's commits on either side of the copy.
-func (m *Manifest) Translate(before, after Commits) {
-	translate := func(r Retirement) *Retirement { // the checksum matches afterwards only if it matched before
-		r.Sum ^= before.sum(r.Topics) ^ after.sum(r.Topics)
-		return &r
-	}
-	if m.Cutover != nil {
-		m.Cutover = new(*m.Cutover)
-		m.Cutover.Retirement = *translate(m.Cutover.Retirement)
-	}
-	m.RetiredStores = slices.Clone(m.RetiredStores)
-	m.RetiredOutputs = slices.Clone(m.RetiredOutputs)
-	for i, s := range m.RetiredStores {
-		if s.Retired != nil {
-			m.RetiredStores[i].Retired = translate(*s.Retired)
-		}
-	}
-	for i, o := range m.RetiredOutputs {
-		m.RetiredOutputs[i].Retirement = *translate(o.Retirement)
-	}
-}
-
 // place identifies an operator's store or output as "store NAME" or "topic NAME". It returns "" if the operator has
 // neither.
 func (m *Manifest) place(o *ManifestOperator) string {
 	switch {
 	case o.Store != "":
-		return "store " + o.Store
+		return storePlace(o.Store)
 	case o.Role == prop.Sink:
 		return "topic " + m.topicOf(*o)
 	}
@@ -216,85 +150,6 @@ func (m *Manifest) addedBefore(o *ManifestOperator, old *Manifest) []*ManifestOp
 	})
 }
 
-// Succeed turns a program's manifest into the app's next manifest, by carrying over the deploy history from old.
-//
-// old must exclude stores whose changelogs have been deleted, and is empty if the app had no state. If the two
-// structures differ, commits must be the previous program's final commits.
-func (m *Manifest) Succeed(old *Manifest, commits Commits) {
-	m.retire(old, commits)
-	m.retireOutputs(old, commits)
-	m.WindowSizes = old.WindowSizes.with(m.WindowSizes)
-	for i := range m.Operators {
-		if s := find(m.Stores, m.Operators[i].Store); s != nil {
-			s.FormerInputs = m.formerInputs(&m.Operators[i], old)
-		}
-	}
-	for i := range m.Topics {
-		if t := &m.Topics[i]; t.Role == "source" && old.WasCompacted(t.Topic, t.ID) {
-			t.EverCompacted = true
-		}
-	}
-	m.Renewed = old.Renewed.Union(commits.renewed())
-	m.Ranks = keepRanks(m.Ranks, old.Ranks)
-	m.RebuiltTurns = old.RebuiltTurns
-	m.continueHeadStart(old, commits)
-	m.Generation = old.Generation
-	m.Backfilled = old.backfilled(commits)
-	for _, partitions := range commits { // checkpoints can outlive the manifest, in a reset or a restore
-		for _, c := range partitions {
-			m.Generation = max(m.Generation, c.Checkpoint.Work.Deployed.Backfilled)
-		}
-	}
-	var added []Start
-	for i := range m.Operators {
-		o := &m.Operators[i]
-		switch place, was := m.place(o), find(old.Starts, m.place(o)); {
-		case find(added, place) != nil, find(m.Starts, place) != nil:
-		case m.isRebuilt(o.Store):
-			if missing := find(m.Stores, o.Store).replacement.missingUntil; missing != plan.NoTime {
-				m.Starts = append(m.Starts, Start{Place: place, Time: missing})
-			}
-		case m.isAdded(o, old):
-			added = append(added, m.startOf(o, old, commits))
-		case was != nil:
-			m.Starts = append(m.Starts, *was)
-		}
-	}
-	for _, s := range m.RetiredStores {
-		if was := find(old.Starts, "store "+s.Name); was != nil {
-			m.Starts = append(m.Starts, *was)
-		}
-	}
-	cutsOver := m.cutOver(old, commits)
-	if len(old.Stores) == 0 && !cutsOver && !slices.ContainsFunc(added, func(s Start) bool { return s.Time != plan.NoTime }) {
-		added = nil // the whole app is new, so nothing has been missed
-	}
-	for i := 0; i < len(m.Starts) && len(added) > 0; i++ {
-		m.Starts[i].Offsets = nil
-	}
-	m.Starts = append(m.Starts, added...)
-	slices.SortFunc(m.Starts, func(a, b Start) int { return strings.Compare(a.Place, b.Place) })
-	if cutsOver || len(added) > 0 {
-		m.Generation++
-	}
-}
-
-func (m *Manifest) startOf(o *ManifestOperator, old *Manifest, commits Commits) Start {
-	before := m.topicsBefore(o)
-	s := Start{Place: m.place(o), Generation: m.Generation + 1, Time: commits.reached(before), Offsets: map[string][]int64{}}
-	if !slices.ContainsFunc(m.inputsFeeding(o), commits.HasRead) {
-		s.Time = plan.NoTime // its inputs are unread, even if other inputs have advanced a shared repartition topic
-	}
-	s.Time = max(s.Time, commits.reached(m.droppedInputs(o, old)))
-	s.Time = m.missedUntil(o, old, s.Time)
-	for _, topic := range before {
-		for i := 0; i < len(commits[topic]) && find(m.Repartitions, topic) == nil; i++ {
-			s.Offsets[topic] = append(s.Offsets[topic], commits[topic][i].Offset)
-		}
-	}
-	return s
-}
-
 // droppedInputs returns the topics of the sources that fed an operator in old, and that m declares as dropped. Their
 // replacements don't repeat their records, so a store that starts empty has missed those records.
 func (m *Manifest) droppedInputs(o *ManifestOperator, old *Manifest) (topics []string) {
@@ -321,36 +176,13 @@ func (m *Manifest) missedUntil(o *ManifestOperator, old *Manifest, time int64) i
 	return time
 }
 
-// retire marks as retired the stores and repartition topics in old that m no longer uses.
-func (m *Manifest) retire(old *Manifest, commits Commits) {
-	for _, s := range slices.Concat(old.Stores, old.RetiredStores) {
-		if find(m.Stores, s.Name) != nil || find(m.RetiredStores, s.Name) != nil {
-			continue
-		}
-		if o := find(old.Operators, s.Operator); o != nil && find(old.Stores, s.Name) != nil {
-			before := old.topicsBefore(o)
-			s.Retired = &Retirement{before, commits.sum(before), commits.hold(s.Name)}
-			if m.isAhead(s.Name, old, commits) {
-				s.Retired.Sum++ // spoil the checksum, so that the store counts as outdated if it is re-added
-			}
-		}
-		m.RetiredStores = append(m.RetiredStores, s)
-	}
-	for _, t := range slices.Concat(old.Repartitions, old.RetiredRepartitions) {
-		if find(m.Repartitions, t.Topic) == nil && find(m.RetiredRepartitions, t.Topic) == nil {
-			m.RetiredRepartitions = append(m.RetiredRepartitions, t)
-		}
-	}
-	m.sortOwn()
-}
-
 // backfilled returns the generation up to which all tasks have done their backfills.
 func (m *Manifest) backfilled(commits Commits) int64 {
 	least := m.Generation
 	for i := range m.Stores {
 		least = min(least, m.backfilledIn(&m.Stores[i], commits))
 	}
-	return max(least, m.Backfilled)
+	return least
 }
 
 // backfilledIn returns the generation up to which all of a store's tasks have done their backfills. A task that has never
@@ -378,27 +210,31 @@ func (m *Manifest) backfilledIn(s *ManifestStore, commits Commits) int64 {
 // Deployment returns the deploy history in the form that tasks need. Call it after [Manifest.Succeed].
 func (m *Manifest) Deployment() *plan.Deployment {
 	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Ranks: m.Ranks, Rebuilt: m.RebuiltTurns}
-	d.HeadStart = m.headStartForTasks()
+	d.Recomputed = m.recomputed()
+	m.addInFlight(d)
 	for _, c := range m.Corrections { // corrections run first, because they bypass the caches that a backfill can fill
 		if b, needed := c.backfill(m); needed {
 			d.Backfills = append(d.Backfills, b)
 		}
 	}
 	generations := map[int64]bool{}
-	for _, s := range m.Starts {
-		if s.Generation > m.Backfilled {
-			generations[s.Generation] = true
+	added := map[string]int64{}
+	for _, e := range m.Entries {
+		if generation := e.awaitedBackfill(); generation > 0 {
+			generations[generation] = true
+			added[e.Place] = generation
 		}
 	}
 	for _, generation := range slices.Sorted(maps.Keys(generations)) {
 		d.Backfills = append(d.Backfills, m.backfills(generation, func(o *ManifestOperator) int64 {
-			return cmp.Or(find(m.Starts, m.place(o)), &Start{}).Generation
+			return added[m.place(o)]
 		})...)
 	}
 	slices.SortStableFunc(d.Backfills, func(a, b plan.Backfill) int { return cmp.Compare(a.Generation, b.Generation) })
+	d.Blocking = m.lastBlocking(d.Backfills)
 	for _, s := range m.Stores {
-		if start := find(m.Starts, "store "+s.Name); start != nil && m.hasWindows(&s) && start.Time != plan.NoTime {
-			d.Began[s.Name] = start.Time
+		if e := find(m.Entries, storePlace(s.Name)); e != nil && m.hasWindows(&s) && e.MissedUntil != plan.NoTime {
+			d.Began[s.Name] = e.MissedUntil
 		}
 	}
 	return d

@@ -65,52 +65,6 @@ func allRecordsOf(operator, topic string) []Place {
 	return []Place{{operator, topic, &ManifestStore{}}} // a non-nil store makes all records count, not just unread ones
 }
 
-// RetiredOutput is a topic or sink that an earlier plan wrote to.
-type RetiredOutput struct {
-	// Place identifies the output, in the form "topic NAME".
-	Place string `json:"place"`
-	// Table is set if the output received a table's rows. Store names the table's store if there was only one.
-	Table bool   `json:"table,omitempty"`
-	Store string `json:"store,omitempty"`
-	Retirement
-}
-
-func (o RetiredOutput) name() string { return o.Place }
-
-// retireOutputs records the earlier outputs that m no longer writes.
-func (m *Manifest) retireOutputs(old *Manifest, commits Commits) {
-	all := slices.Clone(old.RetiredOutputs)
-	for i := range old.Operators {
-		if o := &old.Operators[i]; o.Role == prop.Sink && find(all, old.place(o)) == nil {
-			before := old.topicsBefore(o)
-			all = append(all, RetiredOutput{
-				Place:      old.place(o),
-				Table:      len(old.tablesBefore(old.place(o))) > 0,
-				Store:      old.soleTable(old.place(o)),
-				Retirement: Retirement{Topics: before, Sum: commits.sum(before)},
-			})
-		}
-	}
-	m.RetiredOutputs = slices.DeleteFunc(all, func(retired RetiredOutput) bool { return m.hasPlace(retired.Place) })
-}
-
-// Replace prepares a savepoint's manifest, m, to replace a later manifest. Outputs added since the savepoint still
-// hold their records, so it records them as retired.
-func (m *Manifest) Replace(later *Manifest) {
-	m.Renewed = PastSinks(m, nil).Union(PastSinks(later, nil))
-	m.WindowSizes = m.WindowSizes.with(later.WindowSizes)
-	saved := m.RetiredOutputs
-	m.retireOutputs(later, nil)
-	for i := range m.RetiredOutputs {
-		m.RetiredOutputs[i].Retirement = Retirement{Sum: 1} // never matches, so the output always counts as outdated
-	}
-	for _, o := range saved {
-		if find(m.RetiredOutputs, o.Place) == nil {
-			m.RetiredOutputs = append(m.RetiredOutputs, o)
-		}
-	}
-}
-
 // TableOutputs lists the outputs that receive a table's rows, such as "topic totals" and "sink orders".
 func (m *Manifest) TableOutputs() (outputs []string) {
 	for i := range m.Operators {
@@ -141,14 +95,15 @@ func (c *comparison) staleOutputs() {
 		isSink := find(c.new.Repartitions, topic) != nil
 		hasTopic := cmp.Or(find(c.old.Repartitions, topic), find(c.old.RetiredRepartitions, topic)) != nil
 		isRebuilt := slices.ContainsFunc(c.backfilledFrom(o.Name), func(store string) bool { return c.new.isRebuilt(store) })
-		switch was := find(c.old.RetiredOutputs, place); {
+		startsOver := isRebuilt || len(c.new.addedBefore(o, c.old)) > 0
+		switch was := c.old.retired(place); {
 		case c.new.previousTable(place, c.old) != nil: // safe: a correction will delete the stale rows
 			continue
-		case was != nil && (isRebuilt || len(c.new.addedBefore(o, c.old)) > 0):
-			d.What = "this output was re-added, and will receive every row of a table that starts over"
+		case was != nil && (startsOver || was.Table != c.new.tableOf(place)):
+			d.What = "this output was re-added, and will receive every row of a table that starts over or that it didn't hold before"
 		case was != nil:
 			d.What = "this output was re-added, and will receive every row of its table" + missedRecords
-			d.retired = &was.Retirement
+			d.resumption = &resumption{c.old.Cuts[was.End], c.new.topicsBefore(o)}
 		case !c.old.hasPlace(place), isSink && !hasTopic:
 			continue
 		case lacks(c.new.tablesIn(place), c.old.tablesIn(place)):
@@ -171,9 +126,15 @@ const newOutputAdvice = "write the table to a new topic, or to a sink with a new
 
 const missedRecords = ", but has missed the records since its removal"
 
+// resumption is the cut at which a re-added output ended, and the topics that feed the output now.
+type resumption struct {
+	end    Cut
+	topics []string
+}
+
 // Resumes accepts a re-added output if it has missed no records since it was removed. The app must not be running.
 func (d *Difference) Resumes(commits Commits) {
-	if d.retired != nil && !d.retired.isOutdated(commits) {
+	if r := d.resumption; r != nil && r.end.isCurrent(commits, r.topics...) {
 		d.Class = New
 		d.What = strings.TrimSuffix(d.What, missedRecords)
 		d.Do = ""
@@ -183,4 +144,4 @@ func (d *Difference) Resumes(commits Commits) {
 
 // NeedsCommits reports whether the verdict depends on the app's committed offsets. If so, pass them to
 // [Difference.Resumes].
-func (d Difference) NeedsCommits() bool { return d.retired != nil }
+func (d Difference) NeedsCommits() bool { return d.resumption != nil }

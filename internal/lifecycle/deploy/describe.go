@@ -78,9 +78,13 @@ func (c *comparison) returningInputs(was ManifestStore) (topics []string) {
 	if now == nil {
 		return nil
 	}
-	for _, topic := range was.FormerInputs {
+	o := find(c.new.Operators, now.Operator)
+	if o == nil || o.Store != was.Name {
+		return nil
+	}
+	for _, topic := range c.old.formerInputs(o) {
 		isRemoved := c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) == nil
-		if o := find(c.new.Operators, now.Operator); o != nil && isRemoved && slices.Contains(c.new.inputsFeeding(o), topic) {
+		if isRemoved && slices.Contains(c.new.inputsFeeding(o), topic) {
 			topics = append(topics, topic)
 		}
 	}
@@ -216,7 +220,7 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 	if was != nil {
 		change, isRedefined := c.redefinition(was, now)
 		keep = change.Do
-		if !isRedefined && was.Retired == nil {
+		if !isRedefined && find(c.old.Stores, o.Store) != nil {
 			keep = clauses("to apply the change only to new records, keep the deployed versions", c.upstreamAdvice(was, now))
 		}
 	}

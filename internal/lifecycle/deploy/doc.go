@@ -1,7 +1,8 @@
 // Package deploy decides whether a program can continue with the state that an app already has.
 //
 // A [Manifest] describes an app's durable state: its stores, its internal topics, the operators that feed them and the
-// structure of each stored type. A deploy takes three steps:
+// structure of each stored type. Its [Ledger] records which input each store includes, and what each output holds. A
+// deploy takes three steps:
 //
 //  1. When a process starts, [NewManifest] describes its plan, and [Compare] lists the differences from the manifest
 //     that the app recorded last. If a difference is [Incompatible], the process refuses to start.

@@ -16,12 +16,6 @@ type Loss struct {
 	Compacted bool
 }
 
-// WasCompacted reports whether the app has ever found an input compacted. id is the topic's current [ManifestTopic.ID].
-func (m *Manifest) WasCompacted(topic, id string) bool {
-	input := m.topic(ManifestTopic{Topic: topic, Role: "source"})
-	return input != nil && input.EverCompacted && input.ID == id
-}
-
 // Gap is a store or an output that can't be recomputed exactly, because an input has lost records.
 type Gap struct {
 	Operator string
@@ -64,13 +58,36 @@ func (m *Manifest) Gaps(losses map[string]Loss) (gaps []Gap) {
 func (m *Manifest) GapsFromRemovedInputs() (gaps []Gap) {
 	for _, o := range m.storeOperators() {
 		store := find(m.Stores, o.Store)
-		for _, topic := range store.FormerInputs {
+		for _, topic := range m.formerInputs(o) {
 			if !store.Permanent && !slices.Contains(m.inputsFeeding(o), topic) {
 				gaps = append(gaps, Gap{o.Name, o.Store, topic, "the state includes records from the removed input " + topic})
 			}
 		}
 	}
 	return gaps
+}
+
+// formerInputs returns the topics that once fed an operator's store, but that were removed from its inputs or recreated.
+// The operator may come from a later manifest.
+func (m *Manifest) formerInputs(o *ManifestOperator) []string {
+	e := m.entry(storePlace(o.Store))
+	return inputsMissingFrom(e, e, o)
+}
+
+// inputsMissingFrom returns the topics that an operator's store includes according to was, but that now doesn't read.
+func inputsMissingFrom(now, was Entry, o *ManifestOperator) (topics []string) {
+	// Foreign-key joins and regrouped tables have helper stores, which are always rebuilt together with the result store. Only
+	// the result store's topics count: swapping a join's sides gives a helper another topic, but the join loses nothing.
+	if isHelper := o.Emits == prop.Changes; isHelper {
+		return nil
+	}
+	for _, r := range was.Ranges {
+		if !now.reads(r.Topic, r.TopicID) {
+			topics = append(topics, r.Topic)
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
 }
 
 // GetsRecordsOf reports whether the records of one of the topics reach an operator. Looking up a table doesn't count.

@@ -18,7 +18,7 @@ import (
 
 // ManifestFormat is the version of the manifest format. It changes only if older programs would misread a manifest,
 // and not for new fields that they can ignore.
-const ManifestFormat = 2
+const ManifestFormat = 3
 
 // ErrManifest means that a manifest is malformed, or has an unsupported format version.
 var ErrManifest = errors.New("plan: this program cannot read the manifest")
@@ -27,14 +27,14 @@ var ErrManifest = errors.New("plan: this program cannot read the manifest")
 // the app can continue with this state. An app writes it as one record to the topic
 // [plan.ManifestTopicName], with the id of the app as the key. The value is JSON:
 //
-//	{"format": 2,
+//	{"format": 3,
 //	 "app": "shop",
 //	 "topics":    [{"topic", "operator", "role": "source" or "sink", "key", "value", "partitions"}],
-//	 "operators": [{"name", "kind", "properties", "inputs", "topic", "store", "formerly", "windows", "detail"}],
+//	 "operators": [{"name", "kind", "properties", "inputs", "topic", "formerly", "detail"}],
 //	 "stores":    [{"name", "operator", "operator_kind", "layout", "holds", "suffix", "kind", "key", "value", "window_size_ms",
 //	                "retention_ms", "windows", "ttl", "changelog", "permanent", "partitions", "sources", "types"}],
 //	 "repartitions": [{"topic", "operator", "key", "value", "partitions", "partials", "combined", "types"}],
-//	 "retired_stores", "retired_repartitions": [as above]}
+//	 "ledger":    {"generation", "entries", "cuts", "retired_stores", "retired_repartitions"}}
 //
 // Serdes and topics have their full names, and durations are in milliseconds. Lists are sorted, so that
 // equal plans give equal bytes.
@@ -49,7 +49,7 @@ type Manifest struct {
 	Stores    []ManifestStore    `json:"stores"`
 	// Repartitions lists the topics between sub-topologies, and the topics that buffer records for external sinks.
 	Repartitions []ManifestTopic `json:"repartitions"`
-	// MergedInputs lists the inputs whose partitions the program keeps in step. See [Rebuild.NewlyMerged].
+	// MergedInputs lists the inputs whose partitions the program keeps in step. See [Manifest.Merges].
 	MergedInputs []plan.MergedInputs `json:"merged_inputs,omitempty"`
 	// Entities are the event-sourced entities that the app runs.
 	Entities []entityinfo.Entity `json:"entities,omitempty"`
@@ -57,43 +57,13 @@ type Manifest struct {
 	Dropped []string `json:"dropped,omitempty"`
 	// Redrives are the topics whose tasks also process redriven dead letters. Compare ignores them.
 	Redrives []string `json:"redrives,omitempty"`
-	// RetiredStores and RetiredRepartitions list what earlier plans used and this plan doesn't. Their topics still exist,
-	// so a later plan that reuses a name will find the old contents.
-	RetiredStores       []ManifestStore `json:"retired_stores,omitempty"`
-	RetiredRepartitions []ManifestTopic `json:"retired_repartitions,omitempty"`
-	// RetiredOutputs are the outputs of earlier plans that this plan lacks.
-	RetiredOutputs []RetiredOutput `json:"retired_outputs,omitempty"`
-	// WindowSizes covers the outputs of this plan and of all earlier ones, even from before a reset.
-	WindowSizes WindowSizes `json:"window_sizes,omitempty"`
-	// Renewed lists the sink topics that were deleted on purpose, as in a reset. Their targets are expected to hold
-	// records that are no longer in the cluster.
-	Renewed checkpoint.NameSet `json:"renewed,omitempty"`
-	// Generation counts the deploys that have added or replaced a store or an output. Starts records when each was added.
-	// Backfilled is the last generation whose backfills all tasks have finished. See deploy.go.
-	Generation int64   `json:"generation,omitempty"`
-	Starts     []Start `json:"starts,omitempty"`
-	Backfilled int64   `json:"backfilled,omitempty"`
-	// Cutover, Corrections and HeadStart describe what is unfinished after a rebuild.
-	Cutover     *Cutover     `json:"cutover,omitempty"`
-	Corrections []Correction `json:"corrections,omitempty"`
-	HeadStart   HeadStart    `json:"head_start,omitzero"`
-	// RebuiltTurns lets tasks count the records that reach a rebuilt store too late, see [Manifest.adoptTurns]. Compare ignores it.
-	RebuiltTurns plan.Turns `json:"rebuilt_turns,omitempty"`
+	// Ledger is the app's history. It has no entries until [Manifest.Succeed] has run.
+	Ledger `json:"ledger,omitzero"`
 	// Ranks decide which source or timer goes first when event times are equal; see ranks.go. Compare ignores them.
 	Ranks []plan.Rank `json:"ranks,omitempty"`
-	// EndsAtRecreation is set if deleting an input topic also deleted the app's committed offsets. It holds each
-	// changelog's end offsets at that time, so state below those offsets came from the deleted topic. Compare ignores it.
-	EndsAtRecreation map[string][]int64 `json:"ends_at_recreation,omitempty"`
-	// Resetting is set while the app is being reset. Parts of its state may be deleted already, so the
-	// app must not start.
-	Resetting bool `json:"resetting,omitempty"`
-	// ResetFeeds maps each input to the operators whose state came from it. A reset saves this first, because it can't be
-	// worked out once the state is deleted.
-	ResetFeeds map[string][]string `json:"reset_feeds,omitempty"`
-	// ResetFrom is the event time that the app's rollups had reached when the reset began, see [Manifest.Rewound].
-	ResetFrom int64 `json:"reset_from,omitempty"`
-	// Rescaling is the target partition count of an unfinished rescale, or 0. The app must not start while it is set.
-	Rescaling int32 `json:"rescaling,omitempty"`
+
+	// unconverted is what an old manifest says that today's format can't. See [Manifest.CheckConverted].
+	unconverted oldHeadStart
 }
 
 // ManifestTopic is a topic with the format of its records.
@@ -110,13 +80,12 @@ type ManifestTopic struct {
 	// Partials names the aggregation that merges the topic's partial aggregates. Combined is set if this plan writes any.
 	Partials string `json:"partials,omitempty"`
 	Combined bool   `json:"combined,omitempty"`
+	// InFlight describes the records that deploys have found in a repartition topic, oldest deploy first.
+	InFlight []plan.InFlight `json:"in_flight,omitempty"`
 	// Types are the user's types in the records of an internal topic or a feed's topic.
 	Types []plan.StoredType `json:"types,omitempty"`
 	// ID is an input's or output's ID, or "" if unknown. It changes when the topic is recreated. Compare ignores it.
 	ID string `json:"id,omitempty"`
-	// EverCompacted is set if an input topic was compacted at any of the app's starts. Turning compaction off doesn't bring
-	// the removed records back.
-	EverCompacted bool `json:"ever_compacted,omitempty"`
 	// Partitioner is the partitioner that an input topic's producers use.
 	Partitioner record.Partitioner `json:"partitioner,omitempty"`
 	// SkipsByClock is set if the source uses StartLatest or MaxAhead, so that the records it accepts depend on when it
@@ -143,12 +112,13 @@ type ManifestOperator struct {
 	Name            string `json:"name"`
 	KindLabel       string `json:"kind"`
 	prop.Properties `json:"properties"`
-	Inputs          []string      `json:"inputs,omitempty"`
-	Topic           string        `json:"topic,omitempty"`
-	Store           string        `json:"store,omitempty"`
-	Formerly        string        `json:"formerly,omitempty"`
-	Windows         *plan.Windows `json:"windows,omitempty"`
-	Detail          string        `json:"detail,omitempty"`
+	Inputs          []string `json:"inputs,omitempty"`
+	Topic           string   `json:"topic,omitempty"`
+	Formerly        string   `json:"formerly,omitempty"`
+	Detail          string   `json:"detail,omitempty"`
+	// Store and Windows are stored only with the operator's store.
+	Store   string        `json:"-"`
+	Windows *plan.Windows `json:"-"`
 	// [plan.Operator] documents the remaining fields.
 	VersionPast    plan.Past         `json:"version_past,omitempty"`
 	WithHistory    bool              `json:"with_history,omitempty"`
@@ -156,6 +126,7 @@ type ManifestOperator struct {
 	Version        int               `json:"version,omitempty"`
 	Rules          []rollupinfo.Rule `json:"rules,omitempty"`
 	Lookups        int               `json:"lookups,omitempty"`
+	Mergeable      bool              `json:"-"`
 	CopyOf         string            `json:"copy_of,omitempty"`
 	SkipsUpdates   bool              `json:"-"`
 	HasDeadLetters bool              `json:"-"`
@@ -191,17 +162,14 @@ type ManifestStore struct {
 	// Types lists the user's types in the store's rows. It is empty if the rows are raw bytes that a library encodes
 	// itself.
 	Types []plan.StoredType `json:"types,omitempty"`
+	// RebuiltIn is the generation that adopted the store from a rebuild, or 0. See in_flight_offsets.go.
+	RebuiltIn int64 `json:"rebuilt_in,omitempty"`
 	// Fold names the built-in aggregate in the store, such as "count". It is "" for a user-defined function.
 	Fold string `json:"fold,omitempty"`
 	// Versions lists the versions declared on the store's operator and upstream of it. The default, version 1, is omitted.
 	Versions []Version `json:"versions,omitempty"`
-	// FormerInputs lists topics that once fed the store, but have since been removed from its inputs or recreated. A
-	// rebuild would lose their records.
-	FormerInputs []string `json:"former_inputs,omitempty"`
 	// Rebuild is the ID in the changelog's name if a deploy has replaced the original changelog, and otherwise "".
-	Rebuild string `json:"rebuild,omitempty"`
-	// Retired is set for a store that a deploy has removed.
-	Retired *Retirement `json:"retired,omitempty"`
+	Rebuild string `json:"-"`
 
 	// replacement passes a decision from [NewComparison] to [Manifest.Succeed]. It is nil unless this deploy gives the
 	// store a new changelog.
@@ -254,7 +222,6 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 		s := &m.Stores[i]
 		s.Versions = versionsOf(m.walk([]string{s.Operator}, m.feeders))
 	}
-	m.WindowSizes = windowSizesOf(m.Topics)
 	m.sortOwn()
 	return m
 }
@@ -299,7 +266,7 @@ func (m *Manifest) addOperators(s *plan.SubTopology) {
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
 			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf, Version: o.Version,
 			VersionPast: o.VersionPast, WithHistory: o.WithHistory, AppendOnly: o.AppendOnly, HasDeadLetters: o.HasDeadLetters,
-			SkipsUpdates: o.SkipsUpdates,
+			SkipsUpdates: o.SkipsUpdates, Mergeable: o.Mergeable,
 		})
 	}
 }
@@ -372,13 +339,18 @@ func (m *Manifest) Forget(exists func(topic string) bool) {
 	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
 		if t.Role == "sink" && goneTopic(t) {
 			m.Renew(t.Topic)
-			m.RetiredOutputs = slices.DeleteFunc(m.RetiredOutputs, func(o RetiredOutput) bool { return o.Place == "topic "+t.Topic })
+			m.Entries = slices.DeleteFunc(m.Entries, func(e Entry) bool { return e.Place == "topic "+t.Topic && e.End != NoCut })
 		}
 	}
 	m.Stores = slices.DeleteFunc(m.Stores, gone)
 	m.RetiredStores = slices.DeleteFunc(m.RetiredStores, gone)
 	m.Repartitions = slices.DeleteFunc(m.Repartitions, goneTopic)
 	m.RetiredRepartitions = slices.DeleteFunc(m.RetiredRepartitions, goneTopic)
+	m.Entries = slices.DeleteFunc(m.Entries, func(e Entry) bool {
+		store, isStore := e.store()
+		return isStore && m.anyStore(store) == nil
+	})
+	m.dropUnusedCuts()
 }
 
 // Renew records that sink topics were deleted on purpose.
@@ -517,6 +489,46 @@ func DecodeManifest(data []byte) (*Manifest, error) {
 	}
 	return m, nil
 }
+
+// UnmarshalJSON restores the fields that aren't stored, and converts a manifest from the previous release. So both also
+// happen if the manifest is part of another document, such as a savepoint's index.
+func (m *Manifest) UnmarshalJSON(data []byte) error {
+	type withoutMethods Manifest
+	if err := json.Unmarshal(data, (*withoutMethods)(m)); err != nil {
+		return err
+	}
+	m.linkOperators()
+	if m.Format == oldFormat {
+		if err := m.convertOldFormat(data); err != nil {
+			return err
+		}
+	}
+	for _, stores := range [][]ManifestStore{m.Stores, m.RetiredStores} {
+		for i := range stores {
+			stores[i].Rebuild = stores[i].rebuildInChangelog(m.App)
+		}
+	}
+	return nil
+}
+
+// linkOperators gives each operator the name and the windows of its store.
+func (m *Manifest) linkOperators() {
+	byOperator := map[string]*ManifestStore{}
+	for i := range m.Stores {
+		if s := &m.Stores[i]; !s.isIndex() {
+			byOperator[s.Operator] = s
+		}
+	}
+	for i := range m.Operators {
+		o := &m.Operators[i]
+		if s := byOperator[o.Name]; s != nil {
+			o.Store = s.Name
+			o.Windows = s.Windows
+		}
+	}
+}
+
+func (s *ManifestStore) isIndex() bool { return s.Layout == plan.IndexFormat }
 
 // named is an item that [Compare] finds by its name.
 type named interface{ name() string }

@@ -173,9 +173,14 @@ func (m *Manifest) durablePlace(o *ManifestOperator) string {
 // paths through the passage and the paths around it. Adding or removing a branch changes only one count, while a move
 // changes both.
 func movedPlace(was, now passage) (why, instead string) {
+	return movedPlaceAmong(was, now, func(string) bool { return true })
+}
+
+func movedPlaceAmong(was, now passage, matters func(place string) bool) (why, instead string) {
 	before, after := was.paths(was.inputs()), now.paths(was.inputs())
 	for _, place := range slices.Sorted(maps.Keys(after)) {
 		switch a, b := before[place], after[place]; {
+		case !matters(place):
 		case b.through > a.through && b.around < a.around:
 			return place + " has moved and would see the waiting records twice", keepOrder
 		case b.through < a.through && b.around > a.around:

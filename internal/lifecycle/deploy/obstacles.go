@@ -108,8 +108,7 @@ func (m *Manifest) checkExpiry(o *ManifestOperator) obstacle {
 // Suppose that a count started from now and holds 5, while the whole input gives 100. A rebuilt sum of such counts
 // would include 100, and would drop by 94 when the real count reaches 6.
 func (c *comparison) checkScratchCopy(o *ManifestOperator) obstacle {
-	start := find(c.old.Starts, "store "+o.Store)
-	if start == nil || start.Time == plan.NoTime || o.Past == prop.InWindows || c.new.canBeFilled(o) {
+	if o.Store == "" || !c.old.entry(storePlace(o.Store)).hasMissedInput() || o.Past == prop.InWindows || c.new.canBeFilled(o) {
 		return obstacle{}
 	}
 	return because("store %q lacks its earlier records", o.Store).unless("raise the version of that store too")
@@ -118,7 +117,7 @@ func (c *comparison) checkScratchCopy(o *ManifestOperator) obstacle {
 // checkComplete checks that the inputs still have all records that a rebuilt operator needs.
 func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
 	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
-		if former := c.new.formerInputs(from, c.old); len(former) > 0 {
+		if former := c.lostInputs(from); len(former) > 0 {
 			return because("store %q includes records of the removed or recreated %s", from.Store, listOf("topic", former))
 		}
 	}
@@ -186,31 +185,15 @@ func (c *comparison) closedUntil(was *ManifestStore) int64 {
 	return min(slowest, furthest)
 }
 
-// formerInputs returns the topics that once fed an operator's store, but are no longer its inputs in m or have been
-// recreated.
-func (m *Manifest) formerInputs(o *ManifestOperator, old *Manifest) []string {
-	was := old.anyStore(o.Store)
-	if was == nil || m.isReplaced(o.Store) {
+// lostInputs returns the topics whose records an operator's store includes, but a rebuild wouldn't read.
+func (c *comparison) lostInputs(o *ManifestOperator) []string {
+	switch {
+	case !c.existed(o):
 		return nil
+	case find(c.old.Stores, o.Store) == nil: // a retired store's name may be reused for other inputs
+		return c.old.formerInputs(o)
 	}
-	// Foreign-key joins and regrouped tables have helper stores, which are always rebuilt together with the result store. Only
-	// the result store's topics count: swapping a join's sides gives a helper another topic, but the join loses nothing.
-	if isHelper := o.Emits == prop.Changes; isHelper {
-		return nil
-	}
-	former := slices.Clone(was.FormerInputs)
-	before := find(old.Operators, was.Operator)
-	if before == nil || before.Store != was.Name { // the store was retired
-		return former
-	}
-	present := m.inputsFeeding(o)
-	for _, topic := range old.inputsFeeding(before) {
-		if !slices.Contains(present, topic) || m.isRecreated(topic, "source", old) {
-			former = append(former, topic)
-		}
-	}
-	slices.Sort(former)
-	return slices.Compact(former)
+	return inputsMissingFrom(c.new.completeEntry(o), c.old.entry(storePlace(o.Store)), o)
 }
 
 // isRecreated reports whether a topic is known to have a different ID than in an earlier manifest.

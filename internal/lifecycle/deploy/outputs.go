@@ -101,15 +101,14 @@ func (m *Manifest) soleTable(place string) string {
 // is that store's successor. Otherwise it returns nil.
 func (m *Manifest) previousTable(place string, old *Manifest) *ManifestStore {
 	table := m.soleTable(place)
-	if output := find(old.RetiredOutputs, place); output != nil { // a rollback re-adds the table and its output
-		was := find(old.RetiredStores, output.Store)
-		wereRemovedTogether := was != nil && was.Retired != nil && was.Retired.Sum == output.Sum
-		if wereRemovedTogether && was.Name == table && m.isReplaced(table) {
+	if output := old.retired(place); output != nil { // a rollback re-adds the table and its output
+		was := find(old.RetiredStores, output.Table)
+		if was != nil && was.Name == table && m.isReplaced(table) && old.endedWithItsTable(output) {
 			return was
 		}
 		return nil
 	}
-	was := find(old.Stores, old.soleTable(place))
+	was := find(old.Stores, old.entry(place).Table)
 	if was == nil || table == "" {
 		return nil
 	}
@@ -119,6 +118,15 @@ func (m *Manifest) previousTable(place string, old *Manifest) *ManifestStore {
 		return was
 	}
 	return nil
+}
+
+// endedWithItsTable reports whether a retired output holds exactly the rows of the retired store that filled it.
+func (m *Manifest) endedWithItsTable(output *Entry) bool {
+	table := m.retired(storePlace(output.Table))
+	if table == nil || table.End == UnknownCut {
+		return false
+	}
+	return table.End == output.End || m.Cuts[table.End].matches(m.Cuts[output.End], m.LastInputs(output.Table))
 }
 
 // corrections returns the corrections that the deploy from old to m needs, without their generation.

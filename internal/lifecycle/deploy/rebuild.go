@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
@@ -24,14 +25,14 @@ type Rebuild struct {
 	Operators []string `json:"operators"`
 	// Inputs are the topics to read again.
 	Inputs []string `json:"inputs"`
+	// LacksInput is set if records that the app has read may be gone.
+	LacksInput bool `json:"-"`
 	// LoadFirst lists the compacted inputs whose current rows the rebuild loads before all other input.
 	LoadFirst []string `json:"load_first,omitempty"`
 	// LoadToEnd is the subset of LoadFirst that is loaded even beyond the app's offsets. If the app hasn't read a customer's
 	// new address, compaction may still have removed the old one. Reading further is only safe if the app adopts none of
 	// the topic's tables, because the app will process the same updates again.
 	LoadToEnd []string `json:"load_to_end,omitempty"`
-	// AllowsHeadStart is set if the rebuild may read beyond the app's offsets, see [HeadStart].
-	AllowsHeadStart bool `json:"-"`
 }
 
 // History holds the facts from the cluster that decide whether a store can be rebuilt. The zero value describes an app
@@ -53,8 +54,7 @@ func NeedsHistory(running, program *Manifest) bool {
 	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" }
 	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
 	regainsInput := func(s ManifestStore) bool { return len(c.returningInputs(s)) > 0 }
-	isCuttingOver := running.Cutover != nil || len(running.HeadStart.Offsets) > 0
-	return isCuttingOver || len(program.addedHistoryOutputs(running)) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
+	return running.needsConversionCheck() || len(program.addedHistoryOutputs(running)) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
 		slices.ContainsFunc(c.new.storeOperators(), isOutdated) || slices.ContainsFunc(running.Stores, isRemoved) ||
 		slices.ContainsFunc(running.Stores, regainsInput)
 }
@@ -102,6 +102,10 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		if o.Role == prop.Source {
 			r.Inputs = append(r.Inputs, o.Topic)
 		}
+		isTruncated := o.Role == prop.Source && c.history.Losses[o.Topic].Beginning
+		if isTruncated || len(c.choosers(o, plan.FromRetained)) > 0 {
+			r.LacksInput = true
+		}
 		if c.needsCurrentRows(o, replayed) {
 			c.loadFirst = append(c.loadFirst, o.Topic)
 			isAdopted := func(table *ManifestOperator) bool { return c.new.isRebuilt(table.Store) }
@@ -112,7 +116,6 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	}
 	slices.Sort(r.Inputs)
 	r.LoadFirst = c.loadFirst
-	r.AllowsHeadStart = c.allowsHeadStart(r)
 	return r
 }
 
@@ -123,11 +126,6 @@ func (c *comparison) changelogID(action Action) string {
 	for _, s := range c.new.Stores {
 		if d := c.decisions[s.Name]; d != nil && d.Action == action {
 			step = fmt.Appendln(step, s.Name, s.Value, s.RetentionMS, s.TTL, s.Partitions)
-		}
-	}
-	for _, t := range c.new.Topics { // a rebuild that has taken a head start must not continue without one
-		if action == Replay && c.history != nil && t.Role == "source" && c.isReadOutOfOffsetOrder(t.Topic) {
-			step = fmt.Appendln(step, t.Topic)
 		}
 	}
 	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(step))
@@ -215,6 +213,18 @@ func (s *ManifestStore) setRebuild(app, id string) {
 	}
 }
 
+// rebuildInChangelog returns the ID that [ManifestStore.setRebuild] has put into the changelog's name, or "".
+func (s *ManifestStore) rebuildInChangelog(app string) string {
+	rest, hasPrefix := strings.CutPrefix(s.Changelog, plan.RebuildApp(app, ""))
+	id, _, _ := strings.Cut(rest, "-")
+	_, isID := plan.RebuildOwner(plan.RebuildApp(app, id))
+	isOriginal := s.Permanent || s.Changelog == plan.ChangelogTopic(app, state.Spec{Name: s.Name})
+	if !hasPrefix || !isID || isOriginal {
+		return ""
+	}
+	return id
+}
+
 // Rebuilds maps each store that has ever been rebuilt to its last rebuild, for [plan.Physical.WithRebuilds]. m may be nil.
 func (m *Manifest) Rebuilds() map[string]string {
 	ids := map[string]string{}
@@ -233,6 +243,7 @@ func (m *Manifest) Rebuilds() map[string]string {
 func (m *Manifest) withChangelogsOf(running *Manifest) *Manifest {
 	ids := running.Rebuilds()
 	bound := *m
+	bound.Repartitions = slices.Clone(m.Repartitions)
 	bound.Stores = slices.Clone(m.Stores)
 	for i := range bound.Stores {
 		s := &bound.Stores[i]
@@ -289,4 +300,14 @@ func (m *Manifest) Upstream(operator string) (topics, stores []string) {
 		}
 	}
 	return m.topicsBefore(o), stores
+}
+
+// Merges reports whether the program processes each of some groups of inputs in event-time order.
+func (m *Manifest) Merges(groups ...plan.MergedInputs) bool {
+	for _, group := range groups {
+		if !slices.ContainsFunc(m.MergedInputs, func(own plan.MergedInputs) bool { return own.Includes(group) }) {
+			return false
+		}
+	}
+	return true
 }

@@ -82,7 +82,7 @@ func (m *Manifest) Rewound(from Commits) (time int64) {
 			}
 		}
 	}
-	return max(time, m.ResetFrom, checkpoint.RewoundUnknown)
+	return max(time, checkpoint.RewoundUnknown)
 }
 
 // findRule returns the named rule, or nil.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
-	"maps"
 	"slices"
 	"strings"
 
@@ -133,45 +132,25 @@ func (m *Manifest) functionsBy(places []Place) (functions []placedFunction) {
 	}
 	for i := range m.Operators {
 		if o := &m.Operators[i]; o.isFunction() {
-			f := placedFunction{KindLabel: o.KindLabel, after: after[o]}
-			if hasDefaultName := strings.Contains(o.Name, "."); !hasDefaultName {
-				f.name = cmp.Or(o.Formerly, o.Name)
-			}
+			f := o.asFunction()
+			f.after = after[o]
 			functions = append(functions, f)
 		}
 	}
 	return functions
 }
 
+// asFunction identifies a stateless operator across programs. A default name can't, because it changes with the operator's
+// position.
+func (o *ManifestOperator) asFunction() placedFunction {
+	f := placedFunction{KindLabel: o.KindLabel}
+	if hasDefaultName := strings.Contains(o.Name, "."); !hasDefaultName {
+		f.name = cmp.Or(o.Formerly, o.Name)
+	}
+	return f
+}
+
 // isFunction reports whether an operator changes records without a store.
 func (o *ManifestOperator) isFunction() bool {
 	return (o.Role == prop.Step || o.Role == prop.Grouping) && o.Store == "" && o.Calls != prop.ForEffects
-}
-
-// recordsInFlight requires a drain before a deploy that changes the structure. A record in a repartition topic has
-// passed the previous program's upstream operators, so it could miss a new operator, or already be included in a
-// rebuilt store.
-//
-// A migration needs no drain, and neither does a deploy that only adds or only removes stateless operators. So you
-// can still filter out a record on which the app is stuck.
-func (c *comparison) recordsInFlight() {
-	places := c.old.inFlight(c.new)
-	gained := map[placedFunction]int{}
-	for _, f := range c.old.functionsBy(places) {
-		gained[f]--
-	}
-	for _, f := range c.new.functionsBy(places) {
-		gained[f]++
-	}
-	counts := append(slices.Collect(maps.Values(gained)), 0)
-	mayHaveMoved := slices.Min(counts) < 0 && slices.Max(counts) > 0 && c.old.Structure() != c.new.Structure()
-	if !mayHaveMoved && slices.Equal(c.old.wiring(c.new), c.new.wiring(c.old)) {
-		return
-	}
-	for _, p := range places {
-		c.found = append(c.found, Difference{
-			Class: Safe, Operator: p.Operator, Topics: []string{p.Topic}, forgetsWaiting: true, isRoutine: true,
-			What: fmt.Sprintf("%v must be empty when the structure changes", p),
-		})
-	}
 }

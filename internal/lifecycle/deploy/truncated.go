@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
@@ -11,7 +10,7 @@ import (
 // After a reset, windows may be recomputed from a topic that has lost its beginning. Suppose that an app counts by the
 // hour, and the oldest retained record is from 1:50. The output already has the complete count for 1:00, so the app must
 // leave that window out. With five minutes of grace it must leave out 2:00 as well, because a record from 2:03 may have
-// arrived before the one from 1:50. Such a store gets a [Start], just like one that a deploy has added.
+// arrived before the one from 1:50. The ledger records that in [Entry.MissedUntil], as for a store that a deploy has added.
 
 // Truncation is what is known about the event times of the records that a partition has lost.
 type Truncation struct {
@@ -62,13 +61,10 @@ func (m *Manifest) LeaveOutTruncated(old *Manifest, lost map[string][]Truncation
 			continue
 		}
 		affected = append(affected, o)
-		if start := find(m.Starts, m.place(o)); start != nil {
-			start.Time = max(start.Time, time)
-		} else {
-			m.Starts = append(m.Starts, Start{Place: m.place(o), Time: time})
-		}
+		e := m.entry(m.place(o))
+		e.MissedUntil = max(e.MissedUntil, time)
+		m.put(e)
 	}
-	slices.SortFunc(m.Starts, func(a, b Start) int { return strings.Compare(a.Place, b.Place) })
 	return affected
 }
 

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"fmt"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -34,7 +35,7 @@ type contents struct {
 }
 
 // contents returns the formats that a later plan may find in the topic. It omits partial aggregates if the
-// aggregation has changed, because those must be drained before the deploy anyway.
+// aggregation has changed, because their type is then compared as part of their own store.
 func (t *ManifestTopic) contents(later *ManifestTopic) contents {
 	return contents{t.Key, t.Value, slices.DeleteFunc(slices.Clone(t.Types), func(stored plan.StoredType) bool {
 		return stored.Role == plan.PartialsRole && (!t.Combined || t.Partials != later.Partials)
@@ -158,13 +159,15 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 }
 
 // LastingFormats returns the part of a manifest that describes data which survives a reset: the Permanent stores that
-// hold the user's types, including retired ones, and the outputs' window sizes. It returns nil if there are none.
+// hold the user's types, including retired ones, and what the ledger says about inputs and outputs. It returns nil if
+// there is nothing to remember.
 func (m *Manifest) LastingFormats() *Manifest {
 	stores := slices.DeleteFunc(slices.Concat(m.Stores, m.RetiredStores), func(s ManifestStore) bool { return !s.Permanent || len(s.Types) == 0 })
-	if len(stores) == 0 && len(m.WindowSizes) == 0 {
+	ledger := m.lasting()
+	if len(stores) == 0 && reflect.ValueOf(ledger).IsZero() {
 		return nil
 	}
-	return &Manifest{Format: ManifestFormat, App: m.App, Stores: stores, WindowSizes: m.WindowSizes}
+	return &Manifest{Format: ManifestFormat, App: m.App, Stores: stores, Ledger: ledger}
 }
 
 // FormatConflicts returns a refusal for each Permanent store whose rows the program would misread, and for each output
@@ -206,7 +209,7 @@ func (m *Manifest) FirstPredecessor(saved *Manifest) *Manifest {
 	if saved == nil {
 		return predecessor
 	}
-	predecessor.WindowSizes = saved.WindowSizes
+	predecessor.Ledger = saved.lasting()
 	for _, s := range saved.Stores {
 		if find(m.Stores, s.Name) == nil && !m.Uses(s.Changelog) {
 			predecessor.RetiredStores = append(predecessor.RetiredStores, s)

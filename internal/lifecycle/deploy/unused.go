@@ -48,6 +48,6 @@ func (m *Manifest) CountsAsLag(topic string) bool {
 // LeftRowsInTarget reports whether a topic belongs to a removed sink that wrote a table. Deleting such a topic tells
 // Leat that the target has been emptied, so a re-added sink would no longer be checked for stale rows.
 func (m *Manifest) LeftRowsInTarget(sinkTopic string) bool {
-	output := find(m.RetiredOutputs, "topic "+sinkTopic)
-	return output != nil && output.Table
+	output := m.retired("topic " + sinkTopic)
+	return output != nil && output.Table != ""
 }

@@ -65,7 +65,7 @@ func (m *Manifest) DrainablePlaces() []Place {
 // Abandons reports whether the change would lose the records waiting in p.
 func (d Difference) Abandons(p Place) bool {
 	dropsContents := d.Class == Orphaned || d.Class == Incompatible || d.forgetsWaiting
-	return dropsContents && !d.movesWaiting && slices.Contains(d.Topics, p.Topic)
+	return dropsContents && !d.movesWaiting && !d.supersedesWaiting && slices.Contains(d.Topics, p.Topic)
 }
 
 // mustFinishWaiting is the advice for a change that is safe only if no records are waiting in a topic or store.

@@ -2,16 +2,12 @@ package deploy
 
 import (
 	"fmt"
-	"maps"
 	"regexp"
 )
 
 // A serde.Windowed key encodes only the window's start. If one topic held windows of two sizes, a reader would mistake an old
 // result for 14:00 to 15:00 for a new one that covers 14:00 to 14:01, and would get no decoding error. So an app remembers
 // the size for every topic that it has ever written, and only an empty topic can change its size.
-
-// WindowSizes maps each output topic that has windowed keys to its window size, such as "1h0m0s" or anySize.
-type WindowSizes map[string]string
 
 // anySize stands for keys that encode both of a window's bounds. Readers can't tell them from serde.Windowed keys either.
 const anySize = "any size"
@@ -22,38 +18,27 @@ var (
 	encodesBounds = regexp.MustCompile(`^session\(`)
 )
 
-// windowSizesOf returns the window sizes of the outputs among some topics, or nil if there are none.
-func windowSizesOf(topics []ManifestTopic) (sizes WindowSizes) {
-	for _, t := range topics {
-		if t.Role != "sink" {
-			continue
-		}
-		if match := encodesStart.FindStringSubmatch(t.Key); match != nil {
-			sizes = sizes.with(WindowSizes{t.Topic: match[1]})
-		} else if encodesBounds.MatchString(t.Key) {
-			sizes = sizes.with(WindowSizes{t.Topic: anySize})
-		}
+// windowSizeOf returns the window size in an output's keys, such as "1h0m0s" or anySize. It returns "" if the keys have
+// no windows, or if output is nil.
+func windowSizeOf(output *ManifestTopic) string {
+	if output == nil {
+		return ""
 	}
-	return sizes
-}
-
-// with merges two maps without modifying them. If a topic is in both, the newer size wins. The result may be
-// one of the arguments, so don't modify it either.
-func (s WindowSizes) with(newer WindowSizes) WindowSizes {
-	if len(s) == 0 {
-		return newer
+	if match := encodesStart.FindStringSubmatch(output.Key); match != nil {
+		return match[1]
 	}
-	merged := maps.Clone(s)
-	maps.Copy(merged, newer)
-	return merged
+	if encodesBounds.MatchString(output.Key) {
+		return anySize
+	}
+	return ""
 }
 
 // resizedOutputs refuses to write windows to a topic that holds windows of another size.
 func (c *comparison) resizedOutputs() {
 	for _, t := range c.new.Topics {
-		oldSize, wasWindowed := c.old.WindowSizes[t.Topic]
-		newSize, isWindowed := c.new.WindowSizes[t.Topic]
-		if t.Role != "sink" || !wasWindowed || !isWindowed || oldSize == newSize {
+		oldSize := c.old.entry("topic " + t.Topic).Window
+		newSize := windowSizeOf(&t)
+		if t.Role != "sink" || oldSize == "" || newSize == "" || oldSize == newSize {
 			continue
 		}
 		c.found = append(c.found, Difference{

@@ -3,7 +3,6 @@ package drain
 import (
 	"context"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -27,15 +26,6 @@ func NewBacklog(c *client.Client, app string, set *topics.Set) *Backlog {
 	return &Backlog{app: app, client: c, topics: set}
 }
 
-// Finish waits until the app has read the input that exists now, and reports whether it did so in time. An app
-// that stops right afterwards leaves no skew.
-func (b *Backlog) Finish(ctx context.Context, timeout time.Duration) bool {
-	read, _, _ := b.topics.Plan().Topics(b.app)
-	inputs := slices.DeleteFunc(read, func(topic string) bool { return b.topics.Plan().Input(topic) == nil })
-	ends, err := b.StableEnds(ctx, inputs...)
-	return err == nil && b.AwaitRead(ctx, ends, timeout)
-}
-
 // StableEnds returns the last stable offsets of some topics. It omits empty partitions, in which the app may never commit.
 func (b *Backlog) StableEnds(ctx context.Context, topics ...string) (rebuild.Offsets, error) {
 	partitions := b.topics.PartitionsOf(topics...)
@@ -56,7 +46,7 @@ func (b *Backlog) AwaitRead(ctx context.Context, ends rebuild.Offsets, timeout t
 	for {
 		if committed, err := plantopic.ReadOffsets(ctx, b.client, b.app); err == nil {
 			maps.DeleteFunc(ends, func(p client.Partition, end int64) bool {
-				return FirstUnread(committed[p]) >= end || committed[p].Checkpoint.Input.Postponed == checkpoint.UntilNextProgram
+				return committed[p].FirstUnread() >= end || committed[p].Checkpoint.Input.Postponed == checkpoint.UntilNextProgram
 			})
 		}
 		if len(ends) == 0 {
@@ -67,6 +57,3 @@ func (b *Backlog) AwaitRead(ctx context.Context, ends rebuild.Offsets, timeout t
 		}
 	}
 }
-
-// FirstUnread returns the offset from which a task has read nothing. A task that sorts its input reads beyond its commit.
-func FirstUnread(c checkpoint.Commit) int64 { return max(c.Offset, c.Checkpoint.Input.ReadUntil()) }

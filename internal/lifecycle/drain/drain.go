@@ -29,10 +29,9 @@ type Config struct {
 	Monitor *monitor.Monitor
 }
 
-// Poller reads snapshots of the app's offsets. Try omits partitions without a leader, while Ends waits for them.
+// Poller reads snapshots of the app's offsets. Try omits partitions without a leader.
 type Poller interface {
 	Try(ctx context.Context, q plantopic.Query) (*progress.Snapshot, error)
-	Ends(ctx context.Context, topics []string) (*progress.Snapshot, error)
 }
 
 // Drain looks for an app's in-flight records. It keeps no state, and is safe for concurrent use.
@@ -97,10 +96,9 @@ type InFlight struct {
 	Progress int64
 }
 
-// InFlight looks for records in flight, in the same way as the start of a changed program does.
-func (d *Drain) InFlight(ctx context.Context) (InFlight, error) {
-	places := d.cfg.Topics.Manifest().DrainablePlaces()
-	s, err := d.cfg.Poller.Ends(ctx, deploy.TopicsOf(places))
+// InFlight looks for records in some places, in the same way as the start of a changed program does.
+func (d *Drain) InFlight(ctx context.Context, places []deploy.Place) (InFlight, error) {
+	s, err := plantopic.ReadSnapshot(ctx, d.cfg.Client, d.cfg.App, plantopic.Query{Ends: deploy.TopicsOf(places)}, time.Now)
 	if err != nil {
 		return InFlight{}, err
 	}

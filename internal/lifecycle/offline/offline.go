@@ -1,4 +1,3 @@
-// Package offline provides the topic operations that resets, rescales and savepoints perform on a stopped app.
 package offline
 
 import (

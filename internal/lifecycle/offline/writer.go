@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 const (
@@ -32,6 +35,7 @@ type WriterConfig struct {
 // transaction may end after any record.
 type Writer struct {
 	cfg      WriterConfig
+	client   *client.Client
 	producer *client.Producer
 	// written is set if the open transaction contains records. bytes counts the input read since the transaction began.
 	written bool
@@ -41,7 +45,7 @@ type Writer struct {
 // NewWriter returns a writer. It fences any previous writer with the same transactional ID.
 func NewWriter(ctx context.Context, c *client.Client, cfg WriterConfig) (*Writer, error) {
 	producer, err := c.NewProducer(ctx, client.ProducerConfig{Codec: cfg.Codec, TransactionalID: cfg.TransactionalID, TransactionTimeout: transactionTimeout})
-	return &Writer{cfg: cfg, producer: producer}, err
+	return &Writer{cfg: cfg, client: c, producer: producer}, err
 }
 
 // Write writes r to the given partitions, using value instead of r.Value. A nil value is a tombstone.
@@ -74,6 +78,63 @@ func (w *Writer) IsFullAfter(r *plan.Record) bool {
 func (w *Writer) NextOffset(ctx context.Context, p client.Partition) (int64, error) {
 	err := w.producer.Flush(ctx)
 	return w.producer.Known(p.Topic).NextOffset(p.Partition), err
+}
+
+// CommitOffsets commits what was written, along with some of an app's offsets. It waits until the offsets are visible.
+func (w *Writer) CommitOffsets(ctx context.Context, app string, offsets map[client.Partition]client.Offset) error {
+	if w.cfg.TransactionalID == "" || len(offsets) == 0 {
+		if err := w.Commit(ctx); err != nil {
+			return err
+		}
+		return w.client.CommitOffsets(ctx, app, offsets)
+	}
+	w.written = true
+	if err := w.producer.SetOffsets(ctx, app, offsets); err != nil {
+		return err
+	}
+	if err := w.Commit(ctx); err != nil {
+		return err
+	}
+	_, err := w.client.CommittedOffsets(ctx, app, slices.Collect(maps.Keys(offsets)))
+	return err
+}
+
+// ReplaceOffsets is like [Writer.CommitOffsets], but also removes the app's other offsets, except in the kept topics.
+func (w *Writer) ReplaceOffsets(ctx context.Context, app string, offsets map[client.Partition]client.Offset, kept map[string]bool) error {
+	committed, err := w.client.CommittedOffsets(ctx, app, nil)
+	if err != nil {
+		return err
+	}
+	topics, err := w.client.Topics(ctx)
+	if err != nil {
+		return err
+	}
+	all := map[client.Partition]client.Offset{}
+	for p := range committed {
+		if !kept[p.Topic] && hasPartition(topics, p) {
+			all[p] = client.Offset{Offset: -1, LeaderEpoch: -1}
+		}
+	}
+	maps.Copy(all, offsets)
+	return w.CommitOffsets(ctx, app, all)
+}
+
+func hasPartition(topics map[string]*client.Topic, p client.Partition) bool {
+	return topics[p.Topic] != nil && int(p.Partition) < len(topics[p.Topic].Partitions)
+}
+
+// WriteNote writes a record to an app's plan topic.
+func (w *Writer) WriteNote(ctx context.Context, app, key string, value []byte) error {
+	return w.Write(ctx, plan.ManifestTopicName(app), &plan.Record{Timestamp: time.Now().UnixMilli(), Key: []byte(key)}, value, 0)
+}
+
+// ClearNotes carries out [plantopic.ClearNotes], and commits.
+func (w *Writer) ClearNotes(ctx context.Context, app string) error {
+	write := func(key string, value []byte) error { return w.WriteNote(ctx, app, key, value) }
+	if err := plantopic.ClearNotes(ctx, w.client, app, write); err != nil {
+		return err
+	}
+	return w.Commit(ctx)
 }
 
 // Commit commits what was written.

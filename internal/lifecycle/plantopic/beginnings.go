@@ -96,7 +96,9 @@ func readBeginnings(ctx context.Context, c *client.Client, app string, from int6
 	merged = make(Beginnings)
 	values, end, err := Values(ctx, c, app, BeginningsKey(app), from)
 	for _, value := range values {
-		if value == nil {
+		if value == nil { // a reset
+			clear(merged)
+			last = ""
 			continue
 		}
 		var b Beginnings

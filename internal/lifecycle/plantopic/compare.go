@@ -17,8 +17,8 @@ type CompareOptions struct {
 	// Truncations describes the partitions of an input that have lost their oldest records. It is nil if the caller
 	// lacks the program's code, without which event times can't be read.
 	Truncations func(ctx context.Context, topic string, commits []checkpoint.Commit) ([]deploy.Truncation, error)
-	// Admitted is set if the caller is already a member of the group. In that case, the other members aren't treated as
-	// running the previous program.
+	// Admitted is set if no program with another structure can commit, because the app is held or the caller's program is
+	// already the recorded one.
 	Admitted bool
 }
 
@@ -29,10 +29,6 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 	var structure uint64
 	if running.IsRecorded() {
 		structure = running.Structure() // before forgetDeleted, so that it matches the running processes
-		// This check comes first, so that forgetDeleted notices every deletion by a prune that has just finished.
-		if err := checkNotPruning(ctx, c, program); err != nil {
-			return nil, err
-		}
 		if err := forgetDeleted(ctx, c, running); err != nil {
 			return nil, err
 		}
@@ -49,6 +45,11 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 		}
 	}
 	compared := deploy.NewComparison(running, program, history)
+	if o.Admitted && len(compared.PlacesToNote()) > 0 { // the previous program's last transaction may still add records
+		if _, err := ReadCommits(ctx, c, compared.App, true); err != nil {
+			return nil, err
+		}
+	}
 	err := settleDifferences(ctx, c, compared, o, structure != compared.Program.Structure())
 	if err == nil {
 		err = findRedriven(ctx, c, compared)
@@ -58,6 +59,9 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 	}
 	if err == nil {
 		err = checkHistoryOutputs(ctx, c, compared)
+	}
+	if err == nil && deploy.ClassOf(compared.Differences) != deploy.Incompatible {
+		err = noteInFlight(ctx, c, compared)
 	}
 	compared.Class = deploy.ClassOf(compared.Differences)
 	return compared, err
@@ -110,27 +114,20 @@ type formerProgram int
 const (
 	// formerStopped means that the old program can commit nothing more.
 	formerStopped formerProgram = iota
-	// formerWillDrain means that the old program will try to drain before the group admits the new one.
+	// formerWillDrain means that the old program will try to drain before the new one takes over.
 	formerWillDrain
 	// formerRuns means that the new program would get tasks without a drain.
 	formerRuns
 )
 
 // findFormer checks the app's group to see whether the previous program is still running, and whether it will drain.
-// Set restructures if the programs' structures differ, so that the new one must wait for the previous one to stop.
+// Set restructures if the programs' structures differ, so that the new one needs a handover.
 func findFormer(ctx context.Context, c *client.Client, app string, restructures bool) (formerProgram, error) {
-	group, err := c.DescribeGroup(ctx, app)
-	if errors.Is(err, client.ErrUnknownGroup) {
-		return formerStopped, nil
-	}
-	if err != nil || len(group.Members) == 0 {
+	serving, err := CountServing(ctx, c, app)
+	switch {
+	case err != nil || serving == 0:
 		return formerStopped, err
-	}
-	// The last process drains only if it owns all tasks. It won't own them if other members are static, because a static
-	// member keeps its tasks after it has stopped.
-	isStatic := func(m client.GroupMember) bool { return m.InstanceID != "" }
-	lastGetsAllTasks := len(group.Members) == 1 || !slices.ContainsFunc(group.Members, isStatic)
-	if restructures && lastGetsAllTasks {
+	case restructures:
 		return formerWillDrain, nil
 	}
 	return formerRuns, nil
@@ -153,14 +150,12 @@ func areEmpty(ctx context.Context, c *client.Client, app string, places []deploy
 	return err == nil && len(waiting) == 0, err
 }
 
-// findAbandoned refuses to re-add a repartition that was dropped with unread records. They would arrive out of order,
-// and a rebuilt store would count them twice. A sink can still write its records, unless their type has changed.
+// findAbandoned refuses to re-add an internal topic with unread records that the program can neither process nor skip.
 func findAbandoned(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	for _, t := range compared.Running.RetiredRepartitions {
 		place := deploy.Place{Operator: t.Operator, Topic: t.Topic}
 		isChanged := slices.ContainsFunc(compared.Differences, func(d deploy.Difference) bool { return d.Abandons(place) })
-		canContinue := t.Role == "sink" && !isChanged
-		if canContinue || !slices.Contains(compared.Program.OwnTopics(), t.Topic) {
+		if !isChanged || !slices.Contains(compared.Program.OwnTopics(), t.Topic) {
 			continue
 		}
 		empty, err := areEmpty(ctx, c, compared.App, []deploy.Place{place})
@@ -178,8 +173,8 @@ func findAbandoned(ctx context.Context, c *client.Client, compared *deploy.Compa
 	return nil
 }
 
-// findRedriven adds a difference for each redrive topic that still holds dead letters but that the program would no
-// longer read.
+// findRedriven warns about each redrive topic that still holds dead letters but that the program would no longer read.
+// The letters stay there, because the topic has no retention and a prune leaves it alone.
 func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	app := compared.App
 	program := compared.Program
@@ -204,9 +199,9 @@ func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Compar
 		}
 		if !empty {
 			compared.Differences = append(compared.Differences, deploy.Difference{
-				Class: deploy.Incompatible, Operator: source, Topics: []string{name},
+				Class: deploy.Orphaned, Operator: source, Topics: []string{name},
 				What: fmt.Sprintf("redriven dead letters wait in topic %s, but no operator downstream of topic %s still has the DeadLetter policy", name, source),
-				Do:   "keep the policy until the app has processed them, for example with --drain",
+				Do:   "they will stay there until you deploy a program that reads that topic and has the policy again",
 			})
 		}
 	}

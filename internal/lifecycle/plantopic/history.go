@@ -3,18 +3,17 @@ package plantopic
 import (
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -31,73 +30,16 @@ import (
 // the record is a copy.
 const headerHome = "leat.topic"
 
-// Mark is the record in the plan topic about the last move or restore of the app. It is the zero value if there was neither.
-type Mark struct {
-	State MarkState `json:"state"`
-	// Savepoint and Dir are the savepoint's ID and directory.
-	Savepoint string `json:"savepoint"`
-	Dir       string `json:"dir"`
-	// Restore is a random ID for the last restore. When it changes, processes discard their local stores that have no
-	// changelog.
-	Restore [16]byte `json:"restore,omitzero"`
-	// Created lists the topics that the restore creates even though the app doesn't own them. Filled lists the topics
-	// that the restore writes to.
-	Created []string `json:"created,omitempty"`
-	Filled  []string `json:"filled,omitempty"`
-	// Sinks preserves the [checkpoint.Sink] of each sink partition whose topic the restore replaced. Deleting a topic
-	// also deletes its offsets, but a retried restore still needs to know what the targets have received since the save.
-	Sinks map[string]string `json:"sinks,omitempty"`
-	// Rewound preserves each app's [checkpoint.Task.Rewound] for a retried restore.
-	Rewound map[string]int64 `json:"rewound,omitempty"`
-}
-
-// MarkState is the stage that a move or a restore has reached.
-type MarkState string
-
-// The values of MarkState. An app can't start while it is Retired or Restoring.
-const (
-	Retired   MarkState = "retired"
-	Restoring MarkState = "restoring"
-	Restored  MarkState = "restored"
-)
-
-func markKey(app string) string { return app + "/savepoint" }
-
-// WriteMark replaces the mark of an app. The plan topic must exist.
-func WriteMark(ctx context.Context, c *client.Client, app string, m Mark, now time.Time) error {
-	value, err := json.Marshal(m)
-	if err != nil {
-		return err
-	}
-	return Write(ctx, c, app, markKey(app), value, now)
-}
-
-// Refusal returns why an app with this mark must not start, or nil.
-func (m Mark) Refusal(app string) error {
-	switch m.State {
-	case Retired:
-		return &report.HistoryError{
-			What: fmt.Sprintf("the app has moved to another cluster with the savepoint in %q, and would write its results a second time here", m.Dir),
-			Do:   fmt.Sprintf("run it on that cluster, or stop it there and undo the move with `leat app restore %s`", m.Dir),
-		}
-	case Restoring:
-		return &report.HistoryError{
-			What: "the restore of a savepoint is not complete",
-			Do:   fmt.Sprintf("run `leat app restore %s` again before you start app %s", m.Dir, app),
-		}
-	}
-	return nil
-}
-
 // History is what the plan topic says about the origin of an app.
 type History struct {
-	Mark Mark
-	// Copied is set if the plan topic contains records that were originally written to a different topic.
+	Record     transition.Record
+	Unfinished Unfinished
+	// Copied is set if the plan topic has current records that were originally written to a different topic.
 	Copied bool
 	// AtHome is set if a manifest was written directly to this topic, rather than copied into it.
 	AtHome bool
-	// manifest is the latest encoded manifest, or nil.
-	manifest []byte
+	// Manifest is the result of [ManifestOf].
+	Manifest *deploy.Manifest
 }
 
 // ReadHistory reads the plan topic of an app, which need not exist.
@@ -107,32 +49,43 @@ func ReadHistory(ctx context.Context, c *client.Client, app string) (h History, 
 	if err != nil || topics[name] == nil {
 		return h, err
 	}
+	h.Record, err = NewLog(c, app).Read(ctx)
+	if err != nil {
+		return h, err
+	}
+	h.Unfinished, err = UnfinishedOf(h.Record)
+	if err != nil {
+		return h, err
+	}
+	h.Manifest, err = ManifestOf(h.Record)
+	if err != nil {
+		return h, err
+	}
+	copies := map[string]bool{}
 	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
 		i := slices.IndexFunc(r.Headers, func(h plan.Header) bool { return h.Key == headerHome })
 		atHome := i >= 0 && string(r.Headers[i].Value) == TopicID(topics[name].ID)
-		h.Copied = h.Copied || (i >= 0 && !atHome)
-		switch string(r.Key) {
-		case app:
-			h.AtHome = h.AtHome || atHome
-			h.manifest = slices.Clone(r.Value)
-		case markKey(app):
-			h.Mark = Mark{}
-			if err := json.Unmarshal(r.Value, &h.Mark); err != nil {
-				return fmt.Errorf("topic %q: invalid record with the key %q: %w", name, r.Key, err)
-			}
+		key := string(r.Key)
+		delete(copies, key)
+		if isCopy := i >= 0 && !atHome && r.Value != nil; isCopy && len(copies) < maxAttempts {
+			copies[key] = true
+		}
+		if atHome && h.Manifest != nil && IsLifecycleKey(app, key) {
+			h.AtHome = true
 		}
 		return nil
 	})
+	h.Copied = len(copies) > 0
 	return h, err
 }
 
 // CheckHistory returns a [report.HistoryError] if the program must not resume from the app's data on this cluster.
-// That happens if the data is a mirrored copy, the app has moved away, or a restore is incomplete. CheckHistory
+// That happens if the data is a mirrored copy, the app has moved away, or an operation is unfinished. CheckHistory
 // changes nothing.
 func CheckHistory(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
 	h, err := ReadHistory(ctx, c, program.App)
-	if err == nil && !h.Copied {
-		err = h.Mark.Refusal(program.App)
+	if err == nil && !h.Copied && h.Unfinished.HoldsApp() {
+		err = h.Unfinished.Refusal()
 	}
 	if err == nil {
 		err = h.CheckOriginal(ctx, c, program)
@@ -179,7 +132,7 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *d
 		}
 		if written != "" && !h.AtHome {
 			startOver := fmt.Sprintf("`leat topic delete %s`", strings.Join(own, " "))
-			if h.manifest != nil || committed.HasCheckpoint() {
+			if h.Manifest != nil || committed.HasCheckpoint() {
 				startOver += " and " + reset
 			}
 			startOver += ", but only if the original cluster still has those topics"
@@ -217,8 +170,8 @@ func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program
 		return "", false, err
 	}
 	ranWith := map[string]bool{}
-	if ran, err := deploy.DecodeManifest(h.manifest); err == nil && h.AtHome {
-		for _, t := range ran.Topics {
+	if h.AtHome {
+		for _, t := range h.Manifest.Topics {
 			ranWith[t.ID] = true
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // Values returns the values written under key at or after offset from, and the plan topic's end offset. A tombstone's
@@ -32,9 +33,18 @@ func Values(ctx context.Context, c *client.Client, app, key string, from int64) 
 	return values, end, err
 }
 
-// Write appends a record to the plan topic and waits for the acknowledgment. To write the manifest, use the app ID as
-// the key.
+// Write appends a record to the plan topic and waits for the acknowledgment. To change the manifest, use a [Log].
 func Write(ctx context.Context, c *client.Client, app, key string, value []byte, now time.Time) error {
+	return writeAll(ctx, c, app, []entry{{key, value}}, now)
+}
+
+// entry is a record for the plan topic. A nil value is a tombstone.
+type entry struct {
+	key   string
+	value []byte
+}
+
+func writeAll(ctx context.Context, c *client.Client, app string, entries []entry, now time.Time) error {
 	producer, err := c.NewProducer(ctx, client.ProducerConfig{Codec: record.CodecLZ4})
 	if err != nil {
 		return err
@@ -46,8 +56,10 @@ func Write(ctx context.Context, c *client.Client, app, key string, value []byte,
 		return err
 	}
 	home := []plan.Header{{Key: headerHome, Value: []byte(TopicID(topic.ID()))}}
-	if err := topic.Append(0, now.UnixMilli(), []byte(key), value, home); err != nil {
-		return err
+	for _, e := range entries {
+		if err := topic.Append(0, now.UnixMilli(), []byte(e.key), e.value, home); err != nil {
+			return err
+		}
 	}
 	if err := producer.Flush(ctx); err != nil {
 		return fmt.Errorf("write to topic %q: %w", name, err)
@@ -59,41 +71,37 @@ func Write(ctx context.Context, c *client.Client, app, key string, value []byte,
 // app has not run yet, or it was reset. The error wraps [deploy.ErrManifest] if this
 // release cannot read the manifest.
 func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Manifest, error) {
-	return readManifestAt(ctx, c, app, app)
-}
-
-// readManifestAt returns the last manifest with a key in the app's plan topic, or nil.
-func readManifestAt(ctx context.Context, c *client.Client, app, key string) (*deploy.Manifest, error) {
-	name := plan.ManifestTopicName(app)
-	topics, err := c.Topics(ctx, name)
-	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
+	r, err := NewLog(c, app).Read(ctx)
+	if err != nil {
 		return nil, err
 	}
-	// The console runs this code inside a broker, on plans that any client can write. To bound its memory, keep only the
-	// latest manifest and limit the number of JSON elements.
-	const maxCommas = 1 << 17
-	var last []byte
-	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
-		if string(r.Key) == key {
-			last = bytes.Clone(r.Value)
-		}
-		return nil
-	})
-	if err != nil || last == nil {
-		return nil, err
-	}
-	if bytes.Count(last, []byte(",")) > maxCommas {
-		return nil, fmt.Errorf("%w: it has more than %d elements: check who writes to topic %q", deploy.ErrManifest, maxCommas, name)
-	}
-	return deploy.DecodeManifest(last)
+	return ManifestOf(r)
 }
 
-// Latest decodes the last manifest in the list. It returns nil if the list is empty or ends with a tombstone.
-func Latest(manifests [][]byte) (*deploy.Manifest, error) {
-	if len(manifests) == 0 || manifests[len(manifests)-1] == nil {
+// ManifestOf is like [ReadManifest] for a record that has already been read.
+func ManifestOf(r transition.Record) (*deploy.Manifest, error) {
+	m, err := decodeManifest(r)
+	if m == nil {
+		return nil, err
+	}
+	isEmpty := !m.IsRecorded() && len(m.RetiredStores) == 0
+	if isReset := isEmpty && r.Origin.ID != [16]byte{}; isReset {
 		return nil, nil
 	}
-	return deploy.DecodeManifest(manifests[len(manifests)-1])
+	return m, nil
+}
+
+// decodeManifest returns a record's manifest, or nil. After a reset, that manifest describes no program.
+func decodeManifest(r transition.Record) (*deploy.Manifest, error) {
+	if r.Manifest == nil {
+		return nil, nil
+	}
+	// The console runs this code inside a broker, on plans that any client can write, so its memory must be bounded.
+	const maxCommas = 1 << 17
+	if bytes.Count(r.Manifest, []byte(",")) > maxCommas {
+		return nil, fmt.Errorf("%w: it has more than %d elements: check who writes to the app's plan topic", deploy.ErrManifest, maxCommas)
+	}
+	return deploy.DecodeManifest(r.Manifest)
 }
 
 // IsApp reports whether a consumer group belongs to a stream app, running or not. Such a group's committed offsets
@@ -113,11 +121,15 @@ func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 	if !plan.ValidName(group) {
 		return false, nil // no app has such an id
 	}
-	manifest, err := ReadManifest(ctx, c, group)
+	var manifest *deploy.Manifest
+	r, err := NewLog(c, group).Read(ctx)
+	if err == nil {
+		manifest, err = ManifestOf(r)
+	}
 	if errors.Is(err, deploy.ErrManifest) {
 		return true, nil // the app belongs to a later release
 	}
-	return manifest != nil, err
+	return manifest != nil || r.Operation.Phase == transition.Finish, err
 }
 
 // HasCheckpoint reports whether a stream app has committed some of the offsets. It decodes nothing, so it also

@@ -110,8 +110,8 @@ var executableSum = sync.OnceValue(func() string {
 	return fmt.Sprint(sum.Sum32())
 })
 
-// readIncarnation returns a string that changes whenever the app is reset or restored. A reset replaces the plan
-// topic, and a restore replaces the mark.
+// readIncarnation returns a string that changes whenever the app is reset or restored. It also changes if the app
+// is removed and then created again.
 func readIncarnation(ctx context.Context, c *client.Client, app string) (string, error) {
 	name := plan.ManifestTopicName(app)
 	topics, err := c.Topics(ctx, name)
@@ -121,8 +121,8 @@ func readIncarnation(ctx context.Context, c *client.Client, app string) (string,
 	if topics[name] == nil {
 		return "", nil
 	}
-	h, err := ReadHistory(ctx, c, app)
-	return fmt.Sprint(topics[name].ID, h.Mark.Restore), err
+	r, err := NewLog(c, app).Read(ctx)
+	return fmt.Sprint(topics[name].ID, r.Origin.ID), err
 }
 
 // CheckNotAdopted returns an error if an app ID belongs to a rebuild whose changelogs its app has adopted.

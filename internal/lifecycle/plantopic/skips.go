@@ -63,7 +63,11 @@ func WriteSkip(ctx context.Context, c *client.Client, app string, s Skip, now ti
 	if err != nil {
 		return err
 	}
-	return Write(ctx, c, app, fmt.Sprintf("%s%s/%d/%d-%d", skipPrefix(app), s.Topic, s.Partition, s.First, s.Last), value, now)
+	return Write(ctx, c, app, s.key(app), value, now)
+}
+
+func (s Skip) key(app string) string {
+	return fmt.Sprintf("%s%s/%d/%d-%d", skipPrefix(app), s.Topic, s.Partition, s.First, s.Last)
 }
 
 // createFor creates the plan topic for an app that has run without one. That is needed when a replay hits an
@@ -90,6 +94,9 @@ func ReadSkips(ctx context.Context, c *client.Client, app string) (skips Skips, 
 	}
 	var names []string
 	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
+		if r.Value == nil {
+			skips = slices.DeleteFunc(skips, func(s Skip) bool { return s.key(app) == string(r.Key) })
+		}
 		var s Skip
 		if strings.HasPrefix(string(r.Key), skipPrefix(app)) && json.Unmarshal(r.Value, &s) == nil {
 			skips, names = append(skips, s), append(names, s.Topic)

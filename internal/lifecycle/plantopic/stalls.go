@@ -19,11 +19,9 @@ const (
 // Stall is what keeps a process from joining its group. Tools can't find such a process and ask for its problems, so it
 // writes them to the plan topic instead.
 type Stall struct {
-	// AwaitsOthers is set if the process has waited too long for another version to stop. Otherwise Topic is the topic
-	// of a global table with an unreadable batch.
-	AwaitsOthers bool   `json:"awaits_others,omitempty"`
-	Topic        string `json:"topic"`
-	Detail       string `json:"detail"`
+	// Topic is the topic of a global table with an unreadable batch.
+	Topic  string `json:"topic"`
+	Detail string `json:"detail"`
 }
 
 func stallsKey(app string) string { return app + "/stalls" }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/rs/zerolog"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // ErrNoApp means that the cluster holds no data for the app.
@@ -48,63 +48,42 @@ func (p prune) run(ctx context.Context) (*Report, error) {
 	if !isApp {
 		return nil, ErrNoApp
 	}
-	manifest, err := p.readManifest(ctx)
-	if err != nil {
-		return nil, err
+	app := offline.App{ID: p.cfg.App, Client: p.cfg.Client, Log: p.cfg.Log}
+	for {
+		basis, err := app.Read(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if basis.Unfinished.HoldsApp() {
+			return nil, basis.Unfinished.Refusal()
+		}
+		report, err := p.survey(ctx, basis.Manifest)
+		isDone := err == nil && len(report.Deleted) == 0 && basis.Unfinished.Kind == ""
+		if err != nil || p.cfg.DryRun || isDone {
+			return report, err
+		}
+		op, err := p.begin(ctx, basis, report.Deleted)
+		if errors.Is(err, transition.ErrConflict) { // a rollback may have started using one of the topics
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		report.Deleted = op.Obsolete
+		return report, op.Finish(ctx, offline.CleanUp)
 	}
-	report, err := p.survey(ctx, manifest)
-	if err != nil || p.cfg.DryRun || manifest == nil {
-		return report, err
-	}
-	if err := offline.CheckDeletable(ctx, p.cfg.Client, report.Deleted); err != nil {
-		return nil, fmt.Errorf("nothing was changed: %w", err)
-	}
-	// Continue even if there is nothing to delete, because an interrupted prune may have left its marker in the plan
-	// topic.
-	report, err = p.deleteIfUnused(ctx, report.Deleted)
-	if err != nil {
-		return nil, fmt.Errorf("the prune is not complete: run it again: %w", err)
-	}
-	return report, nil
 }
 
-// deleteIfUnused marks the topics as being pruned, and then deletes those that are still unused. It checks again
-// because a rollback may have started using a topic before the marker was written.
-func (p prune) deleteIfUnused(ctx context.Context, topics []string) (*Report, error) {
-	p.cfg.Log.Debug().Strs("topics", topics).Msg("announcing a prune")
-	if err := plantopic.WritePruning(ctx, p.cfg.Client, p.cfg.App, topics, time.Now()); err != nil {
-		return nil, err
+// begin commits a prune of some topics, or takes over the prune that is unfinished. No deploy can begin until it ends.
+func (p prune) begin(ctx context.Context, basis *offline.Basis, topics []string) (*offline.Operation, error) {
+	if basis.Unfinished.Kind == transition.Prune {
+		return basis.TakeOver(ctx)
 	}
-	manifest, err := p.readManifest(ctx)
-	if err != nil {
-		return nil, err
+	if basis.Record.Program == "" { // the next start is a deploy, which an unfinished prune would block
+		return nil, errors.New("nothing was changed, because the app hasn't run since its last restore, rescale or upgrade of Leat: start it first")
 	}
-	report, err := p.survey(ctx, manifest)
-	if err != nil {
-		return nil, err
-	}
-	report.Deleted = slices.DeleteFunc(report.Deleted, func(name string) bool { return !slices.Contains(topics, name) })
-	p.cfg.Log.Debug().Strs("topics", report.Deleted).Msg("deleting unused topics")
-	if err := offline.DeleteTopics(ctx, p.cfg.Client, report.Deleted...); err != nil {
-		return nil, err
-	}
-	return report, plantopic.WritePruning(ctx, p.cfg.Client, p.cfg.App, nil, time.Now())
-}
-
-// readManifest returns the app's manifest, or nil if it has none. It fails while another command replaces the app's topics.
-func (p prune) readManifest(ctx context.Context) (*deploy.Manifest, error) {
-	history, err := plantopic.ReadHistory(ctx, p.cfg.Client, p.cfg.App)
-	if err != nil {
-		return nil, err
-	}
-	manifest, err := plantopic.ReadManifest(ctx, p.cfg.Client, p.cfg.App)
-	if err != nil || manifest == nil {
-		return nil, err
-	}
-	if manifest.Resetting || manifest.Rescaling != 0 || history.Mark.State == plantopic.Restoring {
-		return nil, errors.New("a reset, rescale or restore is incomplete: finish it first, as `leat app describe` explains")
-	}
-	return manifest, nil
+	work := plantopic.Work{Command: fmt.Sprintf("`leat app prune %s`", p.cfg.App), Obsolete: topics}
+	return basis.Commit(ctx, offline.Change{Kind: transition.Prune, Manifest: basis.Record.Manifest, Work: work})
 }
 
 // survey decides which of the unused topics can be deleted. It changes nothing.

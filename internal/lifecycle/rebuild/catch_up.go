@@ -2,8 +2,10 @@ package rebuild
 
 import (
 	"maps"
+	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -32,12 +34,17 @@ type CatchUp struct {
 	lapPolls int
 	// stillPolls counts consecutive polls in which the tasks in Status.Sorting made no progress.
 	stillPolls int
+	// stuckPolls counts consecutive polls in which the serving program had records in flight, and neither it nor the rebuild
+	// has advanced.
+	stuckPolls int
+	// awaited and committed watch the Status fields of the same names.
+	awaited, committed standstill
 	// peak is the largest lag so far, in offsets, and peakAt is when it was seen. Progress is measured from there.
 	peak   int64
 	peakAt time.Time
 }
 
-// Observe takes the next status, and reports whether the process should now ask to join the app's group.
+// Observe takes the next status, and reports whether the rebuild has nearly caught up.
 func (c *CatchUp) Observe(s Status, now time.Time) bool {
 	if left := s.Behind(s.Targets); left > c.peak {
 		c.peak = left
@@ -47,6 +54,13 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 	if !maps.Equal(s.Sorting, c.last.Sorting) {
 		c.stillPolls = 0
 	}
+	c.stuckPolls++
+	hasAdvanced := c.stillPolls == 0 || !maps.Equal(s.Cut, c.last.Cut) || !maps.Equal(s.Committed, c.last.Committed)
+	if hasAdvanced || !s.ServingHasRecords {
+		c.stuckPolls = 0
+	}
+	c.awaited = c.awaited.after(c.last.Awaited, s.Awaited)
+	c.committed = c.committed.after(c.last.Committed, s.Committed)
 	c.last = s
 
 	c.lapPolls++
@@ -69,16 +83,43 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 // Suppose that the serving program is stuck at a record that it can't read. The rebuild can't pass that record
 // either, so it holds back later records from other partitions until the serving program stops. But the serving
 // program is only stopped once this process is ready. Waiting for those records would deadlock the deploy.
+//
+// The same happens if the serving program is dead or stuck with records in flight. If it reads no input at all, even the
+// rebuild's inputs can wait for such records, and an early cutover pauses nothing. If it is stuck in one input
+// partition, any of the rebuild's tasks that stand still may be waiting for that partition.
 func (c *CatchUp) reachableTargets() Offsets {
-	if !c.last.ServingHasGivenUp || c.stillPolls < closePolls {
-		return c.targets
+	if c.stuckPolls >= closePolls {
+		return nil
 	}
+	mayBeHeldBack := c.last.ServingHasGivenUp || c.last.ServingHasRecords
+	sortersWait := mayBeHeldBack && c.stillPolls >= closePolls
+	isInputStuck := slices.ContainsFunc(slices.Collect(maps.Keys(c.awaited)), c.awaited.isLong)
 	targets := maps.Clone(c.targets)
-	for p := range c.last.Sorting {
-		delete(targets, p)
+	for p := range targets {
+		_, isSorting := c.last.Sorting[p]
+		waitsInSorter := isSorting && sortersWait
+		waitsForInput := isInputStuck && c.committed.isLong(p)
+		if waitsInSorter || waitsForInput {
+			delete(targets, p)
+		}
 	}
 	return targets
 }
+
+// standstill counts the consecutive polls in which each partition's offset hasn't changed.
+type standstill map[client.Partition]int
+
+func (s standstill) after(before, now Offsets) standstill {
+	next := standstill{}
+	for p, offset := range now {
+		if was, found := before[p]; found && was == offset {
+			next[p] = s[p] + 1
+		}
+	}
+	return next
+}
+
+func (s standstill) isLong(p client.Partition) bool { return s[p] >= closePolls }
 
 // Progress returns how much work is left, with an estimate of its duration.
 func (c *CatchUp) Progress(now time.Time) report.CatchUp {

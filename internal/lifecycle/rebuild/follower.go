@@ -2,14 +2,14 @@
 // serving.
 //
 // A rebuild is an ordinary app with its own ID, consumer group and topics. The one difference is that it reads only
-// up to the offsets that the serving app has committed. Those offsets are called the cut. When the serving app stops,
-// both have therefore processed the same input, and the new version can adopt the rebuilt stores. If the rebuild must
-// read slightly past the cut to keep records in order, the extra records are called its head start.
+// up to the offsets that the serving app has committed. Those offsets are called the cut. When the serving app is held,
+// both have therefore processed the same input, and the new version can adopt the rebuilt stores.
 //
 // Package cut makes the decisions, and docs/contributing/decisions/rebuilds.md describes the whole mechanism.
 package rebuild
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -26,6 +26,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/cut"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // ErrOver means that a program with different stores or topics has replaced the serving one, so there is nothing left
@@ -35,6 +36,8 @@ var ErrOver = errors.New("the program that the rebuild follows has been replaced
 // Config configures a [Follower].
 type Config struct {
 	Client *client.Client
+	// Lifecycle has the serving app's record.
+	Lifecycle transition.Log
 	// Serving is the manifest of the program that the rebuild follows.
 	Serving *deploy.Manifest
 	Rebuild *deploy.Rebuild
@@ -52,12 +55,8 @@ type Follower struct {
 	position atomic.Pointer[cut.Position]
 	// reading serializes reads of the cut, so that an older result can't overwrite a newer one.
 	reading sync.Mutex
-	// planRead is how far checkServing has read the serving app's plan topic.
-	planRead int64
-	// finalCut is the latest cut number from [Follower.DeclareFinal], or 0. ownPlanRead is how far readFinalCut has read
-	// the rebuild's plan topic.
-	finalCut    int64
-	ownPlanRead int64
+	// record is the serving app's record as checkServing last found it.
+	record transition.Record
 }
 
 // Offsets maps partitions to offsets.
@@ -102,25 +101,27 @@ func (f *Follower) ServingCommits(ctx context.Context) (deploy.Commits, error) {
 func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapshot, error) {
 	f.reading.Lock()
 	defer f.reading.Unlock()
+	if err := f.checkServing(ctx); err != nil {
+		return nil, nil, err
+	}
+	before := f.record
 	// Read the rebuild's offsets before the serving app's. In the opposite order, the rebuild could appear to be past the
 	// cut, which would look as if the serving app had been rewound.
 	own, err := f.snapshot(ctx, f.app, f.rebuild.OwnTopics, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	served, err := f.snapshot(ctx, f.cfg.Serving.App, f.rebuild.ServingTopics, f.rebuild.ReadAheadTopics())
+	served, err := f.snapshot(ctx, f.cfg.Serving.App, f.rebuild.ServingTopics, f.cfg.Rebuild.LoadToEnd)
 	if err != nil {
 		return nil, nil, err
 	}
-	// Check the manifest last. If it is still unchanged, the offsets above came from the serving program and not from its
+	// Check the manifest again. If it is still unchanged, the offsets above came from the serving program and not from its
 	// successor.
 	if err := f.checkServing(ctx); err != nil {
 		return nil, nil, err
 	}
-	if err := f.readFinalCut(ctx); err != nil {
-		return nil, nil, err
-	}
-	position := f.rebuild.At(own, served, func(number int64) bool { return number == f.finalCut })
+	isFinal := before.Operation.Phase == transition.Sealed && f.record.Revision == before.Revision
+	position := f.rebuild.At(own, served, isFinal)
 	f.position.Store(position)
 	return position, own, nil
 }
@@ -137,18 +138,12 @@ func (f *Follower) snapshot(ctx context.Context, app string, needed func() ([]st
 
 // checkServing returns [ErrOver] unless the serving program's structure is still the recorded one.
 func (f *Follower) checkServing(ctx context.Context) error {
-	app := f.cfg.Serving.App
-	if f.planRead == 0 { // the plan topic may have been deleted
-		if found, err := f.cfg.Client.Topics(ctx, plan.ManifestTopicName(app)); err != nil || len(found) == 0 {
-			return err
-		}
-	}
-	manifests, end, err := plantopic.Values(ctx, f.cfg.Client, app, app, f.planRead)
+	r, err := f.cfg.Lifecycle.Read(ctx)
 	if err != nil {
 		return err
 	}
-	if len(manifests) > 0 {
-		recorded, err := plantopic.Latest(manifests)
+	if !bytes.Equal(r.Manifest, f.record.Manifest) {
+		recorded, err := plantopic.ManifestOf(r)
 		if err != nil {
 			return err
 		}
@@ -156,8 +151,15 @@ func (f *Follower) checkServing(ctx context.Context) error {
 			return ErrOver
 		}
 	}
-	f.planRead = end
+	f.record = r
 	return nil
+}
+
+// Phase returns the phase of the serving app's operation, as of the last poll.
+func (f *Follower) Phase() transition.Phase {
+	f.reading.Lock()
+	defer f.reading.Unlock()
+	return f.record.Operation.Phase
 }
 
 // EndAtCut makes the inputs in a rebuild's snapshot appear to end at the cut, so that ordered tasks stop waiting for
@@ -185,6 +187,10 @@ type Status struct {
 	Sorting map[client.Partition]plan.Turn
 	// ServingHasGivenUp is set if the serving program has left the rest of an input partition to its successor.
 	ServingHasGivenUp bool
+	// ServingHasRecords is set if records are in flight in the serving program.
+	ServingHasRecords bool
+	// Awaited has the serving program's offsets in the partitions whose unread records the rebuild may be waiting for.
+	Awaited Offsets
 	// Complete is set if the rebuilt changelogs hold the results of all records below the cut.
 	Complete bool
 	// Gap, if not nil, explains why a cutover at this point wouldn't be seamless. See [cut.Position.CheckSeamless].
@@ -210,7 +216,9 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 	s := Status{Cut: Offsets{}, Targets: Offsets{}, Committed: Offsets{}, Complete: position.Complete(), Gap: position.CheckSeamless()}
 	s.Outcome = position.Outcome()
 	s.ServingHasGivenUp = position.ServingHasGivenUp()
+	s.ServingHasRecords = position.ServingHasRecords
 	s.Sorting = map[client.Partition]plan.Turn{}
+	s.Awaited = awaitedAt(position)
 	topics, _ := f.rebuild.OwnTopics()
 	for _, topic := range topics {
 		served := position.Cut.Inputs[topic]
@@ -222,7 +230,7 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 				if at.Checkpoint.Input.Sorter != nil {
 					s.Sorting[p] = at.Checkpoint.Task.LatestTurn
 				}
-				if f.rebuild.AwaitsStop() { // the records in a sorter may have to stay there until the cutover
+				if f.rebuild.MergesInputs() { // the records in a sorter may have to stay there until the cutover
 					s.Committed[p] = max(at.Processed, at.Checkpoint.Input.ReadUntil())
 				}
 				continue
@@ -237,11 +245,22 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 	return s, nil
 }
 
+// awaitedAt returns [Status.Awaited].
+func awaitedAt(position *cut.Position) Offsets {
+	if !position.MergesInputs() {
+		return nil
+	}
+	awaited := Offsets{}
+	for topic, commits := range position.Cut.Inputs {
+		for _, partition := range position.UnreadIn(topic) {
+			awaited[client.Partition{Topic: topic, Partition: partition}] = commits[partition].FirstUnread()
+		}
+	}
+	return awaited
+}
+
 // isPastCut reports whether a rebuild's checkpoint shows that it has followed a later cut than the current one.
 func isPastCut(current *task.Cut, p client.Partition, saved checkpoint.Checkpoint) bool {
-	if current.HeadStarts[p.Topic] != nil { // with a head start, offsets may rightly be past the cut, so compare steps instead
-		return saved.Input.Step.Cut > current.Step.Cut
-	}
 	last := saved.Provenance.Last
 	return last.Fingerprint != 0 && last.Offset >= current.ReadUntil(p.Topic, p.Partition)
 }

@@ -24,36 +24,6 @@ func List(ctx context.Context, c *client.Client, app string) (ids []string, err 
 	return ids, err
 }
 
-// Running returns the app IDs of an app's rebuilds that have a process. It ignores the rebuilds in adopted.
-func Running(ctx context.Context, c *client.Client, app string, adopted []string) (running []string, err error) {
-	ids, err := List(ctx, c, app)
-	if err != nil {
-		return nil, err
-	}
-	for _, id := range ids {
-		if slices.Contains(adopted, id) {
-			continue
-		}
-		stopped, err := hasStopped(ctx, c, plan.RebuildApp(app, id))
-		if err != nil {
-			return nil, err
-		}
-		if !stopped {
-			running = append(running, plan.RebuildApp(app, id))
-		}
-	}
-	return running, nil
-}
-
-// hasStopped reports whether an app's group is empty.
-func hasStopped(ctx context.Context, c *client.Client, app string) (bool, error) {
-	group, err := c.DescribeGroup(ctx, app)
-	if errors.Is(err, client.ErrUnknownGroup) {
-		return true, nil
-	}
-	return err == nil && len(group.Members) == 0, err
-}
-
 // Remove deletes a rebuild's group and topics, except for the changelogs that the app has adopted. It fails
 // while the rebuild still has processes, and can be repeated after any failure.
 func Remove(ctx context.Context, c *client.Client, app, id string) error {

@@ -53,7 +53,7 @@ func (r *rescale) check(ctx context.Context) error {
 		return err
 	}
 	if r.manifest.IsCuttingOver(committed.ByTopic()) {
-		return fmt.Errorf("the app hasn't finished switching to its rebuilt stores: %s", r.runFirst("run it until all of its tasks read input"))
+		return fmt.Errorf("the app hasn't finished switching to its rebuilt stores: %s", r.runFirst("run it with --until-end"))
 	}
 	found := []error{r.checkEntities(ctx)}
 	for _, s := range r.work.Sources {

@@ -35,10 +35,8 @@ func (r *rescale) eachRecord(ctx context.Context, p client.Partition, from, to i
 	})
 }
 
-func (r *rescale) newWriter(ctx context.Context) (*offline.Writer, error) {
-	cfg := offline.WriterConfig{Codec: r.Codec, TransactionBytes: r.TransactionBytes, Failpoint: r.Failpoint}
-	if r.ExactlyOnce {
-		cfg.TransactionalID = plan.TransactionalID(r.App, "rescale")
-	}
-	return offline.NewWriter(ctx, r.Client, cfg)
+// target returns the app that is rescaled.
+func (c Config) target() offline.App {
+	writer := offline.WriterConfig{Codec: c.Codec, TransactionBytes: c.TransactionBytes, Failpoint: c.Failpoint}
+	return offline.App{ID: c.App, Client: c.Client, Log: c.Log, Writer: writer, AtLeastOnce: !c.ExactlyOnce}
 }

@@ -72,14 +72,11 @@
 //
 // # Interruptions
 //
-// The first step sets a manifest flag that keeps the app from starting, and the last step clears it. The plan topic
+// A rescale commits the new partition counts before it changes any topic, see package offline. The operation
 // records the completed steps and the offsets from before the first copy. Every step can be repeated, and steps that
 // read a changelog resume where they stopped. A step begins only after the previous one has been recorded. That
 // matters most for the tombstones: once they are written, compaction may remove the rows that a repeated copy would
 // need.
-//
-// All records are written under one transactional ID, so a second rescale fences the first. On a cluster without
-// transactions, the user must run only one at a time.
 //
 // # Rejected designs
 //

@@ -104,7 +104,7 @@ func (r *rescale) awaitSenders(ctx context.Context) error {
 	if !pause.For(ctx, r.SenderDelay) {
 		return ctx.Err()
 	}
-	return r.Stopped(ctx)
+	return nil
 }
 
 // splitsEntity reports whether a topic has the commands of an entity that is being rescaled.

@@ -13,9 +13,6 @@ import (
 // noteOffsets saves the committed offsets and end offsets before later steps change them. It reads the committed
 // offsets first, because that waits for the app's last transactions to end.
 func (r *rescale) noteOffsets(ctx context.Context) error {
-	if err := r.Stopped(ctx); err != nil {
-		return err
-	}
 	committed, err := r.committed(ctx)
 	if err != nil {
 		return err

@@ -3,7 +3,6 @@ package rescale
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // Config describes a rescale.
@@ -33,9 +33,8 @@ type Config struct {
 	ExactlyOnce, AcceptLostRecords bool
 	Codec                          record.Codec
 	Now                            func() time.Time
-	// Stopped returns an error if the app is running.
-	Stopped func(context.Context) error
-	// Failpoint is called before and after each transaction, unless it is nil. Its error interrupts the rescale.
+	// Failpoint is called before and after each transaction, and after saving the progress, unless it is nil.
+	// Its error interrupts the rescale.
 	Failpoint func() error
 	// TransactionBytes is roughly how many bytes of input to copy per transaction. The default is 16 MiB.
 	TransactionBytes int
@@ -46,6 +45,14 @@ type Config struct {
 	SaveInterval time.Duration
 }
 
+// The values for a [Config] outside of tests.
+const (
+	// SaveInterval limits the work that is repeated after an interruption.
+	SaveInterval = 30 * time.Second
+	// SenderDelay covers a client, which looks for new partitions every two seconds, and an app, which does so every five.
+	SenderDelay = 8 * time.Second
+)
+
 // Report lists the rescaled topics and any warnings. See admin.RescaleReport.
 type Report struct {
 	Topics   []string `json:"topics"`
@@ -55,8 +62,7 @@ type Report struct {
 // ErrNoPlan means that the app has not run yet, or has neither stores nor internal topics.
 var ErrNoPlan = errors.New("the cluster has no plan of the app")
 
-// work holds a rescale's plan and progress. It is stored in the plan topic, and is valid only while the manifest's
-// Rescaling flag is set.
+// work holds a rescale's plan and progress. It is stored as [plantopic.Work.Detail].
 type work struct {
 	To      int32     `json:"to"`
 	Sources []*source `json:"sources"`
@@ -121,6 +127,7 @@ type rescale struct {
 	warnings []string
 	// stuck is set if the app can't run until it is rescaled, because partitions were already added to a stateful input.
 	stuck bool
+	op    *offline.Operation
 	out   *offline.Writer
 	saved time.Time // when the progress was last saved
 }
@@ -132,72 +139,97 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	return Report{Topics: r.work.topics(), Warnings: r.warnings}, err
 }
 
-func (r *rescale) run(ctx context.Context) (err error) {
-	if err := r.prepare(ctx); err != nil || len(r.work.Sources) == 0 {
+// Resume takes over an app's unfinished rescale, and finishes it. It ignores cfg.Partitions.
+func Resume(ctx context.Context, cfg Config, basis *offline.Basis) error {
+	r := &rescale{Config: cfg}
+	if err := basis.Unfinished.DecodeDetail(&r.work); err != nil {
 		return err
 	}
-	if err := r.Stopped(ctx); err != nil {
-		return err
+	r.Partitions = r.work.To
+	return r.resume(ctx, basis)
+}
+
+func (r *rescale) resume(ctx context.Context, basis *offline.Basis) error {
+	if r.work.To != r.Partitions {
+		return basis.Unfinished.Refusal()
 	}
-	if !r.DryRun {
-		r.out, err = r.newWriter(ctx)
-		if err != nil {
-			return err
-		}
-		defer r.out.Close()
-		// Another rescale may have made progress in the meantime. Now that it is fenced, reread the state.
-		if err := r.prepare(ctx); err != nil || len(r.work.Sources) == 0 {
-			return err
-		}
-	}
-	if r.manifest.Rescaling == 0 {
-		if err := r.check(ctx); err != nil {
-			return fmt.Errorf("nothing was changed: %w", err)
-		}
+	r.useManifest(basis.Manifest)
+	if err := r.checkPlan(); err != nil {
+		return fmt.Errorf("%w; %w", basis.Unfinished.Refusal(), err)
 	}
 	if r.DryRun {
 		return nil
 	}
-	if err := r.runSteps(ctx); err != nil {
-		return fmt.Errorf("the rescale is not complete, and the app won't start until it is: run it again, unless another process has taken it over: %w", err)
-	}
-	return nil
-}
-
-func (r *rescale) workKey() string { return r.App + "/rescale" }
-
-// prepare reads the work that is in progress, or finds out what to do.
-func (r *rescale) prepare(ctx context.Context) (err error) {
-	r.work = work{To: r.Partitions}
-	r.warnings = nil
-	r.manifest, err = plantopic.ReadManifest(ctx, r.Client, r.App)
-	r.Plan = r.Plan.WithRebuilds(r.manifest.Rebuilds())
-	switch {
-	case err != nil:
-		return err
-	case r.manifest == nil:
-		return ErrNoPlan
-	case r.manifest.Resetting:
-		return fmt.Errorf("a reset of the app is not complete: run `leat app reset %s` again", r.App)
-	case r.manifest.Rescaling == 0:
-		if err := plantopic.CheckHistory(ctx, r.Client, r.manifest); err != nil {
-			return err
-		}
-		if err = r.survey(ctx); err == nil && len(r.work.Sources) == 0 {
-			return nil
-		}
-		return cmp.Or(r.checkPlan(), err)
-	case r.manifest.Rescaling != r.Partitions:
-		return fmt.Errorf("a rescale to %d partitions is not complete: finish it first", r.manifest.Rescaling)
-	}
-	values, _, err := plantopic.Values(ctx, r.Client, r.App, r.workKey(), 0)
+	op, err := basis.TakeOver(ctx)
 	if err != nil {
 		return err
 	}
-	if len(values) == 0 || json.Unmarshal(values[len(values)-1], &r.work) != nil {
-		return fmt.Errorf("the progress of the rescale is missing in topic %q: start the app over with `leat app reset %s`", plan.ManifestTopicName(r.App), r.App)
+	return op.Finish(ctx, r.runSteps)
+}
+
+func (r *rescale) run(ctx context.Context) error {
+	basis, err := r.target().Read(ctx)
+	if err != nil {
+		return err
 	}
-	return r.checkPlan()
+	if basis.Unfinished.Kind == transition.Rescale && !basis.Copied {
+		if err := basis.Unfinished.DecodeDetail(&r.work); err != nil {
+			return err
+		}
+		return r.resume(ctx, basis)
+	}
+	if err := r.prepare(ctx, basis); err != nil || len(r.work.Sources) == 0 {
+		return err
+	}
+	if !r.DryRun {
+		if err := r.target().FinishCleanUp(ctx, transition.Prune); err != nil {
+			return err
+		}
+	}
+	// There is work to do, so the app must be stopped. It may have been running until now, so prepare again.
+	if basis, err = r.target().ReadStopped(ctx); err != nil {
+		return err
+	}
+	if err := r.prepare(ctx, basis); err != nil || len(r.work.Sources) == 0 {
+		return err
+	}
+	if err := r.check(ctx); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	if r.DryRun {
+		return nil
+	}
+	op, err := r.commit(ctx, basis)
+	if err != nil {
+		return err
+	}
+	return op.Finish(ctx, r.runSteps)
+}
+
+func (r *rescale) useManifest(m *deploy.Manifest) {
+	r.manifest = m
+	r.Plan = r.Plan.WithRebuilds(m.Rebuilds())
+}
+
+// prepare finds out what to do.
+func (r *rescale) prepare(ctx context.Context, basis *offline.Basis) error {
+	r.work = work{To: r.Partitions}
+	r.warnings = nil
+	r.useManifest(basis.Manifest)
+	switch {
+	case basis.Unfinished.HoldsApp() && !basis.Copied:
+		return basis.Unfinished.Refusal()
+	case r.manifest == nil:
+		return ErrNoPlan
+	}
+	if err := basis.CheckOriginal(ctx, r.Client, r.manifest); err != nil {
+		return err
+	}
+	err := r.survey(ctx)
+	if err == nil && len(r.work.Sources) == 0 {
+		return nil
+	}
+	return cmp.Or(r.checkPlan(), err)
 }
 
 // step is a part of the work that can be repeated until the next one begins.
@@ -223,48 +255,38 @@ func (r *rescale) steps() []step {
 	return append(steps, step{"committing the offsets", r.commitOffsets})
 }
 
-func (r *rescale) runSteps(ctx context.Context) error {
-	if err := r.setFlag(ctx); err != nil {
-		return err
-	}
+func (r *rescale) runSteps(ctx context.Context, op *offline.Operation) error {
+	r.op = op
+	r.out = op.Out
+	r.saved = r.Now()
 	for steps := r.steps(); r.work.Done < len(steps); {
 		s := steps[r.work.Done]
-		r.Log.Info().Int("step", r.work.Done+1).Int("of", len(steps)).Msg("rescale: " + s.what)
+		if err := op.Step(ctx, s.what); err != nil {
+			return err
+		}
 		err := s.run(ctx)
 		if err == nil {
 			r.work.Done++
 			r.work.Next = cursor{}
-			err = r.save(ctx, nil)
+			err = r.save(ctx)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.what, err)
 		}
 	}
-	return r.finish(ctx)
+	return nil
 }
 
-// save commits the pending writes, and then stores the progress and the manifest, which may be nil. It uses two
-// transactions because the plan topic's readers also see aborted records. If a single transaction were aborted, the
-// progress record would claim writes that never happened.
-func (r *rescale) save(ctx context.Context, manifest []byte) error {
+// save commits the pending writes, and only then records the progress that includes them.
+func (r *rescale) save(ctx context.Context) error {
 	if err := r.out.Commit(ctx); err != nil {
 		return err
 	}
-	progress, err := json.Marshal(r.work)
-	if err != nil {
-		return err
-	}
 	r.saved = r.Now()
-	write := func(key string, value []byte) error {
-		return r.out.Write(ctx, plan.ManifestTopicName(r.App), &plan.Record{Timestamp: r.saved.UnixMilli(), Key: []byte(key)}, value, 0)
-	}
-	if err = write(r.workKey(), progress); err == nil && manifest != nil {
-		err = write(r.App, manifest)
-	}
-	if err != nil {
+	if err := r.op.SaveProgress(ctx, r.work); err != nil || r.Failpoint == nil {
 		return err
 	}
-	return r.out.Commit(ctx)
+	return r.Failpoint()
 }
 
 // endTransaction commits in the middle of a step.
@@ -272,25 +294,10 @@ func (r *rescale) endTransaction(ctx context.Context) error {
 	if r.Now().Sub(r.saved) < r.SaveInterval {
 		return r.out.Commit(ctx)
 	}
-	return r.save(ctx, nil)
+	return r.save(ctx)
 }
 
-// setFlag sets the manifest flag that keeps the app from starting. Every attempt rewrites the flag and the progress,
-// because the stored values may belong to an aborted transaction, and compaction would then remove them.
-func (r *rescale) setFlag(ctx context.Context) error {
-	r.manifest.Rescaling = r.work.To
-	manifest, err := r.manifest.Encode()
-	if err != nil {
-		return err
-	}
-	if err := r.save(ctx, manifest); err != nil || r.work.Done > 0 {
-		return err
-	}
-	return r.Stopped(ctx) // the app may have started since the last check, without seeing the flag
-}
-
-// addPartitions grows the topics to the new partition count. This also stops any process that read the manifest just
-// before the flag was set, because a process checks its topics before it assigns tasks.
+// addPartitions grows the topics to the new partition count.
 func (r *rescale) addPartitions(ctx context.Context) error {
 	small, err := r.smallTopics(ctx)
 	if err != nil || len(small) == 0 {
@@ -318,15 +325,13 @@ func (r *rescale) commitOffsets(ctx context.Context) error {
 			offsets[client.Partition{Topic: s.Topic, Partition: int32(p)}] = o
 		}
 	}
-	return r.Client.CommitOffsets(ctx, r.App, offsets)
+	return r.out.CommitOffsets(ctx, r.App, offsets)
 }
 
-// finish writes the new partition counts to the manifest and clears the flag. It doesn't use a transaction, because
-// the app can start as soon as the record exists, and an abort must not bring the flag back.
-func (r *rescale) finish(ctx context.Context) error {
+// commit commits the work, along with a manifest that has the new partition counts.
+func (r *rescale) commit(ctx context.Context, basis *offline.Basis) (*offline.Operation, error) {
 	m := *r.manifest
 	split := r.work.topics()
-	m.Rescaling = 0
 	m.Topics = slices.Clone(m.Topics)
 	m.Repartitions = slices.Clone(m.Repartitions)
 	m.Stores = slices.Clone(m.Stores)
@@ -344,7 +349,13 @@ func (r *rescale) finish(ctx context.Context) error {
 	}
 	encoded, err := m.Encode()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return plantopic.Write(ctx, r.Client, r.App, r.App, encoded, r.Now())
+	remaining := plantopic.Work{Command: fmt.Sprintf("the program with --rescale %d", r.work.To)}
+	for _, s := range m.Stores {
+		if s.Permanent && slices.Contains(split, s.Changelog) {
+			remaining.Filled = append(remaining.Filled, s.Changelog)
+		}
+	}
+	return basis.Commit(ctx, offline.Change{Kind: transition.Rescale, Manifest: encoded, Work: remaining, Detail: r.work})
 }

@@ -41,18 +41,6 @@ func (r *reset) ranWithOtherTopic(t *client.Topic) bool {
 	})
 }
 
-// needsCheckpoints reports whether the committed checkpoints must survive the reset, because they record that an
-// input keeps its position or has lost records.
-func (r *reset) needsCheckpoints() bool {
-	for _, o := range r.offsets {
-		from := o.Checkpoint.Provenance
-		if o.Checkpoint.Reset.Continues || from.Cut || from.LostUntil != 0 {
-			return true
-		}
-	}
-	return false
-}
-
 // emptiedStores names the stores that the reset deletes but can't recompute, because topic won't be reread.
 func (r *reset) emptiedStores(topic string) (names []string) {
 	if r.manifest == nil {
@@ -69,7 +57,11 @@ func (r *reset) emptiedStores(topic string) (names []string) {
 // checkRisks refuses a reset if missing history or kept offsets could leave a store wrong. A single option accepts all
 // of the risks, so the error lists them all.
 func (r *reset) checkRisks(ctx context.Context, fetched map[client.Partition]client.Offset, committed plantopic.Offsets) error {
-	if r.manifest == nil || r.manifest.Resetting || r.cfg.AcceptLostRecords {
+	if u := r.basis.Unfinished; len(u.Filled) > 0 && !r.cfg.AcceptLostRecords {
+		return fmt.Errorf("an unfinished %s may have written only a part of the topics %s, which a reset keeps: run %s again; or, %s",
+			u.Kind, strings.Join(u.Filled, ", "), u.Command, remedy(false, committed))
+	}
+	if r.manifest == nil || r.cfg.AcceptLostRecords {
 		return nil
 	}
 	risks, err := r.risksOfLostEvents(ctx)

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // ErrNoApp means that the cluster holds no data for the app.
@@ -33,12 +34,19 @@ type Config struct {
 	Offset            int64
 	DryRun            bool
 	AcceptLostRecords bool
+	AtLeastOnce       bool
 }
 
 // Run resets a stopped app. If it fails or is interrupted, call it again.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
 	r := &reset{cfg: cfg, report: Report{App: cfg.App, Deleted: []string{}}}
-	err := r.prepare(ctx)
+	app := offline.App{ID: cfg.App, Client: cfg.Client, Log: cfg.Log, AtLeastOnce: cfg.AtLeastOnce}
+	if !cfg.DryRun {
+		if err := app.FinishCleanUp(ctx, transition.Prune); err != nil {
+			return nil, err
+		}
+	}
+	err := r.prepare(ctx, app)
 	if err == nil && !cfg.DryRun {
 		err = r.run(ctx)
 	}
@@ -51,24 +59,26 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 // reset is a [Run] in progress.
 type reset struct {
 	cfg      Config
+	basis    *offline.Basis
 	manifest *deploy.Manifest // the deployed plan, or nil if the app hasn't run since the last reset
 	offsets  plantopic.Offsets
-	obsolete []client.Partition // partitions that have committed offsets and are about to be deleted
 	report   Report
-	// planTopic is nil if the app has none. lastingFormats is the part of its contents that survives the reset, or nil.
-	planTopic      *client.Topic
+	// scratchPlan is the plan topic if the app is a rebuild, which a reset removes altogether.
+	scratchPlan *client.Topic
+	// lastingFormats is the part of the manifest that survives the reset, or nil.
 	lastingFormats *deploy.Manifest
 }
 
 // prepare plans the reset and fills in the report, without changing anything.
-func (r *reset) prepare(ctx context.Context) (err error) {
-	if err := offline.CheckStopped(ctx, r.cfg.Client, r.cfg.App); err != nil {
-		return err
-	}
-	r.manifest, err = plantopic.ReadManifest(ctx, r.cfg.Client, r.cfg.App)
+func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
+	r.basis, err = app.ReadStopped(ctx)
 	if err != nil {
 		return err
 	}
+	if err := r.basis.CheckReplaceable(); err != nil {
+		return err
+	}
+	r.manifest = r.basis.Manifest
 	r.lastingFormats, err = plantopic.ReadLastingFormats(ctx, r.cfg.Client, r.cfg.App)
 	if err != nil {
 		return err
@@ -76,15 +86,18 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if err := plantopic.CheckNotAdopted(ctx, r.cfg.Client, r.cfg.App); err != nil {
 		return err
 	}
-	fetched, err := r.cfg.Client.CommittedOffsets(ctx, r.cfg.App, nil)
+	fetched, err := r.currentOffsets()
 	if err != nil {
 		return err
 	}
 	committed := plantopic.SalvageOffsets(fetched)
-	if r.manifest == nil && !committed.HasCheckpoint() {
+	if r.manifest == nil && !committed.HasCheckpoint() && r.basis.Unfinished.Kind == "" && !r.basis.Copied {
 		return ErrNoApp
 	}
-	own := map[string]bool{plan.ManifestTopicName(r.cfg.App): true, plan.ProgressTopic(r.cfg.App): true}
+	own := map[string]bool{plan.ProgressTopic(r.cfg.App): true}
+	for _, name := range r.basis.Unfinished.Obsolete {
+		own[name] = true
+	}
 	inputs := make(map[string]bool)
 	if r.manifest != nil {
 		for _, name := range r.manifest.OwnTopics() {
@@ -107,11 +120,8 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	r.planTopic = topics[plan.ManifestTopicName(r.cfg.App)]
-	for p := range committed {
-		if t := topics[p.Topic]; own[p.Topic] && t != nil && int(p.Partition) < len(t.Partitions) {
-			r.obsolete = append(r.obsolete, p)
-		}
+	if _, isRebuild := plan.RebuildOwner(r.cfg.App); isRebuild {
+		r.scratchPlan = topics[plan.ManifestTopicName(r.cfg.App)]
 	}
 	var partitions []client.Partition
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
@@ -138,6 +148,16 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	return r.checkRisks(ctx, fetched, committed)
 }
 
+// currentOffsets returns the app's offsets. If an earlier reset is unfinished, the ones that it has chosen count.
+func (r *reset) currentOffsets() (map[client.Partition]client.Offset, error) {
+	if r.basis.Unfinished.Kind != transition.Reset {
+		return r.basis.Offsets, nil
+	}
+	var chosen offline.ResetOffsets
+	err := r.basis.Unfinished.DecodeDetail(&chosen)
+	return chosen.ByPartition(), err
+}
+
 // chooseOffsets picks the starting offset for each input partition, and adds the consequences to the report.
 func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition, topics map[string]*client.Topic, committed plantopic.Offsets) error {
 	state, err := r.findState(ctx, committed)
@@ -149,11 +169,9 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 		return err
 	}
 	r.offsets = make(plantopic.Offsets, len(partitions))
-	pastSinks := deploy.PastSinks(r.manifest, committed.ByTopic())
 	var rolledUpUntil int64 // the event time up to which the app's rollups have written results
 	if r.manifest != nil {
 		rolledUpUntil = r.manifest.Rewound(committed.ByTopic())
-		r.manifest.ResetFrom = rolledUpUntil
 	}
 	for _, p := range partitions {
 		topic := topics[p.Topic]
@@ -175,7 +193,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 			next = rewoundCommit(previous, topic, targets[p], len(input.Feeds) > 0)
 			next.Checkpoint.Task.Rewound = max(rolledUpUntil, previous.Checkpoint.Task.Rewound)
 		}
-		next.Checkpoint.Reset.Renewed = pastSinks
+		next.Checkpoint.Reset.Renewed = previous.Checkpoint.Reset.Renewed // from a reset by Leat 0.1
 		input.To = next.Offset
 		r.offsets[p] = next
 		r.report.Inputs = append(r.report.Inputs, input)
@@ -221,8 +239,8 @@ func rewoundCommit(previous checkpoint.Commit, topic *client.Topic, offset int64
 // count as state, because the reset deletes them too. findState also adds sink topics with unwritten records to the
 // report.
 //
-// A reset deletes the data from which this mapping is derived. So that an interrupted reset can be retried,
-// setResetting saves the mapping with the manifest, and the new offsets record which inputs fed state.
+// A reset deletes the data from which this mapping is derived. So that the app can be reset again before it has
+// run, the new offsets record which inputs fed state.
 func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map[string][]string, error) {
 	if r.manifest == nil {
 		state := map[string][]string{}
@@ -232,9 +250,6 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 			}
 		}
 		return state, nil
-	}
-	if r.manifest.Resetting {
-		return r.manifest.ResetFeeds, nil
 	}
 	places := r.manifest.Places()
 	sinks := map[string]bool{}
@@ -255,8 +270,7 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 			r.report.Unwritten = append(r.report.Unwritten, p.Topic)
 		}
 	}
-	r.manifest.ResetFeeds = r.manifest.StateByInput(waiting)
-	return r.manifest.ResetFeeds, nil
+	return r.manifest.StateByInput(waiting), nil
 }
 
 // waiting returns the topics and stores that may hold unprocessed records. Only the checkpoints show whether a store
@@ -277,18 +291,6 @@ func (r *reset) waiting(ctx context.Context, places []deploy.Place, committed pl
 		}
 	}
 	return waiting, ctx.Err()
-}
-
-// commit commits the new offsets.
-func (r *reset) commit(ctx context.Context) (err error) {
-	encoded := make(map[client.Partition]client.Offset, len(r.offsets))
-	for p, o := range r.offsets {
-		encoded[p], err = plantopic.EncodeOffset(o)
-		if err != nil {
-			return err
-		}
-	}
-	return r.cfg.Client.CommitOffsets(ctx, r.cfg.App, encoded)
 }
 
 // targets returns the app's new starting offsets. state maps each input to the stateful operators that it feeds.
@@ -326,102 +328,32 @@ func (r *reset) targets(ctx context.Context, partitions []client.Partition, stat
 	return at, nil
 }
 
-// run executes the steps in order.
-func (r *reset) run(ctx context.Context) error {
-	if err := offline.CheckDeletable(ctx, r.cfg.Client, r.report.Deleted); err != nil {
-		return fmt.Errorf("nothing was changed: %w", err)
-	}
-	for i, step := range r.steps() {
-		err := ctx.Err()
-		if err == nil {
-			err = step(ctx)
-		}
-		if err != nil && i > 0 {
-			err = fmt.Errorf("the reset is not complete, and the app won't start until it is: run it again: %w", err)
-		}
+// run commits the reset, and finishes it.
+func (r *reset) run(ctx context.Context) (err error) {
+	offsets := offline.ResetOffsets{}
+	for _, p := range slices.SortedFunc(maps.Keys(r.offsets), client.Partition.Compare) {
+		encoded, err := plantopic.EncodeOffset(r.offsets[p])
 		if err != nil {
 			return err
 		}
-		r.cfg.Log.Debug().Str("app", r.cfg.App).Int("step", i+1).Msg("finished a step of the reset")
+		offsets[p.Topic] = append(offsets[p.Topic], encoded)
 	}
-	return nil
-}
-
-// steps returns the steps of a reset. Offsets and state can't be changed atomically, so the first step sets a flag in
-// the plan that keeps the app from starting, and the last step deletes the plan. Every step is safe to repeat after
-// an interruption.
-func (r *reset) steps() []func(context.Context) error {
-	if r.manifest == nil {
-		// The last reset has already deleted the stores, so the flag isn't needed. deleteState only removes leftovers,
-		// such as queued redrives.
-		return []func(context.Context) error{r.commit, r.deleteState, r.deletePlan}
+	change := offline.Change{
+		Kind: transition.Reset, Origin: offline.NewOrigin(), Detail: offsets,
+		Work: plantopic.Work{Command: fmt.Sprintf("`leat app reset %s`", r.cfg.App), Obsolete: r.report.Deleted},
 	}
-	return []func(context.Context) error{
-		func(ctx context.Context) error {
-			isRetry := r.manifest.Resetting
-			if err := r.setResetting(ctx, true); err != nil {
-				return err
-			}
-			err := offline.CheckStopped(ctx, r.cfg.Client, r.cfg.App)
-			if err != nil && !isRetry { // the app started before the flag was set, and its state is still intact
-				err = errors.Join(err, r.setResetting(ctx, false))
-			}
+	if r.lastingFormats != nil {
+		change.Manifest, err = r.lastingFormats.Encode()
+		if err != nil {
 			return err
-		},
-		r.deleteOffsets,
-		r.deleteState,
-		r.commit,
-		r.deletePlan,
+		}
 	}
-}
-
-// deleteState deletes the app's internal topics, except for the plan topic.
-func (r *reset) deleteState(ctx context.Context) error {
-	isPlan := func(name string) bool { return name == plan.ManifestTopicName(r.cfg.App) }
-	return offline.DeleteTopics(ctx, r.cfg.Client, slices.DeleteFunc(slices.Clone(r.report.Deleted), isPlan)...)
-}
-
-// deletePlan deletes the plan topic, and saves r.lastingFormats in a new one. If this step is interrupted after the
-// deletion, the reset is still complete, but the next start can't check those formats.
-func (r *reset) deletePlan(ctx context.Context) error {
-	if r.planTopic == nil {
-		return nil
-	}
-	if err := offline.DeleteTopics(ctx, r.cfg.Client, r.planTopic.Name); err != nil || r.lastingFormats == nil {
-		return err
-	}
-	replicas := int16(len(r.planTopic.Partitions[0].Replicas))
-	if _, err := offline.CreateTopic(ctx, r.cfg.Client, plantopic.Describe(r.cfg.App, replicas)); err != nil {
-		return err
-	}
-	return plantopic.WriteLastingFormats(ctx, r.cfg.Client, r.lastingFormats, time.Now())
-}
-
-// deleteOffsets deletes the app's consumer group and all its offsets. But some checkpoints say that an input must keep
-// its position, or that it has lost records. A retry after an interruption would need those checkpoints, so if there
-// are any, deleteOffsets deletes only the offsets of the internal topics.
-func (r *reset) deleteOffsets(ctx context.Context) error {
-	if r.needsCheckpoints() {
-		return r.cfg.Client.DeleteOffsets(ctx, r.cfg.App, r.obsolete)
-	}
-	err := r.cfg.Client.DeleteGroups(ctx, r.cfg.App)
-	if errors.Is(err, client.ErrUnknownGroup) {
-		return nil
-	}
-	return err
-}
-
-// setResetting records in the plan whether a reset is in progress.
-func (r *reset) setResetting(ctx context.Context, resetting bool) error {
-	r.manifest.Resetting = resetting
-	if !resetting {
-		r.manifest.ResetFeeds = nil
-		r.manifest.ResetFrom = 0
-	}
-	r.manifest.Format = deploy.ManifestFormat
-	encoded, err := r.manifest.Encode()
+	op, err := r.basis.Commit(ctx, change)
 	if err != nil {
 		return err
 	}
-	return plantopic.Write(ctx, r.cfg.Client, r.cfg.App, r.cfg.App, encoded, time.Now())
+	if err := op.Finish(ctx, offline.CleanUp); err != nil || r.scratchPlan == nil {
+		return err
+	}
+	return offline.DeleteByID(ctx, r.cfg.Client, r.scratchPlan)
 }

@@ -134,16 +134,16 @@ func (r *restore) write(ctx context.Context, p client.Partition, record *plan.Re
 	return r.out.Commit(ctx)
 }
 
-// noteSinks saves each sink partition's current checkpoint in Mark.Sinks, because the restore is about to replace the
+// noteSinks saves each sink partition's current checkpoint in r.origin, because the restore is about to replace the
 // offsets that hold it. It also carries over the checkpoints that an earlier restore saved there.
 func (r *restore) noteSinks() error {
 	r.sinks = map[client.Partition]checkpoint.Sink{}
-	r.mark.Sinks = map[string]string{}
+	r.origin.Sinks = map[string]string{}
 	for _, t := range r.Topics {
 		now := r.present[t.App]
 		for i := 0; i < len(t.Parts) && t.Kind == sink && now != nil; i++ {
 			p := t.partition(i)
-			for _, text := range []string{now.Mark.Sinks[p.String()], now.offsets[p].Metadata} {
+			for _, text := range []string{now.Record.Origin.Sinks[p.String()], now.Offsets[p].Metadata} {
 				saved, err := checkpoint.DecodeSink(text)
 				if err != nil {
 					what := fmt.Sprintf("the sink that reads %s could write records twice, because %v", p, err)
@@ -152,7 +152,7 @@ func (r *restore) noteSinks() error {
 					}
 					r.warn("%s", what)
 				} else if saved.IsFor(t.id()) {
-					r.mark.Sinks[p.String()] = text
+					r.origin.Sinks[p.String()] = text
 					r.sinks[p] = saved
 				}
 			}
@@ -403,7 +403,7 @@ func (r *restore) rewindLetters(ctx context.Context, t *topic) error {
 		}
 		note, err := json.Marshal(progress)
 		if err == nil {
-			err = r.out.Write(ctx, plan.ManifestTopicName(a.ID), &plan.Record{Timestamp: r.Now().UnixMilli(), Key: []byte(key)}, note, 0)
+			err = r.out.WriteNote(ctx, a.ID, key, note)
 		}
 		if err != nil {
 			return err

@@ -38,7 +38,7 @@
 //
 // A save writes the index file last. A directory without an index can be overwritten.
 //
-// A restore first writes a [plantopic.Mark] that keeps the app from starting, and clears it at the end. A second
+// A restore verifies the whole savepoint before its commit, and changes topics only afterwards. See operation.go. A second
 // attempt replaces the app's own topics again. It never deletes any other topic, because other producers may have
 // written to it. Instead, it checks the existing records against the savepoint and resumes after them.
 //

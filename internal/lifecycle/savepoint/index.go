@@ -1,6 +1,7 @@
 package savepoint
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -12,12 +13,15 @@ import (
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 const (
-	format     = 1
-	indexFile  = "savepoint.json"
-	partSuffix = ".records"
+	// format rises with deploy.ManifestFormat, so that an earlier release won't restore a manifest that it would misread.
+	format       = 2
+	oldestFormat = 1
+	indexFile    = "savepoint.json"
+	partSuffix   = ".records"
 )
 
 // index describes a savepoint.
@@ -40,6 +44,8 @@ type app struct {
 	PlanID   []byte           `json:"plan_id,omitempty"`
 	Manifest *deploy.Manifest `json:"manifest"`
 	Offsets  []offset         `json:"offsets"`
+	// Lasting is what the reset has kept of the manifest, if Manifest is nil.
+	Lasting *deploy.Manifest `json:"lasting,omitempty"`
 	// Notes are the other records of the plan topic.
 	Notes map[string]string `json:"notes,omitempty"`
 }
@@ -223,13 +229,21 @@ func readIndex(dir string) (*index, error) {
 	if json.Unmarshal(content, &e) != nil || e.Sum != fmt.Sprintf("%x", sha256.Sum256(e.Index)) || json.Unmarshal(e.Index, x) != nil {
 		return nil, errDamaged(indexFile)
 	}
-	if x.Format != format || len(x.Apps) == 0 {
+	if x.Format < oldestFormat || x.Format > format || len(x.Apps) == 0 {
 		return nil, fmt.Errorf("the savepoint has format %d, but this program knows format %d: use the version of Leat that wrote it", x.Format, format)
 	}
 	for _, a := range x.Apps {
 		for i := range a.Offsets {
 			a.Offsets[i].decode()
 		}
+		if err := a.plan().CheckConverted(a.commits()); err != nil {
+			return nil, fmt.Errorf("only Leat 0.1 can restore the savepoint, because %w", err)
+		}
+		lasting, err := plantopic.TakeOldMarkers(a.ID, a.Notes)
+		if err != nil {
+			return nil, err
+		}
+		a.Lasting = cmp.Or(a.Lasting, lasting)
 	}
 	return x, nil
 }

@@ -88,27 +88,6 @@ func findKept(plans ...*deploy.Manifest) kept {
 	return reach(slices.Concat(facts, commands, slices.DeleteFunc(calls, func(store string) bool { return !readers[store] }))...)
 }
 
-// mergeHeadStarts combines two [deploy.HeadStart] values. It uses present for the stores and inputs that aren't
-// rewound, and saved for the rest.
-func (k kept) mergeHeadStarts(saved, present deploy.HeadStart) deploy.HeadStart {
-	merged := deploy.HeadStart{Offsets: map[string][]int64{}}
-	take := func(from deploy.HeadStart, isKept bool) {
-		for _, store := range from.Stores {
-			if k[storeKey(store)] == isKept {
-				merged.Stores = append(merged.Stores, store)
-			}
-		}
-		for topic, offsets := range from.Offsets {
-			if k[topic] == isKept {
-				merged.Offsets[topic] = offsets
-			}
-		}
-	}
-	take(saved, false)
-	take(present, true)
-	return merged
-}
-
 // merge combines two manifests. It takes the kept parts from present, and everything else from saved.
 func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 	m := *saved
@@ -119,13 +98,8 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 	m.RetiredRepartitions = slices.Clone(m.RetiredRepartitions)
 	if len(k) > 0 {
 		m.Generation = max(m.Generation, present.Generation)
-		m.HeadStart = k.mergeHeadStarts(saved.HeadStart, present.HeadStart)
 	}
-	for _, start := range present.Starts { // for a store, start.Place has the same format as storeKey
-		if k[start.Place] && !slices.ContainsFunc(m.Starts, func(s deploy.Start) bool { return s.Place == start.Place }) {
-			m.Starts = append(slices.Clip(m.Starts), start)
-		}
-	}
+	m.KeepStores(&present.Ledger, func(store string) bool { return k[storeKey(store)] })
 	for _, now := range slices.Concat(present.Stores, present.RetiredStores) {
 		if !k[storeKey(now.Name)] {
 			continue
@@ -133,6 +107,7 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 		found := false
 		for _, list := range [][]deploy.ManifestStore{m.Stores, m.RetiredStores} {
 			if i := slices.IndexFunc(list, func(s deploy.ManifestStore) bool { return s.Name == now.Name }); i >= 0 {
+				now.Operator = list[i].Operator
 				list[i] = now
 				found = true
 			}

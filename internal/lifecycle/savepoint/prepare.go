@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,12 +13,14 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // This file decides what a restore will do with each topic, and collects any reasons to refuse it. It doesn't write
 // to the cluster.
 
-func (r *restore) prepare(ctx context.Context) (err error) {
+// open verifies the savepoint, and decides which of its apps to restore.
+func (r *restore) open(ctx context.Context) (err error) {
 	r.index, err = readIndex(r.Dir)
 	if err != nil {
 		return err
@@ -50,16 +51,22 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	return nil
+}
+
+// prepare compares the savepoint with the cluster. Each attempt does so again, to see how far the last one has come.
+func (r *restore) prepare(ctx context.Context) (err error) {
+	r.found, err = r.Client.Topics(ctx)
+	if err != nil {
+		return err
+	}
 	for _, a := range r.apps {
-		if err := r.readPresent(ctx, a); err != nil || r.report.Repeated {
+		if err := r.readPresent(ctx, a); err != nil {
 			return err
 		}
 	}
-	r.mark = plantopic.Mark{State: plantopic.Restoring, Savepoint: r.ID, Dir: r.Dir, Rewound: map[string]int64{}}
-	if last := r.present[r.apps[0].ID].Mark; last.State == plantopic.Restoring && last.Savepoint == r.ID {
-		r.mark.Created = last.Created
-		r.mark.Filled = last.Filled
-	}
+	r.origin = offline.NewOrigin()
+	r.origin.Savepoint = r.ID
 	if err := r.noteSinks(); err != nil {
 		return err
 	}
@@ -79,7 +86,9 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 	for _, t := range r.Topics {
 		refusals = append(refusals, r.prepareTopic(ctx, t))
 	}
-	r.findDeleted()
+	for _, a := range r.apps {
+		r.findDeleted(a)
+	}
 	return errors.Join(refusals...)
 }
 
@@ -114,40 +123,31 @@ func (r *restore) isSameCluster() bool {
 // readPresent reads an app's current metadata from the cluster. It refuses to overwrite an unrelated app with the
 // same ID.
 func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
-	now := &present{}
-	now.History, err = plantopic.ReadHistory(ctx, r.Client, a.ID)
+	basis, err := r.target(a.ID).ReadStopped(ctx)
+	if err == nil {
+		err = basis.CheckReplaceable()
+	}
 	if err != nil {
-		return err
-	}
-	if now.Copied {
-		now.Mark = plantopic.Mark{}
-	}
-	isOurs := now.Mark.Savepoint == r.ID && now.Mark.State == plantopic.Restored
-	r.report.Repeated = r.report.Moved && isOurs && a == r.apps[0]
-	if r.report.Repeated {
-		return nil
-	}
-	if err := offline.CheckStopped(ctx, r.Client, a.ID); err != nil {
 		return fmt.Errorf("app %q: %w", a.ID, err)
 	}
-	now.offsets, err = r.Client.CommittedOffsets(ctx, a.ID, nil)
+	now := &present{Basis: basis, manifest: basis.Manifest}
+	now.lasting, err = plantopic.ReadLastingFormats(ctx, r.Client, a.ID)
 	if err != nil {
 		return err
 	}
-	now.manifest, err = plantopic.ReadManifest(ctx, r.Client, a.ID)
-	if err != nil {
-		return err
-	}
-	if m := now.manifest; m != nil && !now.Copied && m.Rescaling != 0 && len(m.Entities) > 0 {
-		return fmt.Errorf("a rescale of app %q is not complete, and a restore would leave its entities half moved: "+
-			"first run its program with --rescale %d again", a.ID, m.Rescaling)
+	if now.Unfinished.Kind == transition.Restore {
+		var earlier progress
+		if err := now.Unfinished.DecodeDetail(&earlier); err != nil {
+			return err
+		}
+		r.progress.Rewound[a.ID] = earlier.Rewound[a.ID]
 	}
 	ran := now.manifest != nil && now.AtHome && !now.Copied
 	r.present[a.ID] = now
 	if now.manifest == nil {
 		now.manifest = &deploy.Manifest{App: a.ID}
 	}
-	now.decoded = plantopic.SalvageOffsets(now.offsets)
+	now.decoded = plantopic.SalvageOffsets(now.Offsets)
 	for p, o := range now.decoded {
 		t := r.found[p.Topic]
 		if t == nil || a.plan().Continues(p.Topic) {
@@ -156,10 +156,10 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 		committedHere := o.Checkpoint.Task.Commits > 0 && o.Checkpoint.TopicID == t.ID
 		ran = ran || committedHere || o.Unreadable != nil
 	}
-	switch state := now.Mark.State; {
-	case r.report.Moved && ran && !isOurs && state != plantopic.Retired && state != plantopic.Restoring:
+	switch {
+	case r.report.Moved && ran && !now.isGivenUp():
 		return fmt.Errorf("app %q has run on this cluster, but the savepoint comes from another one: to replace it, run `leat app reset %[1]s` first", a.ID)
-	case !r.report.Moved && state == plantopic.Retired:
+	case !r.report.Moved && now.Unfinished.Kind == transition.Move:
 		r.warn("app %s has moved to another cluster: stop it there for good, because it will now continue here, without the progress that it made there", a.ID)
 	}
 	return nil
@@ -174,15 +174,15 @@ func (r *restore) announce() {
 		for _, o := range a.Offsets {
 			saved[o.partition()] = fmt.Sprint(o.Offset, o.Metadata)
 		}
-		for p := range now.offsets {
+		for p := range now.Offsets {
 			saved[p] += ""
 		}
 		for p, was := range saved {
-			o := now.offsets[p]
+			o := now.Offsets[p]
 			advanced = advanced || (!r.report.Moved && !r.kept[p.Topic] && was != fmt.Sprint(o.Offset, o.Metadata))
 		}
 		if advanced {
-			r.mark.Rewound[a.ID] = max(now.Mark.Rewound[a.ID], a.plan().Rewound(now.decoded.ByTopic()))
+			r.progress.Rewound[a.ID] = max(r.progress.Rewound[a.ID], a.plan().Rewound(now.decoded.ByTopic()))
 		}
 		outputs := r.kept.outputs(a.plan())
 		if advanced && len(a.plan().Operators) == 0 {
@@ -215,26 +215,31 @@ func (r *restore) announce() {
 	}
 }
 
-// findDeleted lists the internal topics to delete: those that will be replaced, and those added since the save.
-func (r *restore) findDeleted() {
-	own := map[string]bool{}
-	for _, a := range r.apps {
-		now := &app{ID: a.ID, Manifest: r.present[a.ID].manifest}
-		sources := slices.Concat(a.sources(), now.sources())
-		for p := range r.present[a.ID].offsets {
-			sources = append(sources, p.Topic)
-		}
-		for _, name := range sources {
-			own[plan.RedriveTopic(a.ID, name)] = true
-		}
-		for _, name := range slices.Concat(a.plan().OwnTopics(), now.Manifest.OwnTopics(), []string{plan.ProgressTopic(a.ID)}) {
-			own[name] = true
-		}
+// findDeleted lists an app's internal topics to delete: those that will be replaced, and those added since the save.
+func (r *restore) findDeleted(a *app) {
+	now := r.present[a.ID]
+	sources := slices.Concat(a.sources(), (&app{ID: a.ID, Manifest: now.manifest}).sources())
+	for p := range now.Offsets {
+		sources = append(sources, p.Topic)
 	}
+	own := slices.Concat(a.plan().OwnTopics(), now.manifest.OwnTopics(), now.Unfinished.Obsolete, []string{plan.ProgressTopic(a.ID)})
+	for _, name := range sources {
+		own = append(own, plan.RedriveTopic(a.ID, name))
+	}
+	own = slices.DeleteFunc(own, func(name string) bool { return r.found[name] == nil || r.kept[name] })
 	for _, t := range r.replaced {
-		own[t.Name] = true
+		if t.App == a.ID { // even if it doesn't exist yet, because a reset may have to clean up after this restore
+			own = append(own, t.Name)
+		}
 	}
-	r.report.Deleted = slices.DeleteFunc(slices.Sorted(maps.Keys(own)), func(name string) bool { return r.found[name] == nil || r.kept[name] })
+	slices.Sort(own)
+	now.obsolete = slices.Compact(own)
+	for _, name := range now.obsolete {
+		if r.found[name] != nil {
+			r.report.Deleted = append(r.report.Deleted, name)
+		}
+	}
+	slices.Sort(r.report.Deleted)
 }
 
 // readers returns the offsets that the restored apps have in a topic.
@@ -352,11 +357,11 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 	fill := func() error {
 		r.filled = append(r.filled, t)
 		r.report.Written = append(r.report.Written, t.report())
-		if !slices.Contains(r.mark.Filled, t.Name) {
-			r.mark.Filled = append(r.mark.Filled, t.Name)
+		if !slices.Contains(r.work.Filled, t.Name) {
+			r.work.Filled = append(r.work.Filled, t.Name)
 		}
-		if now == nil && !slices.Contains(r.mark.Created, t.Name) {
-			r.mark.Created = append(r.mark.Created, t.Name)
+		if now == nil && !slices.Contains(r.progress.Created, t.Name) {
+			r.progress.Created = append(r.progress.Created, t.Name)
 		}
 		r.cut[t.Name] = slices.ContainsFunc(t.Parts, func(p *part) bool { return p.From > 0 })
 		return nil
@@ -372,7 +377,7 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 		return fill()
 	case len(now.Partitions) != len(t.Parts) && (positioned || records > 0):
 		return fmt.Errorf("topic %s has %d partitions here, but had %d: %s", t.Name, len(now.Partitions), len(t.Parts), remedy)
-	case slices.Contains(r.mark.Filled, t.Name):
+	case slices.Contains(r.work.Filled, t.Name):
 		return fill()
 	case !positioned && records == 0:
 		return nil

@@ -1,8 +1,8 @@
 package savepoint
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // RestoreReport describes what a restore did. See admin.RestoreReport for the fields.
@@ -42,8 +42,11 @@ type restore struct {
 	apps    []*app
 	present map[string]*present
 	kept    kept
-	mark    plantopic.Mark
-	// sinks is mark.Sinks, decoded.
+	// origin, work and progress are what the restore commits.
+	origin   *transition.Origin
+	work     plantopic.Work
+	progress progress
+	// sinks is origin.Sinks, decoded.
 	sinks map[client.Partition]checkpoint.Sink
 	// replaced lists the internal topics to recreate, and filled lists the other topics to write. rewound lists the
 	// dead-letter topics to rewind on the same cluster.
@@ -57,99 +60,66 @@ type restore struct {
 
 // present holds an app's metadata on the cluster before the restore.
 type present struct {
-	plantopic.History
+	*offline.Basis
 	manifest *deploy.Manifest // never nil
-	offsets  map[client.Partition]client.Offset
+	lasting  *deploy.Manifest // what a reset keeps of the manifest, or nil
 	// decoded holds the decoded offsets. Unreadable checkpoints are tolerated, because a restore is one way to replace
 	// them.
 	decoded plantopic.Offsets
+	// obsolete lists the topics that the restore deletes or replaces.
+	obsolete []string
 }
 
-// Restore restores a savepoint's apps to the cluster, or completes an interrupted restore.
-func Restore(ctx context.Context, cfg Config) (RestoreReport, error) {
-	r := &restore{Config: cfg, present: map[string]*present{}, places: map[client.Partition]*places{}, ids: map[string][16]byte{}, cut: map[string]bool{}}
-	if err := r.prepare(ctx); err != nil {
-		return r.report, fmt.Errorf("nothing was changed: %w", err)
-	}
-	if r.DryRun || r.report.Repeated {
-		return r.report, nil
-	}
-	if err := offline.CheckDeletable(ctx, r.Client, r.report.Deleted); err != nil {
-		return r.report, fmt.Errorf("nothing was changed: %w", err)
-	}
-	if err := r.run(ctx); err != nil {
-		return r.report, fmt.Errorf("the restore is not complete, and the app won't start until it is: run it again: %w", err)
-	}
-	return r.report, nil
+// isGivenUp reports whether an earlier command has already given up the app's state on this cluster.
+func (p *present) isGivenUp() bool {
+	return p.Unfinished.HoldsApp() && p.Unfinished.Kind != transition.Rescale
 }
 
 func (r *restore) warn(format string, arguments ...any) {
 	r.report.Warnings = append(r.report.Warnings, fmt.Sprintf(format, arguments...))
 }
 
-// run takes the steps in order. After an interruption, all of them can run again.
-func (r *restore) run(ctx context.Context) error {
-	defer func() {
-		if r.out != nil {
-			r.out.Close()
+// copyAll replaces the apps' topics and offsets. After an interruption, all of its steps can run again. others holds the
+// operations of the further apps.
+func (r *restore) copyAll(ctx context.Context, op *offline.Operation, others []*offline.Operation) error {
+	r.out = op.Out
+	r.Client.ExpectTopics()
+	for _, a := range r.apps {
+		if r.present[a.ID].Copied {
+			if err := r.out.ClearNotes(ctx, a.ID); err != nil {
+				return err
+			}
 		}
-	}()
+	}
+	for _, each := range append([]*offline.Operation{op}, others...) {
+		if err := each.DeleteObsolete(ctx); err != nil {
+			return err
+		}
+	}
 	type step struct {
 		what string
 		run  func(context.Context) error
 	}
-	steps := []step{{"marking the app", r.begin}, {"deleting the present state", func(ctx context.Context) error {
-		return offline.DeleteTopics(ctx, r.Client, r.report.Deleted...)
-	}}}
+	var steps []step
 	for _, t := range slices.Concat(r.replaced, r.filled) {
 		steps = append(steps, step{"writing topic " + t.Name, func(ctx context.Context) error { return r.writeTopic(ctx, t) }})
 	}
 	for _, t := range r.rewound {
 		steps = append(steps, step{"rewinding the dead letters in topic " + t.Name, func(ctx context.Context) error { return r.rewindLetters(ctx, t) }})
 	}
-	steps = append(steps, step{"changing the settings of new topics", r.applySettings}, step{"committing the offsets", r.commit},
-		step{"letting the app start", r.finish})
-	for i, s := range steps {
-		r.Log.Info().Int("step", i+1).Int("of", len(steps)).Msg("restore: " + s.what)
-		err := ctx.Err()
+	steps = append(steps, step{"changing the settings of new topics", r.applySettings}, step{"committing the offsets", r.commitPositions})
+	for _, s := range steps {
+		for _, other := range others {
+			if err := other.Confirm(ctx); err != nil {
+				return err
+			}
+		}
+		err := op.Step(ctx, s.what)
 		if err == nil {
 			err = s.run(ctx)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.what, err)
-		}
-	}
-	return nil
-}
-
-// begin fences another restore, and keeps the apps from starting.
-func (r *restore) begin(ctx context.Context) (err error) {
-	cfg := offline.WriterConfig{Codec: r.Codec, TransactionalID: plan.TransactionalID(r.apps[0].ID, "restore")}
-	if _, err := r.Client.TransactionVersion(ctx); errors.Is(err, client.ErrNoTransactions) {
-		cfg.TransactionalID = ""
-	} else if err != nil {
-		return err
-	}
-	out, err := offline.NewWriter(ctx, r.Client, cfg)
-	if err != nil {
-		return err
-	}
-	r.out = out
-	r.Client.ExpectTopics()
-	for _, a := range r.apps {
-		if r.present[a.ID].Copied {
-			if err := offline.DeleteTopics(ctx, r.Client, plan.ManifestTopicName(a.ID)); err != nil {
-				return err
-			}
-		}
-		if _, err := offline.CreateTopic(ctx, r.Client, plantopic.Describe(a.ID, r.ReplicationFactor)); err != nil {
-			return err
-		}
-		if err := plantopic.WriteMark(ctx, r.Client, a.ID, r.mark, r.Now()); err != nil {
-			return err
-		}
-		if err := offline.CheckStopped(ctx, r.Client, a.ID); err != nil { // the app may have started before the mark was written
-			return err
 		}
 	}
 	return nil
@@ -199,7 +169,7 @@ func (t *topic) firstSettings() map[string]string {
 
 // applySettings applies the saved settings to the topics that the restore created.
 func (r *restore) applySettings(ctx context.Context) error {
-	for _, name := range r.mark.Created {
+	for _, name := range r.progress.Created {
 		t := r.topic(name)
 		resource := client.TopicResource(name)
 		supported, err := r.Client.TopicConfigs(ctx, name)
@@ -252,8 +222,9 @@ func (r *restore) copies(to func(client.Partition, int64) int64) copies {
 	return copies{cluster: r.cluster, ids: r.ids, cut: r.cut, to: to}
 }
 
-// commit replaces the offsets and the plans.
-func (r *restore) commit(ctx context.Context) error {
+// commitPositions replaces the apps' offsets and notes, and sets r.progress.Manifests.
+func (r *restore) commitPositions(ctx context.Context) error {
+	r.progress.Manifests = map[string][]byte{}
 	for _, saved := range r.apps {
 		a, err := r.translate(saved, r.copies(func(p client.Partition, offset int64) int64 { return r.places[p].now[offset] }))
 		if err != nil {
@@ -264,40 +235,41 @@ func (r *restore) commit(ctx context.Context) error {
 		}
 		for _, key := range slices.Sorted(maps.Keys(a.Notes)) {
 			if r.report.Moved || key == plantopic.BeginningsKey(a.ID) { // on the same cluster, the other notes are still in the plan topic
-				if err := plantopic.Write(ctx, r.Client, a.ID, key, []byte(a.Notes[key]), r.Now()); err != nil {
+				if err := r.out.WriteNote(ctx, a.ID, key, []byte(a.Notes[key])); err != nil {
 					return err
 				}
 			}
 		}
-		var manifest []byte
-		if m := r.kept.merge(a.plan(), r.present[a.ID].manifest); len(m.Operators) > 0 || len(m.RetiredStores) > 0 {
-			m.Format = deploy.ManifestFormat
-			m.Replace(r.present[a.ID].manifest)
-			if manifest, err = m.Encode(); err != nil {
+		var encoded []byte
+		if m := r.finalManifest(a); m != nil {
+			if encoded, err = m.Encode(); err != nil {
 				return err
 			}
 		}
-		if err := plantopic.Write(ctx, r.Client, a.ID, a.ID, manifest, r.Now()); err != nil {
-			return err
-		}
+		r.progress.Manifests[a.ID] = encoded
 	}
-	return nil
+	return r.out.Commit(ctx)
+}
+
+// finalManifest returns a translated app's manifest after the restore, or nil.
+func (r *restore) finalManifest(a *app) *deploy.Manifest {
+	now := r.present[a.ID]
+	m := r.kept.merge(a.plan(), now.manifest)
+	if wasReset := len(m.Operators) == 0 && len(m.RetiredStores) == 0; wasReset {
+		return cmp.Or(now.lasting, a.Lasting)
+	}
+	m.Format = deploy.ManifestFormat
+	m.Replace(cmp.Or(now.Manifest, now.lasting, now.manifest))
+	return m
 }
 
 // commitOffsets replaces all offsets of an app that are not kept.
 func (r *restore) commitOffsets(ctx context.Context, a *app) error {
 	offsets := map[client.Partition]client.Offset{}
-	rewound := r.mark.Rewound[a.ID]
-	var pastSinks checkpoint.NameSet
-	if len(a.plan().Operators) == 0 { // a manifest with operators already lists its past sinks
-		present := r.present[a.ID]
-		pastSinks = deploy.PastSinks(present.manifest, present.decoded.ByTopic())
-	}
-	amendsInputs := rewound > 0 || len(pastSinks) > 0
+	rewound := r.progress.Rewound[a.ID]
 	for _, o := range a.Offsets {
-		if t := r.topic(o.Topic); amendsInputs && t != nil && !t.Kind.isOwn() {
+		if t := r.topic(o.Topic); rewound > 0 && t != nil && !t.Kind.isOwn() {
 			saved := o.saved
-			saved.Reset.Renewed = saved.Reset.Renewed.Union(pastSinks)
 			saved.Task.Rewound = max(saved.Task.Rewound, rewound)
 			saved.Task.SavedAt = 0
 			if saved.Task.Rewound == checkpoint.RewoundUnknown {
@@ -311,35 +283,5 @@ func (r *restore) commitOffsets(ctx context.Context, a *app) error {
 			offsets[o.partition()] = client.Offset{Offset: o.Offset, LeaderEpoch: -1, Metadata: o.Metadata}
 		}
 	}
-	committed, err := r.Client.CommittedOffsets(ctx, a.ID, nil)
-	if err != nil {
-		return err
-	}
-	topics, err := r.Client.Topics(ctx)
-	if err != nil {
-		return err
-	}
-	var stale []client.Partition
-	for p := range committed {
-		if _, replaced := offsets[p]; !replaced && !r.kept[p.Topic] && topics[p.Topic] != nil && int(p.Partition) < len(topics[p.Topic].Partitions) {
-			stale = append(stale, p)
-		}
-	}
-	if err := r.Client.DeleteOffsets(ctx, a.ID, stale); err != nil {
-		return err
-	}
-	return r.Client.CommitOffsets(ctx, a.ID, offsets)
-}
-
-// finish marks the apps as restored. It marks the first app last, because that app's mark determines whether the
-// restore is complete.
-func (r *restore) finish(ctx context.Context) error {
-	mark := plantopic.Mark{State: plantopic.Restored, Savepoint: r.ID, Dir: r.Dir, Sinks: r.mark.Sinks}
-	rand.Read(mark.Restore[:])
-	for _, a := range slices.Backward(r.apps) {
-		if err := plantopic.WriteMark(ctx, r.Client, a.ID, mark, r.Now()); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.out.ReplaceOffsets(ctx, a.ID, offsets, r.kept)
 }

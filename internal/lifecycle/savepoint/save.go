@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // Config has what both a save and a restore need.
@@ -36,6 +37,10 @@ type Config struct {
 	Codec             record.Codec
 	ReplicationFactor int16
 	Now               func() time.Time
+}
+
+func (c Config) target(app string) offline.App {
+	return offline.App{ID: app, Client: c.Client, Log: c.Log, Writer: offline.WriterConfig{Codec: c.Codec}, Replication: c.ReplicationFactor}
 }
 
 // Scope selects the contents of a savepoint. Its fields are documented at admin.SaveOptions.
@@ -72,10 +77,8 @@ type save struct {
 	Config
 	Scope
 	index
-	// found holds all of the cluster's topics. marks holds each app's current mark. skips lists the damaged batches that
-	// the apps may skip.
+	// found holds all of the cluster's topics. skips lists the damaged batches that the apps may skip.
 	found    map[string]*client.Topic
-	marks    map[string]plantopic.Mark
 	skips    plantopic.Skips
 	whole    map[string]bool // topics that are saved in full
 	events   map[string]bool // entities' event topics
@@ -84,7 +87,7 @@ type save struct {
 
 // Save writes a savepoint.
 func Save(ctx context.Context, cfg Config, scope Scope) (report SaveReport, err error) {
-	s := &save{Config: cfg, Scope: scope, marks: map[string]plantopic.Mark{}, whole: map[string]bool{}, events: map[string]bool{}}
+	s := &save{Config: cfg, Scope: scope, whole: map[string]bool{}, events: map[string]bool{}}
 	s.index = index{Format: format, ID: rand.Text(), Time: cfg.Now().UTC(), Retired: scope.Retire}
 	if err := s.run(ctx); err != nil {
 		return report, err
@@ -274,44 +277,50 @@ func (s *save) noteBefore(ctx context.Context, t *topic, partition int) error {
 	return nil
 }
 
-// retire marks the apps as retired, if requested. In any case, it checks that none of them ran during the save.
+// retire checks that none of the apps ran during the save, and retires them if that is requested.
 func (s *save) retire(ctx context.Context) error {
-	mark := func(of func(app string) plantopic.Mark) error {
-		for _, a := range s.index.Apps {
-			if _, err := offline.CreateTopic(ctx, s.Client, plantopic.Describe(a.ID, s.ReplicationFactor)); err != nil {
-				return err
+	var moves []*offline.Operation
+	for _, a := range s.index.Apps {
+		move, err := s.retireApp(ctx, a)
+		if err != nil {
+			for _, earlier := range moves { // the save has failed, so the apps stay here
+				err = errors.Join(err, earlier.End(ctx))
 			}
-			if err := plantopic.WriteMark(ctx, s.Client, a.ID, of(a.ID), s.Now()); err != nil {
-				return err
-			}
+			return err
 		}
-		return nil
+		if move != nil {
+			moves = append(moves, move)
+		}
 	}
 	if !s.Retire {
-		return s.checkUnchanged(ctx)
-	}
-	if err := mark(func(string) plantopic.Mark {
-		return plantopic.Mark{State: plantopic.Retired, Savepoint: s.ID, Dir: s.Dir}
-	}); err != nil {
-		return err
-	}
-	if err := s.checkUnchanged(ctx); err != nil {
-		return errors.Join(err, mark(func(app string) plantopic.Mark { return s.marks[app] }))
+		return nil
 	}
 	return s.findLateRecords(ctx)
 }
 
-func (s *save) checkUnchanged(ctx context.Context) error {
-	for _, before := range s.index.Apps {
-		now, _, err := s.readApp(ctx, before.ID)
-		if err != nil {
-			return err
-		}
-		if !now.isSameAs(before) {
-			return fmt.Errorf("app %q has run or was changed during the save: stop it, and save again", before.ID)
+// retireApp is like retire for one app. It returns nil unless the app could run before, and can't now.
+func (s *save) retireApp(ctx context.Context, saved *app) (*offline.Operation, error) {
+	if s.Retire {
+		if err := s.target(saved.ID).FinishCleanUp(ctx, transition.Prune); err != nil {
+			return nil, err
 		}
 	}
-	return nil
+	now, basis, err := s.readApp(ctx, saved.ID)
+	if err != nil {
+		return nil, err
+	}
+	if !now.isSameAs(saved) {
+		return nil, fmt.Errorf("app %q has run or was changed during the save: stop it, and save again", saved.ID)
+	}
+	if !s.Retire {
+		return nil, nil
+	}
+	work := plantopic.Work{Command: plantopic.RestoreCommand(s.Dir)}
+	move, err := basis.Commit(ctx, offline.Change{Kind: transition.Move, Manifest: basis.Record.Manifest, Work: work})
+	if basis.Unfinished.Kind == transition.Move {
+		return nil, err
+	}
+	return move, err
 }
 
 // findLateRecords warns about inputs that received records during the save.

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/state"
 )
 
@@ -90,20 +91,22 @@ func (s *save) findApps(ctx context.Context) ([]string, error) {
 	return append([]string{s.App}, slices.DeleteFunc(slices.Compact(more), func(id string) bool { return id == s.App })...), nil
 }
 
-// readApp reads a stopped app's offsets and plan topic. It reads the offsets first, because that waits for the app's
-// last transactions to end.
-func (s *save) readApp(ctx context.Context, id string) (a *app, h plantopic.History, err error) {
-	if err := offline.CheckStopped(ctx, s.Client, id); err != nil {
-		return nil, h, fmt.Errorf("app %q: %w", id, err)
-	}
-	committed, err := s.Client.CommittedOffsets(ctx, id, nil)
+// readApp reads a stopped app's offsets and plan topic.
+func (s *save) readApp(ctx context.Context, id string) (a *app, basis *offline.Basis, err error) {
+	basis, err = s.target(id).ReadStopped(ctx)
 	if err != nil {
-		return nil, h, err
+		return nil, nil, fmt.Errorf("app %q: %w", id, err)
 	}
-	a = &app{ID: id}
-	a.Manifest, err = plantopic.ReadManifest(ctx, s.Client, id)
-	if err != nil {
-		return nil, h, err
+	if u := basis.Unfinished; u.HoldsApp() && u.Kind != transition.Move {
+		return nil, nil, fmt.Errorf("app %q: %w", id, u.Refusal())
+	}
+	committed := basis.Offsets
+	a = &app{ID: id, Manifest: basis.Manifest}
+	if a.Manifest == nil {
+		a.Lasting, err = plantopic.ReadLastingFormats(ctx, s.Client, id)
+		if err != nil {
+			return nil, nil, err
+		}
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
 		t := s.found[p.Topic]
@@ -113,20 +116,17 @@ func (s *save) readApp(ctx context.Context, id string) (a *app, h plantopic.Hist
 		o := offset{Topic: p.Topic, Partition: p.Partition, Offset: committed[p].Offset, Metadata: committed[p].Metadata}
 		o.decode()
 		if o.unreadable != nil {
-			return nil, h, plantopic.RefuseCheckpoint(id, p, o.unreadable)
+			return nil, nil, plantopic.RefuseCheckpoint(id, p, o.unreadable)
 		}
 		if !o.saved.IsForOtherTopic(t.ID) {
 			a.Offsets = append(a.Offsets, o)
 		}
 	}
-	if h, err = plantopic.ReadHistory(ctx, s.Client, id); err != nil {
-		return nil, h, err
-	}
 	if t := s.found[plan.ManifestTopicName(id)]; t != nil {
 		a.PlanID = t.ID[:]
 		a.Notes, err = readNotes(ctx, s.Client, id)
 	}
-	return a, h, err
+	return a, basis, err
 }
 
 // sources returns the topics that the app reads, plus those that fed its retired stores.
@@ -139,9 +139,7 @@ func (a *app) sources() (names []string) {
 	}
 	for _, store := range m.RetiredStores {
 		names = append(names, store.Sources...)
-		if store.Retired != nil {
-			names = append(names, store.Retired.Topics...)
-		}
+		names = append(names, m.LastInputs(store.Name)...)
 	}
 	return names
 }
@@ -159,7 +157,7 @@ func readNotes(ctx context.Context, c *client.Client, id string) (map[string]str
 	err := offline.EachRecord(ctx, c, client.Partition{Topic: plan.ManifestTopicName(id)}, 0, offline.ToEnd, func(r *plan.Record) error {
 		name, ok := strings.CutPrefix(string(r.Key), id+"/")
 		switch name, _, _ = strings.Cut(name, "/"); {
-		case !ok, name == "savepoint", name == "rescale", name == "stalls", name == "intent", name == "skip", name == "pruning", name == "consumed":
+		case !ok, plantopic.IsLifecycleKey(id, string(r.Key)), name == "stalls", name == "intent", name == "skip", name == "consumed":
 		case r.Value == nil:
 			delete(notes, string(r.Key))
 		default:
@@ -167,37 +165,35 @@ func readNotes(ctx context.Context, c *client.Client, id string) (map[string]str
 		}
 		return nil
 	})
+	if err == nil {
+		_, err = plantopic.TakeOldMarkers(id, notes)
+	}
 	return notes, err
 }
 
 // addApp adds an app and its topics.
 func (s *save) addApp(ctx context.Context, id string) error {
-	a, h, err := s.readApp(ctx, id)
+	a, basis, err := s.readApp(ctx, id)
 	if err != nil {
 		return err
 	}
 	m := a.plan()
-	switch {
-	case a.Manifest == nil && !slices.ContainsFunc(a.Offsets, func(o offset) bool { return checkpoint.IsCheckpoint(o.Metadata) }):
+	if a.Manifest == nil && !slices.ContainsFunc(a.Offsets, func(o offset) bool { return checkpoint.IsCheckpoint(o.Metadata) }) {
 		if id == s.App {
 			return ErrNoApp
 		} else if slices.Contains(s.Scope.Apps, id) {
 			return fmt.Errorf("app %q has not run on this cluster: check its name with `leat app list`", id)
 		}
 		return nil
-	case m.Resetting:
-		return fmt.Errorf("a reset of app %q is not complete: run `leat app reset %[1]s` again", id)
-	case m.Rescaling != 0:
-		return fmt.Errorf("a rescale of app %q is not complete: run its program with --rescale %d again", id, m.Rescaling)
-	case h.Mark.State == plantopic.Restoring:
-		return h.Mark.Refusal(id)
 	}
-	if err := h.CheckOriginal(ctx, s.Client, m); err != nil {
+	if err := basis.CheckOriginal(ctx, s.Client, m); err != nil {
+		return err
+	}
+	if err := m.CheckConverted(a.commits()); err != nil {
 		return err
 	}
 	skips, err := plantopic.ReadSkips(ctx, s.Client, id)
 	s.index.Apps = append(s.index.Apps, a)
-	s.marks[id] = h.Mark
 	s.skips = append(s.skips, skips...)
 	for _, store := range slices.Concat(m.Stores, m.RetiredStores) {
 		if store.Changelog == "" {

@@ -30,7 +30,7 @@ type copies struct {
 
 // translate returns a copy of a whose offsets and topic IDs refer to the restored topics.
 func (x *index) translate(a *app, c copies) (*app, error) {
-	out := &app{ID: a.ID, Notes: maps.Clone(a.Notes)}
+	out := &app{ID: a.ID, Lasting: a.Lasting, Notes: maps.Clone(a.Notes)}
 	shifts := x.shifts(a, c)
 	for _, o := range a.Offsets {
 		if id, copied := c.ids[o.Topic]; copied {
@@ -45,16 +45,16 @@ func (x *index) translate(a *app, c copies) (*app, error) {
 	}
 	m := *a.Manifest
 	out.Manifest = &m
-	m.Topics = slices.Clone(m.Topics)
-	for i := range m.Topics {
-		t := &m.Topics[i]
-		if id, copied := c.ids[t.Topic]; copied && t.ID == base64.RawURLEncoding.EncodeToString(x.topic(t.Topic).ID) {
-			t.ID = base64.RawURLEncoding.EncodeToString(id[:])
+	m.Repartitions = c.inFlight(m.Repartitions)
+	m.RetiredRepartitions = c.inFlight(m.RetiredRepartitions)
+	copied := map[string]deploy.TopicCopy{}
+	for _, t := range x.Topics {
+		if id, isCopied := c.ids[t.Name]; isCopied {
+			copied[t.Name] = deploy.TopicCopy{OriginalID: base64.RawURLEncoding.EncodeToString(t.ID), ID: base64.RawURLEncoding.EncodeToString(id[:])}
 		}
 	}
 	m.EndsAtRecreation = c.byTopic(m.EndsAtRecreation)
-	m.HeadStart.Offsets = c.byTopic(m.HeadStart.Offsets)
-	m.Translate(a.commits(), out.commits())
+	m.Translate(a.commits(), out.commits(), copied)
 	return out, nil
 }
 
@@ -83,6 +83,22 @@ func (c copies) byTopic(offsets map[string][]int64) map[string][]int64 {
 		}
 	}
 	return translated
+}
+
+// inFlight returns a copy of topics in which the offsets of the records in flight are translated.
+func (c copies) inFlight(topics []deploy.ManifestTopic) []deploy.ManifestTopic {
+	topics = slices.Clone(topics)
+	for i := range topics {
+		t := &topics[i]
+		if _, copied := c.ids[t.Topic]; !copied {
+			continue
+		}
+		t.InFlight = slices.Clone(t.InFlight)
+		for j := range t.InFlight {
+			t.InFlight[j].Ends = c.all(t.Topic, t.InFlight[j].Ends)
+		}
+	}
+	return topics
 }
 
 // shifts computes [checkpoint.Input.Shift] for each copied input. All of an input's partitions share one shift,

@@ -1,7 +1,6 @@
 package startup
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/drain"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -28,8 +28,6 @@ type Checker struct {
 
 	// atStart is what [Deployer.Prepare] has found. It doesn't change afterwards.
 	atStart verdict
-	// hasRun is set by [Deployer.Settle] once the process has been assigned tasks.
-	hasRun bool
 }
 
 // NewChecker returns a Checker for a program that isn't going to start. A starting process uses [Deployer.Checker].
@@ -135,10 +133,9 @@ func (c *Checker) Check(ctx context.Context) error {
 
 // verdict is the result of comparing the plan with the recorded one.
 type verdict struct {
-	// recorded is the manifest in the plan topic, or nil. encoded is the manifest to write. They are identical if nothing
-	// has changed.
-	recorded []byte
-	encoded  []byte
+	// record is the app's record, and encoded is the manifest to write. That equals the record's if nothing has changed.
+	record  transition.Record
+	encoded []byte
 	// restructures is set if the new manifest must be recorded before any task can run. See [deploy.Manifest.Structure].
 	restructures bool
 	differences  []deploy.Difference
@@ -149,36 +146,28 @@ type verdict struct {
 	commits  deploy.Commits
 	// rebuild, if not nil, is the rebuild that must finish before the manifest can be recorded.
 	rebuild *deploy.Rebuild
+	// serving describes the program that the rebuild follows.
+	serving *deploy.Manifest
 }
 
-// lastManifests returns the manifests in the plan topic, oldest first, and the topic's end offset.
-func (c *Checker) lastManifests(ctx context.Context, topicExists bool) (found [][]byte, end int64, err error) {
-	if !topicExists {
-		return nil, 0, nil
-	}
-	return plantopic.Values(ctx, c.client, c.app, c.app, 0)
-}
-
-// judge compares the plan with the latest manifest found, and returns an error if the program must not run. It changes nothing.
-// admitted is set if the process is a member of the group.
-func (c *Checker) judge(ctx context.Context, found [][]byte, commits deploy.Commits, admitted bool) (v verdict, err error) {
+// judge compares the plan with a record's manifest, and returns an error if the program must not run. It changes nothing.
+// See [plantopic.CompareOptions] for admitted.
+func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy.Commits, admitted bool) (v verdict, err error) {
 	mine := c.topics.Manifest()
 	if err := c.noteTopics(ctx, mine); err != nil {
 		return v, err
 	}
 	v.manifest = mine
-	if len(found) > 0 {
-		v.recorded = found[len(found)-1]
-	}
-	old, err := plantopic.Latest(found)
+	v.record = r
+	old, err := plantopic.ManifestOf(r)
 	if err != nil {
-		return v, fmt.Errorf("the plan in topic %q: %w; if another program has written that record, produce the app's last plan to the topic again, "+
-			"or start over with a new AppID", plan.ManifestTopicName(c.app), err)
+		return v, fmt.Errorf("the plan in topic %q: %w; if another program has written that record, start over with a new AppID",
+			plan.ManifestTopicName(c.app), err)
 	}
 	if old == nil {
 		old, err = c.withoutPlan(ctx, commits, admitted, &v)
 		v.restructures = true
-		if err == nil && (len(found) > 0 || commits.FollowReset()) { // a restore or reset replaced the sink topics on purpose
+		if err == nil && (r.Generation > 0 || commits.FollowReset()) { // a restore or reset replaced the sink topics on purpose
 			old.Renew(mine.SinkTopics()...)
 		}
 	} else {
@@ -216,7 +205,8 @@ func (v *verdict) deriveFromManifest() (err error) {
 
 // comparePlans compares two manifests, including the checks that need the program's code.
 func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifest, admitted bool) (*deploy.Comparison, error) {
-	compared, err := plantopic.Compare(ctx, c.client, old, program, plantopic.CompareOptions{Admitted: admitted, Truncations: c.times.truncationsOf})
+	options := plantopic.CompareOptions{Admitted: admitted, Truncations: c.times.truncationsOf}
+	compared, err := plantopic.Compare(ctx, c.client, old, program, options)
 	if err != nil {
 		return nil, err
 	}
@@ -227,22 +217,18 @@ func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifes
 		}
 		compared.Amend(conflicts)
 	}
-	if compared.Rebuild == nil {
+	if admitted { // the handover checks the cut that it has chosen
 		return compared, nil
 	}
-	if err := c.compareSkew(ctx, compared, admitted); err != nil {
-		return nil, err
-	}
-	if err := c.refuseDeadLetters(ctx, compared, DeadLetterCounters{}); err != nil {
-		return nil, err
-	}
-	return compared, c.refuseRedriven(ctx, compared)
+	return compared, c.compareCut(ctx, compared)
 }
 
 // take applies a comparison to the verdict, and returns an error if the program must not run.
 func (v *verdict) take(compared *deploy.Comparison) error {
 	v.manifest.Stores = compared.Program.Stores
+	v.manifest.Repartitions = compared.Program.Repartitions
 	v.rebuild = compared.Rebuild
+	v.serving = compared.Running
 	v.differences = compared.Differences
 	if compared.Class == deploy.Incompatible {
 		return refusal(v.differences)
@@ -337,15 +323,6 @@ func (c *Checker) judgeChange(ctx context.Context, old *deploy.Manifest, admitte
 	mine := v.manifest
 	structure := old.Structure()
 	stores := len(old.Stores) + len(old.Repartitions)
-	switch {
-	case old.Resetting:
-		return fmt.Errorf("a reset of the app is not complete: run `leat app reset %s` again before you start the app", c.app)
-	case old.Rescaling != 0:
-		return errRescaling(old)
-	case c.hasRun && structure != mine.Structure():
-		return errors.New("a program with other stores, outputs or migrations has taken over the app while this process was not in the group: " +
-			"replace this process with that program")
-	}
 	c.ids.RanWith(old)
 	compared, err := c.comparePlans(ctx, old, mine, admitted)
 	if err != nil {
@@ -373,8 +350,7 @@ func (c *Checker) compareAtStart(ctx context.Context) (v verdict, err error) {
 	if err := c.useRecordedChangelogs(ctx); err != nil {
 		return v, err
 	}
-	ran, err := c.topics.LayOut(ctx)
-	if err != nil {
+	if _, err := c.topics.LayOut(ctx); err != nil {
 		return v, c.explainLayout(ctx, err)
 	}
 	if err := c.history.checkHistory(ctx); err != nil {
@@ -385,11 +361,11 @@ func (c *Checker) compareAtStart(ctx context.Context) (v verdict, err error) {
 	if err != nil {
 		return v, err
 	}
-	found, _, err := c.lastManifests(ctx, ran)
+	r, err := c.lifecycle.Read(ctx)
 	if err != nil {
 		return v, err
 	}
-	if v, err = c.judge(ctx, found, commits, false); err != nil {
+	if v, err = c.judge(ctx, r, commits, false); err != nil {
 		return v, err
 	}
 	refusals, err := c.unreadUpdates(ctx, v.rebuild)
@@ -404,19 +380,13 @@ func (c *Checker) compareAtStart(ctx context.Context) (v verdict, err error) {
 	return v, nil
 }
 
-// isChanging reports whether the app's group is rebalancing, or its manifest no longer equals recorded.
-func (c *Checker) isChanging(ctx context.Context, recorded []byte) bool {
+// isChanging reports whether the app's group is rebalancing, or its record has been replaced.
+func (c *Checker) isChanging(ctx context.Context, record transition.Record) bool {
 	if group, err := c.client.DescribeGroup(ctx, c.app); err == nil && len(group.Members) > 0 && group.State != "Stable" {
 		return true
 	}
-	// A new app has no plan topic, and reading it would wait for the topic to appear.
-	name := plan.ManifestTopicName(c.app)
-	topics, err := c.client.Topics(ctx, name)
-	if err != nil {
-		return false
-	}
-	found, _, err := c.lastManifests(ctx, topics[name] != nil)
-	return err == nil && len(found) > 0 && !bytes.Equal(found[len(found)-1], recorded)
+	now, err := c.lifecycle.Read(ctx)
+	return err == nil && now.Revision != record.Revision
 }
 
 // noteTopics adds the IDs of the inputs and outputs to the app's manifest, and marks the compacted inputs.
@@ -443,7 +413,9 @@ func (c *Checker) noteTopics(ctx context.Context, manifest *deploy.Manifest) err
 		if err != nil && !errors.Is(err, client.ErrNotAuthorized) { // only a rebuild or a reset requires this permission
 			return err
 		}
-		t.EverCompacted = strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact")
+		if strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact") {
+			manifest.NoteCompacted(*t)
+		}
 	}
 	return nil
 }

@@ -20,16 +20,23 @@ type entityGuards struct {
 
 // checkEntities returns an error unless the program may run its entities. It changes nothing.
 func (eg *entityGuards) checkEntities(ctx context.Context) error {
-	var found []deploy.Difference
 	eg.guards = nil
 	for i := range eg.topics.Plan().Entities {
 		g := &catalog.Guard{Client: eg.client, Entity: &eg.topics.Plan().Entities[i], App: eg.app}
+		eg.warnOfFewerPartitions(g.Entity)
+		eg.guards = append(eg.guards, g)
+	}
+	return eg.recheckEntities(ctx)
+}
+
+// recheckEntities repeats checkEntities with the same guards.
+func (eg *entityGuards) recheckEntities(ctx context.Context) error {
+	var found []deploy.Difference
+	for _, g := range eg.guards {
 		differences, err := g.Check(ctx)
 		if err != nil {
 			return err
 		}
-		eg.warnOfFewerPartitions(g.Entity)
-		eg.guards = append(eg.guards, g)
 		found = append(found, differences...)
 	}
 	if len(found) > 0 {

@@ -4,102 +4,140 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/internal/lifecycle/rebuild"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
-// maxPlanTries bounds how often a start compares its plan again because another process has written
-// one in the meantime.
-const maxPlanTries = 20
-
-// settlePlan repeats the comparison with the recorded plan, and records this program's plan if it differs. If
-// hasTasks is false, recording is postponed unless the app's structure has changed. topicExists says whether the plan
-// topic exists.
-//
-// If several programs start at once, the order of their records in the topic decides. After writing its manifest,
-// each program checks whether another manifest got in first, and if so, compares again.
-func (d *Deployer) settlePlan(ctx context.Context, topicExists, hasTasks bool) (v verdict, err error) {
-	commits, err := plantopic.ReadCommits(ctx, d.client, d.app, false) // read first, so the commits can't be newer than the manifest
-	if err != nil {
-		return v, err
-	}
-	found, end, err := d.checker.lastManifests(ctx, topicExists)
-	if err != nil {
-		return v, err
-	}
-	write := func(manifest []byte) error {
-		return plantopic.Write(ctx, d.client, d.app, d.app, manifest, d.cfg.Now())
-	}
-	written := false
-	for range maxPlanTries {
-		if v, err = d.checker.judge(ctx, found, commits, true); err != nil {
-			if written { // the other program won, so restore its manifest
-				err = errors.Join(err, write(found[len(found)-1]))
-			}
-			return v, err
+// amendPlan repeats the comparison with the recorded plan, and records this program's plan if it differs. If hasTasks is
+// false, recording is postponed unless the app's structure has changed. It returns [transition.ErrConflict] if the
+// program may not run without a handover.
+func (d *Deployer) amendPlan(ctx context.Context, hasTasks bool) (verdict, error) {
+	for {
+		commits, err := plantopic.ReadCommits(ctx, d.client, d.app, false) // read first, so the commits can't be newer than the manifest
+		if err != nil {
+			return verdict{}, err
 		}
-		if err := d.awaitRebuild(ctx, &v); errors.Is(err, rebuild.ErrOver) { // another process has recorded its plan meanwhile
-			if found, end, err = d.checker.lastManifests(ctx, true); err != nil {
-				return v, err
-			}
-			continue
-		} else if err != nil {
-			return v, err
+		r, err := d.lifecycle.Read(ctx)
+		switch {
+		case err != nil:
+			return verdict{}, err
+		case !r.MayAmend(d.program):
+			return verdict{}, transition.ErrConflict
+		case d.result.predates(r.Origin):
+			return verdict{}, errors.New("the app was reset or restored while this process was not in its group: restart the process")
+		case !d.result.IsSettled() && !r.IsVacant() && bytes.Equal(r.Manifest, d.verified.encoded):
+			return d.verified, nil
 		}
-		canWait := !hasTasks && !v.restructures
-		skipsWrite := bytes.Equal(v.encoded, v.recorded) || canWait
-		if !written && skipsWrite {
-			return v, nil
-		}
-		if err := d.createBeforeManifest(ctx, v.manifest, topicExists); err != nil {
-			return v, err
-		}
-		if err := write(v.encoded); err != nil {
-			return v, err
-		}
-		written, topicExists = true, true
-		since, newEnd, err := plantopic.Values(ctx, d.client, d.app, d.app, end)
+		v, err := d.checker.judge(ctx, r, commits, true)
 		if err != nil {
 			return v, err
 		}
-		before := 0
-		for before < len(since) && !bytes.Equal(since[before], v.encoded) {
-			before++
+		if v.rebuild != nil || !d.checker.hasChangelogsOf(v) {
+			return v, errOtherRebuild
 		}
-		if before == 0 {
-			// Prepare has already checked this. But if two apps start together, only a check after the write is sure to see the
-			// conflict.
-			err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest())
-			if err == nil {
-				err = plantopic.CheckNotPrunedSince(ctx, d.client, v.manifest, end)
-			}
-			if errors.Is(err, plantopic.ErrSharedTopic) || errors.Is(err, plantopic.ErrPruning) {
-				err = errors.Join(err, write(v.recorded))
-			} else if err == nil {
-				d.logStarts(v.manifest)
-				d.warnOfRecreatedOutputs(&v)
-			}
+		canWait := !hasTasks && !v.restructures
+		if !r.IsVacant() && (canWait || bytes.Equal(v.encoded, r.Manifest)) {
+			return v, d.lifecycle.LockOutOldRelease(ctx)
+		}
+		if err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest()); err != nil {
 			return v, err
 		}
-		found, end = since[:before], newEnd
+		if err := d.createBeforeManifest(ctx, &v); err != nil {
+			return v, err
+		}
+		err = transition.Amend(ctx, d.lifecycle, r, d.program, v.encoded)
+		if err == nil {
+			d.logConsequences(&v)
+		}
+		if !errors.Is(err, transition.ErrConflict) {
+			return v, err
+		}
 	}
-	return v, fmt.Errorf("the plan of the app was replaced %d times during the start, because other programs start with this AppID: start one of them first", maxPlanTries)
+}
+
+// CreatePlanTopic makes sure that an operation can be recorded.
+func (d *Deployer) CreatePlanTopic(ctx context.Context) error {
+	topic := d.creator.PlanTopic()
+	if found, err := d.client.Topics(ctx, topic.Name); err != nil || len(found) > 0 {
+		return err
+	}
+	return d.creator.CreateInternal(ctx, []client.NewTopic{topic})
+}
+
+// Verify compares the program with a held app, and returns the manifest to commit. If the deploy has a rebuild, Verify
+// calls finishRebuild after all of its checks have passed.
+func (d *Deployer) Verify(ctx context.Context, r transition.Record, finishRebuild func() (deploy.Outcome, error)) ([]byte, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if _, err := d.topics.LayOut(ctx); err != nil {
+		return nil, d.checker.explainLayout(ctx, err)
+	}
+	commits, err := plantopic.ReadCommits(ctx, d.client, d.app, true)
+	if err != nil {
+		return nil, err
+	}
+	v, err := d.checker.judge(ctx, r, commits, true)
+	if err != nil {
+		return nil, err
+	}
+	if isUnexpected := v.rebuild != nil && !d.IsRebuilding(); isUnexpected || !d.checker.hasChangelogsOf(v) {
+		return nil, errOtherRebuild
+	}
+	if err := d.entities.recheckEntities(ctx); err != nil {
+		return nil, err
+	}
+	if err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest()); err != nil {
+		return nil, err
+	}
+	if v.rebuild != nil {
+		outcome, err := finishRebuild()
+		if err != nil {
+			return nil, err
+		}
+		v.manifest.Adopt(outcome, v.previous, v.commits)
+		if err := v.deriveFromManifest(); err != nil {
+			return nil, err
+		}
+	}
+	if err := d.createBeforeManifest(ctx, &v); err != nil {
+		return nil, err
+	}
+	d.logConsequences(&v)
+	d.verified = v
+	return v.encoded, nil
+}
+
+// createBeforeManifest creates the topics that must exist when a manifest is recorded. Without its changelog, a store
+// would look deleted to the next process that starts. A new app's other topics come after its first manifest, because
+// internal topics without a plan look as if the plan had been lost.
+func (d *Deployer) createBeforeManifest(ctx context.Context, v *verdict) error {
+	if err := d.CreatePlanTopic(ctx); err != nil {
+		return err
+	}
+	needed := v.manifest.ReplacedChangelogs()
+	if v.previous.IsRecorded() {
+		existing := v.previous.OwnTopics()
+		needed = slices.DeleteFunc(v.manifest.OwnTopics(), func(topic string) bool { return slices.Contains(existing, topic) })
+	}
+	isUnneeded := func(t client.NewTopic) bool { return !slices.Contains(needed, t.Name) }
+	return d.creator.CreateInternal(ctx, slices.DeleteFunc(d.creator.InternalTopics(), isUnneeded))
+}
+
+func (d *Deployer) logConsequences(v *verdict) {
+	d.logStarts(v.manifest)
+	d.warnOfRecreatedOutputs(v)
 }
 
 // logStarts logs where the results begin for each windowed store that this deploy has added.
 func (d *Deployer) logStarts(recorded *deploy.Manifest) {
 	began := recorded.Deployment().Began
 	for _, s := range recorded.Stores {
-		isLatest := func(start deploy.Start) bool {
-			return start.Place == "store "+s.Name && start.Generation > recorded.Backfilled
-		}
-		if time, found := began[s.Name]; found && slices.ContainsFunc(recorded.Starts, isLatest) {
+		if time, found := began[s.Name]; found && recorded.AwaitsBackfill(s.Name) {
 			d.log.Info().Str("operator", s.Operator).Str("until", plan.TimeText(s.Windows.PartialUntil(time))).
 				Msg("a new operator leaves out the windows that begin at or before this time, because it has missed some of their records")
 		}
@@ -111,32 +149,4 @@ func (d *Deployer) warnOfRecreatedOutputs(v *verdict) {
 		d.log.Warn().Str("topic", topic).Msg("a table's output topic was deleted and recreated, so it may lack the rows that haven't " +
 			"changed since; to write all rows again, pass a higher topology.Version to the table's To")
 	}
-}
-
-// createBeforeManifest creates the topics that must exist when a manifest is recorded. Without its new changelog, a
-// replaced store would look deleted to the next process that starts.
-func (d *Deployer) createBeforeManifest(ctx context.Context, next *deploy.Manifest, planTopicExists bool) error {
-	wanted := slices.DeleteFunc(d.creator.InternalTopics(), func(t client.NewTopic) bool { return !slices.Contains(next.ReplacedChangelogs(), t.Name) })
-	if !planTopicExists {
-		wanted = append(wanted, d.creator.PlanTopic())
-	}
-	return d.creator.CreateInternal(ctx, wanted)
-}
-
-// awaitRebuild waits until the changelogs in a verdict are complete, so that the app can adopt them.
-// It then adds the rebuild's outcome to the verdict.
-func (d *Deployer) awaitRebuild(ctx context.Context, v *verdict) error {
-	isUnexpected := v.rebuild != nil && d.checker.atStart.rebuild == nil
-	if isUnexpected || !d.checker.hasChangelogsOf(*v) {
-		return errOtherRebuild
-	}
-	if v.rebuild == nil {
-		return nil
-	}
-	outcome, err := d.AwaitRebuild(ctx)
-	if err != nil {
-		return err
-	}
-	v.manifest.Adopt(outcome, v.previous, v.commits)
-	return v.deriveFromManifest()
 }

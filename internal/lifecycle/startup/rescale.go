@@ -10,22 +10,16 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
-func errRescaling(m *deploy.Manifest) error {
-	return fmt.Errorf("a rescale of the app is not complete: wait for it, or run the program with --rescale %d again", m.Rescaling)
-}
-
 // explainLayout adds a cause and a remedy to an error about topics that no longer fit the plan, if it can tell what
 // has changed since the last run.
 func (c *Checker) explainLayout(ctx context.Context, wrong error) error {
-	if h, err := plantopic.ReadHistory(ctx, c.client, c.app); err == nil && !h.Copied && h.Mark.Refusal(c.app) != nil {
-		return h.Mark.Refusal(c.app)
+	h, err := plantopic.ReadHistory(ctx, c.client, c.app)
+	if err == nil && !h.Copied && h.Unfinished.HoldsApp() {
+		return h.Unfinished.Refusal()
 	}
-	old, err := plantopic.ReadManifest(ctx, c.client, c.app)
+	old := h.Manifest
 	if err != nil || old == nil {
 		return wrong
-	}
-	if old.Rescaling != 0 {
-		return errRescaling(old)
 	}
 	found, err := c.client.Topics(ctx, c.topics.Names()...)
 	if err != nil {

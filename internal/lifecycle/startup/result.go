@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/state"
 )
 
@@ -23,8 +24,8 @@ type Result struct {
 	// use atomic.Pointer, because every user's program would have to recompile its generic methods.
 	ready               chan struct{}
 	settled, deployment atomic.Value
-	// restore is the ID of the last savepoint restore, from the plantopic.Mark. It doesn't change after the first Settle.
-	restore [16]byte
+	// origin is the ID of the app's [transition.Origin]. It doesn't change after the first Settle.
+	origin [16]byte
 }
 
 func newResult(e *env) *Result {
@@ -67,9 +68,12 @@ func (r *Result) lastSettled() *settled {
 }
 
 // FromReset reports whether a changelog was created by a reset or a rebuild, which explains why a local store doesn't
-// match it.
+// match it. Before Settle, it knows only about rebuilds.
 func (r *Result) FromReset(topic state.LogID) bool {
-	return r.lastSettled().resets.Has(topic) || r.isRebuilt(topic)
+	if s := r.lastSettled(); s != nil && s.resets.Has(topic) {
+		return true
+	}
+	return r.isRebuilt(topic)
 }
 
 // isRebuilt reports whether a changelog was written by a rebuild.
@@ -82,16 +86,20 @@ func (r *Result) isRebuilt(changelog state.LogID) bool {
 	return false
 }
 
-// IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see deploy.Manifest.Renewed.
+// IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see deploy.Ledger.Renewed.
 func (r *Result) IsRenewed(topic string) bool {
 	return r.lastSettled().renewed.Contains(topic)
 }
 
-// PlanID serves worker.Topics.PlanID. The ID changes after a reset or a savepoint restore, even though a restore keeps
-// the plan topic.
+// predates reports whether the process has settled before a reset or a restore, so that what it has found is obsolete.
+func (r *Result) predates(o transition.Origin) bool {
+	return r.IsSettled() && o.ID != [16]byte{} && o.ID != r.origin
+}
+
+// PlanID serves worker.Topics.PlanID. The ID changes after a reset or a restore, and if the plan topic is replaced.
 func (r *Result) PlanID() state.LogID {
 	id := r.ids.LastID(plan.ManifestTopicName(r.app))
-	for i, b := range r.restore {
+	for i, b := range r.origin {
 		id.Topic[i] ^= b
 	}
 	return id

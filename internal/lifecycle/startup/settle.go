@@ -4,6 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -11,17 +15,17 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/report"
 )
 
-// A process starts in two steps, because it must change nothing until it is sure to run. Suppose that a new version's
-// canary recorded its plan and was then removed while waiting for the old processes to leave. None of the old
-// processes could restart.
+// A process must change nothing until it is sure to run. Suppose that a new version's canary recorded its plan and was
+// then removed. None of the old processes could restart.
 //
-// So Prepare only compares the plans, in order to refuse early. Once the group has admitted the process, Settle
-// compares them again and records the new plan. The group admits only one structure at a time, so by then the
-// previous program can no longer commit. New operators begin at its final offsets.
+// So Prepare only compares the plans, in order to refuse early. If the program needs a handover, Verify compares them again
+// while the app is held, and package transition commits the result. Once the program is the recorded one, each process
+// calls Settle before it runs tasks.
 
 const (
 	// rebalanceWait limits how long Prepare postpones a refusal during a rebalance. rebalancePoll is how often it retries.
@@ -29,19 +33,23 @@ const (
 	rebalancePoll = 100 * time.Millisecond
 )
 
-// Deployer takes a process through the two steps of its start. Call [Deployer.Prepare] once, and then
-// [Deployer.Settle] from one goroutine at a time.
+// Deployer takes a process through its start. Call [Deployer.Prepare] once. The other methods are then safe for
+// concurrent use.
 type Deployer struct {
-	// AwaitRebuild waits until the [Checker.PendingRebuild] is complete, and returns its outcome. If there is
-	// such a rebuild, set this before Settle.
-	AwaitRebuild func(context.Context) (deploy.Outcome, error)
-
 	*env
 	checker  *Checker
 	entities *entityGuards
 	creator  *topics.Creator
 	result   *Result
 	foundIDs func(map[string]state.LogID)
+	// program is set by Prepare.
+	program string
+
+	// mu is held during Verify and Settle.
+	mu sync.Mutex
+	// verified is the result of the last successful Verify. hasRun is set once the process has been assigned tasks.
+	verified verdict
+	hasRun   bool
 }
 
 // NewDeployer returns a Deployer. It does not ask the cluster yet. Prepare and the first Settle pass the IDs of all the
@@ -61,24 +69,58 @@ func (d *Deployer) Checker() *Checker { return d.checker }
 // History returns the checks of the app's offsets, which opening tasks repeat.
 func (d *Deployer) History() *History { return d.checker.history }
 
+// Lifecycle returns the log with the app's record.
+func (d *Deployer) Lifecycle() *plantopic.Log { return d.lifecycle }
+
+// Program returns the program's ID for [transition.Record].
+func (d *Deployer) Program() string { return d.program }
+
+// IsRebuilding reports whether the program needs a rebuild that the app hasn't adopted yet.
+func (d *Deployer) IsRebuilding() bool {
+	return d.checker.atStart.rebuild != nil && !d.result.IsSettled()
+}
+
+// programID hashes the sub-topologies, their source topics and the [deploy.Manifest.Structure].
+func programID(p *plan.Physical, app string) string {
+	h := fnv.New64a()
+	for i := range p.SubTopologies {
+		var topics []string
+		for _, s := range p.SubTopologies[i].Sources {
+			if !s.Redrive { // programs with different error policies can run side by side
+				topics = append(topics, s.FullName(app))
+			}
+		}
+		slices.Sort(topics)
+		fmt.Fprintln(h, i, topics)
+		if slices.ContainsFunc(p.SubTopologies[i].Operators, func(o plan.Operator) bool { return len(o.Rules) > 0 }) {
+			fmt.Fprintln(h, rollupinfo.Protocol)
+		}
+	}
+	fmt.Fprint(h, deploy.NewManifest(p, app, nil).Structure())
+	return fmt.Sprintf("%016x", h.Sum64())
+}
+
 // Result returns the Result that Prepare and Settle fill in.
 func (d *Deployer) Result() *Result { return d.result }
 
 // Prepare combines the plan with the topics of the cluster, and compares it with the plan of the last run. It changes nothing,
 // except that it creates the empty topics of new sources: like all inputs, they must exist before their IDs are recorded.
 func (d *Deployer) Prepare(ctx context.Context) error {
+	if err := plantopic.CheckRelease(ctx, d.client, d.app); err != nil {
+		return err
+	}
 	for began := time.Now(); ; {
 		v, err := d.checker.compareAtStart(ctx)
 		// A deploy can be refused because the app is running. But the running process may be another copy of this program
 		// that is about to record its plan, so retry while things are changing.
-		if _, refused := errors.AsType[*report.PlanError](err); refused && time.Since(began) < rebalanceWait && d.checker.isChanging(ctx, v.recorded) &&
+		if _, refused := errors.AsType[*report.PlanError](err); refused && time.Since(began) < rebalanceWait && d.checker.isChanging(ctx, v.record) &&
 			pause.For(ctx, rebalancePoll) {
 			continue
 		}
 		if err == nil {
 			err = d.entities.checkEntities(ctx)
 		}
-		if err == nil && !bytes.Equal(v.encoded, v.recorded) { // a recorded plan was checked when it was written
+		if err == nil && !bytes.Equal(v.encoded, v.record.Manifest) {
 			err = plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest())
 		}
 		if err == nil {
@@ -90,6 +132,7 @@ func (d *Deployer) Prepare(ctx context.Context) error {
 		d.logDifferences(v.differences) // after a refusal, the error lists them
 		d.checker.atStart = v
 		d.topics.UseRebuilds(v.manifest.Rebuilds())
+		d.program = programID(d.topics.Plan(), d.app)
 		d.result.deployment.Store(v.deployment)
 		return d.lookUpIDs(ctx)
 	}
@@ -111,31 +154,23 @@ func (d *Deployer) logDifferences(differences []deploy.Difference) {
 	}
 }
 
-// Settle records the plan and creates any missing internal topics. It writes the plan first, so that no internal
-// topic exists without a plan. Call it from a single goroutine while the process is a group member, before assigning
-// or opening tasks.
+// Settle records any change to the plan that needs no handover, and creates the missing internal topics. Call it while
+// the process is a group member, before assigning or opening tasks. It returns [transition.ErrConflict] if the app is
+// held, or belongs to another program.
 //
-// Set hasTasks if any of the program's processes is about to run tasks. Set wasAway if the group has removed or
-// refused this process since the last call, because another program may have run in the meantime.
+// Set hasTasks if any of the program's processes is about to run tasks. Set wasAway if another program may have run
+// since the last call.
 func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	before := d.result.lastSettled()
 	stillSettled := before != nil && !wasAway
-	if stillSettled && (d.checker.hasRun || !hasTasks) {
+	if stillSettled && (d.hasRun || !hasTasks) {
 		return nil
 	}
-	if err := d.checkMark(ctx); err != nil {
-		return err
-	}
-	ran := d.result.PlanID().Topic != [16]byte{}
 	if before == nil { // check again, because Prepare may have run long ago
-		if ran, err = d.topics.LayOut(ctx); err != nil {
+		if _, err := d.topics.LayOut(ctx); err != nil {
 			return d.checker.explainLayout(ctx, err)
-		}
-	} else if !ran { // older brokers report no topic IDs, so check for the topic by name
-		found, err := d.client.Topics(ctx, plan.ManifestTopicName(d.app))
-		ran = len(found) > 0
-		if err != nil {
-			return err
 		}
 	}
 	if hasTasks {
@@ -143,19 +178,22 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 			return err
 		}
 	}
-	v, err := d.settlePlan(ctx, ran, hasTasks)
+	v, err := d.amendPlan(ctx, hasTasks)
 	if err != nil {
 		return err
+	}
+	if before == nil {
+		d.result.origin = v.record.Origin.ID
 	}
 	d.result.deployment.Store(v.deployment)
 	now := settled{endsAtRecreation: v.manifest.EndsAtRecreation, renewed: v.manifest.Renewed}
 	if before != nil {
 		now.beginnings = before.beginnings
 		now.resets = before.resets
-	} else if err := d.settleTopics(ctx, ran, &now); err != nil {
+	} else if err := d.settleTopics(ctx, &now); err != nil {
 		return err
 	}
-	d.checker.hasRun = d.checker.hasRun || hasTasks
+	d.hasRun = d.hasRun || hasTasks
 	d.result.settled.Store(&now)
 	if before == nil {
 		d.client.Outlast() // the addresses have proved valid, so wait out any later outage
@@ -164,9 +202,12 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 	return nil
 }
 
-// settleTopics creates and checks the app's topics during the first call to Settle. ran says whether the plan topic
-// already existed.
-func (d *Deployer) settleTopics(ctx context.Context, ran bool, now *settled) (err error) {
+// settleTopics creates and checks the app's topics during the first call to Settle.
+func (d *Deployer) settleTopics(ctx context.Context, now *settled) (err error) {
+	// If two apps record their plans at the same moment, only a check afterwards is sure to see the conflict.
+	if err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest()); err != nil {
+		return err
+	}
 	now.beginnings, err = d.settleBeginnings(ctx)
 	if err != nil {
 		return err
@@ -181,20 +222,8 @@ func (d *Deployer) settleTopics(ctx context.Context, ran bool, now *settled) (er
 	if err := d.lookUpAll(ctx); err != nil {
 		return err
 	}
-	now.resets, err = d.findReset(ctx, ran)
-	return err
-}
-
-// checkMark returns an error if the app has been moved away, or a restore has begun, since the process started.
-func (d *Deployer) checkMark(ctx context.Context) error {
-	h, err := plantopic.ReadHistory(ctx, d.client, d.app)
-	if err != nil {
-		return err
-	}
-	if !d.result.IsSettled() {
-		d.result.restore = h.Mark.Restore
-	}
-	return h.Mark.Refusal(d.app)
+	now.resets = d.findReset()
+	return nil
 }
 
 // lookUpIDs looks up the cluster's ID and the IDs of all the app's topics.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
 )
 
@@ -42,8 +43,10 @@ type env struct {
 	log    zerolog.Logger
 	topics *topics.Set
 	ids    *topics.IDs
+	// lifecycle holds the app's record.
+	lifecycle *plantopic.Log
 }
 
 func newEnv(cfg Config) *env {
-	return &env{cfg: cfg, app: cfg.App, client: cfg.Client, log: cfg.Log, topics: cfg.Topics, ids: cfg.IDs}
+	return &env{cfg: cfg, app: cfg.App, client: cfg.Client, log: cfg.Log, topics: cfg.Topics, ids: cfg.IDs, lifecycle: plantopic.NewLog(cfg.Client, cfg.App)}
 }

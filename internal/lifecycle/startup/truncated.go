@@ -3,7 +3,9 @@ package startup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -12,6 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
+
+// inputTimes reads the event times of input records, using the program's own functions. It keeps no state.
+type inputTimes struct{ *env }
 
 // leaveOutTruncated makes a rebuild, or an app that was reset, skip the windows whose input retention has partly
 // deleted. Recomputing them would replace correct results with wrong ones. The reset can't do this itself, because
@@ -110,4 +115,28 @@ func (it *inputTimes) oldestTime(ctx context.Context, source *plan.Source, p cli
 		return plan.NoTime, err
 	}
 	return clock.Time + source.DisorderMS, err
+}
+
+// eachEventTime visits the committed records that have an event time in the offset range [from, to), until visit returns false.
+func (it *inputTimes) eachEventTime(ctx context.Context, source *plan.Source, p client.Partition, from, to int64,
+	visit func(r *plan.Record, eventTime int64) (more bool),
+) error {
+	codec := source.NewCodec(it.topics.Plan().Registry)
+	err := it.client.ReadRange(ctx, p, from, to, true, func(r *plan.Record) error {
+		eventTime, moves, err := codec.Time(r)
+		if errors.Is(err, plan.ErrTemporary) {
+			return err
+		}
+		if err != nil || !moves { // the task will apply the source's error policy
+			return nil
+		}
+		if !visit(r, eventTime) {
+			return io.EOF
+		}
+		return nil
+	})
+	if _, unreadable := errors.AsType[*client.UnreadableError](err); unreadable { // the task will report or skip the batch
+		return nil
+	}
+	return err
 }

@@ -1,6 +1,7 @@
 package changelog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -112,6 +113,19 @@ func (s *Store) StartOver(bounds Bounds) error {
 func (s *Store) Abort() {
 	s.written = 0
 	s.logged.Abort()
+}
+
+// Spec returns the specification with which the store was opened.
+func (s *Store) Spec() state.Spec { return s.cfg.Spec }
+
+// Fingerprint identifies a restored store's latest changelog record, committed or not. It returns 0 if there is none.
+func (s *Store) Fingerprint() uint64 { return cmp.Or(s.written, s.position.Last.Fingerprint) }
+
+// PrepareScans lets the engine do in advance whatever would make its first scans slow.
+func (s *Store) PrepareScans() {
+	if engine, ok := s.Engine().(interface{ PrepareScans() }); ok {
+		engine.PrepareScans()
+	}
 }
 
 // LogID returns the ID of the store's changelog.

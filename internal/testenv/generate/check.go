@@ -183,8 +183,9 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 	writes = c.addCut(in, writes)
 	addsSteps := c.added() != nil
 	out, err := schedule.Run(plans[0], in, c.Schedule, schedule.Options{
-		Chain: plans[1:], NoClock: true, Former: former, Drain: c.Drains, AtLeastOnce: c.atLeastOnce,
-		Pace: c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
+		Chain: plans[1:], NoClock: true, Former: former, Stuck: c.Stuck, Drain: c.Drains, AtLeastOnce: c.atLeastOnce,
+		ForgetsRows: c.Raises%2 == 1,
+		Pace:        c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
 	})
 	mayRefuse := addsSteps || errors.Is(err, schedule.ErrKeylessMoved)
 	if errors.Is(err, schedule.ErrDeployRefused) && mayRefuse {

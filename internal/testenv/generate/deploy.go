@@ -136,8 +136,8 @@ func (c Case) certainties() []certainty {
 func (c Case) expected(to int, emitted []model.Record, certain certainty, deployed *deploy.Manifest) (_ []model.Record, optional map[string]bool) {
 	from := c.Program[to].In[0]
 	reached := int64(plan.NoTime)
-	for _, s := range deployed.Starts {
-		reached = max(reached, s.Time)
+	for _, e := range deployed.Entries {
+		reached = max(reached, e.MissedUntil)
 	}
 	reached = c.watermarkAfter(from, reached)
 	optional = map[string]bool{}

@@ -556,7 +556,7 @@ func TestIdleRebuildClosesNoWindowAheadOfTheServingProgram(t *testing.T) {
 	})
 }
 
-func TestHeadStartInATaskThatMergesAnInputWithARepartition(t *testing.T) {
+func TestTargetsInATaskThatMergesAnInputWithARepartition(t *testing.T) {
 	check(t, Case{
 		Partitions: 2, Tail: 1, Schedule: 766934,
 		Program: model.Program{
@@ -580,7 +580,7 @@ func TestHeadStartInATaskThatMergesAnInputWithARepartition(t *testing.T) {
 	})
 }
 
-func TestHeadStartWithAnAddedProcessor(t *testing.T) {
+func TestTargetsWithAnAddedProcessor(t *testing.T) {
 	check(t, Case{
 		Partitions: 2, Tail: 1, Schedule: 766932,
 		Program: model.Program{
@@ -624,8 +624,8 @@ func TestLookupInADownstreamAppDoesNotReorderTies(t *testing.T) {
 	})
 }
 
-// A kept Distinct stopped the rebuild from reading ahead, so a lagging partition's record reached the new window too late.
-func TestRebuildReadsAheadThroughDistinct(t *testing.T) {
+// Downstream of a kept Distinct, a lagging partition's record reached the new window too late.
+func TestTargetsWithAKeptDistinct(t *testing.T) {
 	check(t, Case{
 		Partitions: 3, Tail: 30, Uneven: false, Pace: 0, Schedule: 311185, Drains: false, Raises: 0,
 		Program: model.Program{
@@ -642,6 +642,24 @@ func TestRebuildReadsAheadThroughDistinct(t *testing.T) {
 			{Partition: 2, Key: "b", Value: "v18", Time: 1134},
 			{Partition: 1, Key: "a", Value: "v20", Time: 1149},
 			{Partition: 1, Key: "a", Value: "v21", Time: 1150},
+		},
+	})
+}
+
+// Records in flight to a kept table, which the rebuild only looks up, used to count as out of order.
+func TestRecordsInFlightToATableThatTheRebuildLooksUp(t *testing.T) {
+	check(t, Case{
+		Partitions: 2, Schedule: 468370, Stuck: true, Raises: 66,
+		Program: model.Program{
+			0: {Op: "From", Salt: 683},
+			1: {Op: "From", Salt: 588},
+			2: {Op: "From", Salt: 375, How: model.How{Partitions: 2}},
+			3: {Op: "ToVersionedTable", In: []int{1}, Salt: 578},
+			4: {Op: "JoinForeign", In: []int{3, 3}, Salt: 697},
+			5: {Op: "To", In: []int{0}, Salt: 793},
+			6: {Op: "To", In: []int{2}, Salt: 834},
+			7: {Op: "To", In: []int{3}, Salt: 147},
+			8: {Op: "To", In: []int{4}, Salt: 303},
 		},
 	})
 }

@@ -33,6 +33,8 @@ type Case struct {
 	Life
 	// Drains makes the app drain once during the run.
 	Drains bool
+	// Stuck makes some workers stop reading before a deploy, so that it finds records in flight.
+	Stuck bool
 	// Raises, if nonzero, adds a deploy that raises some steps' versions. It is also the seed that picks those steps.
 	Raises uint64
 

@@ -39,8 +39,7 @@ func (c Case) IsRepeatedBy(next Case, facts Facts) bool {
 			return a.How.Past == "" && reflect.DeepEqual(a, b)
 		})
 	}
-	isComplete := len(facts.Retained) == len(facts.Written) && len(facts.Processed) == len(facts.Written)
-	return isComplete && isSame(c.Program) && !slices.ContainsFunc(c.Deploys, func(d model.Deploy) bool { return !isSame(d.From) })
+	return facts.areComplete() && isSame(c.Program) && !slices.ContainsFunc(c.Deploys, func(d model.Deploy) bool { return !isSame(d.From) })
 }
 
 // outputShape returns the shape of a To step's output across all deployed programs, or false if none of them had that

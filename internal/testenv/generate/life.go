@@ -57,6 +57,8 @@ const (
 	Changes
 	// ShortWindows asks for a program whose stores all have windows that are much shorter than the input.
 	ShortWindows
+	// TableOutput asks for a program with a store that only outputs of unwindowed tables depend on. ShortWindows overrides it.
+	TableOutput
 )
 
 // ForLife returns a case for a life cycle test on a real cluster. It may include sinks, and is usually stateful.
@@ -92,6 +94,9 @@ func ForLife(seed uint64, needs Needs) Case {
 		blocksRebuilds := func(id int) bool { return g.isQueue(id) || g.usesTimers(id) || g.is(id, model.Global) }
 		wantsRebuilds := c.Editable && seed%3 > 0
 		if g.shapes == nil || (wantsRebuilds && g.all(blocksRebuilds) != nil) {
+			return false
+		}
+		if needs&(TableOutput|ShortWindows) == TableOutput && !g.hasStoreThatOnlyFillsTables() {
 			return false
 		}
 		_, err := c.plans()

@@ -18,7 +18,6 @@ type Facts struct {
 	// is the part of Written that is still in the topics.
 	Processed, Written, Retained   []model.Event
 	Truncated, Compacted, Rescaled []int
-	DeadLetters                    []int
 }
 
 // Reason is a reason for refusing a deploy. Its value is a substring of the error message.
@@ -26,12 +25,11 @@ type Reason string
 
 // The reasons.
 const (
-	NotExact      Reason = "it can't be rebuilt exactly"
-	NoHistory     Reason = "its history can't be recomputed"
-	NeedsOutput   Reason = "that can't be corrected"
-	NeedsDropped  Reason = "removed, but"
-	MovedAcross   Reason = "must be empty, because"
-	HasDeadLetter Reason = "dead letters are waiting"
+	NotExact     Reason = "it can't be rebuilt exactly"
+	NoHistory    Reason = "its history can't be recomputed"
+	NeedsOutput  Reason = "that can't be corrected"
+	NeedsDropped Reason = "removed, but"
+	MovedAcross  Reason = "must be empty, because"
 )
 
 // Prediction says what a deploy must do.
@@ -77,7 +75,6 @@ func (c Case) Predict(next Case, facts Facts) Prediction {
 	for _, id := range o.new.all(o.new.isA(model.To)) {
 		o.decideOutput(id)
 	}
-	o.checkDeadLetters()
 	o.record()
 	return o.Prediction
 }
@@ -349,15 +346,4 @@ func (o *oracle) checkMoves(id int) {
 	without := func(ids, others []int) []int { return except(ids, where(others, isSame)) }
 	check(without(o.old.upstream(id), o.new.upstream(id)), without(o.new.downstream(id), o.old.downstream(id)))
 	check(without(o.old.downstream(id), o.new.downstream(id)), without(o.new.upstream(id), o.old.upstream(id)))
-}
-
-func (o *oracle) checkDeadLetters() {
-	replayed := reach(o.new.inputs, o.new.all(o.isRebuilt)...)
-	isRenumbered := !slices.Equal(o.old.all(o.old.has), o.new.all(o.new.has))
-	for _, id := range o.DeadLetters {
-		o.exemptIf(len(replayed) > 0 && (isRenumbered || len(o.running.Deploys) > 0), "dead letters of an operator whose default name may have changed")
-		if slices.Contains(replayed, id) {
-			o.refuse(HasDeadLetter, id)
-		}
-	}
 }

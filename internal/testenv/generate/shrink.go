@@ -80,6 +80,7 @@ func (c Case) calmer() iter.Seq[Case] {
 			func(c *Case) { c.Schedule = 0 },
 			func(c *Case) { c.Uneven = false },
 			func(c *Case) { c.Drains = false },
+			func(c *Case) { c.Stuck = false },
 			func(c *Case) { c.Raises = 0 },
 			func(c *Case) { c.Partitions = 1 },
 			func(c *Case) { c.Partitions = min(2, c.Partitions) })
@@ -264,8 +265,9 @@ func (c Case) Operators() string {
 // GoTest returns the case as a test for this package.
 func (c Case) GoTest(name string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "func Test%s(t *testing.T) {\n\tcheck(t, Case{\n\t\tPartitions: %d, Tail: %d, Uneven: %v, Pace: %d, Schedule: %d, Drains: %v, Raises: %d,\n\t\tProgram: model.Program{\n",
-		name, c.Partitions, c.Tail, c.Uneven, c.Pace, c.Schedule, c.Drains, c.Raises)
+	fmt.Fprintf(&b, "func Test%s(t *testing.T) {\n\tcheck(t, Case{\n\t\tPartitions: %d, Tail: %d, Uneven: %v, Pace: %d, Schedule: %d, "+
+		"Drains: %v, Stuck: %v, Raises: %d,\n\t\tProgram: model.Program{\n",
+		name, c.Partitions, c.Tail, c.Uneven, c.Pace, c.Schedule, c.Drains, c.Stuck, c.Raises)
 	for id, s := range c.Program {
 		fmt.Fprintf(&b, "\t\t\t%d: %s,\n", id, literal(reflect.ValueOf(s)))
 	}

@@ -33,8 +33,9 @@ type Cluster struct {
 	Backlog bool
 	// Ended is set while the input counts as ended, see [progress.Tracker].
 	Ended bool
-	// Drain and Deployment are passed to the workers by [Cluster.Configure].
+	// Drain, Targets and Deployment are passed to the workers by [Cluster.Configure].
 	Drain      bool
+	Targets    plan.Offsets
 	Deployment *plan.Deployment
 
 	plan      *plan.Physical
@@ -92,6 +93,7 @@ func (c *Cluster) Configure(cfg *worker.Config) *worker.Config {
 	cfg.App = c.app
 	cfg.Plan = c.plan
 	cfg.Drain = c.Drain
+	cfg.Targets = func() plan.Offsets { return c.Targets }
 	cfg.Deployment = func() *plan.Deployment { return c.Deployment }
 	cfg.Provenance = func(client.Partition, int64) checkpoint.Provenance {
 		return checkpoint.Provenance{At: cfg.Now().Unix()}

@@ -70,7 +70,7 @@ func (c *Cluster) share(log Topics) {
 // Deploy is the verdict on a new program. It is valid until the serving program commits again. The caller runs the
 // workers, so it takes these steps:
 //
-//  1. If [Deploy.NeedsDrain], drain the serving program and compare again.
+//  1. While [Deploy.NeedsDrain] or [Deploy.ChooseTargets] asks for it, drain the serving program and compare again.
 //  2. Stop if there is a [Deploy.Refusal].
 //  3. If the comparison has a rebuild, run the cluster from [Deploy.StartRebuild] until it is complete.
 //  4. Continue with the cluster from [Deploy.Adopt].
@@ -133,6 +133,14 @@ func (d *Deploy) settleDifferences(commits deploy.Commits) {
 		}
 	}
 	d.Class = deploy.ClassOf(d.Differences)
+	if d.Class == deploy.Incompatible {
+		return
+	}
+	places := d.PlacesToNote()
+	s := c.snapshotOf(deploy.TopicsOf(places), time.Time{})
+	for _, p := range s.Waiting(places) {
+		d.NoteInFlight(p, s.Ends(p.Topic))
+	}
 }
 
 func (c *Cluster) hasRecords(topic string) bool {

@@ -45,8 +45,7 @@ func (d *Deploy) StartRebuild() (*Cluster, error) {
 // Position compares the rebuild's commits with the serving program's.
 func (r *Rebuild) Position(now time.Time) *cut.Position {
 	topics, _ := r.steering.ServingTopics()
-	isFinal := func(int64) bool { return r.ServingHasStopped }
-	return r.steering.At(r.own.Snapshot(now), r.serving.snapshotOf(topics, now), isFinal)
+	return r.steering.At(r.own.Snapshot(now), r.serving.snapshotOf(topics, now), r.ServingHasStopped)
 }
 
 // Discard deletes the topics of a rebuild that has failed, and empties the outputs that it has written.

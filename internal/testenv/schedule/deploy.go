@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -68,7 +69,9 @@ func (w *World) deployIfDue(p *plan.Physical, isLastChance bool) {
 	if committed < w.moments.cutOver && !isLastChance {
 		return
 	}
-	if w.opts.CatchesUp || w.oneIn(3) { // let as many windows close as possible, including through idleness
+	if w.opts.Stuck {
+		w.Settle(0, w.stuckWorkers()...)
+	} else if w.opts.CatchesUp || w.oneIn(3) { // let as many windows close as possible, including through idleness
 		w.Settle(0)
 		if w.maySkipIdleTime() && w.oneIn(2) {
 			w.Settle(w.idleTime)
@@ -78,7 +81,21 @@ func (w *World) deployIfDue(p *plan.Physical, isLastChance bool) {
 	w.Deploy(p)
 }
 
-// Deploy replaces the plan of the first app. If necessary, it drains the app and runs a rebuild first.
+// stuckWorkers picks some of the first app's workers that read a repartition topic.
+func (w *World) stuckWorkers() (stuck []*Worker) {
+	isInternal := func(s plan.Source) bool { return s.Internal }
+	for _, k := range w.workers {
+		for _, t := range k.Tasks() {
+			if k.process.app == w.apps[0] && slices.ContainsFunc(t.Sub.Sources, isInternal) && w.oneIn(2) {
+				stuck = append(stuck, k)
+			}
+		}
+	}
+	return stuck
+}
+
+// Deploy replaces the plan of the first app. It runs a rebuild first if necessary, and drains the app only if the
+// records in flight would block the deploy, or if a partition lags.
 func (w *World) Deploy(p *plan.Physical) {
 	old := w.apps[0]
 	w.stopApp(old)
@@ -87,6 +104,9 @@ func (w *World) Deploy(p *plan.Physical) {
 		w.startWithRandomWorkers(old)
 		w.drain()
 		w.stopApp(old)
+		d = w.compare(p)
+	}
+	for w.err == nil && d.Refusal() == nil && w.reachTargets(d) {
 		d = w.compare(p)
 	}
 	if w.err == nil {
@@ -112,7 +132,54 @@ func (w *World) Deploy(p *plan.Physical) {
 	if w.err == nil {
 		w.apps[0] = w.newApp(d.Adopt(rebuilt))
 		w.Deployed = d.Program
+		if w.opts.ForgetsRows {
+			w.forgetRows(w.apps[0].cluster.Deployment)
+		}
 		w.startWithRandomWorkers(w.apps[0])
+	}
+}
+
+// reachTargets lets the stopped first app drain up to the targets that a deploy chooses. It returns false if there are none.
+func (w *World) reachTargets(d *memcluster.Deploy) bool {
+	var running *memcluster.Rebuild
+	if w.isRebuildingFor(d) {
+		running = w.rebuild.Rebuild
+	}
+	targets, err := d.ChooseTargets(running)
+	w.fail(err)
+	if len(targets) == 0 {
+		return false
+	}
+	old := w.apps[0]
+	old.cluster.Targets = targets
+	old.cluster.Drain = true
+	w.startWithRandomWorkers(old)
+	w.drain()
+	w.stopApp(old)
+	return true
+}
+
+func (w *World) isRebuildingFor(d *memcluster.Deploy) bool {
+	return w.rebuild != nil && d.Rebuild != nil && d.Rebuild.ID == w.rebuild.id
+}
+
+// forgetRows implements Options.ForgetsRows. It skips outputs with rows that the table's corrections wouldn't bring back:
+// expired windows, the other side of a join, and the earlier values of keys that are waiting in a Suppress.
+func (w *World) forgetRows(d *plan.Deployment) {
+	for _, b := range d.Backfills {
+		joinsOrHolds := func(o deploy.ManifestOperator) bool {
+			return b.Receivers[o.Name] && (len(o.Inputs) > 1 || o.Store != "")
+		}
+		if d.Blocks(b) || b.Previous == nil || b.Previous.Kind.Expires() || slices.ContainsFunc(w.Deployed.Operators, joinsOrHolds) {
+			continue
+		}
+		for _, topic := range []string{b.Previous.Topic, strings.TrimPrefix(b.Corrects, "topic ")} {
+			for partition, records := range w.Topics[topic] {
+				for _, r := range records {
+					w.Write(topic, int32(partition), plan.Record{Key: r.Key, Timestamp: r.Timestamp})
+				}
+			}
+		}
 	}
 }
 
@@ -138,7 +205,7 @@ func (w *World) refuse(reason error) {
 
 // useRebuild starts a deploy's rebuild unless it is running, and stops any other one.
 func (w *World) useRebuild(d *memcluster.Deploy) {
-	if w.rebuild != nil && (d.Rebuild == nil || d.Rebuild.ID != w.rebuild.id) {
+	if w.rebuild != nil && !w.isRebuildingFor(d) {
 		w.stopApp(w.rebuild.app)
 		w.rebuild = nil
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/cut"
 )
 
 // This file implements restarts and drains of the first app.
@@ -67,12 +68,13 @@ func (w *World) drain() {
 		w.Settle(0)
 		s, horizon := a.cluster.Snapshot(w.now).Draining(a.plan, a.id)
 		waiting, drained := s.Drained(a.cluster.Manifest)
-		if drained {
+		unread := cut.Remaining(a.cluster.Targets, a.cluster.Offsets())
+		if drained && unread == 0 {
 			return
 		}
 		w.now = w.now.Add(w.idleTime)
 		if waits == 20 {
-			w.fail(fmt.Errorf("the drain has stalled at the horizon %d, with records in %v", horizon, waiting))
+			w.fail(fmt.Errorf("the drain has stalled at the horizon %d, with records in %v and %d before its targets", horizon, waiting, unread))
 		}
 	}
 }

@@ -138,30 +138,45 @@ func TestOperatorThatCannotGetItsRowsIsRefused(t *testing.T) {
 	}
 }
 
-// The previous program reads its partitions at different speeds, and Peek rules out a head start. The rebuild must wait for
-// the slowest partition, although the previous program never has a record in flight.
+// The previous program reads its partitions at different speeds, and stops in the middle of the backlog.
 func TestRebuildKeepsOrderWhileThePreviousProgramLags(t *testing.T) {
-	former, next := versions(t, func(top *topology.Topology, added bool) {
-		in := top.From(topic("in"))
-		in.To(topic("copy"))
-		if added {
-			trail := in.GroupBy("all", func(string) string { return "all" }).Reduce("trail", func(a, b string) string { return a + b })
-			trail.Stream().Peek(func(string) {}).To(topic("out"))
-		}
-	})
 	const want = "abcdefghijklmnopqrstuvwxyz"
+	all := func(string) string { return "all" }
+	concatenate := func(a, b string) string { return a + b }
+	byLetter := topology.EventTime(func(v string) time.Time { return time.UnixMilli(int64(v[0])) })
 	partitions := make([][]plan.Record, 3)
-	for i, letter := range want {
-		partitions[i%3] = append(partitions[i%3], at(int64(1+i), fmt.Sprint(i%3), string(letter)))
+	for i, letter := range want { // in the previous program's time, the partitions are shifted against each other
+		partitions[i%3] = append(partitions[i%3], at(int64(1+i+i%3*5), fmt.Sprint(i%3), string(letter)))
 	}
-	options := schedule.Options{Former: former, CatchesUp: true, Pace: schedule.Backlog, Stores: true}
-	for seed := range slow.Rounds[uint64](20, 100) {
-		o, err := schedule.Run(next, schedule.Input{Records: map[string][][]plan.Record{"in": partitions}}, seed, options)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := string(o.Stores["trail"]["all"]); got != want {
-			t.Fatalf("%s: the store has %q", o.Schedule, got)
+	type texts = *topology.Stream[string, string]
+	for name, previous := range map[string]func(texts){
+		"stateless": func(texts) {},
+		"windows":   func(in texts) { in.GroupBy("one", all).Window(topology.Tumbling(4 * time.Millisecond)).Count("n") },
+		"other order": func(in texts) {
+			in.Filter(func(v string) bool { return v < "k" }).GroupBy("one", all).Reduce("first", concatenate)
+		},
+	} {
+		former, next := versions(t, func(top *topology.Topology, added bool) {
+			var options []topology.SourceOption
+			if added {
+				options = append(options, byLetter)
+			}
+			in := top.From(topic("in"), options...)
+			in.To(topic("copy"))
+			previous(in)
+			if added {
+				in.GroupBy("all", all).Reduce("trail", concatenate).Stream().Peek(func(string) {}).To(topic("out"))
+			}
+		})
+		for seed := range slow.Rounds[uint64](20, 100) {
+			options := schedule.Options{Former: former, CatchesUp: seed%4 == 0, Pace: schedule.Backlog, Stores: true}
+			o, err := schedule.Run(next, schedule.Input{Records: map[string][][]plan.Record{"in": partitions}}, seed, options)
+			if err != nil {
+				t.Fatal(name, err)
+			}
+			if got := string(o.Stores["trail"]["all"]); got != want {
+				t.Fatalf("%s, %s: the store has %q", name, o.Schedule, got)
+			}
 		}
 	}
 }

@@ -9,6 +9,7 @@
 //   - how many records a fetch returns, when a task yields, and when a worker commits
 //   - how much memory caches and sorters have
 //   - when a requested drain or deploy happens, and how long a rebuild runs alongside the app
+//   - how a deploy's corrections interleave with the input
 //   - the order in which asynchronous calls return
 //   - when a process takes offset snapshots, and how stale they are by the time its tasks see them
 //
@@ -76,6 +77,11 @@ type Options struct {
 	Former *plan.Physical
 	// CatchesUp postpones that deploy until Former has processed all input. A rebuild still starts at a random moment.
 	CatchesUp bool
+	// Stuck makes some of Former's workers stop reading shortly before the deploy, so that records pile up in flight.
+	Stuck bool
+	// ForgetsRows empties some rebuilt tables' previous stores and outputs at the cutover, as if Former had computed no
+	// rows. Those outputs then depend on the corrections, even if the deploy changes no function.
+	ForgetsRows bool
 	// Drain makes the first app drain and restart at a random moment.
 	Drain bool
 	// AtLeastOnce runs the apps without transactions. Output becomes visible before its commit, and a crash can interrupt a commit.

@@ -45,7 +45,10 @@ start, so that the state is recomputed in full.
 If an input has lost its oldest records, the app will skip the windows that may be incomplete. If any other
 results depend on records that retention or compaction has removed, the reset is refused.
 
-If a reset is interrupted, run the command again. The app won't start until the reset is complete.`,
+If a reset is interrupted, run the command again. If it has already changed anything, the app's next start
+will also finish it.
+
+To remove an app for good, reset it, and then delete its group and the topic APP-plan.`,
 		Example: "  leat app reset orders --dry-run\n  leat app reset orders --to 2026-01-31",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -88,7 +91,7 @@ func (s *session) resetApp(ctx context.Context, cfg stream.Config, options admin
 		}
 	}
 	report, err := admin.Reset(ctx, cfg, options)
-	if err != nil && ctx.Err() != nil { // Ctrl-C normally isn't an error, but a partial reset keeps the app from starting
+	if err != nil && ctx.Err() != nil { // Ctrl-C normally isn't an error, but the reset may have work left
 		return errors.New("the reset was interrupted: run it again")
 	} else if err != nil {
 		return err

@@ -35,7 +35,9 @@ type appJSON struct {
 	apphealth.Assessment
 	Lag       int64         `json:"lag"`
 	Processes []processJSON `json:"processes"`
-	Sources   []sourceJSON  `json:"sources"`
+	// Others lists the processes that don't serve the app, because they run another version.
+	Others  []processJSON `json:"other_processes,omitempty"`
+	Sources []sourceJSON  `json:"sources"`
 	// Rebuilds lists the rebuilds that the app hasn't adopted yet.
 	Rebuilds []rebuildJSON `json:"rebuilds,omitempty"`
 	// UnusedTopics are the internal topics that earlier versions of the app have left behind.
@@ -53,6 +55,7 @@ type processJSON struct {
 	ID         string         `json:"id"`
 	InstanceID string         `json:"instance_id,omitempty"`
 	Host       string         `json:"host"`
+	Role       status.Role    `json:"role"`
 	Version    assign.Version `json:"version"`
 	Address    string         `json:"query_address,omitempty"`
 	Tasks      []string       `json:"tasks"`
@@ -250,6 +253,9 @@ func (s *session) describeApp(ctx context.Context, name string, apps []string) (
 	for _, p := range facts.Processes {
 		app.Processes = append(app.Processes, describeProcess(p, healths[p.MemberID]))
 	}
+	for _, p := range facts.Others {
+		app.Others = append(app.Others, describeProcess(p, healths[p.MemberID]))
+	}
 	for _, rebuild := range facts.Rebuilds {
 		app.addRebuild(rebuild)
 	}
@@ -344,7 +350,10 @@ func (a *appJSON) addSources(ctx context.Context, s *session, manifest *deploy.M
 
 // describeProcess combines a process's group membership with its own health report.
 func describeProcess(p apphealth.Process, health *stream.Health) processJSON {
-	out := processJSON{ID: p.MemberID, InstanceID: p.InstanceID, Host: p.Host, Version: p.Version, Address: p.Address, Tasks: p.Tasks, Standbys: p.Standbys, Health: health}
+	out := processJSON{
+		ID: p.MemberID, InstanceID: p.InstanceID, Host: p.Host, Role: p.Role, Version: p.Version,
+		Address: p.Address, Tasks: p.Tasks, Standbys: p.Standbys, Health: health,
+	}
 	if p.Err != nil {
 		out.NoHealth = p.Err.Error()
 	}
@@ -354,14 +363,11 @@ func describeProcess(p apphealth.Process, health *stream.Health) processJSON {
 func printApp(w io.Writer, app *appJSON) {
 	fmt.Fprintf(w, "app %s, %s, lag %s\n", printable.String(app.App), app.State, app.lagText())
 	fmt.Fprintf(w, "health: %s\n", app.Verdict)
-	if app.State == "resetting" {
-		fmt.Fprintf(w, "a reset is incomplete: run `leat app reset %s` again\n", app.App)
+	if app.Unfinished != "" {
+		fmt.Fprintln(w, printable.String(app.Unfinished))
 	}
-	if app.State == "half-restored" {
-		fmt.Fprintln(w, "the restore of a savepoint is incomplete: if it is not running, run `leat app restore` again")
-	}
-	if app.State == "rescaling" {
-		fmt.Fprintln(w, "a rescale is incomplete: if it is not running, start the program with the same --rescale again")
+	if app.Deploy != nil {
+		fmt.Fprintf(w, "deploy: %s\n", app.Deploy)
 	}
 	for _, r := range app.Rebuilds {
 		printRebuild(w, app, r)
@@ -401,8 +407,8 @@ func printApp(w io.Writer, app *appJSON) {
 	for _, topic := range app.UnusedTopics {
 		fmt.Fprintf(w, "  %s\n", printable.String(topic))
 	}
-	for i := range app.Processes {
-		printProcess(w, &app.Processes[i])
+	for _, p := range slices.Concat(app.Processes, app.Others) {
+		printProcess(w, &p)
 	}
 	for _, c := range app.Checkpoints {
 		printCheckpoint(w, c)
@@ -411,7 +417,9 @@ func printApp(w io.Writer, app *appJSON) {
 
 func printProcess(w io.Writer, p *processJSON) {
 	fmt.Fprintf(w, "\nprocess %s at %s", printable.String(cmp.Or(p.InstanceID, p.ID)), printable.String(p.Host))
-	if p.Health != nil {
+	if p.Role != status.Serving {
+		fmt.Fprintf(w, ", %s (another version)", p.Role)
+	} else if p.Health != nil {
 		fmt.Fprintf(w, ", %s", p.Health.State)
 		if p.Health.Paused {
 			fmt.Fprint(w, ", paused")
@@ -420,7 +428,9 @@ func printProcess(w io.Writer, p *processJSON) {
 	fmt.Fprintln(w)
 	row(w, "  version:", p.Version.String())
 	row(w, "  tasks:", cmp.Or(strings.Join(p.Tasks, " "), "none"))
-	if len(p.Standbys) > 0 {
+	if len(p.Standbys) > 0 && p.Role != status.Serving {
+		row(w, "  future tasks:", strings.Join(p.Standbys, " "))
+	} else if len(p.Standbys) > 0 {
 		row(w, "  standbys:", strings.Join(p.Standbys, " "))
 	}
 	if p.Health == nil {
@@ -433,6 +443,9 @@ func printProcess(w io.Writer, p *processJSON) {
 	for _, t := range p.Health.Tasks {
 		for _, r := range t.Restores {
 			row(w, "  restoring:", fmt.Sprintf("task %s, store %s: %d of %d changelog offsets", t.Task, r.Store, r.Restored, r.Total))
+		}
+		if t.Correcting != "" {
+			row(w, "  correcting:", fmt.Sprintf("task %s, the outputs of store %s", t.Task, t.Correcting))
 		}
 	}
 	for _, t := range p.Health.Tasks {

@@ -35,6 +35,9 @@ func TestAppPrune(t *testing.T) {
 	if text := l.run("", "app", "prune", id, "--dry-run"); text != "would delete topic "+unused+"\n" {
 		t.Errorf("the dry run prints:\n%s", text)
 	}
+	l.refused("start it first", "app", "prune", id)
+	started := `{"generation":1,"program":"p","manifest":` + string(encoded) + "}"
+	l.run(id+"/lifecycle/1/a="+started+"\n", "produce", plan.ManifestTopicName(id), "--key-separator", "=")
 	if text := l.run("", "app", "prune", id); text != "deleted topic "+unused+"\n" {
 		t.Errorf("the prune prints:\n%s", text)
 	}

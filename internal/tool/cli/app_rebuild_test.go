@@ -73,6 +73,8 @@ func TestRebuildIsPartOfItsApp(t *testing.T) {
 	await.True(t, "the previous version is back", func() bool { return len(l.describeApp(id).Processes) == 1 })
 	release()
 	expect("rebuilding totals: caught up")
+	expect("deploy: 1 serving, 1 prepared, 0 preparing")
+	expect("prepared (another version)")
 	stopNext()
 	expect("a rebuild has stopped")
 	stopOld()
@@ -81,6 +83,12 @@ func TestRebuildIsPartOfItsApp(t *testing.T) {
 	if app := l.describeApp(id); len(app.Rebuilds) > 0 || len(app.Problems) > 0 {
 		t.Errorf("after the cutover, the app is %+v", app)
 	}
+
+	start(3)
+	start(3)
+	expect("deploy: 2 serving, 1 superseded")
+	expect("a superseded process is still running")
+	expect(id + ", running")
 }
 
 func TestListShowsTheEstimateOfARebuild(t *testing.T) {

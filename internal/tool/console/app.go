@@ -43,13 +43,16 @@ const (
 // appHead holds the data for the header shared by all of an app's pages.
 type appHead struct {
 	App string `json:"app"`
-	// State and Health come from the [apphealth.Assessment].
+	// State, Health and Deploy come from the [apphealth.Assessment].
 	State        string            `json:"state"`
 	Health       apphealth.Verdict `json:"health"`
+	Deploy       *apphealth.Deploy `json:"deploy,omitempty"`
 	Access       string            `json:"access"`
 	ProblemCount int               `json:"-"`
 	HasProcesses bool              `json:"-"`
 	HasRollups   bool              `json:"-"`
+	// Unfinished is [apphealth.Assessment.Unfinished].
+	Unfinished string `json:"unfinished,omitempty"`
 	// FromPlan is set if the topology was drawn from the stored plan, and so has no live statistics.
 	FromPlan bool `json:"from_plan,omitempty"`
 	// EntityNames lists the app's event-sourced entities in sorted order.
@@ -62,7 +65,8 @@ type app struct {
 	lag        *int64
 	facts      *apphealth.Facts
 	assessment apphealth.Assessment
-	processes  []processRow
+	processes  []processRow // those that serve the app
+	others     []processRow // those of other versions
 	rebuilds   []*app
 	graph      status.Graph
 	// plan is the plan reported by a running process. If no process responds, it is the stored plan, or nil.
@@ -71,13 +75,30 @@ type app struct {
 
 type processRow struct {
 	status.Process
-	// State is empty if the process didn't respond, in which case Unreachable gives the reason.
+	// State is empty if the process didn't respond, in which case Unreachable gives the reason. For a process of
+	// another version, State is its role.
 	State         string `json:"state,omitempty"`
 	Unreachable   string `json:"unreachable,omitempty"`
 	LastError     string `json:"last_error,omitempty"`
 	LastErrorTime int64  `json:"last_error_ms,omitempty"`
 
 	status *status.Status
+}
+
+func newProcessRow(p apphealth.Process) processRow {
+	row := processRow{Process: p.Process, status: p.Status}
+	if p.Err != nil {
+		row.Unreachable = quoted(p.Err.Error())
+	}
+	return row
+}
+
+// showLastError copies the error from p.status, which must have been redacted.
+func (p *processRow) showLastError() {
+	p.LastError = p.status.LastError
+	if p.LastError != "" {
+		p.LastErrorTime = p.status.LastErrorTime.UnixMilli()
+	}
 }
 
 // Name returns the process ID for display. Randomly generated IDs are shortened.
@@ -146,11 +167,7 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, now *snapsho
 func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64) (a *app, err error) {
 	a = &app{appHead: appHead{App: facts.App, HasProcesses: len(facts.Processes) > 0}, facts: facts, lag: lag, processes: []processRow{}}
 	for _, p := range facts.Processes {
-		row := processRow{Process: p.Process, status: p.Status}
-		if p.Err != nil {
-			row.Unreachable = quoted(p.Err.Error())
-		}
-		a.processes = append(a.processes, row)
+		a.processes = append(a.processes, newProcessRow(p))
 	}
 	for _, running := range facts.RunningRebuilds() {
 		rebuild, err := s.newApp(ctx, running, nil)
@@ -165,6 +182,9 @@ func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64
 		return nil, err
 	}
 	a.withhold()
+	if err := s.addOthers(ctx, a); err != nil {
+		return nil, err
+	}
 	a.graph.Add(topics)
 	a.combine()
 	a.graph.FindHolders()
@@ -173,7 +193,9 @@ func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64
 
 	a.assessment = apphealth.Assess(facts, time.Now())
 	a.State = a.assessment.State
+	a.Deploy = a.assessment.Deploy
 	a.Health = a.assessment.Verdict
+	a.Unfinished = a.assessment.Unfinished
 	a.ProblemCount = a.assessment.ProblemCount()
 	return a, nil
 }
@@ -193,9 +215,7 @@ func (a *app) findPlan() *status.Graph {
 		}
 	}
 	for _, stall := range a.facts.Stalls {
-		if !stall.AwaitsOthers {
-			topics.Topics = append(topics.Topics, stall.Topic)
-		}
+		topics.Topics = append(topics.Topics, stall.Topic)
 	}
 	return topics
 }
@@ -205,21 +225,48 @@ func (a *app) withhold() {
 	if a.Access == seeRecords {
 		return
 	}
-	hide := func(name *string) {
-		if a.Access == seeTasks && *name != "" {
-			*name = "(hidden)"
-		}
-	}
 	for _, p := range a.answering() {
-		p.status.Withhold()
-		for i := range p.status.Problems {
-			hide(&p.status.Problems[i].Subject)
-		}
+		withholdStatus(p.status, a.Access)
 	}
 	for i := range a.facts.Stalls {
 		a.facts.Stalls[i].Detail = ""
-		hide(&a.facts.Stalls[i].Topic)
+		hideName(&a.facts.Stalls[i].Topic, a.Access)
 	}
+}
+
+func withholdStatus(answer *status.Status, access string) {
+	if access == seeRecords {
+		return
+	}
+	answer.Withhold()
+	for i := range answer.Problems {
+		hideName(&answer.Problems[i].Subject, access)
+	}
+}
+
+func hideName(name *string, access string) {
+	if access == seeTasks && *name != "" {
+		*name = "(hidden)"
+	}
+}
+
+// addOthers sets a.others. Another version may use other topics, so its answers need an access check of their own.
+func (s *session) addOthers(ctx context.Context, a *app) error {
+	for _, p := range a.facts.Others {
+		row := newProcessRow(p)
+		if p.Status != nil {
+			access, err := s.accessTo(ctx, p.Status.Topics)
+			if err != nil {
+				return err
+			}
+			withholdStatus(p.Status, access)
+			withholdStatus(p.Status, a.Access)
+			row.showLastError()
+		}
+		row.State = string(p.Role)
+		a.others = append(a.others, row)
+	}
+	return nil
 }
 
 func askStatus(ctx context.Context, ports *status.Lease, p status.Process) (*status.Status, error) {
@@ -328,10 +375,7 @@ func (a *app) combine() {
 			continue
 		}
 		p.State = p.status.State
-		p.LastError = p.status.LastError
-		if p.LastError != "" {
-			p.LastErrorTime = p.status.LastErrorTime.UnixMilli()
-		}
+		p.showLastError()
 		if p.status.Paused {
 			p.State = "paused"
 		}

@@ -118,6 +118,7 @@ var dropReasons = map[plan.DropReason]dropReason{
 	plan.DropProvisional: {Name: "Provisional", Advice: "These results came from windows that were still open. Stateful operators wait for the final result."},
 	plan.DropPartial: {Name: "Partial window", Advice: "These windows would be incomplete. " +
 		"They started before a deploy added the operator, or before the oldest input that a reset could read."},
+	plan.DropRebuilt:   {Name: "Already rebuilt", Advice: "These dead letters were redriven after a rebuild had read their records."},
 	plan.DropDuplicate: {Name: "Duplicate", Advice: "A record with the same key was seen shortly before."},
 	plan.DropUnmatched: {Name: "Unmatched", Advice: "The other side of the join had no matching key. " +
 		"To keep these records, use a left or outer join, or let them wait longer."},

@@ -61,3 +61,32 @@ func TestAppShowsTheEstimateAndProblemsOfItsRebuild(t *testing.T) {
 		}
 	}
 }
+
+func TestAnotherVersionIsShownApart(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.topic("sales", 1)
+	counting := func(stores ...string) *topology.Topology {
+		top := topology.New()
+		sales := top.From(topology.NewTopic("sales", serde.String, serde.String))
+		for _, name := range stores {
+			sales.GroupByKey().Count(name)
+		}
+		return top
+	}
+	old, _ := f.runApp("shop", counting("totals"))
+	must(t, old.EndInput(t.Context()))
+	f.run("shop", counting("totals", "added"))
+	var d tasksData
+	await.True(t, "the next version is prepared", func() bool {
+		d = get[tasksData](f, "/apps/shop/tasks")
+		return d.Deploy != nil && d.Deploy.Prepared == 1
+	})
+	if d.Deploy.Serving != 1 || len(d.Tasks) != 1 || len(d.Processes) != 2 || d.Processes[1].State != "prepared" {
+		t.Errorf("the tasks page has %+v", d)
+	}
+	f.until("/apps/shop", "1 serving, 1 prepared")
+	if page := f.until("/apps/shop/operators", "totals"); strings.Contains(page, "operators/added") {
+		t.Errorf("the page has an operator of the next version:\n%s", page)
+	}
+}

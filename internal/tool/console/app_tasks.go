@@ -35,14 +35,14 @@ func tasksPage(ctx context.Context, r *request) (any, error) {
 		}
 	}
 	urgency := func(t taskRow) int {
-		return slices.Index([]string{status.TaskRestoring, status.TaskFailing}, t.State)
+		return slices.Index([]string{status.TaskCorrecting, status.TaskRestoring, status.TaskFailing}, t.State)
 	}
 	slices.SortStableFunc(rows, func(a, b taskRow) int {
 		subA, _, _ := strings.Cut(a.ID, "_")
 		subB, _, _ := strings.Cut(b.ID, "_")
 		return cmp.Or(urgency(b)-urgency(a), len(subA)-len(subB), cmp.Compare(subA, subB), len(a.ID)-len(b.ID), cmp.Compare(a.ID, b.ID), cmp.Compare(a.State, b.State))
 	})
-	d := tasksData{appHead: a.appHead, Processes: a.processes, Problems: a.problemsAt(link("apps", a.App, "tasks"), true)}
+	d := tasksData{appHead: a.appHead, Processes: append(slices.Clip(a.processes), a.others...), Problems: a.problemsAt(link("apps", a.App, "tasks"), true)}
 	d.Tasks, d.listing = paginate(r, rows)
 	return d, nil
 }

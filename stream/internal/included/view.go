@@ -85,7 +85,7 @@ func (t *Tracker) readFlow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if manifest == nil || manifest.Resetting || len(manifest.Flow()) == 0 {
+	if manifest == nil || len(manifest.Flow()) == 0 {
 		return fmt.Errorf("%w: app %q is starting for the first time, or is being reset: try again when it runs", ErrNoApp, t.app)
 	}
 	t.flow = manifest.Flow()

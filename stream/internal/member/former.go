@@ -27,9 +27,6 @@ func (m *Member) joining(ctx context.Context, member string) {
 			m.log.Warn().Err(err).Str("file", path).Msg("could not read the previous member ID; its tasks may wait for the session timeout")
 		}
 	})
-	if member == "" {
-		return
-	}
 	m.mu.Lock()
 	self := assign.Peer{Member: member, Process: m.process, Workers: m.cfg.Workers, Liveness: m.endpoint()}
 	m.mu.Unlock()

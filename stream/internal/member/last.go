@@ -13,7 +13,7 @@ import (
 // departurePoll is how often the last process checks whether the others have left.
 const departurePoll = 20 * time.Millisecond
 
-// AwaitLast reports whether this stopping process is the last one of its app. If all others are already stopping, it
+// AwaitLast reports whether this stopping process is the last one that serves its app. If all others are already stopping, it
 // waits until they have left. It doesn't wait for static members, which keep their tasks after they have stopped.
 //
 // The list of members isn't enough to decide. Two processes that are stopped together would each see the other, and
@@ -51,5 +51,5 @@ func (m *Member) membersExcept(ctx context.Context, id string) ([]client.GroupMe
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(group.Members, func(member client.GroupMember) bool { return member.ID == id }), nil
+	return slices.DeleteFunc(plantopic.Serving(group), func(member client.GroupMember) bool { return member.ID == id }), nil
 }

@@ -11,6 +11,8 @@ package member
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -23,6 +25,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/runner"
 	"github.com/leatlog/leat/stream/internal/standby"
@@ -41,6 +44,11 @@ type Config struct {
 	TopicIDs *topics.IDs
 	Watcher  *topicwatch.Watcher
 	Monitor  *monitor.Monitor
+	// Lifecycle has the app's record, and Program is this program's ID in it.
+	Lifecycle transition.Log
+	Program   string
+	// IsRebuilding is startup.Deployer.IsRebuilding.
+	IsRebuilding func() bool
 	// Settle records the plan and creates the topics, see startup.Deployer.Settle.
 	Settle func(ctx context.Context, hasTasks, wasAway bool) error
 	// Disk holds the stores. If it has checkpoints for a task, the group leader prefers to assign that task to this
@@ -50,8 +58,6 @@ type Config struct {
 	Goal assign.Goal
 	// FormerTimeout limits the wait for StateDir's previous user to answer, since its address may no longer exist.
 	FormerTimeout time.Duration
-	// BeforeStores is called for each assignment, after the plan is recorded and before tasks or standbys open their stores.
-	BeforeStores func(context.Context) error
 	// BeforeTasks is called once, before the process runs its first task.
 	BeforeTasks func(context.Context) error
 	// These fields are copied from stream.Config.
@@ -69,6 +75,10 @@ type Parts struct {
 	// Address is this process's query address. SetOwners is called with the owners of all tasks after each assignment.
 	Address   string
 	SetOwners func([]assign.Owner)
+	// SetCensus is called with each census, before any task moves.
+	SetCensus func(transition.Census)
+	// BeginDrain makes the tasks drain. EndDrain undoes that, and is called while all tasks are closed.
+	BeginDrain, EndDrain func()
 }
 
 // Member is this process as a member of its group. It is safe for concurrent use.
@@ -82,7 +92,7 @@ type Member struct {
 	log       zerolog.Logger
 	stopping  atomic.Bool
 	fenced    atomic.Bool     // a worker has closed tasks that placement still lists
-	wasAway   atomic.Bool     // the group has removed or refused this process since its last assignment
+	wasAway   atomic.Bool     // another program may have run since the last call of Config.Settle
 	replacing sync.Once       // removes the state directory's previous member
 	open      context.Context // ends with Close
 	close     context.CancelFunc
@@ -94,6 +104,10 @@ type Member struct {
 	prepared   bool
 	assignedBy *assign.Layout
 	watched    map[assign.Peer]context.CancelFunc
+	// joinedAs is what the process said when it last joined. wasTold is set once it has received an assignment.
+	joinedAs   transition.Member
+	wasTold    bool
+	isDraining bool
 
 	// updating keeps the monitor's task list in sync with placement. Acquire it before mu and before the monitor's locks.
 	// Never hold mu while calling another package.
@@ -102,11 +116,19 @@ type Member struct {
 	process   string           // part of the transactional ids, see processID
 	placement assign.Placement // copy-on-write
 	asked     uint64           // number of assignments that this process has requested
+	status    transition.Status
+	view      View
+	// viewChanged is closed and replaced when view is set.
+	viewChanged chan struct{}
+	// isJoining is set from the beginning of a join until its assignment is applied. wanted is the argument of the last
+	// ReassignBefore.
+	isJoining bool
+	wanted    int64
 }
 
 // New determines the id of this process and opens its liveness port. It does not join the group yet.
 func New(cfg Config) (m *Member, err error) {
-	m = &Member{cfg: cfg, log: cfg.Monitor.Log, watched: make(map[assign.Peer]context.CancelFunc)}
+	m = &Member{cfg: cfg, log: cfg.Monitor.Log, watched: make(map[assign.Peer]context.CancelFunc), viewChanged: make(chan struct{})}
 	m.process, err = m.processID()
 	if err != nil {
 		return nil, err
@@ -120,9 +142,9 @@ func New(cfg Config) (m *Member, err error) {
 		read = append(read, t.Topic)
 	}
 	m.Group = cfg.Client.NewGroup(client.GroupConfig{
-		Group: cfg.App, InstanceID: cfg.InstanceID, Protocol: m.protocol(), Topics: slices.Compact(slices.Sorted(slices.Values(read))),
+		Group: cfg.App, InstanceID: cfg.InstanceID, Protocol: assign.Protocol, Topics: slices.Compact(slices.Sorted(slices.Values(read))),
 		SessionTimeout: cfg.SessionTimeout,
-		UserData:       m.userData, Assign: m.lead, Assigned: m.assigned, Lost: m.lost, Joining: m.joining, OtherProtocol: m.awaitOthers,
+		UserData:       m.userData, Assign: m.lead, Assigned: m.assigned, Lost: m.lost, Joining: m.joining,
 	})
 	return m, nil
 }
@@ -133,6 +155,9 @@ func (m *Member) Run(ctx context.Context, parts Parts) {
 	m.parts = parts
 	m.running = ctx
 	err := m.Group.Run(ctx)
+	if errors.Is(err, client.ErrOtherProtocol) {
+		err = fmt.Errorf("%w: stop the processes of the other Leat release first, or choose an AppID that no other consumers use", err)
+	}
 	if ctx.Err() == nil {
 		m.cfg.Monitor.Fail(err)
 		<-ctx.Done()
@@ -157,7 +182,7 @@ func (m *Member) Close() {
 	m.update(func() { m.placement = nil })
 }
 
-// Reassign requests another assignment, because there are new tasks.
+// Reassign requests another assignment, for example because there are new tasks.
 func (m *Member) Reassign() {
 	m.update(func() { m.asked++ })
 	m.Group.Rejoin()

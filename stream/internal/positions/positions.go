@@ -41,7 +41,7 @@ type Config struct {
 	Startup  *startup.Result
 	// CheckOffsets is [startup.History.CheckOffsets], and TombstoneRetention is [topics.Creator.TombstoneRetention].
 	CheckOffsets       func(context.Context) error
-	TombstoneRetention func(topic string) int64
+	TombstoneRetention func(ctx context.Context, topic string) (int64, error)
 	// Follower is nil unless the app is a rebuild.
 	Follower *rebuild.Follower
 	// These fields are copied from stream.Config.
@@ -181,11 +181,13 @@ func (f *Finder) committedPositions(ctx context.Context, id plan.TaskID, partiti
 
 // Bounds returns the range of a changelog partition that a restore can read.
 func (f *Finder) Bounds(ctx context.Context, p client.Partition) (b changelog.Bounds, err error) {
-	b.TombstoneRetention = f.cfg.TombstoneRetention(p.Topic)
 	done := f.admit(ctx)
 	b.Start, err = f.cfg.Client.ListOffset(ctx, p, client.EarliestOffset)
 	if err == nil {
 		b.End, err = f.cfg.Client.ListOffset(ctx, p, client.LatestOffset)
+	}
+	if err == nil {
+		b.TombstoneRetention, err = f.cfg.TombstoneRetention(ctx, p.Topic)
 	}
 	done()
 	if err != nil {

@@ -53,6 +53,8 @@ type Meter struct {
 	announced  *announcements
 	ending     atomic.Int32 // number of EndInput calls whose resume hasn't been called yet
 	drainBegun atomic.Bool  // set by BeginDrain
+	// drainsEnded counts the calls of EndDrain, and drainsForgotten those for which Run has discarded its measurements.
+	drainsEnded, drainsForgotten atomic.Int64
 }
 
 // New returns a Meter. It does not ask the cluster yet.
@@ -71,6 +73,9 @@ func (m *Meter) TopicsChanged() { m.signs.give(&m.signs.committed) }
 
 // Progress returns the last measured progress of a sub-topology.
 func (m *Meter) Progress(sub int) plan.Progress {
+	if m.drainsForgotten.Load() != m.drainsEnded.Load() {
+		return plan.Progress{}
+	}
 	if p, measured := m.progress[sub].Load().(*plan.Progress); measured {
 		return *p
 	}
@@ -99,9 +104,17 @@ func (m *Meter) EndInput() (resume func()) {
 	return func() { m.ending.Add(-1) }
 }
 
-// BeginDrain makes [Meter.Run] continue as if Config.Drain were set. All tasks must already be draining.
+// BeginDrain makes [Meter.Run] continue as if Config.Drain were set. This process's tasks must already be draining.
 func (m *Meter) BeginDrain() {
 	m.drainBegun.Store(true)
+	m.Hurry()
+}
+
+// EndDrain undoes [Meter.BeginDrain]. A drain's measurements ignore the postponed input, so [Meter.Progress] won't return
+// any of them again.
+func (m *Meter) EndDrain() {
+	m.drainBegun.Store(false)
+	m.drainsEnded.Add(1)
 	m.Hurry()
 }
 

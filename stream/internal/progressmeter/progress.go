@@ -118,11 +118,7 @@ func (m *Meter) Run(ctx context.Context, limits progress.Limits, changed func())
 		lag:      lagMeter{topics: m.cfg.Topics, monitor: m.cfg.Monitor},
 		trackers: map[int]*progress.Tracker{}, pace: progress.NewPace(m.cfg.Topics.Plan(), m.cfg.App, limits),
 	}
-	for _, sub := range m.cfg.Topics.Plan().SubTopologies {
-		if sub.NeedsProgress() {
-			t.trackers[sub.ID] = progress.NewTracker(m.cfg.Topics.Plan(), m.cfg.App, sub.ID, limits)
-		}
-	}
+	t.startTrackers(limits)
 	t.series = plantopic.NewSeries(m.cfg.Client, m.cfg.App, m.cfg.Now, t.logFallback)
 	defer t.series.Close()
 	defer func() { t.reports.close() }()
@@ -135,7 +131,22 @@ func (m *Meter) Run(ctx context.Context, limits progress.Limits, changed func())
 		case r := <-t.reports.arrived():
 			t.receive(r)
 		}
+		if ended := m.drainsEnded.Load(); ended != m.drainsForgotten.Load() {
+			t.forget()
+			t.startTrackers(limits)
+			m.drainsForgotten.Store(ended)
+		}
 		sleep.Reset(min(t.step(ctx), roleInterval))
+	}
+}
+
+// startTrackers discards any progress that has been measured.
+func (t *loop) startTrackers(limits progress.Limits) {
+	for _, sub := range t.cfg.Topics.Plan().SubTopologies {
+		if sub.NeedsProgress() {
+			t.trackers[sub.ID] = progress.NewTracker(t.cfg.Topics.Plan(), t.cfg.App, sub.ID, limits)
+			t.progress[sub.ID].Store(&plan.Progress{})
+		}
 	}
 }
 
@@ -190,7 +201,8 @@ func (t *loop) step(ctx context.Context) time.Duration {
 	}
 	if r := t.measure(ctx, next.Probe); r != nil {
 		t.take(r)
-		if leads {
+		mayBeOfDrain := t.isDraining() || t.drainsEnded.Load() != t.drainsForgotten.Load()
+		if leads && !mayBeOfDrain {
 			t.reports.send(r)
 		}
 	}

@@ -35,8 +35,13 @@ func (q *Service) arrive(ctx context.Context, req *Request) error {
 	}
 	all, known := req.arrived[q]
 	if !known {
+		ctx, cancel := q.UntilSuperseded(ctx)
+		defer cancel()
 		for _, at := range req.Positions {
 			ends, err := q.cfg.Included.Arrive(ctx, at, q.sources(req.Task.SubTopology))
+			if q.IsSuperseded() {
+				return errOtherVersion
+			}
 			if err != nil {
 				return explainWait(at, err)
 			}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/progress"
@@ -58,23 +57,4 @@ func (q *Service) askRebuild(ctx context.Context, rebuild *Service, req Request)
 		}
 	}
 	return rebuild.attempt(ctx, req)
-}
-
-// askAnyMember sends a request to one of the app's processes, which redirects it to the owner. This process can't look up
-// the owner itself, because another version numbers its tasks differently.
-func (q *Service) askAnyMember(ctx context.Context, req Request) (Page, error) {
-	address := q.contact.Load()
-	if address == nil {
-		members := q.currentMembers(ctx)
-		if len(members) == 0 {
-			return Page{}, errors.New("the app is rebalancing, or has no other process")
-		}
-		address = new(hostPort(members[rand.IntN(len(members))].Address))
-		q.contact.Store(address)
-	}
-	page, err := q.follow(ctx, *address, req)
-	if err != nil {
-		q.contact.Store(nil)
-	}
-	return page, err
 }

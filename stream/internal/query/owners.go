@@ -64,7 +64,7 @@ func (q *Service) askOwner(ctx context.Context, address string, req Request) (Pa
 			owner = p
 		}
 	}
-	if self.ID == "" || owner.ID == "" {
+	if self.Role != status.Serving || owner.ID == "" {
 		return page, err
 	}
 	current := hostPort(owner.Address)

@@ -35,6 +35,9 @@ type Request struct {
 	// Identity is the store identity that the caller expects (see identify). If it is "", any store with the name is
 	// accepted.
 	Identity string `json:",omitempty"`
+	// Program is the only program that may answer, unless it is "". A handover can happen at any time, and the next program
+	// may have another format for the rows, or other topics than those in After.
+	Program string `json:",omitempty"`
 	// From and To limit the keys: From <= key < To. If they are nil, there is no limit.
 	From, To []byte
 	Reverse  bool
@@ -47,7 +50,7 @@ type Request struct {
 	// MaxStaleness is 0 if any age is accepted.
 	MaxStaleness time.Duration
 	// Positions are the input positions from [Request.Include]. The asking process normally converts them to After. A
-	// process that hasn't joined the app leaves that to the owner, whose version may have other repartition topics.
+	// process of another version leaves that to the owner, whose version may have other repartition topics.
 	Positions []progress.Position `json:",omitempty"`
 	// arrived caches the converted Positions across all pages and attempts of a query. Otherwise each attempt would wait
 	// for later offsets, and a lagging task would never reach them. An app and its rebuild have separate entries.
@@ -330,7 +333,7 @@ func (q *Service) attempt(ctx context.Context, req Request) (Page, error) {
 	switch {
 	case ctx.Err() != nil:
 		return Page{}, ctx.Err()
-	case q.closed.Load():
+	case q.isClosed():
 		return Page{}, ErrNotRunning
 	case !exists:
 		return Page{}, fmt.Errorf("%w: %q", ErrNoStore, req.Store)
@@ -343,6 +346,10 @@ func (q *Service) attempt(ctx context.Context, req Request) (Page, error) {
 	if !q.cfg.Startup.IsSettled() {
 		return q.beforeJoining(ctx, req)
 	}
+	if q.IsSuperseded() {
+		return q.askSuccessor(ctx, req)
+	}
+	req.Program = q.cfg.Program
 	if err := q.arrive(ctx, &req); err != nil {
 		return Page{}, err
 	}

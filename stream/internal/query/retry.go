@@ -13,6 +13,7 @@ import (
 var (
 	ErrNotRunning = errors.New("stream: the app is not running")
 	ErrNoStore    = errors.New("stream: the app has no such store")
+	ErrSuperseded = errors.New("stream: another version has taken over the app")
 )
 
 // temporaryError is a condition that [Retry] waits out. Every other error is permanent.
@@ -30,6 +31,7 @@ const (
 	errMoving       temporaryError = "stream: the task is waiting for a new owner"
 	errUnreachable  temporaryError = "stream: the owner of the task did not answer"
 	errOtherVersion temporaryError = "stream: the process runs another version of the app"
+	errNoEntrance   temporaryError = "a process of the other version accepts no requests"
 	errNotJoined    temporaryError = "stream: this process has not joined the app yet, and no other process can answer for it"
 )
 

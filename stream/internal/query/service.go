@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/startup"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/included"
@@ -80,6 +81,11 @@ type Config struct {
 	// Process returns the id of this process, and Health its complete health.
 	Process func() string
 	Health  func() monitor.Health
+	// Lifecycle has the app's record, and Program is this program's ID in it.
+	Lifecycle transition.Log
+	Program   string
+	// Entrance returns an error while the process can't take forwarded requests. It is nil if the process never can.
+	Entrance func() (Entrance, error)
 	// CopyOf is [rescue.Guard.CopyOf].
 	CopyOf func(ctx context.Context, topic string) rescue.Copy
 }
@@ -95,10 +101,9 @@ type Service struct {
 	http    http.Server
 	served  sync.WaitGroup
 	members *coalesce.Requests[[]status.Process]
-	// contact is the address of the process that answers queries for this one until it joins the group. askAnyMember
-	// picks another after a failure. It is nil if none is chosen.
-	contact atomic.Pointer[string]
-	closed  atomic.Bool
+	// successor is nil until a query needs it.
+	successor atomic.Pointer[successor]
+	closed    chan struct{}
 	// isPrivate is set if there is a port, and its callers need credentials or must be on this machine.
 	isPrivate bool
 	// listeners is nil unless the port sends replies to the clients of entities.
@@ -106,6 +111,10 @@ type Service struct {
 
 	mu     sync.RWMutex           // never held while calling another component
 	owners map[plan.TaskID]string // query addresses of all tasks of the app
+	tenure tenure
+	// contacts is the last description of the group, see anyContact.
+	contacts           []status.Process
+	contactsAreCurrent bool
 }
 
 // storeInfo holds a store's sub-topology, and the string that identifies its contents across deploys.
@@ -130,6 +139,8 @@ func identify(m *deploy.Manifest, name string) string {
 func Start(cfg Config) (q *Service, err error) {
 	manifest := cfg.Topics.Manifest()
 	q = &Service{cfg: cfg, stores: map[string]storeInfo{}, flow: manifest.Flow(), owners: map[plan.TaskID]string{}}
+	q.closed = make(chan struct{})
+	q.tenure.outdated = make(chan struct{})
 	q.members = coalesce.New(lookupGap, q.describeMembers)
 	for i := range cfg.Plan.SubTopologies {
 		q.counts = append(q.counts, cfg.Topics.TaskCount(i))
@@ -165,6 +176,7 @@ func (q *Service) serve(listener net.Listener) {
 	mux.HandleFunc("GET "+status.ResultsPath, q.results)
 	mux.HandleFunc("GET "+status.EntityPath, q.entity)
 	mux.HandleFunc("GET "+rescue.CopyPath, q.serveCopy)
+	mux.HandleFunc("GET "+entrancePath, q.entrance)
 	serveProfiles(mux)
 	q.http = http.Server{
 		Handler: q.guard(mux), ErrorLog: log.New(serverLog{q}, "", 0), MaxHeaderBytes: 16 << 10,
@@ -205,7 +217,7 @@ func (q *Service) Partitions(sub int) int32 { return q.counts[sub] }
 
 // Close closes the query port and the connections to other processes.
 func (q *Service) Close() {
-	q.closed.Store(true)
+	close(q.closed)
 	ctx, cancel := context.WithTimeout(context.Background(), stopQueries)
 	defer cancel()
 	if err := q.http.Shutdown(ctx); err != nil {
@@ -214,6 +226,15 @@ func (q *Service) Close() {
 	q.served.Wait()
 	q.members.Close()
 	q.client.Close()
+}
+
+func (q *Service) isClosed() bool {
+	select {
+	case <-q.closed:
+		return true
+	default:
+		return false
+	}
 }
 
 // rows answers a Request with a page or with a redirect to the owner of the task.
@@ -241,6 +262,8 @@ func (q *Service) forPeer(ctx context.Context, req Request) (Page, error) {
 	switch {
 	case req.App != q.cfg.App: // the owner may have died, and its address was reused
 		return Page{}, fmt.Errorf("%w: the address belongs to app %q, not to app %q", errUnreachable, q.cfg.App, req.App)
+	case req.Program != "" && req.Program != q.cfg.Program:
+		return Page{}, errOtherVersion
 	case !exists, req.Identity != "" && req.Identity != store.identity:
 		return Page{}, fmt.Errorf("%w: store %q will be available after the cutover", errOtherVersion, req.Store)
 	}

@@ -19,7 +19,7 @@ func (q *Service) Rows(ctx context.Context, req Request, partitions []int32) ite
 	if !added {
 		return rows
 	}
-	// The store was added by a deploy, so its earliest windows missed some records. Hide those windows. See deploy.Start.
+	// The store was added by a deploy, so its earliest windows missed some records. Hide those windows. See deploy.Entry.
 	operators := q.cfg.Plan.SubTopologies[req.Task.SubTopology].Operators
 	windows := operators[slices.IndexFunc(operators, func(o plan.Operator) bool { return o.Store == req.Store })].Windows
 	return func(yield func(Row, error) bool) {

@@ -47,6 +47,9 @@ func taskStatus(h *monitor.Health) []status.Task {
 	tasks := []status.Task{}
 	for _, t := range h.Tasks {
 		task := status.Task{ID: t.Task, State: status.TaskRunning, Lag: t.Lag}
+		if t.Correcting != "" {
+			task.State = status.TaskCorrecting
+		}
 		if !t.Running {
 			task.State = status.TaskRestoring
 		}

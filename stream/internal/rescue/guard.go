@@ -62,6 +62,11 @@ func NewGuard(cfg Config) *Guard {
 	return &Guard{cfg: cfg, started: time.Now(), gaps: map[string]*catalog.Loss{}, lossy: map[string]error{}}
 }
 
+// Recheck repeats the checks of a process's start.
+func (g *Guard) Recheck(ctx context.Context) error {
+	return cmp.Or(g.cfg.checkCluster(ctx), CheckReader(ctx, g.cfg.Program))
+}
+
 // Settle calls Config.Settle unless a topic is lost. It then pins the events topics' IDs, and records them in the
 // catalogs. A process that has settled before ignores the loss here, because an error would remove it from its group.
 func (g *Guard) Settle(ctx context.Context, hasTasks, wasAway bool) error {
@@ -70,7 +75,7 @@ func (g *Guard) Settle(ctx context.Context, hasTasks, wasAway bool) error {
 	mayCreateTopics := wasAway || (hasTasks && !g.isRecorded)
 	if !g.isPinned.Load() {
 		// Check again, because the process may have waited long for its group.
-		if err := cmp.Or(g.cfg.checkCluster(ctx), CheckReader(ctx, g.cfg.Program)); err != nil {
+		if err := g.Recheck(ctx); err != nil {
 			return err
 		}
 	} else if mayCreateTopics && g.check(ctx) {

@@ -15,7 +15,7 @@ import (
 
 // Whoever deletes `people*` deletes the vault's catalog along with the vault. So an app also keeps the ID of each
 // vault's topic in its state directory and in its plan topic. Either mark may be absent: a new pod has an empty
-// directory, and a reset deletes the plan.
+// directory, and a reset clears the plan topic's notes.
 
 func markKey(app, vault string) string { return app + "/vault/" + vault }
 

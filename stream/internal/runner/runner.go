@@ -223,14 +223,17 @@ func (r *Runner) Rest() (wait func()) {
 	})
 }
 
-// BeginDrain asks the worker to start draining. See [worker.Worker.BeginDrain].
+// BeginDrain asks the worker to commit and to start draining. See [worker.Worker.BeginDrain].
 func (r *Runner) BeginDrain() (wait func()) {
 	return r.do(func() {
-		if err := r.worker.BeginDrain(r.context()); err != nil {
+		if err := errors.Join(r.worker.Commit(r.context()), r.worker.BeginDrain(r.context())); err != nil {
 			r.cfg.Monitor.Fail(err)
 		}
 	})
 }
+
+// EndDrain is [worker.Worker.EndDrain].
+func (r *Runner) EndDrain() { r.post(r.worker.EndDrain) }
 
 // Revoke commits and closes tasks.
 func (r *Runner) Revoke(ids []plan.TaskID) (wait func()) {

@@ -41,6 +41,7 @@ const (
 type Config struct {
 	// Worker opens the stores, in the same way as for a task.
 	Worker *worker.Config
+	Client *client.Client
 	// Fetcher is shared by all standbys. The Set closes it.
 	Fetcher *client.Fetcher
 	Damages intake.Judge
@@ -77,14 +78,16 @@ type standby struct {
 	warmUp atomic.Bool   // the task will move to this process when the standby has caught up
 
 	// Only the goroutine uses these until it ends.
-	stores  []*followed // the stores with a changelog, in the order of the plan
-	whole   bool        // all stores are open and valid
-	asked   time.Time
-	attempt int
+	stores   []*followed // see [needs]
+	whole    bool        // all stores are open and valid
+	reviewAt time.Time   // when to check again which stores the task needs; zero if that can't change
+	asked    time.Time
+	attempt  int
 
 	mu     sync.Mutex
 	health report.StandbyHealth
-	held   uint64 // sum of the offsets that the stores have reached
+	held   uint64 // sum of the offsets that the plan's stores have reached
+	warm   bool   // see [Set.AreWarm]
 }
 
 // followed is one of a standby's stores, with its changelog position.
@@ -95,6 +98,8 @@ type followed struct {
 	// next is the offset after the applied records, and target the end of the changelog when the store was opened.
 	next, target int64
 	keptAt       time.Time // last checkpoint; zero until the store has caught up for the first time
+	// isScanned is set if the task will scan the store for a backfill.
+	isScanned bool
 }
 
 // end returns the end of the changelog, as far as it is known.
@@ -165,8 +170,8 @@ func (s *Set) newStandby(id plan.TaskID) *standby {
 	return b
 }
 
-// Claim hands over a promoted standby's stores to its task. It returns all of the task's stores that have a
-// changelog, in plan order, or nil if there was no standby.
+// Claim hands over a promoted standby's stores to its task. It returns nil if there was no standby. The task may
+// need other stores as well, or no longer need some of these.
 func (s *Set) Claim(id plan.TaskID) []*changelog.Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -232,6 +237,7 @@ func (b *standby) run(ctx context.Context) {
 		b.set.closeStores(b.takeStores())
 		b.mu.Lock()
 		b.held = 0
+		b.warm = false
 		b.health.Following = false
 		b.mu.Unlock()
 		if err == nil {
@@ -259,6 +265,7 @@ func (b *standby) followOnce(ctx context.Context) error {
 	if err := b.keepDue(b.set.cfg.Worker.Now()); err != nil {
 		return err
 	}
+	b.tell()
 	for !b.set.cfg.IsHalted() {
 		select {
 		case <-ctx.Done():
@@ -269,29 +276,16 @@ func (b *standby) followOnce(ctx context.Context) error {
 			}
 		case <-ticker.C:
 		}
+		if !b.reviewAt.IsZero() && time.Now().After(b.reviewAt) {
+			if err := b.open(ctx); err != nil {
+				return err
+			}
+		}
 		if err := b.keepDue(b.set.cfg.Worker.Now()); err != nil {
 			return err
 		}
 		b.tell()
 	}
-	return nil
-}
-
-// open opens the stores that have a changelog.
-func (b *standby) open(ctx context.Context) error {
-	cfg := b.set.cfg.Worker
-	for _, spec := range cfg.Plan.Of(b.id).Logged() {
-		store, err := cfg.OpenStore(ctx, b.id, spec)
-		if err != nil {
-			return fmt.Errorf("store %q: %w", spec.Name, err)
-		}
-		next, end, reason := store.RestoreFrom()
-		feed := b.intake.Add(cfg.Changelog(b.id, spec), store.LogID().Topic, next, client.ResetFail)
-		b.stores = append(b.stores, &followed{name: spec.Name, store: store, feed: feed, next: next, target: end})
-		b.log.Debug().Str("store", spec.Name).Int64("offsets", end-next).Str("reason", string(reason)).Msg("a standby follows the changelog of a store")
-	}
-	b.whole = true
-	b.tell()
 	return nil
 }
 
@@ -342,6 +336,9 @@ func (b *standby) keepDue(now time.Time) error {
 			b.whole = false
 			return fmt.Errorf("store %q: %w", f.name, err)
 		}
+		if f.isScanned {
+			f.store.PrepareScans()
+		}
 		f.keptAt = now
 		b.attempt = 0
 	}
@@ -359,18 +356,35 @@ func (b *standby) tell() {
 		h.Lag += lag
 		h.Stores = append(h.Stores, report.StandbyStore{Store: f.name, Offset: f.next, End: f.next + lag})
 		cfg.Monitor.Metrics.StandbyLag.WithLabelValues(h.Task, f.name).Set(float64(lag))
-		held += uint64(f.next)
+		if slices.Contains(cfg.Worker.Plan.Of(b.id).Stores, f.store.Spec()) { // the leader doesn't count previous stores either
+			held += uint64(f.next)
+		}
 		warm = warm && !f.keptAt.IsZero()
 	}
+	warm = warm && h.Lag <= cfg.AcceptableLag
 	b.mu.Lock()
+	b.warm = warm
 	b.health = h
 	b.held = held
 	b.mu.Unlock()
-	if warm && h.WarmUp && h.Lag <= cfg.AcceptableLag && time.Since(b.asked) >= askAgain {
+	if warm && h.WarmUp && time.Since(b.asked) >= askAgain {
 		b.asked = time.Now()
 		b.log.Info().Int64("lag", h.Lag).Msg("a standby has caught up; requesting its task")
 		cfg.Rejoin()
 	}
+}
+
+// AreWarm reports whether all standbys have restored their stores, and are each at most AcceptableLag offsets behind.
+// It returns true if there are no standbys.
+func (s *Set) AreWarm() bool {
+	s.mu.Lock()
+	copies := slices.Collect(maps.Values(s.copies))
+	s.mu.Unlock()
+	return !slices.ContainsFunc(copies, func(b *standby) bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		return !b.warm
+	})
 }
 
 // Following returns the standbys' health, sorted by task, and each standby's changelog offsets, summed over its

@@ -61,6 +61,8 @@ type Tuning struct {
 	WarmUps int
 	// Patience is how long work may stall before it is reported as a problem.
 	Patience time.Duration
+	// OwnerTimeout is how long a maintenance command may be silent before the process finishes its operation.
+	OwnerTimeout time.Duration
 	// QueryListener replaces the query port's socket, unless it is nil.
 	QueryListener net.Listener
 }

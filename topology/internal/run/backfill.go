@@ -2,6 +2,7 @@ package run
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -9,7 +10,8 @@ import (
 
 // This file supports operators that a deploy adds to an app that has already processed records. See package deploy.
 
-// RowSource is a table that can re-emit its rows for a backfill.
+// RowSource is a table that can re-emit its rows for a backfill. The table may process records between two calls. It
+// must not flush during a call, because the updates would reach only the backfill's receivers.
 type RowSource interface {
 	// EmitRows emits rows in order, starting at the encoded key from. It calls stop before each row, and returns early if
 	// stop returns true.
@@ -36,7 +38,11 @@ const longestCursor = 200
 func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int, next []byte, err error) {
 	var table RowSource
 	i.backfill = make([]route, len(i.nodes.byID))
-	defer func() { i.backfill = nil }()
+	i.Correcting = !i.Time.deployment.Blocks(*b)
+	defer func() {
+		i.backfill = nil
+		i.Correcting = false
+	}()
 	for _, n := range i.nodes.ordered {
 		if isNew, gets := b.Receivers[n.Name]; isNew {
 			i.backfill[n.ID] = takesRows
@@ -50,6 +56,7 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 	if table == nil {
 		return 0, nil, fmt.Errorf("store %q cannot pass its rows to new operators, which is a bug in Leat: please report it", b.Store)
 	}
+	precedesInput := b.Corrects == "" && !i.Correcting
 	var last []byte
 	i.record = nil
 	stop := func(key []byte) bool {
@@ -61,7 +68,7 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 		}
 		i.Stamp = i.Time.Unordered() // a correction must sort after the updates that it replaces
 		i.steps = 0
-		if b.Corrects == "" { // a new operator gets its rows before all records
+		if precedesInput { // a new operator gets its rows before all records
 			i.Stamp.Time = plan.NoTime
 			i.Stamp.Rank = 0
 		}
@@ -75,6 +82,19 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 		err = table.EmitRows(from, stop)
 	}
 	return rows, next, err
+}
+
+// HasBackfill reports whether the task has yet to finish a backfill from a node's store.
+func (i *Instance) HasBackfill(n *graph.Node) bool {
+	deployed, ok := i.Ctx.(plan.DeployedContext)
+	return ok && n.Store != nil && deployed.HasBackfill(n.Store.Name)
+}
+
+// mayGetCorrections reports whether a node receives corrections between its ordinary updates, or may have done so in
+// the task's last run.
+func (i *Instance) mayGetCorrections(n *graph.Node) bool {
+	d := i.Time.deployment
+	return d != nil && slices.ContainsFunc(d.Backfills, func(b plan.Backfill) bool { return b.Receivers[n.Name] && !d.Blocks(b) })
 }
 
 // shortestAfter returns the shortest prefix of key that sorts after earlier.

@@ -32,6 +32,8 @@ type current struct {
 	provisional bool
 	// backfill is set while a table sends its rows to new operators. It holds each node's route, by node ID.
 	backfill []route
+	// Correcting is set if that backfill runs alongside the input.
+	Correcting bool
 }
 
 // NextStep returns the number that would be appended to the current turn's path if a record were written or queued
@@ -69,6 +71,10 @@ type Redrive struct {
 	elements map[int]int
 	// redrives is the number of times the record has been redriven, including this time.
 	redrives int
+	// failedBefore is the record's [plan.Stamp.FailedBefore]. failedAt lists the nodes at which it has become a dead
+	// letter again.
+	failedBefore int32
+	failedAt     []int
 	// deadLetter is the record as read from the redrive topic.
 	deadLetter *plan.Record
 }

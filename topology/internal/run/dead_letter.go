@@ -59,6 +59,9 @@ func (f *failure) deadLetter() *plan.Record {
 		l.add(plan.HeaderOverwrites, overwrites)
 	}
 	f.addExpiry(l)
+	if generation := f.firstGeneration(); generation > 0 {
+		l.addNumber(plan.HeaderGeneration, generation)
+	}
 	l.addNumber(plan.HeaderTimestamp, l.record.Timestamp)
 	l.record.Headers = append(slices.Clip(l.record.Headers), l.added...)
 	l.record.Timestamp = i.Ctx.WallTime()

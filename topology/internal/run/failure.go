@@ -81,6 +81,9 @@ func (f *failure) putAside(sink int) error {
 	} else if rejected != nil {
 		return rejected
 	}
+	if r := f.I.Redrive; r != nil {
+		r.failedAt = append(r.failedAt, f.node)
+	}
 	f.I.Drop(f.Operator, plan.DropDeadLetter, f.err)
 	return nil
 }

@@ -141,8 +141,11 @@ func (i *Instance) skipRule(id int) func() bool {
 			return true
 		}
 	}
-	if i.hasHeadStart(i.Graph.Nodes[id]) {
-		return func() bool { return i.Stamp.InHeadStart }
+	if generation := i.rebuiltIn(i.Graph.Nodes[id]); generation != 0 {
+		return func() bool { return i.isIncluded(generation) || i.skipsRedriven(id) }
+	}
+	if i.recomputed(id).Generation > 0 {
+		return func() bool { return i.skipsRedriven(id) }
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -67,6 +68,9 @@ func (r redriver) process(source int, deadLetters []plan.Record) (int, error) {
 			err = r.giveBack(&deadLetters[j], err)
 		default:
 			processed, err = process()
+			if err == nil && processed > 0 {
+				err = r.keepIfInDoubt()
+			}
 		}
 		if err != nil || processed == 0 {
 			return j, err
@@ -89,10 +93,11 @@ func (r redriver) open(source int, deadLetter *plan.Record) (process func() (int
 	}
 	timestamp, wrongTime := strconv.ParseInt(string(about[plan.HeaderTimestamp]), 10, 64)
 	redrives, wrongCount := strconv.Atoi(string(about[plan.HeaderRedrives]))
-	if err := errors.Join(wrongTime, wrongCount); err != nil {
+	generation, wrongGeneration := strconv.ParseUint(cmp.Or(string(about[plan.HeaderGeneration]), "0"), 10, 30)
+	if err := errors.Join(wrongTime, wrongCount, wrongGeneration); err != nil {
 		return nil, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
 	}
-	r.Redrive = &Redrive{operator: id, redrives: redrives + 1, deadLetter: deadLetter}
+	r.Redrive = &Redrive{operator: id, redrives: redrives + 1, failedBefore: int32(generation) + 1, deadLetter: deadLetter}
 	record := *deadLetter
 	record.Headers = own
 	record.Timestamp = timestamp
@@ -151,6 +156,11 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 		r.nodes.byID[input.node].streak.entered++
 		r.record = nil
 		r.Stamp = r.Ctx.Advance(record, plan.NoTime)
+		r.Stamp.FailedBefore = redrive.failedBefore
+		defer func() { r.Stamp.FailedBefore = 0 }()
+		if r.skipsRedriven(input.node) {
+			return 1, nil
+		}
 		return 1, inOperator(input.node, send)
 	}, err
 }
@@ -173,12 +183,22 @@ func (r redriver) giveBack(deadLetter *plan.Record, reason error) error {
 		}
 		returned.Headers = append(returned.Headers, h)
 	}
-	topics := slices.Sorted(maps.Keys(r.deadLetters))
-	if err := r.Ctx.Emit(r.deadLetters[topics[0]], &returned); err != nil {
+	if err := r.Ctx.Emit(r.letterSink(operator), &returned); err != nil {
 		return err
 	}
 	r.Ctx.Dropped(operator, plan.DropDeadLetter, reason)
 	return nil
+}
+
+// letterSink returns the sink for an operator's dead-letter topic. If the task doesn't write that topic, or the operator
+// is gone, it returns another dead-letter sink.
+func (r redriver) letterSink(operator string) int {
+	for _, n := range r.Graph.Nodes {
+		if sink, writes := r.deadLetters[n.DeadLetter]; writes && n.Name == operator {
+			return sink
+		}
+	}
+	return r.deadLetters[slices.Min(slices.Collect(maps.Keys(r.deadLetters)))]
 }
 
 // pathTo returns the set of nodes between from and operator, inclusive. It returns nil if there is no such path, or

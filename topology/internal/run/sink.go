@@ -85,7 +85,8 @@ func newStamper(i *Instance, n *graph.Node) *stamper {
 		return nil
 	}
 	s := &stamper{i: i, node: n, latest: plan.Turn{Time: plan.NoTime}, handover: h}
-	if reached := i.Ctx.StreamTime(); n.AsArrived && reached != plan.NoTime { // sort after everything written before the restart
+	hasUnorderedTurns := n.AsArrived || i.mayGetCorrections(n)
+	if reached := i.Ctx.StreamTime(); hasUnorderedTurns && reached != plan.NoTime { // sort after everything written before the restart
 		s.latest = i.Time.lastTurnAt(reached)
 	}
 	return s

@@ -253,6 +253,9 @@ func processRecord(index int, offset int64, s *source) (done bool, err error) {
 			}
 		}
 		i.Stamp = i.Ctx.Advance(i.record, s.advanceTo)
+		if i.Redrive != nil {
+			i.Stamp.FailedBefore = i.Redrive.failedBefore
+		}
 		i.steps = 0
 		if s.combined > 0 {
 			err = s.merge()
@@ -263,7 +266,8 @@ func processRecord(index int, offset int64, s *source) (done bool, err error) {
 		} else {
 			err = s.send()
 		}
-		i.Stamp.InHeadStart = false // whatever the stores emit later doesn't come from this record
+		i.Stamp.RebuiltIn = 0 // whatever the stores emit later doesn't come from this record
+		i.Stamp.FailedBefore = 0
 	}
 	runtime.KeepAlive(index)
 	runtime.KeepAlive(offset)
@@ -277,14 +281,43 @@ var errNoMerger = errors.New("no aggregation of this program can merge it: proce
 // merge passes the current record, a partial aggregate, to its aggregation.
 func (s *source) merge() error {
 	i := s.I
-	n := s.I.Graph.Nodes[s.node]
-	if n.Aggregation == graph.None {
+	id := s.aggregationOfPartial()
+	if id == graph.None {
 		return s.undecodable(fmt.Errorf("the record is an aggregate of %d records, but %w", s.combined, errNoMerger))
 	}
-	i.Partial = Partial{i.Graph.Nodes[n.Aggregation].Name, s.combined, i.record.Value}
+	if i.skipsRedriven(id) {
+		return nil
+	}
+	if i.Stamp.RebuiltIn != 0 && i.isIncluded(i.rebuiltIn(i.Graph.Nodes[id])) {
+		return nil
+	}
+	i.Partial = Partial{i.Graph.Nodes[id].Name, s.combined, i.record.Value}
 	defer func() { i.Partial = Partial{} }()
-	aggregation := i.nodes.byID[n.Aggregation].sink(0)
+	aggregation := i.nodes.byID[id].sink(0)
 	aggregation.Records.mustDescribe(s.next.records.prototype)
 	s.next.sent += uint64(s.combined)
-	return toOperator(n.Aggregation, aggregation.Process, s.record)
+	return toOperator(id, aggregation.Process, s.record)
+}
+
+// aggregationOfPartial returns the node to which the current partial aggregate belongs, or graph.None. A previous program
+// may have written it for another aggregation than the one that this program would combine.
+func (s *source) aggregationOfPartial() int {
+	i := s.I
+	if wasInFlight := i.Stamp.RebuiltIn != 0 && i.Redrive == nil; wasInFlight {
+		for _, records := range i.Time.deployment.InFlight[i.Ctx.TopicName(s.index)] {
+			if records.PartialsOf != "" && records.Includes(i.Ctx.Task().Partition, i.record.Offset) {
+				return s.readerWithStore(records.PartialsOf)
+			}
+		}
+	}
+	return i.Graph.Nodes[s.node].Aggregation
+}
+
+func (s *source) readerWithStore(name string) int {
+	for _, id := range s.I.Graph.Readers(s.node) {
+		if store := s.I.Graph.Nodes[id].Store; store != nil && store.Name == name {
+			return id
+		}
+	}
+	return graph.None
 }

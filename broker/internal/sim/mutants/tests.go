@@ -37,6 +37,7 @@ var tested = []struct {
 	{mutant.CoordinatorAppendsAfterFailure, "broker/internal/coordinator", "TestNothingIsAppendedAfterAFailure", nil},
 	{mutant.AbortedWritesKept, "internal/state/changelog", "TestCrashAtEachStepRestoresWhatWasCommitted", []string{"-rapid.nofailfile"}},
 	{mutant.StoreCheckpointAhead, "internal/state/changelog", "TestStoreEqualsItsChangelog", nil},
+	{mutant.UnfencedCommit, "internal/lifecycle/transition", "TestFaultAtEveryStep", nil},
 }
 
 // runTests runs each of the tests with its mutant. It returns 1 if one of them passes.

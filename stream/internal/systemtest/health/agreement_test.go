@@ -189,6 +189,7 @@ func TestToolsShowAForgottenPauseAndAStuckDeploy(t *testing.T) {
 		r.sleep(32 * minute)
 		want := view{"failing", apphealth.Failing, []shownProblem{
 			{status.Critical, status.StuckProcess, ""}, {status.Critical, status.StuckInput, "in"}, {status.Hint, status.PausedTasks, ""},
+			{status.Hint, status.OtherVersion, ""},
 		}}
 		if !r.toolsShow(queryToken, want) {
 			r.Errorf("the processes report %q", r.problems())

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -107,9 +108,9 @@ func TestOnlyOneAtATime(t *testing.T) {
 	failpoints := 0
 	err := r.rescaleWith(func() error {
 		failpoints++
-		if failpoints == 8 {
+		if failpoints == 4 {
 			_, err := r.tryRescale(2 * after)
-			r.wantError(err, "a rescale to 6 partitions is not complete")
+			r.wantError(err, "--rescale 6 again")
 			r.rescale(after)
 			r.write(round("events", "b", 2, before)...)
 			_, stop := r.start()
@@ -118,7 +119,7 @@ func TestOnlyOneAtATime(t *testing.T) {
 		}
 		return nil
 	})
-	if !errors.Is(err, client.ErrTimedOut) {
+	if !errors.Is(err, transition.ErrConflict) {
 		t.Errorf("the suspended rescale has ended with %v", err)
 	}
 	r.write(round("events", "c", 3, before)...)

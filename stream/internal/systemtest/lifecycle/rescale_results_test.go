@@ -45,7 +45,7 @@ func eachOperator(t *testing.T, nth uint64, thorough []string, test func(r *resc
 			test(r, seed, name, func() {
 				if everywhere {
 					r.interruptEverywhere()
-				} else if r.interrupt(5 + int(seed)%20) {
+				} else if r.interrupt(2 + int(seed)%12) {
 					r.rescale(after)
 				}
 			})
@@ -378,7 +378,7 @@ func TestOldCopiesAreDeleted(t *testing.T) {
 	r.write(round("rows", strings.Repeat("x", 200), 1, before)...)
 	r.runInput(0)
 	r.grow(after, "events", "rows")
-	const inTheCopy = 10
+	const inTheCopy = 5
 	r.interrupt(inTheCopy)
 	producer, err := r.client.NewProducer(t.Context(), client.ProducerConfig{})
 	r.must(err)

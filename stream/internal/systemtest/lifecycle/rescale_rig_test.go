@@ -2,7 +2,6 @@ package lifecycle_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -262,8 +261,8 @@ func (r *rescaleRig) rescale(partitions int32) *admin.RescaleReport {
 func (r *rescaleRig) rescaleWith(failpoint func() error) error {
 	_, err := rescale.Run(r.Context(), rescale.Config{
 		App: r.config.AppID, Plan: plan.Open(r.plan), Client: r.client, Partitions: after, Now: func() time.Time { return time.Now().Add(r.later) },
-		ExactlyOnce: r.config.Guarantee == stream.ExactlyOnce, Stopped: func(context.Context) error { return nil },
-		Failpoint: failpoint, TransactionBytes: 3000,
+		ExactlyOnce: r.config.Guarantee == stream.ExactlyOnce,
+		Failpoint:   failpoint, TransactionBytes: 3000,
 	})
 	return err
 }
@@ -289,10 +288,6 @@ func (r *rescaleRig) interrupt(n int) bool {
 // interruptEverywhere rescales the app with an interruption at each failpoint of each step.
 func (r *rescaleRig) interruptEverywhere() {
 	r.Helper()
-	afterFlag := 3 // each attempt first saves its progress again
-	if r.config.Guarantee == stream.AtLeastOnce {
-		afterFlag = 2
-	}
 	type savedStep struct {
 		Done int
 		Next struct{ Partition, Offset int }
@@ -301,15 +296,12 @@ func (r *rescaleRig) interruptEverywhere() {
 	last := savedStep{}
 	for n := 1; r.interrupt(n); n++ {
 		interruptions++
-		values, _, err := plantopic.Values(r.Context(), r.client, r.config.AppID, r.config.AppID+"/rescale", 0)
+		h, err := plantopic.ReadHistory(r.Context(), r.client, r.config.AppID)
 		r.must(err)
 		var now savedStep
-		r.must(json.Unmarshal(values[len(values)-1], &now))
-		if now.Done > last.Done || interruptions == 1 {
-			r.refusesToStart(fmt.Sprint("--rescale ", after, " again"))
-		}
+		r.must(h.Unfinished.DecodeDetail(&now))
 		if now != last {
-			last, n = now, afterFlag-1
+			last, n = now, 0
 		}
 		if n > 100 {
 			r.Fatalf("the rescale does not get beyond %+v", last)

@@ -85,7 +85,7 @@ func TestRepeatedResetRemembersWhatAMoveHasCut(t *testing.T) {
 	old.expectHours("first", 0, "0:1")
 	c := newCluster(t).create(1, out.Name)
 	c.restore(old.save(admin.SaveOptions{Retire: true}))
-	for steps := 1; steps < 5; steps++ {
+	for steps := 1; steps < 8; steps++ {
 		if err := c.tryReset(steps); !errors.Is(err, context.Canceled) {
 			t.Fatalf("after %d steps: %v", steps, err)
 		}

@@ -113,8 +113,10 @@ func TestMoveKeepsTheResults(t *testing.T) {
 				_, err := admin.Restore(ctx, cfg, dir, admin.RestoreOptions{})
 				return err
 			}, func(steps int) {
-				if steps > 1 {
+				if steps > stepsBeforeCommit {
+					c.must(os.Rename(dir, dir+".away"))
 					c.refuses(sorted(&target{}), "`leat app restore "+dir+"` again")
+					c.must(os.Rename(dir+".away", dir))
 				}
 			})
 			if !c.restore(dir).Repeated {

@@ -54,8 +54,8 @@ func TestRestoreUndoesADeploy(t *testing.T) {
 		_, err := admin.Restore(ctx, cfg, dir, admin.RestoreOptions{})
 		return err
 	}, func(steps int) {
-		if steps > 1 {
-			c.refuses(version(true), "the restore of a savepoint is not complete")
+		if steps > stepsBeforeCommit {
+			c.planRefuses(version(true), "a restore of the app is not complete")
 		}
 	})
 	c.send("c")

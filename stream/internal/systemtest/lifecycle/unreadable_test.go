@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
 	"testing"
 
 	"github.com/rs/zerolog"
@@ -36,7 +37,7 @@ func (c *cluster) tryReset(steps int) error {
 	defer cancel()
 	cfg := c.config
 	cfg.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
-		if message == "finished a step of the reset" {
+		if strings.HasPrefix(message, "reset: ") {
 			steps--
 			if steps == 0 {
 				cancel()

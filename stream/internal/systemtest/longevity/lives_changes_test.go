@@ -172,8 +172,10 @@ func usesCurrentRows(next generate.Case) bool {
 }
 
 // canFail reports whether further input could cause a dead letter.
-func (l *life) canFail() bool {
-	return slices.ContainsFunc(l.program.Program, func(s model.Step) bool { return s.Fails })
+func (l *life) canFail() bool { return canFail(l.program) }
+
+func canFail(c generate.Case) bool {
+	return slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Fails })
 }
 
 // canary starts one process of a program that needs other stores, and removes it again. That must change nothing.
@@ -218,9 +220,6 @@ func (l *life) carryOut(p *proposal) {
 			return
 		}
 		l.checkRefused(p.Next)
-		if p.Refusals[generate.HasDeadLetter] != nil {
-			l.discardDeadLetters()
-		}
 		p = l.proposeWaysOut(p, l.facts())
 	}
 }

@@ -57,9 +57,9 @@ func (l *life) topic(step int) string { return l.prefix + l.whole.Topic(step) }
 
 // createTopics creates the topics of the user that do not exist.
 func (l *life) createTopics() {
-	existing := l.ends()
+	existing := l.partitionsOf()
 	for id, s := range l.whole.Program {
-		_, exists := existing[client.Partition{Topic: l.topic(id)}]
+		exists := slices.Contains(existing, client.Partition{Topic: l.topic(id)})
 		readsTopic := s.Op == model.From || s.Op == model.Global
 		writesTopic := (s.Op == model.To && !s.How.Sink) || s.Fails
 		if !exists && (readsTopic || writesTopic) {
@@ -88,8 +88,8 @@ func (l *life) produce(writes []generate.Write) {
 	}
 }
 
-// ends returns the ends of the partitions of some topics, or of all topics of the life.
-func (l *life) ends(names ...string) map[client.Partition]int64 {
+// partitionsOf returns the sorted partitions of some topics, or of all topics of the life.
+func (l *life) partitionsOf(names ...string) []client.Partition {
 	topics, err := l.client.Topics(l.t.Context(), names...)
 	l.must(err)
 	var partitions []client.Partition
@@ -98,7 +98,13 @@ func (l *life) ends(names ...string) map[client.Partition]int64 {
 			partitions = append(partitions, t.All()...)
 		}
 	}
-	ends, err := l.client.ListOffsets(l.t.Context(), partitions, client.LatestOffset, false)
+	slices.SortFunc(partitions, client.Partition.Compare)
+	return partitions
+}
+
+// ends returns the end offsets of partitionsOf(names). A running app can delete a rebuild's topics, so name the topics then.
+func (l *life) ends(names ...string) map[client.Partition]int64 {
+	ends, err := l.client.ListOffsets(l.t.Context(), l.partitionsOf(names...), client.LatestOffset, false)
 	l.must(err)
 	return ends
 }

@@ -2,7 +2,6 @@ package longevity
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -28,7 +27,7 @@ func (l *life) planUnchanged() (check func()) {
 }
 
 func (l *life) describePlan() string {
-	partitions := slices.DeleteFunc(slices.SortedFunc(maps.Keys(l.ends()), client.Partition.Compare), func(p client.Partition) bool {
+	partitions := slices.DeleteFunc(l.partitionsOf(), func(p client.Partition) bool {
 		// The running processes create the progress topic when they need it, and a waiting one can run a rebuild.
 		return p.Topic == plan.ProgressTopic(l.app) || strings.HasPrefix(p.Topic, plan.RebuildApp(l.app, ""))
 	})

@@ -3,7 +3,6 @@ package longevity
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/redrive"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/generate"
@@ -35,15 +34,6 @@ func (l *life) facts() generate.Facts {
 			if commit.Checkpoint.Input.Split.From > 0 {
 				facts.Rescaled = append(facts.Rescaled, id)
 			}
-		}
-	}
-	for id, s := range l.program.Program {
-		letters := redrive.Counter{App: l.app, Topic: l.topic(id)}
-		if s.Fails {
-			l.must(letters.Update(ctx, l.client))
-		}
-		if len(letters.Operators) > 0 {
-			facts.DeadLetters = append(facts.DeadLetters, id)
 		}
 	}
 	return facts

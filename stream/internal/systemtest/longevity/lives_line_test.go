@@ -1,7 +1,6 @@
 package longevity
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
 	"net"
@@ -23,8 +22,6 @@ type line struct {
 	fuse atomic.Int64
 	// countsAll makes the fuse count requests that only read, too.
 	countsAll bool
-	// joined is set when the app's own group has answered the process.
-	joined atomic.Bool
 
 	mu    sync.Mutex
 	conns []net.Conn
@@ -72,8 +69,8 @@ func (n *line) dial(ctx context.Context, network, address string) (net.Conn, err
 
 type conn struct {
 	net.Conn
-	line          *line
-	last, joining atomic.Bool
+	line *line
+	last atomic.Bool
 }
 
 // Write gets one request at a time: its size, its API key, and the rest.
@@ -82,9 +79,6 @@ func (c *conn) Write(request []byte) (int, error) {
 		key := kmsg.Key(binary.BigEndian.Uint16(request[4:]))
 		if (c.line.countsAll || slices.Contains(changing, key)) && c.line.fuse.Add(-1) == 0 {
 			c.last.Store(true)
-		}
-		if key == kmsg.JoinGroup && !bytes.Contains(request, []byte("-rebuild-")) {
-			c.joining.Store(true)
 		}
 	}
 	return c.Conn.Write(request)
@@ -95,9 +89,6 @@ func (c *conn) Read(response []byte) (int, error) {
 	if c.last.Load() {
 		c.line.cut()
 		return 0, net.ErrClosed
-	}
-	if n > 0 && c.joining.Load() {
-		c.line.joined.Store(true)
 	}
 	return n, err
 }

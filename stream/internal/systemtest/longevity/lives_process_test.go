@@ -128,13 +128,13 @@ func (l *life) forget(p *process) {
 	l.processes = slices.DeleteFunc(l.processes, func(other *process) bool { return other == p })
 }
 
-// tryStart starts a process, and waits until the group has answered it. Sometimes a first attempt is killed. The error is that of a
+// tryStart starts a process, and waits until it runs or is prepared. Sometimes a first attempt is killed. The error is that of a
 // process which has refused to start.
 func (l *life) tryStart(c generate.Case, dir string) (*process, error) {
 	launch := func(fuse int) *process {
 		p := l.launch(c, dir, fuse)
 		alone := len(l.processes) == 0
-		l.await(p.name+" has started", func() bool { return p.ended() || p.State() == stream.Running || (!alone && p.joined.Load()) })
+		l.await(p.name+" has started", func() bool { return p.ended() || p.State() == stream.Running || (!alone && p.Health().WaitsForOthers) })
 		return p
 	}
 	if l.oneIn(4) {

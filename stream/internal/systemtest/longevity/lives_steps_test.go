@@ -48,6 +48,7 @@ var steps = []step{
 	{name: "stall", run: stall},
 	{name: "new-version", run: newVersion, needs: generate.Changes},
 	{name: "change-after-retention", run: changeAfterRetention, needs: generate.Changes | generate.ShortWindows},
+	{name: "change-under-load", run: changeUnderLoad, needs: generate.Changes | generate.TableOutput},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }

@@ -121,7 +121,7 @@ func ForTask[K, V, A any](shared *Aggregation[K, V, A], i *run.Instance, n *grap
 	if spec.StepIn != nil {
 		spec.Step = spec.StepIn(i)
 	}
-	if i.Graph.Nodes[n.Inputs[0]].Aggregation == n.ID {
+	if n.Mergeable && i.Graph.Nodes[n.Inputs[0]].Aggregation != graph.None {
 		spec.Step = merging(i, spec.Aggregate, spec.Step, spec.Merge)
 	}
 	if !i.Ctx.Isolating() {

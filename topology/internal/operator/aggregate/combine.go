@@ -139,7 +139,8 @@ func (c *combiner) accepts(timestamp int64) bool {
 	if timestamp < c.pane.Start || timestamp >= c.pane.End {
 		c.pane, c.closes = c.windows.pane(timestamp)
 	}
-	return (!c.lag.Reached(c.closes) && !c.i.Stamp.Redriven && c.i.Trace == nil) || mutant.Is(mutant.CombinerTakesLateRecord)
+	isRedriven := c.i.Stamp.Redriven || c.i.Stamp.FailedBefore != 0
+	return (!c.lag.Reached(c.closes) && !isRedriven && c.i.Trace == nil) || mutant.Is(mutant.CombinerTakesLateRecord)
 }
 
 // pane returns the span of time around a timestamp in which no window begins or ends. closes is the time at which the first of

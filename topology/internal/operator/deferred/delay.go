@@ -35,7 +35,9 @@ func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, 
 				i.Stamp = i.Time.WithArrival(i.Stamp, &parsed.Stamp.Turn)
 			}
 			former := i.Resume(r.Headers)
+			i.Stamp.FailedBefore = parsed.Stamp.FailedBefore
 			err = next.Send(&r)
+			i.Stamp.FailedBefore = 0
 			i.Trace = former
 			return err
 		}

@@ -14,7 +14,8 @@ import (
 )
 
 // storedWindows is the [run.RowSource] for a windowed aggregation that emits updates. It yields the windows that the
-// store still retains. It bypasses the caches, which are empty during a backfill.
+// store still retains. It bypasses the caches. That is safe because an update is stored and emitted in one step, so a
+// stored row is never older than the output's.
 type storedWindows struct {
 	stores.Rows
 	windows  aggregate.Windows

@@ -120,7 +120,9 @@ func Suppress[K, V any](spec run.Input[K, V], rule Suppression) run.Compile {
 				return err
 			}
 			null := in.NoValue(r)
-			if h == nil && s.Limit == 0 { // an update still held from a deploy with a longer limit must not be overtaken
+			// If a correction started a wait, the key's next update would leave at a time that depends on the scan's speed.
+			startsNoWait := s.Limit == 0 || i.Correcting
+			if h == nil && startsNoWait { // an update that is still held, perhaps from before a deploy, must not be overtaken
 				return updates.Emit(r.Key, r.Time.UnixMilli(), r.Value, !null, true)
 			}
 			var encoded []byte

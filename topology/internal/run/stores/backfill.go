@@ -1,8 +1,6 @@
 package stores
 
 import (
-	"cmp"
-
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -37,23 +35,41 @@ func (v *versions) EmitRows(from []byte, stop func(key []byte) bool) error {
 // emitRows scans the store and emits each row. decode fills a cell from the row, and returns the table's encoded key,
 // or nil to skip the row.
 func (c *KeyValueCache) emitRows(from []byte, stop func([]byte) bool, decode func(to AnyCell, key, row []byte) ([]byte, int64, error)) error {
-	var failed error // from a downstream operator
 	cell := c.Cells.NewEntry().Cell
-	err := c.scan(from, nil, false, func([]byte) bool { return false }, func(key, row []byte) (bool, error) {
-		if stop(key) {
-			return false, nil
+	rows := rowCursor{store: c.Store, from: from}
+	for {
+		if err := rows.fill(); err != nil {
+			return c.Broken(err)
 		}
-		raw, timestamp, err := decode(cell, key, row)
-		if err != nil || raw == nil {
-			return true, err
+		key, found := leastKey(&rows)
+		if !found || stop(key) {
+			return nil
+		}
+		raw, timestamp, err := decode(cell, key, rows.take(key))
+		if err != nil {
+			return c.Broken(err)
+		}
+		if raw == nil || c.leaveToFlush(raw) {
+			continue
 		}
 		if err := c.Cells.DecodeKey(cell, raw); err != nil {
-			return false, run.Wrap("stored key", err)
+			return c.Broken(run.Wrap("stored key", err))
 		}
-		failed = c.emitRow(cell, run.Window{}, true, timestamp)
-		return failed == nil, nil
-	})
-	return cmp.Or(failed, err)
+		if err := c.emitRow(cell, run.Window{}, true, timestamp); err != nil {
+			return err
+		}
+	}
+}
+
+// leaveToFlush reports whether a key has a cached update, and if so, makes sure that the next flush emits the key even
+// if it has no row by then. A backfill must skip such a key, because a join may already have emitted the newer value.
+func (c *KeyValueCache) leaveToFlush(raw []byte) bool {
+	e := c.page.Entries[string(raw)]
+	if e == nil || !e.Dirty {
+		return false
+	}
+	e.stored = true
+	return true
 }
 
 // WithoutPartial returns an emitter that leaves out the windows which had begun before a deploy added their operator.

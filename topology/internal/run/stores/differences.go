@@ -11,7 +11,9 @@ import (
 
 // EmitDifferences implements [run.RowSource].
 func (c *KeyValueCache) EmitDifferences(previous run.Previous, from []byte, stop func(key []byte) bool) error {
-	wholeKey := func(key []byte) (run.Window, []byte, bool) { return run.Window{}, run.NotNil(key), true }
+	wholeKey := func(key []byte) (run.Window, []byte, bool) {
+		return run.Window{}, run.NotNil(key), !c.leaveToFlush(key)
+	}
 	return Differences{Rows: &c.Rows, Previous: previous, Split: wholeKey, Emit: c.emitRow}.EmitFrom(from, stop)
 }
 
@@ -20,7 +22,7 @@ func (c *KeyValueCache) EmitDifferences(previous run.Previous, from []byte, stop
 type Differences struct {
 	*Rows
 	Previous plan.Store
-	// Split returns the window and the user's key in a store key, or false for a row that isn't part of the table.
+	// Split returns the window and the user's key in a store key, or false for a row that must be skipped.
 	Split func(key []byte) (_ run.Window, raw []byte, isRow bool)
 	Emit  Emitter
 }

@@ -106,7 +106,15 @@ func (c *EventClock) Open() error {
 }
 
 // Cutoff returns the time before which rows have expired. It can be negative. A longer retention does not move it back.
-func (c *EventClock) Cutoff() int64 { return max(c.cutoff, c.Actual-c.Retention) }
+//
+// The cutoff stands still while the store has a backfill. If a window expired before the backfill reached it, the output
+// would keep an outdated row for that window forever.
+func (c *EventClock) Cutoff() int64 {
+	if c.i.HasBackfill(c.node) {
+		return c.cutoff
+	}
+	return max(c.cutoff, c.Actual-c.Retention)
+}
 
 // formerlyClosed returns the time up to which windows were closed under a previous, shorter grace period. It returns
 // -1 once event time has caught up.

@@ -22,6 +22,9 @@ import (
 //
 //	| 'm' |  ->  | commit (8) |                          the index is complete
 //	| 'm' |  ->  | commit (8) | 0 (1) | key of a row |   it is complete before that row
+//
+// A rebuild's commit numbers mean nothing to the app that adopts its stores. So a rebuild records the fingerprint of the
+// table's last changelog record instead, which saves the app a scan of the whole table at the cutover.
 type expiry struct {
 	cache *KeyValueCache
 	node  *graph.Node
@@ -68,13 +71,40 @@ func (x *expiry) Open() error {
 	if err != nil {
 		return err
 	}
-	switch commits := x.cache.I.Ctx.Commits(); {
-	case coverage == nil, timers.NumberAt(coverage, 0) != commits-1:
+	switch {
+	case coverage == nil, !x.isLatest(timers.NumberAt(coverage, 0)):
 		x.unread = []byte{}
 	case len(coverage) > 8:
 		x.unread = coverage[9:]
 	}
 	return nil
+}
+
+// currentCommit identifies the commit that is being prepared.
+func (x *expiry) currentCommit() int64 {
+	ctx := x.cache.I.Ctx
+	if deployed, ok := ctx.(plan.DeployedContext); ok && deployed.IsRebuild() {
+		if fingerprint, found := x.tableFingerprint(); found {
+			return fingerprint
+		}
+	}
+	return ctx.Commits()
+}
+
+// isLatest reports whether a result of currentCommit describes the table that the task has just opened.
+func (x *expiry) isLatest(commit int64) bool {
+	if fingerprint, found := x.tableFingerprint(); found && fingerprint == commit {
+		return true
+	}
+	return commit == x.cache.I.Ctx.Commits()-1
+}
+
+func (x *expiry) tableFingerprint() (_ int64, found bool) {
+	logged, ok := x.cache.Store.(interface{ Fingerprint() uint64 })
+	if !ok {
+		return 0, false
+	}
+	return int64(logged.Fingerprint()), logged.Fingerprint() != 0
 }
 
 // track makes sure that the index has an entry for a row.
@@ -214,7 +244,7 @@ func (x *expiry) Flush() error {
 	if err := run.InOrder(x.Punctuate, x.cache.Flush); err != nil {
 		return err
 	}
-	coverage := timers.AppendNumber(nil, x.cache.I.Ctx.Commits())
+	coverage := timers.AppendNumber(nil, x.currentCommit())
 	if x.unread != nil {
 		coverage = append(append(coverage, 0), x.unread...)
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// Few arbitrary programs give a rebuild a head start, so these cases aim at one.
-func TestHeadStartPrograms(t *testing.T) { checkSeeds(t, withHeadStart, slow.Rounds[uint64](8, 100)) }
+// Few arbitrary programs have a lagging partition at a cutover, so these cases aim at that.
+func TestTargetPrograms(t *testing.T) { checkSeeds(t, withTargets, slow.Rounds[uint64](8, 100)) }
 
-// withHeadStart returns a case that adds or rebuilds an order-dependent aggregation in the middle of a backlog.
-func withHeadStart(seed uint64) Case {
+// withTargets returns a case that adds or rebuilds an order-dependent aggregation in the middle of a backlog.
+func withTargets(seed uint64) Case {
 	random := rand.New(rand.NewPCG(seed, 67))
 	c := Case{Partitions: 2 + random.Int32N(3), Tail: 100, Pace: schedule.Backlog, Schedule: 1 + seed}
 	add := func(s model.Step, in ...int) int {
@@ -41,11 +41,15 @@ func withHeadStart(seed uint64) Case {
 	}
 	group := add(model.Step{Op: []model.Op{model.GroupBy, model.GroupBy, model.GroupByKey}[random.IntN(3)]}, stream)
 	add(model.Step{Op: model.To}, stream)
-	if random.IntN(2) == 0 { // this store must still receive the records that the rebuilt one skips
-		add(model.Step{Op: model.To}, add(model.Step{Op: model.Aggregate, Fold: model.Sum}, group))
+	size := 5 + random.Int64N(40)
+	if random.IntN(3) > 0 { // this store is kept, and must receive the records before the targets exactly once
+		sum := model.Step{Op: model.Aggregate, Fold: model.Sum}
+		if random.IntN(2) == 0 {
+			sum.Windows = model.Windows{Kind: model.Hopping, Size: size, Advance: size, OnClose: true}
+		}
+		add(model.Step{Op: model.To}, add(sum, group))
 	}
 
-	size := 5 + random.Int64N(40)
 	chain := model.Step{Op: model.Aggregate, Fold: model.Chain}
 	chain.Windows = model.Windows{Kind: model.Hopping, Size: size, Advance: size, OnClose: random.IntN(2) == 0}
 	if random.IntN(3) == 0 {

@@ -1,0 +1,69 @@
+package handover
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/startup"
+	"github.com/leatlog/leat/internal/pause"
+)
+
+// rehearsal finds out whether the previous version could reach its targets quickly, without disturbing it. It chooses
+// targets as a handover would, and measures how long that version takes to pass them. So a partition that is far behind
+// catches up before the pause rather than during it.
+type rehearsal struct {
+	checker  *startup.Checker
+	patience time.Duration
+
+	// targets is empty between two attempts. remaining is the distance to them, which is unchanged since progressAt.
+	targets    plan.Offsets
+	remaining  int64
+	progressAt time.Time
+}
+
+// await returns an error if the candidate should wait. Call it again then.
+func (r *rehearsal) await(ctx context.Context) (err error) {
+	cut := r.checker.NewCut()
+	if cut == nil {
+		return nil
+	}
+	isFresh := len(r.targets) == 0
+	if isFresh {
+		r.targets, err = cut.Choose(ctx)
+		if err != nil || len(r.targets) == 0 {
+			return err
+		}
+	}
+	for began := time.Now(); ; {
+		if err := r.measure(ctx, cut); err != nil {
+			return err
+		}
+		isStuck := time.Since(r.progressAt) > r.patience
+		switch {
+		case r.remaining == 0:
+			r.targets = nil
+			if isFresh {
+				return nil
+			}
+			return r.await(ctx) // the other partitions have moved on meanwhile
+		case isStuck && !cut.IsRequired():
+			return nil
+		case time.Since(began) > r.patience:
+			return fmt.Errorf("the rebuilt stores need their records in order, but the previous version lags by %d offsets in some partitions, "+
+				"so this process will report ready when those have caught up: if that version fails on a record, first deploy only the fixed function", r.remaining)
+		case !pause.For(ctx, prepareInterval):
+			return ctx.Err()
+		}
+	}
+}
+
+func (r *rehearsal) measure(ctx context.Context, cut *startup.Cut) error {
+	remaining, err := cut.Remaining(ctx, r.targets)
+	if err == nil && remaining != r.remaining {
+		r.remaining = remaining
+		r.progressAt = time.Now()
+	}
+	return err
+}

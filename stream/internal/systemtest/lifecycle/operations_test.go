@@ -1,0 +1,256 @@
+package lifecycle_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/testhook"
+	"github.com/leatlog/leat/topology"
+)
+
+// stepsBeforeCommit is the number of steps that a command logs before its commit.
+const stepsBeforeCommit = 2
+
+// command runs a maintenance command.
+type command func(context.Context, stream.Config) error
+
+// freeze runs a command, and calls meanwhile when it logs a step. At that point the command has just confirmed that it
+// owns its operation. freeze reports whether there was such a step.
+func (c *cluster) freeze(do command, step int, meanwhile func(cancel func())) (wasFrozen bool, err error) {
+	ctx, cancel := context.WithCancel(c.Context())
+	defer cancel()
+	cfg := c.config
+	cfg.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, level zerolog.Level, message string) {
+		if level != zerolog.InfoLevel {
+			return
+		}
+		step--
+		if step == 0 {
+			c.Logf("frozen at %q", message)
+			meanwhile(cancel)
+		}
+	}))
+	err = do(ctx, cfg)
+	return step <= 0, err
+}
+
+// abortAt interrupts a command at a step.
+func (c *cluster) abortAt(do command, step int) {
+	c.Helper()
+	if _, err := c.freeze(do, step, func(cancel func()) { cancel() }); !errors.Is(err, context.Canceled) {
+		c.Fatalf("the interrupted command has ended with %v", err)
+	}
+}
+
+func resetting(ctx context.Context, cfg stream.Config) error {
+	_, err := admin.Reset(ctx, cfg, admin.ResetOptions{})
+	return err
+}
+
+func restoring(dir string) command {
+	return func(ctx context.Context, cfg stream.Config) error {
+		_, err := admin.Restore(ctx, cfg, dir, admin.RestoreOptions{})
+		return err
+	}
+}
+
+// spread is like joined, but has a repartition topic with each of the names.
+func spread(first string, more ...string) *topology.Topology {
+	t := topology.New()
+	letters := t.From(in)
+	letters.Repartition(first).GroupByKey().Reduce("joined", func(a, b string) string { return a + b }).Stream().To(out)
+	for _, name := range more {
+		letters.Repartition(name).Peek(func(string) {})
+	}
+	return t
+}
+
+// Each command freezes at each of its steps. For the process that starts then, this is the same as if the command had been
+// killed. The command wakes up after that process has stopped again, when no group member is in its way.
+func TestCommandsFreezeAtEveryStep(t *testing.T) {
+	t.Parallel()
+	program := func() *topology.Topology { return spread("again", "extra") }
+	const undisturbed = "a ab abc"
+	for name, test := range map[string]struct {
+		prepare func(c *cluster, savepoint string) command
+		// committed is the output if the command has committed.
+		committed string
+		// riskiest is the only step that is tried unless slow tests are enabled.
+		riskiest int
+	}{
+		"reset":   {func(*cluster, string) command { return resetting }, "a ab a ab abc", 5},
+		"restore": {func(_ *cluster, dir string) command { return restoring(dir) }, "a ab ab abc", 4},
+		"rescale": {func(c *cluster, _ string) command {
+			return func(ctx context.Context, cfg stream.Config) error {
+				_, err := admin.Rescale(ctx, get(program().Build())(c), cfg, admin.RescaleOptions{Partitions: 3})
+				return err
+			}
+		}, undisturbed, 7},
+		"prune": {func(c *cluster, _ string) command {
+			c.run(spread("again"))
+			return func(ctx context.Context, cfg stream.Config) error {
+				_, err := admin.Prune(ctx, cfg, admin.PruneOptions{})
+				return err
+			}
+		}, undisturbed, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for step := slow.Size(test.riskiest, 1); step <= slow.Size(test.riskiest, 100); step++ {
+				c := newCluster(t).create(1, in.Name, out.Name)
+				testhook.Tune(&c.config).OwnerTimeout = time.Millisecond
+				c.send("a")
+				c.run(program())
+				dir := c.save(admin.SaveOptions{})
+				c.send("b")
+				c.run(program())
+				want := undisturbed
+				if step > stepsBeforeCommit {
+					want = test.committed
+				}
+				var before string
+				wasFrozen, err := c.freeze(test.prepare(c, dir), step, func(func()) {
+					c.send("c")
+					c.run(program())
+					c.expect(c.values(out.Name), want)
+					before = c.fingerprint()
+				})
+				if !errors.Is(err, transition.ErrConflict) {
+					c.must(err)
+				}
+				if !wasFrozen {
+					if step <= test.riskiest {
+						t.Fatalf("the command has no step %d", step)
+					}
+					return
+				}
+				if after := c.fingerprint(); after != before {
+					t.Fatalf("the command has changed the app after it woke up:\n%s\n%s", before, after)
+				}
+				c.send("d")
+				c.run(program())
+				c.expect(c.values(out.Name), want+" abcd")
+			}
+		})
+	}
+}
+
+// fingerprint describes the app's generation and offsets, and the IDs and contents of the topics that hold its data.
+func (c *cluster) fingerprint() string {
+	h := get(plantopic.ReadHistory(c.Context(), c.client, "shop"))(c)
+	topics := map[string]string{}
+	for name, topic := range get(c.client.Topics(c.Context(), h.Manifest.OwnTopics()...))(c) {
+		topics[name] = fmt.Sprintf("%x %d %q", topic.ID, len(topic.Partitions), c.values(name))
+	}
+	consumed := get(plantopic.ConsumedID(c.Context(), c.client, "shop", in.Name))(c)
+	life := get(plantopic.ReadLife(c.Context(), c.client, "shop"))(c)
+	return fmt.Sprint(h.Record.Generation, h.Record.Operation, consumed, life.Intent, c.committed(), topics)
+}
+
+func TestProcessWaitsForALiveCommand(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("a")
+	c.run(joined())
+	testhook.Tune(&c.config).OwnerTimeout = time.Hour
+	var p *process
+	_, err := c.freeze(resetting, stepsBeforeCommit+2, func(func()) {
+		p = c.start(joined())
+		await.True(t, "the command sends a heartbeat", func() bool {
+			heartbeats, _, err := plantopic.Values(t.Context(), c.client, "shop", plantopic.HeartbeatKey("shop"), 0)
+			return err == nil && len(heartbeats) > 0
+		})
+	})
+	c.must(err)
+	await.True(t, "the app has started over", func() bool { return len(c.values(out.Name)["k"]) == 2 })
+	c.must(p.stop())
+}
+
+func TestWaysOutOfARestoreWithoutItsSavepoint(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("a")
+	c.run(joined())
+	other := c.save(admin.SaveOptions{})
+	c.send("b")
+	for _, wayOut := range []command{restoring(other), resetting} {
+		dir := c.save(admin.SaveOptions{})
+		c.abortAt(restoring(dir), stepsBeforeCommit+3) // the changelog is deleted
+		c.must(os.RemoveAll(dir))
+		c.refuses(joined(), "restore another one", "`leat app reset`")
+		c.must(wayOut(t.Context(), c.config))
+		c.run(joined())
+	}
+	c.expect(c.values(out.Name), "a ab a ab")
+}
+
+// The second app may start just before the restore ends. Whoever finishes the restore must then leave that app alone.
+func TestInterruptedRestoreOfTwoApps(t *testing.T) {
+	t.Parallel()
+	as := func(c *cluster, app string) *cluster {
+		other := *c
+		other.config.AppID = app
+		return &other
+	}
+	old := newCluster(t).create(1, in.Name, out.Name)
+	old.send("a")
+	old.run(joined())
+	as(old, "second").run(joined())
+	dir := old.save(admin.SaveOptions{Retire: true, Apps: []string{"second"}})
+
+	c := newCluster(t)
+	for step := 1; ; step++ {
+		c.abortAt(restoring(dir), step)
+		h := get(plantopic.ReadHistory(t.Context(), c.client, "second"))(t)
+		if h.Manifest != nil && h.Unfinished.Kind == "" {
+			break
+		}
+		if strings.Contains(string(get(plantopic.ReadHistory(t.Context(), c.client, "shop"))(t).Unfinished.Detail), "manifests") {
+			step = 2 // the copy is complete, so the next attempt has only three steps
+		}
+	}
+	c.send("b")
+	as(c, "second").run(joined())
+	c.run(joined())
+	c.send("c")
+	as(c, "second").run(joined())
+	c.expect(c.values(out.Name), "ab ab abc")
+}
+
+func TestMarkersOfTheOldRelease(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct{ key, value, refusal string }{
+		{"shop", `{"format":2,"app":"shop","resetting":true}`, "finish it with 0.1"},
+		{"shop", `{"format":2,"app":"shop","rescaling":4}`, "finish it with 0.1"},
+		{"shop/savepoint", `{"state":"restoring","dir":"d"}`, "finish it with 0.1"},
+		{"shop/savepoint", `{"state":"retired","dir":"d"}`, "undo the move with `leat app restore d`"},
+		{"shop/savepoint", `{"state":"restored","restore":[1,2,3,4,5,6,7,8,9,0,1,2,3,4,5,6]}`, ""},
+		{"shop/formats", `{"format":2,"app":"shop"}`, ""},
+	} {
+		c := newCluster(t).create(1, in.Name, out.Name)
+		get(offline.CreateTopic(t.Context(), c.client, plantopic.Describe("shop", -1)))(t)
+		c.must(plantopic.Write(t.Context(), c.client, "shop", test.key, []byte(test.value), time.Now()))
+		c.send("a")
+		if test.refusal != "" {
+			c.wantError(c.try(joined()), test.refusal)
+			continue
+		}
+		c.run(joined())
+		c.expect(c.values(out.Name), "a")
+	}
+}

@@ -1,0 +1,66 @@
+package stream
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/rescale"
+	"github.com/leatlog/leat/internal/lifecycle/savepoint"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
+)
+
+// finishBeforeStart calls finishOperation if an unfinished operation is in the program's way. A prune is only in the way
+// of a program that needs one of its topics.
+func (a *App) finishBeforeStart(ctx context.Context, c *client.Client) error {
+	h, err := plantopic.ReadHistory(ctx, c, a.cfg.AppID)
+	if err != nil || h.Unfinished.Kind == "" || h.Copied { // the comparison of plans will refuse a copy
+		return err
+	}
+	program := deploy.NewManifest(a.plan.WithRebuilds(h.Manifest.Rebuilds()), a.cfg.AppID, nil)
+	if !h.Unfinished.HoldsApp() && !slices.ContainsFunc(h.Unfinished.Obsolete, program.Uses) {
+		return nil
+	}
+	return a.finishOperation(ctx, c)
+}
+
+// finishOperation returns once the app has no committed operation with work left. It waits while somebody else is doing
+// that work, and otherwise does it. If it can't, the error names the command to run.
+func (a *App) finishOperation(ctx context.Context, c *client.Client) error {
+	app := offline.App{ID: a.cfg.AppID, Client: c, Log: a.monitor.Log, Writer: offline.WriterConfig{Codec: a.cfg.codec()}}
+	app.Log.Info().Msg("a maintenance command has work left, which this process will do unless that command is still running")
+	for {
+		basis, err := app.AwaitOwner(ctx, cmp.Or(a.cfg.tuning.OwnerTimeout, offline.OwnerTimeout))
+		if err != nil || basis.Unfinished.Kind == "" {
+			return err
+		}
+		if err := a.resumeOperation(ctx, app, basis); err != nil && !errors.Is(err, transition.ErrConflict) {
+			return err
+		}
+	}
+}
+
+func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offline.Basis) error {
+	switch basis.Unfinished.Kind {
+	case transition.Reset, transition.Prune:
+		op, err := basis.TakeOver(ctx)
+		if err != nil {
+			return err
+		}
+		return op.Finish(ctx, offline.CleanUp)
+	case transition.Rescale:
+		return rescale.Resume(ctx, rescale.Config{
+			App: app.ID, Plan: a.plan, Client: app.Client, Log: app.Log, Now: time.Now,
+			SaveInterval: rescale.SaveInterval, SenderDelay: rescale.SenderDelay,
+		}, basis)
+	case transition.Restore:
+		return savepoint.Resume(ctx, savepoint.Config{App: app.ID, Client: app.Client, Log: app.Log, Now: time.Now}, basis)
+	}
+	return basis.Unfinished.Refusal()
+}

@@ -1,0 +1,34 @@
+package run
+
+import (
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// rebuiltIn returns the generation that adopted a node's rebuilt store, or 0. Such a store can be ahead of the task's
+// input, so the node must skip the records for which [Instance.isIncluded] is true.
+//
+// If the store belongs to an aggregation with a combiner, the combiner must skip the records, because they can't be
+// removed from a partial aggregate later.
+func (i *Instance) rebuiltIn(n *graph.Node) (generation int64) {
+	deployment := i.Time.deployment
+	switch {
+	case deployment == nil:
+		return 0
+	case n.Combined:
+		return i.rebuiltIn(i.Graph.Nodes[n.Aggregation])
+	case n.Store != nil:
+		return deployment.RebuiltIn[n.Store.Name]
+	}
+	for _, id := range n.Inputs { // a processor has its stores among its inputs
+		if input := i.Graph.Nodes[id]; input.Role == prop.Store {
+			generation = max(generation, i.rebuiltIn(input))
+		}
+	}
+	return generation
+}
+
+// isIncluded reports whether a store that was rebuilt in a generation already includes the current record.
+func (i *Instance) isIncluded(generation int64) bool {
+	return i.Stamp.RebuiltIn != 0 && i.Stamp.RebuiltIn <= generation
+}
