@@ -37,6 +37,8 @@ const (
 	slowStepInterval, slowAfter = 250 * time.Millisecond, 2 * time.Second
 	// retryInterval is the pause after a request has failed.
 	retryInterval = time.Second
+	// censusWait limits how long a rebalance in progress can delay a stop.
+	censusWait = 3 * time.Second
 	// restFactor makes candidates wait this many times as long as an abandoned deploy has taken, before they try again.
 	restFactor = 4
 )
@@ -242,6 +244,10 @@ func (h *Handover) HasMetPredecessor() bool { return h.hasMetPredecessor.Load() 
 func (h *Handover) BeforeStop(ctx context.Context) (isServing bool) {
 	m := h.cfg.Member
 	m.BeginStop()
+	// A candidate may have reported ready, and so caused this stop, because of a census that hasn't arrived here yet.
+	soon, cancel := context.WithTimeout(ctx, censusWait)
+	defer cancel()
+	m.AwaitCensus(soon)
 	view, changed := m.View()
 	if !view.IsServing() || view.Census.Prepared == 0 {
 		return view.IsServing()

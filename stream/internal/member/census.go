@@ -1,6 +1,8 @@
 package member
 
 import (
+	"context"
+
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
@@ -47,6 +49,21 @@ func (m *Member) ReassignBefore(revision int64) {
 	m.mu.Unlock()
 	if isNeeded {
 		m.Reassign()
+	}
+}
+
+// AwaitCensus waits until the process has applied the census that it has joined for, if any, or until ctx ends.
+func (m *Member) AwaitCensus(ctx context.Context) {
+	m.mu.Lock()
+	isJoining := m.isJoining
+	changed := m.viewChanged
+	m.mu.Unlock()
+	if !isJoining {
+		return
+	}
+	select {
+	case <-changed:
+	case <-ctx.Done():
 	}
 }
 
