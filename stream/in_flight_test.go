@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -123,6 +124,7 @@ func (a *stuckApp) expectLast(topic, want string) {
 }
 
 func TestRollbackOfAStuckVersion(t *testing.T) {
+	slow.Test(t)
 	for name, hasOwnTopic := range map[string]bool{"shared topic": false, "own topic": true} {
 		t.Run(name, func(t *testing.T) {
 			a := newStuckApp(t)
@@ -135,6 +137,7 @@ func TestRollbackOfAStuckVersion(t *testing.T) {
 }
 
 func TestStuckBranchResumesIfItHasMissedNothing(t *testing.T) {
+	slow.Test(t)
 	a := newStuckApp(t)
 	second := release{letters: 1, hasOwnTopic: true}
 	a.getStuck(second)
@@ -143,6 +146,7 @@ func TestStuckBranchResumesIfItHasMissedNothing(t *testing.T) {
 }
 
 func TestRebuildWithRecordsInFlight(t *testing.T) {
+	slow.Test(t)
 	for name, next := range map[string]release{
 		"one of two stores": {letters: 2},
 		"both stores":       {letters: 2, counts: 2},
@@ -157,6 +161,7 @@ func TestRebuildWithRecordsInFlight(t *testing.T) {
 }
 
 func TestRebuildBesideAStuckVersion(t *testing.T) {
+	slow.Test(t)
 	a := newStuckApp(t)
 	a.write("axb")
 	old := a.start(a.program(release{letters: 1, isBroken: true}), nil)
@@ -172,6 +177,7 @@ func TestRebuildBesideAStuckVersion(t *testing.T) {
 
 // The second version is stuck on the same record as the first, so the rebuilt count stays ahead of its topic.
 func TestRecordsStayInFlightThroughFurtherChanges(t *testing.T) {
+	slow.Test(t)
 	a := newStuckApp(t)
 	a.getStuck(release{letters: 1})
 	stillBroken := release{letters: 1, counts: 2, isBroken: true}
@@ -189,6 +195,7 @@ func TestRecordsStayInFlightThroughFurtherChanges(t *testing.T) {
 }
 
 func TestRecordsInFlightBlockARebuildThatWouldLoseTheirResults(t *testing.T) {
+	slow.Test(t)
 	a := newStuckApp(t)
 	a.getStuck(release{letters: 1, emitsUpdates: true})
 	rebuilt := release{letters: 2, emitsUpdates: true}
@@ -227,6 +234,7 @@ func TestSupersededRecordsNeedNotBeReadable(t *testing.T) {
 
 // The rebuild applies the waiting record before an earlier one that is unread. Only the broken version could prevent that.
 func TestRecordsInFlightDoNotWaitForUnreadInput(t *testing.T) {
+	slow.Test(t)
 	a := newStuckApp(t)
 	other := a.topic("other", 1)
 	program := func(version int) *topology.Plan {

@@ -60,6 +60,7 @@ func noticing(text string, isLogged *atomic.Bool) func(*stream.Config) {
 }
 
 func TestBacklogOfAStoppedVersionIsRefused(t *testing.T) {
+	slow.Test(t)
 	for name, remedy := range map[string]func(*rebuilding){
 		"let it catch up": func(r *rebuilding) { r.run(r.copying(func(string) {})) },
 		"FromNow":         func(r *rebuilding) { r.run(r.trailingWith(topology.Version(1).FromNow())) },
@@ -90,6 +91,7 @@ func TestRecentRecordsAreNoBacklog(t *testing.T) {
 }
 
 func TestRollingRebuildWaitsForALaggingPartition(t *testing.T) {
+	slow.Test(t)
 	r := withLaggingPartition(t)
 	blocked, unblock := context.WithCancel(t.Context())
 	defer unblock()
@@ -164,6 +166,7 @@ func TestMissedTargetsAreRefusedAtTheCutover(t *testing.T) {
 
 // One partition always lags, because each of its records fails until 20 more have been written.
 func TestRollingRebuildKeepsOrderUnderFlowingInput(t *testing.T) {
+	slow.Test(t)
 	r := newRebuilding(t)
 	var written atomic.Int64
 	lag := func(record *topology.Record[string, string]) (string, error) {
@@ -225,6 +228,7 @@ func TestStuckVersionWithTheSameOrderDoesNotBlockItsFix(t *testing.T) {
 
 // The producer's timestamps look like a backlog at every moment, but the handover ignores the records that arrive after its choice.
 func TestRollingRebuildWithALateProducer(t *testing.T) {
+	slow.Test(t)
 	r := newRebuilding(t)
 	r.produce(r.in, row("0", "punctual", minute(60)))
 	old := r.start(r.copying(func(string) {}), drainsPatiently)
@@ -243,6 +247,7 @@ func TestRollingRebuildWithALateProducer(t *testing.T) {
 
 // The rebuild must leave record a to the app, which emits its update.
 func TestUpdateStreamHasNoGapAtACutover(t *testing.T) {
+	slow.Test(t)
 	r := newRebuilding(t)
 	program := func(version int) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -258,6 +263,7 @@ func TestUpdateStreamHasNoGapAtACutover(t *testing.T) {
 
 // The previous version kept its partitions in step, so record a is out of order because its producer was late.
 func TestLateProducerIsCountedAfterARebuild(t *testing.T) {
+	slow.Test(t)
 	r := newRebuilding(t)
 	r.produce(r.in, row("0", "b", minute(5)))
 	r.run(r.trailing(1))

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 )
@@ -68,6 +69,7 @@ func (r *redriving) expectKept(want string) {
 
 // The letter for x is already queued at the cutover. z fails only after the rebuild, so the rebuilt store needs it.
 func TestRedriveSkipsRebuiltStores(t *testing.T) {
+	slow.Test(t)
 	spread := func(s texts) texts { return s.Repartition("spread") }
 	for name, shape := range map[string]redriving{
 		"in one task":           {},
@@ -97,6 +99,7 @@ func TestRedriveSkipsRebuiltStores(t *testing.T) {
 }
 
 func TestLetterThatAlsoFailedInTheRebuildIsKept(t *testing.T) {
+	slow.Test(t)
 	r := newRedriving(t)
 	r.produce(r.in, row("k", "x", 1), row("k", "a", 2))
 	r.run(r.program(1, "x"))
@@ -114,6 +117,7 @@ func TestLetterThatAlsoFailedInTheRebuildIsKept(t *testing.T) {
 
 // The record passes the rebuild, but its redrive fails in another task. The second letter still predates the rebuild.
 func TestSecondFailureKeepsTheFirstGeneration(t *testing.T) {
+	slow.Test(t)
 	r := newRedriving(t)
 	var bad string
 	r.after = func(s texts) texts { return r.check(s.Repartition("spread"), "second", bad) }
@@ -149,6 +153,7 @@ func TestRedriveAfterARebuildOfStreamOutputs(t *testing.T) {
 
 // The rebuild computes its own copy of the kept table, which includes x long before the redrive adds x to the real one.
 func TestRedriveThroughAKeptTable(t *testing.T) {
+	slow.Test(t)
 	r := newRedriving(t)
 	program := func(version int, bad string) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
