@@ -89,6 +89,8 @@ func TestQueriesThroughoutACutover(t *testing.T) {
 		}
 	}
 	old, expectOld := start(1)
+	start(1) // so that the two new processes have no majority until an old one stops
+	r.processes(2)
 	expectOld("a", "1")
 	_, expectNew := start(2)
 	expectNew("aa", "22")
