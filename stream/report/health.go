@@ -119,7 +119,7 @@ type Rebuild struct {
 func (r Rebuild) String() string {
 	stores := strings.Join(r.Stores, ", ")
 	if r.CaughtUp {
-		return stores + ": caught up; the app will switch when the previous version has stopped"
+		return stores + ": caught up, and waiting for the handover"
 	}
 	return stores + ": " + r.Progress.String()
 }

@@ -111,6 +111,10 @@ func (a *Assessment) addRebuild(id string, rebuild Assessment) {
 	for _, p := range rebuild.Problems {
 		p.Title = rebuildPrefix + p.Title
 		p.Rebuild = id
+		if p.Kind == status.SkippedRecords {
+			p.Next = "A rebuild writes no dead letters. If the running version fails on the same records, nothing is lost. " +
+				"Otherwise stop the rollout, and fix the new version."
+		}
 		a.Problems = append(a.Problems, p)
 	}
 	for _, gap := range rebuild.Unchecked {
@@ -185,9 +189,6 @@ func (f *Facts) gaps() (gaps []Gap) {
 	gap := Gap{fmt.Sprintf("%d of %d processes couldn't be checked", len(silent), len(members)), silent[0].Err.Error()}
 	if len(members) == 1 {
 		gap.Title = "The app's process couldn't be checked"
-	}
-	if f.Rebalancing && silent[0].Address == "" {
-		gap.Reason = "processes can't be found during a rebalance: try again in a few seconds"
 	}
 	return append(gaps, gap)
 }

@@ -57,7 +57,7 @@ func (d *Deploy) outlook() string {
 	case d.Serving == 0:
 		return "the version that ran last has no process, so another will try to take over"
 	case d.hasCandidates():
-		return "the next version will take over when its prepared processes outnumber the serving ones"
+		return "a waiting version will take over when its own prepared processes outnumber the serving ones"
 	}
 	return "the handover is complete, and the superseded processes can be stopped"
 }

@@ -86,7 +86,7 @@ func (g *Gatherer) readGroup(ctx context.Context, f *Facts) error {
 	for _, m := range group.Members {
 		members = append(members, Process{Process: status.ProcessOf(f.App, m), MemberID: m.ID, InstanceID: m.InstanceID})
 	}
-	g.askProcesses(ctx, members)
+	g.askProcesses(ctx, members, f.Rebalancing)
 	for _, p := range members {
 		if p.Role == status.Serving {
 			f.Processes = append(f.Processes, p)
@@ -113,7 +113,7 @@ func (g *Gatherer) backlog(ctx context.Context, app string, manifest *deploy.Man
 	return sum, nil
 }
 
-func (g *Gatherer) askProcesses(ctx context.Context, members []Process) {
+func (g *Gatherer) askProcesses(ctx context.Context, members []Process, isRebalancing bool) {
 	ctx, cancel := context.WithTimeout(ctx, g.Timeout)
 	defer cancel()
 	var asking sync.WaitGroup // in parallel, so that one unresponsive process can't use up the whole timeout
@@ -121,6 +121,10 @@ func (g *Gatherer) askProcesses(ctx context.Context, members []Process) {
 		p := &members[i]
 		if i >= maxProcesses {
 			p.Err = fmt.Errorf("only an app's first %d processes are asked", maxProcesses)
+			continue
+		}
+		if isRebalancing && p.Address == "" {
+			p.Err = errors.New("processes can't be found during a rebalance: try again in a few seconds")
 			continue
 		}
 		asking.Go(func() { p.Status, p.Err = g.Ask(ctx, *p) })
