@@ -12,6 +12,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
@@ -27,14 +28,22 @@ import (
 type rollout struct {
 	*rebuilding
 	sent int
+	// panicking is the number of the version whose aggregate panics, or 0.
+	panicking atomic.Int64
 }
 
 func (r *rollout) version(number int) *topology.Plan {
+	add := func(total int, _ string) int {
+		if r.panicking.Load() == int64(number) {
+			panic("this version is broken")
+		}
+		return total + number
+	}
 	return planOf(r.t, func(from func(string) texts) {
 		in := from(r.in)
 		in.To(textTopic(r.events))
 		in.GroupBy("by-nothing", func(string) string { return "all" }).
-			Aggregate("total", func(total int, _ string) int { return total + number }, topology.Version(number)).
+			Aggregate("total", add, topology.Version(number)).
 			MapValues(strconv.Itoa).To(textTopic(r.rows))
 	})
 }
@@ -166,6 +175,32 @@ func TestOldVersionContinuesAfterALateRefusal(t *testing.T) {
 	r.produce(r.in, row("later", "v", 2))
 	r.awaitRows(r.rows, map[string]string{"slow": "called", "later": "called"})
 	old.reach(stream.Running)
+}
+
+func TestProcessWithAFailingRebuildIsNotPrepared(t *testing.T) {
+	r := &rollout{rebuilding: newRebuilding(t)}
+	old := r.startVersion(1)
+	r.expectServing(1)
+	next := r.startVersion(2)
+	r.flowUntilReady(next)
+	awaitRole := func(role status.Role) {
+		t.Helper()
+		r.flowUntil("the new process is "+string(role), func() bool {
+			group := must(r.client.DescribeGroup(t.Context(), r.prefix+"app"))(t)
+			return slices.ContainsFunc(group.Members, func(m client.GroupMember) bool { return status.ProcessOf(group.Group, m).Role == role })
+		})
+	}
+
+	r.panicking.Store(2)
+	awaitRole(status.Preparing)
+	r.flowUntil("the new process is unready", func() bool { return next.Ready() != nil && next.explainsWait("rebuild is failing") })
+	r.expectServing(1)
+
+	r.panicking.Store(0)
+	awaitRole(status.Prepared)
+	r.flowUntilReady(next)
+	old.stopped()
+	r.expectServing(2)
 }
 
 func TestHandoverIsNotACrash(t *testing.T) {

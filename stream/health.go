@@ -101,8 +101,12 @@ func (a *App) Live() error {
 // to take over but its version doesn't have the majority yet, because the rollout would otherwise deadlock. It is prepared
 // once it has nearly caught up with the stores that it has to rebuild or restore.
 //
-// The process then stays ready until it stops, even during rebalances, since those affect all processes at once.
+// The process then stays ready until it stops, even during rebalances, since those affect all processes at once. The
+// exception is a waiting process whose rebuild begins to fail, because the rollout must not stop another old process then.
 func (a *App) Ready() error {
+	if a.isRebuildFailing() {
+		return errors.New("stream: the app is not ready: its rebuild is failing")
+	}
 	if a.runningRebuild() != nil && !a.monitor.WasReady() {
 		return errors.New("stream: the app is not ready: it is rebuilding stores")
 	}

@@ -319,25 +319,8 @@ func TestRollingUpgrade(t *testing.T) {
 	got.reach(r, 20, tenWords...)
 	same.stopped()
 
-	waits := make(chan error, 1) // a slow broker may be reported too
 	counted.more = more
-	other := c.start(counted.plan(t), func(cfg *stream.Config) {
-		cfg.OnError = func(err error) {
-			if strings.Contains(err.Error(), "another topology") {
-				select {
-				case waits <- err:
-				default:
-				}
-			}
-		}
-	})
-	select {
-	case <-waits:
-	case err := <-other.done:
-		t.Fatalf("the other program ended: %v", err)
-	case <-time.After(await.Timeout):
-		t.Fatal("the other program does not say that it waits")
-	}
+	other := c.startWaiting(counted.plan(t))
 	c.produce(counted.in, words(10)...)
 	got.reach(r, 30, tenWords...) // the old one goes on
 	if other.State() == stream.Running {

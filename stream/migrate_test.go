@@ -19,15 +19,10 @@ import (
 // startWaiting starts a program, and returns when it waits for the processes of another one.
 func (c *cluster) startWaiting(p *topology.Plan) *running {
 	c.t.Helper()
-	var waits atomic.Bool
-	app := c.start(p, func(cfg *stream.Config) {
-		cfg.OnError = func(err error) {
-			if strings.Contains(err.Error(), "another topology") {
-				waits.Store(true)
-			}
-		}
+	app := c.start(p, nil)
+	await.True(c.t, "the process waits for the others", func() bool {
+		return app.Health().WaitsForOthers && app.explainsWait("another topology")
 	})
-	await.True(c.t, "the process waits for the others", waits.Load)
 	return app
 }
 

@@ -148,6 +148,12 @@ func (a *App) runningRebuild() *App {
 	return p.rebuild.app
 }
 
+// isRebuildFailing reports whether a task in this process's share of a pending rebuild is failing.
+func (a *App) isRebuildFailing() bool {
+	r := a.runningRebuild()
+	return r != nil && r.monitor.HasFailingTask()
+}
+
 // rebuildQueries returns the rebuild's query service if the rebuild covers store and has caught up. Otherwise it
 // returns nil.
 func (a *App) rebuildQueries(store string) *query.Service {

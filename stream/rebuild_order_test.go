@@ -100,7 +100,7 @@ func TestRollingRebuildWaitsForALaggingPartition(t *testing.T) {
 
 	var waits atomic.Bool
 	next := r.start(r.trailing(1), noticing("the deploy is waiting for the previous version", &waits))
-	await.True(t, "the rebuild says why it waits", waits.Load)
+	await.True(t, "the rebuild says why it waits", func() bool { return waits.Load() && next.explainsWait("can't take over yet") })
 	if next.Ready() == nil {
 		t.Fatal("the new version is ready although a partition lags")
 	}

@@ -5,10 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
@@ -324,7 +327,9 @@ func TestProgramWithANewReactionTakesOverAllKeysAtOnce(t *testing.T) {
 	var reactions atomic.Int32
 	var waits atomic.Bool
 	c.config.StateDir = ""
-	c.config.OnError = func(err error) { waits.CompareAndSwap(false, strings.Contains(err.Error(), "another topology")) }
+	c.config.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, text string) {
+		waits.CompareAndSwap(false, strings.Contains(text, "another topology"))
+	}))
 	entity := newDiary(nil)
 	start := func(reacts bool) (*eventsource.Client[[]string], func()) {
 		saga := eventsource.New[int]("saga").Command(func(int, *eventsource.Decision, Approve) error { return nil })

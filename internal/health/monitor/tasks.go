@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -181,6 +182,13 @@ func (m *Monitor) Recovered(id plan.TaskID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.failures, id)
+}
+
+// HasFailingTask reports whether one of the process's tasks has failed, and hasn't recovered yet.
+func (m *Monitor) HasFailingTask() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return slices.ContainsFunc(m.owned, func(id plan.TaskID) bool { return m.failures[id] != nil })
 }
 
 func (m *Monitor) Closed(id plan.TaskID) {

@@ -169,8 +169,7 @@ func (p *Position) mayFinishEarly() bool {
 	hasUnread := func(group plan.MergedInputs) bool {
 		return slices.ContainsFunc(group.Topics, func(topic string) bool { return len(p.UnreadIn(topic)) > 0 })
 	}
-	isInOrder := p.serving.Merges(p.own.MergedInputs...) && !slices.ContainsFunc(p.own.MergedInputs, hasUnread)
-	return isInOrder || p.ServingHasGivenUp()
+	return p.serving.Merges(p.own.MergedInputs...) && !slices.ContainsFunc(p.own.MergedInputs, hasUnread)
 }
 
 // UnreadIn returns the partitions of an input that the serving program hasn't read to the end.

@@ -41,14 +41,20 @@ type Config struct {
 // Supervisor watches a rebuild on behalf of the process that will adopt its stores. Its other methods may be called
 // while [Supervisor.Follow] is running.
 type Supervisor struct {
-	cfg      Config
-	caughtUp atomic.Bool
+	cfg               Config
+	caughtUp, isClose atomic.Bool
 }
 
 // NewSupervisor returns the Supervisor of a rebuild that has yet to catch up.
 func NewSupervisor(cfg Config) *Supervisor { return &Supervisor{cfg: cfg} }
 
-// HasCaughtUp reports whether the rebuild has come close enough to the serving app for a short cutover.
+// App returns the rebuild's app ID.
+func (s *Supervisor) App() string { return s.cfg.Follower.App() }
+
+// IsClose reports whether the rebuild is close enough to the serving app for a short cutover.
+func (s *Supervisor) IsClose() bool { return s.isClose.Load() }
+
+// HasCaughtUp reports whether the rebuild has ever been that close.
 func (s *Supervisor) HasCaughtUp() bool { return s.caughtUp.Load() }
 
 // Follow polls the rebuild until the serving program has been replaced, or until ctx ends. ended delivers the result of
@@ -62,6 +68,7 @@ func (s *Supervisor) Follow(ctx context.Context, ended <-chan error) error {
 		switch {
 		case errors.Is(err, rebuild.ErrOver): // ignore any failure, which the cutover itself may have caused
 			s.caughtUp.Store(true)
+			s.isClose.Store(true)
 			return nil
 		case failure != nil:
 			return failure
@@ -78,6 +85,7 @@ func (s *Supervisor) Follow(ctx context.Context, ended <-chan error) error {
 			logged = time.Now()
 			s.cfg.Log.Info().Err(err).Msg("rebuilding: " + catchUp.Progress(logged).String())
 		}
+		s.isClose.Store(isClose)
 		s.cfg.Publish(catchUp.Standing(s.cfg.Stores, s.HasCaughtUp(), time.Now()))
 		s.cfg.Wake()
 		select {

@@ -120,7 +120,8 @@ func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapsh
 	if err := f.checkServing(ctx); err != nil {
 		return nil, nil, err
 	}
-	isFinal := before.Operation.Phase == transition.Sealed && f.record.Revision == before.Revision
+	isSealed := before.Operation.Phase == transition.Sealed && before.Operation.Rebuild == f.app
+	isFinal := isSealed && f.record.Revision == before.Revision
 	position := f.rebuild.At(own, served, isFinal)
 	f.position.Store(position)
 	return position, own, nil

@@ -45,7 +45,7 @@ type Census struct {
 	AllowsTasks bool
 	// Serving counts the members that run Program. Staying counts those among them that aren't stopping.
 	Serving, Staying int
-	// Prepared counts the prepared candidates, of any program.
+	// Prepared counts the prepared candidates of the program that has the most.
 	Prepared int
 	// Successor is the candidate that should deploy its program now, or "".
 	Successor string
@@ -67,8 +67,8 @@ func TakeCensus(r Record, members []Member) Census {
 				c.Staying++
 			}
 		case m.Status == Prepared:
-			c.Prepared++
 			prepared[m.Program]++
+			c.Prepared = max(c.Prepared, prepared[m.Program])
 		}
 	}
 	for _, m := range members {

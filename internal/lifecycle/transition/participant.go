@@ -24,7 +24,7 @@ type Host interface {
 	FollowTargets(plan.Offsets)
 	// Verify returns the next generation's manifest, or refuses the deploy. The app is held. If a rebuild has yet to
 	// finish, Verify calls seal after its checks, and then waits for the rebuild.
-	Verify(ctx context.Context, r Record, seal func() error) (manifest []byte, err error)
+	Verify(ctx context.Context, r Record, seal func(rebuild string) error) (manifest []byte, err error)
 	// Finish sees to it that a command's committed operation gets finished.
 	Finish(ctx context.Context, r Record) error
 	// Abandoned reports that the process has abandoned somebody's operation. why is a clause that can follow "because".
@@ -144,7 +144,8 @@ func (p *Participant) checkDrain(ctx context.Context, op Operation) (needsDrain 
 }
 
 func (p *Participant) verifyAndCommit(ctx context.Context, r Record, program string) error {
-	manifest, err := p.Host.Verify(ctx, r, func() error {
+	manifest, err := p.Host.Verify(ctx, r, func(rebuild string) error {
+		r.Operation.Rebuild = rebuild
 		sealed, err := enter(ctx, p.Log, r, Sealed)
 		if err == nil {
 			r = sealed

@@ -44,6 +44,9 @@ type Operation struct {
 	Owner string `json:"owner"`
 	// Targets has the input offsets up to which the tasks must read in the phase Drain. Package cut explains why.
 	Targets plan.Offsets `json:"targets,omitempty"`
+	// Rebuild names the rebuild that may finish in the phase Sealed. A third version may be rebuilding too, and the
+	// app's offsets needn't suit that one.
+	Rebuild string `json:"rebuild,omitempty"`
 	// Work describes what is left to do in the phase Finish. Its format depends on Kind.
 	Work json.RawMessage `json:"work,omitempty"`
 }
@@ -75,7 +78,7 @@ const (
 	// Hold makes the processes give up their tasks. The owner then verifies the change, which is its last chance to
 	// refuse it.
 	Hold Phase = "hold"
-	// Sealed tells a rebuild that the deploy is verified and the app's offsets are final. The app is still held.
+	// Sealed tells [Operation.Rebuild] that the deploy is verified and the app's offsets are final. The app is still held.
 	Sealed Phase = "sealed"
 	// Finish means that the operation is committed, but has work left.
 	Finish Phase = "finish"

@@ -51,6 +51,8 @@ type Config struct {
 	Drain    *drain.Drain
 	// Rebuild is nil unless the process rebuilds stores.
 	Rebuild *cutover.Supervisor
+	// IsRebuildFailing reports whether a task in the process's share of the rebuild is failing.
+	IsRebuildFailing func() bool
 	// AreWarm reports whether the process's standbys have nearly caught up.
 	AreWarm func() bool
 	// SetTargets tells the process's tasks how far they must read in a drain.
@@ -209,8 +211,6 @@ func (h *Handover) observeAsCandidate(ctx context.Context, view member.View, was
 		// is stopped while the deploy can still be refused.
 		h.log.Info().Int("prepared", view.Census.Prepared).Int("serving", view.Census.Staying).Msg(monitor.WaitingMessage)
 		h.cfg.Monitor.SetWaitsForOthers(true)
-		h.cfg.Monitor.Report(errors.New("the group has processes with another topology, whose stores, outputs or migrations differ: " +
-			"this process waits until its version outnumbers them"))
 	}
 }
 

@@ -102,7 +102,7 @@ func (h *host) ChooseTargets(ctx context.Context) (plan.Offsets, error) {
 
 func (h *host) FollowTargets(targets plan.Offsets) { h.cfg.SetTargets(targets) }
 
-func (h *host) Verify(ctx context.Context, r transition.Record, seal func() error) ([]byte, error) {
+func (h *host) Verify(ctx context.Context, r transition.Record, seal func(rebuild string) error) ([]byte, error) {
 	if err := h.cfg.CheckTopics(ctx); err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (h *host) Verify(ctx context.Context, r transition.Record, seal func() erro
 				return deploy.Outcome{}, err
 			}
 		}
-		if err := seal(); err != nil {
+		if err := seal(h.cfg.Rebuild.App()); err != nil {
 			return deploy.Outcome{}, err
 		}
 		return h.cfg.Rebuild.AwaitComplete(ctx)

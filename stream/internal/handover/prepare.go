@@ -27,10 +27,15 @@ func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 	targets := &rehearsal{checker: checker, patience: h.cfg.DrainPatience + h.cfg.CommitInterval}
 	checked := time.Now()
 	for ; pause.For(ctx, delay); delay = prepareInterval {
+		if h.cfg.IsRebuildFailing() { // a handover would hold the app, and wait in vain for the rebuild
+			h.cfg.Monitor.SetDeployWait("the next version can't take over, because its rebuild is failing")
+			h.cfg.Member.ChangeStatus(transition.Prepared, transition.Preparing)
+			continue
+		}
 		if view, _ := h.cfg.Member.View(); view.Census.Serving == 0 || view.Census.IsChanging() {
 			continue // the successor makes the final checks
 		}
-		hasState := h.cfg.AreWarm() && (h.cfg.Rebuild == nil || h.cfg.Rebuild.HasCaughtUp())
+		hasState := h.cfg.AreWarm() && (h.cfg.Rebuild == nil || h.cfg.Rebuild.IsClose())
 		isDue := hasState && h.cfg.Member.Status() == transition.Preparing
 		if isDue && !h.canHandOver(ctx, lap, targets) {
 			isDue = false
