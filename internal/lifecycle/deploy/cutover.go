@@ -89,7 +89,7 @@ func (m *Manifest) continueCorrections(old *Manifest, commits Commits) (needsGen
 	return needsGeneration
 }
 
-// Outcome is what the app has to know about a complete rebuild.
+// Outcome describes a complete rebuild for the ledger.
 type Outcome struct {
 	// CoversAll is set if the rebuild had all input, and no record failed in it.
 	CoversAll bool

@@ -22,8 +22,8 @@ import (
 // that starts at 12:40 would see only a third of its first hour, so it skips the windows that had already begun.
 //
 // In both cases, all tasks must switch at the same moment. Programs with different stores or outputs therefore never
-// run together, see [Manifest.Structure]. Once the group has admitted the new program, the previous one can no longer
-// commit, and the first new process records an [Entry] in the ledger. Each such deploy has a number, its generation.
+// run together, see [Manifest.Structure]. During the handover, the previous program can no longer
+// commit, and one new process records an [Entry] in the ledger. Each such deploy has a number, its generation.
 // A task commits its backfill progress along with its offsets (see [checkpoint.Deployed]), so a crash neither skips
 // nor repeats a row.
 
@@ -67,7 +67,7 @@ func (c Commits) FollowReset() bool {
 	return false
 }
 
-// renewed returns the sink topics that a reset or a restore has deliberately deleted, according to the checkpoints.
+// renewed returns the sink topics that Leat 0.1 has deleted in a reset or a restore, according to the checkpoints.
 func (c Commits) renewed() (topics checkpoint.NameSet) {
 	for _, partitions := range c {
 		for _, commit := range partitions {

@@ -93,7 +93,7 @@ func (c *comparison) staleOutputs() {
 		place := c.new.place(o)
 		isNew := func(table *ManifestOperator) bool { return !c.existed(table) }
 		isSink := find(c.new.Repartitions, topic) != nil
-		hasTopic := cmp.Or(find(c.old.Repartitions, topic), find(c.old.RetiredRepartitions, topic)) != nil
+		hasTopic := c.old.anyRepartition(topic) != nil
 		isRebuilt := slices.ContainsFunc(c.backfilledFrom(o.Name), func(store string) bool { return c.new.isRebuilt(store) })
 		startsOver := isRebuilt || len(c.new.addedBefore(o, c.old)) > 0
 		switch was := c.old.retired(place); {

@@ -6,8 +6,8 @@
 //
 //  1. When a process starts, [NewManifest] describes its plan, and [Compare] lists the differences from the manifest
 //     that the app recorded last. If a difference is [Incompatible], the process refuses to start.
-//  2. Once the consumer group has admitted the process, the previous program can no longer commit. [Manifest.Succeed]
-//     then records where the added operators begin, and the process writes the new manifest.
+//  2. Once package transition holds the app, the previous program can no longer commit. [Manifest.Succeed]
+//     then records where the added operators begin, and the process commits the new manifest.
 //  3. [Manifest.Deployment] tells the tasks what they have to do, such as backfilling an added operator.
 //
 // [NewComparison] makes one [Decision] for each store; start reading at decide.go. If stores have to be recomputed, it

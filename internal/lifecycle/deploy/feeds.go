@@ -14,7 +14,7 @@ import (
 // and the app's state must then start over too.
 
 // FeedFormat describes some of the records in a feed's topic. The feed stores its formats with its position, because a reset
-// deletes the manifest but keeps the records.
+// forgets the program but keeps the records.
 type FeedFormat struct {
 	Types []plan.StoredType `json:"types"`
 	// ReplacedAt is when the feed began to write another format, in Unix milliseconds, or 0 if it hasn't.

@@ -125,7 +125,8 @@ func (r route) supersede() {
 	r.inFlight[r.place.Topic] = plan.InFlight{Superseded: true}
 }
 
-// process notes whether tasks have to tell the waiting records from later ones.
+// process lets the new program process the waiting records. If tasks must distinguish those records from later ones,
+// process adds the topic to r.inFlight.
 func (r route) process() {
 	if r.place.Store != nil {
 		return
@@ -175,7 +176,7 @@ func (m *Manifest) writesAny(matches func(store string) bool) func(*ManifestOper
 	}
 }
 
-// hasDirectEffects reports whether the records cause something that no store's contents stand for: they are written to an
+// hasDirectEffects reports whether the records have effects that a rebuild can't recompute: they are written to an
 // output, lead to a call, or change a Permanent store.
 func (p passage) hasDirectEffects() bool {
 	isPermanent := func(store string) bool {
@@ -402,13 +403,15 @@ func (r route) checkPartials() obstacle {
 		return obstacle{}
 	}
 	was := r.old.anyRepartition(r.place.Topic)
+	now := find(r.new.Repartitions, r.place.Topic)
 	stores := []string{was.combinedStore()}
 	for _, earlier := range was.InFlight {
 		stores = append(stores, earlier.PartialsOf)
 	}
 	for _, store := range stores {
 		accepts := func(o *ManifestOperator) bool {
-			canMerge := o.Mergeable && !r.new.isAdded(o, r.old)
+			isMergeable := o.Mergeable || now.mergingStore() == store // a manifest from a file lacks Mergeable
+			canMerge := isMergeable && !r.new.isAdded(o, r.old)
 			return o.Store == store && (canMerge || r.new.isRebuilt(store))
 		}
 		if store != "" && !slices.ContainsFunc(r.new.receivers(r.now.operators[0].Name), accepts) {
@@ -423,6 +426,11 @@ func (t *ManifestTopic) combinedStore() string {
 	if !t.Combined {
 		return ""
 	}
+	return t.mergingStore()
+}
+
+// mergingStore returns the store that would merge the topic's partial aggregates, or "".
+func (t *ManifestTopic) mergingStore() string {
 	store, _, _ := strings.Cut(t.Partials, " ") // the windows follow
 	return store
 }

@@ -45,17 +45,9 @@ func (c *Comparison) NoteInFlight(p Place, ends []int64) {
 	})
 }
 
-// continueInFlight gives this deploy's rebuilt stores and records in flight their generation. It also takes over those of
-// earlier deploys, except for records that have been processed.
+// continueInFlight marks this deploy's records in flight with its generation. It also carries over the records that
+// earlier deploys found, unless the app has processed them since.
 func (m *Manifest) continueInFlight(old *Manifest, commits Commits, generation int64) {
-	for i := range m.Stores {
-		s := &m.Stores[i]
-		if m.isRebuilt(s.Name) {
-			s.RebuiltIn = generation
-		} else if was := old.anyStore(s.Name); was != nil && !m.isReplaced(s.Name) {
-			s.RebuiltIn = was.RebuiltIn
-		}
-	}
 	for i := range m.Repartitions {
 		t := &m.Repartitions[i]
 		for j := range t.InFlight {
@@ -99,8 +91,10 @@ func (m *Manifest) anyRepartition(topic string) *ManifestTopic {
 // addInFlight tells the tasks which records the rebuilt stores must skip.
 func (m *Manifest) addInFlight(d *plan.Deployment) {
 	d.RebuiltIn = map[string]int64{}
-	for i := range m.Stores {
-		d.RebuiltIn[m.Stores[i].Name] = m.Stores[i].RebuiltIn
+	for _, e := range m.Entries {
+		if store, isStore := e.store(); isStore && e.Rebuilt != NotRebuilt {
+			d.RebuiltIn[store] = max(e.Generation, plan.FirstGeneration)
+		}
 	}
 	d.InFlight = map[string][]plan.InFlight{}
 	for _, t := range m.Repartitions {

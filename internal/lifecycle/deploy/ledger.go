@@ -47,7 +47,7 @@ type Ledger struct {
 	// EndsAtRecreation is set if deleting an input topic also deleted the app's committed offsets. It holds each
 	// changelog's end offsets at that time, so state below those offsets came from the deleted topic.
 	EndsAtRecreation map[string][]int64 `json:"ends_at_recreation,omitempty"`
-	// Corrections describes what is unfinished after a rebuild.
+	// Corrections lists the outputs that may still hold outdated rows.
 	Corrections []Correction `json:"corrections,omitempty"`
 	// RebuiltTurns lets tasks count the records that reach a rebuilt store too late, see [Manifest.adoptTurns].
 	RebuiltTurns plan.Turns `json:"rebuilt_turns,omitempty"`
@@ -57,8 +57,9 @@ type Ledger struct {
 type Entry struct {
 	// Place is `store NAME` or `topic NAME`.
 	Place string `json:"place"`
-	// Rebuilt is set if a rebuild has filled the place, and Generation is then the deploy that adopted the rebuild.
-	// Otherwise Generation is the deploy that added the place, or 0 once all tasks have finished that deploy's backfills.
+	// Rebuilt is set if a rebuild has filled the place. Generation is then the deploy that adopted the rebuild, or 0 if
+	// the rebuild predates the ledger. For any other place, Generation is the deploy that added it, or 0 once all tasks
+	// have finished that deploy's backfills.
 	Rebuilt    Coverage `json:"rebuilt,omitempty"`
 	Generation int64    `json:"generation,omitempty"`
 	// MissedUntil is the latest event time at which the place may have missed a record, or plan.NoTime. It accounts for

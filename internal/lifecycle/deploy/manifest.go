@@ -24,8 +24,7 @@ const ManifestFormat = 3
 var ErrManifest = errors.New("plan: this program cannot read the manifest")
 
 // Manifest describes the durable state of an app. [Compare] uses it to decide whether another plan of
-// the app can continue with this state. An app writes it as one record to the topic
-// [plan.ManifestTopicName], with the id of the app as the key. The value is JSON:
+// the app can continue with this state. It is stored in the app's transition.Record, as JSON:
 //
 //	{"format": 3,
 //	 "app": "shop",
@@ -62,7 +61,7 @@ type Manifest struct {
 	// Ranks decide which source or timer goes first when event times are equal; see ranks.go. Compare ignores them.
 	Ranks []plan.Rank `json:"ranks,omitempty"`
 
-	// unconverted is what an old manifest says that today's format can't. See [Manifest.CheckConverted].
+	// unconverted is an unfinished rebuild by Leat 0.1, which the current format can't express. See [Manifest.CheckConverted].
 	unconverted oldHeadStart
 }
 
@@ -120,16 +119,15 @@ type ManifestOperator struct {
 	Store   string        `json:"-"`
 	Windows *plan.Windows `json:"-"`
 	// [plan.Operator] documents the remaining fields.
-	VersionPast    plan.Past         `json:"version_past,omitempty"`
-	WithHistory    bool              `json:"with_history,omitempty"`
-	AppendOnly     bool              `json:"append_only,omitempty"`
-	Version        int               `json:"version,omitempty"`
-	Rules          []rollupinfo.Rule `json:"rules,omitempty"`
-	Lookups        int               `json:"lookups,omitempty"`
-	Mergeable      bool              `json:"-"`
-	CopyOf         string            `json:"copy_of,omitempty"`
-	SkipsUpdates   bool              `json:"-"`
-	HasDeadLetters bool              `json:"-"`
+	VersionPast  plan.Past         `json:"version_past,omitempty"`
+	WithHistory  bool              `json:"with_history,omitempty"`
+	AppendOnly   bool              `json:"append_only,omitempty"`
+	Version      int               `json:"version,omitempty"`
+	Rules        []rollupinfo.Rule `json:"rules,omitempty"`
+	Lookups      int               `json:"lookups,omitempty"`
+	Mergeable    bool              `json:"-"`
+	CopyOf       string            `json:"copy_of,omitempty"`
+	SkipsUpdates bool              `json:"-"`
 }
 
 // ManifestStore is the stored description of a state store. Its name is unique in the app.
@@ -162,8 +160,6 @@ type ManifestStore struct {
 	// Types lists the user's types in the store's rows. It is empty if the rows are raw bytes that a library encodes
 	// itself.
 	Types []plan.StoredType `json:"types,omitempty"`
-	// RebuiltIn is the generation that adopted the store from a rebuild, or 0. See in_flight_offsets.go.
-	RebuiltIn int64 `json:"rebuilt_in,omitempty"`
 	// Fold names the built-in aggregate in the store, such as "count". It is "" for a user-defined function.
 	Fold string `json:"fold,omitempty"`
 	// Versions lists the versions declared on the store's operator and upstream of it. The default, version 1, is omitted.
@@ -265,7 +261,7 @@ func (m *Manifest) addOperators(s *plan.SubTopology) {
 		m.Operators = append(m.Operators, ManifestOperator{
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
 			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf, Version: o.Version,
-			VersionPast: o.VersionPast, WithHistory: o.WithHistory, AppendOnly: o.AppendOnly, HasDeadLetters: o.HasDeadLetters,
+			VersionPast: o.VersionPast, WithHistory: o.WithHistory, AppendOnly: o.AppendOnly,
 			SkipsUpdates: o.SkipsUpdates, Mergeable: o.Mergeable,
 		})
 	}
@@ -358,12 +354,9 @@ func (m *Manifest) Renew(topics ...string) {
 	m.Renewed = m.Renewed.Union(checkpoint.SetOf(topics))
 }
 
-// PastSinks returns the topics of all sinks that an app has ever had. m is nil if the app has no manifest.
-func PastSinks(m *Manifest, commits Commits) checkpoint.NameSet {
-	if m == nil {
-		return commits.renewed()
-	}
-	return commits.renewed().Union(m.Renewed).Union(checkpoint.SetOf(m.SinkTopics()))
+// pastSinks returns the topics of all sinks that the app has ever had.
+func (m *Manifest) pastSinks() checkpoint.NameSet {
+	return m.Renewed.Union(checkpoint.SetOf(m.SinkTopics()))
 }
 
 // SinkTopics returns the topics of the sinks, including the retired ones.
@@ -490,8 +483,8 @@ func DecodeManifest(data []byte) (*Manifest, error) {
 	return m, nil
 }
 
-// UnmarshalJSON restores the fields that aren't stored, and converts a manifest from the previous release. So both also
-// happen if the manifest is part of another document, such as a savepoint's index.
+// UnmarshalJSON derives the fields that aren't stored, and converts a manifest from the previous release. Unlike
+// [DecodeManifest], it also runs if the manifest is part of another document, such as a savepoint's index.
 func (m *Manifest) UnmarshalJSON(data []byte) error {
 	type withoutMethods Manifest
 	if err := json.Unmarshal(data, (*withoutMethods)(m)); err != nil {

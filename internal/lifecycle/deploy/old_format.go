@@ -13,8 +13,9 @@ import (
 // This file converts the manifests of Leat 0.1. No other code knows their format.
 //
 // They describe the program as today's manifests do, but have only fragments of its history, and checksums instead of
-// offsets. So all cuts are unknown, and a retired store or output counts as outdated if it is re-added. No store is marked
-// as rebuilt: 0.1 refused to rebuild while dead letters were waiting, so no waiting letter predates such a rebuild.
+// offsets. So all cuts are unknown, and a retired store or output counts as outdated if it is re-added. No rebuild has a
+// generation, so no store will skip a redriven dead letter. That is right, because 0.1 refused to rebuild while dead
+// letters were waiting.
 //
 // The console decodes manifests that it can't trust, so the conversion takes linear time and never walks the graph.
 // [Manifest.entry] supplies the current inputs later.
@@ -103,7 +104,6 @@ func (m *Manifest) convertOldFormat(data []byte) error {
 		}
 	}
 	c.convertOutputs(&old)
-	m.convertHeadStart(old.HeadStart)
 	for _, start := range old.Starts {
 		e := c.entryFor(start.Place)
 		e.MissedUntil = start.Time
@@ -111,6 +111,8 @@ func (m *Manifest) convertOldFormat(data []byte) error {
 			e.Generation = start.Generation
 		}
 	}
+	c.convertHeadStart(old.HeadStart)
+	m.unconverted = old.HeadStart
 	m.Cuts = map[CutID]Cut{}
 	for _, id := range c.bySum {
 		m.Cuts[id] = Cut{}
@@ -171,12 +173,12 @@ func (c conversion) convertOutputs(old *oldHistory) {
 }
 
 // convertHeadStart lets the rebuilt stores skip the marked records that are still in repartition topics.
-func (m *Manifest) convertHeadStart(h oldHeadStart) {
-	m.unconverted = h
-	slices.Sort(h.Stores)
-	for i := range m.Stores {
-		if _, isListed := slices.BinarySearch(h.Stores, m.Stores[i].Name); isListed {
-			m.Stores[i].RebuiltIn = plan.FirstGeneration
+func (c conversion) convertHeadStart(h oldHeadStart) {
+	for _, store := range h.Stores {
+		if place := storePlace(store); c.inUse[place] {
+			e := c.entryFor(place)
+			e.Rebuilt = SomeRecords
+			e.Generation = 0
 		}
 	}
 }

@@ -74,4 +74,7 @@ func TestUnfinishedHeadStartOfTheOldRelease(t *testing.T) {
 	if got := caughtUp.Program.Deployment().RebuiltIn["n"]; rebuilds(caughtUp, "n") || got == 0 || got != plan.StampOf(marked).RebuiltIn {
 		t.Errorf("the store doesn't continue by skipping the marked records in flight:\n%s", caughtUp)
 	}
+	if skipping := caughtUp.Program.Deployment().Recomputed; len(skipping) > 0 {
+		t.Errorf("%v would skip dead letters from after the rebuild", skipping)
+	}
 }

@@ -50,8 +50,8 @@ func (m *Manifest) unfinishedCorrections(output string, commits Commits) []plan.
 	})
 }
 
-// withUnfinished adds to a deploy's corrections what renamed tables have left unfinished. A table that keeps its name
-// simply continues its backfills.
+// withUnfinished returns a deploy's corrections, plus the unfinished corrections of the tables that it renames. A table
+// that keeps its name simply continues its backfills.
 func (m *Manifest) withUnfinished(corrections []Correction, old *Manifest, commits Commits) []Correction {
 	all := slices.Clone(corrections)
 	for _, c := range corrections {

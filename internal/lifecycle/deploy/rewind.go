@@ -13,7 +13,7 @@ import (
 // lasting returns the part of the ledger that stays true if the app's state is deleted. All outputs count as retired, at
 // an unknown cut: even if the app reaches the same offsets again, it may have other results there.
 func (m *Manifest) lasting() Ledger {
-	l := Ledger{Generation: m.Generation, Compacted: m.Compacted, Renewed: PastSinks(m, nil)}
+	l := Ledger{Generation: m.Generation, Compacted: m.Compacted, Renewed: m.pastSinks()}
 	for _, e := range m.outputEntries() {
 		l.put(Entry{Place: e.Place, MissedUntil: plan.NoTime, End: UnknownCut, Table: e.Table, Window: e.Window})
 	}
@@ -24,7 +24,7 @@ func (m *Manifest) lasting() Ledger {
 // have written.
 func (m *Manifest) Replace(later *Manifest) {
 	lasting := later.lasting()
-	m.Renewed = PastSinks(m, nil).Union(lasting.Renewed)
+	m.Renewed = m.pastSinks().Union(lasting.Renewed)
 	m.Compacted = merged(lasting.Compacted, m.Compacted)
 	for _, written := range lasting.Entries {
 		saved := m.entry(written.Place)

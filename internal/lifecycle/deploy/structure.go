@@ -14,7 +14,7 @@ import (
 )
 
 // Structure returns a hash that two programs must share in order to run side by side. If the hashes differ, the new
-// program waits until the previous one has left. Otherwise an output that only one program has would receive records
+// program takes over all tasks in one handover. Otherwise an output that only one program has would receive records
 // from only some tasks, and a program that lacks a stored field would erase it.
 func (m *Manifest) Structure() uint64 {
 	lines := slices.Concat(m.wiring(m), m.storedTypes(), m.eventTypes())

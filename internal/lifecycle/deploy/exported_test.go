@@ -1,0 +1,42 @@
+package deploy_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// The command line and the console know a program only from its exported manifest.
+func TestExportedProgramMergesWaitingPartials(t *testing.T) {
+	export := func(output string) *deploy.Manifest {
+		top := topology.New()
+		in := top.From(topology.NewTopic("in", serde.String, serde.String))
+		in.GroupBy("by-value", func(value string) string { return value }).Count("n")
+		in.To(topology.NewTopic(output, serde.String, serde.String))
+		built, err := top.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		encoded, err := deploy.NewManifest(plan.Open(built), "app", nil).Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := deploy.DecodeManifest(encoded)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return m
+	}
+	old := export("first")
+	if !old.Repartitions[0].Combined {
+		t.Fatal("the program writes no partial aggregates")
+	}
+	needsDrain := func(d deploy.Difference) bool { return d.Abandons(old.Places()[0]) }
+	if found := deploy.Compare(old, export("second")); slices.ContainsFunc(found, needsDrain) {
+		t.Errorf("the count is unchanged, but its waiting records would block the deploy: %v", found)
+	}
+}
