@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 )
 
 // Command is an operation whose owner isn't one of the app's processes.
@@ -19,31 +18,10 @@ type Command struct {
 	CheckStopped func(context.Context) error
 	// Verify decides what to commit, or refuses. It must change nothing that the current generation needs.
 	Verify func(context.Context, Record) (Outcome, error)
-	Finish Finisher
 }
 
-// Finisher does a committed operation's remaining work. It must be able to continue after any earlier attempt, and
-// must do no harm if it is frozen and wakes up after somebody else has finished.
-type Finisher func(context.Context, *Finishing) error
-
-// UnfinishedError means that a committed operation has work left, which must be done before anything else.
-type UnfinishedError struct{ Record Record }
-
-func (e *UnfinishedError) Error() string {
-	return fmt.Sprintf("a %s of the app is not complete", e.Record.Operation.Kind)
-}
-
-// Run carries out a command, in place of any operation that isn't committed yet. If an earlier operation needs to be
-// passed to [Resume] first, Run returns an [UnfinishedError].
-func Run(ctx context.Context, log Log, c Command) error {
-	f, err := Commit(ctx, log, c)
-	if err != nil || f.record.Operation.Phase != Finish {
-		return err
-	}
-	return f.run(ctx, c.Finish)
-}
-
-// Commit is the first half of [Run]. The caller does the remaining work, and then calls [Finishing.End].
+// Commit commits a command, in place of any operation that isn't committed yet. The caller does the remaining work, and
+// then calls [Finishing.End]. Commit returns [ErrConflict] if an earlier operation must be finished first.
 func Commit(ctx context.Context, log Log, c Command) (*Finishing, error) {
 	r, err := log.Read(ctx)
 	if err != nil {
@@ -52,7 +30,7 @@ func Commit(ctx context.Context, log Log, c Command) (*Finishing, error) {
 	isUnfinished := r.Operation.Phase == Finish
 	switch {
 	case isUnfinished && (!c.Replaces || r.AllowsTasks()):
-		err = &UnfinishedError{r}
+		err = ErrConflict
 	case isUnfinished, c.Kind == Prune: // the app is already held, or needn't be
 		r, err = c.commitWithoutHold(ctx, log, r)
 	default:
@@ -102,16 +80,8 @@ func refuse(ctx context.Context, log Log, r Record, reason error) error {
 	return reason
 }
 
-// Resume takes a committed operation away from its owner, and finishes it. r must be in the phase [Finish].
-func Resume(ctx context.Context, log Log, r Record, owner string, finish Finisher) error {
-	f, err := TakeOver(ctx, log, r, owner)
-	if err != nil {
-		return err
-	}
-	return f.run(ctx, finish)
-}
-
-// TakeOver is the first half of [Resume]. The caller does the remaining work, and then calls [Finishing.End].
+// TakeOver takes a committed operation away from its owner. r must be in the phase [Finish]. The caller does the
+// remaining work, and then calls [Finishing.End].
 func TakeOver(ctx context.Context, log Log, r Record, owner string) (*Finishing, error) {
 	r.Operation.Owner = owner
 	r, err := replace(ctx, log, r)
@@ -121,7 +91,8 @@ func TakeOver(ctx context.Context, log Log, r Record, owner string) (*Finishing,
 	return &Finishing{log: log, record: r}, nil
 }
 
-// Finishing is a committed operation, as its owner sees it.
+// Finishing is a committed operation, as its owner sees it. The owner must be able to continue after any earlier
+// attempt, and must do no harm if it is frozen and wakes up after somebody else has finished.
 type Finishing struct {
 	log    Log
 	record Record
@@ -157,13 +128,6 @@ func (f *Finishing) SaveManifest(ctx context.Context, manifest json.RawMessage) 
 // Release leaves the operation without an owner, so that others needn't wait before they take it over.
 func (f *Finishing) Release(ctx context.Context) error {
 	return f.store(ctx, func(r *Record) { r.Operation.Owner = "" })
-}
-
-func (f *Finishing) run(ctx context.Context, finish Finisher) error {
-	if err := finish(ctx, f); err != nil {
-		return err
-	}
-	return f.End(ctx)
 }
 
 // End records that no work is left.

@@ -31,6 +31,6 @@
 //
 // Safety never depends on time. Deadlines only decide when somebody tries to abandon an operation.
 //
-// An app's processes run a [Participant], and maintenance commands call [Run]. The reasons for this design are in
+// An app's processes run a [Participant], and maintenance commands call [Commit]. The reasons for this design are in
 // docs/contributing/decisions/transitions.md.
 package transition

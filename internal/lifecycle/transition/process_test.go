@@ -222,7 +222,11 @@ func (p *process) Verify(_ context.Context, r transition.Record, seal func(strin
 }
 
 func (p *process) Finish(ctx context.Context, r transition.Record) error {
-	return transition.Resume(ctx, p.host, r, p.member.ID, p.host.finish)
+	f, err := transition.TakeOver(ctx, p.host, r, p.member.ID)
+	if err != nil {
+		return err
+	}
+	return p.host.finish(ctx, f)
 }
 
 // workSteps is the number of irreversible steps in a simulated command.
@@ -234,8 +238,8 @@ func (w *world) startCommand(kind transition.Kind, isRefused bool, delay int) {
 		for range delay {
 			t.idle()
 		}
-		_ = transition.Run(context.Background(), t, transition.Command{ // the scenario checks what becomes of the app
-			Kind: kind, Owner: "command", Finish: t.finish, CheckStopped: t.checkStopped,
+		f, err := transition.Commit(context.Background(), t, transition.Command{
+			Kind: kind, Owner: "command", CheckStopped: t.checkStopped,
 			Verify: func(context.Context, transition.Record) (transition.Outcome, error) {
 				if isRefused {
 					return transition.Outcome{}, errRefused
@@ -243,6 +247,9 @@ func (w *world) startCommand(kind transition.Kind, isRefused bool, delay int) {
 				return transition.Outcome{Manifest: t.verifyOffsets(), Work: []byte("0")}, nil
 			},
 		})
+		if err == nil {
+			_ = t.finish(context.Background(), f) // the scenario checks what becomes of the app
+		}
 	})
 }
 
@@ -263,5 +270,8 @@ func (t *thread) finish(ctx context.Context, f *transition.Finishing) error {
 		t.workDone = max(t.workDone, done+1)
 		err = f.Save(ctx, []byte(strconv.Itoa(done+1)))
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return f.End(ctx)
 }
