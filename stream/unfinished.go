@@ -17,14 +17,15 @@ import (
 )
 
 // finishBeforeStart calls finishOperation if an unfinished operation is in the program's way. A prune is only in the way
-// of a program that needs one of its topics.
+// of a program that needs one of its topics, or of the first program after a restore or a rescale.
 func (a *App) finishBeforeStart(ctx context.Context, c *client.Client) error {
 	h, err := plantopic.ReadHistory(ctx, c, a.cfg.AppID)
 	if err != nil || h.Unfinished.Kind == "" || h.Copied { // the comparison of plans will refuse a copy
 		return err
 	}
 	program := deploy.NewManifest(a.plan.WithRebuilds(h.Manifest.Rebuilds()), a.cfg.AppID, nil)
-	if !h.Unfinished.HoldsApp() && !slices.ContainsFunc(h.Unfinished.Obsolete, program.Uses) {
+	canRun := !h.Unfinished.HoldsApp() && h.Record.Program != ""
+	if canRun && !slices.ContainsFunc(h.Unfinished.Obsolete, program.Uses) {
 		return nil
 	}
 	return a.finishOperation(ctx, c)

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/leatlog/leat/internal/lifecycle/prune"
@@ -43,9 +42,6 @@ func Prune(ctx context.Context, cfg stream.Config, options PruneOptions) (*Prune
 	}
 	defer c.Close()
 	report, err := prune.Run(ctx, prune.Config{App: cfg.AppID, Client: c, Log: cfg.Logger, DryRun: options.DryRun})
-	if errors.Is(err, prune.ErrNoApp) {
-		err = stream.ErrNoApp
-	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: prune app %q: %w", cfg.AppID, err)
 	}

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -71,9 +70,6 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options R
 		ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg), Now: time.Now,
 		SaveInterval: rescale.SaveInterval, SenderDelay: rescale.SenderDelay,
 	})
-	if errors.Is(err, rescale.ErrNoPlan) {
-		err = stream.ErrNoApp
-	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: rescale app %q to %d partitions: %w", cfg.AppID, options.Partitions, err)
 	}

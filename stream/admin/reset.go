@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -60,9 +59,6 @@ func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*Reset
 		App: cfg.AppID, Client: c, Log: cfg.Logger, AtLeastOnce: cfg.Guarantee == stream.AtLeastOnce,
 		Time: options.Time, Offset: options.Offset, DryRun: options.DryRun, AcceptLostRecords: cfg.AcceptLostRecords,
 	})
-	if errors.Is(err, reset.ErrNoApp) {
-		err = stream.ErrNoApp
-	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: reset app %q: %w", cfg.AppID, err)
 	}

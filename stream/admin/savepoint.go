@@ -74,9 +74,6 @@ func Save(ctx context.Context, cfg stream.Config, dir string, options SaveOption
 	report, err := savepoint.Save(ctx, saving, savepoint.Scope{
 		Retire: options.Retire, WholeTopics: options.WholeTopics, WholeCluster: options.WholeCluster, Apps: options.Apps, Topics: options.Topics,
 	})
-	if errors.Is(err, savepoint.ErrNoApp) {
-		err = stream.ErrNoApp
-	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: save app %q: %w", cfg.AppID, err)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
-// What a reset or a prune has left to do needs neither the app's program nor any files, so every command can finish it.
+// Any command can finish a reset or a prune, because their remaining work needs neither the app's program nor any files.
 
 // ResetOffsets is a reset's [plantopic.Work.Detail]. It holds the new offsets by topic and partition.
 type ResetOffsets map[string][]client.Offset

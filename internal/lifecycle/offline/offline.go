@@ -15,13 +15,7 @@ import (
 
 // CheckStopped returns an error if the app's consumer group still has members.
 func CheckStopped(ctx context.Context, c *client.Client, app string) error {
-	if _, err := c.CommittedSoFar(ctx, app, nil); err != nil { // waits for the coordinator, which a new Kafka cluster creates on demand
-		return err
-	}
-	group, err := c.DescribeGroup(ctx, app)
-	if errors.Is(err, client.ErrUnknownGroup) {
-		return nil
-	}
+	group, err := plantopic.DescribeGroup(ctx, c, app)
 	if err != nil || len(group.Members) == 0 {
 		return err
 	}

@@ -135,7 +135,7 @@ func (op *Operation) DeleteObsolete(ctx context.Context) error {
 	return DeleteByID(ctx, op.app.Client, slices.Collect(maps.Values(topics))...)
 }
 
-// DeleteByID is like [DeleteTopics], but spares a topic that has been created again since it was looked up.
+// DeleteByID deletes topics and waits until they are gone. It spares a topic that has been recreated since it was looked up.
 func DeleteByID(ctx context.Context, c *client.Client, topics ...*client.Topic) error {
 	var names []string
 	for _, t := range topics {

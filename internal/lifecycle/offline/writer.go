@@ -99,7 +99,8 @@ func (w *Writer) CommitOffsets(ctx context.Context, app string, offsets map[clie
 	return err
 }
 
-// ReplaceOffsets is like [Writer.CommitOffsets], but also removes the app's other offsets, except in the kept topics.
+// ReplaceOffsets commits what was written along with some offsets, and removes the app's other offsets,
+// except in the kept topics.
 func (w *Writer) ReplaceOffsets(ctx context.Context, app string, offsets map[client.Partition]client.Offset, kept map[string]bool) error {
 	committed, err := w.client.CommittedOffsets(ctx, app, nil)
 	if err != nil {
@@ -128,7 +129,7 @@ func (w *Writer) WriteNote(ctx context.Context, app, key string, value []byte) e
 	return w.Write(ctx, plan.ManifestTopicName(app), &plan.Record{Timestamp: time.Now().UnixMilli(), Key: []byte(key)}, value, 0)
 }
 
-// ClearNotes carries out [plantopic.ClearNotes], and commits.
+// ClearNotes deletes all records from an app's plan topic except its lifecycle record, and commits.
 func (w *Writer) ClearNotes(ctx context.Context, app string) error {
 	write := func(key string, value []byte) error { return w.WriteNote(ctx, app, key, value) }
 	if err := plantopic.ClearNotes(ctx, w.client, app, write); err != nil {

@@ -241,8 +241,8 @@ func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) 
 // findLosses marks a difference as incompatible if it abandons a store or topic in which records are waiting.
 //
 // While the old program is running, even an empty place counts, because it may no longer be empty when that program
-// stops. The exception is a place that the old program will drain. The new program rechecks such a place after it is
-// admitted to the group.
+// stops. The exception is a place that the old program will drain. The new program rechecks such a place during the
+// handover.
 func findLosses(ctx context.Context, c *client.Client, old *deploy.Manifest, differences []deploy.Difference, former formerProgram) error {
 	first := func(p deploy.Place) int {
 		return slices.IndexFunc(differences, func(d deploy.Difference) bool { return d.Abandons(p) })

@@ -36,15 +36,21 @@ func CountServing(ctx context.Context, c *client.Client, app string) (int, error
 var ErrOtherRelease = errors.New("processes of another Leat release are running the app: " +
 	"stop all of them first (one that was killed, or has a Config.InstanceID, counts until its session ends)")
 
-// CheckRelease returns an [ErrOtherRelease] if it finds such processes.
-func CheckRelease(ctx context.Context, c *client.Client, app string) error {
+// DescribeGroup describes an app's consumer group. If the group doesn't exist, the result has no members.
+func DescribeGroup(ctx context.Context, c *client.Client, app string) (*client.GroupDescription, error) {
 	if _, err := c.CommittedSoFar(ctx, app, nil); err != nil { // waits for the coordinator, which a new Kafka cluster creates on demand
-		return err
+		return nil, err
 	}
 	group, err := c.DescribeGroup(ctx, app)
 	if errors.Is(err, client.ErrUnknownGroup) {
-		return nil
+		return &client.GroupDescription{}, nil
 	}
+	return group, err
+}
+
+// CheckRelease returns an [ErrOtherRelease] if the app's group uses another release's protocol.
+func CheckRelease(ctx context.Context, c *client.Client, app string) error {
+	group, err := DescribeGroup(ctx, c, app)
 	if err != nil {
 		return err
 	}

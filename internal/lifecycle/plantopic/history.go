@@ -79,12 +79,16 @@ func ReadHistory(ctx context.Context, c *client.Client, app string) (h History, 
 	return h, err
 }
 
+// IsHeld reports whether an unfinished operation keeps the app from running. An operation that a mirror has copied from
+// another cluster doesn't count, because it can't be finished here.
+func (h History) IsHeld() bool { return h.Unfinished.HoldsApp() && !h.Copied }
+
 // CheckHistory returns a [report.HistoryError] if the program must not resume from the app's data on this cluster.
 // That happens if the data is a mirrored copy, the app has moved away, or an operation is unfinished. CheckHistory
 // changes nothing.
 func CheckHistory(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
 	h, err := ReadHistory(ctx, c, program.App)
-	if err == nil && !h.Copied && h.Unfinished.HoldsApp() {
+	if err == nil && h.IsHeld() {
 		err = h.Unfinished.Refusal()
 	}
 	if err == nil {

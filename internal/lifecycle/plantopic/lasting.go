@@ -5,18 +5,15 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
 // A reset keeps the records in an app's Permanent stores and outputs. The next program must match those records, so the
 // reset commits a manifest that describes only them.
 
-// ReadLastingFormats returns an app's [deploy.Manifest.LastingFormats], or nil if none are known. They come from the
+// LastingFormatsOf returns an app's [deploy.Manifest.LastingFormats], or nil if none are known. They come from the
 // app's manifest, or from the last reset if the app hasn't run since.
-func ReadLastingFormats(ctx context.Context, c *client.Client, app string) (*deploy.Manifest, error) {
-	r, err := NewLog(c, app).Read(ctx)
-	if err != nil {
-		return nil, err
-	}
+func LastingFormatsOf(r transition.Record) (*deploy.Manifest, error) {
 	m, err := decodeManifest(r)
 	if m == nil {
 		return nil, err
@@ -30,7 +27,11 @@ func FormatConflicts(ctx context.Context, c *client.Client, program *deploy.Mani
 	if program.LastingFormats() == nil { // nothing can conflict, so skip the requests
 		return nil, nil
 	}
-	stored, err := ReadLastingFormats(ctx, c, program.App)
+	r, err := NewLog(c, program.App).Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := LastingFormatsOf(r)
 	if err != nil {
 		return nil, err
 	}

@@ -78,7 +78,7 @@ func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Ma
 	return ManifestOf(r)
 }
 
-// ManifestOf is like [ReadManifest] for a record that has already been read.
+// ManifestOf returns the manifest in an app's record, or nil if the app has never run or has just been reset.
 func ManifestOf(r transition.Record) (*deploy.Manifest, error) {
 	m, err := decodeManifest(r)
 	if m == nil {
@@ -103,6 +103,9 @@ func decodeManifest(r transition.Record) (*deploy.Manifest, error) {
 	}
 	return deploy.DecodeManifest(r.Manifest)
 }
+
+// ErrNoApp means that the cluster holds no data for an app. Users know it as stream.ErrNoApp.
+var ErrNoApp = errors.New("stream: there is no such app")
 
 // IsApp reports whether a consumer group belongs to a stream app, running or not. Such a group's committed offsets
 // must match the app's state, so no other program may move them.

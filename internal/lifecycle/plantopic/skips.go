@@ -78,7 +78,7 @@ func createFor(ctx context.Context, c *client.Client, app string) error {
 		return err
 	}
 	if !is {
-		return fmt.Errorf("app %q has not run on this cluster: check its name with `leat app list`, or start it first", app)
+		return fmt.Errorf("app %q: %w", app, ErrNoApp)
 	}
 	if err := Create(ctx, c, Describe(app, -1)); !errors.Is(err, client.ErrTopicExists) {
 		return err

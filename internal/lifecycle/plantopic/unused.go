@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
 
-// UnusedTopics returns those of a manifest's unused topics that still exist. The manifest may be nil.
+// UnusedTopics returns a manifest's unused topics that still exist. The manifest may be nil.
 func UnusedTopics(ctx context.Context, c *client.Client, m *deploy.Manifest) ([]string, error) {
 	if m == nil {
 		return nil, nil

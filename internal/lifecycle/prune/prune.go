@@ -17,9 +17,6 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
 
-// ErrNoApp means that the cluster holds no data for the app.
-var ErrNoApp = errors.New("the cluster has no data of the app")
-
 // Config configures [Run].
 type Config struct {
 	App    string
@@ -46,7 +43,7 @@ func (p prune) run(ctx context.Context) (*Report, error) {
 		return nil, err
 	}
 	if !isApp {
-		return nil, ErrNoApp
+		return nil, plantopic.ErrNoApp
 	}
 	app := offline.App{ID: p.cfg.App, Client: p.cfg.Client, Log: p.cfg.Log}
 	for {
@@ -79,8 +76,8 @@ func (p prune) begin(ctx context.Context, basis *offline.Basis, topics []string)
 	if basis.Unfinished.Kind == transition.Prune {
 		return basis.TakeOver(ctx)
 	}
-	if basis.Record.Program == "" { // the next start is a deploy, which an unfinished prune would block
-		return nil, errors.New("nothing was changed, because the app hasn't run since its last restore, rescale or upgrade of Leat: start it first")
+	if basis.Record.Generation == 0 { // a commit would keep Leat 0.1 from running the app
+		return nil, errors.New("nothing was changed, because the app hasn't run with this version of Leat: start it first, or prune it with the version that it uses")
 	}
 	work := plantopic.Work{Command: fmt.Sprintf("`leat app prune %s`", p.cfg.App), Obsolete: topics}
 	return basis.Commit(ctx, offline.Change{Kind: transition.Prune, Manifest: basis.Record.Manifest, Work: work})

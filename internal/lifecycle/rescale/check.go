@@ -44,7 +44,7 @@ func (r *rescale) catchUpAdvice() string {
 }
 
 func (r *rescale) check(ctx context.Context) error {
-	r.Log.Info().Strs("topics", r.work.topics()).Msg("rescale: checking the state and the unread records")
+	r.Log.Info().Strs("topics", r.topics()).Msg("rescale: checking the state and the unread records")
 	if err := r.checkPermission(ctx); err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (r *rescale) check(ctx context.Context) error {
 	}
 	found := []error{r.checkEntities(ctx)}
 	for _, s := range r.work.Sources {
-		if s.Internal {
+		if r.isInternal(s) {
 			found = append(found, r.checkComplete(ctx, s.Topic, s.From, committed))
 		} else if worksByKey(r.reader(s.Topic)) { // surveyInput has already checked stateless tasks' inputs
 			found = append(found, r.checkUnread(ctx, s, committed))
@@ -181,8 +181,8 @@ func (r *rescale) checkRows(ctx context.Context, s *store, committed plantopic.O
 	rows := r.rowsOf(s)
 	if rows.routing.Owner == nil {
 		for p, o := range committed {
-			if o.Checkpoint.Work.Holding.Contains(s.Name) {
-				return fmt.Errorf("records wait in store %q of partition %d, and %s: %s", s.Name, p.Partition, rows.routing.Refusal,
+			if o.Checkpoint.Work.Holding.Contains(rows.store) {
+				return fmt.Errorf("records wait in store %q of partition %d, and %s: %s", rows.store, p.Partition, rows.routing.Refusal,
 					r.runFirst("let it process them, for example with --drain"))
 			}
 		}
@@ -210,7 +210,7 @@ func (r *rescale) checkRows(ctx context.Context, s *store, committed plantopic.O
 		if len(suspects) > 0 {
 			return fmt.Errorf("store %q cannot be redistributed, because it has rows that are not in the partitions of their keys, such as the one at %s@%d: "+
 				"its producers use another partitioner or encoding, or its processor has written other keys: correct that, and %s",
-				s.Name, p, slices.Min(slices.Collect(maps.Values(suspects))), r.resetAdvice())
+				rows.store, p, slices.Min(slices.Collect(maps.Values(suspects))), r.resetAdvice())
 		}
 	}
 	return nil

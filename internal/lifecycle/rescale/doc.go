@@ -73,7 +73,7 @@
 // # Interruptions
 //
 // A rescale commits the new partition counts before it changes any topic, see package offline. The operation
-// records the completed steps and the offsets from before the first copy. Every step can be repeated, and steps that
+// records the completed steps and the end offsets from before the first copy. Every step can be repeated, and steps that
 // read a changelog resume where they stopped. A step begins only after the previous one has been recorded. That
 // matters most for the tombstones: once they are written, compaction may remove the rows that a repeated copy would
 // need.

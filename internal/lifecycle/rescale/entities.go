@@ -14,11 +14,23 @@ import (
 
 // entity is an event-sourced entity that is being rescaled.
 type entity struct {
-	Name string `json:"name"`
-	From int32  `json:"from"`
+	Name string
+	From int32
 }
 
 func (e entity) events() string { return e.Name + entityinfo.EventsSuffix }
+
+// entities returns the entities whose commands are being split, in the order of r.work.Sources.
+func (r *rescale) entities() (entities []entity) {
+	for _, s := range r.work.Sources {
+		for _, e := range r.Plan.Entities {
+			if s.Topic == e.Name+entityinfo.CommandsSuffix {
+				entities = append(entities, entity{Name: e.Name, From: s.From})
+			}
+		}
+	}
+	return entities
+}
 
 // surveyEntity adds an entity's topics to the work, and notes in n that its events will have the new partition count.
 func (r *rescale) surveyEntity(e *entityinfo.Entity, n sizes) error {
@@ -44,8 +56,7 @@ func (r *rescale) surveyEntity(e *entityinfo.Entity, n sizes) error {
 	case e.Partitions != 0 && e.Partitions != to:
 		obstacle = fmt.Sprintf("it has the option Partitions(%d): change that to Partitions(%d)", e.Partitions, to)
 	case to%from != 0:
-		return fmt.Errorf("the %d partitions of entity %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d",
-			from, e.Name, plan.RoundUpPartitions(from, to))
+		return r.unevenSplit(from, "partitions of entity "+e.Name)
 	}
 	if canRunAsItIs := most == from; obstacle != "" && canRunAsItIs {
 		r.warn("entity %s is not rescaled, because %s", e.Name, obstacle)
@@ -57,19 +68,17 @@ func (r *rescale) surveyEntity(e *entityinfo.Entity, n sizes) error {
 	sub := r.reader(commands)
 	for _, spec := range sub.Stores {
 		if spec.Kind != state.Events {
-			r.work.Stores = append(r.work.Stores, &store{Name: spec.Name, Topic: plan.ChangelogTopic(r.App, spec), From: from})
+			r.work.Stores = append(r.work.Stores, &store{Topic: plan.ChangelogTopic(r.App, spec), From: from})
 		}
 	}
-	split := entity{Name: e.Name, From: from}
 	r.work.Sources = append(r.work.Sources, &source{Topic: commands, From: from})
-	r.work.Entities = append(r.work.Entities, split)
-	n.now[split.events()] = to
+	n.now[e.Name+entityinfo.EventsSuffix] = to
 	return immovableIn(sub)
 }
 
 // checkEntities returns an error unless the app is the only writer of the entities that it is going to split.
 func (r *rescale) checkEntities(ctx context.Context) error {
-	for _, e := range r.work.Entities {
+	for _, e := range r.entities() {
 		last, err := catalog.Read(ctx, r.Client, e.Name)
 		switch {
 		case err != nil:
@@ -86,11 +95,11 @@ func (r *rescale) checkEntities(ctx context.Context) error {
 // entitySteps returns the extra steps needed to rescale entities. They run after partitions are added, and before the
 // tasks' offsets are recorded.
 func (r *rescale) entitySteps() []step {
-	if len(r.work.Entities) == 0 {
+	if len(r.entities()) == 0 {
 		return nil
 	}
 	steps := []step{{"waiting for the senders of commands to use the new partitions", r.awaitSenders}}
-	for _, e := range r.work.Entities {
+	for _, e := range r.entities() {
 		steps = append(steps, step{"recording the split offsets of topic " + e.events(), func(ctx context.Context) error {
 			return catalog.RecordSplit(ctx, r.Client, e.Name, e.From, r.work.To)
 		}})
@@ -109,5 +118,5 @@ func (r *rescale) awaitSenders(ctx context.Context) error {
 
 // splitsEntity reports whether a topic has the commands of an entity that is being rescaled.
 func (r *rescale) splitsEntity(topic string) bool {
-	return slices.ContainsFunc(r.work.Entities, func(e entity) bool { return topic == e.Name+entityinfo.CommandsSuffix })
+	return slices.ContainsFunc(r.entities(), func(e entity) bool { return topic == e.Name+entityinfo.CommandsSuffix })
 }

@@ -10,32 +10,29 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
-// noteOffsets saves the committed offsets and end offsets before later steps change them. It reads the committed
-// offsets first, because that waits for the app's last transactions to end.
+// noteOffsets saves the sources' end offsets before later steps change them, and divides the unread input. It reads the
+// committed offsets first, because that waits for the app's last transactions to end.
 func (r *rescale) noteOffsets(ctx context.Context) error {
 	committed, err := r.committed(ctx)
 	if err != nil {
 		return err
 	}
 	r.work.Since = r.Now().UnixMilli()
-	for _, s := range r.work.Stores {
-		s.Ends, err = r.ends(ctx, partitionsOf(s.Topic, 0, s.From))
-		if err != nil {
-			return err
-		}
-	}
 	for _, s := range r.work.Sources {
-		s.Before, err = r.offsetsOf(ctx, s, committed)
-		if err != nil {
-			return err
-		}
 		s.Ends, err = r.ends(ctx, partitionsOf(s.Topic, 0, s.From))
 		if err != nil {
 			return err
 		}
 		s.After = make([]client.Offset, r.work.To)
-		for parent := int32(0); parent < s.From && !s.Internal; parent++ {
-			if err := r.shareInput(ctx, s, parent); err != nil {
+		if r.isInternal(s) {
+			continue
+		}
+		parents, err := r.parentCommits(ctx, s, committed)
+		if err != nil {
+			return err
+		}
+		for parent := range s.From {
+			if err := r.shareInput(ctx, s, parent, parents[parent]); err != nil {
 				return err
 			}
 		}
@@ -43,8 +40,9 @@ func (r *rescale) noteOffsets(ctx context.Context) error {
 	return nil
 }
 
-// offsetsOf returns the offsets of the parents, ready to be split.
-func (r *rescale) offsetsOf(ctx context.Context, s *source, committed plantopic.Offsets) (offsets []client.Offset, err error) {
+// parentCommits returns the parents' commits, ready to be split. Every attempt finds the same commits, because the app is
+// held and only the rescale's last step replaces them.
+func (r *rescale) parentCommits(ctx context.Context, s *source, committed plantopic.Offsets) (commits []checkpoint.Commit, err error) {
 	parents := partitionsOf(s.Topic, 0, s.From)
 	begins, err := plantopic.BeginsAt(ctx, r.Client, r.App, slices.DeleteFunc(slices.Clone(parents), func(p client.Partition) bool {
 		_, known := committed[p]
@@ -66,24 +64,9 @@ func (r *rescale) offsetsOf(ctx context.Context, s *source, committed plantopic.
 			}
 		}
 		o.Checkpoint = o.Checkpoint.AsParent(siblings)
-		encoded, err := plantopic.EncodeOffset(o)
-		if err != nil {
-			return nil, err
-		}
-		offsets = append(offsets, encoded)
+		commits = append(commits, o)
 	}
-	return offsets, nil
-}
-
-// parentCommit decodes the offset that noteOffsets has recorded for a parent, possibly in an earlier attempt.
-func (r *rescale) parentCommit(s *source, parent int32) (checkpoint.Commit, error) {
-	o := s.Before[parent]
-	saved, err := checkpoint.Decode(o.Metadata)
-	if err != nil {
-		p := client.Partition{Topic: s.Topic, Partition: parent}
-		return checkpoint.Commit{}, plantopic.RefuseCheckpoint(r.App, p, err)
-	}
-	return checkpoint.Commit{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Checkpoint: saved}, nil
+	return commits, nil
 }
 
 // family returns the partitions that take over the keys of a parent, beginning with the parent itself.
@@ -103,17 +86,13 @@ func (r *rescale) heir(from, parent int32, key []byte) int32 {
 }
 
 // shareInput computes the input offsets at which a parent task and the tasks split from it will resume.
-func (r *rescale) shareInput(ctx context.Context, s *source, parent int32) error {
-	before, err := r.parentCommit(s, parent)
-	if err != nil {
-		return err
-	}
+func (r *rescale) shareInput(ctx context.Context, s *source, parent int32, before checkpoint.Commit) error {
 	ends := map[int32]int64{}
 	var sharing []int32
 	if r.reader(s.Topic).SharesInput() {
 		sharing = r.family(s.From, parent)
 	}
-	err = r.eachRecord(ctx, client.Partition{Topic: s.Topic, Partition: parent}, before.Offset, s.Ends[parent], func(record *plan.Record) error {
+	err := r.eachRecord(ctx, client.Partition{Topic: s.Topic, Partition: parent}, before.Offset, s.Ends[parent], func(record *plan.Record) error {
 		for _, p := range sharing {
 			ends[p] = record.Offset + 1
 		}
@@ -144,15 +123,17 @@ func (r *rescale) moveRecords(ctx context.Context, s *source) error {
 	if err != nil {
 		return err
 	}
-	parents := make([]checkpoint.Commit, s.From)
-	for parent := range s.From {
-		o, err := r.parentCommit(s, parent)
-		if err != nil {
-			return err
-		}
-		parents[parent] = o
+	committed, err := r.committed(ctx)
+	if err != nil {
+		return err
+	}
+	parents, err := r.parentCommits(ctx, s, committed)
+	if err != nil {
+		return err
+	}
+	for parent, o := range parents {
 		in := o.Checkpoint.Input
-		if err := r.copyRecords(ctx, s, parent, o.Offset, in.ReadUntil(), in); err != nil {
+		if err := r.copyRecords(ctx, s, int32(parent), o.Offset, in.ReadUntil(), in); err != nil {
 			return err
 		}
 	}

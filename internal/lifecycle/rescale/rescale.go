@@ -3,7 +3,6 @@ package rescale
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -59,16 +58,11 @@ type Report struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// ErrNoPlan means that the app has not run yet, or has neither stores nor internal topics.
-var ErrNoPlan = errors.New("the cluster has no plan of the app")
-
 // work holds a rescale's plan and progress. It is stored as [plantopic.Work.Detail].
 type work struct {
 	To      int32     `json:"to"`
 	Sources []*source `json:"sources"`
 	Stores  []*store  `json:"stores"`
-	// Entities lists the entities whose events are split. Their other topics are in Sources and Stores.
-	Entities []entity `json:"entities,omitempty"`
 	// Done is the number of completed steps. Next is the changelog position at which the current step resumes.
 	Done int    `json:"done"`
 	Next cursor `json:"next"`
@@ -85,34 +79,32 @@ type cursor struct {
 
 // source is a topic whose readers are split.
 type source struct {
-	Topic    string `json:"topic"`
-	From     int32  `json:"from"`
-	Internal bool   `json:"internal"`
-	// Before holds the original partitions' committed offsets, and Ends holds their end offsets before anything was
-	// copied.
-	Before []client.Offset `json:"before"`
-	Ends   []int64         `json:"ends"`
+	Topic string `json:"topic"`
+	From  int32  `json:"from"`
+	// Ends holds the original partitions' end offsets before anything was copied.
+	Ends []int64 `json:"ends"`
 	// After has the offsets at which the tasks continue.
 	After []client.Offset `json:"after"`
 }
 
-// store is a store that is split.
+// store is a store that is split. Topic is its changelog.
 type store struct {
-	Name  string  `json:"name"`
-	Topic string  `json:"topic"`
-	From  int32   `json:"from"`
-	Ends  []int64 `json:"ends"`
+	Topic string `json:"topic"`
+	From  int32  `json:"from"`
 }
 
+// isInternal reports whether a source is a repartition topic.
+func (r *rescale) isInternal(s *source) bool { return r.Plan.Input(s.Topic) == nil }
+
 // topics returns the topics that get more partitions.
-func (w *work) topics() (names []string) {
-	for _, s := range w.Sources {
+func (r *rescale) topics() (names []string) {
+	for _, s := range r.work.Sources {
 		names = append(names, s.Topic)
 	}
-	for _, s := range w.Stores {
+	for _, s := range r.work.Stores {
 		names = append(names, s.Topic)
 	}
-	for _, e := range w.Entities {
+	for _, e := range r.entities() {
 		names = append(names, e.events())
 	}
 	slices.Sort(names)
@@ -136,7 +128,7 @@ type rescale struct {
 func Run(ctx context.Context, cfg Config) (Report, error) {
 	r := &rescale{Config: cfg}
 	err := r.run(ctx)
-	return Report{Topics: r.work.topics(), Warnings: r.warnings}, err
+	return Report{Topics: r.topics(), Warnings: r.warnings}, err
 }
 
 // Resume takes over an app's unfinished rescale, and finishes it. It ignores cfg.Partitions.
@@ -217,10 +209,10 @@ func (r *rescale) prepare(ctx context.Context, basis *offline.Basis) error {
 	r.warnings = nil
 	r.useManifest(basis.Manifest)
 	switch {
-	case basis.Unfinished.HoldsApp() && !basis.Copied:
+	case basis.IsHeld():
 		return basis.Unfinished.Refusal()
 	case r.manifest == nil:
-		return ErrNoPlan
+		return plantopic.ErrNoApp
 	}
 	if err := basis.CheckOriginal(ctx, r.Client, r.manifest); err != nil {
 		return err
@@ -243,12 +235,13 @@ func (r *rescale) steps() []step {
 	steps = append(steps, r.entitySteps()...)
 	steps = append(steps, step{"noting where the tasks have stopped", r.noteOffsets})
 	for _, s := range r.work.Stores {
+		name := r.rowsOf(s).store
 		steps = append(steps,
-			step{fmt.Sprintf("copying store %q", s.Name), func(ctx context.Context) error { return r.copyRows(ctx, s) }},
-			step{fmt.Sprintf("deleting the moved rows of store %q", s.Name), func(ctx context.Context) error { return r.deleteMoved(ctx, s) }})
+			step{fmt.Sprintf("copying store %q", name), func(ctx context.Context) error { return r.copyRows(ctx, s) }},
+			step{fmt.Sprintf("deleting the moved rows of store %q", name), func(ctx context.Context) error { return r.deleteMoved(ctx, s) }})
 	}
 	for _, s := range r.work.Sources {
-		if s.Internal {
+		if r.isInternal(s) {
 			steps = append(steps, step{"moving the unread records of topic " + s.Topic, func(ctx context.Context) error { return r.moveRecords(ctx, s) }})
 		}
 	}
@@ -308,7 +301,7 @@ func (r *rescale) addPartitions(ctx context.Context) error {
 
 // smallTopics returns the topics that do not have their new partitions yet.
 func (r *rescale) smallTopics(ctx context.Context) ([]string, error) {
-	names := r.work.topics()
+	names := r.topics()
 	topics, err := r.Client.Topics(ctx, names...)
 	return slices.DeleteFunc(names, func(name string) bool {
 		return topics[name] != nil && len(topics[name].Partitions) >= int(r.work.To)
@@ -331,7 +324,7 @@ func (r *rescale) commitOffsets(ctx context.Context) error {
 // commit commits the work, along with a manifest that has the new partition counts.
 func (r *rescale) commit(ctx context.Context, basis *offline.Basis) (*offline.Operation, error) {
 	m := *r.manifest
-	split := r.work.topics()
+	split := r.topics()
 	m.Topics = slices.Clone(m.Topics)
 	m.Repartitions = slices.Clone(m.Repartitions)
 	m.Stores = slices.Clone(m.Stores)

@@ -14,6 +14,7 @@ import (
 
 // rows determines which key owns each record in a changelog.
 type rows struct {
+	store   string
 	kind    state.Kind
 	routing plan.Routing
 	key     []byte
@@ -22,12 +23,12 @@ type rows struct {
 func (r *rescale) rowsOf(s *store) *rows {
 	for i := range r.Plan.SubTopologies {
 		for _, spec := range r.Plan.SubTopologies[i].Stores {
-			if spec.Name == s.Name {
-				return &rows{kind: spec.Kind, routing: r.Plan.SubTopologies[i].RoutingOf(spec), key: []byte{}}
+			if plan.ChangelogTopic(r.App, spec) == s.Topic {
+				return &rows{store: spec.Name, kind: spec.Kind, routing: r.Plan.SubTopologies[i].RoutingOf(spec), key: []byte{}}
 			}
 		}
 	}
-	panic("rescale: checkPlan has accepted a plan without store " + s.Name)
+	panic("rescale: checkPlan has accepted a plan without changelog " + s.Topic)
 }
 
 // ownerOf returns the owner of a record, which is valid until the next call.
@@ -48,7 +49,7 @@ func (s *rows) ownerOf(p client.Partition, record *plan.Record) (owner plan.Owne
 	return owner, nil
 }
 
-// eachRow calls each for every record that was in the store's changelog before the rescale. It resumes where the
+// eachRow calls each for every record in the changelog's original partitions. It resumes where the
 // previous attempt stopped.
 func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32, record *plan.Record, owner plan.Owner) error) error {
 	rows := r.rowsOf(s)
@@ -58,7 +59,7 @@ func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32,
 	}
 	for ; next.Partition < s.From; *next = (cursor{Partition: next.Partition + 1}) {
 		p := client.Partition{Topic: s.Topic, Partition: next.Partition}
-		err := r.eachRecord(ctx, p, next.Offset, s.Ends[p.Partition], func(record *plan.Record) error {
+		err := r.eachRecord(ctx, p, next.Offset, offline.ToEnd, func(record *plan.Record) error {
 			owner, err := rows.ownerOf(p, record)
 			if err != nil {
 				return err

@@ -108,14 +108,14 @@ func (r *rescale) surveyTogether(sub *plan.SubTopology, sources []plan.Source, n
 	refusals := []error{immovable}
 	for _, s := range sources {
 		refusals = append(refusals, r.checkSource(s, from, n))
-		r.work.Sources = append(r.work.Sources, &source{Topic: s.FullName(r.App), From: from, Internal: s.Internal})
+		r.work.Sources = append(r.work.Sources, &source{Topic: s.FullName(r.App), From: from})
 	}
 	for _, spec := range sub.Stores {
 		topic := plan.ChangelogTopic(r.App, spec)
 		if !sub.RoutingOf(spec).Refuses() && n.now[topic] != from {
-			refusals = append(refusals, fmt.Errorf("changelog %s has %d partitions instead of %d: start the app over with `leat app reset %s`", topic, n.now[topic], from, r.App))
+			refusals = append(refusals, r.mismatchedTopic(topic, from))
 		}
-		r.work.Stores = append(r.work.Stores, &store{Name: spec.Name, Topic: topic, From: from})
+		r.work.Stores = append(r.work.Stores, &store{Topic: topic, From: from})
 	}
 	return errors.Join(refusals...)
 }
@@ -151,18 +151,28 @@ func (r *rescale) keeps(s plan.Source, n sizes) string {
 func (r *rescale) checkSource(s plan.Source, from int32, n sizes) error {
 	switch name, to := s.FullName(r.App), r.Partitions; {
 	case n.ran[name] != from, s.Internal && n.now[name] != from:
-		return fmt.Errorf("topic %s does not have the %d partitions of the tasks that read it, so they cannot be split: start the app over with `leat app reset %s`",
-			name, from, r.App)
+		return r.mismatchedTopic(name, from)
 	case to%from != 0 && !s.Internal && n.now[name] == to:
 		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly, but it already has %d partitions: "+
 			"put a Repartition after its source, start the app, and then rescale to a multiple of "+
 			"%[1]d, such as %[4]d", from, name, to, plan.RoundUpPartitions(from, to))
 	case to%from != 0:
-		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d", from, name, plan.RoundUpPartitions(from, to))
+		return r.unevenSplit(from, "tasks that read topic "+name)
 	case !s.Internal && s.Partitioner != record.KafkaHash:
 		return fmt.Errorf("topic %s doesn't use Kafka's partitioner, so Leat can't tell which task will receive each key: put a Repartition after its source", name)
 	}
 	return nil
+}
+
+// mismatchedTopic refuses to split tasks whose source or changelog doesn't have one partition for each of them.
+func (r *rescale) mismatchedTopic(topic string, tasks int32) error {
+	return fmt.Errorf("topic %s does not have the %d partitions of the tasks that use it, so they cannot be split: %s", topic, tasks, r.resetAdvice())
+}
+
+// unevenSplit refuses a partition count that isn't a multiple of from. what names the tasks or partitions to be split.
+func (r *rescale) unevenSplit(from int32, what string) error {
+	return fmt.Errorf("the %d %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d",
+		from, what, plan.RoundUpPartitions(from, r.Partitions))
 }
 
 // surveySingly considers each of a sub-topology's sources separately. It is for sources that needn't be

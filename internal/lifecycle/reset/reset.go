@@ -4,7 +4,6 @@ package reset
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,9 +19,6 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
 )
-
-// ErrNoApp means that the cluster holds no data for the app.
-var ErrNoApp = errors.New("the cluster has no data of the app")
 
 // Config configures [Run].
 type Config struct {
@@ -79,7 +75,7 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 		return err
 	}
 	r.manifest = r.basis.Manifest
-	r.lastingFormats, err = plantopic.ReadLastingFormats(ctx, r.cfg.Client, r.cfg.App)
+	r.lastingFormats, err = plantopic.LastingFormatsOf(r.basis.Record)
 	if err != nil {
 		return err
 	}
@@ -92,7 +88,7 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 	}
 	committed := plantopic.SalvageOffsets(fetched)
 	if r.manifest == nil && !committed.HasCheckpoint() && r.basis.Unfinished.Kind == "" && !r.basis.Copied {
-		return ErrNoApp
+		return plantopic.ErrNoApp
 	}
 	own := map[string]bool{plan.ProgressTopic(r.cfg.App): true}
 	for _, name := range r.basis.Unfinished.Obsolete {

@@ -131,7 +131,7 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 		return fmt.Errorf("app %q: %w", a.ID, err)
 	}
 	now := &present{Basis: basis, manifest: basis.Manifest}
-	now.lasting, err = plantopic.ReadLastingFormats(ctx, r.Client, a.ID)
+	now.lasting, err = plantopic.LastingFormatsOf(basis.Record)
 	if err != nil {
 		return err
 	}

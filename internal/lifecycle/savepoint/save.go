@@ -69,9 +69,6 @@ type SaveReport struct {
 	Warnings []string
 }
 
-// ErrNoApp means that the cluster has no data for the app.
-var ErrNoApp = errors.New("the cluster has no data of the app")
-
 // save is a Save in progress.
 type save struct {
 	Config
@@ -298,7 +295,8 @@ func (s *save) retire(ctx context.Context) error {
 	return s.findLateRecords(ctx)
 }
 
-// retireApp is like retire for one app. It returns nil unless the app could run before, and can't now.
+// retireApp checks that an app hasn't run during the save, and retires it if that is requested. It returns the move
+// unless the app stays here or was already retired.
 func (s *save) retireApp(ctx context.Context, saved *app) (*offline.Operation, error) {
 	if s.Retire {
 		if err := s.target(saved.ID).FinishCleanUp(ctx, transition.Prune); err != nil {

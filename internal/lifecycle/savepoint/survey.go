@@ -103,7 +103,7 @@ func (s *save) readApp(ctx context.Context, id string) (a *app, basis *offline.B
 	committed := basis.Offsets
 	a = &app{ID: id, Manifest: basis.Manifest}
 	if a.Manifest == nil {
-		a.Lasting, err = plantopic.ReadLastingFormats(ctx, s.Client, id)
+		a.Lasting, err = plantopic.LastingFormatsOf(basis.Record)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -180,9 +180,9 @@ func (s *save) addApp(ctx context.Context, id string) error {
 	m := a.plan()
 	if a.Manifest == nil && !slices.ContainsFunc(a.Offsets, func(o offset) bool { return checkpoint.IsCheckpoint(o.Metadata) }) {
 		if id == s.App {
-			return ErrNoApp
+			return plantopic.ErrNoApp
 		} else if slices.Contains(s.Scope.Apps, id) {
-			return fmt.Errorf("app %q has not run on this cluster: check its name with `leat app list`", id)
+			return fmt.Errorf("app %q: %w", id, plantopic.ErrNoApp)
 		}
 		return nil
 	}
@@ -246,7 +246,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 }
 
 // addPosition adds the position of the source that writes an input, if there is one. Like a permanent store, a position is
-// copied to another cluster, but never rewound. It is found by its name, because a reset deletes the manifest.
+// copied to another cluster, but never rewound. It is found by its name, because a reset forgets the app's sources.
 func (s *save) addPosition(ctx context.Context, app, input string) error {
 	name, isFeed := plan.FeedName(app, input)
 	if !isFeed || s.found[plan.PositionTopic(app, name)] == nil {

@@ -257,7 +257,7 @@ func (c *Checker) withoutPlan(ctx context.Context, commits deploy.Commits, admit
 	if planIsLost {
 		return c.topics.Manifest(), c.checkOnlyPlanIsLost(ctx, commits)
 	}
-	saved, err := plantopic.ReadLastingFormats(ctx, c.client, c.app)
+	saved, err := plantopic.LastingFormatsOf(v.record)
 	return v.manifest.FirstPredecessor(saved), err
 }
 

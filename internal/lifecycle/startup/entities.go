@@ -29,7 +29,7 @@ func (eg *entityGuards) checkEntities(ctx context.Context) error {
 	return eg.recheckEntities(ctx)
 }
 
-// recheckEntities repeats checkEntities with the same guards.
+// recheckEntities returns an error if the entities' catalogs now refuse the program. Call it after checkEntities.
 func (eg *entityGuards) recheckEntities(ctx context.Context) error {
 	var found []deploy.Difference
 	for _, g := range eg.guards {

@@ -14,7 +14,7 @@ import (
 // has changed since the last run.
 func (c *Checker) explainLayout(ctx context.Context, wrong error) error {
 	h, err := plantopic.ReadHistory(ctx, c.client, c.app)
-	if err == nil && !h.Copied && h.Unfinished.HoldsApp() {
+	if err == nil && h.IsHeld() {
 		return h.Unfinished.Refusal()
 	}
 	old := h.Manifest

@@ -59,7 +59,7 @@ const (
 // Package stream documents these errors.
 var (
 	ErrInvalid = errors.New("stream: invalid position")
-	ErrNoApp   = errors.New("stream: there is no such app")
+	ErrNoApp   = plantopic.ErrNoApp
 )
 
 // Tracker follows the progress of one app. It is safe for concurrent use. After Close, its methods return [coalesce.ErrClosed].

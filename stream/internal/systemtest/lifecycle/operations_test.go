@@ -62,6 +62,11 @@ func resetting(ctx context.Context, cfg stream.Config) error {
 	return err
 }
 
+func pruning(ctx context.Context, cfg stream.Config) error {
+	_, err := admin.Prune(ctx, cfg, admin.PruneOptions{})
+	return err
+}
+
 func restoring(dir string) command {
 	return func(ctx context.Context, cfg stream.Config) error {
 		_, err := admin.Restore(ctx, cfg, dir, admin.RestoreOptions{})
@@ -103,10 +108,7 @@ func TestCommandsFreezeAtEveryStep(t *testing.T) {
 		}, undisturbed, 7},
 		"prune": {func(c *cluster, _ string) command {
 			c.run(spread("again"))
-			return func(ctx context.Context, cfg stream.Config) error {
-				_, err := admin.Prune(ctx, cfg, admin.PruneOptions{})
-				return err
-			}
+			return pruning
 		}, undisturbed, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -179,6 +181,27 @@ func TestProcessWaitsForALiveCommand(t *testing.T) {
 	c.must(err)
 	await.True(t, "the app has started over", func() bool { return len(c.values(out.Name)["k"]) == 2 })
 	c.must(p.stop())
+}
+
+func TestPruneRightAfterARestore(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("a")
+	c.run(spread("again", "extra"))
+	c.run(spread("again"))
+	c.must(restoring(c.save(admin.SaveOptions{}))(t.Context(), c.config))
+	hasUnusedTopic := func() bool { return len(get(c.client.Topics(t.Context(), "shop-extra-repartition"))(c)) > 0 }
+
+	c.abortAt(pruning, stepsBeforeCommit+1)
+	if !hasUnusedTopic() {
+		t.Fatal("the interrupted prune has no work left")
+	}
+	c.send("b")
+	c.run(spread("again"))
+	c.expect(c.values(out.Name), "a ab")
+	if hasUnusedTopic() {
+		t.Error("the start hasn't finished the prune")
+	}
 }
 
 func TestWaysOutOfARestoreWithoutItsSavepoint(t *testing.T) {
