@@ -194,7 +194,6 @@ func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator
 	o.AppendOnly = n.AppendOnly
 	o.SkipsUpdates = n.SkipsUpdates
 	o.Mergeable = n.Mergeable
-	o.HasDeadLetters = n.DeadLetter != ""
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)
 	}

@@ -118,14 +118,14 @@ type Deployed struct {
 	Next string `cbor:"3,keyasint,omitzero"`
 }
 
-// Reset preserves a few facts from the app's manifest, which a reset deletes. They are needed when the app next
+// Reset preserves a few facts about the app's program, which a reset forgets. They are needed when the app next
 // starts, or if it is reset again before then. The task's next commit in the partition clears them.
 type Reset struct {
 	// FedState means that deleted state was computed from this input, so the app must read it from its start.
 	FedState bool `cbor:"1,keyasint,omitzero"`
 	// Continues means that this input feeds an entity or a Permanent store, so its offset must stay where it is.
 	Continues bool `cbor:"2,keyasint,omitzero"`
-	// Renewed lists the sink topics that were deleted on purpose. The next start moves them to the new manifest.
+	// Renewed lists the sink topics that Leat 0.1 deleted on purpose. The next start moves them to the ledger.
 	Renewed NameSet `cbor:"3,keyasint,omitzero"`
 }
 

@@ -33,8 +33,6 @@ type Operator struct {
 	SkipsUpdates bool `json:"-"`
 	// Mergeable is set for an aggregation that accepts partial aggregates.
 	Mergeable bool `json:"-"`
-	// HasDeadLetters is set if the operator sends failed records to a dead-letter topic.
-	HasDeadLetters bool `json:"-"`
 	// StoreSuffix is what Leat appends to the user's name to form the store name, or "".
 	StoreSuffix string `json:"-"`
 	// Detail is a description of its settings, such as the windows, or "".
