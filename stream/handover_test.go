@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/stream/report"
@@ -201,6 +202,25 @@ func TestProcessWithAFailingRebuildIsNotPrepared(t *testing.T) {
 	r.flowUntilReady(next)
 	old.stopped()
 	r.expectServing(2)
+}
+
+func TestCanaryLetsCrashedProcessesRestart(t *testing.T) {
+	slow.Test(t)
+	r := &rollout{rebuilding: newRebuilding(t)}
+	old := []*running{r.startVersion(1), r.startVersion(1)}
+	r.flowUntilReady(old...)
+	r.flowUntilReady(r.startVersion(2))
+	before := r.lifecycle()
+	for _, app := range old {
+		app.cutOff()
+		app.RefusePeers()
+	}
+	await.True(t, "only the canary is left", func() bool { return must(plantopic.CountServing(t.Context(), r.client, r.prefix+"app"))(t) == 0 })
+	r.flowUntilReady(r.startVersion(1))
+	r.expectServing(1)
+	if now := r.lifecycle(); now.Revision != before.Revision {
+		t.Errorf("the canary has changed the record to generation %d with %+v", now.Generation, now.Operation)
+	}
 }
 
 func TestHandoverIsNotACrash(t *testing.T) {

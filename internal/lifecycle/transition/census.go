@@ -84,7 +84,7 @@ func TakeCensus(r Record, members []Member) Census {
 //
 // They must outnumber the serving processes that will stay. In a rollout over ten pods, that happens when five are new
 // and one of the other five is asked to stop. A canary never has such a majority, and neither have old pods that restart
-// after the handover. But if nobody serves the app, there is nothing to protect and no reason to wait.
+// after the handover. But if nobody serves the app, any candidate will do. See also [Participant.Grace].
 func (c Census) mayTakeOver(m Member, prepared int) bool {
 	hasMajority := m.Status == Prepared && prepared > c.Staying
 	return m.IsCandidate(c.Program) && (hasMajority || c.Serving == 0)

@@ -38,15 +38,20 @@ type Participant struct {
 	Host Host
 	// Patience is how long a serving process lets a deploy stay in one phase.
 	Patience time.Duration
+	// Grace is how long a canary waits for crashed serving processes to return, before it takes their place.
+	Grace time.Duration
 
 	// revision is the last one that Step has read, and since is when it first did so.
 	revision int64
 	since    time.Time
+
+	crashes crashes
 }
 
 // Step takes the next step, if there is one. Call it after each census, and keep calling it while [Census.IsChanging].
 // An error means that the process can't run the app, for example because its deploy is refused.
 func (p *Participant) Step(ctx context.Context, self Member, c Census) error {
+	p.crashes.observe(c, p.Host.Now(), p.Grace)
 	if !c.IsChanging() {
 		return nil
 	}
@@ -72,7 +77,7 @@ func (p *Participant) step(ctx context.Context, self Member, c Census) error {
 	switch {
 	case r.Revision != c.Revision:
 		p.Host.Rejoin(r.Revision)
-	case op.Phase == Steady && isSuccessor:
+	case op.Phase == Steady && isSuccessor && !p.crashes.delayDeploy():
 		return p.begin(ctx, r, self, c)
 	case op.Phase == Finish && isSuccessor:
 		return p.Host.Finish(ctx, r)

@@ -59,7 +59,7 @@ func (p *process) setStatus(to transition.Status) {
 
 func (p *process) participate(t *thread) {
 	p.host = t
-	participant := transition.Participant{Log: t, Host: p, Patience: patienceTicks * time.Second}
+	participant := transition.Participant{Log: t, Host: p, Patience: patienceTicks * time.Second, Grace: sessionTicks * time.Second}
 	for ; ; t.idle() {
 		if p.self.Program != "" && p.member.Status == transition.Preparing {
 			p.setStatus(transition.Prepared)

@@ -39,6 +39,8 @@ const (
 	retryInterval = time.Second
 	// censusWait limits how long a rebalance in progress can delay a stop.
 	censusWait = 3 * time.Second
+	// canaryGrace is [transition.Participant.Grace]. It covers Kubernetes's first two restarts of a container.
+	canaryGrace = 20 * time.Second
 	// restFactor makes candidates wait this many times as long as an abandoned deploy has taken, before they try again.
 	restFactor = 4
 )
@@ -95,7 +97,7 @@ type Handover struct {
 // New returns a Handover.
 func New(cfg Config) *Handover {
 	h := &Handover{cfg: cfg, log: cfg.Monitor.Log, host: &host{cfg: cfg}}
-	h.participant = transition.Participant{Log: cfg.Deployer.Lifecycle(), Host: h.host, Patience: cfg.Patience}
+	h.participant = transition.Participant{Log: cfg.Deployer.Lifecycle(), Host: h.host, Patience: cfg.Patience, Grace: canaryGrace}
 	return h
 }
 
