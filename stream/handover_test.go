@@ -139,7 +139,7 @@ func TestOldVersionContinuesIfItsSuccessorDies(t *testing.T) {
 	}
 	thaw()
 	r.flowUntil("a new process reports the failed attempt", func() bool {
-		return next[0].explainsWait("abandoned") || next[1].explainsWait("abandoned")
+		return slices.ContainsFunc(next, func(app *running) bool { return app.explainsWait("abandoned") && app.Ready() != nil })
 	})
 	r.flowUntil("the old process is superseded", func() bool { return old.Health().WaitsForOthers })
 	r.expectServing(2)

@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/health/symptom"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -102,16 +103,17 @@ func (a *App) Live() error {
 // once it has nearly caught up with the stores that it has to rebuild or restore.
 //
 // The process then stays ready until it stops, even during rebalances, since those affect all processes at once. The
-// exception is a waiting process whose rebuild begins to fail, because the rollout must not stop another old process then.
+// exception is a waiting process that is no longer prepared, because its rebuild is failing or its handover was abandoned.
+// The rollout must not stop another old process then.
 func (a *App) Ready() error {
-	if a.isRebuildFailing() {
-		return errors.New("stream: the app is not ready: its rebuild is failing")
-	}
 	if a.runningRebuild() != nil && !a.monitor.WasReady() {
 		return errors.New("stream: the app is not ready: it is rebuilding stores")
 	}
 	if state := a.State(); !a.monitor.WasReady() || state == Stopping || state == Stopped || state == Failed {
 		return fmt.Errorf("stream: the app is not ready: its state is %s", state)
+	}
+	if p := a.process.Load(); p != nil && !p.startup.IsSettled() && p.member.Status() == transition.Preparing {
+		return errors.New("stream: the app is not ready: it is no longer prepared to take over")
 	}
 	return nil
 }

@@ -203,9 +203,13 @@ func (h *Handover) observeAsCandidate(ctx context.Context, view member.View, was
 	switch {
 	case wasAbandoned:
 		h.endPreparation()
-		h.cfg.Monitor.SetDeployWait("the handover was abandoned before its commit, so the previous version continues; the next version will try again")
+		rest := restFactor * min(time.Since(h.deployBegan), h.cfg.Patience)
+		reason := "the handover was abandoned before its commit, so the previous version continues; the next version will try again after " +
+			time.Now().Add(rest).UTC().Format(time.RFC3339)
+		h.log.Warn().Msg(reason)
 		h.cfg.Member.ChangeStatus(transition.Prepared, transition.Preparing)
-		h.beginPreparation(ctx, restFactor*min(time.Since(h.deployBegan), h.cfg.Patience))
+		h.cfg.Monitor.SetDeployWait(reason)
+		h.beginPreparation(ctx, rest)
 	case h.stopPreparing == nil:
 		h.beginPreparation(ctx, 0)
 	case view.Self.Status == transition.Prepared && view.Census.Successor == "" && !h.cfg.Monitor.Health().WaitsForOthers:
