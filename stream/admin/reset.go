@@ -30,6 +30,9 @@ type ResetOptions struct {
 // records, so they will receive duplicate results. To preview the consequences, do a dry run and read
 // [ResetReport.Warnings]. cfg needs AppID and the connection settings.
 //
+// Reset discards the dead letters whose input the app will read again, and logs their number. If such a record still
+// fails, it causes a new letter.
+//
 // Event-sourced entities keep their events and resume with the next command. Only their states are recomputed.
 //
 // Reset refuses to proceed in these cases, unless cfg.AcceptLostRecords is set:

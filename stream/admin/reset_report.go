@@ -21,6 +21,8 @@ type ResetReport struct {
 	Inexact []string `json:"inexact,omitempty"`
 	// Sources names the app's sources. They keep their records and positions.
 	Sources []string `json:"sources,omitempty"`
+	// DeadLetters lists the app's dead-letter topics. The reset discards the letters whose input will be read again.
+	DeadLetters []string `json:"dead_letters,omitempty"`
 }
 
 // ResetInput describes how a reset affects one input partition.
@@ -49,7 +51,10 @@ func (r *ResetReport) ReadsAgain() bool { return r.internal().ReadsAgain() }
 func (r *ResetReport) Warnings() (warnings []string) { return r.internal().Warnings() }
 
 func newResetReport(r *reset.Report) *ResetReport {
-	out := &ResetReport{App: r.App, Deleted: r.Deleted, Unwritten: r.Unwritten, Outputs: r.Outputs, Inexact: r.Inexact, Sources: r.Sources}
+	out := &ResetReport{
+		App: r.App, Deleted: r.Deleted, Unwritten: r.Unwritten, Outputs: r.Outputs, Inexact: r.Inexact, Sources: r.Sources,
+		DeadLetters: r.DeadLetters,
+	}
 	out.Inputs = make([]ResetInput, len(r.Inputs))
 	for i, in := range r.Inputs {
 		out.Inputs[i] = ResetInput(in)
@@ -58,7 +63,10 @@ func newResetReport(r *reset.Report) *ResetReport {
 }
 
 func (r *ResetReport) internal() *reset.Report {
-	out := &reset.Report{App: r.App, Deleted: r.Deleted, Unwritten: r.Unwritten, Outputs: r.Outputs, Inexact: r.Inexact, Sources: r.Sources}
+	out := &reset.Report{
+		App: r.App, Deleted: r.Deleted, Unwritten: r.Unwritten, Outputs: r.Outputs, Inexact: r.Inexact, Sources: r.Sources,
+		DeadLetters: r.DeadLetters,
+	}
 	out.Inputs = make([]reset.Input, len(r.Inputs))
 	for i, in := range r.Inputs {
 		out.Inputs[i] = reset.Input(in)

@@ -149,7 +149,7 @@ type redrive struct {
 	client   *client.Client
 	options  Options
 	producer *client.Producer // nil for a dry run
-	redriven redriven
+	redriven plantopic.Beginning
 	targets  map[string]*client.ProducerTopic // by source topic
 	open     int                              // number of dead letters in the open transaction
 	handled  map[string]bool                  // the letter IDs already handled, to skip duplicates; loaded on first use
@@ -157,15 +157,7 @@ type redrive struct {
 	report   Report
 }
 
-// redriven records how far a dead-letter topic has been redriven. It is stored in the plan topic.
-type redriven struct {
-	// ID is the id of the topic. The offsets are invalid in another topic with the same name.
-	ID string `json:"id"`
-	// Offsets has the next offset to redrive for each partition.
-	Offsets []int64 `json:"offsets"`
-}
-
-func (r *redrive) redrivenKey() string { return r.report.App + "/redriven/" + r.report.Topic }
+func (r *redrive) redrivenKey() string { return plantopic.RedrivenKey(r.report.App, r.report.Topic) }
 
 func (r *redrive) run(ctx context.Context) error {
 	topics, err := r.client.Topics(ctx, r.report.Topic)
@@ -235,8 +227,8 @@ func (r *redrive) readProgress(ctx context.Context, id string) error {
 		if string(record.Key) != r.redrivenKey() {
 			return nil
 		}
-		r.redriven = redriven{}
-		if record.Value == nil { // a reset
+		r.redriven = plantopic.Beginning{}
+		if record.Value == nil {
 			return nil
 		}
 		if err := json.Unmarshal(record.Value, &r.redriven); err != nil {
@@ -248,7 +240,7 @@ func (r *redrive) readProgress(ctx context.Context, id string) error {
 		err = nil // a dry run for an app without a plan topic
 	}
 	if r.redriven.ID != id {
-		r.redriven = redriven{ID: id}
+		r.redriven = plantopic.Beginning{ID: id}
 	}
 	return err
 }

@@ -11,13 +11,20 @@ import (
 
 // Any command can finish a reset or a prune, because their remaining work needs neither the app's program nor any files.
 
-// ResetOffsets is a reset's [plantopic.Work.Detail]. It holds the new offsets by topic and partition.
-type ResetOffsets map[string][]client.Offset
+// Rewind is a reset's [plantopic.Work.Detail].
+type Rewind struct {
+	// Offsets holds the new offsets by topic and partition.
+	Offsets map[string][]client.Offset `json:"offsets"`
+	// Sources lists the inputs that the app will read again, and the repartition topics downstream of them.
+	Sources []string `json:"sources,omitempty"`
+	// DeadLetters lists the app's dead-letter topics.
+	DeadLetters []string `json:"dead_letters,omitempty"`
+}
 
 // ByPartition returns the offsets as a client would fetch them.
-func (r ResetOffsets) ByPartition() map[client.Partition]client.Offset {
+func (r Rewind) ByPartition() map[client.Partition]client.Offset {
 	all := map[client.Partition]client.Offset{}
-	for topic, offsets := range r {
+	for topic, offsets := range r.Offsets {
 		for i, o := range offsets {
 			all[client.Partition{Topic: topic, Partition: int32(i)}] = o
 		}
@@ -35,19 +42,23 @@ func CleanUp(ctx context.Context, op *Operation) error {
 	return op.DeleteObsolete(ctx)
 }
 
-// rewind clears the app's notes, and commits a reset's offsets.
+// rewind clears the app's notes, discards the obsolete dead letters, and commits a reset's offsets.
 func (op *Operation) rewind(ctx context.Context) error {
-	var chosen ResetOffsets
+	var chosen Rewind
 	if err := op.DecodeDetail(&chosen); err != nil {
 		return err
 	}
 	if err := op.Step(ctx, "clearing the plan topic"); err != nil {
 		return err
 	}
-	if err := op.Out.ClearNotes(ctx, op.app.ID); err != nil {
+	notes, err := op.discardRepeatedLetters(ctx, chosen)
+	if err != nil {
 		return err
 	}
-	topics, err := op.app.Client.Topics(ctx, slices.Collect(maps.Keys(chosen))...)
+	if err := op.Out.ReplaceNotes(ctx, op.app.ID, notes); err != nil {
+		return err
+	}
+	topics, err := op.app.Client.Topics(ctx, slices.Collect(maps.Keys(chosen.Offsets))...)
 	if err != nil {
 		return err
 	}

@@ -129,11 +129,16 @@ func (w *Writer) WriteNote(ctx context.Context, app, key string, value []byte) e
 	return w.Write(ctx, plan.ManifestTopicName(app), &plan.Record{Timestamp: time.Now().UnixMilli(), Key: []byte(key)}, value, 0)
 }
 
-// ClearNotes deletes all records from an app's plan topic except its lifecycle record, and commits.
-func (w *Writer) ClearNotes(ctx context.Context, app string) error {
+// ReplaceNotes deletes all records from an app's plan topic except its lifecycle record. It then writes some notes, and commits.
+func (w *Writer) ReplaceNotes(ctx context.Context, app string, notes map[string][]byte) error {
 	write := func(key string, value []byte) error { return w.WriteNote(ctx, app, key, value) }
 	if err := plantopic.ClearNotes(ctx, w.client, app, write); err != nil {
 		return err
+	}
+	for key, value := range notes {
+		if err := write(key, value); err != nil {
+			return err
+		}
 	}
 	return w.Commit(ctx)
 }

@@ -11,13 +11,14 @@ import (
 
 // Report describes what a reset does. admin.ResetReport documents the fields.
 type Report struct {
-	App       string
-	Inputs    []Input
-	Deleted   []string
-	Unwritten []string
-	Outputs   []string
-	Inexact   []string
-	Sources   []string
+	App         string
+	Inputs      []Input
+	Deleted     []string
+	Unwritten   []string
+	Outputs     []string
+	Inexact     []string
+	Sources     []string
+	DeadLetters []string
 }
 
 // Input describes how a reset affects one input partition. admin.ResetInput documents the fields.
@@ -63,6 +64,10 @@ func (r *Report) Warnings() (warnings []string) {
 	}
 	for _, name := range r.Unwritten {
 		warnings = append(warnings, "the reset deletes records in "+name+" that may not have reached the sink's target")
+	}
+	if len(r.DeadLetters) > 0 && r.ReadsAgain() {
+		warnings = append(warnings, "any dead letters in "+strings.Join(r.DeadLetters, ", ")+" whose input is read again will be discarded, "+
+			"and records that still fail will cause new ones")
 	}
 	return slices.Compact(warnings)
 }

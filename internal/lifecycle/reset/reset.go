@@ -59,6 +59,8 @@ type reset struct {
 	manifest *deploy.Manifest // the deployed plan, or nil if the app hasn't run since the last reset
 	offsets  plantopic.Offsets
 	report   Report
+	// replaced is the work of an interrupted reset that this one replaces, or the zero value.
+	replaced offline.Rewind
 	// scratchPlan is the plan topic if the app is a rebuild, which a reset removes altogether.
 	scratchPlan *client.Topic
 	// lastingFormats is the part of the manifest that survives the reset, or nil.
@@ -101,6 +103,9 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 		}
 		for _, t := range r.manifest.Topics {
 			inputs[t.Topic] = inputs[t.Topic] || t.Role == "source"
+			if t.Role == "sink" && t.Value == "" { // an output without a serde is a dead-letter topic
+				r.report.DeadLetters = append(r.report.DeadLetters, t.Topic)
+			}
 			if t.Feed != "" {
 				r.report.Sources = append(r.report.Sources, t.Feed)
 			}
@@ -149,9 +154,8 @@ func (r *reset) currentOffsets() (map[client.Partition]client.Offset, error) {
 	if r.basis.Unfinished.Kind != transition.Reset {
 		return r.basis.Offsets, nil
 	}
-	var chosen offline.ResetOffsets
-	err := r.basis.Unfinished.DecodeDetail(&chosen)
-	return chosen.ByPartition(), err
+	err := r.basis.Unfinished.DecodeDetail(&r.replaced)
+	return r.replaced.ByPartition(), err
 }
 
 // chooseOffsets picks the starting offset for each input partition, and adds the consequences to the report.
@@ -324,18 +328,44 @@ func (r *reset) targets(ctx context.Context, partitions []client.Partition, stat
 	return at, nil
 }
 
-// run commits the reset, and finishes it.
-func (r *reset) run(ctx context.Context) (err error) {
-	offsets := offline.ResetOffsets{}
+// rewind describes the reset's work for whoever finishes it.
+func (r *reset) rewind() (offline.Rewind, error) {
+	work := r.replaced
+	work.DeadLetters = slices.Concat(work.DeadLetters, r.report.DeadLetters)
+	work.Offsets = map[string][]client.Offset{}
 	for _, p := range slices.SortedFunc(maps.Keys(r.offsets), client.Partition.Compare) {
 		encoded, err := plantopic.EncodeOffset(r.offsets[p])
 		if err != nil {
-			return err
+			return work, err
 		}
-		offsets[p.Topic] = append(offsets[p.Topic], encoded)
+		work.Offsets[p.Topic] = append(work.Offsets[p.Topic], encoded)
+	}
+	isRewound := func(topic string) bool { return slices.Contains(work.Sources, topic) }
+	for _, in := range r.report.Inputs {
+		mayRepeat := in.To < in.From || in.From < 0
+		if mayRepeat && !isRewound(in.Topic) {
+			work.Sources = append(work.Sources, in.Topic)
+		}
+	}
+	if r.manifest == nil {
+		return work, nil
+	}
+	for _, place := range r.manifest.RepartitionPlaces() {
+		if upstream, _ := r.manifest.Upstream(place.Operator); slices.ContainsFunc(upstream, isRewound) {
+			work.Sources = append(work.Sources, place.Topic)
+		}
+	}
+	return work, nil
+}
+
+// run commits the reset, and finishes it.
+func (r *reset) run(ctx context.Context) error {
+	rewind, err := r.rewind()
+	if err != nil {
+		return err
 	}
 	change := offline.Change{
-		Kind: transition.Reset, Origin: offline.NewOrigin(), Detail: offsets,
+		Kind: transition.Reset, Origin: offline.NewOrigin(), Detail: rewind,
 		Work: plantopic.Work{Command: fmt.Sprintf("`leat app reset %s`", r.cfg.App), Obsolete: r.report.Deleted},
 	}
 	if r.lastingFormats != nil {

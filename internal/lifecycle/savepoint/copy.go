@@ -360,13 +360,13 @@ func (r *restore) rewindLetters(ctx context.Context, t *topic) error {
 		if err != nil {
 			return err
 		}
-		key := redrivenKey(a.ID, t.Name)
+		key := plantopic.RedrivenKey(a.ID, t.Name)
 		unchanged := len(ends) == len(t.Parts)
-		before, err := redriven(a.Notes[key], t, len(ends))
+		before, err := plantopic.DecodeRedriven(a.Notes[key], t.Name, t.id(), len(ends))
 		if err != nil {
 			return err
 		}
-		now, err := redriven(notes[key], t, len(ends))
+		now, err := plantopic.DecodeRedriven(notes[key], t.Name, t.id(), len(ends))
 		if err != nil {
 			return err
 		}
@@ -385,9 +385,7 @@ func (r *restore) rewindLetters(ctx context.Context, t *topic) error {
 					if source, _, _ := plan.RouteOf(about); letter.Offset < from || string(about[plan.HeaderApp]) != a.ID || r.kept[source] != kept {
 						return nil
 					}
-					again := *letter // drop the ID, or a redrive would skip the letter as a duplicate
-					again.Headers = slices.DeleteFunc(slices.Clone(letter.Headers), func(h plan.Header) bool { return h.Key == plan.HeaderID })
-					return r.out.Write(ctx, t.Name, &again, again.Value, p.Partition)
+					return r.out.AppendLetter(ctx, p, letter)
 				}
 			}
 			if i < len(t.Parts) {

@@ -86,7 +86,7 @@ func (r *restore) copyAll(ctx context.Context, op *offline.Operation, others []*
 	r.Client.ExpectTopics()
 	for _, a := range r.apps {
 		if r.present[a.ID].Copied {
-			if err := r.out.ClearNotes(ctx, a.ID); err != nil {
+			if err := r.out.ReplaceNotes(ctx, a.ID, nil); err != nil {
 				return err
 			}
 		}

@@ -232,7 +232,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 		}
 	}
 	for key := range a.Notes {
-		if name, ok := strings.CutPrefix(key, redrivenKey(id, "")); ok {
+		if name, ok := strings.CutPrefix(key, plantopic.RedrivenKey(id, "")); ok {
 			s.add(name, letters, id, s.WholeTopics)
 		}
 	}
@@ -437,7 +437,7 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 	}
 	for _, t := range s.index.Topics {
 		if t.Kind == letters || slices.ContainsFunc(m.Topics, func(mt deploy.ManifestTopic) bool { return mt.Topic == t.Name && mt.Role == "sink" && mt.Value == "" }) {
-			offsets, err := redriven(a.Notes[redrivenKey(a.ID, t.Name)], t, len(t.Parts))
+			offsets, err := plantopic.DecodeRedriven(a.Notes[plantopic.RedrivenKey(a.ID, t.Name)], t.Name, t.id(), len(t.Parts))
 			if err != nil {
 				return err
 			}

@@ -159,7 +159,7 @@ func (x *index) translateNotes(a *app, c copies) error {
 	for key, note := range a.Notes {
 		var err error
 		translated := json.RawMessage(note)
-		if name, ok := strings.CutPrefix(key, redrivenKey(a.ID, "")); ok {
+		if name, ok := strings.CutPrefix(key, plantopic.RedrivenKey(a.ID, "")); ok {
 			translated, err = translate(name, translated)
 		} else if key == plantopic.BeginningsKey(a.ID) {
 			var byTopic map[string]json.RawMessage
@@ -179,23 +179,4 @@ func (x *index) translateNotes(a *app, c copies) error {
 		a.Notes[key] = string(translated)
 	}
 	return nil
-}
-
-// redrivenKey returns the key of the note in which package redrive keeps its progress.
-func redrivenKey(app, topic string) string { return app + "/redriven/" + topic }
-
-// redriven decodes a redrive progress note, and returns the offset of the first waiting dead letter in each partition.
-func redriven(note string, t *topic, partitions int) ([]int64, error) {
-	offsets := make([]int64, partitions)
-	if note == "" {
-		return offsets, nil
-	}
-	var progress plantopic.Beginning
-	if err := json.Unmarshal([]byte(note), &progress); err != nil {
-		return nil, fmt.Errorf("the stored progress of redrives from topic %s is damaged: %w", t.Name, err)
-	}
-	if progress.ID == plantopic.TopicID(t.id()) {
-		copy(offsets, progress.Offsets)
-	}
-	return offsets, nil
 }

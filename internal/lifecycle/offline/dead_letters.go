@@ -1,0 +1,111 @@
+package offline
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+)
+
+// A reset discards the dead letters whose records the app will read again. Each of those records then either succeeds or
+// causes a new letter, so a redrive of the old letter would count it twice.
+//
+// Redrive progress is just an offset. So a reset moves it to the topic's end, and appends the letters that must keep waiting.
+
+// repeats reports whether a reset makes the app process a dead letter's record again. A letter from behind a repartition
+// doesn't name its input record, so it counts as repeated as soon as any input upstream is rewound.
+func (r Rewind) repeats(about map[string][]byte) bool {
+	source, partition, _ := plan.RouteOf(about)
+	if !slices.Contains(r.Sources, source) {
+		return false
+	}
+	starts := r.Offsets[string(about[plan.HeaderTopic])]
+	offset, err := strconv.ParseInt(string(about[plan.HeaderOffset]), 10, 64)
+	namesInput := err == nil && int(partition) < len(starts)
+	return !namesInput || offset >= starts[partition].Offset
+}
+
+// discardRepeatedLetters returns the notes with the new redrive progress, by key. The caller must write them in the same
+// transaction.
+func (op *Operation) discardRepeatedLetters(ctx context.Context, rewind Rewind) (map[string][]byte, error) {
+	before, err := op.readRedriven(ctx)
+	names := slices.Concat(rewind.DeadLetters, slices.Collect(maps.Keys(before)))
+	if err != nil || len(names) == 0 {
+		return nil, err
+	}
+	topics, err := op.app.Client.Topics(ctx, slices.Compact(slices.Sorted(slices.Values(names)))...)
+	if err != nil {
+		return nil, err
+	}
+	notes := map[string][]byte{}
+	for name, topic := range topics {
+		offsets, err := plantopic.DecodeRedriven(before[name], name, topic.ID, len(topic.Partitions))
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range topic.All() {
+			offsets[p.Partition], err = op.siftLetters(ctx, rewind, p, offsets[p.Partition])
+			if err != nil {
+				return nil, err
+			}
+		}
+		note, err := json.Marshal(plantopic.Beginning{ID: plantopic.TopicID(topic.ID), Offsets: offsets})
+		if err != nil {
+			return nil, err
+		}
+		notes[plantopic.RedrivenKey(op.app.ID, name)] = note
+	}
+	return notes, nil
+}
+
+// readRedriven returns the app's redrive progress, by dead-letter topic.
+func (op *Operation) readRedriven(ctx context.Context) (map[string]string, error) {
+	notes := map[string]string{}
+	err := EachRecord(ctx, op.app.Client, client.Partition{Topic: plan.ManifestTopicName(op.app.ID)}, 0, ToEnd, func(r *plan.Record) error {
+		if topic, ok := strings.CutPrefix(string(r.Key), plantopic.RedrivenKey(op.app.ID, "")); ok {
+			notes[topic] = string(r.Value)
+		}
+		return nil
+	})
+	return notes, err
+}
+
+// siftLetters discards the repeated letters in one partition, and returns the new offset of its first waiting letter.
+func (op *Operation) siftLetters(ctx context.Context, rewind Rewind, p client.Partition, firstWaiting int64) (int64, error) {
+	end, err := op.app.Client.ListOffset(ctx, p, client.LatestOffset)
+	if err != nil {
+		return 0, err
+	}
+	eachWaiting := func(repeated bool, each func(*plan.Record) error) error {
+		return EachRecord(ctx, op.app.Client, p, firstWaiting, end, func(letter *plan.Record) error {
+			_, about := plan.SplitDeadLetter(letter.Headers)
+			if string(about[plan.HeaderApp]) != op.app.ID || rewind.repeats(about) != repeated {
+				return nil
+			}
+			return each(letter)
+		})
+	}
+	discarded := 0
+	err = eachWaiting(true, func(*plan.Record) error {
+		discarded++
+		return nil
+	})
+	if err != nil || discarded == 0 {
+		return firstWaiting, err
+	}
+	op.app.Log.Warn().Stringer("partition", p).Int("letters", discarded).Msg("discarding dead letters, because the app will read their input again")
+	return end, eachWaiting(false, func(letter *plan.Record) error { return op.Out.AppendLetter(ctx, p, letter) })
+}
+
+// AppendLetter writes a dead letter again, so that it keeps waiting after the redrive progress has passed the original.
+func (w *Writer) AppendLetter(ctx context.Context, p client.Partition, letter *plan.Record) error {
+	again := *letter // drop the ID, or a redrive would skip the letter as a duplicate
+	again.Headers = slices.DeleteFunc(slices.Clone(letter.Headers), func(h plan.Header) bool { return h.Key == plan.HeaderID })
+	return w.Write(ctx, p.Topic, &again, again.Value, p.Partition)
+}
