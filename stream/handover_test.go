@@ -29,14 +29,14 @@ import (
 type rollout struct {
 	*rebuilding
 	sent int
-	// panicking is the number of the version whose aggregate panics, or 0.
-	panicking atomic.Int64
+	// onRecord is called by each version's aggregate, unless it is nil.
+	onRecord func(version int)
 }
 
 func (r *rollout) version(number int) *topology.Plan {
 	add := func(total int, _ string) int {
-		if r.panicking.Load() == int64(number) {
-			panic("this version is broken")
+		if r.onRecord != nil {
+			r.onRecord(number)
 		}
 		return total + number
 	}
@@ -178,8 +178,27 @@ func TestOldVersionContinuesAfterALateRefusal(t *testing.T) {
 	old.reach(stream.Running)
 }
 
-func TestProcessWithAFailingRebuildIsNotPrepared(t *testing.T) {
-	r := &rollout{rebuilding: newRebuilding(t)}
+func TestProcessWithABrokenRebuildIsNotPrepared(t *testing.T) {
+	t.Parallel()
+	t.Run("it panics", func(t *testing.T) {
+		breakRebuild(t, "rebuild is failing", func(context.Context) { panic("this version is broken") })
+	})
+	t.Run("it hangs", func(t *testing.T) {
+		slow.Test(t)
+		breakRebuild(t, "has fallen behind", func(broken context.Context) { <-broken.Done() })
+	})
+}
+
+// breakRebuild lets a prepared version call fault for each record, until the fault's context ends.
+func breakRebuild(t *testing.T, explanation string, fault func(broken context.Context)) {
+	broken, repair := context.WithCancel(t.Context())
+	defer repair()
+	var isBroken atomic.Bool
+	r := &rollout{rebuilding: newRebuilding(t), onRecord: func(version int) {
+		if version == 2 && isBroken.Load() && broken.Err() == nil {
+			fault(broken)
+		}
+	}}
 	old := r.startVersion(1)
 	r.expectServing(1)
 	next := r.startVersion(2)
@@ -192,12 +211,13 @@ func TestProcessWithAFailingRebuildIsNotPrepared(t *testing.T) {
 		})
 	}
 
-	r.panicking.Store(2)
+	isBroken.Store(true)
+	r.expectServing(1)
+	await.True(t, "the new process is unready", func() bool { return next.Ready() != nil && next.explainsWait(explanation) })
 	awaitRole(status.Preparing)
-	r.flowUntil("the new process is unready", func() bool { return next.Ready() != nil && next.explainsWait("rebuild is failing") })
 	r.expectServing(1)
 
-	r.panicking.Store(0)
+	repair()
 	awaitRole(status.Prepared)
 	r.flowUntilReady(next)
 	old.stopped()

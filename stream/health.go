@@ -7,7 +7,6 @@ import (
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/health/symptom"
-	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -103,8 +102,8 @@ func (a *App) Live() error {
 // once it has nearly caught up with the stores that it has to rebuild or restore.
 //
 // The process then stays ready until it stops, even during rebalances, since those affect all processes at once. The
-// exception is a waiting process that is no longer prepared, because its rebuild is failing or its handover was abandoned.
-// The rollout must not stop another old process then.
+// exception is a waiting process that is no longer prepared, because its rebuild is failing or has fallen behind, or
+// because its handover was abandoned. The rollout must not stop another old process then.
 func (a *App) Ready() error {
 	if a.runningRebuild() != nil && !a.monitor.WasReady() {
 		return errors.New("stream: the app is not ready: it is rebuilding stores")
@@ -112,8 +111,8 @@ func (a *App) Ready() error {
 	if state := a.State(); !a.monitor.WasReady() || state == Stopping || state == Stopped || state == Failed {
 		return fmt.Errorf("stream: the app is not ready: its state is %s", state)
 	}
-	if p := a.process.Load(); p != nil && !p.startup.IsSettled() && p.member.Status() == transition.Preparing {
-		return errors.New("stream: the app is not ready: it is no longer prepared to take over")
+	if p := a.process.Load(); p != nil && !a.monitor.WaitsForOthers() && !p.startup.IsSettled() {
+		return errors.New("stream: the app is not ready: it has to prepare its handover again")
 	}
 	return nil
 }

@@ -55,6 +55,13 @@ func (m *Monitor) SetDeployWait(reason string) { m.update(func() { m.deployWait 
 // SetWaitsForOthers records whether this process is ready although another version has the tasks.
 func (m *Monitor) SetWaitsForOthers(waits bool) { m.update(func() { m.waits = waits }) }
 
+// WaitsForOthers returns what was last passed to [Monitor.SetWaitsForOthers].
+func (m *Monitor) WaitsForOthers() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.waits
+}
+
 // WasReady reports whether the process has ever been running, or waiting for another version to stop.
 func (m *Monitor) WasReady() bool {
 	m.mu.RLock()

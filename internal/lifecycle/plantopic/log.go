@@ -122,7 +122,7 @@ func (l *Log) Swap(ctx context.Context, next transition.Record) error {
 	if l.seen.key != key {
 		return transition.ErrConflict
 	}
-	if next.Generation == 0 {
+	if next.Generation == 0 { // until the first commit, 0.1 must be able to continue
 		return nil
 	}
 	return l.lockOutOldRelease(ctx)

@@ -11,7 +11,8 @@ import (
 
 // Record is the state of an app's lifecycle. The zero value describes an app that has never run. Treat it as immutable.
 type Record struct {
-	// Revision counts the changes to the record, and Generation counts the commits among them.
+	// Revision counts the changes to the record, and Generation counts the commits among them. The manifest's ledger
+	// numbers its generations separately, because it counts only the deploys that add or replace something.
 	Revision   int64 `json:"-"`
 	Generation int64 `json:"generation"`
 	// Program identifies the programs that may run the app's tasks. Programs share an ID if they can run side by side.

@@ -206,13 +206,13 @@ func (h *Handover) observeAsCandidate(ctx context.Context, view member.View, was
 		rest := restFactor * min(time.Since(h.deployBegan), h.cfg.Patience)
 		reason := "the handover was abandoned before its commit, so the previous version continues; the next version will try again after " +
 			time.Now().Add(rest).UTC().Format(time.RFC3339)
-		h.log.Warn().Msg(reason)
-		h.cfg.Member.ChangeStatus(transition.Prepared, transition.Preparing)
-		h.cfg.Monitor.SetDeployWait(reason)
+		h.withdraw(reason)
 		h.beginPreparation(ctx, rest)
 	case h.stopPreparing == nil:
 		h.beginPreparation(ctx, 0)
-	case view.Self.Status == transition.Prepared && view.Census.Successor == "" && !h.cfg.Monitor.Health().WaitsForOthers:
+	case view.Self.Status == transition.Preparing:
+		h.cfg.Monitor.SetWaitsForOthers(false)
+	case view.Census.Successor == "" && !h.cfg.Monitor.WaitsForOthers():
 		// This makes the process ready. With a majority, it stays unready until the commit, so that no further old process
 		// is stopped while the deploy can still be refused.
 		h.log.Info().Int("prepared", view.Census.Prepared).Int("serving", view.Census.Staying).Msg(monitor.WaitingMessage)

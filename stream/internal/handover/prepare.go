@@ -17,6 +17,8 @@ const (
 	prepareInterval = 100 * time.Millisecond
 	// recheckInterval is how often a candidate checks whether its deploy would now be refused.
 	recheckInterval = 5 * time.Second
+	// lagTolerance is how long a prepared candidate's rebuild may lag, as it does while other candidates join it.
+	lagTolerance = 20 * time.Second
 )
 
 // prepare waits for a delay, and makes the candidate prepared as soon as it is. It then keeps checking the deploy until
@@ -26,17 +28,23 @@ func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 	lap := h.cfg.Drain.NewLap(checker.PlacesToDrain().Required)
 	targets := &rehearsal{checker: checker, patience: h.cfg.DrainPatience + h.cfg.CommitInterval}
 	checked := time.Now()
+	wasClose := checked
 	for ; pause.For(ctx, delay); delay = prepareInterval {
 		if h.cfg.IsRebuildFailing() { // a handover would hold the app, and wait in vain for the rebuild
-			h.cfg.Monitor.SetDeployWait("the next version can't take over, because its rebuild is failing")
-			h.cfg.Member.ChangeStatus(transition.Prepared, transition.Preparing)
+			h.withdraw("the next version can't take over, because its rebuild is failing")
 			continue
 		}
 		if view, _ := h.cfg.Member.View(); view.Census.Serving == 0 || view.Census.IsChanging() {
+			wasClose = time.Now()
 			continue // the successor makes the final checks
 		}
-		hasState := h.cfg.AreWarm() && (h.cfg.Rebuild == nil || h.cfg.Rebuild.IsClose())
-		isDue := hasState && h.cfg.Member.Status() == transition.Preparing
+		isClose := h.cfg.Rebuild == nil || h.cfg.Rebuild.IsClose()
+		if isClose {
+			wasClose = time.Now()
+		} else if time.Since(wasClose) > lagTolerance && h.cfg.Member.Status() == transition.Prepared {
+			h.withdraw("the next version can't take over, because its rebuild has fallen behind")
+		}
+		isDue := isClose && h.cfg.AreWarm() && h.cfg.Member.Status() == transition.Preparing
 		if isDue && !h.canHandOver(ctx, lap, targets) {
 			isDue = false
 		}
@@ -56,6 +64,16 @@ func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 		}
 	}
 	return nil
+}
+
+// withdraw makes the candidate unready, and stops it from counting towards its version's majority.
+func (h *Handover) withdraw(reason string) {
+	if h.cfg.Member.Status() == transition.Prepared {
+		h.log.Warn().Msg(reason)
+	}
+	h.cfg.Member.ChangeStatus(transition.Prepared, transition.Preparing)
+	h.cfg.Monitor.SetWaitsForOthers(false)
+	h.cfg.Monitor.SetDeployWait(reason)
 }
 
 // canHandOver reports whether the previous version is fit to do its part, and logs the reason if it isn't.
