@@ -178,36 +178,3 @@ func TestRedriveThroughAKeptTable(t *testing.T) {
 	r.expect(r.events, "")
 	r.expectKept(`raise the topology.Version of "kept"`)
 }
-
-// Retention has removed x from the input, so only its letter can bring it back. The app reads y again by itself.
-func TestResetDiscardsTheLettersOfRepeatedRecords(t *testing.T) {
-	r := newRedriving(t)
-	r.produce(r.in, row("k", "x", 1))
-	r.run(r.program(1, "xy"))
-	r.deleteAllRecords(r.in)
-	r.produce(r.in, row("k", "y", 2))
-	r.run(r.program(1, "xy"))
-
-	cfg := r.appConfig()
-	cfg.AcceptLostRecords = true
-	for range 2 {
-		must(admin.Reset(t.Context(), cfg, admin.ResetOptions{}))(t)
-	}
-	r.run(r.program(1, ""))
-	r.redrive(r.dead, 1)
-	r.run(r.program(1, ""))
-	r.expect(r.events, "k=x k=y")
-	r.awaitRows(r.rows, map[string]string{"k": "yx"})
-}
-
-func TestResetDiscardsTheLettersBehindARepartition(t *testing.T) {
-	r := newRedriving(t)
-	r.before = func(s texts) texts { return s.Repartition("spread") }
-	r.produce(r.in, row("k", "x", 1))
-	r.run(r.program(1, "x"))
-	must(admin.Reset(t.Context(), r.appConfig(), admin.ResetOptions{}))(t)
-	r.run(r.program(1, "x"))
-	r.redrive(r.dead, 1)
-	r.run(r.program(1, ""))
-	r.expect(r.rows, "k=x")
-}

@@ -38,8 +38,9 @@ type ResetOptions struct {
 // Reset refuses to proceed in these cases, unless cfg.AcceptLostRecords is set:
 //
 //   - A store shares an input with a Permanent store. That input keeps its offsets, so the store can't be recomputed.
-//   - A Permanent store could miss or repeat records, because some are still on their way to it, or because another
-//     program has changed its input's offsets.
+//   - A Permanent store could miss or repeat records, because some are still on their way to it, because its input's
+//     offsets have expired or were changed by another program, or because a deploy has removed it but not its topic.
+//   - Redriven dead letters haven't been processed yet, and the app won't read all of its input again.
 //   - A store includes records from an input that an earlier deploy has removed.
 //   - Results depend on records that retention or compaction has removed. Windowed operators are an exception: if an
 //     input has lost its oldest records, they skip the windows that may be incomplete.

@@ -15,8 +15,9 @@ import (
 type Rewind struct {
 	// Offsets holds the new offsets by topic and partition.
 	Offsets map[string][]client.Offset `json:"offsets"`
-	// Sources lists the inputs that the app will read again, and the repartition topics downstream of them.
-	Sources []string `json:"sources,omitempty"`
+	// Sources has the inputs that the app will read again, and the repartition topics downstream of them. Each value is
+	// the fate of that topic's dead letters, unless a letter names its input offset.
+	Sources map[string]Fate `json:"sources,omitempty"`
 	// DeadLetters lists the app's dead-letter topics.
 	DeadLetters []string `json:"dead_letters,omitempty"`
 }

@@ -18,17 +18,35 @@ import (
 //
 // Redrive progress is just an offset. So a reset moves it to the topic's end, and appends the letters that must keep waiting.
 
-// repeats reports whether a reset makes the app process a dead letter's record again. A letter from behind a repartition
-// doesn't name its input record, so it counts as repeated as soon as any input upstream is rewound.
-func (r Rewind) repeats(about map[string][]byte) bool {
+// Fate is what a reset does with a waiting dead letter.
+type Fate string
+
+// The fates. A letter from behind a repartition doesn't name its input record. So if only a part of the input is read
+// again, nobody knows whether that record is in that part.
+const (
+	// Discard is for a record that is sure to be read again.
+	Discard Fate = "discard"
+	// Keep is for a record that won't be read again, or that can at worst be repeated in an output, like all others.
+	Keep Fate = "keep"
+	// Expire is for a record that a store might count twice. Its letter keeps waiting, but can't be redriven.
+	Expire Fate = "expire"
+)
+
+func (r Rewind) fateOf(about map[string][]byte) Fate {
 	source, partition, _ := plan.RouteOf(about)
-	if !slices.Contains(r.Sources, source) {
-		return false
-	}
+	fate, isRewound := r.Sources[source]
 	starts := r.Offsets[string(about[plan.HeaderTopic])]
 	offset, err := strconv.ParseInt(string(about[plan.HeaderOffset]), 10, 64)
 	namesInput := err == nil && int(partition) < len(starts)
-	return !namesInput || offset >= starts[partition].Offset
+	switch {
+	case !isRewound:
+		return Keep
+	case !namesInput:
+		return fate
+	case offset >= starts[partition].Offset:
+		return Discard
+	}
+	return Keep
 }
 
 // discardRepeatedLetters returns the notes with the new redrive progress, by key. The caller must write them in the same
@@ -76,31 +94,41 @@ func (op *Operation) readRedriven(ctx context.Context) (map[string]string, error
 	return notes, err
 }
 
-// siftLetters discards the repeated letters in one partition, and returns the new offset of its first waiting letter.
+// siftLetters applies the fates to one partition's letters, and returns the new offset of its first waiting letter.
 func (op *Operation) siftLetters(ctx context.Context, rewind Rewind, p client.Partition, firstWaiting int64) (int64, error) {
 	end, err := op.app.Client.ListOffset(ctx, p, client.LatestOffset)
 	if err != nil {
 		return 0, err
 	}
-	eachWaiting := func(repeated bool, each func(*plan.Record) error) error {
+	eachWaiting := func(each func(*plan.Record, Fate) error) error {
 		return EachRecord(ctx, op.app.Client, p, firstWaiting, end, func(letter *plan.Record) error {
 			_, about := plan.SplitDeadLetter(letter.Headers)
-			if string(about[plan.HeaderApp]) != op.app.ID || rewind.repeats(about) != repeated {
+			if string(about[plan.HeaderApp]) != op.app.ID {
 				return nil
 			}
-			return each(letter)
+			return each(letter, rewind.fateOf(about))
 		})
 	}
-	discarded := 0
-	err = eachWaiting(true, func(*plan.Record) error {
-		discarded++
+	counts := map[Fate]int{}
+	err = eachWaiting(func(_ *plan.Record, fate Fate) error {
+		counts[fate]++
 		return nil
 	})
-	if err != nil || discarded == 0 {
+	if err != nil || counts[Discard]+counts[Expire] == 0 {
 		return firstWaiting, err
 	}
-	op.app.Log.Warn().Stringer("partition", p).Int("letters", discarded).Msg("discarding dead letters, because the app will read their input again")
-	return end, eachWaiting(false, func(letter *plan.Record) error { return op.Out.AppendLetter(ctx, p, letter) })
+	op.app.Log.Warn().Stringer("partition", p).Int("discarded", counts[Discard]).Int("expired", counts[Expire]).
+		Msg("some dead letters can no longer be redriven, because the app will read their input again")
+	return end, eachWaiting(func(letter *plan.Record, fate Fate) error {
+		if fate == Discard {
+			return nil
+		}
+		again := *letter
+		if fate == Expire {
+			again.Headers = append(slices.Clip(letter.Headers), plan.Header{Key: plan.HeaderExpired, Value: []byte("true")})
+		}
+		return op.Out.AppendLetter(ctx, p, &again)
+	})
 }
 
 // AppendLetter writes a dead letter again, so that it keeps waiting after the redrive progress has passed the original.

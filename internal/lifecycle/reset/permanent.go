@@ -68,7 +68,15 @@ func (r *reset) checkRisks(ctx context.Context, fetched map[client.Partition]cli
 	if err != nil {
 		return err
 	}
-	risks = append(risks, r.report.lostHistory()...)
+	repeats, err := r.risksOfRepeats(ctx, committed)
+	if err != nil {
+		return err
+	}
+	redrives, err := r.risksOfQueuedRedrives(ctx, committed)
+	if err != nil {
+		return err
+	}
+	risks = slices.Concat(risks, r.report.lostHistory(), repeats, redrives)
 	for _, t := range r.manifest.Topics {
 		if t.Role == "source" && committed.HasForeign(t.Topic) && len(r.manifest.StoresOfKeptInput(t.Topic)) > 0 {
 			risks = append(risks, fmt.Sprintf("another program has set the offsets of topic %s and a reset keeps them, "+
@@ -89,7 +97,63 @@ func (r *reset) checkRisks(ctx context.Context, fetched map[client.Partition]cli
 	if len(risks) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s: %s", strings.Join(risks, "; "), remedy(len(unfinished) > 0, committed))
+	return fmt.Errorf("%s: %s", strings.Join(risks, "; "), remedy(len(unfinished)+len(redrives) > 0, committed))
+}
+
+// risksOfRepeats returns a risk for each Permanent store whose input the reset rewinds after all. That happens if the
+// input's offsets have expired, or if a deploy has removed the store.
+func (r *reset) risksOfRepeats(ctx context.Context, committed plantopic.Offsets) (risks []string, err error) {
+	isPermanent := func(s deploy.ManifestStore) bool { return s.Permanent }
+	commits := committed.ByTopic()
+	var withoutOffsets []string
+	for _, t := range r.manifest.Topics {
+		if len(commits[t.Topic]) == 0 && slices.ContainsFunc(r.manifest.StoresOfKeptInput(t.Topic), isPermanent) {
+			withoutOffsets = append(withoutOffsets, t.Topic)
+		}
+	}
+	forgotten, err := plantopic.FirstConsumed(ctx, r.cfg.Client, r.cfg.App, withoutOffsets)
+	if err != nil {
+		return nil, err
+	}
+	if forgotten != "" {
+		risks = append(risks, fmt.Sprintf("the app's offsets in topic %s are gone, so a Permanent store will count records twice "+
+			"or miss them unless --to is exactly where the app stopped", forgotten))
+	}
+	for _, s := range r.manifest.RetiredStores {
+		holdsUserRows := s.Permanent && len(s.Types) > 0
+		repeats := func(in Input) bool {
+			return in.To < in.From && slices.Contains(r.manifest.LastInputs(s.Name), in.Topic)
+		}
+		if !holdsUserRows || !slices.ContainsFunc(r.report.Inputs, repeats) {
+			continue
+		}
+		existing, err := r.cfg.Client.Topics(ctx, s.Changelog)
+		if err != nil {
+			return nil, err
+		}
+		if len(existing) > 0 {
+			risks = append(risks, fmt.Sprintf("the removed Permanent store %q would count records twice if you bring it back "+
+				"while its topic %s exists", s.Name, s.Changelog))
+		}
+	}
+	return risks, nil
+}
+
+// risksOfQueuedRedrives returns a risk for each redrive topic with unread letters. The reset deletes those topics, which
+// is harmless only if the app will read all of its input again.
+func (r *reset) risksOfQueuedRedrives(ctx context.Context, committed plantopic.Offsets) (risks []string, err error) {
+	if !slices.ContainsFunc(r.report.Inputs, Input.skipsBeginning) {
+		return nil, nil
+	}
+	var queues []deploy.Place
+	for _, topic := range r.manifest.RedriveTopics() {
+		queues = append(queues, deploy.Place{Topic: topic})
+	}
+	waiting, err := r.waiting(ctx, queues, committed)
+	for _, queue := range waiting {
+		risks = append(risks, fmt.Sprintf("redriven dead letters wait in %s, which a reset deletes", queue))
+	}
+	return risks, err
 }
 
 // risksOfLostEvents returns an error while an entity's events topic is lost, because the import needs the snapshots to

@@ -33,6 +33,12 @@ type Input struct {
 	Cut       bool
 }
 
+// mayRepeat reports whether the app may have processed some of the records that it will read. From may have expired.
+func (in Input) mayRepeat() bool { return in.To < in.From || in.From < 0 }
+
+// skipsBeginning reports whether the partition has had records that the app won't read after the reset.
+func (in Input) skipsBeginning() bool { return in.To > 0 || in.Cut }
+
 // ReadsAgain reports whether the app will read records that it has processed before.
 func (r *Report) ReadsAgain() bool {
 	return slices.ContainsFunc(r.Inputs, func(in Input) bool { return in.To < in.From })
@@ -45,7 +51,7 @@ func (r *Report) Warnings() (warnings []string) {
 			"the app will write results again that it has written before, to "+strings.Join(r.Outputs, ", "))
 	}
 	for _, in := range r.Inputs {
-		if len(in.Feeds) > 0 && (in.To > 0 || in.Cut) {
+		if len(in.Feeds) > 0 && in.skipsBeginning() {
 			warnings = append(warnings, fmt.Sprintf("the state of %s will lack the first records of topic %s, "+
 				"and windows that may be incomplete will be left out", strings.Join(in.Feeds, ", "), in.Topic))
 		}

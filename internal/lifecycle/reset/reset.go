@@ -115,7 +115,7 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 		inputs[p.Topic] = true
 	}
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(own)), slices.Collect(maps.Keys(inputs))) {
-		own[plan.RedriveTopic(r.cfg.App, name)] = true // queued redrives are obsolete, because the original input will be reread
+		own[plan.RedriveTopic(r.cfg.App, name)] = true // see risksOfQueuedRedrives
 	}
 	topics, err := r.cfg.Client.Topics(ctx)
 	if err != nil {
@@ -340,22 +340,35 @@ func (r *reset) rewind() (offline.Rewind, error) {
 		}
 		work.Offsets[p.Topic] = append(work.Offsets[p.Topic], encoded)
 	}
-	isRewound := func(topic string) bool { return slices.Contains(work.Sources, topic) }
-	for _, in := range r.report.Inputs {
-		mayRepeat := in.To < in.From || in.From < 0
-		if mayRepeat && !isRewound(in.Topic) {
-			work.Sources = append(work.Sources, in.Topic)
-		}
-	}
-	if r.manifest == nil {
-		return work, nil
-	}
-	for _, place := range r.manifest.RepartitionPlaces() {
-		if upstream, _ := r.manifest.Upstream(place.Operator); slices.ContainsFunc(upstream, isRewound) {
-			work.Sources = append(work.Sources, place.Topic)
+	work.Sources = map[string]offline.Fate{}
+	maps.Copy(work.Sources, r.replaced.Sources)
+	for source, upstream := range r.topicsUpstream() {
+		inputs := slices.DeleteFunc(slices.Clone(r.report.Inputs), func(in Input) bool { return !slices.Contains(upstream, in.Topic) })
+		switch {
+		case !slices.ContainsFunc(inputs, Input.mayRepeat):
+		case !slices.ContainsFunc(inputs, Input.skipsBeginning):
+			work.Sources[source] = offline.Discard
+		case slices.ContainsFunc(inputs, func(in Input) bool { return len(in.Feeds) > 0 }):
+			work.Sources[source] = offline.Expire
+		default:
+			work.Sources[source] = offline.Keep
 		}
 	}
 	return work, nil
+}
+
+// topicsUpstream maps each repartition topic to the topics that feed it, and each input to itself.
+func (r *reset) topicsUpstream() map[string][]string {
+	upstream := map[string][]string{}
+	for _, in := range r.report.Inputs {
+		upstream[in.Topic] = []string{in.Topic}
+	}
+	if r.manifest != nil {
+		for _, place := range r.manifest.RepartitionPlaces() {
+			upstream[place.Topic], _ = r.manifest.Upstream(place.Operator)
+		}
+	}
+	return upstream
 }
 
 // run commits the reset, and finishes it.

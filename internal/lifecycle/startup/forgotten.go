@@ -54,11 +54,8 @@ func (h *History) checkNeverCommitted(ctx context.Context) error {
 			return fmt.Errorf("%w: changelog %s has records: %s", ErrOffsetsForgotten, written, startOver)
 		}
 	}
-	manifest := h.topics.Manifest()
 	inputs, _, _ := h.topics.Plan().Topics(h.app)
-	// Don't check the inputs of Permanent stores. The error would advise a reset, which keeps those stores and so
-	// wouldn't help. Entities are safe anyway, because they deduplicate their commands.
-	inputs = slices.DeleteFunc(inputs, func(topic string) bool { return h.topics.Internal(topic) || len(manifest.StoresOfKeptInput(topic)) > 0 })
+	inputs = slices.DeleteFunc(inputs, h.topics.Internal)
 	consumed, err := plantopic.FirstConsumed(ctx, h.client, h.app, inputs)
 	if err != nil || consumed == "" {
 		return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 )
@@ -148,4 +149,38 @@ func TestSinkRefusesDamagedCheckpoint(t *testing.T) {
 	}))
 	c.refuses(copied(to), "is damaged")
 	c.expect(valuesIn(to), "a b")
+}
+
+func TestExpiredOffsetsDoNotFeedPermanentStoreTwice(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("ab")
+	c.run(permanent(false))
+	c.send("c")
+	c.must(c.client.DeleteGroups(t.Context(), "shop"))
+	p := c.start(permanent(false))
+	<-p.ctx.Done()
+	c.wantError(p.stop(), "`leat app reset shop --to TIME`")
+	c.wantError(c.tryReset(0), "a Permanent store will count records twice")
+
+	accepting := c.config
+	accepting.AcceptLostRecords = true
+	get(admin.Reset(t.Context(), accepting, admin.ResetOptions{Offset: 2}))(t)
+	c.run(permanent(false))
+	c.expect(c.values(out.Name), "a ab abc")
+}
+
+func TestResetRefusesToRewindARemovedPermanentStore(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("ab")
+	c.run(permanent(false))
+	without := topology.New()
+	without.From(in).To(out)
+	without.Dropped("joined")
+	c.run(without)
+	c.wantError(c.tryReset(0), "if you bring it back")
+
+	c.must(offline.DeleteTopics(t.Context(), c.client, "facts"))
+	c.reset()
 }
