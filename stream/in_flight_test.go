@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -263,4 +264,45 @@ func TestRecordsInFlightDoNotWaitForUnreadInput(t *testing.T) {
 	}
 	a.start(program(2), nil)
 	a.awaitRows(a.letters, map[string]string{"all": "bac"})
+}
+
+// The stuck task reads no more rates, but the orders keep flowing into its repartition topic, so the rebuild includes them.
+func TestRebuildLooksUpRowsThatAStuckVersionHasNotRead(t *testing.T) {
+	t.Parallel()
+	for name, isRolling := range map[string]bool{"rolling": true, "stopped": false} {
+		t.Run(name, func(t *testing.T) {
+			if isRolling {
+				slow.Test(t)
+			}
+			r := newRebuilding(t)
+			orders, rates := r.topic("orders", 1), r.topic("rates", 1)
+			program := func(version int) *topology.Plan {
+				add := func(all, priced string) string {
+					if version == 1 && priced == "x1" {
+						panic("broken")
+					}
+					return all + priced
+				}
+				return planOf(t, func(from func(string) texts) {
+					priced := from(orders).Repartition("spread").JoinTable(from(rates).ToTable("rates"), concatenate)
+					priced.To(textTopic(r.events))
+					priced.GroupByKey().Aggregate("all", add, topology.Version(version)).To(textTopic(r.rows))
+				})
+			}
+			r.produce(rates, row("k", "1", 1000), row("k", "2", 4000), row("k", "3", 9000))
+			r.produce(orders, row("k", "a", 2000), row("k", "x", 3000), row("k", "b", 5000))
+			old := r.start(program(1), func(cfg *stream.Config) { cfg.RestartTask = stream.RestartFor(time.Hour) })
+			r.awaitOffset(orders, 3)
+			if !isRolling {
+				old.stopped()
+			}
+			r.awaitReady(r.start(program(2), nil))
+			if isRolling {
+				old.stopped()
+			}
+			r.produce(orders, row("k", "c", 10_000))
+			r.awaitRows(r.rows, map[string]string{"k": "a1x1b2c3"})
+			r.expect(r.events, "k=a1 k=b2 k=c3 k=x1")
+		})
+	}
 }

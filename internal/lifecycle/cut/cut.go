@@ -26,6 +26,8 @@ type Rebuild struct {
 	// loadFirst lists the inputs whose current rows precede all other input. See [deploy.Rebuild.LoadToEnd] for
 	// loadToEnd.
 	loadFirst, loadToEnd []string
+	// lookedUp is [deploy.Rebuild.LookedUp].
+	lookedUp []string
 	// idleMS has each input's idle time.
 	idleMS map[string]int64
 	// timed lists the stores that depend on event time. feeds describes what is upstream of each such store and each
@@ -75,6 +77,7 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 		}
 	}
 	r.lacksInput = pending.LacksInput
+	r.lookedUp = pending.LookedUp
 	r.loadFirst = pending.LoadFirst
 	r.loadToEnd = pending.LoadToEnd
 	return r
@@ -120,7 +123,8 @@ type Position struct {
 
 // At returns the rebuild's position. isFinal is set if the serving program has stopped for good.
 // The rebuild then finishes even with records in flight, so a comparison must have accepted those records first.
-func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool) *Position {
+// missed has the targets that the serving program hadn't reached by then, see [Chooser.Choose].
+func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed plan.Offsets) *Position {
 	topics, places := r.ServingTopics()
 	cut := &task.Cut{
 		Inputs: map[string][]checkpoint.Commit{}, Bounds: map[string][]plan.Bounds{}, Ends: map[string][]int64{},
@@ -136,6 +140,9 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool) *Position
 	cut.Drained = isFinal || p.mayFinishEarly()
 	for _, topic := range r.inputs {
 		cut.Inputs[topic] = p.limitsIn(topic)
+		if slices.Contains(r.lookedUp, topic) {
+			cut.Inputs[topic] = p.extend(topic, cut.Inputs[topic], missed)
+		}
 		for partition := 0; cut.Drained && partition < len(p.commits[topic]); partition++ {
 			cut.Ends[topic] = append(cut.Ends[topic], cut.ReadUntil(topic, int32(partition)))
 		}
@@ -198,6 +205,21 @@ func (p *Position) limitsIn(topic string) []checkpoint.Commit {
 	}
 	return limits
 }
+
+// extend raises a looked-up input's limits to the missed targets. If the deploy is then abandoned, the limits stay where the
+// rebuild has got to.
+func (p *Position) extend(topic string, limits []checkpoint.Commit, missed plan.Offsets) []checkpoint.Commit {
+	limits = slices.Clone(limits)
+	for i, own := range p.rebuilt.Topics[topic] {
+		if i < len(limits) && isPlainOffset(limits[i]) {
+			limits[i].Offset = max(limits[i].Offset, missed.At(topic, int32(i)), own.Committed, own.Checkpoint.Input.ReadUntil())
+		}
+	}
+	return limits
+}
+
+// isPlainOffset reports whether a commit's offset alone says which records have been processed.
+func isPlainOffset(c checkpoint.Commit) bool { return c.Checkpoint.Input.Sorter == nil }
 
 func readableEnds(partitions []progress.Partition) []int64 {
 	ends := make([]int64, len(partitions))

@@ -38,7 +38,8 @@
 // follows its commits as usual. The second drain may need further input, so the successor repeats the choice until no
 // partition lags. Targets are offsets because the two programs may assign event times differently.
 //
-// If the serving program is gone or stuck, the cut stays where it is. See [Chooser.FindBacklog].
+// If the serving program is gone or stuck, the cut stays where it is. See [Chooser.FindBacklog]. The exception is a
+// table that the rebuild only looks up. The app won't adopt that table, so the rebuild reads up to its targets alone.
 //
 // The package is pure. Each process computes the next step from the committed offsets, so none of them has to lead.
 package cut

@@ -16,8 +16,8 @@ type Chooser struct {
 	serving *deploy.Manifest
 	plan    *plan.Physical
 	// groups lists the serving program's inputs that the rebuild merges by event time.
-	groups    []plan.MergedInputs
-	loadFirst []string
+	groups              []plan.MergedInputs
+	loadFirst, lookedUp []string
 }
 
 // NewChooser returns the Chooser for a deploy of program. It returns nil if any cut will do, as it does without a rebuild.
@@ -25,7 +25,9 @@ func NewChooser(serving *deploy.Manifest, pending *deploy.Rebuild, program *plan
 	if pending == nil {
 		return nil
 	}
-	c := &Chooser{serving: serving, plan: program.ForRebuild(pending.Operators).Using(program.Registry), loadFirst: pending.LoadFirst}
+	c := &Chooser{serving: serving, plan: program.ForRebuild(pending.Operators).Using(program.Registry)}
+	c.loadFirst = pending.LoadFirst
+	c.lookedUp = pending.LookedUp
 	isAdded := func(topic string) bool {
 		isSource := func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.Role == "source" }
 		return serving.IsRecorded() && !slices.ContainsFunc(serving.Topics, isSource)
@@ -48,6 +50,9 @@ func (c *Chooser) Topics() (topics []string) {
 	slices.Sort(topics)
 	return slices.Compact(topics)
 }
+
+// HasLookups reports whether the rebuild could read up to some of the targets by itself.
+func (c *Chooser) HasLookups() bool { return len(c.lookedUp) > 0 }
 
 // AddsOrder reports whether the rebuild merges some inputs that the serving program doesn't.
 func (c *Chooser) AddsOrder() bool { return !c.serving.Merges(c.groups...) }
@@ -192,7 +197,8 @@ func (c *Chooser) FindBacklog(in Input, usualLag time.Duration) (found *Backlog,
 	}
 	overdue := time.Unix(lastCommit, 0).Add(-usualLag).UnixMilli()
 	for _, at := range cursors {
-		if !at.hasUnread() || at.first == nil || at.first.written >= overdue {
+		rebuildReadsOn := slices.Contains(c.lookedUp, at.source.Name) && isPlainOffset(at.served)
+		if rebuildReadsOn || !at.hasUnread() || at.first == nil || at.first.written >= overdue {
 			continue
 		}
 		for _, group := range c.groups {

@@ -25,6 +25,9 @@ type Rebuild struct {
 	Operators []string `json:"operators"`
 	// Inputs are the topics to read again.
 	Inputs []string `json:"inputs"`
+	// LookedUp lists the Inputs that only fill tables for the rebuild's lookups. The app adopts none of those tables, so
+	// the rebuild may read further in these inputs than the app has.
+	LookedUp []string `json:"-"`
 	// LacksInput is set if records that the app has read may be gone.
 	LacksInput bool `json:"-"`
 	// LoadFirst lists the compacted inputs whose current rows the rebuild loads before all other input.
@@ -102,13 +105,19 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		if o.Role == prop.Source {
 			r.Inputs = append(r.Inputs, o.Topic)
 		}
+		isAdopted := func(table *ManifestOperator) bool { return c.new.isRebuilt(table.Store) }
+		isFed := func(name string) bool {
+			return slices.Contains(c.new.inputsFeeding(find(c.new.Operators, name)), o.Topic)
+		}
+		if o.Role == prop.Source && !slices.ContainsFunc(c.new.behind(o.Name), isAdopted) && !slices.ContainsFunc(last, isFed) {
+			r.LookedUp = append(r.LookedUp, o.Topic)
+		}
 		isTruncated := o.Role == prop.Source && c.history.Losses[o.Topic].Beginning
 		if isTruncated || len(c.choosers(o, plan.FromRetained)) > 0 {
 			r.LacksInput = true
 		}
 		if c.needsCurrentRows(o, replayed) {
 			c.loadFirst = append(c.loadFirst, o.Topic)
-			isAdopted := func(table *ManifestOperator) bool { return c.new.isRebuilt(table.Store) }
 			if !slices.ContainsFunc(c.new.behind(o.Name), isAdopted) {
 				r.LoadToEnd = append(r.LoadToEnd, o.Topic)
 			}

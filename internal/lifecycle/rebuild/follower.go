@@ -122,7 +122,11 @@ func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapsh
 	}
 	isSealed := before.Operation.Phase == transition.Sealed && before.Operation.Rebuild == f.app
 	isFinal := isSealed && f.record.Revision == before.Revision
-	position := f.rebuild.At(own, served, isFinal)
+	var missed plan.Offsets
+	if isFinal {
+		missed = before.Operation.Targets
+	}
+	position := f.rebuild.At(own, served, isFinal, missed)
 	f.position.Store(position)
 	return position, own, nil
 }

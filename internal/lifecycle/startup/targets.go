@@ -63,16 +63,20 @@ func (c *Cut) Remaining(ctx context.Context, targets plan.Offsets) (int64, error
 	return cut.Remaining(targets, commits), err
 }
 
-// Verify refuses the deploy or logs a warning if the previous version has left a backlog. The app must be held.
-func (c *Cut) Verify(ctx context.Context) error {
+// Verify refuses the deploy or logs a warning if the previous version has left a backlog. The app must be held. If the
+// rebuild can make up for some missed targets, Verify returns them.
+func (c *Cut) Verify(ctx context.Context) (missed plan.Offsets, err error) {
 	found, err := c.judgeBacklog(ctx, true)
 	if deploy.ClassOf(found) == deploy.Incompatible {
-		return refusal(found)
+		return nil, refusal(found)
 	}
 	for _, d := range found {
 		c.log.Warn().Str("operator", d.Operator).Msg(d.What + ": " + d.Do)
 	}
-	return err
+	if err != nil || !c.chooser.HasLookups() {
+		return nil, err
+	}
+	return c.Choose(ctx)
 }
 
 // compareCut predicts the result of [Cut.Verify], if the previous version has no process that could advance to targets.

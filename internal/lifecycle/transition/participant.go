@@ -24,12 +24,15 @@ type Host interface {
 	FollowTargets(plan.Offsets)
 	// Verify returns the next generation's manifest, or refuses the deploy. The app is held. If a rebuild has yet to
 	// finish, Verify calls seal after its checks, and then waits for the rebuild.
-	Verify(ctx context.Context, r Record, seal func(rebuild string) error) (manifest []byte, err error)
+	Verify(ctx context.Context, r Record, seal Seal) (manifest []byte, err error)
 	// Finish sees to it that a command's committed operation gets finished.
 	Finish(ctx context.Context, r Record) error
 	// Abandoned reports that the process has abandoned somebody's operation. why is a clause that can follow "because".
 	Abandoned(op Operation, why string)
 }
+
+// Seal enters the phase [Sealed]. Its arguments become [Operation.Rebuild] and [Operation.Targets].
+type Seal func(rebuild string, missed plan.Offsets) error
 
 // Participant is a process's part in the state machine. If the census names the process as the successor, it deploys
 // its program. Otherwise it makes sure that no operation holds the app forever. It is not safe for concurrent use.
@@ -149,7 +152,8 @@ func (p *Participant) checkDrain(ctx context.Context, op Operation) (needsDrain 
 }
 
 func (p *Participant) verifyAndCommit(ctx context.Context, r Record, program string) error {
-	manifest, err := p.Host.Verify(ctx, r, func(rebuild string) error {
+	manifest, err := p.Host.Verify(ctx, r, func(rebuild string, missed plan.Offsets) error {
+		r.Operation.Targets = missed
 		r.Operation.Rebuild = rebuild
 		sealed, err := enter(ctx, p.Log, r, Sealed)
 		if err == nil {

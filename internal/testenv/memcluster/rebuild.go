@@ -13,6 +13,8 @@ import (
 type Rebuild struct {
 	// ServingHasStopped must be set while the app waits for the rebuild to complete.
 	ServingHasStopped bool
+	// Missed has the targets that the serving program hadn't reached when it stopped.
+	Missed plan.Offsets
 	// Over must be set when the app adopts the rebuild. The rebuild's processes then stop following the serving program.
 	Over bool
 	// Written counts the records that the rebuild has committed.
@@ -45,7 +47,7 @@ func (d *Deploy) StartRebuild() (*Cluster, error) {
 // Position compares the rebuild's commits with the serving program's.
 func (r *Rebuild) Position(now time.Time) *cut.Position {
 	topics, _ := r.steering.ServingTopics()
-	return r.steering.At(r.own.Snapshot(now), r.serving.snapshotOf(topics, now), r.ServingHasStopped)
+	return r.steering.At(r.own.Snapshot(now), r.serving.snapshotOf(topics, now), r.ServingHasStopped, r.Missed)
 }
 
 // Discard deletes the topics of a rebuild that has failed, and empties the outputs that it has written.

@@ -102,17 +102,18 @@ func (h *host) ChooseTargets(ctx context.Context) (plan.Offsets, error) {
 
 func (h *host) FollowTargets(targets plan.Offsets) { h.cfg.SetTargets(targets) }
 
-func (h *host) Verify(ctx context.Context, r transition.Record, seal func(rebuild string) error) ([]byte, error) {
+func (h *host) Verify(ctx context.Context, r transition.Record, seal transition.Seal) ([]byte, error) {
 	if err := h.cfg.CheckTopics(ctx); err != nil {
 		return nil, err
 	}
-	return h.cfg.Deployer.Verify(ctx, r, func() (deploy.Outcome, error) {
+	return h.cfg.Deployer.Verify(ctx, r, func() (_ deploy.Outcome, err error) {
+		var missed plan.Offsets
 		if h.cut != nil {
-			if err := h.cut.Verify(ctx); err != nil {
+			if missed, err = h.cut.Verify(ctx); err != nil {
 				return deploy.Outcome{}, err
 			}
 		}
-		if err := seal(h.cfg.Rebuild.App()); err != nil {
+		if err := seal(h.cfg.Rebuild.App(), missed); err != nil {
 			return deploy.Outcome{}, err
 		}
 		return h.cfg.Rebuild.AwaitComplete(ctx)
