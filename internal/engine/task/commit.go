@@ -80,9 +80,7 @@ func (t *Task) mergeCommitted(saved *checkpoint.Task) {
 	c.Rewound = max(c.Rewound, saved.Rewound)
 	c.SavedAt = max(c.SavedAt, saved.SavedAt)
 	c.FailedInRebuild = c.FailedInRebuild || saved.FailedInRebuild
-	if saved.LatestTurn.Compare(&c.LatestTurn) > 0 {
-		c.LatestTurn = saved.LatestTurn
-	}
+	c.LatestTurn = laterTurn(c.LatestTurn, saved.LatestTurn)
 	for i, mark := range saved.Marks {
 		if i < len(c.Marks) {
 			c.Marks[i] = max(c.Marks[i], mark)
@@ -139,7 +137,7 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 func (s *source) hasBegun() bool { return s.exists && s.input.position() >= 0 }
 
 func (s *source) differsFromCommitted(o *Offset) bool {
-	if !s.hasCommit || o.Offset != s.start {
+	if !s.hasCommit || o.Offset != s.start || s.hasFiredTimer {
 		return true
 	}
 	return !o.Checkpoint.Input.Equal(s.committed.Input) || !o.Checkpoint.Work.Equal(s.committed.Work)
@@ -176,6 +174,9 @@ func (t *Task) saveSource(s *source, taskWide checkpoint.Task) Offset {
 			Deployed:      t.deploys.current,
 		},
 		Input: s.input.save(),
+	}
+	if t.mayLag(s) {
+		saved.Task.LatestTurn = shortened(s.latestTurn)
 	}
 	if holder, ok := t.processor.(plan.Holder); ok && saved.Input.Writers != nil {
 		saved.Input.Writers.Due = holder.Due()
@@ -215,6 +216,10 @@ func (t *Task) latestTurnToSave() plan.Turn {
 	if time > turn.Time && !streamTimeMisleads {
 		return plan.Turn{Time: time}
 	}
+	return shortened(turn)
+}
+
+func shortened(turn plan.Turn) plan.Turn {
 	turn.Path = turn.Path[:min(len(turn.Path), maxSavedPath)]
 	return turn
 }
@@ -241,6 +246,8 @@ func (t *Task) Committed() error {
 		offset := t.saveSource(s, t.committed)
 		s.start = offset.Offset
 		s.committed = offset.Checkpoint
+		s.latestTurn = offset.Checkpoint.Task.LatestTurn
+		s.hasFiredTimer = false
 		s.hasCommit = s.hasBegun()
 		if s.hasCommittedLeg() {
 			s.reopen()

@@ -19,6 +19,10 @@ type source struct {
 	committed checkpoint.Checkpoint
 	hasCommit bool
 
+	// latestTurn is how far the source's records and the timers downstream have advanced. It is valid only if [Task.mayLag]
+	// says so. hasFiredTimer is set if such a timer has fired since the last commit.
+	latestTurn    plan.Turn
+	hasFiredTimer bool
 	// rebuiltTurn is how far the adopted rebuilds had advanced in this source. It is used only to count out-of-order
 	// records. Raising the task's latest turn instead would also postpone updates to stores that weren't rebuilt.
 	rebuiltTurn plan.Turn
@@ -73,6 +77,7 @@ func (s *source) reopen() {
 	s.buffer.seek(s.start)
 	s.split = s.committed.Input.Split
 	s.shift = s.committed.Input.Shift
+	s.latestTurn = s.committed.Task.LatestTurn
 	s.postponed = 0
 	s.step = s.committed.Input.Step
 	s.proof = plan.Progress{}

@@ -72,6 +72,8 @@ type eventTime struct {
 	streamTime int64
 	// latestTurn is the greatest turn that the ordered operators have reached. An earlier record is out of order.
 	latestTurn plan.Turn
+	// hasAdvanced is set once this run has reached a turn in order.
+	hasAdvanced bool
 	// marks is nil until an operator asks for [plan.Context.Marks].
 	marks []int64
 }
@@ -86,6 +88,7 @@ func (e *eventTime) reach(turn *plan.Turn) bool {
 		return false
 	}
 	e.latestTurn = *turn
+	e.hasAdvanced = true
 	return true
 }
 
@@ -273,6 +276,9 @@ func (t *Task) checkOrder(s *source, head *plan.Record) {
 	turn, ok := s.orderedInput().turnInModel()
 	if !ok || turn.Time == plan.NoTime {
 		return
+	}
+	if t.mayLag(s) {
+		s.latestTurn = laterTurn(s.latestTurn, turn)
 	}
 	missedRebuild := turn.Compare(&s.rebuiltTurn) < 0 && !s.wasRebuilt(head)
 	inOrder := t.time.reach(&turn) && !missedRebuild

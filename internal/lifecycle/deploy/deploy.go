@@ -46,11 +46,20 @@ func (c Commits) HasRead(topic string) bool {
 // OfTask returns a task's newest checkpoint, given its source topics and partition.
 func (c Commits) OfTask(topics []string, partition int) checkpoint.Checkpoint {
 	latest := checkpoint.Initial()
+	turn := latest.Task.LatestTurn
 	for _, topic := range topics {
-		if partition < len(c[topic]) && c[topic][partition].Checkpoint.Task.Commits > latest.Task.Commits {
-			latest = c[topic][partition].Checkpoint
+		if partition >= len(c[topic]) {
+			continue
+		}
+		saved := c[topic][partition].Checkpoint
+		if saved.Task.Commits > latest.Task.Commits {
+			latest = saved
+		}
+		if saved.Task.Commits > 0 && saved.Task.LatestTurn.Compare(&turn) > 0 { // a source that lags saves its own turn
+			turn = saved.Task.LatestTurn
 		}
 	}
+	latest.Task.LatestTurn = turn
 	return latest
 }
 

@@ -663,3 +663,28 @@ func TestRecordsInFlightToATableThatTheRebuildLooksUp(t *testing.T) {
 		},
 	})
 }
+
+// The new output brings both sources into one task, although the second source is ahead.
+func TestMergedTasksKeepALaggingLookupInOrder(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 1, Uneven: false, Pace: 0, Schedule: 0, Drains: false, Stuck: false, Raises: 0,
+		Program: model.Program{
+			0:  {Op: "From", Salt: 461, Disorder: 10},
+			1:  {Op: "From", Salt: 802},
+			2:  {Op: "GroupByKey", In: []int{1}, Salt: 182},
+			3:  {Op: "Aggregate", In: []int{2}, Salt: 261, Fold: "Total", Windows: model.Windows{Kind: "Session", Size: 10}},
+			4:  {Op: "DropWindow", In: []int{3}, Salt: 324},
+			5:  {Op: "Repartition", In: []int{4}, Salt: 434},
+			6:  {Op: "Merge", In: []int{0, 4, 1}, Salt: 863},
+			7:  {Op: "Merge", In: []int{5, 0}, Salt: 800},
+			8:  {Op: "ToTable", In: []int{0}, Salt: 247, TTL: 25},
+			9:  {Op: "JoinTable", In: []int{7, 8}, Salt: 1},
+			10: {Op: "To", In: []int{6}, Salt: 246, How: model.How{Added: true}},
+			11: {Op: "To", In: []int{9}, Salt: 625},
+		},
+		Input: []model.Event{
+			{Key: "a", Value: "v38", Time: 1122},
+			{Key: "a", Value: "v39", Time: 1125},
+		},
+	})
+}

@@ -218,8 +218,11 @@ func (e *EventTime) lastTurnAt(time int64) plan.Turn {
 // BehindLatest reports whether the current record is out of order. If so, it returns a turn that sorts after the
 // results of all records so far, but before the results of the next in-order record.
 func (e *EventTime) BehindLatest() (_ plan.Turn, outOfOrder bool) {
+	return e.behind(e.ctx.Latest())
+}
+
+func (e *EventTime) behind(latest plan.Turn) (_ plan.Turn, outOfOrder bool) {
 	const afterAllSteps = 1 << 62
-	latest := e.ctx.Latest()
 	if e.at.record == nil || latest.Time == plan.NoTime || e.at.Stamp.Compare(&latest) >= 0 {
 		return latest, false
 	}

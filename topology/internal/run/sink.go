@@ -75,6 +75,9 @@ type stamper struct {
 	// latest and latestStep are the previous record's turn and step. They are tracked only for InSequence nodes.
 	latest     plan.Turn
 	latestStep uint64
+	// sources lists the sources upstream of an InSequence node. merging is nil unless the task has further sources.
+	sources []int
+	merging mergingContext
 	// handover passes event time on to the apps that read an output topic. It is nil for a repartition topic.
 	handover *handover
 }
@@ -85,6 +88,12 @@ func newStamper(i *Instance, n *graph.Node) *stamper {
 		return nil
 	}
 	s := &stamper{i: i, node: n, latest: plan.Turn{Time: plan.NoTime}, handover: h}
+	if n.InSequence {
+		s.sources = i.sourcesOf(n)
+		if merging, ok := i.Ctx.(mergingContext); ok && len(s.sources) < len(i.part.Sources) {
+			s.merging = merging
+		}
+	}
 	hasUnorderedTurns := n.AsArrived || i.mayGetCorrections(n)
 	if reached := i.Ctx.StreamTime(); hasUnorderedTurns && reached != plan.NoTime { // sort after everything written before the restart
 		s.latest = i.Time.lastTurnAt(reached)
@@ -117,7 +126,10 @@ func (s *stamper) add(r *plan.Record) {
 // An out-of-order record changes state after records with later turns have done so. If the next task sorted its
 // results ahead of theirs, a table in that task would be left with the wrong row forever.
 func (s *stamper) keepSequence(stamp *plan.Stamp, step uint64) uint64 {
-	if behind, late := s.i.Time.BehindLatest(); late && s.latest.Compare(&behind) < 0 { // unlike s.latest, this survives a restart
+	if s.merging != nil && stamp.Origin == plan.Created {
+		s.merging.TimerFired(s.sources, stamp.Turn)
+	}
+	if behind, late := s.behindUpstream(); late && s.latest.Compare(&behind) < 0 { // unlike s.latest, this survives a restart
 		s.latest = behind
 		s.latestStep = 0
 	}
