@@ -56,8 +56,18 @@ func (a App) ReadStopped(ctx context.Context) (*Basis, error) {
 			return nil, err
 		}
 	}
-	b.Offsets, err = a.Client.CommittedOffsets(ctx, a.ID, nil)
+	b.Offsets, err = b.readOffsets(ctx)
 	return b, err
+}
+
+// readOffsets waits for the transactions that hold the app's offsets, unless a reset or a restore is unfinished. If that
+// command was killed, its transaction stays open for a minute, or until the next command fences it. And whatever
+// it was about to commit, the next command will replace.
+func (b *Basis) readOffsets(ctx context.Context) (map[client.Partition]client.Offset, error) {
+	if kind := b.Unfinished.Kind; kind == transition.Reset || kind == transition.Restore {
+		return b.app.Client.CommittedSoFar(ctx, b.app.ID, nil)
+	}
+	return b.app.Client.CommittedOffsets(ctx, b.app.ID, nil)
 }
 
 func (a App) checkStopped(ctx context.Context) error { return CheckStopped(ctx, a.Client, a.ID) }
@@ -146,7 +156,7 @@ func (b *Basis) verify(ctx context.Context, r transition.Record, kind transition
 	if kind == transition.Prune {
 		return nil
 	}
-	offsets, err := b.app.Client.CommittedOffsets(ctx, b.app.ID, nil)
+	offsets, err := b.readOffsets(ctx)
 	if err == nil && !maps.Equal(offsets, b.Offsets) {
 		return transition.ErrConflict
 	}

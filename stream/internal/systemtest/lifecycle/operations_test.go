@@ -12,6 +12,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
@@ -162,6 +164,24 @@ func (c *cluster) fingerprint() string {
 	consumed := get(plantopic.ConsumedID(c.Context(), c.client, "shop", in.Name))(c)
 	life := get(plantopic.ReadLife(c.Context(), c.client, "shop"))(c)
 	return fmt.Sprint(h.Record.Generation, h.Record.Operation, consumed, life.Intent, c.committed(), topics)
+}
+
+func TestResetDoesNotWaitForAKilledResetsTransaction(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("a")
+	c.run(joined())
+	c.abortAt(resetting, stepsBeforeCommit+2)
+	cfg := client.ProducerConfig{TransactionalID: plan.TransactionalID("shop", "operation"), TransactionTimeout: 10 * time.Minute}
+	killed := get(c.client.NewProducer(t.Context(), cfg))(c)
+	defer killed.Close()
+	c.must(killed.SetOffsets(t.Context(), "shop", map[client.Partition]client.Offset{{Topic: in.Name}: {LeaderEpoch: -1}}))
+
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
+	defer cancel()
+	c.must(resetting(ctx, c.config))
+	c.run(joined())
+	c.expect(c.values(out.Name), "a a")
 }
 
 func TestProcessWaitsForALiveCommand(t *testing.T) {
