@@ -184,7 +184,7 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 	addsSteps := c.added() != nil
 	out, err := schedule.Run(plans[0], in, c.Schedule, schedule.Options{
 		Chain: plans[1:], NoClock: true, Former: former, Stuck: c.Stuck, Drain: c.Drains, AtLeastOnce: c.atLeastOnce,
-		ForgetsRows: c.Raises%2 == 1,
+		ForgetsRows: c.forgetsRows(),
 		Pace:        c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
 	})
 	mayRefuse := addsSteps || errors.Is(err, schedule.ErrKeylessMoved)
@@ -271,6 +271,7 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 		var optional map[string]bool
 		if c.Deployed != nil {
 			emitted[id], optional = c.expected(id, emitted[id], certain[id], c.Deployed)
+			maps.Copy(optional, c.awaitingCorrection(id, emitted))
 		}
 		from := shapes[s.In[0]]
 		from.inOrder = from.inOrder && !c.Overtakes && !c.outOfOrder

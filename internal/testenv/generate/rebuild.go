@@ -109,3 +109,31 @@ func (c Case) correctsUpdates(to int) bool {
 		return correction.Output == "topic "+topic && (correction.Previous == "" || slices.ContainsFunc(c.Deployed.Operators, mayDiffer))
 	})
 }
+
+func (c Case) forgetsRows() bool { return c.Raises%2 == 1 }
+
+// awaitingCorrection returns the keys that an output may lack after schedule.Options.ForgetsRows. If a key is waiting in a
+// Suppress, its correction waits with it, and the input can end before it is released.
+func (c Case) awaitingCorrection(to int, emitted [][]model.Record) map[string]bool {
+	g := graphOf(c.Program)
+	if !c.forgetsRows() || !g.isTable(g.inputs(to)[0]) {
+		return nil
+	}
+	latest := func(id int) map[string]model.Record {
+		rows := map[string]model.Record{}
+		for _, r := range emitted[id] {
+			rows[model.Name(r.Key, r.Window)] = r
+		}
+		return rows
+	}
+	waiting := map[string]bool{}
+	for _, id := range where(g.path(to), g.isA(model.Suppress)) {
+		released := latest(id)
+		for key, received := range latest(g.inputs(id)[0]) {
+			if received != released[key] {
+				waiting[key] = true
+			}
+		}
+	}
+	return waiting
+}

@@ -164,13 +164,11 @@ func (w *World) isRebuildingFor(d *memcluster.Deploy) bool {
 }
 
 // forgetRows implements Options.ForgetsRows. It skips outputs with rows that the table's corrections wouldn't bring back:
-// expired windows, the other side of a join, and the earlier values of keys that are waiting in a Suppress.
+// expired windows, and the other side of a join.
 func (w *World) forgetRows(d *plan.Deployment) {
 	for _, b := range d.Backfills {
-		joinsOrHolds := func(o deploy.ManifestOperator) bool {
-			return b.Receivers[o.Name] && (len(o.Inputs) > 1 || o.Store != "")
-		}
-		if d.Blocks(b) || b.Previous == nil || b.Previous.Kind.Expires() || slices.ContainsFunc(w.Deployed.Operators, joinsOrHolds) {
+		joins := func(o deploy.ManifestOperator) bool { return b.Receivers[o.Name] && len(o.Inputs) > 1 }
+		if d.Blocks(b) || b.Previous == nil || b.Previous.Kind.Expires() || slices.ContainsFunc(w.Deployed.Operators, joins) {
 			continue
 		}
 		for _, topic := range []string{b.Previous.Topic, strings.TrimPrefix(b.Corrects, "topic ")} {
