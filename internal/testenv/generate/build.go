@@ -45,6 +45,9 @@ func (c Case) BuildAll(prefix string) []*topology.Topology {
 		s.build()
 		s.expect()
 	}
+	if c.Extend != nil {
+		c.Extend(b.top)
+	}
 	if b.second != nil {
 		return []*topology.Topology{b.top, b.second}
 	}
@@ -230,7 +233,7 @@ func (s *step) build() {
 	case s.Op == model.ToTable && s.from(0).rows != nil: // TableFromSource includes this step
 		s.rows = s.from(0).rows
 	case s.Op == model.From:
-		s.stream = s.top.From(s.topic(), s.sourceOptions()...)
+		s.stream = s.fromTopic()
 		if s.Spread {
 			s.stream = s.stream.Repartition(s.name)
 		}

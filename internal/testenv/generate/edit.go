@@ -67,12 +67,9 @@ type Editor struct {
 
 // Editor returns an editor that begins with the program p. c is the running case.
 func (c Case) Editor(random *rand.Rand, p, used model.Program) *Editor {
-	g := &generator{Rand: random, unit: 1, p: slices.Clone(p)}
+	g := &generator{Rand: random, unit: c.unit(), p: slices.Clone(p)}
 	for id := range g.p {
 		g.p[id].In = slices.Clone(g.p[id].In)
-	}
-	if hour := int64(3_600_000); c.endTime()-c.Input[0].Time > hour {
-		g.unit = 3 * hour
 	}
 	return &Editor{generator: g, from: c, used: used}
 }
@@ -92,7 +89,7 @@ func (e *Editor) Result() (Case, bool) {
 		next.Dropped[id] = before[id]
 	}
 	next.hasCopies = after[copies] != nil
-	return next, builds && slices.Equal(before[copies], after[copies]) && next.volume() < 3000
+	return next, builds && slices.Equal(before[copies], after[copies]) && next.IsCheap()
 }
 
 func (e *Editor) isValid() bool {

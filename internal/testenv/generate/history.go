@@ -1,8 +1,6 @@
 package generate
 
 import (
-	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 
@@ -17,11 +15,22 @@ type History struct {
 	startedLate []int
 	// onlyRows lists the Stream().To outputs that have received a correction. Only their final rows are defined.
 	onlyRows []int
+	// latest has, for each deploy under load, the variant that cuts over after the load. It is keyed by index in Deploys.
+	latest map[int]model.Deploy
+	// undefined lists the outputs that depend on the exact offsets of such a cutover.
+	undefined []int
+	// beforeReset lists the outputs that the app had written before the reset.
+	beforeReset []int
 }
 
 // WithoutHistory returns the case after a reset.
 func (c Case) WithoutHistory() Case {
-	c.History = History{}
+	written := c.beforeReset
+	for _, d := range c.Deploys {
+		g := graph{steps: d.From}
+		written = slices.Concat(written, g.all(g.isA(model.To)))
+	}
+	c.History = History{beforeReset: written}
 	c.Program = slices.Clone(c.Program)
 	for id := range c.Program {
 		c.Program[id].CompleteFrom = 0
@@ -43,7 +52,7 @@ func (c Case) IsRepeatedBy(next Case, facts Facts) bool {
 }
 
 // outputShape returns the shape of a To step's output across all deployed programs, or false if none of them had that
-// step.
+// step or the output is undefined.
 func (c Case) outputShape(id int) (from shape, found bool) {
 	inOrder := !c.Overtakes
 	for _, d := range append(slices.Clip(c.Deploys), model.Deploy{From: c.Program}) {
@@ -60,51 +69,7 @@ func (c Case) outputShape(id int) (from shape, found bool) {
 	if from.kind == aStream && slices.Contains(c.onlyRows, id) {
 		from.kind = aTable
 	}
-	return from, found
-}
-
-// CompareLife checks the output of an app that has been through deploys against the model. Final window results count
-// as a stream, so none may be repeated.
-func (c Case) CompareLife(read func(step int) []plan.Record) error {
-	outcome := model.RunDeploys(c.Deploys, c.Program, c.Events())
-	most := c.mostResults()
-	for id := range c.Program {
-		from, found := c.outputShape(id)
-		if !found {
-			continue
-		}
-		written, err := decodeOutput(read(id), from, c.Sinks[id] != nil)
-		if err != nil {
-			return err
-		}
-		if from.kind == aWindowedTable && from.windows.OnClose {
-			written = asEvents(written, from.windows)
-			outcome.Emitted[id] = asEvents(outcome.Emitted[id], from.windows)
-			most[id] = asEvents(most[id], from.windows)
-			from = shape{kind: aStream}
-		}
-		got, want := byKeys(written, from), byKeys(outcome.Emitted[id], from)
-		allowed := byKeys(most[id], from)
-		keys := maps.Clone(got)
-		maps.Copy(keys, want)
-		for _, key := range slices.Sorted(maps.Keys(keys)) {
-			row := append(got[key], model.Record{})[0]
-			isBetween := isPartOf(want[key], got[key]) && isPartOf(got[key], allowed[key])
-			if !slices.Equal(got[key], want[key]) && !isBetween && !slices.Contains(outcome.Stale[id][key], row.Value) {
-				return fmt.Errorf("step %d, key %q:\n  engine %s\n  model  %s", id, key, list(got[key]), list(want[key]))
-			}
-		}
-	}
-	return nil
-}
-
-// mostResults returns what each step may emit at most, see [model.Deploy.Lagging].
-func (c Case) mostResults() [][]model.Record {
-	deploys := slices.Clone(c.Deploys)
-	for i := range deploys {
-		deploys[i].Lagging = true
-	}
-	return model.RunDeploys(deploys, c.Program, c.Events()).Emitted
+	return from, found && !slices.Contains(c.undefined, id)
 }
 
 // isPartOf reports whether records is a subsequence of list.
@@ -131,16 +96,4 @@ func decodeOutput(stored []plan.Record, from shape, isSink bool) (records []mode
 		records = append(records, r)
 	}
 	return records, nil
-}
-
-// asEvents prepares window results for comparison by clearing each window's end, except for sessions. A sink's key
-// stores only the start, and the end can't be derived from it if a deploy has changed the window size.
-func asEvents(results []model.Record, w model.Windows) (events []model.Record) {
-	for _, r := range results {
-		if w.Kind != model.Session {
-			r.Window.End = 0
-		}
-		events = append(events, r)
-	}
-	return events
 }

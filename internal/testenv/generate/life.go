@@ -3,7 +3,6 @@ package generate
 import (
 	"context"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -37,6 +36,8 @@ type Life struct {
 	// declares as dropped, by step.
 	Editable bool
 	Dropped  map[int][]string
+	// Extend, if set, adds operators that the model doesn't know.
+	Extend func(*topology.Topology) `json:"-"`
 	History
 	// hasCopies is set in an edited case if the compiler copies a table into a later stage.
 	hasCopies bool
@@ -57,8 +58,6 @@ const (
 	Changes
 	// ShortWindows asks for a program whose stores all have windows that are much shorter than the input.
 	ShortWindows
-	// TableOutput asks for a program with a store that only outputs of unwindowed tables depend on. ShortWindows overrides it.
-	TableOutput
 )
 
 // ForLife returns a case for a life cycle test on a real cluster. It may include sinks, and is usually stateful.
@@ -94,9 +93,6 @@ func ForLife(seed uint64, needs Needs) Case {
 		blocksRebuilds := func(id int) bool { return g.isQueue(id) || g.usesTimers(id) || g.is(id, model.Global) }
 		wantsRebuilds := c.Editable && seed%3 > 0
 		if g.shapes == nil || (wantsRebuilds && g.all(blocksRebuilds) != nil) {
-			return false
-		}
-		if needs&(TableOutput|ShortWindows) == TableOutput && !g.hasStoreThatOnlyFillsTables() {
 			return false
 		}
 		_, err := c.plans()
@@ -291,28 +287,4 @@ func (s *step) migrations(first int) (list []topology.SerdeOption) {
 		list = append(list, topology.Migrate(first+i, func(v string) string { return v }))
 	}
 	return list
-}
-
-// CompareSoFar checks the output of an unfinished run. It returns an error if a stream has a record that the model
-// doesn't, or has it too many times. Tables aren't checked, because their intermediate updates are undefined.
-func (c Case) CompareSoFar(read func(step int) []plan.Record) error {
-	emitted := c.mostResults()
-	for id := range c.Program {
-		if from, _ := c.outputShape(id); from.kind != aStream {
-			continue
-		}
-		left := map[model.Record]int{}
-		for _, r := range emitted[id] {
-			left[r]++
-		}
-		all := maps.Clone(left)
-		for _, raw := range read(id) {
-			r := model.Record{Key: string(raw.Key), Value: string(raw.Value), Time: raw.Timestamp}
-			left[r]--
-			if left[r] < 0 {
-				return fmt.Errorf("step %d, key %q: the model has %s %d times, and the engine more often", id, r.Key, list([]model.Record{r}), all[r])
-			}
-		}
-	}
-	return nil
 }

@@ -97,8 +97,11 @@ func (o *oracle) isRebuilt(id int) bool  { return o.Actions[id] == model.Rebuild
 func (o *oracle) isStarted(id int) bool  { return o.Actions[id] == model.Start }
 func (o *oracle) isReplaced(id int) bool { return o.Actions[id] != model.Keep }
 
-// existed reports whether any program since the last reset has had a step.
+// existed reports whether any program since the last reset has had a step. Outputs outlast a reset.
 func (o *oracle) existed(id int) bool {
+	if slices.Contains(o.running.beforeReset, id) {
+		return true
+	}
 	return o.old.has(id) || slices.ContainsFunc(o.running.Deploys, func(d model.Deploy) bool { return d.From[id].Op != model.Absent })
 }
 

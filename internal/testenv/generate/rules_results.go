@@ -59,6 +59,9 @@ func (o *oracle) decideOutput(id int) {
 	} else if o.existed(id) {
 		returnsWithTable := len(tables) == 1 && !o.old.has(tables[0]) && o.existed(tables[0]) && !g.is(tables[0], model.ToVersionedTable)
 		o.exemptIf(!returnsWithTable, otherTable)
+		if g.shapes[id].windows.Kind == "" { // the corrections cover all rows, wherever the output had stopped
+			o.Next.undefined = except(o.Next.undefined, []int{id})
+		}
 	}
 	o.exemptIf(slices.ContainsFunc(g.path(id), g.isQueue), rowsAsStream)
 	o.exemptIf(o.Next.hasCopies && slices.ContainsFunc(g.path(id), g.isA(model.JoinTables)), copiedTable)
@@ -136,7 +139,9 @@ func (o *oracle) record() {
 	}
 	d := model.Deploy{From: o.old.steps, At: o.At, Actions: o.Actions, Replayed: o.replayed(), Corrected: o.corrected}
 	d.LoadedFirst = where(o.Compacted, o.usesCurrentRows)
-	if o.Truncated == nil {
+	// A fence before the first record has the time 0, and even a long Retention doesn't keep its windows for decades.
+	isAncient := func(e model.Event) bool { return o.At-e.Time > history.Milliseconds() }
+	if o.Truncated == nil && !slices.ContainsFunc(o.Written, isAncient) {
 		d.Unexpired = where(o.old.all(o.old.keepsAllWindows), g.has)
 	}
 	o.Next.Deploys = append(slices.Clip(o.running.Deploys), d)

@@ -1,6 +1,7 @@
 package generate
 
 import (
+	"maps"
 	"reflect"
 	"slices"
 
@@ -9,23 +10,115 @@ import (
 )
 
 // The model switches programs at one event time. Under load, an app switches at other offsets in each partition, and may
-// have records in flight. This file finds the edits for which that can't change the results.
+// have records in flight. So the model runs twice: it switches once before the load, and once after it. Each record or
+// timer must then have the results of one of these runs, see between.go.
+//
+// That works only if the state after the deploy is the same wherever the app has switched. This file finds the stores for
+// which it isn't.
 
-// MayCutOverAnywhere reports whether the results are the same wherever in the input the app switches from c to next. That
-// is the case if no input is missing, and this deploy and all earlier ones only affect rebuilt stores and the tables that
-// they fill. next must come from [Case.Predict].
-func (c Case) MayCutOverAnywhere(next Case, facts Facts) bool {
-	if !facts.areComplete() || next.hasCopies {
+// LoadedDeploy is a deploy during which input arrives.
+type LoadedDeploy struct {
+	running, next Case
+	old, new      graph
+	deploy        model.Deploy
+	facts         Facts
+}
+
+// UnderLoad combines the prediction for a cutover before the load with one for the facts after it. It returns false if the
+// load changes what the deploy does with the stores.
+func (c Case) UnderLoad(early Prediction, after Facts) (LoadedDeploy, bool) {
+	next := early.Next
+	next.History = c.History
+	late := c.Predict(next, after)
+	if late.Exempt != "" || len(late.Refusals) > 0 || !maps.Equal(late.Actions, early.Actions) {
+		return LoadedDeploy{}, false
+	}
+	index := len(c.Deploys)
+	d := LoadedDeploy{running: c, next: early.Next, deploy: late.Next.Deploys[index], facts: after}
+	d.old = graphOf(c.Program)
+	d.new = graphOf(early.Next.Program)
+	d.next.latest = map[int]model.Deploy{index: d.deploy}
+	maps.Copy(d.next.latest, c.latest)
+	return d, true
+}
+
+// Result returns the case after the deploy. outOfOrder says whether the app has counted records as out of order. isKnown is
+// false if the model can't tell what some stores contain, so that the app must be reset before it is edited again.
+func (d LoadedDeploy) Result(outOfOrder bool) (next Case, isKnown bool) {
+	g := d.new
+	unknown := where(d.affected(), d.dependsOnCut)
+	if outOfOrder {
+		unknown = append(unknown, g.all(d.needsOrder)...)
+	}
+	unknown = reach(g.readers, unknown...)
+	removedTables := except(d.old.all(d.old.isTableOutput), g.all(g.has))
+	next = d.next
+	next.undefined = slices.Concat(next.undefined, where(unknown, g.isA(model.To)), removedTables, g.all(d.mixesFunctions))
+	return next, len(unknown) == 0
+}
+
+// IsKnown reports whether the model can tell what all stores contain afterward, provided that no record is out of order.
+func (d LoadedDeploy) IsKnown() bool { return !slices.ContainsFunc(d.affected(), d.dependsOnCut) }
+
+// affected returns the steps whose results can differ between the two programs.
+func (d LoadedDeploy) affected() []int {
+	if d.running.IsRepeatedBy(d.next, d.facts) && !slices.Contains(slices.Collect(maps.Values(d.deploy.Actions)), model.Start) {
+		return nil
+	}
+	return reach(d.new.readers, d.new.all(func(id int) bool {
+		return d.deploy.Actions[id] != model.Keep || !reflect.DeepEqual(d.old.steps[id], d.new.steps[id])
+	})...)
+}
+
+func (d LoadedDeploy) isRebuilt(id int) bool { return d.deploy.Actions[id] == model.Rebuild }
+
+// dependsOnCut reports whether an affected step's state depends on the moment of the cutover. A rebuilt store's state does
+// so only if the rebuild sees other rows upstream than the app does.
+func (d LoadedDeploy) dependsOnCut(id int) bool {
+	g := d.new
+	if !d.isRebuilt(id) {
+		return g.hasStore(id)
+	}
+	differsInRebuild := func(from int) bool { return g.hasStore(from) && !d.isRebuilt(from) && !d.isReproducible(from) }
+	upstream := reach(g.inputs, id)
+	return overlap(upstream, d.deploy.LoadedFirst) || slices.ContainsFunc(upstream, differsInRebuild)
+}
+
+// isReproducible reports whether the retained input and the present functions lead to a kept store's state.
+func (d LoadedDeploy) isReproducible(store int) bool {
+	for _, earlier := range d.running.Deploys {
+		for _, id := range reach(d.new.inputs, store) {
+			if !reflect.DeepEqual(earlier.From[id], d.new.steps[id]) {
+				return false
+			}
+		}
+	}
+	return d.facts.areComplete()
+}
+
+// needsOrder reports whether a step can be wrong if the old version has stopped at different times in its partitions.
+func (d LoadedDeploy) needsOrder(id int) bool {
+	g := d.new
+	if g.is(id, model.JoinTable, model.JoinTables, model.InOrder) {
+		return slices.Contains(d.affected(), id)
+	}
+	s := g.steps[id]
+	isSum := s.Op == model.Aggregate && (s.Fold == model.Count || s.Fold == model.Sum) && s.TTL == 0
+	onlyWritesRows := !slices.ContainsFunc(g.readers(id), func(reader int) bool { return !g.is(reader, model.To) })
+	return d.isRebuilt(id) && (!isSum || !onlyWritesRows)
+}
+
+// mixesFunctions reports whether a record in flight can pass one old and one new function on its way to an output.
+func (d LoadedDeploy) mixesFunctions(id int) bool {
+	if !d.new.is(id, model.To) || d.new.isTableOutput(id) {
 		return false
 	}
-	to := next.Program
-	for _, d := range slices.Backward(next.Deploys) {
-		if !onlyChangesTables(d, graphOf(to)) {
-			return false
-		}
-		to = d.From
-	}
-	return c.keepsInStepFor(next)
+	way := slices.Concat(d.old.upstream(id), except(d.new.upstream(id), d.old.upstream(id)))
+	edited := where(way, func(from int) bool {
+		was, now := d.old.steps[from], d.new.steps[from]
+		return was.Op != now.Op || was.Mark != now.Mark
+	})
+	return len(edited) > 1 && slices.ContainsFunc(way, d.old.isA(model.Repartition))
 }
 
 // areComplete reports whether the app has read all input from its beginning, and the topics still have it.
@@ -33,49 +126,30 @@ func (f Facts) areComplete() bool {
 	return len(f.Retained) == len(f.Written) && len(f.Processed) == len(f.Written)
 }
 
-func onlyChangesTables(d model.Deploy, next graph) bool {
-	previous := graphOf(d.From)
-	if removedOutputs := except(previous.all(previous.isA(model.To)), next.all(next.has)); len(removedOutputs) > 0 {
-		return false
-	}
-	changed := next.all(func(id int) bool {
-		return d.Actions[id] != model.Keep || !reflect.DeepEqual(d.From[id], next.steps[id])
-	})
-	isNotRebuilt := func(id int) bool { return next.hasStore(id) && d.Actions[id] != model.Rebuild }
-	return next.onlyFillTables(changed...) && !slices.ContainsFunc(reach(next.readers, changed...), isNotRebuilt)
-}
-
 // readers returns the steps that receive a step's records or look up its rows.
 func (g graph) readers(id int) []int {
 	return g.all(func(other int) bool { return slices.Contains(g.inputs(other), id) })
 }
 
-// onlyFillTables reports whether all results of some steps end up in the rows of tables, regardless of event time.
-func (g graph) onlyFillTables(ids ...int) bool {
-	return !slices.ContainsFunc(reach(g.readers, ids...), func(id int) bool {
-		writesStream := g.is(id, model.To) && g.shapes[g.inputs(id)[0]].kind != aTable
-		return writesStream || g.isWindowed(id) || g.isQueue(id) || g.steps[id].TTL > 0
+// AddsOrder reports whether the new program orders inputs that the running one doesn't. Such a deploy may be refused
+// unless the old version keeps running.
+func (d LoadedDeploy) AddsOrder() bool {
+	before := d.running.mergedInputs()
+	return slices.ContainsFunc(d.next.mergedInputs(), func(group plan.MergedInputs) bool {
+		return !slices.ContainsFunc(before, func(merged plan.MergedInputs) bool { return merged.Includes(group) })
 	})
 }
 
-func (g graph) hasStoreThatOnlyFillsTables() bool {
-	return g.all(func(id int) bool { return g.hasState(id) && g.onlyFillTables(id) }) != nil
+// AddsLookup reports whether the deploy changes what a stream looks up. Such a lookup may find rows that are too new.
+func (d LoadedDeploy) AddsLookup() bool {
+	return d.AddsOrder() && slices.ContainsFunc(d.affected(), d.new.isA(model.JoinTable, model.JoinTables, model.InOrder))
 }
 
-// keepsInStepFor reports whether c already orders all inputs that next orders. Otherwise a deploy accepts up to a second
-// of skew, which is more than many generated inputs span.
-func (c Case) keepsInStepFor(next Case) bool {
+func (c Case) mergedInputs() []plan.MergedInputs {
 	c.Sinks = nil // a trial build must not replace the sinks' targets
-	next.Sinks = nil
-	before, err := c.plans()
+	plans, err := c.plans()
 	if err != nil {
-		return false
+		panic(err) // Editor.Result has built the program
 	}
-	after, err := next.plans()
-	if err != nil {
-		return false
-	}
-	return !slices.ContainsFunc(after[0].MergedInputs("app"), func(group plan.MergedInputs) bool {
-		return !slices.ContainsFunc(before[0].MergedInputs("app"), func(merged plan.MergedInputs) bool { return merged.Includes(group) })
-	})
+	return plans[0].MergedInputs("app")
 }

@@ -41,6 +41,8 @@ type Deploy struct {
 type Outcome struct {
 	// Emitted holds each step's records in order. For a To step, it spans all programs.
 	Emitted [][]Record
+	// Causes holds the cause of each record that a To step has emitted.
+	Causes [][]Cause
 	// Stale holds alternative values that an output may have for a key, because a deploy doesn't correct expired windows.
 	Stale []map[string][]string
 	// Waits is set if a timer is pending, and HasRows if the step has stored a row.
@@ -69,6 +71,7 @@ func RunDeploys(deploys []Deploy, last Program, input []Event) Outcome {
 	var o Outcome
 	for _, n := range m.nodes {
 		o.Emitted = append(o.Emitted, n.emitted)
+		o.Causes = append(o.Causes, n.causes)
 		o.Stale = append(o.Stale, n.stale)
 		o.Waits = append(o.Waits, slices.ContainsFunc(m.timers, func(t *timer) bool { return t.step == n.id }))
 		o.HasRows = append(o.HasRows, len(latestRows(slices.Collect(maps.Values(n.rows)))) > 0)
@@ -78,6 +81,7 @@ func RunDeploys(deploys []Deploy, last Program, input []Event) Outcome {
 
 // deploy runs the next program over the replayed input, and takes the rebuilt nodes and their timers from that run.
 func (m *machine) deploy(d Deploy, next Program) {
+	m.cause = Cause{At: d.At}
 	complete := slices.Clone(next)
 	for id := range complete {
 		complete[id].CompleteFrom = 0

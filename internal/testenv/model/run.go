@@ -68,6 +68,7 @@ func (m *machine) run(turns []Turn) {
 	for _, turn := range turns {
 		m.fireBefore(turn.At)
 		m.now = turn.At
+		m.cause = Cause{At: turn.At, record: turn.Event}
 		m.nodes[turn.Source].receive(0, Record{Key: turn.Key, Value: turn.Value, Time: turn.Time})
 	}
 }
@@ -153,9 +154,20 @@ type machine struct {
 	nodes []*node
 	// now is the time at which the current record or timer is being processed.
 	now    int64
+	cause  Cause
 	timers []*timer
 	// skips, if set, selects nodes that shouldn't receive records. Deploys and [Volume] use it.
 	skips func(*node) bool
+}
+
+// Cause identifies the input record, the timer or the deploy that has led to a result.
+type Cause struct {
+	At     int64
+	record Event
+	// The remaining fields are a timer's.
+	step int
+	rank [3]int64
+	key  string
 }
 
 // timer is something that happens by event time: a window closes, a row expires, a delayed record leaves.
@@ -183,6 +195,7 @@ func (m *machine) fireBefore(time int64) {
 		}
 		m.cancel(next)
 		m.now = next.at
+		m.cause = Cause{At: next.at, step: next.step, rank: next.rank, key: next.key}
 		next.fire()
 	}
 }
@@ -209,6 +222,8 @@ type node struct {
 	// rows holds a table's rows or a processor's store.
 	rows    map[string]Record
 	emitted []Record
+	// causes has the cause of each record that a To step has emitted.
+	causes []Cause
 	// pairs holds a stream join's matches. stale holds a To step's entry in [Outcome.Stale].
 	pairs []pair
 	stale map[string][]string
@@ -233,6 +248,9 @@ type reader struct {
 // emit passes a record to each downstream node, depth first and in program order.
 func (n *node) emit(r Record) {
 	n.emitted = append(n.emitted, Record{Key: r.Key, Value: r.Value, Window: r.Window, Time: r.Time})
+	if n.Op == To {
+		n.causes = append(n.causes, n.cause)
+	}
 	for _, to := range n.readers {
 		if n.skips == nil || !n.skips(to.node) {
 			to.receive(to.port, r)

@@ -126,7 +126,7 @@ func rollBack(l *life) {
 	if len(l.program.Deploys) == 0 || l.partitions != l.whole.Partitions {
 		before := len(l.program.Deploys)
 		change(l)
-		if len(l.program.Deploys) == before {
+		if len(l.program.Deploys) <= before {
 			return
 		}
 		l.write()
@@ -135,8 +135,35 @@ func rollBack(l *life) {
 	l.carryOut(l.proposeRollback(l.facts()))
 }
 
+// rollBackAfterReset changes the program, resets the app, and returns to the program from before the change.
+func rollBackAfterReset(l *life) {
+	previous := l.program.WithoutHistory().Program
+	change(l)
+	reset(l)
+	l.returnTo(previous)
+}
+
+// rollBackAfterRestore changes the program, and returns to the previous one. It then restores a savepoint of the changed
+// program, and returns once more.
+func rollBackAfterRestore(l *life) {
+	previous := l.program.WithoutHistory().Program
+	change(l)
+	l.undoWithSavepoint(func() { l.returnTo(previous) })
+	l.returnTo(previous)
+}
+
+func (l *life) returnTo(previous model.Program) {
+	if l.canEdit() && l.partitions == l.whole.Partitions {
+		l.fence()
+		l.carryOut(l.proposeReturnTo(previous, l.facts()))
+	}
+}
+
 func (l *life) proposeRollback(facts generate.Facts) *proposal {
-	previous := l.program.Deploys[len(l.program.Deploys)-1].From
+	return l.proposeReturnTo(l.program.Deploys[len(l.program.Deploys)-1].From, facts)
+}
+
+func (l *life) proposeReturnTo(previous model.Program, facts generate.Facts) *proposal {
 	return l.propose(previous, facts, 2, func(e *generate.Editor, try int) []string {
 		if try == 1 {
 			e.ReplaceTableOutputs()
@@ -145,23 +172,15 @@ func (l *life) proposeRollback(facts generate.Facts) *proposal {
 	})
 }
 
-// newVersion raises a version. If that can't change any result, the cutover happens under load, with records in flight.
+// newVersion raises a version under load. That usually changes no result, so even the order within streams is checked.
 func newVersion(l *life) {
 	if !l.canEdit() {
 		return
 	}
-	l.produce(l.feed.Ties())
-	facts := l.facts()
-	p := l.proposeEdits(facts, generate.RaiseVersion)
-	onlyRebuilds := p != nil && len(p.Refusals) == 0 && !slices.Contains(slices.Collect(maps.Values(p.Actions)), model.Start)
-	if !onlyRebuilds || l.canFail() || usesCurrentRows(p.Next) || !l.program.IsRepeatedBy(p.Next, facts) {
-		l.fence()
-		l.carryOut(l.proposeEdits(l.facts(), generate.RaiseVersion))
-		return
-	}
-	l.checkPlan(p)
-	l.note("cutover: under load")
-	l.must(l.deploy(p.Next))
+	l.fence()
+	l.prefersLoad = true
+	l.carryOut(l.proposeEdits(l.facts(), generate.RaiseVersion))
+	l.prefersLoad = false
 }
 
 // usesCurrentRows reports whether the rebuild joins past records with the rows that a compacted topic has when the
@@ -172,10 +191,8 @@ func usesCurrentRows(next generate.Case) bool {
 }
 
 // canFail reports whether further input could cause a dead letter.
-func (l *life) canFail() bool { return canFail(l.program) }
-
-func canFail(c generate.Case) bool {
-	return slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Fails })
+func (l *life) canFail() bool {
+	return slices.ContainsFunc(l.program.Program, func(s model.Step) bool { return s.Fails })
 }
 
 // canary starts one process of a program that needs other stores, and removes it again. That must change nothing.
@@ -192,12 +209,10 @@ func canary(l *life) {
 		}
 		l.checkPlan(p)
 		unchanged := l.planUnchanged()
-		l.holdsInput = l.canFail()
 		started, err := l.tryStart(p.Next, l.newDir())
 		l.must(err)
 		l.write()
 		l.stop(started)
-		l.holdsInput = false
 		unchanged()
 		restart(l)
 		return
@@ -216,7 +231,7 @@ func (l *life) carryOut(p *proposal) {
 	for round := 0; p != nil && round < mostRefusals; round++ {
 		l.checkPlan(p)
 		if len(p.Refusals) == 0 {
-			l.cutOver(p.Prediction)
+			l.cutOver(p)
 			return
 		}
 		l.checkRefused(p.Next)
@@ -272,14 +287,19 @@ func (l *life) checkPlan(p *proposal) {
 	l.await("the app has closed the windows that lack records", func() bool {
 		compared, err := admin.ComparePlan(l.t.Context(), l.build(p.Next), l.config("plan", newLine(0)))
 		l.must(err)
-		encoded, err := json.Marshal(compared)
-		l.must(err)
-		got = deploy.Comparison{}
-		l.must(json.Unmarshal(encoded, &got))
+		got = l.decodeComparison(compared)
 		l.differs = errors.Join(checkRefusals(&got, p.Prediction), checkActions(&got, p.Prediction))
 		return !says(l.differs, "may have lost records until")
 	})
 	l.checkComparison(&got, p)
+}
+
+// decodeComparison converts the result of admin.ComparePlan to its internal form.
+func (l *life) decodeComparison(compared any) (decoded deploy.Comparison) {
+	encoded, err := json.Marshal(compared)
+	l.must(err)
+	l.must(json.Unmarshal(encoded, &decoded))
+	return decoded
 }
 
 func (l *life) checkComparison(got *deploy.Comparison, p *proposal) {
@@ -346,20 +366,23 @@ func checkActions(got *deploy.Comparison, want generate.Prediction) error {
 	return nil
 }
 
-// cutOver deploys a program so that it takes over exactly at a fence.
-func (l *life) cutOver(p generate.Prediction) {
+// cutOver deploys a program either under load, or so that it takes over exactly at a fence.
+func (l *life) cutOver(p *proposal) {
 	if p.Survives != "" {
 		l.note("exact rebuild despite " + p.Survives)
 	}
 	l.mixed = true
 	l.holdsInput = true
 	defer func() { l.holdsInput = false }()
+	if l.tryUnderLoad(p) {
+		return
+	}
 	if len(p.Actions) == 0 || l.oneIn(3) {
 		l.must(l.deploy(p.Next))
 		return
 	}
 	if l.oneIn(2) {
-		p = l.rebuildBeside(p)
+		p.Prediction = l.rebuildBeside(p.Prediction)
 	}
 	l.stopAll()
 	l.expire()
@@ -382,7 +405,7 @@ func (l *life) rebuildBeside(p generate.Prediction) generate.Prediction {
 	next := p.Next
 	next.History = l.program.History
 	later := l.program.Predict(next, feed.Extend(l.facts()))
-	if l.canFail() || later.Exempt != "" || len(later.Refusals) > 0 || !maps.Equal(later.Actions, p.Actions) {
+	if later.Exempt != "" || len(later.Refusals) > 0 || !maps.Equal(later.Actions, p.Actions) {
 		return p
 	}
 	l.note("cutover: after following the old version")

@@ -58,6 +58,9 @@ func (l *life) topic(step int) string { return l.prefix + l.whole.Topic(step) }
 // createTopics creates the topics of the user that do not exist.
 func (l *life) createTopics() {
 	existing := l.partitionsOf()
+	if name := l.prefix + generate.Malformed; l.whole.Editable && !slices.Contains(existing, client.Partition{Topic: name}) {
+		l.must(l.client.CreateTopics(l.t.Context(), client.NewTopic{Name: name, Partitions: 1, Replication: -1, Config: keepsAll}))
+	}
 	for id, s := range l.whole.Program {
 		exists := slices.Contains(existing, client.Partition{Topic: l.topic(id)})
 		readsTopic := s.Op == model.From || s.Op == model.Global
@@ -74,14 +77,10 @@ func (l *life) produce(writes []generate.Write) {
 		return
 	}
 	l.say("%d records are written, up to the time %d", len(writes), writes[len(writes)-1].Reached)
-	producer, err := l.client.NewProducer(l.t.Context(), client.ProducerConfig{})
-	l.must(err)
+	producer := l.newProducer()
 	defer producer.Close()
-	for i, w := range writes {
-		to, err := producer.Topic(l.t.Context(), l.topic(w.Step))
-		l.must(err)
-		l.must(to.Append(w.Partition, w.Timestamp, w.Key, w.Value, nil))
-		l.must(producer.Flush(l.t.Context()))
+	for i, r := range l.recordsOf(writes) {
+		l.send(producer, r)
 		if len(l.processes) > 0 && i%3 == 0 {
 			time.Sleep(5 * time.Millisecond)
 		}
@@ -109,7 +108,7 @@ func (l *life) ends(names ...string) map[client.Partition]int64 {
 	return ends
 }
 
-// read returns the committed records of a topic from some offsets on.
+// read returns the committed records of a topic from some offsets on, except for the malformed ones.
 func (l *life) read(topic string, from map[client.Partition]int64) (records []generate.Stored) {
 	partitions, err := l.client.Partitions(l.t.Context(), topic)
 	l.must(err)
@@ -117,6 +116,9 @@ func (l *life) read(topic string, from map[client.Partition]int64) (records []ge
 	l.must(err)
 	for _, p := range partitions {
 		l.must(l.client.ReadRange(l.t.Context(), p, from[p], ends[p], true, func(r *plan.Record) error {
+			if string(r.Value) == generate.Malformed {
+				return nil
+			}
 			kept := plan.Record{Key: slices.Clone(r.Key), Value: slices.Clone(r.Value), Timestamp: r.Timestamp, Offset: r.Offset}
 			records = append(records, generate.Stored{Record: kept, Partition: p.Partition})
 			return nil
@@ -170,7 +172,7 @@ func (l *life) openTransactions() map[string]string {
 	l.must(err)
 	states := map[string]string{}
 	for id, txn := range listed {
-		if strings.Contains(id, l.prefix) {
+		if strings.Contains(id, l.prefix) && id != l.importer() {
 			states[id] = txn.State
 		}
 	}
@@ -182,7 +184,9 @@ func (l *life) unchanged() (check func()) {
 	describe := func() map[string]string {
 		all := map[string]string{}
 		for p, end := range l.ends() {
-			if p.Topic != plan.ProgressTopic(l.app) { // it has only hints, which a killed process may still have under way
+			hasHints := p.Topic == plan.ProgressTopic(l.app) // a killed process may still have some under way
+			isFlowing := l.flow != nil && l.flow.topics[p.Topic]
+			if !hasHints && !isFlowing {
 				all["the end of "+p.String()] = fmt.Sprint(end)
 			}
 		}

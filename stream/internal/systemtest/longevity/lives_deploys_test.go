@@ -87,6 +87,30 @@ func (l *life) roll(next generate.Case) error {
 	return successors[0].err
 }
 
+// outnumber starts new processes until they take over, and only then stops the old ones. It leaves one new process.
+func (l *life) outnumber(next generate.Case) {
+	for len(l.processes) > 1 {
+		l.retire(l.processes[0])
+	}
+	old := l.processes[0]
+	for range 2 {
+		l.processes = append(l.processes, l.launch(next, l.newDir(), 0))
+	}
+	l.await("the new processes have taken over", func() bool {
+		return !slices.ContainsFunc(l.processes[1:], func(p *process) bool { return p.State() != stream.Running })
+	})
+	l.note("cutover: while the old version runs")
+	l.program = next
+	l.retire(old)
+	l.retire(l.processes[l.IntN(2)])
+}
+
+// retire stops a process cleanly.
+func (l *life) retire(p *process) {
+	l.forget(p)
+	l.askToStop(p)
+}
+
 // deploy replaces the program in a rolling deploy or after a stop. It may be refused only for records in flight, and
 // must succeed after a drain.
 func (l *life) deploy(next generate.Case) error {

@@ -40,11 +40,17 @@ func (l *life) facts() generate.Facts {
 }
 
 func (l *life) discardDeadLetters() {
+	discard := func(topic string) {
+		_, err := admin.Redrive(l.t.Context(), l.config("discard", newLine(0)), topic, admin.RedriveOptions{Discard: true})
+		l.must(err)
+	}
 	for id, s := range l.program.Program {
 		if s.Fails {
-			_, err := admin.Redrive(l.t.Context(), l.config("discard", newLine(0)), l.topic(id), admin.RedriveOptions{Discard: true})
-			l.must(err)
+			discard(l.topic(id))
 		}
+	}
+	if l.whole.Editable {
+		discard(l.prefix + generate.Malformed)
 	}
 }
 

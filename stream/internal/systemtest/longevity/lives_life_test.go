@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,8 +41,15 @@ type life struct {
 	portion int
 	// holdsInput is set while the app has to stay at a fence.
 	holdsInput bool
+	// flow is the input that is arriving during the present deploy, or nil. prefersLoad asks for a flow in every edit.
+	flow        *flow
+	prefersLoad bool
+	// joins counts the JoinGroup requests for which the flow has yet to write a record.
+	joins atomic.Int64
 
 	processes []*process
+	// metrics has the metrics of the processes that have started during a flow.
+	metrics []keepingRegistry
 	// dirs has the state directories of the processes before the last stopAll.
 	dirs  []string
 	names int
@@ -57,6 +65,8 @@ type life struct {
 	mixed bool
 	// truncated is set once a move or retention has removed processed input.
 	truncated bool
+	// losesState is set if a store includes a removed input, so that a reset must be refused at first.
+	losesState bool
 
 	step count
 	// note counts an event for the summary of all lives.
@@ -149,7 +159,7 @@ func (l *life) leaveOut(why string) {
 // await waits for a condition, and looks less often the longer that takes. No process may end meanwhile.
 func (l *life) await(what string, condition func() bool) {
 	l.t.Helper()
-	for began := time.Now(); !condition(); time.Sleep(2*time.Millisecond + time.Since(began)/8) {
+	for began := time.Now(); !condition(); l.pause(2*time.Millisecond + time.Since(began)/8) {
 		l.checkProcesses()
 		if time.Since(began) > await.Timeout {
 			for _, p := range l.processes {
@@ -182,6 +192,9 @@ func (l *life) checkProcesses() {
 
 // write writes the next part of the input.
 func (l *life) write() {
+	if l.flow != nil {
+		l.advanceFlow(2)
+	}
 	if !l.holdsInput {
 		l.produce(l.feed.Next(l.IntN(2*l.portion + 1)))
 	}
@@ -255,7 +268,7 @@ func (l *life) results(step int) (records []plan.Record) {
 // checkSoFar checks the results of an app that has not finished its input.
 func (l *life) checkSoFar() {
 	l.t.Helper()
-	l.must(l.feed.Into(l.program).CompareSoFar(l.results))
+	l.must(l.feed.Into(l.program).Expect().CompareSoFar(l.results))
 }
 
 // settle waits until the app has processed all that is written.
@@ -290,13 +303,14 @@ func (l *life) end() {
 	l.await("no process reports a stall", func() bool { return !l.reports(stalls...) })
 	l.stopAll()
 	l.expire()
-	l.must(final.CompareLife(l.results))
+	l.must(final.Expect().Compare(l.results))
 }
 
 func (l *life) awaitResults(c generate.Case) {
 	l.t.Helper()
+	expected := c.Expect()
 	l.await("the results are those of the model", func() bool {
-		l.differs = c.CompareLife(l.results)
+		l.differs = expected.Compare(l.results)
 		if l.differs != nil {
 			l.checkSoFar()
 		}

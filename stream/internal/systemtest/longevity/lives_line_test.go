@@ -22,6 +22,8 @@ type line struct {
 	fuse atomic.Int64
 	// countsAll makes the fuse count requests that only read, too.
 	countsAll bool
+	// joins counts the JoinGroup requests.
+	joins *atomic.Int64
 
 	mu    sync.Mutex
 	conns []net.Conn
@@ -77,6 +79,9 @@ type conn struct {
 func (c *conn) Write(request []byte) (int, error) {
 	if len(request) >= 6 && int(binary.BigEndian.Uint32(request)) == len(request)-4 {
 		key := kmsg.Key(binary.BigEndian.Uint16(request[4:]))
+		if key == kmsg.JoinGroup {
+			c.line.joins.Add(1)
+		}
 		if (c.line.countsAll || slices.Contains(changing, key)) && c.line.fuse.Add(-1) == 0 {
 			c.last.Store(true)
 		}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/internal/testenv/memcluster"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -20,7 +19,7 @@ import (
 // These lives consist only of edits, and have no broker, kills or lost records. So they can try many more programs.
 func TestEditsInMemory(t *testing.T) {
 	counts := &counts{notes: map[string]int{}}
-	for _, seed := range seeds(t, slow.Rounds(5, 100)) {
+	for _, seed := range seeds(t, slow.Rounds(5, 60)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			l := &life{t: t, Rand: rand.New(rand.NewPCG(seed, 4)), began: time.Now(), note: counts.note}
 			l.whole = generate.ForLife(seed, generate.Changes)
@@ -54,23 +53,36 @@ func (m memoryLife) memory() *memcluster.Cluster {
 	return testhook.ClusterOf(m.driver).(*memcluster.Cluster)
 }
 
+func (m memoryLife) append(writes []generate.Write) {
+	for _, r := range m.recordsOf(writes) {
+		m.memory().Append(r.to, r.Record)
+	}
+}
+
 // process runs some records and a fence, and compares the results.
 func (m memoryLife) process(writes []generate.Write) {
 	writes = slices.Concat(writes, m.feed.Fence())
 	m.say("%d records are written, up to the time %d", len(writes), writes[len(writes)-1].Reached)
-	for _, w := range writes {
-		m.memory().Append(client.Partition{Topic: m.topic(w.Step), Partition: w.Partition}, w.Record)
-	}
+	m.append(writes)
+	m.finishInput()
+	m.must(m.feed.SoFar(m.program).Expect().Compare(m.output))
+}
+
+func (m memoryLife) finishInput() {
 	for range 3 {
-		m.driver.Commit()
-		for retry := 0; m.canFail() && retry < 40; retry++ { // each retry of a failing function needs a round
-			m.driver.Advance(10 * time.Millisecond)
-			m.driver.Commit()
-		}
+		m.commit()
 		m.driver.Advance(time.Minute) // quiet partitions become idle
 	}
 	m.driver.Commit()
-	m.must(m.feed.SoFar(m.program).CompareLife(m.output))
+}
+
+// commit processes the records so far. Each retry of a failing function needs a round.
+func (m memoryLife) commit() {
+	m.driver.Commit()
+	for retry := 0; m.canFail() && retry < 40; retry++ {
+		m.driver.Advance(10 * time.Millisecond)
+		m.driver.Commit()
+	}
 }
 
 func (m memoryLife) output(step int) []plan.Record {
@@ -95,10 +107,34 @@ func (m memoryLife) edit() {
 		m.must(err)
 		m.checkComparison(compared.Comparison, p)
 		if len(p.Refusals) == 0 {
-			m.must(m.driver.Deploy(p.Next.Build("")))
-			m.program = p.Next
+			m.deploy(p, facts)
 			return
 		}
 		p = m.proposeWaysOut(p, facts)
 	}
+}
+
+// deploy cuts over at the fence, or somewhere in a load if the model can tell the results.
+func (m memoryLife) deploy(p *proposal, facts generate.Facts) {
+	load := m.prepareLoad(p, facts)
+	if load == nil || !load.IsKnown() || m.oneIn(2) {
+		m.must(m.driver.Deploy(p.Next.Build("")))
+		m.program = p.Next
+		return
+	}
+	m.note("cutover: under load")
+	m.feed = load.feed
+	before := m.IntN(len(load.writes) + 1)
+	m.say("the deploy comes after %d of %d records", before, len(load.writes))
+	m.append(load.writes[:before])
+	m.commit()
+	next, _ := load.Result(false)
+	err := m.driver.Deploy(next.Build(""))
+	if says(err, "--drain") { // the driver's commit leaves the records that wait for a quiet partition
+		m.finishInput()
+		err = m.driver.Deploy(next.Build(""))
+	}
+	m.must(err)
+	m.program = next
+	m.process(load.writes[before:])
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/testhook"
@@ -44,6 +46,7 @@ func (l *life) config(name string, n *line) stream.Config {
 	cfg := l.settings
 	cfg.AppID = l.app
 	cfg.Bootstrap = []string{l.address}
+	n.joins = &l.joins
 	cfg.Dialer = n.dial
 	cfg.Logger = l.log.With().Str("who", name).Logger()
 	return cfg
@@ -76,6 +79,11 @@ func (l *life) launch(c generate.Case, dir string, fuse int, changes ...func(*st
 	l.say("%s starts with the directory %q and a fuse of %d", p.name, filepath.Base(dir), fuse)
 	cfg := l.config(p.name, p.line)
 	cfg.StateDir = dir
+	if l.flow != nil {
+		registry := keepingRegistry{prometheus.NewRegistry()}
+		l.metrics = append(l.metrics, registry)
+		cfg.Metrics = registry
+	}
 	for _, change := range changes {
 		change(&cfg)
 	}

@@ -54,9 +54,13 @@ func (l *life) restore(dir string) *admin.RestoreReport {
 	return announced
 }
 
+func undoAnyStep(l *life) {
+	l.undoWithSavepoint(func() { []func(*life){restart, migrate, rescale, reset, change}[l.IntN(5)](l) })
+}
+
 // undoWithSavepoint saves the app, runs another step, and restores the savepoint. Apart from output written in
 // between, the results must match the model.
-func undoWithSavepoint(l *life) {
+func (l *life) undoWithSavepoint(step func()) {
 	l.stopAll()
 	dir := l.save(admin.SaveOptions{WholeTopics: l.oneIn(4)})
 	kept := l.allStored()
@@ -71,7 +75,7 @@ func undoWithSavepoint(l *life) {
 	l.startAll()
 	l.write()
 	before := l.step
-	[]func(*life){restart, migrate, rescale, reset, change}[l.IntN(5)](l)
+	step()
 	l.step = before
 	l.say("the step is undone")
 	l.stopAll()
@@ -225,10 +229,7 @@ func (l *life) continueAfterLoss() {
 	l.settings.AcceptLostRecords = l.step.refused > 0 || len(l.whole.Sinks) > 0 // a sink can notice the loss later
 	l.startAll()
 	l.settle()
-	l.stopAllBy(func(p *process) { // a kill could come before the sinks have accepted their loss
-		l.forget(p)
-		l.askToStop(p)
-	})
+	l.stopAllBy(l.retire) // a kill could come before the sinks have accepted their loss
 	l.expire()
 	l.settings.AcceptLostRecords = false
 

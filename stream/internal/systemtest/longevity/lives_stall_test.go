@@ -43,9 +43,12 @@ func stall(l *life) {
 	abort()
 }
 
+// importer returns the other producer's transactional ID.
+func (l *life) importer() string { return l.prefix + "importer" }
+
 // openTransaction lets another producer write a record to each of a topic's first partitions.
 func (l *life) openTransaction(topic string, partitions int32) (abort func()) {
-	other, err := kgo.NewClient(kgo.SeedBrokers(l.address), kgo.TransactionalID(l.prefix+"importer"),
+	other, err := kgo.NewClient(kgo.SeedBrokers(l.address), kgo.TransactionalID(l.importer()),
 		kgo.TransactionTimeout(10*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	l.must(err)
 	l.t.Cleanup(other.Close)

@@ -42,13 +42,16 @@ var steps = []step{
 	{name: "rollback", run: rollBack, needs: generate.Changes},
 	{name: "canary", run: canary, needs: generate.Changes},
 	{name: "change-after-loss", run: changeAfterLoss, needs: generate.Changes},
-	{name: "savepoint", run: undoWithSavepoint, needs: generate.Growth | generate.Changes},
+	{name: "savepoint", run: undoAnyStep, needs: generate.Growth | generate.Changes},
 	{name: "move", run: move},
 	{name: "broker-from-backup", run: restoreBroker},
 	{name: "stall", run: stall},
 	{name: "new-version", run: newVersion, needs: generate.Changes},
 	{name: "change-after-retention", run: changeAfterRetention, needs: generate.Changes | generate.ShortWindows},
-	{name: "change-under-load", run: changeUnderLoad, needs: generate.Changes | generate.TableOutput},
+	{name: "change-under-load", run: changeUnderLoad, needs: generate.Changes},
+	{name: "rollback-after-reset", run: rollBackAfterReset, needs: generate.Changes},
+	{name: "rollback-after-restore", run: rollBackAfterRestore, needs: generate.Changes},
+	{name: "sources", run: changeSources},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
@@ -270,7 +273,12 @@ func (l *life) startOver(offset int64) {
 	unchanged := l.unchanged()
 	dryRun := l.config("dry-run", newLine(0))
 	announced, err := admin.Reset(l.t.Context(), dryRun, options)
-	if l.truncated && err != nil && says(err, "has lost its oldest records") {
+	if l.losesState && err == nil {
+		l.t.Fatal("the reset would silently lose the records of a removed input")
+	}
+	lacksRecords := l.truncated && says(err, "has lost its oldest records")
+	lacksInput := l.losesState && says(err, "removed input")
+	if lacksRecords || lacksInput {
 		l.refused(err)
 		dryRun.AcceptLostRecords = true
 		announced, err = admin.Reset(l.t.Context(), dryRun, options)

@@ -19,14 +19,25 @@ import (
 )
 
 // LEAT_TEST_LIVES is the number of lives, LEAT_SEED the seed of the first one, and LEAT_TEST_STEPS limits the steps to a list of names.
-func TestLives(t *testing.T) { runLives(t, seeds(t, slow.Size(2, len(steps))), steps, "") }
+func TestLives(t *testing.T) { runLives(t, seeds(t, 2), steps, "") }
 
-// Each of these seeds has failed once, with the steps that existed then. The last four predate the edits, and now give other lives.
+// These lives share all steps between them. Random lives would need three times as many steps for that.
+func TestEveryStep(t *testing.T) {
+	slow.Test(t)
+	var dealt [8][]step
+	for i, s := range steps {
+		dealt[i%len(dealt)] = append(dealt[i%len(dealt)], s)
+	}
+	counts := newCounts(t)
+	for i, chosen := range dealt {
+		runLife(t, uint64(1+i), chosen, "", counts)
+	}
+}
+
+// Each of these seeds has failed once, with the steps that existed then.
 func TestFoundLives(t *testing.T) {
 	slow.Test(t)
 	runLives(t, []uint64{1106, 1135, 1251, 1268}, steps[:21], "")
-	runLives(t, []uint64{9012, 9116, 9366}, steps[:19], "")
-	runLives(t, []uint64{143}, steps[19:20], "")
 }
 
 func TestLivesOnKafka(t *testing.T) {
@@ -55,7 +66,6 @@ func seeds(t *testing.T, standard int) (list []uint64) {
 
 // runLives runs lives on a cluster, or each on a broker of its own if kafka is "".
 func runLives(t *testing.T, seeds []uint64, allowed []step, kafka string) {
-	counts := &counts{of: map[string]*count{}, notes: map[string]int{}}
 	if names := os.Getenv("LEAT_TEST_STEPS"); names != "" {
 		allowed = nil
 		for name := range strings.SplitSeq(names, ",") {
@@ -66,31 +76,36 @@ func runLives(t *testing.T, seeds []uint64, allowed []step, kafka string) {
 			allowed = append(allowed, steps[i])
 		}
 	}
-	t.Cleanup(func() { t.Logf("the steps of these lives:\n%v", counts) })
+	counts := newCounts(t)
 	for _, seed := range seeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			// The seed also names one step directly, so that a few consecutive lives have all of them.
-			random := rand.New(rand.NewPCG(seed, 2))
-			chosen := []step{allowed[seed%uint64(len(allowed))]}
-			for range 1 + random.IntN(4) {
-				chosen = slices.Insert(chosen, random.IntN(len(chosen)+1), allowed[random.IntN(len(allowed))])
-			}
-			l := newLife(t, seed, kafka, chosen)
-			l.note = counts.note
-			l.begin()
-			for n, s := range chosen {
-				// Timing decides how many numbers a step draws. That must not change the next one.
-				l.Rand = rand.New(rand.NewPCG(seed, uint64(10+n)))
-				l.step = count{}
-				l.say("== %s", s.name)
-				l.write()
-				s.run(l)
-				counts.add(s.name, l.step)
-			}
-			l.end()
-		})
+		// The seed also names one step directly, so that a few consecutive lives have all of them.
+		random := rand.New(rand.NewPCG(seed, 2))
+		chosen := []step{allowed[seed%uint64(len(allowed))]}
+		for range 1 + random.IntN(4) {
+			chosen = slices.Insert(chosen, random.IntN(len(chosen)+1), allowed[random.IntN(len(allowed))])
+		}
+		runLife(t, seed, chosen, kafka, counts)
 	}
+}
+
+// runLife runs a life as a parallel subtest.
+func runLife(t *testing.T, seed uint64, chosen []step, kafka string, counts *counts) {
+	t.Run(fmt.Sprint(seed), func(t *testing.T) {
+		t.Parallel()
+		l := newLife(t, seed, kafka, chosen)
+		l.note = counts.note
+		l.begin()
+		for n, s := range chosen {
+			// Timing decides how many numbers a step draws. That must not change the next one.
+			l.Rand = rand.New(rand.NewPCG(seed, uint64(10+n)))
+			l.step = count{}
+			l.say("== %s", s.name)
+			l.write()
+			s.run(l)
+			counts.add(s.name, l.step)
+		}
+		l.end()
+	})
 }
 
 // count records how often a step was chosen, and in how many of these cases something happened to it.
@@ -100,6 +115,13 @@ type counts struct {
 	mu    sync.Mutex
 	of    map[string]*count
 	notes map[string]int
+}
+
+// newCounts returns counts that are printed at the end of the test.
+func newCounts(t *testing.T) *counts {
+	c := &counts{of: map[string]*count{}, notes: map[string]int{}}
+	t.Cleanup(func() { t.Logf("the steps of these lives:\n%v", c) })
+	return c
 }
 
 func (c *counts) note(what string) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
 )
 
@@ -18,6 +19,7 @@ func TestMain(m *testing.M) {
 		program.Main("service", service(newAccounts(time.Minute)))
 	default:
 		await.Together()
+		slow.CollectLessOften()
 		os.Exit(m.Run())
 	}
 }
