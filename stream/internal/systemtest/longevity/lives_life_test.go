@@ -156,17 +156,20 @@ func (l *life) leaveOut(why string) {
 	l.step.leftOut = 1
 }
 
+// longestWait allows for a rebuild and a handover in one wait, on a machine that runs many lives.
+const longestWait = 3 * await.Timeout
+
 // await waits for a condition, and looks less often the longer that takes. No process may end meanwhile.
 func (l *life) await(what string, condition func() bool) {
 	l.t.Helper()
-	for began := time.Now(); !condition(); l.pause(2*time.Millisecond + time.Since(began)/8) {
+	for began := time.Now(); !condition(); l.pause(2*time.Millisecond + min(time.Second, time.Since(began)/8)) {
 		l.checkProcesses()
-		if time.Since(began) > await.Timeout {
+		if time.Since(began) > longestWait {
 			for _, p := range l.processes {
 				l.say("the health of %s: %+v", p.name, p.Health())
 			}
 			l.sayCheckpoints()
-			l.t.Fatalf("did not happen within %v: %s", await.Timeout, what)
+			l.t.Fatalf("did not happen within %v: %s", longestWait, what)
 		}
 	}
 }

@@ -261,11 +261,26 @@ func (l *life) startsWithWrongDate(offset int64) bool {
 	return false
 }
 
+// deleteLeadingWrongDates deletes the records with a wrong date that a truncation has left at the start of a partition. A
+// later offset wouldn't avoid them, because a reset rereads the whole input of a store.
+func (l *life) deleteLeadingWrongDates() {
+	for _, topic := range l.inputs() {
+		started := map[int32]bool{}
+		for _, r := range l.read(topic, nil) {
+			if !started[r.Partition] && generate.HasWrongDate(string(r.Value)) {
+				l.must(l.client.DeleteRecords(l.t.Context(), map[client.Partition]int64{{Topic: topic, Partition: r.Partition}: r.Offset + 1}))
+			}
+			started[r.Partition] = true
+		}
+	}
+}
+
 // startOver resets the stopped app to an offset, and starts it. The results from then on are those of the model over the input that it reads.
 func (l *life) startOver(offset int64) {
 	l.produce(l.feed.Ties())
 	l.expire()
 	l.checkSoFar()
+	l.deleteLeadingWrongDates()
 	for l.startsWithWrongDate(offset) {
 		offset++
 	}
