@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -36,12 +37,16 @@ func newLeat(t *testing.T) *leat {
 
 // try runs one command line and returns its output.
 func (l *leat) try(ctx context.Context, stdin string, args ...string) (string, error) {
+	return l.tryReading(ctx, strings.NewReader(stdin), args...)
+}
+
+func (l *leat) tryReading(ctx context.Context, stdin io.Reader, args ...string) (string, error) {
 	root := &cobra.Command{Use: "leat", SilenceErrors: true, SilenceUsage: true}
 	root.AddCommand(Commands()...)
 	var out bytes.Buffer
 	root.SetOut(&out)
 	root.SetErr(&out)
-	root.SetIn(strings.NewReader(stdin))
+	root.SetIn(stdin)
 	root.SetArgs(append(args, "--bootstrap", l.addr))
 	err := root.ExecuteContext(ctx)
 	return out.String(), err

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -35,6 +36,9 @@ const maxLine = 64 << 20
 
 // sendInterval is the longest that a line is buffered before its batch is sent.
 const sendInterval = 20 * time.Millisecond
+
+// refreshInterval is how often the command looks for added partitions.
+const refreshInterval = 2 * time.Second
 
 func produceCommand() *cobra.Command {
 	var f produceFlags
@@ -125,7 +129,7 @@ func (f *produceFlags) produce(ctx context.Context, s *session, topic string, co
 	if f.partition >= to.Partitions() {
 		return 0, fmt.Errorf("invalid --partition %d: topic %q has partitions 0 to %d", f.partition, topic, to.Partitions()-1)
 	}
-	l := lineWriter{flags: f, producer: p, to: to, headers: headers, notes: s.cmd.ErrOrStderr()}
+	l := lineWriter{flags: f, client: s.Client, topic: topic, producer: p, to: to, headers: headers, notes: s.cmd.ErrOrStderr()}
 	wrong, err := l.writeAll(ctx, s.cmd.InOrStdin())
 	if err == nil {
 		flush, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*f.timeout)
@@ -144,6 +148,8 @@ func (f *produceFlags) produce(ctx context.Context, s *session, topic string, co
 // lineWriter writes lines as records.
 type lineWriter struct {
 	flags    *produceFlags
+	client   *client.Client
+	topic    string
 	producer *client.Producer
 	to       *client.ProducerTopic
 	headers  []plan.Header // added to every record
@@ -159,6 +165,8 @@ func (l *lineWriter) writeAll(ctx context.Context, in io.Reader) (wrong, err err
 	lines := make(chan []byte, 1024)
 	readError := make(chan error, 1)
 	go readLines(ctx, in, lines, readError)
+	metadata := make(chan map[string]*client.Topic)
+	go l.watchTopic(ctx, metadata)
 	ticker := time.NewTicker(sendInterval)
 	defer ticker.Stop()
 	for {
@@ -183,12 +191,28 @@ func (l *lineWriter) writeAll(ctx context.Context, in io.Reader) (wrong, err err
 				return nil, err
 			}
 			l.count++
+		case topics := <-metadata:
+			l.producer.Grow(topics)
 		case <-ticker.C: // send partial batches, so that typed lines aren't held back
 			if err := l.producer.Send(); err != nil {
 				return nil, err
 			}
 		case <-ctx.Done():
 			return nil, nil
+		}
+	}
+}
+
+// watchTopic keeps sending the topic's metadata until ctx ends. It ignores errors, because the producer reports an outage.
+func (l *lineWriter) watchTopic(ctx context.Context, metadata chan<- map[string]*client.Topic) {
+	for pause.For(ctx, refreshInterval) {
+		topics, err := l.client.Topics(ctx, l.topic)
+		if err != nil {
+			continue
+		}
+		select {
+		case metadata <- topics:
+		case <-ctx.Done():
 		}
 	}
 }

@@ -3,13 +3,16 @@ package cli
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // TestLinesBeforeAMalformedOneAreWritten checks that earlier lines are written and counted.
@@ -100,4 +103,31 @@ func TestProduceTakesTheOutputOfConsume(t *testing.T) {
 	if got, want := read(to), read(from); !reflect.DeepEqual(got, want) {
 		t.Errorf("got\n%+v\nwant\n%+v", got, want)
 	}
+}
+
+func TestProduceNoticesAddedPartitions(t *testing.T) {
+	t.Parallel()
+	l := newLeat(t)
+	topic := name("growing")
+	l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	stdin, typing := io.Pipe()
+	var producing sync.WaitGroup
+	defer producing.Wait()
+	defer typing.Close()
+	producing.Go(func() {
+		defer stdin.Close()
+		if _, err := l.tryReading(t.Context(), stdin, "produce", topic, "--key-separator", ":"); err != nil {
+			t.Error(err)
+		}
+	})
+	awaitRecordIn := func(partition string) {
+		await.True(t, "a record reaches partition "+partition, func() bool {
+			fmt.Fprint(typing, "a:v\nb:v\nc:v\nd:v\ne:v\n")
+			out, err := l.try(t.Context(), "", "consume", topic, "--until-end", "--partition", partition)
+			return err == nil && strings.Contains(out, "v\n")
+		})
+	}
+	awaitRecordIn("0")
+	l.run("", "topic", "add-partitions", topic, "--total", "2")
+	awaitRecordIn("1")
 }
