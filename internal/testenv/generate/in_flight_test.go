@@ -74,3 +74,30 @@ func withSharedTopic(seed uint64) Case {
 	}
 	return c
 }
+
+// In these cases, the stuck task also reads a table that a rebuilt store looks up.
+func TestStuckLookupPrograms(t *testing.T) {
+	checkSeeds(t, withStuckLookup, slow.Rounds[uint64](20, 200))
+}
+
+func withStuckLookup(seed uint64) Case {
+	const orders, rates = 0, 1
+	random := rand.New(rand.NewPCG(seed, 7))
+	c := Case{Partitions: 1 + random.Int32N(3), Tail: 100, Pace: schedule.Pace(random.IntN(2)), Schedule: 1 + seed, Stuck: true, Raises: 1 + seed}
+	c.Program = model.Program{
+		orders: {Op: model.From},
+		rates:  {Op: model.From},
+		2:      {Op: model.ToTable, In: []int{rates}},
+		3:      {Op: model.Repartition, In: []int{orders}},
+		4:      {Op: model.JoinTable, In: []int{3, 2}},
+		5:      {Op: model.To, In: []int{4}},
+		6:      {Op: model.GroupBy, In: []int{4}},
+		7:      {Op: model.Aggregate, In: []int{6}, Fold: model.Chain},
+		8:      {Op: model.To, In: []int{7}},
+	}
+	for i := range int64(40) {
+		key := string(rune('a' + random.IntN(4)))
+		c.Input = append(c.Input, model.Event{Source: random.IntN(2), Key: key, Value: "v" + model.Text(i), Time: 1000 + i})
+	}
+	return c
+}

@@ -3,11 +3,13 @@ package schedule
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/memcluster"
@@ -139,7 +141,8 @@ func (w *World) Deploy(p *plan.Physical) {
 	}
 }
 
-// reachTargets lets the stopped first app drain up to the targets that a deploy chooses. It returns false if there are none.
+// reachTargets lets the stopped first app drain up to the targets that a deploy chooses. It returns false if there are none,
+// or if the app is stuck and the rebuild can reach them alone.
 func (w *World) reachTargets(d *memcluster.Deploy) bool {
 	var running *memcluster.Rebuild
 	if w.isRebuildingFor(d) {
@@ -147,7 +150,17 @@ func (w *World) reachTargets(d *memcluster.Deploy) bool {
 	}
 	targets, err := d.ChooseTargets(running)
 	w.fail(err)
+	w.missed = nil
 	if len(targets) == 0 {
+		return false
+	}
+	needsProgram := func(topic string) bool {
+		isSorted := func(c checkpoint.Commit) bool { return c.Checkpoint.Input.Sorter != nil }
+		return !slices.Contains(d.Rebuild.LookedUp, topic) || slices.ContainsFunc(w.apps[0].cluster.Offsets()[topic], isSorted)
+	}
+	if w.opts.Stuck && !slices.ContainsFunc(slices.Collect(maps.Keys(targets)), needsProgram) {
+		w.missed = targets
+		w.MissedLookups = true
 		return false
 	}
 	old := w.apps[0]
@@ -223,6 +236,7 @@ func (w *World) useRebuild(d *memcluster.Deploy) {
 func (w *World) completeRebuild() {
 	r := w.rebuild
 	r.ServingHasStopped = true
+	r.Missed = w.missed
 	w.watchRebuild()
 	for rounds := w.random.IntN(100); rounds > 0 && !r.isComplete && w.err == nil; rounds-- {
 		w.Round()
@@ -254,6 +268,7 @@ func (w *World) returnsToServing() bool {
 		return false
 	}
 	r.ServingHasStopped = false
+	r.Missed = nil
 	r.isComplete = false
 	w.startWithRandomWorkers(old)
 	w.Settle(0)

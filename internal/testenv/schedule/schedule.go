@@ -114,6 +114,9 @@ type Outcome struct {
 	Stores map[string]map[string][]byte
 	// Deployed is the manifest after Options.Former was replaced, or nil.
 	Deployed *deploy.Manifest
+	// MissedLookups is set if a rebuild has read further in a looked-up table than the stuck program. The app counts those
+	// records as out of order, although they change no result.
+	MissedLookups bool
 	// Schedule describes the run in a sentence.
 	Schedule string
 }

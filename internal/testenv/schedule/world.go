@@ -38,6 +38,8 @@ type World struct {
 	// rebuild is the most recent rebuild, or nil. Its app isn't listed in apps.
 	rebuild *rebuild
 	moments deployMoments
+	// missed has the targets that the stuck program leaves to the rebuild.
+	missed plan.Offsets
 
 	// settling is set while delays and faults are disabled.
 	settling bool
