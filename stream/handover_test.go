@@ -224,6 +224,29 @@ func breakRebuild(t *testing.T, explanation string, fault func(broken context.Co
 	r.expectServing(2)
 }
 
+func TestProcessIsNotPreparedOnceTheOldVersionCannotDrain(t *testing.T) {
+	slow.Test(t)
+	r := newRebuilding(t)
+	var isReleased atomic.Bool
+	old := r.start(planOf(t, func(from func(string) texts) {
+		from(r.in).Repartition("removed").Peek(func(string) {
+			if !isReleased.Load() {
+				panic("this version is stuck")
+			}
+		}).To(textTopic(r.rows))
+	}), func(cfg *stream.Config) { cfg.RestartTask = stream.RestartFor(time.Hour) })
+	r.awaitReady(old)
+	next := r.startWaiting(planOf(t, func(from func(string) texts) { from(r.in).To(textTopic(r.rows)) }))
+
+	r.produce(r.in, row("k", "v", 1))
+	await.True(t, "the new process is unready", func() bool { return next.Ready() != nil && next.explainsWait("only the previous version") })
+	isReleased.Store(true)
+	r.awaitReady(next)
+	old.stopped()
+	next.reach(stream.Running)
+	r.expect(r.rows, "k=v")
+}
+
 func TestCanaryLetsCrashedProcessesRestart(t *testing.T) {
 	slow.Test(t)
 	r := &rollout{rebuilding: newRebuilding(t)}

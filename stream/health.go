@@ -102,8 +102,8 @@ func (a *App) Live() error {
 // once it has nearly caught up with the stores that it has to rebuild or restore.
 //
 // The process then stays ready until it stops, even during rebalances, since those affect all processes at once. The
-// exception is a waiting process that is no longer prepared, because its rebuild is failing or has fallen behind, or
-// because its handover was abandoned. The rollout must not stop another old process then.
+// exception is a waiting process that is no longer prepared, for example because its rebuild is failing. The rollout
+// must not stop another old process then.
 func (a *App) Ready() error {
 	if a.runningRebuild() != nil && !a.monitor.WasReady() {
 		return errors.New("stream: the app is not ready: it is rebuilding stores")

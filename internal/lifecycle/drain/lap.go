@@ -28,18 +28,23 @@ func (d *Drain) NewLap(places []deploy.Place) *Lap {
 	return &Lap{drain: d, topics: deploy.TopicsOf(slices.DeleteFunc(slices.Clone(places), isStore))}
 }
 
-// Await waits for the app to complete the lap, and returns an error if that takes longer than patience.
+// Await waits for the app to complete the lap, and returns an error if that takes longer than patience. After a
+// success, the next call begins a new lap.
 func (l *Lap) Await(ctx context.Context, patience time.Duration) error {
 	for began := time.Now(); len(l.topics) > 0; {
 		topic, err := l.unfinishedTopic(ctx)
-		if err != nil || topic == "" {
+		if err != nil {
 			return err
+		}
+		if topic == "" {
+			break
 		}
 		if time.Since(began) > patience || !pause.For(ctx, drainInterval) {
 			return fmt.Errorf("only the previous version can process the records in topic %s, so this process will report ready when that has happened: "+
 				"if that version fails on a record, first deploy only the fixed function", topic)
 		}
 	}
+	l.beginning = nil
 	return nil
 }
 

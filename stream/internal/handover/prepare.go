@@ -1,6 +1,7 @@
 package handover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -15,52 +16,57 @@ import (
 const (
 	// prepareInterval is how often a candidate checks whether it is prepared.
 	prepareInterval = 100 * time.Millisecond
-	// recheckInterval is how often a candidate checks whether its deploy would now be refused.
+	// recheckInterval is how often a prepared candidate repeats its checks.
 	recheckInterval = 5 * time.Second
-	// lagTolerance is how long a prepared candidate's rebuild may lag, as it does while other candidates join it.
-	lagTolerance = 20 * time.Second
+	// preparedFor is how long a candidate stays prepared after it has last passed all checks. It bridges short lags, such as
+	// when another candidate joins the rebuild.
+	preparedFor = 3 * recheckInterval
 )
 
-// prepare waits for a delay, and makes the candidate prepared as soon as it is. It then keeps checking the deploy until
-// ctx ends. The sooner it finds a refusal, the more old processes are left to continue.
+// errStateLags is the ordinary reason to wait. The rebuild and the standbys report their own progress.
+var errStateLags = errors.New("its rebuild or its copy of the state has fallen behind")
+
+// prepare waits for a delay, and then keeps checking the deploy until ctx ends. It returns an error if the deploy is refused.
+//
+// A rollout removes old processes for as long as the new ones are ready. So the sooner a candidate notices that it can't take
+// over, the more old processes are left to continue. Being prepared is therefore a lease, which only a pass of all checks renews.
 func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 	checker := h.cfg.Deployer.Checker()
 	lap := h.cfg.Drain.NewLap(checker.PlacesToDrain().Required)
 	targets := &rehearsal{checker: checker, patience: h.cfg.DrainPatience + h.cfg.CommitInterval}
-	checked := time.Now()
-	wasClose := checked
+	compared := time.Now()
+	var renewed time.Time
+	var obstacle error
 	for ; pause.For(ctx, delay); delay = prepareInterval {
-		if h.cfg.IsRebuildFailing() { // a handover would hold the app, and wait in vain for the rebuild
+		view, _ := h.cfg.Member.View()
+		isPrepared := h.cfg.Member.Status() == transition.Prepared
+		switch {
+		case h.cfg.IsRebuildFailing(): // a handover would hold the app, and wait in vain for the rebuild
 			h.withdraw("the next version can't take over, because its rebuild is failing")
 			continue
-		}
-		if view, _ := h.cfg.Member.View(); view.Census.Serving == 0 || view.Census.IsChanging() {
-			wasClose = time.Now()
-			continue // the successor makes the final checks
-		}
-		isClose := h.cfg.Rebuild == nil || h.cfg.Rebuild.IsClose()
-		if isClose {
-			wasClose = time.Now()
-		} else if time.Since(wasClose) > lagTolerance && h.cfg.Member.Status() == transition.Prepared {
-			h.withdraw("the next version can't take over, because its rebuild has fallen behind")
-		}
-		isDue := isClose && h.cfg.AreWarm() && h.cfg.Member.Status() == transition.Preparing
-		if isDue && !h.canHandOver(ctx, lap, targets) {
-			isDue = false
-		}
-		if !isDue && time.Since(checked) < recheckInterval {
+		case view.Census.Serving == 0, view.Census.IsChanging(): // the successor makes the final checks
+			renewed = time.Now()
 			continue
+		case isPrepared && time.Since(renewed) < recheckInterval:
+			continue
+		case isPrepared && time.Since(renewed) > preparedFor && obstacle != nil:
+			h.withdraw("the next version can no longer take over: " + obstacle.Error())
 		}
-		checked = time.Now()
-		err := checker.Recheck(ctx)
-		if _, isRefused := errors.AsType[*report.PlanError](err); isRefused {
-			return err
+
+		obstacle = h.findObstacle(ctx, lap, targets)
+		if obstacle == nil || time.Since(compared) > recheckInterval {
+			compared = time.Now()
+			obstacle = cmp.Or(checker.Recheck(ctx), obstacle)
 		}
-		if err != nil {
-			h.logWait(ctx, err)
-		} else if isDue {
+		if _, isRefused := errors.AsType[*report.PlanError](obstacle); isRefused {
+			return obstacle
+		}
+		if obstacle == nil {
+			renewed = time.Now()
 			h.cfg.Monitor.SetDeployWait(monitor.WaitingMessage)
 			h.cfg.Member.ChangeStatus(transition.Preparing, transition.Prepared)
+		} else if !isPrepared {
+			h.logWait(ctx, obstacle)
 		}
 	}
 	return nil
@@ -76,25 +82,23 @@ func (h *Handover) withdraw(reason string) {
 	h.cfg.Monitor.SetDeployWait(reason)
 }
 
-// canHandOver reports whether the previous version is fit to do its part, and logs the reason if it isn't.
-func (h *Handover) canHandOver(ctx context.Context, lap *drain.Lap, targets *rehearsal) bool {
-	err := lap.Await(ctx, h.cfg.DrainPatience)
-	if err == nil {
-		err = targets.await(ctx)
+// findObstacle returns an error unless both versions are fit for a short handover.
+func (h *Handover) findObstacle(ctx context.Context, lap *drain.Lap, targets *rehearsal) error {
+	isRebuilt := h.cfg.Rebuild == nil || h.cfg.Rebuild.IsClose()
+	if !isRebuilt || !h.cfg.AreWarm() {
+		return errStateLags
 	}
-	if err != nil {
-		h.logWait(ctx, err)
+	if err := lap.Await(ctx, h.cfg.DrainPatience); err != nil {
+		return err
 	}
-	return err == nil
+	return targets.await(ctx)
 }
 
 func (h *Handover) logWait(ctx context.Context, reason error) {
-	if ctx.Err() != nil || errors.Is(reason, transition.ErrConflict) {
+	if ctx.Err() != nil || errors.Is(reason, transition.ErrConflict) || errors.Is(reason, errStateLags) {
 		return
 	}
-	if h.cfg.Member.Status() == transition.Preparing {
-		h.cfg.Monitor.SetDeployWait("the next version can't take over yet: " + reason.Error())
-	}
+	h.cfg.Monitor.SetDeployWait("the next version can't take over yet: " + reason.Error())
 	h.cfg.Monitor.Seldom("prepare", func(int) {
 		h.log.Warn().Err(reason).Msg("the deploy is waiting for the previous version")
 		h.cfg.Monitor.Report(reason)
