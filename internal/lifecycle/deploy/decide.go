@@ -152,6 +152,23 @@ func (c *comparison) hasRead(topic string) bool {
 	return c.history.Commits.HasRead(topic)
 }
 
+// resumesMidway reports whether the app would continue in a topic instead of reading it from its start. That includes a
+// removed input that a reset has rewound only partway.
+func (c *comparison) resumesMidway(topic string) bool {
+	if c.hasRead(topic) {
+		return true
+	}
+	if c.history == nil {
+		return false
+	}
+	for _, commit := range c.history.Commits[topic] {
+		if commit.Offset > 0 && commit.Checkpoint.TopicID != [16]byte{} {
+			return true
+		}
+	}
+	return false
+}
+
 // canBeFilled reports whether an operator's store can be computed from other tables' current rows, without rereading
 // the input. A total over windows can't, because it includes windows that have expired.
 func (m *Manifest) canBeFilled(o *ManifestOperator) bool {

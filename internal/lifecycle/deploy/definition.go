@@ -46,6 +46,9 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 		changes.add(Incompatible, now.Operator, "", "its entity's state type, Version or upgrades have changed", "")
 	}
 	changes.inputs(was, now)
+	if topic := c.partlySkippedInput(was, now); topic != "" {
+		changes.add(Incompatible, now.Operator, "", "it lacks the earlier records of topic "+topic+", in which the app resumes", was.migrateAdvice())
+	}
 	if c.hasCrossedTable(was, now) {
 		changes.add(Incompatible, now.Operator, "", "a function seems to have moved to the other side of this table",
 			"if you removed one function and added an unrelated one, deploy these changes one after the other")
@@ -129,6 +132,24 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 			c.add(Safe, now.Operator, "", from, "")
 		}
 	}
+}
+
+// partlySkippedInput returns a topic that the deploy brings back partway through, and of which the store includes nothing.
+// That happens if the store was reset or replaced while the topic was away. It returns "" if there is no such topic.
+func (c *comparison) partlySkippedInput(was, now *ManifestStore) string {
+	o := find(c.new.Operators, now.Operator)
+	isInUse := find(c.old.Stores, was.Name) != nil
+	if !isInUse || o.onlyHolds() || !now.isReplaceable() || was.isIndex() || migrates(was.Types, now.Types) {
+		return ""
+	}
+	for _, topic := range c.new.inputsFeeding(o) {
+		isAway := c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) == nil
+		isOfTopic := func(r Range) bool { return r.Topic == topic }
+		if isAway && c.resumesMidway(topic) && !slices.ContainsFunc(c.old.entry(storePlace(was.Name)).Ranges, isOfTopic) {
+			return topic
+		}
+	}
+	return ""
 }
 
 // hasCrossedTable reports whether a stateless operator seems to have moved from upstream of a table to downstream, or

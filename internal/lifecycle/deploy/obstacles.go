@@ -209,7 +209,7 @@ func (m *Manifest) isRecreated(topic, role string, old *Manifest) bool {
 func (c *comparison) checkRereadable(topic string) obstacle {
 	now := c.new.topic(ManifestTopic{Topic: topic, Role: "source"})
 	switch {
-	case c.old.topic(*now) == nil && !c.hasRead(topic):
+	case c.old.topic(*now) == nil && !c.resumesMidway(topic):
 		return because("the previous program didn't read topic %s", topic)
 	case now.SkipsByClock:
 		return because("topic %s is read with StartLatest or MaxAhead, so the records it accepts depend on the clock", topic)

@@ -53,6 +53,10 @@ type History struct {
 
 // NeedsHistory reports whether [NewComparison] needs a [History].
 func NeedsHistory(running, program *Manifest) bool {
+	isAddedInput := func(t ManifestTopic) bool { return t.Role == "source" && running.topic(t) == nil }
+	if running.IsRecorded() && len(running.Stores) > 0 && slices.ContainsFunc(program.Topics, isAddedInput) {
+		return true // the app may still have offsets there
+	}
 	c := &comparison{old: running, new: program.withChangelogsOf(running)}
 	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" }
 	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
