@@ -157,6 +157,7 @@ func TestExpiredOffsetsDoNotFeedPermanentStoreTwice(t *testing.T) {
 	c.send("ab")
 	c.run(permanent(false))
 	c.send("c")
+	stoppedAt := c.committed()[client.Partition{Topic: in.Name}].Offset
 	c.must(c.client.DeleteGroups(t.Context(), "shop"))
 	p := c.start(permanent(false))
 	<-p.ctx.Done()
@@ -165,7 +166,7 @@ func TestExpiredOffsetsDoNotFeedPermanentStoreTwice(t *testing.T) {
 
 	accepting := c.config
 	accepting.AcceptLostRecords = true
-	get(admin.Reset(t.Context(), accepting, admin.ResetOptions{Offset: 2}))(t)
+	get(admin.Reset(t.Context(), accepting, admin.ResetOptions{Offset: stoppedAt}))(t)
 	c.run(permanent(false))
 	c.expect(c.values(out.Name), "a ab abc")
 }
