@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
@@ -363,9 +364,16 @@ func (r *reset) topicsUpstream() map[string][]string {
 	for _, in := range r.report.Inputs {
 		upstream[in.Topic] = []string{in.Topic}
 	}
-	if r.manifest != nil {
-		for _, place := range r.manifest.RepartitionPlaces() {
-			upstream[place.Topic], _ = r.manifest.Upstream(place.Operator)
+	if r.manifest == nil {
+		return upstream
+	}
+	inputs := slices.Collect(maps.Keys(upstream))
+	for _, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) { // unless an operator says more
+		upstream[t.Topic] = inputs
+	}
+	for _, o := range r.manifest.Operators {
+		if o.Role == prop.Repartition {
+			upstream[plan.RepartitionTopic(r.cfg.App, o.Topic)], _ = r.manifest.Upstream(o.Name)
 		}
 	}
 	return upstream

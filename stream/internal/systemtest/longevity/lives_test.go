@@ -38,7 +38,7 @@ func TestEveryStep(t *testing.T) {
 func TestFoundLives(t *testing.T) {
 	slow.Test(t)
 	runLives(t, []uint64{1106, 1135, 1251, 1268}, steps[:21], "")
-	runLives(t, []uint64{85}, steps[:25], "")
+	runLives(t, []uint64{85, 1051}, steps[:25], "")
 }
 
 func TestLivesOnKafka(t *testing.T) {
