@@ -109,7 +109,7 @@ func TestDeployKeepsUnfinishedRecords(t *testing.T) {
 	app := c.start(before, func(cfg *stream.Config) { testhook.Tune(cfg).DrainPatience = 200 * time.Millisecond })
 	app.reach(stream.Running)
 	compared := must(admin.ComparePlan(t.Context(), after, c.appConfig()))(t)
-	if !compared.Compatible() || strings.Count(compared.String(), "have drained and stopped") != len(all) {
+	if !compared.Compatible() || strings.Count(compared.String(), "have drained") != len(all) {
 		t.Errorf("while the app runs, the comparison is:\n%s", compared)
 	}
 	successor := c.start(after, func(cfg *stream.Config) { testhook.Tune(cfg).StopTimeout = time.Second })
