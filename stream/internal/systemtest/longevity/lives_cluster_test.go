@@ -181,12 +181,16 @@ func (l *life) openTransactions() map[string]string {
 
 // unchanged returns a function which checks that the topics, their records and the offsets of the stopped app are still as now.
 func (l *life) unchanged() (check func()) {
+	return l.unchangedExcept(func(string) bool { return false })
+}
+
+func (l *life) unchangedExcept(isExempt func(topic string) bool) (check func()) {
 	describe := func() map[string]string {
 		all := map[string]string{}
 		for p, end := range l.ends() {
 			hasHints := p.Topic == plan.ProgressTopic(l.app) // a killed process may still have some under way
 			isFlowing := l.flow != nil && l.flow.topics[p.Topic]
-			if !hasHints && !isFlowing {
+			if !hasHints && !isFlowing && !isExempt(p.Topic) {
 				all["the end of "+p.String()] = fmt.Sprint(end)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -112,7 +113,7 @@ func (l *life) retire(p *process) {
 }
 
 // deploy replaces the program in a rolling deploy or after a stop. It may be refused only for records in flight, and
-// must succeed after a drain.
+// must succeed after a drain. See also mayOweResults.
 func (l *life) deploy(next generate.Case) error {
 	if l.oneIn(2) {
 		if err := l.roll(next); !says(err, "--drain") {
@@ -125,7 +126,41 @@ func (l *life) deploy(next generate.Case) error {
 		l.drain()
 		err = l.tryStartAll(next)
 	}
+	if l.owesResults(err) { // follow the advice: let the old program reach the end of a paused input
+		l.note("under load: refused for an outer join's results")
+		l.advanceFlow(len(l.flow.left))
+		l.startAll()
+		l.settle()
+		l.awaitResults(l.feed.SoFar(l.program))
+		l.stopAllBy(l.retire)
+		l.drain()
+		err = l.tryStartAll(next)
+	}
 	return err
+}
+
+// mayOweResults reports whether the program can stop while its outer join's tasks stand at different times. If an edit
+// changes which records those tasks get, nobody can tell which unmatched records have been emitted.
+func (l *life) mayOweResults() bool {
+	isOuterJoin := func(s model.Step) bool { return s.Op == model.JoinStreams && s.Left }
+	return l.flow != nil && slices.ContainsFunc(l.program.Program, isOuterJoin)
+}
+
+func (l *life) owesResults(refusal error) bool {
+	return l.mayOweResults() && says(refusal, "all results that were due")
+}
+
+// unchangedByHandover returns a check for a deploy that is refused only at the end of its rebuild. It may leave the rebuild's
+// topics, and an abandoned operation in the plan topic.
+func (l *life) unchangedByHandover() (check func()) {
+	samePlan := l.planUnchanged()
+	sameData := l.unchangedExcept(func(topic string) bool {
+		return topic == plan.ManifestTopicName(l.app) || strings.HasPrefix(topic, plan.RebuildApp(l.app, ""))
+	})
+	return func() {
+		samePlan()
+		sameData()
+	}
 }
 
 func (l *life) hasRecordsInFlight() bool {

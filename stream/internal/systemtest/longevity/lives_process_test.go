@@ -223,8 +223,15 @@ func (l *life) stopAllBy(stop func(*process)) {
 func (l *life) tryStartAll(c generate.Case) error {
 	l.t.Helper()
 	unchanged := l.unchanged()
+	var abandoned func()
+	if l.mayOweResults() {
+		abandoned = l.unchangedByHandover()
+	}
 	if _, err := l.tryStart(c, l.dirs[0]); err != nil {
 		l.refused(err)
+		if l.owesResults(err) {
+			unchanged = abandoned
+		}
 		unchanged()
 		return err
 	}
