@@ -245,7 +245,7 @@ func (l *life) proposeWaysOut(refused *proposal, facts generate.Facts) *proposal
 	}
 	return l.propose(refused.Next.Program, facts, 4, func(e *generate.Editor, _ int) []string {
 		e.TakeWaysOut(refused.Prediction)
-		return []string{"way out"}
+		return []string{wayOut}
 	})
 }
 
@@ -305,6 +305,7 @@ func (l *life) decodeComparison(compared any) (decoded deploy.Comparison) {
 func (l *life) checkComparison(got *deploy.Comparison, p *proposal) {
 	l.say("%v", got)
 	l.must(errors.Join(checkRefusals(got, p.Prediction), checkActions(got, p.Prediction)))
+	l.noteFirstAttempt(got, p)
 	for reason := range p.Refusals {
 		l.note("refusal: " + string(reason))
 	}

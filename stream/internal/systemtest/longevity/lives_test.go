@@ -151,5 +151,5 @@ func (c *counts) String() string {
 	for _, what := range slices.Sorted(maps.Keys(c.notes)) {
 		fmt.Fprintf(&b, "%5d  %s\n", c.notes[what], what)
 	}
-	return b.String()
+	return b.String() + c.refusedShare()
 }

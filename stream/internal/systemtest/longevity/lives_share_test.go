@@ -1,0 +1,47 @@
+package longevity
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+)
+
+// This file reports the share of edits that are refused. Rollbacks count as edits, but attempts to follow a refusal's advice don't.
+
+const (
+	wayOut       = "way out"
+	acceptedEdit = "first attempt: accepted"
+	refusedEdit  = "first attempt: refused"
+)
+
+// beforeCause and specifics match the parts of a refusal that differ between two programs with the same problem.
+var (
+	beforeCause = regexp.MustCompile(`^.*because `)
+	specifics   = regexp.MustCompile(`"[^"]*"|\S*\d\S*`)
+)
+
+func (l *life) noteFirstAttempt(got *deploy.Comparison, p *proposal) {
+	if slices.Contains(p.what, wayOut) {
+		return
+	}
+	first := slices.IndexFunc(got.Differences, func(d deploy.Difference) bool { return d.Class == deploy.Incompatible })
+	if first < 0 {
+		l.note(acceptedEdit)
+		return
+	}
+	l.note(refusedEdit)
+	l.note("refused edit: " + p.what[0])
+	cause := beforeCause.ReplaceAllString(got.Differences[first].What, "")
+	l.note("refused because: " + specifics.ReplaceAllString(cause, "X"))
+}
+
+func (c *counts) refusedShare() string {
+	refused := c.notes[refusedEdit]
+	all := refused + c.notes[acceptedEdit]
+	if all == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d edits were refused (%.1f%%)\n", refused, all, 100*float64(refused)/float64(all))
+}
