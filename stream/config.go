@@ -170,6 +170,11 @@ type Config struct {
 	// [report.UnreadableError].
 	AcceptLostRecords bool
 
+	// AcceptDuplicatesIn names other apps that may count this app's results twice. A reset, a restore or a deploy's
+	// corrections write results again, so they are refused if an app that isn't listed here aggregates those results.
+	// A deploy's consent also covers its rollback.
+	AcceptDuplicatesIn []string
+
 	// RestartTask decides what happens when a task fails with an error that no operator's error policy has handled (see
 	// topology.OnError). If it returns true, the task restarts from its last commit, with a backoff from 100 ms to 10 s,
 	// while other tasks keep running. If it returns false, Run fails with the error. It must return quickly.

@@ -144,6 +144,7 @@ var layers = []layer{
 		{"internal/entity/catalog", impure},
 		{"internal/health/appmetrics", impure},
 		{"internal/lifecycle/cut", pure},
+		{"internal/lifecycle/downstream", impure},
 		{"internal/lifecycle/offline", impure},
 		{"internal/tool/inspect", impure},
 		{"stream/internal/included", impure},

@@ -46,9 +46,10 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 		set := topics.NewSet(topics.Config{App: cfg.AppID, Plan: redrive.WithSources(physical, cfg.AppID), Client: c, IDs: ids})
 		compared, err = startup.NewChecker(startup.Config{
 			App: cfg.AppID, Client: c, Log: log, Topics: set, IDs: ids, Lineages: topics.NewLineages(set, log), Now: time.Now,
-			ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1),
-			CommitInterval:    cfg.CommitInterval,
-			AcceptLostRecords: cfg.AcceptLostRecords,
+			ReplicationFactor:  cmp.Or(cfg.ReplicationFactor, -1),
+			CommitInterval:     cfg.CommitInterval,
+			AcceptLostRecords:  cfg.AcceptLostRecords,
+			AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
 		}).Compare(ctx)
 	}
 	if errors.Is(err, client.ErrNotAuthorized) {

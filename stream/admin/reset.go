@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/reset"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/topology"
 )
 
 // ResetOptions selects where an app starts reading after a [Reset]. By default, it starts at the beginning of its
@@ -24,6 +27,9 @@ type ResetOptions struct {
 	Offset int64
 	// DryRun returns the report without changing anything.
 	DryRun bool
+	// Plan is the plan that will run after the reset. Its outputs decide which other apps would receive duplicates.
+	// Default: the deployed plan.
+	Plan *topology.Plan
 }
 
 // Reset deletes a stopped app's state and sets the offsets from which it will resume. Output topics keep their
@@ -45,6 +51,8 @@ type ResetOptions struct {
 //   - Results depend on records that retention or compaction has removed. Windowed operators are an exception: if an
 //     input has lost its oldest records, they skip the windows that may be incomplete.
 //
+// Reset also refuses to make another app count results twice, unless cfg.AcceptDuplicatesIn names that app.
+//
 // If Reset fails or is interrupted, call it again. It has either changed nothing, or it is committed, in which case
 // the app's next start will finish it too. You don't need to delete state directories, because the app ignores
 // local data from deleted topics.
@@ -59,9 +67,14 @@ func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*Reset
 		return nil, err
 	}
 	defer c.Close()
+	var next *deploy.Manifest
+	if options.Plan != nil {
+		next = deploy.NewManifest(plan.Open(options.Plan).For(cfg.AppID), cfg.AppID, nil)
+	}
 	report, err := reset.Run(ctx, reset.Config{
 		App: cfg.AppID, Client: c, Log: cfg.Logger, AtLeastOnce: cfg.Guarantee == stream.AtLeastOnce,
 		Time: options.Time, Offset: options.Offset, DryRun: options.DryRun, AcceptLostRecords: cfg.AcceptLostRecords,
+		AcceptDuplicatesIn: cfg.AcceptDuplicatesIn, Next: next,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("stream: reset app %q: %w", cfg.AppID, err)

@@ -23,6 +23,8 @@ type ResetReport struct {
 	Sources []string `json:"sources,omitempty"`
 	// DeadLetters lists the app's dead-letter topics. The reset discards the letters whose input will be read again.
 	DeadLetters []string `json:"dead_letters,omitempty"`
+	// Downstream describes the other apps that will count results twice with your consent, or that couldn't be checked.
+	Downstream []string `json:"downstream,omitempty"`
 }
 
 // ResetInput describes how a reset affects one input partition.
@@ -53,7 +55,7 @@ func (r *ResetReport) Warnings() (warnings []string) { return r.internal().Warni
 func newResetReport(r *reset.Report) *ResetReport {
 	out := &ResetReport{
 		App: r.App, Deleted: r.Deleted, Unwritten: r.Unwritten, Outputs: r.Outputs, Inexact: r.Inexact, Sources: r.Sources,
-		DeadLetters: r.DeadLetters,
+		DeadLetters: r.DeadLetters, Downstream: r.Downstream,
 	}
 	out.Inputs = make([]ResetInput, len(r.Inputs))
 	for i, in := range r.Inputs {
@@ -65,7 +67,7 @@ func newResetReport(r *reset.Report) *ResetReport {
 func (r *ResetReport) internal() *reset.Report {
 	out := &reset.Report{
 		App: r.App, Deleted: r.Deleted, Unwritten: r.Unwritten, Outputs: r.Outputs, Inexact: r.Inexact, Sources: r.Sources,
-		DeadLetters: r.DeadLetters,
+		DeadLetters: r.DeadLetters, Downstream: r.Downstream,
 	}
 	out.Inputs = make([]reset.Input, len(r.Inputs))
 	for i, in := range r.Inputs {

@@ -115,7 +115,7 @@ type RestoreReport struct {
 //
 // On the cluster where the savepoint was taken, the app returns to the saved state and reprocesses all later input.
 // Outputs keep their records, so they may receive duplicates. A dry run lists them in [RestoreReport.Outputs].
-// Entities and vaults aren't rewound.
+// If another app would count the duplicates, cfg.AcceptDuplicatesIn must name it. Entities and vaults aren't rewound.
 //
 // On another cluster, Restore creates the app's topics and writes the saved records. If an input topic already holds
 // records, they must be an exact copy of the original, and Restore locates the app's position among them. Sink
@@ -147,7 +147,7 @@ func savepointConfig(cfg stream.Config, dir string, dryRun bool) (savepoint.Conf
 	c, err := connect(cfg)
 	return savepoint.Config{
 		App: cfg.AppID, Dir: dir, Client: c, Log: cfg.Logger, DryRun: dryRun, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg),
-		ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1), Now: time.Now,
+		ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1), Now: time.Now, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
 	}, err
 }
 

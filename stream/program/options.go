@@ -28,6 +28,7 @@ type options struct {
 	yes, drain                        bool
 	acceptLost, retire                bool
 	save, restore                     string // savepoint directories
+	acceptDuplicatesIn                []string
 	restartSource                     string
 	events                            eventFile
 	replay                            replayOptions
@@ -140,6 +141,10 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	})
 	f.BoolVar(&o.drain, "drain", false, "finish the records in flight and exit, so that a changed topology can be deployed")
 	f.BoolVar(&o.acceptLost, "accept-lost-records", false, "continue even if the cluster has lost records that the app needs or has processed (Config.AcceptLostRecords)")
+	f.Func("accept-duplicates-in", "reset, restore or deploy even if this downstream `APP` will count results twice (Config.AcceptDuplicatesIn)", func(apps string) error {
+		o.acceptDuplicatesIn = append(o.acceptDuplicatesIn, strings.Split(apps, ",")...)
+		return nil
+	})
 	f.BoolVar(&o.untilEnd, "until-end", false, "process the input that exists now, emit results for open windows, wait for the sinks, and exit")
 	o.replay.register(f)
 	f.BoolFunc("plan", "compare the topology with the deployed one and exit, with status 2 if they are incompatible; "+

@@ -316,6 +316,7 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	}
 	c.lasting = c.config
 	c.config.AcceptLostRecords = c.config.AcceptLostRecords || o.acceptLost
+	c.config.AcceptDuplicatesIn = slices.Concat(c.config.AcceptDuplicatesIn, o.acceptDuplicatesIn)
 	if o.given["replay"] {
 		return o.replay.run(ctx, built, c, p.Stdout, p.Stderr)
 	}
@@ -352,9 +353,9 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 
 // prepare calls the parts' start hooks and performs --reset. The reset comes last, because it can't be undone if
 // another step fails.
-func (p *Program) prepare(ctx context.Context, o *options, r *Running) error {
+func (p *Program) prepare(ctx context.Context, o *options, built *topology.Plan, r *Running) error {
 	if o.reset {
-		if err := r.prepareReset(ctx, o.yes); err != nil {
+		if err := r.prepareReset(ctx, built, o.yes); err != nil {
 			return err
 		}
 	}
@@ -366,7 +367,7 @@ func (p *Program) prepare(ctx context.Context, o *options, r *Running) error {
 		}
 	}
 	if o.reset {
-		return r.reset(ctx)
+		return r.reset(ctx, built)
 	}
 	return nil
 }
@@ -387,7 +388,7 @@ func (p *Program) runParts(ctx context.Context, o *options, first version, r *Ru
 		drained()
 		return errors.Join(err, serving.Wait())
 	}
-	if err := p.prepare(ctx, o, r); err != nil {
+	if err := p.prepare(ctx, o, first.built, r); err != nil {
 		return err
 	}
 	r.pending.expect(p.parts)

@@ -11,15 +11,16 @@ import (
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/topology"
 )
 
 // prepareReset checks that the app will be able to start after a reset, and logs the reset's consequences. On a
 // terminal, it asks for confirmation.
-func (r *Running) prepareReset(ctx context.Context, yes bool) error {
+func (r *Running) prepareReset(ctx context.Context, built *topology.Plan, yes bool) error {
 	if err := r.App.Check(ctx); err != nil {
 		return err
 	}
-	report, err := admin.Reset(ctx, r.Config, admin.ResetOptions{DryRun: true})
+	report, err := admin.Reset(ctx, r.Config, admin.ResetOptions{Plan: built, DryRun: true})
 	if errors.Is(err, stream.ErrNoApp) {
 		return nil
 	} else if err != nil {
@@ -63,8 +64,8 @@ func (r *Running) removedSourceWarnings(report *admin.ResetReport) (warnings []s
 }
 
 // reset makes the app forget its state and process its input again.
-func (r *Running) reset(ctx context.Context) error {
-	report, err := admin.Reset(ctx, r.Config, admin.ResetOptions{})
+func (r *Running) reset(ctx context.Context, built *topology.Plan) error {
+	report, err := admin.Reset(ctx, r.Config, admin.ResetOptions{Plan: built})
 	if errors.Is(err, stream.ErrNoApp) {
 		r.log.Info().Msg("there is no state to reset")
 		return nil

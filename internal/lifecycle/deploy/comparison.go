@@ -35,6 +35,8 @@ type Comparison struct {
 
 	// inFlight holds the entries for [Comparison.NoteInFlight], by topic.
 	inFlight map[string]plan.InFlight
+	// rewritten is the result of [Comparison.RewrittenTopics].
+	rewritten []string
 }
 
 // NewComparison compares a program's manifest with the deployed one, which may be nil. If history is nil, a deploy
@@ -56,6 +58,7 @@ func NewComparison(running, program *Manifest, history *History) *Comparison {
 	for _, store := range slices.Sorted(maps.Keys(c.decisions)) {
 		result.Decisions = append(result.Decisions, *c.decisions[store])
 	}
+	result.rewritten = c.rewrittenTopics()
 	result.Class = ClassOf(result.Differences)
 	return result
 }

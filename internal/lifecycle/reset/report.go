@@ -19,6 +19,7 @@ type Report struct {
 	Inexact     []string
 	Sources     []string
 	DeadLetters []string
+	Downstream  []string
 }
 
 // Input describes how a reset affects one input partition. admin.ResetInput documents the fields.
@@ -63,7 +64,7 @@ func (r *Report) Warnings() (warnings []string) {
 				"downstream of that source", in.Topic, strings.Join(in.Feeds, ", ")))
 		}
 	}
-	warnings = append(warnings, r.lostHistory()...)
+	warnings = slices.Concat(warnings, r.lostHistory(), r.Downstream)
 	for _, name := range r.Sources {
 		warnings = append(warnings, fmt.Sprintf("topics %s and %s will stay, so earlier records won't reflect corrected input, new fields or new keys; %s",
 			plan.FeedTopic(r.App, name), plan.PositionTopic(r.App, name), deploy.RereadAdvice(name)))

@@ -4,6 +4,7 @@ package reset
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,12 +27,15 @@ type Config struct {
 	App    string
 	Client *client.Client
 	Log    zerolog.Logger
+	// Next describes the program that will run after the reset, or is nil if that is unknown.
+	Next *deploy.Manifest
 	// These fields are copied from admin.ResetOptions and stream.Config.
-	Time              time.Time
-	Offset            int64
-	DryRun            bool
-	AcceptLostRecords bool
-	AtLeastOnce       bool
+	Time               time.Time
+	Offset             int64
+	DryRun             bool
+	AcceptLostRecords  bool
+	AcceptDuplicatesIn []string
+	AtLeastOnce        bool
 }
 
 // Run resets a stopped app. If it fails or is interrupted, call it again.
@@ -147,7 +151,7 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 	if err := r.findInexact(ctx, topics, committed); err != nil {
 		return err
 	}
-	return r.checkRisks(ctx, fetched, committed)
+	return errors.Join(r.checkRisks(ctx, fetched, committed), r.checkDownstream(ctx))
 }
 
 // currentOffsets returns the app's offsets. If an earlier reset is unfinished, the ones that it has chosen count.

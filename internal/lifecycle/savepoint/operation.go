@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/downstream"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
@@ -90,6 +91,9 @@ func (r *restore) run(ctx context.Context) error {
 	if err := r.prepare(ctx); err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
+	if err := r.checkDownstream(ctx); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
 	if r.DryRun {
 		return nil
 	}
@@ -104,6 +108,17 @@ func (r *restore) run(ctx context.Context) error {
 		return err
 	}
 	return op.Finish(ctx, r.finish)
+}
+
+// checkDownstream refuses a restore that would make another app count results twice.
+func (r *restore) checkDownstream(ctx context.Context) error {
+	if r.report.Moved { // the first copies are on another cluster
+		return nil
+	}
+	rewrite := downstream.Rewrite{App: r.apps[0].ID, Topics: downstream.TopicsAmong(r.report.Outputs), Accepted: r.AcceptDuplicatesIn}
+	warnings, err := rewrite.Check(ctx, r.Client, "to undo a deploy without repeating a stream's results, deploy the previous program instead")
+	r.report.Warnings = append(r.report.Warnings, warnings...)
+	return err
 }
 
 // finishCleanUps finishes the apps' resets and prunes. A restore can't replace them, because it keeps parts of an app.

@@ -33,10 +33,11 @@ type Config struct {
 	Log      zerolog.Logger
 	DryRun   bool
 	// These come from stream.Config.
-	AcceptLostRecords bool
-	Codec             record.Codec
-	ReplicationFactor int16
-	Now               func() time.Time
+	AcceptLostRecords  bool
+	AcceptDuplicatesIn []string
+	Codec              record.Codec
+	ReplicationFactor  int16
+	Now                func() time.Time
 }
 
 func (c Config) target(app string) offline.App {

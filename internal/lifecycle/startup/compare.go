@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/downstream"
 	"github.com/leatlog/leat/internal/lifecycle/drain"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
@@ -182,6 +183,7 @@ func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy
 		}
 	}
 	mine.Succeed(old, commits)
+	mine.NoteAcceptedDuplicates(old, c.cfg.AcceptDuplicatesIn)
 	if admitted {
 		if err := c.times.leaveOutTruncated(ctx, old, mine, commits); err != nil {
 			return v, err
@@ -219,6 +221,9 @@ func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifes
 	}
 	if admitted { // the handover checks the cut that it has chosen
 		return compared, nil
+	}
+	if err := downstream.Compare(ctx, c.client, compared, c.cfg.AcceptDuplicatesIn); err != nil {
+		return nil, err
 	}
 	return compared, c.compareCut(ctx, compared)
 }

@@ -28,11 +28,12 @@ type Config struct {
 	// Follower is nil unless the app is a rebuild.
 	Follower *rebuild.Follower
 	// These fields are copied from stream.Config.
-	Now               func() time.Time
-	ReplicationFactor int16
-	CommitInterval    time.Duration
-	StateDir          string
-	AcceptLostRecords bool
+	Now                func() time.Time
+	ReplicationFactor  int16
+	CommitInterval     time.Duration
+	StateDir           string
+	AcceptLostRecords  bool
+	AcceptDuplicatesIn []string
 }
 
 // env holds a Config, with short names for the fields that most checks use. It never changes.

@@ -27,6 +27,7 @@ func appReset(c *connection) *cobra.Command {
 	var (
 		to                      string
 		dryRun, yes, acceptLost bool
+		acceptDuplicatesIn      []string
 	)
 	cmd := &cobra.Command{
 		Use:   "reset APP",
@@ -60,12 +61,14 @@ To remove an app for good, reset it, and then delete its group and the topic APP
 			return c.run(cmd, func(ctx context.Context, s *session) error {
 				cfg := s.app(args[0])
 				cfg.AcceptLostRecords = acceptLost
+				cfg.AcceptDuplicatesIn = acceptDuplicatesIn
 				return s.resetApp(ctx, cfg, options, yes)
 			})
 		},
 	}
 	cmd.Flags().StringVar(&to, "to", "start", "where to read the inputs from: start, an offset, a time, or a duration before now")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
+	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil, "go ahead even if this downstream `APP` will count results twice")
 	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "reset the app even if its state can't be recomputed exactly")
 	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
 	return cmd

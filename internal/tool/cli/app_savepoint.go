@@ -73,6 +73,7 @@ func printSavedTopics(w io.Writer, topics []admin.SavedTopic) {
 
 func appRestore(c *connection) *cobra.Command {
 	var dryRun, yes, acceptLost bool
+	var acceptDuplicatesIn []string
 	cmd := &cobra.Command{
 		Use:   "restore DIR",
 		Short: "Restore a stopped app from a savepoint",
@@ -93,6 +94,7 @@ If a restore is interrupted, run the command again. The app won't start until th
 			cfg := s.app("")
 			asked := 0
 			cfg.AcceptLostRecords = acceptLost
+			cfg.AcceptDuplicatesIn = acceptDuplicatesIn
 			var report *admin.RestoreReport
 			if dryRun || !yes {
 				report, err = admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{DryRun: true})
@@ -118,6 +120,7 @@ If a restore is interrupted, run the command again. The app won't start until th
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the savepoint, and show what would change")
 	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
+	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil, "go ahead even if this downstream `APP` will count results twice")
 	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "restore the app even if its input has lost records since the savepoint was taken")
 	return cmd
 }

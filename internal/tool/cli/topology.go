@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/downstream"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
@@ -89,6 +90,9 @@ func (s *session) plan(ctx context.Context, app string, program *deploy.Manifest
 		return s.print(running, func(w io.Writer) { fmt.Fprint(w, running) })
 	}
 	compared, err := plantopic.Compare(ctx, s.Client, running, program, plantopic.CompareOptions{})
+	if err == nil {
+		err = downstream.Compare(ctx, s.Client, compared, nil)
+	}
 	if err == nil {
 		err = plantopic.CompareHistory(ctx, s.Client, compared)
 	}

@@ -1,0 +1,141 @@
+package lifecycle_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// In these tests, the app "billing" counts what the app "shop" writes.
+
+const countsTwice = `app "billing" would count them twice in operator "total"`
+
+func textTopic(name string) topology.Topic[string, string] {
+	return topology.NewTopic(name, serde.String, serde.String)
+}
+
+// app returns the same cluster for another app.
+func (c *cluster) app(id string) *cluster {
+	other := *c
+	other.config.AppID = id
+	return &other
+}
+
+func forwarding(from, to string) *topology.Topology {
+	t := topology.New()
+	t.From(textTopic(from)).To(textTopic(to))
+	return t
+}
+
+func billingOf(from string, version topology.VersionOption) *topology.Topology {
+	t := topology.New()
+	t.From(textTopic(from)).GroupByKey().Count("total", version).MapValues(func(n int64) string { return fmt.Sprint(n) }).To(textTopic("bills"))
+	return t
+}
+
+// expectBill runs billing, and checks its latest count.
+func (c *cluster) expectBill(from string, version topology.VersionOption, want string) {
+	c.Helper()
+	c.app("billing").run(billingOf(from, version))
+	if bills := c.values("bills")["k"]; bills[len(bills)-1] != want {
+		c.Fatalf("the counts are %q, want %s at the end", bills, want)
+	}
+}
+
+func TestResetSparesDownstreamApps(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, "in", "clean", "relayed", "clean-2", "bills")
+	c.send("a")
+	c.run(forwarding("in", "clean"))
+	saved := c.save(admin.SaveOptions{})
+	c.send("bc")
+	c.run(forwarding("in", "clean"))
+	c.app("relay").run(forwarding("clean", "relayed"))
+	c.expectBill("relayed", topology.Version(1), "3")
+
+	c.config.AcceptLostRecords = true // that is no consent to duplicates
+	_, err := admin.Reset(t.Context(), c.config, admin.ResetOptions{DryRun: true})
+	c.wantError(err, countsTwice)
+	c.wantError(c.tryRestore(saved), countsTwice)
+	c.config.AcceptLostRecords = false
+
+	accepting := c.config
+	accepting.AcceptDuplicatesIn = []string{"billing"}
+	reset := get(admin.Reset(t.Context(), accepting, admin.ResetOptions{DryRun: true}))(t)
+	restore := get(admin.Restore(t.Context(), accepting, saved, admin.RestoreOptions{DryRun: true}))(t)
+	if warnings := fmt.Sprint(reset.Warnings(), restore.Warnings); strings.Count(warnings, countsTwice) != 2 {
+		t.Errorf("both commands should warn of the accepted duplicates: %s", warnings)
+	}
+
+	// The first remedy is a new topic.
+	get(admin.Reset(t.Context(), c.config, admin.ResetOptions{Plan: get(forwarding("in", "clean-2").Build())(t)}))(t)
+	c.run(forwarding("in", "clean-2"))
+	c.app("billing").reset()
+	c.expectBill("clean-2", topology.Version(1), "3")
+
+	// The second remedy is an empty topic. Resetting the reader isn't enough.
+	c.send("d")
+	c.app("billing").reset()
+	c.wantError(c.tryReset(0), `app "billing", which was reset`)
+	c.must(c.client.DeleteTopics(t.Context(), "clean-2"))
+	c.create(1, "clean-2").reset()
+	c.run(forwarding("in", "clean-2"))
+	c.expectBill("clean-2", topology.Version(1), "4")
+}
+
+func TestCorrectionsSpareDownstreamApps(t *testing.T) {
+	t.Parallel()
+	shop := func(version int, to string) *topology.Topology {
+		t := topology.New()
+		separate := func(a, b string) string { return fmt.Sprint(a, version, b) }
+		t.From(in).GroupByKey().Reduce("joined", separate, topology.Version(version)).To(textTopic(to))
+		return t
+	}
+	c := newCluster(t).create(1, "in", "rows", "rows-2", "bills")
+	c.send("ab")
+	c.run(shop(1, "rows"))
+	c.app("billing").run(billingOf("rows", topology.Version(1)))
+	c.planRefuses(shop(2, "rows"), countsTwice)
+	c.wantError(c.try(shop(2, "rows")), countsTwice)
+
+	// Consent covers one deploy and its rollback.
+	c.config.AcceptDuplicatesIn = []string{"billing"}
+	c.run(shop(2, "rows"))
+	c.config.AcceptDuplicatesIn = nil
+	c.run(shop(2, "rows"))
+	c.planRefuses(shop(3, "rows"), countsTwice)
+	c.run(shop(1, "rows"))
+
+	c.run(shop(3, "rows-2"))
+	c.expectBill("rows-2", topology.Version(2).FromNow(), "1")
+}
+
+func TestWhichReadersCountTwice(t *testing.T) {
+	t.Parallel()
+	same := func(v string) string { return v }
+	for _, c := range []struct {
+		name string
+		read func(*text)
+		want string
+	}{
+		{"stateless", func(s *text) { s.MapValues(same).To(out) }, `{[] [out]}`},
+		{"table", func(s *text) { s.ToTable("rows").To(out) }, `{[] [out]}`},
+		{"count of rows", func(s *text) { s.ToTable("rows").GroupBy("group", same).Count("n") }, `{[] []}`},
+		{"count of updates", func(s *text) { s.ToTable("rows").Stream().GroupByKey().Count("n") }, `{[operator "n"] []}`},
+		{"windows", func(s *text) { s.GroupBy("group", same).Window(topology.Tumbling(time.Hour)).Count("n") }, `{[operator "n"] []}`},
+	} {
+		top := topology.New()
+		c.read(top.From(in))
+		manifest := deploy.NewManifest(plan.Open(get(top.Build())(t)), "reader", nil)
+		if got := fmt.Sprint(manifest.RepeatsFrom(in.Name)); got != c.want {
+			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+		}
+	}
+}
