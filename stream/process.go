@@ -349,6 +349,11 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		Codec: cfg.codec(), StopTimeout: cfg.tuning.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
 		Keys: keys.Watches(a.plan, m.FoundPartitioner, m.FoundSplitKeys), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
 	}
+	if a.follower != nil {
+		for topic := range a.follower.Retraced() { // its older records would look misplaced
+			delete(shared.Keys, topic)
+		}
+	}
 	for i := range cfg.Workers {
 		r, err := runner.New(ctx, shared, i)
 		if err != nil {

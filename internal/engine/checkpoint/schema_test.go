@@ -162,6 +162,12 @@ func TestWorstCaseFits(t *testing.T) {
 	c.Work.Deployed.Next = strings.Repeat("k", backfillKey)
 	c.Input.Sorter.Released.Turn.Path = strings.Repeat("p", releasedPath)
 	c.Changelogs = slices.Repeat(c.Changelogs, stores)
+
+	rescaled := c // an input has either a sorter or a past
+	rescaled.Input.Sorter = nil
+	rescaled.Input.Split.Past = slices.Repeat(c.Input.Split.Past, maxPast)
+	encode(t, rescaled)
+	c.Input.Split.Past = nil
 	t.Logf("%d of %d bytes", len(encode(t, c)), MaxSize)
 
 	for range 100 {

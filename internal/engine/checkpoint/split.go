@@ -30,17 +30,22 @@ type Split struct {
 	// Earlier is the minimum stamp time that previous rescales imposed on the parent, or plan.NoTime. See
 	// [Split.LeastStamp].
 	Earlier int64 `cbor:"7,keyasint,omitzero" unit:"time"`
-	// Later is set while a task follows a [Lineage]. From, Next and End describe its current leg, and Later has the
-	// remaining ones. The last leg is in the task's own partition.
-	Later []Leg `cbor:"8,keyasint,omitzero"`
+	// Later is set while a task follows a [Lineage] or retraces a Past. From, Next, End and Kind describe its current leg,
+	// and Later has the remaining ones. The last leg is in the task's own partition.
+	Later []Leg   `cbor:"8,keyasint,omitzero"`
+	Kind  LegKind `cbor:"9,keyasint,omitzero"`
+	// Past lists the legs that hold the task's records from before its rescales, oldest first. It is empty if they are
+	// unknown, or if the input has to be sorted, because tasks can't share such records. See retrace.go.
+	Past []Leg `cbor:"10,keyasint,omitzero"`
 }
 
 // Leg is a range of offsets that several tasks read. Each of them processes only its own keys.
 type Leg struct {
 	// From selects the partition: the task with number n reads the leg from partition n % From.
-	From int32 `cbor:"1,keyasint,omitzero"`
-	Next int64 `cbor:"2,keyasint,omitzero" unit:"offset"`
-	End  int64 `cbor:"3,keyasint,omitzero" unit:"offset"`
+	From int32   `cbor:"1,keyasint,omitzero"`
+	Next int64   `cbor:"2,keyasint,omitzero" unit:"offset"`
+	End  int64   `cbor:"3,keyasint,omitzero" unit:"offset"`
+	Kind LegKind `cbor:"4,keyasint,omitzero"`
 }
 
 // Partition returns the partition from which a task reads the leg.
@@ -54,7 +59,7 @@ func (s Split) Inherited(partition int32) []Leg {
 	if !s.Inherits(partition) {
 		return nil
 	}
-	legs := append([]Leg{{From: s.From, Next: s.Next, End: s.End}}, s.Later...)
+	legs := append([]Leg{{From: s.From, Next: s.Next, End: s.End, Kind: s.Kind}}, s.Later...)
 	return slices.DeleteFunc(legs, func(l Leg) bool { return !l.isInherited(partition) })
 }
 
@@ -72,6 +77,10 @@ func (s Split) NextIn(partition, ancestor int32) (int64, bool) {
 // SkipFinished moves on to the first leg that a partition's task still inherits, or else to its last leg.
 func (s Split) SkipFinished(partition int32) Split {
 	for len(s.Later) > 0 && !s.Inherits(partition) {
+		if s.Kind == Overlapping {
+			s.Earlier = s.LeastStamp(partition)
+		}
+		s.Kind = s.Later[0].Kind
 		s.From = s.Later[0].From
 		s.Next = s.Later[0].Next
 		s.End = s.Later[0].End
@@ -116,7 +125,7 @@ func (s Split) isValid() bool {
 		return true
 	}
 	lacksPartition := func(l Leg) bool { return l.From <= 0 }
-	return s.From > 0 && s.To >= s.From && !slices.ContainsFunc(s.Later, lacksPartition)
+	return s.From > 0 && s.To >= s.From && !slices.ContainsFunc(slices.Concat(s.Later, s.Past), lacksPartition)
 }
 
 // AsParent prepares a checkpoint to be copied to the partitions that a rescale adds. siblings are the same task's
@@ -140,7 +149,7 @@ type Rescale struct{ From, To int32 }
 func (r Rescale) SplitInput(parent Commit, heir int32, end int64) Commit {
 	c := parent.Checkpoint
 	earlier := c.Input.Split.LeastStamp(heir % r.From)
-	c.Input.Split = Split{From: r.From, To: r.To, End: end, Earlier: earlier}
+	c.Input.Split = Split{From: r.From, To: r.To, End: end, Earlier: earlier, Past: r.pastOf(parent, heir, end)}
 	if heir < r.From {
 		return Commit{Offset: parent.Offset, LeaderEpoch: parent.LeaderEpoch, Checkpoint: c}
 	}

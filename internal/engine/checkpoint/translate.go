@@ -14,6 +14,8 @@ type Copy struct {
 	Cluster string
 	// Cut means that the copy lacks the topic's earlier records.
 	Cut bool
+	// Mirrored means that another tool has made the copy, so Offset is only an upper bound for processed records.
+	Mirrored bool
 	// Shift keeps the copied records sorted after those already processed, see [Input.Shift].
 	Shift int64
 	// Offset translates an offset in the original topic into the equivalent position in the copy.
@@ -69,20 +71,29 @@ func (in Input) translateReleased(partition int32, to Copy) *SortKey {
 }
 
 func (s Split) translate(partition int32, to Copy) Split {
-	if s.End == 0 {
+	if s.From == 0 {
 		return s
 	}
 	parent := s.Parent(partition)
-	s.End = to.Offset(parent, s.End)
-	if partition != parent {
+	if partition != parent && max(s.Next, s.End) > 0 {
 		s.Next = to.Offset(parent, s.Next)
 	}
-	s.Later = slices.Clone(s.Later)
-	for i, leg := range s.Later {
-		s.Later[i].Next = to.bound(leg.Partition(partition), leg.Next)
-		s.Later[i].End = to.bound(leg.Partition(partition), leg.End)
+	s.End = to.bound(parent, s.End)
+	s.Later = to.legs(partition, s.Later)
+	s.Past = to.legs(partition, s.Past)
+	if to.Mirrored {
+		s.Past = nil
 	}
 	return s
+}
+
+func (c Copy) legs(partition int32, original []Leg) []Leg {
+	legs := slices.Clone(original)
+	for i, leg := range legs {
+		legs[i].Next = c.bound(leg.Partition(partition), leg.Next)
+		legs[i].End = c.bound(leg.Partition(partition), leg.End)
+	}
+	return legs
 }
 
 // bound translates the exclusive end of a range of records. An empty (0) or unknown (-1) range stays that way.

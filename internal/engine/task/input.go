@@ -85,7 +85,7 @@ func openInput(p *partition, saved *checkpoint.Input) input {
 		return &redriveInput{p}
 	case p.spec.Internal:
 		return openRepartition(p, saved)
-	case p.inherits() && len(p.split.Later) > 0:
+	case p.inherits() && len(p.split.Later) > 0 && p.split.Kind != checkpoint.Overlapping:
 		return openAncestor(p, saved)
 	case p.inherits():
 		return openInherited(p, saved)

@@ -64,7 +64,11 @@ func (e *externalPartition) learnLoadedUntil(p *plan.InputProgress) {
 }
 
 func (e *externalPartition) isLoadedFirst(r *plan.Record) bool {
-	return r.Offset < e.loadedUntil || (e.spec.HasSnapshot && plan.IsSnapshot(r.Headers))
+	isLoaded := r.Offset < e.loadedUntil
+	if e.wasSplit() && e.inherits() { // the offset belongs to another partition
+		isLoaded = e.split.Kind == checkpoint.Loaded
+	}
+	return isLoaded || (e.spec.HasSnapshot && plan.IsSnapshot(r.Headers))
 }
 
 // turnAt returns the turn of a record that is read at a partition time. Only records that are loaded first have turns

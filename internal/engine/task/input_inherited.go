@@ -76,7 +76,7 @@ func (in *inheritedInput) postponeHead(time int64) bool {
 }
 
 // ancestorInput reads a task's older events from a partition that held its keys before a rescale. Each such offset
-// range is a leg of the [checkpoint.Lineage].
+// range is a leg of the [checkpoint.Lineage]. A rebuild also uses it for the records that the app processed before a rescale.
 //
 // An entity's events have a single producer, which is stopped for the rescale, so each leg is later than the previous
 // one. Unlike an [inheritedInput], the task can therefore keep one time for all legs. It closes windows while it
@@ -128,7 +128,7 @@ func (t *Task) ownPrefix(s *source, records []plan.Record) []plan.Record {
 		r := &records[i]
 		heir := fetched
 		if r.Key != nil {
-			heir = s.split.Heir(fetched, t.cfg.PartitionOf(r.Key, s.split.To))
+			heir = s.split.OwnerOf(s.number, r.Offset, t.cfg.PartitionOf(r.Key, s.split.To))
 		}
 		if heir == s.number {
 			continue

@@ -77,6 +77,7 @@ func (in *topicInput) readAhead() (input, error) {
 		next = &in.buffer.records[0]
 	}
 	if in.isUnsorted(next) {
+		in.split.Past = nil // a rebuild can't retrace sorted records
 		return switchToUnsorted(in).readAhead()
 	}
 	return in, nil

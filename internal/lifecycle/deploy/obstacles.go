@@ -46,7 +46,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 			found = append(found, because("store %q starts from now", o.Store))
 		}
 		if o.Role == prop.Source {
-			found = append(found, c.checkRereadable(o.Topic))
+			found = append(found, c.checkRereadable(o.Topic), c.checkRescaled(o.Topic, replayed))
 		}
 	}
 	for _, o := range c.new.walk(names, c.new.feeders) {
@@ -204,8 +204,7 @@ func (m *Manifest) isRecreated(topic, role string, old *Manifest) bool {
 	return was != "" && now != "" && was != now
 }
 
-// checkRereadable checks that an input's records below the committed offsets are the ones that the app has processed,
-// and that they would reach the same tasks.
+// checkRereadable checks that an input's records below the committed offsets are the ones that the app has processed.
 func (c *comparison) checkRereadable(topic string) obstacle {
 	now := c.new.topic(ManifestTopic{Topic: topic, Role: "source"})
 	switch {
@@ -221,11 +220,6 @@ func (c *comparison) checkRereadable(topic string) obstacle {
 	}
 	for _, commit := range c.history.Commits[topic] {
 		input := commit.Checkpoint.Input
-		// A rebuild can read an entity's events from their previous partitions. If the source can't do that, the partitioning
-		// check refuses to start it.
-		if input.Split.From > 0 && !isEvents {
-			return because("a rescale has left the older records of topic %s in their keys' previous partitions", topic)
-		}
 		if input.Unsorted != nil && input.Unsorted.DisorderMS != now.DisorderMS {
 			return because("the Disorder of topic %s has changed too", topic).unless("change the Disorder in a separate deploy")
 		}

@@ -25,6 +25,8 @@ type Rebuild struct {
 	Operators []string `json:"operators"`
 	// Inputs are the topics to read again.
 	Inputs []string `json:"inputs"`
+	// Retraced maps the Inputs whose rescales the rebuild retraces to their original partition counts.
+	Retraced map[string]int32 `json:"-"`
 	// LookedUp lists the Inputs that only fill tables for the rebuild's lookups. The app adopts none of those tables, so
 	// the rebuild may read further in these inputs than the app has.
 	LookedUp []string `json:"-"`
@@ -45,6 +47,8 @@ type History struct {
 	// only within one incarnation.
 	Incarnation string
 	Commits     Commits
+	// Starts has the first retained offset of each input partition.
+	Starts plan.Offsets
 	// The remaining fields are by input topic. Records counts the retained offsets that the app has processed.
 	Losses      map[string]Loss
 	Truncations map[string][]Truncation
@@ -128,6 +132,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		}
 	}
 	slices.Sort(r.Inputs)
+	r.Retraced = c.retracedAmong(r.Inputs)
 	r.LoadFirst = c.loadFirst
 	return r
 }

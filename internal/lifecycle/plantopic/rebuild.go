@@ -41,10 +41,11 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 			}
 		}
 	}
-	h.Records, err = countProcessed(ctx, c, inputs, commits)
+	h.Starts, err = readStarts(ctx, c, inputs)
 	if err != nil {
 		return nil, err
 	}
+	h.Records = countProcessed(h.Starts, commits)
 	if running.IsRecorded() { // otherwise the deploy creates the plan topic, which would change the incarnation
 		h.Incarnation, err = readIncarnation(ctx, c, app)
 	}
@@ -52,25 +53,34 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	return h, err
 }
 
-// countProcessed returns, for each input, the number of retained offsets that the app has already processed.
-func countProcessed(ctx context.Context, c *client.Client, inputs []string, commits deploy.Commits) (map[string]int64, error) {
+// readStarts returns the first retained offset of each input partition.
+func readStarts(ctx context.Context, c *client.Client, inputs []string) (plan.Offsets, error) {
 	topics, err := c.Topics(ctx, inputs...)
 	if err != nil {
 		return nil, err
 	}
-	records := map[string]int64{}
+	all := plan.Offsets{}
 	for name, topic := range topics {
 		starts, err := c.ListOffsets(ctx, topic.All(), client.EarliestOffset, false)
 		if err != nil {
 			return nil, err
 		}
 		for p, start := range starts {
-			if int(p.Partition) < len(commits[name]) {
-				records[name] += max(0, commits[name][p.Partition].Offset-start)
-			}
+			all.Set(name, p.Partition, start)
 		}
 	}
-	return records, nil
+	return all, nil
+}
+
+// countProcessed returns, for each input, the number of retained offsets that the app has already processed.
+func countProcessed(starts plan.Offsets, commits deploy.Commits) map[string]int64 {
+	records := map[string]int64{}
+	for topic := range starts {
+		for partition, commit := range commits[topic] {
+			records[topic] += max(0, commit.Offset-starts.At(topic, int32(partition)))
+		}
+	}
+	return records
 }
 
 // checkHistoryOutputs refuses the deploy if a new WithHistory output already has records, which the rebuild could

@@ -14,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -90,6 +91,19 @@ func (f *Follower) FirstCheckpoint(ctx context.Context, p client.Partition) (che
 		}
 	}
 	return position.FirstCheckpoint(p.Topic, p.Partition), nil
+}
+
+// Retraced returns [deploy.Rebuild.Retraced].
+func (f *Follower) Retraced() map[string]int32 { return f.cfg.Rebuild.Retraced }
+
+// Retrace returns the split with which the rebuild starts in a retraced input, see [checkpoint.Split.Retrace]. Call it
+// after FirstCheckpoint.
+func (f *Follower) Retrace(p client.Partition, starts []int64) (checkpoint.Split, error) {
+	served := f.Cut().Inputs[p.Topic][p.Partition].Checkpoint.Input.Split
+	if len(served.Past) == 0 {
+		return served, fmt.Errorf("the app has begun to sort topic %s, so the rebuild can't read it as planned: start the process again", p.Topic)
+	}
+	return served.Retrace(p.Partition, starts, slices.Contains(f.cfg.Rebuild.LoadFirst, p.Topic)), nil
 }
 
 // ServingCommits returns the serving app's committed offsets.

@@ -219,7 +219,7 @@ func (r *restore) protect(ctx context.Context) {
 }
 
 func (r *restore) copies(to func(client.Partition, int64) int64) copies {
-	return copies{cluster: r.cluster, ids: r.ids, cut: r.cut, to: to}
+	return copies{cluster: r.cluster, ids: r.ids, cut: r.cut, mirrored: r.report.Mirrored, to: to}
 }
 
 // commitPositions replaces the apps' offsets and notes, and sets r.progress.Manifests.

@@ -24,6 +24,8 @@ type copies struct {
 	// original's oldest records.
 	ids map[string][16]byte
 	cut map[string]bool
+	// mirrored lists the topics that another tool has copied.
+	mirrored []string
 	// to translates an original offset. The result is the offset just past the copies of all earlier records.
 	to func(p client.Partition, offset int64) int64
 }
@@ -129,7 +131,7 @@ func (x *index) translateOffset(o *offset, id [16]byte, shift int64, c copies) (
 	}
 	o.Offset = c.to(o.partition(), o.Offset)
 	return o.setCheckpoint(o.saved.Translate(o.Partition, checkpoint.Copy{
-		TopicID: id, Cluster: c.cluster, Cut: c.cut[o.Topic], Shift: shift,
+		TopicID: id, Cluster: c.cluster, Cut: c.cut[o.Topic], Mirrored: slices.Contains(c.mirrored, o.Topic), Shift: shift,
 		Offset: func(partition int32, original int64) int64 {
 			return c.to(client.Partition{Topic: o.Topic, Partition: partition}, original)
 		},

@@ -1,6 +1,7 @@
 package startup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,13 +36,17 @@ type keyCheck struct {
 // misplacedKeys checks the inputs that the app is about to read for the first time, and reports those whose keys are
 // in the wrong partitions. If rebuild isn't nil, its inputs are checked too, from their beginning.
 func (k *keyCheck) misplacedKeys(ctx context.Context, commits deploy.Commits, rebuild *deploy.Rebuild) []deploy.Difference {
-	if found := k.misplacedKeysOf(ctx, k.topics.Plan(), commits); found != nil || rebuild == nil {
+	if k.cfg.Follower != nil { // the app has checked its rebuild's inputs
+		return nil
+	}
+	if found := k.misplacedKeysOf(ctx, k.topics.Plan(), commits, nil); found != nil || rebuild == nil {
 		return found
 	}
-	return k.misplacedKeysOf(ctx, k.topics.Plan().ForRebuild(rebuild.Operators), nil)
+	return k.misplacedKeysOf(ctx, k.topics.Plan().ForRebuild(rebuild.Operators), nil, rebuild.Retraced)
 }
 
-func (k *keyCheck) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits deploy.Commits) (found []deploy.Difference) {
+// misplacedKeysOf checks one plan. The keys of an input in retraced only have to fit its original partition count.
+func (k *keyCheck) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits deploy.Commits, retraced map[string]int32) (found []deploy.Difference) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	begins := func(s plan.Source) bool { // count only tasks' commits, because a reset commits offsets too
@@ -64,7 +69,7 @@ func (k *keyCheck) misplacedKeysOf(ctx context.Context, p *plan.Physical, commit
 					partitioners[s.FullName(k.app)] = record.KafkaHash
 					continue
 				}
-				next := k.nextKeys(ctx, s, commits[s.Name])
+				next := k.nextKeys(ctx, s, cmp.Or(retraced[s.Name], k.topics.Layout().Partitions[s.Name]), commits[s.Name])
 				if k.topics.Plan().FeedOf(s.Name) != nil { // only Leat writes this topic, so one misplaced key proves that partitions were added
 					isRescaled = next.MayBeResized()
 				}
@@ -100,8 +105,7 @@ func keyedSources(sub *plan.SubTopology) (groups [][]plan.Source) {
 }
 
 // nextKeys returns a sample of the keys that a source would read next.
-func (k *keyCheck) nextKeys(ctx context.Context, s plan.Source, commits []checkpoint.Commit) *keys.Oldest {
-	partitions := k.topics.Layout().Partitions[s.Name]
+func (k *keyCheck) nextKeys(ctx context.Context, s plan.Source, partitions int32, commits []checkpoint.Commit) *keys.Oldest {
 	if partitions < 2 || (s.Start == plan.Latest && commits == nil) {
 		return keys.NewOldest(partitions)
 	}

@@ -16,8 +16,8 @@ type Facts struct {
 	At int64
 	// Processed is the input that the app has consumed by At. Written also includes records skipped by a reset. Retained
 	// is the part of Written that is still in the topics.
-	Processed, Written, Retained   []model.Event
-	Truncated, Compacted, Rescaled []int
+	Processed, Written, Retained []model.Event
+	Truncated, Compacted         []int
 }
 
 // Reason is a reason for refusing a deploy. Its value is a substring of the error message.
@@ -288,7 +288,7 @@ func (o *oracle) isNarrowed(id int) bool {
 func (o *oracle) isReplayable(g graph, rebuilt []int) bool {
 	o.exemptIf(slices.ContainsFunc(reach(g.inputs, rebuilt...), g.sharesStore), sharedStore)
 	for _, id := range reach(g.inputs, rebuilt...) {
-		if g.usesTimers(id) || g.is(id, model.Async, model.JoinGlobal) || slices.Contains(o.Rescaled, id) {
+		if g.usesTimers(id) || g.is(id, model.Async, model.JoinGlobal) {
 			return false
 		}
 	}

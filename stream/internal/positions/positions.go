@@ -101,7 +101,7 @@ func (f *Finder) beginAt(ctx context.Context, p client.Partition, start plan.Off
 	return max(offset, f.cfg.Startup.FirstOffset(p, start)), err
 }
 
-// Positions returns where a task resumes. If an entity has been rescaled, it may have to wait for another task.
+// Positions returns where a task resumes. If an input has been rescaled, it may have to wait for another task.
 func (f *Finder) Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, error) {
 	var reported time.Time
 	for wait := firstDivisionPause; ; wait = min(2*wait, longestDivisionPause) {
@@ -114,7 +114,7 @@ func (f *Finder) Positions(ctx context.Context, id plan.TaskID, partitions []cli
 		}
 		if wait == longestDivisionPause && time.Since(reported) >= divisionReportInterval {
 			reported = time.Now()
-			f.cfg.Monitor.Log.Warn().Err(err).Stringer("task", id).Msg("a task waits before it reads the events of a rescaled entity")
+			f.cfg.Monitor.Log.Warn().Err(err).Stringer("task", id).Msg("a task waits before it reads a rescaled input")
 		}
 		if !pause.For(ctx, wait) {
 			return nil, ctx.Err()
@@ -172,6 +172,9 @@ func (f *Finder) committedPositions(ctx context.Context, id plan.TaskID, partiti
 			o.Checkpoint, err = f.cfg.Follower.FirstCheckpoint(ctx, p)
 		}
 		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Checkpoint: o.Checkpoint}
+		if err == nil && startsRebuild {
+			at[p], err = f.retrace(ctx, p, at[p])
+		}
 		if err == nil && !f.cfg.Topics.Internal(p.Topic) {
 			at[p], err = f.continueInput(ctx, p, at[p], setByOthers)
 		}

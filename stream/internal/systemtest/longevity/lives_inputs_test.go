@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/stream/admin"
 )
@@ -25,18 +24,7 @@ func (l *life) awaitFence() {
 
 // facts reads from the cluster what the model needs to predict a deploy.
 func (l *life) facts() generate.Facts {
-	ctx := l.t.Context()
-	facts := l.feed.Facts(func(source int) []generate.Stored { return l.read(l.topic(source), nil) })
-	commits, err := plantopic.ReadCommits(ctx, l.client, l.app, false)
-	l.must(err)
-	for _, id := range l.sources() {
-		for _, commit := range commits[l.topic(id)] {
-			if commit.Checkpoint.Input.Split.From > 0 {
-				facts.Rescaled = append(facts.Rescaled, id)
-			}
-		}
-	}
-	return facts
+	return l.feed.Facts(func(source int) []generate.Stored { return l.read(l.topic(source), nil) })
 }
 
 func (l *life) discardDeadLetters() {
