@@ -39,7 +39,7 @@ func TestPruneWhileTheAppRuns(t *testing.T) {
 
 	unused := []string{app + "-n-changelog", app + "-spread-repartition", plan.SinkTopic(app, "written")}
 	for _, want := range [][]string{unused, nil} {
-		report := must(admin.Prune(t.Context(), c.appConfig(), admin.PruneOptions{}))(t)
+		report := must(admin.Prune(t.Context(), c.appConfig(), admin.PruneOptions{IncludeRecent: true}))(t)
 		if !slices.Equal(report.Deleted, want) {
 			t.Errorf("deleted %q, want %q", report.Deleted, want)
 		}
@@ -73,7 +73,7 @@ func TestPruneDuringARollback(t *testing.T) {
 				action()
 			}
 		}))
-		return admin.Prune(ctx, cfg, admin.PruneOptions{})
+		return admin.Prune(ctx, cfg, admin.PruneOptions{IncludeRecent: true})
 	}
 
 	run(with)

@@ -116,7 +116,7 @@ func TestRebuildWritesOnlyDifferences(t *testing.T) {
 	r.expect(r.rows, "added=y changed=a removed= unread=a")
 	r.expect(r.events, "unread=a")
 
-	pruned := must(admin.Prune(t.Context(), r.appConfig(), admin.PruneOptions{}))(t)
+	pruned := must(admin.Prune(t.Context(), r.appConfig(), admin.PruneOptions{IncludeRecent: true}))(t)
 	if want := []string{r.prefix + "app-all-changelog"}; !slices.Equal(pruned.Deleted, want) {
 		t.Fatalf("the prune has deleted %v, want %v", pruned.Deleted, want)
 	}
@@ -245,7 +245,7 @@ func TestCorrectionsSurviveAKill(t *testing.T) {
 	await.True(t, "the first commit is cut off", app.cut.Load)
 	app.kill()
 	_ = app.wait() // it was killed
-	if pruned := must(admin.Prune(t.Context(), r.appConfig(), admin.PruneOptions{}))(t); len(pruned.Deleted) > 0 {
+	if pruned := must(admin.Prune(t.Context(), r.appConfig(), admin.PruneOptions{IncludeRecent: true}))(t); len(pruned.Deleted) > 0 {
 		t.Fatalf("the prune has deleted %v, which the corrections need", pruned.Deleted)
 	}
 	r.finish(r.start(r.concatenating(2, "x"), onDisk))
@@ -543,7 +543,7 @@ func TestRebuildReplacesAStuckRepartition(t *testing.T) {
 	r.expect(r.rows, "all=a")
 }
 
-func TestRollbackDoesNotEmptyTheOutputOfADroppedStore(t *testing.T) {
+func TestReAddedStoreDoesNotEmptyItsOutput(t *testing.T) {
 	r := newRebuilding(t)
 	r.produce(r.in, row("0", "a", 1), row("0", "b", 2))
 	r.run(r.concatenating(1, "x"))
@@ -553,7 +553,8 @@ func TestRollbackDoesNotEmptyTheOutputOfADroppedStore(t *testing.T) {
 	without.Dropped("all")
 	r.produce(r.in, row("0", "c", 3))
 	r.run(must(without.Build())(t))
-	r.refusal(r.concatenating(1, "x"), `topology.Version(1).FromRetained() to "all"`)
+	edited := r.lettersIn(topology.Version(1))
+	r.refusal(edited, `topology.Version(1).FromRetained() to "all"`)
 	r.run(planOf(t, func(from func(string) texts) {
 		from(r.in).GroupByKey().Reduce("all", concatenate, topology.Version(1).FromRetained()).To(textTopic(r.rows))
 	}))

@@ -50,7 +50,7 @@ func (version option) withPast(past plan.Past) option {
 //
 // The next deploy will rebuild the operator's store and all downstream stores from the input topics, while the
 // previous program keeps running. Table outputs then receive the rows that have changed, but stream outputs aren't
-// written again. Lowering the version also triggers a rebuild, so a rollback works in the same way.
+// written again. If you roll back to the previous program, its stores continue from their previous rows.
 //
 // If a store can't be rebuilt exactly, for example because its input has expired, the deploy is refused unless you
 // choose [VersionOption.FromRetained] or [VersionOption.FromNow]. See docs/guides/change.md.

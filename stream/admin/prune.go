@@ -13,6 +13,9 @@ import (
 type PruneOptions struct {
 	// DryRun returns the report without deleting anything.
 	DryRun bool
+	// IncludeRecent also deletes the stores that the last deploy has retired less than a day ago. Without them, a rollback
+	// has to recompute its stores, and is refused if their input is gone.
+	IncludeRecent bool
 }
 
 // PruneReport describes what [Prune] did, or would do in a dry run.
@@ -41,7 +44,7 @@ func Prune(ctx context.Context, cfg stream.Config, options PruneOptions) (*Prune
 		return nil, err
 	}
 	defer c.Close()
-	report, err := prune.Run(ctx, prune.Config{App: cfg.AppID, Client: c, Log: cfg.Logger, DryRun: options.DryRun})
+	report, err := prune.Run(ctx, prune.Config{App: cfg.AppID, Client: c, Log: cfg.Logger, DryRun: options.DryRun, IncludeRecent: options.IncludeRecent})
 	if err != nil {
 		return nil, fmt.Errorf("stream: prune app %q: %w", cfg.AppID, err)
 	}

@@ -97,8 +97,9 @@ type format struct {
 }
 
 var (
-	taskFormat = format{name: "leat", version: 3}
-	sinkFormat = format{name: "leat-sink", version: 1}
+	taskFormat     = format{name: "leat", version: 3}
+	sinkFormat     = format{name: "leat-sink", version: 1}
+	bookmarkFormat = format{name: "leat-bookmark", version: 1}
 )
 
 // Go strings are stored as CBOR byte strings, because turn paths and store keys aren't UTF-8.

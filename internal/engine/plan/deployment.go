@@ -71,11 +71,14 @@ type Backfill struct {
 	// Previous is the table's store from before a rebuild, or nil. If it is set, only the differences are sent.
 	Previous        *state.Spec
 	PreviousWindows *Windows
+	// CopiesTo is set only in a rollback's rebuild, and names Store or its index. The backfill then emits nothing, but copies the
+	// rows of Previous into that store. Such backfills precede all others.
+	CopiesTo string
 }
 
 // ID identifies the backfill in a task's checkpoint.
 func (b *Backfill) ID() uint32 {
-	return crc32.ChecksumIEEE(fmt.Append(nil, b.Generation, b.Store, b.Corrects, b.Previous != nil))
+	return crc32.ChecksumIEEE(fmt.Append(nil, b.Generation, b.Store, b.CopiesTo, b.Corrects, b.Previous != nil))
 }
 
 // BackfillsOf returns the backfills of a sub-topology.

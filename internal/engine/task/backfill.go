@@ -138,11 +138,15 @@ func (t *Task) backfill(budget int) (rows int, err error) {
 		return rows, t.wrap(err)
 	}
 	d.current.Next = string(next)
+	wasCopying := t.isCopying()
 	if next == nil || mutant.Is(mutant.BackfillEndsEarly) {
 		d.backfills = d.backfills[1:]
 		d.beginNextBackfill(t.cfg.Deployment.Generation)
 	}
-	return max(1, rows), nil
+	if wasCopying && !t.isCopying() {
+		err = t.reopenOperators()
+	}
+	return max(1, rows), err
 }
 
 // Deployment implements plan.DeployedContext.

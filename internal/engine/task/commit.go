@@ -95,7 +95,7 @@ func (t *Task) Dirty() bool { return t.dirty && !t.rebuild.resting }
 
 // Prepare flushes the operators' caches. Afterwards the stores, changelogs and outputs reflect all processed records.
 func (t *Task) Prepare() (err error) {
-	if t.processor == nil || t.rebuild.resting {
+	if t.processor == nil || t.rebuild.resting || t.isCopying() {
 		return nil
 	}
 	defer t.recoverTo(&err)

@@ -53,6 +53,9 @@ func (c taskContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 	if stamp.RebuiltIn == 0 { // a mark from upstream is never later than the one that follows from the offset
 		stamp.RebuiltIn = t.running.rebuiltIn(r.Offset)
 	}
+	if t.running.isInCopiedRows(r.Offset, stamp.Turn) {
+		stamp.RebuiltIn = plan.FirstGeneration
+	}
 	t.time.streamTime = max(t.time.streamTime, stamp.Time)
 	return stamp
 }

@@ -11,6 +11,8 @@ import (
 type Cut struct {
 	// Inputs has the serving program's commits in the input topics.
 	Inputs map[string][]checkpoint.Commit
+	// Included says which input records are already part of the rows that the rebuild copies from retired stores.
+	Included map[string][]checkpoint.Bookmark
 	// Bounds limits event time, by store and partition.
 	Bounds map[string][]plan.Bounds
 	// Step is the step that tasks should complete next. Drained is set if the serving program has drained or stopped,
@@ -31,6 +33,9 @@ func (c *Cut) of(topic string, partition int32) (own partitionCut) {
 		own.offset = commits[partition].Offset
 		own.input = commits[partition].Checkpoint.Input
 	}
+	if bookmarks := c.Included[topic]; int(partition) < len(bookmarks) {
+		own.included = &bookmarks[partition]
+	}
 	if ends := c.Ends[topic]; int(partition) < len(ends) {
 		own.end = ends[partition]
 		own.hasEnd = true
@@ -46,6 +51,8 @@ type partitionCut struct {
 	// end is the partition's final offset before the cut. It is valid if hasEnd is set.
 	end    int64
 	hasEnd bool
+	// included is the partition's entry in [Cut.Included], or nil.
+	included *checkpoint.Bookmark
 }
 
 func (c partitionCut) readUntil() int64 { return max(c.offset, c.input.ReadUntil()) }

@@ -303,7 +303,7 @@ func (t *Task) WaitsUntil() (int64, bool) {
 
 // Punctuate runs the timers that are due.
 func (t *Task) Punctuate() (err error) {
-	if t.rebuild.resting {
+	if t.rebuild.resting || t.isCopying() {
 		t.wake = math.MaxInt64
 		return nil
 	}

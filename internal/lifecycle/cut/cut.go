@@ -28,6 +28,7 @@ type Rebuild struct {
 	loadFirst, loadToEnd []string
 	// lookedUp is [deploy.Rebuild.LookedUp].
 	lookedUp []string
+	seeds    deploy.Seeds
 	// idleMS has each input's idle time.
 	idleMS map[string]int64
 	// timed lists the stores that depend on event time. feeds describes what is upstream of each such store and each
@@ -78,9 +79,16 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 	}
 	r.lacksInput = pending.LacksInput
 	r.lookedUp = pending.LookedUp
+	r.seeds = pending.Seeds
 	r.loadFirst = pending.LoadFirst
 	r.loadToEnd = pending.LoadToEnd
 	return r
+}
+
+// FirstOffset returns the offset before which the rebuild needs no records of a partition.
+func (r *Rebuild) FirstOffset(topic string, partition int32) int64 {
+	start, _ := r.seeds.Start(topic, partition)
+	return start.Offset
 }
 
 // MergesInputs reports whether the rebuild orders the records of several partitions by event time.
@@ -128,7 +136,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed pl
 	topics, places := r.ServingTopics()
 	cut := &task.Cut{
 		Inputs: map[string][]checkpoint.Commit{}, Bounds: map[string][]plan.Bounds{}, Ends: map[string][]int64{},
-		Step: checkpoint.Step{Cut: 1},
+		Step: checkpoint.Step{Cut: 1}, Included: r.seeds.Included,
 	}
 	p := &Position{Cut: cut, Rebuild: r, served: served, rebuilt: rebuilt, commits: commitsIn(served, topics)}
 	for _, partitions := range p.commits { // number the cut with a sum that grows with every commit
@@ -241,6 +249,9 @@ func (p *Position) FirstCheckpoint(topic string, partition int32) checkpoint.Che
 	}
 	first := served.Checkpoint.ForReplay()
 	first.Input.Shift = served.Checkpoint.Input.Shift
+	if start, isResumed := p.seeds.Start(topic, partition); isResumed {
+		first = start.Checkpoint(plan.FirstRank(p.plan.Input(topic).Rank))
+	}
 	if slices.Contains(p.loadFirst, topic) && served.Offset > first.Input.LoadedUntil() {
 		first.Input.Clock = &checkpoint.Clock{Time: watermark.NoRecords, LoadedUntil: served.Offset}
 	}

@@ -116,6 +116,9 @@ type comparison struct {
 	backfills []plan.Backfill // the backfills that the new plan needs
 	// history describes what the input topics still contain. If it is nil, no store can be rebuilt.
 	history *History
+	// returns is set if the program continues as the app's previous one, so that its options express no new wishes. catchesUp
+	// is set if its retired stores should catch up. See catch_up.go.
+	returns, catchesUp bool
 	// decisions is keyed by store name. republished lists the outputs that the rebuild writes.
 	decisions   map[string]*Decision
 	republished []*ManifestOperator
@@ -178,7 +181,7 @@ func (c *comparison) repartitions() {
 			c.add(Orphaned, was.Operator, was.Topic,
 				was.internalName()+" is not used any more",
 				"if the operator was renamed, "+rename+"; otherwise "+c.pruneAdvice(was.Topic))
-			c.found[len(c.found)-1].Dropped = slices.Contains(c.new.Dropped, was.Operator)
+			c.found[len(c.found)-1].Dropped = slices.Contains(c.new.Dropped, was.Operator) || c.setsAside(Place{Topic: was.Topic})
 		}
 	}
 }

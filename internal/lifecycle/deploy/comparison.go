@@ -48,8 +48,7 @@ func NewComparison(running, program *Manifest, history *History) *Comparison {
 	if running == nil {
 		return result
 	}
-	c := &comparison{old: running, new: program, history: history, inFlight: map[string]plan.InFlight{}}
-	c.decide()
+	c := decideStores(running, program, history)
 	c.rebuild = c.replaceChangelogs()
 	result.Rebuild = c.rebuild
 	result.inFlight = c.inFlight

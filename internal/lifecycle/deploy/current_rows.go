@@ -28,7 +28,9 @@ func (c *comparison) checkCurrentRows(operators []string) obstacle {
 	operators = slices.Clone(operators)
 	for i := range c.new.Operators {
 		o := &c.new.Operators[i]
-		if d := c.decisions[o.Store]; (d != nil && d.Action == Replay) || slices.Contains(c.republished, o) {
+		d := c.decisions[o.Store]
+		isRebuilt := d != nil && (d.Action == Replay || d.Action == CatchUp)
+		if isRebuilt || slices.Contains(c.republished, o) {
 			operators = append(operators, o.Name)
 		}
 	}

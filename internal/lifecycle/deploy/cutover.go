@@ -183,7 +183,7 @@ func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
 // spec returns what a task needs to restore a retired store.
 func (s *ManifestStore) spec() *state.Spec {
 	spec := &state.Spec{Name: s.Name, Topic: s.Changelog, WindowSize: duration(s.WindowSizeMS), Retention: duration(s.RetentionMS)}
-	for _, kind := range []state.Kind{state.Window, state.Session} {
+	for _, kind := range []state.Kind{state.Window, state.Session, state.Versioned} {
 		if kind.String() == s.Kind {
 			spec.Kind = kind
 		}

@@ -20,6 +20,8 @@ const (
 	Migrate Action = "migrate"
 	// Replay recomputes the store from the input, see [Rebuild].
 	Replay Action = "rebuild"
+	// CatchUp is a rebuild that begins with the rows that the store had under the previous program, see catch_up.go.
+	CatchUp Action = "catch up"
 	// StartEmpty begins with an empty store. If the store is computed from tables, it is then backfilled with their rows.
 	StartEmpty Action = "start"
 	// Drop stops using the store, but doesn't delete its changelog.
@@ -51,6 +53,7 @@ func (c *comparison) decide() {
 			outdated = append(outdated, o)
 		}
 	}
+	c.decideCatchUps()
 	// Apply FromNow options first. They affect the later passes, because a store that starts empty prevents rebuilding
 	// the stores that depend on it.
 	for _, o := range outdated {

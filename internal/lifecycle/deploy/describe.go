@@ -22,6 +22,8 @@ func (c *comparison) stores() {
 			c.kept(d, was, now)
 		case Replay:
 			c.rebuilt(d, o)
+		case CatchUp:
+			c.caughtUp(d, o)
 		case StartEmpty:
 			c.started(d, o)
 		case Refuse:

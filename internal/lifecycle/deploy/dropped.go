@@ -26,14 +26,15 @@ func (c *comparison) removed(was *ManifestStore) {
 	}
 	d := c.addForStore(Orphaned, was, "removed", leftover)
 	d.Topics = TopicsOf([]Place{{Topic: was.Changelog}})
-	d.Dropped = c.new.drops(was)
+	isSetAside := c.setsAside(Place{Store: was})
+	d.Dropped = isSetAside || c.new.drops(was)
 	o := find(c.old.Operators, was.Operator)
 	if o == nil || o.Store != was.Name {
 		return
 	}
 	why := c.whyIrreplaceable(o)
-	if why != "" && !was.Permanent {
-		leftover = "a rollback won't bring its state back, but a savepoint would"
+	if isSetAside {
+		leftover = "its state is set aside until `leat app prune`"
 	}
 	c.decisions[was.Name] = &Decision{Action: Drop, Store: was.Name, Why: clauses("removed", leftover)}
 	if why != "" && !d.Dropped {
@@ -43,7 +44,7 @@ func (c *comparison) removed(was *ManifestStore) {
 	}
 }
 
-// whyIrreplaceable explains why a rollback couldn't rebuild a removed store, or returns "" if it could.
+// whyIrreplaceable explains why a later program couldn't rebuild a removed store, or returns "" if it could.
 // [Difference.Loses] handles the records waiting in the store.
 func (c *comparison) whyIrreplaceable(o *ManifestOperator) string {
 	// An entity's stores come back with the entity, because nothing deletes their topics.

@@ -116,7 +116,7 @@ func (c *comparison) feeds() {
 
 // formerFeed returns a removed feed whose records went to the same store or output as those of an added feed, or "".
 func (c *comparison) formerFeed(now *ManifestTopic) string {
-	if now.Feed == "" || c.old.topic(*now) != nil {
+	if now.Feed == "" || c.old.topic(*now) != nil || c.returns {
 		return ""
 	}
 	places := c.new.placesBehind(now.Operator)

@@ -21,7 +21,7 @@ func (c *Comparison) PlacesToNote() (places []Place) {
 		return nil
 	}
 	for _, t := range slices.Concat(c.Running.Repartitions, c.Running.RetiredRepartitions) {
-		if _, found := c.inFlight[t.Topic]; found {
+		if _, found := c.inFlight[t.Topic]; found || c.feedsRetiredStore(t.Topic) {
 			places = append(places, Place{Operator: t.Operator, Topic: t.Topic})
 		}
 	}
@@ -31,7 +31,11 @@ func (c *Comparison) PlacesToNote() (places []Place) {
 // NoteInFlight records that the previous program has left records in a topic, whose end offsets are ends. If the program's
 // manifest will be recorded, the offsets must have been read after the previous program's last commit.
 func (c *Comparison) NoteInFlight(p Place, ends []int64) {
-	records := c.inFlight[p.Topic]
+	c.Program.LeftInFlight = append(c.Program.LeftInFlight, p.Topic)
+	records, needsTreatment := c.inFlight[p.Topic]
+	if !needsTreatment {
+		return
+	}
 	records.Ends = ends
 	if t := find(c.Program.Repartitions, p.Topic); t != nil {
 		t.InFlight = []plan.InFlight{records}

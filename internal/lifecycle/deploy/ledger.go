@@ -38,6 +38,8 @@ type Ledger struct {
 	// so a later plan that reuses a name will find the old contents.
 	RetiredStores       []ManifestStore `json:"retired_stores,omitempty"`
 	RetiredRepartitions []ManifestTopic `json:"retired_repartitions,omitempty"`
+	// Previous is nil if there is no program to roll back to, as after a reset or a restore.
+	Previous *PreviousProgram `json:"previous,omitempty"`
 	// Compacted maps each input that was compacted at any of the app's starts to its topic ID. Turning compaction off
 	// doesn't bring the removed records back.
 	Compacted map[string]string `json:"compacted,omitempty"`

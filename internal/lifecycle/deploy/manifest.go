@@ -61,6 +61,8 @@ type Manifest struct {
 	// Ranks decide which source or timer goes first when event times are equal; see ranks.go. Compare ignores them.
 	Ranks []plan.Rank `json:"ranks,omitempty"`
 
+	// LeftInFlight passes the topics from [Comparison.NoteInFlight] to [Manifest.Succeed].
+	LeftInFlight []string `json:"-"`
 	// unconverted is an unfinished rebuild by Leat 0.1, which the current format can't express. See [Manifest.CheckConverted].
 	unconverted oldHeadStart
 }

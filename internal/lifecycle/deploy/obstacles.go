@@ -45,6 +45,9 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 		if d := c.decisions[o.Store]; d != nil && d.Action == StartEmpty {
 			found = append(found, because("store %q starts from now", o.Store))
 		}
+		if d := c.decisions[o.Store]; d != nil && d.Action == CatchUp {
+			found = append(found, because("store %q continues from its previous rows", o.Store))
+		}
 		if o.Role == prop.Source {
 			found = append(found, c.checkRereadable(o.Topic), c.checkRescaled(o.Topic, replayed))
 		}

@@ -102,6 +102,9 @@ func (m *Manifest) soleTable(place string) string {
 func (m *Manifest) previousTable(place string, old *Manifest) *ManifestStore {
 	table := m.soleTable(place)
 	if output := old.retired(place); output != nil { // a rollback re-adds the table and its output
+		if m.isCaughtUp(table) && output.Table == table && output.End == old.entryOfPrevious(table).End {
+			return old.storeOfPrevious(table)
+		}
 		was := find(old.RetiredStores, output.Table)
 		if was != nil && was.Name == table && m.isReplaced(table) && old.endedWithItsTable(output) {
 			return was

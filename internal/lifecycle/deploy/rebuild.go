@@ -38,6 +38,8 @@ type Rebuild struct {
 	// new address, compaction may still have removed the old one. Reading further is only safe if the app adopts none of
 	// the topic's tables, because the app will process the same updates again.
 	LoadToEnd []string `json:"load_to_end,omitempty"`
+	// Seeds is set for the stores that catch up.
+	Seeds Seeds `json:"-"`
 }
 
 // History holds the facts from the cluster that decide whether a store can be rebuilt. The zero value describes an app
@@ -49,6 +51,8 @@ type History struct {
 	Commits     Commits
 	// Starts has the first retained offset of each input partition.
 	Starts plan.Offsets
+	// LostTombstones lists the compacted inputs that may have dropped tombstones which [Ledger.Previous] never read.
+	LostTombstones []string
 	// The remaining fields are by input topic. Records counts the retained offsets that the app has processed.
 	Losses      map[string]Loss
 	Truncations map[string][]Truncation
@@ -57,6 +61,9 @@ type History struct {
 
 // NeedsHistory reports whether [NewComparison] needs a [History].
 func NeedsHistory(running, program *Manifest) bool {
+	if program.ranBefore(running) {
+		return true
+	}
 	isAddedInput := func(t ManifestTopic) bool { return t.Role == "source" && running.topic(t) == nil }
 	if running.IsRecorded() && len(running.Stores) > 0 && slices.ContainsFunc(program.Topics, isAddedInput) {
 		return true // the app may still have offsets there
@@ -74,6 +81,8 @@ func NeedsHistory(running, program *Manifest) bool {
 type replacement struct {
 	// isEmpty is set unless a rebuild fills the changelog.
 	isEmpty bool
+	// catchesUp is set if that rebuild begins with the previous program's rows.
+	catchesUp bool
 	// missingUntil is the latest event time at which the rebuild may lack a record, or plan.NoTime.
 	missingUntil int64
 }
@@ -94,6 +103,12 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 			s.setRebuild(c.new.App, r.ID)
 			s.replacement = &replacement{missingUntil: c.missingUntil(o)}
 			r.Stores = append(r.Stores, s.Name)
+			last = append(last, o.Name)
+		case action == CatchUp:
+			s.setRebuild(c.new.App, r.ID)
+			s.replacement = &replacement{catchesUp: true, missingUntil: c.old.entryOfPrevious(o.Store).MissedUntil}
+			r.Stores = append(r.Stores, s.Name)
+			r.LacksInput = true
 			last = append(last, o.Name)
 		case action == StartEmpty && slices.Contains(c.old.OwnTopics(), s.Changelog):
 			s.setRebuild(c.new.App, emptyID)
@@ -134,6 +149,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	slices.Sort(r.Inputs)
 	r.Retraced = c.retracedAmong(r.Inputs)
 	r.LoadFirst = c.loadFirst
+	r.Seeds = c.seeds(replayed)
 	return r
 }
 
@@ -144,6 +160,8 @@ func (c *comparison) changelogID(action Action) string {
 	for _, s := range c.new.Stores {
 		if d := c.decisions[s.Name]; d != nil && d.Action == action {
 			step = fmt.Appendln(step, s.Name, s.Value, s.RetentionMS, s.TTL, s.Partitions)
+		} else if d != nil && d.Action == CatchUp {
+			step = fmt.Appendln(step, s.Name, CatchUp)
 		}
 	}
 	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(step))
@@ -261,6 +279,7 @@ func (m *Manifest) Rebuilds() map[string]string {
 func (m *Manifest) withChangelogsOf(running *Manifest) *Manifest {
 	ids := running.Rebuilds()
 	bound := *m
+	bound.LeftInFlight = nil
 	bound.Repartitions = slices.Clone(m.Repartitions)
 	bound.Stores = slices.Clone(m.Stores)
 	for i := range bound.Stores {

@@ -58,7 +58,7 @@ func (m *Manifest) doubtAbout(writer *ManifestOperator, generation int64) string
 		case e.Rebuilt == NotRebuilt || e.Generation < generation:
 			doubts = append(doubts, e.Place+" may lack the record's results, because a rebuild doesn't repeat past results: add them by hand if you need them")
 		case e.Rebuilt == SomeRecords:
-			doubts = append(doubts, e.Place+" includes the record unless it had expired, or failed in the rebuild too: "+
+			doubts = append(doubts, e.Place+" includes the record unless it had expired, failed before a deploy that was rolled back, or failed in the rebuild too: "+
 				"if you fixed the error only after the rebuild, "+remedy)
 		}
 	}

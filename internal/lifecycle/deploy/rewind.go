@@ -23,6 +23,7 @@ func (m *Manifest) lasting() Ledger {
 // Replace prepares a savepoint's manifest, m, to replace a later manifest. The outputs still hold what the later programs
 // have written.
 func (m *Manifest) Replace(later *Manifest) {
+	m.Previous = nil
 	lasting := later.lasting()
 	m.Renewed = m.pastSinks().Union(lasting.Renewed)
 	m.Compacted = merged(lasting.Compacted, m.Compacted)
@@ -70,6 +71,7 @@ func (m *Manifest) Translate(before, after Commits, copies map[string]TopicCopy)
 		}
 		return id
 	}
+	m.Previous = nil
 	m.Topics = slices.Clone(m.Topics)
 	for i, t := range m.Topics {
 		m.Topics[i].ID = translateID(t.Topic, t.ID)

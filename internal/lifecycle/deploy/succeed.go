@@ -29,6 +29,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 
 	s := succession{old: old, new: m, commits: commits, generation: m.Generation + 1, backfilled: old.backfilled(commits)}
 	s.cut = m.addCut(Cut{})
+	m.Previous = s.previousProgram()
 	s.retireStores()
 	s.retireTopics()
 	s.enterPlaces()
@@ -168,6 +169,9 @@ func (s succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 	e.Generation = s.generation
 	if store := find(s.new.Stores, o.Store); store != nil {
 		e.MissedUntil = store.replacement.missingUntil
+	}
+	if s.new.isCaughtUp(o.Store) {
+		e.Ranges = s.old.entryOfPrevious(o.Store).Ranges
 	}
 	return e
 }

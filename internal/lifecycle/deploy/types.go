@@ -150,12 +150,18 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 		c.misreads(fmt.Sprintf("the old type in Migrate(%d, ...) does not match the type that wrote version %d of its %s: %s", now.Number+1, now.Number, role, text),
 			"restore that type's original fields")
 	case migrated:
+	case misreads && c.returns && c.drains && onlyAddsFields(now.Shape, was.Shape):
+		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe newer version's fields are ignored in the %s that still wait: %s", c.prefix, role, text), "")
 	case misreads || (addsField && !c.takesNewFields):
 		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
 			fmt.Sprintf("to keep the state, copy the previous type and add topology.Migrate(%d, func(old Previous) Current {...})", current+1))
 	case text != "":
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe type of its %s has changed, but can read what is stored: %s", c.prefix, role, text), "")
 	}
+}
+
+func onlyAddsFields(was, now shape.Shape) bool {
+	return !slices.ContainsFunc(shape.Compare(was, now, false), func(change shape.Change) bool { return change.Field == "" || change.Misreads })
 }
 
 // LastingFormats returns the part of a manifest that describes data which survives a reset: the Permanent stores that

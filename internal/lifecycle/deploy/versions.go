@@ -55,7 +55,7 @@ func minus(list []Version, removed ...Version) []Version {
 func (c *comparison) choosers(o *ManifestOperator, past plan.Past) []*ManifestOperator {
 	was := find(c.old.Stores, o.Store)
 	return slices.DeleteFunc(c.new.walk([]string{o.Name}, c.new.feeders), func(chooser *ManifestOperator) bool {
-		if chooser.VersionPast != past || c.isLeftover(chooser) {
+		if chooser.VersionPast != past || c.returns || c.isLeftover(chooser) {
 			return true
 		}
 		if was == nil {
@@ -101,6 +101,9 @@ func (c *comparison) startsFromNow(o *ManifestOperator) bool {
 // hasNewVersion reports whether the version of a store's operator, or of an upstream operator, has changed. An
 // upstream change is ignored if the store has a migration, or if the changed operator uses FromNow.
 func (c *comparison) hasNewVersion(was, now *ManifestStore) bool {
+	if c.isStoreOfPrevious(was) {
+		return false
+	}
 	if migrates(was.Types, now.Types) {
 		return !slices.Equal(was.ownVersions(), now.ownVersions())
 	}

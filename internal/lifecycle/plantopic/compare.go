@@ -63,8 +63,26 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 	if err == nil && deploy.ClassOf(compared.Differences) != deploy.Incompatible {
 		err = noteInFlight(ctx, c, compared)
 	}
+	if err == nil && !o.Admitted {
+		err = warnIfIrreversible(ctx, c, compared, history)
+	}
 	compared.Class = deploy.ClassOf(compared.Differences)
 	return compared, err
+}
+
+// warnIfIrreversible assumes that a running program will finish its records in flight before it hands over.
+func warnIfIrreversible(ctx context.Context, c *client.Client, compared *deploy.Comparison, history *deploy.History) error {
+	if len(compared.Program.LeftInFlight) > 0 {
+		serving, err := CountServing(ctx, c, compared.App)
+		if err != nil {
+			return err
+		}
+		if serving > 0 {
+			compared.Program.LeftInFlight = nil
+		}
+	}
+	compared.WarnIfIrreversible(history)
+	return nil
 }
 
 // settleDifferences classifies the differences whose effect depends on the app's offsets and records.

@@ -41,6 +41,10 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 			}
 		}
 	}
+	h.LostTombstones, err = lostTombstones(ctx, c, running.Previous, h.Losses)
+	if err != nil {
+		return nil, err
+	}
 	h.Starts, err = readStarts(ctx, c, inputs)
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -23,6 +24,8 @@ type Config struct {
 	Client *client.Client
 	Log    zerolog.Logger
 	DryRun bool
+	// IncludeRecent is documented in admin.PruneOptions.
+	IncludeRecent bool
 }
 
 // Report describes what a prune does. admin.PruneReport documents the fields.
@@ -106,6 +109,9 @@ func (p prune) survey(ctx context.Context, manifest *deploy.Manifest) (*Report, 
 
 // reasonToKeep returns why an unused topic must stay, or "" if it can be deleted.
 func (p prune) reasonToKeep(ctx context.Context, manifest *deploy.Manifest, topic string) (string, error) {
+	if until, isKept := manifest.KeepsForRollback(topic); isKept && time.Now().Before(until) && !p.cfg.IncludeRecent {
+		return fmt.Sprintf("a rollback would need it: prune again after %s, or add --include-recent", until.Format(time.RFC3339)), nil
+	}
 	if manifest.CorrectsWith(topic) {
 		commits, err := plantopic.ReadCommits(ctx, p.cfg.Client, p.cfg.App, false)
 		if err != nil || manifest.IsCuttingOver(commits) {

@@ -73,12 +73,20 @@ func New(cfg Config) *Follower {
 // App returns the rebuild's app ID.
 func (f *Follower) App() string { return f.app }
 
+// Seeds returns the rows with which the rebuild's stores begin.
+func (f *Follower) Seeds() deploy.Seeds { return f.cfg.Rebuild.Seeds }
+
 // Cut implements [task.Config.Cut].
 func (f *Follower) Cut() *task.Cut {
 	if position := f.position.Load(); position != nil {
 		return position.Cut
 	}
 	return nil
+}
+
+// FirstOffset returns the offset before which the rebuild needs no records of an input partition.
+func (f *Follower) FirstOffset(p client.Partition) int64 {
+	return f.rebuild.FirstOffset(p.Topic, p.Partition)
 }
 
 // FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition.

@@ -184,6 +184,7 @@ func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy
 	}
 	mine.Succeed(old, commits)
 	mine.NoteAcceptedDuplicates(old, c.cfg.AcceptDuplicatesIn)
+	mine.NoteHandoverTime(c.cfg.Now())
 	if admitted {
 		if err := c.times.leaveOutTruncated(ctx, old, mine, commits); err != nil {
 			return v, err
@@ -195,6 +196,9 @@ func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy
 	v.previous = old
 	v.commits = commits
 	err = v.deriveFromManifest()
+	if c.cfg.Follower != nil {
+		c.cfg.Follower.Seeds().AddTo(v.deployment)
+	}
 	return v, err
 }
 
@@ -232,6 +236,7 @@ func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifes
 func (v *verdict) take(compared *deploy.Comparison) error {
 	v.manifest.Stores = compared.Program.Stores
 	v.manifest.Repartitions = compared.Program.Repartitions
+	v.manifest.LeftInFlight = compared.Program.LeftInFlight
 	v.rebuild = compared.Rebuild
 	v.serving = compared.Running
 	v.differences = compared.Differences

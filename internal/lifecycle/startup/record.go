@@ -130,6 +130,10 @@ func (d *Deployer) createBeforeManifest(ctx context.Context, v *verdict) error {
 
 func (d *Deployer) logConsequences(v *verdict) {
 	d.logStarts(v.manifest)
+	if previous := v.manifest.Previous; v.restructures && previous != nil && len(previous.Unfinished) > 0 {
+		d.log.Warn().Strs("stores", previous.Unfinished).
+			Msg("the previous version has left unfinished records, so it would have to recompute these stores in order to return")
+	}
 	d.warnOfRecreatedOutputs(v)
 }
 

@@ -46,6 +46,9 @@ func (it *inputTimes) leaveOutTruncated(ctx context.Context, old, mine *deploy.M
 		}
 	}
 	for _, o := range mine.LeaveOutTruncated(old, lost) {
+		if it.cfg.Follower != nil && it.cfg.Follower.Seeds().Has(o.Store) {
+			continue
+		}
 		until := o.Windows.PartialUntil(mine.Deployment().Began[o.Store])
 		it.log.Warn().Str("operator", o.Name).Str("until", plan.TimeText(until)).
 			Msg("an input has lost its oldest records, so the windows that begin at or before this time are left out and keep their previous results")

@@ -21,7 +21,18 @@ type History struct {
 	undefined []int
 	// beforeReset lists the outputs that the app had written before the reset.
 	beforeReset []int
+	previous    previousProgram
 }
+
+// previousProgram describes the case that the last deploy has replaced.
+type previousProgram struct {
+	wasUndone   bool
+	startedLate []int
+	migrations  int
+}
+
+// IsRollback reports whether the last deploy has undone the one before it.
+func (h History) IsRollback() bool { return h.previous.wasUndone }
 
 // WithoutHistory returns the case after a reset.
 func (c Case) WithoutHistory() Case {

@@ -14,6 +14,10 @@ import (
 type Facts struct {
 	// At is the time up to which the previous program processes its input.
 	At int64
+	// PreviousIsGone is set if a restore, or a deploy that isn't an edit, has followed the last edit. Unfinished lists the stores
+	// for which records were in flight at that edit.
+	PreviousIsGone bool
+	Unfinished     []int
 	// Processed is the input that the app has consumed by At. Written also includes records skipped by a reset. Retained
 	// is the part of Written that is still in the topics.
 	Processed, Written, Retained []model.Event
@@ -38,6 +42,8 @@ type Prediction struct {
 	Next Case
 	// Actions holds the action for each store, omitting stores that are kept, dropped or refused.
 	Actions map[int]model.Action
+	// CaughtUp lists the rebuilt stores that begin with their retired rows.
+	CaughtUp []int
 	// Requeued lists the queueing steps, such as Delay, that were removed earlier and that this deploy adds back. Their
 	// stores are empty, so the deploy may either keep them or start them afresh.
 	Requeued []int
@@ -57,6 +63,9 @@ type oracle struct {
 	// state returns the model's state at the cutover.
 	state     func() model.Outcome
 	corrected []int
+	// returns is set if the previous program continues. notRebuilt lists the stores whose rebuild is impossible.
+	returns    bool
+	notRebuilt []int
 }
 
 // Predict applies the rules to a deploy from c to next.
@@ -65,7 +74,7 @@ func (c Case) Predict(next Case, facts Facts) Prediction {
 	o := &oracle{Facts: facts, running: c, old: graphOf(c.Program), new: graphOf(next.Program)}
 	o.Prediction = Prediction{Next: next, Actions: map[int]model.Action{}, Refusals: map[Reason][]int{}}
 	o.state = sync.OnceValue(func() model.Outcome { return model.RunDeploys(c.Deploys, c.Program, facts.Processed) })
-	o.decideStores()
+	o.chooseDecisions()
 	for _, id := range except(o.old.all(o.old.hasStore), o.new.all(o.new.hasStore)) {
 		o.checkRemoved(id)
 	}
@@ -108,6 +117,9 @@ func (o *oracle) existed(id int) bool {
 // chooses reports whether step id requests the given handling of past records for a store. The request applies only
 // in the deploy that raises the step's version.
 func (o *oracle) chooses(id int, past model.Past, store int) bool {
+	if o.returns {
+		return false
+	}
 	how := o.new.steps[id].How
 	isRaised := how.Version > o.old.steps[id].How.Version && !slices.Contains(o.old.versions(o.old.all(o.old.has)), how.Version)
 	return how.Past == past && isRaised && (id == store || o.old.has(store))
@@ -127,8 +139,8 @@ func (o *oracle) decideStores() {
 	}
 	for _, id := range outdated {
 		isFilled := g.canBeFilled(id) && !slices.ContainsFunc(g.together(id), o.existed)
-		if !o.isReplaced(id) && !g.isQueue(id) && !isFilled {
-			o.tryRebuild(id)
+		if !o.isReplaced(id) && !g.isQueue(id) && !isFilled && !o.tryRebuild(id) {
+			o.notRebuilt = append(o.notRebuilt, id)
 		}
 	}
 	for _, id := range g.all(func(id int) bool { return g.steps[id].How.History && !o.old.has(id) }) {
@@ -177,7 +189,8 @@ func (o *oracle) isOutdated(id int) bool {
 	if o.new.is(id, model.ToTable, model.ToVersionedTable) && o.isCrossed(id) {
 		return true
 	}
-	counts := func(from int) bool { return from == id || !o.chooses(from, model.FromNow, id) }
+	isAsBefore := o.returns && !o.wasRetired(id)
+	counts := func(from int) bool { return !isAsBefore && (from == id || !o.chooses(from, model.FromNow, id)) }
 	before := o.old.versions(where(reach(o.old.senders, id), counts))
 	after := o.new.versions(where(reach(o.new.senders, id), counts))
 	if o.new.versions(where(except(where(o.new.upstream(id), counts), o.old.upstream(id)), o.new.hasStore)) != nil {
@@ -245,7 +258,7 @@ func (o *oracle) tryRebuild(first int) bool {
 	if !o.isReplayable(g, rebuilt) || slices.ContainsFunc(replayed, o.isStarted) || slices.ContainsFunc(rebuilt, o.isNarrowed) {
 		return false
 	}
-	if o.lacksCurrentRows(rebuilt) {
+	if o.lacksCurrentRows(rebuilt) || overlap(replayed, o.CaughtUp) {
 		return false
 	}
 	exact := rebuilt
@@ -308,7 +321,7 @@ func (o *oracle) checkRemoved(id int) {
 	g := o.old
 	o.exemptIf(g.sharesStore(id), sharedStore)
 	switch {
-	case len(o.Next.Dropped[id]) > 0, g.canBeFilled(id), g.is(id, model.Async):
+	case len(o.Next.Dropped[id]) > 0, o.isSetAside(id), g.canBeFilled(id), g.is(id, model.Async):
 	case g.waitsForTime(id):
 		o.exemptIf(!o.state().Waits[id], mayBeEmpty)
 		o.refuse(NeedsDropped, id)

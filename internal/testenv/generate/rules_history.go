@@ -108,6 +108,7 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 // difference.
 func (o *oracle) replayed() []model.Event {
 	needsAll := reach(o.new.inputs, where(o.new.all(o.isRebuilt), o.new.isWindowed)...)
+	needsAll = append(needsAll, reach(o.new.inputs, o.CaughtUp...)...)
 	accepts := reach(o.new.inputs, where(o.new.all(o.isRebuilt), o.usesRetained)...)
 	o.exemptIf(overlap(except(o.Truncated, except(o.Truncated, needsAll)), accepts), nearTruncation)
 	return slices.DeleteFunc(slices.Clone(o.Written), func(e model.Event) bool {

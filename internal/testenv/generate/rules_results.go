@@ -57,7 +57,8 @@ func (o *oracle) decideOutput(id int) {
 			o.refuse(NeedsOutput, id)
 		}
 	} else if o.existed(id) {
-		returnsWithTable := len(tables) == 1 && !o.old.has(tables[0]) && o.existed(tables[0]) && !g.is(tables[0], model.ToVersionedTable)
+		returns := func(table int) bool { return !o.old.has(table) || o.isCaughtUp(table) }
+		returnsWithTable := len(tables) == 1 && returns(tables[0]) && o.existed(tables[0]) && !g.is(tables[0], model.ToVersionedTable)
 		o.exemptIf(!returnsWithTable, otherTable)
 		if g.shapes[id].windows.Kind == "" { // the corrections cover all rows, wherever the output had stopped
 			o.Next.undefined = except(o.Next.undefined, []int{id})
@@ -66,7 +67,8 @@ func (o *oracle) decideOutput(id int) {
 	o.exemptIf(slices.ContainsFunc(g.path(id), g.isQueue), rowsAsStream)
 	o.exemptIf(o.Next.hasCopies && slices.ContainsFunc(g.path(id), g.isA(model.JoinTables)), copiedTable)
 	o.corrected = append(o.corrected, id)
-	if getsAllRows || !o.running.IsRepeatedBy(o.Next, o.Facts) {
+	storesTurns := func(table int) bool { return g.steps[table].Fold == model.First || g.steps[table].Fold == model.Last }
+	if getsAllRows || slices.ContainsFunc(tables, storesTurns) || !o.running.IsRepeatedBy(o.Next, o.Facts) {
 		o.Next.onlyRows = append(slices.Clip(o.Next.onlyRows), id)
 	}
 }
@@ -138,6 +140,8 @@ func (o *oracle) record() {
 		}
 	}
 	d := model.Deploy{From: o.old.steps, At: o.At, Actions: o.Actions, Replayed: o.replayed(), Corrected: o.corrected}
+	o.recordCatchUps()
+	d.CaughtUp = o.CaughtUp
 	d.LoadedFirst = where(o.Compacted, o.usesCurrentRows)
 	// A fence before the first record has the time 0, and even a long Retention doesn't keep its windows for decades.
 	isAncient := func(e model.Event) bool { return o.At-e.Time > history.Milliseconds() }

@@ -30,7 +30,7 @@ func (c Case) UnderLoad(early Prediction, after Facts) (LoadedDeploy, bool) {
 	next := early.Next
 	next.History = c.History
 	late := c.Predict(next, after)
-	if late.Exempt != "" || len(late.Refusals) > 0 || !maps.Equal(late.Actions, early.Actions) {
+	if late.Exempt != "" || len(late.Refusals) > 0 || !maps.Equal(late.Actions, early.Actions) || !slices.Equal(late.CaughtUp, early.CaughtUp) {
 		return LoadedDeploy{}, false
 	}
 	index := len(c.Deploys)

@@ -177,6 +177,7 @@ func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []clien
 	for _, p := range partitions {
 		position := c.position(p)
 		if c.Rebuild != nil && !position.Committed {
+			position.Offset = c.Rebuild.steering.FirstOffset(p.Topic, p.Partition)
 			anyTime := time.Unix(0, 0) // only watermarks depend on the time
 			position.Checkpoint = c.Rebuild.Position(anyTime).FirstCheckpoint(p.Topic, p.Partition)
 		}

@@ -103,6 +103,7 @@ func (c *Cluster) Compare(p *plan.Physical) (*Deploy, error) {
 	d := &Deploy{serving: c, Comparison: deploy.NewComparison(c.Manifest, program, history)}
 	d.next = New(p.WithRebuilds(d.Program.Rebuilds()), c.app, layout, sizes)
 	d.settleDifferences(history.Commits)
+	d.WarnIfIrreversible(history)
 	return d, nil
 }
 

@@ -40,6 +40,8 @@ func (d *Deploy) StartRebuild() (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.Deployment = c.Manifest.Deployment()
+	d.Rebuild.Seeds.AddTo(c.Deployment)
 	c.Rebuild = &Rebuild{own: c, serving: d.serving, steering: cut.New(d.Running, d.Rebuild, p, c.limits.Idle)}
 	return c, nil
 }

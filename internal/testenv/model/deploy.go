@@ -23,6 +23,8 @@ type Deploy struct {
 	From    Program
 	At      int64
 	Actions map[int]Action
+	// CaughtUp lists the rebuilt steps that continue with the state that they had before the last deploy.
+	CaughtUp []int
 	// Replayed is the input from which steps are rebuilt.
 	Replayed []Event
 	// LoadedFirst lists the sources whose replayed records precede all others, so that lookups find the current rows.
@@ -84,18 +86,21 @@ func (m *machine) deploy(d Deploy, next Program) {
 	m.cause = Cause{At: d.At}
 	complete := slices.Clone(next)
 	for id := range complete {
-		complete[id].CompleteFrom = 0
+		if !slices.Contains(d.CaughtUp, id) {
+			complete[id].CompleteFrom = 0
+		}
 	}
 	for _, id := range d.LoadedFirst {
 		complete[id].LoadFirst = true
 	}
 	scratch := newMachine(complete)
-	scratch.run(Turns(complete, d.Replayed))
+	scratch.replay(complete, Turns(complete, d.Replayed), m.retired, d.CaughtUp)
+	m.retired = m.retire()
 	scratch.fireBefore(m.now)
 
 	owed := make([][]Record, len(next))
 	for id, was := range m.nodes {
-		if d.Actions[id] == Rebuild && was.Op != Absent {
+		if d.Actions[id] == Rebuild && d.From[id].Op != Absent {
 			owed[id] = was.owedBy(scratch.nodes[id])
 			scratch.nodes[id].closedEarlier = was.lastClosed()
 			if d.Lagging {
@@ -147,7 +152,7 @@ func (n *node) owedBy(rebuilt *node) (owed []Record) {
 		}
 	}
 	if w := n.Windows; w.OnClose && w.Kind == Hopping && w != rebuilt.Windows {
-		owed = slices.DeleteFunc(slices.Clone(rebuilt.emitted), func(r Record) bool { return r.Window.End <= n.lastClosed() })
+		owed = slices.DeleteFunc(slices.Clone(rebuilt.emitted[rebuilt.published:]), func(r Record) bool { return r.Window.End <= n.lastClosed() })
 	}
 	return owed
 }

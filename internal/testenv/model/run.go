@@ -157,7 +157,8 @@ type machine struct {
 	cause  Cause
 	timers []*timer
 	// skips, if set, selects nodes that shouldn't receive records. Deploys and [Volume] use it.
-	skips func(*node) bool
+	skips   func(*node) bool
+	retired retirement
 }
 
 // Cause identifies the input record, the timer or the deploy that has led to a result.
@@ -229,6 +230,8 @@ type node struct {
 	stale map[string][]string
 	// closedEarlier is the end of the last window that this step had closed before it was rebuilt, or 0.
 	closedEarlier int64
+	// published counts the records that the node had emitted when it began to catch up.
+	published int
 }
 
 // pair is a stream join's result, with the event times of its two records by port.

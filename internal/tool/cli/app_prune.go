@@ -20,7 +20,7 @@ func appPrune(c *connection) *cobra.Command {
 		Use:   "prune APP",
 		Short: "Delete the internal topics that an app no longer uses",
 		Long: `Delete the internal topics left behind by stores, repartitions and sinks that you have removed from an app.
-The app can keep running. Rolling back won't restore the deleted state, so wait until you trust the new version.
+The app can keep running. A rollback needs the stores that the last deploy has retired, so those stay for a day.
 
 Topics that belong to entities or Permanent stores are never deleted. A sink's topic is kept if it still holds
 unwritten records, or if the sink wrote a table.
@@ -41,6 +41,7 @@ one of the topics will refuse to start.`,
 		}),
 	}
 	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only show what would be deleted")
+	cmd.Flags().BoolVar(&options.IncludeRecent, "include-recent", false, "also delete the stores that are kept for a rollback")
 	return cmd
 }
 

@@ -169,6 +169,7 @@ func (f *Finder) committedPositions(ctx context.Context, id plan.TaskID, partiti
 		}
 		startsRebuild := !ok && f.cfg.Follower != nil
 		if err == nil && startsRebuild && !s.Internal {
+			o.Offset = max(o.Offset, f.cfg.Follower.FirstOffset(p))
 			o.Checkpoint, err = f.cfg.Follower.FirstCheckpoint(ctx, p)
 		}
 		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Checkpoint: o.Checkpoint}

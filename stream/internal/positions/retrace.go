@@ -16,7 +16,8 @@ import (
 // original partition's task therefore commits its heirs' first positions along with its own, and the heirs wait for that.
 func (f *Finder) retrace(ctx context.Context, p client.Partition, at worker.Position) (_ worker.Position, err error) {
 	original, isRetraced := f.cfg.Follower.Retraced()[p.Topic]
-	if !isRetraced {
+	_, isResumed := f.cfg.Follower.Seeds().Start(p.Topic, p.Partition)
+	if !isRetraced || isResumed {
 		return at, nil
 	}
 	if p.Partition >= original {

@@ -36,6 +36,9 @@ const longestCursor = 200
 
 // Backfill implements plan.Backfiller.
 func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int, next []byte, err error) {
+	if b.CopiesTo != "" {
+		return copyRows(i.Ctx.Store(b.CopiesTo), i.Ctx.Store(b.Previous.Name), from, limit)
+	}
 	var table RowSource
 	i.backfill = make([]route, len(i.nodes.byID))
 	i.Correcting = !i.Time.deployment.Blocks(*b)

@@ -65,7 +65,7 @@ func resetting(ctx context.Context, cfg stream.Config) error {
 }
 
 func pruning(ctx context.Context, cfg stream.Config) error {
-	_, err := admin.Prune(ctx, cfg, admin.PruneOptions{})
+	_, err := admin.Prune(ctx, cfg, admin.PruneOptions{IncludeRecent: true})
 	return err
 }
 

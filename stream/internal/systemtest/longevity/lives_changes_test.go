@@ -232,6 +232,7 @@ func (l *life) carryOut(p *proposal) {
 		l.checkPlan(p)
 		if len(p.Refusals) == 0 {
 			l.cutOver(p)
+			l.handover = lastHandover(l.manifest())
 			return
 		}
 		l.checkRefused(p.Next)
@@ -351,6 +352,8 @@ func checkActions(got *deploy.Comparison, want generate.Prediction) error {
 		switch {
 		case !want.Next.Has(id):
 			action = deploy.Drop
+		case slices.Contains(want.CaughtUp, id):
+			action = deploy.CatchUp
 		case slices.Contains(refused, id) && d.Action == deploy.Refuse: // one of a step's stores is enough
 			action = deploy.Refuse
 			missing = slices.DeleteFunc(missing, func(other int) bool { return other == id })

@@ -24,7 +24,11 @@ func (l *life) awaitFence() {
 
 // facts reads from the cluster what the model needs to predict a deploy.
 func (l *life) facts() generate.Facts {
-	return l.feed.Facts(func(source int) []generate.Stored { return l.read(l.topic(source), nil) })
+	facts := l.feed.Facts(func(source int) []generate.Stored { return l.read(l.topic(source), nil) })
+	manifest := l.manifest()
+	facts.PreviousIsGone = l.handover == "" || lastHandover(manifest) != l.handover
+	facts.Unfinished = unfinishedSteps(manifest)
+	return facts
 }
 
 func (l *life) discardDeadLetters() {

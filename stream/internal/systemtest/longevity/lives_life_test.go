@@ -67,6 +67,9 @@ type life struct {
 	truncated bool
 	// losesState is set if a store includes a removed input, so that a reset must be refused at first.
 	losesState bool
+	// handover is the [lastHandover] after the last edit. wasWarned is set if that edit's plan said that it can't be undone.
+	handover  string
+	wasWarned bool
 
 	step count
 	// note counts an event for the summary of all lives.

@@ -18,8 +18,13 @@ import (
 
 // These lives consist only of edits, and have no broker, kills or lost records. So they can try many more programs.
 func TestEditsInMemory(t *testing.T) {
+	runInMemory(t, slow.Rounds(5, 60), func(m memoryLife, _ int) bool { return m.oneIn(4) })
+}
+
+// runInMemory runs a number of lives. returns decides whether a life's next edit is a return to the previous program.
+func runInMemory(t *testing.T, lives int, returns func(m memoryLife, edit int) bool) {
 	counts := &counts{notes: map[string]int{}}
-	for _, seed := range seeds(t, slow.Rounds(5, 60)) {
+	for _, seed := range seeds(t, lives) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			l := &life{t: t, Rand: rand.New(rand.NewPCG(seed, 4)), began: time.Now(), note: counts.note}
 			l.whole = generate.ForLife(seed, generate.Changes)
@@ -34,9 +39,9 @@ func TestEditsInMemory(t *testing.T) {
 			m := memoryLife{l, streamtest.New(t, l.program.Build(""), streamtest.Partitions(l.partitions), streamtest.ManualCommit())}
 			const edits = 4
 			portion := l.feed.Left() / (edits + 1)
-			for range edits {
+			for edit := range edits {
 				m.process(l.feed.Next(portion))
-				m.edit()
+				m.edit(len(m.program.Deploys) > 0 && returns(m, edit))
 			}
 			m.process(l.feed.Rest())
 		})
@@ -93,10 +98,10 @@ func (m memoryLife) output(step int) []plan.Record {
 	return slices.Concat(m.memory().Log[topic]...)
 }
 
-func (m memoryLife) edit() {
-	facts := m.feed.Extend(generate.Facts{})
+func (m memoryLife) edit(returns bool) {
+	facts := m.feed.Extend(generate.Facts{Unfinished: unfinishedSteps(m.memory().Manifest)})
 	var p *proposal
-	if len(m.program.Deploys) > 0 && m.oneIn(4) {
+	if returns {
 		p = m.proposeRollback(facts)
 	} else {
 		p = m.proposeEdits(facts, generate.Edits...)
@@ -106,7 +111,9 @@ func (m memoryLife) edit() {
 		compared, err := m.memory().Compare(plan.Open(m.build(p.Next)))
 		m.must(err)
 		m.checkComparison(compared.Comparison, p)
+		m.checkWasWarned(p, facts)
 		if len(p.Refusals) == 0 {
+			m.wasWarned = warnsOfRollback(compared.Comparison)
 			m.deploy(p, facts)
 			return
 		}

@@ -1,0 +1,68 @@
+package longevity
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/internal/testenv/slow"
+)
+
+// This file undoes deploys with the unedited previous program.
+
+// undoAfterLoss changes an app whose input is incomplete, undoes the change, and often deploys it again.
+func undoAfterLoss(l *life) {
+	before := len(l.program.Deploys)
+	changeAfterLoss(l)
+	for range 1 + l.IntN(2) {
+		if len(l.program.Deploys) <= before {
+			return
+		}
+		l.write()
+		l.fence()
+		l.carryOut(l.proposeRollback(l.facts()))
+	}
+}
+
+// lastHandover identifies the handover that a rollback would undo. It returns "" if there is none.
+func lastHandover(m *deploy.Manifest) string {
+	if m == nil || m.Previous == nil {
+		return ""
+	}
+	return fmt.Sprint(m.Previous.ID, m.Previous.ReplacedAt)
+}
+
+// unfinishedSteps returns [generate.Facts.Unfinished].
+func unfinishedSteps(m *deploy.Manifest) (steps []int) {
+	if lastHandover(m) == "" {
+		return nil
+	}
+	for _, store := range m.Previous.Unfinished {
+		id, _ := generate.StepOf(store)
+		steps = append(steps, id)
+	}
+	return steps
+}
+
+func warnsOfRollback(compared *deploy.Comparison) bool {
+	return slices.ContainsFunc(compared.Differences, func(d deploy.Difference) bool { return strings.HasPrefix(d.What, deploy.Irreversible) })
+}
+
+// Each life edits its program twice, undoes the second edit, and deploys it again.
+func TestRollbacksInMemory(t *testing.T) {
+	runInMemory(t, slow.Rounds(3, 15), func(_ memoryLife, edit int) bool { return edit >= 2 })
+}
+
+// checkWasWarned checks that a rollback is refused only if the plan of the deploy before it has said so.
+func (l *life) checkWasWarned(p *proposal, facts generate.Facts) {
+	if !p.Next.IsRollback() || len(facts.Unfinished) > 0 {
+		return
+	}
+	l.note(fmt.Sprintf("rollback: warned %v, refused %v", l.wasWarned, len(p.Refusals) > 0))
+	if len(p.Refusals) > 0 && !l.wasWarned {
+		l.t.Fatal("the rollback is refused, although the last deploy's plan had no warning")
+	}
+}

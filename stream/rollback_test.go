@@ -1,0 +1,251 @@
+package stream_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/sink/sinktest"
+)
+
+// revenueApp sums orders, whose prices it looks up in a compacted topic. It gets an order every ten minutes. Some are
+// malformed, and retention has deleted the first ones.
+type revenueApp struct {
+	*rebuilding
+	prices, hours string
+	// orders counts the orders so far, and want has the first version's results for them.
+	orders int
+	want   map[string]int64
+}
+
+// revenueEdit says how a version differs from the first one.
+type revenueEdit struct {
+	// option goes to the total, which then counts in cents.
+	option topology.SerdeOption
+	// hasReport adds stores and sinks, and hasDistinct removes duplicate orders.
+	hasReport, hasDistinct bool
+	// crashes makes the total panic, once it is set.
+	crashes *atomic.Bool
+}
+
+const revenuePrice = 3
+
+func newRevenueApp(t *testing.T) *revenueApp {
+	a := &revenueApp{rebuilding: newRebuilding(t), want: map[string]int64{}}
+	a.prices = a.topicWith("prices", 2, map[string]string{"cleanup.policy": "compact"})
+	a.hours = a.topic("hours", 1)
+	for product := range 4 {
+		a.produce(a.prices, row(strconv.Itoa(product), strconv.Itoa(revenuePrice), 0))
+	}
+	a.order(40)
+	return a
+}
+
+func (a *revenueApp) order(n int) {
+	var records []plan.Record
+	for range n {
+		r := row(strconv.Itoa(a.orders%4), strconv.Itoa(a.orders), minute(1+10*a.orders))
+		if a.orders%7 == 6 {
+			r.Value = []byte("malformed")
+		} else {
+			a.want["all"] += revenuePrice * int64(a.orders)
+			a.want[fmt.Sprint(r.Timestamp/time.Hour.Milliseconds())] += revenuePrice * int64(a.orders)
+		}
+		records = append(records, r)
+		a.orders++
+	}
+	a.produce(a.in, records...)
+}
+
+func (a *revenueApp) program(edit revenueEdit) *topology.Plan {
+	top := topology.New()
+	number := serde.JSON[int64]()
+	add := func(sum, n int64) int64 { return sum + n }
+	prices := top.From(topology.NewTopic(a.prices, serde.String, number)).ToTable("prices")
+	orders := top.From(topology.NewTopic(a.in, serde.String, number), topology.OnError(topology.Skip()))
+	if edit.hasDistinct {
+		orders = orders.Distinct("seen", time.Minute)
+	}
+	grouped := orders.JoinTable(prices, func(n, price int64) int64 { return n * price }).GroupBy("all", func(int64) string { return "all" })
+
+	// An earlier deploy has left this option, which must not fire again.
+	option := topology.SerdeOption(topology.Version(1).FromNow())
+	unit := int64(1)
+	if edit.option != nil {
+		option = edit.option
+		unit = 100
+	}
+	grouped.Aggregate("total", func(sum, n int64) int64 {
+		if edit.crashes != nil && edit.crashes.Load() {
+			panic("broken")
+		}
+		return sum + unit*n
+	}, option).To(topology.NewTopic(a.rows, serde.String, number))
+
+	version, isVersion := option.(topology.VersionOption)
+	if !isVersion {
+		version = topology.Version(1)
+	}
+	grouped.Window(hourly).Aggregate("hours", add, version, topology.Retention(24*time.Hour)).To(topology.NewTopic(a.hours, revenueHours, number))
+	if edit.hasReport {
+		grouped.Window(hourly).Count("report", topology.OnWindowClose()).ToSink("reported", &sinktest.Target[topology.WindowedKey[string], int64]{})
+		grouped.Count("orders").To(topology.NewTopic(a.events, serde.String, number))
+	}
+	return must(top.Build())(a.t)
+}
+
+var revenueHours = serde.Windowed(serde.String, time.Hour)
+
+// expectFirstVersion checks that the outputs are as if no other version had run.
+func (a *revenueApp) expectFirstVersion() {
+	a.t.Helper()
+	got := map[string]int64{}
+	for _, topic := range []string{a.rows, a.hours} {
+		err := offline.EachRecord(a.t.Context(), a.client, client.Partition{Topic: topic}, 0, offline.ToEnd, func(r *plan.Record) error {
+			key := string(r.Key)
+			if topic == a.hours {
+				key = fmt.Sprint(must(revenueHours.Decode(r.Key))(a.t).Start / time.Hour.Milliseconds())
+			}
+			delete(got, key)
+			if r.Value != nil {
+				got[key] = must(strconv.ParseInt(string(r.Value), 10, 64))(a.t)
+			}
+			return nil
+		})
+		if err != nil {
+			a.t.Fatal(err)
+		}
+	}
+	if !maps.Equal(got, a.want) {
+		a.t.Fatalf("the outputs have %v, want %v", got, a.want)
+	}
+}
+
+// roll replaces a process while orders arrive.
+func (a *revenueApp) roll(old *running, edit revenueEdit) *running {
+	left := 20
+	orderUntil := func(what string, done func() bool) {
+		var last time.Time
+		await.True(a.t, what, func() bool {
+			if left > 0 && time.Since(last) > 100*time.Millisecond {
+				left--
+				last = time.Now()
+				a.order(1)
+			}
+			return done()
+		})
+	}
+	next := a.start(a.program(edit), nil)
+	orderUntil("the next process is ready", func() bool { return next.Ready() == nil })
+	left = 10
+	old.stop()
+	orderUntil("the next version runs", func() bool { return next.State() == stream.Running })
+	a.order(8)
+	return next
+}
+
+func (r *rebuilding) planSays(p *topology.Plan, text string) bool {
+	return strings.Contains(must(admin.ComparePlan(r.t.Context(), p, r.appConfig()))(r.t).String(), text)
+}
+
+func TestPreviousProgramStarts(t *testing.T) {
+	slow.Test(t)
+	for name, edit := range map[string]revenueEdit{
+		"from now":       {option: topology.Version(2).FromNow()},
+		"from retained":  {option: topology.Version(2).FromRetained()},
+		"further stores": {hasReport: true, hasDistinct: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := newRevenueApp(t)
+			a.run(a.program(revenueEdit{}))
+			a.expire(4)
+			app := a.start(a.program(revenueEdit{}), nil)
+			a.awaitReady(app)
+			if a.planSays(a.program(edit), deploy.Irreversible) {
+				t.Error("the plan says that the deploy can't be undone")
+			}
+			a.finish(a.roll(a.roll(app, edit), revenueEdit{}))
+			a.expectFirstVersion()
+
+			a.order(3)
+			a.run(a.program(edit))
+		})
+	}
+}
+
+// The kept Distinct makes the rebuild read orders that the retired stores already include.
+func TestPreviousProgramStartsAfterACrash(t *testing.T) {
+	a := newRevenueApp(t)
+	first := a.program(revenueEdit{hasDistinct: true})
+	a.run(first)
+	a.expire(4)
+	second := revenueEdit{option: topology.Version(2).FromNow(), hasDistinct: true, hasReport: true, crashes: new(atomic.Bool)}
+	a.produce(a.in, row("3", "39", minute(391))) // repeats the last order
+	a.order(8)
+	a.run(a.program(second))
+
+	second.crashes.Store(true)
+	a.order(8)
+	app := a.start(a.program(second), nil)
+	await.True(t, "orders are in flight", func() bool { return a.planSays(first, "records that are left") })
+	app.stoppedWithoutDrain()
+	if !a.planSays(first, "join the current rows of topic") {
+		t.Error("the plan doesn't mention the lookup")
+	}
+	a.run(first)
+	a.expectFirstVersion()
+}
+
+func (r *rebuilding) lettersIn(version topology.VersionOption) *topology.Plan {
+	return planOf(r.t, func(from func(string) texts) {
+		from(r.in).GroupByKey().Reduce("all", concatenate, version).To(textTopic(r.rows))
+	})
+}
+
+func TestRollbackNeedsTheInputSinceTheDeploy(t *testing.T) {
+	r := newRebuilding(t)
+	first := r.lettersIn(topology.Version(1))
+	r.eachMinute(0, 2)
+	r.run(first)
+	r.eachMinute(2, 4)
+	r.run(r.lettersIn(topology.Version(2).FromNow()))
+	r.expire(2)
+	if pruned := must(admin.Prune(t.Context(), r.appConfig(), admin.PruneOptions{}))(t); len(pruned.Deleted) > 0 {
+		t.Fatalf("the prune has deleted %v", pruned.Deleted)
+	}
+	if !r.planSays(first, "when this version last ran; reads 2 records") {
+		t.Error("the store wouldn't catch up")
+	}
+	r.expire(3)
+	r.refusal(first, "may have lost records that arrived after the deploy")
+}
+
+func TestPlanSaysIfADeployCannotBeUndone(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version topology.VersionOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).MapValuesAsync("call", func(_ context.Context, r *topology.Record[string, string]) (string, error) { return r.Value, nil }).
+				GroupByKey().Reduce("all", concatenate, version).To(textTopic(r.rows))
+		})
+	}
+	r.eachMinute(0, 2)
+	r.run(program(topology.Version(1)))
+	if !r.planSays(program(topology.Version(2).FromNow()), deploy.Irreversible) {
+		t.Error("the plan has no warning")
+	}
+}
