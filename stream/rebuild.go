@@ -61,7 +61,11 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.supervisor = cutover.NewSupervisor(cutover.Config{
 		Follower: follower, Log: r.log, Stores: pending.Stores, Stages: len(app.plan.SubTopologies),
-		Wake: r.wake, Publish: app.rebuildStanding.Store,
+		Wake: r.wake,
+		Publish: func(s *rebuild.Standing) {
+			s.Report.Changes = p.deployer.Checker().RebuildSummary()
+			app.rebuildStanding.Store(s)
+		},
 	})
 	p.rebuild = r
 	return nil

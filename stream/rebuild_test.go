@@ -362,7 +362,7 @@ func TestFirstStoreOfAnAppIncludesThePast(t *testing.T) {
 	r.expect(r.events, "k=a k=b")
 }
 
-func TestRebuildIsRefusedIfTheInputsDoNotExplainAStore(t *testing.T) {
+func TestRebuildIfTheInputsDoNotExplainAStore(t *testing.T) {
 	t.Run("removed input", func(t *testing.T) {
 		r := newRebuilding(t)
 		former := r.topic("former", 2)
@@ -371,7 +371,9 @@ func TestRebuildIsRefusedIfTheInputsDoNotExplainAStore(t *testing.T) {
 			from(r.in).Merge(from(former)).GroupByKey().Reduce("all", concatenate).To(textTopic(r.rows))
 		}))
 		r.run(r.concatenating(1, "y"))
-		r.refusal(r.concatenating(2, "y"), "removed or recreated topic "+former)
+		r.expectPlan(r.concatenating(2, "y"), "without the removed topic "+former)
+		r.run(r.concatenating(2, "y"))
+		r.expect(r.rows, "k= k=a")
 	})
 	t.Run("recreated input", func(t *testing.T) {
 		r := newRebuilding(t)
@@ -379,9 +381,9 @@ func TestRebuildIsRefusedIfTheInputsDoNotExplainAStore(t *testing.T) {
 		r.run(r.concatenating(1, "y"))
 		r.deleted(r.in)
 		r.topic("in", 2)
-		r.refusal(r.concatenating(2, "y"), "removed or recreated topic "+r.in)
+		r.refusal(r.concatenating(2, "y"), "the recreated topic "+r.in)
 		r.run(r.concatenating(1, "y"))
-		r.refusal(r.concatenating(2, "y"), "removed or recreated topic "+r.in)
+		r.refusal(r.concatenating(2, "y"), "the recreated topic "+r.in)
 	})
 	t.Run("store that began late", func(t *testing.T) {
 		r := newRebuilding(t)

@@ -19,6 +19,10 @@ import (
 //
 //	unique := payments.Distinct("seen-payments", 24*time.Hour)
 //
+// If retention has deleted the oldest input, a rebuild warms the operator up for that duration, and windows downstream
+// skip that time. A key that keeps repeating without a pause of that duration may then pass at other moments than before:
+// with ten minutes, at 12:03 and 12:13 instead of 12:00 and 12:10.
+//
 // The keys are kept in a store with the given name. Records with a null key or value always pass through. To
 // deduplicate by an ID inside the value, re-key the stream with [Stream.SelectKey] and [Stream.Repartition] first.
 func (s *Stream[K, V]) Distinct[_ onUse](name string, within time.Duration, opts ...StoreOption) *Stream[K, V] {

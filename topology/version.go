@@ -21,7 +21,10 @@ type VersionOption interface {
 	// FromNow affects only the deploy that adds the store or raises the version to this number.
 	FromNow() VersionOption
 	// FromRetained rebuilds the stores from whatever input is still retained. An all-time count will then include only
-	// the retained records.
+	// the retained records. It also accepts that the program can no longer process some of them.
+	//
+	// Each store that would lose history needs its own FromRetained. On a stateless operator, the option accepts such a
+	// loss only if there is just one store downstream, apart from the tables that are derived from it.
 	//
 	// A compacted topic retains only its current rows. So if you join orders with a table of prices from such a topic,
 	// the rebuild joins all past orders with today's prices. The deploy is refused where current rows can't stand in

@@ -202,7 +202,7 @@ var acceptedDeploys = map[string]decisionCase{
 var obstacles = map[string]decisionCase{
 	"retention":                   {want: "refuse n", why: "lost its oldest records", program: func(r release) { r.count(r.read("truncated")) }},
 	"retention in an open window": {want: "refuse n", why: "may have lost records until", program: func(r release) { hoursOf(r.read("just-truncated"), r.version) }},
-	"a rescale":                   {want: "refuse n", why: "a rescale", program: func(r release) { r.count(r.read("rescaled")) }},
+	"a rescale":                   {want: "rebuild n", program: func(r release) { r.count(r.read("rescaled")) }},
 	"StartLatest":                 {want: "refuse n", why: "StartLatest", program: func(r release) { r.count(r.read("in", topology.StartLatest())) }},
 	"calls":                       {want: "keep call, refuse n", why: "repeat its calls", program: func(r release) { r.count(r.read("in").MapValuesAsync("call", echoCall)) }},
 	"the clock":                   {want: "refuse n", why: "uses the clock", program: func(r release) { r.read("in").ToTable("n", topology.WallTTL(time.Hour), r.version) }},
@@ -235,7 +235,7 @@ var obstacles = map[string]decisionCase{
 	"another topic": {want: "refuse n", why: "didn't read topic other", advice: "Migrate(2", program: func(r release) {
 		r.read(changed(r, "in", "other")).GroupByKey().Count("n", advised[topology.TableOption](r, r.version, topology.Migrate(2, keepCount)))
 	}},
-	"a removed topic": {want: "refuse n", why: "removed or recreated topic gone", program: func(r release) { r.count(r.read("in")) },
+	"a removed topic": {want: "rebuild n", why: "without the removed topic gone", program: func(r release) { r.count(r.read("in")) },
 		past: func(m *deploy.Manifest) {
 			m.Entries = []deploy.Entry{{Place: "store n", MissedUntil: plan.NoTime, Ranges: []deploy.Range{{Topic: "gone", Until: deploy.UnknownCut}}}}
 		}},

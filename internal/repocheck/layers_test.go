@@ -87,6 +87,7 @@ var layers = []layer{
 	}},
 	{"checkpoints", []entry{
 		{"internal/engine/checkpoint", pure},
+		{"internal/lifecycle/rowdiff", pure},
 	}},
 	{"deploys", []entry{
 		{"internal/lifecycle/deploy", pure},

@@ -176,7 +176,7 @@ func (e *NotOwnerError) Is(target error) bool { return target == ErrNotOwner }
 // PlanError means that App.Run refused to deploy a topology. Either the topology would misread or lose data stored by
 // earlier versions, or a new input has its keys in the wrong partitions.
 type PlanError struct {
-	// Differences describes each change and what to do about it. Incompatible changes come first.
+	// Differences describes each cause of the refusal, and what to do about it.
 	Differences []string
 }
 

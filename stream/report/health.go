@@ -113,6 +113,10 @@ type Rebuild struct {
 	Progress CatchUp `json:"progress"`
 	// CaughtUp reports whether the rebuild is close enough to the previous version's position for the cutover.
 	CaughtUp bool `json:"caught_up"`
+	// Changes says how the rebuilt stores differ from those in use, with a line such as "totals: of 200 rows, 3 changed,
+	// 0 removed, 0 added" for each. It is empty until the rebuild has caught up. The rebuild trails the previous version by
+	// a moment, so rows that have just been updated count as changed too.
+	Changes []string `json:"changes,omitempty"`
 }
 
 // String returns a summary such as "totals: 40% of 5000 waiting records processed, about 1m30s left".

@@ -75,11 +75,14 @@ func (d *Driver) rebuild(change *memcluster.Deploy) (deploy.Outcome, error) {
 	second.start()
 	err = second.reachCut()
 	second.close()
+	var outcome deploy.Outcome
+	if err == nil {
+		outcome, err = change.Verify(cluster.Rebuild, second.now)
+	}
 	if err != nil {
 		cluster.Rebuild.Discard()
-		return deploy.Outcome{}, err
 	}
-	return cluster.Rebuild.Position(second.now).Outcome(), nil
+	return outcome, err
 }
 
 func (d *Driver) reachCut() error {

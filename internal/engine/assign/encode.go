@@ -162,7 +162,7 @@ func appendCensus(dst []byte, c transition.Census) []byte {
 	for _, count := range []int{c.Serving, c.Staying, c.Prepared} {
 		dst = binary.AppendUvarint(dst, uint64(count))
 	}
-	for _, set := range []bool{c.AllowsTasks, c.IsDraining, c.IsIdle} {
+	for _, set := range []bool{c.AllowsTasks, c.IsDraining, c.IsIdle, c.IsRehearsal} {
 		dst = appendFlag(dst, set)
 	}
 	return dst
@@ -173,7 +173,7 @@ func (d *decoder) census() transition.Census {
 		Revision: int64(d.uvarint(math.MaxInt64)),
 		Program:  d.address(), Phase: transition.Phase(d.address()), Successor: d.address(),
 		Serving: int(d.number()), Staying: int(d.number()), Prepared: int(d.number()),
-		AllowsTasks: d.flag(), IsDraining: d.flag(), IsIdle: d.flag(),
+		AllowsTasks: d.flag(), IsDraining: d.flag(), IsIdle: d.flag(), IsRehearsal: d.flag(),
 	}
 }
 

@@ -66,8 +66,6 @@ type Task struct {
 	// SavedAt is the time of the savepoint if a restore has set Rewound to RewoundUnknown, and otherwise 0. The rollup
 	// must look for lost samples after the records that came with the savepoint, so Rewound applies only to later records.
 	SavedAt int64 `cbor:"10,keyasint,omitzero" unit:"time"`
-	// FailedInRebuild is set if the task belongs to a rebuild, and has dropped a record after an error.
-	FailedInRebuild bool `cbor:"11,keyasint,omitzero"`
 }
 
 // RewoundUnknown is the value of [Task.Rewound] if nobody knows how far the results had come, as when the cluster was lost.

@@ -34,6 +34,10 @@ func (c Checkpoint) Encode() (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if len(metadata) > MaxSize && len(c.Input.Failures) > fewestSpans {
+		c.Input.Failures = c.Input.Failures.mergedTo(fewestSpans)
+		return c.Encode()
+	}
 	if len(metadata) > MaxSize {
 		return "", fmt.Errorf("%w: it needs %d bytes for %d stores, %d outputs, %d expectations and a turn path of %d bytes, "+
 			"but Kafka allows %d: move some of the task's operators to another app",

@@ -39,6 +39,8 @@ type Input struct {
 	Split Split `cbor:"9,keyasint,omitzero"`
 	// Step is set only in a rebuild. It is the last step that the task has completed for this partition.
 	Step Step `cbor:"10,keyasint,omitzero"`
+	// Failures counts the records that have been dropped after errors since the last reset.
+	Failures Failures `cbor:"11,keyasint,omitzero"`
 }
 
 // Step records a rebuild's progress toward the serving program's position, which is called the cut. Package cut

@@ -161,6 +161,9 @@ func TestWorstCaseFits(t *testing.T) {
 	c.Work.Holding = slices.Repeat(c.Work.Holding, stores)
 	c.Work.Deployed.Next = strings.Repeat("k", backfillKey)
 	c.Input.Sorter.Released.Turn.Path = strings.Repeat("p", releasedPath)
+	c.Input.Failures[0].Count = 1e8
+	c.Input.Failures[0].Generation = 60_000
+	c.Input.Failures = slices.Repeat(c.Input.Failures, mostSpans)
 	c.Changelogs = slices.Repeat(c.Changelogs, stores)
 
 	rescaled := c // an input has either a sorter or a past

@@ -72,6 +72,13 @@ type StreakContext interface {
 	Streak(operator string) *Streak
 }
 
+// FailureContext is a [Context] that commits how many records have failed, so that a deploy can verify a rebuild.
+type FailureContext interface {
+	// Failed counts the records that an operator has dropped after an error. time is their event time. If an input record
+	// can't be decoded, operator is "" and time is its Kafka timestamp.
+	Failed(operator string, time, records int64)
+}
+
 // ErrPaused is wrapped by the errors of [PausedError].
 var ErrPaused = errors.New("paused")
 

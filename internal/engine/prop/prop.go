@@ -118,9 +118,12 @@ const (
 	NoPast     Past = "none"    // only the current record
 	LatestRow  Past = "latest"  // the last record of the key, however old it is
 	InWindows  Past = "windows" // the records in its windows
-	OwnResults Past = "results" // its own recent results, which in turn depend on earlier ones
+	OwnResults Past = "results" // its own results within one window size, which in turn depend on earlier ones
 	AllPast    Past = "all"     // any earlier record
 )
+
+// Forgets reports whether the operator's windows say how far back it remembers. Such an operator needs no older input.
+func (p Properties) Forgets() bool { return p.Past == InWindows || p.Past == OwnResults }
 
 // Holds says what unfinished work an operator keeps in its store after the input offsets are committed. A deploy that
 // drops the store would lose that work.

@@ -79,7 +79,6 @@ func (t *Task) mergeCommitted(saved *checkpoint.Task) {
 	c.StreamTime = max(c.StreamTime, saved.StreamTime)
 	c.Rewound = max(c.Rewound, saved.Rewound)
 	c.SavedAt = max(c.SavedAt, saved.SavedAt)
-	c.FailedInRebuild = c.FailedInRebuild || saved.FailedInRebuild
 	c.LatestTurn = laterTurn(c.LatestTurn, saved.LatestTurn)
 	for i, mark := range saved.Marks {
 		if i < len(c.Marks) {
@@ -154,7 +153,6 @@ func (t *Task) saveTask() checkpoint.Task {
 		Closed:     t.closedWindows(),
 		Tallies:    t.saveTallies(),
 	}
-	saved.FailedInRebuild = t.committed.FailedInRebuild || t.rebuild.hasFailedRecord
 	hasCaughtUp := t.records > 0 && t.time.streamTime >= max(t.committed.Rewound, t.committed.SavedAt)
 	if !hasCaughtUp {
 		saved.Rewound = t.committed.Rewound

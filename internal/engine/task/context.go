@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
 )
@@ -114,11 +115,24 @@ func (c taskContext) Progress() plan.Progress { return c.t.cfg.Progress() }
 
 // Dropped implements plan.Context.
 func (c taskContext) Dropped(operator string, reason plan.DropReason, err error) {
-	if reason == plan.DropError && c.t.cfg.Cut != nil {
-		c.t.rebuild.hasFailedRecord = true
-	}
 	c.t.tallyDrop(operator, reason, err)
 	c.t.cfg.Dropped(operator, reason, err)
+}
+
+// Failed implements plan.FailureContext.
+func (c taskContext) Failed(operator string, time, records int64) {
+	t := c.t
+	span := checkpoint.FailureSpan{Operator: checkpoint.SumOf(operator), First: time, Last: time, Count: records}
+	if t.cfg.Deployment != nil {
+		span.Generation = t.cfg.Deployment.Generation
+	}
+	s := t.running
+	if s == nil { // a timer or a flush has come before the first record
+		s = t.merge.sources[0]
+	}
+	if !s.spec.Redrive { // a dead letter was counted when it first failed
+		s.failed = s.failed.With(span)
+	}
 }
 
 // Interrupted implements plan.Context.

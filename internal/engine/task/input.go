@@ -130,6 +130,8 @@ type partition struct {
 	// outside a rebuild.
 	cut  partitionCut
 	step checkpoint.Step
+	// failed counts the records that have been dropped after errors.
+	failed checkpoint.Failures
 	// times has statistics for diagnosis. No result depends on them.
 	times symptom.Times
 
@@ -150,7 +152,7 @@ func (p *partition) consume(n int) error {
 func (p *partition) position() int64 { return p.buffer.offset() }
 
 func (p *partition) save() checkpoint.Input {
-	return checkpoint.Input{Split: p.split, Shift: p.shift, Postponed: p.postponed, Step: p.step}
+	return checkpoint.Input{Split: p.split, Shift: p.shift, Postponed: p.postponed, Step: p.step, Failures: p.failed}
 }
 
 // mayPrecedeFrom reports whether a record from this partition can come before a turn, given the least time that the

@@ -100,8 +100,6 @@ type rebuild struct {
 	// resting is set while the task must neither run its operators nor commit, because the app may have adopted its
 	// changelogs. Even without records, a watermark could close a window or expire a row.
 	resting bool
-	// hasFailedRecord is set once the operators have dropped a record after an error.
-	hasFailedRecord bool
 }
 
 // startRebuild resets the rebuild state for new operators. In a rebuild, they don't run until followCut has set their

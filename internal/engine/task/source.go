@@ -80,6 +80,7 @@ func (s *source) reopen() {
 	s.latestTurn = s.committed.Task.LatestTurn
 	s.postponed = 0
 	s.step = s.committed.Input.Step
+	s.failed = s.committed.Input.Failures
 	s.proof = plan.Progress{}
 	s.fetchedAtIdleStep = 0
 	s.mustRefetch = false

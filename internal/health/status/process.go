@@ -43,7 +43,8 @@ const (
 
 // otherRoles has the roles of processes that don't run the recorded program.
 var otherRoles = map[transition.Status]Role{
-	transition.Preparing: Preparing, transition.Prepared: Prepared, transition.Admitted: Superseded, transition.Stopping: Leaving,
+	transition.Preparing: Preparing, transition.Rehearsing: Preparing, transition.Prepared: Prepared,
+	transition.Admitted: Superseded, transition.Stopping: Leaving,
 }
 
 // ProcessOf decodes a group member's metadata. The metadata is missing during a rebalance, and another release may

@@ -322,7 +322,7 @@ func (p *Position) hasFailedRecords() bool {
 	topics, _ := p.OwnTopics()
 	for _, topic := range topics {
 		for _, at := range p.rebuilt.Topics[topic] {
-			if at.Checkpoint.Task.FailedInRebuild {
+			if len(at.Checkpoint.Input.Failures) > 0 {
 				return true
 			}
 		}

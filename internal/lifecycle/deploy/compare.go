@@ -55,6 +55,8 @@ type Difference struct {
 	// store names the store whose [Decision] already describes this difference, or is "". If the difference is
 	// incompatible, that decision is shown as a refusal.
 	store string
+	// cause is the same for all stores that are refused for one reason, and "" for other differences.
+	cause string
 	// isRoutine hides the difference unless it causes a refusal.
 	isRoutine bool
 	// resumption is set for an output that was removed earlier and is being re-added.

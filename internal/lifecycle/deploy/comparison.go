@@ -99,13 +99,12 @@ func (c *Comparison) String() string {
 	}
 	_ = lines.Flush() // writing to memory can't fail
 	for _, d := range c.Differences {
-		if isCovered := d.store != "" || d.isRoutine; isCovered && d.Class != Incompatible {
-			continue
+		if isCovered := d.store != "" || d.isRoutine; !isCovered && d.Class != Incompatible {
+			fmt.Fprintln(&b, d.Message())
 		}
-		fmt.Fprintf(&b, "%s: operator %q: %s\n", d.Class, d.Operator, d.What)
-		if d.Do != "" {
-			fmt.Fprintf(&b, "  -> %s\n", strings.ReplaceAll(d.Do, "; to ", "\n  -> to "))
-		}
+	}
+	for _, d := range Refusals(c.Differences) {
+		fmt.Fprintln(&b, d.Message())
 	}
 	if len(c.Missing) > 0 {
 		fmt.Fprintf(&b, "topics are missing; unless the program creates them at startup, run:\n  %s\n", strings.Join(c.Missing, "\n  "))

@@ -95,11 +95,14 @@ type Outcome struct {
 	CoversAll bool
 	// LatestTurns says how far the rebuild's tasks have advanced in their ordered sources, by the app's topic names.
 	LatestTurns plan.Turns
+	// Findings come from [Rebuild.Verify].
+	Findings map[string]*Finding
 }
 
 // Adopt records the outcome of the deploy's rebuild. Call it after [Manifest.Succeed], with the same old and commits.
 func (m *Manifest) Adopt(rebuilt Outcome, old *Manifest, commits Commits) {
 	m.adoptTurns(rebuilt.LatestTurns, commits)
+	m.adoptFindings(rebuilt.Findings)
 	for i, e := range m.Entries {
 		if rebuilt.CoversAll && e.Rebuilt == SomeRecords && e.Generation > old.Generation {
 			m.Entries[i].Rebuilt = AllRecords

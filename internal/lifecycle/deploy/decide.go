@@ -74,6 +74,7 @@ func (c *comparison) decide() {
 			c.decideWithoutReplay(o)
 		}
 	}
+	c.refuseEmptiedTotals()
 	for store, d := range c.decisions {
 		if d.Action == Keep && migrates(c.old.anyStore(store).Types, find(c.new.Stores, store).Types) {
 			d.Action = Migrate

@@ -115,6 +115,9 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	if len(c.choosers(o, plan.FromRetained)) > 0 {
 		cost += ", excluding records that are no longer retained"
 	}
+	if removed := c.missingInputs(o); len(removed) > len(c.recreatedInputs(o)) {
+		cost += ", without the removed " + listOf("topic", removed)
+	}
 	for _, topic := range compacted {
 		cost += "; " + c.compactionCaveat(o, topic)
 	}
@@ -202,33 +205,30 @@ func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {
 
 func (c *comparison) refused(d *Decision, o *ManifestOperator) {
 	do := c.waysOut(d, o)
+	if loser := d.obstacle.loser; loser != nil && c.existed(loser) && !slices.Contains(c.new.sharingHistory(o), loser) {
+		do = c.waysOut(d, loser) // this store's own consent wouldn't help
+		d.Why += fmt.Sprintf("; it must be rebuilt together with store %q", loser.Store)
+	}
 	if d.obstacle.why != "" {
 		d.Why += "; it can't be rebuilt exactly, because " + d.obstacle.why
 	}
-	c.addForStore(Incompatible, find(c.new.Stores, o.Store), d.Why, do)
+	c.addForStore(Incompatible, find(c.new.Stores, o.Store), d.Why, do).cause = d.obstacle.why
 }
 
 // waysOut shows a line of code for each way to deploy an outdated store that can't be rebuilt exactly.
 func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 	now := find(c.new.Stores, o.Store)
-	was := c.old.anyStore(o.Store)
 	if c.followsRenamedFeed(o) { // keeping the state would count the input twice
 		return "follow the advice for its source"
 	}
 	if entityinfo.IsStatesFormat(now.Value) { // a state that lacks an event would be wrong forever
 		return clauses(d.obstacle.remedy, fmt.Sprintf("undo the change, or compute it from all events with `leat app reset %s`", c.new.App))
 	}
-	var keep, retained, fromNow string
-	if was != nil {
-		change, isRedefined := c.redefinition(was, now)
-		keep = change.Do
-		if !isRedefined && find(c.old.Stores, o.Store) != nil {
-			keep = clauses("to apply the change only to new records, keep the deployed versions", c.upstreamAdvice(was, now))
-		}
-	}
+	var retained, fromNow string
 	version, operator := c.versionToAdd(o)
 	if d.obstacle.isLoss {
-		retained = fmt.Sprintf("to rebuild it from the retained records and the current table rows, add topology.Version(%d).FromRetained() to %q", version, operator)
+		retained = fmt.Sprintf("to rebuild it from the retained records and the current table rows, add topology.Version(%d).FromRetained() to %q%s",
+			version, operator, c.costOfRetained(o))
 	}
 	switch {
 	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:
@@ -238,9 +238,26 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 	case c.new.canBeFilled(o):
 		fromNow = fmt.Sprintf("to empty it and its outputs, and refill them from the current rows, add topology.Version(%d).FromNow() to %q", version, operator)
 	default:
-		fromNow = fmt.Sprintf("to start from now with an empty store, add topology.Version(%d).FromNow() to %q", version, operator)
+		fromNow = fmt.Sprintf("to start from now with an empty store, add topology.Version(%d).FromNow() to %q%s", version, operator, c.costOfEmptying(o))
 	}
-	return clauses(d.obstacle.remedy, keep, retained, fromNow)
+	return clauses(d.obstacle.remedy, c.keepAdvice(o), retained, fromNow)
+}
+
+// keepAdvice says how to deploy without replacing an outdated store's contents, or is "".
+func (c *comparison) keepAdvice(o *ManifestOperator) string {
+	now := find(c.new.Stores, o.Store)
+	was := c.old.anyStore(o.Store)
+	if was == nil {
+		return ""
+	}
+	change, isRedefined := c.redefinition(was, now)
+	if isRedefined || find(c.old.Stores, o.Store) == nil {
+		return change.Do
+	}
+	if !c.hasNewVersion(was, now) {
+		return c.upstreamAdvice(was, now)
+	}
+	return clauses("to apply the change only to new records, keep the deployed versions", c.upstreamAdvice(was, now))
 }
 
 // versionToAdd returns the version that makes FromNow or FromRetained apply to o's store, and the operator that needs it.

@@ -149,7 +149,7 @@ func (d defect) after(o *ManifestOperator) defect {
 		if o.Past == prop.InWindows && o.Windows != nil && o.Windows.Kind == plan.SessionWindows {
 			return lacksAny // a session that is left out can end at any time
 		}
-		if o.Past == prop.NoPast || o.Past == prop.InWindows {
+		if o.Past == prop.NoPast || o.Forgets() {
 			return lacksOldest
 		}
 	case lacksReplaced:

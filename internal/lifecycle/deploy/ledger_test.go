@@ -115,7 +115,9 @@ func TestLedgerFollowsAnInputThatLeavesAndReturns(t *testing.T) {
 	if len(ranges) != 2 || ranges[0] != (deploy.Range{Topic: "in"}) || !reflect.DeepEqual(h.manifest.Cuts[ranges[1].Until], deploy.Cut{"more": {40}}) {
 		t.Fatalf("the ledger is %+v", h.manifest.Ledger)
 	}
-	h.refuses(job{inputs: "in", version: 2}, "removed or recreated topic more")
+	if got := h.compare(job{inputs: "in", version: 2}); got.Class != deploy.Rebuilt || !strings.Contains(got.String(), "without the removed topic more") {
+		t.Fatalf("want a rebuild from the remaining input:\n%v", got)
+	}
 
 	h.deploy(job{inputs: "in more"})
 	if got := entryOf(t, h.manifest, "store n").Ranges; !slices.Equal(got, []deploy.Range{{Topic: "in"}, {Topic: "more"}}) || len(h.manifest.Cuts) > 0 {

@@ -16,6 +16,8 @@ type obstacle struct {
 	why, remedy string
 	// isLoss is set if records or their fields are missing and nothing else is wrong, so that FromRetained would help.
 	isLoss bool
+	// loser is the operator that would lose history, or nil.
+	loser *ManifestOperator
 }
 
 func because(format string, arguments ...any) obstacle {
@@ -60,12 +62,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 			found = append(found, c.checkAdoptable(o), c.checkFinalResults(o, rebuilt))
 		}
 	}
-	found = append(found, c.checkCurrentRows(names))
-	for _, o := range c.needingAllInput(rebuilt) {
-		loss := cmp.Or(c.checkFeedFields(o), c.checkComplete(o))
-		loss.isLoss = loss.why != "" && !c.followsKeptTable(rebuilt[0], rebuilt)
-		found = append(found, loss)
-	}
+	found = append(found, c.checkCurrentRows(names), c.checkLosses(rebuilt))
 	return cmp.Or(found...)
 }
 
@@ -111,7 +108,7 @@ func (m *Manifest) checkExpiry(o *ManifestOperator) obstacle {
 // Suppose that a count started from now and holds 5, while the whole input gives 100. A rebuilt sum of such counts
 // would include 100, and would drop by 94 when the real count reaches 6.
 func (c *comparison) checkScratchCopy(o *ManifestOperator) obstacle {
-	if o.Store == "" || !c.old.entry(storePlace(o.Store)).hasMissedInput() || o.Past == prop.InWindows || c.new.canBeFilled(o) {
+	if o.Store == "" || !c.old.entry(storePlace(o.Store)).hasMissedInput() || o.Forgets() || c.new.canBeFilled(o) {
 		return obstacle{}
 	}
 	return because("store %q lacks its earlier records", o.Store).unless("raise the version of that store too")
@@ -120,8 +117,8 @@ func (c *comparison) checkScratchCopy(o *ManifestOperator) obstacle {
 // checkComplete checks that the inputs still have all records that a rebuilt operator needs.
 func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
 	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
-		if former := c.lostInputs(from); len(former) > 0 {
-			return because("store %q includes records of the removed or recreated %s", from.Store, listOf("topic", former))
+		if former := c.recreatedInputs(from); len(former) > 0 {
+			return because("store %q includes records of the recreated %s", from.Store, listOf("topic", former))
 		}
 	}
 	for _, gap := range c.new.Gaps(c.history.Losses) {
@@ -163,7 +160,7 @@ func (s *ManifestStore) keepsClosedMS() int64 {
 
 // missingUntil returns the latest event time at which the rebuild of a windowed store may lack a record, or plan.NoTime.
 func (c *comparison) missingUntil(o *ManifestOperator) int64 {
-	if o.Past != prop.InWindows || o.Windows == nil {
+	if !o.Forgets() || o.Windows == nil {
 		return plan.NoTime
 	}
 	return c.new.latestMissing(o, c.history.Truncations)
@@ -188,13 +185,17 @@ func (c *comparison) closedUntil(was *ManifestStore) int64 {
 	return min(slowest, furthest)
 }
 
-// lostInputs returns the topics whose records an operator's store includes, but a rebuild wouldn't read.
-func (c *comparison) lostInputs(o *ManifestOperator) []string {
-	switch {
-	case !c.existed(o):
+// recreatedInputs returns the topics that feed an operator's store, but have been recreated since it began. A rebuild also lacks
+// the inputs that were removed from the program, but that was the user's choice.
+func (c *comparison) recreatedInputs(o *ManifestOperator) []string {
+	isRemoved := func(topic string) bool { return !slices.Contains(c.new.inputsFeeding(o), topic) }
+	return slices.DeleteFunc(c.missingInputs(o), isRemoved)
+}
+
+// missingInputs returns the topics whose records an operator's store includes, but a rebuild wouldn't read.
+func (c *comparison) missingInputs(o *ManifestOperator) []string {
+	if !c.existed(o) {
 		return nil
-	case find(c.old.Stores, o.Store) == nil: // a retired store's name may be reused for other inputs
-		return c.old.formerInputs(o)
 	}
 	return inputsMissingFrom(c.new.completeEntry(o), c.old.entry(storePlace(o.Store)), o)
 }

@@ -40,6 +40,9 @@ type Rebuild struct {
 	LoadToEnd []string `json:"load_to_end,omitempty"`
 	// Seeds is set for the stores that catch up.
 	Seeds Seeds `json:"-"`
+
+	// compared is the comparison that has asked for the rebuild.
+	compared *comparison
 }
 
 // History holds the facts from the cluster that decide whether a store can be rebuilt. The zero value describes an app
@@ -89,7 +92,7 @@ type replacement struct {
 
 // replaceChangelogs gives new changelogs to the stores that the deploy doesn't keep. It returns the rebuild, or nil.
 func (c *comparison) replaceChangelogs() *Rebuild {
-	r := &Rebuild{ID: c.changelogID(Replay)}
+	r := &Rebuild{ID: c.changelogID(Replay), compared: c}
 	emptyID := c.changelogID(StartEmpty)
 	var last []string
 	for i := range c.new.Stores {

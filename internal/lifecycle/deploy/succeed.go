@@ -213,6 +213,7 @@ func (s succession) beginning(topic string) CutID {
 func (s succession) kept(was, complete Entry) Entry {
 	e := complete
 	e.Rebuilt = was.Rebuilt
+	e.Verified = was.Verified
 	e.Generation = was.Generation
 	e.MissedUntil = was.MissedUntil
 	e.Ranges = nil

@@ -69,7 +69,8 @@ func (m *Manifest) LeaveOutTruncated(old *Manifest, lost map[string][]Truncation
 }
 
 // latestMissing returns the latest event time at which a windowed operator may miss a record, or plan.NoTime. It misses
-// the lost records themselves, and the results that upstream windows leave out.
+// the lost records themselves, and the results that upstream windows leave out. While a Distinct warms up, it can also let duplicates
+// through, so its results don't count either.
 func (m *Manifest) latestMissing(o *ManifestOperator, lost map[string][]Truncation) int64 {
 	isWindowed := func(o *ManifestOperator) bool { return o.Past == prop.InWindows && o.Windows != nil }
 	upstream := m.walk(o.senders(), func(from *ManifestOperator) []string {
@@ -79,7 +80,11 @@ func (m *Manifest) latestMissing(o *ManifestOperator, lost map[string][]Truncati
 		return from.senders()
 	})
 	latest := int64(plan.NoTime)
+	var warmUp int64
 	for _, from := range upstream {
+		if from.Past == prop.OwnResults && from.Windows != nil {
+			warmUp += from.Windows.SizeMS
+		}
 		if from.Role == prop.Source {
 			for _, t := range lost[from.Topic] {
 				latest = max(latest, t.latestLost(o.Windows))
@@ -90,5 +95,8 @@ func (m *Manifest) latestMissing(o *ManifestOperator, lost map[string][]Truncati
 			}
 		}
 	}
-	return latest
+	if latest == plan.NoTime {
+		return latest
+	}
+	return latest + warmUp
 }

@@ -123,20 +123,6 @@ func (c *comparison) hasNewVersion(was, now *ManifestStore) bool {
 	return len(added) > 0 || len(removed) > 0
 }
 
-// needingAllInput returns the rebuilt operators that need the complete input, because no FromRetained option covers
-// them. The option covers downstream stores, their helper stores, and new stores, which have nothing to lose.
-func (c *comparison) needingAllInput(rebuilt []*ManifestOperator) []*ManifestOperator {
-	var covered []*ManifestOperator
-	for _, o := range rebuilt {
-		if len(c.choosers(o, plan.FromRetained)) > 0 && !c.followsKeptTable(o, rebuilt) {
-			covered = append(covered, c.new.beginTogether(o)...)
-		}
-	}
-	return slices.DeleteFunc(slices.Clone(rebuilt), func(o *ManifestOperator) bool {
-		return slices.Contains(covered, o) || (covered != nil && !c.existed(o))
-	})
-}
-
 // followsKeptTable reports whether a store must agree with the rows of a table that isn't rebuilt with it. It would
 // disagree if it were rebuilt from only a part of that table's input.
 func (c *comparison) followsKeptTable(o *ManifestOperator, rebuilt []*ManifestOperator) bool {

@@ -22,10 +22,11 @@ import (
 // Checker decides whether a program may take over an app. It changes nothing in the cluster.
 type Checker struct {
 	*env
-	history *History
-	keys    *keyCheck
-	times   *inputTimes
-	backlog *drain.Backlog
+	history  *History
+	keys     *keyCheck
+	times    *inputTimes
+	backlog  *drain.Backlog
+	verifier *verifier
 
 	// atStart is what [Deployer.Prepare] has found. It doesn't change afterwards.
 	atStart verdict
@@ -40,7 +41,7 @@ func NewChecker(cfg Config) *Checker {
 func newChecker(e *env, result *Result) *Checker {
 	return &Checker{
 		env: e, history: &History{env: e, result: result}, keys: &keyCheck{env: e, lineages: e.cfg.Lineages}, times: &inputTimes{e},
-		backlog: drain.NewBacklog(e.client, e.app, e.topics),
+		backlog: drain.NewBacklog(e.client, e.app, e.topics), verifier: &verifier{env: e},
 	}
 }
 
@@ -346,12 +347,8 @@ func (c *Checker) judgeChange(ctx context.Context, old *deploy.Manifest, admitte
 // refusal returns the error for a start with these differences.
 func refusal(differences []deploy.Difference) error {
 	e := &report.PlanError{}
-	for _, incompatible := range []bool{true, false} {
-		for _, d := range differences {
-			if (d.Class == deploy.Incompatible) == incompatible {
-				e.Differences = append(e.Differences, d.String())
-			}
-		}
+	for _, d := range deploy.Refusals(differences) {
+		e.Differences = append(e.Differences, d.String())
 	}
 	return e
 }

@@ -68,22 +68,27 @@ func (c *Checker) useRecordedChangelogs(ctx context.Context) error {
 // Recheck returns a [report.PlanError] if the deploy would now be refused, for example because retention has overtaken
 // its rebuild. It returns [transition.ErrConflict] if the app is changing, so that it can't tell. Call it after Prepare.
 func (c *Checker) Recheck(ctx context.Context) error {
+	_, err := c.judgeNow(ctx)
+	return err
+}
+
+func (c *Checker) judgeNow(ctx context.Context) (v verdict, err error) {
 	commits, err := plantopic.ReadCommits(ctx, c.client, c.app, false)
 	if err != nil {
-		return err
+		return v, err
 	}
 	r, err := c.lifecycle.Read(ctx)
 	if err != nil {
-		return err
+		return v, err
 	}
-	v, err := c.judge(ctx, r, commits, false)
+	v, err = c.judge(ctx, r, commits, false)
 	if err == nil && !c.hasChangelogsOf(v) {
 		err = &report.PlanError{Differences: []string{errOtherRebuild.Error()}}
 	}
 	if err != nil && c.isChanging(ctx, r) { // another copy of this program may be taking over
-		return transition.ErrConflict
+		return v, transition.ErrConflict
 	}
-	return err
+	return v, err
 }
 
 var errOtherRebuild = errors.New("the app or its input has changed since this process started, and now needs a different rebuild: start the process again")

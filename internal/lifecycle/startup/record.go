@@ -99,8 +99,7 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, finishRebuil
 		if err != nil {
 			return nil, err
 		}
-		v.manifest.Adopt(outcome, v.previous, v.commits)
-		if err := v.deriveFromManifest(); err != nil {
+		if err := d.adoptRebuild(ctx, &v, outcome); err != nil {
 			return nil, err
 		}
 	}

@@ -198,6 +198,7 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 	if before == nil {
 		d.client.Outlast() // the addresses have proved valid, so wait out any later outage
 		close(d.result.ready)
+		go d.checker.verifier.release() // a preview may still be reading
 	}
 	return nil
 }

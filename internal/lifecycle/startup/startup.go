@@ -27,6 +27,8 @@ type Config struct {
 	Lineages *topics.Lineages
 	// Follower is nil unless the app is a rebuild.
 	Follower *rebuild.Follower
+	// SampleBytes is the memory for comparing rebuilt stores with their predecessors.
+	SampleBytes int
 	// These fields are copied from stream.Config.
 	Now                func() time.Time
 	ReplicationFactor  int16

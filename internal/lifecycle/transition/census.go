@@ -18,6 +18,8 @@ type Status uint8
 const (
 	// Preparing is the status with which a process starts.
 	Preparing Status = iota
+	// Rehearsing is the status of a candidate that needs to see the app held before it can tell whether it may take over.
+	Rehearsing
 	// Prepared is the status of a candidate that could take over with a short pause.
 	Prepared
 	// Admitted is the status of a process that has seen a census in which its program was the recorded one.
@@ -28,7 +30,7 @@ const (
 
 // IsCandidate reports whether a member wants to replace the recorded program.
 func (m Member) IsCandidate(recorded string) bool {
-	return m.Program != recorded && (m.Status == Preparing || m.Status == Prepared)
+	return m.Program != recorded && m.Status != Admitted && m.Status != Stopping
 }
 
 // IsSuperseded reports whether a member's generation has been replaced. Such a member doesn't try to take the app back.
@@ -47,8 +49,9 @@ type Census struct {
 	Serving, Staying int
 	// Prepared counts the prepared candidates of the program that has the most.
 	Prepared int
-	// Successor is the candidate that should deploy its program now, or "".
-	Successor string
+	// Successor is the candidate that should deploy its program now, or "". If IsRehearsal is set, it stops short of the commit.
+	Successor   string
+	IsRehearsal bool
 	// IsDraining is set if all serving members are draining, and IsIdle if no member had a task when it joined.
 	IsDraining, IsIdle bool
 }
@@ -71,13 +74,26 @@ func TakeCensus(r Record, members []Member) Census {
 			c.Prepared = max(c.Prepared, prepared[m.Program])
 		}
 	}
-	for _, m := range members {
-		isPreferred := c.Successor == "" || m.Process == r.Operation.Owner
-		if isPreferred && c.mayTakeOver(m, prepared[m.Program]) {
-			c.Successor = m.Process
+	c.Successor = choose(r, members, func(m Member) bool { return c.mayTakeOver(m, prepared[m.Program]) })
+	if c.Successor == "" {
+		needsRehearsal := func(m Member) bool {
+			return m.IsCandidate(c.Program) && m.Status == Rehearsing && prepared[m.Program] == 0
 		}
+		c.Successor = choose(r, members, needsRehearsal)
+		c.IsRehearsal = c.Successor != ""
 	}
 	return c
+}
+
+// choose returns a process that qualifies, or "". It prefers the current operation's owner.
+func choose(r Record, members []Member, qualifies func(Member) bool) (process string) {
+	for _, m := range members {
+		isPreferred := process == "" || m.Process == r.Operation.Owner
+		if isPreferred && qualifies(m) {
+			process = m.Process
+		}
+	}
+	return process
 }
 
 // mayTakeOver reports whether a member may deploy its program, which has the given number of prepared candidates.

@@ -19,6 +19,9 @@
 //
 // If a drain ends at offsets that don't suit the rebuild, the owner enters Drain again with [Operation.Targets].
 //
+// Some checks need a held app, but a refusal at the handover would come after a rollout has begun to stop old processes. So
+// a candidate can first ask for a rehearsal: a deploy that needs no majority, and ends instead of committing.
+//
 // # Invariants
 //
 //  1. Only the processes of [Record.Program] receive tasks, and none do while the app is held. The leader of the

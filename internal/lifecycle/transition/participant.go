@@ -25,6 +25,8 @@ type Host interface {
 	// Verify returns the next generation's manifest, or refuses the deploy. The app is held. If a rebuild has yet to
 	// finish, Verify calls seal after its checks, and then waits for the rebuild.
 	Verify(ctx context.Context, r Record, seal Seal) (manifest []byte, err error)
+	// Rehearsed reports that a rehearsal has passed and ended. The process must leave the status [Rehearsing] before its next step.
+	Rehearsed()
 	// Finish sees to it that a command's committed operation gets finished.
 	Finish(ctx context.Context, r Record) error
 	// Abandoned reports that the process has abandoned somebody's operation. why is a clause that can follow "because".
@@ -76,11 +78,12 @@ func (p *Participant) step(ctx context.Context, self Member, c Census) error {
 	op := r.Operation
 	p.Host.FollowTargets(op.Targets)
 	isSuccessor := c.Successor == self.Process
+	mayBegin := c.IsRehearsal || !p.crashes.delayDeploy()
 	isOverdue := p.Host.Now().Sub(p.since) > p.Patience
 	switch {
 	case r.Revision != c.Revision:
 		p.Host.Rejoin(r.Revision)
-	case op.Phase == Steady && isSuccessor && !p.crashes.delayDeploy():
+	case op.Phase == Steady && isSuccessor && mayBegin:
 		return p.begin(ctx, r, self, c)
 	case op.Phase == Finish && isSuccessor:
 		return p.Host.Finish(ctx, r)
@@ -135,7 +138,7 @@ func (p *Participant) advance(ctx context.Context, r Record, self Member, c Cens
 	case isHeld && needsDrain: // a window has closed just before the hold, and its results are in flight
 		_, err = enter(ctx, p.Log, r, Drain)
 	case isHeld:
-		err = p.verifyAndCommit(ctx, r, self.Program)
+		err = p.verifyAndCommit(ctx, r, self.Program, c.IsRehearsal)
 	case !needsDrain:
 		_, err = enter(ctx, p.Log, r, Hold)
 	}
@@ -151,7 +154,7 @@ func (p *Participant) checkDrain(ctx context.Context, op Operation) (needsDrain 
 	return needsDrain, targets, err
 }
 
-func (p *Participant) verifyAndCommit(ctx context.Context, r Record, program string) error {
+func (p *Participant) verifyAndCommit(ctx context.Context, r Record, program string, isRehearsal bool) error {
 	manifest, err := p.Host.Verify(ctx, r, func(rebuild string, missed plan.Offsets) error {
 		r.Operation.Targets = missed
 		r.Operation.Rebuild = rebuild
@@ -163,6 +166,10 @@ func (p *Participant) verifyAndCommit(ctx context.Context, r Record, program str
 	})
 	if err != nil {
 		return refuse(ctx, p.Log, r, err)
+	}
+	if isRehearsal {
+		defer p.Host.Rehearsed()
+		return end(ctx, p.Log, r)
 	}
 	_, err = commit(ctx, p.Log, r, program, Outcome{Manifest: manifest})
 	return err

@@ -16,7 +16,7 @@ import (
 type version struct {
 	id string
 	// A version that isStuck never finishes its records in flight.
-	isStuck, isRefused, rebuilds bool
+	isStuck, isRefused, rebuilds, rehearses bool
 }
 
 var (
@@ -61,8 +61,9 @@ func (p *process) participate(t *thread) {
 	p.host = t
 	participant := transition.Participant{Log: t, Host: p, Patience: patienceTicks * time.Second, Grace: sessionTicks * time.Second}
 	for ; ; t.idle() {
-		if p.self.Program != "" && p.member.Status == transition.Preparing {
-			p.setStatus(transition.Prepared)
+		p.prepare()
+		if p.self.Status == transition.Rehearsing && p.member.Status != transition.Rehearsing {
+			continue
 		}
 		p.couldDrain = p.census.Serving > 0
 		hasStopped := p.self.Status == transition.Stopping && !p.census.IsChanging()
@@ -70,6 +71,22 @@ func (p *process) participate(t *thread) {
 			p.isDead = true
 			t.group.remove(p)
 		}
+	}
+}
+
+func (p *process) prepare() {
+	isPreparing := p.self.Program != "" && p.member.Status == transition.Preparing
+	switch needsRehearsal := p.version.rehearses && p.census.Prepared == 0; {
+	case isPreparing && needsRehearsal:
+		p.setStatus(transition.Rehearsing)
+	case isPreparing, p.member.Status == transition.Rehearsing && !needsRehearsal:
+		p.setStatus(transition.Prepared)
+	}
+}
+
+func (p *process) Rehearsed() {
+	if p.member.Status == transition.Rehearsing {
+		p.setStatus(transition.Prepared)
 	}
 }
 

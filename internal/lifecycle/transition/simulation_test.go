@@ -31,6 +31,7 @@ func scenarios() []scenario {
 	old := version{id: "old"}
 	next := version{id: "new", rebuilds: true}
 	refused := version{id: "new", isRefused: true}
+	careful := version{id: "new", rebuilds: true, rehearses: true}
 	rival := version{id: "rival"}
 	oldWins := []string{"old"}
 	newWins := []string{"new"}
@@ -41,6 +42,8 @@ func scenarios() []scenario {
 		{name: "stuck version", serving: []version{{id: "old", isStuck: true}}, starting: []version{next, next}, winners: newWins},
 		{name: "refusal", serving: []version{old, old}, starting: []version{refused, refused, refused}, winners: oldWins},
 		{name: "canary", serving: []version{old, old}, starting: []version{next}, winners: oldWins},
+		{name: "rehearsing canary", serving: []version{old, old}, starting: []version{careful}, winners: oldWins},
+		{name: "rehearsed majority", serving: []version{old}, starting: []version{careful, careful}, winners: newWins},
 		{name: "rivals", serving: []version{old}, starting: []version{next, next, rival, rival}, winners: []string{"new", "rival"}},
 		{name: "prune", serving: []version{old}, command: transition.Prune, starting: []version{next, next}, winners: newWins},
 		{name: "refused command", command: transition.Reset, isCommandRefused: true, starting: []version{old}, startsAt: 20, winners: oldWins},

@@ -216,6 +216,9 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 	// Out-of-order records are also expected after a deploy that adds an operator, whose inputs may be at different event
 	// times, and with at-least-once, which repeats old records.
 	explained := c.outOfOrder || addsSteps || c.atLeastOnce || out.MissedLookups
+	if c.Raises != 0 && out.ChangedRows != "" && !c.outOfOrder && !counted {
+		return fmt.Errorf("no function has changed, but the verification finds differences in store %s", out.ChangedRows)
+	}
 	if counted && !explained {
 		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
 	}

@@ -159,6 +159,7 @@ func (o *oracle) decideStores() {
 			o.assign(model.Start, g.together(id))
 		}
 	}
+	o.checkEmptiedTotals()
 }
 
 // hasSomethingToLose reports whether starting a step's store empty would lose data. It wouldn't if the store is new,
@@ -267,11 +268,11 @@ func (o *oracle) tryRebuild(first int) bool {
 		return g.canBeFilled(id) && slices.ContainsFunc(g.tables(id), func(from int) bool { return !slices.Contains(rebuilt, from) || followsKeptTable(from) })
 	}
 	choosers := except(where(rebuilt, o.usesRetained), where(rebuilt, followsKeptTable))
-	if covered := reach(g.together, choosers...); covered != nil {
-		o.exemptIf(overlap(reach(g.inputs, where(replayed, g.isWindowed)...), o.Truncated), nearTruncation)
-		exact = where(except(rebuilt, covered), o.existed)
+	if choosers != nil {
+		o.exemptIf(overlap(reach(g.inputs, where(replayed, g.forgets)...), o.Truncated) && slices.ContainsFunc(replayed, g.isWindowed), nearTruncation)
+		exact = where(except(rebuilt, o.acceptingLoss(choosers)), o.existed)
 	}
-	if slices.ContainsFunc(reach(g.inputs, exact...), o.losesTopic) || !o.hasHistory(g, exact) {
+	if slices.ContainsFunc(exact, func(id int) bool { return !o.hasHistoryFor(id, slices.Contains(choosers, id)) }) {
 		return false
 	}
 	if needed := reach(g.inputs, exact...); overlap(needed, o.Truncated) {
@@ -281,10 +282,6 @@ func (o *oracle) tryRebuild(first int) bool {
 	}
 	o.assign(model.Rebuild, rebuilt)
 	return true
-}
-
-func (o *oracle) losesTopic(id int) bool {
-	return o.old.hasStore(id) && len(except(o.old.sources(id), o.new.sources(id))) > 0
 }
 
 // isNarrowed reports whether the deploy shortens the join window or session gap of a step that emits results when its

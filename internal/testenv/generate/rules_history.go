@@ -14,12 +14,15 @@ func (o *oracle) hasHistory(g graph, rebuilt []int) bool {
 		}
 		isTruncated := func(from int) bool { return overlap(reach(g.inputs, from), o.Truncated) }
 		lacksSessions := func(from int) bool { return g.steps[from].Windows.Kind == model.Session && isTruncated(from) }
-		if isTruncated(id) && (!g.isWindowed(id) || slices.ContainsFunc(g.upstream(id), lacksSessions)) {
+		if isTruncated(id) && (!g.forgets(id) || slices.ContainsFunc(g.upstream(id), lacksSessions)) {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(where(rebuilt, g.isWindowed), func(id int) bool { return o.lacksWindows(g, id) })
+	return !slices.ContainsFunc(where(rebuilt, g.forgets), func(id int) bool { return o.lacksWindows(g, id) })
 }
+
+// forgets reports whether a step needs only recent input.
+func (g graph) forgets(id int) bool { return g.isWindowed(id) || g.is(id, model.Distinct) }
 
 // suffersFromCompaction reports whether a store needs more of a compacted topic than each key's latest record.
 func (o *oracle) suffersFromCompaction(g graph, store int) bool {
@@ -78,6 +81,9 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 	for _, from := range reach(g.senders, id) {
 		s := g.steps[from]
 		margin += 2*(s.Windows.Size+s.Grace+2*max(s.Before, s.After)) + o.old.steps[from].Windows.Size
+		if s.Op == model.Distinct {
+			margin += 3 * s.Span
+		}
 		o.exemptIf(s.Op == model.Retime, "a function changes the times of records from a truncated topic")
 		isCalendar := s.Windows.Kind != "" && s.Windows.Size == 0
 		o.exemptIf(isCalendar || s.MovesTime || g.is(from, model.Top, model.TopBy), nearTruncation)
@@ -105,12 +111,14 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 
 // replayed returns the input from which the model recomputes the rebuilt stores. For sources that feed rebuilt
 // windows, it includes records that retention has deleted, because the deploy is accepted only if they make no
-// difference.
+// difference. A Distinct, though, picks its records from those that are left.
 func (o *oracle) replayed() []model.Event {
 	needsAll := reach(o.new.inputs, where(o.new.all(o.isRebuilt), o.new.isWindowed)...)
 	needsAll = append(needsAll, reach(o.new.inputs, o.CaughtUp...)...)
 	accepts := reach(o.new.inputs, where(o.new.all(o.isRebuilt), o.usesRetained)...)
 	o.exemptIf(overlap(except(o.Truncated, except(o.Truncated, needsAll)), accepts), nearTruncation)
+	warmUps := where(reach(o.new.inputs, o.new.all(o.isRebuilt)...), o.new.isA(model.Distinct))
+	needsAll = except(needsAll, reach(o.new.inputs, warmUps...))
 	return slices.DeleteFunc(slices.Clone(o.Written), func(e model.Event) bool {
 		mayLack := !slices.Contains(needsAll, e.Source) || slices.Contains(o.Compacted, e.Source)
 		return mayLack && !slices.Contains(o.Retained, e)

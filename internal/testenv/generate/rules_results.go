@@ -184,7 +184,7 @@ func (o *oracle) recordStart(id int) {
 			}
 		}
 		g.steps[id].CompleteFrom = first
-	default:
+	case !g.is(id, model.Distinct): // a rebuild warms up a Distinct of its own
 		o.Next.startedLate = append(o.Next.startedLate, id)
 	}
 }

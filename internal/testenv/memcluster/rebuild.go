@@ -1,12 +1,15 @@
 package memcluster
 
 import (
+	"math"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/lifecycle/cut"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/rowdiff"
 )
 
 // Rebuild ties a rebuild's cluster to the serving program's. All views of the rebuild's cluster share it.
@@ -50,6 +53,27 @@ func (d *Deploy) StartRebuild() (*Cluster, error) {
 func (r *Rebuild) Position(now time.Time) *cut.Position {
 	topics, _ := r.steering.ServingTopics()
 	return r.steering.At(r.own.Snapshot(now), r.serving.snapshotOf(topics, now), r.ServingHasStopped, r.Missed)
+}
+
+// Verify returns the outcome of a complete rebuild, or an error if an app would refuse to adopt it.
+func (d *Deploy) Verify(r *Rebuild, now time.Time) (deploy.Outcome, error) {
+	rows := map[string]rowdiff.Counts{}
+	for _, table := range d.Rebuild.Tables() {
+		sample := rowdiff.NewSample(table, math.MaxInt)
+		for side, changelog := range table.Changelogs {
+			for partition, records := range r.own.Log[changelog] {
+				for i := range records {
+					sample.Add(rowdiff.Side(side), int32(partition), &records[i])
+				}
+			}
+		}
+		rows[table.Store] = sample.Count()
+	}
+	result := d.Rebuild.Verify(r.own.Offsets(), rows)
+	d.Amend(result.Refusals)
+	outcome := r.Position(now).Outcome()
+	outcome.Findings = result.Findings
+	return outcome, d.Refusal()
 }
 
 // Discard deletes the topics of a rebuild that has failed, and empties the outputs that it has written.

@@ -128,7 +128,7 @@ func (w *World) Deploy(p *plan.Physical) {
 			w.Deploy(p)
 			return
 		}
-		rebuilt = w.rebuild.Position(w.now).Outcome()
+		rebuilt = w.verifyRebuild(d)
 		w.rebuild.Over = true // its processes keep running, as if they had missed the adoption
 	}
 	if w.err == nil {
@@ -139,6 +139,18 @@ func (w *World) Deploy(p *plan.Physical) {
 		}
 		w.startWithRandomWorkers(w.apps[0])
 	}
+}
+
+// verifyRebuild returns a complete rebuild's outcome, and notes its differences from a drained app's stores.
+func (w *World) verifyRebuild(d *memcluster.Deploy) deploy.Outcome {
+	outcome, err := d.Verify(w.rebuild.Rebuild, w.now)
+	w.refuse(err)
+	for store, found := range outcome.Findings {
+		if found.Rows != nil && found.Rows.Overwritten()+found.Rows.Added > 0 && !w.rebuild.Position(w.now).ServingHasRecords {
+			w.ChangedRows = fmt.Sprint(store, ": ", found.Rows)
+		}
+	}
+	return outcome
 }
 
 // reachTargets lets the stopped first app drain up to the targets that a deploy chooses. It returns false if there are none,

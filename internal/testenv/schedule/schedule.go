@@ -117,6 +117,8 @@ type Outcome struct {
 	// MissedLookups is set if a rebuild has read further in a looked-up table than the stuck program. The app counts those
 	// records as out of order, although they change no result.
 	MissedLookups bool
+	// ChangedRows describes a rebuilt store that differs from the drained program's, or is "".
+	ChangedRows string
 	// Schedule describes the run in a sentence.
 	Schedule string
 }

@@ -40,6 +40,8 @@ type appJSON struct {
 	Sources []sourceJSON  `json:"sources"`
 	// Rebuilds lists the rebuilds that the app hasn't adopted yet.
 	Rebuilds []rebuildJSON `json:"rebuilds,omitempty"`
+	// Rebuilt says how the last deploy has changed the stores that it rebuilt.
+	Rebuilt []string `json:"rebuilt,omitempty"`
 	// UnusedTopics are the internal topics that earlier versions of the app have left behind.
 	UnusedTopics []string `json:"unused_topics,omitempty"`
 	// Checkpoints lists every checkpoint if --checkpoints is set, and otherwise only the first unreadable one.
@@ -262,6 +264,7 @@ func (s *session) describeApp(ctx context.Context, name string, apps []string) (
 	var manifest *deploy.Manifest
 	if facts.PlanErr == nil {
 		manifest, err = s.visibleManifest(ctx, name)
+		app.Rebuilt = manifest.LastFindings()
 	}
 	app.lagErr = app.groupErr
 	if app.groupErr == nil {
@@ -368,6 +371,10 @@ func printApp(w io.Writer, app *appJSON) {
 	}
 	if app.Deploy != nil {
 		fmt.Fprintf(w, "deploy: %s\n", app.Deploy)
+	}
+	if len(app.Rebuilt) > 0 {
+		fmt.Fprintln(w, "\nrebuilt by the last deploy:")
+		printFindings(w, app.Rebuilt)
 	}
 	for _, r := range app.Rebuilds {
 		printRebuild(w, app, r)

@@ -54,8 +54,17 @@ func printRebuild(w io.Writer, app *appJSON, r rebuildJSON) {
 		progress = printable.String(r.Rebuild.String())
 	}
 	fmt.Fprintf(w, "\nrebuilding %s\n", progress)
+	if r.Rebuild != nil {
+		printFindings(w, r.Changes)
+	}
 	if len(app.Processes) == 0 {
 		fmt.Fprintln(w, "  the previous version isn't running, so the output is paused until the rebuild ends")
 	}
 	fmt.Fprintf(w, "  `leat app describe %s` shows the rebuild's processes\n", name)
+}
+
+func printFindings(w io.Writer, lines []string) {
+	for _, line := range lines {
+		fmt.Fprintf(w, "  %s\n", printable.String(line))
+	}
 }

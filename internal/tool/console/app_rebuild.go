@@ -14,8 +14,9 @@ type rebuildRow struct {
 	// Progress is nil if no process answers.
 	Progress *report.CatchUp `json:"progress"`
 	CaughtUp bool            `json:"caught_up"`
-	// Stores is for display only. It is empty if the visitor may not see the rebuild's topology.
-	Stores string `json:"-"`
+	// Stores and Changes are for display only. They are empty if the visitor may not see the rebuild's topology.
+	Stores  string   `json:"-"`
+	Changes []string `json:"-"`
 }
 
 func (a *app) asRebuild() rebuildRow {
@@ -28,9 +29,19 @@ func (a *app) asRebuild() rebuildRow {
 	row.CaughtUp = reported.CaughtUp
 	if a.Access != seeTasks {
 		row.Stores = fmt.Sprintf("%.300s", strings.Join(reported.Stores, ", "))
+		row.Changes = shortFindings(reported.Changes)
 	}
 	return row
 }
 
 // Bar returns the progress for the template. Progress must not be nil.
 func (r rebuildRow) Bar() progressBar { return progressBar(*r.Progress) }
+
+// shortFindings limits the lines about rebuilt stores, which come from an app that the console can't trust.
+func shortFindings(lines []string) (short []string) {
+	const most = 20
+	for _, line := range lines[:min(len(lines), most)] {
+		short = append(short, fmt.Sprintf("%.300s", line))
+	}
+	return short
+}

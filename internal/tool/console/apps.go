@@ -35,6 +35,8 @@ type appRow struct {
 	CatchUp      *report.CatchUp `json:"catch_up"`
 	Rebuilds     []rebuildRow    `json:"rebuilds,omitempty"`
 	Problems     []problem       `json:"problems"`
+	// Rebuilt says how the last deploy has changed the stores that it rebuilt.
+	Rebuilt []string `json:"-"`
 
 	parts []searchResult
 	// counts holds the number of passed or matched records per operator.
@@ -43,6 +45,9 @@ type appRow struct {
 
 func (a *app) row() appRow {
 	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), CatchUp: a.catchUp(), Problems: a.listedProblems()}
+	if a.Access != seeTasks {
+		row.Rebuilt = shortFindings(a.facts.Manifest.LastFindings())
+	}
 	for _, rebuild := range a.rebuilds {
 		row.Rebuilds = append(row.Rebuilds, rebuild.asRebuild())
 	}

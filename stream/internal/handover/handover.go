@@ -173,6 +173,9 @@ func (h *Handover) observe(ctx context.Context, view member.View) error {
 		h.deployBegan = time.Now()
 	}
 	wasAbandoned := before.Census.Phase.IsUncommitted() && census.Phase == transition.Steady && census.Program == before.Census.Program
+	if before.Census.IsRehearsal { // it always ends without a commit, and only its owner knows why
+		wasAbandoned = wasAbandoned && before.Census.Successor == view.Self.Process && h.cfg.Member.Status() == transition.Rehearsing
+	}
 	switch {
 	case view.Self.IsCandidate(census.Program):
 		h.observeAsCandidate(ctx, view, wasAbandoned)
@@ -210,7 +213,7 @@ func (h *Handover) observeAsCandidate(ctx context.Context, view member.View, was
 		h.beginPreparation(ctx, rest)
 	case h.stopPreparing == nil:
 		h.beginPreparation(ctx, 0)
-	case view.Self.Status == transition.Preparing:
+	case view.Self.Status != transition.Prepared:
 		h.cfg.Monitor.SetWaitsForOthers(false)
 	case view.Census.Successor == "" && !h.cfg.Monitor.WaitsForOthers():
 		// This makes the process ready. With a majority, it stays unready until the commit, so that no further old process

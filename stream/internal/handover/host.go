@@ -39,7 +39,9 @@ func (h *host) Rejoin(revision int64) {
 }
 
 func (h *host) BeginDeploy(ctx context.Context, c transition.Census) error {
-	if c.Serving > 0 {
+	if c.IsRehearsal {
+		h.cfg.Monitor.Log.Info().Msg("pausing the previous version briefly, to compare its stores with the rebuilt ones")
+	} else if c.Serving > 0 {
 		h.cfg.Monitor.Log.Info().Int("prepared", c.Prepared).Int("staying", c.Staying).Msg("taking over from the previous version")
 	}
 	h.beginAttempt()
@@ -119,6 +121,8 @@ func (h *host) Verify(ctx context.Context, r transition.Record, seal transition.
 		return h.cfg.Rebuild.AwaitComplete(ctx)
 	})
 }
+
+func (h *host) Rehearsed() { h.cfg.Member.ChangeStatus(transition.Rehearsing, transition.Prepared) }
 
 func (h *host) Finish(ctx context.Context, _ transition.Record) error { return h.cfg.Finish(ctx) }
 

@@ -33,7 +33,7 @@ var errStateLags = errors.New("its rebuild or its copy of the state has fallen b
 func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 	checker := h.cfg.Deployer.Checker()
 	lap := h.cfg.Drain.NewLap(checker.PlacesToDrain().Required)
-	targets := &rehearsal{checker: checker, patience: h.cfg.DrainPatience + h.cfg.CommitInterval}
+	targets := &targetProbe{checker: checker, patience: h.cfg.DrainPatience + h.cfg.CommitInterval}
 	compared := time.Now()
 	var renewed time.Time
 	var obstacle error
@@ -54,6 +54,10 @@ func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 		}
 
 		obstacle = h.findObstacle(ctx, lap, targets)
+		isInDoubt := false
+		if obstacle == nil {
+			isInDoubt, obstacle = h.previewRebuild(ctx)
+		}
 		if obstacle == nil || time.Since(compared) > recheckInterval {
 			compared = time.Now()
 			obstacle = cmp.Or(checker.Recheck(ctx), obstacle)
@@ -64,7 +68,7 @@ func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 		if obstacle == nil {
 			renewed = time.Now()
 			h.cfg.Monitor.SetDeployWait(monitor.WaitingMessage)
-			h.cfg.Member.ChangeStatus(transition.Preparing, transition.Prepared)
+			h.advance(isInDoubt)
 		} else if !isPrepared {
 			h.logWait(ctx, obstacle)
 		}
@@ -72,18 +76,43 @@ func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 	return nil
 }
 
+// previewRebuild reports whether the rebuild's results might make the handover refuse the deploy.
+func (h *Handover) previewRebuild(ctx context.Context) (isInDoubt bool, err error) {
+	began := time.Now()
+	isInDoubt, err = h.cfg.Deployer.Checker().PreviewRebuild(ctx)
+	if err == nil && time.Since(began) > recheckInterval { // the handover would have to read all that was written meanwhile
+		err = errStateLags
+	}
+	return isInDoubt, err
+}
+
+// advance changes the status of a candidate that has passed its checks. One rehearsal is enough for all candidates.
+func (h *Handover) advance(isInDoubt bool) {
+	m := h.cfg.Member
+	switch view, _ := m.View(); {
+	case view.Census.Prepared > 0:
+		m.ChangeStatus(transition.Rehearsing, transition.Prepared)
+		m.ChangeStatus(transition.Preparing, transition.Prepared)
+	case isInDoubt:
+		m.ChangeStatus(transition.Preparing, transition.Rehearsing)
+	default:
+		m.ChangeStatus(transition.Preparing, transition.Prepared)
+	}
+}
+
 // withdraw makes the candidate unready, and stops it from counting towards its version's majority.
 func (h *Handover) withdraw(reason string) {
 	if h.cfg.Member.Status() == transition.Prepared {
 		h.log.Warn().Msg(reason)
 	}
+	h.cfg.Member.ChangeStatus(transition.Rehearsing, transition.Preparing)
 	h.cfg.Member.ChangeStatus(transition.Prepared, transition.Preparing)
 	h.cfg.Monitor.SetWaitsForOthers(false)
 	h.cfg.Monitor.SetDeployWait(reason)
 }
 
 // findObstacle returns an error unless both versions are fit for a short handover.
-func (h *Handover) findObstacle(ctx context.Context, lap *drain.Lap, targets *rehearsal) error {
+func (h *Handover) findObstacle(ctx context.Context, lap *drain.Lap, targets *targetProbe) error {
 	isRebuilt := h.cfg.Rebuild == nil || h.cfg.Rebuild.IsClose()
 	if !isRebuilt || !h.cfg.AreWarm() {
 		return errStateLags

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -66,11 +67,34 @@ func (f *failure) handle() error {
 	if paused := f.extendStreak(); paused != nil {
 		return paused
 	}
+	f.recordLoss()
 	if f.Policy.DeadLetter == "" || f.I.Graph.WithoutEffects {
 		f.I.Drop(f.Operator, plan.DropError, err)
 		return nil
 	}
 	return f.putAside(f.sink)
+}
+
+// recordLoss tells the task that the stores downstream will lack the record.
+func (f *failure) recordLoss() {
+	i := f.I
+	ctx, ok := i.Ctx.(plan.FailureContext)
+	if !ok {
+		return
+	}
+	operator := f.Operator
+	if i.Graph.Nodes[f.node].Role == prop.Source {
+		operator = ""
+	}
+	time := f.time
+	if f.encode == nil && i.record != nil {
+		time = i.record.Timestamp
+	}
+	records := int64(1)
+	if i.Partial.isFor(f.Operator) {
+		records = i.Partial.Records
+	}
+	ctx.Failed(operator, max(0, time), records)
 }
 
 // putAside writes the dead letter to a sink.

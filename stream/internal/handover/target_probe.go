@@ -10,10 +10,10 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 )
 
-// rehearsal finds out whether the previous version could reach its targets quickly, without disturbing it. It chooses
+// targetProbe finds out whether the previous version could reach its targets quickly, without disturbing it. It chooses
 // targets as a handover would, and measures how long that version takes to pass them. So a partition that is far behind
 // catches up before the pause rather than during it.
-type rehearsal struct {
+type targetProbe struct {
 	checker  *startup.Checker
 	patience time.Duration
 
@@ -24,46 +24,46 @@ type rehearsal struct {
 }
 
 // await returns an error if the candidate should wait. Call it again then.
-func (r *rehearsal) await(ctx context.Context) (err error) {
-	cut := r.checker.NewCut()
+func (p *targetProbe) await(ctx context.Context) (err error) {
+	cut := p.checker.NewCut()
 	if cut == nil {
 		return nil
 	}
-	isFresh := len(r.targets) == 0
+	isFresh := len(p.targets) == 0
 	if isFresh {
-		r.targets, err = cut.Choose(ctx)
-		if err != nil || len(r.targets) == 0 {
+		p.targets, err = cut.Choose(ctx)
+		if err != nil || len(p.targets) == 0 {
 			return err
 		}
 	}
 	for began := time.Now(); ; {
-		if err := r.measure(ctx, cut); err != nil {
+		if err := p.measure(ctx, cut); err != nil {
 			return err
 		}
-		isStuck := time.Since(r.progressAt) > r.patience
+		isStuck := time.Since(p.progressAt) > p.patience
 		switch {
-		case r.remaining == 0:
-			r.targets = nil
+		case p.remaining == 0:
+			p.targets = nil
 			if isFresh {
 				return nil
 			}
-			return r.await(ctx) // the other partitions have moved on meanwhile
+			return p.await(ctx) // the other partitions have moved on meanwhile
 		case isStuck && !cut.IsRequired():
 			return nil
-		case time.Since(began) > r.patience:
+		case time.Since(began) > p.patience:
 			return fmt.Errorf("the rebuilt stores need their records in order, but the previous version lags by %d offsets in some partitions, "+
-				"so this process will report ready when those have caught up: if that version fails on a record, first deploy only the fixed function", r.remaining)
+				"so this process will report ready when those have caught up: if that version fails on a record, first deploy only the fixed function", p.remaining)
 		case !pause.For(ctx, prepareInterval):
 			return ctx.Err()
 		}
 	}
 }
 
-func (r *rehearsal) measure(ctx context.Context, cut *startup.Cut) error {
-	remaining, err := cut.Remaining(ctx, r.targets)
-	if err == nil && remaining != r.remaining {
-		r.remaining = remaining
-		r.progressAt = time.Now()
+func (p *targetProbe) measure(ctx context.Context, cut *startup.Cut) error {
+	remaining, err := cut.Remaining(ctx, p.targets)
+	if err == nil && remaining != p.remaining {
+		p.remaining = remaining
+		p.progressAt = time.Now()
 	}
 	return err
 }

@@ -1,0 +1,136 @@
+package deploy
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+)
+
+// Failures describes the records that never reached a store because of an error. Undecodable records are listed under their
+// topic, and all others under inOperators.
+type Failures map[string]checkpoint.Failures
+
+const inOperators = ""
+
+// beyond returns how many of the failures are certainly not among the known ones.
+func (f Failures) beyond(known Failures) (unknown int64) {
+	for origin, spans := range f {
+		unknown += spans.Beyond(known[origin])
+	}
+	return unknown
+}
+
+// where returns the failures that match.
+func (f Failures) where(matches func(origin string, span checkpoint.FailureSpan) bool) Failures {
+	matching := Failures{}
+	for origin, spans := range f {
+		for _, span := range spans {
+			if matches(origin, span) {
+				matching[origin] = append(matching[origin], span)
+			}
+		}
+	}
+	return matching
+}
+
+// failuresBefore returns the failures in some commits, except for those in m's operators that o doesn't depend on.
+func (m *Manifest) failuresBefore(o *ManifestOperator, commits Commits) Failures {
+	upstream := m.walk([]string{o.Name}, m.dependencies)
+	isUnrelated := map[checkpoint.NameSum]bool{}
+	for i := range m.Operators {
+		isUnrelated[checkpoint.SumOf(m.Operators[i].Name)] = !slices.Contains(upstream, &m.Operators[i])
+	}
+	inputs := m.inputsOf(o)
+	failures := Failures{}
+	for _, topic := range slices.Sorted(maps.Keys(commits)) {
+		for _, commit := range commits[topic] {
+			for _, span := range commit.Checkpoint.Input.Failures {
+				if span.Operator != checkpoint.AtSource && !isUnrelated[span.Operator] {
+					failures[inOperators] = append(failures[inOperators], span)
+				} else if span.Operator == checkpoint.AtSource && slices.Contains(inputs, topic) {
+					failures[topic] = append(failures[topic], span)
+				}
+			}
+		}
+	}
+	return failures
+}
+
+// inputsOf returns the topics that an operator depends on, including those of the tables that it looks up.
+func (m *Manifest) inputsOf(o *ManifestOperator) (topics []string) {
+	for _, from := range m.walk([]string{o.Name}, m.dependencies) {
+		if from.Role == prop.Source {
+			topics = append(topics, from.Topic)
+		}
+	}
+	return topics
+}
+
+// knownFailures returns the failures whose records an existing store lacks. If the store was rebuilt, that rebuild's failures
+// take the place of the app's earlier ones.
+func (c *comparison) knownFailures(was *ManifestOperator) Failures {
+	known := c.old.failuresBefore(was, c.history.Commits)
+	e := c.old.entry(storePlace(was.Store))
+	if e.Verified == nil {
+		return known
+	}
+	known = known.where(func(_ string, span checkpoint.FailureSpan) bool { return span.Generation >= e.Generation })
+	for origin, spans := range e.Verified.Failed {
+		known[origin] = append(known[origin], spans...)
+	}
+	return known
+}
+
+// findLostRecords compares the failures in a store's rebuild with the app's. The result has no rows yet.
+func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Finding {
+	failed := c.new.failuresBefore(o, rebuilt)
+	f := &Finding{Failed: Failures{}, missedUntil: plan.NoTime}
+	for origin, spans := range failed {
+		f.Failed[origin] = checkpoint.Failures{}.With(spans...) // merge the partitions' spans, to keep the ledger small
+	}
+	was := find(c.old.Stores, o.Store)
+	if was == nil {
+		f.Lost = failed.beyond(c.new.failuresBefore(o, c.history.Commits))
+		return f
+	}
+	previous := cmp.Or(find(c.old.Operators, was.Operator), o)
+	known := c.knownFailures(previous)
+	inputs := c.old.inputsOf(previous)
+	failed = failed.where(func(origin string, _ checkpoint.FailureSpan) bool {
+		return origin == inOperators || slices.Contains(inputs, origin) // the store has never had an added input's records
+	})
+	if failed.beyond(known) == 0 {
+		return f
+	}
+	// Records that only old windows need are as good as deleted by retention: those windows keep their results.
+	needed := failed.where(func(origin string, span checkpoint.FailureSpan) bool {
+		missed, isHarmless := c.asTruncation(o, origin, span.Last)
+		if isHarmless {
+			f.missedUntil = max(f.missedUntil, missed)
+		}
+		return !isHarmless
+	})
+	f.Lost = needed.beyond(known)
+	return f
+}
+
+// asTruncation reports whether an existing store could be rebuilt if some failures' origin had lost all records up to a time.
+// missed is the latest event time at which the store would then miss a record.
+func (c *comparison) asTruncation(o *ManifestOperator, origin string, until int64) (missed int64, isHarmless bool) {
+	topics := []string{origin}
+	if origin == inOperators {
+		topics = c.new.inputsOf(o)
+	}
+	truncated := *c
+	truncated.history = &History{Commits: c.history.Commits, Losses: map[string]Loss{}, Truncations: map[string][]Truncation{}}
+	for _, topic := range topics {
+		truncated.history.Losses[topic] = Loss{Beginning: true}
+		truncated.history.Truncations[topic] = []Truncation{{LostUntil: until, Retained: plan.NoTime}}
+	}
+	missed = truncated.missingUntil(o)
+	return missed, missed != plan.NoTime && truncated.checkComplete(o).why == ""
+}

@@ -1,0 +1,211 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/lifecycle/rowdiff"
+	"github.com/leatlog/leat/state"
+)
+
+// A comparison of two plans can't tell whether the new program still understands last year's records. So before the app
+// adopts a rebuilt store, this file checks the result in two ways:
+//
+//   - If a producer used to send a string and now sends a number, the old records fail in the rebuild. The app has counted
+//     its own failures, so any others are lost history. See lost_records.go.
+//   - If the producer has renamed a field, the old records don't fail, but count as zero. That shows in the rows: if only
+//     the stored type has changed, the existing fields must keep their values.
+
+// Finding is the result of verifying one rebuilt store.
+type Finding struct {
+	// Failed has all records that the store lacks because they failed in the rebuild. Lost counts those that the app had
+	// processed, unless only old windows needed them.
+	Failed Failures `json:"failed,omitempty"`
+	Lost   int64    `json:"lost,omitempty"`
+	// Rows is nil if there was no comparable store.
+	Rows *rowdiff.Counts `json:"rows,omitempty"`
+
+	// missedUntil is the latest event time at which an old window lacks a lost record, or plan.NoTime.
+	missedUntil int64
+}
+
+// describe returns one line about a store, or "" if there is nothing to say.
+func (f *Finding) describe(store string) string {
+	var rows, lost string
+	if f.Rows != nil {
+		rows = f.Rows.String()
+	}
+	if f.Lost > 0 {
+		lost = fmt.Sprintf("lacks %d records that only failed in the rebuild", f.Lost)
+	}
+	if rows == "" && lost == "" {
+		return ""
+	}
+	return store + ": " + clauses(rows, lost)
+}
+
+// Verification is the verdict on a rebuild.
+type Verification struct {
+	// Findings is keyed by store. Summary describes them, with one line for each store.
+	Findings map[string]*Finding
+	Summary  []string
+	// Refusals is empty if the app may adopt the rebuild.
+	Refusals []Difference
+}
+
+// Verify judges a rebuild, given its commits and the result for each of [Rebuild.Tables]. The refusals are only suspicions
+// unless the rebuild is complete, and the comparison was made while the app was held.
+func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verification {
+	c := r.compared
+	v := Verification{Findings: map[string]*Finding{}}
+	for _, o := range c.replayedStores() {
+		f := c.findLostRecords(o, rebuilt)
+		if counts, isCompared := rows[o.Store]; isCompared {
+			f.Rows = &counts
+		}
+		v.Findings[o.Store] = f
+		if line := f.describe(o.Store); line != "" {
+			v.Summary = append(v.Summary, line)
+		}
+		if f.missedUntil != plan.NoTime {
+			v.Summary = append(v.Summary, fmt.Sprintf("%s: the windows until %s keep their results, because some of their records fail now",
+				o.Store, plan.TimeText(f.missedUntil)))
+		}
+		if refusal, isRefused := c.judgeFinding(o, f); isRefused {
+			v.Refusals = append(v.Refusals, refusal)
+		}
+	}
+	return v
+}
+
+func (c *comparison) replayedStores() []*ManifestOperator {
+	return slices.DeleteFunc(c.new.storeOperators(), func(o *ManifestOperator) bool { return c.decisions[o.Store].Action != Replay })
+}
+
+// judgeFinding refuses a store that would be worse than its predecessor, unless the program consents.
+func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference, isRefused bool) {
+	if find(c.old.Stores, o.Store) == nil || c.acceptsLoss(o, c.replayedStores()) {
+		return Difference{}, false
+	}
+	d := Difference{Class: Incompatible, Operator: o.Name, store: o.Store}
+	version, operator := c.versionToAdd(o)
+	var accept string
+	switch {
+	case f.Lost > 0:
+		d.cause = fmt.Sprintf("%d records that the app had processed fail in this program", f.Lost)
+		d.What = fmt.Sprintf("store %q: the rebuild would lose history, because %s (its log has the errors)", o.Store, d.cause)
+		if f.Rows != nil {
+			d.What += "; " + f.Rows.String()
+		}
+		accept = fmt.Sprintf("to discard those %d records, add topology.Version(%d).FromRetained() to %q", f.Lost, version, operator)
+	case f.Rows != nil && f.Rows.Overwritten() > 0 && c.changesOnlyTypes(o):
+		d.cause = "only a type has changed, but the rebuild gives different results"
+		d.What = fmt.Sprintf("store %q: %s: %v; a function or the input's format may have changed since they were computed", o.Store, d.cause, f.Rows)
+		accept = fmt.Sprintf("to overwrite those %d rows, add topology.Version(%d) to %q", f.Rows.Overwritten(), version, operator)
+	default:
+		return Difference{}, false
+	}
+	d.Do = clauses(c.drainFirstAdvice(), c.keepAdvice(o), "to rebuild it from all records, make the program handle their earlier formats", accept)
+	return d, true
+}
+
+// drainFirstAdvice returns "" unless the previous stores lack records that are still in flight, and which the rebuild includes.
+func (c *comparison) drainFirstAdvice() string {
+	if !slices.ContainsFunc(c.new.Repartitions, func(t ManifestTopic) bool { return len(t.InFlight) > 0 }) {
+		return ""
+	}
+	return "the previous program has left records in flight, which may be the only cause: to rule that out, run it with --drain"
+}
+
+// changesOnlyTypes reports whether a rebuilt store should get the same results as before: its operator and everything
+// upstream are unchanged, apart from the types of their values.
+func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
+	describe := func(m *Manifest, last string) (lines []string) {
+		for _, from := range m.walk([]string{last}, m.dependencies) {
+			line := fmt.Sprint(from.version(), from.KindLabel, from.Topic)
+			if s := find(m.Stores, from.Store); s != nil {
+				line += fmt.Sprint(s.Fold, s.Kind, s.Windows, s.TTL, m.feedsOf(s))
+			}
+			// An added or removed function may serve a new field. Without a Version, it promises nothing about old results.
+			if from.Store != "" || from.Role == prop.Source || from.Version > 1 {
+				lines = append(lines, line)
+			}
+		}
+		slices.Sort(lines)
+		return lines
+	}
+	hasOtherType := func(from *ManifestOperator) bool {
+		was := find(c.old.Stores, from.Store)
+		if was == nil {
+			return false
+		}
+		types := &comparison{old: c.old, new: c.new}
+		typeComparison{comparison: types}.compare(was.contents(), find(c.new.Stores, from.Store).contents())
+		return ClassOf(types.found) == Incompatible
+	}
+	return slices.ContainsFunc(c.new.walk([]string{o.Name}, c.new.feeders), hasOtherType) &&
+		slices.Equal(describe(c.old, find(c.old.Stores, o.Store).Operator), describe(c.new, o.Name))
+}
+
+// Tables describes the rebuilt stores whose rows can be compared with their predecessors'.
+func (r *Rebuild) Tables() (tables []rowdiff.Table) {
+	c := r.compared
+	for _, o := range c.replayedStores() {
+		was := find(c.old.Stores, o.Store)
+		now := find(c.new.Stores, o.Store)
+		holdsRows := o.hasRows() || o.Role == prop.Store
+		if was == nil || !holdsRows || !c.haveSameLayout(was, now) {
+			continue
+		}
+		t := rowdiff.Table{
+			Store: o.Store, Kind: now.spec().Kind, Partitions: now.Partitions, HasTTL: was.TTL.MS+now.TTL.MS > 0,
+			Changelogs: [2]string{rowdiff.Previous: was.Changelog, rowdiff.Rebuilt: now.Changelog},
+			Values:     [2]plan.StoredType{rowdiff.Previous: was.valueTypes()[0], rowdiff.Rebuilt: now.valueTypes()[0]},
+		}
+		if t.Kind != state.KeyValue && o.Windows != nil {
+			incomplete := max(c.old.entry(storePlace(o.Store)).MissedUntil, now.replacement.missingUntil)
+			expired := max(0, c.closedUntil(was)) - was.RetentionMS + was.Windows.GraceMS
+			t.WindowsAfter = max(o.Windows.PartialUntil(incomplete), expired)
+		}
+		tables = append(tables, t)
+	}
+	return tables
+}
+
+// haveSameLayout reports whether two stores have their rows under the same keys, with one plain value in each.
+func (c *comparison) haveSameLayout(was, now *ManifestStore) bool {
+	isPlain := func(s *ManifestStore) bool {
+		return len(s.valueTypes()) == 1 && layout(s.Value, s.Types) == "" && !s.isVersioned()
+	}
+	hasSameKeys := was.Kind == now.Kind && was.Partitions == now.Partitions && !c.hasOtherKeys(was, now) && c.repartitionedInput(was) == ""
+	return hasSameKeys && was.Layout == now.Layout && isPlain(was) && isPlain(now)
+}
+
+func (s *ManifestStore) valueTypes() []plan.StoredType {
+	return slices.DeleteFunc(slices.Clone(s.Types), func(t plan.StoredType) bool { return t.Key })
+}
+
+// adoptFindings records a verification's findings, by store.
+func (m *Manifest) adoptFindings(findings map[string]*Finding) {
+	for store, f := range findings {
+		e := m.entry(storePlace(store))
+		e.Verified = f
+		e.MissedUntil = max(e.MissedUntil, f.missedUntil)
+		m.put(e)
+	}
+}
+
+// LastFindings describes the stores that the last deploy has rebuilt, with one line for each. m may be nil.
+func (m *Manifest) LastFindings() (lines []string) {
+	if m == nil {
+		return nil
+	}
+	for _, e := range m.Entries {
+		if store, _ := e.store(); e.Verified != nil && e.Generation == m.Generation && e.Verified.describe(store) != "" {
+			lines = append(lines, e.Verified.describe(store))
+		}
+	}
+	return lines
+}

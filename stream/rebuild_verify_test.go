@@ -1,0 +1,158 @@
+package stream_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type (
+	onlyCount    struct{ N int }
+	countAndTop  struct{ N, Top int }
+	countAndLast struct{ N, Last int }
+)
+
+func (c onlyCount) plus(n int) onlyCount       { return onlyCount{c.N + n} }
+func (c onlyCount) String() string             { return strconv.Itoa(c.N) }
+func (c countAndTop) plus(n int) countAndTop   { return countAndTop{c.N + n, max(c.Top, n)} }
+func (c countAndTop) String() string           { return strconv.Itoa(c.N) }
+func (c countAndLast) plus(n int) countAndLast { return countAndLast{c.N + n, n} }
+func (c countAndLast) String() string          { return strconv.Itoa(c.N) }
+
+type runningTotal[T any] interface {
+	plus(int) T
+	fmt.Stringer
+}
+
+// oneFormat is a serde that rejects all values but one, and decodes that as the number 1.
+type oneFormat struct {
+	topology.Serde[int]
+	value string
+}
+
+func (f oneFormat) Decode(encoded []byte) (int, error) {
+	if string(encoded) != f.value {
+		return 0, errors.New("unknown format")
+	}
+	return 1, nil
+}
+
+func (r *rebuilding) reading(top *topology.Topology, format string) *topology.Stream[string, int64] {
+	in := topology.NewTopic[string, int](r.in, serde.String, oneFormat{serde.JSON[int](), format})
+	return top.From(in, topology.OnError(topology.Skip())).MapValues(func(n int) int64 { return int64(n) })
+}
+
+// totaling returns a program that adds a weight for each record in a format.
+func totaling[T runningTotal[T]](r *rebuilding, format string, weight int, version topology.VersionOption) *topology.Plan {
+	top := topology.New()
+	r.reading(top, format).GroupBy("by-nothing", func(int64) string { return "all" }).
+		Aggregate("total", func(total T, n int64) T { return total.plus(int(n) * weight) }, version).MapValues(T.String).To(textTopic(r.rows))
+	return must(top.Build())(r.t)
+}
+
+func (r *rebuilding) expectFailure(app *running, words ...string) {
+	r.t.Helper()
+	err := app.wait()
+	for _, want := range words {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			r.t.Fatalf("got %v, want an error with %q", err, want)
+		}
+	}
+}
+
+func TestRebuildMustNotDropRecordsThatTheAppHasCounted(t *testing.T) {
+	r := newRebuilding(t)
+	v := topology.Version
+	r.produce(r.in, row("k", "old", 1), row("k", "garbage", 2), row("k", "old", 3))
+	r.run(totaling[onlyCount](r, "old", 1, v(1)))
+	r.run(totaling[onlyCount](r, "old", 1, v(2))) // the garbage has always failed
+	r.produce(r.in, row("k", "new", 4), row("k", "garbage", 5))
+	r.run(totaling[onlyCount](r, "new", 1, v(2)))
+	r.awaitRows(r.rows, map[string]string{"all": "3"})
+	r.written(r.rows)
+
+	r.expectFailure(r.start(totaling[onlyCount](r, "new", 1, v(3)), nil), "2 records that the app had processed fail", "topology.Version(3).FromRetained()")
+	r.run(totaling[onlyCount](r, "new", 1, v(3).FromRetained()))
+	r.expect(r.rows, "all=1")
+	findings := must(plantopic.ManifestOf(r.lifecycle()))(t).LastFindings()
+	if want := `total: of 1 rows, 1 changed (field "N"), 0 removed, 0 added; lacks 2 records that only failed in the rebuild`; !slices.Contains(findings, want) {
+		t.Errorf("the ledger has %q, want %q", findings, want)
+	}
+	r.run(totaling[onlyCount](r, "new", 10, v(4))) // the store has nothing more to lose
+	r.expect(r.rows, "all=10")
+}
+
+func TestWindowsWithUnreadableRecordsKeepTheirResults(t *testing.T) {
+	r := newRebuilding(t)
+	hourly := func(format string, version int) *topology.Plan {
+		top := topology.New()
+		r.reading(top, format).GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours", topology.Version(version))
+		return must(top.Build())(t)
+	}
+	const hour = 3600
+	r.produce(r.in, row("k", "old", hour))
+	r.run(hourly("old", 1))
+	r.expectFailure(r.start(hourly("new", 2), nil), "1 records that the app had processed fail")
+	r.produce(r.in, row("k", "new", hour+1), row("k", "new", 5*hour))
+	r.run(hourly("new", 1))
+	r.run(hourly("new", 2))
+	if began := must(plantopic.ManifestOf(r.lifecycle()))(t).Deployment().Began["hours"]; began != 1000*hour {
+		t.Errorf("the store vouches for the windows after %d, want %d", began, 1000*hour)
+	}
+}
+
+// The only row changes all the time, so the stores can be compared only while the app is held.
+func TestAddedFieldIsVerifiedBeforeTheProcessIsReady(t *testing.T) {
+	r := &rollout{rebuilding: newRebuilding(t)}
+	old := r.start(totaling[onlyCount](r.rebuilding, "v", 1, topology.Version(1)), nil)
+	r.flowUntilReady(old)
+
+	wrong := r.start(totaling[countAndLast](r.rebuilding, "v", 2, topology.Version(1)), nil)
+	r.flowUntil("the deploy is refused", func() bool { return wrong.State() == stream.Failed || wrong.Ready() == nil })
+	r.expectFailure(wrong, `1 changed (field "N")`, "topology.Migrate(2", "add topology.Version(2)")
+
+	right := r.start(totaling[countAndTop](r.rebuilding, "v", 1, topology.Version(1)), nil)
+	r.flowUntilReady(right)
+	r.flowUntil("the process shows the comparison", func() bool { return len(right.Health().Rebuild.Changes) == 1 })
+	old.stop()
+	r.flowUntil("the new version runs", func() bool { return right.State() == stream.Running })
+	r.awaitRows(r.rows, map[string]string{"all": strconv.Itoa(r.sent)})
+}
+
+func TestRebuildBehindADistinctLeavesTheTotalAlone(t *testing.T) {
+	r := newRebuilding(t)
+	r.in = r.topic("single", 1)
+	v := topology.Version
+	program := func(distinct, hours topology.VersionOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			in := from(r.in)
+			if distinct != nil {
+				in = in.Distinct("seen", 30*time.Minute, distinct)
+			}
+			in.GroupByKey().Count("total").MapValues(func(n int64) string { return fmt.Sprint(n) }).To(textTopic(r.rows))
+			in.GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours", hours)
+		})
+	}
+	for hour := range int64(10) {
+		r.produce(r.in, row("k", "v", 1+hour*3600))
+	}
+	r.run(program(nil, v(1)))
+	if err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{{Topic: r.in}: 3}); err != nil {
+		t.Fatal(err)
+	}
+	r.run(program(v(1), v(1)))
+	r.run(program(v(1), v(2)))
+	r.expectFailure(r.start(program(v(2).FromRetained(), v(2)), nil),
+		`the same goes for store "total"`, `FromRetained() to "total" (this discards about 3 of its 10 input records)`)
+	r.awaitRows(r.rows, map[string]string{"k": "10"})
+}
