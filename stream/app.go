@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/runner"
+	"github.com/leatlog/leat/stream/internal/sources"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
@@ -34,6 +35,8 @@ type App struct {
 	writers sharedWriters
 	// follower is set only in the temporary App that rebuilds another App's stores. It tracks that other App's progress.
 	follower *rebuild.Follower
+	// preload is set together with follower. It runs the other App's new sources.
+	preload *sources.Preload
 	// rebuildStanding is the rebuild's progress as of the follower's last successful poll, or nil.
 	rebuildStanding atomic.Pointer[rebuild.Standing]
 	// loggedReady is set once all tasks have run for the first time.
@@ -207,7 +210,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer start(a.watchForLosses)() // also ends a last commit that waits for a lost topic
 	stopWorkers := p.startWorkers()
 	defer func() { err = errors.Join(err, stopWorkers()) }()
-	defer start(p.whenSettled(p.sources.Run))() // sources run even during a drain, because a join may need the rest of a snapshot
+	defer start(p.runSources)() // sources run even during a drain, because a join may need the rest of a snapshot
 	defer start(p.tidy)()
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(p.whenSettled(func(ctx context.Context) { a.watchRecords(ctx, p) }))()

@@ -233,6 +233,9 @@ func (a *App) openSources(ctx context.Context, p *process) (err error) {
 	})
 	p.closers = append(p.closers, p.sources.Close)
 	p.meter.Fed = p.sources.Fed
+	if a.preload != nil {
+		p.meter.Fed = a.preload.Fed
+	}
 	return err
 }
 

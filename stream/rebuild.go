@@ -11,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/lifecycle/cut"
 	"github.com/leatlog/leat/internal/lifecycle/cutover"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
@@ -57,11 +58,12 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	app.follower = follower
+	app.preload = p.sources.Preload(pending.NewInputs)
 	r := &rebuildRun{app: app, stores: pending.Stores, earlier: append(earlier, pending.ID)}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.supervisor = cutover.NewSupervisor(cutover.Config{
 		Follower: follower, Log: r.log, Stores: pending.Stores, Stages: len(app.plan.SubTopologies),
-		Wake: r.wake,
+		Wake: r.wake, IsLoading: app.preload.IsLoading,
 		Publish: func(s *rebuild.Standing) {
 			s.Report.Changes = p.deployer.Checker().RebuildSummary()
 			app.rebuildStanding.Store(s)
@@ -143,6 +145,20 @@ func (a *App) removeRebuilds(ctx context.Context, p *process) error {
 	return errors.Join(failed...)
 }
 
+// runSources runs the app's sources until ctx ends. Before the cutover, it runs only the new ones that the rebuild needs.
+func (p *process) runSources(ctx context.Context) {
+	if r := p.rebuild; r != nil {
+		stop := start(func(ctx context.Context) { r.app.preload.Run(ctx, r.hasFirstTask) })
+		p.startup.AwaitSettled(ctx)
+		stop()
+	}
+	p.whenSettled(p.sources.Run)(ctx)
+}
+
+func (r *rebuildRun) hasFirstTask() bool {
+	return slices.Contains(r.app.monitor.Owned(), plan.TaskID{})
+}
+
 // runningRebuild returns the App that is rebuilding this one's stores, or nil.
 func (a *App) runningRebuild() *App {
 	p := a.process.Load()
@@ -185,7 +201,7 @@ func (r *rebuildRun) awaitChangelogs(ctx context.Context) bool {
 
 // run runs the rebuild until the serving program has been replaced, or until ctx ends.
 func (r *rebuildRun) run(ctx context.Context) (result error) {
-	r.log.Info().Msg("rebuilding stores from the input; processes of the previous version can keep running")
+	r.log.Info().Msg("rebuilding stores; processes of the previous version can keep running")
 	ended := make(chan error, 1)
 	var appErr error
 	stop := start(func(ctx context.Context) {

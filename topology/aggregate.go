@@ -182,6 +182,7 @@ func (s flow) aggregation(name string, a traits, aggregates run.Format, o *optio
 	}
 	op := s.stateful(graph.Node{
 		Name: name, Kind: kind, Types: rows.types(), Layout: valueRows, Routing: routedBy(stores.TableOwner(state.KeyValue), rows.key),
+		Rewrite: stores.TableValues(state.KeyValue, rows.value),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Rows, Order: order, State: prop.FromInputs, Past: prop.AllPast,
 			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls,
@@ -308,6 +309,7 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 		n.Windows.Sliced = true
 		n.Layout = "slices"
 		n.Routing.Owner = window.SliceOwner
+		n.RewriteIndex = window.PieceValues(rows.value)
 		n.Store.Retention = run.Total(retention, time.Duration(slicing.Reach(n.Windows))*time.Millisecond)
 	}
 	return op, rows, timing

@@ -52,7 +52,8 @@ func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context
 	in := s.out.stored(name, o)
 	op := in.stateful(graph.Node{
 		Name: name, Kind: "map-values-async", Types: in.types(), Routing: routedBy(backlog.RowOwner, in.key),
-		Detail: fmt.Sprintf("concurrency %d, timeout %v", concurrency, o.callTimeout),
+		Rewrite: backlog.RowValues(in.value),
+		Detail:  fmt.Sprintf("concurrency %d, timeout %v", concurrency, o.callTimeout),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.OneEach, Order: prop.AnyOrder, State: prop.Queue, Past: prop.NoPast,
 			Holds: prop.HoldsCalls, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.ForAnswers,

@@ -28,7 +28,9 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	for id := range p.SubTopologies {
 		p.SubTopologies[id].Graces = graces
 	}
-	p.ForRebuild = func(operators []string) *plan.Physical { return t.planRebuild(g, operators) }
+	p.ForRebuild = func(operators []string, changelogs ...plan.ChangelogInput) *plan.Physical {
+		return t.planRebuild(g, operators, changelogs)
+	}
 	return p
 }
 
@@ -79,7 +81,8 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			leaders = append(leaders, g.Nodes[leader].Topic)
 		}
 		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(g, n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
-			Partitioner: record.Partitioner(n.Partitioner), Keyed: n.Keyed, Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || (n.ReadsTurns && n.Role == prop.Source), Ordered: n.Merged,
+			Partitioner: record.Partitioner(n.Partitioner), Keyed: n.Keyed && !n.FromChangelog, FromChangelog: n.FromChangelog,
+			Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || (n.ReadsTurns && n.Role == prop.Source), Ordered: n.Merged,
 			Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,
 			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, HasSnapshot: n.HasSnapshot, Written: pass.IsWritten(g, n), Meets: pass.Meets(g, n)})
 		if topic := t.code[n.Origin].Topic; n.Role == prop.Source && topic != nil {

@@ -86,6 +86,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 
 	subscribers := part("-subscriptions", graph.Node{
 		Kind: "subscribers", Properties: step, Inputs: []int{requests}, Types: leftRows, Routing: routedBy(stores.SizedKey, b.key),
+		Rewrite: stores.ValueAt(0, a.value),
 	}, &state.Spec{KeyFormat: "foreign-key(" + b.key.Name() + "," + a.key.Name() + ")", ValueFormat: a.value.Name()})
 	subscribers.Name = name // report mistakes under the name that the user chose
 	a.joins(second, &subscribers)
@@ -99,10 +100,12 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	step.Keys = prop.ByKey
 	origins := t.add(part("-origins", graph.Node{
 		Kind: "origins", Properties: step, Inputs: []int{responses}, Types: resultRows, Routing: routedBy(stores.TableOwner(state.KeyValue), a.key),
+		Rewrite: join.OriginValues(out.value),
 	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: "origins(" + out.value.Name() + ")"}), run.Code{Compile: spec.Origins})
 
 	out.node = t.add(part("", graph.Node{
 		Kind: kind, Properties: graph.PlainTables, Inputs: []int{origins}, Types: out.types(), Routing: routedBy(stores.TableOwner(state.KeyValue), a.key),
+		Rewrite: stores.TableValues(state.KeyValue, out.value),
 	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: out.value.Name(), Topic: o.permanent}), run.Code{
 		Compile: func(i *run.Instance, n *graph.Node) any { return tables.Table(joined, i, n) },
 		Rows:    plan.NewRowFormat(joined.Key, joined.Value),

@@ -11,7 +11,7 @@ import (
 // end up in the same partition. If you change a stream's keys, call Repartition before any operator that works by
 // key, such as a join or ToTable. [Stream.GroupBy] repartitions automatically.
 func (s *Stream[K, V]) Repartition[_ onUse](name string, opts ...RepartitionOption) *Stream[K, V] {
-	op, out := s.out.regroup(graph.Node{Name: name, Kind: graph.Repartition, Properties: graph.Repartitions, Topic: name}, collect(opts))
+	op, out := s.out.regroup(graph.Node{Name: name, Kind: graph.Repartition, Properties: graph.Repartitions, Topic: name}, collect(opts).forTopic())
 	return &Stream[K, V]{addRegroup[K, V](op, out, nil)}
 }
 
@@ -64,7 +64,7 @@ type Grouped[K, V any] struct{ out flow }
 //	byPage := views.GroupBy("by-page", View.Page)
 func (s *Stream[K, V]) GroupBy[K2 any](name string, f func(V) K2, opts ...RepartitionOption) *Grouped[K2, V] {
 	s.out.t.needs(f != nil, name, graph.GroupBy)
-	op, out := results[K2, V](s.out, s.out.node).regroup(graph.Node{Name: name, Kind: graph.GroupBy, Properties: grouping, KeepsValues: true}, collect(opts))
+	op, out := results[K2, V](s.out, s.out.node).regroup(graph.Node{Name: name, Kind: graph.GroupBy, Properties: grouping, KeepsValues: true}, collect(opts).forTopic())
 	return &Grouped[K2, V]{addRegroup[K2, V](op, out, stateless.GroupBy(inputOf[K, V](s.out, op.policy), f))}
 }
 

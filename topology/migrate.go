@@ -18,21 +18,21 @@ import (
 //
 //	byDest.Aggregate("stats", Stats.Add, topology.Migrate(2, func(old statsV1) Stats { return Stats{Flights: old.Count} }))
 //
-// version numbers the new type. Values start at version 1, so the first migration is version 2. The maximum is 255.
-// When the type changes again, keep this option and add a Migrate that converts version 2 to version 3. Old and New
-// may be the same type, for example to convert a unit.
+// Migrate(2, f) works like [Version](2), except that the new store is filled from the previous rows instead of the input.
+// That happens while the previous program keeps running. Table outputs then receive the rows that have changed, and
+// derived tables are recomputed from the converted rows. Old and New may be the same type, for example to convert a unit.
 //
-// The option applies only to this operator's store or internal topic. Pass it to every operator that stores the type,
-// including repartitions, timers and processor stores. It doesn't apply to keys, or to topics that you declare with
-// [NewTopic].
+// version must follow the operator's current version, which is 1 by default. The maximum is 255. Once the deploy is done
+// everywhere, replace the option with Version(2). Don't just delete it after converting a unit: the program would look
+// like the previous one, and roll the store back.
 //
-// Migration is lazy: a value is converted when it is read, and stored in the new format when it is next written. The
-// app therefore starts immediately and emits no extra updates. Some rows may never be rewritten, so leave the option
-// in the program. f may be called many times for the same row, including concurrently by queries. It must be
-// deterministic and must not return nil. A panic in f is treated as a decoding error.
+// The option applies only to this operator. It doesn't apply to keys, or to topics that you declare with [NewTopic]. On a
+// repartition or a sink, it converts the records that the previous program has left in the internal topic. A [Permanent]
+// store converts its values as it reads them, and so must keep all of its migrations.
 //
-// Migration adds 9 bytes to each stored value. Old values are decoded with the default serde for Old. To use a
-// different serde, see [MigrateFrom].
+// f is also called for values that have since been overwritten. It must be deterministic and safe for concurrent use. If
+// it panics or returns nil, the deploy fails and the store stays as it was. Old values are decoded with the default serde
+// for Old. To use a different serde, see [MigrateFrom].
 func Migrate[Old, New any](version int, f func(Old) New) SerdeOption {
 	return MigrateFrom(version, nil, f)
 }
@@ -49,7 +49,14 @@ func MigrateFrom[Old, New any](version int, old Serde[Old], f func(Old) New) Ser
 
 // migrated wraps a value serde with the migrations that lead to its type.
 func (o *options) migrated(values run.Format) run.Format {
-	return stores.Migrated(values, slices.DeleteFunc(slices.Clone(o.migrations), func(m *stores.Migration) bool { return m == nil }))
+	valid := slices.DeleteFunc(slices.Clone(o.migrations), func(m *stores.Migration) bool { return m == nil })
+	return stores.Migrated(values, valid, o.onlyTopic || o.permanent != "")
+}
+
+// forTopic marks the options of an operator that has only an internal topic, and returns them.
+func (o *options) forTopic() *options {
+	o.onlyTopic = true
+	return o
 }
 
 // checkMigrations reports migrations that are invalid, or that apply to none of the operator's stored types.

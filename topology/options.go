@@ -108,6 +108,7 @@ type options struct {
 	permanent   string
 	serdes      []chosenSerde
 	migrations  []*stores.Migration // an entry is nil if its function was nil
+	onlyTopic   bool                // the operator has an internal topic, but no store
 	merger      any
 }
 

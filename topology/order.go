@@ -89,5 +89,6 @@ func (s flow) forTopic() (flow, bool) {
 func copyable[K, V any](rows flow) {
 	encodable[K, V](rows)
 	spec := inputOf[K, V](rows, run.Policy{})
+	rows.t.code[rows.node].Stored = run.Erase(spec)
 	rows.t.code[rows.node].Copy = func(i *run.Instance, n *graph.Node) any { return tables.Table(spec, i, n) }
 }

@@ -54,6 +54,7 @@ func (d *processorStore[K, V]) declareStore(t *Topology, s ProcessorStore) int {
 	n := t.processorStoreNode(spec.Name, kind, &d.options, spec, d.key, d.value)
 	t.setHistory(&n)
 	n.Routing = processorRouting(d.options.sameKeys, stores.TableOwner(spec.Kind), d.key)
+	n.Rewrite = stores.TableValues(spec.Kind, d.value)
 	t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords, Rows: plan.NewRowFormat(d.key, d.value)}) // the processors create the store at run time
 	return t.stores[s]
 }

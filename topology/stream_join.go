@@ -117,6 +117,7 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	}
 	op := a.stateful(graph.Node{
 		Name: name, Kind: kind, Types: types, Routing: routedBy(stores.TableOwner(state.Window), a.key), Detail: within.describe(),
+		Rewrite: join.StreamValues(a.value, b.value),
 		Windows: &plan.Windows{Kind: plan.JoinWindows, BeforeMS: spec.Before, AfterMS: spec.After, GraceMS: spec.Grace, OnClose: spec.OnlyA != nil},
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.InWindows,

@@ -124,6 +124,7 @@ func (t table) suppress(name string, rule Suppression, o *options) (*operator, f
 	}
 	op := s.stateful(graph.Node{
 		Name: name, Kind: "suppress", Types: s.types(), Routing: routedBy(window.SuppressionOwner, s.key), Detail: rule.describe(), Wait: rule.limit,
+		Rewrite: window.SuppressedValues(s.value),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Rows, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.NoPast,
 			Holds: prop.HoldsUpdates, Time: prop.EventTimers, Clock: prop.NoClock, Calls: prop.NoCalls,

@@ -121,6 +121,7 @@ func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options
 	store.ValueFormat = s.value.Name()
 	op := s.stateful(graph.Node{
 		Name: name, Kind: kind, Types: s.types(), Layout: valueRows, Routing: routedBy(stores.TableOwner(store.Kind), s.key),
+		Rewrite:    stores.TableValues(store.Kind, s.value),
 		Properties: graph.PlainTables,
 	}, o, store)
 	s.t.setHistory(&op.node)

@@ -57,6 +57,7 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 	rows := s.t.withStore(graph.Node{
 		Name: name, Kind: "group-table", Inputs: []int{s.node}, DeadLetter: op.policy.DeadLetter,
 		Types: append(storedTypes(s.key, value), stores.KeyType("groups", out.key)), Routing: routedBy(stores.TableOwner(state.KeyValue), s.key),
+		Rewrite: tables.ContributionValues(value),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKeyNewKeys, Emits: prop.Changes, Order: prop.TimeOrder, State: prop.FromInputs, Past: prop.AllPast,
 			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls,

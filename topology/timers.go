@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/operator/deferred"
 	"github.com/leatlog/leat/topology/internal/operator/processor"
 	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/backlog"
 	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
@@ -87,6 +88,7 @@ func (t *Topology) declareTimers(store ProcessorStore, name string, o *options, 
 	n.Holds = prop.HoldsTimers
 	n.Detail = clockText(wall)
 	n.Routing = processorRouting(o.sameKeys, timers.IndexOwner, key)
+	n.Rewrite = timers.EntryValues(backlog.FieldValues(value))
 	addTimers(&n, wall)
 	t.stores[store] = t.add(n, run.Code{Compile: run.NoRecords}) // the processor creates the store at run time
 	return t.stores[store]
@@ -146,6 +148,7 @@ func (s flow) delay(name string, wall, given bool, o *options) (*operator, flow)
 	s = s.stored(name, o)
 	op := s.stateful(graph.Node{
 		Name: name, Kind: "delay", Types: s.types(), Routing: routedBy(deferred.DelayOwner, s.key), Detail: clockText(wall),
+		Rewrite: timers.EntryValues(backlog.RowValues(s.value)),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.SameKeys, Emits: prop.Records, Order: prop.ArrivalOrder, State: prop.Queue, Past: prop.AllPast,
 			Holds: prop.HoldsRecords, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls,

@@ -52,7 +52,7 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 			s.t.mistake(name, "%v", err)
 		}
 	}
-	o := collect(opts)
+	o := collect(opts).forTopic()
 	policy := s.t.policyOf(name, o)
 	in := inputOf[K, V](s.stored(name, o), policy)
 	s.t.checkWindowsFit(name, s.node, in.Key)

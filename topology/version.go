@@ -103,9 +103,14 @@ func (t *Topology) setVersion(n *graph.Node, o *options) {
 
 // planRebuild returns a plan that runs only the named operators, without side effects. It implements
 // [plan.Physical.ForRebuild].
-func (t *Topology) planRebuild(whole *graph.Graph, operators []string) *plan.Physical {
+func (t *Topology) planRebuild(whole *graph.Graph, operators []string, changelogs []plan.ChangelogInput) *plan.Physical {
+	declared := len(whole.Nodes)
+	t, whole = t.withChangelogInputs(whole, changelogs)
 	isNamed := func(id int) bool { return slices.Contains(operators, whole.Nodes[id].Name) }
 	g := pass.Prune(whole, func(n *graph.Node) bool {
+		if isAdded := n.ID >= declared; isAdded {
+			return true
+		}
 		// Keep all side outputs of a branch or processor, because it sends to them even if they have no readers.
 		return isNamed(n.ID) || (n.Role == prop.SideOutput && isNamed(n.Inputs[0]))
 	})

@@ -104,6 +104,8 @@ var keepers = map[string]func(*payments, keeping) *payments{
 	"processor": processPayments,
 }
 
+var emittingAtDeploy = []string{"reduce", "partial aggregates", "first", "top", "grouped table", "foreign-key join"}
+
 func isFirst(p payment) bool { return p.Amount == 1 || p.Amount == 100 }
 
 func inWindows(w topology.Windows) func(*payments, keeping) *payments {
@@ -137,6 +139,8 @@ type paymentDeploy struct {
 	keeper func(*payments, keeping) *payments
 	// underWay lets the first program end with records in its repartition topics.
 	underWay bool
+	// emitsAtDeploy is set if a migration corrects the output, or drains results from the first program.
+	emitsAtDeploy bool
 }
 
 // noMigration is an option that changes nothing in a test.
@@ -169,11 +173,15 @@ func (p paymentDeploy) run(t *testing.T, unit int64, migration topology.SerdeOpt
 	if err := d.Deploy(p.topology(keeping{migration, true})); err != nil {
 		t.Fatal(err)
 	}
+	d.Commit()
+	if p.emitsAtDeploy {
+		out.Read()
+	}
 	for i, key := range []string{"a", "a", "a", "c", "b", "a"} {
 		send(key, int64(i+6), 100)
 		d.Commit()
 		if i == 2 {
-			d.Restart() // with values of both versions
+			d.Restart()
 		}
 	}
 	send("a", 1000, 100)
@@ -188,12 +196,15 @@ func TestMigrationOfEachOperator(t *testing.T) {
 	for name, keeper := range keepers {
 		for _, underWay := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", under way ", underWay), func(t *testing.T) {
-				deploy := paymentDeploy{keeper, underWay}
+				deploy := paymentDeploy{keeper, underWay, slices.Contains(emittingAtDeploy, name)}
 				_, want := deploy.run(t, 100, noMigration)
 				if _, wrong := deploy.run(t, 1, noMigration); slices.Equal(wrong, want) {
 					t.Fatalf("the results do not depend on values from before the deploy: %v", want)
 				}
 				d, got := deploy.run(t, 1, topology.Migrate(2, payment.inCents))
+				if name == "suppress" { // the correction of a row that was already released waits like any update
+					want = slices.Insert(want, 0, "a: {300} @ 1970-01-01T00:00:03Z")
+				}
 				if !slices.Equal(got, want) {
 					t.Errorf("got  %v\nwant %v", got, want)
 				}
@@ -279,16 +290,18 @@ func TestSeveralMigrations(t *testing.T) {
 	expectRefusal(t, d.Deploy(tallying(addV2)), "changed from int64 to json(streamtest_test.tallyV2)", "MigrateFrom(2, ...)")
 	expectRefusal(t, d.Deploy(tallying(addV2, topology.MigrateFrom(2, serde.JSON[int64](), func(n int64) tallyV2 { return tallyV2{n} }))),
 		"version 1 of its values was written as int64, but the migration reads it as json(int64)")
+	expectRefusal(t, d.Deploy(tallying(add, toV3)), "its values can have version 1, which this program cannot read", "Migrate(2, ...)")
 	step(tallying(addV2, toV2), "a", "b", "c")
 
 	expectRefusal(t, d.Deploy(tallying(add, topology.Migrate(2, func(n int64) tally { return tally{Payments: n} }))),
 		`store "tally": the type of its values has changed: field "Count" was removed or renamed, field "Payments" is new`, "topology.Migrate(3, ")
-	expectRefusal(t, d.Deploy(tallying(add, toV3)), "its values can have version 1, which this program cannot read", "Migrate(2, ...)")
 	expectRefusal(t, d.Deploy(tallying(add, topology.Migrate(2, func(n int64) tallyV3 { return tallyV3{n} }), topology.Migrate(3, func(tallyV3) tally { return tally{} }))),
 		`the old type in Migrate(3, ...) does not match the type that wrote version 2 of its values: field "Count" was removed`)
 	step(tallying(func(a tallyV3) tallyV3 { a.Payments++; return a }, toV2, topology.Migrate(3, func(old tallyV2) tallyV3 { return tallyV3{old.Count} })), "b", "c")
 	toV4 := topology.Migrate(4, func(old tallyV3) tally { return tally{Payments: old.Payments} })
-	step(tallying(add, toV4, topology.Migrate(3, func(old tallyV2) tallyV3 { return tallyV3{old.Count} }), toV2), "c")
+	step(tallying(add, toV4), "c")
+	step(tallying(add)) // the type shows that this isn't the previous program
+	step(tallying(add, toV4))
 
 	for i, key := range []string{"a", "b", "c"} { // last written with the versions 1, 2 and 3
 		if got, _ := d.Store("tally", serde.String, serde.JSON[tally]()).Get(key); got.Payments != int64(i+1) {
@@ -311,15 +324,17 @@ func groupedBy[K any]() *topology.Topology {
 	return top
 }
 
-// A value that cannot be migrated stops the task, whatever its policy is. Skipping it would begin the row again at zero.
+// A value that cannot be migrated fails the deploy, whatever the policy is. Skipping it would begin the row again at zero.
 func TestFailedMigration(t *testing.T) {
 	add := func(a tally) tally { a.Payments++; return a }
 	d := streamtest.New(t, tallying(add))
 	d.Input(paymentsTopic).Send("a", payment{}, time.Unix(1, 0))
-	if err := d.Deploy(tallying(add, topology.OnError(topology.Skip()), topology.Migrate(2, func(tally) tally { panic("too old") }))); err != nil {
-		t.Fatal(err)
+	failing := tallying(add, topology.OnError(topology.Skip()), topology.Migrate(2, func(tally) tally { panic("too old") }))
+	expectRefusal(t, d.Deploy(failing), `key "a"`, "the function of Migrate(2, ...)", "too old")
+	d.Input(paymentsTopic).Send("a", payment{}, time.Unix(2, 0))
+	if got, _ := d.Store("tally", serde.String, serde.JSON[tally]()).Get("a"); got.Payments != 2 {
+		t.Errorf("the previous program continues with %+v", got)
 	}
-	expectRefusal(t, d.Input(paymentsTopic).TrySend("a", payment{}, time.Unix(2, 0)), "the function of Migrate(2, ...)", "too old")
 }
 
 func TestMistakesInMigrations(t *testing.T) {

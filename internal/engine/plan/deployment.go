@@ -28,6 +28,8 @@ type Deployment struct {
 	// Rebuilt says how far the adopted rebuilds had advanced in their ordered sources. A record with an earlier turn is
 	// out of order for a rebuilt store, even if the app's own task has never seen a later record.
 	Rebuilt Turns
+	// Preloaded says where tasks begin in the inputs that only a rebuild has read so far.
+	Preloaded Offsets
 	// InFlight describes the records that deploys have found in each repartition topic, oldest deploy first.
 	InFlight map[string][]InFlight
 	// RebuiltIn maps each rebuilt store to the generation that adopted it. See [Stamp.RebuiltIn].

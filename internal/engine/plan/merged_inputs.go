@@ -20,14 +20,14 @@ func (m MergedInputs) Includes(other MergedInputs) bool {
 
 // MergedInputs returns a group for each sub-topology that orders the records of several input partitions.
 func (p *Physical) MergedInputs(app string) (groups []MergedInputs) {
-	isOrdered := func(s Source) bool { return s.Ordered }
+	isOrdered := func(s Source) bool { return s.Ordered && !s.FromChangelog }
 	isInternal := func(topic string) bool { return p.Input(topic) == nil }
 	for _, sub := range p.SubTopologies {
 		var inputs, repartitions int
 		for _, s := range sub.Sources {
-			if s.Ordered && s.Internal {
+			if isOrdered(s) && s.Internal {
 				repartitions++
-			} else if s.Ordered {
+			} else if isOrdered(s) {
 				inputs++
 			}
 		}

@@ -36,9 +36,9 @@ type Physical struct {
 	Feeds []Feed
 	// NameFeeds implements [Physical.For]. It is nil if there is nothing to name.
 	NameFeeds func(app string) *Physical
-	// ForRebuild returns a new plan with only the named operators, which must include everything upstream of them. That
-	// plan skips Peek and writes no dead letters.
-	ForRebuild func(operators []string) *Physical
+	// ForRebuild returns a new plan with only the named operators, which must include everything upstream of them, as far
+	// as the tables that are read from changelogs. That plan skips Peek and writes no dead letters.
+	ForRebuild func(operators []string, changelogs ...ChangelogInput) *Physical
 }
 
 // Sealed is embedded in topology.Plan. It has no exported fields or methods, so only [Open] reaches its content.

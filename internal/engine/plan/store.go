@@ -14,9 +14,12 @@ type StoredType struct {
 	// Key is set for keys. Their bytes decide the partition and the row, so they must not change at all.
 	Key bool `json:"key,omitempty"`
 	// Versions lists the versions that the program can read, oldest first. The program writes the last one. Without
-	// migrations there is only version 1. Rows are upgraded only when they are rewritten, so a store can hold any mix.
+	// migrations there is only version 1.
 	Versions []TypeVersion `json:"versions"`
-	// Serde is the serde that reads all versions. It is nil in a manifest that was decoded.
+	// Uniform is set if a deploy applies the migrations to all values at once. Otherwise a type with migrations has a tag in
+	// each value, and any mix of its versions can be stored.
+	Uniform bool `json:"uniform,omitempty"`
+	// Serde is the program's serde. It is nil in a manifest that was decoded.
 	Serde any `json:"-"`
 }
 
@@ -38,6 +41,12 @@ func (t StoredType) Current() TypeVersion {
 	}
 	return t.Versions[len(t.Versions)-1]
 }
+
+// HasMigrations reports whether the program declares earlier versions of the type.
+func (t StoredType) HasMigrations() bool { return len(t.Versions) > 1 }
+
+// HasTags reports whether the program writes the version into each value.
+func (t StoredType) HasTags() bool { return t.HasMigrations() && !t.Uniform }
 
 // MigratedFormat returns the name of the serde that wraps another serde and tags each value with its version.
 func MigratedFormat(serde string) string { return "migrated(" + serde + ")" }

@@ -96,6 +96,9 @@ type Source struct {
 	// Keyed is set if a keyed operator reads the topic without a repartition, and so relies on the producers'
 	// partitioning.
 	Keyed bool
+	// FromChangelog is set for a [ChangelogInput], and for the repartition topics downstream of one. Their records only
+	// reach tables that end with the same rows in any order.
+	FromChangelog bool
 	// Redrive is set if the topic holds another source's dead letters for reprocessing. The app owns the topic, which
 	// might not exist yet.
 	Redrive bool

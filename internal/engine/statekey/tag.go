@@ -1,6 +1,6 @@
 package statekey
 
-// Once a type has a migration, its stored values begin with a tag:
+// Once a type has a migration, its values in internal topics, dead letters and Permanent stores begin with a tag:
 //
 //	| "\xffleat-v\xff" (8) | version (1) | value (n) |
 //

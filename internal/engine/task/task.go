@@ -282,7 +282,7 @@ func (t *Task) checkOrder(s *source, head *plan.Record) {
 	}
 	missedRebuild := turn.Compare(&s.rebuiltTurn) < 0 && !s.wasRebuilt(head)
 	inOrder := t.time.reach(&turn) && !missedRebuild
-	if !inOrder && t.cfg.OutOfOrder != nil {
+	if !inOrder && !s.spec.FromChangelog && t.cfg.OutOfOrder != nil {
 		t.cfg.OutOfOrder(s.topic)
 	}
 }

@@ -29,6 +29,8 @@ type Rebuild struct {
 	// lookedUp is [deploy.Rebuild.LookedUp].
 	lookedUp []string
 	seeds    deploy.Seeds
+	// changelogs and newInputs list the inputs that the serving program doesn't read, see unread_inputs.go.
+	changelogs, newInputs []string
 	// idleMS has each input's idle time.
 	idleMS map[string]int64
 	// timed lists the stores that depend on event time. feeds describes what is upstream of each such store and each
@@ -43,7 +45,7 @@ type feed struct{ topics, stores []string }
 // Plan returns the plan that one of an app's rebuilds runs. Its repartition topics get the same partition counts as the
 // app's, so that each row ends up in the right changelog partition.
 func Plan(program *plan.Physical, app string, r *deploy.Rebuild, partitions map[string]int32) *plan.Physical {
-	p := program.ForRebuild(r.Operators)
+	p := program.ForRebuild(r.Operators, r.Changelogs...)
 	for _, sub := range p.SubTopologies {
 		for i := range sub.Sources {
 			source := &sub.Sources[i]
@@ -78,6 +80,8 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 		}
 	}
 	r.lacksInput = pending.LacksInput
+	r.changelogs = pending.ChangelogTopics()
+	r.newInputs = pending.NewInputs
 	r.lookedUp = pending.LookedUp
 	r.seeds = pending.Seeds
 	r.loadFirst = pending.LoadFirst
@@ -139,6 +143,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed pl
 		Step: checkpoint.Step{Cut: 1}, Included: r.seeds.Included,
 	}
 	p := &Position{Cut: cut, Rebuild: r, served: served, rebuilt: rebuilt, commits: commitsIn(served, topics)}
+	p.placeInUnreadInputs(isFinal, missed)
 	for _, partitions := range p.commits { // number the cut with a sum that grows with every commit
 		for _, commit := range partitions {
 			cut.Step.Cut += commit.Offset + commit.Checkpoint.Task.Commits
@@ -178,7 +183,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed pl
 // mayFinishEarly reports whether the rebuild may finish at a cut that can still move. If the next cut may add a record from
 // 12:01, finishing now could process 12:05 too soon. That is harmless only if the serving program has done the same.
 func (p *Position) mayFinishEarly() bool {
-	if p.ServingHasRecords {
+	if p.ServingHasRecords || len(p.newInputs) > 0 {
 		return false
 	}
 	hasUnread := func(group plan.MergedInputs) bool {
@@ -314,7 +319,7 @@ func (p *Position) Complete() bool {
 
 // Outcome returns what the app has to record when it adopts a complete rebuild.
 func (p *Position) Outcome() deploy.Outcome {
-	return deploy.Outcome{CoversAll: !p.lacksInput && !p.hasFailedRecords(), LatestTurns: p.latestTurns()}
+	return deploy.Outcome{CoversAll: !p.lacksInput && !p.hasFailedRecords(), LatestTurns: p.latestTurns(), Preloaded: p.preloaded()}
 }
 
 // hasFailedRecords reports whether any of the rebuild's tasks has dropped a record after an error.
@@ -333,6 +338,9 @@ func (p *Position) hasFailedRecords() bool {
 func (p *Position) latestTurns() plan.Turns {
 	turns := plan.Turns{}
 	for _, sub := range p.plan.SubTopologies {
+		if slices.ContainsFunc(sub.Sources, func(s plan.Source) bool { return s.FromChangelog }) {
+			continue // the turns of a changelog's records mean nothing to the app
+		}
 		var topics []string
 		for _, source := range sub.Sources {
 			topics = append(topics, source.FullName(p.own.App))

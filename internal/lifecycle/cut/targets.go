@@ -25,12 +25,12 @@ func NewChooser(serving *deploy.Manifest, pending *deploy.Rebuild, program *plan
 	if pending == nil {
 		return nil
 	}
-	c := &Chooser{serving: serving, plan: program.ForRebuild(pending.Operators).Using(program.Registry)}
+	c := &Chooser{serving: serving, plan: program.ForRebuild(pending.Operators, pending.Changelogs...).Using(program.Registry)}
 	c.loadFirst = pending.LoadFirst
 	c.lookedUp = pending.LookedUp
 	isAdded := func(topic string) bool {
 		isSource := func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.Role == "source" }
-		return serving.IsRecorded() && !slices.ContainsFunc(serving.Topics, isSource)
+		return slices.Contains(pending.NewInputs, topic) || (serving.IsRecorded() && !slices.ContainsFunc(serving.Topics, isSource))
 	}
 	for _, group := range c.plan.MergedInputs(serving.App) {
 		group.Topics = slices.DeleteFunc(group.Topics, isAdded)

@@ -6,11 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
@@ -32,6 +34,8 @@ type Config struct {
 	// Stores names the rebuilt stores, and Stages is the rebuild's number of sub-topologies.
 	Stores []string
 	Stages int
+	// IsLoading reports whether a new source has yet to write the rows of a table that the rebuild needs.
+	IsLoading func() bool
 	// Wake notifies the rebuild's tasks that their target offsets may have advanced.
 	Wake func()
 	// Publish receives the rebuild's progress after each poll.
@@ -75,7 +79,7 @@ func (s *Supervisor) Follow(ctx context.Context, ended <-chan error) error {
 		case errors.As(err, new(*rebuild.AheadError)), errors.Is(err, client.ErrNotAuthorized):
 			return err
 		}
-		isClose := err == nil && catchUp.Observe(status, time.Now())
+		isClose := err == nil && !s.cfg.IsLoading() && catchUp.Observe(status, time.Now())
 		switch {
 		case s.HasCaughtUp():
 		case isClose:
@@ -83,7 +87,7 @@ func (s *Supervisor) Follow(ctx context.Context, ended <-chan error) error {
 			s.cfg.Log.Info().Msg("the rebuild has nearly caught up")
 		case time.Since(logged) >= rebuildLogInterval:
 			logged = time.Now()
-			s.cfg.Log.Info().Err(err).Msg("rebuilding: " + catchUp.Progress(logged).String())
+			s.cfg.Log.Info().Err(err).Bool("waits_for_source", s.cfg.IsLoading()).Msg("rebuilding: " + catchUp.Progress(logged).String())
 		}
 		s.isClose.Store(isClose)
 		s.cfg.Publish(catchUp.Standing(s.cfg.Stores, s.HasCaughtUp(), time.Now()))
@@ -102,6 +106,22 @@ func (s *Supervisor) pollInterval() time.Duration {
 		return cutoverPoll
 	}
 	return rebuild.PollInterval
+}
+
+// FinalTargets waits until the new sources have loaded their tables. It returns the targets with which to seal the deploy: the
+// ones that the previous program has missed, and the ends of the new inputs.
+func (s *Supervisor) FinalTargets(ctx context.Context, missed plan.Offsets) (plan.Offsets, error) {
+	for s.cfg.IsLoading() {
+		if !pause.For(ctx, cutoverPoll) {
+			return nil, ctx.Err()
+		}
+	}
+	targets, err := s.cfg.Follower.EndsOfNewInputs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(targets, missed)
+	return targets, nil
 }
 
 // AwaitComplete waits until the rebuild has processed all input that the previous program has committed. The deploy must

@@ -92,7 +92,7 @@ func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*Manife
 	for _, from := range replayed {
 		found = append(found, c.new.checkReplayable(from))
 		if from.Role == prop.Source {
-			found = append(found, c.checkRereadable(from.Topic), c.checkRescaled(from.Topic, replayed))
+			found = append(found, c.checkRereadable(from.Topic), c.checkNewInput(from, candidates), c.checkRescaled(from.Topic, replayed))
 		}
 		if from.Store != "" && !slices.Contains(candidates, from) {
 			found = append(found, c.checkUpstreamStore(from, slices.Contains(feeders, from), candidates))
@@ -156,6 +156,9 @@ func (c *comparison) checkRetiredRows(o *ManifestOperator) obstacle {
 		was := c.old.storeOfPrevious(s.Name)
 		if s.Operator == o.Name && (was == nil || was.Partitions != s.Partitions) {
 			return because("store %q has been pruned or rescaled", s.Name)
+		}
+		if s.Operator == o.Name && was.hasTags() {
+			return because("Leat 0.1 hadn't completed the migration of store %q", s.Name)
 		}
 	}
 	return obstacle{}

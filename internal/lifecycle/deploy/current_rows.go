@@ -13,7 +13,7 @@ import (
 // needsCurrentRows reports whether a source's topic is compacted, and feeds a table that another input's records look up.
 // replayed lists the operators that the rebuild runs.
 func (c *comparison) needsCurrentRows(source *ManifestOperator, replayed []*ManifestOperator) bool {
-	if source.Role != prop.Source || !c.history.Losses[source.Topic].Compacted {
+	if source.Role != prop.Source || !c.history.Losses[source.Topic].Compacted || c.isNewSnapshot(source.Topic) {
 		return false
 	}
 	fed := c.new.behind(source.Name) // a lookup doesn't receive the table's records, so it isn't included

@@ -93,6 +93,8 @@ func (m *Manifest) continueCorrections(old *Manifest, commits Commits) (needsGen
 type Outcome struct {
 	// CoversAll is set if the rebuild had all input, and no record failed in it.
 	CoversAll bool
+	// Preloaded has the offsets at which the rebuild has stopped in [Rebuild.NewInputs].
+	Preloaded plan.Offsets
 	// LatestTurns says how far the rebuild's tasks have advanced in their ordered sources, by the app's topic names.
 	LatestTurns plan.Turns
 	// Findings come from [Rebuild.Verify].
@@ -101,6 +103,7 @@ type Outcome struct {
 
 // Adopt records the outcome of the deploy's rebuild. Call it after [Manifest.Succeed], with the same old and commits.
 func (m *Manifest) Adopt(rebuilt Outcome, old *Manifest, commits Commits) {
+	m.adoptPreloads(rebuilt.Preloaded)
 	m.adoptTurns(rebuilt.LatestTurns, commits)
 	m.adoptFindings(rebuilt.Findings)
 	for i, e := range m.Entries {

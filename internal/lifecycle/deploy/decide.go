@@ -15,13 +15,15 @@ type Action string
 
 // The actions.
 const (
-	// Keep continues with the store's contents, and Migrate also converts each value when it is read.
+	// Keep continues with the store's contents, and Migrate converts them into a new changelog.
 	Keep    Action = "keep"
 	Migrate Action = "migrate"
 	// Replay recomputes the store from the input, see [Rebuild].
 	Replay Action = "rebuild"
 	// CatchUp is a rebuild that begins with the rows that the store had under the previous program, see catch_up.go.
 	CatchUp Action = "catch up"
+	// Refill recomputes a derived table from other tables' rows, as part of the rebuild.
+	Refill Action = "refill"
 	// StartEmpty begins with an empty store. If the store is computed from tables, it is then backfilled with their rows.
 	StartEmpty Action = "start"
 	// Drop stops using the store, but doesn't delete its changelog.
@@ -70,13 +72,20 @@ func (c *comparison) decide() {
 		c.decideHistory(o)
 	}
 	for _, o := range outdated {
+		if c.decisions[o.Store].Action == Keep && c.needsReplay(o) {
+			c.tryRefill(o)
+		}
+	}
+	for _, o := range outdated {
 		if c.decisions[o.Store].Action == Keep {
 			c.decideWithoutReplay(o)
 		}
 	}
 	c.refuseEmptiedTotals()
 	for store, d := range c.decisions {
-		if d.Action == Keep && migrates(c.old.anyStore(store).Types, find(c.new.Stores, store).Types) {
+		was := c.old.anyStore(store)
+		now := find(c.new.Stores, store)
+		if d.Action == Keep && (c.migrates(was, now) || c.rewrites(was, now)) {
 			d.Action = Migrate
 		}
 	}
@@ -117,7 +126,7 @@ func (c *comparison) whyOutdated(o *ManifestOperator) string {
 	case c.hasNewVersion(was, now):
 		return "version changed"
 	}
-	return ""
+	return c.whyMixed(o)
 }
 
 // isReplaceable reports whether a deploy may give the store a new changelog.
@@ -136,7 +145,7 @@ func (c *comparison) needsReplay(o *ManifestOperator) bool {
 	switch {
 	case o.onlyHolds():
 		return false
-	case slices.ContainsFunc(c.new.beginTogether(o), c.existed):
+	case slices.ContainsFunc(c.new.beginTogether(o), c.existed), c.joinsExistingOutput(o):
 		return true
 	}
 	return c.hasMissedInput(o) && !c.new.canBeFilled(o)
@@ -153,7 +162,7 @@ func (c *comparison) hasRead(topic string) bool {
 	if c.history == nil || c.history.Commits == nil {
 		return c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) != nil
 	}
-	return c.history.Commits.HasRead(topic)
+	return c.history.Commits.HasRead(topic) || c.old.Preloaded()[topic] != nil
 }
 
 // resumesMidway reports whether the app would continue in a topic instead of reading it from its start. That includes a
@@ -234,7 +243,7 @@ func (c *comparison) hasMissedRecords(o *ManifestOperator) bool {
 	_, isRedefined := c.redefinition(was, now)
 	isOtherInput := func(topic string) bool { return !e.reads(topic, c.new.inputID(topic)) }
 	continues := !slices.ContainsFunc(c.new.inputsFeeding(o), isOtherInput) && c.old.Cuts[e.End].isCurrent(c.history.Commits, c.new.topicsBefore(o)...)
-	return isRedefined || c.hasNewVersion(was, now) || !continues
+	return isRedefined || c.hasNewVersion(was, now) || c.whyMixed(o) != "" || !continues
 }
 
 // hasSomethingToLose reports whether starting an operator's store empty would lose state or give wrong results.

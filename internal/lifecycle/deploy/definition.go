@@ -32,7 +32,7 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	o := find(c.new.Operators, now.Operator)
 
 	changed(Safe, "the operator's name", was.Operator, now.Operator, "")
-	if was.Layout == now.Layout && (was.Fold == now.Fold || migrates(was.Types, now.Types)) {
+	if was.Layout == now.Layout && (was.Fold == now.Fold || c.migrates(was, now)) {
 		changed(Safe, "the operator", was.KindLabel, now.KindLabel, "")
 	} else if was.Layout == now.Layout {
 		changed(Incompatible, "the operator", was.KindLabel, now.KindLabel, was.migrateAdvice())
@@ -57,8 +57,8 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 		changes.add(Incompatible, now.Operator, "", "PartitionedBy moves the keys of topic "+topic+" to other partitions", "")
 	}
 	// A queue or a Permanent store isn't computed from the input, so zero is the right value for a field that is added.
-	typeComparison{comparison: changes, operator: now.Operator, takesNewFields: o.onlyHolds() || !now.isReplaceable()}.
-		compare(was.contents(), now.contents())
+	typeComparison{comparison: changes, operator: now.Operator, takesNewFields: o.onlyHolds() || !now.isReplaceable(), nextMigration: was.nextMigration()}.
+		compare(c.storedContents(was, now), now.contents())
 
 	if a, b := was.Windows, now.Windows; a != nil && b != nil {
 		if a.OnClose || areSessions(a) { // a growing session deletes its earlier row, but only if it emits updates
@@ -87,7 +87,7 @@ func (s *ManifestStore) migrateAdvice() string {
 	}
 	for _, t := range s.Types {
 		if !t.Key {
-			return fmt.Sprintf("to keep the state, add topology.Migrate(%d, func(old Previous) Current {...})", t.Current().Number+1)
+			return fmt.Sprintf("to keep the state, add topology.Migrate(%d, func(old Previous) Current {...})", s.nextMigration())
 		}
 	}
 	return ""
@@ -98,7 +98,7 @@ func (s *ManifestStore) migrateAdvice() string {
 func (c *comparison) inputs(was, now *ManifestStore) {
 	o := find(c.new.Operators, now.Operator)
 	redefined := func(what, do string) { c.add(Incompatible, now.Operator, "", what, do) }
-	isVouchedFor := migrates(was.Types, now.Types)
+	isVouchedFor := c.migrates(was, now)
 	before, after := c.old.feedsOf(was), c.new.feedsOf(now)
 	for i := range min(len(before), len(after)) {
 		a := before[i]
@@ -139,7 +139,7 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 func (c *comparison) partlySkippedInput(was, now *ManifestStore) string {
 	o := find(c.new.Operators, now.Operator)
 	isInUse := find(c.old.Stores, was.Name) != nil
-	if !isInUse || o.onlyHolds() || !now.isReplaceable() || was.isIndex() || migrates(was.Types, now.Types) {
+	if !isInUse || o.onlyHolds() || !now.isReplaceable() || was.isIndex() || c.migrates(was, now) {
 		return ""
 	}
 	for _, topic := range c.new.inputsFeeding(o) {

@@ -136,7 +136,7 @@ func (m *Manifest) topicsBefore(o *ManifestOperator) (topics []string) {
 // Rebuilt stores and outputs don't count, because they are as complete as if they had always existed.
 func (m *Manifest) isAdded(o *ManifestOperator, old *Manifest) bool {
 	if o.Store != "" {
-		return (old.anyStore(o.Store) == nil || m.isReplaced(o.Store)) && !m.isRebuilt(o.Store)
+		return (old.anyStore(o.Store) == nil || m.discardsRows(o.Store)) && !m.isRebuilt(o.Store)
 	}
 	switch place := m.place(o); {
 	case place == "", m.previousTable(place, old) != nil:
@@ -220,6 +220,7 @@ func (m *Manifest) backfilledIn(s *ManifestStore, commits Commits) int64 {
 func (m *Manifest) Deployment() *plan.Deployment {
 	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Ranks: m.Ranks, Rebuilt: m.RebuiltTurns}
 	d.Recomputed = m.recomputed()
+	d.Preloaded = m.Preloaded()
 	m.addInFlight(d)
 	for _, c := range m.Corrections { // corrections run first, because they bypass the caches that a backfill can fill
 		if b, needed := c.backfill(m); needed {

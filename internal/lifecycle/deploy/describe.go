@@ -18,8 +18,12 @@ func (c *comparison) stores() {
 		now := find(c.new.Stores, o.Store)
 		was := c.old.anyStore(o.Store)
 		switch d := c.decisions[o.Store]; d.Action {
-		case Keep, Migrate:
+		case Keep:
 			c.kept(d, was, now)
+		case Migrate:
+			c.migrated(d, o)
+		case Refill:
+			c.refilled(d, o)
 		case Replay:
 			c.rebuilt(d, o)
 		case CatchUp:
@@ -100,7 +104,11 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
 		if from.Role == prop.Source {
 			records += c.history.Records[from.Topic]
-			if c.history.Losses[from.Topic].Compacted {
+			if c.isNewInput(from.Topic) {
+				d.Why = clauses(d.Why, "loads the new input "+from.Topic)
+			}
+			compactionMatters := !c.isNewInput(from.Topic) || slices.Contains(c.loadFirst, from.Topic)
+			if c.history.Losses[from.Topic].Compacted && compactionMatters {
 				compacted = append(compacted, from.Topic)
 			}
 		}
@@ -122,7 +130,7 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 		cost += "; " + c.compactionCaveat(o, topic)
 	}
 	for _, input := range c.new.feedsBefore(o) {
-		if !input.Reloads {
+		if !input.Reloads && !c.isNewInput(input.Topic) {
 			cost += fmt.Sprintf("; source %q won't read its input again, so earlier records keep their keys and values", input.Feed)
 		}
 	}

@@ -71,7 +71,7 @@ func (r route) judgeKept() {
 	isNeeded := r.isNeeded()
 	found := r.checkRebuild()
 	if isNeeded {
-		found = cmp.Or(found, r.checkReaders(), r.checkFunctions(), r.checkSkippable(), r.checkPartials())
+		found = cmp.Or(found, r.checkReaders(), r.checkFunctions(), r.checkSkippable(), r.checkPartials(), r.checkUnconverted())
 	}
 	if found.why != "" {
 		r.requireEmpty(found)
@@ -88,7 +88,7 @@ func (r route) judgeKept() {
 // that was removed along with the topic continues where it stopped.
 func (r route) judgeReAdded() {
 	resumes := func(store *ManifestOperator) bool {
-		return find(r.old.RetiredStores, store.Store) != nil && !r.new.isReplaced(store.Store)
+		return find(r.old.RetiredStores, store.Store) != nil && !r.new.discardsRows(store.Store)
 	}
 	if !slices.ContainsFunc(r.now.withStores(r.now.downstream()), resumes) {
 		r.supersede()
@@ -207,10 +207,10 @@ func (c *comparison) isKept(place string) bool {
 		return false
 	}
 	if store, isStore := strings.CutPrefix(place, "store "); isStore {
-		return !c.new.isReplaced(store)
+		return !c.new.discardsRows(store)
 	}
 	takesRecords := func(o ManifestOperator) bool { return c.new.place(&o) == place && c.new.needsEveryUpdate(&o) }
-	isCorrected := c.new.previousTable(place, c.old) != nil && c.new.isReplaced(c.new.soleTable(place))
+	isCorrected := c.new.previousTable(place, c.old) != nil && c.new.discardsRows(c.new.soleTable(place))
 	return !isCorrected || slices.ContainsFunc(c.new.Operators, takesRecords)
 }
 
@@ -385,6 +385,9 @@ func (r route) checkSkippable() obstacle {
 	for _, o := range r.recipients(r.now) {
 		if isRepublished(o) {
 			return because("topic %s would receive its records twice", o.Topic).unless("add the output with WithHistory in a later deploy")
+		}
+		if r.rebuild.readsRowsOf(o) {
+			return because("other tables are refilled from store %q, which lacks its records", o.Store)
 		}
 		isFed := func(store *ManifestOperator) bool {
 			return r.new.isRebuilt(store.Store) && slices.Contains(r.new.walk([]string{store.Name}, r.new.feeders), o)

@@ -166,12 +166,17 @@ type ManifestStore struct {
 	Fold string `json:"fold,omitempty"`
 	// Versions lists the versions declared on the store's operator and upstream of it. The default, version 1, is omitted.
 	Versions []Version `json:"versions,omitempty"`
+	// Migrated is the version in the store's last Migrate option, or 0. It outlasts the option, so that a rollback to the
+	// program with that option doesn't convert the rows again.
+	Migrated int `json:"migrated,omitempty"`
 	// Rebuild is the ID in the changelog's name if a deploy has replaced the original changelog, and otherwise "".
 	Rebuild string `json:"-"`
 
 	// replacement passes a decision from [NewComparison] to [Manifest.Succeed]. It is nil unless this deploy gives the
 	// store a new changelog.
 	replacement *replacement
+	// isMigrated is set if this deploy's action for the store is [Migrate].
+	isMigrated bool
 }
 
 // NewManifest returns an app's manifest for a plan. partitions maps full topic names to partition counts. If it is

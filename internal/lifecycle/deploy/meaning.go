@@ -218,8 +218,8 @@ func (m *Manifest) feedsOf(store *ManifestStore) (feeds []feed) {
 	return feeds
 }
 
-// migrates reports whether a program converts some stored values to a later version.
-func migrates(was, now []plan.StoredType) bool {
+// raisesVersion reports whether a program converts some stored values to a later version.
+func raisesVersion(was, now []plan.StoredType) bool {
 	return slices.ContainsFunc(now, func(t plan.StoredType) bool {
 		return slices.ContainsFunc(was, func(old plan.StoredType) bool { return old.Role == t.Role && old.Current().Number < t.Current().Number })
 	})

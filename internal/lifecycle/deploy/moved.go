@@ -65,7 +65,7 @@ func (c *comparison) movedOperators() {
 	}
 	for _, p := range c.old.Places() {
 		isDrained := p.Drains() && !p.isPermanent() // recordsInFlight checks the places that a drain empties
-		if isDrained || c.new.isReplaced(p.Store.Name) {
+		if isDrained || c.new.discardsRows(p.Store.Name) {
 			continue
 		}
 		was, now := c.old.passageOf(p), c.new.passageOf(p)

@@ -41,7 +41,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 	replayed := c.new.walk(names, c.new.dependencies)
 	var found []obstacle
 	for _, o := range replayed {
-		found = append(found, c.new.checkReplayable(o))
+		found = append(found, c.new.checkReplayable(o), c.checkMigratedCopy(o, rebuilt))
 	}
 	for _, o := range replayed {
 		if d := c.decisions[o.Store]; d != nil && d.Action == StartEmpty {
@@ -51,7 +51,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 			found = append(found, because("store %q continues from its previous rows", o.Store))
 		}
 		if o.Role == prop.Source {
-			found = append(found, c.checkRereadable(o.Topic), c.checkRescaled(o.Topic, replayed))
+			found = append(found, c.checkNewInput(o, rebuilt), c.checkRereadable(o.Topic), c.checkRescaled(o.Topic, replayed))
 		}
 	}
 	for _, o := range c.new.walk(names, c.new.feeders) {
@@ -121,7 +121,7 @@ func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
 			return because("store %q includes records of the recreated %s", from.Store, listOf("topic", former))
 		}
 	}
-	for _, gap := range c.new.Gaps(c.history.Losses) {
+	for _, gap := range c.new.Gaps(c.lossesOfReadInputs()) {
 		if gap.Operator == o.Name {
 			return obstacle{why: gap.Why}
 		}
@@ -211,10 +211,7 @@ func (m *Manifest) isRecreated(topic, role string, old *Manifest) bool {
 // checkRereadable checks that an input's records below the committed offsets are the ones that the app has processed.
 func (c *comparison) checkRereadable(topic string) obstacle {
 	now := c.new.topic(ManifestTopic{Topic: topic, Role: "source"})
-	switch {
-	case c.old.topic(*now) == nil && !c.resumesMidway(topic):
-		return because("the previous program didn't read topic %s", topic)
-	case now.SkipsByClock:
+	if now.SkipsByClock {
 		return because("topic %s is read with StartLatest or MaxAhead, so the records it accepts depend on the clock", topic)
 	}
 	isEvents := c.new.ReadsEvents(topic)

@@ -203,7 +203,7 @@ func (c *comparison) unconvertedStores() (refusals []Difference) {
 		return nil
 	}
 	for _, name := range c.old.unconverted.Stores {
-		if s := find(c.new.Stores, name); s != nil && !c.new.isReplaced(name) {
+		if s := find(c.new.Stores, name); s != nil && !c.new.discardsRows(name) {
 			refusals = append(refusals, Difference{
 				Class: Incompatible, Operator: s.Operator, store: name,
 				What: fmt.Sprintf("Leat 0.1 has rebuilt store %q from input that the app hasn't read yet", name),

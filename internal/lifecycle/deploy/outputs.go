@@ -173,6 +173,9 @@ func (m *Manifest) outdatedRows(table, sink *ManifestOperator, old *Manifest) (p
 	switch {
 	case previous == nil || previous.Holds != prop.HoldsNothing: // the output hasn't received the stored rows
 		return nil, needsAllRows || m.isRebuilt(table.Store)
+	case find(m.Stores, table.Store).isMigrated:
+		previous, cannotCompare := m.migratedRows(table, sink, previous)
+		return previous, needsAllRows || cannotCompare
 	case previous.Name == table.Store && !m.isReplaced(table.Store):
 		return nil, needsAllRows
 	}

@@ -21,12 +21,16 @@ type Rebuild struct {
 	Stores []string `json:"stores"`
 	// Outputs lists the new output topics that use WithHistory. The rebuild writes no other outputs.
 	Outputs []string `json:"outputs,omitempty"`
-	// Operators are the operators of the stores and outputs, and everything upstream of them.
+	// Operators are the operators of the stores and outputs, and everything upstream of them as far as Changelogs.
 	Operators []string `json:"operators"`
 	// Inputs are the topics to read again.
 	Inputs []string `json:"inputs"`
 	// Retraced maps the Inputs whose rescales the rebuild retraces to their original partition counts.
 	Retraced map[string]int32 `json:"-"`
+	// NewInputs lists the Inputs that the app hasn't read. See new_inputs.go.
+	NewInputs []string `json:"new_inputs,omitempty"`
+	// Changelogs describes the stores that are migrated, and the tables whose rows refill other tables.
+	Changelogs []plan.ChangelogInput `json:"changelogs,omitempty"`
 	// LookedUp lists the Inputs that only fill tables for the rebuild's lookups. The app adopts none of those tables, so
 	// the rebuild may read further in these inputs than the app has.
 	LookedUp []string `json:"-"`
@@ -72,7 +76,7 @@ func NeedsHistory(running, program *Manifest) bool {
 		return true // the app may still have offsets there
 	}
 	c := &comparison{old: running, new: program.withChangelogsOf(running)}
-	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" }
+	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" || c.rewrites(c.definitions(o)) }
 	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
 	regainsInput := func(s ManifestStore) bool { return len(c.returningInputs(s)) > 0 }
 	return running.needsConversionCheck() || len(program.addedHistoryOutputs(running)) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
@@ -98,11 +102,17 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	for i := range c.new.Stores {
 		s := &c.new.Stores[i]
 		o := find(c.new.Operators, s.Operator)
-		if o == nil || c.decisions[o.Store] == nil || !s.isReplaceable() {
+		if o == nil || c.decisions[o.Store] == nil {
 			continue
 		}
+		s.isMigrated = c.decisions[o.Store].Action == Migrate
 		switch action := c.decisions[o.Store].Action; {
-		case action == Replay:
+		case !s.isReplaceable():
+		case action == Migrate && c.rewrites(c.definitions(o)):
+			s.setRebuild(c.new.App, r.ID)
+			s.replacement = &replacement{missingUntil: plan.NoTime}
+			r.Stores = append(r.Stores, s.Name)
+		case action == Replay, action == Refill:
 			s.setRebuild(c.new.App, r.ID)
 			s.replacement = &replacement{missingUntil: c.missingUntil(o)}
 			r.Stores = append(r.Stores, s.Name)
@@ -117,19 +127,24 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 			s.setRebuild(c.new.App, emptyID)
 			s.replacement = &replacement{isEmpty: true}
 		}
+		s.Migrated = c.migratedVersion(s)
 	}
 	for _, o := range c.republished {
 		r.Outputs = append(r.Outputs, o.Topic)
 		last = append(last, o.Name)
 	}
-	if len(last) == 0 {
+	r.Changelogs = c.changelogInputs()
+	if len(last) == 0 && len(r.Changelogs) == 0 {
 		return nil
 	}
-	replayed := c.new.walk(last, c.new.dependencies)
+	replayed := c.rebuiltOperators(last)
 	for _, o := range replayed {
 		r.Operators = append(r.Operators, o.Name)
 		if o.Role == prop.Source {
 			r.Inputs = append(r.Inputs, o.Topic)
+		}
+		if o.Role == prop.Source && c.isNewInput(o.Topic) {
+			r.NewInputs = append(r.NewInputs, o.Topic)
 		}
 		isAdopted := func(table *ManifestOperator) bool { return c.new.isRebuilt(table.Store) }
 		isFed := func(name string) bool {
@@ -163,8 +178,8 @@ func (c *comparison) changelogID(action Action) string {
 	for _, s := range c.new.Stores {
 		if d := c.decisions[s.Name]; d != nil && d.Action == action {
 			step = fmt.Appendln(step, s.Name, s.Value, s.RetentionMS, s.TTL, s.Partitions)
-		} else if d != nil && d.Action == CatchUp {
-			step = fmt.Appendln(step, s.Name, CatchUp)
+		} else if d != nil && slices.Contains([]Action{Migrate, Refill, CatchUp}, d.Action) {
+			step = fmt.Appendln(step, s.Name, d.Action)
 		}
 	}
 	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(step))
@@ -205,7 +220,7 @@ func (c *comparison) followsRebuilds(o *ManifestOperator) bool {
 	if was == nil || o.onlyHolds() || !now.isReplaceable() {
 		return false
 	}
-	return !migrates(was.Types, now.Types) && c.decisions[o.Store].Action != StartEmpty
+	return !c.migrates(was, now) && c.decisions[o.Store].Action != StartEmpty
 }
 
 // dependencies returns the operators that must run for an operator to give its results. A processor's store depends on
@@ -288,6 +303,11 @@ func (m *Manifest) withChangelogsOf(running *Manifest) *Manifest {
 	for i := range bound.Stores {
 		s := &bound.Stores[i]
 		s.replacement = nil
+		s.isMigrated = false
+		s.Migrated = s.lastMigration()
+		if was := cmp.Or(running, &Manifest{}).anyStore(s.Name); was != nil {
+			s.Migrated = cmp.Or(s.Migrated, was.lastMigration(), was.Migrated)
+		}
 		if s.Rebuild != ids[s.Name] {
 			s.setRebuild(m.App, ids[s.Name])
 		}
@@ -295,10 +315,10 @@ func (m *Manifest) withChangelogsOf(running *Manifest) *Manifest {
 	return &bound
 }
 
-// isRebuilt reports whether this deploy rebuilds a store.
+// isRebuilt reports whether this deploy recomputes a store, from the input or from other tables.
 func (m *Manifest) isRebuilt(store string) bool {
 	s := find(m.Stores, store)
-	return s != nil && s.replacement != nil && !s.replacement.isEmpty
+	return s != nil && s.replacement != nil && !s.replacement.isEmpty && !s.isMigrated
 }
 
 // isReplaced reports whether this deploy gives a store a new changelog.

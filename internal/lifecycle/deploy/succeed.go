@@ -25,6 +25,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 			m.Generation = max(m.Generation, c.Checkpoint.Work.Deployed.Backfilled)
 		}
 	}
+	m.continuePreloads(old, commits)
 	m.continueInFlight(old, commits, m.Generation+1)
 
 	s := succession{old: old, new: m, commits: commits, generation: m.Generation + 1, backfilled: old.backfilled(commits)}

@@ -51,6 +51,8 @@ type typeComparison struct {
 	drains bool
 	// takesNewFields is set if it is acceptable for existing values to have zero in a newly added field.
 	takesNewFields bool
+	// nextMigration is the lowest version to suggest for a migration.
+	nextMigration int
 }
 
 func (c typeComparison) compare(was, now contents) {
@@ -77,6 +79,8 @@ func (c typeComparison) compare(was, now contents) {
 	for _, t := range now.types {
 		switch i := slices.IndexFunc(was.types, func(old plan.StoredType) bool { return old.Role == t.Role }); {
 		case i < 0: // nothing with this role is stored yet
+		case c.drains && (t.Uniform || was.types[i].Uniform):
+			c.untaggedValues(was.types[i], t)
 		case !t.Key:
 			c.values(was.types[i], t)
 		case !otherKeys:
@@ -107,6 +111,16 @@ func (c typeComparison) keys(was, now plan.TypeVersion, role string) {
 	}
 }
 
+// untaggedValues checks the records that a topic encodes like a store, such as partial aggregates. They don't carry their
+// version, so no migration can convert them.
+func (c typeComparison) untaggedValues(was, now plan.StoredType) {
+	if was.HasTags() || was.Current().Number != now.Current().Number {
+		c.misreads(fmt.Sprintf("the migrations of its %s have changed", now.Role), "")
+		return
+	}
+	c.version(now.Role, was.Current(), now.Current(), now.Current().Number)
+}
+
 // values checks that the program can read each version that may be stored.
 func (c typeComparison) values(was, now plan.StoredType) {
 	role := now.Role
@@ -114,8 +128,12 @@ func (c typeComparison) values(was, now plan.StoredType) {
 	next := now.Current().Number
 	before := len(c.found)
 	if next < last {
+		keep := fmt.Sprintf("keep the option Migrate(%d, ...)", last)
+		if !was.HasTags() {
+			keep += fmt.Sprintf(" or replace it with topology.Version(%d)", last)
+		}
 		c.misreads(fmt.Sprintf("its %s can have version %d, but this program knows only versions up to %d", role, last, next),
-			fmt.Sprintf("keep the option Migrate(%d, ...), and to return to an earlier type, add Migrate(%d, ...) that converts back", last, last+1))
+			fmt.Sprintf("%s, and to return to an earlier type, add Migrate(%d, ...) that converts back", keep, last+1))
 		return
 	}
 	for _, old := range was.Versions {
@@ -127,8 +145,7 @@ func (c typeComparison) values(was, now plan.StoredType) {
 			fmt.Sprintf("give the operator the option Migrate(%d, ...), which converts them", old.Number+1))
 	}
 	if next > last && !slices.ContainsFunc(c.found[before:], func(d Difference) bool { return d.Class != Safe || d.forgetsWaiting }) {
-		c.add(Safe, c.operator, "", fmt.Sprintf("%sits %s are migrated from version %d to %d", c.prefix, role, last, next),
-			"the previous program can't read them afterwards")
+		c.add(Safe, c.operator, "", fmt.Sprintf("%sits %s are migrated from version %d to %d", c.prefix, role, last, next), "")
 	}
 }
 
@@ -145,7 +162,7 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 			fmt.Sprintf("pass the previous serde to MigrateFrom(%d, ...)", now.Number+1))
 	case otherSerde:
 		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde),
-			fmt.Sprintf("give the operator the option topology.MigrateFrom(%d, ...) with the previous serde, or use serde.WithName if only the name has changed", current+1))
+			fmt.Sprintf("give the operator the option topology.MigrateFrom(%d, ...) with the previous serde, or use serde.WithName if only the name has changed", max(current+1, c.nextMigration)))
 	case misreads && migrated:
 		c.misreads(fmt.Sprintf("the old type in Migrate(%d, ...) does not match the type that wrote version %d of its %s: %s", now.Number+1, now.Number, role, text),
 			"restore that type's original fields")
@@ -154,7 +171,7 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe newer version's fields are ignored in the %s that still wait: %s", c.prefix, role, text), "")
 	case misreads || (addsField && !c.takesNewFields):
 		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
-			fmt.Sprintf("to keep the state, copy the previous type and add topology.Migrate(%d, func(old Previous) Current {...})", current+1))
+			fmt.Sprintf("to keep the state, copy the previous type and add topology.Migrate(%d, func(old Previous) Current {...})", max(current+1, c.nextMigration)))
 	case text != "":
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe type of its %s has changed, but can read what is stored: %s", c.prefix, role, text), "")
 	}

@@ -142,7 +142,8 @@ func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
 			return false
 		}
 		types := &comparison{old: c.old, new: c.new}
-		typeComparison{comparison: types}.compare(was.contents(), find(c.new.Stores, from.Store).contents())
+		now := find(c.new.Stores, from.Store)
+		typeComparison{comparison: types}.compare(c.storedContents(was, now), now.contents())
 		return ClassOf(types.found) == Incompatible
 	}
 	return slices.ContainsFunc(c.new.walk([]string{o.Name}, c.new.feeders), hasOtherType) &&

@@ -104,12 +104,13 @@ func (c *comparison) hasNewVersion(was, now *ManifestStore) bool {
 	if c.isStoreOfPrevious(was) {
 		return false
 	}
-	if migrates(was.Types, now.Types) {
-		return !slices.Equal(was.ownVersions(), now.ownVersions())
+	if c.migrates(was, now) {
+		isRollback := c.returns && !c.old.Previous.WasUndone // the option was meant for older rows than these
+		return isRollback || (!slices.Equal(was.ownVersions(), now.ownVersions()) && !c.restatesVersion(now.Name))
 	}
 	o := find(c.new.Operators, now.Operator)
-	added := minus(now.Versions, was.Versions...)
-	removed := minus(was.Versions, now.Versions...)
+	added := c.withoutRestated(minus(now.Versions, was.Versions...))
+	removed := c.withoutRestated(minus(was.Versions, now.Versions...))
 	for _, chooser := range c.choosers(o, plan.FromNow) {
 		if c.new.owns(chooser, o) {
 			return true
@@ -145,5 +146,5 @@ func (c *comparison) nextVersion(o *ManifestOperator) int {
 	for _, deployed := range was.ownVersions() {
 		number = max(number, deployed.Number+1)
 	}
-	return max(number, 2)
+	return max(number, 2, was.lastMigration()+1)
 }

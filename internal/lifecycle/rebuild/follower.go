@@ -119,6 +119,22 @@ func (f *Follower) ServingCommits(ctx context.Context) (deploy.Commits, error) {
 	return plantopic.ReadCommits(ctx, f.cfg.Client, f.cfg.Serving.App, false)
 }
 
+// EndsOfNewInputs returns how far the inputs that the serving program doesn't read can be read now.
+func (f *Follower) EndsOfNewInputs(ctx context.Context) (plan.Offsets, error) {
+	topics := f.cfg.Rebuild.NewInputs
+	s, err := plantopic.ReadSnapshot(ctx, f.cfg.Client, f.app, plantopic.Query{Ends: topics, Lag: topics}, time.Now)
+	if err != nil {
+		return nil, fmt.Errorf("find the ends of the new inputs: %w", err)
+	}
+	ends := plan.Offsets{}
+	for _, topic := range topics {
+		for i, at := range s.Topics[topic] {
+			ends.Set(topic, int32(i), at.Stable)
+		}
+	}
+	return ends, nil
+}
+
 // advance reads the cut, and gives the rebuild's tasks their next step. It also returns the rebuild's snapshot.
 func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapshot, error) {
 	f.reading.Lock()
@@ -133,7 +149,7 @@ func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapsh
 	if err != nil {
 		return nil, nil, err
 	}
-	served, err := f.snapshot(ctx, f.cfg.Serving.App, f.rebuild.ServingTopics, f.cfg.Rebuild.LoadToEnd)
+	served, err := f.snapshot(ctx, f.cfg.Serving.App, f.rebuild.ServingTopics, slices.Concat(f.cfg.Rebuild.LoadToEnd, f.cfg.Rebuild.NewInputs))
 	if err != nil {
 		return nil, nil, err
 	}

@@ -15,7 +15,7 @@ func (c *Checker) unreadUpdates(ctx context.Context, pending *deploy.Rebuild) (r
 		return nil, nil
 	}
 	for _, topic := range pending.LoadFirst {
-		if slices.Contains(pending.LoadToEnd, topic) || slices.Contains(pending.Seeds.Resumed, topic) {
+		if slices.Contains(slices.Concat(pending.LoadToEnd, pending.Seeds.Resumed, pending.NewInputs), topic) {
 			continue
 		}
 		ends, err := c.backlog.StableEnds(ctx, topic)

@@ -108,7 +108,7 @@ func (r *Result) PlanID() state.LogID {
 // FirstOffset returns the lowest offset that a source may read if it has no committed offset.
 func (r *Result) FirstOffset(p client.Partition, start plan.Offset) int64 {
 	if start != plan.Latest {
-		return 0
+		return r.Deployment().Preloaded.At(p.Topic, p.Partition)
 	}
 	return r.lastSettled().beginnings.Of(p, plantopic.TopicID(r.ids.LastID(p.Topic).Topic))
 }

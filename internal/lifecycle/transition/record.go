@@ -44,7 +44,7 @@ type Operation struct {
 	// Owner identifies the process that carries out the operation.
 	Owner string `json:"owner"`
 	// Targets has the input offsets up to which the tasks must read in the phase Drain. In the phase Sealed, it has
-	// those that they have missed. Package cut explains why.
+	// those that they have missed, and the ends of the inputs that they don't read. Package cut explains why.
 	Targets plan.Offsets `json:"targets,omitempty"`
 	// Rebuild names the rebuild that may finish in the phase Sealed. A third version may be rebuilding too, and the
 	// app's offsets needn't suit that one.

@@ -107,9 +107,14 @@ func (e Expected) compareRows(id int, from shape, written []model.Record) error 
 		row := append(got[key], model.Record{})[0]
 		isBetween := isPartOf(want[key], got[key]) && isPartOf(got[key], allowed[key])
 		isStale := slices.Contains(e.early.Stale[id][key], row.Value) || slices.Contains(e.late.Stale[id][key], row.Value)
+		if e.c.mayHaveOtherEmptyGroups(id) && isEmptyGroup(got[key]) && isEmptyGroup(want[key]) {
+			return true
+		}
 		return isBetween || isStale || slices.Equal(got[key], late[key])
 	})
 }
+
+func isEmptyGroup(row []model.Record) bool { return len(row) == 0 || row[0].Value == "0" }
 
 func compareKeys(got, want map[string][]model.Record, mayDiffer func(key string) bool) error {
 	keys := maps.Clone(got)

@@ -40,7 +40,7 @@ func (g *generator) finishForMemory(seed uint64) Case {
 	return c
 }
 
-// runWithRebuild raises some versions in the middle of a run. No function changes, so the outputs must be exactly the
+// runWithRebuild raises some versions in the middle of a run, and often migrates the stores of strings too. No function changes, so the outputs must be exactly the
 // model's. It first tries the deploy on an app without records. If that succeeds, the real deploy must succeed too.
 func (c Case) runWithRebuild(serving *plan.Physical) error {
 	partitions := map[string]int32{}
@@ -55,10 +55,19 @@ func (c Case) runWithRebuild(serving *plan.Physical) error {
 	var steps []int
 	var stores []string
 	random := rand.New(rand.NewPCG(c.Raises, 67))
-	for _, step := range random.Perm(len(c.Program)) {
+	const migration = -1
+	edits := random.Perm(len(c.Program))
+	if c.Raises%5 < 2 {
+		edits = slices.Insert(edits, 0, migration)
+	}
+	for _, step := range edits {
 		raised := c
 		raised.Program = slices.Clone(c.Program)
-		raised.Program[step].How.Version = 2
+		if step == migration {
+			raised.Migrations++
+		} else {
+			raised.Program[step].How.Version = 2
+		}
 		plans, err := raised.plans()
 		if err != nil {
 			return err
@@ -67,7 +76,7 @@ func (c Case) runWithRebuild(serving *plan.Physical) error {
 		if err != nil {
 			return err
 		}
-		if d.Rebuild == nil || d.Refusal() != nil {
+		if d.Rebuild == nil || d.Refusal() != nil || c.regroupsTransientRows(d.Decisions) {
 			continue
 		}
 		c = raised
@@ -79,7 +88,7 @@ func (c Case) runWithRebuild(serving *plan.Physical) error {
 		}
 	}
 	if err := c.run(serving, next); err != nil {
-		return fmt.Errorf("with new versions of steps %v, which rebuild %v: %w", steps, stores, err)
+		return fmt.Errorf("with new versions of steps %v (%d is a migration), which rebuild %v: %w", steps, migration, stores, err)
 	}
 	return nil
 }
@@ -136,4 +145,19 @@ func (c Case) awaitingCorrection(to int, emitted [][]model.Record) map[string]bo
 		}
 	}
 	return waiting
+}
+
+// regroupsTransientRows reports whether a deploy refills a regrouping from a join or from another refilled table. These pass
+// through other rows than they did in the app, which can leave other empty groups.
+func (c Case) regroupsTransientRows(decisions []deploy.Decision) bool {
+	g := graphOf(c.Program)
+	var refilled []int
+	for _, d := range decisions {
+		if id, ok := StepOf(d.Store); ok && d.Action == deploy.Refill {
+			refilled = append(refilled, id)
+		}
+	}
+	return slices.ContainsFunc(where(refilled, g.isA(model.Regroup)), func(id int) bool {
+		return overlap(g.path(id), refilled) || slices.ContainsFunc(g.path(id), g.isA(model.JoinTables))
+	})
 }

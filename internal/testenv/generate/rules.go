@@ -149,6 +149,7 @@ func (o *oracle) decideStores() {
 			o.refuse(NoHistory, id)
 		}
 	}
+	o.decideRefills(outdated)
 	for _, id := range outdated {
 		switch {
 		case o.isReplaced(id):
@@ -248,13 +249,20 @@ func (o *oracle) hasOtherInputs(id int) (differ bool) {
 
 // tryRebuild reports whether a step can be rebuilt. If so, it predicts a rebuild for the step, the existing stores
 // downstream of it and the new stores upstream of it.
-func (o *oracle) tryRebuild(first int) bool {
+func (o *oracle) tryRebuild(first int) bool { return o.tryReplay(o.rebuiltWith(first)) }
+
+func (o *oracle) rebuiltWith(first int) []int {
 	g := o.new
-	rebuilt := reach(func(id int) []int {
+	return reach(func(id int) []int {
 		follows := func(later int) bool { return o.old.hasState(later) && !o.isStarted(later) }
 		isNew := func(earlier int) bool { return g.hasStore(earlier) && !o.old.has(earlier) }
 		return slices.Concat(g.together(id), where(g.downstream(id), follows), where(reach(g.inputs, id), isNew))
 	}, first)
+}
+
+// tryReplay predicts a rebuild for some steps if their input allows it, and reports whether it does.
+func (o *oracle) tryReplay(rebuilt []int) bool {
+	g := o.new
 	replayed := reach(g.inputs, rebuilt...)
 	if !o.isReplayable(g, rebuilt) || slices.ContainsFunc(replayed, o.isStarted) || slices.ContainsFunc(rebuilt, o.isNarrowed) {
 		return false

@@ -77,7 +77,7 @@ func (d LoadedDeploy) isRebuilt(id int) bool { return d.deploy.Actions[id] == mo
 func (d LoadedDeploy) dependsOnCut(id int) bool {
 	g := d.new
 	if !d.isRebuilt(id) {
-		return g.hasStore(id)
+		return g.hasStore(id) && d.deploy.Actions[id] != model.Refill
 	}
 	differsInRebuild := func(from int) bool { return g.hasStore(from) && !d.isRebuilt(from) && !d.isReproducible(from) }
 	upstream := reach(g.inputs, id)

@@ -1,6 +1,7 @@
 package memcluster
 
 import (
+	"maps"
 	"math"
 	"time"
 
@@ -25,6 +26,8 @@ type Rebuild struct {
 
 	own, serving *Cluster
 	steering     *cut.Rebuild
+	// newEnds has the ends of the new inputs at the start of the rebuild, which reads at least that far.
+	newEnds plan.Offsets
 }
 
 // follower is one rebuild process's view of the serving program's position, which is called the cut.
@@ -46,13 +49,19 @@ func (d *Deploy) StartRebuild() (*Cluster, error) {
 	c.Deployment = c.Manifest.Deployment()
 	d.Rebuild.Seeds.AddTo(c.Deployment)
 	c.Rebuild = &Rebuild{own: c, serving: d.serving, steering: cut.New(d.Running, d.Rebuild, p, c.limits.Idle)}
+	c.Rebuild.newEnds = plan.Offsets{}
+	for _, topic := range d.Rebuild.NewInputs {
+		c.Rebuild.newEnds[topic] = c.Snapshot(time.Time{}).Ends(topic)
+	}
 	return c, nil
 }
 
 // Position compares the rebuild's commits with the serving program's.
 func (r *Rebuild) Position(now time.Time) *cut.Position {
 	topics, _ := r.steering.ServingTopics()
-	return r.steering.At(r.own.Snapshot(now), r.serving.snapshotOf(topics, now), r.ServingHasStopped, r.Missed)
+	targets := maps.Clone(r.newEnds)
+	maps.Copy(targets, r.Missed)
+	return r.steering.At(r.own.Snapshot(now), r.serving.snapshotOf(topics, now), r.ServingHasStopped, targets)
 }
 
 // Verify returns the outcome of a complete rebuild, or an error if an app would refuse to adopt it.

@@ -16,6 +16,8 @@ const (
 	Rebuild Action = "rebuild"
 	// Start gives the step an empty store. If the step is derived from other tables, it is then filled from their rows.
 	Start Action = "start"
+	// Refill computes a derived table from its input tables' rows. Its outputs are corrected, and never emptied.
+	Refill Action = "refill"
 )
 
 // Deploy replaces the program From, once all records up to time At have been processed.
@@ -114,14 +116,15 @@ func (m *machine) deploy(d Deploy, next Program) {
 		switch {
 		case d.Actions[id] == Rebuild:
 			m.nodes[id] = scratch.nodes[id]
-		case d.Actions[id] == Start:
+		case d.Actions[id] == Start, d.Actions[id] == Refill:
 			m.nodes[id] = nil
 		}
 	}
 	m.connect(next)
 
 	for id, n := range m.nodes {
-		if d.Actions[id] == Start && (n.Op == Regroup || n.Op == JoinForeign) {
+		isEmpty := d.Actions[id] == Start || d.Actions[id] == Refill
+		if isEmpty && (n.Op == Regroup || n.Op == JoinForeign) {
 			n.fill()
 		}
 		m.skips = func(to *node) bool { // rebuilt stores already have these results

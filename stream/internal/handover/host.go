@@ -115,7 +115,11 @@ func (h *host) Verify(ctx context.Context, r transition.Record, seal transition.
 				return deploy.Outcome{}, err
 			}
 		}
-		if err := seal(h.cfg.Rebuild.App(), missed); err != nil {
+		targets, err := h.cfg.Rebuild.FinalTargets(ctx, missed)
+		if err != nil {
+			return deploy.Outcome{}, err
+		}
+		if err := seal(h.cfg.Rebuild.App(), targets); err != nil {
 			return deploy.Outcome{}, err
 		}
 		return h.cfg.Rebuild.AwaitComplete(ctx)

@@ -13,9 +13,9 @@ import (
 // A process that waits for a cutover reports ready, so it gets queries although it has no tasks. Those queries can't
 // simply wait, because a rolling deploy may take minutes. Where their rows come from depends on the store:
 //
-//   - A store that the deploy keeps or migrates is read from the previous version's processes. The start has checked that
+//   - A store that the deploy keeps is read from the previous version's processes. The start has checked that
 //     this program can decode their rows.
-//   - A store that the deploy rebuilds is read from the rebuild, once that has nearly caught up.
+//   - A store that the deploy rebuilds or migrates is read from the rebuild, once that has nearly caught up.
 //   - A store that starts empty doesn't exist yet, so its queries do wait for the cutover.
 
 // beforeJoining makes one attempt to answer a request in a process that the app's group hasn't admitted yet.

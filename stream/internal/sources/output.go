@@ -234,6 +234,10 @@ func (s *session) caughtUpUntil(until int64) error {
 			return errNoCheckpoint
 		}
 		s.endSnapshot()
+		if s.Table && !s.bookmark.HasCaughtUp {
+			s.bookmark.HasCaughtUp = true
+			s.open.changed = true
+		}
 		s.readUntil = until
 		s.saveCurrent(saveCurrentInterval)
 		caughtUpBefore := s.fedUntil.Load() > 0 // the first catch-up is only published once the snapshot's end is committed

@@ -87,19 +87,24 @@ func (s *Sources) Close() error {
 // Run runs the sources whenever this process has the first task, until ctx ends.
 func (s *Sources) Run(ctx context.Context) {
 	for len(s.feeds) > 0 && s.awaitOwnership(ctx) {
-		owned, release := context.WithCancel(ctx)
-		var running sync.WaitGroup
-		for _, f := range s.feeds {
-			running.Go(func() { f.run(owned) })
-		}
-		for pause.For(ctx, pollInterval) {
-			if !s.isOwner() {
-				break
-			}
-		}
-		release()
-		running.Wait()
+		runWhile(ctx, s.feeds, s.isOwner)
 	}
+}
+
+// runWhile runs some feeds until this process no longer owns them, or until ctx ends.
+func runWhile(ctx context.Context, feeds []*feed, isOwner func() bool) {
+	owned, release := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	for _, f := range feeds {
+		running.Go(func() { f.run(owned) })
+	}
+	for pause.For(ctx, pollInterval) {
+		if !isOwner() {
+			break
+		}
+	}
+	release()
+	running.Wait()
 }
 
 func (s *Sources) isOwner() bool {

@@ -163,6 +163,9 @@ type Node struct {
 	Types []plan.StoredType
 	// Routing tells a rescale how to redistribute the store. A node with a store must have one.
 	Routing Routing
+	// Rewrite tells a migration where the values are in the store's rows. A store with values among its Types must have one.
+	// RewriteIndex does the same for its index, and is nil if the index holds no values.
+	Rewrite, RewriteIndex plan.Rewriter
 	// DeadLetter is the topic for records that the operator cannot process, or "".
 	DeadLetter string
 	// AheadDeadLetter is the topic for records of a Source whose event time is too far ahead, or "".
@@ -236,6 +239,8 @@ type Node struct {
 	// is set if this version of the program actually writes partial aggregates.
 	Aggregation int
 	Combined    bool
+	// FromChangelog is set in a rebuild for a Source that reads a changelog, and for all nodes downstream of it.
+	FromChangelog bool
 	// Compacted is set for a Sink whose topic is declared as compacted.
 	Compacted bool
 	// Chain is the first node in this node's chain. Operators in a chain call each other directly.
@@ -263,6 +268,10 @@ func (n *Node) Missing() []string {
 	missing := n.Properties.Missing()
 	if n.Store != nil && n.Routing.Owner == nil && !n.Routing.Whole && n.Routing.Refusal == "" {
 		missing = append(missing, "Routing")
+	}
+	isValue := func(t plan.StoredType) bool { return !t.Key }
+	if n.Store != nil && n.Rewrite == nil && slices.ContainsFunc(n.Types, isValue) {
+		missing = append(missing, "Rewrite")
 	}
 	return missing
 }

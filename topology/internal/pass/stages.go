@@ -346,7 +346,7 @@ func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 		}
 		n = graph.Node{
 			Name: name, Kind: "copy", Inputs: []int{topic.ID}, Site: table.Site, Store: table.Store, Layout: table.Layout, Types: table.Types,
-			Routing: table.Routing, Detail: "copy of " + table.Name, Properties: graph.PlainTables,
+			Routing: table.Routing, Rewrite: table.Rewrite, Detail: "copy of " + table.Name, Properties: graph.PlainTables,
 		}
 	}
 	if n.Store != nil {

@@ -47,6 +47,10 @@ func (at *site) encodeField(with *anySerde, field *fieldType, r AnyRecord) (own 
 		if own.lost == nil && at.I.Graph.Nodes[at.node].Role != prop.Sink { // a sink's serde would lose the same data anyway
 			own.lost = serde.Check(s)
 		}
+		if m, hasMigrations := s.(letterTagger); hasMigrations && own.bytes != nil {
+			own.bytes = m.ToLetter(own.bytes)
+			own.format = plan.MigratedFormat(own.format)
+		}
 		if own.lost == nil || isTagged(s) { // no JSON fallback for a versioned serde: it would be misread as version 1
 			return own
 		}
@@ -73,9 +77,16 @@ func jsonFormat(pointer any) string { return "json(" + reflect.TypeOf(pointer).E
 
 // decode is the reverse of encodeField.
 func (field encodedField) decode(with *anySerde, to *fieldType, r AnyRecord) error {
+	m, hasMigrations := with.format.(letterTagger)
 	switch s := with.format; {
 	case field.bytes == nil:
 		return nil
+	case hasMigrations:
+		value, err := m.FromLetter(field.bytes)
+		if err != nil {
+			return err
+		}
+		return with.decode(to.in(r), value)
 	case s != nil && s.Name() == field.format, isTagged(s): // a serde with migrations can also read earlier formats
 		return with.decode(to.in(r), field.bytes)
 	}
@@ -90,8 +101,17 @@ func (field encodedField) decodeJSON(pointer any) error {
 	return json.Unmarshal(field.bytes, pointer)
 }
 
-// isTagged reports whether a serde prefixes each value with its type's version, which lets it read older versions.
+// letterTagger is a serde with migrations whose values carry their version only in dead letters.
+type letterTagger interface {
+	ToLetter(value []byte) []byte
+	FromLetter(value []byte) ([]byte, error)
+}
+
+// isTagged reports whether a serde's dead letters begin with their type's version, which lets it read older versions.
 func isTagged(s Format) bool {
-	_, tagged := s.(interface{ Tagged() })
-	return tagged
+	switch s.(type) {
+	case interface{ Tagged() }, letterTagger:
+		return true
+	}
+	return false
 }

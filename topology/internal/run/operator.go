@@ -31,6 +31,8 @@ type Code struct {
 	Compile Compile
 	// Copy creates the operator that maintains a copy of this table in a later stage. If it is nil, copies use Compile.
 	Copy Compile
+	// Stored has the serdes of the table's rows. It is set together with Copy.
+	Stored *AnyInput
 	// Topic reads and writes the node's topic. If the node has no topic, it serves the repartition that the compiler may
 	// insert after the node.
 	Topic *Topic

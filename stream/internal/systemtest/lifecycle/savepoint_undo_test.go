@@ -60,13 +60,13 @@ func TestRestoreUndoesADeploy(t *testing.T) {
 	})
 	c.send("c")
 	c.run(version(false))
-	c.expect(c.values(out.Name), "a Ab ab abc")
-	c.expect(valuesIn(to), "a Ab ab abc")
+	c.expect(c.values(out.Name), "a A Ab ab abc")
+	c.expect(valuesIn(to), "a A Ab ab abc")
 
 	c.reset()
 	c.restore(dir)
 	c.run(version(false))
-	c.expect(valuesIn(to), "a Ab ab abc ab abc")
+	c.expect(valuesIn(to), "a A Ab ab abc ab abc")
 
 	input := client.Partition{Topic: in.Name}
 	c.must(c.client.DeleteRecords(t.Context(), map[client.Partition]int64{input: c.committed()[input].Offset}))

@@ -132,11 +132,7 @@ func TestReplacingATableSourceInAJoin(t *testing.T) {
 	c.want(c.rows(), "{1}{2}")
 
 	replacement := newSalesFile(t, "3,S")
-	advice := c.wantRefusal(joined("new-sizes", replacement), `add topology.Version(1).FromNow() to "new-sizes"`)
-	if strings.Contains(advice, `to "joined.subscribers"`) {
-		t.Errorf("the advice names an internal operator:\n%s", advice)
-	}
-	c.must(c.runToEnd(joined("new-sizes", replacement, topology.Version(1).FromNow())))
+	c.must(c.runToEnd(joined("new-sizes", replacement)))
 	c.want(c.rows(), "{1}{3}")
 
 	// Neither source would send its rows a second time.
@@ -161,11 +157,14 @@ func TestRemovedSourceReturnsOnlyWithItsOffsets(t *testing.T) {
 	}
 	first := newSalesFile(t, "1,S")
 	c.must(c.runToEnd(allSales[sale]("first", first)))
-	c.must(c.runToEnd(replacing("first", "second", newSalesFile(t, "2,S"), 2)))
+	second := newSalesFile(t, "2,S")
+	c.must(c.runToEnd(replacing("first", "second", second, 2)))
 	if compared := c.plan(replacing("second", "first", first, 3)); !compared.Compatible() {
 		t.Errorf("the first source can't resume:\n%s", compared)
 	}
 
+	get(admin.Prune(t.Context(), c.config, admin.PruneOptions{IncludeRecent: true}))(t) // a retired store would keep the offsets
+	c.must(c.runToEnd(replacing("first", "second", second, 2)))
 	dir := t.TempDir()
 	get(admin.Save(t.Context(), c.config, dir, admin.SaveOptions{}))(t)
 	get(admin.Restore(t.Context(), c.config, dir, admin.RestoreOptions{}))(t)

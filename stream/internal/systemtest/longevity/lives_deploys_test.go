@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 )
 
 // This file replaces one program by another.
@@ -202,9 +203,19 @@ func (l *life) manifest() *deploy.Manifest {
 	return manifest
 }
 
+// migrate converts all stores of strings without changing their values. See changeTables for a migration that does.
 func migrate(l *life) {
 	next := l.program
 	next.Migrations++
+	compared, err := admin.ComparePlan(l.t.Context(), l.build(next), l.config("plan", newLine(0)))
+	l.must(err)
+	isAffected := func(d deploy.Decision) bool {
+		return strings.Contains(d.Why, "which is migrated")
+	}
+	if slices.ContainsFunc(l.decodeComparison(compared).Decisions, isAffected) || strings.Contains(compared.String(), string(generate.NeedsOutput)) {
+		l.leaveOut("a migration would affect other stores, or an output that can't be corrected")
+		return
+	}
 	l.must(l.deploy(next))
 }
 

@@ -99,6 +99,16 @@ func (s rankingSerde[K, V, E]) Decode(src []byte) (entries []E, err error) {
 	return entries, nil
 }
 
+// Rewrite converts the values for a migration.
+func (s rankingSerde[K, V, E]) Rewrite(encoded []byte, convert plan.Convert) ([]byte, error) {
+	e := stores.EditRow(encoded, convert)
+	for e.HasMore() {
+		e.KeepSized()
+		e.ConvertSized(s.Value)
+	}
+	return e.Result()
+}
+
 type entrySerde[E any] struct{ list run.Serde[[]E] }
 
 func (s entrySerde[E]) Name() string { return s.list.Name() }

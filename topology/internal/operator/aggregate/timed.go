@@ -100,6 +100,15 @@ func (s TimedSerde[V]) Decode(src []byte) (t Timed[V], err error) {
 	return t, err
 }
 
+// Rewrite converts the value for a migration.
+func (s TimedSerde[V]) Rewrite(encoded []byte, convert plan.Convert) ([]byte, error) {
+	value, err := new(position).cut(encoded)
+	if err != nil {
+		return nil, err
+	}
+	return stores.RewriteFrom(encoded, len(encoded)-len(value), s.Values, convert)
+}
+
 func (p *position) append(dst []byte) []byte {
 	t := &p.turn
 	for _, n := range [...]int64{p.timestamp, t.Time - p.timestamp, int64(t.Rank), int64(t.Partition), t.Offset, int64(p.step), int64(len(t.Path))} {

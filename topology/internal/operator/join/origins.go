@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -99,6 +100,22 @@ func (o *origins) encode() (row []byte) {
 		add(r.result)
 	}
 	return row
+}
+
+// OriginValues returns the [plan.Rewriter] for a store of [origins].
+//
+//go:noinline
+func OriginValues(results run.Format) plan.Rewriter {
+	return func(_, row []byte, convert plan.Convert) ([]byte, error) {
+		e := stores.EditRow(row, convert)
+		e.Keep(stores.TimestampSize)
+		e.KeepSized()
+		for e.HasMore() {
+			e.KeepSized()
+			e.ConvertSized(results)
+		}
+		return e.Result()
+	}
 }
 
 // Origins creates the operator that passes the responses to the table of results, which is its only reader.

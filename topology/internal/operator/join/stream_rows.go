@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
@@ -173,6 +174,26 @@ func decodeJoinRecord[V any](list []joinRecord[V], src []byte) ([]joinRecord[V],
 	}
 	r.encoded = encoded
 	return append(list, r), rest, nil
+}
+
+// StreamValues returns the [plan.Rewriter] for the store of a join of streams.
+//
+//go:noinline
+func StreamValues(first, second run.Format) plan.Rewriter {
+	return func(_, row []byte, convert plan.Convert) ([]byte, error) {
+		e := stores.EditRow(row, convert)
+		e.Keep(stores.TimestampSize)
+		ofFirst := binary.BigEndian.Uint32(e.Keep(4))
+		for n := uint32(0); e.HasMore(); n++ {
+			e.Keep(8 + 1)
+			if n < ofFirst {
+				e.ConvertSized(first)
+			} else {
+				e.ConvertSized(second)
+			}
+		}
+		return e.Result()
+	}
 }
 
 // withoutPartner counts each stream's unmatched records in an encoded row.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -123,6 +124,19 @@ func (s contributionSerde[K, V]) Decode(src []byte) (*contribution[K, V], error)
 		c.value, err = s.value.Decode(value)
 	}
 	return c, err
+}
+
+// ContributionValues returns the [plan.Rewriter] for the store of a [Grouping].
+//
+//go:noinline
+func ContributionValues(values run.Format) plan.Rewriter {
+	return func(_, row []byte, convert plan.Convert) ([]byte, error) {
+		e := stores.EditRow(row, convert)
+		e.Keep(stores.TimestampSize)
+		e.KeepSized()
+		e.ConvertRest(values)
+		return e.Result()
+	}
 }
 
 // Grouping describes a table whose rows are grouped by a new key.

@@ -109,3 +109,33 @@ func RowOwner(_, row []byte) (plan.Owner, error) {
 	parsed, err := ParseRow(row)
 	return plan.Owner{Key: parsed.Record.Key}, err
 }
+
+// RowValues returns the [plan.Rewriter] for rows from [AppendRow].
+//
+//go:noinline
+func RowValues(values run.Format) plan.Rewriter {
+	return func(_, row []byte, convert plan.Convert) ([]byte, error) {
+		e := stores.EditRow(row, convert)
+		e.Keep(rowHeader)
+		convertField(e, serde.Bytes) // the key
+		convertField(e, values)
+		return e.Result()
+	}
+}
+
+// FieldValues returns the [plan.Rewriter] for rows that consist of one field from [AppendField].
+//
+//go:noinline
+func FieldValues(values run.Format) plan.Rewriter {
+	return func(_, row []byte, convert plan.Convert) ([]byte, error) {
+		e := stores.EditRow(row, convert)
+		convertField(e, values)
+		return e.Result()
+	}
+}
+
+func convertField(e *stores.RowEditor, values run.Format) {
+	if isNull := e.Keep(1)[0] == 0; !isNull {
+		e.ConvertSized(values)
+	}
+}

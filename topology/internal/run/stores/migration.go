@@ -14,28 +14,21 @@ import (
 
 // This file converts stored values whose type has changed.
 //
-// An operator with migrations wraps the serde for its stored values. The wrapper prefixes each value with its type's
-// version (see statekey.AppendTag), and converts older versions as it decodes them. Everything that reads a store or
-// an internal topic goes through this serde: caches, joins, timers, sinks, queries and the console. Restores and
-// standbys only copy bytes. So there is no pass over the state, no pause, and nothing to resume after a crash. An
-// operator without migrations keeps its serde and pays nothing.
+// An operator with migrations wraps the serde for its values, in one of two ways:
+//
+//   - A store's wrapper encodes exactly like the plain serde, and only carries the migrations. The deploy's rebuild applies
+//     them to all rows (see rewrite.go), so a later program can do without them.
+//   - Nobody can rewrite an internal topic or a Permanent store. Their wrapper tags each value with its version (see
+//     statekey.AppendTag), and converts older versions as it decodes them.
 //
 // Correctness depends on these rules:
 //
 //   - A program can read every version that may be stored. The plan lists the versions and their shapes, and
 //     deploy.Compare refuses a program that lacks one.
-//   - Programs that write different versions never own tasks at the same time, because their group protocols differ.
+//   - Programs that write different versions never own tasks at the same time, because their structures differ.
 //   - Bytes are copied from a topic to a store only if both serdes are plain JSON. See [run.Inlet.ValueEncoder].
 //   - A migration belongs to one operator, and isn't inherited downstream (see [Untagged]). Otherwise a conversion
 //     from dollars to cents would also apply to every downstream store with the same Go type.
-//
-// The drawback is that a row that is never rewritten keeps its old version, so the program must keep the migration
-// function. We rejected rewriting all rows: that needs a pass for each row layout, writes the whole state to the
-// changelogs again, and has to track its progress. It would still need tags, both while it runs and for records in
-// repartition topics.
-//
-// The tag is a version number rather than a checksum of the shape, because adding a field changes the shape, while
-// converting a unit doesn't.
 
 // Migration converts values from Version-1 to Version.
 type Migration struct {
@@ -66,21 +59,25 @@ func NewMigration[Old, New any](version int, old run.Serde[Old], f func(Old) New
 			return converted, nil
 		},
 		wrap: func(current run.Format, m *migrations) run.Format {
-			return migratedSerde[New]{m, current.(run.Serde[New])}
+			if m.hasTags {
+				return taggedSerde[New]{m, current.(run.Serde[New])}
+			}
+			return uniformSerde[New]{m, current.(run.Serde[New])}
 		},
 	}
 }
 
-// migrations is the part of a [migratedSerde] that does not depend on its type.
+// migrations is the part of a [taggedSerde] or a [uniformSerde] that does not depend on its type.
 type migrations struct {
 	// steps lists the migrations, oldest first and without gaps. version is the current version, which the last step
 	// produces.
 	steps   []*Migration
 	version int
 	plain   run.Format
+	hasTags bool
 }
 
-type migratedSerde[T any] struct {
+type taggedSerde[T any] struct {
 	*migrations
 	current run.Serde[T]
 }
@@ -89,7 +86,7 @@ func (m *migrations) chain() *migrations { return m }
 
 // Tagged is a marker method. It tells package run that values start with a version tag, so dead letters must not fall
 // back to plain JSON.
-func (m *migrations) Tagged() {}
+func (s taggedSerde[T]) Tagged() {}
 
 // migrationsOf returns nil for a serde without migrations.
 func migrationsOf(s run.Format) *migrations {
@@ -100,18 +97,18 @@ func migrationsOf(s run.Format) *migrations {
 }
 
 // Name implements Serde.
-func (m *migrations) Name() string { return plan.MigratedFormat(m.plain.Name()) }
+func (s taggedSerde[T]) Name() string { return plan.MigratedFormat(s.plain.Name()) }
 
 // Check implements the method that serde.Check calls.
 func (m *migrations) Check() error { return serde.Check(m.plain) }
 
 // Append implements Serde.
-func (s migratedSerde[T]) Append(dst []byte, v T) ([]byte, error) {
+func (s taggedSerde[T]) Append(dst []byte, v T) ([]byte, error) {
 	return s.current.Append(statekey.AppendTag(dst, s.version), v)
 }
 
 // Decode implements Serde.
-func (s migratedSerde[T]) Decode(src []byte) (v T, err error) {
+func (s taggedSerde[T]) Decode(src []byte) (v T, err error) {
 	version, src := statekey.CutTag(src)
 	if version == s.version {
 		return s.current.Decode(src)
@@ -123,9 +120,49 @@ func (s migratedSerde[T]) Decode(src []byte) (v T, err error) {
 	return converted.(T), nil
 }
 
+type uniformSerde[T any] struct {
+	*migrations
+	run.Serde[T]
+}
+
+// upgrader is a [uniformSerde] of any type.
+type upgrader interface {
+	chain() *migrations
+	upgrade(stored []byte, untagged int) ([]byte, error)
+}
+
+// upgrade returns a value in the current version, without a tag. untagged is the version of a value that has no tag.
+func (s uniformSerde[T]) upgrade(stored []byte, untagged int) ([]byte, error) {
+	version, value := statekey.CutTag(stored)
+	if len(value) == len(stored) {
+		version = untagged
+	}
+	if version == s.version {
+		return value, nil
+	}
+	converted, err := s.migrate(version, value)
+	if err != nil {
+		return nil, err
+	}
+	return s.Append([]byte{}, converted.(T))
+}
+
+// ToLetter tags an encoded value for a dead letter, which no deploy rewrites.
+func (s uniformSerde[T]) ToLetter(value []byte) []byte {
+	return append(statekey.AppendTag(nil, s.version), value...)
+}
+
+// FromLetter is the reverse of ToLetter. It also converts the letters from before a migration.
+func (s uniformSerde[T]) FromLetter(value []byte) ([]byte, error) {
+	return s.upgrade(value, s.oldest())
+}
+
+// oldest returns the first version that the migrations can convert.
+func (m *migrations) oldest() int { return m.version - len(m.steps) }
+
 // migrate decodes a value of another version, and converts it to the current one.
 func (m *migrations) migrate(version int, src []byte) (any, error) {
-	oldest := m.version - len(m.steps)
+	oldest := m.oldest()
 	if version < oldest || version > m.version {
 		return nil, fmt.Errorf("%w: the value has version %d, but this program reads versions %d to %d: run one that has the migrations for it",
 			serde.ErrFormat, version, oldest, m.version)
@@ -143,10 +180,10 @@ func (m *migrations) migrate(version int, src []byte) (any, error) {
 	return value, nil
 }
 
-// Migrated wraps s so that it can also read older versions. From the candidates, it picks the latest migration that
+// Migrated attaches migrations to s. From the candidates, it picks the latest migration that
 // produces s's type, plus the unbroken chain of migrations leading up to it. If no migration applies, it returns the
-// plain serde.
-func Migrated(s run.Format, candidates []*Migration) run.Format {
+// plain serde. hasTags is set for values that a deploy can't rewrite.
+func Migrated(s run.Format, candidates []*Migration, hasTags bool) run.Format {
 	s = Untagged(s)
 	var steps []*Migration
 	for to := decodedType(s); ; to = steps[0].From {
@@ -167,7 +204,7 @@ func Migrated(s run.Format, candidates []*Migration) run.Format {
 		return s
 	}
 	last := steps[len(steps)-1]
-	return last.wrap(s, &migrations{steps, last.Version, s})
+	return last.wrap(s, &migrations{steps, last.Version, s, hasTags})
 }
 
 // Migrations returns the migrations that [Migrated] attached to s, if any.
@@ -222,6 +259,7 @@ func ValueTypes(role string, s run.Format) []plan.StoredType {
 		return c.StoredTypes()
 	}
 	t := plan.StoredType{Role: role, Serde: s}
+	_, t.Uniform = s.(upgrader)
 	current := 1
 	for _, step := range Migrations(s) {
 		t.Versions = append(t.Versions, typeVersion(step.Version-1, step.Old))

@@ -26,9 +26,8 @@ func SizedKey(key, _ []byte) (plan.Owner, error) {
 //go:noinline
 func TableOwner(kind state.Kind) plan.RowOwner {
 	return func(key, _ []byte) (plan.Owner, error) {
-		start, _, _ := statekey.SplitWindowKey(key)
 		switch {
-		case kind.Expires() && start < 0, kind == state.Versioned && bytes.Equal(key, statekey.VersionClockKey()):
+		case isClockKey(kind, key):
 			return plan.Owner{All: true}, nil // every task needs the clock row
 		case kind == state.Window:
 			return run.KeyAfter(key, statekey.WindowStartSize)
@@ -43,4 +42,13 @@ func TableOwner(kind state.Kind) plan.RowOwner {
 		}
 		return plan.Owner{Key: own}, nil
 	}
+}
+
+// isClockKey reports whether a store key belongs to the operator's clock or its other metadata, rather than to a record key.
+func isClockKey(kind state.Kind, key []byte) bool {
+	if kind == state.Versioned {
+		return bytes.Equal(key, statekey.VersionClockKey())
+	}
+	start, _, _ := statekey.SplitWindowKey(key)
+	return kind.Expires() && start < 0
 }

@@ -70,6 +70,18 @@ func IndexOwner(key, _ []byte) (plan.Owner, error) {
 	return plan.Owner{}, plan.ErrRowLayout
 }
 
+// EntryValues returns the [plan.Rewriter] for an [Index], given the one for its entries.
+//
+//go:noinline
+func EntryValues(entries plan.Rewriter) plan.Rewriter {
+	return func(key, row []byte, convert plan.Convert) ([]byte, error) {
+		if len(key) == 0 || key[0] != pendingPrefix {
+			return row, nil
+		}
+		return entries(key, row, convert)
+	}
+}
+
 func numberKey(prefix byte, n int64) []byte {
 	return AppendNumber(append(make([]byte, 0, 48), prefix), n)
 }

@@ -1,0 +1,206 @@
+package streamtest_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/testenv/memcluster"
+	"github.com/leatlog/leat/stream/internal/testhook"
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+var (
+	totalsTopic = topology.NewTopic("totals", serde.String, serde.Int64)
+	ratesTopic  = topology.NewTopic("rates", serde.String, serde.Int64, topology.Compacted())
+	reportTopic = topology.NewTopic("report", serde.String, serde.Int64)
+	inCents     = topology.Migrate(2, func(n int64) int64 { return 100 * n })
+)
+
+type totals = topology.Table[string, int64]
+
+// accounts is an app with a total for each key.
+type accounts struct {
+	*streamtest.Driver
+	t     *testing.T
+	input topology.Topic[string, payment]
+	// report adds the operators downstream of the totals.
+	report func(*topology.Topology, *totals)
+	// mayDelete allows tombstones in the outputs.
+	mayDelete bool
+}
+
+// newAccounts returns accounts whose totals can't be recomputed from their input.
+func newAccounts(t *testing.T, report func(*topology.Topology, *totals), options ...topology.AggregateOption) *accounts {
+	a := &accounts{t: t, input: compactedPayments, report: report}
+	a.start(options...)
+	a.pay("ann", 5)
+	a.pay("bob", 7)
+	return a
+}
+
+func (a *accounts) start(options ...topology.AggregateOption) {
+	a.Driver = streamtest.New(a.t, a.program(1, options...), streamtest.Partitions(2))
+}
+
+func (a *accounts) program(unit int64, options ...topology.AggregateOption) *topology.Topology {
+	top := topology.New()
+	table := top.From(a.input).GroupByKey().Aggregate("totals", func(n int64, p payment) int64 { return n + unit*p.Amount }, options...)
+	table.To(totalsTopic)
+	a.report(top, table)
+	return top
+}
+
+func (a *accounts) pay(key string, amount int64) {
+	a.Input(a.input).Send(key, payment{amount}, time.Unix(1, 0))
+}
+
+func (a *accounts) deploy(unit int64, options ...topology.AggregateOption) {
+	a.t.Helper()
+	if err := a.Deploy(a.program(unit, options...)); err != nil {
+		a.t.Fatal(err)
+	}
+	a.Commit()
+}
+
+// currentRows returns the rows of both outputs, and checks that none was deleted on the way.
+func (a *accounts) currentRows() string {
+	a.t.Helper()
+	rows := map[string]int64{}
+	for prefix, topic := range map[string]topology.Topic[string, int64]{"": totalsTopic, "report/": reportTopic} {
+		for _, r := range a.Output(topic).Read() {
+			if r.Null && !a.mayDelete {
+				a.t.Errorf("row %s%s was deleted", prefix, r.Key)
+			}
+			rows[prefix+r.Key] = r.Value
+		}
+	}
+	return strings.TrimSuffix(strings.TrimPrefix(fmt.Sprint(rows), "map["), "]")
+}
+
+func (a *accounts) expect(want string) {
+	a.t.Helper()
+	if got := a.currentRows(); got != want {
+		a.t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func grandTotal(_ *topology.Topology, table *totals) {
+	all := table.GroupBy("all", func(int64) string { return "all" })
+	all.Reduce("sum", func(a, b int64) int64 { return a + b }, func(a, b int64) int64 { return a - b }).To(reportTopic)
+}
+
+func TestMigrationReachesOutputsAndDerivedTables(t *testing.T) {
+	for name, option := range map[string]topology.AggregateOption{
+		"plain": noMigration, "time-to-live": topology.TTL(time.Hour), "permanent": topology.Permanent("kept"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := newAccounts(t, grandTotal, option)
+			a.deploy(100, option, inCents)
+			a.expect("ann:500 bob:700 report/all:1200")
+			a.pay("ann", 1)
+			a.expect("ann:600 bob:700 report/all:1300")
+		})
+	}
+}
+
+func TestVersionReplacesAFinishedMigration(t *testing.T) {
+	a := newAccounts(t, grandTotal)
+	a.deploy(100, inCents)
+	for _, option := range []topology.AggregateOption{topology.Version(2), inCents, topology.Version(2)} {
+		a.deploy(100, option)
+		a.expect("ann:500 bob:700 report/all:1200")
+	}
+	a.deploy(1000, topology.Migrate(3, func(n int64) int64 { return 10 * n }))
+	a.expect("ann:5000 bob:7000 report/all:12000")
+}
+
+func TestRollbackOfAMigration(t *testing.T) {
+	a := &accounts{t: t, input: paymentsTopic, report: grandTotal}
+	a.start()
+	a.pay("ann", 4)
+	a.deploy(1, topology.Version(2).FromNow()) // a rebuild would bring the earlier payments back
+	a.mayDelete = true
+	a.pay("ann", 5)
+	toCents := topology.Migrate(3, func(n int64) int64 { return 100 * n })
+	a.deploy(100, toCents)
+	a.pay("bob", 7)
+	a.deploy(1, topology.Version(2).FromNow())
+	a.expect("ann:5 bob:7 report/all:12")
+	a.deploy(100, toCents)
+	a.expect("ann:500 bob:700 report/all:1200")
+}
+
+func TestMigrationCannotReuseTheDeployedVersion(t *testing.T) {
+	a := newAccounts(t, grandTotal, topology.Version(2))
+	expectRefusal(t, a.Deploy(a.program(100, inCents)), "version changed")
+}
+
+func TestAStoreOfUpdatesMustFollowAMigration(t *testing.T) {
+	option := noMigration
+	a := newAccounts(t, func(_ *topology.Topology, table *totals) {
+		table.Stream().GroupByKey().Reduce("peak", func(a, b int64) int64 { return max(a, b) }, option).To(reportTopic)
+	})
+	expectRefusal(t, a.Deploy(a.program(100, inCents)), `it is computed from store "totals", which is migrated`, "topology.Migrate(2, ")
+	option = inCents
+	a.deploy(100, inCents)
+	a.expect("ann:500 bob:700 report/ann:500 report/bob:700")
+}
+
+func TestJoiningATableFromANewTopic(t *testing.T) {
+	times := func(a, b int64) int64 { return a * b }
+	for want, report := range map[string]func(*topology.Topology, *totals){
+		"report/all:45": grandTotal,
+	} {
+		a := newAccounts(t, report)
+		original := a.currentRows()
+		testhook.ClusterOf(a.Driver).(*memcluster.Cluster).Log[ratesTopic.Name] = make([][]plan.Record, 2)
+		a.Input(ratesTopic).Send("ann", 2, time.Unix(9, 0))
+		a.Input(ratesTopic).Send("bob", 3, time.Unix(9, 0))
+		reads := 0
+		a.report = func(top *topology.Topology, table *totals) {
+			report(top, table.Join(top.From(ratesTopic).Peek(func(int64) { reads++ }).ToTable("rates"), times))
+		}
+		a.deploy(1)
+		a.Input(ratesTopic).Send("bob", 5, time.Unix(10, 0))
+		a.expect("ann:5 bob:7 " + want)
+		if reads != 1 {
+			t.Errorf("the app has read %d rates, but the rebuild had left only one", reads)
+		}
+
+		joining := a.report
+		a.report = report
+		a.deploy(1)
+		a.expect(original)
+		a.report = joining
+		a.deploy(1)
+		a.expect("ann:5 bob:7 " + want)
+	}
+}
+
+// Leat 0.1 converted values as it read them, so a store can have any mix of versions.
+func TestLazyMigrationIsCompletedOnce(t *testing.T) {
+	a := newAccounts(t, func(_ *topology.Topology, table *totals) { table.To(reportTopic) }, inCents)
+	cluster := testhook.ClusterOf(a.Driver).(*memcluster.Cluster)
+	store := &cluster.Manifest.Stores[0]
+	store.Value = plan.MigratedFormat(store.Value)
+	store.Types[1].Uniform = false
+	for _, records := range cluster.Log[store.Changelog] {
+		for i, r := range records {
+			if string(r.Key) == "ann" {
+				records[i].Value = slices.Insert(r.Value, statekey.TimestampSize, statekey.AppendTag(nil, 2)...)
+			}
+		}
+	}
+	expectRefusal(t, a.Deploy(a.program(100, topology.Version(2))), "keep the option Migrate(2")
+	for _, option := range []topology.AggregateOption{inCents, inCents, topology.Version(2)} {
+		a.deploy(100, option)
+		a.expect("ann:5 bob:700 report/ann:5 report/bob:700")
+	}
+}
