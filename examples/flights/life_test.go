@@ -59,8 +59,8 @@ func TestLife(t *testing.T) {
 	l.start("current")
 	l.awaitDepartures(l.fed)
 	l.stop()
-	if status, log := l.try("first", "--plan"); status != 0 || !strings.Contains(log, "can have version 2") {
-		t.Fatalf("a rollback would not rebuild the weather, status %d:\n%s", status, log)
+	if status, log := l.try("first", "--plan"); status != 0 || !strings.Contains(log, "catch up  weather") {
+		t.Fatalf("a rollback would not catch up the weather, status %d:\n%s", status, log)
 	}
 
 	l.rescale()
