@@ -164,6 +164,7 @@ func (r Rescale) SplitInput(parent Commit, heir int32, end int64) Commit {
 
 	// The added partition starts at the parent's time, but has none of the parent's records.
 	c.Input.Clock = &Clock{Time: watermark.PartitionTime{Time: parentTime.Time, Jump: plan.NoTime}}
+	c.Input.Failures = nil
 	c.Input.Unsorted = nil
 	c.Input.Sorter = nil
 	c.Provenance.Offset = nil
@@ -180,6 +181,9 @@ func (r Rescale) SplitInput(parent Commit, heir int32, end int64) Commit {
 func (r Rescale) SplitRepartition(parent Commit, heir int32, begin, readUntil int64) Commit {
 	c := parent.Checkpoint
 	c.Input.Sorter = nil
+	if heir >= r.From { // the parent keeps the counts
+		c.Input.Failures = nil
+	}
 	if begin < readUntil {
 		c.Input.Sorter = &Sorter{ReadUntil: readUntil}
 	}

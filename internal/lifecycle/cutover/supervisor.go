@@ -138,7 +138,7 @@ func (s *Supervisor) AwaitComplete(ctx context.Context) (deploy.Outcome, error) 
 		case status.Complete && status.Gap != nil:
 			return deploy.Outcome{}, status.Gap
 		case status.Complete:
-			s.cfg.Log.Info().Msg("the rebuild is complete; switching to the rebuilt stores")
+			s.cfg.Log.Info().Msg("the rebuild is complete")
 			return status.Outcome, nil
 		}
 		if s.HasCaughtUp() && time.Since(logged) >= rebuildLogInterval {

@@ -130,6 +130,8 @@ type comparison struct {
 	rebuild *Rebuild
 	// inFlight says, by topic, how tasks must treat the records that the previous program leaves there.
 	inFlight map[string]plan.InFlight
+	// recordsLeft is an upper bound for the number of those records. It is only set if the deploy has a rebuild.
+	recordsLeft int64
 }
 
 // add adds a difference. topic is the internal topic that it concerns, or "".

@@ -32,6 +32,9 @@ func (c *Comparison) PlacesToNote() (places []Place) {
 // manifest will be recorded, the offsets must have been read after the previous program's last commit.
 func (c *Comparison) NoteInFlight(p Place, ends []int64) {
 	c.Program.LeftInFlight = append(c.Program.LeftInFlight, p.Topic)
+	if c.Rebuild != nil {
+		c.Rebuild.compared.countRecordsLeft(p.Topic, ends)
+	}
 	records, needsTreatment := c.inFlight[p.Topic]
 	if !needsTreatment {
 		return
@@ -47,6 +50,16 @@ func (c *Comparison) NoteInFlight(p Place, ends []int64) {
 	c.Differences = append(c.Differences, Difference{
 		Class: Safe, Operator: p.Operator, What: fmt.Sprintf("records that are left in %v will be %s", p, outcome),
 	})
+}
+
+func (c *comparison) countRecordsLeft(topic string, ends []int64) {
+	commits := c.history.Commits[topic]
+	for partition, left := range ends {
+		if partition < len(commits) {
+			left -= commits[partition].Offset
+		}
+		c.recordsLeft += max(0, left)
+	}
 }
 
 // continueInFlight marks this deploy's records in flight with its generation. It also carries over the records that

@@ -3,6 +3,7 @@ package deploy
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -22,6 +23,13 @@ func (f Failures) beyond(known Failures) (unknown int64) {
 		unknown += spans.Beyond(known[origin])
 	}
 	return unknown
+}
+
+// add includes further failures. It merges their spans, to keep the ledger small.
+func (f Failures) add(further Failures) {
+	for origin, spans := range further {
+		f[origin] = f[origin].With(spans...)
+	}
 }
 
 // where returns the failures that match.
@@ -70,11 +78,10 @@ func (m *Manifest) inputsOf(o *ManifestOperator) (topics []string) {
 	return topics
 }
 
-// knownFailures returns the failures whose records an existing store lacks. If the store was rebuilt, that rebuild's failures
-// take the place of the app's earlier ones.
-func (c *comparison) knownFailures(was *ManifestOperator) Failures {
-	known := c.old.failuresBefore(was, c.history.Commits)
-	e := c.old.entry(storePlace(was.Store))
+// knownFailures returns the failures whose records an existing store lacks, given its operator in m and its entry. If the store
+// was rebuilt, that rebuild's failures take the place of the app's earlier ones.
+func (m *Manifest) knownFailures(o *ManifestOperator, e Entry, commits Commits) Failures {
+	known := m.failuresBefore(o, commits)
 	if e.Verified == nil {
 		return known
 	}
@@ -89,8 +96,12 @@ func (c *comparison) knownFailures(was *ManifestOperator) Failures {
 func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Finding {
 	failed := c.new.failuresBefore(o, rebuilt)
 	f := &Finding{Failed: Failures{}, missedUntil: plan.NoTime}
-	for origin, spans := range failed {
-		f.Failed[origin] = checkpoint.Failures{}.With(spans...) // merge the partitions' spans, to keep the ledger small
+	f.Failed.add(failed)
+	if c.new.isCaughtUp(o.Store) { // the copied rows lack some records too
+		retired := c.new.knownFailures(o, c.old.entryOfPrevious(o.Store), c.history.Commits)
+		f.Failed.add(retired)
+		f.Lost = failed.beyond(retired)
+		return f
 	}
 	was := find(c.old.Stores, o.Store)
 	if was == nil {
@@ -98,7 +109,9 @@ func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Find
 		return f
 	}
 	previous := cmp.Or(find(c.old.Operators, was.Operator), o)
-	known := c.knownFailures(previous)
+	known := c.old.knownFailures(previous, c.old.entry(storePlace(o.Store)), c.history.Commits)
+	wouldHaveFailed := checkpoint.FailureSpan{Last: math.MaxInt64, Count: c.recordsLeft} // the store lacks the records in flight anyway
+	known[inOperators] = append(known[inOperators], wouldHaveFailed)
 	inputs := c.old.inputsOf(previous)
 	failed = failed.where(func(origin string, _ checkpoint.FailureSpan) bool {
 		return origin == inOperators || slices.Contains(inputs, origin) // the store has never had an added input's records

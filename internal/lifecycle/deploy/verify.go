@@ -31,6 +31,10 @@ type Finding struct {
 	missedUntil int64
 }
 
+func (f *Finding) keepsAllRows() bool {
+	return f.Rows != nil && !f.Rows.IsSample && f.Rows.Overwritten() == 0
+}
+
 // describe returns one line about a store, or "" if there is nothing to say.
 func (f *Finding) describe(store string) string {
 	var rows, lost string
@@ -51,6 +55,8 @@ type Verification struct {
 	// Findings is keyed by store. Summary describes them, with one line for each store.
 	Findings map[string]*Finding
 	Summary  []string
+	// LacksRecords is set if some store had to do without records that the app has processed.
+	LacksRecords bool
 	// Refusals is empty if the app may adopt the rebuild.
 	Refusals []Difference
 }
@@ -60,12 +66,16 @@ type Verification struct {
 func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verification {
 	c := r.compared
 	v := Verification{Findings: map[string]*Finding{}}
-	for _, o := range c.replayedStores() {
+	for _, o := range c.storesWith(Replay, CatchUp) {
 		f := c.findLostRecords(o, rebuilt)
 		if counts, isCompared := rows[o.Store]; isCompared {
 			f.Rows = &counts
 		}
+		if f.keepsAllRows() && o.Time == prop.Timeless { // so the failed records never mattered to this store
+			f.Lost = 0
+		}
 		v.Findings[o.Store] = f
+		v.LacksRecords = v.LacksRecords || f.Lost > 0 || f.missedUntil != plan.NoTime
 		if line := f.describe(o.Store); line != "" {
 			v.Summary = append(v.Summary, line)
 		}
@@ -80,13 +90,15 @@ func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verifi
 	return v
 }
 
-func (c *comparison) replayedStores() []*ManifestOperator {
-	return slices.DeleteFunc(c.new.storeOperators(), func(o *ManifestOperator) bool { return c.decisions[o.Store].Action != Replay })
+// storesWith returns the operators whose stores get one of some actions.
+func (c *comparison) storesWith(actions ...Action) []*ManifestOperator {
+	return slices.DeleteFunc(c.new.storeOperators(), func(o *ManifestOperator) bool { return !slices.Contains(actions, c.decisions[o.Store].Action) })
 }
 
-// judgeFinding refuses a store that would be worse than its predecessor, unless the program consents.
+// judgeFinding refuses a store that would be worse than its predecessor, unless the program consents. A store that catches
+// up is never refused: it holds what the previous program would have computed if it had kept running.
 func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference, isRefused bool) {
-	if find(c.old.Stores, o.Store) == nil || c.acceptsLoss(o, c.replayedStores()) {
+	if find(c.old.Stores, o.Store) == nil || c.new.isCaughtUp(o.Store) || c.acceptsLoss(o, c.storesWith(Replay)) {
 		return Difference{}, false
 	}
 	d := Difference{Class: Incompatible, Operator: o.Name, store: o.Store}
@@ -113,7 +125,7 @@ func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference
 
 // drainFirstAdvice returns "" unless the previous stores lack records that are still in flight, and which the rebuild includes.
 func (c *comparison) drainFirstAdvice() string {
-	if !slices.ContainsFunc(c.new.Repartitions, func(t ManifestTopic) bool { return len(t.InFlight) > 0 }) {
+	if c.recordsLeft == 0 {
 		return ""
 	}
 	return "the previous program has left records in flight, which may be the only cause: to rule that out, run it with --drain"
@@ -153,7 +165,7 @@ func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
 // Tables describes the rebuilt stores whose rows can be compared with their predecessors'.
 func (r *Rebuild) Tables() (tables []rowdiff.Table) {
 	c := r.compared
-	for _, o := range c.replayedStores() {
+	for _, o := range c.storesWith(Replay, CatchUp) {
 		was := find(c.old.Stores, o.Store)
 		now := find(c.new.Stores, o.Store)
 		holdsRows := o.hasRows() || o.Role == prop.Store
@@ -167,8 +179,7 @@ func (r *Rebuild) Tables() (tables []rowdiff.Table) {
 		}
 		if t.Kind != state.KeyValue && o.Windows != nil {
 			incomplete := max(c.old.entry(storePlace(o.Store)).MissedUntil, now.replacement.missingUntil)
-			expired := max(0, c.closedUntil(was)) - was.RetentionMS + was.Windows.GraceMS
-			t.WindowsAfter = max(o.Windows.PartialUntil(incomplete), expired)
+			t.WindowsAfter = o.Windows.PartialUntil(incomplete)
 		}
 		tables = append(tables, t)
 	}

@@ -70,8 +70,8 @@ func (d *Deployer) CreatePlanTopic(ctx context.Context) error {
 }
 
 // Verify compares the program with a held app, and returns the manifest to commit. If the deploy has a rebuild, Verify
-// calls finishRebuild after all of its checks have passed.
-func (d *Deployer) Verify(ctx context.Context, r transition.Record, finishRebuild func() (deploy.Outcome, error)) ([]byte, error) {
+// calls finishRebuild after all of its checks have passed. A rehearsal returns no manifest, and creates no topics.
+func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal bool, finishRebuild func() (deploy.Outcome, error)) ([]byte, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if _, err := d.topics.LayOut(ctx); err != nil {
@@ -102,6 +102,9 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, finishRebuil
 		if err := d.adoptRebuild(ctx, &v, outcome); err != nil {
 			return nil, err
 		}
+	}
+	if isRehearsal {
+		return nil, nil
 	}
 	if err := d.createBeforeManifest(ctx, &v); err != nil {
 		return nil, err

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
@@ -160,8 +162,12 @@ func (d *Deployer) adoptRebuild(ctx context.Context, v *verdict, outcome deploy.
 	if len(result.Refusals) > 0 {
 		return refusal(result.Refusals)
 	}
+	level := zerolog.InfoLevel
+	if result.LacksRecords {
+		level = zerolog.WarnLevel
+	}
 	for _, line := range result.Summary {
-		d.log.Info().Msg("verified the rebuilt store " + line)
+		d.log.WithLevel(level).Msg("verified the rebuilt store " + line)
 	}
 	outcome.Findings = result.Findings
 	v.manifest.Adopt(outcome, v.previous, v.commits)

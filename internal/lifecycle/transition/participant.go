@@ -24,7 +24,7 @@ type Host interface {
 	FollowTargets(plan.Offsets)
 	// Verify returns the next generation's manifest, or refuses the deploy. The app is held. If a rebuild has yet to
 	// finish, Verify calls seal after its checks, and then waits for the rebuild.
-	Verify(ctx context.Context, r Record, seal Seal) (manifest []byte, err error)
+	Verify(ctx context.Context, r Record, isRehearsal bool, seal Seal) (manifest []byte, err error)
 	// Rehearsed reports that a rehearsal has passed and ended. The process must leave the status [Rehearsing] before its next step.
 	Rehearsed()
 	// Finish sees to it that a command's committed operation gets finished.
@@ -155,7 +155,7 @@ func (p *Participant) checkDrain(ctx context.Context, op Operation) (needsDrain 
 }
 
 func (p *Participant) verifyAndCommit(ctx context.Context, r Record, program string, isRehearsal bool) error {
-	manifest, err := p.Host.Verify(ctx, r, func(rebuild string, missed plan.Offsets) error {
+	manifest, err := p.Host.Verify(ctx, r, isRehearsal, func(rebuild string, missed plan.Offsets) error {
 		r.Operation.Targets = missed
 		r.Operation.Rebuild = rebuild
 		sealed, err := enter(ctx, p.Log, r, Sealed)

@@ -223,7 +223,7 @@ func (p *process) ChooseTargets(context.Context) (plan.Offsets, error) {
 	return plan.Offsets{"lagging": {p.host.leading}}, nil
 }
 
-func (p *process) Verify(_ context.Context, r transition.Record, seal transition.Seal) ([]byte, error) {
+func (p *process) Verify(_ context.Context, r transition.Record, _ bool, seal transition.Seal) ([]byte, error) {
 	canCommit := r.Revision == p.host.record.Revision
 	if canCommit && p.couldDrain && p.needsTargets() {
 		p.host.violate("a rebuild is verified while one partition is at %d and another at %d", p.host.leading, p.host.lagging)

@@ -30,6 +30,8 @@ const (
 	Reorder        Edit = "reorder"
 	Move           Edit = "move"
 	Rename         Edit = "rename"
+	// Break makes a function fail on some records. It is a mistake that should be refused, so it isn't among the Edits.
+	Break Edit = "break"
 )
 
 // Edits lists all edits. Edits that rarely apply are listed twice, to make them more likely.
@@ -162,6 +164,8 @@ func (e *Editor) Apply(edit Edit) {
 		at(func(id int) bool { return takesVersion(id) || g.is(id, model.From) }, func(id int) { e.raise(id, "") })
 	case ChangeFunction:
 		at(takesVersion, e.changeFunction)
+	case Break:
+		at(g.isStreamFunction, e.breakFunction)
 	case ChangeType:
 		at(g.isA(model.Aggregate, model.Regroup), e.changeType)
 	case Redefine:
@@ -205,6 +209,9 @@ func (e *Editor) TakeWaysOut(refused Prediction) {
 	for _, id := range refused.Refusals[NeedsOutput] {
 		e.rename(id)
 	}
+	for _, id := range refused.Refusals[LosesRecords] {
+		e.raise(id, model.FromRetained)
+	}
 	for _, id := range refused.Refusals[NoHistory] {
 		e.p[id].How.History = false
 	}
@@ -227,6 +234,11 @@ func (e *Editor) raise(id int, past model.Past) {
 	}
 	e.p[id].How.Version = highest + 1
 	e.p[id].How.Past = past
+}
+
+func (e *Editor) breakFunction(id int) {
+	e.p[id].Fails = true
+	e.raise(id, "")
 }
 
 func (e *Editor) changeFunction(id int) {

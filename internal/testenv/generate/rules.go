@@ -34,6 +34,8 @@ const (
 	NeedsOutput  Reason = "that can't be corrected"
 	NeedsDropped Reason = "removed, but"
 	MovedAcross  Reason = "must be empty, because"
+	// LosesRecords is found by verifying the rebuild, so --plan doesn't show it.
+	LosesRecords Reason = "the rebuild would lose history"
 )
 
 // Prediction says what a deploy must do.
@@ -85,6 +87,7 @@ func (c Case) Predict(next Case, facts Facts) Prediction {
 		o.decideOutput(id)
 	}
 	o.record()
+	o.checkLostRecords()
 	return o.Prediction
 }
 

@@ -51,6 +51,9 @@ type Outcome struct {
 	Stale []map[string][]string
 	// Waits is set if a timer is pending, and HasRows if the step has stored a row.
 	Waits, HasRows []bool
+	// Lacks has the failed records that each step's state is missing. Failures counts all failures, including those in rebuilds.
+	Lacks    [][]Failure
+	Failures int
 }
 
 // RunDeploys runs the input through a series of deploys. last is the final program.
@@ -72,9 +75,10 @@ func RunDeploys(deploys []Deploy, last Program, input []Event) Outcome {
 		m.deploy(d, programs[i+1])
 	}
 	m.run(turns)
-	var o Outcome
+	o := Outcome{Failures: m.failures}
 	for _, n := range m.nodes {
 		o.Emitted = append(o.Emitted, n.emitted)
+		o.Lacks = append(o.Lacks, n.lacks)
 		o.Causes = append(o.Causes, n.causes)
 		o.Stale = append(o.Stale, n.stale)
 		o.Waits = append(o.Waits, slices.ContainsFunc(m.timers, func(t *timer) bool { return t.step == n.id }))
@@ -99,6 +103,7 @@ func (m *machine) deploy(d Deploy, next Program) {
 	scratch.replay(complete, Turns(complete, d.Replayed), m.retired, d.CaughtUp)
 	m.retired = m.retire()
 	scratch.fireBefore(m.now)
+	m.failures += scratch.failures
 
 	owed := make([][]Record, len(next))
 	for id, was := range m.nodes {

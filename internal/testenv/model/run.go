@@ -156,6 +156,8 @@ type machine struct {
 	now    int64
 	cause  Cause
 	timers []*timer
+	// failures counts the records that have failed, including those in rebuilds.
+	failures int
 	// skips, if set, selects nodes that shouldn't receive records. Deploys and [Volume] use it.
 	skips   func(*node) bool
 	retired retirement
@@ -223,6 +225,8 @@ type node struct {
 	// rows holds a table's rows or a processor's store.
 	rows    map[string]Record
 	emitted []Record
+	// lacks has the failures in this step and in those that it depends on.
+	lacks []Failure
 	// causes has the cause of each record that a To step has emitted.
 	causes []Cause
 	// pairs holds a stream join's matches. stale holds a To step's entry in [Outcome.Stale].

@@ -27,7 +27,7 @@ func (n *node) stateless(_ int, r Record) {
 		}
 		fallthrough
 	default:
-		if r.Value != "" && !n.FailsOn(r.Value) {
+		if r.Value != "" && !n.rejects(r) {
 			n.transform(r)
 		}
 	}

@@ -184,7 +184,7 @@ func (n *node) aggregate() func(int, Record) {
 	write := n.store()
 	records := map[string][]Record{}
 	return func(port int, r Record) {
-		if n.FailsOn(r.Value) {
+		if n.rejects(r) {
 			return
 		}
 		if n.row(r.Key).Value == "" {

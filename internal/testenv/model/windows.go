@@ -100,7 +100,7 @@ func (n *node) aggregateInWindows() func(int, Record) {
 		switch {
 		case a.late(r):
 			n.emitSide(Record{Key: r.Key, Value: r.Value, Time: r.Time, created: r.created})
-		case n.FailsOn(r.Value):
+		case n.rejects(r):
 		case a.Kind == Session:
 			a.addToSession(key, marked(port, r))
 		case a.Kind == Sliding:

@@ -104,11 +104,11 @@ func (h *host) ChooseTargets(ctx context.Context) (plan.Offsets, error) {
 
 func (h *host) FollowTargets(targets plan.Offsets) { h.cfg.SetTargets(targets) }
 
-func (h *host) Verify(ctx context.Context, r transition.Record, seal transition.Seal) ([]byte, error) {
+func (h *host) Verify(ctx context.Context, r transition.Record, isRehearsal bool, seal transition.Seal) ([]byte, error) {
 	if err := h.cfg.CheckTopics(ctx); err != nil {
 		return nil, err
 	}
-	return h.cfg.Deployer.Verify(ctx, r, func() (_ deploy.Outcome, err error) {
+	return h.cfg.Deployer.Verify(ctx, r, isRehearsal, func() (_ deploy.Outcome, err error) {
 		var missed plan.Offsets
 		if h.cut != nil {
 			if missed, err = h.cut.Verify(ctx); err != nil {

@@ -220,6 +220,20 @@ func canary(l *life) {
 	l.leaveOut("no edit needs another store")
 }
 
+// proposeMistake looks for a broken function that the rebuild's verification must refuse, or returns nil.
+func (l *life) proposeMistake(facts generate.Facts) *proposal {
+	for range 4 {
+		p := l.propose(l.program.Program, facts, 1, func(e *generate.Editor, _ int) []string {
+			e.Apply(generate.Break)
+			return []string{string(generate.Break)}
+		})
+		if p != nil && p.Refusals[generate.LosesRecords] != nil {
+			return p
+		}
+	}
+	return nil
+}
+
 // mostRefusals limits how often a step tries another way out.
 const mostRefusals = 4
 
@@ -319,6 +333,7 @@ func (l *life) checkComparison(got *deploy.Comparison, p *proposal) {
 
 func checkRefusals(got *deploy.Comparison, want generate.Prediction) error {
 	missing := maps.Clone(want.Refusals)
+	delete(missing, generate.LosesRecords)
 	for _, d := range got.Differences {
 		if d.Class != deploy.Incompatible {
 			continue

@@ -43,6 +43,8 @@ func runInMemory(t *testing.T, lives int, returns func(m memoryLife, edit int) b
 				m.process(l.feed.Next(portion))
 				m.edit(len(m.program.Deploys) > 0 && returns(m, edit))
 			}
+			m.process(l.feed.Next(portion / 2))
+			m.carryOut(m.proposeMistake(m.facts()), m.facts())
 			m.process(l.feed.Rest())
 		})
 	}
@@ -99,13 +101,21 @@ func (m memoryLife) output(step int) []plan.Record {
 }
 
 func (m memoryLife) edit(returns bool) {
-	facts := m.feed.Extend(generate.Facts{Unfinished: unfinishedSteps(m.memory().Manifest)})
+	facts := m.facts()
 	var p *proposal
 	if returns {
 		p = m.proposeRollback(facts)
 	} else {
 		p = m.proposeEdits(facts, generate.Edits...)
 	}
+	m.carryOut(p, facts)
+}
+
+func (m memoryLife) facts() generate.Facts {
+	return m.feed.Extend(generate.Facts{Unfinished: unfinishedSteps(m.memory().Manifest)})
+}
+
+func (m memoryLife) carryOut(p *proposal, facts generate.Facts) {
 	for round := 0; p != nil && round < mostRefusals; round++ {
 		m.introduce(p)
 		compared, err := m.memory().Compare(plan.Open(m.build(p.Next)))
@@ -116,6 +126,9 @@ func (m memoryLife) edit(returns bool) {
 			m.wasWarned = warnsOfRollback(compared.Comparison)
 			m.deploy(p, facts)
 			return
+		}
+		if p.Refusals[generate.LosesRecords] != nil && !says(m.driver.Deploy(p.Next.Build("")), string(generate.LosesRecords)) {
+			m.t.Fatal("the verification hasn't refused the rebuild")
 		}
 		p = m.proposeWaysOut(p, facts)
 	}

@@ -6,9 +6,11 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/testenv/generate"
 )
 
-// This file reports the share of edits that are refused. Rollbacks count as edits, but attempts to follow a refusal's advice don't.
+// This file reports the share of edits that are refused. Rollbacks count as edits, but deliberate mistakes and
+// attempts to follow a refusal's advice don't.
 
 const (
 	wayOut       = "way out"
@@ -23,7 +25,12 @@ var (
 )
 
 func (l *life) noteFirstAttempt(got *deploy.Comparison, p *proposal) {
-	if slices.Contains(p.what, wayOut) {
+	if slices.Contains(p.what, wayOut) || slices.Contains(p.what, string(generate.Break)) {
+		return
+	}
+	if p.Refusals[generate.LosesRecords] != nil {
+		l.note(refusedEdit)
+		l.note("refused because: " + string(generate.LosesRecords))
 		return
 	}
 	first := slices.IndexFunc(got.Differences, func(d deploy.Difference) bool { return d.Class == deploy.Incompatible })
