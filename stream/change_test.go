@@ -79,10 +79,6 @@ func TestAddOperatorsToARunningApp(t *testing.T) {
 	c.drain(version(true))
 
 	for _, second := range []bool{false, true, false} {
-		if second { // the updates of a table can't be corrected once they have become a stream
-			c.refusal(version(true), "write the table to a new topic")
-			minutes = c.topic("minutes-2", 1)
-		}
 		app = c.start(version(second), nil)
 		app.reach(stream.Running)
 		app.stopped()
@@ -94,7 +90,6 @@ func TestAddOperatorsToARunningApp(t *testing.T) {
 	c.produce(customers, row("cy", "pisa", 80))
 	c.awaitRows(copies, map[string]string{"ann": "rome", "bob": "rome", "cy": "pisa"})
 	app.stopped()
-	minutes = c.topic("minutes-3", 1)
 	c.runUntil(version(true), cities, map[string]string{"pisa": "1", "rome": "2"})
 }
 

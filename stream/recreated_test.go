@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -395,26 +393,14 @@ func TestStateDirectoryOfAnother(t *testing.T) {
 	}
 }
 
-func TestRecreatedTableOutputIsReported(t *testing.T) {
+func TestRecreatedTableOutputIsRefilled(t *testing.T) {
 	r := newRebuilding(t)
-	isReported := func(version int) bool {
-		var log strings.Builder
-		program := planOf(t, func(from func(string) texts) {
-			from(r.in).ToTable("latest").To(textTopic(r.rows), topology.Version(version))
-		})
-		r.finish(r.start(program, func(cfg *stream.Config) { cfg.Logger = zerolog.New(zerolog.SyncWriter(&log)) }))
-		return strings.Contains(log.String(), "pass a higher topology.Version")
-	}
+	program := planOf(t, func(from func(string) texts) { from(r.in).ToTable("latest").To(textTopic(r.rows)) })
 	r.produce(r.in, row("k", "a", 1))
-	if isReported(1) {
-		t.Error("the first start warns")
-	}
+	r.run(program)
 	r.recreate(r.rows)
-	if !isReported(1) {
-		t.Error("the start after the recreation doesn't warn")
-	}
-	if isReported(2) {
-		t.Error("the start that follows the advice warns")
-	}
+	r.expectPlan(program, "the topic was recreated; receives all rows")
+	r.run(program)
+	r.run(program)
 	r.expect(r.rows, "k=a")
 }

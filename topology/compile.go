@@ -21,6 +21,7 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	p := &plan.Physical{Globals: slices.Clone(t.globalTopics), Declared: maps.Clone(t.declared), Entities: slices.Clone(t.entities),
 		Schemas: slices.Clone(t.schemas), Recoders: maps.Clone(t.recoders), Exceptions: exceptionsOf(g), Dropped: t.droppedNames()}
 	p.Decoded = maps.Clone(t.decoded)
+	t.linkKeyedOutputs(g)
 	for id := range g.SubTopologies {
 		p.SubTopologies = append(p.SubTopologies, t.subTopology(g, id))
 	}
@@ -197,6 +198,9 @@ func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator
 	o.AppendOnly = n.AppendOnly
 	o.SkipsUpdates = n.SkipsUpdates
 	o.Mergeable = n.Mergeable
+	if n.Role == prop.Sink {
+		o.Output = t.outputOf(g, n)
+	}
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)
 	}

@@ -110,6 +110,8 @@ type options struct {
 	migrations  []*stores.Migration // an entry is nil if its function was nil
 	onlyTopic   bool                // the operator has an internal topic, but no store
 	merger      any
+
+	discardsClosed bool
 }
 
 // collect applies opts and returns the resulting settings.
@@ -166,6 +168,8 @@ func AppendTime() TopicOption { return option(func(o *options) { o.appendTime = 
 //   - session: gap + grace
 //   - sliding: 2 × difference + grace + 1 ms
 //   - [Days], [Weeks] and [Months]: 2, 8 or 32 days + grace
+//
+// If the results go to a [Compacted] topic or a sink that upserts, the store can keep them longer. See [DiscardClosed].
 func Retention(d time.Duration) interface {
 	FromSourceOption
 	TopicOption

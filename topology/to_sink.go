@@ -69,7 +69,13 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 	if f, ok := target.(sink.FinalOnly); ok {
 		n.FinalOnly = f.FinalOnly()
 	}
-	node := s.t.add(n, run.Code{Topic: run.NewTopic(run.Erase(in))})
+	topic := run.NewTopic(run.Erase(in))
+	if table, ok := target.(sink.Table[K, V]); ok && n.Upserts {
+		n.Columns = table.Columns()
+		topic.NoDeletes = !table.Deletes()
+		topic.RowKey = run.RowKeys(table.RowKey)
+	}
+	node := s.t.add(n, run.Code{Topic: topic})
 	s.t.targets[node] = &plan.Target{
 		Position: target.Position, Write: typed.write, Close: typed.close, Serdes: typed.topic,
 		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, PauseAfter: policy.PauseAfter, DeadLetter: policy.DeadLetter,

@@ -57,6 +57,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 	o.serdes = nil
 	o.migrations = nil
 	o.onClose = true
+	o.discardsClosed = t.windows.origin.options.discardsClosed
 	if before := s.t.upstream(s.node); slices.ContainsFunc(before, closesWhenIdle) {
 		o.idle = new(time.Duration(before[slices.IndexFunc(before, closesWhenIdle)].Windows.IdleMS) * time.Millisecond)
 	}

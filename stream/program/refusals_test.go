@@ -75,19 +75,17 @@ type databaseTable struct {
 
 func (d databaseTable) Destination() string { return d.name }
 
-func TestRedirectedSinkMustReceiveAllRows(t *testing.T) {
+func TestRedirectedSinkReceivesAllRows(t *testing.T) {
 	t.Parallel()
 	var rows, events sinktest.Target[string, string]
-	writing := func(sink, table string, options ...topology.SerdeOption) appVersion {
+	writing := func(sink, table string) appVersion {
 		return func(in *topology.Stream[string, string]) {
-			in.ToTable("latest").ToSink(sink, databaseTable{&rows, table}, options...)
+			in.ToTable("latest").ToSink(sink, databaseTable{&rows, table})
 			in.ToSink("events", databaseTable{&events, table + "_events"}) // a stream may be redirected
 		}
 	}
 	app := deployFirst(t, writing("rows", "first"))
-	app.refuses(writing("rows", "renamed"), "raise the sink's topology.Version")
-	app.accepts(writing("rows", "renamed", topology.Version(2)))
-	app.refuses(writing("rows", "empty", topology.Version(2)), "give the sink a new name")
+	app.accepts(writing("rows", "second"))
 	app.accepts(writing("new-rows", "empty"))
 	if len(rows.Records()) != 3 || len(events.Records()) != 1 {
 		t.Errorf("got rows %v and events %v, want one row for each of the three tables, and one event", rows.Records(), events.Records())

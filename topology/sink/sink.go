@@ -46,11 +46,22 @@ type Target[K, V any] interface {
 	Write(ctx context.Context, b Batch[K, V]) error
 }
 
-// Upserter is an optional interface for a [Target]. Before redriving dead letters to a target that upserts, Leat
-// warns that they may overwrite newer values.
+// Upserter is an optional interface for a [Target]. A deploy fills and corrects a target that upserts, even with the
+// results of closed windows. Before redriving dead letters to such a target, Leat warns that they may overwrite newer values.
 type Upserter interface {
 	// Upserts reports whether a record replaces the earlier ones with the same key.
 	Upserts() bool
+}
+
+// Table is an optional interface for an [Upserter] that converts records to rows. Without it, Leat assumes that each key has
+// its own row, and that a null value deletes the row.
+type Table[K, V any] interface {
+	// Columns describes the columns that the target writes. If a deploy adds or changes one, all rows are written again.
+	Columns() []string
+	// RowKey identifies the row that a record would replace. It must not access the external system.
+	RowKey(K, V) (string, error)
+	// Deletes reports whether the target accepts null values.
+	Deletes() bool
 }
 
 // Lister is an optional interface for a [Target]. It lets an app detect that its cluster has lost track of the sink,

@@ -21,6 +21,9 @@ type Deployment struct {
 	Blocking int64
 	// Began maps each windowed store that a deploy added to the event time at which the store started.
 	Began map[string]int64
+	// InputStart returns the event time before which retention has deleted a windowed store's input, or NoTime. The answer
+	// changes while tasks run, but only decides when closed windows expire. InputStart is nil if no input ever expires.
+	InputStart func(store string) int64
 	// Recomputed has the operators whose store or output a rebuild has filled, by name.
 	Recomputed map[string]Recomputed
 	// Ranks decide which source or timer goes first when event times are equal. They are sorted by Number.
@@ -76,6 +79,8 @@ type Backfill struct {
 	// CopiesTo is set only in a rollback's rebuild, and names Store or its index. The backfill then emits nothing, but copies the
 	// rows of Previous into that store. Such backfills precede all others.
 	CopiesTo string
+	// Resend is set if the store keeps its closed windows for the output. Unchanged rows are then sent too.
+	Resend *Resend
 }
 
 // ID identifies the backfill in a task's checkpoint.

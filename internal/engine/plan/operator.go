@@ -57,6 +57,8 @@ type Operator struct {
 	WithHistory bool `json:"-"`
 	// AppendOnly is set for a sink whose target says that it can't replace or delete rows.
 	AppendOnly bool `json:"-"`
+	// Output is set for a sink.
+	Output Output `json:"-"`
 	// Chain names the first operator in this operator's chain. Operators in a chain call each other directly.
 	Chain string `json:"chain"`
 }

@@ -157,5 +157,10 @@ func (c taskContext) HasBackfill(store string) bool {
 	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool { return b.Store == store })
 }
 
+// IsFilling implements plan.FillingContext.
+func (c taskContext) IsFilling(operator string) bool {
+	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool { return b.Resend != nil && b.Resend.InOrder && b.Receivers[operator] })
+}
+
 // IsRebuild implements plan.DeployedContext.
 func (c taskContext) IsRebuild() bool { return c.t.cfg.Cut != nil }

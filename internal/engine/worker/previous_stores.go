@@ -63,7 +63,7 @@ func (c *Config) hasBackfilled(id plan.TaskID, generation int64, positions map[c
 func (c *Config) SetAsidePreviousStores(ctx context.Context, id plan.TaskID, deployment *plan.Deployment, needed []state.Spec) error {
 	for _, b := range c.comparisons(id, deployment) {
 		files, hasFiles := c.Backend(*b.Previous).(storeFiles)
-		if !hasFiles || !slices.Contains(needed, *b.Previous) {
+		if !hasFiles || !slices.Contains(needed, *b.Previous) || b.Previous.ValueFormat == plan.FormerKeys {
 			continue
 		}
 		held, isHeld := files.Held(id.String(), b.Store)

@@ -90,7 +90,7 @@ func (c *comparison) differences() []Difference {
 	c.staleOutputs()
 	c.correctedOutputs()
 	c.resizedOutputs()
-	c.redirectedSinks()
+	c.forgottenDeletions()
 	c.ignoredLoadFirst()
 	c.repartitions()
 	c.recordsInFlight()
@@ -98,6 +98,7 @@ func (c *comparison) differences() []Difference {
 	c.topics()
 	c.operators()
 	c.rollupRules()
+	c.outputs = c.outputDecisions()
 	return c.found
 }
 
@@ -124,6 +125,7 @@ type comparison struct {
 	// decisions is keyed by store name. republished lists the outputs that the rebuild writes.
 	decisions   map[string]*Decision
 	republished []*ManifestOperator
+	outputs     []Decision
 	// loadFirst lists the inputs that the rebuild loads before all others.
 	loadFirst []string
 	// rebuild is nil unless the deploy recomputes stores.
@@ -239,7 +241,7 @@ func (c *comparison) resumesStream(t ManifestTopic) bool {
 		return false
 	}
 	writer := find(c.new.Operators, t.Operator)
-	return writer != nil && !writer.WithHistory && len(c.new.tablesWrittenTo(writer)) == 0
+	return writer != nil && !writer.WithHistory && writer.Output.WindowsOf == "" && len(c.new.tablesWrittenTo(writer)) == 0
 }
 
 // operators compares the remaining operators, which have no durable state.

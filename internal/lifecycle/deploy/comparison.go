@@ -18,6 +18,8 @@ type Comparison struct {
 	Class Class `json:"class"`
 	// Decisions has an entry for each store of either program, sorted by name.
 	Decisions []Decision `json:"decisions,omitempty"`
+	// Outputs has an entry for each output that the deploy affects.
+	Outputs []Decision `json:"outputs,omitempty"`
 	// Differences are the result of [Compare]. There are none if the app has not run yet.
 	Differences []Difference `json:"differences"`
 	// Refusal is set if no program can continue from the app's current state in the cluster. It gives the reason and the
@@ -49,10 +51,12 @@ func NewComparison(running, program *Manifest, history *History) *Comparison {
 		return result
 	}
 	c := decideStores(running, program, history)
+	c.recoverClosedWindows()
 	c.rebuild = c.replaceChangelogs()
 	result.Rebuild = c.rebuild
 	result.inFlight = c.inFlight
 	result.Differences = append(result.Differences, c.differences()...)
+	result.Outputs = c.outputs
 	result.Differences = append(result.Differences, c.unconvertedStores()...)
 	for _, store := range slices.Sorted(maps.Keys(c.decisions)) {
 		result.Decisions = append(result.Decisions, *c.decisions[store])
@@ -96,6 +100,10 @@ func (c *Comparison) String() string {
 			d.Why = "see below"
 		}
 		fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, d.Store, d.Why)
+	}
+	_ = lines.Flush() // the outputs get columns of their own, because their names are longer
+	for _, d := range c.outputLines() {
+		fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, d.Output, d.Why)
 	}
 	_ = lines.Flush() // writing to memory can't fail
 	for _, d := range c.Differences {

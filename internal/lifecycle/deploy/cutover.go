@@ -41,7 +41,17 @@ type Correction struct {
 	// Previous names the retired store that produced the output's current rows. Only rows that differ from that store are
 	// sent. If Previous is "", all rows are sent.
 	Previous string `json:"previous,omitempty"`
+	// FormerKeys is set if the output may also hold keys that Previous has deleted, see [plan.FormerKeys]. Previous can
+	// then be Store itself.
+	FormerKeys bool `json:"former_keys,omitempty"`
+	// Refilters is [plan.Resend.Refilters].
+	Refilters bool `json:"refilters,omitempty"`
+	// IsFirst is set if closed windows go to an output that the app has never written.
+	IsFirst bool `json:"is_first,omitempty"`
 }
+
+// formerKeysSuffix ends the name of the local store for [Correction.FormerKeys].
+const formerKeysSuffix = ".former-keys"
 
 // isPending reports whether some task has yet to commit the correction.
 func (c Correction) isPending(m *Manifest, commits Commits) bool {
@@ -73,8 +83,8 @@ func (m *Manifest) CorrectsWith(changelog string) bool {
 // continueCorrections sets Corrections, and reports whether this deploy has added any.
 func (m *Manifest) continueCorrections(old *Manifest, commits Commits) (needsGeneration bool) {
 	for _, c := range old.Corrections {
-		if previous := find(old.RetiredStores, c.Previous); previous != nil {
-			c.Previous = m.retiredName(previous) // the name changes if m uses it again
+		if previous := old.anyStore(c.Previous); previous != nil {
+			c.Previous = m.nameAfterDeploy(previous) // the name changes if m uses it again
 		}
 		if c.isPending(old, commits) {
 			m.Corrections = append(m.Corrections, c)
@@ -172,12 +182,19 @@ func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
 	if s == nil {
 		return b, false
 	}
-	if previous := find(m.RetiredStores, c.Previous); previous != nil {
+	if previous := m.anyStore(c.Previous); previous != nil {
 		b.Previous = previous.spec()
 		b.PreviousWindows = previous.Windows
+		if c.FormerKeys {
+			b.Previous.Name += formerKeysSuffix
+			b.Previous.ValueFormat = plan.FormerKeys
+		}
 	}
-	for _, sink := range m.correctableOutputs(find(m.Operators, s.Operator)) {
+	for _, sink := range slices.Concat(m.correctableOutputs(find(m.Operators, s.Operator)), m.windowOutputs(s.Name)) {
 		if m.place(sink) == c.Output {
+			if sink.Output.WindowsOf == s.Name {
+				b.Resend = c.resend(m)
+			}
 			for _, o := range m.pathTo(sink) {
 				b.Receivers[o.Name] = true
 			}

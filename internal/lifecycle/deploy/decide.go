@@ -32,15 +32,19 @@ const (
 	Refuse Action = "refuse"
 )
 
-// Decision says what a deploy does with one store.
+// Decision says what a deploy does with one store or output.
 type Decision struct {
 	Action Action `json:"action"`
-	Store  string `json:"store"`
+	// Either Store or Output is set. Output has the form "topic NAME" or "sink NAME".
+	Store  string `json:"store,omitempty"`
+	Output string `json:"output,omitempty"`
 	// Why has the reason and the consequences.
 	Why string `json:"why"`
 
 	// obstacle is the zero value unless the store should have been rebuilt, but can't be.
 	obstacle obstacle
+	// sink is the operator that writes Output.
+	sink string
 }
 
 // decide sets c.decisions for all of the program's stores. A store is kept unless it is outdated, or has to be replaced

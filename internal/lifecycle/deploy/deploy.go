@@ -139,7 +139,7 @@ func (m *Manifest) isAdded(o *ManifestOperator, old *Manifest) bool {
 		return (old.anyStore(o.Store) == nil || m.discardsRows(o.Store)) && !m.isRebuilt(o.Store)
 	}
 	switch place := m.place(o); {
-	case place == "", m.previousTable(place, old) != nil:
+	case place == "", m.previousTable(place, old) != nil, m.catchUp(o, old) != nil, m.resumesAppending(o, old):
 		return false
 	case !old.hasPlace(place):
 		return !o.WithHistory
@@ -278,14 +278,16 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 				// records.
 				isNew, isOld := false, false
 				for _, later := range m.reached(o.Name, func(o *ManifestOperator) bool { return o.Store != "" && !o.onlyHolds() && added(o) >= generation }) {
-					if m.place(later) != "" {
+					if isResent := later.Output.WindowsOf == s.Name; m.place(later) != "" && !isResent {
 						isNew, isOld = isNew || (added(later) == generation && later.Past != prop.InWindows), isOld || added(later) < generation
 					}
 				}
 				switch {
 				case isNew && !isOld:
 					for _, later := range m.behind(o.Name) {
-						b.Receivers[later.Name] = true
+						if later.Output.WindowsOf != s.Name {
+							b.Receivers[later.Name] = true
+						}
 						wanted = true
 					}
 				case isNew && o.passesRows() && follow(o.Name):

@@ -80,8 +80,8 @@ func (m *Manifest) TableOutputs() (outputs []string) {
 }
 
 // staleOutputs refuses to backfill an output that may still hold rows from an earlier plan. A backfill sends the
-// table's current rows, but wouldn't delete the stale ones. This applies if the output was re-added after missing
-// updates, if it used to receive a different table, or if its table starts over.
+// table's current rows, but wouldn't delete the stale ones. This applies if the output was re-added and can't catch
+// up, if it used to receive a different table, or if its table starts over.
 func (c *comparison) staleOutputs() {
 	for i := range c.new.Operators {
 		o := &c.new.Operators[i]
@@ -89,7 +89,7 @@ func (c *comparison) staleOutputs() {
 			continue
 		}
 		topic := c.new.topicOf(*o)
-		d := Difference{Class: Incompatible, Operator: o.Name}
+		var d Difference
 		place := c.new.place(o)
 		isNew := func(table *ManifestOperator) bool { return !c.existed(table) }
 		isSink := find(c.new.Repartitions, topic) != nil
@@ -98,6 +98,8 @@ func (c *comparison) staleOutputs() {
 		startsOver := isRebuilt || len(c.new.addedBefore(o, c.old)) > 0
 		switch was := c.old.retired(place); {
 		case c.new.previousTable(place, c.old) != nil: // safe: a correction will delete the stale rows
+			continue
+		case was != nil && len(c.new.tablesWrittenTo(o)) == 0: // stream operators drop deletions anyway
 			continue
 		case was != nil && (startsOver || was.Table != c.new.tableOf(place)):
 			d.What = "this output was re-added, and will receive every row of a table that starts over or that it didn't hold before"
@@ -114,12 +116,19 @@ func (c *comparison) staleOutputs() {
 		default:
 			d.What = "its output will receive every row of a table that starts over"
 		}
-		d.Do = "stale rows could remain in the output: " + newOutputAdvice
-		if !isSink {
-			d.leftovers = allRecordsOf(o.Name, topic)
-		}
-		c.found = append(c.found, d)
+		c.refuseStale(o, d)
 	}
+}
+
+// refuseStale completes and adds a refusal for an output that would keep stale rows. It doesn't apply to an empty topic.
+func (c *comparison) refuseStale(sink *ManifestOperator, d Difference) {
+	d.Class = Incompatible
+	d.Operator = sink.Name
+	d.Do = "stale rows could remain in the output: " + newOutputAdvice
+	if sink.Calls == prop.NoCalls {
+		d.leftovers = allRecordsOf(sink.Name, sink.Topic)
+	}
+	c.found = append(c.found, d)
 }
 
 const newOutputAdvice = "write the table to a new topic, or to a sink with a new name and an empty target"

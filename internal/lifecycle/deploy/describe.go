@@ -138,26 +138,13 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	c.addForStore(Rebuilt, now, "rebuilt: "+d.Why, "")
 }
 
-// effects says what the existing outputs of a rebuilt store will see.
+// effects warns if a rebuilt store's results can cover the same time as earlier ones.
 func (c *comparison) effects(o *ManifestOperator) string {
 	was := find(c.old.Stores, o.Store)
-	if was == nil {
-		return ""
-	}
-	if o.Final() && was.Windows.String() != o.Windows.String() {
+	if was != nil && o.Final() && was.Windows.String() != o.Windows.String() {
 		return "the first results can overlap with those that the previous windows have emitted"
 	}
-	var tables, streams string
-	if written := c.existingOutputs(o); len(written) > 0 {
-		tables = "changed rows go to " + c.new.describeOutputs(written)
-		if o.Past == prop.InWindows {
-			tables += ", but only for the windows that the store still holds"
-		}
-	}
-	if written := c.new.outputsOf(o).streams; len(written) > 0 {
-		streams = "only future results go to " + c.new.describeOutputs(written)
-	}
-	return clauses(tables, streams)
+	return ""
 }
 
 func (c *comparison) started(d *Decision, o *ManifestOperator) {

@@ -85,6 +85,12 @@ type Entry struct {
 	Table string `json:"table,omitempty"`
 	// Window is the window size in the last windowed keys that an output has received, or "". See window_sizes.go.
 	Window string `json:"window,omitempty"`
+	// FrozenUntil is an event time, or 0. An output's windows that had closed by then are never corrected, see [Manifest.whyFrozen].
+	FrozenUntil int64 `json:"frozen_until,omitempty"`
+	// Changelogs has, by store, the changelogs that contain all of a retired output's keys. It is nil if there are none.
+	// EndedAt is then the app's last commit before the output's removal, in Unix seconds.
+	Changelogs map[string]string `json:"changelogs,omitempty"`
+	EndedAt    int64             `json:"ended_at,omitempty"`
 }
 
 // mixedTables is the [Entry.Table] of an output that holds table updates, but not simply the rows of one store.

@@ -158,7 +158,7 @@ func TestOutputResumesOnlyWhereItEnded(t *testing.T) {
 	}{
 		"at once":      {func(*history) {}, true},
 		"after a move": {move, true},
-		"after input":  {then: func(h *history) { h.read("in", 11) }},
+		"after input":  {func(h *history) { h.read("in", 11) }, true},
 		"after input and a move": {then: func(h *history) {
 			h.read("in", 11)
 			move(h)

@@ -130,6 +130,7 @@ type ManifestOperator struct {
 	Mergeable    bool              `json:"-"`
 	CopyOf       string            `json:"copy_of,omitempty"`
 	SkipsUpdates bool              `json:"-"`
+	Output       plan.Output       `json:"output,omitzero"`
 }
 
 // ManifestStore is the stored description of a state store. Its name is unique in the app.
@@ -269,7 +270,7 @@ func (m *Manifest) addOperators(s *plan.SubTopology) {
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
 			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf, Version: o.Version,
 			VersionPast: o.VersionPast, WithHistory: o.WithHistory, AppendOnly: o.AppendOnly,
-			SkipsUpdates: o.SkipsUpdates, Mergeable: o.Mergeable,
+			SkipsUpdates: o.SkipsUpdates, Mergeable: o.Mergeable, Output: o.Output,
 		})
 	}
 }

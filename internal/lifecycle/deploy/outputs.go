@@ -135,22 +135,29 @@ func (m *Manifest) endedWithItsTable(output *Entry) bool {
 // corrections returns the corrections that the deploy from old to m needs, without their generation.
 func (m *Manifest) corrections(old *Manifest) (list []Correction) {
 	for _, table := range m.storeOperators() {
-		for _, sink := range m.correctableOutputs(table) {
-			previous, needsAllRows := m.outdatedRows(table, sink, old)
-			allRows := Correction{Store: table.Store, Output: m.place(sink)}
-			if previous != nil {
-				differences := allRows
-				differences.Previous = m.retiredName(previous)
-				if !slices.Contains(list, differences) {
-					list = append(list, differences)
+		for _, sink := range slices.Concat(m.correctableOutputs(table), m.windowOutputs(table.Store)) {
+			for _, c := range m.correctionsFor(table, sink, old) {
+				if !slices.Contains(list, c) {
+					list = append(list, c)
 				}
-			}
-			if needsAllRows && !slices.Contains(list, allRows) {
-				list = append(list, allRows)
 			}
 		}
 	}
 	return list
+}
+
+func (m *Manifest) correctionsFor(table, sink *ManifestOperator, old *Manifest) (list []Correction) {
+	if sink.Output.WindowsOf == table.Store {
+		return m.windowCorrections(table, sink, old)
+	}
+	previous, needsAllRows := m.outdatedRows(table, sink, old)
+	if previous != nil {
+		list = append(list, Correction{Store: table.Store, Output: m.place(sink), Previous: m.retiredName(previous)})
+	}
+	if needsAllRows {
+		list = append(list, Correction{Store: table.Store, Output: m.place(sink)})
+	}
+	return append(list, m.catchUp(sink, old)...)
 }
 
 // outdatedRows says how to bring one of a table's outputs up to date. previous is a store with which the table has to be
@@ -158,8 +165,11 @@ func (m *Manifest) corrections(old *Manifest) (list []Correction) {
 func (m *Manifest) outdatedRows(table, sink *ManifestOperator, old *Manifest) (previous *ManifestStore, needsAllRows bool) {
 	place := m.place(sink)
 	previous = m.previousTable(place, old)
+	if m.resumesAppending(sink, old) {
+		return nil, false
+	}
 	if !old.hasPlace(place) || m.isAdded(sink, old) {
-		return previous, false
+		return previous, previous != nil && sink.Output.Keyed // its columns may have changed while it was away
 	}
 	if table.Final() { // an outer join
 		if m.isRebuilt(table.Store) {
@@ -168,7 +178,7 @@ func (m *Manifest) outdatedRows(table, sink *ManifestOperator, old *Manifest) (p
 		return previous, false
 	}
 	hasOtherFunctions := previous != nil && !slices.Equal(old.rowFunctions(place), m.rowFunctions(place))
-	needsAllRows = hasOtherFunctions || !slices.Equal(old.outputVersions(place), m.outputVersions(place))
+	needsAllRows = hasOtherFunctions || !slices.Equal(old.outputVersions(place), m.outputVersions(place)) || m.needsRefill(table, sink, old)
 	previous = cmp.Or(previous, find(old.Stores, table.Store))
 	switch {
 	case previous == nil || previous.Holds != prop.HoldsNothing: // the output hasn't received the stored rows
@@ -190,7 +200,7 @@ func (m *Manifest) outdatedRows(table, sink *ManifestOperator, old *Manifest) (p
 	return previous, needsAllRows || readsRowsDifferently || hasWithheldRows || keepsMoreWindows
 }
 
-// correctedOutputs describes the corrections that no store's decision mentions, and refuses the impossible ones.
+// correctedOutputs refuses the corrections that are impossible.
 func (c *comparison) correctedOutputs() {
 	for _, table := range c.new.storeOperators() {
 		c.checkOpenWindows(table)
@@ -200,18 +210,12 @@ func (c *comparison) correctedOutputs() {
 				continue
 			}
 			output := c.new.describeOutputs([]*ManifestOperator{sink})
-			switch why := c.whyNotCorrectable(table, sink, previous); {
-			case why != "":
+			if why := c.whyNotCorrectable(table, sink, previous); why != "" {
 				do := newOutputAdvice
-				if table.Past == prop.InWindows && sink.Calls == prop.NoCalls {
+				if table.Past == prop.InWindows && sink.Calls == prop.NoCalls && sink.Output.WindowsOf == "" {
 					do += "; to fill the new topic with past windows too, add topology.WithHistory()"
 				}
 				c.add(Incompatible, sink.Name, "", fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, table.Store, why), do)
-			case needsAllRows:
-				c.add(Rebuilt, sink.Name, "", fmt.Sprintf("all rows of store %q will be written to %s again", table.Store, output), "")
-			case find(c.old.Stores, table.Store) == nil:
-				c.add(Rebuilt, sink.Name, "", fmt.Sprintf("%s will receive the differences between the previous store %q and store %q, including deletes",
-					output, previous.Name, table.Store), "")
 			}
 		}
 	}
@@ -239,7 +243,11 @@ func (c *comparison) checkOpenWindows(o *ManifestOperator) {
 		return
 	}
 	for _, sink := range affected {
-		if c.new.hasPlace(c.old.place(sink)) {
+		isResent := func(now *ManifestOperator) bool {
+			coversOpenRows := was.Holds == o.Holds || !c.closesByRecord(o)
+			return now.Output.WindowsOf == o.Store && coversOpenRows && c.new.whyFrozen(now, c.old) == ""
+		}
+		if writers := c.new.sinksOf(c.old.place(sink)); len(writers) > 0 && !slices.ContainsFunc(writers, isResent) {
 			output := c.old.describeOutputs([]*ManifestOperator{sink})
 			c.add(Incompatible, sink.Name, "", fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, o.Store, why),
 				"write to a new topic with topology.WithHistory(), or to a sink with a new name and an empty target")
@@ -314,49 +322,9 @@ func (m *Manifest) describeOutputs(sinks []*ManifestOperator) string {
 	return strings.Join(names, " and ")
 }
 
-// redirectedSinks reports the sinks whose destination has changed. Such a sink continues at its position, which is
-// fine for a stream. A copy of a table, though, would lack every row that never changes again, so that is refused.
-func (c *comparison) redirectedSinks() {
-	for _, now := range c.new.Repartitions {
-		was := find(c.old.Repartitions, now.Topic)
-		if was == nil || was.Destination == "" || now.Destination == "" || was.Destination == now.Destination {
-			continue
-		}
-		what := fmt.Sprintf("the sink's destination changed from %s to %s", was.Destination, now.Destination)
-		switch sink := find(c.new.Operators, now.Operator); {
-		case sink == nil || sink.AppendOnly || len(c.new.tablesWrittenTo(sink)) == 0:
-			c.add(New, now.Operator, "", what+", and earlier records won't be written again", "")
-		case c.receivesAllRows(sink):
-			c.add(Safe, now.Operator, "", what, "")
-		default:
-			c.add(Incompatible, now.Operator, "", what+", which would receive only the rows that change from now on",
-				"to fill an empty destination, give the sink a new name; to continue in a destination that you have renamed or copied, raise the sink's topology.Version")
-		}
-	}
-}
-
 // tablesWrittenTo returns the tables whose rows a sink receives.
 func (m *Manifest) tablesWrittenTo(sink *ManifestOperator) []*ManifestOperator {
 	return slices.DeleteFunc(m.storeOperators(), func(table *ManifestOperator) bool {
 		return !slices.Contains(m.outputsOf(table).tables, sink)
 	})
-}
-
-// receivesAllRows reports whether the deploy sends a table's unchanged rows to an existing sink.
-func (c *comparison) receivesAllRows(sink *ManifestOperator) bool {
-	return c.new.isAdded(sink, c.old) || slices.ContainsFunc(c.new.tablesWrittenTo(sink), func(table *ManifestOperator) bool {
-		_, needsAllRows := c.new.outdatedRows(table, sink, c.old)
-		return needsAllRows
-	})
-}
-
-// RecreatedTableOutputs returns the topics that receive a table's rows, and that have been deleted and recreated since the
-// app ran with old. Such a topic lacks every row that hasn't changed since.
-func (m *Manifest) RecreatedTableOutputs(old *Manifest) (topics []string) {
-	for _, t := range m.Topics {
-		if t.Role == "sink" && m.isRecreated(t.Topic, t.Role, old) && m.tablesIn("topic "+t.Topic) != nil {
-			topics = append(topics, t.Topic)
-		}
-	}
-	return topics
 }

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
@@ -16,7 +17,7 @@ import (
 // merges two tasks, a task starts its unfinished generation over, so all of that generation must be safe to repeat.
 func (m *Manifest) lastBlocking(backfills []plan.Backfill) (generation int64) {
 	for _, b := range backfills {
-		if !m.onlyUpdatesOutputs(b) {
+		if b.Resend == nil && !m.onlyUpdatesOutputs(b) {
 			generation = max(generation, b.Generation)
 		}
 	}
@@ -56,9 +57,10 @@ func (m *Manifest) withUnfinished(corrections []Correction, old *Manifest, commi
 	all := slices.Clone(corrections)
 	for _, c := range corrections {
 		for _, b := range old.unfinishedCorrections(c.Output, commits) {
-			inherited := Correction{Store: c.Store, Output: c.Output}
+			inherited := Correction{Store: c.Store, Output: c.Output, Refilters: b.Resend != nil && b.Resend.Refilters}
 			if b.Previous != nil {
-				inherited.Previous = m.retiredName(old.anyStore(b.Previous.Name))
+				inherited.FormerKeys = b.Previous.ValueFormat == plan.FormerKeys
+				inherited.Previous = m.retiredName(old.anyStore(strings.TrimSuffix(b.Previous.Name, formerKeysSuffix)))
 			}
 			if isRenamed := find(m.Stores, b.Store) == nil; isRenamed && !slices.Contains(all, inherited) {
 				all = append(all, inherited)

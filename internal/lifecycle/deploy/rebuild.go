@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
@@ -60,6 +61,8 @@ type History struct {
 	Starts plan.Offsets
 	// LostTombstones lists the compacted inputs that may have dropped tombstones which [Ledger.Previous] never read.
 	LostTombstones []string
+	// Now is the wall time.
+	Now time.Time
 	// The remaining fields are by input topic. Records counts the retained offsets that the app has processed.
 	Losses      map[string]Loss
 	Truncations map[string][]Truncation
@@ -76,6 +79,9 @@ func NeedsHistory(running, program *Manifest) bool {
 		return true // the app may still have offsets there
 	}
 	c := &comparison{old: running, new: program.withChangelogsOf(running)}
+	if slices.ContainsFunc(c.new.storeOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.sinks(), c.readsTombstones) {
+		return true
+	}
 	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" || c.rewrites(c.definitions(o)) }
 	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
 	regainsInput := func(s ManifestStore) bool { return len(c.returningInputs(s)) > 0 }

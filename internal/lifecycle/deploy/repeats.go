@@ -25,7 +25,7 @@ func (c *comparison) rewrittenTopics() (topics []string) {
 		}
 		place := c.new.place(sink)
 		repeatsResults := func(correction Correction) bool { // an outer join only sends the results that it still owes
-			return correction.Output == place && !areOfJoin(find(c.new.Stores, correction.Store).Windows)
+			return correction.Output == place && !correction.IsFirst && !areOfJoin(find(c.new.Stores, correction.Store).Windows)
 		}
 		if slices.ContainsFunc(corrections, repeatsResults) || c.isRefilled(sink) {
 			topics = append(topics, sink.Topic)

@@ -83,6 +83,7 @@ func (m *Manifest) Translate(before, after Commits, copies map[string]TopicCopy)
 	m.Entries = slices.Clone(m.Entries)
 	for i := range m.Entries {
 		e := &m.Entries[i]
+		e.Changelogs = nil // the copies lack tombstones
 		e.Ranges = slices.Clone(e.Ranges)
 		for j, r := range e.Ranges {
 			e.Ranges[j].TopicID = translateID(r.Topic, r.TopicID)

@@ -17,7 +17,7 @@ import (
 // program takes over all tasks in one handover. Otherwise an output that only one program has would receive records
 // from only some tasks, and a program that lacks a stored field would erase it.
 func (m *Manifest) Structure() uint64 {
-	lines := slices.Concat(m.wiring(m), m.storedTypes(), m.eventTypes())
+	lines := slices.Concat(m.wiring(m), m.storedTypes(), m.eventTypes(), m.rowFormats())
 	for _, f := range m.functionsBy(m.inFlight(m)) {
 		if f.after != "" {
 			lines = append(lines, fmt.Sprint(f))

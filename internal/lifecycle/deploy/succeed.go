@@ -93,8 +93,8 @@ func (s succession) ended(place string) Entry {
 	}
 	if store, isStore := e.store(); isStore {
 		e.Held = s.commits.hold(store)
-	} else if len(s.old.unfinishedCorrections(place, s.commits)) > 0 {
-		e.End = UnknownCut // the output still has outdated rows, so it can't simply continue
+	} else {
+		s.endOutput(&e)
 	}
 	return e
 }
@@ -154,6 +154,7 @@ func (s succession) enterPlaces() {
 		if e.Window == "" { // the topic still has the earlier keys
 			e.Window = was.Window
 		}
+		e.FrozenUntil = s.frozenUntil(e.Place)
 		m.put(e)
 	}
 }

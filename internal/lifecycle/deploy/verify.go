@@ -50,6 +50,14 @@ func (f *Finding) describe(store string) string {
 	return store + ": " + clauses(rows, lost)
 }
 
+// overwritesRows reports whether an operator's rows differ, other than in old windows that keep their results.
+func (f *Finding) overwritesRows(o *ManifestOperator) bool {
+	if f.Rows == nil || f.Rows.Overwritten() == 0 {
+		return false
+	}
+	return f.missedUntil == plan.NoTime || f.Rows.LastWindow > o.Windows.PartialUntil(f.missedUntil)
+}
+
 // Verification is the verdict on a rebuild.
 type Verification struct {
 	// Findings is keyed by store. Summary describes them, with one line for each store.
@@ -112,7 +120,7 @@ func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference
 			d.What += "; " + f.Rows.String()
 		}
 		accept = fmt.Sprintf("to discard those %d records, add topology.Version(%d).FromRetained() to %q", f.Lost, version, operator)
-	case f.Rows != nil && f.Rows.Overwritten() > 0 && c.changesOnlyTypes(o):
+	case f.overwritesRows(o) && c.changesOnlyTypes(o):
 		d.cause = "only a type has changed, but the rebuild gives different results"
 		d.What = fmt.Sprintf("store %q: %s: %v; a function or the input's format may have changed since they were computed", o.Store, d.cause, f.Rows)
 		accept = fmt.Sprintf("to overwrite those %d rows, add topology.Version(%d) to %q", f.Rows.Overwritten(), version, operator)

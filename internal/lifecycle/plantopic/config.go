@@ -18,7 +18,7 @@ const (
 	maxRowBytes = 8 << 20
 	// tombstoneRetention is the time for which compaction keeps the deletion of a key. A process that was away for
 	// longer rebuilds its stores, because it may have missed deletions.
-	tombstoneRetention = "604800000" // 7 days
+	tombstoneRetention = "604800000" // deploy.TombstoneRetention
 )
 
 // Settings for internal topics. They are explicit because a cluster's defaults could delete records, reject them or

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -22,7 +23,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	if err != nil {
 		return nil, err
 	}
-	h := &deploy.History{Commits: commits, Truncations: map[string][]deploy.Truncation{}}
+	h := &deploy.History{Now: time.Now(), Commits: commits, Truncations: map[string][]deploy.Truncation{}}
 	var inputs []string
 	for _, t := range slices.Concat(running.Topics, program.Topics) {
 		if t.Role == "source" && !slices.Contains(inputs, t.Topic) {

@@ -49,6 +49,8 @@ type Counts struct {
 	Added   int64 `json:"added,omitempty"`
 	// Field names one of the fields that have changed, or is "".
 	Field string `json:"field,omitempty"`
+	// LastWindow is the time of the latest window that was changed or removed.
+	LastWindow int64 `json:"-"`
 	// IsSample is set unless all rows were compared.
 	IsSample bool `json:"is_sample,omitempty"`
 }
@@ -201,12 +203,14 @@ func (s *Sample) Count() Counts {
 			}
 			if r.mismatch.differs {
 				c.Changed++
+				c.LastWindow = max(c.LastWindow, r.window)
 				c.Field = max(c.Field, r.mismatch.field) // any field will do, as long as it is always the same
 			}
 		case s.table.HasTTL:
 		case now == nil:
 			c.Rows++
 			c.Removed++
+			c.LastWindow = max(c.LastWindow, r.window)
 		default:
 			c.Added++
 		}

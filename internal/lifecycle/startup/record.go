@@ -136,7 +136,6 @@ func (d *Deployer) logConsequences(v *verdict) {
 		d.log.Warn().Strs("stores", previous.Unfinished).
 			Msg("the previous version has left unfinished records, so it would have to recompute these stores in order to return")
 	}
-	d.warnOfRecreatedOutputs(v)
 }
 
 // logStarts logs where the results begin for each windowed store that this deploy has added.
@@ -147,12 +146,5 @@ func (d *Deployer) logStarts(recorded *deploy.Manifest) {
 			d.log.Info().Str("operator", s.Operator).Str("until", plan.TimeText(s.Windows.PartialUntil(time))).
 				Msg("a new operator leaves out the windows that begin at or before this time, because it has missed some of their records")
 		}
-	}
-}
-
-func (d *Deployer) warnOfRecreatedOutputs(v *verdict) {
-	for _, topic := range v.manifest.RecreatedTableOutputs(v.previous) {
-		d.log.Warn().Str("topic", topic).Msg("a table's output topic was deleted and recreated, so it may lack the rows that haven't " +
-			"changed since; to write all rows again, pass a higher topology.Version to the table's To")
 	}
 }

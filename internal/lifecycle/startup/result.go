@@ -24,6 +24,8 @@ type Result struct {
 	// use atomic.Pointer, because every user's program would have to recompile its generic methods.
 	ready               chan struct{}
 	settled, deployment atomic.Value
+	// inputStarts holds a map[string]int64 with the answers for [plan.Deployment.InputStart].
+	inputStarts atomic.Value
 	// origin is the ID of the app's [transition.Origin]. It doesn't change after the first Settle.
 	origin [16]byte
 }

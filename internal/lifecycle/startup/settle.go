@@ -133,7 +133,7 @@ func (d *Deployer) Prepare(ctx context.Context) error {
 		d.checker.atStart = v
 		d.topics.UseRebuilds(v.manifest.Rebuilds())
 		d.program = programID(d.topics.Plan(), d.app)
-		d.result.deployment.Store(v.deployment)
+		d.result.setDeployment(*v.deployment)
 		return d.lookUpIDs(ctx)
 	}
 }
@@ -185,7 +185,7 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 	if before == nil {
 		d.result.origin = v.record.Origin.ID
 	}
-	d.result.deployment.Store(v.deployment)
+	d.result.setDeployment(*v.deployment)
 	now := settled{endsAtRecreation: v.manifest.EndsAtRecreation, renewed: v.manifest.Renewed}
 	if before != nil {
 		now.beginnings = before.beginnings

@@ -2,8 +2,10 @@ package changelog
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
@@ -167,9 +169,13 @@ func (r *restorer) add(record *Record) error {
 			return nil
 		}
 	}
-	if record.Value == nil {
+	needsValue := record.Value != nil && r.spec.Kind.Expires() // a window's value can decide its key in an output
+	switch {
+	case r.spec.ValueFormat == plan.FormerKeys && !needsValue:
+		r.batch.Put(r.key, append(binary.BigEndian.AppendUint64(nil, uint64(record.Timestamp)), plan.FormerKeys...))
+	case record.Value == nil:
 		r.batch.Delete(r.key)
-	} else {
+	default:
 		r.batch.Put(r.key, record.Value)
 	}
 	return nil

@@ -114,18 +114,22 @@ func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option),
 ) {
 	name := s.topic().Name
 	switch {
+	case s.How.Sink && s.isKeyed():
+		toSink(name, upserting[K, V]{targetOf(s, key, value)}, topology.ValueSerde(value))
 	case s.How.Sink:
 		toSink(name, targetOf(s, key, value), topology.ValueSerde(value))
 	case s.How.History:
 		to(topology.NewTopic(name, key, value), topology.WithHistory())
-	case s.choose(4) == 1:
+	case s.isKeyed():
 		to(topology.NewTopic(name, key, value, topology.Compacted(), topology.Retention(topology.Unlimited)))
-	case s.choose(4) == 1:
+	case s.choose(16)/4 == 1:
 		to(topology.NewTopic(name, key, value, topology.WithoutTimeHeader()))
 	default:
 		to(topology.NewTopic(name, key, value))
 	}
 }
+
+func (s *step) isKeyed() bool { return graph{s.Program, s.shapes}.isKeyed(s.id) }
 
 var errPlanned = errors.New("the function fails for this value")
 

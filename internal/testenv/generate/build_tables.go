@@ -225,6 +225,9 @@ func (s *step) aggregateInWindows(more []any) {
 	if s.Editable {
 		keepsAll = graph{steps: s.Program}.keepsAllWindows(s.id)
 	}
+	if s.Editable && (graph{steps: s.Program}).discardsClosed(s.id) {
+		more = append(more, topology.DiscardClosed())
+	}
 	if keepsAll {
 		more = append(more, topology.Retention(history))
 	}
@@ -346,7 +349,11 @@ func (s *step) onWindowedTable() {
 	in := s.from(0).windowedTable()
 	switch s.Op {
 	case model.To:
-		write(s, in.To, in.ToSink[struct{}], keysOf(s.shapes[s.id].windows, false), serde.String)
+		to := in.To
+		if (graph{s.Program, s.shapes}).mapsWindows(s.id) {
+			to = in.Stream().Map(func(k windowedKey, v string) (windowedKey, string) { return k, v }).To
+		}
+		write(s, to, in.ToSink[struct{}], keysOf(s.shapes[s.id].windows, false), serde.String)
 	case model.Updates:
 		out := newOutput("named") // unlike Map, a processor can pass on removals
 		s.stream = in.Stream().Process(topology.Processor[windowedKey, string]{

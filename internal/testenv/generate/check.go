@@ -281,6 +281,9 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 		if c.correctsUpdates(id) && from.kind == aStream {
 			from.kind = aTable
 		}
+		if _, mayBeResent := (graph{c.Program, shapes}).windowsOf(id); mayBeResent && c.Deployed != nil {
+			from = from.asRows()
+		}
 		var written []model.Record
 		for _, raw := range read(id) {
 			r := model.Record{Key: string(raw.Key), Value: string(raw.Value), Time: raw.Timestamp}
@@ -292,6 +295,9 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 				r.Key = nameOf(k)
 			}
 			written = append(written, r)
+		}
+		if err := c.checkFirstFill(id, written); err != nil {
+			return err
 		}
 		if c.outOfOrder && certain[id] == finalGroups {
 			written = withoutEmptyGroups(written)

@@ -1,6 +1,7 @@
 package generate
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 
@@ -162,6 +163,21 @@ func (c Case) expected(to int, emitted []model.Record, certain certainty, deploy
 		}
 	}
 	return emitted, optional
+}
+
+// checkFirstFill returns an error if an added output has received a hopping window's final result twice.
+func (c Case) checkFirstFill(to int, written []model.Record) error {
+	g := graphOf(c.Program)
+	id, found := g.windowsOf(to)
+	if w := c.Program[id].Windows; !found || c.added() == nil || !w.OnClose || w.Kind != model.Hopping {
+		return nil
+	}
+	for key, results := range byKeys(written, shape{kind: aStream}) {
+		if len(results) > 1 {
+			return fmt.Errorf("step %d has received %s for key %q", to, list(results), key)
+		}
+	}
+	return nil
 }
 
 // watermarkAfter returns the highest watermark that a step can have once the input has been processed up to the given

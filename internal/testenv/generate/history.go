@@ -66,9 +66,13 @@ func (c Case) IsRepeatedBy(next Case, facts Facts) bool {
 // step or the output is undefined.
 func (c Case) outputShape(id int) (from shape, found bool) {
 	inOrder := !c.Overtakes
+	mayBeRefilled := false
 	for _, d := range append(slices.Clip(c.Deploys), model.Deploy{From: c.Program}) {
 		if s := d.From[id]; s.Op == model.To {
-			from = shapes(d.From)[s.In[0]]
+			g := graphOf(d.From)
+			_, hasWindows := g.windowsOf(id)
+			mayBeRefilled = mayBeRefilled || hasWindows || (g.isKeyed(id) && g.isTableOutput(id))
+			from = g.shapes[s.In[0]]
 			found = true
 			inOrder = inOrder && from.inOrder
 		}
@@ -77,6 +81,9 @@ func (c Case) outputShape(id int) (from shape, found bool) {
 		}
 	}
 	from.inOrder = inOrder
+	if mayBeRefilled { // by a deploy, or after a move to a cluster on which the topic is empty
+		from = from.asRows()
+	}
 	if from.kind == aStream && slices.Contains(c.onlyRows, id) {
 		from.kind = aTable
 	}

@@ -257,7 +257,12 @@ func (t *target[K, V]) Stored() []Stored {
 	return slices.Clone(t.stored)
 }
 
-func targetOf[K, V any](s *step, key topology.Serde[K], value topology.Serde[V]) sink.Target[K, V] {
+// upserting is a target that is updated by key.
+type upserting[K, V any] struct{ *target[K, V] }
+
+func (upserting[K, V]) Upserts() bool { return true }
+
+func targetOf[K, V any](s *step, key topology.Serde[K], value topology.Serde[V]) *target[K, V] {
 	if windowed, ok := keysOf(s.shapes[s.id].windows, true).(topology.Serde[K]); ok {
 		key = windowed
 	}

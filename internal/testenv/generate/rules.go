@@ -22,6 +22,8 @@ type Facts struct {
 	// is the part of Written that is still in the topics.
 	Processed, Written, Retained []model.Event
 	Truncated, Compacted         []int
+	// KeepsChangelogs is set if no changelog is ever deleted or copied, and each deploy's corrections finish before the next.
+	KeepsChangelogs bool
 }
 
 // Reason is a reason for refusing a deploy. Its value is a substring of the error message.
@@ -63,8 +65,9 @@ type oracle struct {
 	running  Case
 	old, new graph
 	// state returns the model's state at the cutover.
-	state     func() model.Outcome
-	corrected []int
+	state func() model.Outcome
+	// corrected and converged become the fields of the [model.Deploy].
+	corrected, converged []int
 	// returns is set if the previous program continues. notRebuilt lists the stores whose rebuild is impossible.
 	returns    bool
 	notRebuilt []int
@@ -77,6 +80,7 @@ func (c Case) Predict(next Case, facts Facts) Prediction {
 	o.Prediction = Prediction{Next: next, Actions: map[int]model.Action{}, Refusals: map[Reason][]int{}}
 	o.state = sync.OnceValue(func() model.Outcome { return model.RunDeploys(c.Deploys, c.Program, facts.Processed) })
 	o.chooseDecisions()
+	o.recoverClosedWindows()
 	for _, id := range except(o.old.all(o.old.hasStore), o.new.all(o.new.hasStore)) {
 		o.checkRemoved(id)
 	}

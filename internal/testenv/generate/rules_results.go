@@ -32,6 +32,9 @@ func (o *oracle) decideOutput(id int) {
 		return
 	}
 	o.checkOpenWindows(id)
+	if g.isResent(id) {
+		o.decideResent(id)
+	}
 	if !g.isTableOutput(id) {
 		o.exemptIf(!o.old.has(id) && !o.isRebuilt(id) && o.streamsRows(id), rowsAsStream)
 		return
@@ -59,7 +62,7 @@ func (o *oracle) decideOutput(id int) {
 	} else if o.existed(id) {
 		returns := func(table int) bool { return !o.old.has(table) || o.isCaughtUp(table) }
 		returnsWithTable := len(tables) == 1 && returns(tables[0]) && o.existed(tables[0]) && !g.is(tables[0], model.ToVersionedTable)
-		o.exemptIf(!returnsWithTable, otherTable)
+		o.exemptIf(!returnsWithTable && !o.catchesUp(id), otherTable)
 		if g.shapes[id].windows.Kind == "" { // the corrections cover all rows, wherever the output had stopped
 			o.Next.undefined = except(o.Next.undefined, []int{id})
 		}
@@ -102,6 +105,11 @@ func (o *oracle) checkOpenWindows(output int) {
 		if o.old.steps[id].Windows.Kind != model.Session {
 			continue
 		}
+		lacksInput := len(except(o.old.sources(id), o.new.sources(id))) > 0 || overlap(o.new.sources(id), o.Compacted)
+		isFrozen := o.hasOtherWindows(id) || (lacksInput && !o.isCaughtUp(id))
+		if slices.Contains(o.new.resentFrom(id), output) && !isFrozen {
+			continue
+		}
 		before, after := reach(o.old.inputs, o.old.inputs(id)...), reach(o.new.inputs, o.new.inputs(id)...)
 		if slices.ContainsFunc(after, o.isReplaced) || !slices.Equal(o.old.versions(before), o.new.versions(after)) {
 			o.refuse(NeedsOutput, output)
@@ -142,6 +150,8 @@ func (o *oracle) record() {
 	d := model.Deploy{From: o.old.steps, At: o.At, Actions: o.Actions, Replayed: o.replayed(), Corrected: o.corrected}
 	o.recordCatchUps()
 	d.CaughtUp = o.CaughtUp
+	d.Keyed = g.all(g.isResent)
+	d.Converged = o.converged
 	d.LoadedFirst = where(o.Compacted, o.usesCurrentRows)
 	// A fence before the first record has the time 0, and even a long Retention doesn't keep its windows for decades.
 	isAncient := func(e model.Event) bool { return o.At-e.Time > history.Milliseconds() }

@@ -33,6 +33,8 @@ type Deploy struct {
 	LoadedFirst []int
 	// Corrected lists the outputs that are corrected to match their table's rows.
 	Corrected []int
+	// Keyed lists those of them for which a store keeps closed windows, and Converged those in which all windows must match.
+	Keyed, Converged []int
 	// Unexpired lists the steps that still store all of their windows.
 	Unexpired []int
 	// Lagging makes the model emit the largest set of results that the deploy allows. Normally, a rebuilt store emits
@@ -224,7 +226,9 @@ func (n *node) correct(d Deploy) {
 		}
 		n.emit(r.with(r.Key, rows[name].Value))
 		windows := windowed{node: table, Windows: table.Windows}
-		if hasWindows && !slices.Contains(d.Unexpired, table.id) && windows.closes(r.Window) <= n.now {
+		isKept := slices.Contains(d.Converged, n.id) || (slices.Contains(d.Unexpired, table.id) && !slices.Contains(d.Keyed, n.id))
+		isClosed := table.Windows.OnClose || windows.closes(r.Window) <= n.now
+		if hasWindows && !isKept && isClosed {
 			n.stale[name] = append(n.stale[name], had[name].Value)
 		}
 	}

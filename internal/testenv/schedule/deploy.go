@@ -193,10 +193,15 @@ func (w *World) isRebuildingFor(d *memcluster.Deploy) bool {
 func (w *World) forgetRows(d *plan.Deployment) {
 	for _, b := range d.Backfills {
 		joins := func(o deploy.ManifestOperator) bool { return b.Receivers[o.Name] && len(o.Inputs) > 1 }
-		if d.Blocks(b) || b.Previous == nil || b.Previous.Kind.Expires() || slices.ContainsFunc(w.Deployed.Operators, joins) {
+		forgotten := []string{strings.TrimPrefix(b.Corrects, "topic ")}
+		switch {
+		case b.Resend != nil:
+		case d.Blocks(b) || b.Previous == nil || b.Previous.Kind.Expires() || slices.ContainsFunc(w.Deployed.Operators, joins):
 			continue
+		default:
+			forgotten = append(forgotten, b.Previous.Topic)
 		}
-		for _, topic := range []string{b.Previous.Topic, strings.TrimPrefix(b.Corrects, "topic ")} {
+		for _, topic := range forgotten {
 			for partition, records := range w.Topics[topic] {
 				for _, r := range records {
 					w.Write(topic, int32(partition), plan.Record{Key: r.Key, Timestamp: r.Timestamp})

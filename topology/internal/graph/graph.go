@@ -148,6 +148,12 @@ type Node struct {
 	Lossy bool
 	// Upserts is set for a Sink whose target replaces the earlier record of a key.
 	Upserts bool
+	// UpdatedByKey, WindowsOf and Columns describe a Sink. See [plan.Output].
+	UpdatedByKey bool
+	WindowsOf    string
+	Columns      []string
+	// MayKeepClosed is set for a windowed aggregation that can keep its closed windows, and KeepsClosed if an output needs them.
+	MayKeepClosed, KeepsClosed bool
 	// FinalOnly is set for a Sink whose target can neither replace nor mark a provisional result.
 	FinalOnly bool
 	// Store is the store of the operator, or nil.

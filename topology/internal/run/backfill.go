@@ -79,9 +79,12 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 		last = append(last[:0], key...)
 		return false
 	}
-	if b.Previous != nil {
+	switch {
+	case b.Resend != nil:
+		err = i.resendWindows(table.(WindowSource), b, from, stop)
+	case b.Previous != nil:
 		err = table.EmitDifferences(Previous{i.Ctx.Store(b.Previous.Name), b.PreviousWindows}, from, stop)
-	} else {
+	default:
 		err = table.EmitRows(from, stop)
 	}
 	return rows, next, err

@@ -34,6 +34,8 @@ type current struct {
 	backfill []route
 	// Correcting is set if that backfill runs alongside the input.
 	Correcting bool
+	// Resender is set if that backfill includes closed windows.
+	Resender *Resender
 }
 
 // NextStep returns the number that would be appended to the current turn's path if a record were written or queued

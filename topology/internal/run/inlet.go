@@ -105,7 +105,9 @@ func (in *Inlet) NoValue[K, V any](r *Record[K, V]) bool {
 //
 //go:noinline
 func (in *Inlet) Drop(reason plan.DropReason) error {
-	in.I.Ctx.Dropped(in.Operator, reason, nil)
+	if !in.I.Resender.IsTrying() {
+		in.I.Ctx.Dropped(in.Operator, reason, nil)
+	}
 	return nil
 }
 
@@ -125,6 +127,9 @@ func (in *Inlet) Handle(err error, record any) error {
 
 // HandleAny is [Inlet.Handle] for an operator without type parameters.
 func (in *Inlet) HandleAny(err error, r AnyRecord) error {
+	if in.I.Resender.IsTrying() {
+		return err
+	}
 	f := failure{site: in.site, err: err}
 	if r != nil {
 		envelope := in.records.Envelope(r)

@@ -25,6 +25,9 @@ type Topic struct {
 	EventTime func(value AnyField) time.Time
 	// MovesTime, if not nil, reports whether a value may advance partition time.
 	MovesTime func(value AnyField) bool
+	// RowKey and NoDeletes describe a sink's target, see sink.Table. If RowKey is nil, each key has its own row.
+	RowKey    func(AnyRecord) (string, error)
+	NoDeletes bool
 
 	input *AnyInput
 }
@@ -69,7 +72,11 @@ func (t *Topic) boundTo(i *Instance, n *graph.Node) *AnyInput {
 // write creates a task's sink for the topic.
 func (t *Topic) write(i *Instance, n *graph.Node) AnySink {
 	in := NewInlet(i, n, t.boundTo(i, n))
-	return AnySink{in.records, writeTopic(in, i.sinks[n.ID], newStamper(i, n))}
+	write := writeTopic(in, i.sinks[n.ID], newStamper(i, n))
+	if n.WindowsOf != "" {
+		write = keyedSink{in, t, write}.process
+	}
+	return AnySink{in.records, write}
 }
 
 // namesOf returns the names of a serde and of its replacement in internal topics.

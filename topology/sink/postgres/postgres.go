@@ -131,6 +131,15 @@ func (t *target[K, V, R]) Destination() string {
 
 func (t *target[K, V, R]) Upserts() bool { return t.upsert }
 
+// Columns implements [sink.Table].
+func (t *target[K, V, R]) Columns() []string { return t.table.columns.described() }
+
+// RowKey implements [sink.Table].
+func (t *target[K, V, R]) RowKey(key K, value V) (string, error) { return t.rows.keyOf(key, value) }
+
+// Deletes implements [sink.Table].
+func (t *target[K, V, R]) Deletes() bool { return t.rows.deletes }
+
 func (t *target[K, V, R]) FinalOnly() bool { return !t.upsert && t.table.provisional == nil }
 
 // connect returns the pool, and creates the tables that are missing.

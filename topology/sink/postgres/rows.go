@@ -40,6 +40,19 @@ func (r rows[K, V, R]) of(record sink.Record[K, V]) (reflect.Value, error) {
 	return row, err
 }
 
+// keyOf returns the key columns of a record's row as text.
+func (r rows[K, V, R]) keyOf(key K, value V) (string, error) {
+	row, err := r.of(sink.Record[K, V]{Key: key, Value: value, Null: r.deletes})
+	if err != nil {
+		return "", err
+	}
+	var texts []string
+	for _, c := range r.keys {
+		texts = append(texts, fmt.Sprint(reflect.Indirect(row.FieldByIndex(c.Field.Index))))
+	}
+	return fmt.Sprintf("%q", texts), nil
+}
+
 // ofKey returns a row whose key columns correspond to key. It first tries the zero value. If the function panics on
 // that, for example by dividing by a count, it tries a non-zero value.
 func (r rows[K, V, R]) ofKey(key K) (reflect.Value, error) {

@@ -63,6 +63,15 @@ func (cs columns) list(format string) string {
 	return strings.Join(items, ", ")
 }
 
+// described returns each column's name and type, in sorted order.
+func (cs columns) described() (texts []string) {
+	for _, c := range cs {
+		texts = append(texts, c.Name+" "+pgmap.SQLType(c.Field.Type))
+	}
+	slices.Sort(texts)
+	return texts
+}
+
 func (t table) definition() string {
 	if len(t.keys) == 0 {
 		return t.columns.list(asDefinition)

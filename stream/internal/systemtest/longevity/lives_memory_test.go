@@ -112,7 +112,7 @@ func (m memoryLife) edit(returns bool) {
 }
 
 func (m memoryLife) facts() generate.Facts {
-	return m.feed.Extend(generate.Facts{Unfinished: unfinishedSteps(m.memory().Manifest)})
+	return m.feed.Extend(generate.Facts{KeepsChangelogs: true, Unfinished: unfinishedSteps(m.memory().Manifest)})
 }
 
 func (m memoryLife) carryOut(p *proposal, facts generate.Facts) {

@@ -23,14 +23,15 @@ func Filter(spec *run.AnyInput, f func(run.AnyRecord) (bool, error)) run.Compile
 			return run.AnySink{Records: records, Process: next.Send}
 		}
 		return run.AnySink{Records: records, Process: func(r run.AnyRecord) error {
-			if records.Envelope(r).NullValue || (peeks && i.Redrive.HasPassed(n.ID)) { // a redriven record has already been through this Peek
+			repeatsEffect := peeks && (i.Redrive.HasPassed(n.ID) || i.Resender != nil)
+			if records.Envelope(r).NullValue || repeatsEffect {
 				return next.Send(r)
 			}
 			keep, err := f(r)
 			if err != nil {
 				return in.HandleAny(err, r)
 			}
-			if !keep {
+			if !keep && !i.Resender.SkipsFilters() {
 				return nil
 			}
 			return next.Send(r)

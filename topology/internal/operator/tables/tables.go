@@ -112,8 +112,12 @@ func Transform[K, V, R any](spec run.Input[K, V], f func(K, V) (R, bool), final 
 			if found {
 				result, found = f(r.Key, r.Value)
 			}
+			if !in.NoValue(r) && i.Resender.SkipsFilters() {
+				found = true
+			}
 			found = found && !run.IsNull(nulls, result)
-			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !final)
+			retracts := i.Resender.SkipsFilters() || (i.Resender.IsTrying() && in.NoValue(r))
+			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !final || retracts)
 		})
 	}
 }

@@ -13,22 +13,32 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// storedWindows is the [run.RowSource] for a windowed aggregation that emits updates. It yields the windows that the
+// storedWindows is the [run.RowSource] for a windowed aggregation. It yields the windows that the
 // store still retains. It bypasses the caches. That is safe because an update is stored and emitted in one step, so a
 // stored row is never older than the output's.
 type storedWindows struct {
 	stores.Rows
 	windows  aggregate.Windows
 	sessions bool
-	emit     stores.Emitter
+	node     *graph.Node
+	clock    *stores.EventClock
+	// emit leaves out incomplete windows, and emitAny doesn't.
+	emit, emitAny stores.Emitter
 }
 
-func registerStoredWindows(i *run.Instance, n *graph.Node, w aggregate.Windows, cells *stores.CellType, emit stores.Emitter) {
-	i.AddRowSource(n, &storedWindows{stores.NewRows(i, n, cells, 0), w, n.Store.Kind == state.Session, emit})
+func registerStoredWindows(i *run.Instance, n *graph.Node, w aggregate.Windows, cells *stores.CellType, clock *stores.EventClock, emit stores.Emitter) {
+	i.AddRowSource(n, &storedWindows{stores.NewRows(i, n, cells, 0), w, n.Store.Kind == state.Session, n, clock, stores.WithoutPartial(i, n, emit), emit})
 }
 
 // EmitRows implements [run.RowSource].
 func (s *storedWindows) EmitRows(from []byte, stop func(key []byte) bool) error {
+	if s.node.KeepsClosed && !s.I.Correcting { // the input is waiting, and the receivers may append
+		clock, err := s.clockOf(s.Store)
+		if err != nil {
+			return err
+		}
+		from = s.skipExpired(from, clock.Actual-s.windows.Retention)
+	}
 	var failed error // from decoding, or from a downstream operator
 	cell := s.Cells.NewEntry().Cell
 	err := s.Store.Scan(from, nil, false, func(key, row []byte) bool {
@@ -48,20 +58,37 @@ func (s *storedWindows) EmitRows(from []byte, stop func(key []byte) bool) error 
 // EmitDifferences implements [run.RowSource]. It skips windows that have expired from either store. They would
 // otherwise look like differences, and could be deleted from the outputs.
 func (s *storedWindows) EmitDifferences(previous run.Previous, from []byte, stop func(key []byte) bool) error {
-	clockKey := statekey.WindowKey(nil, stores.ClockRowStart, nil)
-	if s.sessions {
-		clockKey = statekey.WindowKey(clockKey, stores.ClockRowStart, nil)
+	before, err := s.clockOf(previous)
+	if err != nil {
+		return err
 	}
-	for _, store := range []plan.Store{previous, s.Store} {
-		clock, _, err := stores.ReadClockRow(store, clockKey)
-		if err != nil {
-			return s.Broken(err)
-		}
-		if firstKept := statekey.WindowKey(nil, s.firstKept(clock.Cutoff), nil); bytes.Compare(from, firstKept) < 0 {
-			from = firstKept
-		}
+	after, err := s.clockOf(s.Store)
+	if err != nil {
+		return err
+	}
+	from = s.skipExpired(from, max(before.Cutoff, after.Cutoff))
+	if s.node.KeepsClosed { // the older windows are only for keyed outputs
+		from = s.skipExpired(from, before.Actual-s.windows.Retention)
 	}
 	return stores.Differences{Rows: &s.Rows, Previous: previous, Split: s.split, Emit: s.emit}.EmitFrom(from, stop)
+}
+
+// clockOf reads the clock row of the operator's store, or of its predecessor.
+func (s *storedWindows) clockOf(store plan.Store) (stores.ClockRow, error) {
+	key := statekey.WindowKey(nil, stores.ClockRowStart, nil)
+	if s.sessions {
+		key = statekey.WindowKey(key, stores.ClockRowStart, nil)
+	}
+	clock, _, err := stores.ReadClockRow(store, key)
+	return clock, s.Broken(err)
+}
+
+// skipExpired moves the start of a scan past the windows that have expired at a cutoff.
+func (s *storedWindows) skipExpired(from []byte, cutoff int64) []byte {
+	if firstKept := statekey.WindowKey(nil, s.firstKept(cutoff), nil); bytes.Compare(from, firstKept) < 0 {
+		return firstKept
+	}
+	return from
 }
 
 // firstKept returns the smallest time prefix that an unexpired store key can have at the given cutoff.

@@ -213,7 +213,7 @@ func (a *windowedAggregation) closeSome() (more bool, err error) {
 		if err := a.emitWindow(p); err != nil {
 			return false, err
 		}
-		if p.Start+a.cache.Retention > closes { // the store retains the window, so write its final values
+		if a.keepsClosed || p.Start+a.cache.Retention > closes { // the store retains the window, so write its final values
 			if err := a.flushWindows(); err != nil {
 				return false, err
 			}

@@ -18,6 +18,8 @@ type fold struct {
 	onClose, skips bool
 	// eager is set if each update is emitted at once, see graph.Node.Eager.
 	eager bool
+	// keepsClosed is set if the store keeps closed windows beyond its retention.
+	keepsClosed bool
 
 	// newSpan allocates a span together with its cell.
 	newSpan func() *span
@@ -92,14 +94,14 @@ func Windowed[K, V, A any](spec *aggregate.Aggregation[K, V, A], i *run.Instance
 	var r *run.Record[K, V]
 	var key stores.Cell[K, A]
 	var clock *stores.EventClock
-	emit := stores.WithoutPartial(i, n, stores.NewEmitter(run.Next[serde.WindowedKey[K], A](i, n), windowedKey[K]))
+	emitAny := stores.NewEmitter(run.Next[serde.WindowedKey[K], A](i, n), windowedKey[K])
 	cells := stores.NewCellType(spec.Key, spec.Aggregate)
+	emit := stores.WithoutPartial(i, n, emitAny)
 	if !spec.OnClose {
-		registerStoredWindows(i, n, spec.Windows, cells, emit)
 		emit = stores.Stamping(i, n, emit)
 	}
 	clock, process := newWindowAggregation(i, n, spec.Windows, &fold{
-		i: i, cells: cells, emit: emit, eager: n.Eager,
+		i: i, cells: cells, emit: emit, eager: n.Eager, keepsClosed: n.KeepsClosed,
 		onClose: spec.OnClose, skips: spec.Policy.Skip,
 		newSpan: func() *span {
 			both := new(spanWithCell[K, A])
@@ -142,6 +144,9 @@ func Windowed[K, V, A any](spec *aggregate.Aggregation[K, V, A], i *run.Instance
 			return late(r)
 		},
 	})
+	if !spec.OnClose || n.KeepsClosed {
+		registerStoredWindows(i, n, spec.Windows, cells, clock, emitAny)
+	}
 	clock.BehindClock = spec.Windows.BehindClock
 	raw := make([]byte, 0, 64)
 	return run.Sink[K, V](func(current *run.Record[K, V]) (err error) {

@@ -354,7 +354,7 @@ func (s *spans) closeLoaded(now int64) error {
 		if err := s.emitSpan(p); err != nil {
 			return err
 		}
-		if s.retention <= s.closing {
+		if s.retention <= s.closing && !s.fold.keepsClosed {
 			p.dirty = false // don't write a row that would expire immediately
 		}
 	}

@@ -30,20 +30,39 @@ type Differences struct {
 // EmitFrom emits the differences in key order, starting at from, until stop returns true.
 func (d Differences) EmitFrom(from []byte, stop func(key []byte) bool) error {
 	cell := d.Cells.NewEntry().Cell
-	before := rowCursor{store: d.Previous, from: from}
-	after := rowCursor{store: d.Store, from: from}
+	return d.EachPair(d.Previous, from, stop, func(key, was, now []byte) error { return d.emitOne(cell, key, was, now) })
+}
+
+// EachPair visits each key in the store or in previous, which may be nil. A missing row is nil.
+func (r *Rows) EachPair(previous plan.Store, from []byte, stop func(key []byte) bool, visit func(key, was, now []byte) error) error {
+	before := rowCursor{store: previous, from: from, ended: previous == nil}
+	after := rowCursor{store: r.Store, from: from}
 	for {
 		if err := cmp.Or(before.fill(), after.fill()); err != nil {
-			return d.Broken(err)
+			return r.Broken(err)
 		}
 		key, found := leastKey(&before, &after)
 		if !found || stop(key) {
 			return nil
 		}
-		if err := d.emitOne(cell, key, before.take(key), after.take(key)); err != nil {
+		if err := visit(key, before.take(key), after.take(key)); err != nil {
 			return err
 		}
 	}
+}
+
+// LatestTimestamp returns the timestamp for a correction, which must not look older than the row that it replaces.
+func LatestTimestamp(was, now []byte) (timestamp int64, err error) {
+	for _, row := range [][]byte{was, now} {
+		if row == nil {
+			continue
+		}
+		if len(row) < TimestampSize {
+			return 0, ErrTooShort
+		}
+		timestamp = max(timestamp, int64(binary.BigEndian.Uint64(row)))
+	}
+	return timestamp, nil
 }
 
 // emitOne emits a key's row or its removal, unless the value is unchanged. A missing row is nil.
@@ -52,15 +71,9 @@ func (d Differences) emitOne(cell AnyCell, key, was, now []byte) error {
 	if !isRow {
 		return nil
 	}
-	var timestamp int64 // a correction must not look older than the row that it replaces
-	for _, row := range [][]byte{was, now} {
-		if row == nil {
-			continue
-		}
-		if len(row) < TimestampSize {
-			return d.Broken(ErrTooShort)
-		}
-		timestamp = max(timestamp, int64(binary.BigEndian.Uint64(row)))
+	timestamp, err := LatestTimestamp(was, now)
+	if err != nil {
+		return d.Broken(err)
 	}
 	if was != nil && now != nil && bytes.Equal(was[TimestampSize:], now[TimestampSize:]) {
 		return nil

@@ -108,9 +108,10 @@ func (c *EventClock) Open() error {
 // Cutoff returns the time before which rows have expired. It can be negative. A longer retention does not move it back.
 //
 // The cutoff stands still while the store has a backfill. If a window expired before the backfill reached it, the output
-// would keep an outdated row for that window forever.
+// would keep an outdated row for that window forever. If the store keeps closed windows for an output, only Flush moves
+// the cutoff.
 func (c *EventClock) Cutoff() int64 {
-	if c.i.HasBackfill(c.node) {
+	if c.node.KeepsClosed || c.i.HasBackfill(c.node) {
 		return c.cutoff
 	}
 	return max(c.cutoff, c.Actual-c.Retention)
@@ -223,6 +224,9 @@ func (c *EventClock) Flush() error {
 	c.Stored = c.Time
 	c.storedActual = c.Actual
 	c.cutoff = c.Cutoff()
+	if c.node.KeepsClosed && !c.i.HasBackfill(c.node) {
+		c.cutoff = max(c.cutoff, min(c.Actual-c.Retention, c.i.IncompleteUntil(c.node)))
+	}
 	row := make([]byte, 0, clockRowSize)
 	for _, number := range [...]int64{c.Actual, c.Time - c.grace, c.cutoff} {
 		row = binary.BigEndian.AppendUint64(row, uint64(number))

@@ -1,0 +1,159 @@
+package window
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/topology/internal/run"
+	"github.com/leatlog/leat/topology/internal/run/stores"
+)
+
+// Resend implements [run.WindowSource].
+func (s *storedWindows) Resend(r *run.Resender, previous plan.Store, from []byte, stop func(key []byte) bool) error {
+	ends := func(key []byte) bool {
+		w, _, isWindow := s.split(key)
+		hasCaughtUp := r.InOrder && (!isWindow || s.isOpen(w))
+		return hasCaughtUp || stop(key)
+	}
+	partialUntil, hasPartial := s.I.PartialUntil(s.node)
+	cell := s.Cells.NewEntry().Cell
+	return s.EachPair(previous, s.skipExpired(from, s.clock.Cutoff()), ends, func(key, was, now []byte) error {
+		w, raw, isWindow := s.split(key)
+		isPartial := hasPartial && w.Start <= partialUntil
+		if !isWindow || isPartial || s.closes(w) <= r.FrozenUntil {
+			return nil
+		}
+		// An open window can have a provisional row. But if a span has just closed, its row may not be stored yet.
+		isGone := now == nil && !s.hasSpans()
+		if s.isOpen(w) && s.node.Final() && !isGone {
+			return nil
+		}
+		timestamp, err := stores.LatestTimestamp(was, now)
+		if err := cmp.Or(err, s.Cells.DecodeKey(cell, raw)); err != nil {
+			return s.Broken(err)
+		}
+		return resentWindow{s, r, cell, w, timestamp}.send(was, now)
+	})
+}
+
+// isOpen reports whether a window's stored row can still change. A fixed window is stored as it closes, but a session or a
+// sliding window only at the next flush.
+func (s *storedWindows) isOpen(w run.Window) bool {
+	if s.hasSpans() {
+		return s.closes(w) > s.clock.Stored
+	}
+	return s.closes(w) > s.clock.Time
+}
+
+func (s *storedWindows) hasSpans() bool { return s.sessions || s.windows.Sliding }
+
+// closes returns the event time at which a window closes.
+func (s *storedWindows) closes(w run.Window) int64 {
+	if s.hasSpans() {
+		return w.End + s.windows.Closing + 1
+	}
+	return w.End + s.windows.Grace
+}
+
+// resentWindow is one key's window on its way to a keyed output.
+type resentWindow struct {
+	*storedWindows
+	resender *run.Resender
+	// cell holds the key.
+	cell      stores.AnyCell
+	window    run.Window
+	timestamp int64
+}
+
+// send replaces the results of the row was with those of the row now. A missing row is nil.
+func (w resentWindow) send(was, now []byte) error {
+	w.resender.NextWindow()
+	if now != nil {
+		if _, err := w.Decode(w.cell, now); err != nil {
+			return w.Broken(err)
+		}
+		if err := w.protectOthers(now); err != nil {
+			return err
+		}
+		if err := w.emitter(w.window, now)(); err != nil {
+			return err
+		}
+	}
+	if was == nil && w.resender.Refilters {
+		was = now
+	}
+	if was == nil {
+		return nil
+	}
+	byValue, err := w.retract(was)
+	if err != nil || byValue.Failure == nil {
+		return err
+	}
+	// The previous value has another type. A tombstone needs no value, but doesn't get past a Map.
+	for _, standIn := range [][]byte{nil, now, zeroValue} {
+		if retraction, err := w.retract(standIn); err != nil || retraction.Arrived {
+			return err
+		}
+	}
+	if now == nil {
+		w.I.Ctx.Warn(w.Operator, fmt.Errorf("the output keeps an outdated row for key %s and the window from %s, which you must delete by hand, "+
+			"because the program can't compute the row's key from its previous value: %w", w.Cells.KeyText(w.cell), plan.TimeText(w.window.Start), byValue.Failure))
+	}
+	return nil
+}
+
+// zeroValue stands for a row with the zero value. A real row is never empty, because it has a timestamp.
+var zeroValue = []byte{}
+
+func (w resentWindow) retract(row []byte) (run.Retraction, error) {
+	if err := w.protectOthers(row); err != nil {
+		return run.Retraction{}, err
+	}
+	return w.resender.Retract(w.emitter(w.window, row))
+}
+
+// calendarCycle is 28 years, after which dates fall on the same weekdays again.
+const calendarCycle = (28*365 + 7) * 24 * time.Hour
+
+// protectOthers protects the output's rows that this window shares with others. The neighbors reveal a key that has no
+// time or a coarser one. The distant window reveals a key that recurs, such as the hour of the day.
+func (w resentWindow) protectOthers(row []byte) error {
+	if w.resender.InOrder { // no later window has been written yet
+		return nil
+	}
+	length := max(w.window.End-w.window.Start, w.windows.Size)
+	shifts := [...]int64{-length, length, calendarCycle.Milliseconds()}
+	if w.windows.Calendar != nil {
+		shifts[0] = -1
+		shifts[1] = w.window.End - w.window.Start
+	}
+	for _, shift := range shifts {
+		other := run.Window{Start: w.window.Start + shift, End: w.window.End + shift}
+		if other.Start < 0 {
+			continue
+		}
+		if w.windows.Calendar != nil {
+			other = w.windows.Calendar.Window(other.Start)
+		}
+		if err := w.resender.Protect(w.emitter(other, row)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// emitter returns a function that emits a row as the result of some window, or a tombstone if row is nil. It decodes the
+// row anew, because a function downstream may have modified the value.
+func (w resentWindow) emitter(as run.Window, row []byte) func() error {
+	return func() error {
+		w.Cells.ClearValue(w.cell)
+		if len(row) > 0 {
+			if _, err := w.Decode(w.cell, row); err != nil {
+				return err
+			}
+		}
+		return w.emitAny(w.cell, as, row != nil, w.timestamp+as.Start-w.window.Start)
+	}
+}

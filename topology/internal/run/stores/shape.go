@@ -1,0 +1,9 @@
+package stores
+
+import (
+	"github.com/leatlog/leat/internal/engine/shape"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// ShapeOf describes the type that a serde writes.
+func ShapeOf(s run.Format) shape.Shape { return typeVersion(1, Untagged(s)).Shape }
