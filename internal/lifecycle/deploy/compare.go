@@ -145,6 +145,13 @@ func (c *comparison) add(class Class, operator, topic, what, do string) {
 	c.found = append(c.found, d)
 }
 
+// hideFrom marks the differences from an index on as routine.
+func (c *comparison) hideFrom(first int) {
+	for i := first; i < len(c.found); i++ {
+		c.found[i].isRoutine = true
+	}
+}
+
 // changed adds a difference if two values are not equal.
 func (c *comparison) changed(class Class, operator, topic, what string, was, now any, do string) {
 	if was != now {
@@ -158,6 +165,7 @@ func (c *comparison) repartitions() {
 		was := c.old.anyRepartition(now.Topic)
 		if was == nil {
 			c.add(New, now.Operator, now.Topic, now.internalName()+" is new", "")
+			c.hideFrom(len(c.found) - 1)
 			continue
 		}
 		c.told = append(c.told, was.Operator)
@@ -187,6 +195,7 @@ func (c *comparison) repartitions() {
 			c.add(Orphaned, was.Operator, was.Topic,
 				was.internalName()+" is not used any more",
 				"if the operator was renamed, "+rename+"; otherwise "+c.pruneAdvice(was.Topic))
+			c.found[len(c.found)-1].isRoutine = was.Role != "sink"
 			c.found[len(c.found)-1].Dropped = slices.Contains(c.new.Dropped, was.Operator) || c.setsAside(Place{Topic: was.Topic})
 		}
 	}
@@ -246,6 +255,7 @@ func (c *comparison) resumesStream(t ManifestTopic) bool {
 
 // operators compares the remaining operators, which have no durable state.
 func (c *comparison) operators() {
+	defer c.hideFrom(len(c.found))
 	told := func(name string) bool {
 		return slices.Contains(c.told, name) || slices.Contains(c.told, strings.TrimSuffix(name, repartitionSuffix))
 	}

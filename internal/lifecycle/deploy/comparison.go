@@ -92,6 +92,7 @@ func (c *Comparison) String() string {
 	default:
 		fmt.Fprintf(&b, "app %q: the program's plan differs from the one that ran last:\n", c.App)
 	}
+	heading := b.Len()
 	lines := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, d := range c.Decisions {
 		isRefusal := func(other Difference) bool { return other.store == d.Store && other.Class == Incompatible }
@@ -99,7 +100,9 @@ func (c *Comparison) String() string {
 			d.Action = Refuse
 			d.Why = "see below"
 		}
-		fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, d.Store, d.Why)
+		if d.Why != unchanged {
+			fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, d.Store, d.Why)
+		}
 	}
 	_ = lines.Flush() // the outputs get columns of their own, because their names are longer
 	for _, d := range c.outputLines() {
@@ -113,6 +116,9 @@ func (c *Comparison) String() string {
 	}
 	for _, d := range Refusals(c.Differences) {
 		fmt.Fprintln(&b, d.Message())
+	}
+	if len(c.Differences) > 0 && b.Len() == heading {
+		b.WriteString("  no store or output is affected; to apply a changed function to past records too, raise its topology.Version\n")
 	}
 	if len(c.Missing) > 0 {
 		fmt.Fprintf(&b, "topics are missing; unless the program creates them at startup, run:\n  %s\n", strings.Join(c.Missing, "\n  "))

@@ -58,6 +58,9 @@ func clauses(texts ...string) string {
 	return strings.Join(slices.DeleteFunc(texts, func(text string) bool { return text == "" }), "; ")
 }
 
+// unchanged is the [Decision.Why] of a store that the deploy doesn't affect.
+const unchanged = "unchanged"
+
 func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 	if find(c.old.Stores, now.Name) == nil {
 		d.Why = cmp.Or(d.Why, "re-added")
@@ -67,7 +70,7 @@ func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 		c.addForStore(Safe, now, change.What, change.Do)
 		d.Why = clauses(d.Why, change.What)
 	}
-	d.Why = cmp.Or(d.Why, "unchanged")
+	d.Why = cmp.Or(d.Why, unchanged)
 	for _, topic := range c.returningInputs(*was) {
 		if c.history != nil && !c.hasRead(topic) {
 			c.addForStore(Incompatible, now,

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 )
 
 // The actions for an output, besides [Refuse].
@@ -104,9 +105,23 @@ func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) 
 	case !c.hasMissedInput(sink):
 		return Continue, "begins with its input"
 	case action == Correct:
-		return Continue, "receives only future results, and earlier ones stay as they are"
+		return Continue, "receives only future results, and earlier ones stay as they are" + c.new.correctionHint(sink)
 	}
-	return Continue, "receives only future results"
+	return Continue, "receives only future results" + c.new.correctionHint(sink)
+}
+
+// correctionHint returns a parenthesis about how an output could receive past results too, or "".
+func (m *Manifest) correctionHint(sink *ManifestOperator) string {
+	isFromWindows := slices.ContainsFunc(m.storeOperators(), func(o *ManifestOperator) bool {
+		return o.Past == prop.InWindows && o.Emits == prop.Rows && slices.Contains(m.outputsOf(o).streams, sink)
+	})
+	switch {
+	case isFromWindows && !sink.Output.Keyed && sink.Calls == prop.NoCalls:
+		return " (if the topic is compacted, declare that with topology.Compacted, and it will receive closed windows too)"
+	case !isFromWindows && sink.Output.Keyed && len(m.tablesWrittenTo(sink)) == 0:
+		return " (to write each key's past result too, call ToTable before this output)"
+	}
+	return ""
 }
 
 func (c *comparison) correctedRows(corrections []Correction) string {

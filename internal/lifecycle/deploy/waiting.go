@@ -99,6 +99,7 @@ func (s *ManifestStore) neverEmpties() bool {
 func (d *Difference) Loses(p Place, why string) {
 	if d.Dropped {
 		d.store = "" // print the difference separately, so that the warning is shown
+		d.isRoutine = false
 		d.What += ", although " + why + ", whose results will never be written or counted downstream"
 		return
 	}
