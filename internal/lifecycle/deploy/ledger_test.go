@@ -233,3 +233,21 @@ func TestOldFormatIsConverted(t *testing.T) {
 		t.Errorf("got %+v", m)
 	}
 }
+
+// A first start can be killed between recording its plan and creating its changelogs.
+func TestNoRollbackIsPlannedToMissingStores(t *testing.T) {
+	top := topology.New()
+	table := top.From(topology.NewTopic("in", serde.String, serde.String)).ToTable("rows")
+	table.GroupRows("by-value", func(_, v string) (string, string) { return v, v }).Count("n")
+	built, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	running := deploy.NewManifest(plan.Open(built), "app", nil)
+	running.Forget(func(topic string) bool { return !strings.HasSuffix(topic, "-changelog") })
+	compared := deploy.NewComparison(running, deploy.NewManifest(plan.Open(built), "app", nil), &deploy.History{Commits: deploy.Commits{}})
+	compared.WarnIfIrreversible(nil)
+	if text := compared.String(); strings.Contains(text, deploy.Irreversible) {
+		t.Error(text)
+	}
+}

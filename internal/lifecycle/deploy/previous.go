@@ -48,12 +48,16 @@ func (m *Manifest) ranBefore(running *Manifest) bool {
 	return running.Previous != nil && running.Previous.ID == m.programID()
 }
 
+// hasLostStore reports whether [Manifest.Forget] has removed a store that the program uses.
+func (m *Manifest) hasLostStore() bool {
+	return slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return o.Store != "" && find(m.Stores, o.Store) == nil })
+}
+
 // previousProgram returns [Ledger.Previous] for the new manifest.
 func (s succession) previousProgram() *PreviousProgram {
 	old := s.old
-	hasLostStore := func(o ManifestOperator) bool { return o.Store != "" && find(old.Stores, o.Store) == nil }
 	switch {
-	case !old.IsRecorded(), slices.ContainsFunc(old.Operators, hasLostStore):
+	case !old.IsRecorded(), old.hasLostStore():
 		return nil
 	case old.Structure() == s.new.Structure():
 		return old.Previous

@@ -20,6 +20,9 @@ func (c *Comparison) WarnIfIrreversible(history *History) {
 	if c.Program.ranBefore(c.Running) && !c.Running.Previous.WasUndone {
 		return // this deploy is itself the rollback
 	}
+	if c.Running.hasLostStore() {
+		return // the manifest no longer describes a whole program
+	}
 	later := *cmp.Or(history, &History{})
 	deployed := c.recordedCopy(later.Commits)
 	later.Commits = later.Commits.advanced(deployed)
