@@ -89,10 +89,19 @@ func (s FailureSpan) plus(other FailureSpan) FailureSpan {
 	return s
 }
 
-// Beyond returns how many of the failures are certainly not among the known ones. It compares only their times.
+// Total returns the number of failures.
+func (f Failures) Total() (total int64) {
+	for _, span := range f {
+		total += span.Count
+	}
+	return total
+}
+
+// Beyond returns the failures that the known ones can't account for. It compares only their times.
 //
-// It pairs failures off in the order in which their spans end, which finds the largest possible number of pairs.
-func (f Failures) Beyond(known Failures) (unknown int64) {
+// It pairs failures off in the order in which their spans end, which finds the largest possible number of pairs. If several
+// spans could hold the surplus, it ends up in the latest one.
+func (f Failures) Beyond(known Failures) (unknown Failures) {
 	unpaired := slices.SortedFunc(slices.Values(known), byLast)
 	for _, span := range slices.SortedFunc(slices.Values(f), byLast) {
 		for i, other := range unpaired {
@@ -102,7 +111,9 @@ func (f Failures) Beyond(known Failures) (unknown int64) {
 				unpaired[i].Count -= pairs
 			}
 		}
-		unknown += span.Count
+		if span.Count > 0 {
+			unknown = append(unknown, span)
+		}
 	}
 	return unknown
 }

@@ -29,7 +29,7 @@ func TestOnlyNewFailuresCount(t *testing.T) {
 				rebuild = rebuild.With(failure)
 			}
 		}
-		if got := rebuild.Beyond(app); got > onlyInRebuild || got < onlyInRebuild-onlyInApp {
+		if got := rebuild.Beyond(app).Total(); got > onlyInRebuild || got < onlyInRebuild-onlyInApp {
 			t.Fatalf("got %d new failures, but %d are new and %d are gone", got, onlyInRebuild, onlyInApp)
 		}
 	})
@@ -48,7 +48,7 @@ func TestExpiredFailuresHideFewNewOnes(t *testing.T) {
 	for ms := range int64(10 * week) {
 		rebuild = rebuild.With(failureAt(AtSource, (year-week)*hour+ms))
 	}
-	if rebuild.Beyond(app) == 0 {
+	if rebuild.Beyond(app).Total() == 0 {
 		t.Errorf("ten times a week's usual failures go unnoticed among %+v", app)
 	}
 }

@@ -133,9 +133,9 @@ type Position struct {
 	commits deploy.Commits
 }
 
-// At returns the rebuild's position. isFinal is set if the serving program has stopped for good.
+// At returns the rebuild's position. isFinal is set if the serving program is held, for a handover or its rehearsal.
 // The rebuild then finishes even with records in flight, so a comparison must have accepted those records first.
-// missed has the targets that the serving program hadn't reached by then, see [Chooser.Choose].
+// missed has the targets that the serving program hadn't reached by then (see [Chooser.Choose]), and the ends of new inputs.
 func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed plan.Offsets) *Position {
 	topics, places := r.ServingTopics()
 	cut := &task.Cut{

@@ -43,6 +43,8 @@ type Decision struct {
 
 	// obstacle is the zero value unless the store should have been rebuilt, but can't be.
 	obstacle obstacle
+	// onlyForOutput is set if an unchanged store is rebuilt because an output needs its closed windows.
+	onlyForOutput bool
 	// sink is the operator that writes Output.
 	sink string
 }

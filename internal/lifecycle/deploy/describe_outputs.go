@@ -159,7 +159,7 @@ func (c *comparison) resentWindows(table, sink *ManifestOperator, correction Cor
 	case c.lacksClosedWindows(table):
 		text = fmt.Sprintf("receives only the windows within the Retention of store %s, unless you raise the Version of %q", table.Store, table.Name)
 	}
-	if frozen := c.old.entry(correction.Output).FrozenUntil; frozen > 0 && !c.new.isRecreated(sink.Topic, "sink", c.old) {
+	if frozen := c.old.entry(correction.Output).FrozenUntil; frozen > 0 && !c.new.isEmptyAgain(sink, c.old) {
 		text += ", except those that had closed by " + plan.TimeText(frozen)
 	}
 	if slices.ContainsFunc(c.new.pathTo(sink), (*ManifestOperator).ChangesKey) {

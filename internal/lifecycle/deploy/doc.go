@@ -7,11 +7,19 @@
 //  1. When a process starts, [NewManifest] describes its plan, and [Compare] lists the differences from the manifest
 //     that the app recorded last. If a difference is [Incompatible], the process refuses to start.
 //  2. Once package transition holds the app, the previous program can no longer commit. [Manifest.Succeed]
-//     then records where the added operators begin, and the process commits the new manifest.
-//  3. [Manifest.Deployment] tells the tasks what they have to do, such as backfilling an added operator.
+//     then records where the added operators begin. If there is a rebuild, [Rebuild.Verify] judges its results, and
+//     [Manifest.Adopt] records them. The process then commits the new manifest.
+//  3. [Manifest.Deployment] tells the tasks what they have to do, such as backfilling an added operator or correcting an output.
 //
-// [NewComparison] makes one [Decision] for each store; start reading at decide.go. If stores have to be recomputed, it
-// also returns a [Rebuild], which runs between steps 1 and 2.
+// [NewComparison] makes one [Decision] for each store; start reading at decide.go. If stores need new contents, it also
+// returns a [Rebuild], which runs between steps 1 and 2. The action says where the contents come from:
+//
+//	Replay    the retained input, and new inputs            obstacles.go, consent.go, new_inputs.go
+//	Refill    the rows of the tables that it derives from   refill.go
+//	Migrate   its own rows, converted                       migrations.go
+//	CatchUp   the previous program's rows, and later input  catch_up.go
+//
+// outputs.go and resend.go then decide what each output must receive.
 //
 // There are three ways to walk upstream from an operator. For a join of orders with a table of customers:
 //

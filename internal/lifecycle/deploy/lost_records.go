@@ -20,9 +20,19 @@ const inOperators = ""
 // beyond returns how many of the failures are certainly not among the known ones.
 func (f Failures) beyond(known Failures) (unknown int64) {
 	for origin, spans := range f {
-		unknown += spans.Beyond(known[origin])
+		unknown += spans.Beyond(known[origin]).Total()
 	}
 	return unknown
+}
+
+// lastBeyond returns the latest time at which a failure may not be among the known ones.
+func (f Failures) lastBeyond(known Failures) (last int64) {
+	for origin, spans := range f {
+		for _, span := range spans.Beyond(known[origin]) {
+			last = max(last, span.Last)
+		}
+	}
+	return last
 }
 
 // add includes further failures. It merges their spans, to keep the ledger small.
@@ -110,6 +120,9 @@ func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Find
 	}
 	previous := cmp.Or(find(c.old.Operators, was.Operator), o)
 	known := c.old.knownFailures(previous, c.old.entry(storePlace(o.Store)), c.history.Commits)
+	if c.decisions[o.Store].Action == Refill { // its tables still lack the records that have failed upstream
+		f.Failed.add(known)
+	}
 	wouldHaveFailed := checkpoint.FailureSpan{Last: math.MaxInt64, Count: c.recordsLeft} // the store lacks the records in flight anyway
 	known[inOperators] = append(known[inOperators], wouldHaveFailed)
 	inputs := c.old.inputsOf(previous)
@@ -120,9 +133,10 @@ func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Find
 		return f
 	}
 	// Records that only old windows need are as good as deleted by retention: those windows keep their results.
+	lastLost := failed.lastBeyond(known)
 	needed := failed.where(func(origin string, span checkpoint.FailureSpan) bool {
 		missed, isHarmless := c.asTruncation(o, origin, span.Last)
-		if isHarmless {
+		if isHarmless && span.First <= lastLost {
 			f.missedUntil = max(f.missedUntil, missed)
 		}
 		return !isHarmless

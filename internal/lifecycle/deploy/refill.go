@@ -89,6 +89,12 @@ func (c *comparison) canRefill() bool {
 	return len(tables) > 0 && !slices.ContainsFunc(tables, isUnfit)
 }
 
+// needsPastOfRefillTable reports whether replaying an operator needs a table that the rebuild only reads from its changelog.
+func (c *comparison) needsPastOfRefillTable(o *ManifestOperator) bool {
+	tables, _ := c.refillPaths(c.withAction(Refill))
+	return slices.ContainsFunc(c.new.walk([]string{o.Name}, c.new.dependencies), func(from *ManifestOperator) bool { return slices.Contains(tables, from) })
+}
+
 // hasUsableChangelog reports whether a table's present changelog holds the rows that the table will have after the deploy.
 func (c *comparison) hasUsableChangelog(table *ManifestOperator) bool {
 	was := find(c.old.Stores, table.Store)

@@ -117,7 +117,7 @@ func (m *Manifest) whyFrozen(sink *ManifestOperator, old *Manifest) string {
 func (s succession) frozenUntil(place string) (until int64) {
 	m := s.new
 	for _, sink := range m.sinksOf(place) {
-		if m.isRecreated(sink.Topic, "sink", s.old) {
+		if m.isEmptyAgain(sink, s.old) {
 			return 0
 		}
 		if m.whyFrozen(sink, s.old) != "" {
@@ -126,6 +126,11 @@ func (s succession) frozenUntil(place string) (until int64) {
 		}
 	}
 	return max(until, s.old.entry(place).FrozenUntil)
+}
+
+// isEmptyAgain reports whether an existing output now writes to a new topic or destination.
+func (m *Manifest) isEmptyAgain(sink *ManifestOperator, old *Manifest) bool {
+	return m.isRecreated(sink.Topic, "sink", old) || m.isRedirected(sink, old)
 }
 
 // resend returns the [plan.Backfill.Resend] for a correction from a store that keeps its closed windows.
@@ -154,8 +159,9 @@ func (c *comparison) recoverClosedWindows() {
 		if areSessions(o.Windows) || was.Holds != o.Holds || slices.ContainsFunc(c.existingOutputs(o), isRefused) {
 			continue
 		}
-		if c.tryReplay(o).why == "" {
+		if !c.needsPastOfRefillTable(o) && c.tryReplay(o).why == "" {
 			d.Why = "an output needs its closed windows"
+			d.onlyForOutput = true
 		}
 	}
 }

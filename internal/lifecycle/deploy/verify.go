@@ -18,6 +18,9 @@ import (
 //   - If the producer has renamed a field, the old records don't fail, but count as zero. That shows in the rows: if only
 //     the stored type has changed, the existing fields must keep their values.
 
+// verifiedActions lists the actions that compute a store. A migration can't skip a row, and is meant to change them all.
+var verifiedActions = []Action{Replay, Refill, CatchUp}
+
 // Finding is the result of verifying one rebuilt store.
 type Finding struct {
 	// Failed has all records that the store lacks because they failed in the rebuild. Lost counts those that the app had
@@ -74,12 +77,12 @@ type Verification struct {
 func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verification {
 	c := r.compared
 	v := Verification{Findings: map[string]*Finding{}}
-	for _, o := range c.storesWith(Replay, CatchUp) {
+	for _, o := range c.storesWith(verifiedActions...) {
 		f := c.findLostRecords(o, rebuilt)
 		if counts, isCompared := rows[o.Store]; isCompared {
 			f.Rows = &counts
 		}
-		if f.keepsAllRows() && o.Time == prop.Timeless { // so the failed records never mattered to this store
+		if f.keepsAllRows() && o.Time == prop.Timeless && !c.hasFleetingRows(o) { // so the failed records never mattered to this store
 			f.Lost = 0
 		}
 		v.Findings[o.Store] = f
@@ -106,11 +109,20 @@ func (c *comparison) storesWith(actions ...Action) []*ManifestOperator {
 // judgeFinding refuses a store that would be worse than its predecessor, unless the program consents. A store that catches
 // up is never refused: it holds what the previous program would have computed if it had kept running.
 func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference, isRefused bool) {
-	if find(c.old.Stores, o.Store) == nil || c.new.isCaughtUp(o.Store) || c.acceptsLoss(o, c.storesWith(Replay)) {
+	consents := c.acceptsLoss(o, c.storesWith(Replay))
+	if c.decisions[o.Store].Action == Refill {
+		consents = len(c.choosers(o, plan.FromRetained)) > 0
+	}
+	if consents || find(c.old.Stores, o.Store) == nil || c.new.isCaughtUp(o.Store) {
 		return Difference{}, false
 	}
 	d := Difference{Class: Incompatible, Operator: o.Name, store: o.Store}
 	version, operator := c.versionToAdd(o)
+	keep := c.keepAdvice(o)
+	isUnchanged := c.decisions[o.Store].onlyForOutput
+	if isUnchanged {
+		keep = fmt.Sprintf("to keep the store, and write only future windows to the new output, add topology.DiscardClosed() to %q", o.Name)
+	}
 	var accept string
 	switch {
 	case f.Lost > 0:
@@ -120,14 +132,14 @@ func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference
 			d.What += "; " + f.Rows.String()
 		}
 		accept = fmt.Sprintf("to discard those %d records, add topology.Version(%d).FromRetained() to %q", f.Lost, version, operator)
-	case f.overwritesRows(o) && c.changesOnlyTypes(o):
-		d.cause = "only a type has changed, but the rebuild gives different results"
+	case f.overwritesRows(o) && (isUnchanged || c.changesOnlyTypes(o)):
+		d.cause = "no Version was raised, but the rebuild gives different results"
 		d.What = fmt.Sprintf("store %q: %s: %v; a function or the input's format may have changed since they were computed", o.Store, d.cause, f.Rows)
 		accept = fmt.Sprintf("to overwrite those %d rows, add topology.Version(%d) to %q", f.Rows.Overwritten(), version, operator)
 	default:
 		return Difference{}, false
 	}
-	d.Do = clauses(c.drainFirstAdvice(), c.keepAdvice(o), "to rebuild it from all records, make the program handle their earlier formats", accept)
+	d.Do = clauses(c.drainFirstAdvice(), keep, "to rebuild it from all records, make the program handle their earlier formats", accept)
 	return d, true
 }
 
@@ -166,14 +178,16 @@ func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
 		typeComparison{comparison: types}.compare(c.storedContents(was, now), now.contents())
 		return ClassOf(types.found) == Incompatible
 	}
-	return slices.ContainsFunc(c.new.walk([]string{o.Name}, c.new.feeders), hasOtherType) &&
+	feeders := c.new.walk([]string{o.Name}, c.new.feeders)
+	isMigrated := func(from *ManifestOperator) bool { return slices.Contains(c.storesWith(Migrate), from) }
+	return slices.ContainsFunc(feeders, hasOtherType) && !slices.ContainsFunc(feeders, isMigrated) &&
 		slices.Equal(describe(c.old, find(c.old.Stores, o.Store).Operator), describe(c.new, o.Name))
 }
 
 // Tables describes the rebuilt stores whose rows can be compared with their predecessors'.
 func (r *Rebuild) Tables() (tables []rowdiff.Table) {
 	c := r.compared
-	for _, o := range c.storesWith(Replay, CatchUp) {
+	for _, o := range c.storesWith(verifiedActions...) {
 		was := find(c.old.Stores, o.Store)
 		now := find(c.new.Stores, o.Store)
 		holdsRows := o.hasRows() || o.Role == prop.Store
@@ -181,7 +195,7 @@ func (r *Rebuild) Tables() (tables []rowdiff.Table) {
 			continue
 		}
 		t := rowdiff.Table{
-			Store: o.Store, Kind: now.spec().Kind, Partitions: now.Partitions, HasTTL: was.TTL.MS+now.TTL.MS > 0,
+			Store: o.Store, Kind: now.spec().Kind, Partitions: now.Partitions, IgnoresMissing: c.hasFleetingRows(o),
 			Changelogs: [2]string{rowdiff.Previous: was.Changelog, rowdiff.Rebuilt: now.Changelog},
 			Values:     [2]plan.StoredType{rowdiff.Previous: was.valueTypes()[0], rowdiff.Rebuilt: now.valueTypes()[0]},
 		}
@@ -192,6 +206,13 @@ func (r *Rebuild) Tables() (tables []rowdiff.Table) {
 		tables = append(tables, t)
 	}
 	return tables
+}
+
+// hasFleetingRows reports whether a row may rightly be in only one of an operator's two stores. Rows expire at slightly different
+// moments, and a refill doesn't know which groups have become empty.
+func (c *comparison) hasFleetingRows(o *ManifestOperator) bool {
+	was, now := c.definitions(o)
+	return was.TTL.MS+now.TTL.MS > 0 || c.decisions[o.Store].Action == Refill
 }
 
 // haveSameLayout reports whether two stores have their rows under the same keys, with one plain value in each.

@@ -35,8 +35,8 @@ type Table struct {
 	Values     [2]plan.StoredType
 	// WindowsAfter excludes the windows that begin at or before this time, and the sessions that end by then.
 	WindowsAfter int64
-	// HasTTL is set if rows expire. They do so at slightly different moments, so a missing row isn't a difference.
-	HasTTL bool
+	// IgnoresMissing restricts the comparison to the rows that both stores have.
+	IgnoresMissing bool
 }
 
 // Counts is the result of a comparison.
@@ -206,7 +206,7 @@ func (s *Sample) Count() Counts {
 				c.LastWindow = max(c.LastWindow, r.window)
 				c.Field = max(c.Field, r.mismatch.field) // any field will do, as long as it is always the same
 			}
-		case s.table.HasTTL:
+		case s.table.IgnoresMissing:
 		case now == nil:
 			c.Rows++
 			c.Removed++

@@ -50,7 +50,7 @@ func (v *verifier) verify(ctx context.Context, pending *deploy.Rebuild, served d
 			v.samples[t.Store] = rowdiff.NewSample(t, v.cfg.SampleBytes/len(tables))
 		}
 		for side, commits := range []deploy.Commits{rowdiff.Previous: served, rowdiff.Rebuilt: rebuilt} {
-			if err := v.catchUp(ctx, t, rowdiff.Side(side), commits); err != nil {
+			if err := v.readNewRows(ctx, t, rowdiff.Side(side), commits); err != nil {
 				return deploy.Verification{}, fmt.Errorf("compare store %q with its rebuild: %w", t.Store, err)
 			}
 		}
@@ -68,8 +68,8 @@ func (v *verifier) release() {
 	v.samples = nil
 }
 
-// catchUp adds a changelog's new records to a table's sample. commits come from the app that writes the changelog.
-func (v *verifier) catchUp(ctx context.Context, t rowdiff.Table, side rowdiff.Side, commits deploy.Commits) error {
+// readNewRows adds a changelog's new records to a table's sample. commits come from the app that writes the changelog.
+func (v *verifier) readNewRows(ctx context.Context, t rowdiff.Table, side rowdiff.Side, commits deploy.Commits) error {
 	sample := v.samples[t.Store]
 	ends, err := v.committedEnds(ctx, t.Changelogs[side], t.Partitions, commits)
 	if err != nil {

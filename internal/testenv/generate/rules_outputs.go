@@ -82,8 +82,19 @@ func (o *oracle) recoverClosedWindows() {
 		o.exemptIf(slices.ContainsFunc(outputs, o.old.has), otherTable)
 		hasNewInput := len(except(where(reach(g.inputs, id), g.hasStore), o.old.all(o.old.has))) > 0
 		o.exemptIf(hasNewInput || slices.ContainsFunc(g.downstream(id), g.hasStore), "a first keyed output for windows that involve other stores")
-		o.tryRebuild(id)
+		o.exemptIf(o.tryRebuild(id) && o.hadOtherSteps(id), "a first keyed output for windows that other functions have computed")
 	}
+}
+
+// hadOtherSteps reports whether an earlier program has computed a step's input differently.
+func (o *oracle) hadOtherSteps(id int) bool {
+	differs := func(d model.Deploy) bool {
+		return slices.ContainsFunc(reach(o.new.inputs, id), func(from int) bool {
+			was, now := d.From[from], o.new.steps[from]
+			return was.Salt != now.Salt || was.Left != now.Left || was.How.Version != now.How.Version || !slices.Equal(was.In, now.In)
+		})
+	}
+	return differs(model.Deploy{From: o.old.steps}) || slices.ContainsFunc(o.running.Deploys, differs)
 }
 
 // decideResent predicts the correction of an output's closed windows. An output that is up to date needs none, so the model

@@ -1,0 +1,54 @@
+package streamtest_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+)
+
+func expectAdvice(t *testing.T, err error, advice string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), advice) {
+		t.Fatalf("got %v, want a refusal with %q", err, advice)
+	}
+}
+
+func TestRefillMustNotDropRows(t *testing.T) {
+	sumFrom := func(least int64, version topology.VersionOption) func(*topology.Topology, *totals) {
+		add := func(sum, n int64) int64 {
+			if n < least {
+				panic("too small")
+			}
+			return sum + n
+		}
+		return func(_ *topology.Topology, table *totals) {
+			table.GroupBy("all", func(int64) string { return "all" }).
+				Aggregate("sum", add, func(sum, n int64) int64 { return sum - n }, version, topology.OnError(topology.Skip())).To(reportTopic)
+		}
+	}
+	a := newAccounts(t, sumFrom(0, topology.Version(1)))
+	a.report = sumFrom(6, topology.Version(2))
+	expectAdvice(t, a.Deploy(a.program(1)), `add topology.Version(2).FromRetained() to "sum"`)
+	a.report = sumFrom(6, topology.Version(2).FromRetained())
+	a.deploy(1)
+}
+
+func TestNewOutputMustNotChangeItsStore(t *testing.T) {
+	job := func(counted string, hasReport bool, options ...topology.WindowOption) *topology.Topology {
+		top := topology.New()
+		hours := top.From(shopSales).Filter(func(item string) bool { return item == counted }).
+			GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours", options...)
+		if hasReport {
+			hours.Stream().Map(byShopAndHour).To(shopReport)
+		}
+		return top
+	}
+	a := reportingApp{streamtest.New(t, job("tea", false)), t}
+	a.sell(1, "a", "tea")
+	a.deploy(job("TEA", false), "")
+	expectAdvice(t, a.Deploy(job("TEA", true)), "DiscardClosed")
+	a.deploy(job("TEA", true, topology.DiscardClosed()), "")
+}
