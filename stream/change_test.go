@@ -192,14 +192,14 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 		{count("by-city", "a"), count("by-country", "a"), `rebuild n it holds the keys of "by-city", but would now receive the keys of "by-country"`},
 		{count("by-city", "a"), func(from func(string) texts) {
 			from("a").GroupBy("by-town", same, topology.Formerly("by-city")).Count("n")
-		}, "keep n"},
+		}, "no store or output is affected"},
 		{count("by-city", "a"), func(from func(string) texts) { from("a").GroupBy("by-city", same).Sum("n", length) }, "rebuild n"},
 		{count("by-city", "a"), func(from func(string) texts) {
 			from("a").GroupBy("by-city", same).Sum("n", length, topology.Migrate(2, func(n int64) int64 { return n }))
 		}, "migrate n"},
 		{foreign(false), foreign(true), "rebuild join the operator changed from join-foreign to left-join-foreign"},
 		{count("by-city", "a"), delayed, "refuse hours"},
-		{regroup(0), regroup(1), "start by-value its input used to be the rows of store a, but is now store b"},
+		{regroup(0), regroup(1), "rebuild by-value its input used to be the rows of store a, but is now store b"},
 		{regroup(0), filtered("by-value", "n"), "rebuild n"},
 		{filtered("by-value", "n"), regroup(0), "rebuild by-value its input used to be the rows of filter-table(a), but is now a"},
 		{regroup(0), filtered("by-value-2", "n-2"), "start n-2 new; begins with the rows of store a"},

@@ -193,7 +193,7 @@ func TestFilterAfterTheWindowsDeletesRows(t *testing.T) {
 	} {
 		a := startShops(t, hourlyJob{options: onlyFinal})
 		job := hourlyJob{options: onlyFinal, write: write}
-		a.deploy(job.build(), "keep hours")
+		a.deploy(job.build(), "all windows that store hours has kept")
 		a.expectReport("a1=2 a2=3")
 		a.deploy(job.fixed().build(), "rebuild hours")
 		a.expectReport("a2=3")

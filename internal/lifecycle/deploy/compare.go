@@ -57,6 +57,8 @@ type Difference struct {
 	store string
 	// cause is the same for all stores that are refused for one reason, and "" for other differences.
 	cause string
+	// onlyFollows is set if the advice for another store with that cause settles this one too.
+	onlyFollows bool
 	// isRoutine hides the difference unless it causes a refusal.
 	isRoutine bool
 	// resumption is set for an output that was removed earlier and is being re-added.

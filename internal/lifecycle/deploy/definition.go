@@ -87,7 +87,7 @@ func (s *ManifestStore) migrateAdvice() string {
 	}
 	for _, t := range s.Types {
 		if !t.Key {
-			return fmt.Sprintf("to keep the state, add topology.Migrate(%d, func(old Previous) Current {...})", s.nextMigration())
+			return fmt.Sprintf("to keep the state, add topology.Migrate(%d, func(old Previous) Current {...}) to %q", s.nextMigration(), s.Operator)
 		}
 	}
 	return ""

@@ -210,7 +210,17 @@ func (c *comparison) refused(d *Decision, o *ManifestOperator) {
 	if d.obstacle.why != "" {
 		d.Why += "; it can't be rebuilt exactly, because " + d.obstacle.why
 	}
-	c.addForStore(Incompatible, find(c.new.Stores, o.Store), d.Why, do).cause = d.obstacle.why
+	refusal := c.addForStore(Incompatible, find(c.new.Stores, o.Store), d.Why, do)
+	refusal.cause = d.obstacle.why
+	refusal.onlyFollows = c.followsRefusedStore(o)
+}
+
+// followsRefusedStore reports whether a store is derived from one that is refused for the same reason, so that one choice settles both.
+func (c *comparison) followsRefusedStore(o *ManifestOperator) bool {
+	return slices.ContainsFunc(c.storesWith(Refuse), func(other *ManifestOperator) bool {
+		isDerived := slices.Contains(c.new.sharingHistory(other), o) && !slices.Contains(c.new.sharingHistory(o), other)
+		return isDerived && c.decisions[other.Store].obstacle.why == c.decisions[o.Store].obstacle.why
+	})
 }
 
 // waysOut shows a line of code for each way to deploy an outdated store that can't be rebuilt exactly.

@@ -11,28 +11,50 @@ import (
 func Refusals(differences []Difference) (refusals []Difference) {
 	left := slices.DeleteFunc(slices.Clone(differences), func(d Difference) bool { return d.Class != Incompatible })
 	for len(left) > 0 {
-		first := left[0]
-		choices := choicesIn(first.Do)
-		var others []string
+		group := []Difference{left[0]}
 		left = slices.DeleteFunc(left[1:], func(d Difference) bool {
-			if d.cause == "" || d.cause != first.cause {
-				return false
+			hasSameCause := d.cause != "" && d.cause == group[0].cause
+			if hasSameCause {
+				group = append(group, d)
 			}
-			others = append(others, fmt.Sprintf("%q", d.store))
-			for _, choice := range choicesIn(d.Do) {
-				if !slices.Contains(choices, choice) {
-					choices = append(choices, choice)
-				}
-			}
-			return true
+			return hasSameCause
 		})
-		if others != nil {
-			first.What += "; the same goes for " + listOf("store", others)
-			first.Do = clauses(choices...)
-		}
-		refusals = append(refusals, first)
+		refusals = append(refusals, mergeRefusals(group))
 	}
 	return refusals
+}
+
+// mergeRefusals combines refusals that have the same cause. The choices that keep the most data come first.
+func mergeRefusals(group []Difference) Difference {
+	merged := group[max(0, slices.IndexFunc(group, func(d Difference) bool { return !d.onlyFollows }))]
+	choices := choicesIn(merged.Do)
+	var others []string
+	for _, d := range group {
+		if d.store != merged.store {
+			others = append(others, fmt.Sprintf("%q", d.store))
+		}
+		for _, choice := range choicesIn(d.Do) {
+			if !d.onlyFollows && !slices.Contains(choices, choice) {
+				choices = append(choices, choice)
+			}
+		}
+	}
+	if others != nil {
+		slices.SortStableFunc(choices, func(a, b string) int { return harmOf(a) - harmOf(b) })
+		merged.What += "; the same goes for " + listOf("store", others)
+		merged.Do = clauses(choices...)
+	}
+	return merged
+}
+
+// harmOf ranks a choice by the option that it recommends. The more data that option discards, the higher is the result.
+func harmOf(choice string) (harm int) {
+	for rank, option := range []string{"add topology.Version(", "FromRetained", "FromNow"} {
+		if strings.Contains(choice, option) {
+			harm = rank + 1
+		}
+	}
+	return harm
 }
 
 // choicesIn splits advice into its alternatives, such as "to keep the state, add a migration".

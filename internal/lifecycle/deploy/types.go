@@ -171,7 +171,8 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe newer version's fields are ignored in the %s that still wait: %s", c.prefix, role, text), "")
 	case misreads || (addsField && !c.takesNewFields):
 		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
-			fmt.Sprintf("to keep the state, copy the previous type and add topology.Migrate(%d, func(old Previous) Current {...})", max(current+1, c.nextMigration)))
+			fmt.Sprintf("to keep the state, copy the previous type and add topology.Migrate(%d, func(old Previous) Current {...}) to %q",
+				max(current+1, c.nextMigration), c.operator))
 	case text != "":
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe type of its %s has changed, but can read what is stored: %s", c.prefix, role, text), "")
 	}

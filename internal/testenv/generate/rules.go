@@ -283,7 +283,7 @@ func (o *oracle) tryReplay(rebuilt []int) bool {
 		return g.canBeFilled(id) && slices.ContainsFunc(g.tables(id), func(from int) bool { return !slices.Contains(rebuilt, from) || followsKeptTable(from) })
 	}
 	choosers := except(where(rebuilt, o.usesRetained), where(rebuilt, followsKeptTable))
-	if choosers != nil {
+	if len(choosers) > 0 {
 		o.exemptIf(overlap(reach(g.inputs, where(replayed, g.forgets)...), o.Truncated) && slices.ContainsFunc(replayed, g.isWindowed), nearTruncation)
 		exact = where(except(rebuilt, o.acceptingLoss(choosers)), o.existed)
 	}
