@@ -35,7 +35,7 @@ type revenueApp struct {
 
 // revenueEdit says how a version differs from the first one.
 type revenueEdit struct {
-	// option goes to the total, which then counts in cents.
+	// option goes to both sums. The total then counts in cents.
 	option topology.SerdeOption
 	// hasReport adds stores and sinks, and hasDistinct removes duplicate orders.
 	hasReport, hasDistinct bool
@@ -44,6 +44,8 @@ type revenueEdit struct {
 }
 
 const revenuePrice = 3
+
+var toCents = topology.Migrate(2, func(sum int64) int64 { return 100 * sum })
 
 func newRevenueApp(t *testing.T) *revenueApp {
 	a := &revenueApp{rebuilding: newRebuilding(t), want: map[string]int64{}}
@@ -97,11 +99,7 @@ func (a *revenueApp) program(edit revenueEdit) *topology.Plan {
 		return sum + unit*n
 	}, option).To(topology.NewTopic(a.rows, serde.String, number))
 
-	version, isVersion := option.(topology.VersionOption)
-	if !isVersion {
-		version = topology.Version(1)
-	}
-	grouped.Window(hourly).Aggregate("hours", add, version, topology.Retention(24*time.Hour)).To(topology.NewTopic(a.hours, revenueHours, number))
+	grouped.Window(hourly).Aggregate("hours", add, option, topology.Retention(24*time.Hour)).To(topology.NewTopic(a.hours, revenueHours, number))
 	if edit.hasReport {
 		grouped.Window(hourly).Count("report", topology.OnWindowClose()).ToSink("reported", &sinktest.Target[topology.WindowedKey[string], int64]{})
 		grouped.Count("orders").To(topology.NewTopic(a.events, serde.String, number))
@@ -168,6 +166,7 @@ func TestPreviousProgramStarts(t *testing.T) {
 	for name, edit := range map[string]revenueEdit{
 		"from now":       {option: topology.Version(2).FromNow()},
 		"from retained":  {option: topology.Version(2).FromRetained()},
+		"migration":      {option: toCents},
 		"further stores": {hasReport: true, hasDistinct: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -190,11 +189,16 @@ func TestPreviousProgramStarts(t *testing.T) {
 
 // The kept Distinct makes the rebuild read orders that the retired stores already include.
 func TestPreviousProgramStartsAfterACrash(t *testing.T) {
+	t.Run("from now", func(t *testing.T) { undoCrashingVersion(t, topology.Version(2).FromNow()) })
+	t.Run("migration", func(t *testing.T) { undoCrashingVersion(t, toCents) })
+}
+
+func undoCrashingVersion(t *testing.T, option topology.SerdeOption) {
 	a := newRevenueApp(t)
 	first := a.program(revenueEdit{hasDistinct: true})
 	a.run(first)
 	a.expire(4)
-	second := revenueEdit{option: topology.Version(2).FromNow(), hasDistinct: true, hasReport: true, crashes: new(atomic.Bool)}
+	second := revenueEdit{option: option, hasDistinct: true, hasReport: true, crashes: new(atomic.Bool)}
 	a.produce(a.in, row("3", "39", minute(391))) // repeats the last order
 	a.order(8)
 	a.run(a.program(second))
@@ -207,8 +211,14 @@ func TestPreviousProgramStartsAfterACrash(t *testing.T) {
 	if !a.planSays(first, "join the current rows of topic") {
 		t.Error("the plan doesn't mention the lookup")
 	}
+	if a.planSays(first, "may miss duplicates") {
+		t.Error("the plan doubts a Distinct that has hours to warm up")
+	}
 	a.run(first)
 	a.expectFirstVersion()
+
+	second.crashes.Store(false)
+	a.run(a.program(second))
 }
 
 func (r *rebuilding) lettersIn(version topology.VersionOption) *topology.Plan {
@@ -233,6 +243,18 @@ func TestRollbackNeedsTheInputSinceTheDeploy(t *testing.T) {
 	}
 	r.expire(3)
 	r.refusal(first, "may have lost records that arrived after the deploy")
+}
+
+// The second version can't read a record that the rollback then recovers. A later rebuild must not lose it again.
+func TestRecoveredRecordsCountAsHistory(t *testing.T) {
+	r := newRebuilding(t)
+	first := totaling[onlyCount](r, "old", 1, topology.Version(1))
+	r.run(first)
+	r.produce(r.in, row("k", "old", minute(1)))
+	r.run(totaling[onlyCount](r, "new", 1, topology.Version(2)))
+	r.run(first)
+	r.expect(r.rows, "all=1")
+	r.expectFailure(r.start(totaling[onlyCount](r, "new", 1, topology.Version(3)), nil), "1 records that the app had processed fail")
 }
 
 func TestPlanSaysIfADeployCannotBeUndone(t *testing.T) {

@@ -13,6 +13,7 @@ type Bookmark struct {
 func (c Commit) Bookmark() Bookmark {
 	b := Bookmark{Offset: max(0, c.Offset), Input: c.Checkpoint.Input}
 	b.Input.Postponed = 0
+	b.Input.Failures = nil
 	return b
 }
 

@@ -283,6 +283,31 @@ func (m *Manifest) isCaughtUp(store string) bool {
 	return m.isRebuilt(store) && find(m.Stores, store).replacement.catchesUp
 }
 
+// findLostInCatchUp is [comparison.findLostRecords] for a store that catches up, given the rebuild's failures. The store
+// includes the records that only the newer version has dropped, so a later rebuild must not drop them either.
+func (c *comparison) findLostInCatchUp(o *ManifestOperator, failed Failures) *Finding {
+	inputs := c.new.inputsFeeding(o)
+	if readsEarlierRecords := lacks(c.rebuild.Seeds.Resumed, inputs); readsEarlierRecords {
+		since := c.old.Previous.timeIn(inputs...)
+		failed = failed.where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last >= since })
+	}
+	f := &Finding{Failed: Failures{}, missedUntil: plan.NoTime}
+	f.Failed.add(c.old.Previous.Failed[o.Store])
+	f.Failed.add(failed)
+	f.Lost = failed.beyond(c.new.failuresBefore(o, c.history.Commits))
+	return f
+}
+
+// isColdAtBookmarks reports whether an operator is a Distinct that the rebuild has to recompute, and that may remember
+// further back from the bookmarks than its input is retained.
+func (c *comparison) isColdAtBookmarks(o *ManifestOperator) bool {
+	if o.Past != prop.OwnResults || o.Windows == nil || c.new.isCaughtUp(o.Store) {
+		return false
+	}
+	missing := c.new.latestMissing(o, c.history.Truncations)
+	return missing != plan.NoTime && missing+o.Windows.SizeMS > c.old.Previous.timeIn(c.new.inputsFeeding(o)...)
+}
+
 // caughtUp explains the decision CatchUp.
 func (c *comparison) caughtUp(d *Decision, o *ManifestOperator) {
 	var records int64
@@ -293,6 +318,9 @@ func (c *comparison) caughtUp(d *Decision, o *ManifestOperator) {
 		}
 		if from.Role == prop.Source && slices.Contains(c.loadFirst, from.Topic) && !slices.Contains(c.new.inputsFeeding(o), from.Topic) {
 			caveats = append(caveats, "the records since then join the current rows of topic "+from.Topic)
+		}
+		if c.isColdAtBookmarks(from) {
+			caveats = append(caveats, fmt.Sprintf("%q may miss duplicates of records that retention has deleted", from.Name))
 		}
 	}
 	d.Why = fmt.Sprintf("continues from the rows that it had when this version last ran; reads %d records", records)

@@ -78,7 +78,7 @@ type Entry struct {
 	// Ranges is the input that a store includes. Held is set if records were waiting in the store when it was retired.
 	Ranges []Range `json:"ranges,omitempty"`
 	Held   bool    `json:"held,omitempty"`
-	// Verified is set if the store was recomputed from its input in that Generation.
+	// Verified is set if the store was recomputed from its input, or has caught up, in that Generation.
 	Verified *Finding `json:"verified,omitempty"`
 
 	// Table is the store whose rows an output holds, or mixedTables. It is "" for a stream.

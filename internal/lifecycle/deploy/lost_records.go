@@ -105,14 +105,11 @@ func (m *Manifest) knownFailures(o *ManifestOperator, e Entry, commits Commits) 
 // findLostRecords compares the failures in a store's rebuild with the app's. The result has no rows yet.
 func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Finding {
 	failed := c.new.failuresBefore(o, rebuilt)
+	if c.new.isCaughtUp(o.Store) {
+		return c.findLostInCatchUp(o, failed)
+	}
 	f := &Finding{Failed: Failures{}, missedUntil: plan.NoTime}
 	f.Failed.add(failed)
-	if c.new.isCaughtUp(o.Store) { // the copied rows lack some records too
-		retired := c.new.knownFailures(o, c.old.entryOfPrevious(o.Store), c.history.Commits)
-		f.Failed.add(retired)
-		f.Lost = failed.beyond(retired)
-		return f
-	}
 	was := find(c.old.Stores, o.Store)
 	if was == nil {
 		f.Lost = failed.beyond(c.new.failuresBefore(o, c.history.Commits))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/plan"
 )
 
 // This file records what a rollback needs to know about the program that a deploy replaces. catch_up.go uses that record.
@@ -30,13 +31,31 @@ type PreviousProgram struct {
 	// Unfinished lists the retired stores that lack some of the input before that point, because records were still in flight
 	// or a backfill was incomplete.
 	Unfinished []string `json:"unfinished,omitempty"`
+	// Failed has the records that each retired store lacks because of errors.
+	Failed map[string]Failures `json:"failed,omitempty"`
+}
+
+// timeIn returns the earliest partition time at which the program stopped in some topics, or plan.NoTime.
+func (p *PreviousProgram) timeIn(topics ...string) int64 {
+	var times []int64
+	for _, topic := range topics {
+		for _, b := range p.Inputs[topic] {
+			if b.Input.Clock != nil {
+				times = append(times, b.Input.Clock.Time.Time)
+			}
+		}
+	}
+	if len(times) == 0 {
+		return plan.NoTime
+	}
+	return slices.Min(times)
 }
 
 // programID identifies a program regardless of the changelogs that it uses. Like everything in a manifest, it is blind to
 // changes inside functions.
 func (m *Manifest) programID() string {
 	h := fnv.New64a()
-	fmt.Fprintln(h, m.withChangelogsOf(nil).Structure())
+	fmt.Fprintln(h, m.programStructure())
 	for _, o := range m.Operators {
 		fmt.Fprintln(h, o.Name, o.KindLabel, o.Inputs, o.Version, o.VersionPast, o.WithHistory)
 	}
@@ -72,6 +91,11 @@ func (s succession) previousProgram() *PreviousProgram {
 	wasBackfilling := s.backfilled < old.Deployment().Blocking
 	hasRecords := func(topic string) bool { return slices.Contains(s.new.LeftInFlight, topic) }
 	for _, o := range s.new.retires(old) {
+		failed := Failures{}
+		failed.add(old.knownFailures(o, old.entry(storePlace(o.Store)), s.commits))
+		if len(failed) > 0 {
+			p.Failed = merged(p.Failed, map[string]Failures{o.Store: failed})
+		}
 		if wasBackfilling || slices.ContainsFunc(old.topicsBefore(o), hasRecords) {
 			p.Unfinished = append(p.Unfinished, o.Store)
 		}

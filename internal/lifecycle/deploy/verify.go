@@ -154,6 +154,9 @@ func (c *comparison) drainFirstAdvice() string {
 // changesOnlyTypes reports whether a rebuilt store should get the same results as before: its operator and everything
 // upstream are unchanged, apart from the types of their values.
 func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
+	if c.returns { // a rollback also undoes any change to the functions
+		return false
+	}
 	describe := func(m *Manifest, last string) (lines []string) {
 		for _, from := range m.walk([]string{last}, m.dependencies) {
 			line := fmt.Sprint(from.version(), from.KindLabel, from.Topic)
