@@ -45,7 +45,7 @@ type revenueEdit struct {
 
 const revenuePrice = 3
 
-var toCents = topology.Migrate(2, func(sum int64) int64 { return 100 * sum })
+var toCents = topology.MigrateFrom(2, serde.JSON[int64](), func(sum int64) int64 { return 100 * sum })
 
 func newRevenueApp(t *testing.T) *revenueApp {
 	a := &revenueApp{rebuilding: newRebuilding(t), want: map[string]int64{}}
@@ -218,7 +218,9 @@ func undoCrashingVersion(t *testing.T, option topology.SerdeOption) {
 	a.expectFirstVersion()
 
 	second.crashes.Store(false)
+	a.written(a.events)
 	a.run(a.program(second))
+	a.expect(a.events, "all=") // the added count starts again
 }
 
 func (r *rebuilding) lettersIn(version topology.VersionOption) *topology.Plan {

@@ -196,6 +196,12 @@ func (c *comparison) isStoreOfPrevious(was *ManifestStore) bool {
 	return c.returns && c.old.Previous.Changelogs[was.Name] == was.Changelog
 }
 
+// mayStartAgain reports whether a version that was rolled back may start one of its own stores empty, as it did the first time.
+// If that version has crashed with records in flight, the store can't catch up.
+func (c *comparison) mayStartAgain(o *ManifestOperator) bool {
+	return c.new.ranBefore(c.old) && c.old.Previous.WasUndone && c.old.entry(storePlace(o.Store)).hasMissedInput()
+}
+
 // setsAside reports whether a rollback may remove one of the running program's stores, sinks or repartitions without declaring
 // it as dropped. It may, unless records can wait there on their way to a store or an output that remains.
 func (c *comparison) setsAside(p Place) bool {

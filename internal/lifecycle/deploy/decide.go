@@ -262,7 +262,8 @@ func (c *comparison) hasSomethingToLose(o *ManifestOperator) bool {
 			slices.ContainsFunc(c.new.outputsOf(o).tables, func(sink *ManifestOperator) bool {
 				return c.old.hasPlace(c.new.place(sink)) || c.old.retired(c.new.place(sink)) != nil
 			})
-		return hasRowsInOutput || (needsWholePast && c.hasMissedInput(o))
+		losesRows := hasRowsInOutput && !c.mayStartAgain(o)
+		return losesRows || (needsWholePast && c.hasMissedInput(o))
 	}
 	// While a table is refilled, its rows disappear and come back. That is acceptable only if nothing sees it except the
 	// tables that are refilled along with it.

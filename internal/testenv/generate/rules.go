@@ -178,6 +178,9 @@ func (o *oracle) hasSomethingToLose(id int) bool {
 	if o.old.has(id) {
 		return !o.new.canBeFilled(id) || isNoticed
 	}
+	if o.mayStartAgain(id) {
+		return false
+	}
 	// A table that a rollback re-adds may still have its rows in an output.
 	g := o.new
 	direct := reach(func(from int) []int { return except(g.receivers(from), g.all(g.hasState)) }, id)

@@ -124,6 +124,12 @@ func (o *oracle) hasLostSinceDeploy(source int) bool {
 	return isLost
 }
 
+// mayStartAgain reports whether a version that was rolled back returns with a store that it had started empty.
+func (o *oracle) mayStartAgain(id int) bool {
+	previous := o.running.previous
+	return previous.wasUndone && o.ranBefore() && slices.Contains(previous.startedLate, id)
+}
+
 // isSetAside reports whether a rollback may remove a store without Dropped.
 func (o *oracle) isSetAside(id int) bool {
 	remains := func(later int) bool { return o.new.hasStore(later) || o.new.is(later, model.To) }
