@@ -88,6 +88,9 @@ func (c *comparison) staleOutputs() {
 		if o.Role != prop.Sink || c.backfilledFrom(o.Name) == nil {
 			continue
 		}
+		if table := c.decisions[c.new.soleTable(c.new.place(o))]; table != nil && table.Action == Refuse {
+			continue // the output's fate depends on what the user chooses for its table
+		}
 		topic := c.new.topicOf(*o)
 		var d Difference
 		place := c.new.place(o)
