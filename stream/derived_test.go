@@ -136,7 +136,7 @@ func TestOutputGetsAnotherTable(t *testing.T) {
 	same := func(a, _ string) string { return a }
 	left := func(a, _ string, _ bool) string { return a }
 	all := map[string]string{"ann": "oslo", "bob": "oslo", "cy": "rome"}
-	for i, step := range []struct {
+	for _, step := range []struct {
 		table func(customers, regions textTable) textTable
 		want  map[string]string
 	}{
@@ -144,14 +144,16 @@ func TestOutputGetsAnotherTable(t *testing.T) {
 		{func(c, r textTable) textTable { return c.Join(r, same) }, map[string]string{"ann": "oslo"}},
 		{func(c, r textTable) textTable { return c.LeftJoin(r, left) }, all},
 		{func(c, r textTable) textTable { return r.LeftJoin(c, left) }, map[string]string{"ann": "west", "oslo": "north", "rome": "south"}},
+		{func(c, _ textTable) textTable { return c }, all},
 	} {
 		next := s.version(func(customers, regions textTable) { step.table(customers, regions).To(textTopic(s.out)) })
-		if i > 0 {
-			s.refusal(next, "its output had the rows of")
-			s.recreate(s.out)
-		}
 		s.runUntil(next, s.out, step.want)
 	}
+
+	inOtherTasks := s.version(func(customers, _ textTable) { countTo(byValue(customers, "group"), "n", s.out) })
+	s.refusal(inOtherTasks, "its output had the rows of")
+	s.recreate(s.out)
+	s.runUntil(inOtherTasks, s.out, map[string]string{"oslo": "2", "rome": "1"})
 }
 
 // A rollback removes a join, its left input and its output. The next deploy adds them back.

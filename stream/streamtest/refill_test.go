@@ -153,40 +153,54 @@ func TestAStoreOfUpdatesMustFollowAMigration(t *testing.T) {
 	a.expect("ann:500 bob:700 report/ann:500 report/bob:700")
 }
 
+func reportRows(_ *topology.Topology, table *totals) { table.To(reportTopic) }
+
 func TestJoiningATableFromANewTopic(t *testing.T) {
 	times := func(a, b int64) int64 { return a * b }
-	for want, report := range map[string]func(*topology.Topology, *totals){
-		"report/all:45": grandTotal,
+	byKey := func(table, rates *totals) *totals { return table.Join(rates, times) }
+	atBobsRate := func(table, rates *totals) *totals {
+		return table.JoinForeign("joined", rates, func(int64) string { return "bob" }, times)
+	}
+	for name, test := range map[string]struct {
+		join   func(table, rates *totals) *totals
+		report func(*topology.Topology, *totals)
+		want   string
+	}{
+		"before a sum":     {byKey, grandTotal, "ann:5 bob:7 report/all:45"},
+		"before an output": {byKey, reportRows, "ann:5 bob:7 report/ann:10 report/bob:35"},
+		"by foreign key":   {atBobsRate, grandTotal, "ann:5 bob:7 report/all:60"},
 	} {
-		a := newAccounts(t, report)
-		original := a.currentRows()
-		testhook.ClusterOf(a.Driver).(*memcluster.Cluster).Log[ratesTopic.Name] = make([][]plan.Record, 2)
-		a.Input(ratesTopic).Send("ann", 2, time.Unix(9, 0))
-		a.Input(ratesTopic).Send("bob", 3, time.Unix(9, 0))
-		reads := 0
-		a.report = func(top *topology.Topology, table *totals) {
-			report(top, table.Join(top.From(ratesTopic).Peek(func(int64) { reads++ }).ToTable("rates"), times))
-		}
-		a.deploy(1)
-		a.Input(ratesTopic).Send("bob", 5, time.Unix(10, 0))
-		a.expect("ann:5 bob:7 " + want)
-		if reads != 1 {
-			t.Errorf("the app has read %d rates, but the rebuild had left only one", reads)
-		}
+		t.Run(name, func(t *testing.T) {
+			a := newAccounts(t, test.report)
+			original := a.currentRows()
+			testhook.ClusterOf(a.Driver).(*memcluster.Cluster).Log[ratesTopic.Name] = make([][]plan.Record, 2)
+			a.Input(ratesTopic).Send("ann", 2, time.Unix(9, 0))
+			a.Input(ratesTopic).Send("bob", 3, time.Unix(9, 0))
+			reads := 0
+			joining := func(top *topology.Topology, table *totals) {
+				test.report(top, test.join(table, top.From(ratesTopic).Peek(func(int64) { reads++ }).ToTable("rates")))
+			}
+			a.report = joining
+			a.deploy(1)
+			a.Input(ratesTopic).Send("bob", 5, time.Unix(10, 0))
+			a.expect(test.want)
+			if reads != 1 {
+				t.Errorf("the app has read %d rates, but the rebuild had left only one", reads)
+			}
 
-		joining := a.report
-		a.report = report
-		a.deploy(1)
-		a.expect(original)
-		a.report = joining
-		a.deploy(1)
-		a.expect("ann:5 bob:7 " + want)
+			a.report = test.report
+			a.deploy(1)
+			a.expect(original)
+			a.report = joining
+			a.deploy(1)
+			a.expect(test.want)
+		})
 	}
 }
 
 // Leat 0.1 converted values as it read them, so a store can have any mix of versions.
 func TestLazyMigrationIsCompletedOnce(t *testing.T) {
-	a := newAccounts(t, func(_ *topology.Topology, table *totals) { table.To(reportTopic) }, inCents)
+	a := newAccounts(t, reportRows, inCents)
 	cluster := testhook.ClusterOf(a.Driver).(*memcluster.Cluster)
 	store := &cluster.Manifest.Stores[0]
 	store.Value = plan.MigratedFormat(store.Value)

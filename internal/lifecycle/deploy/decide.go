@@ -151,7 +151,7 @@ func (c *comparison) needsReplay(o *ManifestOperator) bool {
 	switch {
 	case o.onlyHolds():
 		return false
-	case slices.ContainsFunc(c.new.beginTogether(o), c.existed), c.joinsExistingOutput(o):
+	case slices.ContainsFunc(c.new.beginTogether(o), c.existed), c.leadsToSwitchedOutput(o):
 		return true
 	}
 	return c.hasMissedInput(o) && !c.new.canBeFilled(o)

@@ -144,7 +144,7 @@ func (m *Manifest) isAdded(o *ManifestOperator, old *Manifest) bool {
 	case !old.hasPlace(place):
 		return !o.WithHistory
 	default:
-		return lacks(old.tablesBefore(place), m.tablesIn(place))
+		return lacks(old.tablesBefore(place), m.tablesIn(place)) && !m.switches(o, old)
 	}
 }
 

@@ -55,13 +55,6 @@ func (c *comparison) isNewSnapshot(topic string) bool {
 	return c.isNewInput(topic) && c.new.topic(ManifestTopic{Topic: topic, Role: "source"}).FillsTable
 }
 
-// joinsExistingOutput reports whether a table with a new input is joined with another one on the way to an existing output.
-// Unless the table is loaded before the cutover, the output would lose or blank its rows until the app has read that input.
-func (c *comparison) joinsExistingOutput(table *ManifestOperator) bool {
-	isJoined := func(sink *ManifestOperator) bool { return len(c.new.tablesWrittenTo(sink)) > 1 }
-	return slices.ContainsFunc(c.new.inputsFeeding(table), c.isNewInput) && slices.ContainsFunc(c.existingOutputs(table), isJoined)
-}
-
 // Preload is the part of a new input that a rebuild has read.
 type Preload struct {
 	// TopicID is the topic's [ManifestTopic.ID].

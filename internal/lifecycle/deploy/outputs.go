@@ -150,6 +150,9 @@ func (m *Manifest) correctionsFor(table, sink *ManifestOperator, old *Manifest) 
 	if sink.Output.WindowsOf == table.Store {
 		return m.windowCorrections(table, sink, old)
 	}
+	if m.switches(sink, old) {
+		return m.switchCorrections(sink, old)
+	}
 	previous, needsAllRows := m.outdatedRows(table, sink, old)
 	if previous != nil {
 		list = append(list, Correction{Store: table.Store, Output: m.place(sink), Previous: m.retiredName(previous)})

@@ -51,8 +51,8 @@ func (m *Manifest) unfinishedCorrections(output string, commits Commits) []plan.
 	})
 }
 
-// withUnfinished returns a deploy's corrections, plus the unfinished corrections of the tables that it renames. A table
-// that keeps its name simply continues its backfills.
+// withUnfinished returns a deploy's corrections, plus the unfinished corrections of the tables that it renames or takes
+// away from an output. Any other table simply continues its backfills.
 func (m *Manifest) withUnfinished(corrections []Correction, old *Manifest, commits Commits) []Correction {
 	all := slices.Clone(corrections)
 	for _, c := range corrections {
@@ -60,9 +60,11 @@ func (m *Manifest) withUnfinished(corrections []Correction, old *Manifest, commi
 			inherited := Correction{Store: c.Store, Output: c.Output, Refilters: b.Resend != nil && b.Resend.Refilters}
 			if b.Previous != nil {
 				inherited.FormerKeys = b.Previous.ValueFormat == plan.FormerKeys
-				inherited.Previous = m.retiredName(old.anyStore(strings.TrimSuffix(b.Previous.Name, formerKeysSuffix)))
+				inherited.Previous = m.nameAfterDeploy(old.anyStore(strings.TrimSuffix(b.Previous.Name, formerKeysSuffix)))
 			}
-			if isRenamed := find(m.Stores, b.Store) == nil; isRenamed && !slices.Contains(all, inherited) {
+			isRenamed := find(m.Stores, b.Store) == nil
+			hasLeft := old.writesRowsTo(b.Store, c.Output) && !m.writesRowsTo(b.Store, c.Output)
+			if (isRenamed || hasLeft) && !slices.Contains(all, inherited) {
 				all = append(all, inherited)
 			}
 		}

@@ -42,9 +42,11 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 	var table RowSource
 	i.backfill = make([]route, len(i.nodes.byID))
 	i.Correcting = !i.Time.deployment.Blocks(*b)
+	i.Overwriting = b.Corrects != "" && b.Previous == nil
 	defer func() {
 		i.backfill = nil
 		i.Correcting = false
+		i.Overwriting = false
 	}()
 	for _, n := range i.nodes.ordered {
 		if isNew, gets := b.Receivers[n.Name]; isNew {

@@ -34,6 +34,8 @@ type current struct {
 	backfill []route
 	// Correcting is set if that backfill runs alongside the input.
 	Correcting bool
+	// Overwriting is set if that backfill sends all rows to an output that has an earlier program's results.
+	Overwriting bool
 	// Resender is set if that backfill includes closed windows.
 	Resender *Resender
 }

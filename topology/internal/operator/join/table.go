@@ -168,7 +168,7 @@ func (spec TableJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
 			}
 			a := tableValue[A]{r.Value, run.HasValue(r, nullA)}
 			result, found := spec.result(a, b)
-			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !a.found)
+			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !a.found || i.Overwriting)
 		}),
 		run.Sink[K, B](func(r *run.Record[K, B]) error {
 			a, err := lookUp[K, A](i, n.Tables[0], r.Key)
@@ -177,7 +177,7 @@ func (spec TableJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any {
 			}
 			b := tableValue[B]{r.Value, run.HasValue(r, nullB)}
 			result, found := spec.result(a, b)
-			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !b.found)
+			return updates.Emit(r.Key, r.Time.UnixMilli(), result, found, !b.found || i.Overwriting)
 		}),
 	}
 }
