@@ -144,7 +144,7 @@ func (a *App) addWork(work *symptom.Process) {
 	}
 	view, _ := p.member.View()
 	isRestoring := view.Census.Serving > 0 && !view.IsServing() && !p.standbys.AreWarm()
-	if isRestoring || (p.deployer.IsRebuilding() && !p.rebuild.supervisor.HasCaughtUp()) {
+	if isRestoring || (p.deployer.IsRebuilding() && !p.rebuild.supervisor.IsClose()) {
 		work.Joining = false // the process doesn't want any tasks yet
 	}
 	if s := a.rebuildStanding.Load(); s != nil {

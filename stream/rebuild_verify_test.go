@@ -9,8 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/rebuild"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -155,4 +158,43 @@ func TestRebuildBehindADistinctLeavesTheTotalAlone(t *testing.T) {
 	r.expectFailure(r.start(program(v(2).FromRetained(), v(2)), nil),
 		`the same goes for store "total"`, `FromRetained() to "total" (this discards about 3 of its 10 input records)`)
 	r.awaitRows(r.rows, map[string]string{"k": "10"})
+}
+
+// unavailable is a serde that can't decode anything for now.
+type unavailable struct{ topology.Serde[string] }
+
+func (unavailable) Decode([]byte) (string, error) {
+	return "", topology.Temporary(errors.New("unavailable"))
+}
+
+func TestRebuildLoadsARowThatIsReplacedMeanwhile(t *testing.T) {
+	r := newRebuilding(t)
+	r.in = r.topic("single", 1)
+	customers := r.topicWith("customers", 1, map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "-1"})
+	program := func(values topology.Serde[string], version topology.VersionOption) *topology.Plan {
+		top := topology.New()
+		table := top.From(topology.NewTopic(customers, serde.String, values)).ToTable("customers")
+		top.From(textTopic(r.in)).JoinTable(table, concatenate).GroupByKey().Reduce("all", concatenate, version).To(textTopic(r.rows))
+		return must(top.Build())(t)
+	}
+	previous := program(serde.String, topology.Version(1))
+	r.produce(customers, row("k", "Oslo", 1))
+	r.produce(r.in, row("k", "1", 2))
+	r.run(previous)
+
+	next := topology.Version(2).FromRetained()
+	loading := r.start(program(unavailable{serde.String}, next), nil)
+	await.True(t, "the rebuild has begun to load the table", func() bool {
+		return slices.ContainsFunc(must(rebuild.List(t.Context(), r.client, r.prefix+"app"))(t), func(id string) bool {
+			return must(plantopic.ReadCommits(t.Context(), r.client, plan.RebuildApp(r.prefix+"app", id), false))(t).HasRead(customers)
+		})
+	})
+	loading.stopped()
+	r.produce(customers, row("k", "Rome", 3))
+	r.run(previous)
+	if err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{{Topic: customers}: 1}); err != nil {
+		t.Fatal(err)
+	}
+	r.run(program(serde.String, next))
+	r.awaitRows(r.rows, map[string]string{"k": "1Rome"})
 }

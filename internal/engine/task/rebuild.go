@@ -13,6 +13,8 @@ type Cut struct {
 	Inputs map[string][]checkpoint.Commit
 	// Included says which input records are already part of the rows that the rebuild copies from retired stores.
 	Included map[string][]checkpoint.Bookmark
+	// CurrentRows lists the compacted inputs whose rows precede all other input.
+	CurrentRows []string
 	// Bounds limits event time, by store and partition.
 	Bounds map[string][]plan.Bounds
 	// Step is the step that tasks should complete next. Drained is set if the serving program has drained or stopped,
@@ -114,6 +116,9 @@ func (t *Task) followCut() {
 		partition := t.cfg.ID.Partition
 		for _, s := range t.merge.sources {
 			s.cut = cut.of(s.topic, partition)
+			if slices.Contains(cut.CurrentRows, s.topic) {
+				s.extendLoad()
+			}
 		}
 		for _, spec := range t.cfg.Sub.Stores {
 			if bounds := cut.Bounds[spec.Name]; int(partition) < len(bounds) {
@@ -125,6 +130,16 @@ func (t *Task) followCut() {
 	if r.resting && r.cut != nil && !t.mayRest() {
 		r.resting = false
 		t.punctuateSoon()
+	}
+}
+
+// extendLoad makes a source that is still loading its table load it up to the latest cut.
+//
+// Suppose that the load should end at offset 100, and a customer's row at offset 90 is replaced at offset 105. If compaction
+// removes the old row before the load gets there, all of that customer's past orders would find no row.
+func (s *source) extendLoad() {
+	if in, ok := s.input.(*topicInput); ok && s.ownPosition() < in.loadedUntil {
+		in.loadedUntil = max(in.loadedUntil, s.cut.offset)
 	}
 }
 

@@ -140,7 +140,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed pl
 	topics, places := r.ServingTopics()
 	cut := &task.Cut{
 		Inputs: map[string][]checkpoint.Commit{}, Bounds: map[string][]plan.Bounds{}, Ends: map[string][]int64{},
-		Step: checkpoint.Step{Cut: 1}, Included: r.seeds.Included,
+		Step: checkpoint.Step{Cut: 1}, Included: r.seeds.Included, CurrentRows: r.loadFirst,
 	}
 	p := &Position{Cut: cut, Rebuild: r, served: served, rebuilt: rebuilt, commits: commitsIn(served, topics)}
 	p.placeInUnreadInputs(isFinal, missed)

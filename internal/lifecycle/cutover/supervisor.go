@@ -81,7 +81,8 @@ func (s *Supervisor) Follow(ctx context.Context, ended <-chan error) error {
 		}
 		isClose := err == nil && !s.cfg.IsLoading() && catchUp.Observe(status, time.Now())
 		switch {
-		case s.HasCaughtUp():
+		case isClose && s.HasCaughtUp():
+			logged = time.Now()
 		case isClose:
 			s.caughtUp.Store(true)
 			s.cfg.Log.Info().Msg("the rebuild has nearly caught up")

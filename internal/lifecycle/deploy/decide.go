@@ -213,14 +213,20 @@ func (c *comparison) tryReplay(o *ManifestOperator) obstacle {
 }
 
 // assign sets the action for the operators' stores. If a decision has no reason yet, its reason becomes that the
-// store follows operators[0].
+// store follows one of the others.
 func (c *comparison) assign(action Action, operators []*ManifestOperator) {
 	for _, o := range operators {
 		if d := c.decisions[o.Store]; d != nil {
 			d.Action = action
-			d.Why = cmp.Or(d.Why, fmt.Sprintf("follows %q", operators[0].Name))
+			d.Why = cmp.Or(d.Why, fmt.Sprintf("follows %q", c.firstBefore(o, operators).Name))
 		}
 	}
+}
+
+// firstBefore returns the first of some operators that is upstream of o, or else the very first.
+func (c *comparison) firstBefore(o *ManifestOperator, operators []*ManifestOperator) *ManifestOperator {
+	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)[1:]
+	return operators[max(0, slices.IndexFunc(operators, func(from *ManifestOperator) bool { return slices.Contains(upstream, from) }))]
 }
 
 // decideWithoutReplay handles an outdated store that won't be rebuilt. It starts empty if nothing is lost that way.

@@ -38,6 +38,7 @@ func (c *comparison) stores() {
 			c.addForStore(Incompatible, now, what, c.grownInput(was, now))
 		}
 	}
+	c.markFollowers(c.found)
 	for i := range c.old.Stores {
 		was := &c.old.Stores[i]
 		c.told = append(c.told, was.Operator)
@@ -212,16 +213,8 @@ func (c *comparison) refused(d *Decision, o *ManifestOperator) {
 	}
 	refusal := c.addForStore(Incompatible, find(c.new.Stores, o.Store), d.Why, do)
 	refusal.cause = d.obstacle.why
-	refusal.onlyFollows = c.followsRefusedStore(o)
 }
 
-// followsRefusedStore reports whether a store is derived from one that is refused for the same reason, so that one choice settles both.
-func (c *comparison) followsRefusedStore(o *ManifestOperator) bool {
-	return slices.ContainsFunc(c.storesWith(Refuse), func(other *ManifestOperator) bool {
-		isDerived := slices.Contains(c.new.sharingHistory(other), o) && !slices.Contains(c.new.sharingHistory(o), other)
-		return isDerived && c.decisions[other.Store].obstacle.why == c.decisions[o.Store].obstacle.why
-	})
-}
 
 // waysOut shows a line of code for each way to deploy an outdated store that can't be rebuilt exactly.
 func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {

@@ -24,6 +24,18 @@ func Refusals(differences []Difference) (refusals []Difference) {
 	return refusals
 }
 
+// markFollowers marks the stores that are derived from one that is refused for the same cause, so that one choice settles both.
+func (c *comparison) markFollowers(differences []Difference) {
+	covers := func(a, b Difference) bool {
+		return slices.Contains(c.new.sharingHistory(find(c.new.Operators, a.Operator)), find(c.new.Operators, b.Operator))
+	}
+	for i, d := range differences {
+		differences[i].onlyFollows = d.cause != "" && slices.ContainsFunc(differences, func(other Difference) bool {
+			return other.cause == d.cause && covers(other, d) && !covers(d, other)
+		})
+	}
+}
+
 // mergeRefusals combines refusals that have the same cause. The choices that keep the most data come first.
 func mergeRefusals(group []Difference) Difference {
 	merged := group[max(0, slices.IndexFunc(group, func(d Difference) bool { return !d.onlyFollows }))]

@@ -98,6 +98,7 @@ func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verifi
 			v.Refusals = append(v.Refusals, refusal)
 		}
 	}
+	c.markFollowers(v.Refusals)
 	return v
 }
 

@@ -348,7 +348,7 @@ func (c *Checker) judgeChange(ctx context.Context, old *deploy.Manifest, admitte
 func refusal(differences []deploy.Difference) error {
 	e := &report.PlanError{}
 	for _, d := range deploy.Refusals(differences) {
-		e.Differences = append(e.Differences, d.String())
+		e.Differences = append(e.Differences, strings.ReplaceAll(d.Message(), "\n", "\n\t"))
 	}
 	return e
 }
