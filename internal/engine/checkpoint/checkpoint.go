@@ -60,6 +60,9 @@ type Task struct {
 	Graces uint32 `cbor:"7,keyasint,omitzero"`
 	// Closed holds the end of each store's last closed window. A rebuild must close windows up to exactly that time, or
 	// results would be lost or repeated when the app switches over.
+	//
+	// For a table with a time-to-live, it holds the time up to which rows have expired. Unless the table is empty, an entry
+	// for its index holds the earliest time at which another row may expire.
 	Closed ClosedWindows `cbor:"8,keyasint,omitzero"`
 	// Tallies holds the measurements for the declared expectations. No result depends on them.
 	Tallies Tallies `cbor:"9,keyasint,omitzero"`

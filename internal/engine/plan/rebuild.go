@@ -57,6 +57,7 @@ const (
 type Bounds struct {
 	// Pinned is set if the serving program has a windowed store with the same name. Closed is then the end of the last
 	// window that it has closed in this partition, or NoTime. The operator must keep all later windows open.
+	// If a table with a time-to-live is pinned, Closed is the time up to which its rows expire.
 	Pinned bool
 	Closed int64
 	// Finish is set once the operator has received all of its records. It then advances to Watermark without waiting
@@ -69,6 +70,7 @@ type Bounds struct {
 type Clocked interface {
 	// Closed calls tell with the end of the last closed window, for each store that has closed one. committed
 	// returns the end that the task last committed for a store, perhaps with other windows, or NoTime.
+	// Tables with a time-to-live report how far their rows have expired, see checkpoint.Task.Closed.
 	Closed(committed func(store string) int64, tell func(store string, end int64))
 	// Bound sets a store's bounds. They apply from the next punctuation on.
 	Bound(store string, b Bounds)

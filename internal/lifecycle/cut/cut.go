@@ -37,6 +37,8 @@ type Rebuild struct {
 	// repartition topic, by name.
 	timed []*deploy.ManifestStore
 	feeds map[string]feed
+	// expiring is [deploy.Rebuild.Expiring].
+	expiring map[string]deploy.ExpiryPin
 }
 
 // feed lists the topics and the timed stores that are upstream of a store or a topic.
@@ -86,6 +88,7 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 	r.seeds = pending.Seeds
 	r.loadFirst = pending.LoadFirst
 	r.loadToEnd = pending.LoadToEnd
+	r.expiring = pending.Expiring
 	return r
 }
 
@@ -108,6 +111,9 @@ func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
 		if was := r.serving.Pins(r.own, s.Name); was != nil {
 			topics = append(topics, was.Sources...)
 		}
+	}
+	for _, pin := range r.expiring {
+		topics = append(topics, pin.Serving.Sources...)
 	}
 	slices.Sort(topics)
 	return slices.Compact(topics), places
@@ -367,10 +373,14 @@ func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds 
 	if finishes {
 		common.Watermark = p.watermark(p.feeds[s.Name])
 	}
-	tasks := 0
-	for _, topic := range s.Sources {
-		tasks = max(tasks, len(p.rebuilt.Topics[topic]))
+	if served := p.servedExpiry(s); served != nil {
+		var bounds []plan.Bounds
+		for _, e := range served {
+			bounds = append(bounds, e.pin(common))
+		}
+		return bounds
 	}
+	tasks := p.tasksOf(s)
 	if was == nil {
 		return slices.Repeat([]plan.Bounds{common}, tasks)
 	}
@@ -381,8 +391,15 @@ func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds 
 	return bounds
 }
 
+func (p *Position) tasksOf(s *deploy.ManifestStore) (tasks int) {
+	for _, topic := range s.Sources {
+		tasks = max(tasks, len(p.rebuilt.Topics[topic]))
+	}
+	return tasks
+}
+
 // watermark returns a feed's watermark at the cut: the minimum time over the active input partitions, or the maximum
-// if all are idle. Windows that must stay open upstream hold it back.
+// if all are idle. Windows that must stay open upstream hold it back, and so do rows that must not expire yet.
 func (p *Position) watermark(f feed) int64 {
 	least := int64(math.MaxInt64)
 	greatest := int64(plan.NoTime)
@@ -400,7 +417,13 @@ func (p *Position) watermark(f feed) int64 {
 		}
 	}
 	for _, s := range p.timed {
-		if slices.Contains(f.stores, s.Name) && s.Holds == prop.HoldsWindows && p.serving.Pins(p.own, s.Name) != nil {
+		if !slices.Contains(f.stores, s.Name) {
+			continue
+		}
+		for _, served := range p.servedExpiry(s) {
+			least = min(least, served.next-1)
+		}
+		if s.Holds == prop.HoldsWindows && p.serving.Pins(p.own, s.Name) != nil {
 			for _, b := range p.bounds(s, false) {
 				least = min(least, b.Closed+s.Windows.GraceMS)
 			}
@@ -422,11 +445,15 @@ func partitionWatermark(in checkpoint.Input) int64 {
 // CheckSeamless returns an error if adopting a complete rebuild would skip final results. That can happen in two rare
 // cases:
 //
-//   - The serving program was killed while emitting a sliced window.
+//   - The serving program was killed while emitting a sliced window, or while removing expired rows.
 //   - An outer join's time has advanced further in the rebuild than in the serving program. The cause is a record
 //     that only the new program passes to the join, or a keyless record that went to a different partition.
+//     Such a record can also make a table's rows expire early.
 func (p *Position) CheckSeamless() error {
 	for _, s := range p.timed {
+		if err := p.checkExpiry(s); err != nil {
+			return err
+		}
 		was := p.serving.Pins(p.own, s.Name)
 		if was == nil || was.Holds == prop.HoldsNothing {
 			continue
@@ -438,12 +465,16 @@ func (p *Position) CheckSeamless() error {
 			// Processing a record fires a join's earlier timers, so all results before the latest record have been emitted too.
 			isAhead := own.OfTask(s.Sources, i).Task.Closed.Of(s.Name) > max(b.Closed, served.Task.LatestTurn.Time-was.Windows.GraceMS)
 			if served.Work.Holding.Contains(s.Name) && (wasInterrupted || isAhead) {
-				return fmt.Errorf("the previous program has stopped before store %q had emitted all results that were due: "+
-					"pause the producers, run that program with --until-end, and then start this one again", s.Name)
+				return stoppedEarly(s.Name)
 			}
 		}
 	}
 	return nil
+}
+
+func stoppedEarly(store string) error {
+	return fmt.Errorf("the previous program has stopped before store %q had emitted all results that were due: "+
+		"pause the producers, run that program with --until-end, and then start this one again", store)
 }
 
 // EndAtCut returns a copy of the rebuild's snapshot in which each input appears to end where the drained serving

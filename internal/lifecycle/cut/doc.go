@@ -12,6 +12,8 @@
 // Pins are per partition. If the new program has other keys, and the serving program stopped with a window closed in only
 // some partitions, that window is emitted only for the new keys in the remaining partitions.
 //
+// Rows with a time-to-live also disappear without a record, so their tables are pinned in the same way. See expiry.go.
+//
 // # Reaching a cut
 //
 // While records are in flight in the serving program, the rebuild only follows the offsets. Once the serving program

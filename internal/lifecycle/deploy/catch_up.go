@@ -99,7 +99,7 @@ func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*Manife
 		}
 	}
 	for _, from := range feeders {
-		found = append(found, c.new.checkExpiry(from))
+		found = append(found, c.checkExpiry(from, candidates))
 	}
 	for _, partner := range c.new.beginTogether(o) {
 		if !slices.Contains(candidates, partner) {

@@ -249,6 +249,9 @@ func (r route) checkRebuild() obstacle {
 		if slices.Contains(r.rebuild.Operators, o.Name) && r.closesByRecord(o) {
 			return because("its records could close windows in the rebuild of store %q", o.Store)
 		}
+		if r.rebuild.Expiring[o.Name].MustMatch {
+			return because("its records could make rows expire in the rebuild of store %q", o.Store)
+		}
 		isAhead := func(from *ManifestOperator) bool {
 			return r.new.isRebuilt(from.Store) && slices.Contains(affected, from)
 		}
@@ -281,9 +284,11 @@ func (r route) affected() (operators []*ManifestOperator) {
 }
 
 // ordersPinnedResults reports whether the rebuild sorts the final results of a store whose windows follow the previous
-// program's. Without a drain, that program may have closed a window in only some partitions.
+// program's. Without a drain, that program may have closed a window in only some partitions. The same goes for expiring rows.
 func (c *comparison) ordersPinnedResults(o *ManifestOperator) bool {
-	if !o.Final() || c.old.Pins(c.new, o.Store) == nil {
+	_, pinsExpiry := c.rebuild.Expiring[o.Name]
+	pinsWindows := o.Final() && c.old.Pins(c.new, o.Store) != nil
+	if !pinsExpiry && !pinsWindows {
 		return false
 	}
 	return slices.ContainsFunc(c.rebuild.Operators, func(name string) bool {

@@ -78,6 +78,8 @@ type Entry struct {
 	// Ranges is the input that a store includes. Held is set if records were waiting in the store when it was retired.
 	Ranges []Range `json:"ranges,omitempty"`
 	Held   bool    `json:"held,omitempty"`
+	// HadOtherTTL is set if the store has kept its rows through a change of its time-to-live. A replay would give other rows.
+	HadOtherTTL bool `json:"had_other_ttl,omitempty"`
 	// Verified is set if the store was recomputed from its input, or has caught up, in that Generation.
 	Verified *Finding `json:"verified,omitempty"`
 

@@ -55,7 +55,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 		}
 	}
 	for _, o := range c.new.walk(names, c.new.feeders) {
-		found = append(found, c.new.checkExpiry(o))
+		found = append(found, c.checkExpiry(o, rebuilt))
 		if !slices.Contains(rebuilt, o) {
 			found = append(found, c.checkScratchCopy(o))
 		} else if o.Store != "" {
@@ -84,20 +84,6 @@ func (m *Manifest) checkReplayable(o *ManifestOperator) obstacle {
 		return because("operator %q is a rollup", o.Name)
 	case o.HasTimers() || o.Holds != prop.HoldsNothing:
 		return because("operator %q uses timers or delays", o.Name)
-	}
-	return obstacle{}
-}
-
-// checkExpiry checks that only table outputs can observe a table's rows expiring. A row may expire slightly earlier
-// or later in the rebuild than in the app. A table output is corrected afterwards, but any other consumer could see
-// the expiry twice or not at all.
-func (m *Manifest) checkExpiry(o *ManifestOperator) obstacle {
-	if o.Time != prop.TaskTime || o.Role == prop.Store {
-		return obstacle{}
-	}
-	isOtherStore := func(later *ManifestOperator) bool { return later != o && later.Store != "" }
-	if slices.ContainsFunc(m.behind(o.Name), isOtherStore) || len(m.outputsOf(o).streams) > 0 {
-		return because("the rows of store %q expire by timers, which other operators see", o.Store)
 	}
 	return obstacle{}
 }

@@ -155,12 +155,22 @@ func (m *Manifest) correctionsFor(table, sink *ManifestOperator, old *Manifest) 
 	}
 	previous, needsAllRows := m.outdatedRows(table, sink, old)
 	if previous != nil {
-		list = append(list, Correction{Store: table.Store, Output: m.place(sink), Previous: m.retiredName(previous)})
+		lacksUpdates := previous.Windows == nil && m.losesQueue(m.place(sink), old)
+		list = append(list, Correction{Store: table.Store, Output: m.place(sink), Previous: m.retiredName(previous), FormerKeys: lacksUpdates})
 	}
 	if needsAllRows {
 		list = append(list, Correction{Store: table.Store, Output: m.place(sink)})
 	}
 	return append(list, m.catchUp(sink, old)...)
+}
+
+// losesQueue reports whether an operator such as Suppress no longer feeds an output. The output never receives the updates
+// that waited there, so it can differ from its table's previous store in any key.
+func (m *Manifest) losesQueue(place string, old *Manifest) bool {
+	remaining := m.placesOf(m.pathsTo(place))
+	return slices.ContainsFunc(old.pathsTo(place), func(o *ManifestOperator) bool {
+		return o.onlyHolds() && !slices.Contains(remaining, old.place(o))
+	})
 }
 
 // outdatedRows says how to bring one of a table's outputs up to date. previous is a store with which the table has to be
@@ -306,8 +316,8 @@ func (c *comparison) whyNotCorrectable(table, sink *ManifestOperator, previous *
 		return "the key type or the window has changed"
 	case previous.Partitions != now.Partitions || c.repartitionedInput(previous) != "":
 		return "the keys move to other partitions"
-	case previous.isVersioned() || now.isVersioned() || !previous.isReplaceable():
-		return "the table is versioned or Permanent"
+	case !previous.isReplaceable():
+		return "the table is Permanent"
 	}
 	return ""
 }

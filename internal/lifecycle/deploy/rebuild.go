@@ -43,6 +43,8 @@ type Rebuild struct {
 	// new address, compaction may still have removed the old one. Reading further is only safe if the app adopts none of
 	// the topic's tables, because the app will process the same updates again.
 	LoadToEnd []string `json:"load_to_end,omitempty"`
+	// Expiring has the tables whose rows must expire in step with the serving program's, by operator.
+	Expiring map[string]ExpiryPin `json:"-"`
 	// Seeds is set for the stores that catch up.
 	Seeds Seeds `json:"-"`
 
@@ -172,6 +174,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	}
 	slices.Sort(r.Inputs)
 	r.Retraced = c.retracedAmong(r.Inputs)
+	r.Expiring = c.expiryPins(last)
 	r.LoadFirst = c.loadFirst
 	r.Seeds = c.seeds(replayed)
 	return r

@@ -150,6 +150,7 @@ func (s succession) enterPlaces() {
 			e = s.added(o, e)
 		default:
 			e = s.kept(was, e)
+			e.HadOtherTTL = m.hadOtherTTL(o.Store, s.old)
 		}
 		if e.Window == "" { // the topic still has the earlier keys
 			e.Window = was.Window
@@ -174,6 +175,7 @@ func (s succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 	}
 	if s.new.isCaughtUp(o.Store) {
 		e.Ranges = s.old.entryOfPrevious(o.Store).Ranges
+		e.HadOtherTTL = s.old.entryOfPrevious(o.Store).HadOtherTTL
 	}
 	return e
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/lifecycle/rowdiff"
-	"github.com/leatlog/leat/state"
 )
 
 // A comparison of two plans can't tell whether the new program still understands last year's records. So before the app
@@ -203,7 +202,7 @@ func (r *Rebuild) Tables() (tables []rowdiff.Table) {
 			Changelogs: [2]string{rowdiff.Previous: was.Changelog, rowdiff.Rebuilt: now.Changelog},
 			Values:     [2]plan.StoredType{rowdiff.Previous: was.valueTypes()[0], rowdiff.Rebuilt: now.valueTypes()[0]},
 		}
-		if t.Kind != state.KeyValue && o.Windows != nil {
+		if t.Kind.Expires() && o.Windows != nil {
 			incomplete := max(c.old.entry(storePlace(o.Store)).MissedUntil, now.replacement.missingUntil)
 			t.WindowsAfter = o.Windows.PartialUntil(incomplete)
 		}
@@ -212,17 +211,17 @@ func (r *Rebuild) Tables() (tables []rowdiff.Table) {
 	return tables
 }
 
-// hasFleetingRows reports whether a row may rightly be in only one of an operator's two stores. Rows expire at slightly different
-// moments, and a refill doesn't know which groups have become empty.
+// hasFleetingRows reports whether a row may rightly be in only one of an operator's two stores. Rows and versions expire at
+// slightly different moments, and a refill doesn't know which groups have become empty.
 func (c *comparison) hasFleetingRows(o *ManifestOperator) bool {
 	was, now := c.definitions(o)
-	return was.TTL.MS+now.TTL.MS > 0 || c.decisions[o.Store].Action == Refill
+	return was.TTL.MS+now.TTL.MS > 0 || now.isVersioned() || c.decisions[o.Store].Action == Refill
 }
 
 // haveSameLayout reports whether two stores have their rows under the same keys, with one plain value in each.
 func (c *comparison) haveSameLayout(was, now *ManifestStore) bool {
 	isPlain := func(s *ManifestStore) bool {
-		return len(s.valueTypes()) == 1 && layout(s.Value, s.Types) == "" && !s.isVersioned()
+		return len(s.valueTypes()) == 1 && layout(s.Value, s.Types) == ""
 	}
 	hasSameKeys := was.Kind == now.Kind && was.Partitions == now.Partitions && !c.hasOtherKeys(was, now) && c.repartitionedInput(was) == ""
 	return hasSameKeys && was.Layout == now.Layout && isPlain(was) && isPlain(now)

@@ -25,7 +25,8 @@ const (
 	Rebuilt
 )
 
-// Table describes two stores with the same keys and partitions, whose rows consist of a timestamp and a value.
+// Table describes two stores with the same keys and partitions, with one value in each row. In a versioned store,
+// each version counts as a row.
 type Table struct {
 	Store      string
 	Kind       state.Kind
@@ -139,10 +140,7 @@ func (s *Sample) Add(side Side, partition int32, record *plan.Record) {
 	} else {
 		s.remove(id)
 	}
-	r.values[side] = nil
-	if len(record.Value) >= statekey.TimestampSize {
-		r.values[side] = bytes.Clone(record.Value[statekey.TimestampSize:])
-	}
+	r.values[side] = bytes.Clone(s.table.valueIn(record))
 	r.isCompared = false
 	if r.values[Previous] != nil || r.values[Rebuilt] != nil {
 		s.rows[id] = r
@@ -151,6 +149,21 @@ func (s *Sample) Add(side Side, partition int32, record *plan.Record) {
 	if s.bytes > s.maxBytes {
 		s.shrink()
 	}
+}
+
+// valueIn returns the user's value in a changelog record, or nil if there is none.
+func (t Table) valueIn(record *plan.Record) []byte {
+	if t.Kind == state.Versioned {
+		value, isValue := bytes.CutPrefix(record.Value, []byte{statekey.ValueVersion})
+		if !isValue || bytes.Equal(record.Key, statekey.VersionClockKey()) {
+			return nil
+		}
+		return value
+	}
+	if len(record.Value) < statekey.TimestampSize {
+		return nil
+	}
+	return record.Value[statekey.TimestampSize:]
 }
 
 func (s *Sample) wants(id rowID, window int64) bool {

@@ -320,13 +320,6 @@ func (o *oracle) isReplayable(g graph, rebuilt []int) bool {
 			return false
 		}
 	}
-	seesExpiry := func(id int) bool { return g.hasStore(id) || (g.is(id, model.To) && !g.isTableOutput(id)) }
-	for _, id := range reach(g.senders, rebuilt...) {
-		if g.steps[id].TTL > 0 && g.isTable(id) && slices.ContainsFunc(g.downstream(id), seesExpiry) {
-			return false
-		}
-		o.exemptIf(g.steps[id].TTL > 0 && o.Next.hasCopies, copiedTable)
-	}
 	return !overlap(except(reach(g.senders, rebuilt...), rebuilt), o.running.startedLate)
 }
 

@@ -127,7 +127,7 @@ func (o *oracle) decideResent(output int) {
 func (o *oracle) catchesUp(output int) bool {
 	g := o.new
 	tables := g.tables(output)
-	if !o.KeepsChangelogs || slices.ContainsFunc(tables, g.isA(model.ToVersionedTable)) || slices.ContainsFunc(tables, g.isWindowed) {
+	if !o.KeepsChangelogs || slices.ContainsFunc(tables, g.isWindowed) {
 		return false
 	}
 	return !slices.ContainsFunc(o.earlierPrograms(), func(earlier graph) bool {

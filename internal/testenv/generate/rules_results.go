@@ -53,15 +53,14 @@ func (o *oracle) decideOutput(id int) {
 		if len(replaced) == 0 && !getsAllRows {
 			return
 		}
+		getsAllRows = getsAllRows || slices.ContainsFunc(o.old.path(id), o.old.isQueue)
 		hasOtherKeys := o.old.shapes[id].windows != g.shapes[id].windows
-		wasVersioned := isRenamed && o.old.is(before[0], model.ToVersionedTable)
-		isVersioned := wasVersioned || slices.ContainsFunc(replaced, g.isA(model.ToVersionedTable))
-		if len(replaced) > 0 && (hasOtherKeys || isVersioned) {
+		if len(replaced) > 0 && hasOtherKeys {
 			o.refuse(NeedsOutput, id)
 		}
 	} else if o.existed(id) {
 		returns := func(table int) bool { return !o.old.has(table) || o.isCaughtUp(table) }
-		returnsWithTable := len(tables) == 1 && returns(tables[0]) && o.existed(tables[0]) && !g.is(tables[0], model.ToVersionedTable)
+		returnsWithTable := len(tables) == 1 && returns(tables[0]) && o.existed(tables[0])
 		o.exemptIf(!returnsWithTable && !o.catchesUp(id), otherTable)
 		if g.shapes[id].windows.Kind == "" { // the corrections cover all rows, wherever the output had stopped
 			o.Next.undefined = except(o.Next.undefined, []int{id})

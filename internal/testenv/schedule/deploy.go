@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/cut"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/memcluster"
 )
@@ -274,7 +275,7 @@ func (w *World) returnsToServing() bool {
 	r := w.rebuild
 	old := w.apps[0]
 	gap := r.Position(w.now).CheckSeamless()
-	if gap != nil && !old.wasInterrupted() {
+	if gap != nil && !old.wasInterrupted() && !errors.Is(gap, cut.ErrMidExpiry) {
 		if w.hasMovedKeyless() {
 			gap = fmt.Errorf("%w: %w", ErrKeylessMoved, gap)
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -25,6 +26,7 @@ type RowSource interface {
 // Previous is an operator's store from before a rebuild, with the windows that the operator had then.
 type Previous struct {
 	plan.Store
+	Kind    state.Kind
 	Windows *plan.Windows
 }
 
@@ -85,7 +87,7 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 	case b.Resend != nil:
 		err = i.resendWindows(table.(WindowSource), b, from, stop)
 	case b.Previous != nil:
-		err = table.EmitDifferences(Previous{i.Ctx.Store(b.Previous.Name), b.PreviousWindows}, from, stop)
+		err = table.EmitDifferences(Previous{i.Ctx.Store(b.Previous.Name), b.Previous.Kind, b.PreviousWindows}, from, stop)
 	default:
 		err = table.EmitRows(from, stop)
 	}

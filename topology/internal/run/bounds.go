@@ -51,6 +51,11 @@ func (i *Instance) Bound(store string, to plan.Bounds) {
 			continue
 		}
 		b := i.BoundsOf(n.Node)
+		i.Timers.bound(n.ID, b)
+		if n.expiry != nil {
+			b.limitExpiry(to)
+			continue
+		}
 		if to.Pinned {
 			b.most = n.Windows.NextEnd(to.Closed) + n.Windows.GraceMS - 1
 		}
@@ -60,7 +65,6 @@ func (i *Instance) Bound(store string, to plan.Bounds) {
 		if to.Finish && to.Pinned && to.Closed != plan.NoTime && n.Final() {
 			b.least = max(b.least, to.Closed+n.Windows.GraceMS)
 		}
-		i.Timers.bound(n.ID, b)
 	}
 }
 
@@ -80,6 +84,9 @@ func (i *Instance) AddClock(n *graph.Node, time *int64) {
 // 12:40 until the next hour closes.
 func (i *Instance) Closed(committed func(store string) int64, tell func(store string, end int64)) {
 	for _, n := range i.nodes.ordered {
+		if n.expiry != nil {
+			n.expiry.report(committed, tell)
+		}
 		if n.clock == nil {
 			continue
 		}

@@ -28,6 +28,8 @@ type node struct {
 	// bounds and clock are nil unless the operator follows event time, see bounds.go.
 	bounds *Bounds
 	clock  *int64
+	// expiry is nil unless the operator is a table whose rows expire by event time.
+	expiry *ExpiryPosition
 	// stages lists the nearest watermark stages at or upstream of this node.
 	stages []*stage
 	// element points to the index of a one-to-many operator's current output. It is nil for other operators.

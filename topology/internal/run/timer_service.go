@@ -188,11 +188,11 @@ func (s *TimerService) fireUntil(watermark int64) error {
 // FireIfPassed fires the task's earliest timer, provided that it belongs to q and the watermark has passed it. It
 // reports whether a timer fired.
 func (s *TimerService) FireIfPassed(q TimerQueue) (bool, error) {
-	first, err := s.earliest()
-	if err != nil || s.next > s.time.whole.out.Time || first.TimerQueue != q {
+	first, due, err := s.firstPassed(s.time.whole.out.Time)
+	if first == nil || first.TimerQueue != q {
 		return false, err
 	}
-	s.ctx.Passed(s.next - 1)
+	s.ctx.Passed(due - 1)
 	return true, s.Aside(first.node, q.Fire)
 }
 

@@ -128,7 +128,7 @@ func (l *life) deploy(next generate.Case) error {
 		err = l.tryStartAll(next)
 	}
 	if l.owesResults(err) { // follow the advice: let the old program reach the end of a paused input
-		l.note("under load: refused for an outer join's results")
+		l.note("under load: refused for results that were due")
 		l.advanceFlow(len(l.flow.left))
 		l.startAll()
 		l.settle()
@@ -141,10 +141,13 @@ func (l *life) deploy(next generate.Case) error {
 }
 
 // mayOweResults reports whether the program can stop while its outer join's tasks stand at different times. If an edit
-// changes which records those tasks get, nobody can tell which unmatched records have been emitted.
+// changes which records those tasks get, nobody can tell which unmatched records have been emitted. The same
+// goes for the expired rows of a table.
 func (l *life) mayOweResults() bool {
-	isOuterJoin := func(s model.Step) bool { return s.Op == model.JoinStreams && s.Left }
-	return l.flow != nil && slices.ContainsFunc(l.program.Program, isOuterJoin)
+	emitsByTime := func(s model.Step) bool {
+		return (s.Op == model.JoinStreams && s.Left) || (s.TTL > 0 && s.Op != model.Process)
+	}
+	return l.flow != nil && slices.ContainsFunc(l.program.Program, emitsByTime)
 }
 
 func (l *life) owesResults(refusal error) bool {

@@ -6,15 +6,21 @@ import (
 	"encoding/binary"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
 // EmitDifferences implements [run.RowSource].
 func (c *KeyValueCache) EmitDifferences(previous run.Previous, from []byte, stop func(key []byte) bool) error {
+	return c.emitDifferences(previous, rowCursor{store: c.Store, from: from}, stop)
+}
+
+func (c *KeyValueCache) emitDifferences(previous run.Previous, after rowCursor, stop func(key []byte) bool) error {
+	before := rowCursor{store: previous, from: after.from, isVersioned: previous.Kind == state.Versioned}
 	wholeKey := func(key []byte) (run.Window, []byte, bool) {
 		return run.Window{}, run.NotNil(key), !c.leaveToFlush(key)
 	}
-	return Differences{Rows: &c.Rows, Previous: previous, Split: wholeKey, Emit: c.emitRow}.EmitFrom(from, stop)
+	return Differences{Rows: &c.Rows, Split: wholeKey, Emit: c.emitRow}.emitBetween(before, after, stop)
 }
 
 // Differences emits the rows in which a table differs from its store before a rebuild. It compares bytes, because the
@@ -29,14 +35,21 @@ type Differences struct {
 
 // EmitFrom emits the differences in key order, starting at from, until stop returns true.
 func (d Differences) EmitFrom(from []byte, stop func(key []byte) bool) error {
+	return d.emitBetween(rowCursor{store: d.Previous, from: from}, rowCursor{store: d.Store, from: from}, stop)
+}
+
+func (d Differences) emitBetween(before, after rowCursor, stop func(key []byte) bool) error {
 	cell := d.Cells.NewEntry().Cell
-	return d.EachPair(d.Previous, from, stop, func(key, was, now []byte) error { return d.emitOne(cell, key, was, now) })
+	return d.merge(before, after, stop, func(key, was, now []byte) error { return d.emitOne(cell, key, was, now) })
 }
 
 // EachPair visits each key in the store or in previous, which may be nil. A missing row is nil.
 func (r *Rows) EachPair(previous plan.Store, from []byte, stop func(key []byte) bool, visit func(key, was, now []byte) error) error {
 	before := rowCursor{store: previous, from: from, ended: previous == nil}
-	after := rowCursor{store: r.Store, from: from}
+	return r.merge(before, rowCursor{store: r.Store, from: from}, stop, visit)
+}
+
+func (r *Rows) merge(before, after rowCursor, stop func(key []byte) bool, visit func(key, was, now []byte) error) error {
 	for {
 		if err := cmp.Or(before.fill(), after.fill()); err != nil {
 			return r.Broken(err)
@@ -67,6 +80,9 @@ func LatestTimestamp(was, now []byte) (timestamp int64, err error) {
 
 // emitOne emits a key's row or its removal, unless the value is unchanged. A missing row is nil.
 func (d Differences) emitOne(cell AnyCell, key, was, now []byte) error {
+	if was == nil && now == nil {
+		return nil
+	}
 	window, raw, isRow := d.Split(key)
 	if !isRow {
 		return nil
@@ -96,6 +112,8 @@ type rowCursor struct {
 	// from is where the next chunk begins. ended is set once there is no further chunk.
 	from  []byte
 	ended bool
+	// isVersioned makes the cursor read a versioned store as a table of its latest versions.
+	isVersioned bool
 }
 
 type storedRow struct{ key, row []byte }
@@ -104,6 +122,9 @@ type storedRow struct{ key, row []byte }
 func (c *rowCursor) fill() error {
 	if len(c.rows) > 0 || c.ended {
 		return nil
+	}
+	if c.isVersioned {
+		return c.fillWithLatest()
 	}
 	err := c.store.Scan(c.from, nil, false, func(key, row []byte) bool {
 		c.rows = append(c.rows, storedRow{bytes.Clone(key), bytes.Clone(row)})

@@ -37,6 +37,8 @@ type expiry struct {
 	unread []byte
 	// wall and complete are the wall time and plan.Progress.Complete at the last punctuation.
 	wall, complete int64
+	// position is nil for a wall-time TTL, and for a processor's store, which emits nothing.
+	position *run.ExpiryPosition
 }
 
 var coverageKey = []byte{'m'}
@@ -189,6 +191,9 @@ func (x *expiry) Fire() error {
 		if !x.ttl.Wall {
 			c.I.Stamp = c.I.Time.WithKey(c.I.Time.Timer(x.node, timestamp+x.ttl.MS-1, 0), e.Raw)
 		}
+		if x.position != nil {
+			x.position.Removed(timestamp + x.ttl.MS)
+		}
 		c.Remove(e, e.Timestamp+x.ttl.MS)
 	default:
 		if err := x.track(e.Raw, e.Timestamp); err != nil {
@@ -243,6 +248,13 @@ func (x *expiry) readRows() error {
 func (x *expiry) Flush() error {
 	if err := run.InOrder(x.Punctuate, x.cache.Flush); err != nil {
 		return err
+	}
+	if x.position != nil {
+		next, err := x.Due()
+		if err != nil {
+			return err
+		}
+		x.position.Flushed(next)
 	}
 	coverage := timers.AppendNumber(nil, x.currentCommit())
 	if x.unread != nil {

@@ -51,6 +51,9 @@ func (c *KeyValueCache) register(n *graph.Node) {
 		if !n.TTL.Wall {
 			c.I.Timers.Add(c.expiry, n, 0)
 		}
+		if !n.TTL.Wall && n.Role != prop.Store {
+			c.expiry.position = c.I.TrackExpiry(n)
+		}
 	}
 	c.I.Register(c)
 	c.I.AddRowSource(n, c)

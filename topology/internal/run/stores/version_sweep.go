@@ -81,7 +81,7 @@ func (s *versionSweeper) chunk(limit int, horizon int64) (looked int, err error)
 		if !ok {
 			return true // not a version
 		}
-		row := sweptRow{key: bytes.Clone(key), removal: len(value) == 1 && value[0] == removedVersion}
+		row := sweptRow{key: bytes.Clone(key), removal: isRemoval(value)}
 		row.prefix = row.key[:len(prefix)]
 		if same := last.key != nil && bytes.Equal(last.prefix, row.prefix); same {
 			row.whole = last.whole

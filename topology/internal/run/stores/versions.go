@@ -59,7 +59,7 @@ func newVersions(n *graph.Node, latest *KeyValueCache) *versions {
 // decodeVersion decodes a row into a cell. It returns false if the row is a removal.
 func (v *versions) decodeVersion(to AnyCell, row []byte) (present bool, err error) {
 	switch {
-	case len(row) == 1 && row[0] == removedVersion:
+	case isRemoval(row):
 		return false, nil
 	case len(row) < 1 || row[0] != valueVersion:
 		return false, errVersion
