@@ -58,7 +58,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	app.follower = follower
-	app.preload = p.sources.Preload(pending.NewInputs)
+	app.preload = p.sources.Preload(pending.ID, pending.NewInputs)
 	r := &rebuildRun{app: app, stores: pending.Stores, earlier: append(earlier, pending.ID)}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
 	r.supervisor = cutover.NewSupervisor(cutover.Config{

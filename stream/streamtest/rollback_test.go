@@ -73,3 +73,63 @@ func TestRollbackContinuesInASortedInput(t *testing.T) {
 		}
 	}
 }
+
+// The rate changes while the app doesn't read the rates.
+func TestReturningTableIsBroughtUpToDate(t *testing.T) {
+	plain := topology.NewTopic("rates", serde.String, serde.Int64)
+	for name, c := range map[string]struct {
+		rates                    topology.Topic[string, int64]
+		isRedeploy, copiesStream bool
+		want                     int64
+	}{
+		"rollback":              {rates: plain, want: 2 + 30},
+		"rollback, compacted":   {rates: ratesTopic, want: 2 + 30},
+		"redeploy":              {rates: plain, isRedeploy: true, want: 2 + 30},
+		"redeploy, compacted":   {rates: ratesTopic, isRedeploy: true, want: 3 + 30},
+		"also read as a stream": {rates: plain, copiesStream: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			reads := 0
+			program := func(version int, joins bool) *topology.Topology {
+				top := topology.New()
+				amounts := top.From(totalsTopic)
+				if joins {
+					rates := top.From(c.rates).Peek(func(int64) { reads++ })
+					if c.copiesStream {
+						rates.To(reportTopic)
+					}
+					amounts = amounts.JoinTable(rates.ToTable("rates"), func(n, rate int64) int64 { return n * rate })
+				}
+				amounts.GroupByKey().Reduce("sum", func(a, b int64) int64 { return a + b }, topology.Version(version))
+				return top
+			}
+			joining := program(1, true)
+			d := streamtest.New(t, joining)
+			rates := d.Input(c.rates)
+			rates.Send("k", 2, minute(1))
+			d.Input(totalsTopic).Send("k", 1, minute(2))
+			mustDeploy(t, d, program(2, false))
+			if c.isRedeploy {
+				joining = program(3, true)
+				mustDeploy(t, d, joining)
+				mustDeploy(t, d, program(2, false))
+			}
+			rates.Send("k", 3, minute(3))
+			d.Input(totalsTopic).Send("k", 10, minute(4))
+			if c.copiesStream {
+				expectRefusal(t, d.Deploy(joining), "didn't read topic rates")
+				return
+			}
+
+			reads = 0
+			mustDeploy(t, d, joining)
+			d.Commit()
+			if sum, _ := d.Store("sum", serde.String, serde.Int64).Get("k"); sum != c.want {
+				t.Errorf("the sum is %d, want %d", sum, c.want)
+			}
+			if reads > 0 {
+				t.Errorf("the app has read %d rates again after the rebuild", reads)
+			}
+		})
+	}
+}

@@ -207,3 +207,11 @@ const UntilNextProgram = 1<<63 - 1
 
 // FirstUnread returns the offset from which a task has read nothing. A task that sorts its input reads beyond its commit.
 func (c Commit) FirstUnread() int64 { return max(c.Offset, c.Checkpoint.Input.ReadUntil()) }
+
+// SkipTo returns the commit for a task that continues at a later offset, because a rebuild has processed the records before it.
+func (c Commit) SkipTo(offset int64) Commit {
+	c.Offset = offset
+	c.Checkpoint.Input.Sorter = nil
+	c.Checkpoint.Input.Unsorted = nil
+	return c
+}

@@ -31,7 +31,7 @@ type Deployment struct {
 	// Rebuilt says how far the adopted rebuilds had advanced in their ordered sources. A record with an earlier turn is
 	// out of order for a rebuilt store, even if the app's own task has never seen a later record.
 	Rebuilt Turns
-	// Preloaded says where tasks begin in the inputs that only a rebuild has read so far.
+	// Preloaded says how far a rebuild has read its new inputs. Tasks continue there, unless they have committed later offsets.
 	Preloaded Offsets
 	// InFlight describes the records that deploys have found in each repartition topic, oldest deploy first.
 	InFlight map[string][]InFlight

@@ -5,7 +5,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// placeInUnreadInputs gives the serving program a position in the inputs for which it has no offsets:
+// placeInUnreadInputs gives the serving program a position in the inputs for which it has no current offsets:
 //
 //   - In its own changelogs, it stands at the end. That includes open transactions, for which the rebuild waits as a
 //     restore would, because committed records may lie beyond them.
@@ -28,7 +28,9 @@ func (p *Position) placeInUnreadInputs(isFinal bool, targets plan.Offsets) {
 	for topic := range preloaded {
 		for i := range p.commits[topic] {
 			commit := &p.commits[topic][i]
-			commit.Offset = max(commit.Offset, preloaded.At(topic, int32(i)))
+			if offset := preloaded.At(topic, int32(i)); offset > commit.Offset {
+				*commit = commit.SkipTo(offset)
+			}
 		}
 	}
 }

@@ -89,10 +89,11 @@ func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*Manife
 	var found []obstacle
 	feeders := c.new.walk([]string{o.Name}, c.new.feeders)
 	replayed := c.new.walk([]string{o.Name}, c.new.dependencies)
+	filled := slices.Concat(candidates, c.reloadedTables(replayed))
 	for _, from := range replayed {
 		found = append(found, c.new.checkReplayable(from))
 		if from.Role == prop.Source {
-			found = append(found, c.checkRereadable(from.Topic), c.checkNewInput(from, candidates), c.checkRescaled(from.Topic, replayed))
+			found = append(found, c.checkRereadable(from.Topic), c.checkNewInput(from, filled, replayed), c.checkRescaled(from.Topic, replayed))
 		}
 		if from.Store != "" && !slices.Contains(candidates, from) {
 			found = append(found, c.checkUpstreamStore(from, slices.Contains(feeders, from), candidates))

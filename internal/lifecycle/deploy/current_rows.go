@@ -16,8 +16,13 @@ func (c *comparison) needsCurrentRows(source *ManifestOperator, replayed []*Mani
 	if source.Role != prop.Source || !c.history.Losses[source.Topic].Compacted || c.isNewSnapshot(source.Topic) {
 		return false
 	}
-	fed := c.new.behind(source.Name) // a lookup doesn't receive the table's records, so it isn't included
-	isFed := func(name string) bool { return slices.Contains(fed, find(c.new.Operators, name)) }
+	return c.new.isLookedUp(source, replayed)
+}
+
+// isLookedUp reports whether a source feeds a table that one of the replayed operators looks up for another input's records.
+func (m *Manifest) isLookedUp(source *ManifestOperator, replayed []*ManifestOperator) bool {
+	fed := m.behind(source.Name) // a lookup doesn't receive the table's records, so it isn't included
+	isFed := func(name string) bool { return slices.Contains(fed, find(m.Operators, name)) }
 	looksUp := func(o *ManifestOperator) bool { return !isFed(o.Name) && slices.ContainsFunc(o.Inputs, isFed) }
 	return slices.ContainsFunc(replayed, looksUp)
 }

@@ -134,7 +134,7 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 		cost += "; " + c.compactionCaveat(o, topic)
 	}
 	for _, input := range c.new.feedsBefore(o) {
-		if !input.Reloads && !c.isNewInput(input.Topic) {
+		if !input.Reloads && !c.isUnreadInput(input.Topic) {
 			cost += fmt.Sprintf("; source %q won't read its input again, so earlier records keep their keys and values", input.Feed)
 		}
 	}

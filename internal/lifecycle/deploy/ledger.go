@@ -53,7 +53,7 @@ type Ledger struct {
 	AcceptedDuplicates *AcceptedDuplicates `json:"accepted_duplicates,omitempty"`
 	// Corrections lists the outputs that may still hold outdated rows.
 	Corrections []Correction `json:"corrections,omitempty"`
-	// Preloads says where the app begins in the inputs that only a rebuild has read so far, by topic.
+	// Preloads says how far a rebuild has read its new inputs on behalf of the app, by topic.
 	Preloads map[string]Preload `json:"preloads,omitempty"`
 	// RebuiltTurns lets tasks count the records that reach a rebuilt store too late, see [Manifest.adoptTurns].
 	RebuiltTurns plan.Turns `json:"rebuilt_turns,omitempty"`

@@ -51,7 +51,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 			found = append(found, because("store %q continues from its previous rows", o.Store))
 		}
 		if o.Role == prop.Source {
-			found = append(found, c.checkNewInput(o, rebuilt), c.checkRereadable(o.Topic), c.checkRescaled(o.Topic, replayed))
+			found = append(found, c.checkNewInput(o, rebuilt, replayed), c.checkRereadable(o.Topic), c.checkRescaled(o.Topic, replayed))
 		}
 	}
 	for _, o := range c.new.walk(names, c.new.feeders) {

@@ -28,7 +28,7 @@ type Rebuild struct {
 	Inputs []string `json:"inputs"`
 	// Retraced maps the Inputs whose rescales the rebuild retraces to their original partition counts.
 	Retraced map[string]int32 `json:"-"`
-	// NewInputs lists the Inputs that the app hasn't read. See new_inputs.go.
+	// NewInputs lists the Inputs that the rebuild reads on behalf of the app. See new_inputs.go.
 	NewInputs []string `json:"new_inputs,omitempty"`
 	// Changelogs describes the stores that are migrated, and the tables whose rows refill other tables.
 	Changelogs []plan.ChangelogInput `json:"changelogs,omitempty"`

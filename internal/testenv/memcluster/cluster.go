@@ -180,8 +180,9 @@ func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []clien
 			position.Offset = c.Rebuild.steering.FirstOffset(p.Topic, p.Partition)
 			anyTime := time.Unix(0, 0) // only watermarks depend on the time
 			position.Checkpoint = c.Rebuild.Position(anyTime).FirstCheckpoint(p.Topic, p.Partition)
-		} else if c.Deployment != nil && !position.Committed {
-			position.Offset = c.Deployment.Preloaded.At(p.Topic, p.Partition)
+		} else if c.Deployment != nil && c.Deployment.Preloaded.At(p.Topic, p.Partition) > position.Offset {
+			skipped := checkpoint.Commit{Checkpoint: position.Checkpoint}.SkipTo(c.Deployment.Preloaded.At(p.Topic, p.Partition))
+			position = worker.Position{Offset: skipped.Offset, Checkpoint: skipped.Checkpoint}
 		}
 		at[p] = position
 	}

@@ -172,6 +172,10 @@ func (f *Finder) committedPositions(ctx context.Context, id plan.TaskID, partiti
 			o.Offset = max(o.Offset, f.cfg.Follower.FirstOffset(p))
 			o.Checkpoint, err = f.cfg.Follower.FirstCheckpoint(ctx, p)
 		}
+		if preloaded := f.cfg.Startup.Deployment().Preloaded.At(p.Topic, p.Partition); ok && !setByOthers && preloaded > o.Offset {
+			o = o.SkipTo(preloaded)
+			ok = false
+		}
 		at[p] = worker.Position{Topic: ids[p.Topic].Topic, Offset: o.Offset, Committed: ok, Checkpoint: o.Checkpoint}
 		if err == nil && startsRebuild {
 			at[p], err = f.retrace(ctx, p, at[p])

@@ -29,8 +29,8 @@ type bookmark struct {
 	Position []byte `json:"position,omitempty"`
 	// Loaded is set once the first snapshot has ended.
 	Loaded bool `json:"loaded,omitempty"`
-	// HasCaughtUp is set once a table's topic has had all rows, even if the source marks none of them as a snapshot.
-	HasCaughtUp bool `json:"has_caught_up,omitempty"`
+	// CaughtUpFor is the ID of the last rebuild for which the source has brought its table's topic up to date. See [Preload].
+	CaughtUpFor string `json:"caught_up_for,omitempty"`
 	// ClearedAt is set while a table is being reloaded. It is the timestamp of the tombstones that cleared the table. The
 	// reloaded rows use the same timestamp, even across several attempts, so there is no event time at which a lookup
 	// would find the table empty.

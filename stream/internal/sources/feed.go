@@ -35,6 +35,8 @@ type feed struct {
 	plan.Feed
 	cfg *Config
 	log zerolog.Logger
+	// rebuildID identifies the rebuild that waits for the source's table, or is "". It is set before the source runs.
+	rebuildID string
 	// fedUntil is the time up to which the source has committed all of its input (see progress.Snapshot.Fed). It is 0
 	// unless a session is running.
 	fedUntil atomic.Int64

@@ -234,8 +234,8 @@ func (s *session) caughtUpUntil(until int64) error {
 			return errNoCheckpoint
 		}
 		s.endSnapshot()
-		if s.Table && !s.bookmark.HasCaughtUp {
-			s.bookmark.HasCaughtUp = true
+		if s.rebuildID != "" && s.bookmark.CaughtUpFor != s.rebuildID {
+			s.bookmark.CaughtUpFor = s.rebuildID
 			s.open.changed = true
 		}
 		s.readUntil = until

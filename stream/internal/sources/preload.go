@@ -20,9 +20,12 @@ type Preload struct {
 	isLoaded atomic.Bool
 }
 
-// Preload returns the Preload for the sources that write any of some topics.
-func (s *Sources) Preload(topics []string) *Preload {
+// Preload returns the Preload for the sources that write any of a rebuild's new inputs.
+func (s *Sources) Preload(rebuildID string, topics []string) *Preload {
 	p := &Preload{feeds: slices.DeleteFunc(slices.Clone(s.feeds), func(f *feed) bool { return !slices.Contains(topics, f.Topic) })}
+	for _, f := range p.feeds {
+		f.rebuildID = rebuildID
+	}
 	p.isLoaded.Store(len(p.feeds) == 0)
 	return p
 }
@@ -58,7 +61,7 @@ func (f *feed) hasAllRows(ctx context.Context) bool {
 			f.log.Warn().Err(err).Msg("cannot tell whether a new source has loaded its table; trying again")
 		})
 	}
-	return b.HasCaughtUp && b.ClearedAt.IsZero()
+	return b.CaughtUpFor == f.rebuildID && b.ClearedAt.IsZero()
 }
 
 // IsLoading reports whether a table may still lack rows.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -49,4 +50,36 @@ func TestLookingUpAnAddedSource(t *testing.T) {
 			t.Errorf("row %s was deleted on the way", r.Key)
 		}
 	})
+}
+
+// While the deploy is undone, a customer signs up and orders. The source is down when the deploy is repeated.
+func TestLookingUpASourceThatReturns(t *testing.T) {
+	t.Parallel()
+	c := newSourceCluster(t)
+	orders := newScript(emitEvent("ann", "a"))
+	customers := newScript(emitRow("ann", "!"))
+	first := topology.New()
+	first.FromSource("orders", orders).GroupByKey().Reduce("all", concat).To(out)
+	second := topology.New()
+	second.FromSource("orders", orders).JoinTable(second.TableFromSource("customers", customers), concat).
+		GroupByKey().Reduce("all", concat, topology.Version(2)).To(out)
+	stopAt := func(p *process, want string) {
+		await.True(t, "the output has "+want, func() bool { return c.rows() == want })
+		c.must(p.stop())
+	}
+	stopAt(c.start(first), "a")
+	stopAt(c.start(second), "a!")
+
+	var isUp atomic.Bool
+	signedUp := time.Now()
+	customers.add(downUntil(&isUp), emit(sourceRecord{Key: "bob", Value: "?", Time: signedUp}))
+	orders.add(emit(sourceRecord{Key: "bob", Value: "b", Time: signedUp.Add(time.Millisecond)}))
+	stopAt(c.start(first), "a b")
+
+	next := c.start(second)
+	await.True(t, "the source fails repeatedly", func() bool {
+		return slices.ContainsFunc(next.Health().Sources, func(s report.SourceHealth) bool { return s.Failure != nil && s.Failure.Attempts > 3 })
+	})
+	isUp.Store(true)
+	stopAt(next, "a! b?")
 }
