@@ -12,7 +12,8 @@ import (
 // Deployment is what tasks need to know about their app's deploy history. Package deploy computes it from the manifest.
 // It is immutable, and the zero value describes an app that has never changed.
 type Deployment struct {
-	// Generation identifies the running program. It counts the deploys that added or replaced a store or an output.
+	// Generation identifies the running program. It counts the deploys that added or replaced a store or an output,
+	// or removed a store.
 	Generation int64
 	// Backfills lists the backfills that some task may not have finished, in the order in which tasks run them.
 	Backfills []Backfill
@@ -39,13 +40,32 @@ type Deployment struct {
 	RebuiltIn map[string]int64
 }
 
-// Recomputed describes an operator's last rebuild. The rebuild has read the records of all earlier dead letters, so the
+// Recomputed describes an operator's last rebuild. The rebuild has read the records of earlier dead letters, so the
 // operator must skip those records if they are redriven.
 type Recomputed struct {
 	// Generation is the deploy that adopted the rebuild.
 	Generation int64
 	// Doubt says what may be missing if the operator skips such a record, and what to do. It is "" if nothing is.
 	Doubt string
+	// Unread lists the earlier generations whose dead letters no rebuild has read. A rollback reads only the input since
+	// the deploy that it undoes.
+	Unread []Generations
+}
+
+// Generations is a range of generations, including both ends.
+type Generations struct {
+	First int64 `json:"first"`
+	Last  int64 `json:"last"`
+}
+
+// HasRead reports whether a rebuild has read the records that first failed in a generation.
+func (r Recomputed) HasRead(generation int64) bool {
+	for _, unread := range r.Unread {
+		if unread.First <= generation && generation <= unread.Last {
+			return false
+		}
+	}
+	return generation < r.Generation
 }
 
 // Turns holds turns by full topic name and partition.

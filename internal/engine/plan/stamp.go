@@ -14,7 +14,7 @@ type Stamp struct {
 	// A store that was rebuilt in this generation or a later one already includes the record, and must skip it.
 	RebuiltIn int64
 	// FailedBefore is set for a reprocessed dead letter and its results. It is one more than the letter's
-	// [HeaderGeneration]. Operators that were [Recomputed] in this generation or later must skip the record.
+	// [HeaderGeneration]. [Recomputed.HasRead] tells which operators must skip the record.
 	FailedBefore int32
 }
 

@@ -27,7 +27,8 @@ import (
 // [Manifest.Succeed] writes the ledger at each deploy. Nothing updates it in between, because a store that is in use
 // always extends to the app's committed offsets.
 type Ledger struct {
-	// Generation counts the deploys that have added or replaced a store or an output. It continues after a reset.
+	// Generation counts the deploys that have added or replaced a store or an output, or removed a store. It continues
+	// after a reset.
 	Generation int64 `json:"generation,omitempty"`
 	// Entries describe the current and retired stores, and every output that the app has written. They are sorted by
 	// place. An index has no entry, because it shares its main store's history.
@@ -68,6 +69,8 @@ type Entry struct {
 	// have finished that deploy's backfills.
 	Rebuilt    Coverage `json:"rebuilt,omitempty"`
 	Generation int64    `json:"generation,omitempty"`
+	// Unread is [plan.Recomputed.Unread] for a store that has caught up.
+	Unread []plan.Generations `json:"unread,omitempty"`
 	// MissedUntil is the latest event time at which the place may have missed a record, or plan.NoTime. It accounts for
 	// results omitted by upstream joins and sessions that were added in the same deploy.
 	MissedUntil int64 `json:"missed_until"`

@@ -22,6 +22,8 @@ type PreviousProgram struct {
 	ID string `json:"id"`
 	// WasUndone is set if that handover was a rollback, so that the previous program is the newer one.
 	WasUndone bool `json:"was_undone,omitempty"`
+	// Generation is the last generation in which the program ran.
+	Generation int64 `json:"generation,omitempty"`
 	// ReplacedAt is the wall time of the handover.
 	ReplacedAt time.Time `json:"replaced_at,omitzero"`
 	// Changelogs has the changelogs that the program used, by store.
@@ -84,6 +86,7 @@ func (s succession) previousProgram() *PreviousProgram {
 		return nil
 	}
 	p := &PreviousProgram{ID: old.programID(), Changelogs: map[string]string{}, Inputs: map[string][]checkpoint.Bookmark{}}
+	p.Generation = old.Generation
 	p.WasUndone = s.new.ranBefore(old) && !old.Previous.WasUndone
 	for _, store := range old.Stores {
 		p.Changelogs[store.Name] = store.Changelog

@@ -25,11 +25,22 @@ func (m *Manifest) recomputed() map[string]plan.Recomputed {
 		}
 		for _, writer := range writers {
 			if e.Generation > all[writer].Generation {
-				all[writer] = plan.Recomputed{Generation: e.Generation, Doubt: m.doubtAbout(find(m.Operators, writer), e.Generation)}
+				all[writer] = plan.Recomputed{Generation: e.Generation, Doubt: m.doubtAbout(find(m.Operators, writer), e.Generation), Unread: e.Unread}
 			}
 		}
 	}
 	return all
+}
+
+// unreadAfterCatchUp returns [Entry.Unread] for a store that continues from the previous program's rows. It accepts the same dead
+// letters as the retired store did.
+func (m *Manifest) unreadAfterCatchUp(store string) []plan.Generations {
+	retired := m.entryOfPrevious(store)
+	served := plan.Generations{Last: m.Previous.Generation}
+	if retired.Rebuilt != NotRebuilt {
+		served.First = retired.Generation
+	}
+	return append(slices.Clip(retired.Unread), served)
 }
 
 // followsRows reports whether an operator's store mirrors other tables' rows. Each update replaces the previous one, so
@@ -58,7 +69,7 @@ func (m *Manifest) doubtAbout(writer *ManifestOperator, generation int64) string
 		case e.Rebuilt == NotRebuilt || e.Generation < generation:
 			doubts = append(doubts, e.Place+" may lack the record's results, because a rebuild doesn't repeat past results: add them by hand if you need them")
 		case e.Rebuilt == SomeRecords:
-			doubts = append(doubts, e.Place+" includes the record unless it had expired, failed before a deploy that was rolled back, or failed in the rebuild too: "+
+			doubts = append(doubts, e.Place+" includes the record unless it had expired or failed in the rebuild too: "+
 				"if you fixed the error only after the rebuild, "+remedy)
 		}
 	}

@@ -43,7 +43,8 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	hasPast := func(e Entry) bool {
 		return isNew(e) && (len(old.Stores) > 0 || e.MissedUntil != plan.NoTime || e.Rebuilt != NotRebuilt)
 	}
-	if cutsOver || slices.ContainsFunc(m.Entries, hasPast) {
+	retiresStore := len(m.retires(old)) > 0 // a rollback must tell the dead letters from before this deploy from later ones
+	if cutsOver || retiresStore || slices.ContainsFunc(m.Entries, hasPast) {
 		m.Generation = s.generation
 		return
 	}
@@ -176,6 +177,7 @@ func (s succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 	if s.new.isCaughtUp(o.Store) {
 		e.Ranges = s.old.entryOfPrevious(o.Store).Ranges
 		e.HadOtherTTL = s.old.entryOfPrevious(o.Store).HadOtherTTL
+		e.Unread = s.old.unreadAfterCatchUp(o.Store)
 	}
 	return e
 }
@@ -219,6 +221,7 @@ func (s succession) kept(was, complete Entry) Entry {
 	e.Rebuilt = was.Rebuilt
 	e.Verified = was.Verified
 	e.Generation = was.Generation
+	e.Unread = was.Unread
 	e.MissedUntil = was.MissedUntil
 	e.Ranges = nil
 	for _, r := range was.Ranges {

@@ -31,7 +31,7 @@ func (i *Instance) recomputed(id int) plan.Recomputed {
 // skipsRedriven reports whether a node must skip the current record, because a rebuild has already read the record for it.
 // It counts the record if so.
 func (i *Instance) skipsRedriven(id int) bool {
-	if i.Stamp.FailedBefore == 0 || i.recomputed(id).Generation < int64(i.Stamp.FailedBefore) {
+	if i.Stamp.FailedBefore == 0 || !i.recomputed(id).HasRead(int64(i.Stamp.FailedBefore)-1) {
 		return false
 	}
 	i.Ctx.Dropped(i.Graph.Nodes[id].Name, plan.DropRebuilt, nil)
@@ -73,7 +73,7 @@ func (r redriver) doubts() (doubts []string) {
 	for next, j := []visit{{node: r.Redrive.operator}}, 0; j < len(next); j++ {
 		n := r.Graph.Nodes[next[j].node]
 		stateful := next[j].stateful
-		if rebuilt := r.recomputed(n.ID); rebuilt.Generation >= int64(r.Redrive.failedBefore) {
+		if rebuilt := r.recomputed(n.ID); rebuilt.HasRead(int64(r.Redrive.failedBefore) - 1) {
 			if rebuilt.Doubt != "" {
 				doubts = append(doubts, rebuilt.Doubt)
 			}
