@@ -39,6 +39,8 @@ type Comparison struct {
 	inFlight map[string]plan.InFlight
 	// rewritten is the result of [Comparison.RewrittenTopics].
 	rewritten []string
+	// rewrittenByRollback is the result of [Comparison.RewrittenByRollback].
+	rewrittenByRollback []string
 }
 
 // NewComparison compares a program's manifest with the deployed one, which may be nil. If history is nil, a deploy

@@ -30,6 +30,7 @@ func (c *Comparison) WarnIfIrreversible(history *History) {
 	previous := *c.Running
 	previous.Ledger = Ledger{}
 	reverse := NewComparison(deployed, &previous, &later)
+	c.rewrittenByRollback = reverse.RewrittenTopics()
 
 	var warned []string
 	warn := func(operator, why string) {
@@ -57,6 +58,9 @@ func (c *Comparison) WarnIfIrreversible(history *History) {
 		}
 	}
 }
+
+// RewrittenByRollback returns the [Comparison.RewrittenTopics] of the rollback that [Comparison.WarnIfIrreversible] has predicted.
+func (c *Comparison) RewrittenByRollback() []string { return c.rewrittenByRollback }
 
 // recordedCopy returns the manifest that the deploy would record.
 func (c *Comparison) recordedCopy(commits Commits) *Manifest {

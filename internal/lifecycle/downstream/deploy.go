@@ -11,8 +11,31 @@ import (
 const deployRemedy = "write the results to a new topic, and then point that app at it and give its store a higher topology.Version with FromNow; " +
 	"to let it follow corrections from now on, make it read the topic with ToTable"
 
-// Compare adds a difference for each app that a deploy's corrections may harm. accepted is [Rewrite.Accepted].
+// Compare adds a difference for each app that a deploy's corrections may harm, or that would prevent its rollback.
+// accepted is [Rewrite.Accepted].
 func Compare(ctx context.Context, c *client.Client, compared *deploy.Comparison, accepted []string) error {
+	if err := checkCorrections(ctx, c, compared, accepted); err != nil || compared.Class == deploy.Incompatible {
+		return err
+	}
+	return warnOfRollback(ctx, c, compared, accepted)
+}
+
+// warnOfRollback adds a warning for each app for whose sake a rollback would be refused. The deploy's consent covers its rollback.
+func warnOfRollback(ctx context.Context, c *client.Client, compared *deploy.Comparison, accepted []string) error {
+	rewrite := Rewrite{App: compared.App, Topics: compared.RewrittenByRollback(), Accepted: accepted}
+	found, err := rewrite.Find(ctx, c)
+	for _, f := range found {
+		if f.Accept != "" {
+			compared.Amend([]deploy.Difference{{
+				Class: deploy.Safe, Operator: writerOf(compared.Running, f.Topic), What: deploy.Irreversible + ": " + f.What,
+				Do: "for a rollback " + f.Accept + " to this deploy",
+			}})
+		}
+	}
+	return err
+}
+
+func checkCorrections(ctx context.Context, c *client.Client, compared *deploy.Comparison, accepted []string) error {
 	topics := compared.RewrittenTopics()
 	if len(topics) == 0 {
 		return nil

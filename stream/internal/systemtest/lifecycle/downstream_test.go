@@ -139,3 +139,32 @@ func TestWhichReadersCountTwice(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanWarnsIfADownstreamAppPreventsTheRollback(t *testing.T) {
+	t.Parallel()
+	shop := func(outputs ...string) *topology.Topology {
+		t := topology.New()
+		table := t.From(in).GroupByKey().Reduce("joined", concat)
+		for _, output := range outputs {
+			table.To(textTopic(output))
+		}
+		return t
+	}
+	c := newCluster(t).create(1, "in", "rows", "bills")
+	c.send("a")
+	c.run(shop("rows"))
+	c.expectBill("rows", topology.Version(1), "1")
+	compared := c.plan(shop())
+	if text := compared.String(); !compared.Compatible() || !strings.Contains(text, deploy.Irreversible) || !strings.Contains(text, countsTwice) {
+		t.Errorf("want a warning about billing:\n%s", text)
+	}
+
+	c.config.AcceptDuplicatesIn = []string{"billing"}
+	if text := c.plan(shop()).String(); strings.Contains(text, deploy.Irreversible) {
+		t.Errorf("the consent should cover the rollback:\n%s", text)
+	}
+	c.send("b")
+	c.run(shop())
+	c.config.AcceptDuplicatesIn = nil
+	c.run(shop("rows"))
+}
