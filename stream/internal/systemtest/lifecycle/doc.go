@@ -1,5 +1,6 @@
 // Package lifecycle tests whole apps on a real broker through rescales, savepoints, resets and restored backups. It also
-// tests how an app's sources survive those operations, deploys and failures.
+// tests how an app's sources survive those operations, deploys and failures. The files changes_*_test.go take a typical job
+// through a sequence of ordinary changes.
 //
 // The scenarios here are handwritten. Package longevity combines the same operations at random.
 //
