@@ -50,8 +50,6 @@ type Ledger struct {
 	// EndsAtRecreation is set if deleting an input topic also deleted the app's committed offsets. It holds each
 	// changelog's end offsets at that time, so state below those offsets came from the deleted topic.
 	EndsAtRecreation map[string][]int64 `json:"ends_at_recreation,omitempty"`
-	// AcceptedDuplicates is set if the last deploy was allowed to make other apps count results twice.
-	AcceptedDuplicates *AcceptedDuplicates `json:"accepted_duplicates,omitempty"`
 	// Corrections lists the outputs that may still hold outdated rows.
 	Corrections []Correction `json:"corrections,omitempty"`
 	// Preloads says how far a rebuild has read its new inputs on behalf of the app, by topic.

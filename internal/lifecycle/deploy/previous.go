@@ -35,6 +35,9 @@ type PreviousProgram struct {
 	Unfinished []string `json:"unfinished,omitempty"`
 	// Failed has the records that each retired store lacks because of errors.
 	Failed map[string]Failures `json:"failed,omitempty"`
+	// AcceptedDuplicates lists the apps that the handover was allowed to send duplicates to. A rollback corrects the same
+	// outputs again, but its own configuration lacks that consent.
+	AcceptedDuplicates []string `json:"accepted_duplicates,omitempty"`
 }
 
 // timeIn returns the earliest partition time at which the program stopped in some topics, or plan.NoTime.
@@ -57,7 +60,7 @@ func (p *PreviousProgram) timeIn(topics ...string) int64 {
 // changes inside functions.
 func (m *Manifest) programID() string {
 	h := fnv.New64a()
-	fmt.Fprintln(h, m.programStructure())
+	fmt.Fprintln(h, m.withChangelogsOf(nil).Structure())
 	for _, o := range m.Operators {
 		fmt.Fprintln(h, o.Name, o.KindLabel, o.Inputs, o.Version, o.VersionPast, o.WithHistory)
 	}

@@ -110,35 +110,17 @@ func (o *ManifestOperator) accumulates() bool {
 	return o.AppendOnly || (combinesRecords && !o.onlyHolds())
 }
 
-// AcceptedDuplicates remembers that the user has let a deploy send duplicates to some apps. Undoing the deploy corrects
-// the same outputs again, but the previous program's configuration lacks the consent.
-type AcceptedDuplicates struct {
-	Apps []string `json:"apps"`
-	// Previous is the [Manifest.programStructure] of the program that the deploy has replaced.
-	Previous uint64 `json:"previous"`
-}
-
-// programStructure is the [Manifest.Structure] without the changelogs that rebuilds have chosen.
-func (m *Manifest) programStructure() uint64 { return m.withChangelogsOf(nil).Structure() }
-
 // NoteAcceptedDuplicates records the consent with which m replaces old. Call it after [Manifest.Succeed].
 func (m *Manifest) NoteAcceptedDuplicates(old *Manifest, apps []string) {
-	if old.AcceptedDuplicates == nil && len(apps) == 0 {
-		return
-	}
-	switch previous := old.programStructure(); {
-	case previous == m.programStructure():
-		m.AcceptedDuplicates = old.AcceptedDuplicates
-	case len(apps) > 0:
-		m.AcceptedDuplicates = &AcceptedDuplicates{Apps: apps, Previous: previous}
+	if isHandover := m.Previous != nil && m.Previous != old.Previous; isHandover {
+		m.Previous.AcceptedDuplicates = apps
 	}
 }
 
 // AcceptedForRollback returns the apps that may receive duplicates because the deploy undoes one that had that consent.
 func (c *Comparison) AcceptedForRollback() []string {
-	accepted := c.Running.AcceptedDuplicates
-	if accepted == nil || accepted.Previous != c.Program.programStructure() {
+	if !c.Program.ranBefore(c.Running) {
 		return nil
 	}
-	return accepted.Apps
+	return c.Running.Previous.AcceptedDuplicates
 }

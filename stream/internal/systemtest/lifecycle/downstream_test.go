@@ -6,8 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -115,6 +120,22 @@ func TestCorrectionsSpareDownstreamApps(t *testing.T) {
 
 	c.run(shop(3, "rows-2"))
 	c.expectBill("rows-2", topology.Version(2).FromNow(), "1")
+}
+
+func TestForbiddenDownstreamAppCausesAWarning(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, brokertest.InMemoryDisk(), brokertest.Set("allow.everyone.if.no.acl.found", "true"),
+		brokertest.Set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")).create(1, "in", "clean", "bills")
+	c.send("a")
+	c.run(forwarding("in", "clean"))
+	c.expectBill("clean", topology.Version(1), "1")
+
+	onlyDescribe := kadm.NewACLs().Allow("User:*").Topics("billing-plan").Operations(kadm.OpDescribe).ResourcePatternType(kadm.ACLPatternLiteral)
+	get(client.Admin(c.client).CreateACLs(t.Context(), onlyDescribe))(t)
+	await.True(t, "a reset warns of the app that it can't check", func() bool {
+		report, err := admin.Reset(t.Context(), c.config, admin.ResetOptions{DryRun: true})
+		return err == nil && strings.Contains(fmt.Sprint(report.Warnings()), `can't check whether app "billing"`)
+	})
 }
 
 func TestWhichReadersCountTwice(t *testing.T) {

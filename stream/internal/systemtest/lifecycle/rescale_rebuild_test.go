@@ -63,9 +63,36 @@ func TestRebuildAfterTwoRescales(t *testing.T) {
 	r.must(r.client.AlterConfigs(t.Context(), client.TopicResource(r.prefix+"rows"), map[string]string{"cleanup.policy": "compact"}))
 	use(topology.Version(3).FromRetained(), "/")
 	r.expectRows("a2/b2/c2/d2")
+	r.write(round("events", "e", 70, 8)...)
+	r.expectRows("a2/b2/c2/d2/e2")
+	use(topology.Version(2), "+") // a rollback
+	r.expectRows("a1+b1+c2+d2+e2")
 	if problems := strings.Join(r.problems, "\n"); strings.Contains(problems, "partition") {
 		t.Errorf("the rebuilds have mistaken the older records for misplaced ones:\n%s", problems)
 	}
+}
+
+// Distinct makes a rollback read the older records too, although the retired store already includes them.
+func TestRollbackAfterRescaleSkipsInheritedRecords(t *testing.T) {
+	r := newRescaleRig(t)
+	use := func(version int, separator string) {
+		top := topology.New()
+		unique := top.From(r.topic("events")).Distinct("seen", time.Millisecond)
+		unique.GroupByKey().Reduce("all", joinWith(separator), topology.Version(version)).To(r.topic("out"))
+		r.use(top)
+	}
+	use(1, " ")
+	r.write(round("events", "a", 10, before)...)
+	r.expectRows("a")
+	r.grow(after, "events")
+	r.rescale(after)
+	r.write(round("events", "b", 20, after)...)
+	r.expectRows("a b")
+	use(2, "+")
+	r.write(round("events", "c", 30, after)...)
+	r.expectRows("a+b+c")
+	use(1, " ")
+	r.expectRows("a b c")
 }
 
 // One producer already writes to the added partitions, while another writes later records to the previous ones.
