@@ -153,6 +153,7 @@ func TestRebuildBehindADistinctLeavesTheTotalAlone(t *testing.T) {
 	if err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{{Topic: r.in}: 3}); err != nil {
 		t.Fatal(err)
 	}
+	r.refusal(program(v(1), v(2)), `first deploy only the new operator "seen"`)
 	r.run(program(v(1), v(1)))
 	r.run(program(v(1), v(2)))
 	r.expectFailure(r.start(program(v(2).FromRetained(), v(2)), nil),

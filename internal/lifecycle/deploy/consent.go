@@ -66,11 +66,34 @@ func (c *comparison) checkLosses(rebuilt []*ManifestOperator) obstacle {
 		}
 		if loss := cmp.Or(c.checkFeedFields(o), facts.checkComplete(o)); loss.why != "" {
 			loss.isLoss = !c.followsKeptTable(rebuilt[0], rebuilt)
-			loss.loser = o
+			loss.loser = c.new.originOfHistory(o, rebuilt)
+			loss.remedy = cmp.Or(loss.remedy, c.separateDeploysAdvice(loss.loser, rebuilt))
 			return loss
 		}
 	}
 	return obstacle{}
+}
+
+// originOfHistory returns the table among the rebuilt ones that a derived table mirrors, or else o.
+func (m *Manifest) originOfHistory(o *ManifestOperator, rebuilt []*ManifestOperator) *ManifestOperator {
+	origins := slices.DeleteFunc(slices.Clone(rebuilt), func(table *ManifestOperator) bool {
+		return m.canBeFilled(table) || !slices.Contains(m.sharingHistory(table), o)
+	})
+	if m.canBeFilled(o) && len(origins) == 1 {
+		return origins[0]
+	}
+	return o
+}
+
+// separateDeploysAdvice returns "" unless an unchanged store would lose history only because a new Distinct is upstream of it.
+func (c *comparison) separateDeploysAdvice(loser *ManifestOperator, rebuilt []*ManifestOperator) string {
+	for _, from := range c.new.walk([]string{loser.Name}, c.new.feeders) {
+		isNew := from.Past == prop.OwnResults && find(c.old.Stores, from.Store) == nil
+		if isNew && slices.Contains(rebuilt, from) && loser.Store != "" && c.whyOutdated(loser) == "" {
+			return fmt.Sprintf("to keep all data, first deploy only the new operator %q, and then the other changes", from.Name)
+		}
+	}
+	return ""
 }
 
 // withCurrentRows returns a copy of the comparison in which the tables that o looks up don't count as compacted. Using their

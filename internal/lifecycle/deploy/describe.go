@@ -251,6 +251,9 @@ func (c *comparison) keepAdvice(o *ManifestOperator) string {
 	if was == nil {
 		return ""
 	}
+	if c.new.ranBefore(c.old) && !c.old.Previous.WasUndone {
+		return "to keep the state, stay with the newer program, or add a topology.Migrate to it that converts the rows back"
+	}
 	change, isRedefined := c.redefinition(was, now)
 	if isRedefined || find(c.old.Stores, o.Store) == nil {
 		return change.Do
