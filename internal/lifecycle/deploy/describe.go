@@ -215,7 +215,6 @@ func (c *comparison) refused(d *Decision, o *ManifestOperator) {
 	refusal.cause = d.obstacle.why
 }
 
-
 // waysOut shows a line of code for each way to deploy an outdated store that can't be rebuilt exactly.
 func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 	now := find(c.new.Stores, o.Store)

@@ -133,15 +133,18 @@ func (v *verifier) committedEnds(ctx context.Context, changelog string, partitio
 	return ends, nil
 }
 
-// PreviewRebuild verifies the rebuild while the previous version is still running, and reports whether the deploy might be
-// refused. The rebuild trails that version, so only a rehearsal can tell for sure. Call it after Prepare.
-func (c *Checker) PreviewRebuild(ctx context.Context) (isInDoubt bool, err error) {
-	if c.atStart.rebuild == nil {
-		return false, nil
-	}
+// Preview is like [Checker.Recheck], but also verifies the rebuild while the previous version is still running. isInDoubt is set if
+// the result would refuse the deploy. The rebuild trails that version, so only a rehearsal can tell for sure.
+func (c *Checker) Preview(ctx context.Context) (isInDoubt bool, err error) {
 	v, err := c.judgeNow(ctx)
 	if err != nil || v.rebuild == nil {
 		return false, err
+	}
+	// The first pass reads whole changelogs. Without a second one, the handover would have to read all that was written meanwhile.
+	if isFirst := c.verifier.summary.Load() == nil; isFirst {
+		if _, err := c.verifier.verify(ctx, v.rebuild, v.commits); err != nil {
+			return false, err
+		}
 	}
 	result, err := c.verifier.verify(ctx, v.rebuild, v.commits)
 	return len(result.Refusals) > 0, err

@@ -56,11 +56,11 @@ func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 		obstacle = h.findObstacle(ctx, lap, targets)
 		isInDoubt := false
 		if obstacle == nil {
-			isInDoubt, obstacle = h.previewRebuild(ctx)
-		}
-		if obstacle == nil || time.Since(compared) > recheckInterval {
+			isInDoubt, obstacle = checker.Preview(ctx)
 			compared = time.Now()
+		} else if time.Since(compared) > recheckInterval {
 			obstacle = cmp.Or(checker.Recheck(ctx), obstacle)
+			compared = time.Now()
 		}
 		if _, isRefused := errors.AsType[*report.PlanError](obstacle); isRefused {
 			return obstacle
@@ -74,16 +74,6 @@ func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 		}
 	}
 	return nil
-}
-
-// previewRebuild reports whether the rebuild's results might make the handover refuse the deploy.
-func (h *Handover) previewRebuild(ctx context.Context) (isInDoubt bool, err error) {
-	began := time.Now()
-	isInDoubt, err = h.cfg.Deployer.Checker().PreviewRebuild(ctx)
-	if err == nil && time.Since(began) > recheckInterval { // the handover would have to read all that was written meanwhile
-		err = errStateLags
-	}
-	return isInDoubt, err
 }
 
 // advance changes the status of a candidate that has passed its checks. One rehearsal is enough for all candidates.
