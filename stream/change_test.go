@@ -192,7 +192,7 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 		{count("by-city", "a"), count("by-country", "a"), `rebuild n it holds the keys of "by-city", but would now receive the keys of "by-country"`},
 		{count("by-city", "a"), func(from func(string) texts) {
 			from("a").GroupBy("by-town", same, topology.Formerly("by-city")).Count("n")
-		}, "no store or output is affected"},
+		}, `safe: operator "by-town"`},
 		{count("by-city", "a"), func(from func(string) texts) { from("a").GroupBy("by-city", same).Sum("n", length) }, "rebuild n"},
 		{count("by-city", "a"), func(from func(string) texts) {
 			from("a").GroupBy("by-city", same).Sum("n", length, topology.Migrate(2, func(n int64) int64 { return n }))

@@ -184,7 +184,7 @@ func TestRenamedOperatorWithoutFormerly(t *testing.T) {
 		program.dropped = dropped
 		err := c.start(program.plan(t), nil).wait()
 		if _, refused := errors.AsType[*report.PlanError](err); !refused ||
-			!strings.Contains(err.Error(), `give it Formerly("counts"); to give up the state, add t.Dropped("counts")`) {
+			!strings.Contains(err.Error(), `give it Formerly("counts")`) || !strings.Contains(err.Error(), `add t.Dropped("counts")`) {
 			t.Fatalf("with Dropped %q: %v", dropped, err)
 		}
 	}

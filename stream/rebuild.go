@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/lifecycle/cut"
 	"github.com/leatlog/leat/internal/lifecycle/cutover"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
@@ -86,6 +87,8 @@ func (a *App) rebuildConfig(id string) Config {
 	cfg.OnState = nil
 	cfg.OnRestore = nil
 	cfg.Stores = nil
+	// A rebuild skips all records that the app has ever skipped. The verification reports any others.
+	cfg.ExpectedProblems = append(slices.Clip(cfg.ExpectedProblems), status.SkippedRecords)
 	cfg.MemoryBytes = max(budget.Smallest, cfg.MemoryBytes/2) // the rest is for the stores that the app restores meanwhile
 	if cfg.StateDir != "" {
 		cfg.StateDir = filepath.Join(cfg.StateDir, rebuildDirectory, id)

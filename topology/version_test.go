@@ -229,7 +229,7 @@ var obstacles = map[string]decisionCase{
 			s.ToTable(advised(r, "n", "m"))
 		}
 	}},
-	"expiring rows": {want: "refuse n, keep rows", why: "expire by timers", program: func(r release) {
+	"expiring rows": {want: "rebuild n, keep rows", program: func(r release) {
 		r.count(r.read("in").ToTable("rows", topology.TTL(time.Hour)).Stream())
 	}},
 	"another topic": {want: "refuse n", why: "didn't read topic other", advice: "Migrate(2", program: func(r release) {
@@ -307,7 +307,7 @@ var uncorrectableOutputs = map[string]decisionCase{
 	"another partitioner": {want: "rebuild n", why: "move to other partitions", advice: "a new topic", program: func(r release) {
 		r.read("in", changed(r, nil, []topology.SourceOption{topology.PartitionedBy(topology.SaramaHash)})...).ToTable("n").To(r.output())
 	}},
-	"a versioned table": {want: "rebuild n", why: "is versioned", advice: "a new topic", program: func(r release) {
+	"a versioned table": {want: "rebuild n", why: "receives the changed rows", program: func(r release) {
 		r.read("in").ToVersionedTable("n", time.Hour, r.version).To(r.output())
 	}},
 	"a shared queue": {want: "rebuild n, keep queue", why: "share a repartition or a queue", advice: "a new topic", program: func(r release) {

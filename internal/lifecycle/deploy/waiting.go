@@ -83,6 +83,7 @@ func (d *Difference) AwaitsDrain(p Place, hasRecords bool) {
 		d.isRoutine = false
 		d.Do = "if the running program fails on a record, first deploy only the fixed function"
 	}
+	d.isRoutine = d.isRoutine && d.Class != Orphaned
 	d.store = "" // print the difference separately, so that the note is shown
 	d.What += fmt.Sprintf("; the program will wait until the running processes have drained, "+
 		"and will refuse to start if records remain in %s", p)

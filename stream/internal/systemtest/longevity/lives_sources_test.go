@@ -117,20 +117,26 @@ func without(topics, others []string) []string {
 	return slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return slices.Contains(others, topic) })
 }
 
-// switchTo deploys a tally with other sources. That may be refused only if the deploy adds a source, and the counts include
-// a topic that the app no longer reads. The step then gives up those counts.
+// switchTo deploys a tally with other sources. Suppose that the deploy adds a source, and the counts include a topic that the
+// app no longer reads. Only then may it be refused, or rebuild the tally without that topic.
 func (s *sourceLife) switchTo(reads []string) {
 	s.resetIfOffsetsAreGone(reads)
 	mayRefuse := len(without(reads, s.tally.reads)) > 0 && len(without(s.included, reads)) > 0
 	s.tally.reads = reads
 	s.included = slices.Concat(reads, without(s.included, reads))
 	for _, past := range []model.Past{model.FromRetained, model.FromNow} {
-		if !mayRefuse || !s.isRefused() {
+		if !mayRefuse || s.compare().Class != deploy.Incompatible {
 			break
 		}
 		s.note("source: refused, tries " + string(past))
 		s.tally.version++
 		s.tally.past = past
+		s.included = reads
+	}
+	isRebuilt := func(d deploy.Decision) bool {
+		return d.Store == s.tally.name && (d.Action == deploy.Replay || d.Action == deploy.CatchUp)
+	}
+	if mayRefuse && slices.ContainsFunc(s.compare().Decisions, isRebuilt) {
 		s.included = reads
 	}
 	s.say("the tally becomes %+v", s.tally)
@@ -166,11 +172,11 @@ func (s *sourceLife) next() generate.Case {
 	return next
 }
 
-func (s *sourceLife) isRefused() bool {
+func (s *sourceLife) compare() deploy.Comparison {
 	compared, err := admin.ComparePlan(s.t.Context(), s.build(s.next()), s.config("plan", newLine(0)))
 	s.must(err)
 	s.say("%v", compared)
-	return s.decodeComparison(compared).Class == deploy.Incompatible
+	return s.decodeComparison(compared)
 }
 
 func (s *sourceLife) nextRecords() (records []inputRecord) {
