@@ -167,7 +167,7 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 		contents = "starts from now"
 	}
 	if d.obstacle.why != "" && c.history != nil && !now.Permanent {
-		contents += ", because " + d.obstacle.why
+		contents += ", because " + d.obstacle.why + c.retainedHint(d, o)
 	}
 	d.Why = clauses(d.Why, contents)
 	if written := c.existingOutputs(o); len(written) > 0 && c.existed(o) && !c.new.hasWindows(now) {
@@ -190,6 +190,18 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 		c.addForStore(Incompatible, now, fmt.Sprintf("it is new, and so is %q, which would have delayed earlier records into its first windows", first.Name),
 			fmt.Sprintf("add the windows in a later deploy, when %q has run for longer than its delays", first.Name))
 	}
+}
+
+// retainedHint returns a parenthesis about how a store that starts empty could include the retained records, or "".
+func (c *comparison) retainedHint(d *Decision, o *ManifestOperator) string {
+	switch loser := d.obstacle.loser; {
+	case !d.obstacle.isLoss || c.returns:
+		return ""
+	case find(c.old.Stores, loser.Store) != nil:
+		return fmt.Sprintf(" (store %q would have to be rebuilt too)", loser.Store)
+	}
+	version, operator := c.versionToAdd(o)
+	return fmt.Sprintf(" (to include the retained records, add topology.Version(%d).FromRetained() to %q)", version, operator)
 }
 
 // newDelay returns a new operator upstream of o that delays records by an unpredictable time, or nil.
