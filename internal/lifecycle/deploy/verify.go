@@ -157,6 +157,14 @@ func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
 	if c.returns { // a rollback also undoes any change to the functions
 		return false
 	}
+	// An entity's Version and upgrades show only in the formats of the stores downstream, and are meant to change their rows.
+	hasOtherModel := func(from *ManifestOperator) bool {
+		was, now := c.definitions(from)
+		return was != nil && encoding(was.Value) != encoding(now.Value) && slices.ContainsFunc(c.new.inputsFeeding(from), c.old.ReadsEvents)
+	}
+	if slices.ContainsFunc(c.new.walk([]string{o.Name}, c.new.feeders), hasOtherModel) {
+		return false
+	}
 	describe := func(m *Manifest, last string) (lines []string) {
 		for _, from := range m.walk([]string{last}, m.dependencies) {
 			line := fmt.Sprint(from.version(), from.KindLabel, from.Topic)
