@@ -64,6 +64,9 @@ func (m *Manifest) programID() string {
 	for _, o := range m.Operators {
 		fmt.Fprintln(h, o.Name, o.KindLabel, o.Inputs, o.Version, o.VersionPast, o.WithHistory)
 	}
+	for _, s := range m.Stores {
+		fmt.Fprintln(h, s.Name, s.valueFormat())
+	}
 	return fmt.Sprintf("%016x", h.Sum64())
 }
 

@@ -9,12 +9,22 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/shape"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 var goTypeName = regexp.MustCompile(`\b(json|proto)\([^()]*\)`)
 
 // encoding strips the Go type names from a serde's name. Types are compared by shape instead.
 func encoding(serde string) string { return goTypeName.ReplaceAllString(serde, "$1") }
+
+// valueFormat is like [encoding] for a store's values. For a table of an entity's states it keeps the whole name, because
+// nothing else shows the entity's state type, Version and upgrades.
+func (s *ManifestStore) valueFormat() string {
+	if entityinfo.IsStatesFormat(s.Value) {
+		return s.Value
+	}
+	return encoding(s.Value)
+}
 
 // layout returns the wrapper in which an operator stores the user's types, such as "change" for "change(int64)". It
 // returns "" if there is no wrapper.

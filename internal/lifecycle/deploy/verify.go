@@ -93,12 +93,26 @@ func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verifi
 			v.Summary = append(v.Summary, fmt.Sprintf("%s: the windows until %s keep their results, because some of their records fail now",
 				o.Store, plan.TimeText(f.missedUntil)))
 		}
+		if line := c.describeExpiredInput(o); line != "" {
+			v.Summary = append(v.Summary, line)
+		}
 		if refusal, isRefused := c.judgeFinding(o, f); isRefused {
 			v.Refusals = append(v.Refusals, refusal)
 		}
 	}
 	c.markFollowers(v.Refusals)
 	return v
+}
+
+// describeExpiredInput returns "" unless a windowed store is rebuilt without its oldest input. Retention goes on during
+// a rebuild, so this can affect more windows than the plan has announced.
+func (c *comparison) describeExpiredInput(o *ManifestOperator) string {
+	was, now := c.definitions(o)
+	if was == nil || c.decisions[o.Store].Action != Replay || now.replacement.missingUntil == plan.NoTime {
+		return ""
+	}
+	return fmt.Sprintf("%s: the windows until %s aren't recomputed, because retention has deleted some of their input",
+		o.Store, plan.TimeText(o.Windows.PartialUntil(now.replacement.missingUntil)))
 }
 
 // storesWith returns the operators whose stores get one of some actions.
@@ -160,7 +174,7 @@ func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
 	// An entity's Version and upgrades show only in the formats of the stores downstream, and are meant to change their rows.
 	hasOtherModel := func(from *ManifestOperator) bool {
 		was, now := c.definitions(from)
-		return was != nil && encoding(was.Value) != encoding(now.Value) && slices.ContainsFunc(c.new.inputsFeeding(from), c.old.ReadsEvents)
+		return was != nil && was.valueFormat() != now.valueFormat() && slices.ContainsFunc(c.new.inputsFeeding(from), c.old.ReadsEvents)
 	}
 	if slices.ContainsFunc(c.new.walk([]string{o.Name}, c.new.feeders), hasOtherModel) {
 		return false
