@@ -45,7 +45,7 @@ type appRow struct {
 
 func (a *app) row() appRow {
 	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), CatchUp: a.catchUp(), Problems: a.listedProblems()}
-	if a.Access != seeTasks {
+	if a.Access != seeTasks && a.facts != nil {
 		row.Rebuilt = shortFindings(a.facts.Manifest.LastFindings())
 	}
 	for _, rebuild := range a.rebuilds {
