@@ -15,9 +15,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -55,9 +56,9 @@ type Follower struct {
 	// position is nil until the first successful read of the cut.
 	position atomic.Pointer[cut.Position]
 	// reading serializes reads of the cut, so that an older result can't overwrite a newer one.
-	reading sync.Mutex
+	reading *semaphore.Weighted
 	// record is the serving app's record as checkServing last found it.
-	record transition.Record
+	record atomic.Pointer[transition.Record]
 }
 
 // Offsets maps partitions to offsets.
@@ -65,7 +66,8 @@ type Offsets map[client.Partition]int64
 
 // New returns a follower that has no cut until the first [Follower.Poll].
 func New(cfg Config) *Follower {
-	f := &Follower{cfg: cfg, app: plan.RebuildApp(cfg.Serving.App, cfg.Rebuild.ID)}
+	f := &Follower{cfg: cfg, app: plan.RebuildApp(cfg.Serving.App, cfg.Rebuild.ID), reading: semaphore.NewWeighted(1)}
+	f.record.Store(&transition.Record{})
 	f.rebuild = cut.New(cfg.Serving, cfg.Rebuild, cfg.Plan, cfg.IdleTimeout)
 	return f
 }
@@ -137,12 +139,14 @@ func (f *Follower) EndsOfNewInputs(ctx context.Context) (plan.Offsets, error) {
 
 // advance reads the cut, and gives the rebuild's tasks their next step. It also returns the rebuild's snapshot.
 func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapshot, error) {
-	f.reading.Lock()
-	defer f.reading.Unlock()
+	if err := f.reading.Acquire(ctx, 1); err != nil {
+		return nil, nil, err
+	}
+	defer f.reading.Release(1)
 	if err := f.checkServing(ctx); err != nil {
 		return nil, nil, err
 	}
-	before := f.record
+	before := f.record.Load()
 	// Read the rebuild's offsets before the serving app's. In the opposite order, the rebuild could appear to be past the
 	// cut, which would look as if the serving app had been rewound.
 	own, err := f.snapshot(ctx, f.app, f.rebuild.OwnTopics, nil)
@@ -159,7 +163,7 @@ func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapsh
 		return nil, nil, err
 	}
 	isSealed := before.Operation.Phase == transition.Sealed && before.Operation.Rebuild == f.app
-	isFinal := isSealed && f.record.Revision == before.Revision
+	isFinal := isSealed && f.record.Load().Revision == before.Revision
 	var missed plan.Offsets
 	if isFinal {
 		missed = before.Operation.Targets
@@ -185,7 +189,7 @@ func (f *Follower) checkServing(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !bytes.Equal(r.Manifest, f.record.Manifest) {
+	if !bytes.Equal(r.Manifest, f.record.Load().Manifest) {
 		recorded, err := plantopic.ManifestOf(r)
 		if err != nil {
 			return err
@@ -194,15 +198,13 @@ func (f *Follower) checkServing(ctx context.Context) error {
 			return ErrOver
 		}
 	}
-	f.record = r
+	f.record.Store(&r)
 	return nil
 }
 
 // Phase returns the phase of the serving app's operation, as of the last poll.
 func (f *Follower) Phase() transition.Phase {
-	f.reading.Lock()
-	defer f.reading.Unlock()
-	return f.record.Operation.Phase
+	return f.record.Load().Operation.Phase
 }
 
 // EndAtCut makes the inputs in a rebuild's snapshot appear to end at the cut, so that ordered tasks stop waiting for

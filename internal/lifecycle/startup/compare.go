@@ -41,7 +41,7 @@ func NewChecker(cfg Config) *Checker {
 func newChecker(e *env, result *Result) *Checker {
 	return &Checker{
 		env: e, history: &History{env: e, result: result}, keys: &keyCheck{env: e, lineages: e.cfg.Lineages}, times: &inputTimes{e},
-		backlog: drain.NewBacklog(e.client, e.app, e.topics), verifier: &verifier{env: e},
+		backlog: drain.NewBacklog(e.client, e.app, e.topics), verifier: newVerifier(e),
 	}
 }
 

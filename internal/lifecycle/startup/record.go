@@ -72,8 +72,10 @@ func (d *Deployer) CreatePlanTopic(ctx context.Context) error {
 // Verify compares the program with a held app, and returns the manifest to commit. If the deploy has a rebuild, Verify
 // calls finishRebuild after all of its checks have passed. A rehearsal returns no manifest, and creates no topics.
 func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal bool, finishRebuild func() (deploy.Outcome, error)) ([]byte, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	if err := d.busy.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer d.busy.Release(1)
 	if _, err := d.topics.LayOut(ctx); err != nil {
 		return nil, d.checker.explainLayout(ctx, err)
 	}

@@ -7,8 +7,9 @@ import (
 	"fmt"
 	"hash/fnv"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/topics"
@@ -45,8 +46,8 @@ type Deployer struct {
 	// program is set by Prepare.
 	program string
 
-	// mu is held during Verify and Settle.
-	mu sync.Mutex
+	// busy is held during Verify and Settle.
+	busy *semaphore.Weighted
 	// verified is the result of the last successful Verify. hasRun is set once the process has been assigned tasks.
 	verified verdict
 	hasRun   bool
@@ -59,7 +60,7 @@ func NewDeployer(cfg Config, creator *topics.Creator, foundIDs func(map[string]s
 	result := newResult(e)
 	return &Deployer{
 		env: e, checker: newChecker(e, result), entities: &entityGuards{env: e, creator: creator},
-		creator: creator, result: result, foundIDs: foundIDs,
+		creator: creator, result: result, foundIDs: foundIDs, busy: semaphore.NewWeighted(1),
 	}
 }
 
@@ -161,8 +162,10 @@ func (d *Deployer) logDifferences(differences []deploy.Difference) {
 // Set hasTasks if any of the program's processes is about to run tasks. Set wasAway if another program may have run
 // since the last call.
 func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	if err := d.busy.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer d.busy.Release(1)
 	before := d.result.lastSettled()
 	stillSettled := before != nil && !wasAway
 	if stillSettled && (d.hasRun || !hasTasks) {

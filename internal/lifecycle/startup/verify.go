@@ -6,11 +6,11 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -25,16 +25,23 @@ type verifier struct {
 	// summary holds the last verification's summary, a []string.
 	summary atomic.Value
 
-	mu sync.Mutex
+	// reading protects the fields below.
+	reading *semaphore.Weighted
 	// samples is keyed by store. next has the first offset that they lack in each changelog partition.
 	samples map[string]*rowdiff.Sample
 	next    map[client.Partition]int64
 }
 
+func newVerifier(e *env) *verifier {
+	return &verifier{env: e, reading: semaphore.NewWeighted(1)}
+}
+
 // verify judges a rebuild as it stands. served has the app's commits. Each call reads only what has changed since the last one.
 func (v *verifier) verify(ctx context.Context, pending *deploy.Rebuild, served deploy.Commits) (deploy.Verification, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+	if err := v.reading.Acquire(ctx, 1); err != nil {
+		return deploy.Verification{}, err
+	}
+	defer v.reading.Release(1)
 	rebuilt, err := plantopic.ReadCommits(ctx, v.client, plan.RebuildApp(v.app, pending.ID), false)
 	if err != nil {
 		return deploy.Verification{}, err
@@ -63,8 +70,8 @@ func (v *verifier) verify(ctx context.Context, pending *deploy.Rebuild, served d
 
 // release frees the samples' memory.
 func (v *verifier) release() {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+	_ = v.reading.Acquire(context.Background(), 1) // fails only if the context ends
+	defer v.reading.Release(1)
 	v.samples = nil
 }
 

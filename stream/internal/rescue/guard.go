@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/health/monitor"
@@ -49,7 +51,7 @@ type Guard struct {
 	isRecorded bool
 
 	// checking is held during a check, so that Halt and Resume are called in order.
-	checking sync.Mutex
+	checking *semaphore.Weighted
 	mu       sync.Mutex
 	losses   map[string]*catalog.Loss // by topic; replaced but never modified
 	// gaps holds the losses that a probe can't see, and lossy holds the result of each topic's last settings check.
@@ -59,7 +61,10 @@ type Guard struct {
 
 // NewGuard returns a Guard. It does not ask the cluster yet.
 func NewGuard(cfg Config) *Guard {
-	return &Guard{cfg: cfg, started: time.Now(), gaps: map[string]*catalog.Loss{}, lossy: map[string]error{}}
+	return &Guard{
+		cfg: cfg, started: time.Now(), checking: semaphore.NewWeighted(1),
+		gaps: map[string]*catalog.Loss{}, lossy: map[string]error{},
+	}
 }
 
 // Recheck repeats the checks of a process's start.
@@ -159,8 +164,10 @@ func (g *Guard) check(ctx context.Context) bool {
 
 // update is like check, but relies on the vaults' own periodic checks.
 func (g *Guard) update(ctx context.Context) bool {
-	g.checking.Lock()
-	defer g.checking.Unlock()
+	if err := g.checking.Acquire(ctx, 1); err != nil {
+		return len(g.currentLosses()) > 0
+	}
+	defer g.checking.Release(1)
 	before := g.currentLosses()
 	now, isCertain := g.findLosses(ctx, before)
 	g.mu.Lock()
