@@ -61,9 +61,9 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	app.follower = follower
 	app.preload = p.sources.Preload(pending.ID, pending.NewInputs)
 	r := &rebuildRun{app: app, stores: pending.Stores, earlier: append(earlier, pending.ID)}
-	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Stores).Logger()
+	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Subjects()).Logger()
 	r.supervisor = cutover.NewSupervisor(cutover.Config{
-		Follower: follower, Log: r.log, Stores: pending.Stores, Stages: len(app.plan.SubTopologies),
+		Follower: follower, Log: r.log, Stores: pending.Subjects(), Stages: len(app.plan.SubTopologies),
 		Wake: r.wake, IsLoading: app.preload.IsLoading,
 		Publish: func(s *rebuild.Standing) {
 			s.Report.Changes = p.deployer.Checker().RebuildSummary()

@@ -305,6 +305,7 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 		n.Store.WindowSize = 0
 	}
 	n.Routing.Owner = stores.TableOwner(n.Store.Kind)
+	n.DiscardsClosed = o.discardsClosed
 	n.MayKeepClosed = !sliced && !o.discardsClosed && !n.Store.InMemory
 	if sliced {
 		n.Windows.Sliced = true

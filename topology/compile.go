@@ -29,8 +29,8 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	for id := range p.SubTopologies {
 		p.SubTopologies[id].Graces = graces
 	}
-	p.ForRebuild = func(operators []string, changelogs ...plan.ChangelogInput) *plan.Physical {
-		return t.planRebuild(g, operators, changelogs)
+	p.ForRebuild = func(operators []string, changelogs []plan.ChangelogInput, collectors []plan.Collector) *plan.Physical {
+		return t.planRebuild(g, operators, changelogs, collectors)
 	}
 	return p
 }

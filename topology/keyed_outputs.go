@@ -5,7 +5,9 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
@@ -24,8 +26,7 @@ func (t *Topology) linkKeyedOutputs(g *graph.Graph) {
 			sink := g.Nodes[id]
 			isCompacted := sink.Role == prop.Sink && sink.Calls == prop.NoCalls && t.declared[sink.Topic].Compacted
 			sink.UpdatedByKey = sink.Upserts || isCompacted
-			readsOutput := func(n *graph.Node) bool { return isCompacted && n.Role == prop.Source && n.Topic == sink.Topic }
-			if !sink.UpdatedByKey || slices.ContainsFunc(g.Nodes, readsOutput) { // the app would take corrections for new input
+			if !sink.UpdatedByKey || readsOutput(g, sink) {
 				continue
 			}
 			if from := originOfRows(g, sink); from.MayKeepClosed {
@@ -53,10 +54,38 @@ func mapsSingleResults(n *graph.Node) bool {
 // outputOf describes what a sink writes.
 func (t *Topology) outputOf(g *graph.Graph, sink *graph.Node) plan.Output {
 	output := plan.Output{Keyed: sink.UpdatedByKey, WindowsOf: sink.WindowsOf, Columns: sink.Columns}
-	if writesRows := sink.WindowsOf != "" || g.Nodes[sink.Inputs[0]].Emits == prop.Updates; writesRows {
-		if values := stores.ShapeOf(t.code[sink.Origin].Topic.Value); len(values.Structs) > 0 {
-			output.Values = values
-		}
+	topic := t.code[sink.Origin].Topic
+	output.NoDeletes = topic.NoDeletes
+	output.KeepsPast = readsOutput(g, sink) || followsDiscardedWindows(g, sink)
+	if values := stores.ShapeOf(topic.Value); len(values.Structs) > 0 {
+		output.Values = values
 	}
 	return output
+}
+
+// readsOutput reports whether the app reads a sink's topic, and so would take corrections for new input.
+func readsOutput(g *graph.Graph, sink *graph.Node) bool {
+	return sink.Calls == prop.NoCalls && slices.ContainsFunc(g.Nodes, func(n *graph.Node) bool { return n.Role == prop.Source && n.Topic == sink.Topic })
+}
+
+func followsDiscardedWindows(g *graph.Graph, sink *graph.Node) bool {
+	return slices.ContainsFunc(pass.Upstream(g, sink), func(id int) bool { return g.Nodes[id].DiscardsClosed })
+}
+
+// withCollectors returns copies of a topology and its compiled graph in which some sinks fill a store instead of their topic.
+func (t *Topology) withCollectors(whole *graph.Graph, collectors []plan.Collector) (*Topology, *graph.Graph) {
+	t = new(*t)
+	t.code = slices.Clone(t.code)
+	g := whole.Clone()
+	for _, c := range collectors {
+		n := g.Nodes[slices.IndexFunc(g.Nodes, func(n *graph.Node) bool { return n.Name == c.Sink })]
+		n.Kind = "collect"
+		n.Properties = prop.Pure(prop.Step, prop.SameKeys, prop.Records)
+		n.State = prop.FromInputs
+		n.Types = nil
+		n.Store = &state.Spec{Name: c.Store, KeyFormat: plan.CollectedFormat, ValueFormat: plan.CollectedFormat}
+		n.Routing = graph.Routing{Refusal: "it collects an output's results"}
+		t.code[n.ID].Compile = t.code[n.ID].Topic.Collect(c)
+	}
+	return t, g
 }

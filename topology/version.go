@@ -16,7 +16,7 @@ type VersionOption interface {
 
 	// FromNow skips the rebuild. The operator's store starts empty, and so do the tables derived from it. Outputs of
 	// these tables receive deletions for the previous rows. Windows that have already begun emit no further results. A
-	// downstream store keeps its contents if it reads the operator's results as a stream.
+	// downstream store keeps its contents if it reads the operator's results as a stream, and a stream's keyed output keeps its rows.
 	//
 	// FromNow affects only the deploy that adds the store or raises the version to this number.
 	FromNow() VersionOption
@@ -52,8 +52,8 @@ func (version option) withPast(past plan.Past) option {
 //	totals := byShop.Aggregate("totals", Totals.Add, topology.Version(2))
 //
 // The next deploy will rebuild the operator's store and all downstream stores from the input topics, while the
-// previous program keeps running. Table outputs then receive the rows that have changed, but stream outputs aren't
-// written again. If you roll back to the previous program, its stores continue from their previous rows.
+// previous program keeps running. Table outputs, compacted topics and sinks that upsert are then corrected. Other outputs
+// aren't written again. If you roll back to the previous program, its stores continue from their previous rows.
 //
 // If a store can't be rebuilt exactly, for example because its input has expired, the deploy is refused unless you
 // choose [VersionOption.FromRetained] or [VersionOption.FromNow]. See docs/guides/change.md.
@@ -103,9 +103,10 @@ func (t *Topology) setVersion(n *graph.Node, o *options) {
 
 // planRebuild returns a plan that runs only the named operators, without side effects. It implements
 // [plan.Physical.ForRebuild].
-func (t *Topology) planRebuild(whole *graph.Graph, operators []string, changelogs []plan.ChangelogInput) *plan.Physical {
+func (t *Topology) planRebuild(whole *graph.Graph, operators []string, changelogs []plan.ChangelogInput, collectors []plan.Collector) *plan.Physical {
 	declared := len(whole.Nodes)
 	t, whole = t.withChangelogInputs(whole, changelogs)
+	t, whole = t.withCollectors(whole, collectors)
 	isNamed := func(id int) bool { return slices.Contains(operators, whole.Nodes[id].Name) }
 	g := pass.Prune(whole, func(n *graph.Node) bool {
 		if isAdded := n.ID >= declared; isAdded {

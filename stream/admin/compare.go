@@ -47,6 +47,7 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 		compared, err = startup.NewChecker(startup.Config{
 			App: cfg.AppID, Client: c, Log: log, Topics: set, IDs: ids, Lineages: topics.NewLineages(set, log), Now: time.Now,
 			ReplicationFactor:  cmp.Or(cfg.ReplicationFactor, -1),
+			AtLeastOnce:        cfg.Guarantee == stream.AtLeastOnce,
 			CommitInterval:     cfg.CommitInterval,
 			AcceptLostRecords:  cfg.AcceptLostRecords,
 			AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,

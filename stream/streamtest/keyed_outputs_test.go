@@ -92,8 +92,8 @@ func (a reportingApp) cluster() *memcluster.Cluster {
 	return testhook.ClusterOf(a.Driver).(*memcluster.Cluster)
 }
 
-// deploy deploys a topology whose plan must contain some text.
-func (a reportingApp) deploy(top *topology.Topology, planned string) {
+// deploy deploys a topology whose plan must contain some text, and returns the plan.
+func (a reportingApp) deploy(top *topology.Topology, planned string) string {
 	a.t.Helper()
 	built, err := top.Build()
 	if err != nil {
@@ -107,6 +107,7 @@ func (a reportingApp) deploy(top *topology.Topology, planned string) {
 		a.t.Fatal(err)
 	}
 	a.Commit()
+	return compared.String()
 }
 
 func (a reportingApp) records(topic string) []plan.Record {

@@ -101,6 +101,8 @@ type Backfill struct {
 	CopiesTo string
 	// Resend is set if the store keeps its closed windows for the output. Unchanged rows are then sent too.
 	Resend *Resend
+	// Collected is set if no table has the rows. Store and Previous then both stand for the store that a rebuild has collected them in.
+	Collected *Collected
 }
 
 // ID identifies the backfill in a task's checkpoint.
@@ -111,8 +113,20 @@ func (b *Backfill) ID() uint32 {
 // BackfillsOf returns the backfills of a sub-topology.
 func (d *Deployment) BackfillsOf(sub *SubTopology) []Backfill {
 	return slices.DeleteFunc(slices.Clone(d.Backfills), func(b Backfill) bool {
-		return !slices.ContainsFunc(sub.Operators, func(o Operator) bool { return o.Store == b.Store })
+		return !slices.ContainsFunc(sub.Operators, b.startsAt)
 	})
+}
+
+func (b *Backfill) startsAt(o Operator) bool {
+	if b.Collected != nil {
+		return o.Name == b.Collected.Sink
+	}
+	return o.Store == b.Store
+}
+
+// BackfillsIn returns the backfills of one of a sub-topology's tasks.
+func (d *Deployment) BackfillsIn(sub *SubTopology, partition int32) []Backfill {
+	return slices.DeleteFunc(d.BackfillsOf(sub), func(b Backfill) bool { return b.Collected != nil && partition >= b.Collected.Partitions })
 }
 
 // Blocks reports whether a task must finish a backfill before it reads input.

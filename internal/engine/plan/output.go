@@ -6,9 +6,13 @@ import "github.com/leatlog/leat/internal/engine/shape"
 type Output struct {
 	// Keyed is set if a record replaces the earlier ones with its key, as in a compacted topic or a sink that upserts.
 	Keyed bool `json:"keyed,omitempty"`
+	// KeepsPast is set if past results must not be computed again, because of DiscardClosed or because the app reads them itself.
+	KeepsPast bool `json:"keeps_past,omitempty"`
+	// NoDeletes is set if a sink's target rejects tombstones.
+	NoDeletes bool `json:"no_deletes,omitempty"`
 	// WindowsOf names the store that keeps its closed windows for this output, or is "".
 	WindowsOf string `json:"windows_of,omitempty"`
-	// Values is set if the output receives a table's rows, and their values have fields.
+	// Values is set if the values have fields.
 	Values shape.Shape `json:"values,omitzero"`
 	// Columns describes the columns that a keyed sink writes. It is nil if they are unknown.
 	Columns []string `json:"columns,omitempty"`

@@ -38,7 +38,9 @@ type Physical struct {
 	NameFeeds func(app string) *Physical
 	// ForRebuild returns a new plan with only the named operators, which must include everything upstream of them, as far
 	// as the tables that are read from changelogs. That plan skips Peek and writes no dead letters.
-	ForRebuild func(operators []string, changelogs ...ChangelogInput) *Physical
+	ForRebuild func(operators []string, changelogs []ChangelogInput, collectors []Collector) *Physical
+	// Rebuilds is the argument of [Physical.WithRebuilds].
+	Rebuilds map[string]string
 }
 
 // Sealed is embedded in topology.Plan. It has no exported fields or methods, so only [Open] reaches its content.

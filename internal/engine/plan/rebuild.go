@@ -21,9 +21,10 @@ func RebuildOwner(id string) (app string, ok bool) {
 }
 
 // WithRebuilds returns a copy of the plan whose stores use the changelogs that rebuilds have written. ids maps store
-// names to rebuild IDs. A program can't know these, so they come from the app's manifest.
+// names and collected outputs to rebuild IDs. A program can't know these, so they come from the app's manifest.
 func (p *Physical) WithRebuilds(ids map[string]string) *Physical {
 	out := *p
+	out.Rebuilds = ids
 	out.SubTopologies = slices.Clone(p.SubTopologies)
 	for i := range out.SubTopologies {
 		sub := &out.SubTopologies[i]

@@ -68,7 +68,7 @@ func (t *Task) startBackfills() {
 	}
 	isFinished := func(b plan.Backfill) bool { return b.Generation <= d.current.Backfilled }
 	isInProgress := func(b plan.Backfill) bool { return b.ID() == d.current.Table }
-	d.backfills = slices.DeleteFunc(deployment.BackfillsOf(t.cfg.Sub), isFinished)
+	d.backfills = slices.DeleteFunc(deployment.BackfillsIn(t.cfg.Sub, t.cfg.ID.Partition), isFinished)
 	if i := slices.IndexFunc(d.backfills, isInProgress); i >= 0 {
 		d.backfills = d.backfills[i:]
 	} else {

@@ -12,7 +12,8 @@ import (
 )
 
 // A previous store is a table's store from before a rebuild. A task compares it with the rebuilt store to correct the
-// table's outputs; see [plan.Backfill.Previous]. It is restored like any other store, but never written.
+// table's outputs; see [plan.Backfill.Previous]. It is restored like any other store, but never written. The exception is a
+// store of [plan.Collected] results, from which the task deletes each row that the output no longer needs.
 
 // storeFiles is a [state.Backend] that can manage the files of closed stores.
 type storeFiles interface {
@@ -26,7 +27,7 @@ func (c *Config) comparisons(id plan.TaskID, deployment *plan.Deployment) []plan
 	if deployment == nil {
 		return nil
 	}
-	return slices.DeleteFunc(deployment.BackfillsOf(c.Plan.Of(id)), func(b plan.Backfill) bool { return b.Previous == nil })
+	return slices.DeleteFunc(deployment.BackfillsIn(c.Plan.Of(id), id.Partition), func(b plan.Backfill) bool { return b.Previous == nil })
 }
 
 // WithPreviousStores returns a task's sub-topology, plus the previous stores that the task still needs if it resumes at
@@ -63,7 +64,7 @@ func (c *Config) hasBackfilled(id plan.TaskID, generation int64, positions map[c
 func (c *Config) SetAsidePreviousStores(ctx context.Context, id plan.TaskID, deployment *plan.Deployment, needed []state.Spec) error {
 	for _, b := range c.comparisons(id, deployment) {
 		files, hasFiles := c.Backend(*b.Previous).(storeFiles)
-		if !hasFiles || !slices.Contains(needed, *b.Previous) || b.Previous.ValueFormat == plan.FormerKeys {
+		if !hasFiles || !slices.Contains(needed, *b.Previous) || b.Previous.ValueFormat == plan.FormerKeys || b.Collected != nil {
 			continue
 		}
 		held, isHeld := files.Held(id.String(), b.Store)
@@ -127,6 +128,9 @@ func (t *Task) warnOfLeftovers(err error) {
 
 // writesChangelog reports whether the task logs the changes to one of its stores.
 func (t *Task) writesChangelog(store int) bool {
-	isPrevious := store >= len(t.worker.cfg.Plan.Of(t.ID).Stores)
-	return !isPrevious && !t.Sub.Stores[store].NoChangelog
+	spec := t.Sub.Stores[store]
+	if isPrevious := store >= len(t.worker.cfg.Plan.Of(t.ID).Stores); isPrevious {
+		return slices.ContainsFunc(t.found.deployment.Backfills, func(b plan.Backfill) bool { return b.Collected != nil && b.Store == spec.Name })
+	}
+	return !spec.NoChangelog
 }

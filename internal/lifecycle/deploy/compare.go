@@ -93,6 +93,7 @@ func (c *comparison) differences() []Difference {
 	c.correctedOutputs()
 	c.resizedOutputs()
 	c.forgottenDeletions()
+	c.abandonedCollections()
 	c.ignoredLoadFirst()
 	c.repartitions()
 	c.recordsInFlight()
@@ -128,6 +129,8 @@ type comparison struct {
 	decisions   map[string]*Decision
 	republished []*ManifestOperator
 	outputs     []Decision
+	// collections has the outdated outputs whose results no store has.
+	collections []collection
 	// loadFirst lists the inputs that the rebuild loads before all others.
 	loadFirst []string
 	// rebuild is nil unless the deploy recomputes stores.
@@ -252,7 +255,7 @@ func (c *comparison) resumesStream(t ManifestTopic) bool {
 		return false
 	}
 	writer := find(c.new.Operators, t.Operator)
-	return writer != nil && !writer.WithHistory && writer.Output.WindowsOf == "" && len(c.new.tablesWrittenTo(writer)) == 0
+	return writer != nil && !writer.WithHistory && !c.new.collects(writer, c.old) && writer.Output.WindowsOf == "" && len(c.new.tablesWrittenTo(writer)) == 0
 }
 
 // operators compares the remaining operators, which have no durable state.

@@ -35,7 +35,7 @@ func (c *comparison) checkCurrentRows(operators []string) obstacle {
 		o := &c.new.Operators[i]
 		d := c.decisions[o.Store]
 		isRebuilt := d != nil && (d.Action == Replay || d.Action == CatchUp)
-		if isRebuilt || slices.Contains(c.republished, o) {
+		if isRebuilt || slices.Contains(c.republished, o) || slices.Contains(c.collectedSinks(), o) {
 			operators = append(operators, o.Name)
 		}
 	}

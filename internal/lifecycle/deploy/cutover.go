@@ -48,6 +48,8 @@ type Correction struct {
 	Refilters bool `json:"refilters,omitempty"`
 	// IsFirst is set if closed windows go to an output that the app has never written.
 	IsFirst bool `json:"is_first,omitempty"`
+	// IsCollected is set if no table has the rows. Store and Previous then name the retired store in which a rebuild has collected them.
+	IsCollected bool `json:"is_collected,omitempty"`
 }
 
 // formerKeysSuffix ends the name of the local store for [Correction.FormerKeys].
@@ -56,6 +58,9 @@ const formerKeysSuffix = ".former-keys"
 // isPending reports whether some task has yet to commit the correction.
 func (c Correction) isPending(m *Manifest, commits Commits) bool {
 	s := find(m.Stores, c.Store)
+	if c.IsCollected {
+		s = find(m.RetiredStores, c.Store)
+	}
 	return s != nil && m.backfilledIn(s, commits) < c.Generation
 }
 
@@ -86,12 +91,12 @@ func (m *Manifest) continueCorrections(old *Manifest, commits Commits) (needsGen
 		if previous := old.anyStore(c.Previous); previous != nil {
 			c.Previous = m.nameAfterDeploy(previous) // the name changes if m uses it again
 		}
-		if c.isPending(old, commits) {
+		if c.isPending(old, commits) && (!c.IsCollected || m.canSend(c, old)) {
 			m.Corrections = append(m.Corrections, c)
 		}
 	}
 
-	for _, c := range m.withUnfinished(m.corrections(old), old, commits) {
+	for _, c := range append(m.withUnfinished(m.corrections(old), old, commits), m.adoptCollected(old)...) {
 		c.Generation = m.Generation + 1
 		m.Corrections = append(m.Corrections, c)
 		needsGeneration = true
@@ -177,6 +182,9 @@ func (m *Manifest) retiredName(was *ManifestStore) string {
 
 // backfill returns the backfill that carries out a correction, or false if the store or the output is gone.
 func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
+	if c.IsCollected {
+		return c.collectedBackfill(m)
+	}
 	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: c.Output, Receivers: map[string]bool{}}
 	s := find(m.Stores, c.Store)
 	if s == nil {
@@ -190,7 +198,7 @@ func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
 			b.Previous.ValueFormat = plan.FormerKeys
 		}
 	}
-	for _, sink := range slices.Concat(m.correctableOutputs(find(m.Operators, s.Operator)), m.windowOutputs(s.Name)) {
+	for _, sink := range m.correctedFrom(find(m.Operators, s.Operator)) {
 		if m.place(sink) == c.Output {
 			if sink.Output.WindowsOf == s.Name {
 				b.Resend = c.resend(m)

@@ -82,6 +82,7 @@ func (c *comparison) decide() {
 			c.tryRefill(o)
 		}
 	}
+	c.decideCollections()
 	for _, o := range outdated {
 		if c.decisions[o.Store].Action == Keep {
 			c.decideWithoutReplay(o)

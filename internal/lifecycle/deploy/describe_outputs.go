@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
 )
 
 // The actions for an output, besides [Refuse].
@@ -47,10 +46,10 @@ func (c *comparison) outputDecisions() (decisions []Decision) {
 
 // classOf returns the class of the difference that stands for an output's decision, or false if others cover it.
 func (c *comparison) classOf(sink *ManifestOperator, action Action) (Class, bool) {
-	if action == Correct {
+	if action == Correct || c.new.collects(sink, c.old) {
 		return Rebuilt, true
 	}
-	return Safe, c.existedBefore(sink) && c.new.whyRefilled(sink, c.old) != ""
+	return Safe, c.wantsCollection(sink) || (c.existedBefore(sink) && c.new.whyRefilled(sink, c.old) != "")
 }
 
 // whyAffected says why a deploy concerns an output. It returns "" if it doesn't, or if that depends on a refused store.
@@ -68,7 +67,7 @@ func (c *comparison) whyAffected(sink *ManifestOperator, corrections []Correctio
 	why := cmp.Or(c.new.whyRefilled(sink, c.old), upstream)
 	place := c.new.place(sink)
 	hasNewVersion := !slices.Equal(c.old.outputVersions(place), c.new.outputVersions(place))
-	receivesRows := len(corrections) > 0 || c.backfilledFrom(sink.Name) != nil
+	receivesRows := len(corrections) > 0 || c.backfilledFrom(sink.Name) != nil || c.wantsCollection(sink)
 	if why == "" && (receivesRows || hasNewVersion) {
 		return "the operators before it have changed"
 	}
@@ -82,6 +81,11 @@ func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) 
 	if isReAdded || c.existedBefore(sink) {
 		action = Correct
 	}
+	for _, one := range c.collections {
+		if one.sink == sink && (one.obstacle.why == "" || c.backfilledFrom(sink.Name) == nil) {
+			return c.effectOfCollection(one, action)
+		}
+	}
 	windows := c.new.windowsFor(sink)
 	switch tables := c.backfilledFrom(sink.Name); {
 	case slices.Contains(c.republished, sink):
@@ -92,6 +96,8 @@ func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) 
 	case windows != nil:
 		return action, c.resentWindows(windows, sink, corrections[0])
 	case len(corrections) > 0 && areOfJoin(find(c.new.Stores, corrections[0].Store).Windows):
+	case len(corrections) == 1 && c.new.mappedTable(sink) != nil && c.new.isRebuilt(corrections[0].Store):
+		return action, c.correctedRows(corrections) + "; rows that the table no longer has remain (to have them deleted, use MapRows instead of Stream)"
 	case len(corrections) > 0:
 		return action, c.correctedRows(corrections)
 	case tables != nil && isReAdded:
@@ -112,14 +118,8 @@ func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) 
 
 // correctionHint returns a parenthesis about how an output could receive past results too, or "".
 func (m *Manifest) correctionHint(sink *ManifestOperator) string {
-	isFromWindows := slices.ContainsFunc(m.storeOperators(), func(o *ManifestOperator) bool {
-		return o.Past == prop.InWindows && o.Emits == prop.Rows && slices.Contains(m.outputsOf(o).streams, sink)
-	})
-	switch {
-	case isFromWindows && !sink.Output.Keyed && sink.Calls == prop.NoCalls:
-		return " (if the topic is compacted, declare that with topology.Compacted, and it will receive closed windows too)"
-	case !isFromWindows && sink.Output.Keyed && len(m.tablesWrittenTo(sink)) == 0:
-		return " (to write each key's past result too, call ToTable before this output)"
+	if m.needsCollector(sink) {
+		return " (to compute the past results again, " + laterAdvice(sink) + ")"
 	}
 	return ""
 }

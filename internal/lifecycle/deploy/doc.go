@@ -19,7 +19,8 @@
 //	Migrate   its own rows, converted                       migrations.go
 //	CatchUp   the previous program's rows, and later input  catch_up.go
 //
-// outputs.go and resend.go then decide what each output must receive.
+// outputs.go, resend.go and mapped_tables.go decide what each output must receive from a store. If no store has its
+// results, collected.go lets the rebuild compute them.
 //
 // There are three ways to walk upstream from an operator. For a join of orders with a table of customers:
 //

@@ -56,6 +56,9 @@ type Manifest struct {
 	Dropped []string `json:"dropped,omitempty"`
 	// Redrives are the topics whose tasks also process redriven dead letters. Compare ignores them.
 	Redrives []string `json:"redrives,omitempty"`
+	// Collected maps an output's place to the last rebuild that has collected its results. Like a rebuilt store's changelog, it is
+	// part of the program's [Manifest.Structure], so only a handover can change it.
+	Collected map[string]string `json:"collected,omitempty"`
 	// Ledger is the app's history. It has no entries until [Manifest.Succeed] has run.
 	Ledger `json:"ledger,omitzero"`
 	// Ranks decide which source or timer goes first when event times are equal; see ranks.go. Compare ignores them.
@@ -87,6 +90,8 @@ type ManifestTopic struct {
 	Types []plan.StoredType `json:"types,omitempty"`
 	// ID is an input's or output's ID, or "" if unknown. It changes when the topic is recreated. Compare ignores it.
 	ID string `json:"id,omitempty"`
+	// Compacted is set if the cluster compacts the topic, whatever the program declares. It is read before a comparison.
+	Compacted bool `json:"-"`
 	// Partitioner is the partitioner that an input topic's producers use.
 	Partitioner record.Partitioner `json:"partitioner,omitempty"`
 	// SkipsByClock is set if the source uses StartLatest or MaxAhead, so that the records it accepts depend on when it
@@ -226,6 +231,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 		s := &m.Stores[i]
 		s.Versions = versionsOf(m.walk([]string{s.Operator}, m.feeders))
 	}
+	m.noteCollected(p.Rebuilds)
 	m.sortOwn()
 	return m
 }

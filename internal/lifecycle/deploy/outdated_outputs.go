@@ -90,11 +90,11 @@ func (m *Manifest) needsRefill(table, sink *ManifestOperator, old *Manifest) boo
 	return takesRepeats && m.whyRefilled(sink, old) != "" && (&comparison{old: old, new: m}).whyNotCorrectable(table, sink, nil) == ""
 }
 
-// rowFormats describes how the program writes its tables, for [Manifest.Structure]. Otherwise an old process could write
+// rowFormats describes how the program writes its tables and keyed outputs, for [Manifest.Structure]. Otherwise an old process could write
 // a refilled row without its new column.
 func (m *Manifest) rowFormats() (lines []string) {
 	for _, sink := range m.sinks() {
-		if place := m.place(sink); !sink.AppendOnly && len(m.tablesBefore(place)) > 0 {
+		if place := m.place(sink); sink.Output.Keyed || (!sink.AppendOnly && len(m.tablesBefore(place)) > 0) {
 			values, _ := json.Marshal(sink.Output.Values) // can't fail for plain data
 			topic := m.writtenTopic(sink)
 			lines = append(lines, fmt.Sprintln(place, topic.Destination, encoding(topic.Value), string(values), sink.Output.Columns))

@@ -135,7 +135,7 @@ func (m *Manifest) endedWithItsTable(output *Entry) bool {
 // corrections returns the corrections that the deploy from old to m needs, without their generation.
 func (m *Manifest) corrections(old *Manifest) (list []Correction) {
 	for _, table := range m.storeOperators() {
-		for _, sink := range slices.Concat(m.correctableOutputs(table), m.windowOutputs(table.Store)) {
+		for _, sink := range m.correctedFrom(table) {
 			for _, c := range m.correctionsFor(table, sink, old) {
 				if !slices.Contains(list, c) {
 					list = append(list, c)
@@ -149,6 +149,9 @@ func (m *Manifest) corrections(old *Manifest) (list []Correction) {
 func (m *Manifest) correctionsFor(table, sink *ManifestOperator, old *Manifest) (list []Correction) {
 	if sink.Output.WindowsOf == table.Store {
 		return m.windowCorrections(table, sink, old)
+	}
+	if m.mappedTable(sink) == table {
+		return m.mappedCorrections(table, sink, old)
 	}
 	if m.switches(sink, old) {
 		return m.switchCorrections(sink, old)

@@ -17,7 +17,7 @@ import (
 // merges two tasks, a task starts its unfinished generation over, so all of that generation must be safe to repeat.
 func (m *Manifest) lastBlocking(backfills []plan.Backfill) (generation int64) {
 	for _, b := range backfills {
-		if b.Resend == nil && !m.onlyUpdatesOutputs(b) {
+		if b.Resend == nil && b.Collected == nil && !m.onlyUpdatesOutputs(b) {
 			generation = max(generation, b.Generation)
 		}
 	}
@@ -28,6 +28,9 @@ func (m *Manifest) lastBlocking(backfills []plan.Backfill) (generation int64) {
 // record of each key counts. It then does no harm if a row arrives twice, or after the key's first update.
 func (m *Manifest) onlyUpdatesOutputs(b plan.Backfill) bool {
 	table := find(m.Operators, find(m.Stores, b.Store).Operator)
+	if sinks := m.sinksOf(b.Corrects); len(sinks) == 1 && m.mappedTable(sinks[0]) == table {
+		return true
+	}
 	needsEachRowOnce := func(o *ManifestOperator) bool {
 		switch _, receives := b.Receivers[o.Name]; {
 		case !receives:
@@ -42,9 +45,12 @@ func (m *Manifest) onlyUpdatesOutputs(b plan.Backfill) bool {
 	return !table.Final() && !slices.ContainsFunc(m.behind(table.Name), needsEachRowOnce)
 }
 
-// unfinishedCorrections returns the backfills into an output that some task has yet to finish.
+// unfinishedCorrections returns the backfills from tables into an output that some task has yet to finish.
 func (m *Manifest) unfinishedCorrections(output string, commits Commits) []plan.Backfill {
 	return slices.DeleteFunc(m.Deployment().Backfills, func(b plan.Backfill) bool {
+		if b.Collected != nil {
+			return true
+		}
 		isOutput := func(o ManifestOperator) bool { return b.Receivers[o.Name] && m.place(&o) == output }
 		isFinished := m.backfilledIn(find(m.Stores, b.Store), commits) >= b.Generation
 		return isFinished || !slices.ContainsFunc(m.Operators, isOutput)

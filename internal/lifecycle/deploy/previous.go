@@ -35,6 +35,8 @@ type PreviousProgram struct {
 	Unfinished []string `json:"unfinished,omitempty"`
 	// Failed has the records that each retired store lacks because of errors.
 	Failed map[string]Failures `json:"failed,omitempty"`
+	// Overwritten lists the outputs to which the handover has sent collected results.
+	Overwritten []string `json:"overwritten,omitempty"`
 	// AcceptedDuplicates lists the apps that the handover was allowed to send duplicates to. A rollback corrects the same
 	// outputs again, but its own configuration lacks that consent.
 	AcceptedDuplicates []string `json:"accepted_duplicates,omitempty"`
@@ -94,6 +96,11 @@ func (s succession) previousProgram() *PreviousProgram {
 	p := &PreviousProgram{ID: old.programID(), Changelogs: map[string]string{}, Inputs: map[string][]checkpoint.Bookmark{}}
 	p.Generation = old.Generation
 	p.WasUndone = s.new.ranBefore(old) && !old.Previous.WasUndone
+	for _, sink := range s.new.sinks() {
+		if s.new.collects(sink, old) {
+			p.Overwritten = append(p.Overwritten, s.new.place(sink))
+		}
+	}
 	for _, store := range old.Stores {
 		p.Changelogs[store.Name] = store.Changelog
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +23,8 @@ type Rebuild struct {
 	Stores []string `json:"stores"`
 	// Outputs lists the new output topics that use WithHistory. The rebuild writes no other outputs.
 	Outputs []string `json:"outputs,omitempty"`
+	// Collectors describes the keyed outputs whose results the rebuild keeps for the app to send. See collected.go.
+	Collectors []plan.Collector `json:"collectors,omitempty"`
 	// Operators are the operators of the stores and outputs, and everything upstream of them as far as Changelogs.
 	Operators []string `json:"operators"`
 	// Inputs are the topics to read again.
@@ -52,6 +55,15 @@ type Rebuild struct {
 	compared *comparison
 }
 
+// Subjects names the stores that the rebuild fills, and the operators whose results it collects.
+func (r *Rebuild) Subjects() []string {
+	names := slices.Clone(r.Stores)
+	for _, c := range r.Collectors {
+		names = append(names, c.Sink)
+	}
+	return names
+}
+
 // History holds the facts from the cluster that decide whether a store can be rebuilt. The zero value describes an app
 // whose inputs are complete.
 type History struct {
@@ -63,6 +75,8 @@ type History struct {
 	Starts plan.Offsets
 	// LostTombstones lists the compacted inputs that may have dropped tombstones which [Ledger.Previous] never read.
 	LostTombstones []string
+	// AtLeastOnce is set if the program runs without transactions.
+	AtLeastOnce bool
 	// Now is the wall time.
 	Now time.Time
 	// The remaining fields are by input topic. Records counts the retained offsets that the app has processed.
@@ -82,6 +96,9 @@ func NeedsHistory(running, program *Manifest) bool {
 	}
 	c := &comparison{old: running, new: program.withChangelogsOf(running)}
 	if slices.ContainsFunc(c.new.storeOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.sinks(), c.readsTombstones) {
+		return true
+	}
+	if slices.ContainsFunc(c.new.sinks(), c.wantsCollection) {
 		return true
 	}
 	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" || c.rewrites(c.definitions(o)) }
@@ -141,6 +158,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		r.Outputs = append(r.Outputs, o.Topic)
 		last = append(last, o.Name)
 	}
+	last = append(last, c.addCollectors(r)...)
 	r.Changelogs = c.changelogInputs()
 	if len(last) == 0 && len(r.Changelogs) == 0 {
 		return nil
@@ -190,6 +208,10 @@ func (c *comparison) changelogID(action Action) string {
 		} else if d != nil && slices.Contains([]Action{Migrate, Refill, CatchUp}, d.Action) {
 			step = fmt.Appendln(step, s.Name, d.Action)
 		}
+	}
+	for _, sink := range c.collectedSinks() {
+		filters, _ := c.fixedFilters(sink)
+		step = fmt.Appendln(step, sink.Name, filters)
 	}
 	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(step))
 }
@@ -288,12 +310,14 @@ func (s *ManifestStore) rebuildInChangelog(app string) string {
 	return id
 }
 
-// Rebuilds maps each store that has ever been rebuilt to its last rebuild, for [plan.Physical.WithRebuilds]. m may be nil.
+// Rebuilds maps each store that has ever been rebuilt, and each place in [Manifest.Collected], to its last rebuild. That is
+// the argument for [plan.Physical.WithRebuilds]. m may be nil.
 func (m *Manifest) Rebuilds() map[string]string {
 	ids := map[string]string{}
 	if m == nil {
 		return ids
 	}
+	maps.Copy(ids, m.Collected)
 	for _, s := range slices.Concat(m.RetiredStores, m.Stores) {
 		if s.Rebuild != "" {
 			ids[s.Name] = s.Rebuild
@@ -307,6 +331,7 @@ func (m *Manifest) withChangelogsOf(running *Manifest) *Manifest {
 	ids := running.Rebuilds()
 	bound := *m
 	bound.LeftInFlight = nil
+	bound.noteCollected(ids)
 	bound.Repartitions = slices.Clone(m.Repartitions)
 	bound.Stores = slices.Clone(m.Stores)
 	for i := range bound.Stores {

@@ -27,7 +27,8 @@ func (c *comparison) rewrittenTopics() (topics []string) {
 		repeatsResults := func(correction Correction) bool { // an outer join only sends the results that it still owes
 			return correction.Output == place && !correction.IsFirst && !areOfJoin(find(c.new.Stores, correction.Store).Windows)
 		}
-		if slices.ContainsFunc(corrections, repeatsResults) || c.isRefilled(sink) {
+		isCollectedAgain := c.new.collects(sink, c.old) && slices.Contains(c.old.WrittenOutputs(), place)
+		if slices.ContainsFunc(corrections, repeatsResults) || isCollectedAgain || c.isRefilled(sink) {
 			topics = append(topics, sink.Topic)
 		}
 	}

@@ -18,6 +18,9 @@ import (
 // from only some tasks, and a program that lacks a stored field would erase it.
 func (m *Manifest) Structure() uint64 {
 	lines := slices.Concat(m.wiring(m), m.storedTypes(), m.eventTypes(), m.rowFormats())
+	for place, rebuild := range m.Collected {
+		lines = append(lines, place+" collected in "+rebuild)
+	}
 	for _, f := range m.functionsBy(m.inFlight(m)) {
 		if f.after != "" {
 			lines = append(lines, fmt.Sprint(f))

@@ -86,6 +86,6 @@ func (m *Manifest) writesRowsTo(store, place string) bool {
 	if s == nil {
 		return false
 	}
-	sinks := slices.Concat(m.correctableOutputs(find(m.Operators, s.Operator)), m.windowOutputs(store))
+	sinks := m.correctedFrom(find(m.Operators, s.Operator))
 	return slices.ContainsFunc(sinks, func(sink *ManifestOperator) bool { return m.place(sink) == place })
 }

@@ -28,6 +28,8 @@ type Finding struct {
 	Lost   int64    `json:"lost,omitempty"`
 	// Rows is nil if there was no comparable store.
 	Rows *rowdiff.Counts `json:"rows,omitempty"`
+	// Withheld explains why an output doesn't receive the results that were collected in the store, or is "".
+	Withheld string `json:"withheld,omitempty"`
 
 	// missedUntil is the latest event time at which an old window lacks a lost record, or plan.NoTime.
 	missedUntil int64
@@ -46,10 +48,10 @@ func (f *Finding) describe(store string) string {
 	if f.Lost > 0 {
 		lost = fmt.Sprintf("lacks %d records that only failed in the rebuild", f.Lost)
 	}
-	if rows == "" && lost == "" {
+	if rows == "" && lost == "" && f.Withheld == "" {
 		return ""
 	}
-	return store + ": " + clauses(rows, lost)
+	return store + ": " + clauses(rows, lost, f.Withheld)
 }
 
 // overwritesRows reports whether an operator's rows differ, other than in old windows that keep their results.
@@ -65,7 +67,7 @@ type Verification struct {
 	// Findings is keyed by store. Summary describes them, with one line for each store.
 	Findings map[string]*Finding
 	Summary  []string
-	// LacksRecords is set if some store had to do without records that the app has processed.
+	// LacksRecords is set if some store had to do without records that the app has processed, or if an output stays uncorrected.
 	LacksRecords bool
 	// Refusals is empty if the app may adopt the rebuild.
 	Refusals []Difference
@@ -100,6 +102,7 @@ func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verifi
 			v.Refusals = append(v.Refusals, refusal)
 		}
 	}
+	c.verifyCollected(&v, rebuilt, rows)
 	c.markFollowers(v.Refusals)
 	return v
 }
@@ -209,7 +212,7 @@ func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
 		slices.Equal(describe(c.old, find(c.old.Stores, o.Store).Operator), describe(c.new, o.Name))
 }
 
-// Tables describes the rebuilt stores whose rows can be compared with their predecessors'.
+// Tables describes the rebuilt stores whose rows can be compared with their predecessors', and the collectors' stores.
 func (r *Rebuild) Tables() (tables []rowdiff.Table) {
 	c := r.compared
 	for _, o := range c.storesWith(verifiedActions...) {
@@ -230,7 +233,7 @@ func (r *Rebuild) Tables() (tables []rowdiff.Table) {
 		}
 		tables = append(tables, t)
 	}
-	return tables
+	return append(tables, c.collectedTables()...)
 }
 
 // hasFleetingRows reports whether a row may rightly be in only one of an operator's two stores. Rows and versions expire at
@@ -260,6 +263,9 @@ func (m *Manifest) adoptFindings(findings map[string]*Finding) {
 		e.Verified = f
 		e.MissedUntil = max(e.MissedUntil, f.missedUntil)
 		m.put(e)
+		if f.Withheld != "" {
+			m.withhold(store)
+		}
 	}
 }
 

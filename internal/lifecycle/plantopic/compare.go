@@ -20,6 +20,8 @@ type CompareOptions struct {
 	// Admitted is set if no program with another structure can commit, because the app is held or the caller's program is
 	// already the recorded one.
 	Admitted bool
+	// AtLeastOnce is [deploy.History.AtLeastOnce].
+	AtLeastOnce bool
 }
 
 // Compare compares a program's plan with the plan that its app ran last. running may be nil. Unlike

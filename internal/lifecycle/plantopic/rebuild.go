@@ -23,7 +23,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	if err != nil {
 		return nil, err
 	}
-	h := &deploy.History{Now: time.Now(), Commits: commits, Truncations: map[string][]deploy.Truncation{}}
+	h := &deploy.History{Now: time.Now(), Commits: commits, AtLeastOnce: o.AtLeastOnce, Truncations: map[string][]deploy.Truncation{}}
 	var inputs []string
 	for _, t := range slices.Concat(running.Topics, program.Topics) {
 		if t.Role == "source" && !slices.Contains(inputs, t.Topic) {

@@ -38,6 +38,8 @@ type Table struct {
 	WindowsAfter int64
 	// IgnoresMissing restricts the comparison to the rows that both stores have.
 	IgnoresMissing bool
+	// IsCollected is set for the store of a [plan.Collector]. It has no predecessor, so its partitions are compared with each other.
+	IsCollected bool
 }
 
 // Counts is the result of a comparison.
@@ -48,6 +50,8 @@ type Counts struct {
 	Changed int64 `json:"changed,omitempty"`
 	Removed int64 `json:"removed,omitempty"`
 	Added   int64 `json:"added,omitempty"`
+	// Contested counts the rows of a collector's store for which another partition has a different value.
+	Contested int64 `json:"-"`
 	// Field names one of the fields that have changed, or is "".
 	Field string `json:"field,omitempty"`
 	// LastWindow is the time of the latest window that was changed or removed.
@@ -91,9 +95,13 @@ type rowID struct {
 	key       string
 }
 
-// position returns the row's partition plus a fraction that depends on its key.
-func (id rowID) position() float64 {
-	return float64(id.partition) + float64(crc32.ChecksumIEEE([]byte(id.key)))/(1<<32)
+// position returns the row's partition plus a fraction that depends on its key. A collector's store is sampled by key alone.
+func (s *Sample) position(id rowID) float64 {
+	fraction := float64(crc32.ChecksumIEEE([]byte(id.key))) / (1 << 32)
+	if s.table.IsCollected {
+		return fraction
+	}
+	return float64(id.partition) + fraction
 }
 
 type row struct {
@@ -117,7 +125,9 @@ func NewSample(table Table, maxBytes int) *Sample {
 }
 
 // Includes reports whether the sample still needs a partition's records.
-func (s *Sample) Includes(partition int32) bool { return float64(partition) < s.limit }
+func (s *Sample) Includes(partition int32) bool {
+	return s.table.IsCollected || float64(partition) < s.limit
+}
 
 // Add takes a changelog partition's next committed record.
 func (s *Sample) Add(side Side, partition int32, record *plan.Record) {
@@ -153,6 +163,13 @@ func (s *Sample) Add(side Side, partition int32, record *plan.Record) {
 
 // valueIn returns the user's value in a changelog record, or nil if there is none.
 func (t Table) valueIn(record *plan.Record) []byte {
+	if t.IsCollected {
+		result, err := plan.ParseCollected(record.Value)
+		if err != nil {
+			return record.Value // the task that sends the row will report the damage
+		}
+		return append([]byte{}, result.Record.Value...) // a collected tombstone is a row too
+	}
 	if t.Kind == state.Versioned {
 		value, isValue := bytes.CutPrefix(record.Value, []byte{statekey.ValueVersion})
 		if !isValue || bytes.Equal(record.Key, statekey.VersionClockKey()) {
@@ -168,7 +185,7 @@ func (t Table) valueIn(record *plan.Record) []byte {
 
 func (s *Sample) wants(id rowID, window int64) bool {
 	isOld := window <= max(s.table.WindowsAfter, s.expired[id.partition])
-	return id.position() < s.limit && !(isOld && s.table.Kind.Expires())
+	return s.position(id) < s.limit && !(isOld && s.table.Kind.Expires())
 }
 
 func (s *Sample) remove(id rowID) {
@@ -192,8 +209,8 @@ func (s *Sample) shrink() {
 		first := s.limit
 		last := 0.0
 		for id := range s.rows {
-			first = min(first, id.position())
-			last = max(last, id.position())
+			first = min(first, s.position(id))
+			last = max(last, s.position(id))
 		}
 		s.limit = first + (last-first)*0.7
 		s.removeUnwanted()
@@ -203,6 +220,9 @@ func (s *Sample) shrink() {
 // Count compares the rows. The result is exact for the sample if both stores include the same input.
 func (s *Sample) Count() Counts {
 	s.removeUnwanted()
+	if s.table.IsCollected {
+		return Counts{Contested: s.countContested()}
+	}
 	c := Counts{IsSample: s.limit < float64(s.table.Partitions)}
 	for _, r := range s.rows {
 		was := r.values[Previous]
@@ -229,4 +249,15 @@ func (s *Sample) Count() Counts {
 		}
 	}
 	return c
+}
+
+func (s *Sample) countContested() (contested int64) {
+	values := map[string][]byte{}
+	for id, r := range s.rows {
+		if other, found := values[id.key]; found && !bytes.Equal(other, r.values[Rebuilt]) {
+			contested++
+		}
+		values[id.key] = r.values[Rebuilt]
+	}
+	return contested
 }

@@ -212,7 +212,7 @@ func (v *verdict) deriveFromManifest() (err error) {
 
 // comparePlans compares two manifests, including the checks that need the program's code.
 func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifest, admitted bool) (*deploy.Comparison, error) {
-	options := plantopic.CompareOptions{Admitted: admitted, Truncations: c.times.truncationsOf}
+	options := plantopic.CompareOptions{Admitted: admitted, AtLeastOnce: c.cfg.AtLeastOnce, Truncations: c.times.truncationsOf}
 	compared, err := plantopic.Compare(ctx, c.client, old, program, options)
 	if err != nil {
 		return nil, err
@@ -237,6 +237,7 @@ func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifes
 func (v *verdict) take(compared *deploy.Comparison) error {
 	v.manifest.Stores = compared.Program.Stores
 	v.manifest.Repartitions = compared.Program.Repartitions
+	v.manifest.Collected = compared.Program.Collected
 	v.manifest.LeftInFlight = compared.Program.LeftInFlight
 	v.rebuild = compared.Rebuild
 	v.serving = compared.Running
@@ -396,7 +397,7 @@ func (c *Checker) isChanging(ctx context.Context, record transition.Record) bool
 	return err == nil && now.Revision != record.Revision
 }
 
-// noteTopics adds the IDs of the inputs and outputs to the app's manifest, and marks the compacted inputs.
+// noteTopics adds the IDs of the inputs and outputs to the app's manifest, and marks the compacted ones.
 func (c *Checker) noteTopics(ctx context.Context, manifest *deploy.Manifest) error {
 	var names []string
 	for _, t := range manifest.Topics {
@@ -413,14 +414,12 @@ func (c *Checker) noteTopics(ctx context.Context, manifest *deploy.Manifest) err
 			continue
 		}
 		t.ID = plantopic.ManifestID(id.Topic)
-		if t.Role != "source" {
-			continue
-		}
 		configs, err := c.client.TopicConfigs(ctx, t.Topic)
 		if err != nil && !errors.Is(err, client.ErrNotAuthorized) { // only a rebuild or a reset requires this permission
 			return err
 		}
-		if strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact") {
+		t.Compacted = strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact")
+		if t.Compacted && t.Role == "source" {
 			manifest.NoteCompacted(*t)
 		}
 	}

@@ -42,7 +42,7 @@ func (k *keyCheck) misplacedKeys(ctx context.Context, commits deploy.Commits, re
 	if found := k.misplacedKeysOf(ctx, k.topics.Plan(), commits, nil); found != nil || rebuild == nil {
 		return found
 	}
-	return k.misplacedKeysOf(ctx, k.topics.Plan().ForRebuild(rebuild.Operators, rebuild.Changelogs...), nil, rebuild.Retraced)
+	return k.misplacedKeysOf(ctx, k.topics.Plan().ForRebuild(rebuild.Operators, rebuild.Changelogs, rebuild.Collectors), nil, rebuild.Retraced)
 }
 
 // misplacedKeysOf checks one plan. The keys of an input in retraced only have to fit its original partition count.

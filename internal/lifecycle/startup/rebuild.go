@@ -95,6 +95,6 @@ var errOtherRebuild = errors.New("the app or its input has changed since this pr
 
 // hasChangelogsOf reports whether v's manifest uses the same rebuilt changelogs that this process chose at startup.
 func (c *Checker) hasChangelogsOf(v verdict) bool {
-	inUse := &deploy.Manifest{Stores: v.manifest.Stores}
+	inUse := &deploy.Manifest{Stores: v.manifest.Stores, Collected: v.manifest.Collected}
 	return maps.Equal(inUse.Rebuilds(), c.topics.Manifest().Rebuilds())
 }

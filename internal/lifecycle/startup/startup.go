@@ -29,6 +29,8 @@ type Config struct {
 	Follower *rebuild.Follower
 	// SampleBytes is the memory for comparing rebuilt stores with their predecessors.
 	SampleBytes int
+	// AtLeastOnce is set if the app runs without transactions.
+	AtLeastOnce bool
 	// These fields are copied from stream.Config.
 	Now                func() time.Time
 	ReplicationFactor  int16

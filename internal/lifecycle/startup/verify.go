@@ -77,6 +77,9 @@ func (v *verifier) release() {
 
 // readNewRows adds a changelog's new records to a table's sample. commits come from the app that writes the changelog.
 func (v *verifier) readNewRows(ctx context.Context, t rowdiff.Table, side rowdiff.Side, commits deploy.Commits) error {
+	if t.Changelogs[side] == "" {
+		return nil
+	}
 	sample := v.samples[t.Store]
 	ends, err := v.committedEnds(ctx, t.Changelogs[side], t.Partitions, commits)
 	if err != nil {

@@ -129,7 +129,12 @@ func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option),
 	}
 }
 
-func (s *step) isKeyed() bool { return graph{s.Program, s.shapes}.isKeyed(s.id) }
+// isKeyed reports whether the output is updated by key. A life checks that no stream repeats a record, so it has a separate
+// step for keyed streams.
+func (s *step) isKeyed() bool {
+	g := graph{s.Program, s.shapes}
+	return g.isKeyed(s.id) && (g.isTableOutput(s.id) || !s.isForLife)
+}
 
 var errPlanned = errors.New("the function fails for this value")
 

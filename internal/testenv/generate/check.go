@@ -296,6 +296,12 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 			}
 			written = append(written, r)
 		}
+		if c.correctsStream(id) {
+			if err := checkLastResults(id, written, emitted[id], from); err != nil {
+				return err
+			}
+			continue
+		}
 		if err := c.checkFirstFill(id, written); err != nil {
 			return err
 		}

@@ -32,6 +32,8 @@ type Life struct {
 	// manifest that this deploy wrote.
 	Former   bool
 	Deployed *deploy.Manifest
+	// isForLife is set by [ForLife].
+	isForLife bool
 	// Editable is set if the program has spare step indexes for edits. Dropped holds the names of the stores that it
 	// declares as dropped, by step.
 	Editable bool
@@ -66,6 +68,7 @@ func ForLife(seed uint64, needs Needs) Case {
 		c.Program = slices.Clone(c.Program)
 		c.Partitions = min(c.Partitions, 3)
 		c.Sinks = Sinks{}
+		c.isForLife = true
 		c.Editable = needs&Changes != 0
 		if needs&Growth != 0 {
 			c.Partitions = min(c.Partitions, 2)

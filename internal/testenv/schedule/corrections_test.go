@@ -31,10 +31,22 @@ func isNotRound(value string) bool { return !strings.HasSuffix(value, "0") }
 
 const keptFor = 300 * time.Millisecond
 
-// correctedPrograms write a table to the topic "out".
+var compactedOut = topology.NewTopic("out", serde.String, serde.String, topology.Compacted())
+
+// correctedPrograms write rows to the topic "out".
 var correctedPrograms = map[string]func(top *topology.Topology, version int){
 	"filtered table": func(top *topology.Topology, version int) {
 		sample(top, "a", version).ToTable("rows").Filter(isNotRound).To(topic("out"))
+	},
+	"stream": func(top *topology.Topology, version int) {
+		sample(top, "a", version).To(compactedOut)
+	},
+	"stream whose correction outlasts a deploy": func(top *topology.Topology, version int) {
+		sample(top, "a", min(version, 2)).To(compactedOut)
+		top.From(topic("b")).ToTable("rows", topology.Version(version))
+	},
+	"updates of a table": func(top *topology.Topology, version int) {
+		sample(top, "a", version).ToTable("rows").Stream().MapValues(strings.TrimSpace).To(compactedOut)
 	},
 	"renamed table": func(top *topology.Topology, version int) {
 		sample(top, "a", version).ToTable(fmt.Sprint("rows", version)).To(topic("out"))

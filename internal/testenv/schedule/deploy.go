@@ -196,7 +196,7 @@ func (w *World) forgetRows(d *plan.Deployment) {
 		joins := func(o deploy.ManifestOperator) bool { return b.Receivers[o.Name] && len(o.Inputs) > 1 }
 		forgotten := []string{strings.TrimPrefix(b.Corrects, "topic ")}
 		switch {
-		case b.Resend != nil:
+		case b.Resend != nil, b.Collected != nil:
 		case d.Blocks(b) || b.Previous == nil || b.Previous.Kind.Expires() || slices.ContainsFunc(w.Deployed.Operators, joins):
 			continue
 		default:

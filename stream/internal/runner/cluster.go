@@ -124,7 +124,25 @@ func (c *cluster) lookUpTopics(ctx context.Context, p *client.Producer) error {
 		return nil
 	}
 	_, written, changelogs := c.cfg.Worker.Plan.Topics(c.cfg.Worker.App)
-	return p.Topics(ctx, slices.Concat(written, changelogs)...)
+	collected, err := c.collectedChangelogs(ctx)
+	if err != nil {
+		return err
+	}
+	return p.Topics(ctx, slices.Concat(written, changelogs, collected)...)
+}
+
+// collectedChangelogs returns the changelogs of [plan.Collected] results. A prune can delete them once all tasks have sent theirs.
+func (c *cluster) collectedChangelogs(ctx context.Context) (names []string, err error) {
+	for _, b := range c.cfg.Startup.Deployment().Backfills {
+		if b.Collected != nil {
+			names = append(names, plan.ChangelogTopic(c.cfg.Worker.App, *b.Previous))
+		}
+	}
+	if len(names) == 0 {
+		return nil, nil
+	}
+	existing, err := c.cfg.Client.Topics(ctx, names...)
+	return slices.DeleteFunc(names, func(name string) bool { return existing[name] == nil }), err
 }
 
 // abort unblocks a task that waits for room in the buffer of the producer. It is safe for concurrent use.

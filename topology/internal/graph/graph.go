@@ -154,6 +154,8 @@ type Node struct {
 	Columns      []string
 	// MayKeepClosed is set for a windowed aggregation that can keep its closed windows, and KeepsClosed if an output needs them.
 	MayKeepClosed, KeepsClosed bool
+	// DiscardsClosed is set if the program wants the results of closed windows to stay as they were written.
+	DiscardsClosed bool
 	// FinalOnly is set for a Sink whose target can neither replace nor mark a provisional result.
 	FinalOnly bool
 	// Store is the store of the operator, or nil.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -41,6 +42,9 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 	if b.CopiesTo != "" {
 		return copyRows(i.Ctx.Store(b.CopiesTo), i.Ctx.Store(b.Previous.Name), from, limit)
 	}
+	if b.Collected != nil {
+		return i.collectedSinks[b.Store].send(from, limit)
+	}
 	var table RowSource
 	i.backfill = make([]route, len(i.nodes.byID))
 	i.Correcting = !i.Time.deployment.Blocks(*b)
@@ -49,6 +53,7 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 		i.backfill = nil
 		i.Correcting = false
 		i.Overwriting = false
+		i.Repeating = false
 	}()
 	for _, n := range i.nodes.ordered {
 		if isNew, gets := b.Receivers[n.Name]; isNew {
@@ -58,6 +63,7 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 		}
 		if n.Store != nil && n.Store.Name == b.Store {
 			table = n.rows
+			i.Repeating = b.Corrects != "" && n.Emits == prop.Rows
 		}
 	}
 	if table == nil {

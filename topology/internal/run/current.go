@@ -36,7 +36,9 @@ type current struct {
 	Correcting bool
 	// Overwriting is set if that backfill sends all rows to an output that has an earlier program's results.
 	Overwriting bool
-	// Resender is set if that backfill includes closed windows.
+	// Repeating is set if that backfill corrects an output with a table's rows, so that it must have no side effects.
+	Repeating bool
+	// Resender is set if that backfill includes closed windows, and while a rebuild looks for a rejected record's row.
 	Resender *Resender
 }
 

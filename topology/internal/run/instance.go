@@ -55,6 +55,9 @@ type Instance struct {
 	afterFlush []func() error
 	// earlyLookups tracks the lookups that found a table still empty, by the table's node ID.
 	earlyLookups map[int]*EarlyLookups
+	// collectors exist only in a rebuild, and collectedSinks only after one. The latter is keyed by store.
+	collectors     []*collector
+	collectedSinks map[string]*collectedSink
 	// before holds the callbacks registered with BeforeRecords, by source.
 	before map[int]func(timestamp int64) (bool, error)
 }
@@ -66,6 +69,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	i := &Instance{
 		Ctx: ctx, Graph: g, Registry: registry, Tables: map[int]any{}, LateCopies: map[int][]any{}, part: part, code: code, nodes: newNodes(g, part),
 		sinks: sinks, deadLetters: deadLetters, entries: map[string]*Inlet{}, standIns: map[AnyRecord]func() encodedInput{},
+		collectedSinks: map[string]*collectedSink{},
 	}
 	if _, provisional := ctx.(plan.ProvisionalContext); !provisional {
 		i.Tracer = plan.TracerOf(ctx)

@@ -13,15 +13,35 @@ import (
 // writeTopic returns an operator that writes to the topic with index to in plan.SubTopology.Sinks. stamps is nil
 // unless the topic is a repartition topic or has a handover.
 func writeTopic(in *Inlet, to int, stamps *stamper) func(AnyRecord) error {
-	t := in.records
-	key, value := make([]byte, 0, 64), make([]byte, 0, 256)
 	ctx := in.I.Ctx
-	out := new(plan.Record)
-	appendKey := in.key.append
 	appendValue := in.value.append
 	if stamps != nil && stamps.handover == nil {
 		appendValue = in.ValueEncoder(stamps.node.Inputs[0])
 	}
+	return encodeRecords(in, appendValue, func(r AnyRecord, out *plan.Record) error {
+		if stamps != nil {
+			stamps.add(out)
+		}
+		err := ctx.Emit(to, out)
+		if err == nil || !errors.Is(err, record.ErrRejected) {
+			return err
+		}
+		if stamps != nil && stamps.handover != nil { // emitNow changes the timestamp, which invalidates the handover
+			out.Headers = plan.WithoutHandover(out.Headers)
+		}
+		if emitNow(in.site, to, out, err) {
+			return nil
+		}
+		return in.HandleAny(err, r)
+	})
+}
+
+// encodeRecords returns an operator that passes each record to write, along with its encoding.
+func encodeRecords(in *Inlet, appendValue func([]byte, AnyField) ([]byte, error), write func(AnyRecord, *plan.Record) error) func(AnyRecord) error {
+	t := in.records
+	key, value := make([]byte, 0, 64), make([]byte, 0, 256)
+	out := new(plan.Record)
+	appendKey := in.key.append
 	ids := plan.SchemaIDsOf(in.key.format, in.value.format)
 	return func(r AnyRecord) error {
 		var err error
@@ -48,20 +68,7 @@ func writeTopic(in *Inlet, to int, stamps *stamper) func(AnyRecord) error {
 			}
 			out.Value = NotNil(value)
 		}
-		if stamps != nil {
-			stamps.add(out)
-		}
-		err = ctx.Emit(to, out)
-		if err == nil || !errors.Is(err, record.ErrRejected) {
-			return err
-		}
-		if stamps != nil && stamps.handover != nil { // emitNow changes the timestamp, which invalidates the handover
-			out.Headers = plan.WithoutHandover(out.Headers)
-		}
-		if emitNow(in.site, to, out, err) {
-			return nil
-		}
-		return in.HandleAny(err, r)
+		return write(r, out)
 	}
 }
 

@@ -72,7 +72,8 @@ func (t *Topic) boundTo(i *Instance, n *graph.Node) *AnyInput {
 // write creates a task's sink for the topic.
 func (t *Topic) write(i *Instance, n *graph.Node) AnySink {
 	in := NewInlet(i, n, t.boundTo(i, n))
-	write := writeTopic(in, i.sinks[n.ID], newStamper(i, n))
+	stamps := newStamper(i, n)
+	write := keyedSink{in, t, writeTopic(in, i.sinks[n.ID], stamps)}.withCollected(stamps)
 	if n.WindowsOf != "" {
 		write = keyedSink{in, t, write}.process
 	}

@@ -56,6 +56,7 @@ var steps = []step{
 	{name: "undo-after-loss", run: undoAfterLoss, needs: generate.Changes},
 	{name: "rollback-after-rescale", run: func(l *life) { rescale(l); rollBack(l) }, needs: generate.Growth | generate.Changes},
 	{name: "tables", run: changeTables},
+	{name: "keyed-stream", run: changeKeyedStream},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }

@@ -22,8 +22,9 @@ func Filter(spec *run.AnyInput, f func(run.AnyRecord) (bool, error)) run.Compile
 		if peeks && i.Graph.WithoutEffects {
 			return run.AnySink{Records: records, Process: next.Send}
 		}
+		reject := i.Rejections(n, next)
 		return run.AnySink{Records: records, Process: func(r run.AnyRecord) error {
-			repeatsEffect := peeks && (i.Redrive.HasPassed(n.ID) || i.Resender != nil)
+			repeatsEffect := peeks && (i.Redrive.HasPassed(n.ID) || i.Repeating)
 			if records.Envelope(r).NullValue || repeatsEffect {
 				return next.Send(r)
 			}
@@ -31,10 +32,13 @@ func Filter(spec *run.AnyInput, f func(run.AnyRecord) (bool, error)) run.Compile
 			if err != nil {
 				return in.HandleAny(err, r)
 			}
-			if !keep && !i.Resender.SkipsFilters() {
-				return nil
+			switch {
+			case keep || i.Resender.SkipsFilters():
+				return next.Send(r)
+			case reject != nil:
+				return reject(r)
 			}
-			return next.Send(r)
+			return nil
 		}}
 	}
 }

@@ -1,0 +1,198 @@
+package streamtest_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type (
+	soldItems = topology.Stream[string, string]
+	itemSizes = topology.Stream[string, int64]
+)
+
+var shopFactors = topology.NewTopic("factors", serde.String, serde.Int64, topology.Compacted())
+
+func selling(write func(*topology.Topology, *soldItems)) *topology.Topology {
+	top := topology.New()
+	write(top, top.From(shopSales))
+	return top
+}
+
+// sizes multiplies each item's length by a version number.
+func sizes(sales *soldItems, version int) *itemSizes {
+	return sales.MapValues(func(item string) int64 { return int64(len(item) * version) }, topology.Version(version))
+}
+
+func timesFactor(top *topology.Topology, numbers *itemSizes) *itemSizes {
+	return numbers.JoinTable(top.From(shopFactors).ToTable("factor"), func(n, factor int64) int64 { return n * factor })
+}
+
+func startSelling(t *testing.T, top *topology.Topology) reportingApp {
+	a := reportingApp{streamtest.New(t, top), t}
+	a.sell(1, "a", "tea", "test")
+	a.sell(1, "b", "test")
+	return a
+}
+
+func TestStreamIsFilledCorrectedAndRestored(t *testing.T) {
+	peeked := 0
+	program := func(version int, hasReport bool) *topology.Topology {
+		return selling(func(_ *topology.Topology, sales *soldItems) {
+			isReal := func(item string) bool { return version == 1 || item != "test" }
+			results := sizes(sales.Filter(isReal, topology.Version(version)), version).Peek(func(int64) { peeked++ })
+			results.To(shopEvents)
+			if hasReport {
+				results.To(shopReport)
+			}
+		})
+	}
+	a := startSelling(t, program(1, false))
+	a.deploy(program(1, true), "fill topic report new; receives the results of the retained input")
+	a.expectReport("a=4 b=4")
+	a.deploy(program(2, true), "rows are deleted if filter")
+	a.expectReport("a=6")
+	a.deploy(program(2, true), "the one that ran last")
+	a.deploy(program(1, true), "correct topic report")
+	a.expectReport("a=4 b=4")
+	if events := len(a.records(shopEvents.Name)); events != 3 || peeked != 3 {
+		t.Errorf("got %d events and %d calls of Peek, want 3 of each", events, peeked)
+	}
+}
+
+func TestCurrentRowsOverwriteAStreamOnlyWithConsent(t *testing.T) {
+	program := func(version int, opts ...topology.Option) *topology.Topology {
+		return selling(func(top *topology.Topology, sales *soldItems) {
+			timesFactor(top, sizes(sales, version)).To(shopReport, opts...)
+		})
+	}
+	a := reportingApp{streamtest.New(t, program(1)), t}
+	a.Input(shopFactors).Send("a", 10, time.Unix(0, 0))
+	a.sell(1, "a", "tea")
+	a.Input(shopFactors).Send("a", 100, time.Unix(7200, 0))
+	a.deploy(program(2), "give the output topology.Version(2).FromRetained()")
+	a.deploy(program(1), "continue topic report")
+	a.expectReport("a=30")
+
+	consent := topology.Version(2).FromRetained()
+	a.deploy(program(2, consent), "joined with the current rows of topic factors")
+	a.expectReport("a=600")
+	a.deploy(program(3, consent), "give the output topology.Version(3).FromRetained()")
+	a.expectReport("a=600")
+}
+
+func TestStreamJoinsOneMoreTable(t *testing.T) {
+	plain := selling(func(_ *topology.Topology, sales *soldItems) { sizes(sales, 1).To(shopReport) })
+	a := startSelling(t, plain)
+	a.cluster().Log[shopFactors.Name] = append(a.cluster().Log[shopFactors.Name], a.records(shopReport.Name))
+	a.deploy(selling(func(top *topology.Topology, sales *soldItems) {
+		timesFactor(top, sizes(sales, 2)).To(shopReport)
+	}), "loads the new input factors")
+	a.expectReport("a=32 b=32")
+	a.deploy(plain, "correct topic report")
+	a.expectReport("a=4 b=4")
+}
+
+func TestRemediesForAStreamThatIsNotCorrected(t *testing.T) {
+	failing := func(sales *soldItems) *itemSizes {
+		return sizes(sales.FilterRecord(func(r *topology.Record[string, string]) (bool, error) {
+			if r.Value == "test" {
+				return false, errors.New("unknown format")
+			}
+			return true, nil
+		}, topology.OnError(topology.Skip())), 2)
+	}
+	for advice, c := range map[string]struct {
+		first, remedied func(*soldItems)
+		want            string
+	}{
+		"to compute the past results again, give the output topology.Version(3)": {
+			func(s *soldItems) { sizes(s, 2).To(shopReport, topology.Version(2).FromNow()) },
+			func(s *soldItems) { sizes(s, 2).To(shopReport, topology.Version(3)) }, "a=8 b=8",
+		},
+		"Merge their streams": {
+			func(s *soldItems) { sizes(s, 2).To(shopReport); sizes(s, 2).To(shopReport) },
+			func(s *soldItems) { sizes(s, 2).Merge(sizes(s, 2)).To(shopReport, topology.Version(2)) }, "a=8 b=8",
+		},
+		"2 records that the app had processed fail": {
+			func(s *soldItems) { failing(s).To(shopReport) },
+			func(s *soldItems) { failing(s).To(shopReport, topology.Version(2).FromRetained()) }, "a=6 b=4",
+		},
+	} {
+		a := startSelling(t, selling(func(_ *topology.Topology, s *soldItems) { sizes(s, 1).To(shopReport) }))
+		planned := a.deploy(selling(func(_ *topology.Topology, s *soldItems) { c.first(s) }), "topic report")
+		if said := planned + strings.Join(a.cluster().Manifest.LastFindings(), "\n"); !strings.Contains(said, advice) {
+			t.Errorf("%q is missing from %s", advice, said)
+		}
+		a.expectReport("a=4 b=4")
+		a.deploy(selling(func(_ *topology.Topology, s *soldItems) { c.remedied(s) }), "correct topic report")
+		a.expectReport(c.want)
+	}
+}
+
+func TestTableIsCorrectedThroughItsStream(t *testing.T) {
+	peeked := 0
+	program := func(version int) *topology.Topology {
+		return selling(func(_ *topology.Topology, sales *soldItems) {
+			sales.GroupByKey().Count("sold").Stream().Peek(func(int64) { peeked++ }).
+				Map(func(shop string, n int64) (string, int64) { return "shop-" + shop, n * int64(version) }, topology.Version(version)).To(shopReport)
+		})
+	}
+	a := startSelling(t, program(1))
+	a.deploy(program(10), "receives all rows of store sold")
+	a.expectReport("shop-a=20 shop-b=10")
+	if peeked != 3 {
+		t.Errorf("got %d calls of Peek, want 3", peeked)
+	}
+}
+
+func TestPastValuesOfATotalNeedItsRebuild(t *testing.T) {
+	program := func(ofTotal, ofOutput int) *topology.Topology {
+		return selling(func(_ *topology.Topology, sales *soldItems) {
+			sales.GroupByKey().Count("sold", topology.Version(ofTotal)).Stream().Repartition("again").
+				MapValues(func(n int64) int64 { return n * int64(ofOutput) }, topology.Version(ofOutput)).To(shopReport)
+		})
+	}
+	a := startSelling(t, program(1, 1))
+	a.deploy(program(1, 10), `raise the topology.Version of "sold"`)
+	a.expectReport("a=2 b=1")
+	a.deploy(program(2, 10), "correct topic report")
+	a.expectReport("a=20 b=10")
+}
+
+func TestWindowsThatNoStoreKeepsAreCorrected(t *testing.T) {
+	t.Run("behind a lookup", func(t *testing.T) {
+		program := func(version int) *topology.Topology {
+			return selling(func(top *topology.Topology, sales *soldItems) {
+				hours := sizes(sales, version).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).
+					Reduce("hours", func(a, b int64) int64 { return a + b }, topology.OnWindowClose())
+				hours.Stream().Map(byShopAndHour).Repartition("by-row").
+					LeftJoinTable(top.From(shopEvents).ToTable("bonus"), func(n, bonus int64, _ bool) int64 { return n + bonus }).To(shopReport)
+			})
+		}
+		a := startSelling(t, program(1))
+		a.Input(shopEvents).Send("a1", 100, time.Unix(3601, 0))
+		a.sell(5, "a", "tea")
+		a.deploy(program(2), "correct topic report")
+		a.expectReport("a1=114 b1=8")
+	})
+	t.Run("sliced", func(t *testing.T) {
+		program := func(version int) *topology.Topology {
+			return selling(func(_ *topology.Topology, sales *soldItems) {
+				sales.GroupByKey().Window(topology.Hopping(2*time.Hour, time.Hour).Grace(0)).Count("hours", topology.OnWindowClose()).
+					MapValues(func(n int64) int64 { return n * int64(version) }, topology.Version(version)).Stream().Map(byShopAndHour).To(shopReport)
+			})
+		}
+		a := startSelling(t, program(1))
+		a.sell(5, "a", "tea")
+		a.deploy(program(10), "receives the results of the retained input")
+		a.expectReport("a0=20 a1=20 b0=10 b1=10")
+		a.deploy(program(1), "correct topic report")
+		a.expectReport("a0=2 a1=2 b0=1 b1=1")
+	})
+}
