@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -145,15 +146,34 @@ func TestOutputGetsAnotherTable(t *testing.T) {
 		{func(c, r textTable) textTable { return c.LeftJoin(r, left) }, all},
 		{func(c, r textTable) textTable { return r.LeftJoin(c, left) }, map[string]string{"ann": "west", "oslo": "north", "rome": "south"}},
 		{func(c, _ textTable) textTable { return c }, all},
+		{func(c, r textTable) textTable {
+			return c.JoinForeign("northern", r.Filter(func(v string) bool { return v == "north" }), func(city string) string { return city }, concatenate)
+		}, map[string]string{"ann": "oslonorth", "bob": "oslonorth"}},
+		{func(c, _ textTable) textTable { return c }, all},
 	} {
 		next := s.version(func(customers, regions textTable) { step.table(customers, regions).To(textTopic(s.out)) })
 		s.runUntil(next, s.out, step.want)
 	}
 
 	inOtherTasks := s.version(func(customers, _ textTable) { countTo(byValue(customers, "group"), "n", s.out) })
-	s.refusal(inOtherTasks, "its output had the rows of")
-	s.recreate(s.out)
 	s.runUntil(inOtherTasks, s.out, map[string]string{"oslo": "2", "rome": "1"})
+}
+
+func TestOutputMovesToOtherTasksOnlyWithKafkasHash(t *testing.T) {
+	r := newRebuilding(t)
+	producer := must(r.client.NewProducer(t.Context(), client.ProducerConfig{}))(t)
+	defer producer.Close()
+	key := []byte("ann")
+	in := must(producer.Topic(t.Context(), r.in))(t)
+	if err := errors.Join(in.Append(1-client.PartitionOf(key, 2), 1, key, []byte("oslo"), nil), producer.Flush(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	counting := func(output string) *topology.Plan {
+		return planOf(t, func(from func(string) texts) { countTo(byValue(from(r.in).ToTable("customers"), "group"), "n", output) })
+	}
+	r.run(planOf(t, func(from func(string) texts) { from(r.in).ToTable("customers").To(textTopic(r.rows)) }))
+	r.refusal(counting(r.rows), "some keys are in other partitions")
+	r.runUntil(counting(r.events), r.events, map[string]string{"oslo": "1"})
 }
 
 // A rollback removes a join, its left input and its output. The next deploy adds them back.

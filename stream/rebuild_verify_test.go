@@ -199,3 +199,31 @@ func TestRebuildLoadsARowThatIsReplacedMeanwhile(t *testing.T) {
 	r.run(program(serde.String, next))
 	r.awaitRows(r.rows, map[string]string{"k": "1Rome"})
 }
+
+func TestWindowsAreCorrectedAlthoughTheirInputExpiresDuringTheRebuild(t *testing.T) {
+	r := newRebuilding(t)
+	r.in = r.topic("single", 1)
+	program := func(version int) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).
+				Aggregate("hours", func(_, _ string) string { return strconv.Itoa(version) }, topology.OnWindowClose(), topology.Version(version)).
+				Stream().Map(func(k topology.WindowedKey[string], v string) (string, string) {
+				return fmt.Sprint(k.Start / 3600_000), v
+			}).
+				To(topology.NewTopic(r.rows, serde.String, serde.String, topology.Compacted()))
+		})
+	}
+	r.produce(r.in, row("k", "v", 3600), row("k", "v", 2*3600), row("k", "v", 5*3600))
+	old := r.start(program(1), nil)
+	r.awaitRows(r.rows, map[string]string{"1": "1", "2": "1"})
+	next := r.start(program(2), nil)
+	r.awaitReady(next)
+	id := plan.RebuildApp(r.prefix+"app", must(rebuild.List(t.Context(), r.client, r.prefix+"app"))(t)[0])
+	await.True(t, "the rebuild has read its input, and has recorded where it began", func() bool {
+		read := must(plantopic.ReadOffsets(t.Context(), r.client, id))(t)[client.Partition{Topic: r.in}].Offset
+		return read == 3 && must(plantopic.ReadTruncations(t.Context(), r.client, id))(t) != nil
+	})
+	r.deleteAllRecords(r.in)
+	old.stop()
+	r.awaitRows(r.rows, map[string]string{"1": "2", "2": "2"})
+}

@@ -224,6 +224,15 @@ func TestNewAndReAddedOutputsReceiveClosedWindows(t *testing.T) {
 	a.expectReport("a1=2 a2=3 b1=1 b2=1 c3=1")
 }
 
+func TestRemovalOfTheLastKeyedOutputIsUndone(t *testing.T) {
+	with := hourlyJob{options: onlyFinal}
+	a := startShops(t, with)
+	a.deploy(hourlyJob{options: onlyFinal, write: func(*hourlyCounts) {}}.build(), "if the output returns, they are recomputed")
+	a.sell(5, "c", "tea")
+	a.deploy(with.build(), "correct topic report re-added")
+	a.expectReport("a1=2 a2=3 b1=1 b2=1 c3=1")
+}
+
 // The scan takes many time slices, and another hour closes in the first of them.
 func TestNewOutputReceivesEachWindowOnce(t *testing.T) {
 	const hours = 5000

@@ -59,6 +59,12 @@ func (o *Oldest) Partitioner() (by record.Partitioner, known bool) {
 	return record.KafkaHash, moved+strays == 0 && float64(len(o.all.seen))*math.Log(float64(o.partitions)) >= -math.Log(falseName)
 }
 
+// HasMisplaced reports whether any key isn't in the partition that Kafka's hash gives.
+func (o *Oldest) HasMisplaced() bool {
+	moved, strays := o.misplaced()
+	return moved+strays > 0
+}
+
 // MayBeResized reports whether some keys are misplaced, and added partitions would explain all of them.
 func (o *Oldest) MayBeResized() bool {
 	moved, strays := o.misplaced()

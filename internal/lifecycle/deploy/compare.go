@@ -63,6 +63,8 @@ type Difference struct {
 	isRoutine bool
 	// resumption is set for an output that was removed earlier and is being re-added.
 	resumption *resumption
+	// hashedInput is the result of [Difference.NeedsKafkaHash].
+	hashedInput *ManifestTopic
 	// leftovers lists the places whose records cause the incompatibility, see [Difference.Leftovers].
 	leftovers []Place
 }
@@ -91,6 +93,7 @@ func (c *comparison) differences() []Difference {
 	c.entities()
 	c.staleOutputs()
 	c.correctedOutputs()
+	c.switchedTasks()
 	c.resizedOutputs()
 	c.forgottenDeletions()
 	c.abandonedCollections()

@@ -71,6 +71,11 @@ func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 		c.addForStore(Safe, now, change.What, change.Do)
 		d.Why = clauses(d.Why, change.What)
 	}
+	if o := find(c.new.Operators, now.Operator); c.discardsClosedWindows(o) {
+		what := c.describeDiscardedWindows(o)
+		c.addForStore(Safe, now, what, "")
+		d.Why = clauses(d.Why, what)
+	}
 	d.Why = cmp.Or(d.Why, unchanged)
 	for _, topic := range c.returningInputs(*was) {
 		if c.history != nil && !c.hasRead(topic) {

@@ -98,7 +98,7 @@ func NeedsHistory(running, program *Manifest) bool {
 	if slices.ContainsFunc(c.new.storeOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.sinks(), c.readsTombstones) {
 		return true
 	}
-	if slices.ContainsFunc(c.new.sinks(), c.wantsCollection) {
+	if slices.ContainsFunc(c.new.sinks(), c.wantsCollection) || slices.ContainsFunc(c.new.storeOperators(), c.discardsClosedWindows) {
 		return true
 	}
 	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" || c.rewrites(c.definitions(o)) }

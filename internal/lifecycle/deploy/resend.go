@@ -146,6 +146,23 @@ func (c *comparison) lacksClosedWindows(o *ManifestOperator) bool {
 	return find(c.old.Stores, o.Store) != nil && !c.old.keepsClosed(o.Store) && slices.ContainsFunc(c.new.windowOutputs(o.Store), needsAll)
 }
 
+// discardsClosedWindows reports whether a store loses the last output for which it has kept its closed windows.
+func (c *comparison) discardsClosedWindows(o *ManifestOperator) bool {
+	return c.old.keepsClosed(o.Store) && !c.new.keepsClosed(o.Store)
+}
+
+// describeDiscardedWindows says what that means for a rollback.
+func (c *comparison) describeDiscardedWindows(o *ManifestOperator) string {
+	const discards = "discards its closed windows, because no keyed output needs them; "
+	reverse := &comparison{old: c.new, new: c.old, history: c.history}
+	was := find(c.old.Operators, find(c.old.Stores, o.Store).Operator)
+	hasOtherStores := slices.ContainsFunc(c.old.withStores(c.old.behind(was.Name))[1:], (*ManifestOperator).hasState)
+	if hasOtherStores || areSessions(o.Windows) || reverse.obstacleFor([]*ManifestOperator{was}).why != "" {
+		return discards + "if the output returns, it will lack the windows that close meanwhile, unless you raise the store's Version"
+	}
+	return discards + "if the output returns, they are recomputed from the retained input"
+}
+
 // recoverClosedWindows rebuilds the stores that lack closed windows. The user hasn't changed those stores, so it keeps
 // them if the rebuild is impossible, would spread to other stores, or would need a correction that is refused.
 func (c *comparison) recoverClosedWindows() {

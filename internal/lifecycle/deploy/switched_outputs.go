@@ -10,6 +10,9 @@ import (
 // Suppose that an output has the customers, and a deploy joins them with their accounts on the way. The output then switches
 // to another table with the same keys. One task has both tables' rows for a key, so it can correct the output in place: it
 // looks up each of the former tables' keys in the new result, and then sends all rows.
+//
+// After a JoinForeign or a regrouping, the new table is in other tasks. Each of those reads the former table's changelog
+// partition with its own number, which has the right keys if both tables are partitioned by Kafka's hash.
 
 // canSwitch reports whether an existing output gets other tables or joins, whose keys and tasks allow such a correction.
 func (m *Manifest) canSwitch(sink *ManifestOperator, old *Manifest) bool {
@@ -22,16 +25,53 @@ func (m *Manifest) canSwitch(sink *ManifestOperator, old *Manifest) bool {
 		return false
 	}
 	c := &comparison{old: old, new: m}
-	sharesTask := false
 	for _, former := range old.tablesWrittenTo(earlier) {
 		for _, table := range m.tablesWrittenTo(sink) {
 			if c.whyNotCorrectable(table, sink, find(old.Stores, former.Store)) != "" {
 				return false
 			}
-			sharesTask = sharesTask || m.shareTasks(former.Store, table.Store) || old.shareTasks(former.Store, table.Store)
 		}
 	}
-	return sharesTask
+	isWindowed := func(o *ManifestOperator) bool { return o.Past == prop.InWindows } // such keys are partitioned without their window
+	isFormerInput := func(topic string) bool { return slices.Contains(old.inputsFeeding(earlier), topic) }
+	mayMove := slices.ContainsFunc(m.inputsFeeding(sink), isFormerInput) && !slices.ContainsFunc(slices.Concat(old.feedersOf(place), m.feedersOf(place)), isWindowed)
+	return mayMove || m.staysInTasks(sink, old)
+}
+
+// staysInTasks reports whether one of the programs has an output's former and new tables in the same sub-topology.
+func (m *Manifest) staysInTasks(sink *ManifestOperator, old *Manifest) bool {
+	for _, former := range old.tablesWrittenTo(old.sinksOf(m.place(sink))[0]) {
+		for _, table := range m.tablesWrittenTo(sink) {
+			if m.shareTasks(former.Store, table.Store) || old.shareTasks(former.Store, table.Store) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// switchedTasks adds a difference for each input whose partitioning matters because an output moves to other tasks.
+func (c *comparison) switchedTasks() {
+	for _, sink := range c.new.sinks() {
+		if !c.new.switches(sink, c.old) || c.new.staysInTasks(sink, c.old) {
+			continue
+		}
+		for _, m := range []*Manifest{c.old, c.new} {
+			for _, input := range m.Topics {
+				if input.Role == "source" && m.readsDirectly(m.sinksOf(c.new.place(sink))[0].Name, input.Topic) {
+					c.found = append(c.found, Difference{
+						Class: Safe, Operator: sink.Name, isRoutine: true, hashedInput: &input,
+						What: "its rows move to other tasks, which expect Kafka's default partitioner in topic " + input.Topic,
+					})
+				}
+			}
+		}
+	}
+}
+
+// NeedsKafkaHash returns an input whose keys must be partitioned by Kafka's hash, or nil. refusal applies if they aren't.
+func (d Difference) NeedsKafkaHash() (input *ManifestTopic, refusal Difference) {
+	return d.hashedInput, Difference{Class: Incompatible, Operator: d.Operator, What: d.What + ", but some keys are in other partitions", Do: newOutputAdvice}
 }
 
 // writesPlainTables reports whether a sink receives only key-value tables, whose rows wait nowhere on their way.

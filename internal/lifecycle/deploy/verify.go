@@ -107,8 +107,8 @@ func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verifi
 	return v
 }
 
-// describeExpiredInput returns "" unless a windowed store is rebuilt without its oldest input. Retention goes on during
-// a rebuild, so this can affect more windows than the plan has announced.
+// describeExpiredInput returns "" unless a windowed store is rebuilt without its oldest input. Retention goes on until
+// the rebuild begins, so this can affect more windows than the plan has announced.
 func (c *comparison) describeExpiredInput(o *ManifestOperator) string {
 	was, now := c.definitions(o)
 	if was == nil || c.decisions[o.Store].Action != Replay || now.replacement.missingUntil == plan.NoTime {

@@ -90,6 +90,7 @@ func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
 		return nil, err
 	}
 	compared.Amend(unread)
+	compared.Amend(c.keys.unhashedKeys(ctx, compared.Differences))
 	compared.Amend(c.keys.misplacedKeys(ctx, commits, compared.Rebuild))
 	for _, t := range missing {
 		compared.Missing = append(compared.Missing, c.topics.Plan().SettingsOf(t, c.topics.Layout().Partitions).CreateCommand(t))
@@ -212,7 +213,7 @@ func (v *verdict) deriveFromManifest() (err error) {
 
 // comparePlans compares two manifests, including the checks that need the program's code.
 func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifest, admitted bool) (*deploy.Comparison, error) {
-	options := plantopic.CompareOptions{Admitted: admitted, AtLeastOnce: c.cfg.AtLeastOnce, Truncations: c.times.truncationsOf}
+	options := plantopic.CompareOptions{Admitted: admitted, AtLeastOnce: c.cfg.AtLeastOnce, Truncations: c.truncationsOf}
 	compared, err := plantopic.Compare(ctx, c.client, old, program, options)
 	if err != nil {
 		return nil, err
@@ -381,6 +382,7 @@ func (c *Checker) compareAtStart(ctx context.Context) (v verdict, err error) {
 		return v, err
 	}
 	refusals = append(refusals, c.keys.misplacedKeys(ctx, commits, v.rebuild)...)
+	refusals = append(refusals, c.keys.unhashedKeys(ctx, v.differences)...)
 	v.differences = append(v.differences, refusals...)
 	if len(refusals) > 0 {
 		return v, refusal(v.differences)

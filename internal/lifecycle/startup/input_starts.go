@@ -17,8 +17,15 @@ const (
 	sampledPartitions = 8
 )
 
-// FollowRetention keeps [plan.Deployment.InputStart] up to date until ctx ends. Call it after Settle.
+// FollowRetention keeps [plan.Deployment.InputStart] up to date until ctx ends. A rebuild only records what retention had
+// deleted when it began. Call it after Settle.
 func (d *Deployer) FollowRetention(ctx context.Context) {
+	if d.cfg.Follower != nil {
+		if err := d.checker.times.recordTruncations(ctx); err != nil && ctx.Err() == nil {
+			d.log.Warn().Err(err).Msg("could not record where the rebuild began, so windows won't be corrected if their input expires before the cutover")
+		}
+		return
+	}
 	inputs := d.topics.Manifest().InputsOfClosedWindows()
 	for len(inputs) > 0 {
 		starts, err := d.checker.times.inputStarts(ctx, inputs)

@@ -45,6 +45,19 @@ func (k *keyCheck) misplacedKeys(ctx context.Context, commits deploy.Commits, re
 	return k.misplacedKeysOf(ctx, k.topics.Plan().ForRebuild(rebuild.Operators, rebuild.Changelogs, rebuild.Collectors), nil, rebuild.Retraced)
 }
 
+// unhashedKeys returns a refusal for each difference that relies on Kafka's hash in an input whose producers don't use it.
+func (k *keyCheck) unhashedKeys(ctx context.Context, differences []deploy.Difference) (found []deploy.Difference) {
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
+	for _, d := range differences {
+		input, refusal := d.NeedsKafkaHash()
+		if input != nil && k.nextKeys(ctx, plan.Source{Topic: plan.Topic{Name: input.Topic}}, input.Partitions, nil).HasMisplaced() {
+			found = append(found, refusal)
+		}
+	}
+	return found
+}
+
 // misplacedKeysOf checks one plan. The keys of an input in retraced only have to fit its original partition count.
 func (k *keyCheck) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits deploy.Commits, retraced map[string]int32) (found []deploy.Difference) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)

@@ -7,12 +7,15 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/watermark"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // inputTimes reads the event times of input records, using the program's own functions. It keeps no state.
@@ -56,7 +59,58 @@ func (it *inputTimes) leaveOutTruncated(ctx context.Context, old, mine *deploy.M
 	return nil
 }
 
-// truncationsOf implements [plantopic.CompareOptions.Truncations].
+// truncationsOf implements [plantopic.CompareOptions.Truncations]. Once the rebuild has begun, it ignores what retention deletes
+// behind it.
+func (c *Checker) truncationsOf(ctx context.Context, topic string, commits []checkpoint.Commit) ([]deploy.Truncation, error) {
+	if pending := c.atStart.rebuild; pending != nil {
+		recorded, err := plantopic.ReadTruncations(ctx, c.client, plan.RebuildApp(c.app, pending.ID))
+		if found, isRecorded := recorded[topic]; isRecorded || err != nil {
+			return found, err
+		}
+	}
+	return c.times.truncationsOf(ctx, topic, commits)
+}
+
+// recordTruncations waits until a rebuild has begun to read all of its inputs, and records its [plantopic.Truncations].
+func (it *inputTimes) recordTruncations(ctx context.Context) error {
+	recorded, err := plantopic.ReadTruncations(ctx, it.client, it.app)
+	if err != nil || recorded != nil {
+		return err
+	}
+	found := plantopic.Truncations{}
+	for _, input := range it.topics.Manifest().Topics {
+		if input.Role != "source" {
+			continue
+		}
+		if err := it.awaitFirstCommits(ctx, input.Topic); err != nil {
+			return err
+		}
+		served, err := it.cfg.Follower.ServingCommits(ctx)
+		if err != nil {
+			return err
+		}
+		if found[input.Topic], err = it.truncationsOf(ctx, input.Topic, served[input.Topic]); err != nil {
+			return err
+		}
+	}
+	return plantopic.WriteTruncations(ctx, it.client, it.app, found, it.cfg.Now())
+}
+
+func (it *inputTimes) awaitFirstCommits(ctx context.Context, topic string) error {
+	const interval = 100 * time.Millisecond
+	for {
+		committed, err := plantopic.ReadOffsets(ctx, it.client, it.app)
+		isMissing := func(p client.Partition) bool { return committed[p].Checkpoint.Task.Commits == 0 }
+		if err != nil || !slices.ContainsFunc(it.topics.PartitionsOf(topic), isMissing) {
+			return err
+		}
+		if !pause.For(ctx, interval) {
+			return ctx.Err()
+		}
+	}
+}
+
+// truncationsOf describes what an input has lost by now.
 func (it *inputTimes) truncationsOf(ctx context.Context, topic string, commits []checkpoint.Commit) ([]deploy.Truncation, error) {
 	if source := it.topics.Plan().Input(topic); source != nil && source.Timed {
 		return it.truncations(ctx, source, commits)
