@@ -135,6 +135,29 @@ func TestRemediesForAStreamThatIsNotCorrected(t *testing.T) {
 	}
 }
 
+func reporting[V any](amount func(V) int64, version topology.VersionOption) *topology.Topology {
+	top := topology.New()
+	top.From(topology.NewTopic(shopSales.Name, serde.String, serde.JSON[V]())).MapValues(amount).To(shopReport, version)
+	return top
+}
+
+func TestRenamedFieldDoesNotZeroOlderRows(t *testing.T) {
+	type before struct{ Amount int64 }
+	type after struct{ Total int64 }
+	type both struct{ Amount, Total int64 }
+	total := func(s after) int64 { return s.Total }
+	a := reportingApp{streamtest.New(t, reporting(func(s before) int64 { return s.Amount }, topology.Version(1))), t}
+	a.sell(1, "a", `{"Amount": 1}`)
+	a.deploy(reporting(total, topology.Version(1)), "")
+	a.sell(1, "b", `{"Total": 2}`)
+	a.deploy(reporting(total, topology.Version(2)), `no longer reads the field "Amount"`)
+	a.expectReport("a=1 b=2")
+	a.deploy(reporting(func(s both) int64 { return 100 * (s.Amount + s.Total) }, topology.Version(3)), "correct topic report")
+	a.expectReport("a=100 b=200")
+	a.deploy(reporting(total, topology.Version(4).FromRetained()), "correct topic report")
+	a.expectReport("a=0 b=2")
+}
+
 func TestTableIsCorrectedThroughItsStream(t *testing.T) {
 	peeked := 0
 	program := func(version int) *topology.Topology {

@@ -183,6 +183,7 @@ func (c *comparison) checkResultsComplete(sink *ManifestOperator) obstacle {
 	if c.hasRows(sink) {
 		loss = cmp.Or(c.checkFeedFields(sink), c.checkComplete(sink), c.checkLatestRetained(sink))
 	}
+	loss = cmp.Or(loss, c.checkFormerFields(sink))
 	if loss.why == "" {
 		return loss
 	}
@@ -203,7 +204,9 @@ func (c *comparison) checkLatestRetained(sink *ManifestOperator) obstacle {
 	merges := len(inputs) > 1 && !skipsIncomplete
 	mixesKeys := slices.ContainsFunc(feeders, (*ManifestOperator).ChangesKey)
 	for _, topic := range inputs {
-		if loss := c.history.Losses[topic]; (loss.Beginning && merges) || (loss.Compacted && mixesKeys) {
+		expiresUnevenly := merges && c.history.Losses[topic].Beginning
+		isCompactedByOtherKeys := mixesKeys && c.history.Losses[topic].Compacted
+		if expiresUnevenly || isCompactedByOtherKeys {
 			return because("topic %s may have lost a row's latest record", topic)
 		}
 	}

@@ -44,6 +44,8 @@ type Ledger struct {
 	// Compacted maps each input that was compacted at any of the app's starts to its topic ID. Turning compaction off
 	// doesn't bring the removed records back.
 	Compacted map[string]string `json:"compacted,omitempty"`
+	// FormerFields lists the fields that earlier programs have read from the current inputs.
+	FormerFields []FormerField `json:"former_fields,omitempty"`
 	// Renewed lists the sink topics that were deleted on purpose, as in a reset. Their targets are expected to hold
 	// records that are no longer in the cluster.
 	Renewed checkpoint.NameSet `json:"renewed,omitempty"`

@@ -88,6 +88,8 @@ type ManifestTopic struct {
 	InFlight []plan.InFlight `json:"in_flight,omitempty"`
 	// Types are the user's types in the records of an internal topic or a feed's topic.
 	Types []plan.StoredType `json:"types,omitempty"`
+	// Fields lists the JSON fields that the program decodes from an input's values.
+	Fields []string `json:"fields,omitempty"`
 	// ID is an input's or output's ID, or "" if unknown. It changes when the topic is recreated. Compare ignores it.
 	ID string `json:"id,omitempty"`
 	// Compacted is set if the cluster compacts the topic, whatever the program declares. It is read before a comparison.
@@ -205,6 +207,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 			m.addTopic(source.Topic, source.Operator, "source", partitions)
 			if !source.Internal { // a topology reads each topic once, so addTopic has added it
 				input := &m.Topics[len(m.Topics)-1]
+				input.Fields = fieldsOf(p.Decoded[source.Name])
 				input.Partitioner = source.Partitioner
 				input.DisorderMS = source.DisorderMS
 				input.LoadFirst = source.LoadFirst

@@ -89,7 +89,8 @@ func (it *inputTimes) recordTruncations(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if found[input.Topic], err = it.truncationsOf(ctx, input.Topic, served[input.Topic]); err != nil {
+		found[input.Topic], err = it.truncationsOf(ctx, input.Topic, served[input.Topic])
+		if err != nil {
 			return err
 		}
 	}

@@ -64,7 +64,8 @@ func (c *collector) collect(r AnyRecord) (err error) {
 	if c.topic.NoDeletes && !c.records.hasValue(r) {
 		return nil // the target would reject it, and keep the row
 	}
-	if c.key, err = c.collectedKey(r); c.key == nil {
+	c.key, err = c.collectedKey(r)
+	if c.key == nil {
 		return err
 	}
 	if c.I.Resender.IsTrying() {

@@ -14,6 +14,7 @@ import (
 )
 
 // report is a version of a program that adds up each shop's amounts by the hour, and copies each shop's latest amount.
+// It also writes a row for each amount that a shop has had, straight from the stream.
 type report struct{ hasCents, skipsRefunds, lacksLatest bool }
 
 func (r report) build(url string) (*topology.Topology, *topology.WindowedTable[int64, int64]) {
@@ -42,10 +43,13 @@ func (r report) build(url string) (*topology.Topology, *topology.WindowedTable[i
 	hours := amounts.GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Sum("sums", topology.Identity, topology.OnWindowClose())
 	hourRows := postgres.Upsert(url, "hours", narrow)
 	latestRows := postgres.Upsert(url, "latest", func(shop, euros int64) row { return row{0, shop, euros} })
+	amountRows := postgres.Upsert(url, "amounts", func(shop, euros int64) row { return row{euros, shop, euros} }, postgres.NoDeletes())
 	if r.hasCents {
+		amountRows = postgres.Upsert(url, "amounts", func(shop, euros int64) wideRow { return wideRow{row{euros, shop, euros}, 100 * euros} }, postgres.NoDeletes())
 		hourRows = postgres.Upsert(url, "hours", wide)
 		latestRows = postgres.Upsert(url, "latest", func(shop, euros int64) wideRow { return wideRow{row{0, shop, euros}, 100 * euros} })
 	}
+	amounts.Map(func(shop, euros int64) (int64, int64) { return shop, euros }).ToSink("amount-rows", amountRows) // Map drops tombstones
 	hours.ToSink("hour-rows", hourRows)
 	if !r.lacksLatest {
 		latest.ToSink("latest-rows", latestRows)
@@ -101,7 +105,7 @@ func TestTablesFollowTheProgram(t *testing.T) {
 	)
 	w := newWorld(t, 1)
 	must(t, w.client.AlterConfigs(t.Context(), client.TopicResource(numbers.Name), map[string]string{"retention.ms": "-1"}))
-	for _, table := range []string{"hours", "latest"} {
+	for _, table := range []string{"hours", "latest", "amounts"} {
 		w.db.Query(t, "CREATE TABLE "+table+" (hour bigint, shop bigint, euros bigint, cents bigint DEFAULT 0, note text, PRIMARY KEY (hour, shop))")
 	}
 	w.db.Query(t, "INSERT INTO hours VALUES (3, 9, 0, 0, 'from another program')")
@@ -119,6 +123,7 @@ func TestTablesFollowTheProgram(t *testing.T) {
 	p = w.replace(p, report{hasCents: true})
 	w.awaitResult(hours, "[[1 1 -100] [2 1 -200] [3 1 400] [3 2 -100] [3 9 0]]")
 	w.awaitResult(latest, "[[1 700] [2 -100]]")
+	w.awaitResult("SELECT cents FROM amounts WHERE shop = 1 ORDER BY cents", "[[-300] [-100] [100] [500] [700]]")
 
 	// Hour 1 loses its input, and hour 2 may have lost some. Both keep their results.
 	must(t, w.client.DeleteRecords(t.Context(), map[client.Partition]int64{{Topic: numbers.Name}: 1}))
