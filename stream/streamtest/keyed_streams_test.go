@@ -86,6 +86,39 @@ func TestCurrentRowsOverwriteAStreamOnlyWithConsent(t *testing.T) {
 	a.expectReport("a=600")
 }
 
+// The collector needs all input, while the total must only receive the records since the deploy.
+func TestRollbackCollectsBesideAStoreThatCatchesUp(t *testing.T) {
+	program := func(version int) *topology.Topology {
+		return selling(func(_ *topology.Topology, sales *soldItems) {
+			results := sizes(sales, version)
+			results.To(shopReport)
+			results.GroupByKey().Sum("total", topology.Identity)
+		})
+	}
+	a := startSelling(t, program(1))
+	a.deploy(program(2), "correct topic report")
+	a.sell(2, "a", "coffee")
+	a.deploy(program(1), "catch up total")
+	a.expectReport("a=6 b=4")
+	if total, _ := a.Store("total", serde.String, serde.Int64).Get("a"); total != 13 {
+		t.Errorf("the total is %d, want 13", total)
+	}
+}
+
+func TestForeignJoinWithANewInputKeepsItsOutput(t *testing.T) {
+	plain := selling(func(_ *topology.Topology, sales *soldItems) { sales.GroupByKey().Count("sold").To(shopReport) })
+	a := startSelling(t, plain)
+	a.cluster().Log[shopFactors.Name] = append(a.cluster().Log[shopFactors.Name], a.records(shopReport.Name))
+	a.deploy(selling(func(top *topology.Topology, sales *soldItems) {
+		factorOf := func(sold int64) string { return map[int64]string{1: "unknown", 2: "a"}[sold] }
+		sales.GroupByKey().Count("sold").
+			JoinForeign("weighted", top.From(shopFactors).ToTable("factor"), factorOf, func(n, factor int64) int64 { return n * factor }).To(shopReport)
+	}), "correct topic report")
+	a.expectReport("a=4")
+	a.deploy(plain, "correct topic report")
+	a.expectReport("a=2 b=1")
+}
+
 func TestStreamJoinsOneMoreTable(t *testing.T) {
 	plain := selling(func(_ *topology.Topology, sales *soldItems) { sizes(sales, 1).To(shopReport) })
 	a := startSelling(t, plain)
@@ -190,19 +223,22 @@ func TestPastValuesOfATotalNeedItsRebuild(t *testing.T) {
 
 func TestWindowsThatNoStoreKeepsAreCorrected(t *testing.T) {
 	t.Run("behind a lookup", func(t *testing.T) {
-		program := func(version int) *topology.Topology {
+		program := func(version int, opts ...topology.Option) *topology.Topology {
 			return selling(func(top *topology.Topology, sales *soldItems) {
 				hours := sizes(sales, version).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).
 					Reduce("hours", func(a, b int64) int64 { return a + b }, topology.OnWindowClose())
 				hours.Stream().Map(byShopAndHour).Repartition("by-row").
-					LeftJoinTable(top.From(shopEvents).ToTable("bonus"), func(n, bonus int64, _ bool) int64 { return n + bonus }).To(shopReport)
+					LeftJoinTable(top.From(shopEvents).ToTable("bonus"), func(n, bonus int64, _ bool) int64 { return n + bonus }).To(shopReport, opts...)
 			})
 		}
 		a := startSelling(t, program(1))
 		a.Input(shopEvents).Send("a1", 100, time.Unix(3601, 0))
 		a.sell(5, "a", "tea")
-		a.deploy(program(2), "correct topic report")
+		a.deploy(program(2), "the output would keep this program's results")
 		a.expectReport("a1=114 b1=8")
+		a.deploy(program(1), "continue topic report")
+		a.deploy(program(1, topology.Version(2)), "correct topic report")
+		a.expectReport("a1=107 b1=4")
 	})
 	t.Run("sliced", func(t *testing.T) {
 		program := func(version int) *topology.Topology {

@@ -52,6 +52,11 @@ func (c *Comparison) WarnIfIrreversible(history *History) {
 			warn(find(previous.Stores, d.Store).Operator, "its store would start empty, because "+d.obstacle.why)
 		}
 	}
+	for _, sink := range previous.sinks() {
+		if previous.needsCollector(sink) && deployed.collects(sink, c.Running) && !reverse.Program.collects(sink, deployed) {
+			warn(sink.Name, "the output would keep this program's results, until you raise its topology.Version")
+		}
+	}
 	for _, was := range previous.Entities {
 		if t, found := deployed.eventUnknownTo(was); found {
 			warn(was.Name, "that program can't read the "+t.String()+" once this one has recorded it")
