@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
@@ -187,7 +188,6 @@ func TestPreviousProgramStarts(t *testing.T) {
 	}
 }
 
-// The kept Distinct makes the rebuild read orders that the retired stores already include.
 func TestPreviousProgramStartsAfterACrash(t *testing.T) {
 	t.Run("from now", func(t *testing.T) { undoCrashingVersion(t, topology.Version(2).FromNow()) })
 	t.Run("migration", func(t *testing.T) { undoCrashingVersion(t, toCents) })
@@ -210,9 +210,6 @@ func undoCrashingVersion(t *testing.T, option topology.SerdeOption) {
 	app.stoppedWithoutDrain()
 	if !a.planSays(first, "join the current rows of topic") {
 		t.Error("the plan doesn't mention the lookup")
-	}
-	if a.planSays(first, "may miss duplicates") {
-		t.Error("the plan doubts a Distinct that has hours to warm up")
 	}
 	a.run(first)
 	a.expectFirstVersion()
@@ -271,5 +268,149 @@ func TestPlanSaysIfADeployCannotBeUndone(t *testing.T) {
 	r.run(program(topology.Version(1)))
 	if !r.planSays(program(topology.Version(2).FromNow()), deploy.Irreversible) {
 		t.Error("the plan has no warning")
+	}
+}
+
+// Only the Distinct's snapshot knows that "k" was seen, because retention deletes all records from before the deploy.
+func TestRollbackDropsDuplicatesOfDeletedRecords(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version topology.VersionOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).Distinct("seen", time.Hour).GroupByKey().Reduce("all", concatenate, version).To(textTopic(r.rows))
+		})
+	}
+	r.produce(r.in, row("k", "a", minute(1)))
+	r.run(program(topology.Version(1)))
+	r.produce(r.in, row("k", "duplicate", minute(2)), row("k", "b", minute(300)))
+	r.run(program(topology.Version(2).FromNow()))
+	r.expire(1)
+	r.written(r.rows)
+
+	r.produce(r.in, row("k", "duplicate", minute(301)))
+	r.run(program(topology.Version(1)))
+	r.expect(r.rows, "k=ab")
+}
+
+func TestRollbackRestoresAKeyedStreamAfterADistinct(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version int) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			marked := from(r.in).Distinct("seen", time.Hour).MapValues(func(v string) string { return fmt.Sprint(v, version) }, topology.Version(version))
+			marked.GroupByKey().Reduce("all", concatenate).To(textTopic(r.rows))
+			marked.To(topology.NewTopic(r.events, serde.String, serde.String, topology.Compacted()))
+		})
+	}
+	for i, version := range []int{1, 2, 1} {
+		r.produce(r.in, row("k", "a", minute(1+i)))
+		r.run(program(version))
+		r.expect(r.rows, fmt.Sprint("k=a", version))
+		r.expect(r.events, fmt.Sprint("k=a", version))
+	}
+}
+
+// redriveAfterDeploy lets "x" fail, deploys a second version, and fixes the error.
+func redriveAfterDeploy(t *testing.T) *redriving {
+	r := newRedriving(t)
+	r.produce(r.in, row("k", "a", 1), row("k", "x", 2))
+	r.run(r.program(1, "x"))
+	r.run(r.program(2, ""))
+	return r
+}
+
+func TestRollbackKeepsRedrivenRecords(t *testing.T) {
+	r := redriveAfterDeploy(t)
+	if report := r.redrive(r.dead, 1); len(report.LostInRollback) > 0 {
+		t.Errorf("the input is complete, but the redrive warns: %v", report.Warnings())
+	}
+	r.run(r.program(2, ""))
+	r.run(r.program(1, ""))
+	r.expect(r.rows, "k=a k=ax")
+}
+
+func TestRedriveWarnsIfARollbackWouldLoseIt(t *testing.T) {
+	r := redriveAfterDeploy(t)
+	r.expire(1)
+	report := must(admin.Redrive(t.Context(), r.appConfig(), r.dead, admin.RedriveOptions{DryRun: true}))(t)
+	if !maps.Equal(report.LostInRollback, map[string]int64{"all": 1}) {
+		t.Errorf("the warnings are %v", report.Warnings())
+	}
+	r.redrive(r.dead, 1)
+	r.run(r.program(2, ""))
+	if !r.planSays(r.program(1, ""), "redriven since") {
+		t.Error("the rollback doesn't mention the redrive")
+	}
+}
+
+// crashingTable is an app with a table behind a repartition, and a sum that is derived from the table.
+type crashingTable struct {
+	*rebuilding
+	crashes atomic.Bool
+}
+
+func (a *crashingTable) program(table, sum topology.SerdeOption) *topology.Plan {
+	return planOf(a.t, func(from func(string) texts) {
+		letters := from(a.in).GroupBy("spread", func(string) string { return "k" }).Aggregate("letters", func(all, next string) string {
+			if a.crashes.Load() {
+				panic("broken")
+			}
+			return all + next
+		}, table)
+		add := func(n int, letters string) int { return n + len(letters) }
+		subtract := func(n int, letters string) int { return n - len(letters) }
+		letters.GroupBy("together", func(string) string { return "all" }).Aggregate("length", add, subtract, sum).
+			MapValues(strconv.Itoa).To(textTopic(a.rows))
+	})
+}
+
+// replaceAfterCrash lets a program get stuck on a record in flight, and then runs the next one.
+func (a *crashingTable) replaceAfterCrash(stuck, next *topology.Plan) {
+	a.crashes.Store(true)
+	a.produce(a.in, row("k", "b", minute(2)))
+	app := a.start(stuck, nil)
+	await.True(a.t, "the record is in flight", func() bool {
+		m := must(plantopic.ReadManifest(a.t.Context(), a.client, a.appConfig().AppID))(a.t)
+		return len(must(plantopic.Waiting(a.t.Context(), a.client, m.App, m.DrainablePlaces()))(a.t)) > 0
+	})
+	app.stoppedWithoutDrain()
+	a.crashes.Store(false)
+	a.run(next)
+}
+
+func TestDerivedTableChangesAfterACrash(t *testing.T) {
+	a := &crashingTable{rebuilding: newRebuilding(t)}
+	first := a.program(topology.Version(1), topology.Version(1))
+	second := a.program(topology.Version(1), topology.Version(2))
+	doubled := a.program(topology.Migrate(2, func(letters string) string { return letters + letters }), topology.Version(1))
+	a.produce(a.in, row("k", "a", minute(1)))
+	a.run(first)
+	if a.planSays(second, deploy.IrreversibleAfterCrash) {
+		t.Errorf("the plan doubts the rollback:\n%v", must(admin.ComparePlan(t.Context(), second, a.appConfig()))(t))
+	}
+	a.run(second)
+	a.replaceAfterCrash(second, first)
+	a.expect(a.rows, "all=1 all=2")
+
+	a.expire(1)
+	a.replaceAfterCrash(first, doubled)
+	a.awaitRows(a.rows, map[string]string{"all": "5"})
+}
+
+func TestPlanWarnsOfRollbacksBehindAKeptAggregation(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(version topology.VersionOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			updates := from(r.in).Repartition("spread").GroupByKey().Reduce("kept", concatenate).Stream()
+			updates.GroupByKey().Reduce("all", concatenate, version).To(textTopic(r.rows))
+		})
+	}
+	r.eachMinute(0, 2)
+	r.run(program(topology.Version(1)))
+	second := program(topology.Version(2).FromNow())
+	if !r.planSays(second, deploy.IrreversibleAfterCrash) {
+		t.Error("the plan doesn't say that a rollback needs a drain")
+	}
+	r.expire(1)
+	if !r.planSays(second, deploy.Irreversible) {
+		t.Error("the plan doesn't say that a rollback needs all input")
 	}
 }

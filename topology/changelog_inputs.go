@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -64,7 +63,7 @@ func (e changelogEditor) connect(n *graph.Node, in plan.ChangelogInput, owner pl
 	}
 	// The rebuild may run the operator too, for the sake of the stores downstream.
 	n.Store = new(*n.Store)
-	n.Store.Name = fmt.Sprint("scratch.", n.ID)
+	n.Store.Name = plan.ScratchStore(in.Store)
 	n.Store.Topic = ""
 	if in.EmitsRows {
 		e.replaceInput(n, source, run.ChangelogRows(e.t.code[n.ID].Stored, convert, owner))

@@ -1,5 +1,10 @@
 package plan
 
+import (
+	"fmt"
+	"hash/crc32"
+)
+
 // ChangelogInput makes a rebuild read one of the serving app's changelogs.
 type ChangelogInput struct {
 	Store string `json:"store"`
@@ -15,6 +20,11 @@ type ChangelogInput struct {
 	// IsHashed is set if each row belongs in the partition that Kafka's hash gives. A rescale may then have left obsolete
 	// records for its key in another partition.
 	IsHashed bool `json:"-"`
+}
+
+// ScratchStore returns the name under which a rebuild's operator finds its store, if the store is also a [ChangelogInput].
+func ScratchStore(store string) string {
+	return fmt.Sprintf("scratch.%08x", crc32.ChecksumIEEE([]byte(store)))
 }
 
 // Convert returns a stored value in the current version of its type. serde is the one that the operator uses for it.

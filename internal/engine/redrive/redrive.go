@@ -41,18 +41,19 @@ type Options struct {
 
 // Report counts the dead letters that a redrive has handled. See admin.RedriveReport for the fields.
 type Report struct {
-	App        string           `json:"app"`
-	Topic      string           `json:"topic"`
-	Redriven   int64            `json:"redriven"`
-	Expired    int64            `json:"expired"`
-	Incomplete int64            `json:"incomplete"`
-	Others     int64            `json:"others"`
-	Overwrites map[string]int64 `json:"overwrites,omitempty"`
-	ExpiredAt  map[string]int64 `json:"expired_at,omitempty"`
+	App            string           `json:"app"`
+	Topic          string           `json:"topic"`
+	Redriven       int64            `json:"redriven"`
+	Expired        int64            `json:"expired"`
+	Incomplete     int64            `json:"incomplete"`
+	Others         int64            `json:"others"`
+	Overwrites     map[string]int64 `json:"overwrites,omitempty"`
+	ExpiredAt      map[string]int64 `json:"expired_at,omitempty"`
+	LostInRollback map[string]int64 `json:"lost_in_rollback,omitempty"`
 }
 
-// Warnings describes the letters that would overwrite newer values or arrive too late.
-func (r Report) Warnings() []string { return append(r.OverwriteWarnings(), r.ExpiryWarnings()...) }
+// Warnings describes the letters that would overwrite newer values, be lost in a rollback or arrive too late.
+func (r Report) Warnings() []string { return append(r.Risks(), r.ExpiryWarnings()...) }
 
 // ExpiryWarnings returns a warning for each operator that some letters will reach too late.
 func (r Report) ExpiryWarnings() (warnings []string) {
@@ -63,11 +64,15 @@ func (r Report) ExpiryWarnings() (warnings []string) {
 	return warnings
 }
 
-// OverwriteWarnings returns a warning for each destination in which letters could overwrite newer values.
-func (r Report) OverwriteWarnings() (warnings []string) {
+// Risks returns the warnings that a user should confirm: letters could overwrite newer values, or be lost in a rollback.
+func (r Report) Risks() (warnings []string) {
 	for _, place := range slices.Sorted(maps.Keys(r.Overwrites)) {
 		warnings = append(warnings, fmt.Sprintf("%d of the dead letters would reach %s, where a letter replaces the value of its key even if that is newer",
 			r.Overwrites[place], printable.String(place)))
+	}
+	for _, store := range slices.Sorted(maps.Keys(r.LostInRollback)) {
+		warnings = append(warnings, fmt.Sprintf("%d of the dead letters predate the last deploy, so store %s will lack them if you redrive them now and then roll back",
+			r.LostInRollback[store], printable.String(store)))
 	}
 	return warnings
 }
@@ -310,7 +315,14 @@ func (r *redrive) count(ctx context.Context, about map[string][]byte, partition 
 		countIn(&r.report.ExpiredAt, string(about[plan.HeaderOperator]))
 		return nil
 	}
-	operators, err := r.tooLateFor(ctx, about[plan.HeaderExpires], partition)
+	if r.forecast == nil {
+		var err error
+		r.forecast, err = r.readForecast(ctx)
+		if err != nil {
+			return err
+		}
+	}
+	operators := r.forecast.tooLateFor(about[plan.HeaderExpires], partition)
 	if len(operators) > 0 {
 		r.report.Expired++
 	} else {
@@ -324,7 +336,7 @@ func (r *redrive) count(ctx context.Context, about map[string][]byte, partition 
 			countIn(&r.report.Overwrites, place)
 		}
 	}
-	return err
+	return r.countLostInRollback(ctx, about)
 }
 
 // countIn increments the count for a name taken from a letter's headers. Anyone who can write to the topic controls

@@ -474,7 +474,7 @@ func (p *Position) CheckSeamless() error {
 
 func stoppedEarly(store string) error {
 	return fmt.Errorf("the previous program has stopped before store %q had emitted all results that were due: "+
-		"pause the producers, run that program with --until-end, and then start this one again", store)
+		"start that program again, and deploy this one while it runs; or pause the producers, and first run that program with --until-end", store)
 }
 
 // EndAtCut returns a copy of the rebuild's snapshot in which each input appears to end where the drained serving

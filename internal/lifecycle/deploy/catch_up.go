@@ -44,17 +44,20 @@ type shortfall int
 
 const (
 	noShortfall shortfall = iota
+	lacksRedriven
 	lacksHistory
 	refusesStore
 )
 
 func (c *comparison) shortfall() (worst shortfall) {
-	for _, d := range c.decisions {
-		switch {
+	for _, o := range c.new.storeOperators() {
+		switch d := c.decisions[o.Store]; {
 		case d.Action == Refuse:
 			return refusesStore
 		case d.Action == StartEmpty && d.obstacle.why != "":
 			worst = lacksHistory
+		case d.Action == CatchUp && c.missesRedrives(o):
+			worst = max(worst, lacksRedriven)
 		}
 	}
 	return worst
@@ -67,7 +70,7 @@ func (c *comparison) decideCatchUps() {
 		return
 	}
 	candidates := slices.DeleteFunc(c.new.storeOperators(), func(o *ManifestOperator) bool {
-		return o.onlyHolds() || c.old.storeOfPrevious(o.Store) == nil
+		return o.onlyHolds() || c.old.storeOfPrevious(o.Store) == nil || c.hasSnapshot(o.Store)
 	})
 	for i := 0; i < len(candidates); {
 		found := c.obstacleToCatchUp(candidates[i], candidates)
@@ -121,21 +124,20 @@ func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*Manife
 	return c.checkCurrentRows(accepted)
 }
 
-// checkUpstreamStore checks a store that the rebuild has to compute from the retained input, because a candidate depends on it.
-// isFeeder is set if the candidate receives its results, and unset if it is only needed for lookups.
-//
-// The candidate must skip the results of the records that it already includes. That works only if each result belongs to one
-// record, as it does with Distinct.
+// checkUpstreamStore checks another store that a candidate depends on. If the candidate receives its results, isFeeder is set,
+// and the store must have a snapshot. A store that is only needed for lookups is computed from the retained input.
 func (c *comparison) checkUpstreamStore(o *ManifestOperator, isFeeder bool, candidates []*ManifestOperator) obstacle {
 	isCandidate := func(from *ManifestOperator) bool { return slices.Contains(candidates, from) }
+	hasSnapshot := func(from *ManifestOperator) bool { return c.hasSnapshot(from.Store) }
+	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)
 	switch {
-	case slices.ContainsFunc(c.new.walk([]string{o.Name}, c.new.dependencies), isCandidate),
-		isFeeder && (o.mixesRecords() || c.whyOutdated(o) != ""):
-		return because("it needs the past results of store %q", o.Store)
-	case isFeeder:
-		return obstacle{}
+	case slices.ContainsFunc(upstream, isCandidate):
+	case isFeeder && hasSnapshot(o) && c.whyOutdated(o) == "":
+		return c.checkRetiredRows(o)
+	case !isFeeder && !slices.ContainsFunc(upstream, hasSnapshot):
+		return c.new.checkNoGap(o, c.history.Losses)
 	}
-	return c.new.checkNoGap(o, c.history.Losses)
+	return because("it needs the past results of store %q", o.Store)
 }
 
 func (m *Manifest) checkNoGap(o *ManifestOperator, losses map[string]Loss) obstacle {
@@ -194,7 +196,7 @@ func (m *Manifest) entryOfPrevious(store string) Entry {
 
 // isStoreOfPrevious reports whether the returning program finds a store that the app has kept all along.
 func (c *comparison) isStoreOfPrevious(was *ManifestStore) bool {
-	return c.returns && c.old.Previous.Changelogs[was.Name] == was.Changelog
+	return c.returns && (c.old.Previous.Changelogs[was.Name] == was.Changelog || c.hasSnapshot(was.Name))
 }
 
 // mayStartAgain reports whether a version that was rolled back may start one of its own stores empty, as it did the first time.
@@ -230,13 +232,18 @@ type Seeds struct {
 func (c *comparison) seeds(replayed []*ManifestOperator) Seeds {
 	seeds := Seeds{Began: map[string]int64{}, Included: map[string][]checkpoint.Bookmark{}}
 	for _, s := range c.new.Stores {
-		if !c.new.isCaughtUp(s.Name) {
+		o := find(c.new.Operators, s.Operator)
+		if o == nil || !c.isSeeded(o) {
 			continue
 		}
-		o := find(c.new.Operators, s.Operator)
 		retired := c.old.storeOfPrevious(s.Name).spec()
 		retired.Name = s.Name + ".retired"
-		seeds.Copies = append(seeds.Copies, plan.Backfill{Generation: plan.FirstGeneration, Store: o.Store, Previous: retired, CopiesTo: s.Name})
+		b := plan.Backfill{Generation: plan.FirstGeneration, Store: o.Store, Previous: retired, CopiesTo: s.Name}
+		if c.new.leavesSnapshot(s.Name) { // the copy that the app will adopt has taken the store's name
+			b.Store = plan.ScratchStore(s.Name)
+			b.CopiesTo = b.Store
+		}
+		seeds.Copies = append(seeds.Copies, b)
 		if began := c.old.entryOfPrevious(o.Store).MissedUntil; c.new.hasWindows(&s) && began != plan.NoTime {
 			seeds.Began[s.Name] = began
 		}
@@ -246,7 +253,7 @@ func (c *comparison) seeds(replayed []*ManifestOperator) Seeds {
 	}
 	var beginEmpty []string
 	for _, o := range replayed {
-		if c.new.place(o) != "" && !c.new.isCaughtUp(o.Store) {
+		if c.new.place(o) != "" && !c.isSeeded(o) {
 			beginEmpty = append(beginEmpty, o.Name)
 		}
 	}
@@ -298,21 +305,22 @@ func (c *comparison) findLostInCatchUp(o *ManifestOperator, failed Failures) *Fi
 		since := c.old.Previous.timeIn(inputs...)
 		failed = failed.where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last >= since })
 	}
-	f := &Finding{Failed: Failures{}, missedUntil: plan.NoTime}
+	f := &Finding{Failed: Failures{}, LacksRedriven: c.missesRedrives(o), missedUntil: plan.NoTime}
 	f.Failed.add(c.old.Previous.Failed[o.Store])
 	f.Failed.add(failed)
 	f.Lost = failed.beyond(c.new.failuresBefore(o, c.history.Commits))
 	return f
 }
 
-// isColdAtBookmarks reports whether an operator is a Distinct that the rebuild has to recompute, and that may remember
-// further back from the bookmarks than its input is retained.
-func (c *comparison) isColdAtBookmarks(o *ManifestOperator) bool {
-	if o.Past != prop.OwnResults || o.Windows == nil || c.new.isCaughtUp(o.Store) {
+// includesRetiredRecords reports whether a rollback has recomputed a store from all records that its retired rows include. Other
+// failures are no reason to refuse, because the previous program would have dropped those records if it had kept running.
+func (c *comparison) includesRetiredRecords(o *ManifestOperator, failed Failures) bool {
+	if !c.returns || c.old.storeOfPrevious(o.Store) == nil {
 		return false
 	}
-	missing := c.new.latestMissing(o, c.history.Truncations)
-	return missing != plan.NoTime && missing+o.Windows.SizeMS > c.old.Previous.timeIn(c.new.inputsFeeding(o)...)
+	since := c.old.Previous.timeIn(c.new.inputsFeeding(o)...)
+	earlier := failed.where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last < since })
+	return earlier.beyond(c.old.Previous.Failed[o.Store]) == 0
 }
 
 // caughtUp explains the decision CatchUp.
@@ -326,9 +334,9 @@ func (c *comparison) caughtUp(d *Decision, o *ManifestOperator) {
 		if from.Role == prop.Source && slices.Contains(c.loadFirst, from.Topic) && !slices.Contains(c.new.inputsFeeding(o), from.Topic) {
 			caveats = append(caveats, "the records since then join the current rows of topic "+from.Topic)
 		}
-		if c.isColdAtBookmarks(from) {
-			caveats = append(caveats, fmt.Sprintf("%q may miss duplicates of records that retention has deleted", from.Name))
-		}
+	}
+	if c.missesRedrives(o) {
+		caveats = append(caveats, lacksRedrivenText)
 	}
 	d.Why = fmt.Sprintf("continues from the rows that it had when this version last ran; reads %d records", records)
 	d.Why = clauses(d.Why, clauses(caveats...), c.effects(o))

@@ -66,7 +66,8 @@ func (c *comparison) hasOutdatedResults(sink *ManifestOperator) bool {
 	place := c.new.place(sink)
 	isReplaced := func(o *ManifestOperator) bool {
 		d := c.decisions[o.Store]
-		return c.new.isReplaced(o.Store) || (d != nil && d.Action != Keep)
+		hasOtherRows := c.new.isReplaced(o.Store) && !c.new.leavesSnapshot(o.Store)
+		return hasOtherRows || (d != nil && d.Action != Keep)
 	}
 	added, removed := c.versionsBefore(sink)
 	return len(added)+len(removed) > 0 || c.new.whyRefilled(sink, c.old) != "" || slices.ContainsFunc(c.new.feedersOf(place), isReplaced)

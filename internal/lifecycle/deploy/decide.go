@@ -78,7 +78,9 @@ func (c *comparison) decide() {
 		c.decideHistory(o)
 	}
 	for _, o := range outdated {
-		if c.decisions[o.Store].Action == Keep && c.needsReplay(o) {
+		// A rollback often follows a crash, and only a refill can take over the records on their way to a kept table.
+		prefersRefill := c.returns && c.decisions[o.Store].Action == Replay && c.new.canBeFilled(o)
+		if prefersRefill || (c.decisions[o.Store].Action == Keep && c.needsReplay(o)) {
 			c.tryRefill(o)
 		}
 	}

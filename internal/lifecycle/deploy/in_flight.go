@@ -391,9 +391,10 @@ func (r route) checkSkippable() obstacle {
 		if isRepublished(o) {
 			return because("topic %s would receive its records twice", o.Topic).unless("add the output with WithHistory in a later deploy")
 		}
-		if r.rebuild.readsRowsOf(o) {
-			return because("other tables are refilled from store %q, which lacks its records", o.Store)
-		}
+	}
+	// If tables are refilled from a store's rows, they lack the records too, and will receive that store's updates.
+	isLast := func(o *ManifestOperator) bool { return r.rebuild.readsRowsOf(o) || r.new.writesAny(r.new.isRebuilt)(o) }
+	for _, o := range slices.DeleteFunc(r.new.withStores(r.now.reachedUntil(isLast)), isLast) {
 		isFed := func(store *ManifestOperator) bool {
 			return r.new.isRebuilt(store.Store) && slices.Contains(r.new.walk([]string{store.Name}, r.new.feeders), o)
 		}

@@ -136,7 +136,7 @@ type ManifestOperator struct {
 	Lookups      int               `json:"lookups,omitempty"`
 	Mergeable    bool              `json:"-"`
 	CopyOf       string            `json:"copy_of,omitempty"`
-	SkipsUpdates bool              `json:"-"`
+	SkipsUpdates bool              `json:"skips_updates,omitempty"`
 	Output       plan.Output       `json:"output,omitzero"`
 }
 

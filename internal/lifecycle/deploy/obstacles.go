@@ -47,7 +47,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 		if d := c.decisions[o.Store]; d != nil && d.Action == StartEmpty {
 			found = append(found, because("store %q starts from now", o.Store))
 		}
-		if d := c.decisions[o.Store]; d != nil && d.Action == CatchUp {
+		if c.isSeeded(o) {
 			found = append(found, because("store %q continues from its previous rows", o.Store))
 		}
 		if o.Role == prop.Source {

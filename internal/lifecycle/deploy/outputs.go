@@ -278,6 +278,9 @@ func (c *comparison) mayGetOtherRecords(was *ManifestStore, o *ManifestOperator)
 	describe := func(m *Manifest, last *ManifestOperator) (lines []string) {
 		for _, from := range m.walk(last.Inputs, m.dependencies) {
 			store := cmp.Or(find(m.Stores, from.Store), &ManifestStore{})
+			if c.new.leavesSnapshot(from.Store) {
+				store = find(c.old.Stores, from.Store)
+			}
 			if from.Role == prop.Source || from.Store != "" || from.isFunction() || from.Version > 1 {
 				lines = append(lines, fmt.Sprint(from.version(), from.Topic, store.Rebuild))
 			}

@@ -28,6 +28,8 @@ type PreviousProgram struct {
 	ReplacedAt time.Time `json:"replaced_at,omitzero"`
 	// Changelogs has the changelogs that the program used, by store.
 	Changelogs map[string]string `json:"changelogs,omitempty"`
+	// Snapshots lists the kept stores whose changelogs were retired all the same, see snapshots.go.
+	Snapshots []string `json:"snapshots,omitempty"`
 	// Inputs says where the program stopped, by topic and partition. It covers only the inputs of the retired stores.
 	Inputs map[string][]checkpoint.Bookmark `json:"inputs,omitempty"`
 	// Unfinished lists the retired stores that lack some of the input before that point, because records were still in flight
@@ -37,6 +39,8 @@ type PreviousProgram struct {
 	Failed map[string]Failures `json:"failed,omitempty"`
 	// Overwritten lists the outputs to which the handover has sent collected results.
 	Overwritten []string `json:"overwritten,omitempty"`
+	// Redriven says where the program stopped in the redrive topics of the stores in Failed.
+	Redriven Cut `json:"redriven,omitempty"`
 	// AcceptedDuplicates lists the apps that the handover was allowed to send duplicates to. A rollback corrects the same
 	// outputs again, but its own configuration lacks that consent.
 	AcceptedDuplicates []string `json:"accepted_duplicates,omitempty"`
@@ -111,6 +115,10 @@ func (s succession) previousProgram() *PreviousProgram {
 		failed.add(old.knownFailures(o, old.entry(storePlace(o.Store)), s.commits))
 		if len(failed) > 0 {
 			p.Failed = merged(p.Failed, map[string]Failures{o.Store: failed})
+			p.Redriven = merged(p.Redriven, s.commits.cut(old.redrivesInto(o)...))
+		}
+		if s.new.leavesSnapshot(o.Store) {
+			p.Snapshots = append(p.Snapshots, o.Store)
 		}
 		if wasBackfilling || slices.ContainsFunc(old.topicsBefore(o), hasRecords) {
 			p.Unfinished = append(p.Unfinished, o.Store)

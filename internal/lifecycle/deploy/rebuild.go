@@ -115,6 +115,8 @@ type replacement struct {
 	isEmpty bool
 	// catchesUp is set if that rebuild begins with the previous program's rows.
 	catchesUp bool
+	// leavesSnapshot is set if the rebuild only copies the rows, see snapshots.go.
+	leavesSnapshot bool
 	// missingUntil is the latest event time at which the rebuild may lack a record, or plan.NoTime.
 	missingUntil int64
 }
@@ -159,6 +161,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		last = append(last, o.Name)
 	}
 	last = append(last, c.addCollectors(r)...)
+	c.takeSnapshots(r)
 	r.Changelogs = c.changelogInputs()
 	if len(last) == 0 && len(r.Changelogs) == 0 {
 		return nil

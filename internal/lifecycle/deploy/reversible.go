@@ -2,14 +2,19 @@ package deploy
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // Irreversible begins each warning from [Comparison.WarnIfIrreversible].
 const Irreversible = "starting the previous program won't undo this deploy"
+
+// IrreversibleAfterCrash begins the warning for a deploy that can be undone only if its program finishes its work in progress.
+const IrreversibleAfterCrash = "if this program crashes or gets stuck, a rollback may be refused"
 
 // WarnIfIrreversible adds a warning for each reason why a rollback would be refused or lose state. It finds them by recording the
 // deploy in a copy of the ledger, and comparing the two programs in reverse. history is the comparison's, and may be nil.
@@ -62,6 +67,33 @@ func (c *Comparison) WarnIfIrreversible(history *History) {
 			warn(was.Name, "that program can't read the "+t.String()+" once this one has recorded it")
 		}
 	}
+	if operator, why := reverse.whyNeedsCleanStop(); why != "" && len(warned) == 0 {
+		c.Differences = append(c.Differences, Difference{
+			Class: Safe, Operator: operator, What: IrreversibleAfterCrash + ": " + why, Do: "to have another way back, take a savepoint first",
+		})
+	}
+}
+
+// whyNeedsCleanStop returns the first reason why a deploy can be refused if the running program stops in the middle of its
+// work. why is "" if there is none.
+func (c *Comparison) whyNeedsCleanStop() (operator, why string) {
+	for _, d := range c.Differences {
+		if !d.Dropped && slices.ContainsFunc(c.Running.DrainablePlaces(), d.Abandons) {
+			return d.Operator, d.What
+		}
+	}
+	if c.Rebuild == nil {
+		return "", ""
+	}
+	for _, name := range c.Rebuild.Operators { // see CheckSeamless in package cut
+		store := find(c.Program.Operators, name).Store
+		was := c.Running.Pins(c.Program, store)
+		emitsInSteps := was != nil && was.Holds != prop.HoldsNothing && (was.Windows.Sliced || areOfJoin(was.Windows))
+		if emitsInSteps || c.Rebuild.Expiring[name].MustMatch {
+			return name, fmt.Sprintf("store %q must have emitted all results that are due", store)
+		}
+	}
+	return "", ""
 }
 
 // RewrittenByRollback returns the [Comparison.RewrittenTopics] of the rollback that [Comparison.WarnIfIrreversible] has predicted.

@@ -70,10 +70,14 @@ type processor struct {
 
 func (s *step) process(in *stream) *stream {
 	p := &processor{processorStore: s.built[s.Shares].store, outputs: [2]*output{newOutput("first").SameKeys(), newOutput("second").SameKeys()}}
+	var migrations []topology.StoreOption
+	for _, m := range s.migrations(2) {
+		migrations = append(migrations, m)
+	}
 	switch {
 	case s.Shares > 0:
 	case s.TTL == 0 && s.choose(4) == 1:
-		p.processorStore = &processorStore{versions: topology.NewVersionedStore(s.name+"-store", serde.String, serde.String, history).SameKeys()}
+		p.processorStore = &processorStore{versions: topology.NewVersionedStore(s.name+"-store", serde.String, serde.String, history, migrations...).SameKeys()}
 	default:
 		p.processorStore = &processorStore{rows: topology.NewKeyValueStore(s.name+"-store", serde.String, serde.String, storeOptions[topology.TableOption](s)...).SameKeys()}
 	}
@@ -87,7 +91,7 @@ func (s *step) process(in *stream) *stream {
 			call := &call{processor: p, c: c, key: r.Key}
 			s.OnTimer(call, r.Value, r.Time.UnixMilli())
 			return call.err
-		}).SameKeys()
+		}, migrations...).SameKeys()
 		stores = append(stores, p.timers[i])
 	}
 	port := func(port int) func(*topology.ProcessorContext, *record) error {

@@ -162,6 +162,17 @@ func (s *step) foldInPlace(t *tally, r *record) (_ *tally, err error) {
 	return t, err
 }
 
+// chooseMerger reports whether an aggregation gets a Merger, and sets s.inPlace. It makes the step's first choices.
+func (s *step) chooseMerger() bool {
+	kind := s.Windows.Kind
+	cogroup := len(s.In) > 1
+	allowed := (kind != model.Sliding || s.Windows.OnClose) && (kind != "" || !cogroup)
+	hasMerger := s.Fold == model.Total && (kind == model.Session || (allowed && s.choose(4) < 3))
+	hasFixedSize := kind == model.Hopping || kind == model.Sliding
+	s.inPlace = hasMerger && hasFixedSize && !cogroup && s.choose(2) == 0
+	return hasMerger
+}
+
 func (s *step) aggregate() {
 	if shorter, found := rolledUpFrom(s.Program, s.id); found {
 		s.rollUp(shorter)
@@ -170,10 +181,7 @@ func (s *step) aggregate() {
 	var opts []any
 	kind := s.Windows.Kind
 	cogroup := len(s.In) > 1
-	allowed := (kind != model.Sliding || s.Windows.OnClose) && (kind != "" || !cogroup)
-	hasMerger := s.Fold == model.Total && (kind == model.Session || (allowed && s.choose(4) < 3))
-	if hasMerger {
-		s.inPlace = (kind == model.Hopping || kind == model.Sliding) && !cogroup && s.choose(2) == 0
+	if s.chooseMerger() {
 		if s.inPlace {
 			opts = append(opts, topology.Merger((*tally).take))
 		} else {

@@ -32,6 +32,8 @@ const (
 	Rename         Edit = "rename"
 	// Break makes a function fail on some records. It is a mistake that should be refused, so it isn't among the Edits.
 	Break Edit = "break"
+	// Migrate adds a migration to all stores of strings. It has a step of its own, so it isn't among the Edits either.
+	Migrate Edit = "migrate"
 )
 
 // Edits lists all edits. Edits that rarely apply are listed twice, to make them more likely.
@@ -62,9 +64,10 @@ type Editor struct {
 	*generator
 	from Case
 	// used holds every step that any version of the program has had, so that new steps can avoid their indexes.
-	used    model.Program
-	dropped []int
-	failed  bool
+	used       model.Program
+	dropped    []int
+	migrations int
+	failed     bool
 }
 
 // Editor returns an editor that begins with the program p. c is the running case.
@@ -73,7 +76,7 @@ func (c Case) Editor(random *rand.Rand, p, used model.Program) *Editor {
 	for id := range g.p {
 		g.p[id].In = slices.Clone(g.p[id].In)
 	}
-	return &Editor{generator: g, from: c, used: used}
+	return &Editor{generator: g, from: c, used: used, migrations: c.Migrations}
 }
 
 // Result returns the edited case, or false if the edits didn't fit the program.
@@ -81,7 +84,9 @@ func (e *Editor) Result() (Case, bool) {
 	next := e.from
 	next.Program = e.p
 	next.Dropped = nil
-	if !e.isValid() || reflect.DeepEqual(e.p, e.from.Program) || !slices.Equal(sourceOrder(e.p), sourceOrder(e.from.Program)) {
+	next.Migrations = e.migrations
+	isUnchanged := reflect.DeepEqual(e.p, e.from.Program) && e.migrations == e.from.Migrations
+	if !e.isValid() || isUnchanged || !slices.Equal(sourceOrder(e.p), sourceOrder(e.from.Program)) {
 		return next, false
 	}
 	before, _ := e.from.storeNames()
@@ -164,6 +169,8 @@ func (e *Editor) Apply(edit Edit) {
 		at(func(id int) bool { return takesVersion(id) || g.is(id, model.From) }, func(id int) { e.raise(id, "") })
 	case ChangeFunction:
 		at(takesVersion, e.changeFunction)
+	case Migrate:
+		e.migrations++
 	case Break:
 		at(g.isStreamFunction, e.breakFunction)
 	case ChangeType:
@@ -199,6 +206,7 @@ func (e *Editor) Apply(edit Edit) {
 // TakeWaysOut edits the program by following the advice in a refused deploy's messages.
 func (e *Editor) TakeWaysOut(refused Prediction) {
 	e.dropped = slices.AppendSeq(slices.Clone(refused.Refusals[NeedsDropped]), maps.Keys(refused.Next.Dropped))
+	e.migrations = refused.Next.Migrations
 	past := pick(e.generator, model.FromNow, model.FromRetained, model.FromRetained)
 	for _, id := range refused.Refusals[NotExact] {
 		if e.p[id].How.Past == model.FromRetained {
@@ -209,12 +217,18 @@ func (e *Editor) TakeWaysOut(refused Prediction) {
 	for _, id := range refused.Refusals[NeedsOutput] {
 		e.rename(id)
 	}
-	for _, id := range refused.Refusals[LosesRecords] {
+	for _, id := range slices.Concat(refused.Refusals[LosesRecords], refused.mayAlsoLose) {
 		e.raise(id, model.FromRetained)
 	}
 	for _, id := range refused.Refusals[NoHistory] {
 		e.p[id].How.History = false
 	}
+}
+
+// DropAsBefore repeats the Dropped declarations of the program that the last deploy has replaced.
+func (e *Editor) DropAsBefore() {
+	g := graph{steps: e.p}
+	e.dropped = except(slices.Sorted(maps.Keys(e.from.previous.dropped)), g.all(g.has))
 }
 
 // ReplaceTableOutputs writes all tables to new outputs.

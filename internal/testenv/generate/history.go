@@ -29,6 +29,7 @@ type previousProgram struct {
 	wasUndone   bool
 	startedLate []int
 	migrations  int
+	dropped     map[int][]string
 }
 
 // IsRollback reports whether the last deploy has undone the one before it.

@@ -282,17 +282,21 @@ func targetOf[K, V any](s *step, key topology.Serde[K], value topology.Serde[V])
 // migrations returns the options for [Life.Migrations], numbered from first. The migrations leave values unchanged,
 // so they don't affect the results.
 func (s *step) migrations(first int) (list []topology.SerdeOption) {
-	switch s.Op {
-	case model.Distinct, model.Regroup, model.Top, model.TopBy, model.JoinForeign:
+	if !s.storesStrings() {
 		return nil
-	case model.Aggregate:
-		storesOwnType := s.Fold == model.Reduce || s.Fold == model.Chain || s.Fold == model.Total
-		if s.inPlace || !storesOwnType {
-			return nil
-		}
 	}
 	for i := range s.Migrations {
 		list = append(list, topology.Migrate(first+i, func(v string) string { return v }))
 	}
 	return list
+}
+
+func (s *step) storesStrings() bool {
+	switch s.Op {
+	case model.Distinct, model.Regroup, model.Top, model.TopBy, model.JoinForeign:
+		return false
+	case model.Aggregate:
+		return !s.inPlace && (s.Fold == model.Reduce || s.Fold == model.Chain || s.Fold == model.Total)
+	}
+	return true
 }

@@ -94,18 +94,13 @@ func (c Case) runWithRebuild(serving *plan.Physical) error {
 }
 
 // correctsUpdates reports whether a deploy may have added records to a table's update stream even though no function
-// changed. If so, only the final rows are compared. There are three causes:
+// changed. If so, only the final rows are compared. There are two causes:
 //
 //   - A step downstream of the table has a new version, so the output receives all rows again.
 //   - A row with a time-to-live has expired in only one of the old and rebuilt stores.
-//   - First and Last store a tie-breaker that counts topic writes, and a rebuild makes fewer writes.
 func (c Case) correctsUpdates(to int) bool {
 	if c.Raises == 0 || c.Deployed == nil || c.Program[c.Program[to].In[0]].Op != model.Updates {
 		return false
-	}
-	breaksTies := map[string]bool{}
-	for id, s := range c.Program {
-		breaksTies[stepName(id)] = s.Fold == model.First || s.Fold == model.Last
 	}
 	topic := c.Topic(to)
 	if c.Program[to].How.Sink {
@@ -113,7 +108,7 @@ func (c Case) correctsUpdates(to int) bool {
 	}
 	return slices.ContainsFunc(c.Deployed.Corrections, func(correction deploy.Correction) bool {
 		mayDiffer := func(o deploy.ManifestOperator) bool {
-			return o.Store == correction.Store && (o.Time == prop.TaskTime || breaksTies[o.Name])
+			return o.Store == correction.Store && o.Time == prop.TaskTime
 		}
 		return correction.Output == "topic "+topic && (correction.Previous == "" || slices.ContainsFunc(c.Deployed.Operators, mayDiffer))
 	})

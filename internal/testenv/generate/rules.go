@@ -48,11 +48,15 @@ type Prediction struct {
 	Actions map[int]model.Action
 	// CaughtUp lists the rebuilt stores that begin with their retired rows.
 	CaughtUp []int
+	// Migrated lists the kept stores whose rows are converted.
+	Migrated []int
 	// Requeued lists the queueing steps, such as Delay, that were removed earlier and that this deploy adds back. Their
 	// stores are empty, so the deploy may either keep them or start them afresh.
 	Requeued []int
 	// Refusals maps each reason to the steps that it applies to.
 	Refusals map[Reason][]int
+	// mayAlsoLose lists further stores for which a deploy that is refused with LosesRecords should get consent.
+	mayAlsoLose []int
 	// Survives is set if stores can be rebuilt exactly even though input was lost. It names the kind of loss.
 	Survives string
 	// Exempt says why the model can't predict this deploy, or is "". docs/contributing/generator.md must list each reason.
@@ -90,6 +94,7 @@ func (c Case) Predict(next Case, facts Facts) Prediction {
 	for _, id := range o.new.all(o.new.isA(model.To)) {
 		o.decideOutput(id)
 	}
+	o.Migrated = except(o.new.all(o.migrates), o.new.all(o.isReplaced))
 	o.record()
 	o.checkLostRecords()
 	return o.Prediction
@@ -201,8 +206,14 @@ func (o *oracle) isOutdated(id int) bool {
 	if o.new.is(id, model.ToTable, model.ToVersionedTable) && o.isCrossed(id) {
 		return true
 	}
+	if o.mixesUnits(id) {
+		return true
+	}
 	isAsBefore := o.returns && !o.wasRetired(id)
-	counts := func(from int) bool { return !isAsBefore && (from == id || !o.chooses(from, model.FromNow, id)) }
+	counts := func(from int) bool {
+		isSettled := o.chooses(from, model.FromNow, id) || o.migrates(id)
+		return !isAsBefore && (from == id || !isSettled)
+	}
 	before := o.old.versions(where(reach(o.old.senders, id), counts))
 	after := o.new.versions(where(reach(o.new.senders, id), counts))
 	if o.new.versions(where(except(where(o.new.upstream(id), counts), o.old.upstream(id)), o.new.hasStore)) != nil {
@@ -264,7 +275,7 @@ func (o *oracle) tryRebuild(first int) bool { return o.tryReplay(o.rebuiltWith(f
 func (o *oracle) rebuiltWith(first int) []int {
 	g := o.new
 	return reach(func(id int) []int {
-		follows := func(later int) bool { return o.old.hasState(later) && !o.isStarted(later) }
+		follows := func(later int) bool { return o.old.hasState(later) && !o.isStarted(later) && !o.migrates(later) }
 		isNew := func(earlier int) bool { return g.hasStore(earlier) && !o.old.has(earlier) }
 		return slices.Concat(g.together(id), where(g.downstream(id), follows), where(reach(g.inputs, id), isNew))
 	}, first)
@@ -277,7 +288,7 @@ func (o *oracle) tryReplay(rebuilt []int) bool {
 	if !o.isReplayable(g, rebuilt) || slices.ContainsFunc(replayed, o.isStarted) || slices.ContainsFunc(rebuilt, o.isNarrowed) {
 		return false
 	}
-	if o.lacksCurrentRows(rebuilt) || overlap(replayed, o.CaughtUp) {
+	if o.lacksCurrentRows(rebuilt) || overlap(replayed, o.seeded()) || o.needsMigratedRows(rebuilt) {
 		return false
 	}
 	exact := rebuilt

@@ -12,7 +12,9 @@ func (o *oracle) decideRefills(outdated []int) {
 	g := o.new
 	for _, id := range outdated {
 		isBackfilled := g.canBeFilled(id) && !slices.ContainsFunc(g.together(id), o.existed)
-		if !o.isReplaced(id) && !g.isQueue(id) && !isBackfilled {
+		prefersRefill := o.returns && o.isRebuilt(id) && !o.isCaughtUp(id) && g.canBeFilled(id)
+		isUndecided := !o.isReplaced(id) && !g.isQueue(id) && !isBackfilled
+		if isUndecided || prefersRefill {
 			o.tryRefill(id, outdated)
 		}
 	}

@@ -42,6 +42,7 @@ func (o *oracle) decideOutput(id int) {
 	tables := g.tables(id)
 	getsAllRows := true
 	if o.old.has(id) {
+		o.checkMigratedOutput(id)
 		before := o.old.tables(id)
 		hasOtherRows := o.old.rows(id) != g.rows(id)
 		isRenamed := !g.has(before[0]) && !o.old.has(tables[0])
@@ -69,8 +70,7 @@ func (o *oracle) decideOutput(id int) {
 	o.exemptIf(slices.ContainsFunc(g.path(id), g.isQueue), rowsAsStream)
 	o.exemptIf(o.Next.hasCopies && slices.ContainsFunc(g.path(id), g.isA(model.JoinTables)), copiedTable)
 	o.corrected = append(o.corrected, id)
-	storesTurns := func(table int) bool { return g.steps[table].Fold == model.First || g.steps[table].Fold == model.Last }
-	if getsAllRows || slices.ContainsFunc(tables, storesTurns) || !o.running.IsRepeatedBy(o.Next, o.Facts) {
+	if getsAllRows || !o.running.IsRepeatedBy(o.Next, o.Facts) {
 		o.Next.onlyRows = append(slices.Clip(o.Next.onlyRows), id)
 	}
 }
@@ -110,7 +110,7 @@ func (o *oracle) checkOpenWindows(output int) {
 			continue
 		}
 		before, after := reach(o.old.inputs, o.old.inputs(id)...), reach(o.new.inputs, o.new.inputs(id)...)
-		if slices.ContainsFunc(after, o.isReplaced) || !slices.Equal(o.old.versions(before), o.new.versions(after)) {
+		if slices.ContainsFunc(after, o.isReplaced) || slices.ContainsFunc(after, o.migrates) || !slices.Equal(o.old.versions(before), o.new.versions(after)) {
 			o.refuse(NeedsOutput, output)
 		} else {
 			hasOtherSteps := len(except(before, after))+len(except(after, before)) > 0
@@ -149,6 +149,7 @@ func (o *oracle) record() {
 	d := model.Deploy{From: o.old.steps, At: o.At, Actions: o.Actions, Replayed: o.replayed(), Corrected: o.corrected}
 	o.recordCatchUps()
 	d.CaughtUp = o.CaughtUp
+	d.Seeded = except(o.seeded(), o.CaughtUp)
 	d.Keyed = g.all(g.isResent)
 	d.Converged = o.converged
 	d.LoadedFirst = where(o.Compacted, o.usesCurrentRows)

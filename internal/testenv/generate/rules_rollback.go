@@ -39,7 +39,7 @@ func (o *oracle) ranBefore() bool {
 func (o *oracle) chooseDecisions() {
 	ranBefore := o.ranBefore()
 	isRollback := ranBefore && !o.running.previous.wasUndone
-	o.Next.previous = previousProgram{wasUndone: isRollback, startedLate: o.running.startedLate, migrations: o.Next.Migrations}
+	o.Next.previous = previousProgram{wasUndone: isRollback, startedLate: o.running.startedLate, migrations: o.running.Migrations, dropped: o.running.Dropped}
 	attempt := func(catchesUp bool) *oracle {
 		trial := *o
 		trial.Actions = map[int]model.Action{}
@@ -78,6 +78,15 @@ func (o *oracle) wasRetired(id int) bool {
 
 func (o *oracle) isCaughtUp(id int) bool { return slices.Contains(o.CaughtUp, id) }
 
+// seeded returns the steps that catch up, and the stores that feed them.
+func (o *oracle) seeded() []int { return where(reach(o.new.senders, o.CaughtUp...), o.new.hasStore) }
+
+// hasSnapshot reports whether a step is a Distinct that the last deploy has kept upstream of a retired store.
+func (o *oracle) hasSnapshot(id int) bool {
+	g := o.new
+	return g.is(id, model.Distinct) && !o.wasRetired(id) && slices.ContainsFunc(where(g.downstream(id), g.hasState), o.wasRetired)
+}
+
 func (o *oracle) decideCatchUps() {
 	g := o.new
 	o.CaughtUp = where(g.all(g.hasState), o.wasRetired)
@@ -102,7 +111,7 @@ func (o *oracle) canCatchUp(id int) bool {
 			return false
 		case isFeeder && (!g.is(from, model.Distinct) || o.isOutdated(from)):
 			return false
-		case !isFeeder && !o.hasHistory(g, []int{from}):
+		case !isFeeder && (slices.ContainsFunc(reach(g.inputs, from), o.hasSnapshot) || !o.hasHistory(g, []int{from})):
 			return false
 		}
 	}
@@ -147,7 +156,7 @@ func (o *oracle) recordCatchUps() {
 			o.Next.startedLate = append(o.Next.startedLate, id)
 		}
 		o.exemptIf(overlap(g.sources(id), o.Compacted), unclearCatchUp)
-		for _, from := range except(reach(g.inputs, id), o.CaughtUp) {
+		for _, from := range except(reach(g.inputs, id), o.seeded()) {
 			differsInRebuild := g.steps[from].Mark != o.lastDeploy().From[from].Mark || (g.hasStore(from) && !loaded.isReproducible(from))
 			o.exemptIf(wasUnderLoad && differsInRebuild, unclearCatchUp)
 			o.exemptIf(g.hasStore(from) && overlap(g.sources(from), o.Truncated), unclearCatchUp)

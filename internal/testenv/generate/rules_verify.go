@@ -18,7 +18,6 @@ func (o *oracle) checkLostRecords() {
 	before := o.state()
 	after := model.RunDeploys(o.Next.Deploys, o.Next.Program, o.Processed)
 	knowsFailures := len(o.running.latest) == 0 || before.Failures == 0 // a deploy under load can add some
-	var doubtful []int
 	for _, id := range except(where(rebuilt, o.old.hasState), o.acceptingLoss(where(rebuilt, o.usesRetained))) {
 		isPlainTable := g.is(id, model.Aggregate, model.ToTable) && !g.isWindowed(id) && g.steps[id].Fold == o.old.steps[id].Fold
 		isPredictable := isPlainTable && g.steps[id].TTL == 0 && knowsFailures && !o.returns
@@ -27,10 +26,10 @@ func (o *oracle) checkLostRecords() {
 		case isPredictable && len(after.Lacks[id]) > 2*before.Failures && before.Overwrites(after, id):
 			o.refuse(LosesRecords, id)
 		default:
-			doubtful = append(doubtful, id)
+			o.mayAlsoLose = append(o.mayAlsoLose, id)
 		}
 	}
-	o.exemptIf(doubtful != nil && len(o.Refusals) == 0, "a few other records fail in a rebuild")
+	o.exemptIf(o.mayAlsoLose != nil && len(o.Refusals) == 0, "a few other records fail in a rebuild")
 }
 
 func (o *oracle) hasNewFailures(store int, before, after model.Outcome) bool {

@@ -131,6 +131,27 @@ func (g graph) readers(id int) []int {
 	return g.all(func(other int) bool { return slices.Contains(g.inputs(other), id) })
 }
 
+// MayOwe returns the steps whose due results can make Leat refuse the cutover, if the running program is stopped during the
+// load. These are the outer joins and the expiring tables that the rebuild runs, if corrections can't replace their results.
+func (d LoadedDeploy) MayOwe() []int {
+	g := d.new
+	rebuilt := g.all(d.isRebuilt)
+	owing := where(where(reach(g.inputs, rebuilt...), d.old.isA(model.JoinStreams)), d.old.isFinal)
+	seesEachExpiry := func(id int) bool { return g.is(id, model.Updates) || (g.hasStore(id) && !d.isRebuilt(id)) }
+	for _, table := range where(reach(g.senders, rebuilt...), g.expires) {
+		switch {
+		case !slices.ContainsFunc(reach(g.receivers, table), seesEachExpiry):
+		case d.old.has(table):
+			owing = append(owing, table)
+		default: // it may have been renamed
+			owing = append(owing, except(d.old.all(d.old.expires), g.all(g.has))...)
+		}
+	}
+	return owing
+}
+
+func (g graph) expires(id int) bool { return g.steps[id].TTL > 0 && g.isTable(id) }
+
 // AddsOrder reports whether the new program orders inputs that the running one doesn't. Such a deploy may be refused
 // unless the old version keeps running.
 func (d LoadedDeploy) AddsOrder() bool {

@@ -1,20 +1,29 @@
 package model
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // retirement is the machine as the last deploy found it. The nodes that the deploy replaced or removed haven't changed since.
 type retirement struct {
 	at     int64
 	nodes  []*node
 	timers []*timer
+	// passed has a copy of each node's field of that name.
+	passed []map[string]int64
 }
 
 func (m *machine) retire() retirement {
-	return retirement{at: m.now, nodes: slices.Clone(m.nodes), timers: slices.Clone(m.timers)}
+	r := retirement{at: m.now, nodes: slices.Clone(m.nodes), timers: slices.Clone(m.timers)}
+	for _, n := range m.nodes {
+		r.passed = append(r.passed, maps.Clone(n.passed))
+	}
+	return r
 }
 
 // replay runs a rebuild. At the time of the retirement, the retired nodes take the place of the steps that catch up.
-func (m *machine) replay(p Program, turns []Turn, retired retirement, caughtUp []int) {
+func (m *machine) replay(p Program, turns []Turn, retired retirement, caughtUp, seeded []int) {
 	if len(caughtUp) == 0 {
 		m.run(turns)
 		return
@@ -37,6 +46,9 @@ func (m *machine) replay(p Program, turns []Turn, retired retirement, caughtUp [
 	for _, id := range caughtUp {
 		m.nodes[id] = retired.nodes[id]
 		m.nodes[id].published = len(m.nodes[id].emitted)
+	}
+	for _, id := range seeded {
+		m.nodes[id].passed = retired.passed[id]
 	}
 	m.connect(p)
 	m.run(turns[before:])

@@ -27,6 +27,8 @@ type Deploy struct {
 	Actions map[int]Action
 	// CaughtUp lists the rebuilt steps that continue with the state that they had before the last deploy.
 	CaughtUp []int
+	// Seeded lists the kept Distinct steps upstream of them. Only the rebuild sees these in their earlier state.
+	Seeded []int
 	// Replayed is the input from which steps are rebuilt.
 	Replayed []Event
 	// LoadedFirst lists the sources whose replayed records precede all others, so that lookups find the current rows.
@@ -102,7 +104,7 @@ func (m *machine) deploy(d Deploy, next Program) {
 		complete[id].LoadFirst = true
 	}
 	scratch := newMachine(complete)
-	scratch.replay(complete, Turns(complete, d.Replayed), m.retired, d.CaughtUp)
+	scratch.replay(complete, Turns(complete, d.Replayed), m.retired, d.CaughtUp, d.Seeded)
 	m.retired = m.retire()
 	scratch.fireBefore(m.now)
 	m.failures += scratch.failures

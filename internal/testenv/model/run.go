@@ -225,6 +225,8 @@ type node struct {
 	// rows holds a table's rows or a processor's store.
 	rows    map[string]Record
 	emitted []Record
+	// passed has the time at which a Distinct last passed each key.
+	passed map[string]int64
 	// lacks has the failures in this step and in those that it depends on.
 	lacks []Failure
 	// causes has the cause of each record that a To step has emitted.

@@ -69,13 +69,13 @@ func (n *node) transform(r Record) {
 // distinct passes a key's first record and drops its others for the next Span. It measures by the model's clock, not
 // by the records' event times.
 func (n *node) distinct() func(int, Record) {
-	passed := map[string]int64{}
+	n.passed = map[string]int64{}
 	return func(_ int, r Record) {
 		if r.Key != "" && r.Value != "" {
-			if at, found := passed[r.Key]; found && n.now-at < n.Span {
+			if at, found := n.passed[r.Key]; found && n.now-at < n.Span {
 				return
 			}
-			passed[r.Key] = n.now
+			n.passed[r.Key] = n.now
 		}
 		n.emit(r)
 	}

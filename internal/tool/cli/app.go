@@ -180,7 +180,7 @@ dead-letter topic, and its leat.redrives header counts the attempts.
 
 Dead letters are older than the records that the app has processed since. If they flow into a table, a
 compacted topic or an upserting sink, they can overwrite newer values. In that case the command warns you
-and asks for confirmation.
+and asks for confirmation. It also asks if rolling back the last deploy would lose the redriven records.
 
 A dead letter can also be too late for an operator, for example because its window has closed. It then
 remains a dead letter for that operator until you discard it. --dry-run shows how many are affected.
@@ -208,10 +208,10 @@ The command skips dead letters that have already been redriven. The app doesn't 
 	return cmd
 }
 
-// confirmRedrive asks for confirmation if redriving the dead letters could overwrite newer values.
+// confirmRedrive asks for confirmation if redriving the dead letters could overwrite newer values, or spoil a rollback.
 func (s *session) confirmRedrive(ctx context.Context, app, topic string) error {
 	report, err := admin.Redrive(ctx, s.app(app), topic, admin.RedriveOptions{DryRun: true})
-	if err != nil || len(report.Overwrites) == 0 {
+	if err != nil || len(report.Overwrites)+len(report.LostInRollback) == 0 {
 		return err
 	}
 	out := s.cmd.ErrOrStderr()

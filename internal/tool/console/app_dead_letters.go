@@ -43,7 +43,7 @@ type letterTopic struct {
 	Waiting int    `json:"waiting"`
 	// Incomplete is the number of dead letters that can't be reprocessed.
 	Incomplete int `json:"incomplete"`
-	// Warnings lists the places where reprocessing could overwrite newer values.
+	// Warnings lists the places where reprocessing could overwrite newer values, or be lost in a rollback.
 	Warnings []string `json:"warnings,omitempty"`
 	// Expiries warns about operators for which the dead letters are now too late.
 	Expiries []string `json:"expiries,omitempty"`
@@ -99,7 +99,7 @@ func lettersPage(ctx context.Context, r *request) (any, error) {
 			return nil, err
 		}
 		t.sortGroups()
-		t.Warnings = report.OverwriteWarnings()
+		t.Warnings = report.Risks()
 		t.Expiries = report.ExpiryWarnings()
 		d.Topics = append(d.Topics, t)
 	}

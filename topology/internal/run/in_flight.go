@@ -1,6 +1,8 @@
 package run
 
 import (
+	"slices"
+
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -31,4 +33,34 @@ func (i *Instance) rebuiltIn(n *graph.Node) (generation int64) {
 // isIncluded reports whether a store that was rebuilt in a generation already includes the current record.
 func (i *Instance) isIncluded(generation int64) bool {
 	return i.Stamp.RebuiltIn != 0 && i.Stamp.RebuiltIn <= generation
+}
+
+// feedsLaterRebuild reports whether a node is a table, and a store downstream was rebuilt without it.
+func (i *Instance) feedsLaterRebuild(table *graph.Node) bool {
+	if table.Store == nil || table.Emits != prop.Rows {
+		return false
+	}
+	for next, j := []*graph.Node{table}, 0; j < len(next); j++ {
+		if i.rebuiltIn(next[j]) > i.rebuiltIn(table) {
+			return true
+		}
+		for _, reader := range i.Graph.Receivers(next[j].ID) {
+			if !slices.Contains(next, reader) {
+				next = append(next, reader)
+			}
+		}
+	}
+	return false
+}
+
+// asNewUpdate makes all stores accept a table's updates. If a record in flight changes a kept table, the tables that were
+// refilled from its rows lack the record too. A deploy that would replay them instead is refused until the record is processed.
+func (i *Instance) asNewUpdate(to func(AnyRecord) error) func(AnyRecord) error {
+	return func(r AnyRecord) error {
+		rebuiltIn := i.Stamp.RebuiltIn
+		i.Stamp.RebuiltIn = 0
+		err := to(r)
+		i.Stamp.RebuiltIn = rebuiltIn
+		return err
+	}
 }

@@ -94,6 +94,9 @@ func newOutlet(i *Instance, n *graph.Node, records *RecordType) *AnyOutlet {
 	var direct, examined []func(AnyRecord) error
 	for _, reader := range i.nodes.readersOf(i.Graph, n.ID) {
 		to := i.connect(reader, records)
+		if i.feedsLaterRebuild(n) {
+			to = i.asNewUpdate(to)
+		}
 		ids = append(ids, reader.node)
 		direct = append(direct, to)
 		examined = append(examined, measured(i, reader.node, records, to))

@@ -38,7 +38,7 @@ func (l *life) propose(from model.Program, facts generate.Facts, tries int, edit
 		if p.Exempt == "" {
 			return &proposal{p, what}
 		}
-		if !exempt[p.Exempt] {
+		if !exempt[p.Exempt] && !slices.Contains(what, string(generate.Break)) {
 			l.note("exempt: " + p.Exempt)
 		}
 		exempt[p.Exempt] = true
@@ -165,6 +165,7 @@ func (l *life) proposeRollback(facts generate.Facts) *proposal {
 
 func (l *life) proposeReturnTo(previous model.Program, facts generate.Facts) *proposal {
 	return l.propose(previous, facts, 2, func(e *generate.Editor, try int) []string {
+		e.DropAsBefore()
 		if try == 1 {
 			e.ReplaceTableOutputs()
 		}
@@ -372,6 +373,8 @@ func checkActions(got *deploy.Comparison, want generate.Prediction) error {
 		case slices.Contains(refused, id) && d.Action == deploy.Refuse: // one of a step's stores is enough
 			action = deploy.Refuse
 			missing = slices.DeleteFunc(missing, func(other int) bool { return other == id })
+		case slices.Contains(want.Migrated, id):
+			action = deploy.Migrate
 		case want.Actions[id] == model.Keep, d.Action == deploy.Keep && slices.Contains(want.Requeued, id):
 			action = deploy.Keep
 		}

@@ -2,6 +2,7 @@ package longevity
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -10,9 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/generate"
-	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/admin"
 )
 
 // This file replaces one program by another.
@@ -114,7 +113,7 @@ func (l *life) retire(p *process) {
 }
 
 // deploy replaces the program in a rolling deploy or after a stop. It may be refused only for records in flight, and
-// must succeed after a drain. See also mayOweResults.
+// must succeed after a drain. See also owesResults.
 func (l *life) deploy(next generate.Case) error {
 	if l.oneIn(2) {
 		if err := l.roll(next); !says(err, "--drain") {
@@ -127,31 +126,25 @@ func (l *life) deploy(next generate.Case) error {
 		l.drain()
 		err = l.tryStartAll(next)
 	}
-	if l.owesResults(err) { // follow the advice: let the old program reach the end of a paused input
+	if l.owesResults(err) { // follow the advice, while the input keeps arriving
 		l.note("under load: refused for results that were due")
-		l.advanceFlow(len(l.flow.left))
 		l.startAll()
-		l.settle()
-		l.awaitResults(l.feed.SoFar(l.program))
-		l.stopAllBy(l.retire)
-		l.drain()
-		err = l.tryStartAll(next)
+		l.outnumber(next)
+		return nil
 	}
 	return err
 }
 
-// mayOweResults reports whether the program can stop while its outer join's tasks stand at different times. If an edit
-// changes which records those tasks get, nobody can tell which unmatched records have been emitted. The same
-// goes for the expired rows of a table.
-func (l *life) mayOweResults() bool {
-	emitsByTime := func(s model.Step) bool {
-		return (s.Op == model.JoinStreams && s.Left) || (s.TTL > 0 && s.Op != model.Process)
-	}
-	return l.flow != nil && slices.ContainsFunc(l.program.Program, emitsByTime)
-}
+var owingStore = regexp.MustCompile(`store "([^"]+)" had emitted all results that were due`)
 
+// owesResults reports whether a deploy was refused for a store's due results, and the model has named that store.
 func (l *life) owesResults(refusal error) bool {
-	return l.mayOweResults() && says(refusal, "all results that were due")
+	match := owingStore.FindStringSubmatch(fmt.Sprint(refusal))
+	if match == nil {
+		return false
+	}
+	id, _ := generate.StepOf(match[1])
+	return slices.Contains(l.mayOwe, id)
 }
 
 // unchangedByHandover returns a check for a deploy that is refused only at the end of its rebuild. It may leave the rebuild's
@@ -210,16 +203,19 @@ func (l *life) manifest() *deploy.Manifest {
 func migrate(l *life) {
 	next := l.program
 	next.Migrations++
-	compared, err := admin.ComparePlan(l.t.Context(), l.build(next), l.config("plan", newLine(0)))
-	l.must(err)
-	isAffected := func(d deploy.Decision) bool {
-		return strings.Contains(d.Why, "which is migrated")
+	if l.program.OnlyConverts(next) { // the moment of the cutover doesn't matter, so no fence is needed
+		l.must(l.deploy(next))
+	} else if l.canEdit() {
+		l.fence()
+		l.carryOut(l.proposeMigration(l.facts()))
 	}
-	if slices.ContainsFunc(l.decodeComparison(compared).Decisions, isAffected) || strings.Contains(compared.String(), string(generate.NeedsOutput)) {
-		l.leaveOut("a migration would affect other stores, or an output that can't be corrected")
-		return
-	}
-	l.must(l.deploy(next))
+}
+
+func (l *life) proposeMigration(facts generate.Facts) *proposal {
+	return l.propose(l.program.Program, facts, 1, func(e *generate.Editor, _ int) []string {
+		e.Apply(generate.Migrate)
+		return []string{string(generate.Migrate)}
+	})
 }
 
 func changeGrace(l *life) {

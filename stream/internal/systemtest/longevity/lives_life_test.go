@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/generate"
@@ -44,6 +45,8 @@ type life struct {
 	// flow is the input that is arriving during the present deploy, or nil. prefersLoad asks for a flow in every edit.
 	flow        *flow
 	prefersLoad bool
+	// mayOwe is [generate.LoadedDeploy.MayOwe] for the present deploy.
+	mayOwe []int
 	// joins counts the JoinGroup requests for which the flow has yet to write a record.
 	joins atomic.Int64
 
@@ -67,9 +70,9 @@ type life struct {
 	truncated bool
 	// losesState is set if a store includes a removed input, so that a reset must be refused at first.
 	losesState bool
-	// handover is the [lastHandover] after the last edit. wasWarned is set if that edit's plan said that it can't be undone.
-	handover  string
-	wasWarned bool
+	// handover is the [lastHandover] after the last edit. lastPlan is that edit's comparison.
+	handover string
+	lastPlan *deploy.Comparison
 
 	step count
 	// note counts an event for the summary of all lives.

@@ -86,6 +86,7 @@ func (l *life) tryUnderLoad(p *proposal) bool {
 	}
 	next, isKnown := d.Result(false)
 	l.feed = d.feed
+	l.mayOwe = d.MayOwe()
 	counted := l.countOutOfOrder()
 	isHeldUp := l.oneIn(3)
 	isHandedOver := d.AddsOrder() || l.oneIn(4)
@@ -97,6 +98,7 @@ func (l *life) tryUnderLoad(p *proposal) bool {
 		}
 		l.noteLoad(p)
 	})
+	l.mayOwe = nil
 	l.settle()
 	// Only a running version can bring its partitions in step, and it does so only for a rebuild.
 	mayBeSkewed := !isHandedOver || isHeldUp || d.AddsLookup()

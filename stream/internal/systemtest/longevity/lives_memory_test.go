@@ -45,6 +45,8 @@ func runInMemory(t *testing.T, lives int, returns func(m memoryLife, edit int) b
 			}
 			m.process(l.feed.Next(portion / 2))
 			m.carryOut(m.proposeMistake(m.facts()), m.facts())
+			m.process(l.feed.Next(portion / 4))
+			m.carryOut(m.proposeMigration(m.facts()), m.facts())
 			m.process(l.feed.Rest())
 		})
 	}
@@ -121,9 +123,9 @@ func (m memoryLife) carryOut(p *proposal, facts generate.Facts) {
 		compared, err := m.memory().Compare(plan.Open(m.build(p.Next)))
 		m.must(err)
 		m.checkComparison(compared.Comparison, p)
-		m.checkWasWarned(p, facts)
+		m.checkWasWarned(compared.Comparison, p, facts)
 		if len(p.Refusals) == 0 {
-			m.wasWarned = warnsOfRollback(compared.Comparison)
+			m.lastPlan = compared.Comparison
 			m.deploy(p, facts)
 			return
 		}

@@ -224,7 +224,7 @@ func (l *life) tryStartAll(c generate.Case) error {
 	l.t.Helper()
 	unchanged := l.unchanged()
 	var abandoned func()
-	if l.mayOweResults() {
+	if len(l.mayOwe) > 0 {
 		abandoned = l.unchangedByHandover()
 	}
 	if _, err := l.tryStart(c, l.dirs[0]); err != nil {

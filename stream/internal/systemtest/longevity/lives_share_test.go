@@ -10,7 +10,7 @@ import (
 )
 
 // This file reports the share of edits that are refused. Rollbacks count as edits, but deliberate mistakes and
-// attempts to follow a refusal's advice don't.
+// attempts to follow a refusal's advice don't. Migrations of all stores at once are counted separately.
 
 const (
 	wayOut       = "way out"
@@ -26,6 +26,10 @@ var (
 
 func (l *life) noteFirstAttempt(got *deploy.Comparison, p *proposal) {
 	if slices.Contains(p.what, wayOut) || slices.Contains(p.what, string(generate.Break)) {
+		return
+	}
+	if slices.Contains(p.what, string(generate.Migrate)) {
+		l.note(fmt.Sprintf("migration of all stores: replaces others %v, refused %v", len(p.Actions) > 0, len(p.Refusals) > 0))
 		return
 	}
 	if p.Refusals[generate.LosesRecords] != nil {

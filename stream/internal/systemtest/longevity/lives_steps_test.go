@@ -31,7 +31,7 @@ var steps = []step{
 	{name: "restart-without-state", run: restartWithoutState},
 	{name: "more-or-fewer-processes", run: moreOrFewerProcesses},
 	{name: "rolling-deploy", run: func(l *life) { l.must(l.roll(l.program)) }},
-	{name: "migration", run: migrate},
+	{name: "migration", run: migrate, needs: generate.Changes},
 	{name: "rescale", run: rescale, needs: generate.Growth},
 	{name: "added-partitions", run: addPartitions, needs: generate.Growth},
 	{name: "reset", run: reset},

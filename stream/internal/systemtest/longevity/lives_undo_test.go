@@ -47,8 +47,8 @@ func unfinishedSteps(m *deploy.Manifest) (steps []int) {
 	return steps
 }
 
-func warnsOfRollback(compared *deploy.Comparison) bool {
-	return slices.ContainsFunc(compared.Differences, func(d deploy.Difference) bool { return strings.HasPrefix(d.What, deploy.Irreversible) })
+func (l *life) wasWarned(warning string) bool {
+	return slices.ContainsFunc(l.lastPlan.Differences, func(d deploy.Difference) bool { return strings.HasPrefix(d.What, warning) })
 }
 
 // Each life edits its program twice, undoes the second edit, and deploys it again.
@@ -56,13 +56,23 @@ func TestRollbacksInMemory(t *testing.T) {
 	runInMemory(t, slow.Rounds(3, 15), func(_ memoryLife, edit int) bool { return edit >= 2 })
 }
 
-// checkWasWarned checks that a rollback is refused only if the plan of the deploy before it has said so.
-func (l *life) checkWasWarned(p *proposal, facts generate.Facts) {
+// checkWasWarned checks that a rollback is refused, or would be after a crash, only if the plan of the deploy before it has said so.
+func (l *life) checkWasWarned(rollback *deploy.Comparison, p *proposal, facts generate.Facts) {
 	if !p.Next.IsRollback() || len(facts.Unfinished) > 0 {
 		return
 	}
-	l.note(fmt.Sprintf("rollback: warned %v, refused %v", l.wasWarned, len(p.Refusals) > 0))
-	if len(p.Refusals) > 0 && !l.wasWarned {
+	if l.wasWarned(deploy.Irreversible) {
+		l.note(fmt.Sprintf("rollback: warned, refused %v", len(p.Refusals) > 0))
+		return
+	}
+	if len(p.Refusals) > 0 {
 		l.t.Fatal("the rollback is refused, although the last deploy's plan had no warning")
+	}
+	needsDrain := slices.ContainsFunc(rollback.Differences, func(d deploy.Difference) bool {
+		return !d.Dropped && slices.ContainsFunc(rollback.Running.DrainablePlaces(), d.Abandons)
+	})
+	l.note(fmt.Sprintf("rollback: needs a drain %v", needsDrain))
+	if needsDrain && !l.wasWarned(deploy.IrreversibleAfterCrash) {
+		l.t.Fatal("the rollback would be refused after a crash, although the last deploy's plan had no warning")
 	}
 }

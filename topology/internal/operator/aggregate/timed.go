@@ -100,6 +100,14 @@ func (s TimedSerde[V]) Decode(src []byte) (t Timed[V], err error) {
 	return t, err
 }
 
+// SameResult reports whether two encoded aggregates have the same value. Their positions may differ even for the same record,
+// because a rebuild has fewer sources and outputs than its app.
+func (TimedSerde[V]) SameResult(a, b []byte) bool {
+	a, errA := new(position).cut(a)
+	b, errB := new(position).cut(b)
+	return errA == nil && errB == nil && bytes.Equal(a, b)
+}
+
 // Rewrite converts the value for a migration.
 func (s TimedSerde[V]) Rewrite(encoded []byte, convert plan.Convert) ([]byte, error) {
 	value, err := new(position).cut(encoded)

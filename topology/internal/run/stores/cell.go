@@ -1,6 +1,7 @@
 package stores
 
 import (
+	"bytes"
 	"reflect"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -37,6 +38,16 @@ type CellType struct {
 
 	DecodeKey, decodeValue func(to AnyCell, src []byte) error
 	appendValue            func(dst []byte, from AnyCell) ([]byte, error)
+	// isSame reports whether two encoded values give the same result.
+	isSame func(a, b []byte) bool
+}
+
+// comparisonOf returns a serde's CellType.isSame. Some operators' serdes store more than the result.
+func comparisonOf(values run.Format) func(a, b []byte) bool {
+	if s, storesMore := values.(interface{ SameResult(a, b []byte) bool }); storesMore {
+		return s.SameResult
+	}
+	return bytes.Equal
 }
 
 // KeyText returns the key of a cell for an error message.
@@ -47,7 +58,8 @@ func (t *CellType) KeyText(c AnyCell) string { return run.KeyText(t.key(c)) }
 //go:noinline
 func NewCellType[K, V any](keys run.Serde[K], values run.Serde[V]) *CellType {
 	return &CellType{
-		size: reflect.TypeFor[Cell[K, V]]().Size(),
+		isSame: comparisonOf(values),
+		size:   reflect.TypeFor[Cell[K, V]]().Size(),
 		NewEntry: func() *Entry {
 			both := new(entryWithCell[K, V])
 			both.entry.Cell = &both.cell

@@ -91,7 +91,7 @@ func (d Differences) emitOne(cell AnyCell, key, was, now []byte) error {
 	if err != nil {
 		return d.Broken(err)
 	}
-	if was != nil && now != nil && bytes.Equal(was[TimestampSize:], now[TimestampSize:]) {
+	if was != nil && now != nil && d.Cells.isSame(was[TimestampSize:], now[TimestampSize:]) {
 		return nil
 	}
 	if err := d.Cells.DecodeKey(cell, raw); err != nil {
