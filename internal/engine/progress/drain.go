@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -29,7 +30,10 @@ func (s *Snapshot) HasRecords(topic string) bool {
 	return slices.ContainsFunc(s.Topics[topic], func(p Partition) bool { return p.HasRecords() })
 }
 
-// Draining returns a draining app's horizon, and a copy of the snapshot in which input beyond the horizon is marked
+// Horizons has a draining app's horizon for each sub-topology.
+type Horizons []int64
+
+// Draining returns a draining app's horizons, and a copy of the snapshot in which input beyond its horizon is marked
 // as postponed.
 //
 // A drain finishes the records in flight while reading as little input as possible. It may still need some: an order
@@ -43,40 +47,88 @@ func (s *Snapshot) HasRecords(topic string) bool {
 //  3. A task whose next input record is beyond the horizon notes this in its commit. Its watermark becomes the
 //     horizon, and ordered operators stop waiting for the rest of its partition. The partition never counts as idle,
 //     though, because a window that closed now would miss the postponed records.
-func (s *Snapshot) Draining(p *plan.Physical, app string) (_ *Snapshot, horizon int64) {
-	var inputs []string
-	wanted := int64(0)
-	reached := int64(0)
-	timed := map[string]bool{}
-	for _, sub := range p.SubTopologies {
-		for index, source := range sub.Sources {
-			topic := source.FullName(app)
-			if !source.Internal && !source.Redrive {
-				inputs = append(inputs, topic)
-				timed[topic] = source.Timed
-			}
-			for i := range s.Topics[topic] {
-				m := &s.Topics[topic][i].Checkpoint
-				if source.Timed {
-					wanted = max(wanted, m.Work.WantedHorizon)
-					reached = max(reached, latestPassedOn(&sub, index, m)+1)
-				}
+//
+// Each independent part of a topology has its own horizon. If one part is at 12:00 and another is replaying last year,
+// the drain would otherwise keep reading the second part's input.
+func (s *Snapshot) Draining(p *plan.Physical, app string) (*Snapshot, Horizons) {
+	horizons := s.horizons(p, app)
+	byInput := map[string]int64{}
+	for id, sub := range p.SubTopologies {
+		for _, source := range sub.Sources {
+			switch {
+			case source.Internal, source.Redrive:
+			case source.Timed:
+				byInput[source.Name] = horizons[id]
+			default:
+				byInput[source.Name] = 0
 			}
 		}
 	}
-	if wanted > 0 {
-		horizon = max(wanted, reached)
-	}
-	return s.Edit(inputs, func(topic string, i int, p *Partition) {
-		unread := horizon == 0 || !timed[topic]
-		postpones := unread || p.Checkpoint.Input.Postponed >= horizon || mutant.Is(mutant.DrainSkipsInput)
+	return s.Edit(slices.Collect(maps.Keys(byInput)), func(topic string, i int, p *Partition) {
+		horizon := byInput[topic]
+		postpones := horizon == 0 || p.Checkpoint.Input.Postponed >= horizon || mutant.Is(mutant.DrainSkipsInput)
 		if postpones && p.Checkpoint.Input.Split.Inherits(int32(i)) {
 			p.Calling = p.Checkpoint.Work.CallingSince
 			p.Unread = Postponed
 		} else if p.Committed < p.End && postpones {
 			p.Unread = Postponed
 		}
-	}), horizon
+	}), horizons
+}
+
+func (s *Snapshot) horizons(p *plan.Physical, app string) Horizons {
+	parts := independentParts(p, app)
+	wanted := map[int]int64{}
+	reached := map[int]int64{}
+	for id, part := range parts {
+		sub := &p.SubTopologies[id]
+		for index, source := range sub.Sources {
+			if !source.Timed {
+				continue
+			}
+			for _, at := range s.Topics[source.FullName(app)] {
+				wanted[part] = max(wanted[part], at.Checkpoint.Work.WantedHorizon)
+				reached[part] = max(reached[part], latestPassedOn(sub, index, &at.Checkpoint)+1)
+			}
+		}
+	}
+	horizons := make(Horizons, len(parts))
+	for id, part := range parts {
+		if wanted[part] > 0 {
+			horizons[id] = max(wanted[part], reached[part])
+		}
+	}
+	return horizons
+}
+
+// independentParts returns a number for each sub-topology. Those that are connected through topics get the same number.
+func independentParts(p *plan.Physical, app string) (parts []int) {
+	lastUser := map[string]int{}
+	connect := func(id int, topic string) {
+		if other, isShared := lastUser[topic]; isShared {
+			merged := parts[other]
+			for i := range parts {
+				if parts[i] == merged {
+					parts[i] = id
+				}
+			}
+		}
+		lastUser[topic] = id
+	}
+	for id, sub := range p.SubTopologies {
+		parts = append(parts, id)
+		for _, source := range sub.Sources {
+			if !source.Redrive {
+				connect(id, source.FullName(app))
+			}
+		}
+		for _, sink := range sub.Sinks {
+			if !sink.DeadLetter || p.Input(sink.Name) != nil {
+				connect(id, sink.FullName(app))
+			}
+		}
+	}
+	return parts
 }
 
 // latestPassedOn returns the time up to which a source's records may be in flight downstream, or plan.NoTime. It only
@@ -114,7 +166,8 @@ func (s *Snapshot) readsNoMore(m *deploy.Manifest) bool {
 }
 
 // ObserveDraining replaces [Tracker.Observe] during a drain. Its arguments come from [Snapshot.Draining].
-func (t *Tracker) ObserveDraining(s *Snapshot, horizon int64) plan.Progress {
+func (t *Tracker) ObserveDraining(s *Snapshot, horizons Horizons) plan.Progress {
+	horizon := horizons[t.sub.ID]
 	if horizon != t.progress.Horizon { // start over: earlier results ignored records that are now within the horizon
 		t.progress.Horizon = horizon
 		t.progress.Inputs = nil

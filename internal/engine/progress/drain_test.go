@@ -31,8 +31,25 @@ func TestDrainIgnoresATableThatIsAheadOfTheStream(t *testing.T) {
 	waiting.Work.WantedHorizon = order - 100
 	s.Add(rekeyed.FullName("app"), 0, waiting, 1)
 
-	if _, horizon := s.Draining(p, "app"); horizon != order+1 {
-		t.Errorf("the horizon is %d, want %d", horizon, order+1)
+	if _, horizons := s.Draining(p, "app"); horizons[0] != order+1 {
+		t.Errorf("the horizon is %d, want %d", horizons[0], order+1)
+	}
+}
+
+func TestIndependentPartsHaveTheirOwnHorizons(t *testing.T) {
+	rekeyed := plan.Topic{Name: "by-shop", Internal: true}
+	letters := plan.Sink{Topic: plan.Topic{Name: "failed"}, DeadLetter: true}
+	p := &plan.Physical{SubTopologies: []plan.SubTopology{
+		{Sources: []plan.Source{{Topic: plan.Topic{Name: "sales"}, Timed: true}}, Sinks: []plan.Sink{{Topic: rekeyed}, letters}},
+		{ID: 1, Sources: []plan.Source{{Topic: plan.Topic{Name: "clerks"}, Timed: true}}, Sinks: []plan.Sink{letters}},
+		{ID: 2, Sources: []plan.Source{{Topic: rekeyed, Timed: true, Ordered: true}}},
+	}}
+	s := snapshotOf(0,
+		offsets{topic: "sales", metadata: checkpoint.Checkpoint{Task: checkpoint.Task{StreamTime: 100}}},
+		offsets{topic: "clerks", metadata: checkpoint.Checkpoint{Task: checkpoint.Task{StreamTime: 9000}}},
+		offsets{topic: rekeyed.FullName("app"), metadata: checkpoint.Checkpoint{Work: checkpoint.Work{WantedHorizon: 90}}})
+	if _, horizons := s.Draining(p, "app"); !slices.Equal(horizons, Horizons{101, 0, 101}) {
+		t.Errorf("the horizons are %v", horizons)
 	}
 }
 
@@ -48,7 +65,7 @@ func TestDrainStopsReadingUnlessAWindowNeedsTheInput(t *testing.T) {
 		for second := int64(1); second <= 5; second++ { // a record arrives every second
 			s := NewSnapshot(second * 1000)
 			s.Add("sales", 0, checkpoint.Initial(), second)
-			got = append(got, tracker.ObserveDraining(s, 100).Inputs[0].DrainEnds...)
+			got = append(got, tracker.ObserveDraining(s, Horizons{100, 100}).Inputs[0].DrainEnds...)
 		}
 		want := []int64{4, 4}
 		if held {

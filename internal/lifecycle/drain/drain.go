@@ -83,8 +83,11 @@ func (d *Drain) lookAtDrain(ctx context.Context) (waiting []deploy.Place, horizo
 	if err != nil {
 		return nil, 0, false, err
 	}
-	s, horizon = plantopic.InspectPlaces(ctx, d.cfg.Client, s, manifest.Places()).Draining(d.cfg.Topics.Plan(), d.cfg.App)
+	s, horizons := plantopic.InspectPlaces(ctx, d.cfg.Client, s, manifest.Places()).Draining(d.cfg.Topics.Plan(), d.cfg.App)
 	waiting, drained = s.Drained(manifest)
+	for _, own := range horizons {
+		horizon = max(horizon, own)
+	}
 	return waiting, horizon, drained && ctx.Err() == nil, nil
 }
 

@@ -125,14 +125,14 @@ func (c *Cluster) Poll(now time.Time) bool {
 	if c.Rebuild != nil {
 		snapshot = c.followCut(snapshot, now)
 	}
-	horizon := int64(0)
+	var horizons progress.Horizons
 	if c.Drain {
-		snapshot, horizon = snapshot.Draining(c.plan, c.app)
+		snapshot, horizons = snapshot.Draining(c.plan, c.app)
 	}
 	for sub, tracker := range c.trackers {
 		tracker.Ended = c.Ended
 		if c.Drain {
-			c.progress[sub] = tracker.ObserveDraining(snapshot, horizon)
+			c.progress[sub] = tracker.ObserveDraining(snapshot, horizons)
 		} else {
 			c.progress[sub] = tracker.Observe(snapshot)
 		}

@@ -66,7 +66,7 @@ func (w *World) drain() {
 	}
 	for waits := 0; w.err == nil; waits++ {
 		w.Settle(0)
-		s, horizon := a.cluster.Snapshot(w.now).Draining(a.plan, a.id)
+		s, horizons := a.cluster.Snapshot(w.now).Draining(a.plan, a.id)
 		waiting, drained := s.Drained(a.cluster.Manifest)
 		unread := cut.Remaining(a.cluster.Targets, a.cluster.Offsets())
 		if drained && unread == 0 {
@@ -74,7 +74,7 @@ func (w *World) drain() {
 		}
 		w.now = w.now.Add(w.idleTime)
 		if waits == 20 {
-			w.fail(fmt.Errorf("the drain has stalled at the horizon %d, with records in %v and %d before its targets", horizon, waiting, unread))
+			w.fail(fmt.Errorf("the drain has stalled at the horizons %d, with records in %v and %d before its targets", horizons, waiting, unread))
 		}
 	}
 }

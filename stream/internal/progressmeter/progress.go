@@ -289,16 +289,16 @@ func (t *loop) measure(ctx context.Context, probe bool) *progress.Report {
 	}
 	r := &progress.Report{Program: t.program, From: t.identity, Topics: t.cfg.Watcher.Sum(), Progress: map[int]plan.Progress{}}
 	seen := s
-	horizon := int64(0)
+	var horizons progress.Horizons
 	if draining && err == nil {
-		seen, horizon = s.Draining(t.cfg.Topics.Plan(), t.cfg.App)
+		seen, horizons = s.Draining(t.cfg.Topics.Plan(), t.cfg.App)
 	}
 	if t.cfg.Follower != nil && err == nil && len(t.trackers) > 0 {
 		seen = t.endAtCut(ctx, seen)
 	}
 	for sub, tracker := range t.trackers {
 		tracker.Ended = ended
-		if p, ok := t.track(tracker, seen, draining, horizon, err); ok {
+		if p, ok := t.track(tracker, seen, draining, horizons, err); ok {
 			r.Progress[sub] = p
 		}
 	}
@@ -410,7 +410,7 @@ func (t *loop) noticeAdded(s *progress.Snapshot, layout *assign.Layout) {
 }
 
 // track passes a snapshot, or the failure to read it, to the tracker of a sub-topology.
-func (m *Meter) track(tracker *progress.Tracker, s *progress.Snapshot, draining bool, horizon int64, err error) (p plan.Progress, ok bool) {
+func (m *Meter) track(tracker *progress.Tracker, s *progress.Snapshot, draining bool, horizons progress.Horizons, err error) (p plan.Progress, ok bool) {
 	if err == nil {
 		s, err = s.Select(tracker.Topics(), m.cfg.Topics.Layout().Partitions)
 	}
@@ -422,7 +422,7 @@ func (m *Meter) track(tracker *progress.Tracker, s *progress.Snapshot, draining 
 		})
 		return p, false
 	case draining:
-		return tracker.ObserveDraining(s, horizon), true
+		return tracker.ObserveDraining(s, horizons), true
 	}
 	return tracker.Observe(s), true
 }
