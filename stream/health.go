@@ -122,7 +122,6 @@ func (a *App) addHealth(h *monitor.Health) {
 	h.Paused = a.isPaused()
 	if s := a.rebuildStanding.Load(); s != nil {
 		h.Rebuild = new(s.Report)
-		h.CatchUp = nil // the lag includes records that the rebuild doesn't have to read
 	}
 	p := a.process.Load()
 	if p == nil {

@@ -154,6 +154,7 @@ func TestRebuildBehindADistinctLeavesTheTotalAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.refusal(program(v(1), v(2)), `first deploy only the new operator "seen"`)
+	r.expectPlan(program(v(1), v(1)), "it can let duplicates of earlier records through for 30m0s")
 	r.run(program(v(1), v(1)))
 	r.run(program(v(1), v(2)))
 	r.expectFailure(r.start(program(v(2).FromRetained(), v(2)), nil),

@@ -59,7 +59,7 @@ func TestLife(t *testing.T) {
 	l.start("current")
 	l.awaitDepartures(l.fed)
 	l.stop()
-	if status, log := l.try("first", "--plan"); status != 0 || !strings.Contains(log, "catch up  weather") {
+	if status, log := l.try("first", "--plan"); status != 0 || !strings.Contains(log, "continues from the rows that it had") {
 		t.Fatalf("a rollback would not catch up the weather, status %d:\n%s", status, log)
 	}
 

@@ -167,7 +167,7 @@ func TestMigrationReachesClosedWindows(t *testing.T) {
 	a.deploy(program(100, topology.Migrate(2, func(euros int64) int64 { return 100 * euros })), "correct topic report")
 	a.sell(5, "a", "tea")
 	a.expectReport("a1=100 a3=100")
-	a.deploy(program(1), "catch up hours")
+	a.deploy(program(1), "rebuild hours continues from the rows")
 	a.expectReport("a1=1 a3=1")
 }
 

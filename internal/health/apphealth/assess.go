@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
@@ -65,6 +66,9 @@ const (
 // Assess judges an app's health.
 func Assess(f *Facts, now time.Time) Assessment {
 	own := status.Explain(f.problems(now))
+	if _, isRebuild := plan.RebuildOwner(f.App); isRebuild {
+		status.AdviseForRebuild(own)
+	}
 	a := Assessment{State: f.state(status.Failing(own)), Unchecked: f.gaps(), Deploy: f.deploy()}
 	a.Problems = append(a.Problems, own...)
 	if f.Unfinished.Kind != "" {
@@ -111,10 +115,6 @@ func (a *Assessment) addRebuild(id string, rebuild Assessment) {
 	for _, p := range rebuild.Problems {
 		p.Title = rebuildPrefix + p.Title
 		p.Rebuild = id
-		if p.Kind == status.SkippedRecords {
-			p.Next = "A rebuild writes no dead letters. If the running version fails on the same records, nothing is lost. " +
-				"Otherwise stop the rollout, and fix the new version."
-		}
 		a.Problems = append(a.Problems, p)
 	}
 	for _, gap := range rebuild.Unchecked {

@@ -64,8 +64,11 @@ func (r *catchUp) current() *report.CatchUp {
 }
 
 // ObserveLag records the total lag of this process's tasks, in offsets. While there is a backlog, it logs the
-// progress.
+// progress. A rebuild reports its own progress instead, because its lag includes records that it mustn't read yet.
 func (m *Monitor) ObserveLag(now time.Time, lag int64) {
+	if m.isRebuild() {
+		return
+	}
 	behind := slices.ContainsFunc(m.Owned(), func(id plan.TaskID) bool { return m.Task(id).behind(now) })
 	m.mu.Lock()
 	due := m.catchUp.observe(now, lag, behind)

@@ -200,6 +200,7 @@ func (m *Monitor) Unreadable(topic string, first, last int64, err error) {
 // Warn reports a problem that does not stop an operator.
 func (m *Monitor) Warn(operator string, err error) {
 	if early, ok := errors.AsType[*plan.EarlyLookupsError](err); ok {
+		early.IsInRebuild = m.isRebuild()
 		m.incidents.note(time.Now(), status.EarlyLookups, operator, early.Records, err)
 		return
 	}
@@ -212,6 +213,11 @@ func (m *Monitor) Warn(operator string, err error) {
 		m.Log.Warn().Err(err).Str("operator", operator).Msg("an operator reported a warning")
 		m.Report(fmt.Errorf("operator %q: %w", operator, err))
 	})
+}
+
+func (m *Monitor) isRebuild() bool {
+	_, isRebuild := plan.RebuildOwner(m.cfg.App)
+	return isRebuild
 }
 
 // Lost reports that the cluster has lost records and the app is continuing without them.

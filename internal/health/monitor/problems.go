@@ -369,6 +369,9 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	recent = append(recent, crashes.problems(now)...)
 	present := status.Explain(slices.Concat(symptoms, h.standstills(), unreadable, reported, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
 	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.IsSilenced)))
+	if m.isRebuild() {
+		status.AdviseForRebuild(problems)
+	}
 	for i := range problems {
 		problems[i].Detail = fmt.Sprintf("%.1000s", problems[i].Detail) // truncate, because an error can quote a large record
 	}

@@ -301,6 +301,21 @@ func explain(p *Problem) {
 	p.Title = strings.NewReplacer("{count}", count, "{subject}", fmt.Sprintf("%.300s", p.Subject)).Replace(k.Title)
 }
 
+// nextInRebuild replaces the advice that would harm the serving app if a problem is only its rebuild's.
+var nextInRebuild = map[string]string{
+	LostRecords: "Don't produce these records again, because the running version has processed them. If retention has deleted them, " +
+		"their windows keep their results, and the deploy is refused if another store would lose them without `FromRetained`.",
+	EarlyLookups: "If the running version found no rows for these records either, nothing is wrong. " +
+		"Otherwise stop the rollout, and check whether the table's topic has lost its older rows.",
+}
+
+// AdviseForRebuild adapts the advice in a rebuild's problems, which must come from [Explain].
+func AdviseForRebuild(problems []Problem) {
+	for i := range problems {
+		problems[i].Next = cmp.Or(nextInRebuild[problems[i].Kind], problems[i].Next)
+	}
+}
+
 // Failing reports whether any problem is critical. The problems must come from [Explain].
 func Failing(problems []Problem) bool { return len(problems) > 0 && problems[0].Severity == Critical }
 

@@ -102,6 +102,9 @@ func (c *Comparison) String() string {
 			d.Action = Refuse
 			d.Why = "see below"
 		}
+		if d.Action == CatchUp { // to users, it's a rebuild like any other, and Why says with which rows it begins
+			d.Action = Replay
+		}
 		if d.Why != unchanged {
 			fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, d.Store, d.Why)
 		}

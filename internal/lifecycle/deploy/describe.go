@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
@@ -109,12 +110,13 @@ func (c *comparison) returningInputs(was ManifestStore) (topics []string) {
 func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	now := find(c.new.Stores, o.Store)
 	var records int64
-	var compacted []string
+	var reads, compacted []string
 	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
 		if from.Role == prop.Source {
-			records += c.history.Records[from.Topic]
 			if c.isNewInput(from.Topic) {
-				d.Why = clauses(d.Why, "loads the new input "+from.Topic)
+				reads = append(reads, "all of the new input "+from.Topic)
+			} else {
+				records += c.history.Records[from.Topic]
 			}
 			compactionMatters := !c.isNewInput(from.Topic) || slices.Contains(c.loadFirst, from.Topic)
 			if c.history.Losses[from.Topic].Compacted && compactionMatters {
@@ -122,10 +124,13 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 			}
 		}
 	}
-	cost := fmt.Sprintf("reads %d records", records)
-	if records >= 10e6 {
-		cost = fmt.Sprintf("reads %d million records", records/1e6)
+	switch {
+	case records >= 10e6:
+		reads = slices.Insert(reads, 0, fmt.Sprintf("%d million records", records/1e6))
+	case records > 0 || len(reads) == 0:
+		reads = slices.Insert(reads, 0, fmt.Sprintf("%d records", records))
 	}
+	cost := "reads " + strings.Join(reads, " and ")
 	if missing := now.replacement.missingUntil; missing != plan.NoTime {
 		cost += ", complete from " + plan.TimeText(o.Windows.PartialUntil(missing)+1) + ", so earlier windows get no further result"
 	}
@@ -173,6 +178,9 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 	}
 	if d.obstacle.why != "" && c.history != nil && !now.Permanent {
 		contents += ", because " + d.obstacle.why + c.retainedHint(d, o)
+	}
+	if o.Past == prop.OwnResults && o.Windows != nil && c.hasMissedInput(o) {
+		contents += fmt.Sprintf("; it can let duplicates of earlier records through for %v", time.Duration(o.Windows.SizeMS)*time.Millisecond)
 	}
 	d.Why = clauses(d.Why, contents)
 	if written := c.existingOutputs(o); len(written) > 0 && c.existed(o) && !c.new.hasWindows(now) {
@@ -253,7 +261,7 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
 	case c.isLoadedTable(o):
 		fromNow = reloadTableAdvice
 	case c.new.canBeFilled(o):
-		fromNow = fmt.Sprintf("to empty it and its outputs, and refill them from the current rows, add topology.Version(%d).FromNow() to %q", version, operator)
+		fromNow = fmt.Sprintf("to empty it and its outputs, and fill them again from the current rows, add topology.Version(%d).FromNow() to %q", version, operator)
 	default:
 		fromNow = fmt.Sprintf("to start from now with an empty store, add topology.Version(%d).FromNow() to %q%s", version, operator, c.costOfEmptying(o))
 	}

@@ -22,7 +22,7 @@ import (
 // verifier collects the facts for [deploy.Rebuild.Verify]. It is safe for concurrent use.
 type verifier struct {
 	*env
-	// summary holds the last verification's summary, a []string.
+	// summary holds the result of [Checker.RebuildSummary], a []string.
 	summary atomic.Value
 
 	// reading protects the fields below.
@@ -64,8 +64,19 @@ func (v *verifier) verify(ctx context.Context, pending *deploy.Rebuild, served d
 		rows[t.Store] = v.samples[t.Store].Count()
 	}
 	result := pending.Verify(rebuilt, rows)
-	v.summary.Store(result.Summary)
+	v.summary.Store(pending.Verify(rebuilt, withoutFields(rows)).Summary)
 	return result, nil
+}
+
+// withoutFields returns counts that name no changed field. While the app is ahead of the rebuild, the recently updated rows
+// also differ in fields that the deploy doesn't affect.
+func withoutFields(rows map[string]rowdiff.Counts) map[string]rowdiff.Counts {
+	plain := map[string]rowdiff.Counts{}
+	for store, counts := range rows {
+		counts.Field = ""
+		plain[store] = counts
+	}
+	return plain
 }
 
 // release frees the samples' memory.

@@ -54,8 +54,9 @@ func printRebuild(w io.Writer, app *appJSON, r rebuildJSON) {
 		progress = printable.String(r.Rebuild.String())
 	}
 	fmt.Fprintf(w, "\nrebuilding %s\n", progress)
-	if r.Rebuild != nil {
+	if r.Rebuild != nil && len(r.Changes) > 0 {
 		printFindings(w, r.Changes)
+		fmt.Fprintln(w, "  the rebuild trails the app, so rows that were just updated count as different too")
 	}
 	if len(app.Processes) == 0 {
 		fmt.Fprintln(w, "  the previous version isn't running, so the output is paused until the rebuild ends")

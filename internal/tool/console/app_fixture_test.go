@@ -204,10 +204,16 @@ func newProblemShowcase(t *testing.T) (*fixture, []showcase) {
 	stop := f.run("old-archive", archiveTopology())
 	stop()
 	f.pretend("no-port", "p", "")
+	f.pretend("invoices", "old", fakePort(t, `{"state": "running"}`))
+	f.pretend("invoices-rebuild-0123abcd", "new", fakePort(t, `{"state": "running", "rebuild": {"stores": ["hours", "totals"], "caught_up": true, "changes": [
+		"hours: of 1680 rows, 212 changed, 3 removed, 0 added",
+		"hours: the windows until 2024-03-01T05:00:00Z aren't recomputed, because retention has deleted some of their input",
+		"totals: of a sample of 150000 rows, 12 changed, 0 removed, 0 added; lacks 2 records that only failed in the rebuild"]}}`))
+	f.until("/apps/invoices", "212 changed")
 	f.until("/api/", "no query port")
 	f.until("/api/apps", "hot-key")
 	return f, []showcase{
 		{"problems", "/", "light"}, {"problem-apps", "/apps", ""}, {"problem-sink", "/apps/archive/operators/database", ""},
-		{"stopped-app", "/apps/old-archive", ""},
+		{"stopped-app", "/apps/old-archive", ""}, {"rebuilding-app", "/apps/invoices", ""},
 	}
 }

@@ -111,7 +111,7 @@ var dropReasons = map[plan.DropReason]dropReason{
 	plan.DropClosed: {Name: "Window closed", Severity: warning, Advice: "The window closed while these records' partition was idle. Increase the idle time."},
 	plan.DropLate:   {Name: "Late", Severity: warning, Advice: "These records arrived after their window had closed. Increase `Grace`, or read them with `Late`."},
 	plan.DropError: {Name: "Error", Severity: critical, Advice: "A function or serde failed. See the app's log for the errors. " +
-		"Use `DeadLetter` to keep such records."},
+		"`DeadLetter` keeps such records, except in a rebuild."},
 	plan.DropDeadLetter:  {Name: "Dead letter", Severity: warning, Advice: "A function or serde failed. Fix the cause, then reprocess the dead letters."},
 	plan.DropNullKey:     {Name: "No key", Severity: warning, Advice: "The operator needs a key. Set one in the producer, or use `GroupBy`."},
 	plan.DropNullValue:   {Name: "No value", Advice: "The operator needs a value, so it skips tombstones."},
