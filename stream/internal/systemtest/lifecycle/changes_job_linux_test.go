@@ -58,8 +58,8 @@ const shopSchema = `
 	CREATE TABLE regions (id bigint PRIMARY KEY, tax bigint);
 	CREATE TABLE shops (id bigint PRIMARY KEY, region_id bigint);
 	CREATE TABLE clerks (id bigserial PRIMARY KEY, shop_id bigint);
-	INSERT INTO regions VALUES (0, 7), (1, 19);
-	INSERT INTO shops VALUES (0, 0), (1, 1), (2, 1)`
+	INSERT INTO regions SELECT id, id FROM generate_series(0, 20) id;
+	INSERT INTO shops VALUES (0, 0), (1, 1), (2, 2)`
 
 // The key columns of the sinks' tables.
 type (
@@ -76,10 +76,11 @@ type hourKey = topology.WindowedKey[string]
 
 func byHour(k hourKey) ByHour { return ByHour{k.Key, int64(k.StartTime().Sub(shopOpening).Hours())} }
 
-func (j shopJob) topology(database string) *topology.Topology {
+// topology returns the job, which calls onRead for each order, except in a rebuild.
+func (j shopJob) topology(database string, onRead func(shopOrder)) *topology.Topology {
 	t := topology.New(topology.OnError(topology.DeadLetter("malformed")))
 	products := t.From(topology.NewTopic("products", serde.String, serde.JSON[shopProduct]())).ToTable("products")
-	orders := t.From(topology.NewTopic("orders", serde.String, serde.JSON[shopOrder]()))
+	orders := t.From(topology.NewTopic("orders", serde.String, serde.JSON[shopOrder]())).Peek(onRead)
 	if j.hasDistinct {
 		orders = orders.Distinct("seen", 10*time.Minute)
 	}

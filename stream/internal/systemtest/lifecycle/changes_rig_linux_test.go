@@ -2,189 +2,85 @@ package lifecycle_test
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/pgtest"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/topology"
 )
 
-// The rig measures event time from shopOpening. Each order advances it by orderInterval.
-var shopOpening = time.Date(2024, 3, 1, 0, 0, 0, 0, time.UTC)
+// shopTimeout leaves time for a handover to be abandoned and repeated, as can happen on an overloaded machine.
+const shopTimeout = 4 * await.Timeout
 
-const (
-	orderInterval = 30 * time.Second
-	productCount  = 7
-	// closedShop gets orders only in the first hour, so only a deploy can change its total.
-	closedShop = "closed"
-)
-
-// shopRig runs a shopJob, and plays its producers.
+// shopRig runs a shopJob and its producers.
 type shopRig struct {
 	*cluster
+	shopInput
 	database *pgtest.Server
 	producer *kgo.Client
 
-	job     shopJob
-	serving *shopProcess
-
-	// placed has all valid orders. written has all records in their topic, including duplicates and malformed ones.
-	placed    []placedOrder
-	written   []*kgo.Record
-	malformed int
-	// expiredUntil is the time before which the orders have been deleted.
-	expiredUntil time.Duration
-	// verified has each cell's value when it was last checked.
-	verified map[cell]int64
+	release   *release
+	processes []*shopProcess
+	// readers maps each order's number to the number of the release that has read it last.
+	readers sync.Map
+	// checkedUntil is the time up to which the results have been checked. neededFrom was that time before the last change
+	// was deployed, so a rollback needs the orders from then on.
+	checkedUntil, neededFrom time.Duration
+	// lastStored has the database's values at the last check, and lastComputed has the right ones. A correction of an
+	// old hour may still have been on its way.
+	lastStored, lastComputed results
 }
 
-// placedOrder is what the independent computation knows about an order.
-type placedOrder struct {
-	shopSale
-	at     time.Duration
-	isTest bool
-	// isInTotal is false for the test orders since the filter's fix. The total keeps the earlier ones.
-	isInTotal bool
-}
-
-// newShopRig returns a rig whose job has been running for some hours.
+// newShopRig returns a rig whose job has processed more orders than retention will keep.
 func newShopRig(t *testing.T, job shopJob) *shopRig {
 	const partitions = 2
-	r := &shopRig{database: pgtest.NewPublisher(t, brokertest.FreeAddress(t)), job: job, verified: map[cell]int64{}}
+	r := &shopRig{database: pgtest.NewPublisher(t, brokertest.FreeAddress(t)), release: &release{job: job}}
 	r.database.Query(t, shopSchema)
+	r.catalog.movingRegion = 1
 	r.cluster = newCluster(t, brokertest.InMemoryDisk(), brokertest.Set("log.cleaner.backoff.ms", "500")).create(partitions, "orders", "malformed")
 	r.config.CommitInterval = 0 // the default
-	compacted := map[string]string{"cleanup.policy": "compact", "segment.ms": "3600000", "min.cleanable.dirty.ratio": "0"}
+	compacted := map[string]string{"cleanup.policy": "compact", "segment.ms": "1200000", "min.cleanable.dirty.ratio": "0"}
 	r.must(r.client.CreateTopics(t.Context(), client.NewTopic{Name: "products", Partitions: partitions, Replication: -1, Config: compacted}))
 	r.producer = get(kgo.NewClient(kgo.SeedBrokers(r.broker.Addr()), kgo.ProducerLinger(0)))(t)
 	t.Cleanup(r.producer.Close)
-
 	for product := range int64(productCount) {
-		r.produce(r.restock(product))
+		r.catalog.cents[product] = 100 + 30*product
+		r.writeProduct(product)
 	}
-	r.serving = r.launch(job)
-	r.expectResults() // otherwise compaction could remove the first products before the job has read them
-	for range 6 {
-		r.tradeFor(time.Hour)
-		r.expectResults()
-	}
-	await.True(t, "compaction has removed the first products", func() bool {
-		return r.read(client.Partition{Topic: "products"})[0].Timestamp > shopOpening.UnixMilli()
-	})
+	r.tradeFor(orderRetention + time.Hour)
+	r.scaleTo(1)
+	r.expectResults()
 	return r
 }
 
-func (r *shopRig) now() time.Duration { return time.Duration(len(r.placed)) * orderInterval }
-
-func (r *shopRig) record(topic string, key int64, value any) *kgo.Record {
-	return &kgo.Record{Topic: topic, Key: fmt.Append(nil, key), Value: get(json.Marshal(value))(r), Timestamp: shopOpening.Add(r.now())}
-}
-
-func (r *shopRig) produce(records ...*kgo.Record) {
-	r.must(r.producer.ProduceSync(r.Context(), records...).FirstErr())
-}
-
-func centsOf(product int64) int64 { return 100 + 30*product }
-
-// restock returns an update of a product. Prices never change, so a lookup gives the same result in a rebuild.
-func (r *shopRig) restock(product int64) *kgo.Record {
-	return r.record("products", product, shopProduct{Cents: centsOf(product), Stock: int64(len(r.placed))})
-}
-
-// nextOrder returns the records for one more order. Two versions can disagree about test orders and duplicates, and the rig
-// doesn't know the offsets of a cutover. So it writes those only if isSteady is set.
-func (r *shopRig) nextOrder(isSteady bool) []*kgo.Record {
-	n := int64(len(r.placed))
-	product := n % productCount
-	quantity := 1 + n*n%101
-	order := shopOrder{Number: n, Shop: fmt.Sprint("shop-", n%5), Product: fmt.Sprint(product), Channel: "web"}
-	if hasNewFormat := r.job.addsTax; hasNewFormat {
-		order.Quantity = quantity
-	} else {
-		order.Count = quantity
-	}
-	if r.now() < time.Hour && n%4 == 0 {
-		order.Shop = closedShop
-	}
-	isTest := isSteady && n%11 == 0
-	if isTest {
-		order.Channel = "test"
-	}
-
-	records := []*kgo.Record{r.record("orders", n, order)}
-	if isSteady && r.job.hasDistinct && n%13 == 0 {
-		records = append(records, r.record("orders", n, order))
-	}
-	if n%37 == 0 {
-		records = append(records, r.record("orders", n, "not an order"))
-		r.malformed++
-	}
-	r.written = append(r.written, records...)
-	records = append(records, r.restock(product))
-
-	sold := shopSale{Number: n, Cents: quantity * centsOf(product), Shop: order.Shop, Product: order.Product}
-	r.placed = append(r.placed, placedOrder{shopSale: sold, at: r.now(), isTest: isTest, isInTotal: !isTest || !r.job.dropsTests})
-	return records
-}
-
-// tradeFor writes all kinds of orders at once. The job must process them before the next deploy.
-func (r *shopRig) tradeFor(d time.Duration) {
-	var records []*kgo.Record
-	for range d / orderInterval {
-		records = append(records, r.nextOrder(true)...)
-	}
-	r.produce(records...)
-}
-
-// tradeUntilHalfPast brings all partitions so far into an hour that it is clear which windows have closed.
-func (r *shopRig) tradeUntilHalfPast() {
-	var records []*kgo.Record
-	for r.now()%time.Hour != 30*time.Minute {
-		records = append(records, r.nextOrder(false)...)
-	}
-	r.produce(records...)
-}
-
-// tradeUntil keeps all inputs changing until a condition holds.
-func (r *shopRig) tradeUntil(what string, holds func() bool) {
+// beginChange lets an hour pass, and checks that compaction is keeping up.
+func (r *shopRig) beginChange() {
 	r.Helper()
-	const pace = 400 * time.Millisecond
-	var last time.Time
-	await.True(r, what, func() bool {
-		if r.Failed() {
-			r.FailNow()
-		}
-		if time.Since(last) < pace {
-			return false
-		}
-		last = time.Now()
-		r.produce(r.nextOrder(false)...)
-		if n := len(r.placed); n%4 == 0 {
-			r.database.Query(r, fmt.Sprintf(`INSERT INTO clerks (shop_id) VALUES (%d); UPDATE regions SET tax = tax + 1 WHERE id = 0;
-				UPDATE shops SET region_id = 1 - region_id WHERE id = 0`, n%3))
-		}
-		return holds()
-	})
-}
-
-// expireUntil deletes the earlier orders, as retention would.
-func (r *shopRig) expireUntil(at time.Duration) {
-	starts := map[client.Partition]int64{}
-	for _, record := range r.written {
-		if record.Timestamp.Before(shopOpening.Add(at)) {
-			starts[client.Partition{Topic: record.Topic, Partition: record.Partition}] = record.Offset + 1
-		}
+	r.neededFrom = r.checkedUntil
+	r.hasNewFormat = r.release.job.hasReport
+	r.tradeFor(time.Hour)
+	isOld := func(record plan.Record) bool {
+		return record.Timestamp < shopOpening.Add(r.checkedUntil-3*time.Hour).UnixMilli()
 	}
-	r.must(r.client.DeleteRecords(r.Context(), starts))
-	r.expiredUntil = max(r.expiredUntil, at)
+	r.tradeUntil(func() error {
+		if slices.ContainsFunc(r.read(client.Partition{Topic: "products"}), isOld) {
+			return errors.New("compaction hasn't removed the old prices")
+		}
+		return nil
+	})
 }
 
 // shopProcess is a process that can be stopped without waiting for it.
@@ -195,8 +91,16 @@ type shopProcess struct {
 	alive context.Context
 }
 
-func (r *shopRig) launch(job shopJob) *shopProcess {
-	app := get(stream.New(get(job.topology(r.database.URL).Build())(r), r.config))(r)
+func (r *shopRig) program() *topology.Plan {
+	number := r.release.number
+	noteReader := func(o shopOrder) { r.readers.Store(o.Number, number) }
+	return get(r.release.job.topology(r.database.URL, noteReader).Build())(r)
+}
+
+// addProcess starts a process of the current release, and waits until it is ready.
+func (r *shopRig) addProcess() {
+	r.Helper()
+	app := get(stream.New(r.program(), r.config))(r)
 	ctx, beginStop := context.WithCancel(r.Context())
 	alive, end := context.WithCancel(context.Background())
 	go func() {
@@ -206,24 +110,49 @@ func (r *shopRig) launch(job shopJob) *shopProcess {
 		}
 	}()
 	r.Cleanup(func() { <-alive.Done() })
-	return &shopProcess{app, beginStop, alive}
+	r.processes = append(r.processes, &shopProcess{app, beginStop, alive})
+	r.tradeUntil(app.Ready)
 }
 
-// rollOut replaces the serving process as Kubernetes would.
-func (r *shopRig) rollOut(job shopJob) {
+func (r *shopRig) stopOldestProcess() {
 	r.Helper()
-	compared := get(admin.ComparePlan(r.Context(), get(job.topology(r.database.URL).Build())(r), r.config))(r)
+	oldest := r.processes[0]
+	r.processes = slices.Delete(r.processes, 0, 1)
+	oldest.beginStop()
+	r.tradeUntil(func() error {
+		if oldest.alive.Err() == nil {
+			return errors.New("a process hasn't stopped")
+		}
+		return nil
+	})
+}
+
+func (r *shopRig) scaleTo(processes int) {
+	r.Helper()
+	for len(r.processes) < processes {
+		r.addProcess()
+	}
+	for len(r.processes) > processes {
+		r.stopOldestProcess()
+	}
+}
+
+// rollOut replaces one process after the other, as Kubernetes would, and checks the results.
+func (r *shopRig) rollOut(next *release) {
+	r.Helper()
+	next.previous = r.release
+	next.number = r.release.number + 1
+	next.pricedAt = int64(len(r.placed)) - 1
+	r.release = next
+
+	compared := get(admin.ComparePlan(r.Context(), r.program(), r.config))(r)
 	r.Log(compared)
-	if !compared.Compatible() {
-		r.Fatal("the deploy is refused")
+	if !compared.Compatible() || strings.Contains(compared.String(), deploy.Irreversible) {
+		r.Fatal("the deploy is refused, or can't be undone")
 	}
-	next := r.launch(job)
-	r.tradeUntil("the new process is ready", func() bool { return next.Ready() == nil })
-	r.serving.beginStop()
-	r.tradeUntil("the new process has taken over", func() bool { return r.serving.alive.Err() != nil && len(next.Health().Tasks) > 0 })
-	r.serving = next
-	r.job = job
-	for range 5 { // each open shop gets an order from the new version
-		r.produce(r.nextOrder(false)...)
+	for range len(r.processes) {
+		r.addProcess()
+		r.stopOldestProcess()
 	}
+	r.expectResults()
 }
