@@ -207,13 +207,18 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	return nil
 }
 
+// handoverPatience returns how long one phase of a handover may take.
+func (a *App) handoverPatience() time.Duration {
+	return a.cfg.tuning.StopTimeout + commitsPerCutover*a.cfg.CommitInterval
+}
+
 func (a *App) handoverConfig(p *process) handover.Config {
 	cfg := handover.Config{
 		Monitor: a.monitor, Member: p.member, Deployer: p.deployer, Drain: p.drain, AreWarm: p.standbys.AreWarm, CheckTopics: p.guard.Recheck,
 		Finish:           func(ctx context.Context) error { return a.finishOperation(ctx, p.client) },
 		IsRebuildFailing: a.isRebuildFailing, SetTargets: p.setTargets, OrderDelay: a.cfg.OrderDelay, CommitInterval: a.cfg.CommitInterval,
 		DrainTimeout: a.cfg.tuning.StopTimeout / 2, DrainPatience: a.cfg.tuning.DrainPatience, SessionTimeout: a.cfg.SessionTimeout,
-		Patience: a.cfg.tuning.StopTimeout + commitsPerCutover*a.cfg.CommitInterval,
+		Patience: a.handoverPatience(),
 	}
 	if a.entrance != nil { // the process serves HTTP requests
 		cfg.Notice = a.cfg.tuning.StopTimeout / 2

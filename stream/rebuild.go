@@ -59,12 +59,15 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	app.follower = follower
+	if a.failpoint != nil {
+		app.failpoint = func(step string) { a.failpoint(step + " in the rebuild") }
+	}
 	app.preload = p.sources.Preload(pending.ID, pending.NewInputs)
 	r := &rebuildRun{app: app, stores: pending.Stores, earlier: append(earlier, pending.ID)}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Subjects()).Logger()
 	r.supervisor = cutover.NewSupervisor(cutover.Config{
-		Follower: follower, Log: r.log, Stores: pending.Subjects(), Stages: len(app.plan.SubTopologies),
-		Wake: r.wake, IsLoading: app.preload.IsLoading,
+		Follower: follower, Log: r.log, Stores: pending.Subjects(), Patience: a.handoverPatience(),
+		Wake: r.wake, IsRunning: func() bool { return app.State() == Running }, IsLoading: app.preload.IsLoading,
 		Publish: func(s *rebuild.Standing) {
 			s.Report.Changes = p.deployer.Checker().RebuildSummary()
 			app.rebuildStanding.Store(s)

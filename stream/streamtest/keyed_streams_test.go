@@ -125,7 +125,7 @@ func TestStreamJoinsOneMoreTable(t *testing.T) {
 	a.cluster().Log[shopFactors.Name] = append(a.cluster().Log[shopFactors.Name], a.records(shopReport.Name))
 	a.deploy(selling(func(top *topology.Topology, sales *soldItems) {
 		timesFactor(top, sizes(sales, 2)).To(shopReport)
-	}), "loads the new input factors")
+	}), "all of the new input factors")
 	a.expectReport("a=32 b=32")
 	a.deploy(plain, "correct topic report")
 	a.expectReport("a=4 b=4")

@@ -102,7 +102,7 @@ func (r *Rebuild) FirstOffset(topic string, partition int32) int64 {
 func (r *Rebuild) MergesInputs() bool { return len(r.own.MergedInputs) > 0 }
 
 // ServingTopics returns the topics that a snapshot of the serving program must include. places lists the repartition
-// topics among them, which must also be inspected for unread records.
+// topics among them.
 func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
 	isDropped := func(p deploy.Place) bool { return slices.Contains(r.own.Dropped, p.Operator) } // a dropped topic needn't drain
 	places = slices.DeleteFunc(r.serving.RepartitionPlaces(), isDropped)
@@ -124,6 +124,22 @@ func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
 func (r *Rebuild) OwnTopics() (topics []string, places []deploy.Place) {
 	places = r.own.RepartitionPlaces()
 	return slices.Concat(r.inputs, deploy.TopicsOf(places)), places
+}
+
+// Stages groups the topics that the rebuild reads by their distance from its inputs, which form the first stage. A topic
+// can be in several stages.
+func (r *Rebuild) Stages() [][]string {
+	var stages [][]string
+	flow := r.own.Flow()
+	for _, input := range r.inputs {
+		for hops, topics := range flow.Stages(input, nil) {
+			if hops == len(stages) {
+				stages = append(stages, nil)
+			}
+			stages[hops] = append(stages[hops], topics...)
+		}
+	}
+	return stages
 }
 
 // Position compares a snapshot of the rebuild with a later snapshot of the serving program.
@@ -193,13 +209,13 @@ func (p *Position) mayFinishEarly() bool {
 		return false
 	}
 	hasUnread := func(group plan.MergedInputs) bool {
-		return slices.ContainsFunc(group.Topics, func(topic string) bool { return len(p.UnreadIn(topic)) > 0 })
+		return slices.ContainsFunc(group.Topics, func(topic string) bool { return len(p.unreadIn(topic)) > 0 })
 	}
 	return p.serving.Merges(p.own.MergedInputs...) && !slices.ContainsFunc(p.own.MergedInputs, hasUnread)
 }
 
-// UnreadIn returns the partitions of an input that the serving program hasn't read to the end.
-func (p *Position) UnreadIn(topic string) (partitions []int32) {
+// unreadIn returns the partitions of an input that the serving program hasn't read to the end.
+func (p *Position) unreadIn(topic string) (partitions []int32) {
 	for i, commit := range p.commits[topic] {
 		if commit.FirstUnread() < p.served.Topics[topic][i].End {
 			partitions = append(partitions, int32(i))
@@ -269,10 +285,35 @@ func (p *Position) FirstCheckpoint(topic string, partition int32) checkpoint.Che
 	return first
 }
 
-// ServingHasGivenUp reports whether the serving program has left the rest of an input partition to its successor, for
-// example because it can't read the next record. Waiting for that partition would deadlock the deploy.
-func (p *Position) ServingHasGivenUp() bool {
-	return slices.ContainsFunc(p.inputs, func(topic string) bool { return slices.ContainsFunc(p.commits[topic], hasGivenUp) })
+// EachAwaited visits the partitions in which the serving program has unprocessed records, if the rebuild may have to wait for
+// those. Only a rebuild that puts records in order ever does.
+func (p *Position) EachAwaited(visit func(topic string, partition int32, served progress.Partition)) {
+	if !p.MergesInputs() && !p.isSorting() {
+		return
+	}
+	for _, topic := range p.inputs {
+		for _, partition := range p.unreadIn(topic) {
+			visit(topic, partition, p.served.Topics[topic][partition])
+		}
+	}
+	_, repartitions := p.ServingTopics()
+	for _, topic := range deploy.TopicsOf(repartitions) {
+		for i, served := range p.served.Topics[topic] {
+			if served.HasRecords() {
+				visit(topic, int32(i), served)
+			}
+		}
+	}
+}
+
+// isSorting reports whether records are waiting in one of the rebuild's sorters.
+func (p *Position) isSorting() bool {
+	for _, partitions := range p.rebuilt.Topics {
+		if slices.ContainsFunc(partitions, func(at progress.Partition) bool { return at.Checkpoint.Input.Sorter != nil }) {
+			return true
+		}
+	}
+	return false
 }
 
 func commitsIn(s *progress.Snapshot, topics []string) deploy.Commits {

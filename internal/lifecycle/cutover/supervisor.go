@@ -31,9 +31,12 @@ const (
 type Config struct {
 	Follower *rebuild.Follower
 	Log      zerolog.Logger
-	// Stores names the rebuilt stores, and Stages is the rebuild's number of sub-topologies.
+	// Stores names the rebuilt stores.
 	Stores []string
-	Stages int
+	// Patience is [transition.Participant.Patience].
+	Patience time.Duration
+	// IsRunning reports whether this process's share of the rebuild has its tasks, and has restored their stores.
+	IsRunning func() bool
 	// IsLoading reports whether a new source has yet to write the rows of a table that the rebuild needs.
 	IsLoading func() bool
 	// Wake notifies the rebuild's tasks that their target offsets may have advanced.
@@ -55,7 +58,7 @@ func NewSupervisor(cfg Config) *Supervisor { return &Supervisor{cfg: cfg} }
 // App returns the rebuild's app ID.
 func (s *Supervisor) App() string { return s.cfg.Follower.App() }
 
-// IsClose reports whether the rebuild is close enough to the serving app for a short cutover.
+// IsClose reports whether the rebuild is as close to the serving app as it will get, see [rebuild.CatchUp].
 func (s *Supervisor) IsClose() bool { return s.isClose.Load() }
 
 // HasCaughtUp reports whether the rebuild has ever been that close.
@@ -64,10 +67,11 @@ func (s *Supervisor) HasCaughtUp() bool { return s.caughtUp.Load() }
 // Follow polls the rebuild until the serving program has been replaced, or until ctx ends. ended delivers the result of
 // the app that recomputes the stores.
 func (s *Supervisor) Follow(ctx context.Context, ended <-chan error) error {
-	catchUp := rebuild.CatchUp{Stages: s.cfg.Stages}
+	catchUp := rebuild.CatchUp{Stages: s.cfg.Follower.Stages(), Limit: s.cfg.Patience}
 	var failure error
 	logged := time.Now()
 	for {
+		isStarting := s.isStarting()
 		status, err := s.cfg.Follower.Poll(ctx)
 		switch {
 		case errors.Is(err, rebuild.ErrOver): // ignore any failure, which the cutover itself may have caused
@@ -79,7 +83,11 @@ func (s *Supervisor) Follow(ctx context.Context, ended <-chan error) error {
 		case errors.As(err, new(*rebuild.AheadError)), errors.Is(err, client.ErrNotAuthorized):
 			return err
 		}
-		isClose := err == nil && !s.cfg.IsLoading() && catchUp.Observe(status, time.Now())
+		isClose := err == nil && catchUp.Observe(status, time.Now())
+		if isStarting {
+			catchUp.Restart()
+			isClose = false
+		}
 		switch {
 		case isClose && s.HasCaughtUp():
 			logged = time.Now()
@@ -91,7 +99,7 @@ func (s *Supervisor) Follow(ctx context.Context, ended <-chan error) error {
 			s.cfg.Log.Info().Err(err).Bool("waits_for_source", s.cfg.IsLoading()).Msg("rebuilding: " + catchUp.Progress(logged).String())
 		}
 		s.isClose.Store(isClose)
-		s.cfg.Publish(catchUp.Standing(s.cfg.Stores, s.HasCaughtUp(), time.Now()))
+		s.cfg.Publish(catchUp.Standing(s.cfg.Stores, isClose, time.Now()))
 		s.cfg.Wake()
 		select {
 		case <-time.After(s.pollInterval()):
@@ -100,6 +108,13 @@ func (s *Supervisor) Follow(ctx context.Context, ended <-chan error) error {
 			return nil
 		}
 	}
+}
+
+// isStarting reports whether the rebuild has yet to get its tasks or its input. If it has caught up already, a rebalance
+// for a further process doesn't count.
+func (s *Supervisor) isStarting() bool {
+	lacksTasks := !s.HasCaughtUp() && !s.cfg.IsRunning()
+	return lacksTasks || s.cfg.IsLoading()
 }
 
 func (s *Supervisor) pollInterval() time.Duration {
@@ -144,7 +159,7 @@ func (s *Supervisor) AwaitComplete(ctx context.Context) (deploy.Outcome, error) 
 		}
 		if s.HasCaughtUp() && time.Since(logged) >= rebuildLogInterval {
 			logged = time.Now()
-			s.cfg.Log.Warn().Int64("offsets_left", status.Behind(status.Targets)).
+			s.cfg.Log.Warn().Int64("offsets_left", status.Lag()).
 				Msg("the output is paused until the rebuild has reached the point at which the previous version stopped")
 		}
 		s.cfg.Wake()

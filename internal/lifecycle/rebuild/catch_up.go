@@ -1,7 +1,6 @@
 package rebuild
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -12,118 +11,142 @@ import (
 const (
 	// PollInterval is the pause between two calls of [Follower.Poll].
 	PollInterval = 250 * time.Millisecond
-	// closePolls is how far a rebuild may trail the serving app and still count as caught up. It counts polls instead of
-	// seconds, so that it grows on a slow cluster.
-	closePolls = 12
+	// stuckPolls is how long a task must stand still in order to count as stuck. It counts polls instead of seconds, so that it
+	// grows on a slow cluster.
+	stuckPolls = 12
 )
 
-// CatchUp decides when a rebuild has nearly caught up.
+// CatchUp decides when a rebuild has caught up: that is when waiting no longer reduces its lag.
 //
-// A rebuild never quite reaches a busy app's committed offsets. A fixed lag threshold wouldn't work either, since it
-// could mean milliseconds for one app and minutes for another. So CatchUp measures laps. A lap ends when the rebuild
-// reaches the offsets that were current at the lap's start. If laps are short, the cutover will be short too.
+// A rebuild never reaches a busy app, because records need time to pass through its stages. That can take 50 ms for a count,
+// and 15 s for a few joins on a slow cluster, so no fixed lag or time means "close". CatchUp compares the rebuild with itself
+// instead. In each lap, the rebuild takes all records that were waiting at the lap's start through all of its stages. Suppose
+// that the laps begin with lags of 900,000, 40,000, 1,500 and 1,600. The third lap has gained nothing, so the cutover
+// won't get any shorter. A lag can't shrink forever, so such a lap always comes.
+//
+// A rebuild that is slower than its input gains nothing either. Its laps grow, and don't count once they exceed the Limit.
 type CatchUp struct {
-	// Stages is the number of the rebuild's sub-topologies. A lap only proves that records have advanced by one stage,
-	// so it takes more than that many short laps in a row to show that the last stage can process them.
-	Stages    int
-	shortLaps int
+	// Stages is [Follower.Stages].
+	Stages [][]string
+	// Limit is how long a handover would wait for the rebuild.
+	Limit time.Duration
 
 	last Status
-	// targets holds the offsets at which the current lap ends. lapPolls counts the lap's polls so far.
-	targets  Offsets
-	lapPolls int
-	// stillPolls counts consecutive polls in which the tasks in Status.Sorting made no progress.
-	stillPolls int
-	// stuckPolls counts consecutive polls in which the serving program had records in flight, and neither it nor the rebuild
-	// has advanced.
-	stuckPolls int
-	// awaited and committed watch the Status fields of the same names.
-	awaited, committed standstill
+	// lap is nil until the first status.
+	lap         *lap
+	hasCaughtUp bool
+	// readers and awaited watch the Status fields of the same names.
+	readers, awaited standstill
 	// peak is the largest lag so far, in offsets, and peakAt is when it was seen. Progress is measured from there.
 	peak   int64
 	peakAt time.Time
 }
 
-// Observe takes the next status, and reports whether the rebuild has nearly caught up.
+// lap follows the records that were waiting at one moment. Once a stage has committed them, their results lie below the next
+// stage's end offsets.
+type lap struct {
+	began    time.Time
+	firstLag int64
+	// stages lists the stages that are left. The first of them must reach targets.
+	stages  [][]string
+	targets Offsets
+}
+
+// Observe takes the next status, and reports whether the rebuild has caught up. That stays true for as long as its laps
+// are within the limit, except while the current lap is stuck.
 func (c *CatchUp) Observe(s Status, now time.Time) bool {
-	if left := s.Behind(s.Targets); left > c.peak {
-		c.peak = left
+	if s.Lag() > c.peak {
+		c.peak = s.Lag()
 		c.peakAt = now
 	}
-	c.stillPolls++
-	if !maps.Equal(s.Sorting, c.last.Sorting) {
-		c.stillPolls = 0
-	}
-	c.stuckPolls++
-	hasAdvanced := c.stillPolls == 0 || !maps.Equal(s.Cut, c.last.Cut) || !maps.Equal(s.Committed, c.last.Committed)
-	if hasAdvanced || !s.ServingHasRecords {
-		c.stuckPolls = 0
-	}
+	c.readers = c.readers.after(c.last.Readers, s.Readers)
 	c.awaited = c.awaited.after(c.last.Awaited, s.Awaited)
-	c.committed = c.committed.after(c.last.Committed, s.Committed)
 	c.last = s
+	if c.lap == nil {
+		c.beginLap(now)
+	}
 
-	c.lapPolls++
-	isShort := c.targets != nil && c.lapPolls <= closePolls
-	if !isShort {
-		c.shortLaps = 0
+	isOverdue := now.Sub(c.lap.began) > c.Limit
+	if c.advanceLap() {
+		hasGained := s.Lag() < c.lap.firstLag
+		c.hasCaughtUp = c.hasCaughtUp || !hasGained
+		c.beginLap(now)
 	}
-	if s.Behind(c.reachableTargets()) == 0 {
-		if isShort {
-			c.shortLaps++
-		}
-		c.targets = s.Targets
-		c.lapPolls = 0
+	if isOverdue {
+		c.hasCaughtUp = false
 	}
-	return s.Complete || c.shortLaps > c.Stages
+	isKeepingUp := c.hasCaughtUp && !slices.ContainsFunc(c.unfinished(), c.readers.isLong)
+	return s.Complete || isKeepingUp
 }
 
-// reachableTargets returns the lap's target offsets, except for those that the rebuild can't reach before the cutover.
-//
-// Suppose that the serving program is stuck at a record that it can't read. The rebuild can't pass that record
-// either, so it holds back later records from other partitions until the serving program stops. But the serving
-// program is only stopped once this process is ready. Waiting for those records would deadlock the deploy.
-//
-// The same happens if the serving program is dead or stuck with records in flight. If it reads no input at all, even the
-// rebuild's inputs can wait for such records, and an early cutover pauses nothing. If it is stuck in one input
-// partition, any of the rebuild's tasks that stand still may be waiting for that partition.
-func (c *CatchUp) reachableTargets() Offsets {
-	if c.stuckPolls >= closePolls {
-		return nil
-	}
-	mayBeHeldBack := c.last.ServingHasGivenUp || c.last.ServingHasRecords
-	sortersWait := mayBeHeldBack && c.stillPolls >= closePolls
-	isInputStuck := slices.ContainsFunc(slices.Collect(maps.Keys(c.awaited)), c.awaited.isLong)
-	targets := maps.Clone(c.targets)
-	for p := range targets {
-		_, isSorting := c.last.Sorting[p]
-		waitsInSorter := isSorting && sortersWait
-		waitsForInput := isInputStuck && c.committed.isLong(p)
-		if waitsInSorter || waitsForInput {
-			delete(targets, p)
-		}
-	}
-	return targets
+// Restart forgets the laps so far. Call it while the rebuild is starting, because its lag then says nothing about its speed.
+func (c *CatchUp) Restart() {
+	c.lap = nil
+	c.hasCaughtUp = false
+	c.readers = nil
 }
 
-// standstill counts the consecutive polls in which each partition's offset hasn't changed.
+func (c *CatchUp) beginLap(now time.Time) {
+	c.lap = &lap{began: now, firstLag: c.last.Lag(), stages: c.Stages, targets: c.last.Targets}
+}
+
+// advanceLap reports whether the lap's records have passed all stages.
+func (c *CatchUp) advanceLap() bool {
+	l := c.lap
+	for len(l.stages) > 0 && len(c.unfinished()) == 0 {
+		l.stages = l.stages[1:]
+		l.targets = c.last.Targets
+	}
+	return len(l.stages) == 0
+}
+
+// unfinished returns the partitions for which the lap is waiting in its current stage.
+func (c *CatchUp) unfinished() (partitions []client.Partition) {
+	for p, target := range c.lap.targets {
+		isBehind := slices.Contains(c.lap.stages[0], p.Topic) && c.last.Committed[p] < target
+		if isBehind && !c.isHeldBack(p) {
+			partitions = append(partitions, p)
+		}
+	}
+	return partitions
+}
+
+// isHeldBack reports whether the rebuild can't advance in a partition before the cutover.
+//
+// Suppose that the serving program is stuck at a price that it can't read. The rebuild can't pass that price either, so it
+// holds back later orders until the serving program stops. But that program is only stopped once this process is ready.
+// Waiting for those orders would deadlock the deploy that brings the fix.
+func (c *CatchUp) isHeldBack(p client.Partition) bool {
+	return c.readers.isLong(p) && c.awaited.isAnyLong()
+}
+
+// standstill counts the consecutive polls in which each partition's reader hasn't moved.
 type standstill map[client.Partition]int
 
-func (s standstill) after(before, now Offsets) standstill {
+func (s standstill) after(before, now Readers) standstill {
 	next := standstill{}
-	for p, offset := range now {
-		if was, found := before[p]; found && was == offset {
+	for p, reader := range now {
+		if was, found := before[p]; found && was == reader {
 			next[p] = s[p] + 1
 		}
 	}
 	return next
 }
 
-func (s standstill) isLong(p client.Partition) bool { return s[p] >= closePolls }
+func (s standstill) isLong(p client.Partition) bool { return s[p] >= stuckPolls }
+
+func (s standstill) isAnyLong() bool {
+	for p := range s {
+		if s.isLong(p) {
+			return true
+		}
+	}
+	return false
+}
 
 // Progress returns how much work is left, with an estimate of its duration.
 func (c *CatchUp) Progress(now time.Time) report.CatchUp {
-	progress := report.CatchUp{Total: c.peak, Left: c.last.Behind(c.last.Targets)}
+	progress := report.CatchUp{Total: c.peak, Left: c.last.Lag()}
 	if done := progress.Total - progress.Left; done > 0 {
 		progress.SecondsLeft = 1 + int64(now.Sub(c.peakAt).Seconds()*float64(progress.Left)/float64(done))
 	}

@@ -14,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -74,6 +75,9 @@ func New(cfg Config) *Follower {
 
 // App returns the rebuild's app ID.
 func (f *Follower) App() string { return f.app }
+
+// Stages returns [cut.Rebuild.Stages].
+func (f *Follower) Stages() [][]string { return f.rebuild.Stages() }
 
 // Seeds returns the rows with which the rebuild's stores begin.
 func (f *Follower) Seeds() deploy.Seeds { return f.cfg.Rebuild.Seeds }
@@ -149,11 +153,11 @@ func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapsh
 	before := f.record.Load()
 	// Read the rebuild's offsets before the serving app's. In the opposite order, the rebuild could appear to be past the
 	// cut, which would look as if the serving app had been rewound.
-	own, err := f.snapshot(ctx, f.app, f.rebuild.OwnTopics, nil)
+	own, err := f.ownSnapshot(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	served, err := f.snapshot(ctx, f.cfg.Serving.App, f.rebuild.ServingTopics, slices.Concat(f.cfg.Rebuild.LoadToEnd, f.cfg.Rebuild.NewInputs))
+	served, err := f.servingSnapshot(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -173,14 +177,31 @@ func (f *Follower) advance(ctx context.Context) (*cut.Position, *progress.Snapsh
 	return position, own, nil
 }
 
-// snapshot reads an app's offsets. stable lists the topics whose last stable offsets are needed too.
-func (f *Follower) snapshot(ctx context.Context, app string, needed func() ([]string, []deploy.Place), stable []string) (*progress.Snapshot, error) {
-	topics, places := needed()
-	s, err := plantopic.ReadSnapshot(ctx, f.cfg.Client, app, plantopic.Query{Ends: topics, Lag: stable}, time.Now)
-	if err != nil {
-		return nil, err
+// mayFinish reports whether the rebuild may finish at the cut that was read last.
+func (f *Follower) mayFinish() bool {
+	last := f.Cut()
+	return last != nil && last.Drained
+}
+
+// ownSnapshot reads the rebuild's offsets.
+//
+// Resting tasks don't commit past transaction markers, so a finishing rebuild must inspect its topics to find them empty.
+// That can wait for an open transaction in each topic. Doing so at other times would hold up the cut, and the tasks with it.
+func (f *Follower) ownSnapshot(ctx context.Context) (*progress.Snapshot, error) {
+	topics, places := f.rebuild.OwnTopics()
+	s, err := plantopic.ReadSnapshot(ctx, f.cfg.Client, f.app, plantopic.Query{Ends: topics}, time.Now)
+	if err != nil || !f.mayFinish() {
+		return s, err
 	}
 	return plantopic.InspectPlaces(ctx, f.cfg.Client, s, places), nil
+}
+
+// servingSnapshot reads the serving app's offsets. It needs no inspection: a running app commits past its markers, and a
+// held app's cut is final either way.
+func (f *Follower) servingSnapshot(ctx context.Context) (*progress.Snapshot, error) {
+	topics, _ := f.rebuild.ServingTopics()
+	q := plantopic.Query{Ends: topics, Lag: slices.Concat(f.cfg.Rebuild.LoadToEnd, f.cfg.Rebuild.NewInputs)}
+	return plantopic.ReadSnapshot(ctx, f.cfg.Client, f.cfg.Serving.App, q, time.Now)
 }
 
 // checkServing returns [ErrOver] unless the serving program's structure is still the recorded one.
@@ -203,9 +224,7 @@ func (f *Follower) checkServing(ctx context.Context) error {
 }
 
 // Phase returns the phase of the serving app's operation, as of the last poll.
-func (f *Follower) Phase() transition.Phase {
-	return f.record.Load().Operation.Phase
-}
+func (f *Follower) Phase() transition.Phase { return f.record.Load().Operation.Phase }
 
 // EndAtCut makes the inputs in a rebuild's snapshot appear to end at the cut, so that ordered tasks stop waiting for
 // later records. That is only safe once the rebuild may finish; see [task.Cut.Drained]. Until then, EndAtCut returns s
@@ -213,6 +232,9 @@ func (f *Follower) Phase() transition.Phase {
 //
 // It rereads the cut, because s can include results from another process that has seen a newer cut.
 func (f *Follower) EndAtCut(ctx context.Context, s *progress.Snapshot) (*progress.Snapshot, bool) {
+	if !f.mayFinish() {
+		return s, false
+	}
 	position, _, err := f.advance(ctx)
 	if err != nil || !position.Cut.Drained { // Poll reports the error
 		return s, false
@@ -227,15 +249,10 @@ type Status struct {
 	// Targets has the cut, and the ends of the rebuild's own repartition topics. Committed has the rebuild's offsets in
 	// the same partitions.
 	Targets, Committed Offsets
-	// Sorting holds the position in the processing order of each task that is holding back records from one of the
-	// rebuild's repartition topics.
-	Sorting map[client.Partition]plan.Turn
-	// ServingHasGivenUp is set if the serving program has left the rest of an input partition to its successor.
-	ServingHasGivenUp bool
-	// ServingHasRecords is set if records are in flight in the serving program.
-	ServingHasRecords bool
-	// Awaited has the serving program's offsets in the partitions whose unread records the rebuild may be waiting for.
-	Awaited Offsets
+	// Readers says where the rebuild's tasks stand in the partitions in which they lag.
+	Readers Readers
+	// Awaited says where the serving program's tasks stand, in the partitions whose unprocessed records can hold up the rebuild.
+	Awaited Readers
 	// Complete is set if the rebuilt changelogs hold the results of all records below the cut.
 	Complete bool
 	// Gap, if not nil, explains why a cutover at this point wouldn't be seamless. See [cut.Position.CheckSeamless].
@@ -244,9 +261,27 @@ type Status struct {
 	Outcome deploy.Outcome
 }
 
-// Behind returns how many offsets the rebuild has yet to commit in order to reach some targets.
-func (s Status) Behind(targets Offsets) (offsets int64) {
-	for p, target := range targets {
+// Readers maps partitions to the tasks that read them.
+type Readers map[client.Partition]Reader
+
+// Reader describes a task's position in a partition. It changes whenever the task processes one of the partition's records.
+type Reader struct {
+	Offset int64
+	// Turn is the task's latest turn if it sorts the partition, because the offset then stays at the oldest waiting record.
+	Turn plan.Turn
+}
+
+func readerOf(at progress.Partition) Reader {
+	r := Reader{Offset: at.Processed}
+	if at.Checkpoint.Input.Sorter != nil {
+		r.Turn = at.Checkpoint.Task.LatestTurn
+	}
+	return r
+}
+
+// Lag returns how many offsets the rebuild has yet to commit in order to reach its targets.
+func (s Status) Lag() (offsets int64) {
+	for p, target := range s.Targets {
 		offsets += max(0, target-s.Committed[p])
 	}
 	return offsets
@@ -260,10 +295,11 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 	}
 	s := Status{Cut: Offsets{}, Targets: Offsets{}, Committed: Offsets{}, Complete: position.Complete(), Gap: position.CheckSeamless()}
 	s.Outcome = position.Outcome()
-	s.ServingHasGivenUp = position.ServingHasGivenUp()
-	s.ServingHasRecords = position.ServingHasRecords
-	s.Sorting = map[client.Partition]plan.Turn{}
-	s.Awaited = awaitedAt(position)
+	s.Readers = Readers{}
+	s.Awaited = Readers{}
+	position.EachAwaited(func(topic string, partition int32, at progress.Partition) {
+		s.Awaited[client.Partition{Topic: topic, Partition: partition}] = readerOf(at)
+	})
 	topics, _ := f.rebuild.OwnTopics()
 	for _, topic := range topics {
 		served := position.Cut.Inputs[topic]
@@ -271,10 +307,8 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 			p := client.Partition{Topic: topic, Partition: int32(i)}
 			s.Committed[p] = at.Processed
 			s.Targets[p] = at.End
+			s.Readers[p] = readerOf(at)
 			if i >= len(served) {
-				if at.Checkpoint.Input.Sorter != nil {
-					s.Sorting[p] = at.Checkpoint.Task.LatestTurn
-				}
 				if f.rebuild.MergesInputs() { // the records in a sorter may have to stay there until the cutover
 					s.Committed[p] = max(at.Processed, at.Checkpoint.Input.ReadUntil())
 				}
@@ -287,21 +321,8 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 			}
 		}
 	}
+	maps.DeleteFunc(s.Readers, func(p client.Partition, _ Reader) bool { return s.Committed[p] >= s.Targets[p] })
 	return s, nil
-}
-
-// awaitedAt returns [Status.Awaited].
-func awaitedAt(position *cut.Position) Offsets {
-	if !position.MergesInputs() {
-		return nil
-	}
-	awaited := Offsets{}
-	for topic, commits := range position.Cut.Inputs {
-		for _, partition := range position.UnreadIn(topic) {
-			awaited[client.Partition{Topic: topic, Partition: partition}] = commits[partition].FirstUnread()
-		}
-	}
-	return awaited
 }
 
 // isPastCut reports whether a rebuild's checkpoint shows that it has followed a later cut than the current one.

@@ -33,7 +33,7 @@ var errStateLags = errors.New("its rebuild or its copy of the state has fallen b
 func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 	checker := h.cfg.Deployer.Checker()
 	lap := h.cfg.Drain.NewLap(checker.PlacesToDrain().Required)
-	targets := &targetProbe{checker: checker, patience: h.cfg.DrainPatience + h.cfg.CommitInterval}
+	targets := &targetProbe{checker: checker, patience: h.cfg.DrainPatience + h.cfg.CommitInterval, limit: h.cfg.DrainTimeout}
 	compared := time.Now()
 	var renewed time.Time
 	var obstacle error

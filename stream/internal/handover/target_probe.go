@@ -10,15 +10,17 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 )
 
-// targetProbe finds out whether the previous version could reach its targets quickly, without disturbing it. It chooses
+// targetProbe finds out whether the previous version could reach its targets in time, without disturbing it. It chooses
 // targets as a handover would, and measures how long that version takes to pass them. So a partition that is far behind
 // catches up before the pause rather than during it.
 type targetProbe struct {
-	checker  *startup.Checker
-	patience time.Duration
+	checker *startup.Checker
+	// patience is how long one call waits, and limit is how long a handover would.
+	patience, limit time.Duration
 
 	// targets is empty between two attempts. remaining is the distance to them, which is unchanged since progressAt.
 	targets    plan.Offsets
+	chosenAt   time.Time
 	remaining  int64
 	progressAt time.Time
 }
@@ -29,9 +31,9 @@ func (p *targetProbe) await(ctx context.Context) (err error) {
 	if cut == nil {
 		return nil
 	}
-	isFresh := len(p.targets) == 0
-	if isFresh {
+	if len(p.targets) == 0 {
 		p.targets, err = cut.Choose(ctx)
+		p.chosenAt = time.Now()
 		if err != nil || len(p.targets) == 0 {
 			return err
 		}
@@ -44,7 +46,7 @@ func (p *targetProbe) await(ctx context.Context) (err error) {
 		switch {
 		case p.remaining == 0:
 			p.targets = nil
-			if isFresh {
+			if time.Since(p.chosenAt) <= p.limit {
 				return nil
 			}
 			return p.await(ctx) // the other partitions have moved on meanwhile

@@ -45,6 +45,8 @@ type rig struct {
 	background sync.WaitGroup
 	// cut disconnects the apps from the broker.
 	cut atomic.Bool
+	// commitTime is how long each commit takes.
+	commitTime time.Duration
 	// ports has each process's query port. laterMetrics has the metrics of the processes after the first.
 	ports        []*broker.MemoryListener
 	laterMetrics []*prometheus.Registry
@@ -118,6 +120,11 @@ func (r *rig) start() *stream.App {
 	r.apps = append(r.apps, app)
 	port := broker.NewMemoryListener(fmt.Sprint("127.0.0.2:", len(r.apps)))
 	testhook.Of(app).SetQueryListener(port)
+	testhook.Of(app).Failpoint(func(step string) {
+		if strings.HasPrefix(step, "after produce") {
+			time.Sleep(r.commitTime)
+		}
+	})
 	r.ports = append(r.ports, port)
 	next := prometheus.NewRegistry()
 	r.laterMetrics = append(r.laterMetrics, next)
