@@ -213,7 +213,7 @@ func breakRebuild(t *testing.T, explanation string, fault func(broken context.Co
 
 	isBroken.Store(true)
 	r.expectServing(1)
-	await.True(t, "the new process is unready", func() bool { return next.Ready() != nil && next.explainsWait(explanation) })
+	r.flowUntil("the new process is unready", func() bool { return next.Ready() != nil && next.explainsWait(explanation) })
 	awaitRole(status.Preparing)
 	r.expectServing(1)
 
