@@ -98,7 +98,7 @@ func TestRollbackCollectsBesideAStoreThatCatchesUp(t *testing.T) {
 	a := startSelling(t, program(1))
 	a.deploy(program(2), "correct topic report")
 	a.sell(2, "a", "coffee")
-	a.deploy(program(1), "catch up total")
+	a.deploy(program(1), "rebuild total continues from the rows")
 	a.expectReport("a=6 b=4")
 	if total, _ := a.Store("total", serde.String, serde.Int64).Get("a"); total != 13 {
 		t.Errorf("the total is %d, want 13", total)
