@@ -31,8 +31,9 @@ type Position struct {
 	Offset int64
 	// LeaderEpoch is the leader epoch of the last record applied, -1 if it is not known.
 	LeaderEpoch int32
-	// AsOf is a time, in Unix milliseconds, at which Offset was the end of the log, or 0 if unknown. If AsOf is older
-	// than the changelog's tombstone retention, the store may have missed deletions, so the app restores it from scratch.
+	// AsOf is a time, in Unix milliseconds, at which Offset was the end of the log, or 0 if unknown. For an unfinished
+	// restore, it is when that restore first began. If AsOf is older than the changelog's tombstone retention, the store may
+	// have missed deletions, so the app restores it from scratch.
 	AsOf int64
 	// Last identifies the last record applied, if any. It helps detect a log that was restored from a backup, which keeps
 	// its ID but may hold a different record at that offset.
@@ -83,7 +84,7 @@ type Engine interface {
 	// Checkpoint.
 	Load(*Batch) error
 	// FinishLoad does the work that Load has put off, which can take minutes. If ctx ends first, it returns an error, and the
-	// engine must be closed. The app calls it before the Checkpoint that ends a restore, but Checkpoint must work without it.
+	// engine must be closed. The app calls it before each Checkpoint during a restore, but Checkpoint must work without it.
 	FinishLoad(ctx context.Context) error
 	// Checkpoint makes all writes durable, and then records the changelog position that they correspond to.
 	Checkpoint(Position) error
@@ -97,6 +98,17 @@ type Engine interface {
 	// Close releases the engine without writing a checkpoint. When a disk-based engine is reopened, it should contain
 	// exactly the rows of its last checkpoint.
 	Close() error
+}
+
+// Prefetcher is an optional interface for an [Engine] that reads from a disk. A task looks up one key at a time, so it
+// would also wait for one disk read at a time. With Prefetch, the disk can work on many reads at once. Only the
+// goroutine that writes calls these methods.
+type Prefetcher interface {
+	// WantsPrefetch reports whether lookups currently have to wait for the disk. It is called often, so it must be fast.
+	WantsPrefetch() bool
+	// Prefetch announces keys that Get will probably be called for soon. It should start to read their rows, and return
+	// without waiting for them. The keys need not exist, and are valid only during the call.
+	Prefetch(keys [][]byte)
 }
 
 // Backend opens engines. It is safe for concurrent use.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -138,7 +137,7 @@ func (e keptEngine) Close() error {
 	return errors.Join(copyStore(e.dir, e.to), e.Engine.Close())
 }
 
-// copyStore makes sparse copies of a store's files, because Badger's files end in megabytes of zeros.
+// copyStore copies a store's files.
 func copyStore(from, to string) error {
 	return filepath.WalkDir(from, func(path string, entry os.DirEntry, err error) (result error) {
 		defer func() {
@@ -157,38 +156,15 @@ func copyStore(from, to string) error {
 		if entry.IsDir() {
 			return os.MkdirAll(target, 0o755)
 		}
-		return copySparse(path, target)
+		content, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(target, content, 0o644)
 	})
 }
 
-// copySparse copies a file without writing its blocks of zeros.
-func copySparse(from, to string) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	out, err := os.Create(to)
-	if err != nil {
-		return err
-	}
-	block, zeros := make([]byte, 64<<10), make([]byte, 64<<10)
-	for at := int64(0); ; {
-		n, err := in.Read(block)
-		if errors.Is(err, io.EOF) {
-			return errors.Join(out.Truncate(at), out.Close())
-		}
-		if err == nil && !bytes.Equal(block[:n], zeros[:n]) {
-			_, err = out.WriteAt(block[:n], at)
-		}
-		if err != nil {
-			return errors.Join(err, out.Close())
-		}
-		at += int64(n)
-	}
-}
-
-// flipIn flips a bit in the middle of a file, not counting trailing zeros.
+// flipIn flips a bit in the middle of a file.
 func flipIn(path string) error {
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -197,7 +173,7 @@ func flipIn(path string) error {
 	if len(content) == 0 {
 		return nil // a file that a merge has just created
 	}
-	content[len(bytes.TrimRight(content, "\x00"))/2] ^= 4
+	content[len(content)/2] ^= 4
 	return os.WriteFile(path, content, 0o644)
 }
 
@@ -254,13 +230,13 @@ func TestDamagedDisk(t *testing.T) {
 	}{
 		{"none", func(*testing.T, string) {}, goesOn, false},
 		{"stores deleted", everyFile("", os.RemoveAll), rebuilt, false},
-		{"databases deleted", everyFile("badger", os.RemoveAll), rebuilt, true},
-		{"MANIFEST deleted", everyFile("badger/*/MANIFEST", os.Remove), rebuilt, true},
-		{"MANIFEST cut", everyFile("badger/*/MANIFEST", cut), rebuilt, true},
-		{"tables flipped", everyFile("badger/*/*.sst", flipIn), rebuilt, true},
-		{"tables deleted", everyFile("badger/*/*.sst", os.Remove), rebuilt, true},
-		{"filters flipped", everyFile("badger/*/filter", flipIn), rebuilt, true},
-		{"filters deleted", everyFile("badger/*/filter", os.Remove), rebuilt, true},
+		{"runs deleted", everyFile("badger", os.RemoveAll), rebuilt, true},
+		{"contents deleted", everyFile("badger/*/contents", os.Remove), rebuilt, true},
+		{"contents cut", everyFile("badger/*/contents", cut), rebuilt, true},
+		{"tables flipped", everyFile("badger/*/tables", flipIn), rebuilt, true},
+		{"tables deleted", everyFile("badger/*/tables", os.Remove), rebuilt, true},
+		{"contents flipped", everyFile("badger/*/contents", flipIn), rebuilt, true},
+		{"tables cut", everyFile("badger/*/tables", cut), rebuilt, true},
 		{"checkpoints flipped", everyFile("checkpoint", flipIn), rebuilt, true},
 	}
 	// The tests of package badger cover each kind of damage in a quick run too.
@@ -303,7 +279,7 @@ func TestDamageUnderARunningApp(t *testing.T) {
 	})
 	app.reach(stream.Running)
 	ten := []byte{0, 0, 0, 0, 0, 0, 0, 10}
-	everyFile("badger/*/*.sst", func(path string) error {
+	everyFile("badger/*/tables", func(path string) error {
 		content, err := os.ReadFile(path)
 		if err != nil {
 			return err

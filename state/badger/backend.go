@@ -21,12 +21,11 @@ import (
 type Config struct {
 	// Dir is the directory that holds this process's stores. It is created if it doesn't exist.
 	Dir string
-	// Logger logs a warning for every store that must be rebuilt, and Badger's messages at debug
-	// level. Default: no logging.
+	// Logger logs a warning for every store that must be rebuilt. Default: no logging.
 	Logger zerolog.Logger
-	// MemoryBytes limits the total memory of all stores, including write buffers, open databases and spills in progress.
-	// Each store that outgrows its buffer needs at least about 3 MiB. If there are too many such stores, the backend
-	// exceeds the limit and logs a warning. Default: 512 MiB.
+	// MemoryBytes limits the total memory of all stores, including write buffers, indexes and spills in progress.
+	// Each store needs up to 1 MiB, plus about 100 KiB for each GiB on disk. If that doesn't fit, the backend exceeds the
+	// limit and logs a warning. Default: 512 MiB.
 	MemoryBytes int64
 	// ReserveBytes is the disk space that must stay free. If free space drops below it, all stores are closed, and their
 	// methods return state.ErrNoSpace (see [Backend.Room]). Default: 256 MiB, or a tenth of the disk if that is less.
@@ -36,6 +35,8 @@ type Config struct {
 	diskSpace func(path string) (free, size int64, err error)
 	// bufferBytes lets tests set the budget of the write buffers.
 	bufferBytes int64
+	// fanIn lets tests merge fewer runs than lookupFanIn.
+	fanIn int
 }
 
 const (
@@ -73,10 +74,11 @@ type Backend struct {
 	lock   *os.File
 
 	buffered  atomic.Int64 // size of the write buffers
-	databases atomic.Int64 // memory of the open databases
+	runMemory atomic.Int64 // memory of the open runs
 	warned    atomic.Bool  // the over-budget warning has been logged
-	written   atomic.Bool  // a store was written since the last free space check
 	full      atomic.Pointer[error]
+	// isReadingDisk is set while the process misses the page cache.
+	isReadingDisk atomic.Bool
 
 	// spills and merges are semaphores that limit how many runs are written concurrently.
 	spills, merges chan struct{}

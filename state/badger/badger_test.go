@@ -66,7 +66,7 @@ func TestConformance(t *testing.T) {
 }
 
 func TestMetamorphic(t *testing.T) {
-	// A check opens a dozen databases; the long run is -rapid.checks=1000.
+	// A check writes a dozen runs; the long run is -rapid.checks=1000.
 	slow.Checks(t, 3, 12)
 	t.Parallel()
 	rapid.Check(t, storetest.Metamorphic(func(rt *rapid.T) (state.Backend, func()) {
@@ -75,7 +75,7 @@ func TestMetamorphic(t *testing.T) {
 			rt.Fatal(err)
 		}
 		buffer := rapid.SampledFrom([]int64{100_000, 1, 1 << 30}).Draw(rt, "buffer")
-		b, err := New(Config{Dir: dir, MemoryBytes: 1 << 20, bufferBytes: buffer})
+		b, err := New(Config{Dir: dir, MemoryBytes: 1 << 20, bufferBytes: buffer, fanIn: scanFanIn})
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -132,11 +132,11 @@ func TestOpenRunsCountInTheBudget(t *testing.T) {
 		t.Errorf("the buffers get %d bytes, and %d without a run: %s", b.bufferBudget(), before, log)
 	}
 	for _, write := range []string{"b=1", "c=1", "d=1"} {
-		spillBatch(t, e, storetest.Build(write))
+		spillBatch(t, e, storetest.Build(strings.Repeat("k", 220<<10)+write)) // a table's last key stays in memory
 	}
 	must(t, e.Close())
-	if b.databases.Load() != 0 || !strings.Contains(log.String(), "raise MemoryBytes") {
-		t.Errorf("%d bytes count after Close, and the log is %q", b.databases.Load(), log)
+	if b.runMemory.Load() != 0 || !strings.Contains(log.String(), "raise MemoryBytes") {
+		t.Errorf("%d bytes count after Close, and the log is %q", b.runMemory.Load(), log)
 	}
 }
 
@@ -298,16 +298,15 @@ func BenchmarkCheckpoint(b *testing.B) {
 func TestTablesDoNotGrowWithTheStore(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	b.config.MemoryBytes = 16 << 20
 	e := openStore(t, b)
 	m := storetest.Model{}
 	batch := randomWrites(rand.New(rand.NewPCG(7, 7)), 5000, 1e6)
 	m.Apply(batch)
 	spillBatch(t, e, batch)
-	tables := e.snapshot.runs[0].db.Tables()
+	tables := e.snapshot.runs[0].tables
 	for _, table := range tables {
-		if size := int64(table.OnDiskSize); size > b.tableBytes()+pageBytes || len(tables) > 6 {
-			t.Errorf("one of %d tables has %d bytes, and the limit is %d", len(tables), size, b.tableBytes())
+		if size := table.indexStart - table.start; size > tableBytes || len(tables) > 6 {
+			t.Errorf("one of %d tables has %d bytes, and the limit is %d", len(tables), size, tableBytes)
 		}
 	}
 	storetest.MustEqual(t, e, m)

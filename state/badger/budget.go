@@ -2,6 +2,7 @@ package badger
 
 import (
 	"cmp"
+	"runtime"
 	"slices"
 
 	"github.com/leatlog/leat/internal/state/rowtable"
@@ -15,23 +16,19 @@ func (b *Backend) bufferBudget() int64 {
 	if b.config.bufferBytes > 0 {
 		return b.config.bufferBytes
 	}
-	return max(b.config.MemoryBytes/4*3-b.databases.Load(), b.config.MemoryBytes/8)
+	return max(b.config.MemoryBytes/4*3-b.runMemory.Load(), b.config.MemoryBytes/8)
 }
 
-// memoryOfRun estimates the memory used by an open run. Badger's goroutines and channels account for most of it.
-func memoryOfRun(files int) int64 { return 192<<10 + int64(files)*(2<<10) }
+// memoryOfRun estimates the memory used by an open run, given the size of its table of contents on disk.
+func memoryOfRun(tables, contentsBytes int) int64 { return int64(1<<10 + 64*tables + contentsBytes) }
 
-// hasManyRuns reports whether the open runs take too much memory from the write buffers.
-func (b *Backend) hasManyRuns() bool { return b.databases.Load() > b.config.MemoryBytes/4 }
+// writerBytes is the memory for writing a run. Badger's builder needs twice a table's size, plus 3 MiB for its index.
+// The writer then copies the table, and builds the hash index.
+const writerBytes = 4*tableBytes + 3<<20
 
-// tableBytes returns the size of Badger's tables.
-func (b *Backend) tableBytes() int64 { return min(max(b.config.MemoryBytes/128, 512<<10), 4<<20) }
-
-// writers returns how many spills and merges may run concurrently within a sixth of the memory budget. Each writer
-// fills one table while the previous table is being flushed. Badger needs a buffer of more than twice the table size
-// for each table, plus 3 MiB for the index.
+// writers returns how many spills and merges may run concurrently within a sixth of the memory budget.
 func (b *Backend) writers() (spills, merges int) {
-	n := int(b.config.MemoryBytes / 6 / (5*b.tableBytes() + 3<<20))
+	n := min(int(b.config.MemoryBytes/6/writerBytes), 3*runtime.GOMAXPROCS(0)/2)
 	merges = max(1, n/3)
 	return max(1, n-merges), merges
 }
@@ -116,13 +113,13 @@ func (b *Backend) warnOfMemory() {
 	if b.warned.Swap(true) {
 		return
 	}
-	b.config.Logger.Warn().Int64("budget", b.config.MemoryBytes).Int64("needed", b.databases.Load()+b.buffered.Load()).
+	b.config.Logger.Warn().Int64("budget", b.config.MemoryBytes).Int64("needed", b.runMemory.Load()+b.buffered.Load()).
 		Msg("the stores of this process need more memory than their budget: raise MemoryBytes or run more processes")
 }
 
-// addDatabase charges a newly opened run's memory to the budget.
-func (b *Backend) addDatabase(memory int64) {
-	if b.databases.Add(memory) > b.config.MemoryBytes/8*5 { // beyond this, the buffers can't shrink enough to stay within the budget
+// addRun charges a newly opened run's memory to the budget.
+func (b *Backend) addRun(memory int64) {
+	if b.runMemory.Add(memory) > b.config.MemoryBytes/8*5 { // beyond this, the buffers can't shrink enough to stay within the budget
 		b.warnOfMemory()
 	}
 }

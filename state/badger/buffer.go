@@ -107,7 +107,7 @@ func (e *engine) compactOldest() {
 
 // spill moves the buffered rows to a new run. If the buffer is very large, it moves only the oldest rows.
 func (e *engine) spill() error {
-	if err := e.awaitMerges(); err != nil {
+	if err := e.yieldToMerges(); err != nil {
 		return err
 	}
 	first, next := e.buffer.Segments()
@@ -150,8 +150,8 @@ func (e *engine) writeOldest(segments int) (created []run, metadata []row, err e
 			metadataSize += n
 		}
 	}
-	rows, count := e.buffer.Sorted(segments)
-	source := runSource{number: e.newRunNumber(), rows: int64(count), bytes: size, older: e.snapshot.runs}
+	rows := e.buffer.Sorted(segments)
+	source := runSource{number: e.newRunNumber(), older: e.snapshot.runs}
 	source.each = func(visit func(row) bool) error {
 		for r := range rows {
 			next := row{r.Key(), r.Value(), r.Deleted}

@@ -36,7 +36,7 @@ func afterCrash(t *testing.T, e *engine, spec state.Spec) state.Engine {
 	return storetest.OpenTask(t, b, "0_0", spec)
 }
 
-// sizeOnDisk returns the size of the files of a store that must not have a database.
+// sizeOnDisk returns the size of the files of a store that must not have a run.
 func sizeOnDisk(t *testing.T, dir string) (size int64) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -165,7 +165,7 @@ func TestSmallStoresAreCheap(t *testing.T) {
 	}
 }
 
-// Each of these stores would need more memory with a database.
+// Tiny runs would cost more time than their memory is worth.
 func TestManySmallStoresDoNotSpill(t *testing.T) {
 	t.Parallel()
 	b, log := open(t, t.TempDir())
@@ -174,8 +174,8 @@ func TestManySmallStoresDoNotSpill(t *testing.T) {
 		e := storetest.OpenTask(t, b, fmt.Sprint("0_", i), storetest.Spec)
 		must(t, e.Apply(randomWrites(rand.New(rand.NewPCG(4, 4)), 100, 1000)))
 	}
-	if n := strings.Count(log.String(), "raise MemoryBytes"); n != 1 || b.databases.Load() > 0 {
-		t.Errorf("%d warnings, and %d bytes for databases", n, b.databases.Load())
+	if n := strings.Count(log.String(), "raise MemoryBytes"); n != 1 || b.runMemory.Load() > 0 {
+		t.Errorf("%d warnings, and %d bytes for runs", n, b.runMemory.Load())
 	}
 }
 

@@ -3,143 +3,151 @@ package badger
 import (
 	"bytes"
 	"errors"
-	"fmt"
-	"slices"
+	"sync"
 
-	"github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/table"
 )
 
-// cursor reads a run's pages. Creating a Badger iterator is expensive, because it visits every table. Runs are
-// immutable, so each run keeps a few idle cursors for reuse.
+// cursor reads a run's pages in order, with Badger's iterators. It moves in one direction only.
 type cursor struct {
-	database *database
-	// forward serves seeks and forward scans. backward is created only when a reverse scan moves past its first page.
-	forward, backward *badger.Iterator
-	// These describe the current page.
-	key, page []byte
-	number    uint64
-	rows      []row
+	page // the current page
+
+	files       *runFiles
+	tableNumber int
+	table       *table.Table
+	iterator    *table.Iterator
+	// isReversed is the iterator's direction. Badger can only seek forward, so a reverse scan turns around afterward.
+	isReversed bool
+	searchKey  []byte
+	ahead      readAhead
 }
 
-const (
-	idleCursors = 2
-	// largestIdlePage keeps idle cursors from holding large values.
-	largestIdlePage = 64 << 10
+var (
+	spareCursors   = sync.Pool{New: func() any { return new(cursor) }}
+	errMissingPage = errors.New("a page is damaged or missing")
 )
 
 // cursor returns a cursor without a position. The caller must close it.
-func (d *database) cursor() *cursor {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if n := len(d.idle) - 1; n >= 0 {
-		c := d.idle[n]
-		d.idle = d.idle[:n]
-		return c
-	}
-	// AllVersions turns off Badger's work to skip old versions. It doesn't change the result, because each key has only
-	// one version.
-	return &cursor{database: d, forward: d.txn.NewIterator(badger.IteratorOptions{AllVersions: true})}
+func (f *runFiles) cursor() *cursor {
+	c := spareCursors.Get().(*cursor)
+	c.files = f
+	return c
 }
 
 func (c *cursor) close() {
-	if c.backward != nil {
-		c.backward.Close()
-		c.backward = nil
-	}
-	d := c.database
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if len(d.idle) < idleCursors && cap(c.page) <= largestIdlePage {
-		d.idle = append(d.idle, c)
-	} else {
-		c.forward.Close()
+	c.closeIterator()
+	*c = cursor{page: c.page, searchKey: c.searchKey}
+	spareCursors.Put(c)
+}
+
+func (c *cursor) closeIterator() {
+	if c.iterator != nil {
+		_ = c.iterator.Close() // fails only for a table that has its own file
 	}
 }
 
-// seek loads the page that would contain key. It returns the index of the first row at or after key, and whether that
-// row is an exact match. key must not exceed the run's last key.
-func (c *cursor) seek(key []byte) (at int, found bool, err error) {
-	c.key = appendSearchKey(c.key[:0], key)
-	err = c.read(c.forward, func() { c.forward.Seek(c.key) })
-	for err == nil && len(key) >= cutKeyBytes && bytes.Compare(c.rows[len(c.rows)-1].key, key) < 0 {
+// seek loads the page that would contain key, and returns the index of the first row at or after key. key must not exceed
+// the run's last key.
+func (c *cursor) seek(key []byte) (at int, err error) {
+	err = readMapped(func() error {
+		if err := c.enterTable(c.files.tableFor(key), false); err != nil {
+			return err
+		}
+		c.searchKey = appendSearchKey(c.searchKey[:0], key)
+		c.iterator.Seek(c.searchKey)
+		return c.loadPage()
+	})
+	for err == nil && len(key) >= cutKeyBytes && bytes.Compare(c.lastKey(), key) < 0 {
 		err = c.adjacentPage(false)
 	}
 	if err != nil {
-		return 0, false, err
+		return 0, err
 	}
-	if at, found = slices.BinarySearchFunc(c.rows, key, func(r row, key []byte) int { return bytes.Compare(r.key, key) }); at == len(c.rows) {
-		return 0, false, errMissingPage
+	at, _ = c.search(key)
+	if at == len(c.rows) {
+		return 0, errMissingPage
 	}
-	return at, found, nil
+	return at, nil
 }
 
-// adjacentPage reads the next or the previous page, which must exist.
-func (c *cursor) adjacentPage(reverse bool) (err error) {
-	want := c.number + 1
+// adjacentPage loads the next or the previous page, which must exist.
+func (c *cursor) adjacentPage(reverse bool) error {
+	step := 1
 	if reverse {
-		want = c.number - 1
+		step = -1
 	}
-	switch {
-	case !reverse:
-		err = c.read(c.forward, c.forward.Next)
-	case c.backward != nil:
-		err = c.read(c.backward, c.backward.Next)
-	default:
-		c.backward = c.database.txn.NewIterator(badger.IteratorOptions{AllVersions: true, Reverse: true})
-		err = c.read(c.backward, func() {
-			c.backward.Seek(c.key)
-			if c.backward.Valid() {
-				c.backward.Next()
-			}
-		})
-	}
-	if err == nil && c.number != want {
-		return errMissingPage
-	}
-	return err
+	want := c.number + uint64(step)
+	return readMapped(func() error {
+		if err := c.moveIterator(step); err != nil {
+			return err
+		}
+		if err := c.loadPage(); err != nil {
+			return err
+		}
+		if c.number != want {
+			return errMissingPage
+		}
+		offset, err := offsetIn(c.files.data, c.iterator.Value().Value)
+		if err != nil {
+			return err
+		}
+		c.ahead.advance(c.files.data, offset, len(c.encoded), reverse)
+		return nil
+	})
 }
 
-var errMissingPage = errors.New("a page is missing")
-
-// read calls move and loads the page at the iterator's new position. Badger panics on some kinds of corruption, so
-// read converts panics to errors.
-func (c *cursor) read(it *badger.Iterator, move func()) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("badger cannot read a table: %.200v", r)
-		}
-	}()
-	move()
-	if !it.Valid() {
+// moveIterator moves forward if step is 1, and backward if it is -1. Badger's iterators treat a damaged block like the end
+// of the table, so the caller must check the page's number.
+func (c *cursor) moveIterator(step int) error {
+	reverse := step < 0
+	if reverse != c.isReversed {
+		current := c.iterator.Key()
+		c.newIterator(reverse)
+		c.iterator.Seek(current)
+	}
+	c.iterator.Next()
+	if c.iterator.Valid() {
+		return nil
+	}
+	next := c.tableNumber + step
+	if next < 0 || next == len(c.files.tables) {
 		return errMissingPage
 	}
-	item := it.Item()
-	c.key = item.KeyCopy(c.key)
-	c.page, err = item.ValueCopy(c.page)
-	if err == nil {
-		c.rows, c.number, err = decodePage(c.rows[:0], c.key, c.page)
+	end := c.files.tables[next].indexStart
+	prefetch(c.files.data, end-tableFooterBytes, end)
+	if err := c.enterTable(next, reverse); err != nil {
+		return err
 	}
-	return err
+	c.iterator.Rewind()
+	return nil
 }
 
-// get searches the runs from newest to oldest, and appends key's value to dst. found is false if the key is absent or
-// deleted.
-func get(runs []run, dst, key []byte) (_ []byte, found bool, err error) {
-	k := hashKey(key)
-	for i := len(runs) - 1; i >= 0; i-- {
-		if !runs[i].mayHave(k) {
-			continue
-		}
-		c := runs[i].cursor()
-		at, has, err := c.seek(key)
-		if has {
-			dst = append(dst, c.rows[at].value...)
-			found = !c.rows[at].deleted
-		}
-		c.close()
-		if has || err != nil {
-			return dst, found, err
-		}
+// enterTable opens one of the run's tables. Tables aren't cached, so each scan verifies the index that it relies on.
+func (c *cursor) enterTable(number int, reverse bool) (err error) {
+	t := c.files.tables[number]
+	c.table, err = openTable(c.files.data[t.start:t.indexStart])
+	if err != nil {
+		return err
 	}
-	return dst, false, nil
+	c.tableNumber = number
+	c.newIterator(reverse)
+	return nil
+}
+
+func (c *cursor) newIterator(reverse bool) {
+	c.closeIterator()
+	flags := table.NOCACHE
+	if reverse {
+		flags |= table.REVERSED
+	}
+	c.iterator = c.table.NewIterator(flags)
+	c.isReversed = reverse
+}
+
+// loadPage loads the page at the iterator's position.
+func (c *cursor) loadPage() error {
+	if !c.iterator.Valid() {
+		return errMissingPage
+	}
+	return c.load(c.iterator.Value().Value, c.files.seed)
 }

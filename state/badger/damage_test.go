@@ -8,8 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -65,7 +65,7 @@ func writeBatches(t testing.TB, e *engine, m storetest.Model, n, size int) {
 	}
 }
 
-// takeImage makes a store with tables, a value log and a saved buffer, a checkpoint, and writes after it; and copies it
+// takeImage makes a store with tables, a large value and a saved buffer, a checkpoint, and writes after it; and copies it
 // while it is open.
 func takeImage(t testing.TB, after int) image {
 	t.Helper()
@@ -103,19 +103,37 @@ func copyTree(t testing.TB, from, to string) {
 	}))
 }
 
-// copyFile copies at most 4 MiB. Only the value log of an unfinished run is larger in these tests.
 func copyFile(from, to string) error {
-	in, err := os.Open(from)
+	content, err := os.ReadFile(from)
 	if err != nil {
 		return err
 	}
-	defer in.Close()
-	content, err := io.ReadAll(io.LimitReader(in, 4<<20))
-	return errors.Join(err, os.WriteFile(to, content, 0o644))
+	return os.WriteFile(to, content, 0o644)
 }
 
-// reopen damages a copy of the image and opens it. rebuilt reports whether the engine came up empty. If it didn't,
-// its contents are checked against the image.
+// useEverything reads each page and each bucket of a store, since tables are verified on use.
+func useEverything(e *engine) error {
+	for _, r := range e.snapshot.runs {
+		r.first = nil // include the expired rows
+		if err := scan([]run{r}, nil, nil, false, func(row) bool { return true }); err != nil {
+			return e.damaged(err)
+		}
+		for _, t := range r.tables {
+			_, index := r.indexFor(t.last)
+			buckets := uint64(len(index.buckets) / bucketBytes)
+			width := math.MaxUint64 / buckets
+			for n := range buckets {
+				if _, err := index.appendPages(nil, hashedKey{hash: n*width + width/2}); err != nil {
+					return e.damaged(err)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// reopen damages a copy of the image, opens it and uses it. rebuilt reports whether the engine came up empty, at once
+// or after reporting the damage. If it didn't, its contents are checked against the image.
 func (i image) reopen(t testing.TB, name string, damage func(store string)) (rebuilt bool, log string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -123,6 +141,10 @@ func (i image) reopen(t testing.TB, name string, damage func(store string)) (reb
 	damage(filepath.Join(dir, "0_0", storetest.Spec.Name))
 	b, logged := open(t, dir)
 	opened, err := b.Open(context.Background(), "0_0", storetest.Spec)
+	if err == nil && useEverything(opened.(*engine)) != nil {
+		must(t, opened.Close())
+		opened, err = b.Open(context.Background(), "0_0", storetest.Spec)
+	}
 	if err != nil {
 		t.Fatalf("%s: open: %v", name, err)
 	}
@@ -190,7 +212,7 @@ func TestDamageIsFoundAndTheStoreIsRebuilt(t *testing.T) {
 		must(t, os.RemoveAll(runDir(s, 1)))
 		copyTree(t, runDir(s, 2), runDir(s, 1))
 	})
-	for _, kind := range []string{checkpointName, bufferExt, filterName, tableSuffix, ".vlog", "MANIFEST", "KEYREGISTRY"} {
+	for _, kind := range []string{checkpointName, bufferExt, contentsName, tablesName} {
 		f := i.sum(kind)
 		for _, d := range damages {
 			places := slow.Size([]int64{f.size - 1}, []int64{f.size - 1, f.size / 2, 0})
@@ -220,7 +242,7 @@ func TestCrashIsNoDamage(t *testing.T) {
 			"temporary files": func(s string) {
 				must(t, os.WriteFile(filepath.Join(s, checkpointName+".new"), []byte("half"), 0o644))
 				must(t, os.MkdirAll(runDir(s, 99), 0o755))
-				must(t, os.WriteFile(filepath.Join(runDir(s, 99), "000001.sst"), []byte("half a table"), 0o644))
+				must(t, os.WriteFile(filepath.Join(runDir(s, 99), tablesName), []byte("half a table"), 0o644))
 			},
 		} {
 			if rebuilt, log := i.reopen(t, name, damage); rebuilt {
@@ -244,8 +266,7 @@ func TestRandomCrashesAndDamage(t *testing.T) {
 
 func crashAndDamage(t *testing.T, random *rand.Rand) {
 	b, _ := open(t, t.TempDir())
-	// so that few runs are merged
-	b.config.MemoryBytes = 1 << 20
+	b.config.fanIn = scanFanIn
 	b.config.bufferBytes = 60 << 10
 	e := openStore(t, b)
 	m := storetest.Model{}
@@ -297,10 +318,10 @@ func TestAnotherKindOfStoreStartsOver(t *testing.T) {
 	storetest.MustEqual(t, opened, storetest.Model{})
 }
 
-// flipText flips a bit of the first byte of a text in the first table of a run.
+// flipText flips a bit of the first byte of a text in a run's tables.
 func flipText(t *testing.T, r run, text string) {
 	t.Helper()
-	path := filepath.Join(r.dir, r.files[0].name)
+	path := filepath.Join(r.dir, tablesName)
 	content, err := os.ReadFile(path)
 	must(t, err)
 	flip(t, path, int64(bytes.Index(content, []byte(text))))
@@ -310,9 +331,8 @@ func flipText(t *testing.T, r run, text string) {
 func TestMergeFindsDamage(t *testing.T) {
 	t.Parallel()
 	for name, text := range map[string]string{
-		"in a row": "to be found",
-		// This is the end of the key of the second page, and the header of its value. With another version, Badger skips it.
-		"in a version": "\xfe\x00\x00\x00\x01",
+		"in a row":        "to be found",
+		"in a page's key": "b\x00\x00\x00\x00\x00\x00\x00\x01",
 	} {
 		b, _ := open(t, t.TempDir())
 		e := openStore(t, b)
@@ -340,6 +360,9 @@ func TestFlipWhileOpenIsReportedAndRepaired(t *testing.T) {
 	if err := e.Scan(nil, nil, false, func(_, _ []byte) bool { return true }); !errors.Is(err, state.ErrDamaged) {
 		t.Errorf("scan = %v, want ErrDamaged", err)
 	}
+	if err := e.Checkpoint(state.Position{Offset: 2}); !errors.Is(err, state.ErrDamaged) {
+		t.Errorf("checkpoint = %v, want ErrDamaged", err)
+	}
 	must(t, e.Close())
 	if !strings.Contains(log.String(), "store damaged") {
 		t.Errorf("log: %s", log)
@@ -348,6 +371,114 @@ func TestFlipWhileOpenIsReportedAndRepaired(t *testing.T) {
 	if _, found := e.Position(); found {
 		t.Error("the damaged store was opened again")
 	}
+}
+
+// spillNumbers writes a run whose rows all have the same size, and returns them and the run's file.
+func spillNumbers(t *testing.T, e *engine, rows int, value string) (storetest.Model, *os.File) {
+	batch := &state.Batch{}
+	for n := range rows {
+		batch.Put(fmt.Appendf(nil, "key-%05d", n), bytes.Repeat([]byte(value), 200))
+	}
+	spillBatch(t, e, batch)
+	m := storetest.Model{}
+	m.Apply(batch)
+	f, err := os.OpenFile(filepath.Join(runDir(e.dir, e.lastRun), tablesName), os.O_RDWR, 0)
+	must(t, err)
+	t.Cleanup(func() { f.Close() })
+	return m, f
+}
+
+// mustBeRightOrFail looks up each key in some runs, and scans from it in both directions. It counts the reads that fail.
+func mustBeRightOrFail(t *testing.T, damage string, runs []run, m storetest.Model) (failed int) {
+	t.Helper()
+	keys := slices.Sorted(maps.Keys(m))
+	check := func(read string, key string, isRight bool, err error) {
+		if err != nil {
+			failed++
+		} else if !isRight {
+			t.Fatalf("%s: the %s for %s has a wrong result", damage, read, key)
+		}
+	}
+	for i, key := range keys {
+		value, found, err := get(runs, nil, []byte(key))
+		check("lookup", key, found && string(value) == m[key], err)
+		check("test for older rows", key, mayHave(runs[len(runs)-1:], []byte(key)), nil)
+		if i%4 != 1 {
+			continue
+		}
+		var first string
+		takeFirst := func(r row) bool {
+			first = string(r.key) + string(r.value)
+			return false
+		}
+		err = scan(runs, []byte(key), nil, false, takeFirst)
+		check("scan", key, first == key+m[key], err)
+		err = scan(runs, nil, []byte(key), true, takeFirst)
+		check("reverse scan", key, first == keys[i-1]+m[keys[i-1]], err)
+	}
+	return failed
+}
+
+// The page cache may read any part of a file again, so damage can appear after that part was first verified. An older run
+// has the same keys here, so a lookup that overlooks a row would return a stale value.
+func TestDamageUnderAnOpenStoreNeverReachesAResult(t *testing.T) {
+	t.Parallel()
+	b, _ := open(t, t.TempDir())
+	e := openStore(t, b)
+	spillNumbers(t, e, 64, "a")
+	m, file := spillNumbers(t, e, 64, "b")
+	runs := e.snapshot.runs
+	intact := bytes.Clone(runs[1].data)
+	try := func(damage string, at int, replacement []byte) {
+		replacement = replacement[:min(len(replacement), len(intact)-at)]
+		_, err := file.WriteAt(replacement, int64(at))
+		must(t, err)
+		failed := mustBeRightOrFail(t, fmt.Sprint(damage, " at ", at), runs, m)
+		if failed == 0 && !bytes.Equal(runs[1].data, intact) {
+			t.Errorf("%s at %d wasn't found", damage, at)
+		}
+		_, err = file.WriteAt(intact, 0)
+		must(t, err)
+	}
+	for at := 0; at < len(intact); at += slow.Size(97, 41) {
+		try("a flipped bit", at, []byte{intact[at] ^ 1<<(at%8)})
+	}
+	for at := 0; at < len(intact); at += 512 {
+		try("a sector of zeros", at, make([]byte, 512))
+		try("the rest of another run", at, runs[0].data[at:])
+	}
+	offsetOf := func(key string) int { return bytes.LastIndex(intact[:runs[1].tables[0].indexStart], []byte(key+"b")) }
+	for name, distance := range map[string]int{
+		"bucket": bucketBytes,
+		"page":   offsetOf("key-00008") - offsetOf("key-00004"),
+		"block":  offsetOf("key-00032") - offsetOf("key-00016"),
+	} {
+		for at := 0; at+2*distance <= len(intact); at += max(bucketBytes, distance/8) {
+			try("a copy of the next "+name, at, intact[at+distance:min(at+3*distance, len(intact))])
+		}
+	}
+	must(t, file.Truncate(0))
+	if mustBeRightOrFail(t, "truncated", runs, m) == 0 {
+		t.Error("the truncation wasn't found")
+	}
+}
+
+func FuzzDecodeRunParts(f *testing.F) {
+	f.Add(appendRow(beginPage(nil, 1), row{key: []byte("key"), value: []byte("value")}))
+	f.Add((&contents{seed: 1, tables: []tableInfo{{0, 10, 74, []byte("last")}}}).encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if c, err := decodeContents(b); err == nil && !bytes.Equal(c.encode(), b) {
+			t.Errorf("%x decodes to %+v", b, c)
+		}
+		b = bytes.Clone(b)
+		if len(b) >= pageHeaderBytes {
+			sealPage(b, 1)
+		}
+		var p page
+		if p.load(b, 1) == nil && len(p.rows) == 0 {
+			t.Errorf("%x is a page without rows", b)
+		}
+	})
 }
 
 var exampleCheckpoint = &checkpoint{

@@ -11,9 +11,11 @@ import (
 // protected against full disks.
 func diskSpace(string) (free, size int64, err error) { return math.MaxInt64, math.MaxInt64, nil }
 
-const locksDirectory = false
+func diskReads() int64 { return 0 }
 
-// lockFile does nothing, because Badger locks each database.
+func adviseWillNeed([]byte) {}
+
+// lockFile can't keep other processes out on this platform.
 func lockFile(*os.File) error { return nil }
 
 func unlockFile(*os.File) error { return nil }

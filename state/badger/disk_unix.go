@@ -19,8 +19,15 @@ func diskSpace(path string) (free, size int64, err error) {
 	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), nil
 }
 
-// locksDirectory reports whether lockFile keeps other processes out.
-const locksDirectory = true
+// diskReads returns a number that grows whenever the process reads from a disk.
+func diskReads() int64 {
+	var usage unix.Rusage
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage) // fails only for invalid arguments
+	return int64(usage.Inblock) + int64(usage.Majflt)
+}
+
+// adviseWillNeed starts to read a part of a mapped file. If that fails, the part is read when it is used.
+func adviseWillNeed(mapped []byte) { _ = unix.Madvise(mapped, unix.MADV_WILLNEED) }
 
 func lockFile(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
 

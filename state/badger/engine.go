@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -38,8 +36,9 @@ type engine struct {
 	failed     error       // once set, all writes fail with this error
 	ended      bool        // the store was closed or suspended
 
-	buffered atomic.Int64 // this buffer's contribution to Backend.buffered
-	scans    atomic.Int64 // number of scans since the last checkpoint
+	buffered  atomic.Int64 // this buffer's contribution to Backend.buffered
+	scans     atomic.Int64 // number of scans since the last checkpoint
+	isDamaged atomic.Bool  // a read has failed
 
 	// view gives readers a consistent view of the buffer and the snapshot. To modify the buffer, hold both the writing
 	// and view locks.
@@ -56,7 +55,10 @@ type engine struct {
 	positioned bool
 }
 
-var _ state.Engine = (*engine)(nil)
+var (
+	_ state.Engine     = (*engine)(nil)
+	_ state.Prefetcher = (*engine)(nil)
+)
 
 // openVerified opens the store. If the files are damaged, it opens an empty one.
 func (e *engine) openVerified(ctx context.Context) error {
@@ -114,16 +116,18 @@ func (e *engine) openChecked(ctx context.Context) error {
 	}
 	e.count()
 	for _, m := range c.runs {
-		if err := verifyRun(ctx, e.dir, m); err != nil {
-			return err
-		}
+		e.lastRun = max(e.lastRun, m.number)
+	}
+	if err := e.convertDatabases(ctx, c); err != nil {
+		return err
+	}
+	for _, m := range c.runs {
 		r, err := e.openRun(m)
 		if err != nil {
 			return err
 		}
 		r.listed.Store(true)
 		e.recorded = append(e.recorded, r)
-		e.lastRun = max(e.lastRun, m.number)
 	}
 	e.publish(e.recorded)
 	e.remember(c)
@@ -133,8 +137,7 @@ func (e *engine) openChecked(ctx context.Context) error {
 // cannotOpen reports whether err was caused by the environment, such as missing permissions, rather than by damaged
 // files.
 func cannotOpen(err error) bool {
-	return errors.Is(err, os.ErrPermission) || errors.Is(err, state.ErrNoSpace) || isResourceError(err) ||
-		strings.Contains(err.Error(), "Cannot acquire directory lock")
+	return errors.Is(err, os.ErrPermission) || errors.Is(err, state.ErrNoSpace) || isResourceError(err)
 }
 
 // unload stops any merge, waits for readers, empties the buffer and closes the runs. Runs that aren't in the
@@ -164,18 +167,20 @@ func (e *engine) writable(size int64) error {
 	if e.failed != nil {
 		return e.failed
 	}
+	if e.isDamaged.Load() {
+		return e.fail("write", state.ErrDamaged)
+	}
 	return e.roomFor(size)
 }
 
 // roomFor returns an error if the disk is too full for a write of this size.
 func (e *engine) roomFor(size int64) error {
-	e.backend.written.Store(true)
 	return e.backend.checkRoom(2 * size) // rows may be written twice: to a buffer file, then to a run
 }
 
 // fail makes all further writes fail.
 func (e *engine) fail(what string, err error) error {
-	e.failed = fmt.Errorf("badger: %s: %w: the store must be opened again", what, err)
+	e.failed = fmt.Errorf("badger: %s: %w: the store must be opened again", what, markNoSpace(err))
 	return e.failed
 }
 
@@ -253,7 +258,7 @@ func (e *engine) record(p state.Position) error {
 		return e.fail("write the checkpoint file", err)
 	}
 	for _, old := range e.recorded {
-		old.listed.Store(slices.ContainsFunc(runs, func(r run) bool { return r.database == old.database }))
+		old.listed.Store(slices.ContainsFunc(runs, func(r run) bool { return r.runFiles == old.runFiles }))
 	}
 	release(e.recorded)
 	e.recorded = retain(runs)
@@ -270,9 +275,6 @@ func (e *engine) recordAgain() error {
 	unchanged := first == e.saved.first && next == e.saved.next && reflect.DeepEqual(infosOf(e.snapshot.runs), infosOf(e.recorded))
 	if !e.positioned || unchanged {
 		return nil
-	}
-	if _, err := os.Stat(filepath.Join(e.dir, checkpointName)); errors.Is(err, os.ErrNotExist) {
-		return nil // the checkpoint was removed because of damage, so don't recreate it
 	}
 	return e.record(e.position)
 }
@@ -362,6 +364,9 @@ func (e *engine) end() {
 	e.ended = true
 	e.pollMerge()
 	e.unload()
+	if e.isDamaged.Load() { // a checkpoint may have been in progress when the damage was found
+		_ = removeCheckpoint(e.dir) // if this fails, the damage will be found again
+	}
 }
 
 // suspend closes the store because the disk is full. From then on, reads and writes fail with the given error.

@@ -48,7 +48,7 @@ func changelogBatch(from, to int64) *state.Batch {
 // child applies the changelog from the store's position on, with a checkpoint at
 // every fifth batch, and says what it is about to do.
 func child(dir string) {
-	b, err := New(Config{Dir: dir, MemoryBytes: 1 << 20, bufferBytes: 500 << 10})
+	b, err := New(Config{Dir: dir, MemoryBytes: 1 << 20, bufferBytes: 500 << 10, fanIn: scanFanIn})
 	exitOn(err)
 	engine, err := b.Open(context.Background(), "0_0", storetest.Spec)
 	exitOn(err)

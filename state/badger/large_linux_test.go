@@ -108,3 +108,24 @@ func BenchmarkLargeJoin(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkLargeShortScans reads three rows from a random key on, as versioned tables and entities do.
+func BenchmarkLargeShortScans(b *testing.B) {
+	for b.Loop() {
+		e := openLarge(b, state.Spec{Name: "versions", Kind: state.Versioned, Retention: time.Minute})
+		var key []byte
+		value := make([]byte, 108)
+		measureRows(b, "grow", largeKeys/4, e, e.Apply, func(n int, batch *state.Batch) {
+			key = largeKey(key[:0], n)
+			batch.Put(key, value)
+		})
+		measureRows(b, "scan", largeKeys/10, e, e.Apply, func(n int, _ *state.Batch) {
+			key = largeKey(key[:0], n)
+			rows := 0
+			must(b, e.Scan(key, nil, false, func(_, _ []byte) bool {
+				rows++
+				return rows < 3
+			}))
+		})
+	}
+}

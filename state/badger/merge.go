@@ -1,10 +1,12 @@
 package badger
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/state"
 )
@@ -14,12 +16,13 @@ import (
 
 const (
 	// lookupFanIn is the number of overlapping runs that triggers a merge. scanFanIn applies instead if the store is
-	// scanned often or open runs use too much memory.
+	// scanned often.
 	lookupFanIn, scanFanIn = 16, 4
 	// anyFanIn is the number of runs that triggers a merge even if they don't overlap or a restore is in progress.
 	anyFanIn = 48
-	// maxRuns is the number of runs at which writes wait for a merge.
-	maxRuns = 2 * anyFanIn
+	// From tooManyRuns on, each further run delays the store's spills by another delayPerRun.
+	tooManyRuns = 2 * anyFanIn
+	delayPerRun = 50 * time.Millisecond
 )
 
 // chooseMerge returns an index i such that runs[i:] should be merged, or -1 if no merge is due. runs is ordered
@@ -59,11 +62,11 @@ type merge struct {
 
 // startMerge starts a merge if one is due and none is in progress.
 func (e *engine) startMerge() {
-	fanIn := lookupFanIn
+	fanIn := cmp.Or(e.backend.config.fanIn, lookupFanIn)
 	switch {
 	case e.loading:
 		fanIn = anyFanIn
-	case e.buffer.Ordered() && !e.spec.Kind.Expires(), e.backend.hasManyRuns():
+	case e.buffer.Ordered() && !e.spec.Kind.Expires():
 		fanIn = scanFanIn
 	}
 	runs := e.snapshot.runs
@@ -99,8 +102,6 @@ func (e *engine) runMerge(ctx context.Context, inputs []run, source runSource) (
 	// as long as the largest input would fit, and abort if free space approaches the reserve.
 	var largest int64
 	for _, r := range inputs {
-		source.rows += r.rows
-		source.bytes += r.size()
 		largest = max(largest, r.size())
 	}
 	source.keepFree = e.backend.config.ReserveBytes
@@ -142,7 +143,7 @@ func (e *engine) finishMerge() error {
 	}
 	defer release(m.result)
 	isInput := func(r run) bool {
-		return slices.ContainsFunc(m.inputs, func(input run) bool { return input.database == r.database })
+		return slices.ContainsFunc(m.inputs, func(input run) bool { return input.runFiles == r.runFiles })
 	}
 	// Replace the inputs with the result. Some inputs may have expired during the merge. If all of them have, the result
 	// isn't needed.
@@ -164,14 +165,21 @@ func (e *engine) stopMerge() {
 	}
 }
 
-// awaitMerges blocks until merges have reduced the store to fewer than maxRuns runs.
-func (e *engine) awaitMerges() error {
-	for len(e.snapshot.runs) >= maxRuns {
-		e.log.Warn().Msg("writes to a store are blocked until its files are merged: if this persists, raise MemoryBytes or use a faster disk")
-		e.startMerge() // with this many runs, a merge is always due
-		if err := e.finishMerge(); err != nil {
-			return err
-		}
+// yieldToMerges delays a spill if the merges have fallen behind. Waiting for a merge to end could stall the task for
+// minutes. Instead, the delay grows with the number of runs, until the merges keep up with the writes.
+func (e *engine) yieldToMerges() error {
+	excess := len(e.snapshot.runs) - tooManyRuns
+	if excess < 0 {
+		return nil
 	}
-	return nil
+	if excess == 0 {
+		e.log.Warn().Msg("writes to a store are slowed down until its files are merged: if this persists, raise MemoryBytes or use a faster disk")
+	}
+	e.startMerge() // with this many runs, a merge is always due
+	select {
+	case <-e.merge.done:
+		return e.finishMerge()
+	case <-time.After(time.Duration(1+excess) * delayPerRun):
+		return nil
+	}
 }

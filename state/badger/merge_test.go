@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/storetest"
 	"github.com/leatlog/leat/state"
@@ -144,8 +144,8 @@ func TestCloseAbandonsAMerge(t *testing.T) {
 	writeAndDelete(t, e)
 	must(t, e.Checkpoint(state.Position{}))
 	must(t, e.Close())
-	if b.databases.Load() != 0 || countRunsOnDisk(t, e) != scanFanIn {
-		t.Errorf("%d bytes still count, and %d runs are on disk", b.databases.Load(), countRunsOnDisk(t, e))
+	if b.runMemory.Load() != 0 || countRunsOnDisk(t, e) != scanFanIn {
+		t.Errorf("%d bytes still count, and %d runs are on disk", b.runMemory.Load(), countRunsOnDisk(t, e))
 	}
 	storetest.MustEqual(t, openStore(t, b), storetest.Model{"a": "1", "b": "1", "c": "1"})
 }
@@ -188,22 +188,24 @@ func TestMergeNeedsRoomOnlyForItsResult(t *testing.T) {
 	}
 }
 
-func TestWritesWaitForSlowMerges(t *testing.T) {
+func TestSlowMergesDelayWritesWithoutBlockingThem(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	b, log := open(t, t.TempDir())
 	b.config.bufferBytes = 1
 	e := openStore(t, b)
 	resume := pauseMerges(b)
-	for n := range maxRuns {
+	for n := range tooManyRuns {
 		must(t, e.Apply(storetest.Build(fmt.Sprint("a=", n))))
 	}
-	applied := make(chan error)
-	go func() { applied <- e.Apply(storetest.Build("a=last")) }()
-	await.True(t, "the write has begun", func() bool { value, _, _ := e.Get(nil, []byte("a")); return string(value) == "last" })
+	began := time.Now()
+	must(t, e.Apply(storetest.Build("a=next")))
+	must(t, e.Apply(storetest.Build("a=last")))
+	if took := time.Since(began); took < 3*delayPerRun {
+		t.Errorf("two more spills took only %v", took)
+	}
 	resume()
-	must(t, <-applied)
-	if runs := settle(t, e); len(runs) >= lookupFanIn || !strings.Contains(log.String(), "blocked until its files are merged") {
+	if runs := settle(t, e); len(runs) >= lookupFanIn || !strings.Contains(log.String(), "slowed down until its files are merged") {
 		t.Errorf("%d runs, and the log is %q", len(runs), log)
 	}
 	storetest.MustEqual(t, e, storetest.Model{"a": "last"})
@@ -238,11 +240,10 @@ func TestRunsThatExpireAreDroppedAndNeverMerged(t *testing.T) {
 func TestScansOfManyRuns(t *testing.T) {
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
-	b.config.MemoryBytes = 32 << 20 // small tables
 	e := openStore(t, b)
 	m := storetest.Model{}
 	random := rand.New(rand.NewPCG(10, 10))
-	for _, writes := range []int{2500, 1, 40, 300, 5} {
+	for _, writes := range []int{5000, 1, 40, 300, 5} {
 		batch := randomWrites(random, writes, 3000)
 		if writes == 40 {
 			batch.DeleteBefore([]byte("key-12"))
@@ -278,18 +279,21 @@ func TestScansOfManyRuns(t *testing.T) {
 	}
 }
 
-func TestFilterPassesFewOtherKeys(t *testing.T) {
+func TestHashIndexPassesFewOtherKeys(t *testing.T) {
 	const keys = 20_000
-	f := make(filter, 8*keys/filterKeys)
+	index := newHashIndex(keys, 1)
 	passed := 0
 	for n := range keys {
-		f.add(hashKey(fmt.Append(nil, n)).hash)
+		index.add(hashKey(fmt.Append(nil, n)), 1+n)
 	}
+	index.seal()
 	for n := range 2 * keys {
-		switch has := f.mayHave(hashKey(fmt.Append(nil, n)).hash); {
-		case n < keys && !has:
+		pages, err := index.appendPages(nil, hashKey(fmt.Append(nil, n)))
+		must(t, err)
+		switch {
+		case n < keys && !slices.Contains(pages, 1+n):
 			t.Fatalf("key %d is missing", n)
-		case n >= keys && has:
+		case n >= keys && len(pages) > 0:
 			passed++
 		}
 	}

@@ -1,51 +1,49 @@
 package badger
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 )
 
 // Writing a key to Badger costs about a microsecond and several allocations, regardless of the value's size. To
 // amortize this cost, each Badger entry holds a page of adjacent rows:
 //
-//	key:   | pagePrefix (1) | last row's key |
-//	value: | page number (uvarint) | row | row | ... | CRC-32C of the key and the preceding bytes (4, big-endian) |
+//	key:   | pagePrefix (1) | last row's key | version (8) |
+//	value: | body's length (4, big-endian) | body's CRC-32C (4, big-endian) | body |
+//	body:  | page number (uvarint) | row | row | ... |
 //	row:   | key length (uvarint) | value length + 1, or 0 for a deletion (uvarint) | key | value |
 //
 // A row belongs to the first page whose key is greater than or equal to the row's key. Badger silently skips
 // unreadable data, so pages are numbered to expose gaps.
 //
-// Badger limits keys to 65,000 bytes, but row keys are unlimited. Longer keys are truncated, and the page number is
-// appended to keep page keys unique and ordered:
-//
-//	key:   | pagePrefix (1) | last row's key (cutKeyBytes) | page number (8, big-endian) |
-//
-// A lookup of such a key seeks to the first page with the same prefix, and scans forward. This is slow only if many
-// keys share their first cutKeyBytes bytes.
+// Badger limits keys to about 65,000 bytes, but row keys are unlimited. Longer keys are truncated, so several pages can
+// have the same key. The version is the page's number, which keeps those pages in order. A scan from such a key seeks to
+// the first of them, and reads on from there.
 const (
-	// pagePrefix starts every page key, because Badger rejects empty keys and hides keys that start with "!badger!".
+	// pagePrefix starts every page key, because Badger rejects empty keys.
 	pagePrefix = 1
 	// pageBytes is the size at which a page is full. Larger pages are cheaper to write, and more expensive to read.
-	pageBytes = 768
-	// cutKeyBytes is Badger's key size limit, minus room for the prefix and the page number.
-	cutKeyBytes = 65000 - 1 - 8
-)
+	pageBytes       = 768
+	pageHeaderBytes = 8
 
-// appendSearchKey appends the Badger key to seek to when looking for the page that contains key.
-func appendSearchKey(dst, key []byte) []byte {
-	return append(append(dst, pagePrefix), key[:min(len(key), cutKeyBytes)]...)
-}
+	maxPageKeyBytes = 65000
+	// cutKeyBytes leaves room for the prefix and the version.
+	cutKeyBytes = maxPageKeyBytes - 1 - 8
+)
 
 // appendPageKey appends the key of a page. last is the key of its last row.
 func appendPageKey(dst, last []byte, number uint64) []byte {
-	dst = appendSearchKey(dst, last)
-	if len(last) < cutKeyBytes {
-		return dst
-	}
+	dst = append(dst, pagePrefix)
+	dst = append(dst, last[:min(len(last), cutKeyBytes)]...)
 	return binary.BigEndian.AppendUint64(dst, number)
 }
+
+// appendSearchKey appends the Badger key to seek to when looking for the page that contains key.
+func appendSearchKey(dst, key []byte) []byte { return appendPageKey(dst, key, 0) }
 
 // row is a key-value pair or a deletion marker in a run.
 type row struct {
@@ -63,40 +61,74 @@ func appendRow(page []byte, r row) []byte {
 	return append(append(page, r.key...), r.value...)
 }
 
-func pageChecksum(key, page []byte) uint32 {
-	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, page)
+// beginPage appends a page without rows. Call sealPage after appending them.
+func beginPage(dst []byte, number uint64) []byte {
+	return binary.AppendUvarint(append(dst, make([]byte, pageHeaderBytes)...), number)
+}
+
+// sealPage fills in a page's header. seed is the run's.
+func sealPage(encoded []byte, seed uint32) {
+	body := encoded[pageHeaderBytes:]
+	binary.BigEndian.PutUint32(encoded, uint32(len(body)))
+	binary.BigEndian.PutUint32(encoded[4:], crc32.Update(seed, castagnoli, body))
 }
 
 var errPage = errors.New("a page is truncated")
 
-// decodePage verifies a page's checksum and decodes it into rows, which must be empty. The rows alias the page's
-// memory. A valid page has at least one row.
-func decodePage(rows []row, key, page []byte) (_ []row, number uint64, err error) {
-	end := len(page) - crc32.Size
-	if end < 0 {
-		return nil, 0, errPage
+// page is a verified copy of a page. It has at least one row.
+type page struct {
+	encoded []byte
+	number  uint64
+	rows    []row // these alias encoded
+}
+
+func (p *page) lastKey() []byte { return p.rows[len(p.rows)-1].key }
+
+// search returns the index of the first row at or after key, and whether that row has the key.
+func (p *page) search(key []byte) (at int, found bool) {
+	return slices.BinarySearchFunc(p.rows, key, func(r row, key []byte) int { return bytes.Compare(r.key, key) })
+}
+
+// load reads the page with which data begins. It verifies a copy, because the operating system may read a mapped file
+// from the disk again at any time.
+func (p *page) load(data []byte, seed uint32) error {
+	if len(data) < pageHeaderBytes {
+		return errPage
 	}
-	if got, want := pageChecksum(key, page[:end]), binary.BigEndian.Uint32(page[end:]); got != want {
-		return nil, 0, fmt.Errorf("the checksum of a page is %08x, expected %08x", got, want)
+	size := pageHeaderBytes + int64(binary.BigEndian.Uint32(data))
+	if size > int64(len(data)) {
+		return errPage
 	}
-	number, n := binary.Uvarint(page[:end])
-	if n <= 0 || n == end {
-		return nil, 0, errPage
+	p.encoded = append(p.encoded[:0], data[:size]...)
+	body := p.encoded[pageHeaderBytes:]
+	if got, want := crc32.Update(seed, castagnoli, body), binary.BigEndian.Uint32(p.encoded[4:]); got != want {
+		return fmt.Errorf("the checksum of a page is %08x, expected %08x", got, want)
 	}
-	for rest := page[n:end]; len(rest) > 0; {
+	return p.decodeBody(body)
+}
+
+// decodeBody sets the page's number and rows.
+func (p *page) decodeBody(body []byte) error {
+	number, n := binary.Uvarint(body)
+	if n <= 0 || n == len(body) {
+		return errPage
+	}
+	p.number = number
+	p.rows = p.rows[:0]
+	for rest := body[n:]; len(rest) > 0; {
 		keySize, n := binary.Uvarint(rest)
 		tag, m := binary.Uvarint(rest[max(n, 0):])
 		if n <= 0 || m <= 0 {
-			return nil, 0, errPage
+			return errPage
 		}
 		valueSize := max(tag, 1) - 1
 		rest = rest[n+m:]
 		if keySize > uint64(len(rest)) || valueSize > uint64(len(rest))-keySize {
-			return nil, 0, errPage
+			return errPage
 		}
 		size := keySize + valueSize
-		rows = append(rows, row{rest[:keySize:keySize], rest[keySize:size:size], tag == 0})
+		p.rows = append(p.rows, row{rest[:keySize:keySize], rest[keySize:size:size], tag == 0})
 		rest = rest[size:]
 	}
-	return rows, number, nil
+	return nil
 }

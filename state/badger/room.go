@@ -7,15 +7,8 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// This file protects the process when another program fills the disk. The package comment explains
-// why this is necessary.
-
-const (
-	// Free space is checked every busyInterval while stores are being written, and every quietInterval after a second
-	// without writes. A check takes 2 µs.
-	busyInterval  = 5 * time.Millisecond
-	quietInterval = 100 * time.Millisecond
-)
+// watchInterval is how often the backend checks the free space and the disk reads. A check takes a few microseconds.
+const watchInterval = 100 * time.Millisecond
 
 // Room returns nil while there is enough disk space. If less than Config.ReserveBytes is free, it
 // returns an error that wraps state.ErrNoSpace. Open stores return that error too: close them, and
@@ -27,26 +20,19 @@ func (b *Backend) Room() error {
 	return nil
 }
 
-// watch checks the free space until the backend is closed.
+// watch checks the disk until the backend is closed.
 func (b *Backend) watch() {
 	defer close(b.watched)
-	timer := time.NewTimer(busyInterval)
-	defer timer.Stop()
-	for quiet := time.Duration(0); ; {
+	ticker := time.NewTicker(watchInterval)
+	defer ticker.Stop()
+	var activity diskActivity
+	for {
 		select {
 		case <-b.stop:
 			return
-		case <-timer.C:
-		}
-		b.checkSpace()
-		quiet += busyInterval
-		if b.written.Swap(false) {
-			quiet = 0
-		}
-		if quiet < time.Second {
-			timer.Reset(busyInterval)
-		} else {
-			timer.Reset(quietInterval)
+		case now := <-ticker.C:
+			b.checkSpace()
+			b.isReadingDisk.Store(activity.isReading(now))
 		}
 	}
 }

@@ -32,7 +32,7 @@ func smallDisk(t *testing.T, size int) string {
 const reserveBytes = 96 << 20
 
 // fill makes a file that leaves a bit more than the reserve free, and then grows by 128 MiB a second until there is no
-// byte left on its disk. The stores cannot protect the process from a program that fills the disk at once.
+// byte left on its disk.
 func fill(path string) error {
 	f, err := os.Create(path)
 	if err != nil {
@@ -53,8 +53,7 @@ func fill(path string) error {
 	}
 }
 
-// A real disk is repeatedly filled to the last byte, while a store is either busy or idle. Without this package's
-// safeguards, the process would crash with SIGBUS.
+// A real disk is repeatedly filled to the last byte, while a store is either busy or idle.
 func TestFullDiskDoesNotEndTheProcess(t *testing.T) {
 	slow.Test(t)
 	dir := smallDisk(t, 256<<20)

@@ -58,7 +58,7 @@ func TestStoresAreSuspendedBeforeTheDiskIsFull(t *testing.T) {
 	}
 	must(t, e.Close())
 	d.free.Store(300 << 20) // the stores would need some of it, and touch the reserve again
-	time.Sleep(3 * quietInterval)
+	time.Sleep(3 * watchInterval)
 	if b.Room() == nil {
 		t.Error("there is room, but hardly more than the reserve")
 	}

@@ -4,21 +4,19 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
 
-	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/ristretto/v2/z"
 )
 
-// run is a sorted list of rows in a Badger database that never changes. The package comment describes how a store uses runs.
+// run is a sorted list of rows that never changes. The package comment describes how a store uses runs.
 type run struct {
 	runInfo
-	*database
+	*runFiles
 }
 
 // runInfo describes a run in a checkpoint.
@@ -50,25 +48,6 @@ func (m *runInfo) overlaps(other *runInfo) bool {
 	return bytes.Compare(m.first, other.last) <= 0 && bytes.Compare(other.first, m.last) <= 0
 }
 
-// mayHave reports whether the run can have a row with this key.
-func (r *run) mayHave(k hashedKey) bool {
-	return bytes.Compare(k.key, r.last) <= 0 && bytes.Compare(k.key, r.first) >= 0 && filter(r.filter.Data).mayHave(k.hash)
-}
-
-// mayHave reports whether one of the runs can have a row with this key.
-func mayHave(runs []run, key []byte) bool {
-	if len(runs) == 0 {
-		return false
-	}
-	k := hashKey(key)
-	for i := range runs {
-		if runs[i].mayHave(k) {
-			return true
-		}
-	}
-	return false
-}
-
 // withoutKeysBefore returns the runs without the rows whose keys are less than bound.
 func withoutKeysBefore(runs []run, bound []byte) (rest []run) {
 	for _, r := range runs {
@@ -82,58 +61,74 @@ func withoutKeysBefore(runs []run, bound []byte) (rest []run) {
 	return rest
 }
 
-// database holds a run's open files. It is safe for concurrent use.
-type database struct {
+// runFiles holds an open run's files. It is safe for concurrent use.
+type runFiles struct {
+	contents
+	// data is the memory-mapped file with the tables. Read it only within [readMapped].
+	data []byte
+
 	owner  *engine
 	dir    string
-	db     *badger.DB
-	txn    *badger.Txn
-	filter *z.MmapFile
-	memory int64 // this run's contribution to Backend.databases
+	memory int64 // this run's contribution to Backend.runMemory
 
-	// users counts the references from snapshots, the checkpoint and merges. When it drops to zero, the database is
+	// users counts the references from snapshots, the checkpoint and merges. When it drops to zero, the run is
 	// closed. The files are deleted too, unless listed is set because the on-disk checkpoint may refer to them.
 	users  atomic.Int32
 	listed atomic.Bool
-
-	mu   sync.Mutex
-	idle []*cursor
 }
 
-// openRun opens a run whose files are verified. The caller must release it.
-func (e *engine) openRun(m runInfo) (_ run, err error) {
-	d := &database{owner: e, dir: runDir(e.dir, m.number), memory: memoryOfRun(len(m.files))}
-	d.filter, err = z.OpenMmapFile(filepath.Join(d.dir, filterName), os.O_RDONLY, 0)
+// openRun maps a run's tables. It reads only the table of contents, and the last page to make sure that both files belong
+// together. The caller must release the run.
+func (e *engine) openRun(m runInfo) (run, error) {
+	f := &runFiles{owner: e, dir: runDir(e.dir, m.number)}
+	at := slices.IndexFunc(m.files, func(file fileSum) bool { return file.name == contentsName })
+	if at < 0 {
+		return run{}, fmt.Errorf("the checkpoint lists no table of contents in %s", f.dir)
+	}
+	encoded, err := readVerified(f.dir, m.files[at])
 	if err != nil {
 		return run{}, err
 	}
-	d.db, err = badger.OpenManaged(databaseOptions(d.dir, e.log).WithReadOnly(true))
+	f.contents, err = decodeContents(encoded)
 	if err != nil {
-		return run{}, errors.Join(err, d.filter.Close(-1))
+		return run{}, err
 	}
-	d.txn = d.db.NewTransactionAt(version, false)
-	tables := slices.DeleteFunc(slices.Clone(m.files), func(f fileSum) bool { return !strings.HasSuffix(f.name, tableSuffix) })
-	if loaded := countTables(d.db); loaded != len(tables) {
-		return run{}, errors.Join(fmt.Errorf("badger has loaded %d of the %d tables in %s", loaded, len(tables), d.dir), d.close())
+	f.data, err = mapFile(filepath.Join(f.dir, tablesName), int64(f.contents.size()))
+	if err != nil {
+		return run{}, err
 	}
-	e.backend.addDatabase(d.memory)
-	d.users.Store(1)
-	return run{m, d}, nil
+	c := f.cursor()
+	_, err = c.seek(m.last)
+	c.close()
+	if err != nil {
+		return run{}, errors.Join(fmt.Errorf("%s: %w", f.dir, err), z.Munmap(f.data))
+	}
+	f.memory = memoryOfRun(len(f.tables), len(encoded))
+	e.backend.addRun(f.memory)
+	f.users.Store(1)
+	return run{m, f}, nil
 }
 
-func countTables(db *badger.DB) (n int) {
-	for _, level := range db.Levels() {
-		n += level.NumTables
+// mapFile maps a file that must have the given size, without read-ahead. The mapping needs no file descriptor.
+func mapFile(path string, size int64) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
 	}
-	return n
-}
-
-func (d *database) close() error {
-	for _, c := range d.idle {
-		c.forward.Close()
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
 	}
-	d.txn.Discard()
-	return errors.Join(d.db.Close(), d.filter.Close(-1))
+	if info.Size() != size {
+		return nil, fmt.Errorf("%s has %d bytes, at the checkpoint it had %d", path, info.Size(), size)
+	}
+	data, err := z.Mmap(f, false, size)
+	if err != nil {
+		return nil, fmt.Errorf("map %s: %w", path, err)
+	}
+	_ = z.Madvise(data, false) // without this advice, reads are only slower
+	return data, nil
 }
 
 // retain increments each run's reference count, and returns runs.
@@ -150,8 +145,8 @@ func release(runs []run) {
 		if r.users.Add(-1) > 0 {
 			continue
 		}
-		err := r.close()
-		r.owner.backend.databases.Add(-r.memory)
+		err := z.Munmap(r.data)
+		r.owner.backend.runMemory.Add(-r.memory)
 		if !r.listed.Load() {
 			err = errors.Join(err, os.RemoveAll(r.dir))
 		}
@@ -160,4 +155,19 @@ func release(runs []run) {
 				Msg("could not close or remove a store's files: no data was lost, and unused files will be removed at the next start")
 		}
 	}
+}
+
+// removeOtherRuns removes the runs of a store that its checkpoint does not list.
+func removeOtherRuns(store string, listed []runInfo) error {
+	entries, err := os.ReadDir(runsDir(store))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, entry := range entries {
+		dir := filepath.Join(runsDir(store), entry.Name())
+		if !slices.ContainsFunc(listed, func(m runInfo) bool { return runDir(store, m.number) == dir }) {
+			err = errors.Join(err, os.RemoveAll(dir))
+		}
+	}
+	return err
 }

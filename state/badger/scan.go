@@ -79,11 +79,11 @@ func (s *scanner) advance(r *runScan) (more bool, err error) {
 	switch {
 	case r.cursor == nil && s.reverse && s.to != nil && bytes.Compare(s.to, r.key) <= 0:
 		r.cursor = r.run.cursor()
-		r.at, _, err = r.cursor.seek(s.to)
+		r.at, err = r.cursor.seek(s.to)
 		r.at-- // the bound is excluded
 	case r.cursor == nil:
 		r.cursor = r.run.cursor()
-		r.at, _, err = r.cursor.seek(r.key)
+		r.at, err = r.cursor.seek(r.key)
 	case s.reverse:
 		r.at--
 	default:

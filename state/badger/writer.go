@@ -4,224 +4,252 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"time"
+	"slices"
 
-	"github.com/dgraph-io/badger/v4"
-	"github.com/dgraph-io/badger/v4/pb"
-	"github.com/dgraph-io/ristretto/v2/z"
+	"github.com/dgraph-io/badger/v4/table"
+	"github.com/dgraph-io/badger/v4/y"
 
 	"github.com/leatlog/leat/state"
 )
 
-const (
-	// version is the Badger version number used for all keys.
-	version = 1
-	// chunkBytes is how many bytes of pages are batched into one write to the stream writer.
-	chunkBytes = 128 << 10
-	// tablePatience is how long a writer waits for Badger to write a table.
-	tablePatience = 5 * time.Second
-)
+// tablesPerSync limits a writer's dirty pages. They count against a container's memory limit, and a sync of gigabytes
+// would delay the other stores' checkpoints.
+const tablesPerSync = 32
+
+// eachRow calls visit for each row in the order of the keys, until it returns false.
+type eachRow func(visit func(row) bool) error
 
 // runSource describes the rows of a new run.
 type runSource struct {
 	number uint64
-	// rows and bytes are upper bounds on the run's size, used to size its Bloom filter and tables.
-	rows, bytes int64
 	// keepFree is the disk space that must remain free while the run is written.
 	keepFree int64
 	// older lists all runs that precede the new run. A deletion marker is dropped if no older run can contain its key.
 	older []run
-	// each calls visit for each row in the order of the keys, until it returns false.
-	each func(visit func(row) bool) error
+	each  eachRow
 }
 
 // createRun writes, syncs and opens a new run, which the caller must release. It returns no run if there are no rows
 // to write. On error, it removes any partial files. It may be called from any goroutine.
 func (e *engine) createRun(ctx context.Context, s runSource) ([]run, error) {
-	w := &runWriter{ctx: ctx, engine: e, source: s, dir: runDir(e.dir, s.number), info: runInfo{number: s.number}}
+	info, err := e.writeRun(ctx, s.number, s.keepFree, func(visit func(row) bool) error {
+		return s.each(func(r row) bool {
+			isNeedless := r.deleted && !mayHave(s.older, r.key)
+			return isNeedless || visit(r)
+		})
+	})
+	if err != nil || info.rows == 0 {
+		return nil, err
+	}
+	created, err := e.openRun(info)
+	if err != nil {
+		return nil, errors.Join(markNoSpace(err), os.RemoveAll(runDir(e.dir, s.number)))
+	}
+	return []run{created}, nil
+}
+
+// writeRun writes and syncs a run's files. It leaves no files if there are no rows, or after an error.
+func (e *engine) writeRun(ctx context.Context, number uint64, keepFree int64, each eachRow) (runInfo, error) {
+	w := &runWriter{dir: runDir(e.dir, number), info: runInfo{number: number}, contents: contents{seed: rand.Uint32()}}
+	w.mayWrite = func(size int64) error {
+		return cmp.Or(ctx.Err(), e.backend.Room(), e.backend.checkRoom(size+keepFree))
+	}
+	if err := errors.Join(w.write(each), w.close()); err != nil {
+		return runInfo{}, errors.Join(markNoSpace(err), os.RemoveAll(w.dir))
+	}
+	return w.info, nil
+}
+
+// markNoSpace wraps state.ErrNoSpace around an error that a lack of resources has caused.
+func markNoSpace(err error) error {
+	if isResourceError(err) {
+		return fmt.Errorf("%w: %w", state.ErrNoSpace, err)
+	}
+	return err
+}
+
+// runWriter packs rows into pages, and pages into tables, which it appends to a run's file.
+type runWriter struct {
+	dir string
+	// mayWrite is asked before each table is written.
+	mayWrite func(size int64) error
+	info     runInfo
+	contents contents
+
+	page    []byte // empty if there is no current page
+	pageKey []byte
+	pages   uint64
+
+	builder *table.Builder // nil if there is no current table
+	// tableSize is an upper bound on the current table's blocks, in bytes.
+	tableSize, tableRows int
+	encoded              []byte
+
+	file *os.File // nil before the first table
+}
+
+func (w *runWriter) write(each eachRow) error {
 	var failed error
-	err := s.each(func(r row) bool {
-		if !r.deleted || mayHave(s.older, r.key) {
-			failed = w.add(r)
-		}
+	err := each(func(r row) bool {
+		failed = w.add(r)
 		return failed == nil
 	})
-	if err = cmp.Or(err, failed); err == nil && w.info.rows == 0 {
-		return nil, nil
-	}
-	if err == nil {
-		err = w.finish()
-	}
-	if err = errors.Join(err, w.close()); err == nil {
-		w.info.files, err = sumRun(w.dir)
-	}
-	var created run
-	if err == nil {
-		created, err = e.openRun(w.info)
-	}
-	if err == nil {
-		return []run{created}, nil
-	}
-	if isResourceError(err) {
-		err = fmt.Errorf("%w: %w", state.ErrNoSpace, err)
-	}
-	return nil, errors.Join(err, os.RemoveAll(w.dir))
-}
-
-// runWriter writes rows to a new database with Badger's stream writer, which builds the tables directly.
-//
-// By default, the stream writer queues up to 16 tables in memory, and panics if it can't write one. So runWriter uses
-// a separate stream for each table. Ending a stream reports errors instead of panicking, and gives us a chance to
-// wait for the disk and check the free space.
-type runWriter struct {
-	ctx    context.Context
-	engine *engine
-	source runSource
-	dir    string
-	info   runInfo
-
-	// These are nil before the first row.
-	filter *z.MmapFile
-	db     *badger.DB
-	stream *badger.StreamWriter
-	chunk  *z.Buffer
-
-	kv        pb.KV  // the last finished page; StreamId is the current table's number
-	page      []byte // empty if there is no current page
-	pages     uint64
-	table     int64 // size of the current table, 0 if there is none
-	fullTable int64
-}
-
-// open creates the files.
-func (w *runWriter) open() (err error) {
-	w.fullTable = min(w.engine.backend.tableBytes(), max(chunkBytes, 2*w.source.bytes))
-	if err := w.engine.roomFor(w.fullTable); err != nil {
+	if err := cmp.Or(err, failed); err != nil || w.info.rows == 0 {
 		return err
 	}
-	if err := os.MkdirAll(w.dir, 0o755); err != nil {
-		return err
-	}
-	w.filter, err = createFilter(filepath.Join(w.dir, filterName), w.source.rows)
-	if err != nil {
-		return err
-	}
-	options := databaseOptions(w.dir, w.engine.log)
-	options.BaseTableSize = w.fullTable + w.fullTable/8 + 2*options.ValueThreshold // large enough that Badger never splits a table
-	db, err := badger.OpenManaged(options)
-	if err != nil {
-		return err
-	}
-	w.db = db
-	w.stream = db.NewStreamWriter()
-	w.chunk = z.NewBuffer(chunkBytes+chunkBytes/4, "leat run")
-	return w.stream.PrepareIncremental()
+	return w.finish()
 }
 
 // add appends a row. Keys must be strictly increasing.
 func (w *runWriter) add(r row) error {
 	if w.info.rows == 0 {
 		w.info.first = bytes.Clone(r.key)
-		if err := w.open(); err != nil {
-			return err
-		}
 	}
+	w.info.last = append(w.info.last[:0], r.key...)
 	w.info.rows++
+	w.tableRows++
 	if r.deleted {
 		w.info.deletions++
 	}
-	filter(w.filter.Data).add(hashKey(r.key).hash)
 	if len(w.page) == 0 {
-		w.page = binary.AppendUvarint(w.page, w.pages)
+		w.page = beginPage(w.page, w.pages)
 	}
-	w.info.last = append(w.info.last[:0], r.key...)
 	w.page = appendRow(w.page, r)
 	if len(w.page) < pageBytes {
 		return nil
 	}
-	return w.endPage()
+	w.endPage()
+	if w.tableSize+entryOverhead+maxPageKeyBytes < tableBytes { // even with the longest key, the next page will start in time
+		return nil
+	}
+	return w.endTable()
 }
 
-// endPage finishes the current page and queues it for the stream writer.
-func (w *runWriter) endPage() error {
-	if w.table == 0 {
-		if err := w.beginTable(); err != nil {
+// entryOverhead is the most that Badger adds to a key and a value, which happens if they get a block of their own.
+const entryOverhead = 32
+
+// endPage adds the current page to the current table.
+func (w *runWriter) endPage() {
+	if w.builder == nil {
+		options := tableOptions
+		options.TableSize = tableBytes
+		w.builder = table.NewTableBuilder(options)
+	}
+	sealPage(w.page, w.contents.seed)
+	w.pageKey = appendPageKey(w.pageKey[:0], w.info.last, w.pages)
+	w.builder.Add(w.pageKey, y.ValueStruct{Value: w.page}, 0)
+	w.tableSize += len(w.pageKey) + len(w.page) + entryOverhead
+	w.page = w.page[:0]
+	w.pages++
+}
+
+// endTable writes the current table and its hash index.
+func (w *runWriter) endTable() error {
+	built := w.builder.Done()
+	w.encoded = slices.Grow(w.encoded[:0], built.Size)[:built.Size]
+	built.Copy(w.encoded)
+	w.builder.Close()
+	w.builder = nil
+
+	index, err := w.indexTable()
+	if err != nil {
+		return err
+	}
+	w.tableSize = 0
+	w.tableRows = 0
+	w.contents.add(len(w.encoded), len(index.buckets), bytes.Clone(w.info.last))
+	w.encoded = append(w.encoded, index.buckets...)
+	return w.appendToFile(w.encoded)
+}
+
+// indexTable returns the hash index for the table in w.encoded.
+func (w *runWriter) indexTable() (hashIndex, error) {
+	t, err := openTable(w.encoded)
+	if err != nil {
+		return hashIndex{}, err
+	}
+	index := newHashIndex(w.tableRows, w.contents.indexSeed(w.contents.size()+len(w.encoded)))
+	pages := t.NewIterator(table.NOCACHE)
+	defer pages.Close()
+	var p page
+	indexed := 0
+	for pages.Rewind(); pages.Valid(); pages.Next() {
+		encoded := pages.Value().Value
+		offset, err := offsetIn(w.encoded, encoded)
+		if err := cmp.Or(err, p.decodeBody(encoded[pageHeaderBytes:])); err != nil {
+			return hashIndex{}, err
+		}
+		if offset >= tableBytes {
+			break
+		}
+		for _, r := range p.rows {
+			index.add(hashKey(r.key), offset)
+		}
+		indexed += len(p.rows)
+	}
+	if indexed != w.tableRows {
+		return hashIndex{}, fmt.Errorf("only %d of a new table's %d rows could be indexed", indexed, w.tableRows)
+	}
+	index.seal()
+	return index, nil
+}
+
+func (w *runWriter) appendToFile(b []byte) (err error) {
+	if err := w.mayWrite(int64(len(b))); err != nil {
+		return err
+	}
+	if w.file == nil {
+		if err := os.MkdirAll(w.dir, 0o755); err != nil {
+			return err
+		}
+		w.file, err = os.OpenFile(filepath.Join(w.dir, tablesName), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+		if err != nil {
 			return err
 		}
 	}
-	w.kv.Key = appendPageKey(w.kv.Key[:0], w.info.last, w.pages)
-	w.kv.Value = binary.BigEndian.AppendUint32(w.page, pageChecksum(w.kv.Key, w.page))
-	w.kv.Version = version
-	badger.KVToBuffer(&w.kv, w.chunk)
-	const overhead = 48 // per table entry; the key counts twice because the index may repeat it
-	w.table += int64(2*len(w.kv.Key) + len(w.kv.Value) + overhead)
-	w.page = w.kv.Value[:0]
-	w.pages++
-	switch {
-	case w.table >= w.fullTable:
-		return w.endTable()
-	case w.chunk.LenNoPadding() >= chunkBytes:
-		return w.writeChunk()
+	if _, err := w.file.Write(b); err != nil {
+		return err
+	}
+	if len(w.contents.tables)%tablesPerSync == 0 {
+		return w.file.Sync()
 	}
 	return nil
 }
 
-// beginTable waits until at most one table is being flushed, and checks that the disk has room for another.
-//
-// Badger doesn't signal when a flush finishes or fails, so beginTable polls with a timeout. If the flush failed, a
-// later call to the stream writer will return the error.
-func (w *runWriter) beginTable() error {
-	for begin := time.Now(); countTables(w.db) < int(w.kv.StreamId)-1 && time.Since(begin) < tablePatience; {
-		time.Sleep(time.Millisecond)
-	}
-	w.kv.StreamId++
-	size := w.fullTable + int64(len(w.page))
-	b := w.engine.backend
-	return cmp.Or(w.ctx.Err(), b.Room(), w.engine.roomFor(size), b.checkRoom(2*size+w.source.keepFree)) // allow for an unflushed table
-}
-
-// endTable makes Badger write the current table in the background.
-func (w *runWriter) endTable() error {
-	if w.table == 0 {
-		return nil
-	}
-	w.table = 0
-	badger.KVToBuffer(&pb.KV{StreamId: w.kv.StreamId, StreamDone: true}, w.chunk)
-	return w.writeChunk()
-}
-
-func (w *runWriter) writeChunk() error {
-	defer w.chunk.Reset()
-	return w.stream.Write(w.chunk)
-}
-
-// finish writes all rows that are still in memory.
+// finish writes the rows that are still in memory and the table of contents, and makes the run durable.
 func (w *runWriter) finish() error {
 	if len(w.page) > 0 {
-		if err := w.endPage(); err != nil {
+		w.endPage()
+	}
+	if w.builder != nil {
+		if err := w.endTable(); err != nil {
 			return err
 		}
 	}
-	if err := w.endTable(); err != nil {
+	encoded := w.contents.encode()
+	w.info.files = []fileSum{
+		{name: contentsName, size: int64(len(encoded)), crc: crc32.Checksum(encoded, castagnoli)},
+		{name: tablesName, size: int64(w.contents.size())}, // its parts have their own checksums
+	}
+	if err := errors.Join(w.file.Sync(), writeSynced(filepath.Join(w.dir, contentsName), encoded)); err != nil {
 		return err
 	}
-	return w.stream.Flush()
+	return errors.Join(syncDirectory(w.dir), syncDirectory(filepath.Dir(w.dir)))
 }
 
-// close closes the run's files. It must be called even after an error.
-func (w *runWriter) close() (err error) {
-	if w.db != nil {
-		err = w.endTable() // otherwise Badger would leak the unfinished table's memory
-		w.stream.Cancel()
-		err = errors.Join(err, w.db.Close(), w.chunk.Release())
+// close must be called even after an error.
+func (w *runWriter) close() error {
+	if w.builder != nil {
+		w.builder.Close()
 	}
-	if w.filter != nil {
-		err = errors.Join(err, w.filter.Close(-1))
+	if w.file == nil {
+		return nil
 	}
-	return err
+	return w.file.Close()
 }

@@ -18,9 +18,8 @@ type sortEntry struct {
 // SortBytes is the memory that [Table.Sorted] needs for each row.
 const SortBytes = 16
 
-// Sorted returns the live rows of the oldest n segments in key order, along with the row count. The iterator is valid
-// until the next write.
-func (t *Table) Sorted(n int) (iter.Seq[Row], int) {
+// Sorted returns the live rows of the oldest n segments in key order. The iterator is valid until the next write.
+func (t *Table) Sorted(n int) iter.Seq[Row] {
 	count := 0
 	for range t.Oldest(n) {
 		count++
@@ -48,7 +47,7 @@ func (t *Table) Sorted(n int) (iter.Seq[Row], int) {
 				}
 			}
 		}
-	}, count
+	}
 }
 
 func (t *Table) rowOf(e sortEntry) Row { return decode(t.segments[e.segment][e.offset:]).Row }

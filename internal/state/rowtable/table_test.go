@@ -81,13 +81,13 @@ func (m *machine) Drop(t *rapid.T) {
 			delete(m.model, string(r.Key()))
 		}
 	}
-	rows, count := m.table.Sorted(n)
+	rows := m.table.Sorted(n)
 	for r := range rows {
 		sorted = append(sorted, string(r.Key()))
 	}
 	slices.Sort(oldest)
-	if !slices.Equal(sorted, oldest) || count != len(oldest) {
-		t.Fatalf("Sorted returns %q and %d, want %q", sorted, count, oldest)
+	if !slices.Equal(sorted, oldest) {
+		t.Fatalf("Sorted returns %q, want %q", sorted, oldest)
 	}
 	m.table.Drop(n, keep)
 }
@@ -232,7 +232,7 @@ func TestSortedWithSimilarKeys(t *testing.T) {
 		}
 		table.Put([]byte(key), nil)
 	}
-	rows, _ := table.Sorted(math.MaxInt)
+	rows := table.Sorted(math.MaxInt)
 	for r := range rows {
 		got = append(got, string(r.Key()))
 	}

@@ -95,8 +95,8 @@ func checkLevels(t *testing.T, figures map[string][]float64) {
 	}
 }
 
-// budget is the memory of each process in MiB. A new service keeps its events in memory until they fill their share of the budget, and then opens a
-// Badger database for one store after the other. That would take many hours here. So the service has a small budget, and begins with a history of
+// budget is the memory of each process in MiB. A new service keeps its events in memory until they fill their share of the budget, and then
+// spills one store after the other. That would take many hours here. So the service has a small budget, and begins with a history of
 // so many deposits that it is full.
 const (
 	budget          = 160
@@ -317,28 +317,7 @@ func (s *steady) measure(t *testing.T) map[string]float64 {
 		}
 		return nil
 	})
-
-	// The service's store keeps all events, and each of its Badger tables is an open file. So the tables may grow in
-	// proportion to the store, while all other open files must level off.
-	tables := float64(countOpenTables(t, s.service.Process.Pid))
-	figures["service process_open_fds"] -= tables
-	figures["service tables per 100 MiB"] = 100 * tables / figures["disk of service"]
 	return figures
-}
-
-// countOpenTables returns the number of Badger tables that a process has open. It doesn't count leaked descriptors,
-// which refer to a deleted table or to a table that is already open.
-func countOpenTables(t *testing.T, pid int) int {
-	descriptors, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
-	must(t, err)
-	tables := map[string]bool{}
-	for _, descriptor := range descriptors {
-		// Readlink fails if the file has just been closed. A deleted file's path ends in " (deleted)".
-		if path, err := os.Readlink(descriptor); err == nil && strings.HasSuffix(path, ".sst") {
-			tables[path] = true
-		}
-	}
-	return len(tables)
 }
 
 func get(address string) (string, error) {
