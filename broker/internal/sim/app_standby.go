@@ -83,7 +83,7 @@ func (b *appStandby) follow(ctx context.Context) error {
 				err = b.stores[i].Follow(chunk.Records, chunk.Next, chunk.LeaderEpoch)
 			}
 			if err == nil && s.chance(100) {
-				err = b.stores[i].Keep()
+				err = b.stores[i].Keep(context.Background())
 			}
 			if err != nil {
 				return err
@@ -108,7 +108,7 @@ func (b *appStandby) reached() (sum uint64) {
 
 func (b *appStandby) close() {
 	for _, store := range b.stores {
-		b.must(errors.Join(store.Keep(), store.Close()))
+		b.must(errors.Join(store.Keep(context.Background()), store.Close()))
 	}
 	delete(b.p.standbys, b.id)
 }

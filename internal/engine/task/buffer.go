@@ -26,6 +26,8 @@ type fetchBuffer struct {
 	retained bool
 	// emptySince is the wall time at which the buffer last ran out of records.
 	emptySince int64
+	// announcedUntil is the offset before which the prefetcher has seen the records.
+	announcedUntil int64
 
 	wallTime func() int64
 	effort   *effort

@@ -34,6 +34,9 @@ type input interface {
 	peek() (plan.Turn, bool)
 	// head returns the head, followed by any records that could run in one batch with it, up to limit in total.
 	head(limit int) []plan.Record
+	// appendUpcoming appends the keys of the head and of records that will soon follow it. It skips the records that
+	// earlier calls have included.
+	appendUpcoming(keys [][]byte) [][]byte
 	// stamp is called for each record from head just before the operators see it. It advances the partition's time.
 	stamp(r *plan.Record, eventTime int64) plan.Stamp
 	// consume removes the first n records from head, after they have been processed.

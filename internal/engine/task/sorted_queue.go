@@ -97,6 +97,7 @@ func (q *sortedQueue) sortNext(stamp plan.Stamp, before watermark.Input) error {
 	switch {
 	case !q.hasReleased || compareKeys(&key, &q.released) > 0:
 		e := newEntry(r, key, stamp.Origin, restartPoint{offset: r.Offset, time: stamp.Time, before: before})
+		e.isAnnounced = r.Offset < q.unread.announcedUntil
 		q.unread.skip(1)
 		return q.waiting.add(e)
 	case q.isRecovering(): // the previous run has processed it

@@ -40,6 +40,8 @@ type entry struct {
 	// record is an array so that it can be passed on as a batch without an allocation.
 	record [1]plan.Record
 	origin plan.Origin
+	// isAnnounced is set once the prefetcher has seen the record.
+	isAnnounced bool
 
 	isBlock bool
 	blockID int64 // from Spill.Put

@@ -21,7 +21,8 @@ type Task struct {
 	sources []*source
 	sinks   []sink
 
-	merge merge
+	merge      merge
+	prefetcher prefetcher
 	// running is the source whose records the operators are processing, or have processed last.
 	running *source
 	effort  effort
@@ -122,6 +123,7 @@ func New(cfg Config) (*Task, error) {
 		t.sources = append(t.sources, t.newSource(i))
 	}
 	t.merge = newMerge(t.sources, &cfg, t)
+	t.prefetcher = newPrefetcher(&cfg)
 	t.WriteTo(cfg.Outputs)
 	return t, nil
 }
@@ -216,7 +218,14 @@ func (t *Task) run(s *source, limit int) (err error) {
 	defer t.recoverTo(&err)
 	t.markDirty()
 	t.running = s
+	prefetches := t.prefetcher.isWanted()
+	if prefetches {
+		limit = min(limit, prefetchRecords)
+	}
 	for chosen := s; chosen == s; {
+		if prefetches {
+			t.prefetcher.announce(s.input)
+		}
 		n, err := t.runBatch(s, limit)
 		if err != nil {
 			return t.wrap(err)

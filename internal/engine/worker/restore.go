@@ -27,6 +27,9 @@ type restore struct {
 	begin            int64         // offset at which the restore began
 	level            zerolog.Level // log level for the start and end messages
 	reported, logged time.Time
+	// checkpointed is when the restore began, or last saved its progress. isDue is set while it must do so again.
+	checkpointed time.Time
+	isDue        bool
 }
 
 // done reports whether the store has reached the end of its changelog.
@@ -48,7 +51,7 @@ func (t *Task) beginRestore(store int) {
 	if reason == changelog.FromStandby {
 		message = "restoring the rest of a store after its standby copy"
 	}
-	r := &restore{store: s, name: spec.Name, begin: next, level: restoreLevel(end-next, reason), logged: w.now}
+	r := &restore{store: s, name: spec.Name, begin: next, level: restoreLevel(end-next, reason), logged: w.now, checkpointed: w.now}
 	w.log.WithLevel(r.level).Stringer("task", t.ID).Str("store", spec.Name).Int64("offsets", end-next).Str("reason", string(reason)).Msg(message)
 	t.report(r)
 	r.feed = w.cluster.FetchChangelog(w.cfg.Changelog(t.ID, spec), s.LogID().Topic, next)
@@ -68,6 +71,9 @@ func restoreLevel(offsets int64, reason changelog.Reason) zerolog.Level {
 
 // restore runs one time slice of a task that is restoring. It starts the task when all stores are complete.
 func (t *Task) restore() (worked bool, err error) {
+	if slices.ContainsFunc(t.restores, func(r *restore) bool { return r.isDue }) {
+		return t.checkpointRestore()
+	}
 	for _, r := range t.restores {
 		chunk, err := r.feed.Next()
 		if err == nil && chunk != nil {
@@ -79,6 +85,7 @@ func (t *Task) restore() (worked bool, err error) {
 		if chunk != nil {
 			worked = true
 			t.report(r)
+			r.isDue = t.worker.now.Sub(r.checkpointed) >= t.worker.cfg.CheckpointIntervalOf(t.ID)
 			if isLarge(r.feed) {
 				r.feed.(CompactFeed).Release()
 			}
@@ -111,6 +118,30 @@ func (t *Task) restore() (worked bool, err error) {
 	t.run()
 	t.worker.log.Debug().Stringer("task", t.ID).Msg("the task is running")
 	return true, nil
+}
+
+// checkpointRestore saves the progress of all of the task's stores in the background, so that a crash doesn't undo it.
+func (t *Task) checkpointRestore() (worked bool, err error) {
+	if !t.background(t.keepStores) {
+		return false, nil
+	}
+	if t.found.err != nil {
+		return true, fmt.Errorf("task %s: %w", t.ID, t.found.err)
+	}
+	for _, r := range t.restores {
+		r.checkpointed = t.worker.now
+		r.isDue = false
+	}
+	return true, nil
+}
+
+func (t *Task) keepStores(ctx context.Context) error {
+	for _, s := range t.Stores {
+		if err := s.Keep(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // finishRestore writes the restored stores to disk, which can take minutes. Closing the task cancels it, so that the

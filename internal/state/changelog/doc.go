@@ -36,7 +36,9 @@
 // isn't enough: another producer's open transaction can hold it below records that the task's previous owner
 // committed.
 //
-// A standby is a restore that never finishes. It calls [Store.Follow] for new records, and [Store.Keep] periodically.
+// A long restore calls [Store.Keep] periodically, so that it can resume after a crash.
+//
+// A standby is a restore that never finishes. It calls [Store.Follow] for new records.
 // When the task moves to the standby's process, [Store.Promote] turns it back into an ordinary restore.
 //
 // # Why not write directly to the engine?

@@ -86,23 +86,3 @@ func (r *restorer) leaveOut(record *Record, why string) {
 			record.Offset, r.spec.Topic, why)
 	}
 }
-
-// Close drops uncommitted writes and closes the engine. An event store first checkpoints its committed events, because it
-// may be closing over the loss of its changelog. Other stores can restore what their last checkpoint lacks.
-func (s *Store) Close() error {
-	if s.closed || s.failed || s.cfg.Spec.Kind != state.Events {
-		return s.logged.Close()
-	}
-	return errors.Join(s.keepEvents(), s.logged.Close())
-}
-
-func (s *Store) keepEvents() error {
-	if s.uncheckpointed > 0 {
-		return s.checkpoint(s.position, s.checkpointed)
-	}
-	// A restore without a checkpoint may still lack inherited events, see Inherit.
-	if _, hasCheckpoint := s.Engine().Position(); hasCheckpoint && s.restorer != nil && s.restorer.records > 0 {
-		return s.Keep()
-	}
-	return nil
-}

@@ -1,6 +1,7 @@
 package changelog
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -61,7 +62,11 @@ type restorer struct {
 	engine state.Engine
 	reason Reason
 	log    state.LogID
-	asOf   int64
+	// asOf is when end was looked up. resumedAsOf is the time in the checkpoint from which the restore began. It is 0
+	// if there was none, or once the end is reached.
+	asOf, resumedAsOf int64
+	// hasAdded is set once Add has applied a record.
+	hasAdded bool
 
 	next, end int64
 	epoch     int32
@@ -99,6 +104,9 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 		r.next = position.Offset
 		r.epoch = position.LeaderEpoch
 		r.last = position.Last
+		if !r.Done() {
+			r.resumedAsOf = position.AsOf
+		}
 	}
 	if r.reason != FromCheckpoint {
 		r.next = bounds.Start
@@ -138,10 +146,14 @@ func (r *restorer) Add(records []Record, next int64, epoch int32) error {
 		last = record
 	}
 	if last != nil {
+		r.hasAdded = true
 		r.last = state.RecordID{Offset: last.Offset, Fingerprint: last.Fingerprint()}
 	}
 	r.next = max(r.next, min(next, r.end))
 	r.epoch = max(r.epoch, epoch)
+	if r.Done() {
+		r.resumedAsOf = 0
+	}
 	if r.batch.Bytes() >= loadBytes {
 		return r.load()
 	}
@@ -200,8 +212,7 @@ func (r *restorer) load() error {
 	return nil
 }
 
-// Finish makes the restored state readable and durable, with a checkpoint at Next. A standby may keep adding records
-// afterward.
+// Finish makes the restored state readable and durable, with a checkpoint at Next. More records may be added afterward.
 func (r *restorer) Finish(ctx context.Context) error {
 	if err := r.load(); err != nil {
 		return err
@@ -215,8 +226,15 @@ func (r *restorer) Finish(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.engine.Checkpoint(state.Position{Log: r.log, Offset: r.next, LeaderEpoch: r.epoch, AsOf: r.asOf, Last: r.last}); err != nil {
+	position := state.Position{Log: r.log, Offset: r.next, LeaderEpoch: r.epoch, AsOf: r.tombstonesSince(), Last: r.last}
+	if err := r.engine.Checkpoint(position); err != nil {
 		return fmt.Errorf("changelog: restore store %q: checkpoint at offset %d: %w", r.spec.Name, r.next, err)
 	}
 	return nil
 }
+
+// tombstonesSince returns the time from which a checkpoint counts the changelog's tombstone retention.
+//
+// Suppose that a restore reads a row on Monday, and is interrupted before the row's tombstone. Compaction hadn't removed the
+// row yet, so the tombstone stays until Tuesday. Resuming and interrupting the restore again doesn't extend that deadline.
+func (r *restorer) tombstonesSince() int64 { return cmp.Or(r.resumedAsOf, r.asOf) }

@@ -3,6 +3,7 @@ package changelog
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -147,7 +148,7 @@ func (s *Store) Restored(ctx context.Context) error {
 		return fmt.Errorf("the restore of store %q has only reached offset %d", s.cfg.Spec.Name, s.restorer.next)
 	}
 	if s.restorer.Reason() != FromCheckpoint || s.restorer.records > 0 { // otherwise the checkpoint is already up to date
-		if err := s.keep(ctx); err != nil {
+		if err := s.Keep(ctx); err != nil {
 			return err
 		}
 	}
@@ -203,11 +204,10 @@ func (s *Store) Follow(records []Record, next int64, epoch int32) error {
 // CaughtUp records that a standby has read its whole changelog as of now.
 func (s *Store) CaughtUp(now time.Time) { s.restorer.asOf = max(s.restorer.asOf, now.UnixMilli()) }
 
-// Keep checkpoints a standby, making the records applied so far durable.
-func (s *Store) Keep() error { return s.keep(context.Background()) }
-
-func (s *Store) keep(ctx context.Context) error {
-	if s.kept == s.restorer.next {
+// Keep checkpoints a standby or an unfinished restore, making the records applied so far durable. If ctx is done first, it
+// may return an error, and the store must be closed.
+func (s *Store) Keep(ctx context.Context) error {
+	if s.restorer == nil || s.kept == s.restorer.next {
 		return nil
 	}
 	if err := s.restorer.Finish(ctx); err != nil {
@@ -226,4 +226,32 @@ func (s *Store) Promote(bounds Bounds) bool {
 	s.restorer.end = max(s.restorer.end, bounds.End)
 	s.reason = FromStandby
 	return true
+}
+
+// Close drops uncommitted writes and closes the engine.
+func (s *Store) Close() error {
+	if s.closed || s.failed {
+		return s.logged.Close()
+	}
+	return errors.Join(s.checkpointBeforeClose(), s.logged.Close())
+}
+
+// checkpointBeforeClose saves an unfinished restore's progress. It also saves an event store's committed events, because
+// the store may be closing over the loss of its changelog. Other stores can restore what their last checkpoint lacks.
+func (s *Store) checkpointBeforeClose() error {
+	hasEvents := s.cfg.Spec.Kind == state.Events
+	// Before its first record, a restore may still lack inherited events, see Inherit.
+	hasProgress := s.restorer != nil && s.restorer.hasAdded
+	switch {
+	case hasEvents && s.uncheckpointed > 0:
+		return s.checkpoint(s.position, s.checkpointed)
+	case hasEvents && hasProgress:
+		return s.Keep(context.Background())
+	case hasProgress:
+		// The progress only saves time, so it isn't worth an error, or waiting for an engine that has put off work.
+		atOnce, cancel := context.WithCancel(context.Background())
+		cancel()
+		_ = s.Keep(atOnce)
+	}
+	return nil
 }

@@ -115,3 +115,43 @@ func TestStoreEqualsItsChangelog(t *testing.T) {
 		}
 	}
 }
+
+func TestInterruptedRestoreResumesUntilItCouldMissATombstone(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	backend, err := badger.New(badger.Config{Dir: t.TempDir()})
+	check(err)
+	defer backend.Close()
+	log := &testChangelog{}
+	for n := range 10 {
+		check(log.Append(1, fmt.Append(nil, n), []byte("value")))
+	}
+	log.commit()
+
+	for _, start := range []struct {
+		time, from, until int64
+		reason            Reason
+	}{
+		{1000, 0, 3, NoCheckpoint},
+		{1060, 3, 6, FromCheckpoint},
+		{1120, 0, 5, TooOld}, // the first rows were read too long ago, although the checkpoint is recent
+		{1180, 5, 10, FromCheckpoint},
+		{9000, 10, 10, FromCheckpoint},
+	} {
+		s, err := Open(t.Context(), backend, "0_0", storetest.Spec, Bounds{End: log.next, Time: start.time, TombstoneRetention: 100}, time.Hour)
+		check(err)
+		if next, _, reason := s.RestoreFrom(); next != start.from || reason != start.reason {
+			t.Fatalf("at %d, the restore begins at offset %d, %s", start.time, next, reason)
+		}
+		check(s.Restore(log.records[start.from:start.until], start.until, -1))
+		storedAll := start.from == log.next
+		if storedAll {
+			storetest.MustEqual(t, s.Engine(), log.contents())
+		}
+		check(s.Close())
+	}
+}

@@ -131,7 +131,7 @@ func (s *Set) Settle(wanted []assign.Standby, coming assign.Placement) {
 			s.mu.Unlock()
 		} else {
 			for _, f := range b.stores {
-				if err := f.store.Keep(); err != nil {
+				if err := f.store.Keep(context.Background()); err != nil {
 					b.log.Warn().Err(err).Str("store", f.name).Msg("the checkpoint of a standby's store failed; the next start restores more of it")
 				}
 			}
@@ -332,7 +332,7 @@ func (b *standby) keepDue(now time.Time) error {
 		if f.next >= f.end() {
 			f.store.CaughtUp(now)
 		}
-		if err := f.store.Keep(); err != nil {
+		if err := f.store.Keep(context.Background()); err != nil {
 			b.whole = false
 			return fmt.Errorf("store %q: %w", f.name, err)
 		}
