@@ -31,7 +31,7 @@ type checkpoint struct {
 }
 
 // fileSum records the checksum of a file's first size bytes. A buffer file may have grown since the checksum was
-// taken.
+// taken. For a run's tables, crc is 0, because their parts have their own checksums.
 type fileSum struct {
 	name string
 	size int64

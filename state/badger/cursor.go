@@ -16,7 +16,7 @@ type cursor struct {
 	tableNumber int
 	table       *table.Table
 	iterator    *table.Iterator
-	// isReversed is the iterator's direction. Badger can only seek forward, so a reverse scan turns around afterward.
+	// isReversed is the iterator's direction. A page has its last row's key, so even a reverse scan first seeks forward.
 	isReversed bool
 	searchKey  []byte
 	ahead      readAhead

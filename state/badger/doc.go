@@ -35,7 +35,7 @@
 //
 //   - Runs are merged when 16 of them overlap. The threshold drops to 4 if a non-expiring store is scanned often,
 //     since hash indexes don't help scans.
-//   - For runs that don't overlap, and during a restore, the threshold is 48.
+//   - For runs that don't overlap, and between a restore's checkpoints, the threshold is 48.
 //   - A run is included only if the newer runs together have at least as many rows. Write amplification is therefore
 //     logarithmic in the store's size.
 //   - A run is also included if the newer runs contain enough deletions to remove half of its rows.

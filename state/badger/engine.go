@@ -137,7 +137,7 @@ func (e *engine) openChecked(ctx context.Context) error {
 // cannotOpen reports whether err was caused by the environment, such as missing permissions, rather than by damaged
 // files.
 func cannotOpen(err error) bool {
-	return errors.Is(err, os.ErrPermission) || errors.Is(err, state.ErrNoSpace) || isResourceError(err)
+	return errors.Is(err, os.ErrPermission) || errors.Is(err, state.ErrNoSpace) || errors.Is(err, errConversion) || isResourceError(err)
 }
 
 // unload stops any merge, waits for readers, empties the buffer and closes the runs. Runs that aren't in the

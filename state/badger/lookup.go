@@ -81,6 +81,7 @@ func get(runs []run, dst, key []byte) (_ []byte, found bool, err error) {
 	defer sparePages.Put(p)
 	k := hashKey(key)
 	err = eachCandidate(runs, k, func(r *run, t *tableInfo, offset int) (bool, error) {
+		prefetchLargePage(r.data[:t.indexStart], offset)
 		if err := p.load(r.data[offset:t.indexStart], r.seed); err != nil {
 			return false, err
 		}
@@ -89,6 +90,7 @@ func get(runs []run, dst, key []byte) (_ []byte, found bool, err error) {
 			found = !p.rows[at].deleted
 			return true, nil
 		}
+		// The index has pointed here for some key's sake. If that key is missing too, a stray write has replaced the page.
 		isCollision := slices.ContainsFunc(p.rows, func(other row) bool { return hashKey(other.key).fingerprint() == k.fingerprint() })
 		if !isCollision {
 			return false, errWrongPage

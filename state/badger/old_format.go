@@ -2,6 +2,7 @@ package badger
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,40 +20,56 @@ func (m *runInfo) isDatabase() bool {
 	return slices.ContainsFunc(m.files, func(f fileSum) bool { return f.name == badger.ManifestFilename })
 }
 
-// convertDatabases rewrites the checkpoint after each run. So it needs little disk space, and continues after a crash.
+// errConversion marks a conversion that has failed although the old files are intact, so they must be kept.
+var errConversion = errors.New("can't convert the store from Leat 0.1, which needs room for a second copy of its largest part")
+
+// convertDatabases rewrites the checkpoint after each run, so it continues after a crash.
 func (e *engine) convertDatabases(ctx context.Context, c *checkpoint) error {
 	for i, old := range c.runs {
 		if !old.isDatabase() {
 			continue
 		}
 		e.log.Info().Int64("bytes", old.size()).Msgf("converting part %d of %d of a store from Leat 0.1", i+1, len(c.runs))
-		dir := runDir(e.dir, old.number)
-		converted, err := e.writeRun(ctx, e.newRunNumber(), 0, func(visit func(row) bool) error { return eachInDatabase(dir, old, visit) })
-		if err != nil {
-			return err
-		}
-		if converted.rows != old.rows || !bytes.Equal(converted.last, old.last) {
-			return fmt.Errorf("badger has read %d of the %d rows in %s", converted.rows, old.rows, dir)
-		}
-		converted.first = old.first // the rows before it have expired
-		c.runs[i] = converted
-		if err := writeCheckpoint(e.dir, c); err != nil {
-			return err
-		}
-		if err := os.RemoveAll(dir); err != nil {
+		if err := e.convertDatabase(ctx, c, &c.runs[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// eachInDatabase verifies a database's files, and calls visit for each row until it returns false.
-func eachInDatabase(dir string, m runInfo, visit func(row) bool) (err error) {
+// convertDatabase replaces one of a checkpoint's runs. It needs as much memory and disk space as a merge, so it counts as one.
+func (e *engine) convertDatabase(ctx context.Context, c *checkpoint, m *runInfo) error {
+	select {
+	case e.backend.merges <- struct{}{}:
+		defer func() { <-e.backend.merges }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	dir := runDir(e.dir, m.number)
 	for _, f := range m.files {
-		if _, err := readVerified(dir, f); err != nil {
-			return err
+		if _, err := readVerified(dir, f); err != nil || ctx.Err() != nil {
+			return cmp.Or(err, ctx.Err())
 		}
 	}
+	rows := func(visit func(row) bool) error { return eachInDatabase(dir, visit) }
+	converted, err := e.writeRun(ctx, e.newRunNumber(), e.backend.config.ReserveBytes, rows)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errConversion, err)
+	}
+	if converted.rows != m.rows || !bytes.Equal(converted.last, m.last) {
+		return fmt.Errorf("badger has read %d of the %d rows in %s", converted.rows, m.rows, dir)
+	}
+	converted.first = m.first // the rows before it have expired
+	*m = converted
+	if err := writeCheckpoint(e.dir, c); err != nil {
+		return fmt.Errorf("%w: %w", errConversion, err)
+	}
+	_ = os.RemoveAll(dir) // the run is no longer listed, so the next start tries again
+	return nil
+}
+
+// eachInDatabase calls visit for each row until it returns false.
+func eachInDatabase(dir string, visit func(row) bool) (err error) {
 	options := badger.DefaultOptions(dir).WithReadOnly(true).WithBypassLockGuard(true).WithLogger(nil).WithMetricsEnabled(false)
 	db, err := badger.OpenManaged(options.WithCompression(tableOptions.Compression).WithBlockCacheSize(0))
 	if err != nil {

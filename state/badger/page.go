@@ -73,6 +73,9 @@ func sealPage(encoded []byte, seed uint32) {
 	binary.BigEndian.PutUint32(encoded[4:], crc32.Update(seed, castagnoli, body))
 }
 
+// pageSize returns the unverified size of the page with which data begins.
+func pageSize(data []byte) int64 { return pageHeaderBytes + int64(binary.BigEndian.Uint32(data)) }
+
 var errPage = errors.New("a page is truncated")
 
 // page is a verified copy of a page. It has at least one row.
@@ -95,7 +98,7 @@ func (p *page) load(data []byte, seed uint32) error {
 	if len(data) < pageHeaderBytes {
 		return errPage
 	}
-	size := pageHeaderBytes + int64(binary.BigEndian.Uint32(data))
+	size := pageSize(data)
 	if size > int64(len(data)) {
 		return errPage
 	}

@@ -22,8 +22,15 @@ func prefetch(data []byte, from, to int) {
 	from = max(0, from)
 	from -= from % os.Getpagesize()
 	to = min(to, len(data))
-	if from < to {
-		adviseWillNeed(data[from:to])
+	for ; from < to; from += maxReadAhead {
+		adviseWillNeed(data[from:min(to, from+maxReadAhead)])
+	}
+}
+
+// prefetchLargePage requests the rest of the page that starts at an offset, if that would otherwise take many small reads.
+func prefetchLargePage(data []byte, offset int) {
+	if size := pageSize(data[offset:]); size > minReadAhead {
+		prefetch(data, offset, offset+int(size))
 	}
 }
 
@@ -45,7 +52,7 @@ func (r *readAhead) advance(data []byte, offset, size int, reverse bool) {
 		r.from = offset
 		r.to = offset + size
 	}
-	window := min(r.scanned, maxReadAhead-os.Getpagesize())
+	window := max(min(r.scanned, maxReadAhead), 2*size)
 	switch {
 	case reverse && offset-r.from < window:
 		prefetch(data, r.from-window, r.from)

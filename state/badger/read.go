@@ -166,6 +166,6 @@ func (e *engine) damaged(reason error) error {
 		reason = errors.Join(reason, fmt.Errorf("remove the checkpoint: %w", err))
 	}
 	e.log.Warn().Err(reason).Str("directory", e.dir).
-		Msg("store damaged: its task stops, and the store is rebuilt from its changelog at the next start")
+		Msg("store damaged: its task stops, and the store is rebuilt from its changelog when it is reopened")
 	return fmt.Errorf("badger: %w: %w", state.ErrDamaged, reason)
 }

@@ -121,6 +121,7 @@ func (t *Task) KeepStores(sub *plan.SubTopology) {
 	}
 	t.cfg.Sub = sub
 	t.cfg.Stores = t.cfg.Stores[:len(sub.Stores)]
+	t.prefetcher = newPrefetcher(&t.cfg)
 }
 
 // backfill advances the first backfill by up to budget rows. Like [Task.Process], it returns 0 if the task is waiting.

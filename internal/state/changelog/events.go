@@ -68,7 +68,7 @@ func (r *restorer) addEvent(record *Record) error {
 	switch {
 	case err == nil && !found:
 		r.batch.Put(r.key, record.Value)
-		err = r.engine.Apply(&r.batch) // flush with Apply, since Load would make the lookup below fail
+		err = r.engine.Apply(&r.batch) // flush with Apply, since Load would make the next lookup fail
 		r.batch.Reset()
 	case err == nil && !bytes.Equal(stored, record.Value):
 		r.leaveOut(record, fmt.Sprintf("is a second event with version %d of key %.100q", version, record.Key))

@@ -236,5 +236,6 @@ func (r *restorer) Finish(ctx context.Context) error {
 // tombstonesSince returns the time from which a checkpoint counts the changelog's tombstone retention.
 //
 // Suppose that a restore reads a row on Monday, and is interrupted before the row's tombstone. Compaction hadn't removed the
-// row yet, so the tombstone stays until Tuesday. Resuming and interrupting the restore again doesn't extend that deadline.
+// row yet, so the tombstone's retention begins on Monday at the earliest. Resuming and interrupting the restore on Tuesday
+// doesn't extend that deadline.
 func (r *restorer) tombstonesSince() int64 { return cmp.Or(r.resumedAsOf, r.asOf) }

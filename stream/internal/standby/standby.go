@@ -97,7 +97,8 @@ type followed struct {
 	feed  *intake.Feed
 	// next is the offset after the applied records, and target the end of the changelog when the store was opened.
 	next, target int64
-	keptAt       time.Time // last checkpoint; zero until the store has caught up for the first time
+	keptAt       time.Time // the last checkpoint, or when the standby began
+	hasCaughtUp  bool
 	// isScanned is set if the task will scan the store for a backfill.
 	isScanned bool
 }
@@ -317,15 +318,16 @@ func (b *standby) apply(ctx context.Context) error {
 	return nil
 }
 
-// keepDue checkpoints each store when it first catches up, and then once per checkpoint interval.
+// keepDue checkpoints each store once per checkpoint interval, and when it first catches up.
 func (b *standby) keepDue(now time.Time) error {
 	for _, f := range b.stores {
 		switch {
-		case f.keptAt.IsZero():
-			if f.next < f.target {
-				continue
-			}
+		case !f.hasCaughtUp && f.next >= f.target:
+			f.hasCaughtUp = true
 			b.log.Debug().Str("store", f.name).Int64("offset", f.next).Msg("a standby has caught up with a store")
+		case f.keptAt.IsZero():
+			f.keptAt = now
+			continue
 		case now.Sub(f.keptAt) < b.set.cfg.Worker.CheckpointIntervalOf(b.id):
 			continue
 		}
@@ -336,7 +338,7 @@ func (b *standby) keepDue(now time.Time) error {
 			b.whole = false
 			return fmt.Errorf("store %q: %w", f.name, err)
 		}
-		if f.isScanned {
+		if f.isScanned && f.hasCaughtUp {
 			f.store.PrepareScans()
 		}
 		f.keptAt = now
@@ -359,7 +361,7 @@ func (b *standby) tell() {
 		if slices.Contains(cfg.Worker.Plan.Of(b.id).Stores, f.store.Spec()) { // the leader doesn't count previous stores either
 			held += uint64(f.next)
 		}
-		warm = warm && !f.keptAt.IsZero()
+		warm = warm && f.hasCaughtUp
 	}
 	warm = warm && h.Lag <= cfg.AcceptableLag
 	b.mu.Lock()
