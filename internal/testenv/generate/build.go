@@ -133,7 +133,8 @@ func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option),
 // step for keyed streams.
 func (s *step) isKeyed() bool {
 	g := graph{s.Program, s.shapes}
-	return g.isKeyed(s.id) && (g.isTableOutput(s.id) || !s.isForLife)
+	hasStoredRows := g.isTableOutput(s.id) || (s.Editable && g.isResent(s.id))
+	return g.isKeyed(s.id) && (hasStoredRows || !s.isForLife)
 }
 
 var errPlanned = errors.New("the function fails for this value")
