@@ -285,8 +285,8 @@ func (p *Position) FirstCheckpoint(topic string, partition int32) checkpoint.Che
 	return first
 }
 
-// EachAwaited visits the partitions in which the serving program has unprocessed records, if the rebuild may have to wait for
-// those. Only a rebuild that puts records in order ever does.
+// EachAwaited visits the partitions in which the serving program has unprocessed records that can hold up the rebuild. Only
+// a rebuild that merges or sorts its input waits for such records.
 func (p *Position) EachAwaited(visit func(topic string, partition int32, served progress.Partition)) {
 	if !p.MergesInputs() && !p.isSorting() {
 		return

@@ -297,7 +297,7 @@ func (m *Manifest) isCaughtUp(store string) bool {
 	return m.isRebuilt(store) && find(m.Stores, store).replacement.catchesUp
 }
 
-// findLostInCatchUp is [comparison.findLostRecords] for a store that catches up, given the rebuild's failures. The store
+// findLostInCatchUp counts the records that a store has lost while catching up, given the rebuild's failures. The store
 // includes the records that only the newer version has dropped, so a later rebuild must not drop them either.
 func (c *comparison) findLostInCatchUp(o *ManifestOperator, failed Failures) *Finding {
 	inputs := c.new.inputsFeeding(o)

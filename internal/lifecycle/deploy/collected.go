@@ -44,7 +44,8 @@ func (m *Manifest) feedersOf(place string) []*ManifestOperator {
 	return m.walk(names, m.feeders)
 }
 
-// versionsBefore returns the versions upstream of an output that only the new program has, and those that only the old one has.
+// versionsBefore compares the versions upstream of an output. Only the new program has the added versions, and only the old
+// program has the removed versions.
 func (c *comparison) versionsBefore(sink *ManifestOperator) (added, removed []Version) {
 	place := c.new.place(sink)
 	was := c.withoutRestated(versionsOf(c.old.feedersOf(place)))
@@ -73,8 +74,8 @@ func (c *comparison) hasOutdatedResults(sink *ManifestOperator) bool {
 	return len(added)+len(removed) > 0 || c.new.whyRefilled(sink, c.old) != "" || slices.ContainsFunc(c.new.feedersOf(place), isReplaced)
 }
 
-// wantsCollection reports whether the rebuild should collect an output's results. A rollback restores the outputs that the deploy has
-// overwritten. It leaves the others alone, because nobody has consented to recomputing them.
+// wantsCollection reports whether the rebuild should collect an output's results. A rollback restores only the outputs that
+// the undone deploy has overwritten, because nobody has consented to recomputing any other output.
 func (c *comparison) wantsCollection(sink *ManifestOperator) bool {
 	switch {
 	case !c.old.IsRecorded() || !c.new.needsCollector(sink) || !c.hasMissedInput(sink):
@@ -117,7 +118,8 @@ func laterAdvice(sink *ManifestOperator) string {
 	return fmt.Sprintf("give the output topology.Version(%d)", sink.version().Number+1)
 }
 
-// obstacleToCollecting returns the first reason why a rebuild can't compute an output's results, together with some stores.
+// obstacleToCollecting returns the first reason why a rebuild can't compute an output's results. stores lists the stores
+// that would have to join the rebuild for this output.
 func (c *comparison) obstacleToCollecting(sink *ManifestOperator, stores []*ManifestOperator) obstacle {
 	isInUse := func(o *ManifestOperator) bool { return c.existedBefore(o) && c.decisions[o.Store].Action != Replay }
 	switch {
@@ -175,7 +177,8 @@ func (c *comparison) mayOverwrite(sink *ManifestOperator) bool {
 	return c.choosesFor(sink, plan.FromRetained) || (c.isRollback() && c.existedBefore(sink))
 }
 
-// checkResultsComplete checks that lost input can't make a collected result wrong. It does no harm if old rows get no result.
+// checkResultsComplete checks that lost input can't make a collected result wrong. A missing result is harmless, because the
+// output then keeps its existing row.
 func (c *comparison) checkResultsComplete(sink *ManifestOperator) obstacle {
 	if c.mayOverwrite(sink) {
 		return obstacle{}
@@ -191,8 +194,8 @@ func (c *comparison) checkResultsComplete(sink *ManifestOperator) obstacle {
 	return loss.unless("to use the retained records and the current table rows, " + laterAdvice(sink) + ".FromRetained()")
 }
 
-// checkLatestRetained checks that no row has lost a later record, but kept an earlier one. If orders are retained for longer than the
-// payments that are merged with them, a paid order would become unpaid again.
+// checkLatestRetained checks that the input can't have lost a row's latest record while it retains an earlier record. If
+// orders are retained for longer than the payments that are merged with them, a paid order would become unpaid again.
 func (c *comparison) checkLatestRetained(sink *ManifestOperator) obstacle {
 	inputs := c.new.inputsFeeding(sink)
 	for _, was := range c.old.sinksOf(c.new.place(sink)) {
@@ -230,10 +233,12 @@ func (m *Manifest) filtersBefore(place string) (filters []*ManifestOperator) {
 	return filters
 }
 
-// fixedFilters returns [plan.Collector.Filters], and says why the output can keep rows that those filters reject.
+// fixedFilters returns the filters with a new Version, for [plan.Collector.Filters]. If the rows that these filters reject
+// must not be deleted, fixedFilters returns an obstacle instead.
 //
 // Suppose that a filter has always passed only paid orders. If retention has left only an order's "shipped" record, the
-// filter rejects that, although the order's row is right. A new filter is safe, because the rejected record has been written.
+// filter rejects that record, and a correct row would be deleted. A newly added filter counts as safe, because the previous
+// program wrote the records that the filter now rejects.
 func (c *comparison) fixedFilters(sink *ManifestOperator) (names []string, _ obstacle) {
 	if !c.existedBefore(sink) || !c.hasRows(sink) {
 		return nil, obstacle{}
@@ -271,7 +276,7 @@ func (o obstacle) explained() string {
 	return fmt.Sprintf("because %s (%s)", o.why, o.remedy)
 }
 
-// effectOfCollection is [comparison.effectOn] for an output whose results should be collected.
+// effectOfCollection says what an output will receive from its collector, or why its results can't be collected.
 func (c *comparison) effectOfCollection(one collection, action Action) (Action, string) {
 	if one.obstacle.why != "" {
 		return Continue, "receives only future results, " + one.obstacle.explained()

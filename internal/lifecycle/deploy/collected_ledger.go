@@ -105,7 +105,7 @@ func (c *comparison) abandonedCollections() {
 	}
 }
 
-// collectedBackfill is [Correction.backfill] for collected results.
+// collectedBackfill returns the backfill that empties a collector's store into its output, or false if either is gone.
 func (c Correction) collectedBackfill(m *Manifest) (plan.Backfill, bool) {
 	s := m.anyStore(c.Store)
 	sinks := m.sinksOf(c.Output)

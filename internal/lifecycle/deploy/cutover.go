@@ -31,8 +31,8 @@ func (m *Manifest) awaitsFirstCommit(commits Commits) bool {
 	return generation > 0
 }
 
-// Correction records that an output may hold outdated rows from a table. Each task sends the corrected rows after the
-// cutover; see pending.go.
+// Correction records that an output may hold outdated rows from a table or a stream. Each task sends the corrected rows
+// after the cutover; see pending.go.
 type Correction struct {
 	Generation int64  `json:"generation"`
 	Store      string `json:"store"`

@@ -119,8 +119,8 @@ func (m *Manifest) changelogsBehind(place string) map[string]string {
 	return merged(nil, changelogs)
 }
 
-// predecessorIn returns the store in old that wrote those of an output's rows that now come from the named store, or nil.
-// If the deploy keeps the named store, that can be the store itself.
+// predecessorIn returns the store in old that the named store replaces as the source of an output's rows, or nil. If the
+// deploy keeps the named store, the store can be its own predecessor.
 func (m *Manifest) predecessorIn(place, store string, old *Manifest) *ManifestStore {
 	written := old.changelogsBehind(place)
 	for name, changelog := range written {

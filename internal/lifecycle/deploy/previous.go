@@ -37,7 +37,7 @@ type PreviousProgram struct {
 	Unfinished []string `json:"unfinished,omitempty"`
 	// Failed has the records that each retired store lacks because of errors.
 	Failed map[string]Failures `json:"failed,omitempty"`
-	// Overwritten lists the outputs to which the handover has sent collected results.
+	// Overwritten lists the outputs for which the handover has adopted collected results. The tasks may still be sending them.
 	Overwritten []string `json:"overwritten,omitempty"`
 	// Redriven says where the program stopped in the redrive topics of the stores in Failed.
 	Redriven Cut `json:"redriven,omitempty"`

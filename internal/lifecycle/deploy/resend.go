@@ -151,7 +151,7 @@ func (c *comparison) discardsClosedWindows(o *ManifestOperator) bool {
 	return c.old.keepsClosed(o.Store) && !c.new.keepsClosed(o.Store)
 }
 
-// describeDiscardedWindows says what that means for a rollback.
+// describeDiscardedWindows says that a store discards its closed windows, and whether a rollback could recompute them.
 func (c *comparison) describeDiscardedWindows(o *ManifestOperator) string {
 	const discards = "discards its closed windows, because no keyed output needs them; "
 	reverse := &comparison{old: c.new, new: c.old, history: c.history}

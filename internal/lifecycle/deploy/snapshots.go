@@ -53,8 +53,9 @@ func (c *comparison) isSeeded(o *ManifestOperator) bool {
 	return !c.hasSnapshot(o.Store) || !c.warmsUpForOutput(o)
 }
 
-// warmsUpForOutput reports whether a Distinct does without its snapshot, because an output needs its results from before the
-// deploy. That requires all input that the Distinct still remembered at the bookmarks.
+// warmsUpForOutput reports whether a rollback recomputes a Distinct from the retained input instead of using its snapshot,
+// because a collected output needs the Distinct's results from before the deploy. The input must still have all records that
+// the Distinct remembered at the bookmarks.
 func (c *comparison) warmsUpForOutput(o *ManifestOperator) bool {
 	needsResults := func(later *ManifestOperator) bool {
 		return slices.Contains(c.new.sinks(), later) && c.wantsCollection(later)

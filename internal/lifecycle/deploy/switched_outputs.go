@@ -9,10 +9,10 @@ import (
 
 // Suppose that an output has the customers, and a deploy joins them with their accounts on the way. The output then switches
 // to another table with the same keys. One task has both tables' rows for a key, so it can correct the output in place: it
-// looks up each of the former tables' keys in the new result, and then sends all rows.
+// looks up each of the previous tables' keys in the new result, and then sends all rows.
 //
-// After a JoinForeign or a regrouping, the new table is in other tasks. Each of those reads the former table's changelog
-// partition with its own number, which has the right keys if both tables are partitioned by Kafka's hash.
+// After a JoinForeign or a regrouping, the new table is in other tasks. The new table's task 3 then reads partition 3 of the
+// previous table's changelog. Both have the same keys if both tables are partitioned by Kafka's hash.
 
 // canSwitch reports whether an existing output gets other tables or joins, whose keys and tasks allow such a correction.
 func (m *Manifest) canSwitch(sink *ManifestOperator, old *Manifest) bool {
@@ -38,7 +38,7 @@ func (m *Manifest) canSwitch(sink *ManifestOperator, old *Manifest) bool {
 	return mayMove || m.staysInTasks(sink, old)
 }
 
-// staysInTasks reports whether one of the programs has an output's former and new tables in the same sub-topology.
+// staysInTasks reports whether either program has an output's previous and new tables in the same sub-topology.
 func (m *Manifest) staysInTasks(sink *ManifestOperator, old *Manifest) bool {
 	for _, former := range old.tablesWrittenTo(old.sinksOf(m.place(sink))[0]) {
 		for _, table := range m.tablesWrittenTo(sink) {

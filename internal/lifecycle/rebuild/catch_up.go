@@ -35,7 +35,8 @@ type CatchUp struct {
 	// lap is nil until the first status.
 	lap         *lap
 	hasCaughtUp bool
-	// readers and awaited watch the Status fields of the same names.
+	// readers counts for how many polls the rebuild's lagging tasks have stood still. awaited does the same for the serving
+	// program's tasks that can hold up the rebuild.
 	readers, awaited standstill
 	// peak is the largest lag so far, in offsets, and peakAt is when it was seen. Progress is measured from there.
 	peak   int64
@@ -52,8 +53,8 @@ type lap struct {
 	targets Offsets
 }
 
-// Observe takes the next status, and reports whether the rebuild has caught up. That stays true for as long as its laps
-// are within the limit, except while the current lap is stuck.
+// Observe takes the next status, and reports whether the rebuild has caught up. A rebuild remains caught up until a lap
+// exceeds the Limit, but Observe also returns false while the current lap is stuck.
 func (c *CatchUp) Observe(s Status, now time.Time) bool {
 	if s.Lag() > c.peak {
 		c.peak = s.Lag()

@@ -59,8 +59,8 @@ func (it *inputTimes) leaveOutTruncated(ctx context.Context, old, mine *deploy.M
 	return nil
 }
 
-// truncationsOf implements [plantopic.CompareOptions.Truncations]. Once the rebuild has begun, it ignores what retention deletes
-// behind it.
+// truncationsOf implements [plantopic.CompareOptions.Truncations]. Once the rebuild has begun, the result stays fixed,
+// because it does no harm if retention deletes records that the rebuild has already read.
 func (c *Checker) truncationsOf(ctx context.Context, topic string, commits []checkpoint.Commit) ([]deploy.Truncation, error) {
 	if pending := c.atStart.rebuild; pending != nil {
 		recorded, err := plantopic.ReadTruncations(ctx, c.client, plan.RebuildApp(c.app, pending.ID))

@@ -83,7 +83,8 @@ func (c *collector) collectTombstone(r AnyRecord) error {
 }
 
 // put stores an encoded record, unless its row has a later result. A rebuild reads its partitions at different speeds, so
-// Monday's record can follow Friday's through a merge or a repartition. A store's results are in sequence anyway.
+// Monday's record can follow Friday's through a merge or a repartition. Results that an upstream store emits during a flush
+// already arrive in order, so put doesn't compare their times.
 func (c *collector) put(_ AnyRecord, encoded *plan.Record) error {
 	row, found, err := c.store.Get(c.row[:0], c.key)
 	if err != nil {
@@ -169,7 +170,7 @@ func (s *collectedSink) writeNewer(r AnyRecord) error {
 	return s.I.Ctx.Store(s.store).Delete(key, s.I.Ctx.WallTime())
 }
 
-// send moves up to limit results to the output. Its results are those of [plan.Backfiller.Backfill].
+// send moves up to limit results to the output. It returns their number, and the key to continue from, or nil at the end.
 func (s *collectedSink) send(from []byte, limit int) (rows int, next []byte, err error) {
 	const maxBytes = 256 << 10
 	store := s.I.Ctx.Store(s.store)

@@ -53,8 +53,9 @@ func (i *Instance) feedsLaterRebuild(table *graph.Node) bool {
 	return false
 }
 
-// asNewUpdate makes all stores accept a table's updates. If a record in flight changes a kept table, the tables that were
-// refilled from its rows lack the record too. A deploy that would replay them instead is refused until the record is processed.
+// asNewUpdate makes all downstream stores accept a table's updates, even if a record in flight caused them. A kept table
+// lacked that record at the cutover, so the tables that were refilled from its rows lack the record too. A deploy that would
+// replay the downstream tables from the input is refused until the record is processed.
 func (i *Instance) asNewUpdate(to func(AnyRecord) error) func(AnyRecord) error {
 	return func(r AnyRecord) error {
 		rebuiltIn := i.Stamp.RebuiltIn

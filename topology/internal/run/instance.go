@@ -55,7 +55,7 @@ type Instance struct {
 	afterFlush []func() error
 	// earlyLookups tracks the lookups that found a table still empty, by the table's node ID.
 	earlyLookups map[int]*EarlyLookups
-	// collectors exist only in a rebuild, and collectedSinks only after one. The latter is keyed by store.
+	// collectors exist only in a rebuild. collectedSinks exist only after a cutover, and are keyed by store name.
 	collectors     []*collector
 	collectedSinks map[string]*collectedSink
 	// before holds the callbacks registered with BeforeRecords, by source.
