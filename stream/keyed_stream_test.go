@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream"
@@ -116,4 +117,24 @@ func TestRowFromSeveralPartitionsNeedsARepartition(t *testing.T) {
 	}
 	r.run(program(3))
 	r.expect(r.rows, "last=9")
+}
+
+func TestExpiredRecordIsNotReplacedWithoutConsent(t *testing.T) {
+	for name, between := range map[string]func(texts) texts{
+		"by its duplicate":           func(s texts) texts { return s.Distinct("once", time.Hour) },
+		"by another partition's row": func(s texts) texts { return s.SelectKey(topology.Identity).Repartition("by-row") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newKeyedStream(t)
+			program := func(version topology.VersionOption) *topology.Plan {
+				return planOf(t, func(from func(string) texts) { between(from(r.in)).To(textTopic(r.rows), version) })
+			}
+			r.produce(r.in, row("order", "original", 1))
+			r.run(program(topology.Version(1)))
+			r.deleteAllRecords(r.in)
+			r.produce(r.in, row("order", "retry", 2))
+			r.expectInPlan(program(topology.Version(2)), r.appConfig(), "may have lost the record that decides a row")
+			r.expectInPlan(program(topology.Version(2).FromRetained()), r.appConfig(), "receives the results of the retained input")
+		})
+	}
 }

@@ -66,7 +66,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	r := &rebuildRun{app: app, stores: pending.Stores, earlier: append(earlier, pending.ID)}
 	r.log = a.monitor.Log.With().Str("rebuild", follower.App()).Strs("stores", pending.Subjects()).Logger()
 	r.supervisor = cutover.NewSupervisor(cutover.Config{
-		Follower: follower, Log: r.log, Stores: pending.Subjects(), Patience: a.handoverPatience(),
+		Follower: follower, Log: r.log, Stores: pending.Subjects(), Patience: a.handoverPatience(), CommitInterval: a.cfg.CommitInterval,
 		Wake: r.wake, IsRunning: func() bool { return app.State() == Running }, IsLoading: app.preload.IsLoading,
 		Publish: func(s *rebuild.Standing) {
 			s.Report.Changes = p.deployer.Checker().RebuildSummary()

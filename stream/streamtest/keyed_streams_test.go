@@ -45,7 +45,11 @@ func TestStreamIsFilledCorrectedAndRestored(t *testing.T) {
 	program := func(version int, hasReport bool) *topology.Topology {
 		return selling(func(_ *topology.Topology, sales *soldItems) {
 			isReal := func(item string) bool { return version == 1 || item != "test" }
-			results := sizes(sales.Filter(isReal, topology.Version(version)), version).Peek(func(int64) { peeked++ })
+			fix := topology.Version(version)
+			if version > 1 {
+				fix = fix.FromRetained()
+			}
+			results := sizes(sales.Filter(isReal, fix), version).Peek(func(int64) { peeked++ })
 			results.To(shopEvents)
 			if hasReport {
 				results.To(shopReport)
@@ -144,9 +148,9 @@ func TestRemediesForAStreamThatIsNotCorrected(t *testing.T) {
 		first, remedied func(*soldItems)
 		want            string
 	}{
-		"to compute the past results again, give the output topology.Version(3)": {
+		"to compute the past results again, give the output topology.Version(3).FromRetained()": {
 			func(s *soldItems) { sizes(s, 2).To(shopReport, topology.Version(2).FromNow()) },
-			func(s *soldItems) { sizes(s, 2).To(shopReport, topology.Version(3)) }, "a=8 b=8",
+			func(s *soldItems) { sizes(s, 2).To(shopReport, topology.Version(3).FromRetained()) }, "a=8 b=8",
 		},
 		"Merge their streams": {
 			func(s *soldItems) { sizes(s, 2).To(shopReport); sizes(s, 2).To(shopReport) },
@@ -166,6 +170,50 @@ func TestRemediesForAStreamThatIsNotCorrected(t *testing.T) {
 		a.deploy(selling(func(_ *topology.Topology, s *soldItems) { c.remedied(s) }), "correct topic report")
 		a.expectReport(c.want)
 	}
+}
+
+func TestLaterDeployRespectsAnEarlierFromNow(t *testing.T) {
+	program := func(factor int64, ofFactor, ofOutput topology.VersionOption) *topology.Topology {
+		return selling(func(_ *topology.Topology, sales *soldItems) {
+			sales.MapValues(func(item string) int64 { return int64(len(item)) * factor }, ofFactor).To(shopReport, ofOutput)
+		})
+	}
+	first := topology.Version(1)
+	fromNow := topology.Version(2).FromNow()
+	a := startSelling(t, program(1, first, first))
+	a.deploy(program(10, fromNow, first), "continue topic report")
+	a.deploy(program(10, fromNow, topology.Version(2)), "an earlier deploy has kept its older rows")
+	a.expectReport("a=4 b=4")
+	a.deploy(program(10, fromNow, topology.Version(3).FromRetained()), "correct topic report")
+	a.expectReport("a=40 b=40")
+}
+
+func TestFixedFilterDeletesNothingWithoutConsent(t *testing.T) {
+	program := func(version int) *topology.Topology {
+		return selling(func(_ *topology.Topology, sales *soldItems) {
+			sizes(sales.Filter(func(item string) bool { return item == "tea" }, topology.Version(version)), 1).To(shopReport)
+		})
+	}
+	a := startSelling(t, program(1))
+	a.deploy(program(2), "they may stem from another writer")
+	for _, r := range a.records(shopReport.Name) {
+		if string(r.Key) != "a" {
+			t.Errorf("the deploy has touched the row %q, which this output has never written", r.Key)
+		}
+	}
+}
+
+func TestRekeyedTableKeepsItsLatestUpdate(t *testing.T) {
+	program := func(version int) *topology.Topology {
+		return selling(func(_ *topology.Topology, sales *soldItems) {
+			last := sales.ToTable("items").Stream().Map(func(_, item string) (string, string) { return "last", item })
+			sizes(last, version).To(shopReport)
+		})
+	}
+	a := startSelling(t, program(1))
+	a.sell(2, "a", "coffee")
+	a.deploy(program(10), "correct topic report")
+	a.expectReport("last=60")
 }
 
 func reporting[V any](amount func(V) int64, version topology.VersionOption) *topology.Topology {

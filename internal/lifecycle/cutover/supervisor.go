@@ -35,6 +35,8 @@ type Config struct {
 	Stores []string
 	// Patience is [transition.Participant.Patience].
 	Patience time.Duration
+	// CommitInterval is documented in stream.Config.
+	CommitInterval time.Duration
 	// IsRunning reports whether this process's share of the rebuild has its tasks, and has restored their stores.
 	IsRunning func() bool
 	// IsLoading reports whether a new source has yet to write the rows of a table that the rebuild needs.
@@ -67,7 +69,7 @@ func (s *Supervisor) HasCaughtUp() bool { return s.caughtUp.Load() }
 // Follow polls the rebuild until the serving program has been replaced, or until ctx ends. ended delivers the result of
 // the app that recomputes the stores.
 func (s *Supervisor) Follow(ctx context.Context, ended <-chan error) error {
-	catchUp := rebuild.CatchUp{Stages: s.cfg.Follower.Stages(), Limit: s.cfg.Patience}
+	catchUp := rebuild.CatchUp{Stages: s.cfg.Follower.Stages(), Limit: s.cfg.Patience, CommitInterval: s.cfg.CommitInterval}
 	var failure error
 	logged := time.Now()
 	for {

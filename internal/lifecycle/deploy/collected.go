@@ -185,7 +185,7 @@ func (c *comparison) checkResultsComplete(sink *ManifestOperator) obstacle {
 	}
 	loss := c.withCurrentRows(sink).checkComplete(sink)
 	if c.hasRows(sink) {
-		loss = cmp.Or(c.checkFeedFields(sink), c.checkComplete(sink), c.checkLatestRetained(sink))
+		loss = cmp.Or(c.checkFeedFields(sink), c.checkComplete(sink), c.checkKeptResults(sink), c.checkLatestRetained(sink))
 	}
 	loss = cmp.Or(loss, c.checkFormerFields(sink))
 	if loss.why == "" {
@@ -194,24 +194,31 @@ func (c *comparison) checkResultsComplete(sink *ManifestOperator) obstacle {
 	return loss.unless("to use the retained records and the current table rows, " + laterAdvice(sink) + ".FromRetained()")
 }
 
-// checkLatestRetained checks that the input can't have lost a row's latest record while it retains an earlier record. If
-// orders are retained for longer than the payments that are merged with them, a paid order would become unpaid again.
+// checkLatestRetained checks that a row with retained records still has the record that decides its value. That holds if each
+// row is simply its partition's last record. It also holds downstream of windows, because the incomplete ones are skipped.
+//
+// But if orders are retained for longer than the payments that are merged with them, a paid order would become unpaid again.
+// Partitions expire unevenly too, and a Distinct would take an expired record's duplicate for the original.
 func (c *comparison) checkLatestRetained(sink *ManifestOperator) obstacle {
 	inputs := c.new.inputsFeeding(sink)
-	for _, was := range c.old.sinksOf(c.new.place(sink)) {
-		if lacks(inputs, c.old.inputsFeeding(was)) {
-			return because("its rows include an input that was removed")
+	unwindowed := c.new.walk(c.new.feeders(sink), func(o *ManifestOperator) []string {
+		if o.Past == prop.InWindows {
+			return nil
 		}
-	}
-	feeders := c.new.feedersOf(c.new.place(sink))
-	skipsIncomplete := slices.ContainsFunc(feeders, func(o *ManifestOperator) bool { return o.Past == prop.InWindows })
-	merges := len(inputs) > 1 && !skipsIncomplete
-	mixesKeys := slices.ContainsFunc(feeders, (*ManifestOperator).ChangesKey)
+		return c.new.feeders(o)
+	})
+	has := func(is func(*ManifestOperator) bool) bool { return slices.ContainsFunc(unwindowed, is) }
+	readsInput := func(o *ManifestOperator) bool { return slices.Contains(inputs, c.new.topicOf(*o)) }
+	repartitions := has(func(o *ManifestOperator) bool { return c.new.topicOf(*o) != "" && !readsInput(o) })
+	dropsDuplicates := has(func(o *ManifestOperator) bool { return o.Past == prop.OwnResults })
+	mixesKeys := slices.ContainsFunc(c.new.feedersOf(c.new.place(sink)), (*ManifestOperator).ChangesKey)
+	mixesPartitions := len(inputs) > 1 || (mixesKeys && repartitions)
+	needsAllRecords := has(readsInput) && (mixesPartitions || dropsDuplicates)
 	for _, topic := range inputs {
-		expiresUnevenly := merges && c.history.Losses[topic].Beginning
-		isCompactedByOtherKeys := mixesKeys && c.history.Losses[topic].Compacted
-		if expiresUnevenly || isCompactedByOtherKeys {
-			return because("topic %s may have lost a row's latest record", topic)
+		loss := c.history.Losses[topic]
+		isCompactedByOtherKeys := mixesKeys && loss.Compacted
+		if isCompactedByOtherKeys || (needsAllRecords && loss != Loss{}) {
+			return because("topic %s may have lost the record that decides a row", topic)
 		}
 	}
 	return obstacle{}
@@ -236,9 +243,8 @@ func (m *Manifest) filtersBefore(place string) (filters []*ManifestOperator) {
 // fixedFilters returns the filters with a new Version, for [plan.Collector.Filters]. If the rows that these filters reject
 // must not be deleted, fixedFilters returns an obstacle instead.
 //
-// Suppose that a filter has always passed only paid orders. If retention has left only an order's "shipped" record, the
-// filter rejects that record, and a correct row would be deleted. A newly added filter counts as safe, because the previous
-// program wrote the records that the filter now rejects.
+// If there was no filter before, this output has written the row for each rejected record. Otherwise, deleting needs consent.
+// The previous filter may have rejected the record too, and the row may stem from another program or from an expired record.
 func (c *comparison) fixedFilters(sink *ManifestOperator) (names []string, _ obstacle) {
 	if !c.existedBefore(sink) || !c.hasRows(sink) {
 		return nil, obstacle{}
@@ -248,22 +254,20 @@ func (c *comparison) fixedFilters(sink *ManifestOperator) (names []string, _ obs
 	added := minus(versionsOf(after), versionsOf(before)...)
 	for i, filter := range after {
 		isFixed := slices.Contains(added, filter.version())
-		if len(before) == len(after) {
+		if len(before) == len(after) { // match them by position, since default names change with other edits
 			isFixed = filter.Version != before[i].Version && !slices.Equal(versionsOf(before), versionsOf(after))
 		}
 		if isFixed {
 			names = append(names, filter.Name)
 		}
 	}
-	areNew := len(after)-len(before) >= len(names)
-	hasLoss := slices.ContainsFunc(c.new.inputsOf(sink), func(topic string) bool { return c.history.Losses[topic] != Loss{} })
 	switch {
 	case len(names) == 0:
 		return nil, obstacle{}
 	case sink.Output.NoDeletes:
 		return nil, because("its target can't delete rows").unless("delete them by hand")
-	case hasLoss && !areNew && !c.choosesFor(sink, plan.FromRetained):
-		return nil, because("they may stem from records that are gone").unless("to delete them, raise the filter's Version with FromRetained")
+	case len(before) > 0 && !c.choosesFor(sink, plan.FromRetained):
+		return nil, because("they may stem from another writer, or from records that are gone").unless("to delete them, raise the filter's Version with FromRetained")
 	}
 	return names, obstacle{}
 }

@@ -78,11 +78,15 @@ func (m *Manifest) adoptCollected(old *Manifest) (list []Correction) {
 }
 
 // canSend reports whether the program can finish an earlier program's correction with collected results. For that, the results
-// must have the right format, and must be in the tasks that would write newer ones.
+// must be the ones that this program would compute, and must be in the tasks that would write newer ones.
 func (m *Manifest) canSend(c Correction, old *Manifest) bool {
 	sinks := m.sinksOf(c.Output)
 	was := old.anyStore(c.Store)
 	if len(sinks) != 1 || was == nil || m.whyRefilled(sinks[0], old) != "" {
+		return false
+	}
+	change := &comparison{old: old, new: m}
+	if added, removed := change.versionsBefore(sinks[0]); len(added)+len(removed) > 0 || change.isRollback() {
 		return false
 	}
 	now := m.collectorStore(sinks[0])

@@ -119,7 +119,7 @@ func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) 
 // correctionHint returns a parenthesis about how an output could receive past results too, or "".
 func (m *Manifest) correctionHint(sink *ManifestOperator) string {
 	if m.needsCollector(sink) {
-		return " (to compute the past results again, " + laterAdvice(sink) + ")"
+		return " (to compute the past results again, " + laterAdvice(sink) + ".FromRetained())"
 	}
 	return ""
 }

@@ -48,10 +48,8 @@ func (m *Manifest) formerFields(old *Manifest, commits Commits) []FormerField {
 func (c *comparison) checkFormerFields(o *ManifestOperator) obstacle {
 	inputs := c.new.inputsOf(o)
 	for _, f := range c.new.formerFields(c.old, c.history.Commits) {
-		for partition, until := range f.Until {
-			if slices.Contains(inputs, f.Topic) && c.history.Starts.At(f.Topic, int32(partition)) < until {
-				return because("the program no longer reads the field %q, which older records in topic %s may need", f.Name, f.Topic)
-			}
+		if slices.Contains(inputs, f.Topic) && c.retainsRecordsBefore(f.Topic, f.Until) {
+			return because("the program no longer reads the field %q, which older records in topic %s may need", f.Name, f.Topic)
 		}
 	}
 	return obstacle{}

@@ -46,6 +46,8 @@ type Ledger struct {
 	Compacted map[string]string `json:"compacted,omitempty"`
 	// FormerFields lists the fields that earlier programs have read from the current inputs.
 	FormerFields []FormerField `json:"former_fields,omitempty"`
+	// KeptResults has, for an output's place, the input offsets before which its rows deliberately differ from the program's results.
+	KeptResults map[string]Cut `json:"kept_results,omitempty"`
 	// Renewed lists the sink topics that were deleted on purpose, as in a reset. Their targets are expected to hold
 	// records that are no longer in the cluster.
 	Renewed checkpoint.NameSet `json:"renewed,omitempty"`

@@ -24,7 +24,10 @@ func (m *Manifest) mappedTable(sink *ManifestOperator) *ManifestOperator {
 	if len(path) == 0 || path[0].Emits == prop.Updates { // the sink writes the table itself
 		return nil
 	}
-	if table := path[len(path)-1]; table.hasRows() && table.Windows == nil && !table.Final() {
+	table := path[len(path)-1]
+	// If orders are re-keyed by customer, the latest update wins, which a scan can't reproduce. Totals don't overwrite each other.
+	mayShareRows := table.Past != prop.AllPast && slices.ContainsFunc(path[:len(path)-1], (*ManifestOperator).ChangesKey)
+	if table.hasRows() && table.Windows == nil && !table.Final() && !mayShareRows {
 		return table
 	}
 	return nil

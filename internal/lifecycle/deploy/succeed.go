@@ -19,6 +19,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 		Compacted:    merged(old.Compacted, m.Compacted),
 		Renewed:      old.Renewed.Union(commits.renewed()),
 		FormerFields: m.formerFields(old, commits),
+		KeptResults:  m.keptResults(old, commits),
 		RebuiltTurns: old.RebuiltTurns,
 	}
 	for _, partitions := range commits { // checkpoints can outlive the manifest, in a reset or a restore

@@ -30,6 +30,8 @@ type CatchUp struct {
 	Stages [][]string
 	// Limit is how long a handover would wait for the rebuild.
 	Limit time.Duration
+	// CommitInterval is how long even a healthy task can appear to stand still.
+	CommitInterval time.Duration
 
 	last Status
 	// lap is nil until the first status.
@@ -76,7 +78,7 @@ func (c *CatchUp) Observe(s Status, now time.Time) bool {
 	if isOverdue {
 		c.hasCaughtUp = false
 	}
-	isKeepingUp := c.hasCaughtUp && !slices.ContainsFunc(c.unfinished(), c.readers.isLong)
+	isKeepingUp := c.hasCaughtUp && !slices.ContainsFunc(c.unfinished(), c.isStuck)
 	return s.Complete || isKeepingUp
 }
 
@@ -118,7 +120,14 @@ func (c *CatchUp) unfinished() (partitions []client.Partition) {
 // holds back later orders until the serving program stops. But that program is only stopped once this process is ready.
 // Waiting for those orders would deadlock the deploy that brings the fix.
 func (c *CatchUp) isHeldBack(p client.Partition) bool {
-	return c.readers.isLong(p) && c.awaited.isAnyLong()
+	return c.isStuck(p) && c.isTooLong(c.awaited.longest())
+}
+
+func (c *CatchUp) isStuck(p client.Partition) bool { return c.isTooLong(c.readers[p]) }
+
+// isTooLong reports whether a task that has stood still for this many polls is stuck.
+func (c *CatchUp) isTooLong(polls int) bool {
+	return polls >= stuckPolls+int(2*c.CommitInterval/PollInterval)
 }
 
 // standstill counts the consecutive polls in which each partition's reader hasn't moved.
@@ -134,15 +143,11 @@ func (s standstill) after(before, now Readers) standstill {
 	return next
 }
 
-func (s standstill) isLong(p client.Partition) bool { return s[p] >= stuckPolls }
-
-func (s standstill) isAnyLong() bool {
-	for p := range s {
-		if s.isLong(p) {
-			return true
-		}
+func (s standstill) longest() (polls int) {
+	for _, n := range s {
+		polls = max(polls, n)
 	}
-	return false
+	return polls
 }
 
 // Progress returns how much work is left, with an estimate of its duration.

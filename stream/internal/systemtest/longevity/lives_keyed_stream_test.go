@@ -26,7 +26,11 @@ func (k keyedStream) convert(value string) string { return fmt.Sprint(k.version,
 func (k keyedStream) addTo(top *topology.Topology) {
 	in := top.From(topology.NewTopic(k.name+"-in", serde.String, serde.String)).Peek(func(string) {})
 	if k.version > 0 {
-		in.Filter(k.accepts, topology.Version(k.version)).MapValues(k.convert).
+		version := topology.Version(k.version)
+		if k.version > 1 {
+			version = version.FromRetained() // consents to deleting the rejected rows
+		}
+		in.Filter(k.accepts, version).MapValues(k.convert).
 			To(topology.NewTopic(k.name+"-out", serde.String, serde.String, topology.Compacted()))
 	}
 }
