@@ -303,3 +303,15 @@ func TestWindowsThatNoStoreKeepsAreCorrected(t *testing.T) {
 		a.expectReport("a0=2 a1=2 b0=1 b1=1")
 	})
 }
+
+func TestPlanWarnsIfANewOperatorCanRepeatFinalResults(t *testing.T) {
+	program := func(name string) *topology.Topology {
+		return selling(func(_ *topology.Topology, sales *soldItems) {
+			sales.GroupByKey().Window(topology.Tumbling(time.Hour)).Count(name, topology.OnWindowClose()).Stream().Map(byShopAndHour).To(shopEvents)
+		})
+	}
+	a := startSelling(t, program("hours"))
+	renamed := program("renamed")
+	renamed.Dropped("hours")
+	a.deploy(renamed, "the first results can overlap")
+}

@@ -35,7 +35,7 @@ const (
 // maxPast keeps a checkpoint within its size limit. It is enough for six rescales.
 const maxPast = 13
 
-// pastOf returns an heir's [Split.Past]. The arguments are those of [Rescale.SplitInput].
+// pastOf returns an heir's [Split.Past]. [Rescale.SplitInput] describes the arguments.
 func (r Rescale) pastOf(parent Commit, heir int32, end int64) []Leg {
 	earlier := parent.Checkpoint.Input.Split
 	isKnown := earlier.To == 0 || earlier.hasPastFor(r.From)

@@ -152,10 +152,23 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	c.addForStore(Rebuilt, now, "rebuilt: "+d.Why, "")
 }
 
+// takesOverFinalResults reports whether an operator writes to an output that has received a removed operator's final results.
+// The two close their windows independently, for example if a partition is idle for only one of them.
+func (c *comparison) takesOverFinalResults(o *ManifestOperator) bool {
+	isRemoved := func(was *ManifestOperator) bool {
+		return was.Store != "" && was.Final() && find(c.new.Stores, was.Store) == nil
+	}
+	return slices.ContainsFunc(c.new.sinks(), func(sink *ManifestOperator) bool {
+		place := c.new.place(sink)
+		return slices.Contains(c.new.feedersOf(place), o) && slices.ContainsFunc(c.old.feedersOf(place), isRemoved)
+	})
+}
+
 // effects warns if a rebuilt store's results can cover the same time as earlier ones.
 func (c *comparison) effects(o *ManifestOperator) string {
 	was := find(c.old.Stores, o.Store)
-	if was != nil && o.Final() && was.Windows.String() != o.Windows.String() {
+	hasOtherWindows := was != nil && o.Final() && was.Windows.String() != o.Windows.String()
+	if hasOtherWindows || (was == nil && o.Final() && c.takesOverFinalResults(o)) {
 		return "the first results can overlap with those that the previous windows have emitted"
 	}
 	return ""

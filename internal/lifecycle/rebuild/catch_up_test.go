@@ -136,3 +136,12 @@ func TestCatchUpWithAStuckServingProgram(t *testing.T) {
 		t.Error("a rebuild has caught up in the middle of its backlog")
 	}
 }
+
+func TestTasksAreNotStuckBetweenTwoCommits(t *testing.T) {
+	p := newPipeline(1000, 1, 1000, 0)
+	p.catchUp.CommitInterval = 10 * time.Second
+	p.awaited = Readers{{Topic: "prices"}: {}}
+	if p.reports(true, int(p.catchUp.CommitInterval/PollInterval)) {
+		t.Error("the rebuild has caught up before its first commit")
+	}
+}

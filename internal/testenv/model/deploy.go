@@ -35,7 +35,7 @@ type Deploy struct {
 	LoadedFirst []int
 	// Corrected lists the outputs that are corrected to match their table's rows.
 	Corrected []int
-	// Keyed lists those of them for which a store keeps closed windows, and Converged those in which all windows must match.
+	// Keyed lists the outputs for which a store keeps closed windows. Converged lists the outputs in which all windows must match.
 	Keyed, Converged []int
 	// Unexpired lists the steps that still store all of their windows.
 	Unexpired []int
