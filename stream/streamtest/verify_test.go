@@ -1,6 +1,7 @@
 package streamtest_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -51,4 +52,41 @@ func TestNewOutputMustNotChangeItsStore(t *testing.T) {
 	a.deploy(job("TEA", false), "")
 	expectAdvice(t, a.Deploy(job("TEA", true)), "DiscardClosed")
 	a.deploy(job("TEA", true, topology.DiscardClosed()), "")
+}
+
+// joinedTotals counts the sales in total and by hour, and fails on one item. With isJoined, the totals join a second table.
+func joinedTotals(failing string, isJoined bool, ofTotal topology.AggregateOption, ofHours topology.VersionOption) *topology.Topology {
+	return selling(func(top *topology.Topology, sales *soldItems) {
+		byShop := sales.FilterRecord(func(r *topology.Record[string, string]) (bool, error) {
+			if r.Value == failing {
+				return false, errors.New("unknown item")
+			}
+			return true, nil
+		}, topology.OnError(topology.Skip())).GroupByKey()
+		byShop.Window(topology.Tumbling(time.Hour)).Count("hours", ofHours)
+		sold := byShop.Aggregate("sold", func(n int64, _ string) int64 { return n + 1 }, ofTotal)
+		factors := top.From(shopFactors).ToTable("factor")
+		if isJoined {
+			sold = sold.JoinForeign("weighted", factors, func(int64) string { return "all" }, func(n, factor int64) int64 { return n * factor })
+		}
+		sold.To(shopReport)
+	})
+}
+
+func TestRefillIgnoresFailuresInAnotherStoresReplay(t *testing.T) {
+	v := topology.Version
+	a := startSelling(t, joinedTotals("", true, v(1), v(1)))
+	a.Input(shopFactors).Send("all", 3, time.Unix(0, 0))
+	expectAdvice(t, a.Deploy(joinedTotals("test", true, inCents, v(2))), `FromRetained() to "hours"`)
+	a.deploy(joinedTotals("test", true, inCents, v(2).FromRetained()), "refill weighted")
+	a.expectReport("a=600 b=300")
+}
+
+func TestNewRefilledStoreInheritsEarlierFailures(t *testing.T) {
+	v := topology.Version
+	a := startSelling(t, joinedTotals("test", false, v(1), v(1)))
+	a.Input(shopFactors).Send("all", 3, time.Unix(0, 0))
+	a.deploy(joinedTotals("test", true, inCents, v(1)), "refill weighted")
+	a.deploy(joinedTotals("test", true, v(3), v(1)), "rebuild weighted")
+	a.expectReport("a=3")
 }

@@ -57,12 +57,16 @@ func (f Failures) where(matches func(origin string, span checkpoint.FailureSpan)
 
 // failuresBefore returns the failures in some commits, except for those in m's operators that o doesn't depend on.
 func (m *Manifest) failuresBefore(o *ManifestOperator, commits Commits) Failures {
-	upstream := m.walk([]string{o.Name}, m.dependencies)
+	return m.failuresIn(m.walk([]string{o.Name}, m.dependencies), commits)
+}
+
+// failuresIn returns the failures in some commits, except for those in m's operators that aren't listed in upstream.
+func (m *Manifest) failuresIn(upstream []*ManifestOperator, commits Commits) Failures {
 	isUnrelated := map[checkpoint.NameSum]bool{}
 	for i := range m.Operators {
 		isUnrelated[checkpoint.SumOf(m.Operators[i].Name)] = !slices.Contains(upstream, &m.Operators[i])
 	}
-	inputs := m.inputsOf(o)
+	inputs := sourceTopics(upstream)
 	failures := Failures{}
 	for _, topic := range slices.Sorted(maps.Keys(commits)) {
 		for _, commit := range commits[topic] {
@@ -79,8 +83,13 @@ func (m *Manifest) failuresBefore(o *ManifestOperator, commits Commits) Failures
 }
 
 // inputsOf returns the topics that an operator depends on, including those of the tables that it looks up.
-func (m *Manifest) inputsOf(o *ManifestOperator) (topics []string) {
-	for _, from := range m.walk([]string{o.Name}, m.dependencies) {
+func (m *Manifest) inputsOf(o *ManifestOperator) []string {
+	return sourceTopics(m.walk([]string{o.Name}, m.dependencies))
+}
+
+// sourceTopics returns the topics of the sources among some operators.
+func sourceTopics(operators []*ManifestOperator) (topics []string) {
+	for _, from := range operators {
 		if from.Role == prop.Source {
 			topics = append(topics, from.Topic)
 		}
@@ -104,21 +113,26 @@ func (m *Manifest) knownFailures(o *ManifestOperator, e Entry, commits Commits) 
 
 // findLostRecords compares the failures in a store's rebuild with the app's. The result has no rows yet.
 func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Finding {
-	failed := c.new.failuresBefore(o, rebuilt)
+	// A refill begins at its tables. If the rebuild also replays their input, it does so only for other stores.
+	failed := c.new.failuresIn(c.rebuiltOperators([]string{o.Name}), rebuilt)
 	if c.new.isCaughtUp(o.Store) {
 		return c.findLostInCatchUp(o, failed)
 	}
 	f := &Finding{Failed: Failures{}, missedUntil: plan.NoTime}
 	f.Failed.add(failed)
 	was := find(c.old.Stores, o.Store)
-	if was == nil {
-		f.Lost = failed.beyond(c.new.failuresBefore(o, c.history.Commits))
-		return f
+	previous := o
+	known := c.new.failuresBefore(o, c.history.Commits)
+	if was != nil {
+		previous = cmp.Or(find(c.old.Operators, was.Operator), o)
+		known = c.old.knownFailures(previous, c.old.entry(storePlace(o.Store)), c.history.Commits)
 	}
-	previous := cmp.Or(find(c.old.Operators, was.Operator), o)
-	known := c.old.knownFailures(previous, c.old.entry(storePlace(o.Store)), c.history.Commits)
 	if c.decisions[o.Store].Action == Refill { // its tables still lack the records that have failed upstream
 		f.Failed.add(known)
+	}
+	if was == nil {
+		f.Lost = failed.beyond(known)
+		return f
 	}
 	wouldHaveFailed := checkpoint.FailureSpan{Last: math.MaxInt64, Count: c.recordsLeft} // the store lacks the records in flight anyway
 	known[inOperators] = append(known[inOperators], wouldHaveFailed)
