@@ -203,6 +203,21 @@ func TestFixedFilterDeletesNothingWithoutConsent(t *testing.T) {
 	}
 }
 
+func TestRemedyForAFixedFilterBeforeARepartition(t *testing.T) {
+	isReal := func(item string) bool { return item != "test" }
+	a := startSelling(t, selling(func(_ *topology.Topology, sales *soldItems) {
+		sizes(sales.Repartition("again"), 1).To(shopReport)
+	}))
+	a.deploy(selling(func(_ *topology.Topology, sales *soldItems) {
+		sizes(sales.Filter(isReal, topology.Version(2).FromRetained()).Repartition("again"), 1).To(shopReport)
+	}), "filter directly before the output instead")
+	a.expectReport("a=3 b=4")
+	a.deploy(selling(func(_ *topology.Topology, sales *soldItems) {
+		sizes(sales.Repartition("again").Filter(isReal, topology.Version(3).FromRetained()), 1).To(shopReport)
+	}), "a rollback can restore a row only while its input is retained")
+	a.expectReport("a=3")
+}
+
 func TestRekeyedTableKeepsItsLatestUpdate(t *testing.T) {
 	program := func(version int) *topology.Topology {
 		return selling(func(_ *topology.Topology, sales *soldItems) {
@@ -282,7 +297,9 @@ func TestWindowsThatNoStoreKeepsAreCorrected(t *testing.T) {
 		a := startSelling(t, program(1))
 		a.Input(shopEvents).Send("a1", 100, time.Unix(3601, 0))
 		a.sell(5, "a", "tea")
-		a.deploy(program(2), "the output would keep this program's results")
+		if planned := a.deploy(program(2), "the output would keep this program's results"); !strings.Contains(planned, "warning: operator") {
+			t.Errorf("the warning isn't labeled as one: %s", planned)
+		}
 		a.expectReport("a1=114 b1=8")
 		a.deploy(program(1), "continue topic report")
 		a.deploy(program(1, topology.Version(2)), "correct topic report")

@@ -263,13 +263,30 @@ func (c *comparison) fixedFilters(sink *ManifestOperator) (names []string, _ obs
 	}
 	switch {
 	case len(names) == 0:
-		return nil, obstacle{}
+		return nil, c.checkDistantFilters(sink)
 	case sink.Output.NoDeletes:
 		return nil, because("its target can't delete rows").unless("delete them by hand")
 	case len(before) > 0 && !c.choosesFor(sink, plan.FromRetained):
 		return nil, because("they may stem from another writer, or from records that are gone").unless("to delete them, raise the filter's Version with FromRetained")
 	}
 	return names, obstacle{}
+}
+
+// checkDistantFilters returns an obstacle if a filter has a new Version, but isn't among [Manifest.filtersBefore]. Its rejected
+// records never reach the collector, which therefore can't tell their rows.
+func (c *comparison) checkDistantFilters(sink *ManifestOperator) obstacle {
+	if c.isRollback() || sink.Output.NoDeletes {
+		return obstacle{}
+	}
+	place := c.new.place(sink)
+	added, _ := c.versionsBefore(sink)
+	for _, o := range c.new.feedersOf(place) {
+		if o.Emits == prop.Subset && slices.Contains(added, o.version()) && !slices.Contains(c.new.filtersBefore(place), o) {
+			return because("a store, branch or repartition follows filter %q", o.Name).
+				unless("delete them by hand, or filter directly before the output instead, with a higher Version and FromRetained")
+		}
+	}
+	return obstacle{}
 }
 
 // explained returns a clause that begins with "because", and includes the remedy.
@@ -295,11 +312,12 @@ func (c *comparison) effectOfCollection(one collection, action Action) (Action, 
 	added, removed := c.versionsBefore(one.sink)
 	switch {
 	case len(filters) > 0:
-		text += "; rows are deleted if " + listOf("filter", filters) + " now rejects all of their records"
+		text += "; rows are deleted if " + listOf("filter", filters) + " now rejects all of their records" +
+			" (a rollback can restore a row only while its input is retained)"
 	case kept.why != "":
 		text += "; the rows of rejected records remain, " + kept.explained()
 	case c.hasRows(one.sink) && len(added)+len(removed) > 0:
-		text += "; rows that the program no longer computes can remain"
+		text += "; " + staleRowsText
 	}
 	return action, text
 }

@@ -18,6 +18,8 @@ type Class string
 const (
 	// Safe: the app continues as before.
 	Safe Class = "safe"
+	// Warning: the deploy is allowed, but puts a later rollback or redrive at risk.
+	Warning Class = "warning"
 	// New: something starts empty.
 	New Class = "new"
 	// Rebuilt: a store is recomputed from the input, or an output receives its rows again.
@@ -101,6 +103,7 @@ func (c *comparison) differences() []Difference {
 	c.repartitions()
 	c.recordsInFlight()
 	c.movedOperators()
+	c.blockedRedrives()
 	c.topics()
 	c.operators()
 	c.rollupRules()
@@ -110,7 +113,7 @@ func (c *comparison) differences() []Difference {
 
 // ClassOf returns the most severe class of the differences, or Safe if there are none.
 func ClassOf(differences []Difference) Class {
-	order := []Class{Safe, New, Rebuilt, Orphaned, Incompatible}
+	order := []Class{Safe, Warning, New, Rebuilt, Orphaned, Incompatible}
 	worst := 0
 	for _, d := range differences {
 		worst = max(worst, slices.Index(order, d.Class))

@@ -18,6 +18,8 @@ const (
 	Continue Action = "continue"
 )
 
+const staleRowsText = "rows that the program no longer computes can remain (if there are any, delete them by hand)"
+
 // outputDecisions returns a decision for each output that the deploy affects. The other differences must be known.
 func (c *comparison) outputDecisions() (decisions []Decision) {
 	corrections := c.new.corrections(c.old)
@@ -172,7 +174,7 @@ func (c *comparison) resentWindows(table, sink *ManifestOperator, correction Cor
 	case correction.Previous != "" && !hasForgotten:
 		text += "; the previous store's other rows for these windows are deleted"
 	case hasRows && (isRebuilt || isUnknown):
-		text += "; rows that the program no longer computes can remain"
+		text += "; " + staleRowsText
 	}
 	return text
 }

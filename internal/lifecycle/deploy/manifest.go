@@ -54,7 +54,7 @@ type Manifest struct {
 	Entities []entityinfo.Entity `json:"entities,omitempty"`
 	// Dropped lists the stores that the program declares as dropped.
 	Dropped []string `json:"dropped,omitempty"`
-	// Redrives are the topics whose tasks also process redriven dead letters. Compare ignores them.
+	// Redrives are the topics whose tasks also process redriven dead letters.
 	Redrives []string `json:"redrives,omitempty"`
 	// Collected maps an output's place to the last rebuild that has collected its results. Like a rebuilt store's changelog, it is
 	// part of the program's [Manifest.Structure], so only a handover can change it.

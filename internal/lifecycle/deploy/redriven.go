@@ -1,11 +1,13 @@
 package deploy
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 )
 
 // Suppose that an order becomes a dead letter, a deploy retires the total, and the order is then redriven. The order is neither
@@ -45,4 +47,50 @@ func (m *Manifest) RetiredWithout(operator string, generation int64, now time.Ti
 		}
 	}
 	return stores
+}
+
+// blockedRedrives warns of each new stateful operator that existing dead letters would have to pass. If only stateless operators
+// precede a failure, the dead letter re-enters at its topic, and a redrive never takes it through a stateful operator.
+func (c *comparison) blockedRedrives() {
+	var blockers []*ManifestOperator
+	for i := range c.new.Operators {
+		o := &c.new.Operators[i]
+		topics := c.formerRedriveEntries(o)
+		if len(topics) == 0 {
+			continue
+		}
+		isEntry := func(from *ManifestOperator) bool { return slices.Contains(topics, c.new.topicOf(*from)) }
+		for _, from := range c.new.walk(o.senders(), (*ManifestOperator).senders) {
+			isAdded := from.State != prop.Stateless && find(c.old.Operators, from.Name) == nil
+			if isAdded && !slices.Contains(blockers, from) && slices.ContainsFunc(c.new.walk(from.senders(), (*ManifestOperator).senders), isEntry) {
+				blockers = append(blockers, from)
+			}
+		}
+	}
+	for _, o := range blockers {
+		c.add(Warning, o.Name, "", "dead letters from before this deploy can't be redriven through this new stateful operator",
+			"if operators downstream of it have dead letters, run `leat app redrive` first, and let the previous program process them")
+	}
+}
+
+// formerRedriveEntries returns the topics at which an operator's dead letters re-enter the old program.
+func (c *comparison) formerRedriveEntries(o *ManifestOperator) (topics []string) {
+	was := find(c.old.Operators, o.Name)
+	if was == nil && o.Role == prop.Sink { // its default name changes with the operators upstream
+		was = cmp.Or(c.old.sinksOf(c.new.place(o))...)
+	}
+	if was == nil || len(c.old.Redrives) == 0 {
+		return nil
+	}
+	c.old.walk(was.senders(), func(from *ManifestOperator) []string {
+		topic := c.old.topicOf(*from)
+		if slices.Contains(c.old.Redrives, topic) {
+			topics = append(topics, topic)
+		}
+		if topic != "" || from.State != prop.Stateless {
+			return nil
+		}
+		return from.senders()
+	})
+	return topics
 }

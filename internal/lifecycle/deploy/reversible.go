@@ -41,7 +41,7 @@ func (c *Comparison) WarnIfIrreversible(history *History) {
 	warn := func(operator, why string) {
 		if !slices.Contains(warned, operator) {
 			warned = append(warned, operator)
-			c.Differences = append(c.Differences, Difference{Class: Safe, Operator: operator, What: Irreversible + ": " + why})
+			c.Differences = append(c.Differences, Difference{Class: Warning, Operator: operator, What: Irreversible + ": " + why})
 		}
 	}
 	for _, d := range reverse.Differences {
@@ -69,7 +69,7 @@ func (c *Comparison) WarnIfIrreversible(history *History) {
 	}
 	if operator, why := reverse.whyNeedsCleanStop(); why != "" && len(warned) == 0 {
 		c.Differences = append(c.Differences, Difference{
-			Class: Safe, Operator: operator, What: IrreversibleAfterCrash + ": " + why, Do: "to have another way back, take a savepoint first",
+			Class: Warning, Operator: operator, What: IrreversibleAfterCrash + ": " + why, Do: "to have another way back, take a savepoint first",
 		})
 	}
 }

@@ -27,7 +27,7 @@ func warnOfRollback(ctx context.Context, c *client.Client, compared *deploy.Comp
 	for _, f := range found {
 		if f.Accept != "" {
 			compared.Amend([]deploy.Difference{{
-				Class: deploy.Safe, Operator: writerOf(compared.Running, f.Topic), What: deploy.Irreversible + ": " + f.What,
+				Class: deploy.Warning, Operator: writerOf(compared.Running, f.Topic), What: deploy.Irreversible + ": " + f.What,
 				Do: "for a rollback " + f.Accept + " to this deploy",
 			}})
 		}

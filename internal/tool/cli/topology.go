@@ -33,8 +33,8 @@ func topologyPlan(c *connection) *cobra.Command {
 		Short: "Show an app's plan, or compare a new plan against it",
 		Long: `Show the plan that an app is running, or last ran: its topics, stores and serdes.
 
-With --file, compare a program's plan against the deployed one. Each difference is classified as safe, new,
-rebuild, orphaned or incompatible. The exit status is 2 if the program would refuse to start.
+With --file, compare a program's plan against the deployed one. Each difference is classified as safe, warning,
+new, rebuild, orphaned or incompatible. The exit status is 2 if the program would refuse to start.
 
 To create the file, run the program with --plan=export, or call admin.ComparePlan and Export the result.`,
 		Example: `  leat topology plan --app orders

@@ -31,7 +31,7 @@ type planData struct {
 
 // Differences returns the differences, the most severe first.
 func (d planData) Differences() []deploy.Difference {
-	order := []deploy.Class{deploy.Incompatible, deploy.Orphaned, deploy.Rebuilt, deploy.New, deploy.Safe}
+	order := []deploy.Class{deploy.Incompatible, deploy.Orphaned, deploy.Rebuilt, deploy.New, deploy.Warning, deploy.Safe}
 	return slices.SortedStableFunc(slices.Values(d.Comparison.Differences), func(a, b deploy.Difference) int {
 		return slices.Index(order, a.Class) - slices.Index(order, b.Class)
 	})
