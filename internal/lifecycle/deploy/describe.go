@@ -168,7 +168,8 @@ func (c *comparison) takesOverFinalResults(o *ManifestOperator) bool {
 func (c *comparison) effects(o *ManifestOperator) string {
 	was := find(c.old.Stores, o.Store)
 	hasOtherWindows := was != nil && o.Final() && was.Windows.String() != o.Windows.String()
-	if hasOtherWindows || (was == nil && o.Final() && c.takesOverFinalResults(o)) {
+	isSuccessor := was == nil && o.Final() && c.takesOverFinalResults(o)
+	if hasOtherWindows || isSuccessor {
 		return "the first results can overlap with those that the previous windows have emitted"
 	}
 	return ""
