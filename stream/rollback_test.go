@@ -414,3 +414,74 @@ func TestPlanWarnsOfRollbacksBehindAKeptAggregation(t *testing.T) {
 		t.Error("the plan doesn't say that a rollback needs all input")
 	}
 }
+
+// joinedTotal is an app that concatenates each key's letters, and can join the result with a name for its first letter.
+// Retention has deleted its first records.
+type joinedTotal struct {
+	*rebuilding
+	names   string
+	crashes atomic.Bool
+}
+
+func newJoinedTotal(t *testing.T, joins bool) *joinedTotal {
+	a := &joinedTotal{rebuilding: newRebuilding(t)}
+	a.names = a.topicWith("names", 2, map[string]string{"cleanup.policy": "compact"})
+	a.produce(a.names, row("a", "-Ann", 0), row("b", "-Bob", 0))
+	a.produce(a.in, row("0", "a", minute(1)), row("1", "b", minute(2)))
+	a.run(a.program(joins))
+	a.expire(2)
+	return a
+}
+
+func (a *joinedTotal) program(joins bool, options ...topology.AggregateOption) *topology.Plan {
+	firstLetter := func(letters string) string { return letters[:1] }
+	addName := func(letters, name string) string {
+		if a.crashes.Load() {
+			panic("broken")
+		}
+		return letters + name
+	}
+	return planOf(a.t, func(from func(string) texts) {
+		table := from(a.in).Repartition("spread").GroupByKey().Aggregate("letters", concatenate, options...)
+		if joins {
+			table = table.JoinForeign("named", from(a.names).ToTable("name"), firstLetter, addName)
+		}
+		table.To(textTopic(a.rows))
+	})
+}
+
+// crashInJoin leaves an update for key "0" in the join's subscriptions topic.
+func (a *joinedTotal) crashInJoin(stuck *topology.Plan, letter string) {
+	a.crashes.Store(true)
+	a.produce(a.in, row("0", letter, minute(3)))
+	app := a.start(stuck, nil)
+	id := a.appConfig().AppID
+	subscriptions := []deploy.Place{{Topic: plan.RepartitionTopic(id, "named-subscriptions")}}
+	await.True(a.t, "the update is in flight", func() bool {
+		return len(must(plantopic.Waiting(a.t.Context(), a.client, id, subscriptions))(a.t)) > 0
+	})
+	app.stoppedWithoutDrain()
+	a.crashes.Store(false)
+}
+
+func TestRollbackSkipsTheRecordsInARemovedJoin(t *testing.T) {
+	a := newJoinedTotal(t, false)
+	plain := a.program(false)
+	joined := a.program(true)
+	if a.planSays(joined, deploy.IrreversibleAfterCrash) {
+		t.Error("the plan doubts the rollback")
+	}
+	a.run(joined)
+	a.crashInJoin(joined, "x")
+	if !a.planSays(plain, "named-subscriptions-repartition will be skipped") {
+		t.Error("the plan doesn't mention the join's records")
+	}
+	a.run(plain)
+	a.awaitRows(a.rows, map[string]string{"0": "ax", "1": "b"})
+
+	// When the join returns, the update that was left in its topic must not overwrite a later one.
+	a.produce(a.in, row("0", "y", minute(4)))
+	a.run(plain)
+	a.run(joined)
+	a.awaitRows(a.rows, map[string]string{"0": "axy-Ann", "1": "b-Bob"})
+}

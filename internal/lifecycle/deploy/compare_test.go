@@ -161,7 +161,7 @@ func TestCompare(t *testing.T) {
 			new.Repartitions[0].Key = "int64"
 			new.Repartitions[0].Value = "bytes"
 		},
-			[]string{`safe: operator "by-user": repartition topic shop-by-user-repartition: the serde of its keys changed from string to int64: the previous program must finish`, "safe: "}},
+			[]string{`safe: operator "by-user": repartition topic shop-by-user-repartition: the serde of its keys changed from string to int64: the program that you are replacing must finish`, "safe: "}},
 		{"repartition partitions", func(_, new *deploy.Manifest) { new.Repartitions[0].Partitions = 5 },
 			[]string{`incompatible: operator "by-user": repartition topic shop-by-user-repartition: its partition count changed from 4 to 5`}},
 		{"a repartition less", func(_, new *deploy.Manifest) {

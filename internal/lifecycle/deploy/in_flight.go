@@ -59,11 +59,20 @@ func (c *comparison) routeOf(p Place) route {
 
 // judgeRemoved handles a place that the new program lacks. An earlier difference already abandons its records.
 func (r route) judgeRemoved() {
-	isNeeded := len(r.keptReaders(r.was)) > 0 || r.was.hasDirectEffects()
+	readers := slices.DeleteFunc(r.keptReaders(r.was), r.isOverwritten)
+	isNeeded := len(readers) > 0 || r.was.hasDirectEffects()
 	if isNeeded || r.checkRebuild().why != "" {
 		return
 	}
 	r.supersede()
+}
+
+// isOverwritten reports whether one of the previous program's operators writes an output that switches to other tables, as
+// when a rollback removes a JoinForeign. The output will receive all rows of those tables, so it needs no earlier updates.
+func (c *comparison) isOverwritten(was *ManifestOperator) bool {
+	return slices.ContainsFunc(c.new.sinksOf(c.old.place(was)), func(sink *ManifestOperator) bool {
+		return c.new.switches(sink, c.old) && !c.new.needsEveryUpdate(sink)
+	})
 }
 
 // judgeKept handles a place that both programs have.

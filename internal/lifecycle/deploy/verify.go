@@ -170,7 +170,7 @@ func (c *comparison) drainFirstAdvice() string {
 	if c.recordsLeft == 0 {
 		return ""
 	}
-	return "the previous program has left records in flight, which may be the only cause: to rule that out, run it with --drain"
+	return "the program that you are replacing has left records in flight, which may be the only cause: to rule that out, run it with --drain"
 }
 
 // changesOnlyTypes reports whether a rebuilt store should get the same results as before: its operator and everything

@@ -69,7 +69,7 @@ func (d Difference) Abandons(p Place) bool {
 }
 
 // mustFinishWaiting is the advice for a change that is safe only if no records are waiting in a topic or store.
-const mustFinishWaiting = "the previous program must finish the waiting records before this one takes over"
+const mustFinishWaiting = "the program that you are replacing must finish the waiting records before this one takes over"
 
 // CanAwaitDrain reports whether the change becomes safe for p once the previous program has drained on shutdown.
 func (d Difference) CanAwaitDrain(p Place) bool {
@@ -117,7 +117,7 @@ func (d *Difference) Loses(p Place, why string) {
 func (p Place) finishAdvice() string {
 	switch {
 	case p.Drains():
-		return "stop the app, and run the previous program with --drain (Config.Drain) until it ends " +
+		return "stop the app, and run the program that you are replacing with --drain (Config.Drain) until it ends " +
 			"(if it fails on a record, first deploy only the fixed function)"
 	case p.Store.neverEmpties():
 		return p.Store.replaceAdvice()
