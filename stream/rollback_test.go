@@ -485,3 +485,33 @@ func TestRollbackSkipsTheRecordsInARemovedJoin(t *testing.T) {
 	a.run(joined)
 	a.awaitRows(a.rows, map[string]string{"0": "axy-Ann", "1": "b-Bob"})
 }
+
+func TestRollbackRefillsAJoinFromATotalThatCatchesUp(t *testing.T) {
+	doubles := topology.Migrate(2, func(letters string) string { return letters + letters })
+	t.Run("without new input", func(t *testing.T) {
+		a := newJoinedTotal(t, true)
+		if a.planSays(a.program(true, doubles), deploy.Irreversible) {
+			t.Error("the plan says that the deploy can't be undone")
+		}
+		a.run(a.program(true, doubles))
+		a.awaitRows(a.rows, map[string]string{"0": "aa-Ann", "1": "bb-Bob"})
+		a.run(a.program(true))
+		a.awaitRows(a.rows, map[string]string{"0": "a-Ann", "1": "b-Bob"})
+	})
+	t.Run("after a crash", func(t *testing.T) {
+		a := newJoinedTotal(t, true)
+		migrated := a.program(true, doubles)
+		a.produce(a.names, row("a", "-Amy", minute(2)))
+		a.run(migrated)
+		a.crashInJoin(migrated, "x")
+		a.run(a.program(true))
+		a.awaitRows(a.rows, map[string]string{"0": "ax-Amy", "1": "b-Bob"})
+
+		// Only the copied rows have subscribed key "1" to its name.
+		a.produce(a.names, row("b", "-Ben", minute(4)))
+		a.run(a.program(true))
+		a.awaitRows(a.rows, map[string]string{"0": "ax-Amy", "1": "b-Ben"})
+		a.run(migrated)
+		a.awaitRows(a.rows, map[string]string{"0": "axax-Amy", "1": "bb-Ben"})
+	})
+}

@@ -173,7 +173,7 @@ func (t *Task) owesStep(s *source) bool {
 	if cut == nil || !cut.Drained || s.step.Includes(cut.Step) {
 		return false
 	}
-	return s.isAtCut()
+	return s.isAtCut() && !t.isBackfilling()
 }
 
 // noticeStep asks for a commit if that would complete a step.

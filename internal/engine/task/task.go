@@ -167,7 +167,7 @@ func (t *Task) Start(isolating bool) (err error) {
 // Process returns early when a source needs its next chunk, when Config.Interrupt is set, when an operator blocks the
 // input, and before the record given to Isolate.
 func (t *Task) Process(budget int) (int, error) {
-	if t.isBackfilling() {
+	if t.isCopying() {
 		return t.backfill(budget)
 	}
 	t.effort = effort{}
@@ -177,6 +177,9 @@ func (t *Task) Process(budget int) (int, error) {
 			return 0, nil
 		}
 		defer t.noticeStep()
+	}
+	if t.isBackfilling() { // unlike a copy, this runs operators, so the task must not be resting
+		return t.backfill(budget)
 	}
 	t.followTargets()
 	if err := t.followProgress(); err != nil {

@@ -20,23 +20,69 @@ import (
 //
 // If the previous program returns, its stores can either catch up or be recomputed. A rollback prefers to catch up. A version
 // that was itself rolled back prefers to start afresh, because somebody may have fixed its functions in the meantime.
+//
+// Suppose that a retired total feeds a JoinForeign with a kept table. The join can't catch up, because the kept table's past
+// is unknown. As a last resort, only the total catches up, and the join is refilled from both tables' rows.
 func decideStores(running, program *Manifest, history *History) *comparison {
 	ranBefore := program.ranBefore(running)
 	isRollback := ranBefore && !running.Previous.WasUndone
-	attempt := func(catchesUp bool) *comparison {
+	attempt := func(catchesUp, refillsDerived bool) *comparison {
 		c := &comparison{old: running, new: program, history: history, inFlight: map[string]plan.InFlight{}}
 		c.returns = isRollback || catchesUp
 		c.catchesUp = catchesUp
+		c.refillsDerived = refillsDerived
 		c.decide()
 		return c
 	}
-	preferred := attempt(isRollback)
-	if ranBefore && preferred.shortfall() != noShortfall {
-		if other := attempt(!isRollback); other.shortfall() < preferred.shortfall() {
-			return other
+	best := attempt(isRollback, false)
+	if ranBefore && best.shortfall() != noShortfall {
+		if other := attempt(!isRollback, false); other.shortfall() < best.shortfall() {
+			best = other
 		}
 	}
-	return preferred
+	if isRollback && best.shortfall() == refusesStore {
+		if other := attempt(true, true); other.shortfall() < refusesStore && other.derivedTablesAgree() {
+			best = other
+		}
+	}
+	return best
+}
+
+// derivedFromCatchUps returns the operators whose stores must agree with one that catches up.
+func (c *comparison) derivedFromCatchUps() (derived []*ManifestOperator) {
+	for _, o := range c.storesWith(CatchUp) {
+		derived = append(derived, c.new.beginTogether(o)[1:]...)
+	}
+	return derived
+}
+
+// derivedTablesAgree reports whether each table that derives from a store that catches up will match that store's rows.
+func (c *comparison) derivedTablesAgree() bool {
+	for _, o := range c.derivedFromCatchUps() {
+		if !slices.Contains(c.storesWith(CatchUp, Refill), o) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(c.fillsFromCopies(), func(b plan.Backfill) bool {
+		return b.Unreached != nil || find(c.new.Stores, b.Store).isVersioned()
+	})
+}
+
+// fillsFromCopies returns [Seeds.Fills].
+func (c *comparison) fillsFromCopies() []plan.Backfill {
+	refilled := c.storesWith(Refill)
+	fills := c.new.backfills(plan.FirstGeneration, func(o *ManifestOperator) int64 {
+		if slices.Contains(refilled, o) {
+			return plan.FirstGeneration
+		}
+		return 0
+	})
+	return slices.DeleteFunc(fills, func(b plan.Backfill) bool { return c.decisions[b.Store].Action != CatchUp })
+}
+
+// mayRefill reports whether an operator's store may be refilled from tables that catch up.
+func (c *comparison) mayRefill(o *ManifestOperator) bool {
+	return c.refillsDerived && c.new.canBeFilled(o)
 }
 
 // shortfall ranks a comparison's decisions, from best to worst.
@@ -70,7 +116,8 @@ func (c *comparison) decideCatchUps() {
 		return
 	}
 	candidates := slices.DeleteFunc(c.new.storeOperators(), func(o *ManifestOperator) bool {
-		return o.onlyHolds() || c.old.storeOfPrevious(o.Store) == nil || c.hasSnapshot(o.Store)
+		awaitsRefill := c.mayRefill(o) && o.CopyOf == "" // a copy catches up with its table, because lookups may need it
+		return awaitsRefill || o.onlyHolds() || c.old.storeOfPrevious(o.Store) == nil || c.hasSnapshot(o.Store)
 	})
 	for i := 0; i < len(candidates); {
 		found := c.obstacleToCatchUp(candidates[i], candidates)
@@ -106,7 +153,7 @@ func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*Manife
 		found = append(found, c.checkExpiry(from, candidates))
 	}
 	for _, partner := range c.new.beginTogether(o) {
-		if !slices.Contains(candidates, partner) {
+		if !slices.Contains(candidates, partner) && !c.mayRefill(partner) {
 			found = append(found, because("it must agree with store %q", partner.Store))
 		}
 	}
@@ -220,6 +267,8 @@ func (c *comparison) setsAside(p Place) bool {
 type Seeds struct {
 	// Copies fill the stores from the retired ones.
 	Copies []plan.Backfill
+	// Fills then pass the copied rows to the tables that are refilled from them.
+	Fills []plan.Backfill
 	// Began has the retired stores' entries for [plan.Deployment.Began].
 	Began map[string]int64
 	// Included says which records the retired stores include, by topic and partition.
@@ -251,9 +300,11 @@ func (c *comparison) seeds(replayed []*ManifestOperator) Seeds {
 			seeds.Included[topic] = c.old.Previous.Inputs[topic]
 		}
 	}
+	seeds.Fills = c.fillsFromCopies()
+	refilled := c.storesWith(Refill) // these need rows, but no earlier input
 	var beginEmpty []string
 	for _, o := range replayed {
-		if c.new.place(o) != "" && !c.isSeeded(o) {
+		if c.new.place(o) != "" && !c.isSeeded(o) && !slices.Contains(refilled, o) {
 			beginEmpty = append(beginEmpty, o.Name)
 		}
 	}
@@ -288,7 +339,7 @@ func (s Seeds) AddTo(d *plan.Deployment) {
 		d.RebuiltIn[b.Store] = b.Generation
 		delete(d.Began, b.Store)
 	}
-	d.Backfills = slices.Concat(s.Copies, d.Backfills)
+	d.Backfills = slices.Concat(s.Copies, s.Fills, d.Backfills)
 	d.Began = merged(d.Began, s.Began)
 }
 

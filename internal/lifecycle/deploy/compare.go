@@ -131,6 +131,8 @@ type comparison struct {
 	// returns is set if the program continues as the app's previous one, so that its options express no new wishes. catchesUp
 	// is set if its retired stores should catch up. See catch_up.go.
 	returns, catchesUp bool
+	// refillsDerived is set if derived tables don't catch up themselves, but are refilled from the tables that do.
+	refillsDerived bool
 	// decisions is keyed by store name. republished lists the outputs that the rebuild writes.
 	decisions   map[string]*Decision
 	republished []*ManifestOperator

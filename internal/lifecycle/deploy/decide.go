@@ -84,6 +84,12 @@ func (c *comparison) decide() {
 			c.tryRefill(o)
 		}
 	}
+	for _, o := range c.derivedFromCatchUps() { // after a migration, these don't look outdated
+		if c.decisions[o.Store].Action == Keep {
+			c.decisions[o.Store].Why = "it is computed from a store that returns to its previous rows"
+			c.tryRefill(o)
+		}
+	}
 	c.decideCollections()
 	for _, o := range outdated {
 		if c.decisions[o.Store].Action == Keep {

@@ -57,7 +57,7 @@ func (c *comparison) isRecomputed(o *ManifestOperator) bool {
 func (c *comparison) refillPaths(refilled []string) (tables, between []*ManifestOperator) {
 	c.new.walk(refilled, func(o *ManifestOperator) []string {
 		switch d := c.decisions[o.Store]; {
-		case d != nil && d.Action == Replay:
+		case d != nil && (d.Action == Replay || d.Action == CatchUp):
 			return nil
 		case o.hasRows() && o.CopyOf == "" && !c.isRecomputed(o):
 			tables = append(tables, o)
@@ -86,7 +86,8 @@ func (c *comparison) canRefill() bool {
 	isUnfit := func(table *ManifestOperator) bool {
 		return slices.Contains(replayed, table) || !c.hasUsableChangelog(table)
 	}
-	return len(tables) > 0 && !slices.ContainsFunc(tables, isUnfit)
+	readsRows := len(tables) > 0 || len(c.fillsFromCopies()) > 0
+	return readsRows && !slices.ContainsFunc(tables, isUnfit)
 }
 
 // needsPastOfRefillTable reports whether replaying an operator needs a table that the rebuild only reads from its changelog.

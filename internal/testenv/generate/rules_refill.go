@@ -18,6 +18,11 @@ func (o *oracle) decideRefills(outdated []int) {
 			o.tryRefill(id, outdated)
 		}
 	}
+	for _, id := range reach(g.together, o.CaughtUp...) {
+		if !o.isReplaced(id) {
+			o.tryRefill(id, outdated)
+		}
+	}
 	for _, id := range g.all(g.isA(model.Regroup)) {
 		isRead := len(where(g.readers(id), g.isA(model.To))) < len(g.readers(id))
 		o.exemptIf(isRead && (o.isRefilled(id) || o.running.hasRefilled(id)), "other operators read the groups of a refilled table")
@@ -42,19 +47,22 @@ func (o *oracle) tryRefill(first int, outdated []int) {
 	}
 }
 
-// canRefill reports whether the refilled steps need a kept table, and only tables whose current rows are enough.
+// canRefill reports whether the refilled steps need a table that is kept or catches up, and only tables whose current rows are enough.
 func (o *oracle) canRefill(outdated []int) bool {
 	g := o.new
 	var kept []int
+	readsCopiedRows := false
 	for _, id := range g.all(o.isRefilled) {
 		if slices.ContainsFunc(g.path(id), g.isQueue) {
 			return false
 		}
+		readsCopiedRows = readsCopiedRows || overlap(g.tables(id), o.CaughtUp)
 		kept = append(kept, where(g.tables(id), func(table int) bool { return !o.isRebuilt(table) && !o.isRefilled(table) })...)
 	}
 	replayed := reach(g.inputs, g.all(o.isRebuilt)...)
 	isUnfit := func(table int) bool { return o.isStarted(table) || g.is(table, model.ToVersionedTable) }
-	return len(kept) > 0 && !overlap(kept, replayed) && !overlap(kept, outdated) && !slices.ContainsFunc(kept, isUnfit)
+	readsRows := len(kept) > 0 || readsCopiedRows
+	return readsRows && !overlap(kept, replayed) && !overlap(kept, outdated) && !slices.ContainsFunc(kept, isUnfit)
 }
 
 func (c Case) hasRefilled(id int) bool {

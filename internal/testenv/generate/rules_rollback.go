@@ -36,28 +36,47 @@ func (o *oracle) ranBefore() bool {
 }
 
 // chooseDecisions decides about the stores. A rollback prefers to catch up, and a version that was rolled back prefers not to.
+// As a last resort, a rollback refills the derived tables from those that catch up.
 func (o *oracle) chooseDecisions() {
 	ranBefore := o.ranBefore()
 	isRollback := ranBefore && !o.running.previous.wasUndone
 	o.Next.previous = previousProgram{wasUndone: isRollback, startedLate: o.running.startedLate, migrations: o.running.Migrations, dropped: o.running.Dropped}
-	attempt := func(catchesUp bool) *oracle {
+	attempt := func(catchesUp, refillsDerived bool) *oracle {
 		trial := *o
 		trial.Actions = map[int]model.Action{}
 		trial.Refusals = map[Reason][]int{}
 		trial.returns = isRollback || catchesUp
 		if catchesUp {
-			trial.decideCatchUps()
+			trial.decideCatchUps(refillsDerived)
 		}
 		trial.decideStores()
 		return &trial
 	}
-	chosen := attempt(isRollback)
+	chosen := attempt(isRollback, false)
 	if ranBefore && chosen.Exempt == "" && chosen.shortfall() > 0 {
-		if other := attempt(!isRollback); other.Exempt != "" || other.shortfall() < chosen.shortfall() {
+		if other := attempt(!isRollback, false); other.Exempt != "" || other.shortfall() < chosen.shortfall() {
 			chosen = other
 		}
 	}
+	if isRollback && chosen.Exempt == "" && chosen.shortfall() == 2 {
+		if other := attempt(true, true); other.Exempt != "" || (other.shortfall() < 2 && other.derivedTablesAgree()) {
+			chosen.Exempt = "a rollback that refills derived tables from those that catch up"
+		}
+	}
 	*o = *chosen
+}
+
+// derivedTablesAgree reports whether the tables that derive from a step that catches up will match its rows.
+func (o *oracle) derivedTablesAgree() bool {
+	g := o.new
+	for _, id := range o.CaughtUp {
+		for _, derived := range except(g.together(id), o.CaughtUp) {
+			if !o.isRefilled(derived) || g.is(id, model.ToVersionedTable) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // shortfall is 2 if a store is refused, 1 if one starts empty because it can't be rebuilt, and otherwise 0.
@@ -87,12 +106,19 @@ func (o *oracle) hasSnapshot(id int) bool {
 	return g.is(id, model.Distinct) && !o.wasRetired(id) && slices.ContainsFunc(where(g.downstream(id), g.hasState), o.wasRetired)
 }
 
-func (o *oracle) decideCatchUps() {
+func (o *oracle) decideCatchUps(refillsDerived bool) {
 	g := o.new
-	o.CaughtUp = where(g.all(g.hasState), o.wasRetired)
+	var awaitRefill []int
+	if refillsDerived {
+		awaitRefill = g.all(g.canBeFilled)
+	}
+	o.CaughtUp = except(where(g.all(g.hasState), o.wasRetired), awaitRefill)
 	for before := -1; len(o.CaughtUp) != before; {
 		before = len(o.CaughtUp)
-		o.CaughtUp = where(o.CaughtUp, o.canCatchUp)
+		o.CaughtUp = where(o.CaughtUp, func(id int) bool {
+			partners := except(g.together(id), awaitRefill)
+			return len(except(partners, o.CaughtUp)) == 0 && o.canCatchUp(id)
+		})
 	}
 	o.exemptIf(o.lacksCurrentRows(o.CaughtUp), unclearCatchUp)
 	o.assign(model.Rebuild, o.CaughtUp)
@@ -101,7 +127,7 @@ func (o *oracle) decideCatchUps() {
 func (o *oracle) canCatchUp(id int) bool {
 	g := o.new
 	feeders := reach(g.senders, id)
-	if slices.Contains(o.Unfinished, id) || !o.isReplayable(g, feeders) || o.isNarrowed(id) || len(except(g.together(id), o.CaughtUp)) > 0 {
+	if slices.Contains(o.Unfinished, id) || !o.isReplayable(g, feeders) || o.isNarrowed(id) {
 		return false
 	}
 	for _, from := range except(where(reach(g.inputs, id), g.hasStore), o.CaughtUp) {
