@@ -33,16 +33,21 @@ const keptFor = 300 * time.Millisecond
 
 var compactedOut = topology.NewTopic("out", serde.String, serde.String, topology.Compacted())
 
+// allowDeletions lets a changed filter delete rows from a stream's output.
+func allowDeletions(version int) topology.VersionOption {
+	return topology.Version(version).FromRetained()
+}
+
 // correctedPrograms write rows to the topic "out".
 var correctedPrograms = map[string]func(top *topology.Topology, version int){
 	"filtered table": func(top *topology.Topology, version int) {
 		sample(top, "a", version).ToTable("rows").Filter(isNotRound).To(topic("out"))
 	},
 	"stream": func(top *topology.Topology, version int) {
-		sample(top, "a", version).To(compactedOut)
+		sample(top, "a", version).To(compactedOut, allowDeletions(version))
 	},
 	"stream whose correction outlasts a deploy": func(top *topology.Topology, version int) {
-		sample(top, "a", min(version, 2)).To(compactedOut)
+		sample(top, "a", min(version, 2)).To(compactedOut, allowDeletions(min(version, 2)))
 		top.From(topic("b")).ToTable("rows", topology.Version(version))
 	},
 	"updates of a table": func(top *topology.Topology, version int) {
