@@ -87,9 +87,17 @@ func TestFullDiskStopsSendersAndLosesNothing(t *testing.T) {
 		}
 		return err
 	}
-	await.True(t, "a sender has to wait", func() bool {
-		return strings.Contains(fmt.Sprint(send()), "samples.max_bytes")
-	})
+	const requests = 20 // per wait, so that a slow machine has time as long as it makes progress
+	for isFull := false; !isFull; {
+		if accepted > 5000 {
+			t.Fatal("no sender has to wait, even after a gigabyte")
+		}
+		goal := accepted + requests
+		await.True(t, "the receiver accepts samples, or asks the sender to wait", func() bool {
+			isFull = strings.Contains(fmt.Sprint(send()), "samples.max_bytes")
+			return isFull || accepted >= goal
+		})
+	}
 	await.True(t, "the app reports it", func() bool { return strings.Contains(r.page("/health"), "out-of-space") })
 	up.Store(true)
 	want := accepted * len(samples)
