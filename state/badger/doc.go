@@ -21,7 +21,7 @@
 // adjacent rows are packed into pages, each stored under a single Badger key (page.go).
 //
 // A lookup tries the runs from newest to oldest. Each table has a hash index (hash_index.go), which either rules out
-// the key or points at its page. So if the page cache holds the indexes, about 6 bytes per row, a lookup needs at most
+// the key or points at its page. So if the page cache holds the indexes, about 6 bytes per row, a lookup usually needs
 // one small disk read. A task announces its keys in advance, so that those reads overlap (prefetch.go).
 //
 // A scan uses Badger's iterators, and merges all runs that overlap its range.
@@ -86,8 +86,8 @@
 //
 // # Damage
 //
-// Opening a store verifies the saved buffer, and each run's size and table of contents. On any mismatch, the backend
-// logs the reason, deletes the store's directory, and returns an empty store without a position.
+// Opening a store verifies the saved buffer, and each run's size, table of contents and last page. On any mismatch, the
+// backend logs the reason, deletes the store's directory, and returns an empty store without a position.
 //
 // Pages and indexes are verified each time they are read. If one is damaged, the read and all further writes fail with
 // state.ErrDamaged. The checkpoint is removed, so the store will be empty when it is next opened.
