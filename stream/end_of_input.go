@@ -55,6 +55,9 @@ func (a *App) endInput(ctx context.Context, p *process) error {
 	if err := a.awaitSources(ctx, p); err != nil {
 		return err
 	}
+	if err := a.awaitCleanup(ctx, p); err != nil {
+		return err
+	}
 	if err := a.awaitCorrections(ctx, p); err != nil {
 		return err
 	}
@@ -90,6 +93,16 @@ func (a *App) awaitSources(ctx context.Context, p *process) error {
 			return cmp.Or(ctx.Err(), ErrNotRunning)
 		}
 	}
+}
+
+// awaitCleanup waits until the records that a rollback redrives count as input.
+func (a *App) awaitCleanup(ctx context.Context, p *process) error {
+	for !p.hasTriedCleanup.Load() {
+		if !pause.For(ctx, 25*time.Millisecond) || a.process.Load() != p || a.State() == Stopping {
+			return cmp.Or(ctx.Err(), ErrNotRunning)
+		}
+	}
+	return nil
 }
 
 // awaitCorrections waits until all of the app's tasks have corrected their outputs after a deploy.

@@ -103,6 +103,8 @@ type process struct {
 	includedBySuccessor *included.Tracker
 	// rebuild is nil unless the process has started with stores to rebuild.
 	rebuild *rebuildRun
+	// hasTriedCleanup is set after the first attempt to clean up after rebuilds, which includes redriving a rollback's letters.
+	hasTriedCleanup atomic.Bool
 	// rebuildHang is the rebuild's error if one of its workers hung and had to be abandoned.
 	rebuildHang error
 	// working counts the workers' goroutines, including abandoned ones.

@@ -308,39 +308,6 @@ func TestRollbackRestoresAKeyedStreamAfterADistinct(t *testing.T) {
 	}
 }
 
-// redriveAfterDeploy lets "x" fail, deploys a second version, and fixes the error.
-func redriveAfterDeploy(t *testing.T) *redriving {
-	r := newRedriving(t)
-	r.produce(r.in, row("k", "a", 1), row("k", "x", 2))
-	r.run(r.program(1, "x"))
-	r.run(r.program(2, ""))
-	return r
-}
-
-func TestRollbackKeepsRedrivenRecords(t *testing.T) {
-	r := redriveAfterDeploy(t)
-	if report := r.redrive(r.dead, 1); len(report.LostInRollback) > 0 {
-		t.Errorf("the input is complete, but the redrive warns: %v", report.Warnings())
-	}
-	r.run(r.program(2, ""))
-	r.run(r.program(1, ""))
-	r.expect(r.rows, "k=a k=ax")
-}
-
-func TestRedriveWarnsIfARollbackWouldLoseIt(t *testing.T) {
-	r := redriveAfterDeploy(t)
-	r.expire(1)
-	report := must(admin.Redrive(t.Context(), r.appConfig(), r.dead, admin.RedriveOptions{DryRun: true}))(t)
-	if !maps.Equal(report.LostInRollback, map[string]int64{"all": 1}) {
-		t.Errorf("the warnings are %v", report.Warnings())
-	}
-	r.redrive(r.dead, 1)
-	r.run(r.program(2, ""))
-	if !r.planSays(r.program(1, ""), "redriven since") {
-		t.Error("the rollback doesn't mention the redrive")
-	}
-}
-
 // crashingTable is an app with a table behind a repartition, and a sum that is derived from the table.
 type crashingTable struct {
 	*rebuilding

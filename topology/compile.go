@@ -29,9 +29,7 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	for id := range p.SubTopologies {
 		p.SubTopologies[id].Graces = graces
 	}
-	p.ForRebuild = func(operators []string, changelogs []plan.ChangelogInput, collectors []plan.Collector) *plan.Physical {
-		return t.planRebuild(g, operators, changelogs, collectors)
-	}
+	p.ForRebuild = func(scope plan.RebuildScope) *plan.Physical { return t.planRebuild(g, scope) }
 	return p
 }
 
@@ -101,10 +99,11 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	deadLetters := map[string]int{}
 	letters := func(n *graph.Node) {
 		for _, topic := range slices.Concat(n.DeadLetters(), run.KeepsExpiredIn(g, n), run.RedrivesThrough(g, n)) {
-			if _, known := deadLetters[topic]; !known && !g.WithoutEffects {
-				deadLetters[topic] = len(s.Sinks)
-				s.Sinks = append(s.Sinks, plan.Sink{Topic: plan.Topic{Name: topic}, Operator: n.Name, DeadLetter: true})
+			if _, known := deadLetters[topic]; known || (g.WithoutEffects && n.RebuildLetters == "") {
+				continue
 			}
+			deadLetters[topic] = len(s.Sinks)
+			s.Sinks = append(s.Sinks, plan.Sink{Topic: plan.Topic{Name: cmp.Or(n.RebuildLetters, topic)}, Operator: n.Name, DeadLetter: !g.WithoutEffects})
 		}
 	}
 	for _, source := range part.Sources {

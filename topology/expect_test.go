@@ -49,7 +49,7 @@ func TestExpectationsAreInvisibleToDeploysAndRebuilds(t *testing.T) {
 	if with.Describe() != without.Describe() || !reflect.DeepEqual(deploy.NewManifest(with, "app", nil), deploy.NewManifest(without, "app", nil)) {
 		t.Error("the expectations have changed the plan or its manifest")
 	}
-	if len(with.SubTopologies[0].Expectations) != 1 || len(with.ForRebuild([]string{"in"}, nil, nil).SubTopologies[0].Expectations) != 0 {
+	if len(with.SubTopologies[0].Expectations) != 1 || len(with.ForRebuild(plan.RebuildScope{Operators: []string{"in"}}).SubTopologies[0].Expectations) != 0 {
 		t.Error("the app must check the input's expectation, and its rebuild must not")
 	}
 }

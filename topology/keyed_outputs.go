@@ -83,6 +83,7 @@ func (t *Topology) withCollectors(whole *graph.Graph, collectors []plan.Collecto
 		n.Properties = prop.Pure(prop.Step, prop.SameKeys, prop.Records)
 		n.State = prop.FromInputs
 		n.Types = nil
+		n.CollectsRejectsOf = c.Filters
 		n.Store = &state.Spec{Name: c.Store, KeyFormat: plan.CollectedFormat, ValueFormat: plan.CollectedFormat}
 		n.Routing = graph.Routing{Refusal: "it collects an output's results"}
 		t.code[n.ID].Compile = t.code[n.ID].Topic.Collect(c)

@@ -101,13 +101,13 @@ func (t *Topology) setVersion(n *graph.Node, o *options) {
 	}
 }
 
-// planRebuild returns a plan that runs only the named operators, without side effects. It implements
+// planRebuild returns a plan that runs only some operators, without side effects. It implements
 // [plan.Physical.ForRebuild].
-func (t *Topology) planRebuild(whole *graph.Graph, operators []string, changelogs []plan.ChangelogInput, collectors []plan.Collector) *plan.Physical {
+func (t *Topology) planRebuild(whole *graph.Graph, scope plan.RebuildScope) *plan.Physical {
 	declared := len(whole.Nodes)
-	t, whole = t.withChangelogInputs(whole, changelogs)
-	t, whole = t.withCollectors(whole, collectors)
-	isNamed := func(id int) bool { return slices.Contains(operators, whole.Nodes[id].Name) }
+	t, whole = t.withChangelogInputs(whole, scope.Changelogs)
+	t, whole = t.withCollectors(whole, scope.Collectors)
+	isNamed := func(id int) bool { return slices.Contains(scope.Operators, whole.Nodes[id].Name) }
 	g := pass.Prune(whole, func(n *graph.Node) bool {
 		if isAdded := n.ID >= declared; isAdded {
 			return true
@@ -116,6 +116,11 @@ func (t *Topology) planRebuild(whole *graph.Graph, operators []string, changelog
 		return isNamed(n.ID) || (n.Role == prop.SideOutput && isNamed(n.Inputs[0]))
 	})
 	g.WithoutEffects = true
+	for _, n := range g.Nodes {
+		if slices.Contains(scope.KeepsLetters, n.Name) {
+			n.RebuildLetters = scope.LettersTopic
+		}
+	}
 	p := t.plan(g)
 	return &plan.Physical{SubTopologies: p.SubTopologies, Declared: p.Declared, Schemas: p.Schemas, Dropped: p.Dropped}
 }

@@ -41,12 +41,9 @@ type RedriveReport struct {
 	Overwrites map[string]int64 `json:"overwrites,omitempty"`
 	// ExpiredAt breaks down Expired by operator.
 	ExpiredAt map[string]int64 `json:"expired_at,omitempty"`
-	// LostInRollback counts, by store, the records that the store would lack if you undid the last deploy after this redrive.
-	// They failed before that deploy, and the input is no longer complete. If you may still roll back, redrive them later.
-	LostInRollback map[string]int64 `json:"lost_in_rollback,omitempty"`
 }
 
-// Warnings describes Overwrites, LostInRollback and ExpiredAt in plain sentences. Use DryRun to see the warnings before anything is
+// Warnings describes Overwrites and ExpiredAt in plain sentences. Use DryRun to see the warnings before anything is
 // overwritten.
 func (r *RedriveReport) Warnings() []string { return redrive.Report(*r).Warnings() }
 

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 
@@ -69,37 +68,4 @@ func TestDistinctAgainstModel(t *testing.T) {
 		}
 		return want
 	})
-}
-
-func TestPlanWarnsIfANewDistinctBlocksDeadLetters(t *testing.T) {
-	plain := func(sales *soldItems) *soldItems { return sales }
-	upstream := func(sales *soldItems) *soldItems { return sales.Distinct("once", time.Hour) }
-	beside := func(sales *soldItems) *soldItems {
-		upstream(sales).Peek(func(string) {})
-		return sales
-	}
-	second := func(sales *soldItems) *soldItems { return upstream(sales).Distinct("again", time.Hour) }
-	for name, test := range map[string]struct {
-		before, after     func(*soldItems) *soldItems
-		skips, wantWarned bool
-	}{
-		"upstream":             {before: plain, after: upstream, wantWarned: true},
-		"without dead letters": {before: plain, after: upstream, skips: true},
-		"on another branch":    {before: plain, after: beside},
-		"after another store":  {before: upstream, after: second},
-	} {
-		program := func(prepare func(*soldItems) *soldItems) *topology.Topology {
-			policy := topology.DeadLetter("bad")
-			if test.skips {
-				policy = topology.Skip()
-			}
-			top := topology.New(topology.OnError(policy))
-			sizes(prepare(top.From(shopSales)), 1).To(shopEvents)
-			return top
-		}
-		planned := startSelling(t, program(test.before)).deploy(program(test.after), "")
-		if strings.Contains(planned, "can't be redriven") != test.wantWarned {
-			t.Errorf("%s: want a warning: %v, got %s", name, test.wantWarned, planned)
-		}
-	}
 }

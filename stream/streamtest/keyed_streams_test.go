@@ -203,19 +203,24 @@ func TestFixedFilterDeletesNothingWithoutConsent(t *testing.T) {
 	}
 }
 
-func TestRemedyForAFixedFilterBeforeARepartition(t *testing.T) {
-	isReal := func(item string) bool { return item != "test" }
-	a := startSelling(t, selling(func(_ *topology.Topology, sales *soldItems) {
-		sizes(sales.Repartition("again"), 1).To(shopReport)
-	}))
-	a.deploy(selling(func(_ *topology.Topology, sales *soldItems) {
-		sizes(sales.Filter(isReal, topology.Version(2).FromRetained()).Repartition("again"), 1).To(shopReport)
-	}), "filter directly before the output instead")
+func TestFixedFilterDeletesRowsBeyondARepartitionAndADistinct(t *testing.T) {
+	program := func(filters bool) *topology.Topology {
+		return selling(func(_ *topology.Topology, sales *soldItems) {
+			if filters {
+				sales = sales.Filter(func(item string) bool { return item != "test" }, topology.Version(2))
+			}
+			sales = sales.Repartition("again")
+			sales.GroupByKey().Count("sold")
+			sizes(sales.Distinct("once", time.Hour).Repartition("once-more"), 1).To(shopReport)
+		})
+	}
+	a := startSelling(t, program(false))
 	a.expectReport("a=3 b=4")
-	a.deploy(selling(func(_ *topology.Topology, sales *soldItems) {
-		sizes(sales.Repartition("again").Filter(isReal, topology.Version(3).FromRetained()), 1).To(shopReport)
-	}), "a rollback can restore a row only while its input is retained")
+	a.deploy(program(true), "a rollback can restore a row only while its input is retained")
 	a.expectReport("a=3")
+	if sold, found := a.Store("sold", serde.String, serde.Int64).Get("b"); found {
+		t.Errorf("the count has received %d rejected records", sold)
+	}
 }
 
 func TestRekeyedTableKeepsItsLatestUpdate(t *testing.T) {

@@ -34,8 +34,9 @@ const (
 	HeaderExpires = "leat.expires"
 	// HeaderExpired is set if a redrive came too late for the operator. The dead letter can't be redriven again.
 	HeaderExpired = "leat.expired"
-	// HeaderGeneration is the [Deployment.Generation] in which the record first failed. It is left out if it is 0.
+	// HeaderGeneration is [Letter.FailedIn], such as "3,5". It is left out if it is just 0. HeaderRollback is [Letter.OnlyFor].
 	HeaderGeneration = "leat.generation"
+	HeaderRollback   = "leat.rollback"
 	// HeaderID identifies a sink's dead letter, so that a redrive can skip duplicates. Sinks write outside transactions,
 	// and can write the same letter twice.
 	HeaderID = "leat.id"

@@ -27,6 +27,8 @@ type Deployment struct {
 	InputStart func(store string) int64
 	// Recomputed has the operators whose store or output a rebuild has filled, by name.
 	Recomputed map[string]Recomputed
+	// KeptRedrives has the offsets from which processed records must stay in the redrive topics, so that a rollback can repeat them.
+	KeptRedrives Offsets
 	// Ranks decide which source or timer goes first when event times are equal. They are sorted by Number.
 	Ranks []Rank
 	// Rebuilt says how far the adopted rebuilds had advanced in their ordered sources. A record with an earlier turn is
@@ -50,6 +52,8 @@ type Recomputed struct {
 	// Unread lists the earlier generations whose dead letters no rebuild has read. A rollback reads only the input since
 	// the deploy that it undoes.
 	Unread []Generations
+	// CaughtUpIn lists the rollbacks that the operator's rows have been through, by generation.
+	CaughtUpIn []int64
 }
 
 // Generations is a range of generations, including both ends.
@@ -58,8 +62,22 @@ type Generations struct {
 	Last  int64 `json:"last"`
 }
 
-// HasRead reports whether a rebuild has read the records that first failed in a generation.
-func (r Recomputed) HasRead(generation int64) bool {
+// HasRead reports whether the operator must skip a redriven record, because a rebuild has dealt with it. l may be nil.
+//
+// Suppose that a record fails in generation 3, and again when it is redriven in generation 4. A rollback of generation 4
+// repeats that redrive for the stores that catch up. They must therefore skip the second letter, although they accept
+// the letters from generation 3.
+func (r Recomputed) HasRead(l *Letter) bool {
+	return l != nil && slices.ContainsFunc(l.FailedIn, r.hasReadGeneration)
+}
+
+// Awaits reports whether the operator is one of those that a letter with [Letter.OnlyFor] is meant for.
+func (r Recomputed) Awaits(l *Letter) bool {
+	hasMissed := func(rollback int64) bool { return !slices.Contains(r.CaughtUpIn, rollback) }
+	return !r.HasRead(l) && !slices.ContainsFunc(l.OnlyFor, hasMissed)
+}
+
+func (r Recomputed) hasReadGeneration(generation int64) bool {
 	for _, unread := range r.Unread {
 		if unread.First <= generation && generation <= unread.Last {
 			return false

@@ -36,9 +36,8 @@ type Physical struct {
 	Feeds []Feed
 	// NameFeeds implements [Physical.For]. It is nil if there is nothing to name.
 	NameFeeds func(app string) *Physical
-	// ForRebuild returns a new plan with only the named operators, which must include everything upstream of them, as far
-	// as the tables that are read from changelogs. That plan skips Peek and writes no dead letters.
-	ForRebuild func(operators []string, changelogs []ChangelogInput, collectors []Collector) *Physical
+	// ForRebuild returns a new plan with only some operators. That plan skips Peek, and doesn't write the dead-letter topics.
+	ForRebuild func(RebuildScope) *Physical
 	// Rebuilds is the argument of [Physical.WithRebuilds].
 	Rebuilds map[string]string
 }

@@ -13,9 +13,8 @@ type Stamp struct {
 	// RebuiltIn is 0 unless a rebuild may have processed the record before the app, because the record was [InFlight].
 	// A store that was rebuilt in this generation or a later one already includes the record, and must skip it.
 	RebuiltIn int64
-	// FailedBefore is set for a reprocessed dead letter and its results. It is one more than the letter's
-	// [HeaderGeneration]. [Recomputed.HasRead] tells which operators must skip the record.
-	FailedBefore int32
+	// Letter is nil except for a reprocessed dead letter and its results. [Recomputed] tells which operators must skip them.
+	Letter *Letter
 }
 
 // FirstGeneration is the earliest generation in which a store can have been rebuilt.

@@ -6,7 +6,7 @@ import "encoding/binary"
 // watermark or a partial aggregate. A watermark record has neither key nor value. The value of the header is a kind and
 // three varints. A stamp continues with a varint for its rank, and with its path. For a redriven record, 8 is added to
 // the kind. If [Stamp.RebuiltIn] is [FirstGeneration], 16 is added. If it is later, 32 is added, and it precedes the rank.
-// If 64 is added, a varint for FailedBefore comes directly before the rank:
+// If 64 is added, the [Stamp.Letter] comes directly before the rank:
 //
 //	stamp     | its Origin, 0 to 2 | Time minus the timestamp of the record | partition | offset | rank | path |
 //	watermark | 3                  | Time                                   | 0         | 0      |
@@ -19,7 +19,7 @@ const (
 	kindRedriven     = 8
 	kindRebuiltFirst = 16
 	kindRebuiltLater = 32
-	kindFailedBefore = 64
+	kindLetter       = 64
 )
 
 // AppendStamp appends the [HeaderTime] value for a record with this timestamp. The path comes last, so the caller can
@@ -34,15 +34,15 @@ func AppendStamp(dst []byte, s *Stamp, timestamp int64) []byte {
 	} else if s.RebuiltIn > FirstGeneration {
 		kind |= kindRebuiltLater
 	}
-	if s.FailedBefore != 0 {
-		kind |= kindFailedBefore
+	if s.Letter != nil {
+		kind |= kindLetter
 	}
 	dst = appendTimeHeader(dst, kind, s.Time-timestamp, int64(s.Partition), s.Offset)
 	if kind&kindRebuiltLater != 0 {
 		dst = binary.AppendVarint(dst, s.RebuiltIn)
 	}
-	if s.FailedBefore != 0 {
-		dst = binary.AppendVarint(dst, int64(s.FailedBefore))
+	if s.Letter != nil {
+		dst = s.Letter.appendTo(dst)
 	}
 	return append(binary.AppendVarint(dst, int64(s.Rank)), s.Path...)
 }
@@ -54,14 +54,14 @@ func StampOf(r *Record) Stamp {
 	if ok && h.kind == kindPartial {
 		return Stamp{Turn: Turn{Time: r.Timestamp + h.time}, Origin: Exempt}
 	}
-	origin := Origin(h.kind &^ (kindRedriven | kindRebuiltFirst | kindRebuiltLater | kindFailedBefore))
+	origin := Origin(h.kind &^ (kindRedriven | kindRebuiltFirst | kindRebuiltLater | kindLetter))
 	if !ok || origin > Exempt {
 		return Stamp{Turn: Turn{Time: r.Timestamp}}
 	}
 	in := varintReader{rest: h.rest}
-	var failedBefore int32
-	if h.kind&kindFailedBefore != 0 {
-		failedBefore = int32(in.next())
+	var letter *Letter
+	if h.kind&kindLetter != 0 {
+		letter = in.letter()
 	}
 	rank := in.next()
 	turn := Turn{
@@ -71,7 +71,7 @@ func StampOf(r *Record) Stamp {
 		Offset:    h.offset,
 		Path:      string(in.rest),
 	}
-	return Stamp{Turn: turn, Origin: origin, Redriven: h.kind&kindRedriven != 0, RebuiltIn: h.rebuiltIn, FailedBefore: failedBefore}
+	return Stamp{Turn: turn, Origin: origin, Redriven: h.kind&kindRedriven != 0, RebuiltIn: h.rebuiltIn, Letter: letter}
 }
 
 // AppendPartial appends the [HeaderTime] value for a partial aggregate of several records. None of them was late, so

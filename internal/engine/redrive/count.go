@@ -58,7 +58,7 @@ func (c *Counter) firstWaiting(ctx context.Context, cl *client.Client) (id [16]b
 		return id, nil, err
 	}
 	r := &redrive{client: cl, report: Report{App: c.App, Topic: c.Topic}}
-	if err := r.readProgress(ctx, fmt.Sprintf("%x", topic.ID)); err != nil {
+	if err := r.readProgress(ctx, topic.ID); err != nil {
 		return id, nil, err
 	}
 	offsets = make([]int64, len(partitions))

@@ -1,16 +1,10 @@
 package redrive
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
-	"strconv"
-	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
@@ -26,8 +20,6 @@ type forecast struct {
 	// applied holds each repartition topic's highest watermark. read holds the event time reached in each input partition.
 	applied map[string]int64
 	read    map[string]map[int32]int64
-	// hasAllInput is loaded on first use.
-	hasAllInput *bool
 }
 
 func (r *redrive) readForecast(ctx context.Context) (*forecast, error) {
@@ -67,50 +59,4 @@ func (f *forecast) tooLateFor(header []byte, partition int32) (operators []strin
 		}
 	}
 	return operators
-}
-
-// countLostInRollback counts a letter for each store that would lack it after a rollback. A rollback can make up for the
-// redrive only by reading all input again.
-func (r *redrive) countLostInRollback(ctx context.Context, about map[string][]byte) error {
-	f := r.forecast
-	generation, err := strconv.ParseInt(cmp.Or(string(about[plan.HeaderGeneration]), "0"), 10, 64)
-	if err != nil {
-		return nil // the app will give the damaged letter back
-	}
-	stores := f.manifest.RetiredWithout(string(about[plan.HeaderOperator]), generation, time.Now())
-	if len(stores) == 0 {
-		return nil
-	}
-	if f.hasAllInput == nil {
-		hasAll, err := r.hasAllInput(ctx, f.manifest)
-		if err != nil {
-			return err
-		}
-		f.hasAllInput = &hasAll
-	}
-	if !*f.hasAllInput {
-		for _, store := range stores {
-			countIn(&r.report.LostInRollback, store)
-		}
-	}
-	return nil
-}
-
-// hasAllInput reports whether the app's inputs are known to have all of their records.
-func (r *redrive) hasAllInput(ctx context.Context, m *deploy.Manifest) (bool, error) {
-	commits, err := plantopic.ReadCommits(ctx, r.client, m.App, false)
-	if err != nil {
-		return false, err
-	}
-	var inputs []string
-	for _, t := range m.Topics {
-		if t.Role == "source" {
-			inputs = append(inputs, t.Topic)
-		}
-	}
-	losses, err := plantopic.ReadLosses(ctx, r.client, m, inputs, commits)
-	if errors.Is(err, client.ErrNotAuthorized) {
-		return false, nil
-	}
-	return !slices.ContainsFunc(inputs, func(topic string) bool { return losses[topic] != deploy.Loss{} }), err
 }

@@ -2,6 +2,7 @@
 package redrive
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -41,18 +42,17 @@ type Options struct {
 
 // Report counts the dead letters that a redrive has handled. See admin.RedriveReport for the fields.
 type Report struct {
-	App            string           `json:"app"`
-	Topic          string           `json:"topic"`
-	Redriven       int64            `json:"redriven"`
-	Expired        int64            `json:"expired"`
-	Incomplete     int64            `json:"incomplete"`
-	Others         int64            `json:"others"`
-	Overwrites     map[string]int64 `json:"overwrites,omitempty"`
-	ExpiredAt      map[string]int64 `json:"expired_at,omitempty"`
-	LostInRollback map[string]int64 `json:"lost_in_rollback,omitempty"`
+	App        string           `json:"app"`
+	Topic      string           `json:"topic"`
+	Redriven   int64            `json:"redriven"`
+	Expired    int64            `json:"expired"`
+	Incomplete int64            `json:"incomplete"`
+	Others     int64            `json:"others"`
+	Overwrites map[string]int64 `json:"overwrites,omitempty"`
+	ExpiredAt  map[string]int64 `json:"expired_at,omitempty"`
 }
 
-// Warnings describes the letters that would overwrite newer values, be lost in a rollback or arrive too late.
+// Warnings describes the letters that would overwrite newer values or arrive too late.
 func (r Report) Warnings() []string { return append(r.Risks(), r.ExpiryWarnings()...) }
 
 // ExpiryWarnings returns a warning for each operator that some letters will reach too late.
@@ -64,15 +64,11 @@ func (r Report) ExpiryWarnings() (warnings []string) {
 	return warnings
 }
 
-// Risks returns the warnings that a user should confirm: letters could overwrite newer values, or be lost in a rollback.
+// Risks returns the warnings that a user should confirm, because letters could overwrite newer values.
 func (r Report) Risks() (warnings []string) {
 	for _, place := range slices.Sorted(maps.Keys(r.Overwrites)) {
 		warnings = append(warnings, fmt.Sprintf("%d of the dead letters would reach %s, where a letter replaces the value of its key even if that is newer",
 			r.Overwrites[place], printable.String(place)))
-	}
-	for _, store := range slices.Sorted(maps.Keys(r.LostInRollback)) {
-		warnings = append(warnings, fmt.Sprintf("%d of the dead letters predate the last deploy, so store %s will lack them if you redrive them now and then roll back",
-			r.LostInRollback[store], printable.String(store)))
 	}
 	return warnings
 }
@@ -80,12 +76,16 @@ func (r Report) Risks() (warnings []string) {
 // Run redrives the dead letters that haven't been redriven yet. If it fails, the report counts the letters read so
 // far.
 func Run(ctx context.Context, c *client.Client, o Options) (Report, error) {
+	r := newRedrive(c, o)
+	err := r.run(ctx)
+	return r.report, err
+}
+
+func newRedrive(c *client.Client, o Options) *redrive {
 	if o.CheckWrite == nil {
 		o.CheckWrite = func(string) error { return nil }
 	}
-	r := &redrive{client: c, options: o, targets: make(map[string]*client.ProducerTopic), report: Report{App: o.App, Topic: o.Topic}}
-	err := r.run(ctx)
-	return r.report, err
+	return &redrive{client: c, options: o, targets: make(map[string]*client.ProducerTopic), report: Report{App: o.App, Topic: o.Topic}}
 }
 
 // WriterOf returns the app that has written the dead letters of a topic.
@@ -160,6 +160,8 @@ type redrive struct {
 	handled  map[string]bool                  // the letter IDs already handled, to skip duplicates; loaded on first use
 	forecast *forecast                        // loaded on first use
 	report   Report
+	// sharedNote is the value under [plantopic.SharedLettersKey], or nil.
+	sharedNote []byte
 }
 
 func (r *redrive) redrivenKey() string { return plantopic.RedrivenKey(r.report.App, r.report.Topic) }
@@ -178,12 +180,26 @@ func (r *redrive) run(ctx context.Context) error {
 		}
 		defer r.producer.Close()
 	}
-	if err := r.readProgress(ctx, fmt.Sprintf("%x", topics[r.report.Topic].ID)); err != nil {
+	if err := r.readProgress(ctx, topics[r.report.Topic].ID); err != nil {
 		return err
 	}
+	shared, err := r.decodeShared()
+	if err != nil {
+		return err
+	}
+	return r.takeAll(ctx, func(letter *plan.Record) bool {
+		relabel(shared, letter)
+		return true
+	})
+}
+
+// takeAll takes the waiting letters, and commits the progress. prepare may replace a letter's headers, or return false to skip it.
+func (r *redrive) takeAll(ctx context.Context, prepare func(*plan.Record) (keeps bool)) error {
 	reached, err := eachDeadLetter(ctx, r.client, r.report.Topic, slices.Clone(r.redriven.Offsets), func(partition int32, letter *plan.Record) error {
-		if err := r.take(ctx, partition, letter); err != nil {
-			return err
+		if prepare(letter) {
+			if err := r.take(ctx, partition, letter); err != nil {
+				return err
+			}
 		}
 		for int(partition) >= len(r.redriven.Offsets) { // partitions can be added at any time
 			r.redriven.Offsets = append(r.redriven.Offsets, 0)
@@ -225,10 +241,14 @@ func (r *redrive) openProducer(ctx context.Context) error {
 	return err
 }
 
-// readProgress reads how far the topic with this id was redriven.
-func (r *redrive) readProgress(ctx context.Context, id string) error {
+// readProgress reads how far the topic with this ID was redriven, and which letters are shared.
+func (r *redrive) readProgress(ctx context.Context, topicID [16]byte) error {
+	id := plantopic.TopicID(topicID)
 	planTopic := plan.ManifestTopicName(r.report.App)
 	_, err := eachDeadLetter(ctx, r.client, planTopic, nil, func(_ int32, record *plan.Record) error {
+		if string(record.Key) == plantopic.SharedLettersKey(r.report.App) {
+			r.sharedNote = bytes.Clone(record.Value)
+		}
 		if string(record.Key) != r.redrivenKey() {
 			return nil
 		}
@@ -336,7 +356,7 @@ func (r *redrive) count(ctx context.Context, about map[string][]byte, partition 
 			countIn(&r.report.Overwrites, place)
 		}
 	}
-	return r.countLostInRollback(ctx, about)
+	return nil
 }
 
 // countIn increments the count for a name taken from a letter's headers. Anyone who can write to the topic controls
@@ -433,7 +453,12 @@ func (r *redrive) commit(ctx context.Context) error {
 	if r.options.DryRun {
 		return nil
 	}
-	value, err := json.Marshal(r.redriven)
+	return r.commitNote(ctx, r.redrivenKey(), r.redriven)
+}
+
+// commitNote writes a note to the plan topic, and commits the transaction.
+func (r *redrive) commitNote(ctx context.Context, key string, note any) error {
+	value, err := json.Marshal(note)
 	if err != nil {
 		return err
 	}
@@ -444,7 +469,7 @@ func (r *redrive) commit(ctx context.Context) error {
 	if err := r.producer.Flush(ctx); err != nil { // without transactions, the letters must be stored before the progress
 		return err
 	}
-	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(r.redrivenKey()), value, nil); err != nil {
+	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(key), value, nil); err != nil {
 		return err
 	}
 	if err := r.producer.Flush(ctx); err != nil {

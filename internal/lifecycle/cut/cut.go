@@ -47,7 +47,7 @@ type feed struct{ topics, stores []string }
 // Plan returns the plan that one of an app's rebuilds runs. Its repartition topics get the same partition counts as the
 // app's, so that each row ends up in the right changelog partition.
 func Plan(program *plan.Physical, app string, r *deploy.Rebuild, partitions map[string]int32) *plan.Physical {
-	p := program.ForRebuild(r.Operators, r.Changelogs, r.Collectors)
+	p := program.ForRebuild(r.Scope())
 	for _, sub := range p.SubTopologies {
 		for i := range sub.Sources {
 			source := &sub.Sources[i]

@@ -25,7 +25,7 @@ func NewChooser(serving *deploy.Manifest, pending *deploy.Rebuild, program *plan
 	if pending == nil {
 		return nil
 	}
-	c := &Chooser{serving: serving, plan: program.ForRebuild(pending.Operators, pending.Changelogs, pending.Collectors).Using(program.Registry)}
+	c := &Chooser{serving: serving, plan: program.ForRebuild(pending.Scope()).Using(program.Registry)}
 	c.loadFirst = pending.LoadFirst
 	c.lookedUp = pending.LookedUp
 	isAdded := func(topic string) bool {

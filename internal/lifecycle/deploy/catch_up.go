@@ -90,7 +90,6 @@ type shortfall int
 
 const (
 	noShortfall shortfall = iota
-	lacksRedriven
 	lacksHistory
 	refusesStore
 )
@@ -102,8 +101,6 @@ func (c *comparison) shortfall() (worst shortfall) {
 			return refusesStore
 		case d.Action == StartEmpty && d.obstacle.why != "":
 			worst = lacksHistory
-		case d.Action == CatchUp && c.missesRedrives(o):
-			worst = max(worst, lacksRedriven)
 		}
 	}
 	return worst
@@ -356,7 +353,7 @@ func (c *comparison) findLostInCatchUp(o *ManifestOperator, failed Failures) *Fi
 		since := c.old.Previous.timeIn(inputs...)
 		failed = failed.where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last >= since })
 	}
-	f := &Finding{Failed: Failures{}, LacksRedriven: c.missesRedrives(o), missedUntil: plan.NoTime}
+	f := &Finding{Failed: Failures{}, missedUntil: plan.NoTime}
 	f.Failed.add(c.old.Previous.Failed[o.Store])
 	f.Failed.add(failed)
 	f.Lost = failed.beyond(c.new.failuresBefore(o, c.history.Commits))
@@ -385,9 +382,6 @@ func (c *comparison) caughtUp(d *Decision, o *ManifestOperator) {
 		if from.Role == prop.Source && slices.Contains(c.loadFirst, from.Topic) && !slices.Contains(c.new.inputsFeeding(o), from.Topic) {
 			caveats = append(caveats, "the records since then join the current rows of topic "+from.Topic)
 		}
-	}
-	if c.missesRedrives(o) {
-		caveats = append(caveats, lacksRedrivenText)
 	}
 	d.Why = fmt.Sprintf("continues from the rows that it had when this version last ran; reads %d records", records)
 	d.Why = clauses(d.Why, clauses(caveats...), c.effects(o))

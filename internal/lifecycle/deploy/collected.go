@@ -224,11 +224,12 @@ func (c *comparison) checkLatestRetained(sink *ManifestOperator) obstacle {
 	return obstacle{}
 }
 
-// filtersBefore returns the filters whose records reach an output in the same task, through nothing but stateless steps.
+// filtersBefore returns the filters whose records reach an output through nothing but stateless steps, repartitions and Distincts.
 func (m *Manifest) filtersBefore(place string) (filters []*ManifestOperator) {
 	for _, sink := range m.sinksOf(place) {
 		m.walk(sink.senders(), func(o *ManifestOperator) []string {
-			if o.Role != prop.Step || o.State != prop.Stateless {
+			isStatelessStep := o.Role == prop.Step && o.State == prop.Stateless
+			if !isStatelessStep && o.Role != prop.Repartition && o.Past != prop.OwnResults {
 				return nil
 			}
 			if o.Emits == prop.Subset {
@@ -282,7 +283,7 @@ func (c *comparison) checkDistantFilters(sink *ManifestOperator) obstacle {
 	added, _ := c.versionsBefore(sink)
 	for _, o := range c.new.feedersOf(place) {
 		if o.Emits == prop.Subset && slices.Contains(added, o.version()) && !slices.Contains(c.new.filtersBefore(place), o) {
-			return because("a store, branch or repartition follows filter %q", o.Name).
+			return because("a store or a branch follows filter %q", o.Name).
 				unless("delete them by hand, or filter directly before the output instead, with a higher Version and FromRetained")
 		}
 	}

@@ -103,7 +103,6 @@ func (c *comparison) differences() []Difference {
 	c.repartitions()
 	c.recordsInFlight()
 	c.movedOperators()
-	c.blockedRedrives()
 	c.topics()
 	c.operators()
 	c.rollupRules()

@@ -39,7 +39,7 @@ type PreviousProgram struct {
 	Failed map[string]Failures `json:"failed,omitempty"`
 	// Overwritten lists the outputs for which the handover has adopted collected results. The tasks may still be sending them.
 	Overwritten []string `json:"overwritten,omitempty"`
-	// Redriven says where the program stopped in the redrive topics of the stores in Failed.
+	// Redriven says where the program stopped in the redrive topics that lead to the retired stores.
 	Redriven Cut `json:"redriven,omitempty"`
 	// AcceptedDuplicates lists the apps that the handover was allowed to send duplicates to. A rollback corrects the same
 	// outputs again, but its own configuration lacks that consent.
@@ -115,8 +115,8 @@ func (s succession) previousProgram() *PreviousProgram {
 		failed.add(old.knownFailures(o, old.entry(storePlace(o.Store)), s.commits))
 		if len(failed) > 0 {
 			p.Failed = merged(p.Failed, map[string]Failures{o.Store: failed})
-			p.Redriven = merged(p.Redriven, s.commits.cut(old.redrivesInto(o)...))
 		}
+		p.Redriven = merged(p.Redriven, s.commits.cut(old.redrivesInto(o)...))
 		if s.new.leavesSnapshot(o.Store) {
 			p.Snapshots = append(p.Snapshots, o.Store)
 		}

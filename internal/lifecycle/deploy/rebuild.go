@@ -53,6 +53,17 @@ type Rebuild struct {
 
 	// compared is the comparison that has asked for the rebuild.
 	compared *comparison
+	// keepsLetters is [plan.RebuildScope.KeepsLetters].
+	keepsLetters []string
+}
+
+// Scope returns the argument for [plan.Physical.ForRebuild].
+func (r *Rebuild) Scope() plan.RebuildScope {
+	scope := plan.RebuildScope{Operators: r.Operators, Changelogs: r.Changelogs, Collectors: r.Collectors, KeepsLetters: r.keepsLetters}
+	if len(r.keepsLetters) > 0 {
+		scope.LettersTopic = plan.RebuildLetters(r.compared.new.App, r.ID)
+	}
+	return scope
 }
 
 // Subjects names the stores that the rebuild fills, and the operators whose results it collects.
@@ -198,6 +209,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	r.Expiring = c.expiryPins(last)
 	r.LoadFirst = c.loadFirst
 	r.Seeds = c.seeds(replayed)
+	r.keepsLetters = c.feedersOfCatchUps()
 	return r
 }
 

@@ -25,7 +25,8 @@ func (m *Manifest) recomputed() map[string]plan.Recomputed {
 		}
 		for _, writer := range writers {
 			if e.Generation > all[writer].Generation {
-				all[writer] = plan.Recomputed{Generation: e.Generation, Doubt: m.doubtAbout(find(m.Operators, writer), e.Generation), Unread: e.Unread}
+				doubt := m.doubtAbout(find(m.Operators, writer), e.Generation)
+				all[writer] = plan.Recomputed{Generation: e.Generation, Doubt: doubt, Unread: e.Unread, CaughtUpIn: e.caughtUpIn()}
 			}
 		}
 	}

@@ -1,96 +1,110 @@
 package deploy
 
 import (
-	"cmp"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
 )
 
-// Suppose that an order becomes a dead letter, a deploy retires the total, and the order is then redriven. The order is neither
-// in the retired total nor in the input since the deploy, so the total would lack it after catching up.
+// A store that catches up can lack two kinds of records that the undone version has processed:
 //
-// A rollback therefore prefers to recompute such a store from all input. If the input doesn't allow that, the redrive command
-// warns beforehand, and the rollback reports the store.
-
-const lacksRedrivenText = "lacks any dead letters from before the last deploy that have been redriven since"
+//   - records on which the previous program fails, such as those in a format that only the newer version understands;
+//   - older dead letters that were redriven while the newer version ran. They are neither in the retired rows nor in the
+//     input since the deploy.
+//
+// The rollback's rebuild keeps both kinds in a topic of its own. After the cutover, the app redrives them into only the stores
+// that have caught up. This file provides the facts for that, and package redrive moves the records.
 
 // redrivesInto returns the redrive topics whose records can reach an operator.
 func (m *Manifest) redrivesInto(o *ManifestOperator) (topics []string) {
 	for _, topic := range m.topicsBefore(o) {
-		topics = append(topics, plan.RedriveTopic(m.App, topic))
+		if slices.Contains(m.Redrives, topic) {
+			topics = append(topics, plan.RedriveTopic(m.App, topic))
+		}
 	}
 	return topics
 }
 
-// missesRedrives reports whether a store that catches up lacks failed records, and the app has processed dead letters since
-// the store was retired.
-func (c *comparison) missesRedrives(o *ManifestOperator) bool {
-	previous := c.old.Previous
-	return previous.Failed[o.Store] != nil && !previous.Redriven.isCurrent(c.history.Commits, c.new.redrivesInto(o)...)
-}
-
-// RetiredWithout returns the stores whose retired rows are kept for a rollback, and lack a record that has failed at an operator
-// in a generation. m may be nil.
-func (m *Manifest) RetiredWithout(operator string, generation int64, now time.Time) (stores []string) {
-	if m == nil || m.Previous == nil || generation > m.Previous.Generation || now.Sub(m.Previous.ReplacedAt) > RollbackPeriod {
+// keptRedrives returns [plan.Deployment.KeptRedrives].
+func (l *Ledger) keptRedrives() plan.Offsets {
+	if l.Previous == nil {
 		return nil
 	}
-	for _, store := range slices.Sorted(maps.Keys(m.Previous.Failed)) {
-		successor := find(m.Stores, store)
-		mayNeedRecord := successor == nil || slices.Contains(m.walk([]string{successor.Operator}, m.feeders), find(m.Operators, operator))
-		if mayNeedRecord && m.storeOfPrevious(store) != nil && !slices.Contains(m.Previous.Snapshots, store) {
-			stores = append(stores, store)
-		}
-	}
-	return stores
+	return plan.Offsets(l.Previous.Redriven)
 }
 
-// blockedRedrives warns of each new stateful operator that existing dead letters would have to pass. If only stateless operators
-// precede a failure, the dead letter re-enters at its topic, and a redrive never takes it through a stateful operator.
-func (c *comparison) blockedRedrives() {
-	var blockers []*ManifestOperator
-	for i := range c.new.Operators {
-		o := &c.new.Operators[i]
-		topics := c.formerRedriveEntries(o)
-		if len(topics) == 0 {
+// feedersOfCatchUps returns the operators in which a failure costs a store that catches up a record, or nil if the program has
+// no dead letters.
+func (c *comparison) feedersOfCatchUps() (names []string) {
+	if len(c.new.Redrives) == 0 {
+		return nil
+	}
+	for _, o := range c.storesWith(CatchUp) {
+		if c.new.followsRows(o) {
 			continue
 		}
-		isEntry := func(from *ManifestOperator) bool { return slices.Contains(topics, c.new.topicOf(*from)) }
-		for _, from := range c.new.walk(o.senders(), (*ManifestOperator).senders) {
-			isAdded := from.State != prop.Stateless && find(c.old.Operators, from.Name) == nil
-			if isAdded && !slices.Contains(blockers, from) && slices.ContainsFunc(c.new.walk(from.senders(), (*ManifestOperator).senders), isEntry) {
-				blockers = append(blockers, from)
-			}
+		for _, from := range c.new.walk([]string{o.Name}, c.new.feeders) {
+			names = append(names, from.Name)
 		}
 	}
-	for _, o := range blockers {
-		c.add(Warning, o.Name, "", "dead letters from before this deploy can't be redriven through this new stateful operator",
-			"if operators downstream of it have dead letters, run `leat app redrive` first, and let the previous program process them")
-	}
+	return names
 }
 
-// formerRedriveEntries returns the topics at which an operator's dead letters re-enter the old program.
-func (c *comparison) formerRedriveEntries(o *ManifestOperator) (topics []string) {
-	was := find(c.old.Operators, o.Name)
-	if was == nil && o.Role == prop.Sink { // its default name changes with the operators upstream
-		was = cmp.Or(c.old.sinksOf(c.new.place(o))...)
+// MissedRedrives describes the dead letters that the undone version has processed, and that a store may lack after catching up.
+type MissedRedrives struct {
+	// From and Until delimit them in the redrive topics.
+	From, Until plan.Offsets
+	// operators are upstream of those stores, and generation is the last one in which the previous program ran.
+	operators  []string
+	generation int64
+}
+
+// MissedRedrives may be called if the rebuild's scope has a LettersTopic. served has the commits of the version that is undone.
+func (r *Rebuild) MissedRedrives(served Commits) MissedRedrives {
+	previous := r.compared.old.Previous
+	m := MissedRedrives{From: plan.Offsets(previous.Redriven), operators: r.keepsLetters, generation: previous.Generation}
+	m.Until = plan.Offsets(served.cut(slices.Collect(maps.Keys(m.From))...))
+	return m
+}
+
+// Includes reports whether a letter in that range counts. If the newer version has written the letter, the rebuild
+// either reads its record from the input, or finds the record's earlier letter.
+func (m MissedRedrives) Includes(l *plan.Letter) bool {
+	return slices.Max(l.FailedIn) <= m.generation && slices.Contains(m.operators, l.Operator)
+}
+
+// Rollback describes a rollback that the app has adopted.
+type Rollback struct {
+	Generation int64 `json:"generation"`
+	// FirstUndone is the first generation in which the newer version ran.
+	FirstUndone int64 `json:"first_undone"`
+}
+
+// HasUndone reports whether a letter's record first failed in the newer version.
+func (r Rollback) HasUndone(l *plan.Letter) bool {
+	return r.FirstUndone <= l.FailedIn[0] && l.FailedIn[0] < r.Generation
+}
+
+// RollbackOf returns the rollback in which the app has adopted a rebuild, or false if no store has caught up in that rebuild.
+func (m *Manifest) RollbackOf(rebuild string) (r Rollback, ok bool) {
+	for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
+		e := find(m.Entries, storePlace(s.Name))
+		if s.Rebuild == rebuild && e != nil && len(e.Unread) > 0 && e.Generation > r.Generation {
+			r = Rollback{Generation: e.Generation, FirstUndone: e.Unread[len(e.Unread)-1].Last + 1}
+		}
 	}
-	if was == nil || len(c.old.Redrives) == 0 {
+	return r, r.Generation > 0
+}
+
+// caughtUpIn returns [plan.Recomputed.CaughtUpIn]. Each rollback has added one range to Unread, and the next range begins
+// with that rollback's generation.
+func (e Entry) caughtUpIn() (generations []int64) {
+	if len(e.Unread) == 0 {
 		return nil
 	}
-	c.old.walk(was.senders(), func(from *ManifestOperator) []string {
-		topic := c.old.topicOf(*from)
-		if slices.Contains(c.old.Redrives, topic) {
-			topics = append(topics, topic)
-		}
-		if topic != "" || from.State != prop.Stateless {
-			return nil
-		}
-		return from.senders()
-	})
-	return topics
+	for _, served := range e.Unread[1:] {
+		generations = append(generations, served.First)
+	}
+	return append(generations, e.Generation)
 }

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -177,8 +178,10 @@ func (s succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 		e.MissedUntil = store.replacement.missingUntil
 	}
 	if s.new.isCaughtUp(o.Store) {
-		e.Ranges = s.old.entryOfPrevious(o.Store).Ranges
-		e.HadOtherTTL = s.old.entryOfPrevious(o.Store).HadOtherTTL
+		retired := s.old.entryOfPrevious(o.Store)
+		e.Rebuilt = cmp.Or(retired.Rebuilt, AllRecords) // a record that fails while the store catches up keeps a dead letter
+		e.Ranges = retired.Ranges
+		e.HadOtherTTL = retired.HadOtherTTL
 		e.Unread = s.old.unreadAfterCatchUp(o.Store)
 	}
 	return e

@@ -26,8 +26,6 @@ type Finding struct {
 	// processed, unless only old windows needed them.
 	Failed Failures `json:"failed,omitempty"`
 	Lost   int64    `json:"lost,omitempty"`
-	// LacksRedriven is set if the store has caught up without the dead letters that were redriven meanwhile.
-	LacksRedriven bool `json:"lacks_redriven,omitempty"`
 	// Rows is nil if there was no comparable store.
 	Rows *rowdiff.Counts `json:"rows,omitempty"`
 	// Withheld explains why an output doesn't receive the results that were collected in the store, or is "".
@@ -49,9 +47,6 @@ func (f *Finding) describe(store string) string {
 	}
 	if f.Lost > 0 {
 		lost = fmt.Sprintf("lacks %d records that only failed in the rebuild", f.Lost)
-	}
-	if f.LacksRedriven {
-		lost = clauses(lost, lacksRedrivenText)
 	}
 	if rows == "" && lost == "" && f.Withheld == "" {
 		return ""
@@ -92,7 +87,7 @@ func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verifi
 			f.Lost = 0
 		}
 		v.Findings[o.Store] = f
-		v.LacksRecords = v.LacksRecords || f.Lost > 0 || f.LacksRedriven || f.missedUntil != plan.NoTime
+		v.LacksRecords = v.LacksRecords || f.Lost > 0 || f.missedUntil != plan.NoTime
 		if line := f.describe(o.Store); line != "" {
 			v.Summary = append(v.Summary, line)
 		}

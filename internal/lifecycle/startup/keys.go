@@ -42,7 +42,7 @@ func (k *keyCheck) misplacedKeys(ctx context.Context, commits deploy.Commits, re
 	if found := k.misplacedKeysOf(ctx, k.topics.Plan(), commits, nil); found != nil || rebuild == nil {
 		return found
 	}
-	return k.misplacedKeysOf(ctx, k.topics.Plan().ForRebuild(rebuild.Operators, rebuild.Changelogs, rebuild.Collectors), nil, rebuild.Retraced)
+	return k.misplacedKeysOf(ctx, k.topics.Plan().ForRebuild(rebuild.Scope()), nil, rebuild.Retraced)
 }
 
 // unhashedKeys returns a refusal for each difference that relies on Kafka's hash in an input whose producers don't use it.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/redrive"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
@@ -108,12 +109,23 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal 
 	if isRehearsal {
 		return nil, nil
 	}
+	if err := d.keepMissedRedrives(ctx, &v); err != nil {
+		return nil, err
+	}
 	if err := d.createBeforeManifest(ctx, &v); err != nil {
 		return nil, err
 	}
 	d.logConsequences(&v)
 	d.verified = v
 	return v.encoded, nil
+}
+
+// keepMissedRedrives saves the dead letters that a rollback has to redrive again. After the commit, the app may delete them.
+func (d *Deployer) keepMissedRedrives(ctx context.Context, v *verdict) error {
+	if v.rebuild == nil || v.rebuild.Scope().LettersTopic == "" {
+		return nil
+	}
+	return redrive.KeepMissed(ctx, d.client, v.rebuild.MissedRedrives(v.commits), v.rebuild.Scope().LettersTopic)
 }
 
 // createBeforeManifest creates the topics that must exist when a manifest is recorded. Without its changelog, a store

@@ -208,10 +208,10 @@ The command skips dead letters that have already been redriven. The app doesn't 
 	return cmd
 }
 
-// confirmRedrive asks for confirmation if redriving the dead letters could overwrite newer values, or spoil a rollback.
+// confirmRedrive asks for confirmation if redriving the dead letters could overwrite newer values.
 func (s *session) confirmRedrive(ctx context.Context, app, topic string) error {
 	report, err := admin.Redrive(ctx, s.app(app), topic, admin.RedriveOptions{DryRun: true})
-	if err != nil || len(report.Overwrites)+len(report.LostInRollback) == 0 {
+	if err != nil || len(report.Overwrites) == 0 {
 		return err
 	}
 	out := s.cmd.ErrOrStderr()

@@ -178,6 +178,10 @@ type Node struct {
 	DeadLetter string
 	// AheadDeadLetter is the topic for records of a Source whose event time is too far ahead, or "".
 	AheadDeadLetter string
+	// RebuildLetters takes the place of both topics in a rebuild. If it is "", the rebuild drops the node's dead letters.
+	RebuildLetters string
+	// CollectsRejectsOf is [plan.Collector.Filters] for a collector in a rebuild.
+	CollectsRejectsOf []string
 	// Windows describes the operator's windows. It is nil if the operator isn't windowed.
 	Windows *plan.Windows
 	// TTL is the time to live for rows in the node's store.
@@ -308,7 +312,7 @@ type Graph struct {
 	Nodes []*Node
 	// SubTopologies are set by a pass.
 	SubTopologies []SubTopology
-	// WithoutEffects is set for a rebuild, which skips Peek and writes no dead letters.
+	// WithoutEffects is set for a rebuild, which skips Peek and doesn't write the dead-letter topics.
 	WithoutEffects bool
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"errors"
-	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -35,9 +34,6 @@ func (s keyedSink) collectedKey(r AnyRecord) ([]byte, error) {
 type collector struct {
 	keyedSink
 	store plan.Store
-	// filters is [plan.Collector.Filters]. routes leads a rejected record to this collector, and to no other reader.
-	filters []string
-	routes  []route
 	// key and time belong to the record that is being written. row is a buffer.
 	key, row []byte
 	time     int64
@@ -47,15 +43,8 @@ type collector struct {
 func (t *Topic) Collect(spec plan.Collector) Compile {
 	return func(i *Instance, n *graph.Node) any {
 		in := NewInlet(i, n, t.boundTo(i, n))
-		c := &collector{store: i.Ctx.Store(spec.Store), filters: spec.Filters, routes: make([]route, len(i.Graph.Nodes))}
+		c := &collector{store: i.Ctx.Store(spec.Store)}
 		c.keyedSink = keyedSink{in, t, encodeRecords(in, in.value.append, c.put)}
-		for next := []int{n.ID}; len(next) > 0; next = next[1:] {
-			if c.routes[next[0]] == getsNoRows {
-				c.routes[next[0]] = takesRows
-				next = append(next, i.Graph.Nodes[next[0]].Senders()...)
-			}
-		}
-		i.collectors = append(i.collectors, c)
 		return AnySink{in.records, c.collect}
 	}
 }
@@ -98,40 +87,6 @@ func (c *collector) put(_ AnyRecord, encoded *plan.Record) error {
 	}
 	c.row = plan.CollectedResult{Time: c.time, Record: *encoded}.Append(row[:0])
 	return c.store.Put(c.key, c.row, encoded.Timestamp)
-}
-
-// Rejections returns the function that a filter must call with the records that it rejects, or nil if nobody needs them.
-// next is the filter's outlet.
-func (i *Instance) Rejections(filter *graph.Node, next *AnyOutlet) func(AnyRecord) error {
-	collectors := slices.DeleteFunc(slices.Clone(i.collectors), func(c *collector) bool { return !slices.Contains(c.filters, filter.Name) })
-	if len(collectors) == 0 {
-		return nil
-	}
-	return func(r AnyRecord) error {
-		for _, c := range collectors {
-			if err := c.retract(func() error { return next.Send(r) }); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
-
-// retract passes a rejected record through the remaining functions, to find its row.
-func (c *collector) retract(send func() error) error {
-	i := c.I
-	if wasRejectedBefore := i.Resender != nil; wasRejectedBefore {
-		if i.backfill[c.node] == takesRows {
-			return send()
-		}
-		return nil
-	}
-	i.Resender = &Resender{i: i}
-	i.backfill = c.routes
-	_, err := i.Resender.Retract(send)
-	i.Resender = nil
-	i.backfill = nil
-	return err
 }
 
 // collectedSink is a sink that has yet to send a collector's results. The store holds exactly the results that the output still

@@ -40,6 +40,8 @@ type current struct {
 	Repeating bool
 	// Resender is set if that backfill includes closed windows, and while a rebuild looks for a rejected record's row.
 	Resender *Resender
+	// retracting is set in the latter case.
+	retracting *retractor
 }
 
 // NextStep returns the number that would be appended to the current turn's path if a record were written or queued
@@ -77,10 +79,9 @@ type Redrive struct {
 	elements map[int]int
 	// redrives is the number of times the record has been redriven, including this time.
 	redrives int
-	// failedBefore is the record's [plan.Stamp.FailedBefore]. failedAt lists the nodes at which it has become a dead
-	// letter again.
-	failedBefore int32
-	failedAt     []int
+	// letter is the record's [plan.Stamp.Letter]. failedAt lists the nodes at which it has become a dead letter again.
+	letter   *plan.Letter
+	failedAt []int
 	// deadLetter is the record as read from the redrive topic.
 	deadLetter *plan.Record
 }
@@ -89,11 +90,8 @@ type Redrive struct {
 // store.
 func Redriven(count int) *Redrive { return &Redrive{redrives: count} }
 
-// leaves reports whether the edge between two nodes leads away from the path.
-func (r *Redrive) leaves(from, to int) bool { return r.HasPassed(from) && !r.path[to] }
-
-// HasPassed reports whether the node already processed this record successfully, before the original failure.
-func (r *Redrive) HasPassed(node int) bool { return r != nil && node != r.operator && r.path[node] }
+// hasPassed reports whether the node already processed this record successfully, before the original failure.
+func (r *Redrive) hasPassed(node int) bool { return node != r.operator && r.path[node] }
 
 // Skips reports whether a one-to-many node should skip the output with this index, because it isn't the one that
 // failed.

@@ -41,7 +41,7 @@ func (f *failure) deadLetter() *plan.Record {
 	if knowsSource {
 		from := i.part.Sources[i.source]
 		l.record = *i.record
-		path = redriver{i}.pathTo(f.node, from)
+		path = redriver{i}.pathTo(f.node, from, isStateless)
 		if i.Graph.Nodes[from].Role == prop.Repartition && plan.PartialOf(i.record) == 0 {
 			l.record.Headers = plan.WithoutStamp(l.record.Headers)
 		}
@@ -59,9 +59,7 @@ func (f *failure) deadLetter() *plan.Record {
 		l.add(plan.HeaderOverwrites, overwrites)
 	}
 	f.addExpiry(l)
-	if generation := f.firstGeneration(); generation > 0 {
-		l.addNumber(plan.HeaderGeneration, generation)
-	}
+	l.added = append(l.added, f.earlierLetter().FailedAgain(f.Operator, i.generation()).Headers()...)
 	l.addNumber(plan.HeaderTimestamp, l.record.Timestamp)
 	l.record.Headers = append(slices.Clip(l.record.Headers), l.added...)
 	l.record.Timestamp = i.Ctx.WallTime()
@@ -112,4 +110,38 @@ func sourceBefore(i *Instance, node int) int {
 			return source
 		}
 	}
+}
+
+// earlierLetter returns the history of the failed record, or nil if it hasn't failed before.
+func (f *failure) earlierLetter() *plan.Letter {
+	i := f.I
+	switch {
+	case !f.isUndecoded():
+		return i.Stamp.Letter
+	case i.Redrive != nil:
+		return i.Redrive.letter
+	case i.Graph.Nodes[f.node].Role == prop.Repartition:
+		return plan.StampOf(i.record).Letter
+	}
+	return nil
+}
+
+// isUndecoded reports whether the record has failed at its source, so that [current.Stamp] still belongs to another record.
+func (f *failure) isUndecoded() bool { return f.encode == nil && f.I.record != nil }
+
+// needsLetter reports whether the failed record becomes a dead letter. In a rebuild, that applies only to the records that a store
+// loses while it catches up. The rebuild may also read earlier input, which the copied rows already cover.
+func (f *failure) needsLetter() bool {
+	i := f.I
+	switch {
+	case f.Policy.DeadLetter == "":
+		return false
+	case !i.Graph.WithoutEffects:
+		return true
+	case i.Graph.Nodes[f.node].RebuildLetters == "":
+		return false
+	case f.isUndecoded():
+		return i.Ctx.Advance(i.record, plan.NoTime).RebuiltIn == 0
+	}
+	return i.Stamp.RebuiltIn == 0
 }

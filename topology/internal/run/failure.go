@@ -68,7 +68,7 @@ func (f *failure) handle() error {
 		return paused
 	}
 	f.recordLoss()
-	if f.Policy.DeadLetter == "" || f.I.Graph.WithoutEffects {
+	if !f.needsLetter() {
 		f.I.Drop(f.Operator, plan.DropError, err)
 		return nil
 	}
@@ -87,7 +87,7 @@ func (f *failure) recordLoss() {
 		operator = ""
 	}
 	time := f.time
-	if f.encode == nil && i.record != nil {
+	if f.isUndecoded() {
 		time = i.record.Timestamp
 	}
 	records := int64(1)
@@ -147,7 +147,7 @@ func (f *failure) failed(err error) *plan.OperatorError {
 	switch {
 	case f.hasKey:
 		e.Key = KeyText(f.key)
-	case f.encode == nil && f.I.record != nil:
+	case f.isUndecoded():
 		e.Key = KeyText(f.I.record.Key)
 	}
 	return e

@@ -49,14 +49,16 @@ type Instance struct {
 	topics []string
 	// entries indexes all inlets by name, including timer inlets. Typical names are "join", "join/1" and "expire/due".
 	entries map[string]*Inlet
+	// lastRoute caches the result of [Instance.routeOf].
+	lastRoute letterRoute
 	// standIns has an entry for each record that can't be encoded. If the record fails, the function provides
 	// the contents of its dead letter. See [StandIn].
 	standIns   map[AnyRecord]func() encodedInput
 	afterFlush []func() error
 	// earlyLookups tracks the lookups that found a table still empty, by the table's node ID.
 	earlyLookups map[int]*EarlyLookups
-	// collectors exist only in a rebuild. collectedSinks exist only after a cutover, and are keyed by store name.
-	collectors     []*collector
+	// retractors exist only in a rebuild. collectedSinks exist only after a cutover, and are keyed by store name.
+	retractors     []*retractor
 	collectedSinks map[string]*collectedSink
 	// before holds the callbacks registered with BeforeRecords, by source.
 	before map[int]func(timestamp int64) (bool, error)
@@ -74,6 +76,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	if _, provisional := ctx.(plan.ProvisionalContext); !provisional {
 		i.Tracer = plan.TracerOf(ctx)
 	}
+	i.retractors = newRetractors(i)
 	i.Time = newEventTime(ctx, &i.current)
 	i.Timers = newTimerService(ctx, &i.current, &i.Time)
 	i.observer = observer{all: i.nodes, at: &i.current, partition: ctx.Task().Partition}

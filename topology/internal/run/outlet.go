@@ -97,6 +97,9 @@ func newOutlet(i *Instance, n *graph.Node, records *RecordType) *AnyOutlet {
 		if i.feedsLaterRebuild(n) {
 			to = i.asNewUpdate(to)
 		}
+		if n.Role == prop.SideOutput || n.Role == prop.LateOutput {
+			to = i.onlyOnLettersRoute(n.ID, reader.node, to)
+		}
 		ids = append(ids, reader.node)
 		direct = append(direct, to)
 		examined = append(examined, measured(i, reader.node, records, to))
@@ -123,6 +126,9 @@ func (i *Instance) connect(reader reader, records *RecordType) func(AnyRecord) e
 	to := reader.sink.Process
 	if reader.inlet != nil && i.Ctx.Isolating() {
 		to = reader.inlet.guarded(to)
+	}
+	if len(i.recomputed(reader.node).CaughtUpIn) > 0 {
+		to = i.endingAudience(reader.node, to)
 	}
 	skips := i.skipRule(reader.node)
 	if skips == nil {
@@ -165,7 +171,7 @@ func fanOut(i *Instance, n *graph.Node, readers []func(AnyRecord) error, ids []i
 	}
 	return func(r AnyRecord) error {
 		for j, reader := range readers {
-			offRedrivePath := i.Redrive != nil && i.Redrive.leaves(n.ID, ids[j])
+			offRedrivePath := i.Stamp.Letter != nil && !i.letterTakes(n.ID, ids[j])
 			refusesProvisional := i.provisional && !i.takesProvisional(ids[j])
 			outsideBackfill := i.backfill != nil && i.backfill[ids[j]] == getsNoRows
 			if offRedrivePath || refusesProvisional || outsideBackfill {

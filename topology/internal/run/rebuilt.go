@@ -13,7 +13,7 @@ import (
 // function and rebuilds the total, which then includes the order. The stream still lacks it. So a redrive must pass the
 // order to the stream, but not to the total.
 //
-// Each dead letter therefore names the generation in which its record first failed. A redrive copies that into the
+// Each dead letter therefore names the generations in which its record has failed. A redrive copies that into the
 // record's stamp, which travels through repartition topics and queues, and the operators that were rebuilt later skip the
 // record. Tasks decide this, because a letter may already be waiting in a redrive topic when the rebuild is adopted.
 //
@@ -31,7 +31,7 @@ func (i *Instance) recomputed(id int) plan.Recomputed {
 // skipsRedriven reports whether a node must skip the current record, because a rebuild has already read the record for it.
 // It counts the record if so.
 func (i *Instance) skipsRedriven(id int) bool {
-	if i.Stamp.FailedBefore == 0 || !i.recomputed(id).HasRead(int64(i.Stamp.FailedBefore)-1) {
+	if i.Stamp.Letter == nil || !i.recomputed(id).HasRead(i.Stamp.Letter) || i.HasPassed(id) {
 		return false
 	}
 	i.Ctx.Dropped(i.Graph.Nodes[id].Name, plan.DropRebuilt, nil)
@@ -46,22 +46,6 @@ func (i *Instance) generation() int64 {
 	return i.Time.deployment.Generation
 }
 
-// firstGeneration returns the generation in which the record first failed.
-func (f *failure) firstGeneration() int64 {
-	i := f.I
-	before := i.Stamp.FailedBefore
-	switch isUndecoded := f.encode == nil && i.record != nil; { // such a record has no stamp yet
-	case isUndecoded && i.Redrive != nil:
-		before = i.Redrive.failedBefore
-	case isUndecoded && i.Graph.Nodes[f.node].Role == prop.Repartition:
-		before = plan.StampOf(i.record).FailedBefore
-	}
-	if before == 0 {
-		return i.generation()
-	}
-	return int64(before) - 1
-}
-
 // doubts returns the gaps that the operators which skip the current dead letter may leave. It ignores everything
 // downstream of an operator at which the record has failed again, because the new dead letter covers that.
 func (r redriver) doubts() (doubts []string) {
@@ -73,7 +57,7 @@ func (r redriver) doubts() (doubts []string) {
 	for next, j := []visit{{node: r.Redrive.operator}}, 0; j < len(next); j++ {
 		n := r.Graph.Nodes[next[j].node]
 		stateful := next[j].stateful
-		if rebuilt := r.recomputed(n.ID); rebuilt.HasRead(int64(r.Redrive.failedBefore) - 1) {
+		if rebuilt := r.recomputed(n.ID); rebuilt.HasRead(r.Redrive.letter) {
 			if rebuilt.Doubt != "" {
 				doubts = append(doubts, rebuilt.Doubt)
 			}
@@ -102,7 +86,7 @@ func (r redriver) doubts() (doubts []string) {
 func (r redriver) keepIfInDoubt() error {
 	redrive := r.Redrive
 	doubts := r.doubts()
-	hasFailedOnTheWay := slices.ContainsFunc(redrive.failedAt, redrive.HasPassed)
+	hasFailedOnTheWay := slices.ContainsFunc(redrive.failedAt, redrive.hasPassed)
 	if len(doubts) == 0 || hasFailedOnTheWay {
 		return nil
 	}

@@ -1,7 +1,6 @@
 package run
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -33,23 +32,31 @@ import (
 // The alternative would be to always start at the source, and have stateful operators forward redriven records
 // unchanged. That can't work for a result derived from many records, or for a call whose result is gone.
 
-// RedrivesThrough returns a dead-letter topic used downstream of n, if n is a Repartition directly after a source.
+// RedrivesThrough returns a dead-letter topic used downstream of n, if n is a Repartition with only stateless operators upstream.
 //
 // A deploy may have inserted the Repartition, which moves the downstream operators to another task. Their older dead
 // letters still re-enter at the source. If one can't be redriven, the source's task needs a topic to write it back to.
 func RedrivesThrough(g *graph.Graph, n *graph.Node) (topics []string) {
-	if n.Role != prop.Repartition || !slices.ContainsFunc(n.Senders(), func(id int) bool { return g.Nodes[id].Role == prop.Source }) {
+	if n.Role != prop.Repartition || !followsSource(g, n) {
 		return nil
 	}
 	for next, j := []*graph.Node{n}, 0; j < len(next); j++ {
 		for _, reader := range g.Receivers(next[j].ID) {
 			topics = append(topics, reader.DeadLetters()...)
-			if reader.State == prop.Stateless && !slices.Contains(next, reader) {
+			if letsLettersPass(reader) && !slices.Contains(next, reader) {
 				next = append(next, reader)
 			}
 		}
 	}
 	return topics[:min(1, len(topics))]
+}
+
+// followsSource reports whether a source's records reach n through nothing but stateless steps.
+func followsSource(g *graph.Graph, n *graph.Node) bool {
+	return slices.ContainsFunc(n.Senders(), func(id int) bool {
+		sender := g.Nodes[id]
+		return sender.Role == prop.Source || (sender.Role == prop.Step && isStateless(sender) && followsSource(g, sender))
+	})
 }
 
 // redriver reprocesses dead letters.
@@ -93,11 +100,14 @@ func (r redriver) open(source int, deadLetter *plan.Record) (process func() (int
 	}
 	timestamp, wrongTime := strconv.ParseInt(string(about[plan.HeaderTimestamp]), 10, 64)
 	redrives, wrongCount := strconv.Atoi(string(about[plan.HeaderRedrives]))
-	generation, wrongGeneration := strconv.ParseUint(cmp.Or(string(about[plan.HeaderGeneration]), "0"), 10, 30)
+	letter, wrongGeneration := plan.ParseLetter(about)
 	if err := errors.Join(wrongTime, wrongCount, wrongGeneration); err != nil {
 		return nil, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
 	}
-	r.Redrive = &Redrive{operator: id, redrives: redrives + 1, failedBefore: int32(generation) + 1, deadLetter: deadLetter}
+	r.Redrive = &Redrive{operator: id, redrives: redrives + 1, letter: letter, deadLetter: deadLetter}
+	if !r.routeOf(letter).isNeededAt(id) {
+		return r.dropUnneeded, nil
+	}
 	record := *deadLetter
 	record.Headers = own
 	record.Timestamp = timestamp
@@ -114,7 +124,7 @@ func (r redriver) enterSource(source int, record *plan.Record, about map[string]
 	if err != nil {
 		return nil, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
 	}
-	redrive.path = r.pathTo(redrive.operator, r.part.Sources[source])
+	redrive.path = r.pathTo(redrive.operator, r.part.Sources[source], letsLettersPass)
 	if redrive.path == nil {
 		return nil, fmt.Errorf("operator %q, which failed on the record before, does not get the records of this topic any more, "+
 			"or only through operators that would count the record twice: redrive it with the earlier version of the program", about[plan.HeaderOperator])
@@ -134,7 +144,7 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 	redrive := r.Redrive
 	input := r.entries[string(about[plan.HeaderInput])]
 	if input != nil {
-		redrive.path = r.pathTo(redrive.operator, input.node)
+		redrive.path = r.pathTo(redrive.operator, input.node, letsLettersPass)
 	}
 	if redrive.path == nil {
 		return nil, fmt.Errorf("the input %q, at which the record failed before, is gone or runs in other tasks now: "+
@@ -156,13 +166,20 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 		r.nodes.byID[input.node].streak.entered++
 		r.record = nil
 		r.Stamp = r.Ctx.Advance(record, plan.NoTime)
-		r.Stamp.FailedBefore = redrive.failedBefore
-		defer func() { r.Stamp.FailedBefore = 0 }()
+		r.Stamp.Letter = redrive.letter
+		defer func() { r.Stamp.Letter = nil }()
 		if r.skipsRedriven(input.node) {
 			return 1, nil
 		}
+		r.Stamp.Letter = r.letterAfter(input.node)
 		return 1, inOperator(input.node, send)
 	}, err
+}
+
+// dropUnneeded counts a rollback's letter whose stores have all been rebuilt or removed since.
+func (r redriver) dropUnneeded() (processed int, err error) {
+	r.Ctx.Dropped(r.Redrive.letter.Operator, plan.DropRebuilt, nil)
+	return 1, nil
 }
 
 // giveBack returns a dead letter that can't be redriven to a dead-letter topic, with reason as its new error.
@@ -183,6 +200,9 @@ func (r redriver) giveBack(deadLetter *plan.Record, reason error) error {
 		}
 		returned.Headers = append(returned.Headers, h)
 	}
+	if letter, err := plan.ParseLetter(about); err == nil { // damaged headers stay as they are
+		returned.Headers = plan.WithLetter(returned.Headers, letter.FailedAgain(operator, r.generation()))
+	}
 	if err := r.Ctx.Emit(r.letterSink(operator), &returned); err != nil {
 		return err
 	}
@@ -201,9 +221,15 @@ func (r redriver) letterSink(operator string) int {
 	return r.deadLetters[slices.Min(slices.Collect(maps.Keys(r.deadLetters)))]
 }
 
-// pathTo returns the set of nodes between from and operator, inclusive. It returns nil if there is no such path, or
-// if a record can't safely take it twice.
-func (r redriver) pathTo(operator, from int) map[int]bool {
+func isStateless(n *graph.Node) bool { return n.State == prop.Stateless }
+
+// letsLettersPass reports whether a redriven record can pass a node without changing any state. That includes a Distinct, which
+// a deploy may have inserted since the failure. See [Instance.HasPassed].
+func letsLettersPass(n *graph.Node) bool { return isStateless(n) || n.Past == prop.OwnResults }
+
+// pathTo returns the set of nodes between from and operator, inclusive. It returns nil if there is no such path, if a node
+// before the operator isn't passable, or if a record can't safely take the path twice.
+func (r redriver) pathTo(operator, from int, isPassable func(*graph.Node) bool) map[int]bool {
 	path := map[int]bool{from: true}
 	var visit func(id int)
 	visit = func(id int) {
@@ -223,7 +249,7 @@ func (r redriver) pathTo(operator, from int) map[int]bool {
 		return nil
 	}
 	for id, onPath := range path {
-		if onPath && id != operator && !r.canRepeat(r.Graph.Nodes[id], id == from, path) {
+		if n := r.Graph.Nodes[id]; onPath && id != operator && !(isPassable(n) && r.canRepeat(n, path)) {
 			return nil
 		}
 	}
@@ -231,19 +257,15 @@ func (r redriver) pathTo(operator, from int) map[int]bool {
 }
 
 // canRepeat reports whether n can process a record again and deliver it exactly once, only to the failed operator.
-// That isn't possible if n is stateful, if it is a processor (which may emit any number of records), or if the path
-// forks after n.
-func (r redriver) canRepeat(n *graph.Node, first bool, path map[int]bool) bool {
+// That isn't possible if n is a processor (which may emit any number of records), or if the path forks after n.
+func (r redriver) canRepeat(n *graph.Node, path map[int]bool) bool {
 	own := r.nodes.byID[n.ID]
-	hasState := n.State != prop.Stateless || (own != nil && len(own.stateful) > 0)
-	if hasState || r.Tables[n.ID] != nil {
+	isProcessor := isStateless(n) && own != nil && len(own.stateful) > 0
+	if isProcessor || r.Tables[n.ID] != nil {
 		return false
 	}
 	readers := r.Graph.Readers(n.ID)
 	onPath := 0
-	if !first && (n.Role == prop.Repartition || !slices.Contains(r.part.Nodes, n.ID)) {
-		return len(readers) == 1 // the task that reads the topic doesn't know the path, so it must not fork
-	}
 	for _, reader := range readers {
 		for _, input := range r.Graph.Nodes[reader].Flows() {
 			if path[reader] && input == n.ID {

@@ -123,7 +123,11 @@ func (s *stamper) add(r *plan.Record) {
 		return
 	}
 	s.value = plan.AppendStep(plan.AppendStamp(s.value[:0], &stamp, r.Timestamp), step)
-	s.headers = append(append(s.headers[:0], r.Headers...), plan.Header{Key: plan.HeaderTime, Value: s.value})
+	s.headers = append(s.headers[:0], r.Headers...)
+	if s.i.retracting != nil {
+		s.headers = append(s.headers, s.i.retracting.header())
+	}
+	s.headers = append(s.headers, plan.Header{Key: plan.HeaderTime, Value: s.value})
 	r.Headers = s.headers
 }
 

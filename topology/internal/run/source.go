@@ -55,6 +55,7 @@ type decodedRecord struct {
 	advanceTo   int64 // the event time, or plan.NoTime if the record must not advance partition time
 	combined    int64 // for a partial aggregate, the number of records in it; otherwise 0
 	provisional bool
+	rejected    *retractor // nil unless a filter in another task has rejected the record, see rejections.go
 }
 
 func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
@@ -161,6 +162,7 @@ func (s *source) read(record *plan.Record) error {
 	switch {
 	case s.internal:
 		s.envelope.Headers = plan.WithoutStamp(s.envelope.Headers)
+		s.rejected = s.I.takeRetractor(s.envelope)
 	case s.provisional:
 		s.advanceTo = plan.NoTime
 	case s.movesTime != nil:
@@ -254,20 +256,22 @@ func processRecord(index int, offset int64, s *source) (done bool, err error) {
 		}
 		i.Stamp = i.Ctx.Advance(i.record, s.advanceTo)
 		if i.Redrive != nil {
-			i.Stamp.FailedBefore = i.Redrive.failedBefore
+			i.Stamp.Letter = i.Redrive.letter
 		}
 		i.steps = 0
 		if s.combined > 0 {
 			err = s.merge()
 		} else if s.provisional {
 			err = s.sendProvisional()
+		} else if s.rejected != nil {
+			err = s.rejected.retract(s.send)
 		} else if i.Tracer != nil {
 			err = s.sendTraced(&r.Headers, s.value, s.send)
 		} else {
 			err = s.send()
 		}
 		i.Stamp.RebuiltIn = 0 // whatever the stores emit later doesn't come from this record
-		i.Stamp.FailedBefore = 0
+		i.Stamp.Letter = nil
 	}
 	runtime.KeepAlive(index)
 	runtime.KeepAlive(offset)

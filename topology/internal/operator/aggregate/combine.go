@@ -139,7 +139,7 @@ func (c *combiner) accepts(timestamp int64) bool {
 	if timestamp < c.pane.Start || timestamp >= c.pane.End {
 		c.pane, c.closes = c.windows.pane(timestamp)
 	}
-	isRedriven := c.i.Stamp.Redriven || c.i.Stamp.FailedBefore != 0
+	isRedriven := c.i.Stamp.Redriven || c.i.Stamp.Letter != nil
 	return (!c.lag.Reached(c.closes) && !isRedriven && c.i.Trace == nil) || mutant.Is(mutant.CombinerTakesLateRecord)
 }
 

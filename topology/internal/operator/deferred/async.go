@@ -138,7 +138,7 @@ func (a *asyncCall[K, V, R]) call(ctx context.Context) (err error) {
 func (a *asyncCall[K, V, R]) Finish(err error) error {
 	c := a.caller
 	c.In.I.Stamp = a.waiter.Stamp
-	defer func() { c.In.I.Stamp.FailedBefore = 0 }() // the next failure may be another record's
+	defer func() { c.In.I.Stamp.Letter = nil }() // the next failure may be another record's
 	switch pause, retry := c.spec.Policy.Pause(a.attempts, err); {
 	case err == nil:
 		c.In.I.CallingSince = a.waiter.WallTime

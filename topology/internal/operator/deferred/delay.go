@@ -35,9 +35,9 @@ func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, 
 				i.Stamp = i.Time.WithArrival(i.Stamp, &parsed.Stamp.Turn)
 			}
 			former := i.Resume(r.Headers)
-			i.Stamp.FailedBefore = parsed.Stamp.FailedBefore
+			i.Stamp.Letter = parsed.Stamp.Letter
 			err = next.Send(&r)
-			i.Stamp.FailedBefore = 0
+			i.Stamp.Letter = nil
 			i.Trace = former
 			return err
 		}

@@ -141,7 +141,7 @@ func (j *waitingJoiner[K, V, T, R]) emitQueue(w *backlog.Queued, giveUp bool) (w
 			return false, err
 		}
 		i.Stamp.Redriven = w.Stamp.Redriven
-		i.Stamp.FailedBefore = w.Stamp.FailedBefore
+		i.Stamp.Letter = w.Stamp.Letter
 		former := i.Resume(j.waiting.Headers)
 		done, err := j.joinWaiting(&j.waiting)
 		if !done && giveUp {

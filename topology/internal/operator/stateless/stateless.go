@@ -24,7 +24,7 @@ func Filter(spec *run.AnyInput, f func(run.AnyRecord) (bool, error)) run.Compile
 		}
 		reject := i.Rejections(n, next)
 		return run.AnySink{Records: records, Process: func(r run.AnyRecord) error {
-			repeatsEffect := peeks && (i.Redrive.HasPassed(n.ID) || i.Repeating)
+			repeatsEffect := peeks && (i.HasPassed(n.ID) || i.Repeating)
 			if records.Envelope(r).NullValue || repeatsEffect {
 				return next.Send(r)
 			}

@@ -1,6 +1,9 @@
 package window
 
 import (
+	"bytes"
+	"fmt"
+
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -11,7 +14,7 @@ import (
 
 // distinct drops records whose key was seen recently. Its store uses tumbling windows as long as the deduplication
 // interval, so a recent key is always in one of the last two windows, and older keys expire without a scan. A row
-// holds only the partition time at which its key was last admitted.
+// holds the partition time at which its key was last admitted, and that record's audience (see audienceOf).
 type distinct struct {
 	stores.WindowCache
 	// spare is a placeholder cell for cache lookups. It is empty because the operator needs only the encoded key, which
@@ -31,6 +34,9 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 		clock, admit := newDistinct(i, n, within)
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
+			if onlyPassesThrough := i.HasPassed(n.ID) || i.Resender.IsTrying(); onlyPassesThrough {
+				return next.Send(r)
+			}
 			clock.Observe(max(0, i.Stamp.Time))
 			if in.NoKey(r) || in.NoValue(r) {
 				return next.Send(r)
@@ -38,7 +44,7 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 			if raw, err = spec.Key.Append(raw[:0], r.Key); err != nil {
 				return in.Handle(run.Wrap("key", err), r)
 			}
-			switch first, err := admit(raw); {
+			switch first, err := admit(raw, audienceOf(i.Stamp.Letter)); {
 			case err != nil:
 				return err
 			case !first:
@@ -51,28 +57,39 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 
 // newDistinct creates the operator, and returns its clock and its admit method. Returning the struct itself would
 // make every user program instantiate the generic cell type.
-func newDistinct(i *run.Instance, n *graph.Node, within int64) (*stores.EventClock, func(raw []byte) (bool, error)) {
+func newDistinct(i *run.Instance, n *graph.Node, within int64) (*stores.EventClock, func(raw, audience []byte) (bool, error)) {
 	d := &distinct{WindowCache: stores.NewWindowCache(i, n, stores.NewCellType[struct{}](nil, serde.Bytes), 2*within, within), within: within}
 	i.Register(d)
 	return &d.Clock, d.admit
 }
 
+// audienceOf returns nil for a record that is meant for all operators downstream.
+//
+// If a rollback repeats a record for the stores that catch up, the undone version has already admitted its key. Such a record is
+// a duplicate only if the same rollback has repeated that key before.
+func audienceOf(l *plan.Letter) []byte {
+	if l == nil || len(l.OnlyFor) == 0 {
+		return nil
+	}
+	return fmt.Append(nil, l.OnlyFor)
+}
+
 // admit reports whether a record with this key should be forwarded. If so, it remembers the key.
-func (d *distinct) admit(raw []byte) (bool, error) {
+func (d *distinct) admit(raw, audience []byte) (bool, error) {
 	if d.Full() {
 		if err := d.FlushEntries(nil); err != nil {
 			return false, err
 		}
 		d.Evict(d.Pages...)
 	}
-	if seen, err := d.seen(raw); seen || err != nil {
+	if seen, err := d.seen(raw, audience); seen || err != nil {
 		return false, err
 	}
-	return true, d.remember(raw)
+	return true, d.remember(raw, audience)
 }
 
 // seen reports whether the key was admitted within the deduplication interval.
-func (d *distinct) seen(raw []byte) (bool, error) {
+func (d *distinct) seen(raw, audience []byte) (bool, error) {
 	for j := len(d.Pages) - 1; j >= 0 && d.recent(d.Pages[j]); j-- {
 		p := d.Pages[j]
 		if p.Complete && p.Entries[string(raw)] == nil {
@@ -83,7 +100,8 @@ func (d *distinct) seen(raw []byte) (bool, error) {
 			return false, err
 		}
 		if e.Present {
-			return d.Clock.Time-e.Timestamp < d.within, nil
+			hasSameAudience := audience == nil || bytes.Equal(audience, cellOf(e).Value)
+			return hasSameAudience && d.Clock.Time-e.Timestamp < d.within, nil
 		}
 	}
 	return false, nil
@@ -93,14 +111,19 @@ func (d *distinct) seen(raw []byte) (bool, error) {
 func (d *distinct) recent(p *stores.Page) bool { return d.Clock.Time-p.Start < d.Retention }
 
 // remember adds a key to the last window.
-func (d *distinct) remember(raw []byte) error {
+func (d *distinct) remember(raw, audience []byte) error {
 	now := d.Clock.Time
 	e, err := d.Find(d.PageAt(now-now%d.within), raw, &d.spare)
 	if err != nil {
 		return err
 	}
+	cellOf(e).Value = audience
 	d.Changed(e, true, now)
 	return nil
+}
+
+func cellOf(e *stores.Entry) *stores.Cell[struct{}, []byte] {
+	return e.Cell.(*stores.Cell[struct{}, []byte])
 }
 
 func (d *distinct) Open() error {
