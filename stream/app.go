@@ -212,6 +212,8 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, stopWorkers()) }()
 	defer start(p.runSources)() // sources run even during a drain, because a join may need the rest of a snapshot
 	defer start(p.tidy)()
+	defer start(p.whenSettled(func(ctx context.Context) { a.removeUnusedStores(ctx, p) }))()
+	defer start(func(ctx context.Context) { a.watchDiskReads(ctx, p) })()
 	defer start(p.whenSettled(p.deployer.FollowRetention))()
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(p.whenSettled(func(ctx context.Context) { a.watchRecords(ctx, p) }))()

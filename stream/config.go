@@ -237,7 +237,7 @@ type QueryPort struct {
 
 var defaultTuning = testhook.Tuning{
 	Now: time.Now, DiskTimeout: 10 * time.Minute, StopTimeout: 30 * time.Second, AcceptableLag: 10_000, WarmUps: 2, Patience: symptom.DefaultPatience,
-	DrainPatience: 3 * time.Second,
+	DrainPatience: 3 * time.Second, KeepUnusedStores: keepUnusedStores,
 }
 
 // LoadProperties reads connection settings from a Kafka client.properties file. It sets Bootstrap, TLS, SASL and

@@ -3,6 +3,8 @@ package stream_test
 import (
 	"context"
 	"fmt"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -10,10 +12,12 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -21,8 +25,8 @@ import (
 // observedStores is a backend that notes how an app uses its engines.
 type observedStores struct {
 	state.Backend
-	// lookups counts the reads of keys that start with "key", and surprises counts those that weren't announced.
-	lookups, surprises atomic.Int64
+	// lookups counts the reads of keys that contain "key-", and surprises counts those that weren't announced.
+	lookups, surprises, surprisesInWindows atomic.Int64
 	// resumable counts the checkpoints after which a restore went on.
 	resumable atomic.Int64
 }
@@ -47,9 +51,13 @@ func (e *observedEngine) Prefetch(keys [][]byte) {
 }
 
 func (e *observedEngine) Get(dst, key []byte) ([]byte, bool, error) {
-	if strings.HasPrefix(string(key), "key") {
-		if _, isAnnounced := e.announced.Load(string(key)); !isAnnounced {
+	if strings.Contains(string(key), "key-") {
+		switch _, isAnnounced := e.announced.Load(string(key)); {
+		case isAnnounced:
+		case strings.HasPrefix(string(key), "key-"):
 			e.backend.surprises.Add(1)
+		default:
+			e.backend.surprisesInWindows.Add(1)
 		}
 		e.backend.lookups.Add(1)
 	}
@@ -77,6 +85,7 @@ func TestLargeStoresArePrefetchedAndCheckpointedWhileRestoring(t *testing.T) {
 	}
 	records.GroupByKey().Aggregate("direct", pad)
 	records.GroupBy("by-value", topology.Identity).Aggregate("sorted", pad)
+	records.GroupByKey().Window(topology.Tumbling(time.Hour)).Aggregate("windowed", pad)
 	built, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -84,11 +93,11 @@ func TestLargeStoresArePrefetchedAndCheckpointedWhileRestoring(t *testing.T) {
 	var input []plan.Record
 	for n := range keys {
 		key := fmt.Append(nil, "key-", n)
-		input = append(input, plan.Record{Key: key, Value: key, Timestamp: time.Now().UnixMilli()})
+		input = append(input, plan.Record{Key: key, Value: key, Timestamp: minute(1)})
 	}
 	c.produce(in, input...)
 	app := c.start(built, nil)
-	await.True(t, "both stores are filled", func() bool { return updates.Load() >= 2*keys })
+	await.True(t, "the stores are filled", func() bool { return updates.Load() >= 3*keys })
 	app.stopped()
 
 	c.produce(in, input...)
@@ -97,12 +106,62 @@ func TestLargeStoresArePrefetchedAndCheckpointedWhileRestoring(t *testing.T) {
 		cfg.Stores = stores
 		cfg.CheckpointInterval = time.Millisecond
 	})
-	await.True(t, "both stores have read each key", func() bool { return stores.lookups.Load() >= 2*keys })
+	await.True(t, "the stores have read each key", func() bool { return stores.lookups.Load() >= 3*keys })
 	app.stopped()
 	if n := stores.surprises.Load(); n > 0 {
 		t.Errorf("%d lookups weren't announced", n)
 	}
+	if n := stores.surprisesInWindows.Load(); n > 256 { // the first batch tells the store which window to prefetch
+		t.Errorf("%d lookups in windows weren't announced", n)
+	}
 	if stores.resumable.Load() == 0 {
 		t.Error("no restore has saved its progress")
 	}
+}
+
+func TestStoresOfMovedTasksAreDeleted(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	job := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
+	dir := t.TempDir()
+	inDir := func(cfg *stream.Config) {
+		cfg.StateDir = dir
+		testhook.Tune(cfg).KeepUnusedStores = 200 * time.Millisecond
+	}
+	checkpoints := func() int { return len(must(filepath.Glob(filepath.Join(dir, "*", "*", "checkpoint")))(t)) }
+	r := c.reader(job.out)
+	got := newCounts()
+	app := c.start(job.plan(t), inDir)
+	c.produce(job.in, words(2)...)
+	got.reach(r, 2, tenWords...)
+	app.stopped()
+	before := checkpoints()
+
+	c.start(job.plan(t), inDir).reach(stream.Running)
+	other := c.start(job.plan(t), nil)
+	await.True(t, "the process keeps only its own half", func() bool { return checkpoints() == before/2 })
+	other.stopped()
+	c.produce(job.in, words(2)...)
+	got.reach(r, 4, tenWords...)
+}
+
+// waitingStores pretends that its lookups wait for the disk all the time.
+type waitingStores struct {
+	state.Backend
+	since time.Time
+}
+
+func (b waitingStores) ReadWait() time.Duration { return time.Since(b.since) }
+
+func TestSlowDiskReadsAreReported(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	job := counting{in: c.topic("words", 1), out: c.topic("out", 1)}
+	app := c.start(job.plan(t), func(cfg *stream.Config) {
+		cfg.Stores = waitingStores{memory.New(), time.Now()}
+		testhook.Tune(cfg).Patience = time.Second
+	})
+	await.True(t, "the app reports the hint", func() bool {
+		return slices.ContainsFunc(app.Health().Problems, func(p status.Problem) bool { return p.Kind == status.SlowDiskReads })
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -79,6 +80,7 @@ type Backend struct {
 	full      atomic.Pointer[error]
 	// isReadingDisk is set while the process misses the page cache.
 	isReadingDisk atomic.Bool
+	readWait      atomic.Int64 // see ReadWait
 
 	// spills and merges are semaphores that limit how many runs are written concurrently.
 	spills, merges chan struct{}
@@ -89,6 +91,9 @@ type Backend struct {
 	open   map[string]*engine // the open stores; an entry is nil while its store is still opening
 	enough int64              // free space at which Room returns nil again
 	closed bool
+	// closedAt has the time at which each store was last closed, if that was after createdAt.
+	closedAt  map[string]time.Time
+	createdAt time.Time
 }
 
 var _ state.Backend = (*Backend)(nil)
@@ -109,6 +114,8 @@ func New(config Config) (*Backend, error) {
 			"stop it or choose another directory", path, err), lock.Close())
 	}
 	b := &Backend{config: config, lock: lock, open: map[string]*engine{}, stop: make(chan struct{}), watched: make(chan struct{})}
+	b.closedAt = map[string]time.Time{}
+	b.createdAt = time.Now()
 	spills, merges := b.writers()
 	b.spills = make(chan struct{}, spills)
 	b.merges = make(chan struct{}, merges)
@@ -205,6 +212,7 @@ func (b *Backend) unregister(id string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.open, id)
+	b.closedAt[id] = time.Now()
 }
 
 // startOver removes the store and creates its directory again.

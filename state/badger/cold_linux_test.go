@@ -68,7 +68,7 @@ func TestColdStoreReadsOnlyWhatItNeeds(t *testing.T) {
 	}
 	await.True(t, "the store notices the disk reads", func() bool {
 		measureCold(t, r, lookUp)
-		return e.WantsPrefetch()
+		return e.WantsPrefetch() && b.ReadWait() > 0
 	})
 	announced := measureCold(t, r, func() {
 		e.Prefetch(keys)

@@ -85,11 +85,13 @@ func (e *engine) Prefetch(keys [][]byte) {
 		if e.isBuffered(key) {
 			continue
 		}
+		wait := e.backend.beginRead()
 		_ = eachCandidate(s.runs, hashKey(key), func(r *run, _ *tableInfo, page int) (bool, error) { // the lookup will report damage
 			averageRow := len(r.data) / int(r.rows)
 			prefetch(r.data, page, page+pageBytes+averageRow)
 			return true, nil
 		})
+		wait.end()
 	}
 }
 

@@ -99,7 +99,9 @@ func (e *engine) Get(dst, key []byte) ([]byte, bool, error) {
 	if len(s.runs) == 0 {
 		return dst, false, nil
 	}
+	wait := e.backend.beginRead()
 	dst, found, err := get(s.runs, dst, key)
+	wait.end()
 	if err != nil {
 		return dst, false, e.damaged(fmt.Errorf("read key %x: %w", key, err))
 	}
@@ -120,7 +122,13 @@ func (e *engine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) 
 	defer newer.Close()
 	e.view.RUnlock()
 	return rowtable.Merge(newer.Next, func(visit rowtable.Visitor) error {
-		if err := scan(s.runs, from, to, reverse, func(r row) bool { return r.deleted || visit(r.key, r.value) }); err != nil {
+		seek := e.backend.beginRead()
+		err := scan(s.runs, from, to, reverse, func(r row) bool {
+			seek.end()
+			return r.deleted || visit(r.key, r.value)
+		})
+		seek.end()
+		if err != nil {
 			return e.damaged(fmt.Errorf("scan from key %x: %w", from, err))
 		}
 		return nil

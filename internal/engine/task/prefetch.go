@@ -10,10 +10,10 @@ import (
 // rows need only about a megabyte of the page cache.
 const prefetchRecords = 256
 
-// prefetcher announces the keys of upcoming records to a task's key-value stores, so that their disk reads overlap.
+// prefetcher announces the keys of upcoming records to a task's stores, so that their disk reads overlap.
 //
 // It doesn't ask the operators which rows they will need. Tables, lookups and aggregates all store their rows under the
-// record's key, and announcing a key that a store lacks costs almost nothing.
+// record's key, which a window store prefixes with its recent windows. Announcing a key that a store lacks costs almost nothing.
 type prefetcher struct {
 	stores []state.Prefetcher
 	keys   [][]byte
@@ -21,11 +21,9 @@ type prefetcher struct {
 
 func newPrefetcher(cfg *Config) prefetcher {
 	var p prefetcher
-	for i, spec := range cfg.Sub.Stores {
-		if store, ok := cfg.Stores[i].(interface{ Engine() state.Engine }); ok && spec.Kind == state.KeyValue {
-			if engine, ok := store.Engine().(state.Prefetcher); ok {
-				p.stores = append(p.stores, engine)
-			}
+	for i := range cfg.Sub.Stores {
+		if store, ok := cfg.Stores[i].(state.Prefetcher); ok {
+			p.stores = append(p.stores, store)
 		}
 	}
 	return p

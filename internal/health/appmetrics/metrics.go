@@ -47,6 +47,7 @@ type Metrics struct {
 	StandbyLag  *prometheus.GaugeVec
 	Resets      *prometheus.CounterVec
 	OutOfSpace  prometheus.Gauge
+	DiskWait    prometheus.Counter
 	Spilled     prometheus.Gauge
 	Watched     prometheus.Gauge
 	Removed     *prometheus.CounterVec
@@ -117,6 +118,7 @@ func New(r prometheus.Registerer, app string, computed ...prometheus.Collector) 
 		StandbyLag: gauge("standby_lag_records", "Number of changelog offsets that a standby store has yet to apply.", "task", "store"),
 		Resets:     counter("resets_total", "Number of source partitions and stores that started over because their topic was deleted and recreated.", "topic"),
 		OutOfSpace: gauge("out_of_space", "1 while tasks are waiting for free disk space.").WithLabelValues(),
+		DiskWait:   counter("disk_wait_seconds_total", "Time for which lookups in stores have waited for the disk, summed over all workers.").WithLabelValues(),
 		Spilled:    gauge("spilled_bytes", "Size of the records that are held back for ordering and were written to disk because they do not fit in memory.").WithLabelValues(),
 		Watched:    gauge("watched_processes", "Number of other processes whose liveness port this process has reached.").WithLabelValues(),
 		Removed:    counter("removed_processes_total", "Number of processes that this process removed from the group before their session timeout.", "reason"),

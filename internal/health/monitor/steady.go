@@ -22,7 +22,7 @@ func lasts(patience time.Duration) time.Duration { return patience * 3 / 2 }
 var measured = []string{
 	status.FailingTasks, status.StuckProcess, status.StuckTasks, status.StuckCalls, status.StuckInput, status.StuckSink, status.StuckTime,
 	status.FallingBehind, status.ImplausibleTime, status.FailingCalls, status.OutOfSpace,
-	status.DelayedRollup, status.HotKeyProblem, status.LosingOperator,
+	status.DelayedRollup, status.HotKeyProblem, status.SlowDiskReads, status.LosingOperator,
 	status.MissingField, status.UnseenField, status.UnmetExpectation,
 }
 

@@ -79,6 +79,7 @@ const (
 	UnmatchedRule        = "unmatched-rule"
 	DelayedRollup        = "delayed-rollup"
 	HotKeyProblem        = "hot-key"
+	SlowDiskReads        = "slow-disk-reads"
 )
 
 // ProblemKind explains one kind of problem.
@@ -231,6 +232,9 @@ var ProblemKinds = []ProblemKind{
 	{RefoldedState, Hint, "Entity {subject} has to fold events again instead of using a cached state", "",
 		"The results are right, but keys with long histories will be slow. A table of `States` stops if it needs more than 4 MiB of one key's events. " +
 			"The problem's detail names the field or handler, and what to change. If you change an event handler, raise the entity's `Version`."},
+	{SlowDiskReads, Hint, "Disk reads are limiting a process", "",
+		"Its state doesn't fit in the page cache. If the app can't keep up, raise the container's memory limit without raising `MemoryBytes`, " +
+			"put `StateDir` on a local SSD, or run more processes."},
 	{HotKeyProblem, Hint, "Operator {subject} has a hot key", "",
 		"One task processes all of a key's records, so more processes won't help. If the app can't keep up, choose a finer key or aggregate in two steps."},
 }

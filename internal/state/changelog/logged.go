@@ -39,7 +39,8 @@ const (
 type logged struct {
 	cfg     loggedConfig
 	overlay overlay
-	key     []byte   // scratch buffer for changelog keys
+	key     []byte // scratch buffer for changelog keys
+	windows recentWindows
 	expired *expired // nil if rows do not expire or there is no changelog
 
 	uncheckpointed   int64     // bytes committed since the last checkpoint
@@ -94,6 +95,9 @@ func (l *logged) Get(dst, key []byte) ([]byte, bool, error) {
 	}
 	if l.overlay.expired(key) {
 		return dst, false, nil
+	}
+	if l.cfg.Spec.Kind == state.Window {
+		l.windows.note(key)
 	}
 	return l.cfg.Engine.Get(dst, key)
 }

@@ -54,6 +54,8 @@ type Tuning struct {
 	// DrainPatience is how long the shutdown drain may go without progress. The whole drain is limited to half of
 	// StopTimeout.
 	DrainPatience time.Duration
+	// KeepUnusedStores is how long a process keeps the files of a store that it no longer needs.
+	KeepUnusedStores time.Duration
 	// AcceptableLag is how many changelog records a standby may be behind and still count as caught up. A task moves
 	// immediately to a process that is caught up. Any other process must restore the state first.
 	AcceptableLag int64
