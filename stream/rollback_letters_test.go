@@ -5,12 +5,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -105,22 +108,92 @@ func TestRollbackRepeatsRedrives(t *testing.T) {
 	})
 }
 
-// The app's Distinct has seen x under the second version. The total must still receive x, but not its duplicate.
+// The app's Distinct has seen x under the second version. The total must still receive x, but neither of the duplicates.
 func TestRollbackLettersPassAKeptDistinctOnce(t *testing.T) {
 	r := newRedriving(t)
 	r.after = func(s texts) texts { return s.Distinct("seen", time.Hour) }
 	r.produce(r.in, row("first", "a", 1))
 	r.run(r.migrating(1, "x"))
 	r.run(r.migrating(2, ""))
-	r.produce(r.in, row("k", "x", 2), row("k", "x", 3))
+	r.produce(r.in, row("k", "x", 2), row("k", "x", 3), row("first", "x", 4))
 	r.run(r.migrating(2, ""))
 	r.run(r.migrating(1, "x"))
 	r.awaitRows(r.rows, map[string]string{"first": "a"})
 
-	r.redrive(r.dead, 2)
+	r.redrive(r.dead, 3)
 	r.run(r.migrating(1, ""))
 	r.awaitRows(r.rows, map[string]string{"first": "a", "k": "x"})
 	r.expect(r.events, "first=a k=x")
+}
+
+// One input record has three elements, and both versions reject the first.
+func TestRollbackTellsTheElementsOfARecordApart(t *testing.T) {
+	slow.Test(t)
+	r := newRedriving(t)
+	r.before = func(s texts) texts { return s.FlatMapValues(func(v string) []string { return strings.Split(v, "") }) }
+	r.produce(r.in, row("k", "a", 1))
+	r.run(r.migrating(1, ""))
+	r.produce(r.in, row("k", "xyz", 2))
+	r.run(r.migrating(2, "x"))
+	r.run(r.migrating(1, "xyz"))
+	r.redrive(r.dead, 3)
+	r.run(r.migrating(1, ""))
+	r.awaitRows(r.rows, map[string]string{"k": "axyz"})
+	r.expect(r.events, "k=a k=x k=y k=z")
+}
+
+// The Distinct catches up, and so needs x. But the output has received x from the second version.
+func TestRollbackLettersDoNotRepeatAStatefulOperatorsRecords(t *testing.T) {
+	slow.Test(t)
+	r := newRedriving(t)
+	program := func(version int, bad string) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			r.check(from(r.in), "check", bad).Distinct("seen", time.Hour, topology.Version(version)).MapValues(strings.ToUpper).To(textTopic(r.events))
+		})
+	}
+	r.produce(r.in, row("first", "a", 1))
+	r.run(program(1, "x"))
+	r.produce(r.in, row("k", "x", 2))
+	r.run(program(2, ""))
+	r.run(program(1, "x"))
+	r.redrive(r.dead, 1)
+	r.run(program(1, ""))
+	r.produce(r.in, row("k", "duplicate", 3))
+	r.run(program(1, ""))
+	r.expect(r.events, "first=A k=X")
+}
+
+// The second version is stuck on x, so x fails both in the rollback's rebuild and in the app afterward.
+func TestRollbackCountsARecordInFlightOnce(t *testing.T) {
+	slow.Test(t)
+	r := newRedriving(t)
+	var isStuck atomic.Bool
+	r.before = func(s texts) texts {
+		return s.Repartition("spread").MapValuesRecord(func(record *topology.Record[string, string]) (string, error) {
+			if isStuck.Load() {
+				return "", topology.Temporary(strconv.ErrRange)
+			}
+			return record.Value, nil
+		})
+	}
+	r.produce(r.in, row("k", "a", 1))
+	r.run(r.migrating(1, "x"))
+	r.run(r.migrating(2, ""))
+	isStuck.Store(true)
+	r.produce(r.in, row("k", "x", 2))
+	app := r.start(r.migrating(2, ""), nil)
+	await.True(t, "x is in flight", func() bool {
+		m := must(plantopic.ReadManifest(t.Context(), r.client, r.appConfig().AppID))(t)
+		return len(must(plantopic.Waiting(t.Context(), r.client, m.App, m.DrainablePlaces()))(t)) > 0
+	})
+	app.stoppedWithoutDrain()
+	isStuck.Store(false)
+
+	r.run(r.migrating(1, "x"))
+	must(admin.Redrive(t.Context(), r.appConfig(), r.dead, admin.RedriveOptions{}))(t)
+	r.run(r.migrating(1, ""))
+	r.awaitRows(r.rows, map[string]string{"k": "ax"})
+	r.expect(r.events, "k=a k=x")
 }
 
 // The letter holds the input record, which now has to pass a repartition and a Distinct. The archive already has it.

@@ -52,8 +52,20 @@ type Recomputed struct {
 	// Unread lists the earlier generations whose dead letters no rebuild has read. A rollback reads only the input since
 	// the deploy that it undoes.
 	Unread []Generations
-	// CaughtUpIn lists the rollbacks that the operator's rows have been through, by generation.
-	CaughtUpIn []int64
+	// Rollbacks lists the rollbacks in which the operator's rows have caught up, oldest first.
+	Rollbacks []Rollback
+}
+
+// Rollback describes a deploy that has brought the previous program back.
+type Rollback struct {
+	Generation int64 `json:"generation"`
+	// FirstUndone is the first generation in which the newer version ran.
+	FirstUndone int64 `json:"first_undone"`
+}
+
+// Undoes reports whether the newer version ran in a generation.
+func (r Rollback) Undoes(generation int64) bool {
+	return r.FirstUndone <= generation && generation < r.Generation
 }
 
 // Generations is a range of generations, including both ends.
@@ -73,7 +85,9 @@ func (r Recomputed) HasRead(l *Letter) bool {
 
 // Awaits reports whether the operator is one of those that a letter with [Letter.OnlyFor] is meant for.
 func (r Recomputed) Awaits(l *Letter) bool {
-	hasMissed := func(rollback int64) bool { return !slices.Contains(r.CaughtUpIn, rollback) }
+	hasMissed := func(generation int64) bool {
+		return !slices.ContainsFunc(r.Rollbacks, func(own Rollback) bool { return own.Generation == generation })
+	}
 	return !r.HasRead(l) && !slices.ContainsFunc(l.OnlyFor, hasMissed)
 }
 

@@ -14,7 +14,7 @@ import (
 type Letter struct {
 	// Operator names the operator at which the record failed last.
 	Operator string
-	// FailedIn lists the generations in which the record has become a dead letter, in ascending order. It is never empty.
+	// FailedIn lists the generations in which the record has become a dead letter, the first failure first. It is never empty.
 	FailedIn []int64
 	// OnlyFor is empty unless a rollback has repeated the record. Only the stores that have caught up in each of these
 	// generations lack the record, because the undone version has passed it to everything else.

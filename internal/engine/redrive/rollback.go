@@ -54,7 +54,7 @@ func KeepMissed(ctx context.Context, c *client.Client, missed deploy.MissedRedri
 
 // Adopted describes a rollback's rebuild after the cutover.
 type Adopted struct {
-	deploy.Rollback
+	plan.Rollback
 	// RebuildApp is the rebuild's app ID, and DeadLetters lists the app's dead-letter topics.
 	RebuildApp  string
 	DeadLetters []string

@@ -11,7 +11,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
@@ -25,7 +24,7 @@ const mostShared = 10_000
 // sharedLetters is one rollback's part of the note under [plantopic.SharedLettersKey]. It identifies the letters by their
 // contents, because a restore can change their offsets.
 type sharedLetters struct {
-	deploy.Rollback
+	plan.Rollback
 	Letters fingerprints `json:"letters"`
 }
 
@@ -34,7 +33,9 @@ type fingerprints map[uint64]bool
 
 func fingerprintOf(letter *plan.Record, about map[string][]byte) uint64 {
 	h := fnv.New64a()
-	fmt.Fprintf(h, "%q %q %q %q", about[plan.HeaderOperator], about[plan.HeaderTimestamp], letter.Key, letter.Value)
+	for _, part := range [][]byte{about[plan.HeaderOperator], about[plan.HeaderElement], about[plan.HeaderTimestamp], letter.Key, letter.Value} {
+		fmt.Fprintf(h, "%q", part)
+	}
 	return h.Sum64()
 }
 
@@ -59,7 +60,7 @@ func relabel(all []sharedLetters, record *plan.Record) {
 		return // the app will give the damaged letter back
 	}
 	for _, shared := range all { // a later rollback may have shared the letter again
-		if shared.HasUndone(letter) && shared.Letters[fingerprintOf(record, about)] {
+		if shared.Undoes(letter.FailedIn[0]) && shared.Letters[fingerprintOf(record, about)] {
 			letter.FailedIn = []int64{shared.Generation}
 			record.Headers = plan.WithLetter(record.Headers, letter)
 		}
@@ -85,7 +86,7 @@ func (r *redrive) share(ctx context.Context, a Adopted) (fingerprints, error) {
 			return
 		}
 		waiting[fingerprintOf(record, about)] = true
-		if a.HasUndone(letter) {
+		if a.Undoes(letter.FailedIn[0]) {
 			undone[fingerprintOf(record, about)] = true
 		}
 	})

@@ -244,8 +244,9 @@ func (m *Manifest) filtersBefore(place string) (filters []*ManifestOperator) {
 // fixedFilters returns the filters with a new Version, for [plan.Collector.Filters]. If the rows that these filters reject
 // must not be deleted, fixedFilters returns an obstacle instead.
 //
-// If there was no filter before, this output has written the row for each rejected record. Otherwise, deleting needs consent.
-// The previous filter may have rejected the record too, and the row may stem from another program or from an expired record.
+// Deleting a row is certain to be right only if there was no filter before, and the input is complete. Otherwise, it needs consent.
+// If the previous filter has rejected the record too, the row may stem from another program. And if records are gone, the
+// filter may accept one of them.
 func (c *comparison) fixedFilters(sink *ManifestOperator) (names []string, _ obstacle) {
 	if !c.existedBefore(sink) || !c.hasRows(sink) {
 		return nil, obstacle{}
@@ -262,12 +263,14 @@ func (c *comparison) fixedFilters(sink *ManifestOperator) (names []string, _ obs
 			names = append(names, filter.Name)
 		}
 	}
+	hasLostRecords := func(topic string) bool { return c.history != nil && c.history.Losses[topic] != Loss{} }
+	needsConsent := len(before) > 0 || slices.ContainsFunc(c.new.inputsFeeding(sink), hasLostRecords)
 	switch {
 	case len(names) == 0:
 		return nil, c.checkDistantFilters(sink)
 	case sink.Output.NoDeletes:
 		return nil, because("its target can't delete rows").unless("delete them by hand")
-	case len(before) > 0 && !c.choosesFor(sink, plan.FromRetained):
+	case needsConsent && !c.choosesFor(sink, plan.FromRetained):
 		return nil, because("they may stem from another writer, or from records that are gone").unless("to delete them, raise the filter's Version with FromRetained")
 	}
 	return names, obstacle{}

@@ -26,7 +26,7 @@ func (m *Manifest) recomputed() map[string]plan.Recomputed {
 		for _, writer := range writers {
 			if e.Generation > all[writer].Generation {
 				doubt := m.doubtAbout(find(m.Operators, writer), e.Generation)
-				all[writer] = plan.Recomputed{Generation: e.Generation, Doubt: doubt, Unread: e.Unread, CaughtUpIn: e.caughtUpIn()}
+				all[writer] = plan.Recomputed{Generation: e.Generation, Doubt: doubt, Unread: e.Unread, Rollbacks: e.Rollbacks}
 			}
 		}
 	}

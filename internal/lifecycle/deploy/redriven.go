@@ -74,37 +74,15 @@ func (m MissedRedrives) Includes(l *plan.Letter) bool {
 	return slices.Max(l.FailedIn) <= m.generation && slices.Contains(m.operators, l.Operator)
 }
 
-// Rollback describes a rollback that the app has adopted.
-type Rollback struct {
-	Generation int64 `json:"generation"`
-	// FirstUndone is the first generation in which the newer version ran.
-	FirstUndone int64 `json:"first_undone"`
-}
-
-// HasUndone reports whether a letter's record first failed in the newer version.
-func (r Rollback) HasUndone(l *plan.Letter) bool {
-	return r.FirstUndone <= l.FailedIn[0] && l.FailedIn[0] < r.Generation
-}
-
 // RollbackOf returns the rollback in which the app has adopted a rebuild, or false if no store has caught up in that rebuild.
-func (m *Manifest) RollbackOf(rebuild string) (r Rollback, ok bool) {
+// The same rebuild may have migrated other stores, which keep their earlier rollbacks.
+func (m *Manifest) RollbackOf(rebuild string) (latest plan.Rollback, ok bool) {
 	for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
-		e := find(m.Entries, storePlace(s.Name))
-		if s.Rebuild == rebuild && e != nil && len(e.Unread) > 0 && e.Generation > r.Generation {
-			r = Rollback{Generation: e.Generation, FirstUndone: e.Unread[len(e.Unread)-1].Last + 1}
+		for _, r := range m.entry(storePlace(s.Name)).Rollbacks {
+			if s.Rebuild == rebuild && r.Generation > latest.Generation {
+				latest = r
+			}
 		}
 	}
-	return r, r.Generation > 0
-}
-
-// caughtUpIn returns [plan.Recomputed.CaughtUpIn]. Each rollback has added one range to Unread, and the next range begins
-// with that rollback's generation.
-func (e Entry) caughtUpIn() (generations []int64) {
-	if len(e.Unread) == 0 {
-		return nil
-	}
-	for _, served := range e.Unread[1:] {
-		generations = append(generations, served.First)
-	}
-	return append(generations, e.Generation)
+	return latest, latest.Generation > 0
 }

@@ -183,6 +183,7 @@ func (s succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 		e.Ranges = retired.Ranges
 		e.HadOtherTTL = retired.HadOtherTTL
 		e.Unread = s.old.unreadAfterCatchUp(o.Store)
+		e.Rollbacks = append(slices.Clip(retired.Rollbacks), plan.Rollback{Generation: s.generation, FirstUndone: s.old.Previous.Generation + 1})
 	}
 	return e
 }
@@ -227,6 +228,7 @@ func (s succession) kept(was, complete Entry) Entry {
 	e.Verified = was.Verified
 	e.Generation = was.Generation
 	e.Unread = was.Unread
+	e.Rollbacks = was.Rollbacks
 	e.MissedUntil = was.MissedUntil
 	e.Ranges = nil
 	for _, r := range was.Ranges {

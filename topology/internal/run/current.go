@@ -90,9 +90,6 @@ type Redrive struct {
 // store.
 func Redriven(count int) *Redrive { return &Redrive{redrives: count} }
 
-// hasPassed reports whether the node already processed this record successfully, before the original failure.
-func (r *Redrive) hasPassed(node int) bool { return node != r.operator && r.path[node] }
-
 // Skips reports whether a one-to-many node should skip the output with this index, because it isn't the one that
 // failed.
 func (r *Redrive) Skips(node, element int) bool {

@@ -59,7 +59,7 @@ func (f *failure) deadLetter() *plan.Record {
 		l.add(plan.HeaderOverwrites, overwrites)
 	}
 	f.addExpiry(l)
-	l.added = append(l.added, f.earlierLetter().FailedAgain(f.Operator, i.generation()).Headers()...)
+	l.added = append(l.added, f.history().Headers()...)
 	l.addNumber(plan.HeaderTimestamp, l.record.Timestamp)
 	l.record.Headers = append(slices.Clip(l.record.Headers), l.added...)
 	l.record.Timestamp = i.Ctx.WallTime()
@@ -112,18 +112,26 @@ func sourceBefore(i *Instance, node int) int {
 	}
 }
 
-// earlierLetter returns the history of the failed record, or nil if it hasn't failed before.
-func (f *failure) earlierLetter() *plan.Letter {
+// history returns the record's history, including this failure.
+//
+// If the record was in flight at a deploy, that deploy's rebuild has already dealt with it. The failure then counts for the
+// generation before, so that the rebuilt stores will skip a redrive.
+func (f *failure) history() *plan.Letter {
 	i := f.I
+	stamp := i.Stamp
 	switch {
 	case !f.isUndecoded():
-		return i.Stamp.Letter
 	case i.Redrive != nil:
-		return i.Redrive.letter
+		stamp = plan.Stamp{Letter: i.Redrive.letter}
 	case i.Graph.Nodes[f.node].Role == prop.Repartition:
-		return plan.StampOf(i.record).Letter
+		stamp = i.Ctx.Advance(i.record, plan.NoTime)
+	default:
+		stamp = plan.Stamp{}
 	}
-	return nil
+	if stamp.RebuiltIn != 0 {
+		return stamp.Letter.FailedAgain(f.Operator, stamp.RebuiltIn-1)
+	}
+	return stamp.Letter.FailedAgain(f.Operator, i.Generation())
 }
 
 // isUndecoded reports whether the record has failed at its source, so that [current.Stamp] still belongs to another record.

@@ -1,7 +1,10 @@
 package run
 
 import (
+	"slices"
+
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -75,7 +78,16 @@ func (i *Instance) letterTakes(from, to int) bool {
 	return !leavesPath && r.isNeededAt(to)
 }
 
-// onlyOnLettersRoute applies letterTakes to a side output's reader. Unlike [fanOut], its operator can't check the route.
+// mayLeaveRoute reports whether a letter that has reached a node may have no business at the node's only reader. [fanOut] checks
+// the route only if there are several.
+func (i *Instance) mayLeaveRoute(n *graph.Node) bool {
+	if n.Role == prop.SideOutput || n.Role == prop.LateOutput {
+		return true
+	}
+	return len(i.recomputed(n.ID).Rollbacks) > 0
+}
+
+// onlyOnLettersRoute applies letterTakes to the records from one node to another.
 func (i *Instance) onlyOnLettersRoute(from, reader int, to func(AnyRecord) error) func(AnyRecord) error {
 	return func(r AnyRecord) error {
 		if i.Stamp.Letter != nil && !i.letterTakes(from, reader) {
@@ -85,11 +97,23 @@ func (i *Instance) onlyOnLettersRoute(from, reader int, to func(AnyRecord) error
 	}
 }
 
-// letterAfter returns the letter for the results that a node computes from the current record. Once a rollback's letter has
-// changed a store that awaited it, those results are news to all operators downstream.
+// IsUndone reports whether the current record is a rollback's letter, and a node's store has state from a generation that the
+// rollback has undone. The store may then have that state from this very record.
+func (i *Instance) IsUndone(node int, generation int64) bool {
+	l := i.Stamp.Letter
+	if l == nil || len(l.OnlyFor) == 0 || i.recomputed(node).Awaits(l) {
+		return false
+	}
+	undoes := func(r plan.Rollback) bool { return slices.Contains(l.OnlyFor, r.Generation) && r.Undoes(generation) }
+	return slices.ContainsFunc(i.Graph.Nodes, func(n *graph.Node) bool { return slices.ContainsFunc(i.recomputed(n.ID).Rollbacks, undoes) })
+}
+
+// letterAfter returns the letter for the results that a node computes from the current record. If a rollback's letter changes a
+// table, the new row is news to all operators downstream. But if an operator emits records, the undone version has already
+// emitted those.
 func (i *Instance) letterAfter(node int) *plan.Letter {
 	l := i.Stamp.Letter
-	if l == nil || len(l.OnlyFor) == 0 || !i.recomputed(node).Awaits(l) {
+	if l == nil || len(l.OnlyFor) == 0 || i.Graph.Nodes[node].Emits != prop.Rows || !i.recomputed(node).Awaits(l) {
 		return l
 	}
 	return &plan.Letter{Operator: l.Operator, FailedIn: l.FailedIn}

@@ -97,7 +97,7 @@ func newOutlet(i *Instance, n *graph.Node, records *RecordType) *AnyOutlet {
 		if i.feedsLaterRebuild(n) {
 			to = i.asNewUpdate(to)
 		}
-		if n.Role == prop.SideOutput || n.Role == prop.LateOutput {
+		if i.mayLeaveRoute(n) {
 			to = i.onlyOnLettersRoute(n.ID, reader.node, to)
 		}
 		ids = append(ids, reader.node)
@@ -127,7 +127,7 @@ func (i *Instance) connect(reader reader, records *RecordType) func(AnyRecord) e
 	if reader.inlet != nil && i.Ctx.Isolating() {
 		to = reader.inlet.guarded(to)
 	}
-	if len(i.recomputed(reader.node).CaughtUpIn) > 0 {
+	if len(i.recomputed(reader.node).Rollbacks) > 0 {
 		to = i.endingAudience(reader.node, to)
 	}
 	skips := i.skipRule(reader.node)

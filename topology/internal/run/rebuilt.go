@@ -38,8 +38,8 @@ func (i *Instance) skipsRedriven(id int) bool {
 	return true
 }
 
-// generation returns the app's current generation.
-func (i *Instance) generation() int64 {
+// Generation returns the app's current generation.
+func (i *Instance) Generation() int64 {
 	if i.Time.deployment == nil {
 		return 0
 	}
@@ -86,7 +86,7 @@ func (r redriver) doubts() (doubts []string) {
 func (r redriver) keepIfInDoubt() error {
 	redrive := r.Redrive
 	doubts := r.doubts()
-	hasFailedOnTheWay := slices.ContainsFunc(redrive.failedAt, redrive.hasPassed)
+	hasFailedOnTheWay := slices.ContainsFunc(redrive.failedAt, r.routeOf(redrive.letter).hasPassed)
 	if len(doubts) == 0 || hasFailedOnTheWay {
 		return nil
 	}

@@ -43,7 +43,7 @@ func RedrivesThrough(g *graph.Graph, n *graph.Node) (topics []string) {
 	for next, j := []*graph.Node{n}, 0; j < len(next); j++ {
 		for _, reader := range g.Receivers(next[j].ID) {
 			topics = append(topics, reader.DeadLetters()...)
-			if letsLettersPass(reader) && !slices.Contains(next, reader) {
+			if canBePassed(reader) && !slices.Contains(next, reader) {
 				next = append(next, reader)
 			}
 		}
@@ -124,7 +124,7 @@ func (r redriver) enterSource(source int, record *plan.Record, about map[string]
 	if err != nil {
 		return nil, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
 	}
-	redrive.path = r.pathTo(redrive.operator, r.part.Sources[source], letsLettersPass)
+	redrive.path = r.pathTo(redrive.operator, r.part.Sources[source], canBePassed)
 	if redrive.path == nil {
 		return nil, fmt.Errorf("operator %q, which failed on the record before, does not get the records of this topic any more, "+
 			"or only through operators that would count the record twice: redrive it with the earlier version of the program", about[plan.HeaderOperator])
@@ -144,7 +144,7 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 	redrive := r.Redrive
 	input := r.entries[string(about[plan.HeaderInput])]
 	if input != nil {
-		redrive.path = r.pathTo(redrive.operator, input.node, letsLettersPass)
+		redrive.path = r.pathTo(redrive.operator, input.node, canBePassed)
 	}
 	if redrive.path == nil {
 		return nil, fmt.Errorf("the input %q, at which the record failed before, is gone or runs in other tasks now: "+
@@ -176,7 +176,8 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 	}, err
 }
 
-// dropUnneeded counts a rollback's letter whose stores have all been rebuilt or removed since.
+// dropUnneeded counts a rollback's letter whose stores have all been rebuilt or removed since. As with any letter
+// that a store skips, keepIfInDoubt may then write it back.
 func (r redriver) dropUnneeded() (processed int, err error) {
 	r.Ctx.Dropped(r.Redrive.letter.Operator, plan.DropRebuilt, nil)
 	return 1, nil
@@ -201,7 +202,7 @@ func (r redriver) giveBack(deadLetter *plan.Record, reason error) error {
 		returned.Headers = append(returned.Headers, h)
 	}
 	if letter, err := plan.ParseLetter(about); err == nil { // damaged headers stay as they are
-		returned.Headers = plan.WithLetter(returned.Headers, letter.FailedAgain(operator, r.generation()))
+		returned.Headers = plan.WithLetter(returned.Headers, letter.FailedAgain(operator, r.Generation()))
 	}
 	if err := r.Ctx.Emit(r.letterSink(operator), &returned); err != nil {
 		return err
@@ -223,9 +224,9 @@ func (r redriver) letterSink(operator string) int {
 
 func isStateless(n *graph.Node) bool { return n.State == prop.Stateless }
 
-// letsLettersPass reports whether a redriven record can pass a node without changing any state. That includes a Distinct, which
-// a deploy may have inserted since the failure. See [Instance.HasPassed].
-func letsLettersPass(n *graph.Node) bool { return isStateless(n) || n.Past == prop.OwnResults }
+// canBePassed reports whether a record can pass a node without changing any state. That includes a Distinct, which lets
+// a record through unseen if necessary. See [Instance.HasPassed].
+func canBePassed(n *graph.Node) bool { return isStateless(n) || n.Past == prop.OwnResults }
 
 // pathTo returns the set of nodes between from and operator, inclusive. It returns nil if there is no such path, if a node
 // before the operator isn't passable, or if a record can't safely take the path twice.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -27,14 +28,24 @@ func newRetractors(i *Instance) (all []*retractor) {
 			continue
 		}
 		r := &retractor{i: i, collector: n, routes: make([]route, len(i.Graph.Nodes))}
-		upstream := map[int]bool{}
-		i.addWithUpstream(upstream, n.ID)
-		for id := range upstream {
-			r.routes[id] = takesRows
-		}
+		r.open(n)
 		all = append(all, r)
 	}
 	return all
+}
+
+// open adds a node to the routes, and the nodes upstream that a record can pass without changing any state.
+func (r *retractor) open(n *graph.Node) {
+	if r.routes[n.ID] == takesRows {
+		return
+	}
+	r.routes[n.ID] = takesRows
+	for _, id := range n.Senders() {
+		sender := r.i.Graph.Nodes[id]
+		if sender.Role == prop.Repartition || (sender.Role == prop.Step && canBePassed(sender)) {
+			r.open(sender)
+		}
+	}
 }
 
 // Rejections returns the function that a filter must call with the records that it rejects, or nil if nobody needs them.
