@@ -109,9 +109,33 @@ func TestWindowsWithUnreadableRecordsKeepTheirResults(t *testing.T) {
 	r.produce(r.in, row("k", "new", hour+1), row("k", "new", 5*hour))
 	r.run(hourly("new", 1))
 	r.run(hourly("new", 2))
-	if began := must(plantopic.ManifestOf(r.lifecycle()))(t).Deployment().Began["hours"]; began != 1000*hour {
-		t.Errorf("the store vouches for the windows after %d, want %d", began, 1000*hour)
+	for range 2 {
+		if began := must(plantopic.ManifestOf(r.lifecycle()))(t).Deployment().Began["hours"]; began != 1000*hour {
+			t.Errorf("the store vouches for the windows after %d, want %d", began, 1000*hour)
+		}
+		r.run(hourly("new", 3)) // the next rebuild lacks the same records
 	}
+}
+
+func TestStricterCheckCorrectsOldWindowsWithConsent(t *testing.T) {
+	r := newKeyedStream(t)
+	program := func(bad string, ofCheck, ofHours topology.VersionOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			checked := from(r.in).FilterRecord(rejecting(bad), topology.Named("check"), topology.OnError(topology.Skip()), ofCheck)
+			checked.GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours", ofHours).Stream().
+				Map(func(k topology.WindowedKey[string], n int64) (string, string) {
+					return fmt.Sprint((k.Start/1000 - minute(0)) / 3600), fmt.Sprint(n)
+				}).
+				To(topology.NewTopic(r.rows, serde.String, serde.String, topology.Compacted()))
+		})
+	}
+	v := topology.Version
+	r.produce(r.in, row("k", "a", minute(61)), row("k", "x", minute(62)), row("k", "a", minute(301)))
+	r.run(program("", v(1), v(1)))
+	r.run(program("x", v(1), v(2).FromRetained()))
+	r.awaitRows(r.rows, map[string]string{"1": "2", "5": "1"})
+	r.run(program("x", v(2), v(3).FromRetained()))
+	r.awaitRows(r.rows, map[string]string{"1": "1", "5": "1"})
 }
 
 // The only row changes all the time, so the stores can be compared only while the app is held.

@@ -242,7 +242,15 @@ func TestLettersInRandomHistories(t *testing.T) {
 			r := newRedriving(t)
 			spread := func(s texts) texts { return s.Repartition("spread") }
 			var sent, bad, badLater string
+			unique := func(s texts) texts {
+				byValue := s.Map(func(_, v string) (string, string) { return v, v }).Repartition("by-value")
+				return byValue.Distinct("seen", time.Hour).Map(func(_, v string) (string, string) { return "k", v })
+			}
+			hasDistinct := seed%2 == 1
 			r.before = []func(texts) texts{nil, spread}[random.IntN(2)]
+			if hasDistinct {
+				r.before = unique
+			}
 			r.after = func(s texts) texts { return r.check(s.Repartition("later"), "second", badLater) }
 			redrive := func() int64 {
 				report := must(admin.Redrive(t.Context(), r.appConfig(), r.dead, admin.RedriveOptions{}))(t)
@@ -257,6 +265,9 @@ func TestLettersInRandomHistories(t *testing.T) {
 				for _, value := range strings.Split(records[2*step:2*step+2], "") {
 					sent += value
 					r.produce(r.in, row("k", value, int64(len(sent))))
+					if hasDistinct { // repeat an earlier record
+						r.produce(r.in, row("k", string(sent[random.IntN(len(sent))]), int64(len(sent))))
+					}
 				}
 				if random.IntN(2) == 0 {
 					redrive()

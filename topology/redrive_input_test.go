@@ -68,9 +68,9 @@ var failuresBehindState = map[string]func(f *flaky, a, b stringStream){
 		output(f, unique)
 	},
 	"default serde": func(f *flaky, a, _ stringStream) {
-		output(f, a.Distinct("seen", time.Hour).MapValues(func(v string) boxed { return boxed{v} }))
+		output(f, a.ToTable("latest").Stream().MapValues(func(v string) boxed { return boxed{v} }))
 	},
-	"behind a repartition": func(f *flaky, a, _ stringStream) { output(f, a.Repartition("spread").Distinct("seen", time.Hour)) },
+	"behind a repartition": func(f *flaky, a, _ stringStream) { output(f, a.Repartition("spread").ToTable("latest").Stream()) },
 	"updates of a table": func(f *flaky, a, _ stringStream) {
 		output(f, a.GroupByKey().Reduce("all", func(x, y string) string { return x + y }).Stream())
 	},
@@ -90,7 +90,7 @@ var failuresBehindState = map[string]func(f *flaky, a, b stringStream){
 		output(f, a.Join("join", b, topology.Within(time.Hour), func(x, y string) string { return x + "+" + y }))
 	},
 	"the serde fails": func(f *flaky, a, _ stringStream) {
-		a.Distinct("seen", time.Hour).To(topology.NewTopic("out", serde.String, unavailable{serde.String, f}))
+		a.ToTable("latest").Stream().To(topology.NewTopic("out", serde.String, unavailable{serde.String, f}))
 	},
 	"two paths": func(f *flaky, a, _ stringStream) {
 		output(f, a.Merge(a.MapValues(func(string) string { return "other" })))
@@ -112,7 +112,7 @@ var failuresBehindState = map[string]func(f *flaky, a, b stringStream){
 				return out.Forward(c, r.Key, name+r.Value)
 			}
 		}
-		writeTexts(a.ProcessPair(b.Distinct("seen", time.Hour), topology.PairProcessor[string, string, string]{
+		writeTexts(a.ProcessPair(b.ToTable("latest").Stream(), topology.PairProcessor[string, string, string]{
 			First: side("first "), Second: side("second "), Outputs: []topology.ProcessorOutput{out},
 		}).Output(out))
 	},
@@ -132,7 +132,7 @@ var failuresBehindState = map[string]func(f *flaky, a, b stringStream){
 		}).Output(out))
 	},
 	"cogroup": func(f *flaky, a, _ stringStream) {
-		both := a.Distinct("seen", time.Hour).GroupByKey().Cogroup(func(all, v string) string {
+		both := a.ToTable("latest").Stream().GroupByKey().Cogroup(func(all, v string) string {
 			if err := f.check(v); err != nil {
 				panic(err)
 			}
@@ -180,6 +180,18 @@ func TestRedriveBehindStateEqualsARunWithoutFailures(t *testing.T) {
 	}
 }
 
+// Only the original record lets a later program recover a field that this one doesn't know.
+func TestLetterBehindADistinctHoldsTheSourceRecord(t *testing.T) {
+	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
+	output(&flaky{true}, top.From(topology.NewTopic("in", serde.String, serde.JSON[boxed]())).Distinct("seen", time.Hour))
+	d := newDriver(t, top)
+	const original = `{"Text":"7","Unknown":1}`
+	d.send("in", rec("a", original, 1))
+	if len(d.letters) != 1 || string(d.letters[0].Value) != original {
+		t.Errorf("the output is %q", d.output)
+	}
+}
+
 func TestRedriveDoesNotPeekAgain(t *testing.T) {
 	f := &flaky{true}
 	peeked := 0
@@ -201,23 +213,23 @@ func TestRedriveDoesNotPeekAgain(t *testing.T) {
 func TestLettersThatCannotKeepTheirRecord(t *testing.T) {
 	type hidden struct{ text string }
 	type renamed boxed
-	behindDistinct := func(add func(stringStream)) *driver {
+	behindTable := func(add func(stringStream)) *driver {
 		top := topology.New(topology.OnError(topology.DeadLetter("dead")))
-		add(top.From(in).Distinct("seen", time.Hour))
+		add(top.From(in).ToTable("latest").Stream())
 		d := newDriver(t, top)
 		d.send("in", rec("a", "7", 1))
 		return d
 	}
 	f := &flaky{true}
-	d := behindDistinct(func(s stringStream) { output(f, s.MapValues(func(v string) hidden { return hidden{v} })) })
+	d := behindTable(func(s stringStream) { output(f, s.MapValues(func(v string) hidden { return hidden{v} })) })
 	_, about := plan.SplitDeadLetter(d.letters[0].Headers)
 	if _, _, ok := plan.RouteOf(about); ok || len(d.warnings) != 1 || !strings.Contains(d.warnings[0], "text is not exported") {
 		t.Errorf("a letter without its value has the headers %q, with the warnings %q", about, d.warnings)
 	}
 
-	letters := behindDistinct(func(s stringStream) { output(f, s.MapValues(func(v string) boxed { return boxed{v} })) }).letters
+	letters := behindTable(func(s stringStream) { output(f, s.MapValues(func(v string) boxed { return boxed{v} })) }).letters
 	f.broken = false
-	d = behindDistinct(func(s stringStream) { output(f, s.MapValues(func(v string) renamed { return renamed{v} })) })
+	d = behindTable(func(s stringStream) { output(f, s.MapValues(func(v string) renamed { return renamed{v} })) })
 	d.letters = letters
 	d.redriveAll()
 	if len(d.letters) != 1 || string(d.letters[0].Value) != `{"Text":"7"}` || !strings.Contains(d.dropped[0], "has the format json(") {

@@ -31,6 +31,9 @@ func ChangelogTopic(app string, store state.Spec) string {
 // SinkTopic returns the name of the internal topic in which records wait for the target of a sink.
 func SinkTopic(app, name string) string { return app + "-" + name + "-sink" }
 
+// IsSinkTopic reports whether one of an app's internal topics is a [SinkTopic].
+func IsSinkTopic(topic string) bool { return strings.HasSuffix(topic, "-sink") }
+
 // ManifestTopicName returns the name of the compacted topic that stores an app's manifest.
 func ManifestTopicName(app string) string { return app + "-plan" }
 

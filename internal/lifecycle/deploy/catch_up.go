@@ -380,7 +380,7 @@ func (c *comparison) caughtUp(d *Decision, o *ManifestOperator) {
 			records += c.recordsToRead(from.Topic)
 		}
 		if from.Role == prop.Source && slices.Contains(c.loadFirst, from.Topic) && !slices.Contains(c.new.inputsFeeding(o), from.Topic) {
-			caveats = append(caveats, "the records since then join the current rows of topic "+from.Topic)
+			caveats = append(caveats, "the records since then join the current rows of topic "+from.Topic+", and so miss any row that has been deleted")
 		}
 	}
 	d.Why = fmt.Sprintf("continues from the rows that it had when this version last ran; reads %d records", records)

@@ -128,7 +128,11 @@ func (c *comparison) obstacleToCollecting(sink *ManifestOperator, stores []*Mani
 	case len(c.new.sinksOf(c.new.place(sink))) > 1:
 		return because("several operators write it").unless("Merge their streams, and " + laterAdvice(sink))
 	case slices.ContainsFunc(stores, isInUse), c.needsPastOfRefillTable(sink):
-		return because("that would interfere with this deploy's other changes").unless("afterward, " + laterAdvice(sink))
+		advice := "afterward, " + laterAdvice(sink)
+		if c.checkResultsComplete(sink).why != "" {
+			advice += ".FromRetained()"
+		}
+		return because("that would interfere with this deploy's other changes").unless(advice)
 	}
 	var found []obstacle
 	for _, o := range c.new.walk([]string{sink.Name}, c.new.dependencies) {

@@ -19,16 +19,27 @@ const inOperators = ""
 
 // beyond returns how many of the failures are certainly not among the known ones.
 func (f Failures) beyond(known Failures) (unknown int64) {
-	for origin, spans := range f {
-		unknown += spans.Beyond(known[origin]).Total()
+	for _, spans := range f.without(known) {
+		unknown += spans.Total()
 	}
 	return unknown
 }
 
+// without returns the failures that the others can't account for.
+func (f Failures) without(others Failures) Failures {
+	rest := Failures{}
+	for origin, spans := range f {
+		if unaccounted := spans.Beyond(others[origin]); len(unaccounted) > 0 {
+			rest[origin] = unaccounted
+		}
+	}
+	return rest
+}
+
 // lastBeyond returns the latest time at which a failure may not be among the known ones.
 func (f Failures) lastBeyond(known Failures) (last int64) {
-	for origin, spans := range f {
-		for _, span := range spans.Beyond(known[origin]) {
+	for _, spans := range f.without(known) {
+		for _, span := range spans {
 			last = max(last, span.Last)
 		}
 	}
@@ -145,7 +156,11 @@ func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Find
 	}
 	// Records that only old windows need are as good as deleted by retention: those windows keep their results.
 	lastLost := failed.lastBeyond(known)
+	consents := c.acceptsLoss(o, c.storesWith(Replay))
 	needed := failed.where(func(origin string, span checkpoint.FailureSpan) bool {
+		if consents && c.raisesVersionOf(span.Operator) { // the user means these records to fail, in old windows too
+			return true
+		}
 		missed, isHarmless := c.asTruncation(o, origin, span.Last)
 		if isHarmless && span.First <= lastLost {
 			f.missedUntil = max(f.missedUntil, missed)
@@ -153,7 +168,17 @@ func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Find
 		return !isHarmless
 	})
 	f.Lost = needed.beyond(known)
+	// The old results still include those records, so the next rebuild must find them missing again.
+	f.Failed = f.Failed.without(failed.without(needed).without(known))
 	return f
+}
+
+// raisesVersionOf reports whether the deploy raises the Version of the operator with some name.
+func (c *comparison) raisesVersionOf(name checkpoint.NameSum) bool {
+	return slices.ContainsFunc(c.new.Operators, func(o ManifestOperator) bool {
+		was := cmp.Or(find(c.old.Operators, o.Name), &ManifestOperator{})
+		return checkpoint.SumOf(o.Name) == name && o.Version > was.Version
+	})
 }
 
 // asTruncation reports whether an existing store could be rebuilt if some failures' origin had lost all records up to a time.

@@ -22,8 +22,8 @@ var verifiedActions = []Action{Replay, Refill, CatchUp}
 
 // Finding is the result of verifying one rebuilt store.
 type Finding struct {
-	// Failed has all records that the store lacks because they failed in the rebuild. Lost counts those that the app had
-	// processed, unless only old windows needed them.
+	// Failed has the records that failed in the rebuild, except for those whose old windows keep their results. Lost counts
+	// those that the app had processed.
 	Failed Failures `json:"failed,omitempty"`
 	Lost   int64    `json:"lost,omitempty"`
 	// Rows is nil if there was no comparable store.
@@ -92,8 +92,9 @@ func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verifi
 			v.Summary = append(v.Summary, line)
 		}
 		if f.missedUntil != plan.NoTime {
-			v.Summary = append(v.Summary, fmt.Sprintf("%s: the windows until %s keep their results, because some of their records fail now",
-				o.Store, plan.TimeText(f.missedUntil)))
+			v.Summary = append(v.Summary, fmt.Sprintf("%s: the windows until %s keep their results, because some of their records fail now "+
+				"(if an operator is meant to reject them, raise its topology.Version, and give %q a higher Version with FromRetained)",
+				o.Store, plan.TimeText(f.missedUntil), o.Name))
 		}
 		if line := c.describeExpiredInput(o); line != "" {
 			v.Summary = append(v.Summary, line)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 )
 
@@ -81,7 +82,7 @@ func (d Difference) CanAwaitDrain(p Place) bool {
 func (d *Difference) AwaitsDrain(p Place, hasRecords bool) {
 	if d.isRoutine && hasRecords {
 		d.isRoutine = false
-		d.Do = "if the running program fails on a record, first deploy only the fixed function"
+		d.Do = UnstickAdvice(p.Topic)
 	}
 	d.isRoutine = d.isRoutine && d.Class != Orphaned
 	d.store = "" // print the difference separately, so that the note is shown
@@ -113,12 +114,20 @@ func (d *Difference) Loses(p Place, why string) {
 	d.What += ", but " + why
 }
 
+// UnstickAdvice says what to do if the running program can't finish the records in one of its topics.
+func UnstickAdvice(topic string) string {
+	if plan.IsSinkTopic(topic) {
+		return "if the sink's target rejects those records, repair the target, for example by adding a missing column"
+	}
+	return "if that program fails on a record, first deploy only the fixed function"
+}
+
 // finishAdvice explains how to finish processing the records waiting in p.
 func (p Place) finishAdvice() string {
 	switch {
 	case p.Drains():
 		return "stop the app, and run the program that you are replacing with --drain (Config.Drain) until it ends " +
-			"(if it fails on a record, first deploy only the fixed function)"
+			"(" + UnstickAdvice(p.Topic) + ")"
 	case p.Store.neverEmpties():
 		return p.Store.replaceAdvice()
 	}

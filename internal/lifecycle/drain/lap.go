@@ -40,8 +40,8 @@ func (l *Lap) Await(ctx context.Context, patience time.Duration) error {
 			break
 		}
 		if time.Since(began) > patience || !pause.For(ctx, drainInterval) {
-			return fmt.Errorf("only the previous version can process the records in topic %s, so this process will report ready when that has happened: "+
-				"if that version fails on a record, first deploy only the fixed function", topic)
+			return fmt.Errorf("only the previous version can process the records in topic %s, so this process will report ready when that has happened: %s",
+				topic, deploy.UnstickAdvice(topic))
 		}
 	}
 	l.beginning = nil

@@ -238,7 +238,7 @@ func printRedrive(w io.Writer, report *admin.RedriveReport, options admin.Redriv
 	}
 	fmt.Fprintf(w, "%d dead letters "+done+"\n", report.Redriven, report.App)
 	if report.Expired > 0 {
-		fmt.Fprintf(w, "%d more can no longer take full effect; a redrive returns those too, unless they are already marked as expired\n", report.Expired)
+		fmt.Fprintf(w, "%d more are too late for some operators; a redrive still passes them to all others, unless they are already marked as expired\n", report.Expired)
 	}
 	if report.Incomplete > 0 && options.Discard {
 		fmt.Fprintf(w, "%d more were discarded, which did not contain the original record\n", report.Incomplete)

@@ -164,7 +164,8 @@ func trackLag(g *graph.Graph) []Problem {
 		n := g.Nodes[id]
 		n.Lags = slices.ContainsFunc(n.Flows(), func(input int) bool {
 			before := g.Nodes[input]
-			return before.Role != prop.Repartition && (before.Lags || before.Store != nil)
+			mayCache := before.Store != nil && before.Past != prop.OwnResults // a Distinct forwards each record at once
+			return before.Role != prop.Repartition && (before.Lags || mayCache)
 		})
 		if len(n.Flows()) == 0 && n.Lookups > 0 {
 			n.Lags = g.Nodes[n.Inputs[0]].Lags // a side output receives records whenever its operator does

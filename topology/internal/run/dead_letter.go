@@ -41,7 +41,7 @@ func (f *failure) deadLetter() *plan.Record {
 	if knowsSource {
 		from := i.part.Sources[i.source]
 		l.record = *i.record
-		path = redriver{i}.pathTo(f.node, from, isStateless)
+		path = redriver{i}.pathTo(f.node, from)
 		if i.Graph.Nodes[from].Role == prop.Repartition && plan.PartialOf(i.record) == 0 {
 			l.record.Headers = plan.WithoutStamp(l.record.Headers)
 		}

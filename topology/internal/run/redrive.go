@@ -20,8 +20,8 @@ import (
 // From the entry, the record follows only the path to the failed operator, and then continues like any other record.
 // There are two kinds of entries:
 //
-//	orders -> parse -> Distinct -> price -> sink
-//	^ for errors in parse          ^ for errors in price
+//	orders -> parse -> Delay -> price -> sink
+//	^ for errors in parse       ^ for errors in price
 //
 //   - The source, if every operator on the path can safely run twice (see pathTo). The dead letter is then the
 //     original record, which users recognize, and the redrive benefits from fixes to upstream operators.
@@ -124,7 +124,7 @@ func (r redriver) enterSource(source int, record *plan.Record, about map[string]
 	if err != nil {
 		return nil, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
 	}
-	redrive.path = r.pathTo(redrive.operator, r.part.Sources[source], canBePassed)
+	redrive.path = r.pathTo(redrive.operator, r.part.Sources[source])
 	if redrive.path == nil {
 		return nil, fmt.Errorf("operator %q, which failed on the record before, does not get the records of this topic any more, "+
 			"or only through operators that would count the record twice: redrive it with the earlier version of the program", about[plan.HeaderOperator])
@@ -144,7 +144,7 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 	redrive := r.Redrive
 	input := r.entries[string(about[plan.HeaderInput])]
 	if input != nil {
-		redrive.path = r.pathTo(redrive.operator, input.node, canBePassed)
+		redrive.path = r.pathTo(redrive.operator, input.node)
 	}
 	if redrive.path == nil {
 		return nil, fmt.Errorf("the input %q, at which the record failed before, is gone or runs in other tasks now: "+
@@ -229,8 +229,8 @@ func isStateless(n *graph.Node) bool { return n.State == prop.Stateless }
 func canBePassed(n *graph.Node) bool { return isStateless(n) || n.Past == prop.OwnResults }
 
 // pathTo returns the set of nodes between from and operator, inclusive. It returns nil if there is no such path, if a node
-// before the operator isn't passable, or if a record can't safely take the path twice.
-func (r redriver) pathTo(operator, from int, isPassable func(*graph.Node) bool) map[int]bool {
+// before the operator can't be passed, or if a record can't safely take the path twice.
+func (r redriver) pathTo(operator, from int) map[int]bool {
 	path := map[int]bool{from: true}
 	var visit func(id int)
 	visit = func(id int) {
@@ -250,7 +250,7 @@ func (r redriver) pathTo(operator, from int, isPassable func(*graph.Node) bool) 
 		return nil
 	}
 	for id, onPath := range path {
-		if n := r.Graph.Nodes[id]; onPath && id != operator && !(isPassable(n) && r.canRepeat(n, path)) {
+		if n := r.Graph.Nodes[id]; onPath && id != operator && !(canBePassed(n) && r.canRepeat(n, path)) {
 			return nil
 		}
 	}
