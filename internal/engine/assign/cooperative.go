@@ -16,7 +16,7 @@ type Goal struct {
 	// AcceptableLag is how many changelog offsets a member's local state may lag and still count as caught up. A task can
 	// move to such a member without a warm-up.
 	AcceptableLag uint64
-	// WarmUps is the maximum number of concurrent warm-ups.
+	// WarmUps is the maximum number of concurrent warm-ups on each member.
 	WarmUps int
 	// Standbys is the desired number of standbys per stateful task. There will be fewer if the group is too small.
 	Standbys int
@@ -82,8 +82,12 @@ func (a *assignment) waitForState() {
 	// Prefer the warm-ups that are furthest along, so that their progress isn't wasted.
 	byLag := slices.Clone(moves)
 	slices.SortStableFunc(byLag, func(x, y move) int { return cmp.Compare(a.lag(x.from, x.task), a.lag(y.from, y.task)) })
-	for _, v := range byLag[:min(len(byLag), a.goal.WarmUps)] {
-		v.from.standbys = append(v.from.standbys, Standby{Task: v.task, WarmUp: true})
+	warmUps := make(map[*load]int)
+	for _, v := range byLag {
+		if warmUps[v.from] < a.goal.WarmUps {
+			warmUps[v.from]++
+			v.from.standbys = append(v.from.standbys, Standby{Task: v.task, WarmUp: true})
+		}
 	}
 	for _, v := range moves {
 		v.from.tasks = slices.DeleteFunc(v.from.tasks, func(t plan.TaskID) bool { return t == v.task })

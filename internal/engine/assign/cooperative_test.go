@@ -52,8 +52,8 @@ func (f *fleet) assign(t *rapid.T) (moving int) {
 		}
 	}
 	given := make(map[plan.TaskID]bool)
-	warmUps := 0
 	for _, s := range shares {
+		warmUps := 0
 		here := make(map[plan.TaskID]bool)
 		for _, task := range s.Tasks {
 			if given[task] {
@@ -80,9 +80,9 @@ func (f *fleet) assign(t *rapid.T) (moving int) {
 				warmUps++
 			}
 		}
-	}
-	if warmUps > f.goal.WarmUps {
-		t.Fatalf("%d copies warm up, not %d", warmUps, f.goal.WarmUps)
+		if warmUps > f.goal.WarmUps {
+			t.Fatalf("%d copies warm up on %s, not %d", warmUps, s.Member, f.goal.WarmUps)
+		}
 	}
 	if len(given)+moving != len(f.goal.Tasks) {
 		t.Fatalf("%d tasks are given and %d move, of %d", len(given), moving, len(f.goal.Tasks))
@@ -255,6 +255,28 @@ func TestTasksWaitForWarmCopies(t *testing.T) {
 	b.Restored = []Restored{{goal.Tasks[2], Current}, {goal.Tasks[3], 1000}}
 	a.Owned = step("a [0_0 0_1] [], b [0_2] [{0_3 false}], 1 moving")[0].Tasks
 	step("a [0_0 0_1] [], b [0_2 0_3] [], 0 moving")
+}
+
+// When an app grows from one member to 50, all new members restore at the same time.
+func TestEveryNewMemberWarmsUp(t *testing.T) {
+	goal := Goal{Ends: make(map[plan.TaskID]uint64), AcceptableLag: 10, WarmUps: 2}
+	members := make([]Member, 50)
+	for i := range members {
+		members[i].ID = fmt.Sprintf("%02d", i)
+	}
+	for p := range int32(200) {
+		task := plan.TaskID{Partition: p}
+		goal.Tasks = append(goal.Tasks, task)
+		goal.Ends[task] = 1000
+		members[0].Owned = append(members[0].Owned, task)
+		members[0].Restored = append(members[0].Restored, Restored{task, Current})
+	}
+	shares, _ := Cooperative(goal, members)
+	for _, s := range shares[1:] {
+		if len(s.Standbys) != goal.WarmUps {
+			t.Errorf("%s warms up %v, want %d tasks", s.Member, s.Standbys, goal.WarmUps)
+		}
+	}
 }
 
 // A departed member's tasks move to their standbys at once, even if that unbalances the assignment.

@@ -59,7 +59,7 @@ type Tuning struct {
 	// AcceptableLag is how many changelog records a standby may be behind and still count as caught up. A task moves
 	// immediately to a process that is caught up. Any other process must restore the state first.
 	AcceptableLag int64
-	// WarmUps limits how many standbys, across the whole app, may be restoring at once for tasks that are about to move.
+	// WarmUps limits how many standbys in each process may be restoring at once for tasks that are about to move.
 	WarmUps int
 	// Patience is how long work may stall before it is reported as a problem.
 	Patience time.Duration
