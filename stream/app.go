@@ -259,7 +259,7 @@ func (a *App) runMember(ctx context.Context, p *process) {
 		return
 	}
 	p.member.Run(ctx, member.Parts{
-		Runners: p.runners, Standbys: p.standbys, Address: a.cfg.queryPort().Published(p.queries.Address()), SetOwners: p.queries.SetOwners,
+		Runners: p.runners, Standbys: p.standbys, Address: a.cfg.queryPort().Published(p.queries.Address()),
 		SetCensus: p.queries.SetCensus, BeginDrain: p.beginDrain, EndDrain: p.endDrain,
 	})
 }

@@ -82,13 +82,6 @@ func Copies(members []Member) map[string]bool {
 // MaxAddress is the maximum length of an address, in bytes.
 const MaxAddress = 512
 
-// Owner holds the address at which a member's active tasks and standbys can be queried.
-type Owner struct {
-	Address  string
-	Tasks    []plan.TaskID
-	Standbys []plan.TaskID
-}
-
 // Current is the Restored.Offset of a task that the member is running, and whose state is therefore up to date.
 const Current = math.MaxUint64
 

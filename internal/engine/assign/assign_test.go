@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -192,14 +193,9 @@ func TestMessagesRoundTrip(t *testing.T) {
 			t.Errorf("member %+v, %v; want %+v", got, err, m)
 		}
 		m.ID = "m"
-		m.Address = "host:1"
-		shares := []Share{{Member: "m", Tasks: tasks, Standbys: []Standby{{plan.TaskID{Partition: 99}, true}, {plan.TaskID{SubTopology: 300}, false}}}, {Member: "silent", Tasks: tasks}}
-		owners := Owners(shares, []Member{m, {ID: "silent"}})
-		if len(owners) != 1 || owners[0].Address != "host:1" || len(owners[0].Standbys) != 2 {
-			t.Errorf("owners %v", owners)
-		}
-		told := Told{CopyOf: m.Process, GivesUp: rapid.Bool().Draw(t, "gives up"), Tasks: tasks, Standbys: shares[0].Standbys, Owners: owners}
-		told.Peers = Peers([]Member{m, {ID: "silent"}})
+		standbys := []Standby{{plan.TaskID{Partition: 99}, true}, {plan.TaskID{SubTopology: 300}, false}}
+		told := Told{CopyOf: m.Process, GivesUp: rapid.Bool().Draw(t, "gives up"), Tasks: tasks, Standbys: standbys}
+		told.Peers = Peers([]Member{m, {ID: "silent"}})["silent"]
 		if len(told.Peers) != 1 {
 			t.Errorf("peers %v", told.Peers)
 		}
@@ -226,10 +222,35 @@ func TestCopiesTakeAnotherProcess(t *testing.T) {
 
 func TestCopiesAreNotWatched(t *testing.T) {
 	at := Endpoint{Address: "host:1"}
-	peers := Peers([]Member{{ID: "a", Process: "x", Liveness: at}, {ID: "b", Process: "x", Liveness: at}})
+	peers := Peers([]Member{{ID: "a", Process: "x", Liveness: at}, {ID: "b", Process: "x", Liveness: at}, {ID: "c"}})["c"]
 	if len(peers) != 1 || peers[0].Member != "a" {
 		t.Errorf("peers %v", peers)
 	}
+}
+
+func TestEveryLivenessPortIsWatched(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		members := make([]Member, rapid.IntRange(1, 20).Draw(t, "members"))
+		for i := range members {
+			members[i].ID = fmt.Sprint("member-", i)
+			members[i].Process = fmt.Sprint(rapid.Uint8().Draw(t, "process"), "-", i)
+			members[i].Liveness.Address = rapid.SampledFrom([]string{"", "host:1"}).Draw(t, "address")
+		}
+		watchedBy := map[string]int{}
+		for watcher, peers := range Peers(members) {
+			if len(peers) > watchers || slices.ContainsFunc(peers, func(p Peer) bool { return p.Member == watcher }) {
+				t.Errorf("%s watches %v", watcher, peers)
+			}
+			for _, p := range peers {
+				watchedBy[p.Member]++
+			}
+		}
+		for _, m := range members {
+			if m.Liveness.Address != "" && watchedBy[m.ID] < min(watchers, len(members)-1) {
+				t.Errorf("%s has %d watchers", m.ID, watchedBy[m.ID])
+			}
+		}
+	})
 }
 
 func FuzzDecodeMember(f *testing.F) {

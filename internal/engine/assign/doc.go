@@ -22,8 +22,8 @@
 //     otherwise in a way that spreads each sub-topology. This is the target assignment.
 //  2. Wait for state. If a task's intended member lags by more than Goal.AcceptableLag and another member is caught
 //     up, the caught-up member runs the task for now. The intended member receives a warm-up, which is a standby that
-//     will later become the active task. Restoring puts load on the brokers, so Goal.WarmUps limits the number of
-//     warm-ups. If no member holds the state, there is nothing to wait for.
+//     will later become the active task. Restores compete for a member's disk and network, so Goal.WarmUps limits
+//     the number of warm-ups on each member. If no member holds the state, there is nothing to wait for.
 //  3. Withhold. A task that should move but is still running on its previous member stays unassigned. That member
 //     commits, closes the task and rejoins.
 //  4. Place standbys. Each stateful task receives Goal.Standbys standbys on other members, preferably ones that
@@ -49,6 +49,10 @@
 //
 // # Rejected designs
 //
+// Kafka Streams tells every member where every task runs. The coordinator stores all assignments in one record, which
+// then grows with the square of the group, and exceeds the brokers' default limit at about 90 members. Here a member
+// hears only about its own tasks and a few [Peers]. A process that must forward a query describes the group instead.
+//
 // The broker could assign partitions itself (KIP-848). But it knows neither which partitions form a task nor which
 // process holds which state, and apps must also run on clusters without that protocol.
 //
@@ -63,7 +67,7 @@
 // Integers are unsigned varints.
 //
 //	joining:   version | capacity | asked | n | n × task | s | s × task | m | m × { task, restored } | build | plan | address | process | liveness
-//	assigned:  version | copy of | gives up (0, 1) | n | n × task | s | s × { task, warm-up (0, 1) } | m | m × { address, n | n × task, s | s × task } | p | p × peer
+//	assigned:  version | copy of | gives up (0, 1) | n | n × task | s | s × { task, warm-up (0, 1) } | p | p × peer
 //	peer:      member | process | workers | liveness
 //	liveness:  address | token
 //	task:      sub-topology | partition

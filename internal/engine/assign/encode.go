@@ -11,12 +11,12 @@ import (
 )
 
 // version is the first byte of every message. Messages of other versions are refused.
-const version = 9
+const version = 10
 
 // The group protocol's name consists of the assignor's name and the message version.
 const (
 	ProtocolPrefix = "leat-sticky-"
-	Protocol       = ProtocolPrefix + string('0'+version)
+	Protocol       = ProtocolPrefix + string('0'+version/10) + string('0'+version%10)
 )
 
 // ErrMessage is wrapped by all decoding errors.
@@ -66,7 +66,8 @@ func DecodeMember(b []byte) (Member, error) {
 	return m, d.done()
 }
 
-// Told is the assignment message that the group leader sends to a member.
+// Told is the assignment message that the group leader sends to a member. Its size must not depend on the size of
+// the group, because the coordinator stores all members' messages in one record.
 type Told struct {
 	// Program is the recipient's program, to which the task IDs refer.
 	Program string
@@ -78,9 +79,7 @@ type Told struct {
 	GivesUp  bool
 	Tasks    []plan.TaskID
 	Standbys []Standby
-	// Owners lists the query addresses of all members' tasks.
-	Owners []Owner
-	// Peers lists the members that have a liveness port, possibly including the recipient.
+	// Peers lists the members that the recipient should watch.
 	Peers []Peer
 }
 
@@ -92,10 +91,6 @@ func AppendTold(dst []byte, told Told) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(told.Standbys)))
 	for _, s := range told.Standbys {
 		dst = appendFlag(appendTask(dst, s.Task), s.WarmUp)
-	}
-	dst = binary.AppendUvarint(dst, uint64(len(told.Owners)))
-	for _, o := range told.Owners {
-		dst = appendTasks(appendTasks(appendAddress(dst, o.Address), o.Tasks), o.Standbys)
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(told.Peers)))
 	for _, p := range told.Peers {
@@ -124,34 +119,9 @@ func DecodeTold(b []byte) (Told, error) {
 		told.Standbys = append(told.Standbys, s)
 	}
 	for range d.count() {
-		o := Owner{Address: d.address()}
-		o.Tasks = d.tasks()
-		o.Standbys = d.tasks()
-		told.Owners = append(told.Owners, o)
-	}
-	for range d.count() {
 		told.Peers = append(told.Peers, Peer{Member: d.address(), Process: d.address(), Workers: int(d.uvarint(math.MaxInt16)), Liveness: d.endpoint()})
 	}
 	return told, d.done()
-}
-
-// Owners returns the query addresses for the assigned tasks and standbys.
-func Owners(shares []Share, members []Member) []Owner {
-	addresses := make(map[string]string, len(members))
-	for _, m := range members {
-		addresses[m.ID] = m.Address
-	}
-	var out []Owner
-	for _, a := range shares {
-		o := Owner{Address: addresses[a.Member], Tasks: a.Tasks}
-		for _, s := range a.Standbys {
-			o.Standbys = append(o.Standbys, s.Task)
-		}
-		if o.Address != "" && len(o.Tasks)+len(o.Standbys) > 0 {
-			out = append(out, o)
-		}
-	}
-	return out
 }
 
 func appendCensus(dst []byte, c transition.Census) []byte {

@@ -1,5 +1,10 @@
 package assign
 
+import (
+	"slices"
+	"strings"
+)
+
 // Endpoint holds the address of a process's liveness port, and the token that the process sends there to identify
 // itself.
 type Endpoint struct {
@@ -14,15 +19,31 @@ type Peer struct {
 	Liveness        Endpoint
 }
 
-// Peers returns the members that have a liveness port. It omits members with a duplicate process ID (see [Copies]),
-// because aborting their transactions would hit another member.
-func Peers(members []Member) []Peer {
+// watchers is how many processes watch each process. If every process watched all others, 500 processes would keep
+// 250,000 connections. The price is that a crash goes unnoticed until the session timeout if all of the process's
+// watchers crash with it.
+const watchers = 4
+
+// Peers returns the peers that each member should watch, by member ID. The members form a ring, and each watches the
+// next few that have a liveness port. The ring is ordered by process ID. Those IDs are random, so neighbors are
+// unlikely to share a machine.
+//
+// Nobody watches a member with a duplicate process ID (see [Copies]), because aborting its transactions would hit
+// another member.
+func Peers(members []Member) map[string][]Peer {
 	copies := Copies(members)
-	var out []Peer
-	for _, m := range sorted(members) {
-		if m.Liveness.Address != "" && !copies[m.ID] {
-			out = append(out, Peer{Member: m.ID, Process: m.Process, Workers: m.Capacity, Liveness: m.Liveness})
+	ring := sorted(members)
+	slices.SortStableFunc(ring, func(a, b Member) int { return strings.Compare(a.Process, b.Process) })
+	peers := make(map[string][]Peer, len(ring))
+	for i, watcher := range ring {
+		var watched []Peer
+		for step := 1; step < len(ring) && len(watched) < watchers; step++ {
+			m := &ring[(i+step)%len(ring)]
+			if m.Liveness.Address != "" && !copies[m.ID] {
+				watched = append(watched, Peer{Member: m.ID, Process: m.Process, Workers: m.Capacity, Liveness: m.Liveness})
+			}
 		}
+		peers[watcher.ID] = watched
 	}
-	return out
+	return peers
 }

@@ -9,24 +9,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// Lead computes an assignment with [Cooperative], and returns the leader's message for each member ID. moving is the
-// number of tasks that their owners have yet to release.
-func Lead(goal Goal, members []Member) (told map[string]Told, moving int) {
-	shares, moving := Cooperative(goal, members)
-	owners := Owners(shares, members)
-	peers := Peers(members)
-	copies := Copies(members)
-	told = make(map[string]Told, len(shares))
-	for _, s := range shares {
-		t := Told{GivesUp: s.GivesUp, Tasks: s.Tasks, Standbys: s.Standbys, Owners: owners, Peers: peers}
-		if copies[s.Member] {
-			t.CopyOf = members[slices.IndexFunc(members, func(m Member) bool { return m.ID == s.Member })].Process
-		}
-		told[s.Member] = t
-	}
-	return told, moving
-}
-
 // Placement maps the tasks of a process to the indexes of its workers.
 type Placement map[plan.TaskID]int
 

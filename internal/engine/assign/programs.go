@@ -92,12 +92,14 @@ func Admitted(census transition.Census, members []Member) []Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return !census.Admits(m.Program) })
 }
 
-// LeadPrograms is like [Lead] for a group whose members may run different programs. The admitted members share the goal's
-// tasks. Candidates receive standbys for the tasks that they would run after their deploy.
+// LeadPrograms returns the leader's message for each member ID, in a group whose members may run different programs. The
+// admitted members share the goal's tasks, see [Cooperative]. Candidates receive standbys for the tasks that they would
+// run after their deploy. moving is the number of tasks that their owners have yet to release.
 func LeadPrograms(census transition.Census, goal Goal, members []Member) (told map[string]Told, moving int) {
-	told = map[string]Told{}
-	if admitted := Admitted(census, members); len(admitted) > 0 {
-		told, moving = Lead(goal, admitted)
+	told = make(map[string]Told, len(members))
+	shares, moving := Cooperative(goal, Admitted(census, members))
+	for _, s := range shares {
+		told[s.Member] = Told{GivesUp: s.GivesUp, Tasks: s.Tasks, Standbys: s.Standbys}
 	}
 	candidates := map[string][]Member{}
 	for _, m := range members {
@@ -118,8 +120,7 @@ func LeadPrograms(census transition.Census, goal Goal, members []Member) (told m
 		t := told[m.ID]
 		t.Program = m.Program
 		t.Census = census
-		t.Peers = peers
-		t.CopyOf = ""
+		t.Peers = peers[m.ID]
 		if copies[m.ID] {
 			t.CopyOf = m.Process
 		}

@@ -72,9 +72,8 @@ type Config struct {
 type Parts struct {
 	Runners  []*runner.Runner
 	Standbys *standby.Set
-	// Address is this process's query address. SetOwners is called with the owners of all tasks after each assignment.
-	Address   string
-	SetOwners func([]assign.Owner)
+	// Address is this process's query address.
+	Address string
 	// SetCensus is called with each census, before any task moves.
 	SetCensus func(transition.Census)
 	// BeginDrain makes the tasks drain. EndDrain undoes that, and is called while all tasks are closed.

@@ -58,7 +58,7 @@ func (m *Member) watchPeers(members []assign.Peer) {
 		}
 	}
 	for _, peer := range members {
-		if m.watched[peer] != nil || peer.Liveness == m.endpoint() {
+		if m.watched[peer] != nil {
 			continue
 		}
 		ctx, cancel := context.WithCancel(m.open)
@@ -94,7 +94,7 @@ func (m *Member) watch(ctx context.Context, peer assign.Peer) bool {
 
 // remove evicts a dead process from the group and aborts its transactions.
 func (m *Member) remove(peer assign.Peer) {
-	// Every process tries the removal, and only the one that succeeds continues. If the peer left cleanly, none succeeds.
+	// Every watcher tries the removal, and only the one that succeeds continues. If the peer left cleanly, none succeeds.
 	if !m.removeMember(m.open, peer, "refused") {
 		return
 	}

@@ -135,7 +135,6 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	}
 	m.watchPeers(told.Peers)
 	m.parts.SetCensus(told.Census)
-	m.parts.SetOwners(told.Owners)
 	if err := m.learn(told); err != nil {
 		return false, err
 	}

@@ -31,7 +31,7 @@ func (q *Service) askAnyMember(ctx context.Context, req Request) (Page, error) {
 	defer cancel()
 	page, err := q.follow(unchanged, hostPort(contact.Address), req)
 	if err != nil {
-		q.doubtContacts()
+		q.directory.doubt()
 	}
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
 		return page, fmt.Errorf("%w: task %s", errMoving, req.Task)
@@ -39,24 +39,11 @@ func (q *Service) askAnyMember(ctx context.Context, req Request) (Page, error) {
 	return page, err
 }
 
-// anyContact returns a random serving process. The group can't be described during a rebalance, of which a rollout has
-// many, so anyContact then chooses from the previous description.
+// anyContact returns a random serving process.
 func (q *Service) anyContact(ctx context.Context) (status.Process, error) {
-	q.mu.RLock()
-	members, areCurrent := q.contacts, q.contactsAreCurrent
-	q.mu.RUnlock()
-	if !areCurrent {
-		if current := q.currentMembers(ctx); current != nil {
-			members = current
-			q.mu.Lock()
-			q.contacts = current
-			q.contactsAreCurrent = true
-			q.mu.Unlock()
-		}
-	}
 	var self status.Process
 	var serving []status.Process
-	for _, p := range members {
+	for _, p := range q.directory.get(ctx).members {
 		if p.ID == q.cfg.Process() {
 			self = p
 		} else if p.Role == status.Serving {
@@ -64,7 +51,7 @@ func (q *Service) anyContact(ctx context.Context) (status.Process, error) {
 		}
 	}
 	if len(serving) == 0 {
-		q.doubtContacts()
+		q.directory.doubt()
 		return status.Process{}, fmt.Errorf("%w: the app is rebalancing, or no process serves it", errMoving)
 	}
 	reachable := slices.DeleteFunc(serving, func(p status.Process) bool {
@@ -75,11 +62,4 @@ func (q *Service) anyContact(ctx context.Context) (status.Process, error) {
 		return status.Process{}, errNoContact
 	}
 	return reachable[rand.IntN(len(reachable))], nil
-}
-
-// doubtContacts makes the next call of anyContact describe the group again.
-func (q *Service) doubtContacts() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.contactsAreCurrent = false
 }

@@ -76,7 +76,7 @@ func (q *Service) DialEntrance(ctx context.Context) (EntranceConn, error) {
 		if err == nil || isPermanent {
 			return conn, err
 		}
-		q.doubtContacts()
+		q.directory.doubt()
 		return conn, fmt.Errorf("%w: %w", errNoEntrance, err)
 	})
 }

@@ -129,7 +129,7 @@ func (q *Service) absent(id plan.TaskID) error {
 	if slices.Contains(q.cfg.Monitor.Owned(), id) {
 		return fmt.Errorf("%w: task %s", errRestoring, id)
 	}
-	return &report.NotOwnerError{Task: id, Address: q.ownerElsewhere(id)}
+	return &report.NotOwnerError{Task: id}
 }
 
 // readPage copies one page of matching rows out of a store.
@@ -354,8 +354,8 @@ func (q *Service) attempt(ctx context.Context, req Request) (Page, error) {
 		return Page{}, err
 	}
 	p, err := q.local(ctx, req)
-	if elsewhere, ok := errors.AsType[*report.NotOwnerError](err); ok {
-		return q.askOwner(ctx, elsewhere.Address, req)
+	if errors.Is(err, report.ErrNotOwner) {
+		return q.askOwner(ctx, req)
 	}
 	return p, err
 }

@@ -25,7 +25,6 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/internal/security/httpguard"
-	"github.com/leatlog/leat/stream/internal/coalesce"
 	"github.com/leatlog/leat/stream/internal/included"
 	"github.com/leatlog/leat/stream/internal/replies"
 	"github.com/leatlog/leat/stream/internal/rescue"
@@ -100,7 +99,8 @@ type Service struct {
 	address string // at which other processes reach the port, or ""
 	http    http.Server
 	served  sync.WaitGroup
-	members *coalesce.Requests[[]status.Process]
+	// directory knows the app's other processes.
+	directory *directory
 	// successor is nil until a query needs it.
 	successor atomic.Pointer[successor]
 	closed    chan struct{}
@@ -109,12 +109,8 @@ type Service struct {
 	// listeners is nil unless the port sends replies to the clients of entities.
 	listeners worker.Listeners
 
-	mu     sync.RWMutex           // never held while calling another component
-	owners map[plan.TaskID]string // query addresses of all tasks of the app
+	mu     sync.RWMutex // never held while calling another component
 	tenure tenure
-	// contacts is the last description of the group, see anyContact.
-	contacts           []status.Process
-	contactsAreCurrent bool
 }
 
 // storeInfo holds a store's sub-topology, and the string that identifies its contents across deploys.
@@ -138,10 +134,12 @@ func identify(m *deploy.Manifest, name string) string {
 // Start returns a service, and opens the query port unless it is off.
 func Start(cfg Config) (q *Service, err error) {
 	manifest := cfg.Topics.Manifest()
-	q = &Service{cfg: cfg, stores: map[string]storeInfo{}, flow: manifest.Flow(), owners: map[plan.TaskID]string{}}
+	q = &Service{cfg: cfg, stores: map[string]storeInfo{}, flow: manifest.Flow()}
 	q.closed = make(chan struct{})
 	q.tenure.outdated = make(chan struct{})
-	q.members = coalesce.New(lookupGap, q.describeMembers)
+	q.directory = newDirectory(func(ctx context.Context) (*client.GroupDescription, error) {
+		return cfg.Client.DescribeGroup(ctx, cfg.App)
+	})
 	for i := range cfg.Plan.SubTopologies {
 		q.counts = append(q.counts, cfg.Topics.TaskCount(i))
 		for _, spec := range cfg.Plan.SubTopologies[i].Stores {
@@ -224,7 +222,7 @@ func (q *Service) Close() {
 		_ = q.http.Close() // open queries fail
 	}
 	q.served.Wait()
-	q.members.Close()
+	q.directory.close()
 	q.client.Close()
 }
 
@@ -269,7 +267,11 @@ func (q *Service) forPeer(ctx context.Context, req Request) (Page, error) {
 	}
 	req.Task.SubTopology = store.sub
 	req.Include(req.Positions)
-	return q.local(ctx, req)
+	page, err := q.local(ctx, req)
+	if errors.Is(err, report.ErrNotOwner) {
+		return page, &report.NotOwnerError{Task: req.Task, Address: q.ownerElsewhere(ctx, req.Task)}
+	}
+	return page, err
 }
 
 // fail answers with an error.

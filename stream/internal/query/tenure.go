@@ -20,6 +20,7 @@ type tenure struct {
 
 // SetCensus tells the service which program runs the app. Call it for each assignment, before the tasks move.
 func (q *Service) SetCensus(census transition.Census) {
+	q.directory.expire()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	isServing := census.Program == q.cfg.Program
@@ -31,7 +32,6 @@ func (q *Service) SetCensus(census transition.Census) {
 		isHeld:       isServing && !census.AllowsTasks,
 		outdated:     make(chan struct{}),
 	}
-	q.contactsAreCurrent = false
 }
 
 func (q *Service) currentTenure() tenure {
