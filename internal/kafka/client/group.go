@@ -16,6 +16,10 @@ import (
 // ErrOtherProtocol means that a group has refused a member, because the others have another [GroupConfig.Protocol].
 var ErrOtherProtocol = errors.New("its members use another protocol")
 
+// errNotStored explains UNKNOWN_SERVER_ERROR in a SyncGroup response. Brokers have no error code for this case.
+var errNotStored = errors.New("the coordinator could not store the assignment, most likely because the group's record " +
+	"exceeds 1 MiB: run fewer processes, with more workers each")
+
 // GroupConfig configures a consumer group member that uses the classic protocol. The caller controls the assignment:
 // each member sends user data when it joins, and the leader's Assign function computes the assignment from that data.
 type GroupConfig struct {
@@ -68,6 +72,9 @@ type Group struct {
 	client *Client
 	cfg    GroupConfig
 	rejoin chan struct{}
+
+	// wasAssigned is set once the member has received an assignment. Only Run's goroutine uses it.
+	wasAssigned bool
 
 	mu         sync.Mutex
 	changed    *sync.Cond
@@ -138,7 +145,10 @@ func (g *Group) run(ctx context.Context) error {
 			continue
 		case errors.Is(err, kerr.InconsistentGroupProtocol):
 			return fmt.Errorf("client: group %q: %w: %w", g.cfg.Group, ErrOtherProtocol, err)
-		case passes(err):
+		case errors.Is(err, errNotStored) && !g.wasAssigned:
+			// All members receive this error, but only the newcomers give up. The group then fits into its record again.
+			return fmt.Errorf("client: group %q: %w", g.cfg.Group, err)
+		case errors.Is(err, errNotStored), passes(err):
 			g.client.log.Warn().Err(err).Str("group", g.cfg.Group).Msg("group: cannot join, trying again")
 		case errors.Is(err, kerr.FencedInstanceID):
 			err = fmt.Errorf("%w: another process has the instance id %q: %w", ErrFenced, g.cfg.InstanceID, err)
@@ -194,6 +204,7 @@ func (g *Group) generationOnce(ctx context.Context) error {
 		return err
 	}
 	g.setStable(true)
+	g.wasAssigned = true
 
 	// Heartbeats continue while the app applies the assignment, because closing tasks takes time.
 	beat, stop := context.WithCancel(ctx)
@@ -340,7 +351,11 @@ func (g *Group) sync(ctx context.Context, join *kmsg.JoinGroupResponse) ([]byte,
 	if err != nil {
 		return nil, fmt.Errorf("sync: %w", g.client.closedOr(err))
 	}
-	if err := codeError(resp.ErrorCode); err != nil {
+	err = codeError(resp.ErrorCode)
+	if errors.Is(err, kerr.UnknownServerError) {
+		return nil, fmt.Errorf("sync: %w: %w", errNotStored, err)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("sync: %w", err)
 	}
 	assignment := kmsg.NewConsumerMemberAssignment()

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -117,4 +119,40 @@ func TestLeaderKeepsItsSessionWhileItAssigns(t *testing.T) {
 	if !errors.Is(err, assigned) {
 		t.Fatal(err, context.Cause(ctx))
 	}
+}
+
+func TestMemberThatOverfillsTheGroupFailsAlone(t *testing.T) {
+	t.Parallel()
+	group := uniqueName("group")
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	var assignments atomic.Int64
+	newMember := func() *client.Group {
+		return connect(t, nil).NewGroup(client.GroupConfig{
+			Group: group, Protocol: "p",
+			UserData: func() []byte { return make([]byte, 600_000) },
+			Assign:   func(context.Context, []client.Member) ([]client.Assignment, error) { return nil, nil },
+			Assigned: func([]byte) (bool, error) { assignments.Add(1); return false, nil },
+			Lost:     func(err error) { t.Errorf("a member was removed: %v", err) },
+		})
+	}
+	first := newMember()
+	running.Go(func() {
+		err := first.Run(ctx)
+		if ctx.Err() == nil {
+			t.Errorf("the first member failed: %v", err)
+		}
+	})
+	await.True(t, "the first assignment", func() bool { return assignments.Load() == 1 })
+
+	second := newMember()
+	if err := second.Run(ctx); !strings.Contains(err.Error(), "run fewer processes") {
+		t.Fatalf("the second member ended with: %v", err)
+	}
+	if err := second.Leave(ctx); err != nil {
+		t.Fatal(err)
+	}
+	await.True(t, "another assignment", func() bool { return assignments.Load() == 2 })
 }
