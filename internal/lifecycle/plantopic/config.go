@@ -122,11 +122,12 @@ func Describe(app string, replication int16) client.NewTopic {
 }
 
 // DescribeProgress returns the settings for creating [plan.ProgressTopic]. Its records are useful for only a few
-// seconds, and their timestamps don't matter.
+// seconds, and their timestamps don't matter. It has a partition for each direction: from the process that measures
+// the progress, and to that process.
 func DescribeProgress(app string, replication int16) client.NewTopic {
 	const tenMinutes = "600000"
 	config := Config("delete")
 	config["retention.ms"] = tenMinutes
 	config["message.timestamp.type"] = "LogAppendTime"
-	return client.NewTopic{Name: plan.ProgressTopic(app), Partitions: 1, Replication: replication, Config: config}
+	return client.NewTopic{Name: plan.ProgressTopic(app), Partitions: 2, Replication: replication, Config: config}
 }

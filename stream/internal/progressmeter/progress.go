@@ -165,13 +165,13 @@ func (t *loop) role() (shares, leads bool) {
 // step performs any work that is due, and returns how long to wait before the next step.
 func (t *loop) step(ctx context.Context) time.Duration {
 	shares, leads := t.role()
-	if shares && t.reports == nil {
-		t.reports = t.openReports(t.program, t.identity)
+	isFirstShare := t.reports == nil && shares
+	hasNewRole := t.reports != nil && t.reports.leads != leads
+	if isFirstShare || hasNewRole {
+		t.reports.close()
+		t.reports = t.openReports(t.program, t.identity, leads)
 	}
 	t.pace.Ended = t.ending.Load() > 0
-	if t.reports != nil {
-		t.reports.leads.Store(leads)
-	}
 	if !shares || leads || !time.Now().Before(t.lateAt) {
 		t.cfg.Watcher.Follow(0)
 	}

@@ -30,6 +30,10 @@ const (
 	hurriedKey   = "hurried"
 )
 
+// reportPartition holds the reports, which every process reads. All other records are meant for the process that sends
+// the reports, and go to the topic's last partition. Otherwise each process would fetch each other process's records.
+const reportPartition = 0
+
 // reports exchanges progress reports through [plan.ProgressTopic], creating the topic if necessary. Only the latest
 // report matters, so it never queues, blocks or resends.
 type reports struct {
@@ -41,8 +45,8 @@ type reports struct {
 	program, identity uint64
 	in, out           chan *progress.Report
 	rings             signs
-	// leads is set while this process sends the reports.
-	leads atomic.Bool
+	// leads is set if this process sends the reports. It never changes, so a new role needs new reports.
+	leads bool
 	// connected is set while the topic is being read. base is the last full report received, which is needed to decode
 	// deltas.
 	connected atomic.Bool
@@ -50,9 +54,9 @@ type reports struct {
 	stop      func()
 }
 
-func (m *Meter) openReports(program, identity uint64) *reports {
+func (m *Meter) openReports(program, identity uint64, leads bool) *reports {
 	r := &reports{
-		cfg: &m.cfg, signs: &m.signs, announced: m.announced,
+		cfg: &m.cfg, signs: &m.signs, announced: m.announced, leads: leads,
 		program: program, identity: identity, in: make(chan *progress.Report, 1), out: make(chan *progress.Report, 1),
 	}
 	r.rings.given = make(chan struct{}, 1)
@@ -77,7 +81,7 @@ func (r *reports) arrived() <-chan *progress.Report {
 	return r.in
 }
 
-func (r *reports) hearsAnnouncements() bool { return r != nil && r.leads.Load() && r.connected.Load() }
+func (r *reports) hearsAnnouncements() bool { return r != nil && r.leads && r.connected.Load() }
 
 func (r *reports) send(report *progress.Report) { replace(r.out, report) }
 
@@ -125,10 +129,14 @@ func (r *reports) run(ctx context.Context) {
 // connect reads and writes the topic until one of the two fails.
 func (r *reports) connect(ctx context.Context) error {
 	topic := plantopic.DescribeProgress(r.cfg.App, r.cfg.ReplicationFactor)
-	reader, err := tail.Open(ctx, r.cfg.Client, topic.Name, client.LatestOffset)
+	var only []int32
+	if !r.leads {
+		only = []int32{reportPartition}
+	}
+	reader, err := tail.OpenAtEnd(ctx, r.cfg.Client, topic.Name, only)
 	if errors.Is(err, client.ErrUnknownTopic) {
 		if err = plantopic.Create(ctx, r.cfg.Client, topic); err == nil || errors.Is(err, client.ErrTopicExists) {
-			reader, err = tail.Open(ctx, r.cfg.Client, topic.Name, client.LatestOffset)
+			reader, err = tail.OpenAtEnd(ctx, r.cfg.Client, topic.Name, only)
 		}
 	}
 	if err != nil {
@@ -138,6 +146,9 @@ func (r *reports) connect(ctx context.Context) error {
 	reader.Take = r.take
 	r.connected.Store(true)
 	defer r.connected.Store(false)
+	if r.leads {
+		r.signs.give(&r.signs.committed) // another process may have reported a commit before this one was listening
+	}
 	ctx, fail := context.WithCancelCause(ctx)
 	var writing sync.WaitGroup
 	writing.Go(func() { fail(r.write(ctx, topic.Name)) })
@@ -174,22 +185,22 @@ func (r *reports) logSkipped(cause error) {
 }
 
 func (r *reports) takeRecord(key string, value []byte) error {
-	switch leads := r.leads.Load(); {
-	case key == committedKey && leads:
+	switch {
+	case key == committedKey && r.leads:
 		r.signs.give(&r.signs.committed)
-	case key == hurriedKey && leads:
+	case key == hurriedKey && r.leads:
 		r.signs.give(&r.signs.hurried)
-	case key == announcementKey && leads:
+	case key == announcementKey && r.leads:
 		err := r.announced.receive(value, r.cfg.Topics.Layout().Partitions)
 		r.signs.give(&r.signs.committed) // even an unreadable announcement stands for a commit
 		return err
-	case key == reportKey && !leads:
+	case key == reportKey && !r.leads:
 		taken, err := r.takeReport(value)
 		if taken {
 			r.base = bytes.Clone(value)
 		}
 		return err
-	case key == deltaKey && !leads:
+	case key == deltaKey && !r.leads:
 		text, err := applyDelta(r.base, value)
 		if err == nil {
 			_, err = r.takeReport(text)
@@ -219,7 +230,11 @@ func (r *reports) write(ctx context.Context, name string) error {
 	topic, err := producer.Topic(ctx, name)
 	for err == nil {
 		add := func(key string, value []byte) {
-			err = errors.Join(err, topic.Append(0, r.cfg.Now().UnixMilli(), []byte(key), value, nil))
+			partition := topic.Partitions() - 1
+			if key == reportKey || key == deltaKey {
+				partition = reportPartition
+			}
+			err = errors.Join(err, topic.Append(partition, r.cfg.Now().UnixMilli(), []byte(key), value, nil))
 		}
 		select {
 		case <-ctx.Done():
@@ -231,7 +246,7 @@ func (r *reports) write(ctx context.Context, name string) error {
 			}
 			add(key, value)
 		case <-r.announced.due:
-			if text := r.announced.takeUnsent(); text != nil && !r.leads.Load() {
+			if text := r.announced.takeUnsent(); text != nil && !r.leads {
 				add(announcementKey, text)
 			}
 		case <-r.rings.given:

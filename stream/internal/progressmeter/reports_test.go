@@ -3,6 +3,7 @@ package progressmeter
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -10,9 +11,12 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 func TestReportWithoutOffsetsKeepsThoseThatItReplaces(t *testing.T) {
@@ -36,12 +40,44 @@ func TestProcessThatHasMeasuredAloneRingsForItsCommits(t *testing.T) {
 	}
 }
 
+// Every process reads the partition with the reports, so records for the reporting process must stay out of it.
+func TestRingsBypassTheOtherProcesses(t *testing.T) {
+	for _, isFromOlderRelease := range []bool{false, true} {
+		t.Run(fmt.Sprint("older=", isFromOlderRelease), func(t *testing.T) {
+			c, err := client.New(client.Config{Bootstrap: []string{brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}})
+			check(t, err)
+			t.Cleanup(c.Close)
+			topic := plantopic.DescribeProgress("app", 1)
+			var want int64
+			if isFromOlderRelease { // such a topic has a single partition
+				topic.Partitions = 1
+				want = 1
+			}
+			check(t, plantopic.Create(t.Context(), c, topic))
+			leader := newMeter(t, c, zerolog.Nop()).openReports(1, 1, true)
+			defer leader.close()
+			follower := newMeter(t, c, zerolog.Nop()).openReports(1, 2, false)
+			defer follower.close()
+			await.True(t, "the connections", func() bool { return leader.connected.Load() && follower.connected.Load() })
+
+			follower.ring(progress.Signs{Hurried: true})
+			await.True(t, "the ring", leader.signs.hurried.Load)
+			end, err := c.ListOffset(t.Context(), client.Partition{Topic: topic.Name, Partition: reportPartition}, client.LatestOffset)
+			if err != nil || end != want {
+				t.Errorf("the reports' partition has %d records, want %d: %v", end, want, err)
+			}
+			leader.send(&progress.Report{Program: 1, From: 1})
+			await.True(t, "the report", func() bool { return len(follower.in) > 0 })
+		})
+	}
+}
+
 func TestUnreadableProgressRecordIsLogged(t *testing.T) {
 	for _, key := range []string{announcementKey, reportKey, deltaKey} {
 		var log strings.Builder
 		m := newMeter(t, nil, zerolog.New(&log))
 		r := &reports{cfg: &m.cfg, signs: &m.signs, announced: m.announced, base: []byte("an earlier report")}
-		r.leads.Store(key == announcementKey)
+		r.leads = key == announcementKey
 		err := r.take(0, []plan.Record{{Offset: 7, Key: []byte(key), Value: []byte("damaged")}}, nil)
 		if err != nil || !strings.Contains(log.String(), key+" at offset 7") {
 			t.Errorf("a damaged %s gives the error %v and the log %q", key, err, log.String())
