@@ -41,6 +41,11 @@ func NewFeed(c Case) *Feed {
 		}
 	}
 	f.sort()
+	// A fence at time 0 would make the first real record look like a wrong date, so time begins just before that record.
+	turns := model.Turns(c.Program, f.rest)
+	if first := slices.IndexFunc(turns, func(t model.Turn) bool { return t.At > 0 }); first >= 0 {
+		f.reached = turns[first].At - 1
+	}
 	return f
 }
 
