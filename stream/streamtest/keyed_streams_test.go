@@ -327,13 +327,13 @@ func TestWindowsThatNoStoreKeepsAreCorrected(t *testing.T) {
 }
 
 func TestPlanWarnsIfANewOperatorCanRepeatFinalResults(t *testing.T) {
-	program := func(name string) *topology.Topology {
+	program := func(name string, size time.Duration) *topology.Topology {
 		return selling(func(_ *topology.Topology, sales *soldItems) {
-			sales.GroupByKey().Window(topology.Tumbling(time.Hour)).Count(name, topology.OnWindowClose()).Stream().Map(byShopAndHour).To(shopEvents)
+			sales.GroupByKey().Window(topology.Tumbling(size)).Count(name, topology.OnWindowClose()).Stream().Map(byShopAndHour).To(shopEvents)
 		})
 	}
-	a := startSelling(t, program("hours"))
-	renamed := program("renamed")
+	a := startSelling(t, program("hours", time.Hour))
+	renamed := program("days", 24*time.Hour)
 	renamed.Dropped("hours")
 	a.deploy(renamed, "the first results can overlap")
 }

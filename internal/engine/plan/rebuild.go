@@ -70,7 +70,7 @@ const (
 // Bounds limits which windows an operator may close during a rebuild. They must match the windows that the serving
 // program has closed, or results would be lost or repeated. See package cut.
 type Bounds struct {
-	// Pinned is set if the serving program has a windowed store with the same name. Closed is then the end of the last
+	// Pinned is set if the serving program has a version of this windowed store. Closed is then the end of the last
 	// window that it has closed in this partition, or NoTime. The operator must keep all later windows open.
 	// If a table with a time-to-live is pinned, Closed is the time up to which its rows expire.
 	Pinned bool

@@ -37,8 +37,8 @@ type Rebuild struct {
 	// repartition topic, by name.
 	timed []*deploy.ManifestStore
 	feeds map[string]feed
-	// expiring is [deploy.Rebuild.Expiring].
-	expiring map[string]deploy.ExpiryPin
+	// expiring is [deploy.Rebuild.Expiring], and closing is [deploy.Rebuild.Closing].
+	expiring, closing map[string]deploy.Pin
 }
 
 // feed lists the topics and the timed stores that are upstream of a store or a topic.
@@ -89,6 +89,7 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 	r.loadFirst = pending.LoadFirst
 	r.loadToEnd = pending.LoadToEnd
 	r.expiring = pending.Expiring
+	r.closing = pending.Closing
 	return r
 }
 
@@ -107,10 +108,8 @@ func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
 	isDropped := func(p deploy.Place) bool { return slices.Contains(r.own.Dropped, p.Operator) } // a dropped topic needn't drain
 	places = slices.DeleteFunc(r.serving.RepartitionPlaces(), isDropped)
 	topics = slices.Concat(r.inputs, deploy.TopicsOf(places))
-	for _, s := range r.timed {
-		if was := r.serving.Pins(r.own, s.Name); was != nil {
-			topics = append(topics, was.Sources...)
-		}
+	for _, pin := range r.closing {
+		topics = append(topics, pin.Serving.Sources...)
 	}
 	for _, pin := range r.expiring {
 		topics = append(topics, pin.Serving.Sources...)
@@ -409,7 +408,8 @@ func (p *Position) latestTurns() plan.Turns {
 // bounds returns, for each partition, how far a rebuilt store may close its windows. finishes is set once the store
 // has received all of its records, so that its event time can advance to the cut.
 func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds {
-	was := p.serving.Pins(p.own, s.Name)
+	pin := p.closing[s.Operator]
+	was := pin.Serving
 	common := plan.Bounds{Pinned: was != nil, Finish: finishes}
 	if finishes {
 		common.Watermark = p.watermark(p.feeds[s.Name])
@@ -427,7 +427,7 @@ func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds 
 	}
 	bounds := slices.Repeat([]plan.Bounds{common}, max(tasks, int(was.Partitions))) // the topics may not exist yet
 	for i := range bounds {
-		bounds[i].Closed = p.commits.OfTask(was.Sources, i).Task.Closed.Of(s.Name)
+		bounds[i].Closed = pin.Closed(p.commits.OfTask(was.Sources, i).Task)
 	}
 	return bounds
 }
@@ -464,7 +464,7 @@ func (p *Position) watermark(f feed) int64 {
 		for _, served := range p.servedExpiry(s) {
 			least = min(least, served.next-1)
 		}
-		if s.Holds == prop.HoldsWindows && p.serving.Pins(p.own, s.Name) != nil {
+		if s.Holds == prop.HoldsWindows && p.closing[s.Operator].Serving != nil {
 			for _, b := range p.bounds(s, false) {
 				least = min(least, b.Closed+s.Windows.GraceMS)
 			}
@@ -495,18 +495,19 @@ func (p *Position) CheckSeamless() error {
 		if err := p.checkExpiry(s); err != nil {
 			return err
 		}
-		was := p.serving.Pins(p.own, s.Name)
-		if was == nil || was.Holds == prop.HoldsNothing {
+		pin := p.closing[s.Operator]
+		if !pin.MustMatch {
 			continue
 		}
+		was := pin.Serving
 		own := commitsIn(p.rebuilt, s.Sources)
 		for i, b := range p.Cut.Bounds[s.Name] {
 			served := p.commits.OfTask(was.Sources, i)
 			wasInterrupted := was.Windows.Sliced && served.Work.CallingSince != 0
 			// Processing a record fires a join's earlier timers, so all results before the latest record have been emitted too.
 			isAhead := own.OfTask(s.Sources, i).Task.Closed.Of(s.Name) > max(b.Closed, served.Task.LatestTurn.Time-was.Windows.GraceMS)
-			if served.Work.Holding.Contains(s.Name) && (wasInterrupted || isAhead) {
-				return stoppedEarly(s.Name)
+			if served.Work.Holding.Contains(was.Name) && (wasInterrupted || isAhead) {
+				return stoppedEarly(was.Name)
 			}
 		}
 	}

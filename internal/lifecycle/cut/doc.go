@@ -6,7 +6,7 @@
 // though. Suppose that the serving program has emitted the hours until 12:00. A rebuild emits nothing, so if it closed
 // the hour until 13:00, that result would be lost. If it left the hour until 12:00 open, the new program would repeat it.
 //
-// So each task commits the end of its last closed window, and the rebuild's store of the same name is pinned to that
+// So each task commits the end of its last closed window, and the rebuild's version of that store is pinned to that
 // time, see [plan.Bounds]. If the windows change to 30 minutes, the one until 12:30 stays open, even at 12:40.
 //
 // Pins are per partition. If the new program has other keys, and the serving program stopped with a window closed in only

@@ -36,7 +36,12 @@ func (c *comparison) removed(was *ManifestStore) {
 	if isSetAside {
 		leftover = "its state is set aside until `leat app prune`"
 	}
-	c.decisions[was.Name] = &Decision{Action: Drop, Store: was.Name, Why: clauses("removed", leftover)}
+	var takeover string
+	if heir := c.heirOf(was); heir != nil {
+		d.supersedesWaiting = true
+		takeover = fmt.Sprintf("%q takes over its open windows", heir.Name)
+	}
+	c.decisions[was.Name] = &Decision{Action: Drop, Store: was.Name, Why: clauses("removed", takeover, leftover)}
 	if why != "" && !d.Dropped {
 		d = c.addForStore(Incompatible, was, "it was removed, but couldn't be rebuilt later, because "+why,
 			fmt.Sprintf("if the operator was renamed, give it Formerly(%q); to give up the state, %s", was.durableName(), was.dropAdvice()))

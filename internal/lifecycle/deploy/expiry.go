@@ -10,31 +10,24 @@ import (
 // it had in the app, it would never be reported. In the opposite case it would be reported twice. So a rebuild removes
 // rows exactly as far as the serving program has. This file finds the tables concerned, and package cut steers them.
 
-// ExpiryPin ties a table in a rebuild to the serving program's table.
-type ExpiryPin struct {
-	Serving *ManifestStore
-	// MustMatch is unset if the corrections would make up for rows that have expired in only one of the tables.
-	MustMatch bool
-}
-
 // emitsExpiry reports whether an operator is a table that emits a tombstone when a row's time-to-live ends.
 func (o *ManifestOperator) emitsExpiry() bool { return o.Time == prop.TaskTime && o.hasRows() }
 
 // expiryPins returns [Rebuild.Expiring] for a rebuild that fills the stores and outputs of some operators.
-func (c *comparison) expiryPins(names []string) map[string]ExpiryPin {
+func (c *comparison) expiryPins(names []string) map[string]Pin {
 	var rebuilt []*ManifestOperator
 	for _, name := range names {
 		rebuilt = append(rebuilt, find(c.new.Operators, name))
 	}
 	replayed := c.rebuiltOperators(names)
 	readFromChangelogs, _ := c.refillPaths(c.withAction(Refill))
-	pins := map[string]ExpiryPin{}
+	pins := map[string]Pin{}
 	for _, o := range c.new.walk(names, c.new.feeders) {
 		if !slices.Contains(replayed, o) || slices.Contains(readFromChangelogs, o) {
 			continue
 		}
 		if was := c.expiredIn(o); was != nil {
-			pins[o.Name] = ExpiryPin{Serving: was, MustMatch: c.new.needsExactExpiry(o, rebuilt)}
+			pins[o.Name] = Pin{Serving: was, MustMatch: c.new.needsExactExpiry(o, rebuilt)}
 		}
 	}
 	return pins

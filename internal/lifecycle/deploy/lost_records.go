@@ -131,12 +131,12 @@ func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Find
 	}
 	f := &Finding{Failed: Failures{}, missedUntil: plan.NoTime}
 	f.Failed.add(failed)
-	was := find(c.old.Stores, o.Store)
+	was := c.inherited(o)
 	previous := o
 	known := c.new.failuresBefore(o, c.history.Commits)
 	if was != nil {
 		previous = cmp.Or(find(c.old.Operators, was.Operator), o)
-		known = c.old.knownFailures(previous, c.old.entry(storePlace(o.Store)), c.history.Commits)
+		known = c.old.knownFailures(previous, c.old.entry(storePlace(was.Name)), c.history.Commits)
 	}
 	if c.decisions[o.Store].Action == Refill { // its tables still lack the records that have failed upstream
 		f.Failed.add(known)

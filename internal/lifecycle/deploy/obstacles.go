@@ -112,7 +112,7 @@ func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
 			return obstacle{why: gap.Why}
 		}
 	}
-	was := find(c.old.Stores, o.Store)
+	was := c.inherited(o)
 	missing := c.missingUntil(o)
 	if was == nil || missing == plan.NoTime {
 		return obstacle{}
@@ -257,7 +257,7 @@ func (c *comparison) checkAdoptable(o *ManifestOperator) obstacle {
 
 // checkFinalResults checks that a rebuilt store will emit every result that the previous store still owes.
 func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
-	was := find(c.old.Stores, o.Store)
+	was := c.inherited(o)
 	if was == nil || was.Holds == prop.HoldsNothing {
 		return obstacle{}
 	}
@@ -271,7 +271,7 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 	// The window's output is unaffected, but a store downstream would be rebuilt from an incomplete window.
 	feedsRebuilt := slices.ContainsFunc(c.new.behind(o.Name)[1:], func(later *ManifestOperator) bool { return slices.Contains(rebuilt, later) })
 	for _, from := range c.new.walk(o.senders(), (*ManifestOperator).senders) {
-		before := find(c.old.Stores, from.Store)
+		before := c.old.predecessor(c.new, from.Store)
 		hasNewWindows := before == nil || before.Windows.String() != from.Windows.String()
 		if feedsRebuilt && from.Final() && hasNewWindows {
 			return because("the new windows of %q could reach store %q after it has closed its own", from.Name, o.Store).unless(was.replaceAdvice())

@@ -248,7 +248,7 @@ func (c *comparison) checkOpenWindows(o *ManifestOperator) {
 	affected := outputs.tables
 	var why string
 	switch {
-	case areSessions(was.Windows) && c.mayGetOtherRecords(was, o):
+	case c.maySplitSessions(was, o):
 		// If a new filter splits a session that has been open for a day, the rebuild closes the earlier parts. Holding back
 		// its event time would prevent that, but would also reopen other keys' sessions.
 		why = "the change upstream can split open sessions, whose earlier parts would be lost"
@@ -273,8 +273,11 @@ func (c *comparison) checkOpenWindows(o *ManifestOperator) {
 
 func areSessions(w *plan.Windows) bool { return w != nil && w.Kind == plan.SessionWindows }
 
-// mayGetOtherRecords reports whether anything upstream of a store's operator has visibly changed.
-func (c *comparison) mayGetOtherRecords(was *ManifestStore, o *ManifestOperator) bool {
+// maySplitSessions reports whether a store has sessions, and anything upstream of its operator has visibly changed.
+func (c *comparison) maySplitSessions(was *ManifestStore, o *ManifestOperator) bool {
+	if !areSessions(was.Windows) {
+		return false
+	}
 	describe := func(m *Manifest, last *ManifestOperator) (lines []string) {
 		for _, from := range m.walk(last.Inputs, m.dependencies) {
 			store := cmp.Or(find(m.Stores, from.Store), &ManifestStore{})

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/state"
@@ -47,7 +48,9 @@ type Rebuild struct {
 	// the topic's tables, because the app will process the same updates again.
 	LoadToEnd []string `json:"load_to_end,omitempty"`
 	// Expiring has the tables whose rows must expire in step with the serving program's, by operator.
-	Expiring map[string]ExpiryPin `json:"-"`
+	Expiring map[string]Pin `json:"-"`
+	// Closing has the operators whose windows must close in step with the serving program's.
+	Closing map[string]Pin `json:"-"`
 	// Seeds is set for the stores that catch up.
 	Seeds Seeds `json:"-"`
 
@@ -64,6 +67,25 @@ func (r *Rebuild) Scope() plan.RebuildScope {
 		scope.LettersTopic = plan.RebuildLetters(r.compared.new.App, r.ID)
 	}
 	return scope
+}
+
+// Pin ties a store in a rebuild to the serving program's store.
+type Pin struct {
+	Serving *ManifestStore
+	// MustMatch is unset if the corrections would make up for results that have fallen due in only one of the stores.
+	MustMatch bool
+	// formerNames is the serving store's [Entry.FormerNames].
+	formerNames []string
+}
+
+// Closed returns the end of the last window that a serving task has closed. If the task hasn't committed since the store was
+// renamed, its checkpoint still has an earlier name.
+func (p Pin) Closed(task checkpoint.Task) int64 {
+	end := task.Closed.Of(p.Serving.Name)
+	for _, name := range p.formerNames {
+		end = max(end, task.Closed.Of(name))
+	}
+	return end
 }
 
 // Subjects names the stores that the rebuild fills, and the operators whose results it collects.
@@ -207,6 +229,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	slices.Sort(r.Inputs)
 	r.Retraced = c.retracedAmong(r.Inputs)
 	r.Expiring = c.expiryPins(last)
+	r.Closing = c.windowPins(replayed)
 	r.LoadFirst = c.loadFirst
 	r.Seeds = c.seeds(replayed)
 	r.keepsLetters = c.feedersOfCatchUps()
@@ -390,12 +413,23 @@ func (m *Manifest) ReplacedChangelogs() (topics []string) {
 // must not close windows that are still open in the returned store. m is the serving program's manifest, and program
 // is the new one.
 func (m *Manifest) Pins(program *Manifest, store string) *ManifestStore {
-	was := find(m.Stores, store)
+	was := m.predecessor(program, store)
 	now := find(program.Stores, store)
 	if was == nil || now == nil || !m.hasWindows(was) || !program.hasWindows(now) || areOfJoin(was.Windows) != areOfJoin(now.Windows) {
 		return nil
 	}
 	return was
+}
+
+// windowPins returns [Rebuild.Closing] for a rebuild that runs some operators.
+func (c *comparison) windowPins(replayed []*ManifestOperator) map[string]Pin {
+	pins := map[string]Pin{}
+	for _, o := range replayed {
+		if was := c.old.Pins(c.new, o.Store); was != nil {
+			pins[o.Name] = Pin{Serving: was, MustMatch: was.Holds != prop.HoldsNothing, formerNames: c.old.entry(storePlace(was.Name)).FormerNames}
+		}
+	}
+	return pins
 }
 
 func areOfJoin(w *plan.Windows) bool { return w != nil && w.Kind == plan.JoinWindows }

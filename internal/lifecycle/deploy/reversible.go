@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
-	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
@@ -86,10 +85,10 @@ func (c *Comparison) whyNeedsCleanStop() (operator, why string) {
 		return "", ""
 	}
 	for _, name := range c.Rebuild.Operators { // see CheckSeamless in package cut
-		store := find(c.Program.Operators, name).Store
-		was := c.Running.Pins(c.Program, store)
-		emitsInSteps := was != nil && was.Holds != prop.HoldsNothing && (was.Windows.Sliced || areOfJoin(was.Windows))
+		pin := c.Rebuild.Closing[name]
+		emitsInSteps := pin.MustMatch && (pin.Serving.Windows.Sliced || areOfJoin(pin.Serving.Windows))
 		if emitsInSteps || c.Rebuild.Expiring[name].MustMatch {
+			store := find(c.Program.Operators, name).Store
 			return name, fmt.Sprintf("store %q must have emitted all results that are due", store)
 		}
 	}

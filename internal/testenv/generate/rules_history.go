@@ -73,8 +73,9 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 	if !overlap(g.sources(id), o.Truncated) {
 		return false
 	}
-	hasSessions := o.old.has(id) && g.steps[id].Windows.Kind == model.Session
-	if hasSessions || o.old.keepsAllWindows(id) {
+	was := o.inherited(id)
+	hasSessions := o.old.has(was) && g.steps[id].Windows.Kind == model.Session
+	if hasSessions || o.old.keepsAllWindows(was) {
 		return true
 	}
 	var margin int64
@@ -102,7 +103,7 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 			sampledUntil = max(sampledUntil, t.At, t.Time)
 		}
 	}
-	if lostUntil == o.At && o.old.has(id) {
+	if lostUntil == o.At && o.old.has(was) {
 		return true
 	}
 	o.exemptIf(max(lostUntil, sampledUntil)+margin >= o.At, nearTruncation)

@@ -97,8 +97,12 @@ func (o *oracle) checkOpenWindows(output int) {
 		}
 		return o.old.senders(id)
 	}, output)
-	for _, id := range where(direct, o.isRebuilt) {
-		if o.old.is(id, model.JoinStreams) && o.old.isFinal(id) && o.new.isFinal(id) && o.sharesWay(id, output) {
+	for _, id := range o.new.all(o.isRebuilt) {
+		was := o.predecessor(id)
+		if !slices.Contains(direct, was) {
+			continue
+		}
+		if o.old.is(was, model.JoinStreams) && o.old.isFinal(was) && o.new.isFinal(id) && o.sharesWay(id, output) {
 			o.refuse(NeedsOutput, output)
 		}
 		if o.old.steps[id].Windows.Kind != model.Session {
@@ -109,14 +113,25 @@ func (o *oracle) checkOpenWindows(output int) {
 		if slices.Contains(o.new.resentFrom(id), output) && !isFrozen {
 			continue
 		}
-		before, after := reach(o.old.inputs, o.old.inputs(id)...), reach(o.new.inputs, o.new.inputs(id)...)
-		if slices.ContainsFunc(after, o.isReplaced) || slices.ContainsFunc(after, o.migrates) || !slices.Equal(o.old.versions(before), o.new.versions(after)) {
+		if o.maySplitSessions(id) {
 			o.refuse(NeedsOutput, output)
-		} else {
-			hasOtherSteps := len(except(before, after))+len(except(after, before)) > 0
-			o.exemptIf(hasOtherSteps || o.hasOtherInputs(id), "steps without a version change upstream of rebuilt sessions")
 		}
 	}
+}
+
+// maySplitSessions reports whether a rebuilt step has sessions, and a store or a version upstream of it changes.
+func (o *oracle) maySplitSessions(id int) bool {
+	was := o.predecessor(id)
+	if o.old.steps[was].Windows.Kind != model.Session {
+		return false
+	}
+	before, after := reach(o.old.inputs, o.old.inputs(was)...), reach(o.new.inputs, o.new.inputs(id)...)
+	if slices.ContainsFunc(after, o.isReplaced) || slices.ContainsFunc(after, o.migrates) || !slices.Equal(o.old.versions(before), o.new.versions(after)) {
+		return true
+	}
+	hasOtherSteps := len(except(before, after))+len(except(after, before)) > 0
+	o.exemptIf(hasOtherSteps || (was == id && o.hasOtherInputs(id)), "steps without a version change upstream of rebuilt sessions")
+	return false
 }
 
 // streamsRows reports whether a table's backfilled rows could reach a step as a stream. Their order is undefined, so
@@ -141,7 +156,7 @@ func (o *oracle) record() {
 		case model.Start:
 			o.recordStart(id)
 		case model.Rebuild:
-			o.exemptIf(o.old.isFinal(id) && o.hasOtherDelay(id), otherWindows)
+			o.exemptIf(o.old.isFinal(o.predecessor(id)) && o.hasOtherDelay(id), otherWindows)
 			mayOwe := o.old.isFinal(id) && o.hasOtherWindows(id) && !g.is(id, model.JoinStreams)
 			o.exemptIf(mayOwe && slices.ContainsFunc(g.downstream(id), g.hasStore), otherWindows)
 		}
@@ -149,13 +164,12 @@ func (o *oracle) record() {
 	d := model.Deploy{From: o.old.steps, At: o.At, Actions: o.Actions, Replayed: o.replayed(), Corrected: o.corrected}
 	o.recordCatchUps()
 	d.CaughtUp = o.CaughtUp
+	d.Replaces = o.replacements()
 	d.Seeded = except(o.seeded(), o.CaughtUp)
 	d.Keyed = g.all(g.isResent)
 	d.Converged = o.converged
 	d.LoadedFirst = where(o.Compacted, o.usesCurrentRows)
-	// A fence before the first record has the time 0, and even a long Retention doesn't keep its windows for decades.
-	isAncient := func(e model.Event) bool { return o.At-e.Time > history.Milliseconds() }
-	if o.Truncated == nil && !slices.ContainsFunc(o.Written, isAncient) {
+	if o.Truncated == nil {
 		d.Unexpired = where(o.old.all(o.old.keepsAllWindows), g.has)
 	}
 	o.Next.Deploys = append(slices.Clip(o.running.Deploys), d)
@@ -163,10 +177,11 @@ func (o *oracle) record() {
 
 // hasOtherDelay reports whether a step's event time lags behind the sources by a different amount than before.
 func (o *oracle) hasOtherDelay(id int) bool {
-	delaying := func(g graph) []int {
-		return where(g.upstream(id), func(from int) bool { return g.isWindowed(from) || g.usesTimers(from) })
+	delaying := func(g graph, last int) []int {
+		return where(g.upstream(last), func(from int) bool { return g.isWindowed(from) || g.usesTimers(from) })
 	}
-	return !slices.Equal(delaying(o.old), delaying(o.new)) || slices.ContainsFunc(delaying(o.new), o.hasOtherWindows)
+	now := delaying(o.new, id)
+	return !slices.Equal(delaying(o.old, o.predecessor(id)), now) || slices.ContainsFunc(now, o.hasOtherWindows)
 }
 
 func (o *oracle) recordStart(id int) {

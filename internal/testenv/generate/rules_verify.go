@@ -18,7 +18,8 @@ func (o *oracle) checkLostRecords() {
 	before := o.state()
 	after := model.RunDeploys(o.Next.Deploys, o.Next.Program, o.Processed)
 	knowsFailures := len(o.running.latest) == 0 || before.Failures == 0 // a deploy under load can add some
-	for _, id := range except(where(rebuilt, o.old.hasState), o.acceptingLoss(where(rebuilt, o.usesRetained))) {
+	hasHistory := func(id int) bool { return o.old.hasState(o.inherited(id)) }
+	for _, id := range except(where(rebuilt, hasHistory), o.acceptingLoss(where(rebuilt, o.usesRetained))) {
 		isPlainTable := g.is(id, model.Aggregate, model.ToTable) && !g.isWindowed(id) && g.steps[id].Fold == o.old.steps[id].Fold
 		isPredictable := isPlainTable && g.steps[id].TTL == 0 && knowsFailures && !o.returns
 		switch {
@@ -33,10 +34,11 @@ func (o *oracle) checkLostRecords() {
 }
 
 func (o *oracle) hasNewFailures(store int, before, after model.Outcome) bool {
-	known := slices.Clone(before.Lacks[store])
+	was := o.inherited(store)
+	known := slices.Clone(before.Lacks[was])
 	for _, failure := range after.Lacks[store] {
 		i := slices.Index(known, failure)
-		if i < 0 || !slices.Contains(reach(o.old.inputs, store), failure.Step) || o.mayHaveSwitchedLater(failure) {
+		if i < 0 || !slices.Contains(reach(o.old.inputs, was), failure.Step) || o.mayHaveSwitchedLater(failure) {
 			return true
 		}
 		known = slices.Delete(known, i, i+1)

@@ -1,0 +1,60 @@
+package streamtest_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+)
+
+func countingHours(name string, clean func(string) string) *topology.Topology {
+	top := topology.New()
+	counts := top.From(pageViews).GroupBy("by-page", clean).Window(topology.Tumbling(time.Hour).Grace(0)).Count(name, topology.OnWindowClose())
+	counts.Stream().SelectKey(func(int64) string { return "all" }).To(pageCounts)
+	return top
+}
+
+// The first hour has closed only because partition 1 was idle, which the rebuild's own watermark wouldn't know.
+func viewedHours(t *testing.T) (*streamtest.Driver, *streamtest.Output[string, int64]) {
+	d := streamtest.New(t, countingHours("hours", strings.Clone), streamtest.Partitions(2), streamtest.ManualCommit())
+	d.Input(pageViews).Partition(1).Send("bob", "shop", minute(10))
+	for _, at := range []int64{70, 80} {
+		d.Input(pageViews).Partition(0).Send("ann", "home", minute(at))
+	}
+	settle(d)
+	out := d.Output(pageCounts)
+	expectNewCounts(t, out, 1)
+	return d, out
+}
+
+// settle commits all records, and lets the quiet partitions become idle.
+func settle(d *streamtest.Driver) {
+	for range 2 {
+		d.Commit()
+		d.Advance(time.Minute)
+	}
+	d.Commit()
+}
+
+func TestRenamedOperatorTakesOverTheOpenWindows(t *testing.T) {
+	dropping := countingHours("renamed", strings.Clone)
+	dropping.Dropped("hours")
+	for name, programs := range map[string][]*topology.Topology{
+		"renamed":     {countingHours("renamed", strings.Clone)},
+		"dropped":     {dropping},
+		"twice":       {countingHours("renamed", strings.Clone), countingHours("again", strings.Clone)},
+		"rolled back": {countingHours("renamed", strings.Clone), countingHours("hours", strings.Clone)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d, out := viewedHours(t)
+			for _, program := range programs {
+				mustDeploy(t, d, program)
+			}
+			d.Input(pageViews).Partition(0).Send("ann", "home", minute(130))
+			settle(d)
+			expectNewCounts(t, out, 2)
+		})
+	}
+}
