@@ -1,6 +1,7 @@
 package generate
 
 import (
+	"cmp"
 	"maps"
 	"reflect"
 	"slices"
@@ -59,6 +60,9 @@ func (d LoadedDeploy) Result(outOfOrder bool) (next Case, isKnown bool) {
 
 // IsKnown reports whether the model can tell what all stores contain afterward, provided that no record is out of order.
 func (d LoadedDeploy) IsKnown() bool { return !slices.ContainsFunc(d.affected(), d.dependsOnCut) }
+
+// ChangesRecords reports whether the deploy can change the results of any step.
+func (d LoadedDeploy) ChangesRecords() bool { return len(d.affected()) > 0 }
 
 // affected returns the steps whose results can differ between the two programs.
 func (d LoadedDeploy) affected() []int {
@@ -136,7 +140,12 @@ func (g graph) readers(id int) []int {
 func (d LoadedDeploy) MayOwe() []int {
 	g := d.new
 	rebuilt := g.all(d.isRebuilt)
-	owing := where(where(reach(g.inputs, rebuilt...), d.old.isA(model.JoinStreams)), d.old.isFinal)
+	var owing []int
+	for _, join := range where(reach(g.inputs, rebuilt...), g.isA(model.JoinStreams)) {
+		if was := cmp.Or(d.deploy.Replaces[join], join); d.old.isFinal(was) {
+			owing = append(owing, was)
+		}
+	}
 	seesEachExpiry := func(id int) bool { return g.is(id, model.Updates) || (g.hasStore(id) && !d.isRebuilt(id)) }
 	for _, table := range where(reach(g.senders, rebuilt...), g.expires) {
 		switch {

@@ -126,8 +126,8 @@ func (l *life) deploy(next generate.Case) error {
 		l.drain()
 		err = l.tryStartAll(next)
 	}
-	if l.owesResults(err) { // follow the advice, while the input keeps arriving
-		l.note("under load: refused for results that were due")
+	if l.owesResults(err, l.mayOwe) { // follow the advice, while the input keeps arriving
+		l.note(refusedForDueResults)
 		l.startAll()
 		l.outnumber(next)
 		return nil
@@ -135,16 +135,18 @@ func (l *life) deploy(next generate.Case) error {
 	return err
 }
 
+const refusedForDueResults = "under load: refused for results that were due"
+
 var owingStore = regexp.MustCompile(`store "([^"]+)" had emitted all results that were due`)
 
 // owesResults reports whether a deploy was refused for a store's due results, and the model has named that store.
-func (l *life) owesResults(refusal error) bool {
+func (l *life) owesResults(refusal error, predicted []int) bool {
 	match := owingStore.FindStringSubmatch(fmt.Sprint(refusal))
 	if match == nil {
 		return false
 	}
 	id, _ := generate.StepOf(match[1])
-	return slices.Contains(l.mayOwe, id)
+	return slices.Contains(predicted, id)
 }
 
 // unchangedByHandover returns a check for a deploy that is refused only at the end of its rebuild. It may leave the rebuild's

@@ -152,7 +152,12 @@ func (m memoryLife) deploy(p *proposal, facts generate.Facts) {
 	m.commit()
 	next, _ := load.Result(false)
 	err := m.driver.Deploy(next.Build(""))
-	if says(err, "--drain") { // the driver's commit leaves the records that wait for a quiet partition
+	// The driver has committed all work, so results are overdue only if the rebuild has seen records that the app hasn't.
+	owesResults := load.ChangesRecords() && m.owesResults(err, load.MayOwe())
+	if owesResults {
+		m.note(refusedForDueResults)
+	}
+	if owesResults || says(err, "--drain") { // the driver's commit leaves the records and timers that wait for a quiet partition
 		m.finishInput()
 		err = m.driver.Deploy(next.Build(""))
 	}

@@ -229,7 +229,7 @@ func (l *life) tryStartAll(c generate.Case) error {
 	}
 	if _, err := l.tryStart(c, l.dirs[0]); err != nil {
 		l.refused(err)
-		if l.owesResults(err) {
+		if l.owesResults(err, l.mayOwe) {
 			unchanged = abandoned
 		}
 		unchanged()
