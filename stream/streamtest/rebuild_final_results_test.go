@@ -58,3 +58,31 @@ func TestRenamedOperatorTakesOverTheOpenWindows(t *testing.T) {
 		})
 	}
 }
+
+// Partition 1 holds the old version's time at minute 1. Only the rebuild sees the record from minute 600, which ends the wait.
+func TestOuterJoinEmitsTheResultsThatFellDueInItsRebuild(t *testing.T) {
+	program := func(version int) *topology.Topology {
+		top := topology.New()
+		views := top.From(pageViews).Filter(func(page string) bool { return version > 1 || page != "new" }, topology.Version(version)).Repartition("spread")
+		sales := top.From(shopSales)
+		views.LeftJoin("bought", sales, topology.Within(10*time.Minute), func(page, _ string, _ bool) int64 { return int64(len(page)) }).To(pageCounts)
+		return top
+	}
+	d := streamtest.New(t, program(1), streamtest.Partitions(2), streamtest.ManualCommit())
+	d.Input(pageViews).Partition(1).Send("ann", "a", minute(1))
+	d.Input(pageViews).Partition(0).Send("ann", "home", minute(2))
+	d.Input(pageViews).Partition(0).Send("ann", "new", minute(600))
+	d.Commit()
+	d.Advance(time.Second)
+	d.Commit()
+	out := d.Output(pageCounts)
+	expectNewCounts(t, out)
+
+	mustDeploy(t, d, program(2))
+	d.Commit()
+	expectNewCounts(t, out, 1, 4)
+	d.Crash()
+	d.Input(pageViews).Partition(0).Send("ann", "later", minute(1200))
+	settle(d)
+	expectNewCounts(t, out, 3)
+}

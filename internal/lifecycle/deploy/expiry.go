@@ -15,10 +15,7 @@ func (o *ManifestOperator) emitsExpiry() bool { return o.Time == prop.TaskTime &
 
 // expiryPins returns [Rebuild.Expiring] for a rebuild that fills the stores and outputs of some operators.
 func (c *comparison) expiryPins(names []string) map[string]Pin {
-	var rebuilt []*ManifestOperator
-	for _, name := range names {
-		rebuilt = append(rebuilt, find(c.new.Operators, name))
-	}
+	rebuilt := c.new.named(names)
 	replayed := c.rebuiltOperators(names)
 	readFromChangelogs, _ := c.refillPaths(c.withAction(Refill))
 	pins := map[string]Pin{}
@@ -27,7 +24,7 @@ func (c *comparison) expiryPins(names []string) map[string]Pin {
 			continue
 		}
 		if was := c.expiredIn(o); was != nil {
-			pins[o.Name] = Pin{Serving: was, MustMatch: c.new.needsExactExpiry(o, rebuilt)}
+			pins[o.Name] = Pin{Serving: was, MustMatch: c.new.needsExactTimers(o, rebuilt)}
 		}
 	}
 	return pins
@@ -54,17 +51,22 @@ func (c *comparison) expiredIn(table *ManifestOperator) (renamed *ManifestStore)
 	return renamed
 }
 
-// needsExactExpiry reports whether it matters if one of a table's rows expires only in the rebuild, or only in the app. It
-// doesn't if the table is rebuilt with all stores downstream, and their outputs only need the right rows.
-func (m *Manifest) needsExactExpiry(table *ManifestOperator, rebuilt []*ManifestOperator) bool {
-	return slices.ContainsFunc(m.withStores(m.behind(table.Name)), func(o *ManifestOperator) bool {
-		if o.Store == "" {
+// needsExactTimers reports whether it matters if a table's row expires, or an outer join gives up on a record, in only one of the
+// rebuild and the app. It doesn't if the operator is rebuilt with all stores downstream, and corrections can complete their outputs.
+func (m *Manifest) needsExactTimers(first *ManifestOperator, rebuilt []*ManifestOperator) bool {
+	return slices.ContainsFunc(m.withStores(m.behind(first.Name)), func(o *ManifestOperator) bool {
+		switch {
+		case o.Store == "":
+			return false
+		case !slices.Contains(rebuilt, o):
+			return true
+		case o == first && areOfJoin(o.Windows): // its corrections are the results that the previous join still owed
 			return false
 		}
 		outputs := m.outputsOf(o)
 		// One correction stands for one of the table's own tombstones, but could merge several updates further downstream.
-		couldSkipUpdates := o != table && slices.ContainsFunc(outputs.tables, m.needsEveryUpdate)
-		return !slices.Contains(rebuilt, o) || len(outputs.streams) > 0 || couldSkipUpdates
+		couldSkipUpdates := o != first && slices.ContainsFunc(outputs.tables, m.needsEveryUpdate)
+		return len(outputs.streams) > 0 || couldSkipUpdates
 	})
 }
 
@@ -77,7 +79,7 @@ func (c *comparison) checkExpiry(o *ManifestOperator, rebuilt []*ManifestOperato
 		return because("the rows of store %q have had another time-to-live", o.Store).unless("raise the version of that store too")
 	}
 	was := c.expiredIn(o)
-	if was != nil && was.TTL != find(c.new.Stores, o.Store).TTL && c.new.needsExactExpiry(o, rebuilt) {
+	if was != nil && was.TTL != find(c.new.Stores, o.Store).TTL && c.new.needsExactTimers(o, rebuilt) {
 		return because("the time-to-live of store %q has changed too, so rows could expire twice or unnoticed", o.Store).
 			unless("change the time-to-live in a later deploy")
 	}

@@ -229,7 +229,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	slices.Sort(r.Inputs)
 	r.Retraced = c.retracedAmong(r.Inputs)
 	r.Expiring = c.expiryPins(last)
-	r.Closing = c.windowPins(replayed)
+	r.Closing = c.windowPins(last)
 	r.LoadFirst = c.loadFirst
 	r.Seeds = c.seeds(replayed)
 	r.keepsLetters = c.feedersOfCatchUps()
@@ -421,15 +421,41 @@ func (m *Manifest) Pins(program *Manifest, store string) *ManifestStore {
 	return was
 }
 
-// windowPins returns [Rebuild.Closing] for a rebuild that runs some operators.
-func (c *comparison) windowPins(replayed []*ManifestOperator) map[string]Pin {
+// windowPins returns [Rebuild.Closing] for a rebuild that fills the stores and outputs of some operators.
+func (c *comparison) windowPins(names []string) map[string]Pin {
 	pins := map[string]Pin{}
-	for _, o := range replayed {
-		if was := c.old.Pins(c.new, o.Store); was != nil {
-			pins[o.Name] = Pin{Serving: was, MustMatch: was.Holds != prop.HoldsNothing, formerNames: c.old.entry(storePlace(was.Name)).FormerNames}
+	for _, o := range c.rebuiltOperators(names) {
+		was := c.old.Pins(c.new, o.Store)
+		if was == nil {
+			continue
+		}
+		isCorrected := areOfJoin(was.Windows) && c.hasSameKeys(was, o) && !c.new.needsExactTimers(o, c.new.named(names))
+		pins[o.Name] = Pin{
+			Serving: was, MustMatch: was.Holds != prop.HoldsNothing && !isCorrected,
+			formerNames: c.old.entry(storePlace(was.Name)).FormerNames,
 		}
 	}
 	return pins
+}
+
+// hasSameKeys reports whether each record reaches a rebuilt store with the key that it had in the previous one, as far as Leat can tell.
+func (c *comparison) hasSameKeys(was *ManifestStore, o *ManifestOperator) bool {
+	rekeyings := func(m *Manifest, last string) (lines []string) {
+		for _, from := range m.walk([]string{last}, (*ManifestOperator).senders) {
+			if from.ChangesKey() {
+				lines = append(lines, fmt.Sprint(from.KindLabel, from.Version))
+			}
+		}
+		return lines
+	}
+	return slices.Equal(rekeyings(c.old, was.Operator), rekeyings(c.new, o.Name))
+}
+
+func (m *Manifest) named(names []string) (operators []*ManifestOperator) {
+	for _, name := range names {
+		operators = append(operators, find(m.Operators, name))
+	}
+	return operators
 }
 
 func areOfJoin(w *plan.Windows) bool { return w != nil && w.Kind == plan.JoinWindows }

@@ -142,7 +142,7 @@ func (d LoadedDeploy) MayOwe() []int {
 	rebuilt := g.all(d.isRebuilt)
 	var owing []int
 	for _, join := range where(reach(g.inputs, rebuilt...), g.isA(model.JoinStreams)) {
-		if was := cmp.Or(d.deploy.Replaces[join], join); d.old.isFinal(was) {
+		if was := cmp.Or(d.deploy.Replaces[join], join); d.old.isFinal(was) && !d.correctsJoin(join, was) {
 			owing = append(owing, was)
 		}
 	}
@@ -157,6 +157,21 @@ func (d LoadedDeploy) MayOwe() []int {
 		}
 	}
 	return owing
+}
+
+// correctsJoin reports whether the corrections after a cutover include all results that an outer join's predecessor still owes.
+func (d LoadedDeploy) correctsJoin(join, was int) bool {
+	g := d.new
+	rekeyings := func(g graph, last int) []int {
+		return where(g.upstream(last), g.isA(model.SelectKey, model.Map, model.FlatMap, model.DropWindow, model.GroupBy, model.Regroup, model.JoinForeign))
+	}
+	before, after := rekeyings(d.old, was), rekeyings(g, join)
+	hasSameKeys := slices.Equal(before, after) && slices.Equal(d.old.versions(before), g.versions(after))
+	missesResults := func(id int) bool {
+		isStream := g.is(id, model.To) && !g.isTable(g.inputs(id)[0])
+		return (g.hasStore(id) && !d.isRebuilt(id)) || (isStream && overlap(g.tables(id), g.downstream(join)))
+	}
+	return hasSameKeys && d.isRebuilt(join) && !slices.ContainsFunc(g.downstream(join), missesResults)
 }
 
 func (g graph) expires(id int) bool { return g.steps[id].TTL > 0 && g.isTable(id) }

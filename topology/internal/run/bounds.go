@@ -29,8 +29,11 @@ func (b *Bounds) TimeAt(watermark int64) int64 {
 	if b.least != plan.NoTime {
 		time = max(time, b.least)
 	}
-	return min(time, b.most)
+	return b.Limit(time)
 }
+
+// Limit returns an event time, or the upper bound if that is earlier. A record can take an operator's time beyond the bound.
+func (b *Bounds) Limit(time int64) int64 { return min(time, b.most) }
 
 // clamp limits a watermark to the bounds, so that the operator's timers respect them too. If b is nil, it returns the
 // watermark unchanged.

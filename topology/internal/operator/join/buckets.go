@@ -32,7 +32,7 @@ func (b *buckets) openBuckets(cache *stores.WindowCache) error {
 		b.bucket = max(1, b.bucket/b.stored) * b.stored
 		cache.Keep(b.span+b.bucket, b.bucket)
 	}
-	return cache.OpenClock()
+	return cache.Clock.Open() // rows may expire only at a flush, when a rebuild's bounds are known
 }
 
 // flushBuckets stores the bucket length and the join's clock, and deletes the buckets that have expired.

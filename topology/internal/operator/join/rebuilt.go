@@ -14,6 +14,10 @@ import (
 // Suppose that a deploy widens the join from 10 to 20 minutes, and an order's payment came 15 minutes before the
 // order. The previous join hasn't emitted the order, because it is still waiting for a partner. The rebuilt join has
 // paired the two, but a rebuild emits nothing. The order would be lost, so the task emits such pairs when it starts.
+//
+// A rebuild can also give up on a record before the previous join has. Suppose that an unpaid order is due at 12:10, and the
+// previous program stops at 12:09. If only the new program's filter accepts a record from 12:11, that record fires the order's
+// timer in the rebuild. So the rebuild keeps such rows, and the task emits the order as unmatched when it starts.
 
 // owedRecord identifies the records of one key for which the previous join hadn't emitted a result.
 type owedRecord struct {
@@ -24,10 +28,10 @@ type owedRecord struct {
 // EmitRows implements [run.RowSource]. It emits nothing, because the join's results are a stream rather than a table.
 func (j *streamJoiner[K, A, B, R]) EmitRows([]byte, func([]byte) bool) error { return nil }
 
-// EmitDifferences implements [run.RowSource]. It emits the pairs that the rebuild found for records that were still
-// waiting in the previous join. It can't be interrupted partway.
+// EmitDifferences implements [run.RowSource]. It emits the results that the rebuild has computed for records that were
+// still waiting in the previous join. It can't be interrupted partway.
 func (j *streamJoiner[K, A, B, R]) EmitDifferences(previous run.Previous, _ []byte, stop func([]byte) bool) error {
-	owed, err := readOwed(previous, j.cache.Clock.Key, j.second.only != nil)
+	owed, firstEnd, err := readOwed(previous, j.cache.Clock.Key, j.second.only != nil)
 	if err != nil || stop(nil) {
 		return j.cache.Broken(err)
 	}
@@ -36,16 +40,51 @@ func (j *streamJoiner[K, A, B, R]) EmitDifferences(previous run.Previous, _ []by
 			return err
 		}
 	}
+	if firstEnd >= j.cache.Clock.Time-j.spec.Grace {
+		return nil
+	}
+	return stores.EachRow(j.cache.I, j.cache.Operator, j.cache.Store, nil, j.cache.Clock.Key, func(key, stored []byte) error {
+		_, raw, _ := statekey.SplitWindowKey(key)
+		decoded, err := j.spec.Key.Decode(raw)
+		if err == nil {
+			_, err = j.cache.Decode(&j.spare, stored)
+		}
+		if err != nil {
+			return j.cache.Broken(err)
+		}
+		if err := emitOverdue(j, &j.first, decoded, j.spare.Value, firstEnd); err != nil {
+			return err
+		}
+		return emitOverdue(j, &j.second, decoded, j.spare.Value, firstEnd)
+	})
+}
+
+// emitOverdue emits a row's unmatched records on which the rebuild has given up, unless their windows end before firstEnd.
+func emitOverdue[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], key K, rows *joinRows[A, B], firstEnd int64) error {
+	if s.only == nil {
+		return nil
+	}
+	for _, r := range *s.mine(rows) {
+		end := s.deadline(r.timestamp, 0)
+		if r.joined || end < firstEnd || end+j.spec.Grace >= j.cache.Clock.Time {
+			continue
+		}
+		if err := emitUnmatched(j, s, key, r); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
-// readOwed returns the records for which the previous join hadn't emitted a result yet, grouped by encoded key.
-func readOwed(previous run.Previous, clockKey []byte, secondWaits bool) (map[string]map[owedRecord]bool, error) {
+// readOwed returns the records for which the previous join hadn't emitted a result yet, grouped by encoded key. firstEnd is the
+// earliest end of their join windows, or [run.Never].
+func readOwed(previous run.Previous, clockKey []byte, secondWaits bool) (owed map[string]map[owedRecord]bool, firstEnd int64, err error) {
 	clock, _, err := stores.ReadClockRow(previous, clockKey)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	owed := map[string]map[owedRecord]bool{}
+	owed = map[string]map[owedRecord]bool{}
+	firstEnd = run.Never
 	err = previous.Scan(nil, clockKey, false, func(key, row []byte) bool {
 		_, raw, _ := statekey.SplitWindowKey(key)
 		eachWithoutPartner(row[min(len(row), stores.TimestampSize):], func(timestamp int64, isSecond bool) {
@@ -53,10 +92,12 @@ func readOwed(previous run.Previous, clockKey []byte, secondWaits bool) (map[str
 			if isSecond {
 				wait = previous.Windows.BeforeMS
 			}
-			wasEmitted := timestamp+max(0, wait) < clock.Closed
+			end := timestamp + max(0, wait)
+			wasEmitted := end < clock.Closed
 			if wasEmitted || (isSecond && !secondWaits) {
 				return
 			}
+			firstEnd = min(firstEnd, end)
 			if owed[string(raw)] == nil {
 				owed[string(raw)] = map[owedRecord]bool{}
 			}
@@ -64,7 +105,7 @@ func readOwed(previous run.Previous, clockKey []byte, secondWaits bool) (map[str
 		})
 		return true
 	})
-	return owed, err
+	return owed, firstEnd, err
 }
 
 // emitOwed emits the pairs for the encoded key raw in which at least one record is listed in owed.

@@ -454,26 +454,30 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 		if r.joined {
 			continue
 		}
-		if until, some := j.cache.I.PartialUntil(j.node); some && r.timestamp <= until { // its partner may predate the join, so don't call it unmatched
-			j.cache.I.Ctx.Dropped(j.node.Name, plan.DropPartial, nil)
-			continue
-		}
-		if err := r.decode(s.serde); err != nil {
-			return j.cache.Broken(err)
-		}
 		j.cache.I.Stamp = j.cache.Clock.Closing(d.deadline+1, d.raw, d.timestamp, side)
-		*j.cache.I.Unmatched(j.node)++
-		j.out = run.Record[K, R]{Key: key, Value: s.only(r.value), Time: run.At(r.timestamp)}
-		if err := j.next.Send(&j.out); err != nil {
+		if err := emitUnmatched(j, s, key, r); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// hasExpired reports whether the rows stored under start are too old to match any more records.
+func emitUnmatched[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], key K, r joinRecord[X]) error {
+	if until, some := j.cache.I.PartialUntil(j.node); some && r.timestamp <= until { // its partner may predate the join, so don't call it unmatched
+		j.cache.I.Ctx.Dropped(j.node.Name, plan.DropPartial, nil)
+		return nil
+	}
+	if err := r.decode(s.serde); err != nil {
+		return j.cache.Broken(err)
+	}
+	*j.cache.I.Unmatched(j.node)++
+	j.out = run.Record[K, R]{Key: key, Value: s.only(r.value), Time: run.At(r.timestamp)}
+	return j.next.Send(&j.out)
+}
+
+// hasExpired reports whether the rows stored under start are too old to match any more records, and no correction needs them.
 func (j *streamJoiner[K, A, B, R]) hasExpired(start int64) bool {
-	return start+j.bucket-1+j.span < j.cache.Clock.Time
+	return start+j.bucket-1+j.span < j.cache.Clock.Time && start <= j.cache.Clock.Cutoff()
 }
 
 func (j *streamJoiner[K, A, B, R]) Flush() error {

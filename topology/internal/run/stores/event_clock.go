@@ -109,12 +109,12 @@ func (c *EventClock) Open() error {
 //
 // The cutoff stands still while the store has a backfill. If a window expired before the backfill reached it, the output
 // would keep an outdated row for that window forever. If the store keeps closed windows for an output, only Flush moves
-// the cutoff.
+// the cutoff. In a rebuild, it follows the serving program's time, because the corrections may need all later rows.
 func (c *EventClock) Cutoff() int64 {
 	if c.node.KeepsClosed || c.i.HasBackfill(c.node) {
 		return c.cutoff
 	}
-	return max(c.cutoff, c.Actual-c.Retention)
+	return max(c.cutoff, c.Limit(c.Actual)-c.Retention)
 }
 
 // formerlyClosed returns the time up to which windows were closed under a previous, shorter grace period. It returns
