@@ -34,6 +34,10 @@ const (
 	Break Edit = "break"
 	// Migrate adds a migration to all stores of strings. It has a step of its own, so it isn't among the Edits either.
 	Migrate Edit = "migrate"
+	// ChangeTTL changes a table's time-to-live. RaiseAfterTTL raises the version of an expiring table, or of a store downstream.
+	// These two also have their own step.
+	ChangeTTL     Edit = "time-to-live"
+	RaiseAfterTTL Edit = "version after a time-to-live"
 )
 
 // Edits lists all edits. Edits that rarely apply are listed twice, to make them more likely.
@@ -171,6 +175,10 @@ func (e *Editor) Apply(edit Edit) {
 		at(takesVersion, e.changeFunction)
 	case Migrate:
 		e.migrations++
+	case ChangeTTL:
+		at(g.expires, func(id int) { e.p[id].TTL = e.span(1, 8, 25) })
+	case RaiseAfterTTL:
+		at(func(id int) bool { return g.hasState(id) && slices.ContainsFunc(reach(g.senders, id), g.expires) }, func(id int) { e.raise(id, "") })
 	case Break:
 		at(g.isStreamFunction, e.breakFunction)
 	case ChangeType:

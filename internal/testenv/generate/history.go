@@ -13,6 +13,8 @@ type History struct {
 	Deploys []model.Deploy
 	// startedLate lists the unwindowed stores that are missing their earlier records.
 	startedLate []int
+	// hadOtherTTL lists the tables that have kept their rows through a change of their time-to-live.
+	hadOtherTTL []int
 	// onlyRows lists the Stream().To outputs that have received a correction. Only their final rows are defined.
 	onlyRows []int
 	// latest has, for each deploy under load, the variant that cuts over after the load. It is keyed by index in Deploys.

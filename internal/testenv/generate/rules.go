@@ -288,7 +288,7 @@ func (o *oracle) tryReplay(rebuilt []int) bool {
 	if !o.isReplayable(g, rebuilt) || slices.ContainsFunc(replayed, o.isStarted) || slices.ContainsFunc(rebuilt, o.isNarrowed) {
 		return false
 	}
-	if o.lacksCurrentRows(rebuilt) || overlap(replayed, o.seeded()) || o.needsMigratedRows(rebuilt) {
+	if o.lacksCurrentRows(rebuilt) || overlap(replayed, o.seeded()) || o.needsMigratedRows(rebuilt) || o.hasOtherDeadlines(rebuilt) {
 		return false
 	}
 	exact := rebuilt

@@ -163,6 +163,7 @@ func (o *oracle) record() {
 	}
 	d := model.Deploy{From: o.old.steps, At: o.At, Actions: o.Actions, Replayed: o.replayed(), Corrected: o.corrected}
 	o.recordCatchUps()
+	o.recordTTLs()
 	d.CaughtUp = o.CaughtUp
 	d.Replaces = o.replacements()
 	d.Seeded = except(o.seeded(), o.CaughtUp)

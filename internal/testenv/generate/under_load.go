@@ -146,10 +146,9 @@ func (d LoadedDeploy) MayOwe() []int {
 			owing = append(owing, was)
 		}
 	}
-	seesEachExpiry := func(id int) bool { return g.is(id, model.Updates) || (g.hasStore(id) && !d.isRebuilt(id)) }
 	for _, table := range where(reach(g.senders, rebuilt...), g.expires) {
 		switch {
-		case !slices.ContainsFunc(reach(g.receivers, table), seesEachExpiry):
+		case d.isRebuilt(table) && !g.needsEachTimer(table, rebuilt):
 		case d.old.has(table):
 			owing = append(owing, table)
 		default: // it may have been renamed
@@ -167,14 +166,8 @@ func (d LoadedDeploy) correctsJoin(join, was int) bool {
 	}
 	before, after := rekeyings(d.old, was), rekeyings(g, join)
 	hasSameKeys := slices.Equal(before, after) && slices.Equal(d.old.versions(before), g.versions(after))
-	missesResults := func(id int) bool {
-		isStream := g.is(id, model.To) && !g.isTable(g.inputs(id)[0])
-		return (g.hasStore(id) && !d.isRebuilt(id)) || (isStream && overlap(g.tables(id), g.downstream(join)))
-	}
-	return hasSameKeys && d.isRebuilt(join) && !slices.ContainsFunc(g.downstream(join), missesResults)
+	return hasSameKeys && d.isRebuilt(join) && !g.needsEachTimer(join, g.all(d.isRebuilt))
 }
-
-func (g graph) expires(id int) bool { return g.steps[id].TTL > 0 && g.isTable(id) }
 
 // AddsOrder reports whether the new program orders inputs that the running one doesn't. Such a deploy may be refused
 // unless the old version keeps running.

@@ -154,6 +154,11 @@ func (m *machine) deploy(d Deploy, next Program) {
 	for _, id := range d.Corrected {
 		m.nodes[id].correct(d)
 	}
+	for id, n := range m.nodes {
+		if d.Actions[id] == Keep && n.scheduleExpiry != nil && n.TTL != d.From[id].TTL {
+			n.applyTTL()
+		}
+	}
 }
 
 // owedBy returns the results that must be emitted when rebuilt replaces n. The rebuild has computed them silently,

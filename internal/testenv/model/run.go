@@ -222,6 +222,8 @@ type node struct {
 	receive func(port int, r Record)
 	// lookup returns the value that a table has for a key, or "". Only versioned tables use the time.
 	lookup func(key string, time int64) string
+	// scheduleExpiry replaces the timer that will delete a table's row.
+	scheduleExpiry func(row Record)
 	// rows holds a table's rows or a processor's store.
 	rows    map[string]Record
 	emitted []Record

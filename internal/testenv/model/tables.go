@@ -3,6 +3,7 @@ package model
 import (
 	"cmp"
 	"encoding/binary"
+	"maps"
 	"slices"
 )
 
@@ -20,13 +21,8 @@ func (n *node) row(key string) Record {
 func (n *node) store() (write func(Record)) {
 	n.lookup = func(key string, _ int64) string { return n.row(key).Value }
 	expiry := map[string]*timer{}
-	return func(r Record) {
-		if r.Value == "" && n.rows[r.Key].Value == "" {
-			return
-		}
+	n.scheduleExpiry = func(r Record) {
 		n.cancel(expiry[r.Key])
-		n.rows[r.Key] = r
-		n.emit(r)
 		expire := func() {
 			delete(n.rows, r.Key)
 			n.emit(Record{Key: r.Key, Time: r.Time + n.TTL, created: true})
@@ -38,6 +34,22 @@ func (n *node) store() (write func(Record)) {
 		default:
 			expiry[r.Key] = n.set(timer{at: r.Time + n.TTL - 1, key: r.Key, fire: expire})
 		}
+	}
+	return func(r Record) {
+		if r.Value == "" && n.rows[r.Key].Value == "" {
+			return
+		}
+		n.rows[r.Key] = r
+		n.emit(r)
+		n.scheduleExpiry(r)
+	}
+}
+
+// applyTTL gives a table's rows the deadlines of a new time-to-live. Overdue rows expire at once, the oldest first.
+func (n *node) applyTTL() {
+	byAge := func(a, b Record) int { return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Key, b.Key)) }
+	for _, r := range slices.SortedFunc(maps.Values(n.rows), byAge) {
+		n.scheduleExpiry(r)
 	}
 }
 

@@ -47,6 +47,7 @@ func runInMemory(t *testing.T, lives int, returns func(m memoryLife, edit int) b
 			m.carryOut(m.proposeMistake(m.facts()), m.facts())
 			m.process(l.feed.Next(portion / 4))
 			m.carryOut(m.proposeMigration(m.facts()), m.facts())
+			m.changeTTL(portion / 8)
 			m.process(l.feed.Rest())
 		})
 	}
@@ -111,6 +112,29 @@ func (m memoryLife) edit(returns bool) {
 		p = m.proposeEdits(facts, generate.Edits...)
 	}
 	m.carryOut(p, facts)
+}
+
+// changeTTL gives a table another time-to-live, if the program has such a table. It then rebuilds the table or a store downstream,
+// in the same deploy or in the next.
+func (m memoryLife) changeTTL(portion int) {
+	if !m.program.HasExpiringTable() {
+		return
+	}
+	deploys := [][]generate.Edit{{generate.ChangeTTL}, {generate.RaiseAfterTTL}}
+	if m.oneIn(2) {
+		deploys = [][]generate.Edit{{generate.ChangeTTL, generate.RaiseAfterTTL}}
+	}
+	for _, edits := range deploys {
+		m.process(m.feed.Next(portion))
+		p := m.propose(m.program.Program, m.facts(), 6, func(e *generate.Editor, _ int) (what []string) {
+			for _, edit := range edits {
+				e.Apply(edit)
+				what = append(what, string(edit))
+			}
+			return what
+		})
+		m.carryOut(p, m.facts())
+	}
 }
 
 func (m memoryLife) facts() generate.Facts {

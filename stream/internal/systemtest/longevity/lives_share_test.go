@@ -4,13 +4,14 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/generate"
 )
 
 // This file reports the share of edits that are refused. Rollbacks count as edits, but deliberate mistakes and
-// attempts to follow a refusal's advice don't. Migrations of all stores at once are counted separately.
+// attempts to follow a refusal's advice don't. Migrations of all stores at once, and the edits around a time-to-live, are counted separately.
 
 const (
 	wayOut       = "way out"
@@ -30,6 +31,10 @@ func (l *life) noteFirstAttempt(got *deploy.Comparison, p *proposal) {
 	}
 	if slices.Contains(p.what, string(generate.Migrate)) {
 		l.note(fmt.Sprintf("migration of all stores: replaces others %v, refused %v", len(p.Actions) > 0, len(p.Refusals) > 0))
+		return
+	}
+	if slices.Contains(p.what, string(generate.ChangeTTL)) || slices.Contains(p.what, string(generate.RaiseAfterTTL)) {
+		l.note(fmt.Sprintf("%s: refused %v", strings.Join(p.what, " and "), len(p.Refusals) > 0))
 		return
 	}
 	if p.Refusals[generate.LosesRecords] != nil {
