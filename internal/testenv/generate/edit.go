@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/testenv/model"
 )
@@ -312,6 +313,9 @@ func (e *Editor) addBranch() {
 	for id := end; id < len(e.p) && !e.failed; id++ {
 		whole[id] = e.p[id]
 		whole[id].How.Partitions = 0
+		if whole[id].Op == model.JoinTableWithin { // it must not time out by the clock, see ForCluster
+			whole[id].Span = max(whole[id].Span, 3*time.Hour.Milliseconds())
+		}
 	}
 	e.p = whole
 }

@@ -64,9 +64,35 @@ func (o *oracle) checkMigratedOutput(output int) {
 	for _, table := range where(o.new.tables(output), o.migrates) {
 		o.exemptIf(o.Next.hasCopies && slices.ContainsFunc(o.new.path(output), o.new.isA(model.JoinTables)), copiedTable)
 		getsNoCorrections := o.new.is(table, model.ToVersionedTable) && o.new.is(o.new.inputs(output)[0], model.Updates)
-		if o.sharesWay(table, output) && !getsNoCorrections {
+		isRepartitioned := slices.ContainsFunc(where(o.new.path(output), o.new.isA(model.Suppress)), o.new.needsStage)
+		if (o.sharesWay(table, output) || isRepartitioned) && !getsNoCorrections {
 			o.refuse(NeedsOutput, output)
 			return
 		}
 	}
+}
+
+// needsStage reports whether the compiler puts a repartition before a step with timers, because its input is out of step with the task.
+func (g graph) needsStage(id int) bool {
+	_, isOutOfStep := g.pacedBy(g.inputs(id)[0])
+	return isOutOfStep
+}
+
+// pacedBy returns the aggregation whose final results cause all of a step's results, if nothing has sorted them since.
+func (g graph) pacedBy(id int) (aggregation int, found bool) {
+	s := g.steps[id]
+	if s.Windows.OnClose {
+		return id, true
+	}
+	changesKey := g.is(id, model.SelectKey, model.Map, model.FlatMap, model.GroupBy, model.Regroup, model.JoinForeign, model.Top, model.TopBy)
+	hasTimers := g.waitsForTime(id) || s.TTL > 0
+	if changesKey || hasTimers || g.is(id, model.From, model.Global, model.Repartition, model.Async, model.Side) {
+		return 0, false
+	}
+	aggregation, found = g.pacedBy(s.In[0])
+	hasOtherPace := func(in int) bool {
+		other, isPaced := g.pacedBy(in)
+		return !isPaced || other != aggregation
+	}
+	return aggregation, found && !slices.ContainsFunc(s.In[1:], hasOtherPace)
 }
