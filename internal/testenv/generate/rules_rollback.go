@@ -60,7 +60,7 @@ func (o *oracle) chooseDecisions() {
 	}
 	if isRollback && chosen.Exempt == "" && chosen.shortfall() == 2 {
 		if other := attempt(true, true); other.Exempt != "" || (other.shortfall() < 2 && other.derivedTablesAgree()) {
-			chosen.Exempt = "a rollback that refills derived tables from those that catch up"
+			chosen = other
 		}
 	}
 	*o = *chosen

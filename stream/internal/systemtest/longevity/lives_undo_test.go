@@ -2,12 +2,14 @@ package longevity
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
@@ -60,6 +62,9 @@ func TestRollbacksInMemory(t *testing.T) {
 func (l *life) checkWasWarned(rollback *deploy.Comparison, p *proposal, facts generate.Facts) {
 	if !p.Next.IsRollback() || len(facts.Unfinished) > 0 {
 		return
+	}
+	if len(p.CaughtUp) > 0 && slices.Contains(slices.Collect(maps.Values(p.Actions)), model.Refill) {
+		l.note("rollback: with a catch-up and a refill")
 	}
 	if l.wasWarned(deploy.Irreversible) {
 		l.note(fmt.Sprintf("rollback: warned, refused %v", len(p.Refusals) > 0))
