@@ -489,7 +489,7 @@ func partitionWatermark(in checkpoint.Input) int64 {
 //   - The serving program was killed while emitting a sliced window, or while removing expired rows.
 //   - An outer join's time has advanced further in the rebuild than in the serving program. The cause is a record
 //     that only the new program passes to the join, or a keyless record that went to a different partition.
-//     Such a record can also make a table's rows expire early.
+//     Such a record can also make a table's rows expire early. Corrections often make up for that, see [deploy.Pin].
 func (p *Position) CheckSeamless() error {
 	for _, s := range p.timed {
 		if err := p.checkExpiry(s); err != nil {

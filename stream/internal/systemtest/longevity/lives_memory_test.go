@@ -18,13 +18,22 @@ import (
 
 // These lives consist only of edits, and have no broker, kills or lost records. So they can try many more programs.
 func TestEditsInMemory(t *testing.T) {
-	runInMemory(t, slow.Rounds(5, 60), func(m memoryLife, _ int) bool { return m.oneIn(4) })
+	runInMemory(t, seeds(t, slow.Rounds(5, 60)), returnsAtRandom)
 }
 
-// runInMemory runs a number of lives. returns decides whether a life's next edit is a return to the previous program.
-func runInMemory(t *testing.T, lives int, returns func(m memoryLife, edit int) bool) {
+func returnsAtRandom(m memoryLife, _ int) bool { return m.oneIn(4) }
+
+// Each of these seeds has failed once.
+func TestFoundEdits(t *testing.T) {
+	slow.Test(t)
+	runInMemory(t, []uint64{93013, 93036, 94028, 200098, 200106}, returnsAtRandom)
+	runInMemory(t, []uint64{6598}, returnsTwice)
+}
+
+// runInMemory runs a life for each seed. returns decides whether a life's next edit is a return to the previous program.
+func runInMemory(t *testing.T, seeds []uint64, returns func(m memoryLife, edit int) bool) {
 	counts := &counts{notes: map[string]int{}}
-	for _, seed := range seeds(t, lives) {
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			l := &life{t: t, Rand: rand.New(rand.NewPCG(seed, 4)), began: time.Now(), note: counts.note}
 			l.whole = generate.ForLife(seed, generate.Changes)

@@ -55,8 +55,10 @@ func (l *life) wasWarned(warning string) bool {
 
 // Each life edits its program twice, undoes the second edit, and deploys it again.
 func TestRollbacksInMemory(t *testing.T) {
-	runInMemory(t, slow.Rounds(3, 15), func(_ memoryLife, edit int) bool { return edit >= 2 })
+	runInMemory(t, seeds(t, slow.Rounds(3, 15)), returnsTwice)
 }
+
+func returnsTwice(_ memoryLife, edit int) bool { return edit >= 2 }
 
 // checkWasWarned checks that a rollback is refused, or would be after a crash, only if the plan of the deploy before it has said so.
 func (l *life) checkWasWarned(rollback *deploy.Comparison, p *proposal, facts generate.Facts) {
