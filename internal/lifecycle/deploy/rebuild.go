@@ -451,6 +451,7 @@ func (c *comparison) hasSameKeys(was *ManifestStore, o *ManifestOperator) bool {
 	return slices.Equal(rekeyings(c.old, was.Operator), rekeyings(c.new, o.Name))
 }
 
+// named returns the operators with some names.
 func (m *Manifest) named(names []string) (operators []*ManifestOperator) {
 	for _, name := range names {
 		operators = append(operators, find(m.Operators, name))

@@ -1,6 +1,10 @@
 package deploy
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/engine/prop"
+)
 
 // Suppose that a deploy at 12:40 renames an hourly count with OnWindowClose. The removed store still owes its output the hour
 // until 13:00. The new store is rebuilt from the same input, so it can emit that hour instead, provided that it closes
@@ -14,7 +18,7 @@ func (m *Manifest) predecessor(program *Manifest, store string) *ManifestStore {
 		return was
 	}
 	o := find(program.Operators, now.Operator)
-	if o == nil || o.Store != store || !o.Final() {
+	if o == nil || o.Store != store || o.Holds != prop.HoldsWindows {
 		return nil
 	}
 	replaced := slices.DeleteFunc(m.storeOperators(), func(was *ManifestOperator) bool { return !m.isReplacedBy(was, program, o) })
@@ -27,7 +31,7 @@ func (m *Manifest) predecessor(program *Manifest, store string) *ManifestStore {
 // isReplacedBy reports whether a program lacks the operator was, but its operator o computes final results for the same windows
 // and inputs, and sends them to the same stores and outputs.
 func (m *Manifest) isReplacedBy(was *ManifestOperator, program *Manifest, o *ManifestOperator) bool {
-	if find(program.Stores, was.Store) != nil || !was.Final() || was.Holds != o.Holds {
+	if find(program.Stores, was.Store) != nil || was.Holds != prop.HoldsWindows {
 		return false
 	}
 	hasSameWindows := was.Windows.String() == o.Windows.String() && was.Windows.GraceMS == o.Windows.GraceMS
