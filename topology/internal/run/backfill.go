@@ -131,6 +131,11 @@ const (
 	takesRows
 )
 
+// isOutsideBackfill reports whether the current record belongs to a backfill that must not reach a node.
+func (c *current) isOutsideBackfill(node int) bool {
+	return c.backfill != nil && c.backfill[node] == getsNoRows
+}
+
 // PassesRows reports whether the current record is a backfilled row on its way to a new operator downstream of n.
 // Such a row must not change n's state.
 func (c *current) PassesRows(n *graph.Node) bool {

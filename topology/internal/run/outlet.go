@@ -173,8 +173,7 @@ func fanOut(i *Instance, n *graph.Node, readers []func(AnyRecord) error, ids []i
 		for j, reader := range readers {
 			offRedrivePath := i.Stamp.Letter != nil && !i.letterTakes(n.ID, ids[j])
 			refusesProvisional := i.provisional && !i.takesProvisional(ids[j])
-			outsideBackfill := i.backfill != nil && i.backfill[ids[j]] == getsNoRows
-			if offRedrivePath || refusesProvisional || outsideBackfill {
+			if offRedrivePath || refusesProvisional || i.isOutsideBackfill(ids[j]) {
 				continue
 			}
 			if err := toOperator(ids[j], reader, r); err != nil {
@@ -213,7 +212,21 @@ func forward(records *RecordType) Compile {
 		o := newOutlet(i, n, records)
 		readers := o.direct
 		o.markReader() // another operator may call this outlet as its side output, see [Side]
+		o.direct = i.onBackfillRoute(n.ID, o.direct)
+		o.examined = i.onBackfillRoute(n.ID, o.examined)
+		o.to = o.direct
 		return AnySink{records, readers}
+	}
+}
+
+// onBackfillRoute makes a side output discard the records of a backfill that isn't meant for it. Each output gets its own
+// correction, so the outputs after a Branch would otherwise receive each other's too.
+func (i *Instance) onBackfillRoute(node int, to func(AnyRecord) error) func(AnyRecord) error {
+	return func(r AnyRecord) error {
+		if i.isOutsideBackfill(node) {
+			return nil
+		}
+		return to(r)
 	}
 }
 
