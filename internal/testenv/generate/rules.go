@@ -219,6 +219,13 @@ func (o *oracle) isOutdated(id int) bool {
 	if o.new.versions(where(except(where(o.new.upstream(id), counts), o.old.upstream(id)), o.new.hasStore)) != nil {
 		return true // Leat tracks a store's version by name, so a newly upstream store with a version counts as a change
 	}
+	// Leat tracks any other version by its operator's kind, and a left join is another kind than an inner join.
+	hasOtherKind := func(from int) bool {
+		return o.old.has(from) && o.new.steps[from].How.Version > 0 && o.old.steps[from].Left != o.new.steps[from].Left
+	}
+	if slices.ContainsFunc(where(where(o.new.upstream(id), o.new.isA(model.JoinTables)), counts), hasOtherKind) {
+		return true
+	}
 	was, now := o.old.steps[id], o.new.steps[id]
 	return o.hasOtherInputs(id) || o.hasOtherWindows(id) || was.Fold != now.Fold || was.Left != now.Left || !slices.Equal(before, after)
 }

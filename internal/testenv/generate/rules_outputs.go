@@ -102,7 +102,9 @@ func (o *oracle) hadOtherSteps(id int) bool {
 func (o *oracle) decideResent(output int) {
 	g := o.new
 	table := g.tables(output)[0]
-	isExact := o.areComplete() && o.Truncated == nil && o.Compacted == nil && !o.isStarted(table)
+	// If records fail in the rebuild, the old windows that need them keep their results.
+	mayLoseRecords := o.usesRetained(table) && slices.ContainsFunc(reach(g.inputs, table), func(id int) bool { return g.steps[id].Fails })
+	isExact := o.areComplete() && o.Truncated == nil && o.Compacted == nil && !o.isStarted(table) && !mayLoseRecords
 	isFirstFill := !o.existed(output) && o.isRebuilt(table)
 	isContinuous := o.old.has(output) || !o.existed(output)
 	for _, earlier := range o.earlierPrograms() {
