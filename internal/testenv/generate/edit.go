@@ -281,6 +281,11 @@ func (e *Editor) changeType(id int) {
 	}
 	e.failed = s.Fold != e.from.Program[id].Fold // two type changes could cancel out, leaving a changed function that Leat can't detect
 	s.Fold = pick(e.generator, folds...)
+	if deploys := e.from.Deploys; len(deploys) > 0 { // so could the changes in two deploys, and Leat would see a rollback
+		earlier := deploys[len(deploys)-1].From[id].Fold
+		plainAggregates := []model.Fold{model.Chain, model.Total}
+		e.failed = e.failed || (earlier != s.Fold && slices.Contains(plainAggregates, earlier) && slices.Contains(plainAggregates, s.Fold))
+	}
 }
 
 func (e *Editor) redefine(id int) {

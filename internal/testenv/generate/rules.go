@@ -216,7 +216,8 @@ func (o *oracle) isOutdated(id int) bool {
 	}
 	before := o.old.versions(where(reach(o.old.senders, id), counts))
 	after := o.new.versions(where(reach(o.new.senders, id), counts))
-	if o.new.versions(where(except(where(o.new.upstream(id), counts), o.old.upstream(id)), o.new.hasStore)) != nil {
+	ownsStore := func(from int) bool { return o.new.hasStore(from) && !o.new.is(from, model.Process) } // a processor only uses its stores
+	if o.new.versions(where(except(where(o.new.upstream(id), counts), o.old.upstream(id)), ownsStore)) != nil {
 		return true // Leat tracks a store's version by name, so a newly upstream store with a version counts as a change
 	}
 	// Leat tracks any other version by its operator's kind, and a left join is another kind than an inner join.

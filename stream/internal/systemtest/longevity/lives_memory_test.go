@@ -26,7 +26,7 @@ func returnsAtRandom(m memoryLife, _ int) bool { return m.oneIn(4) }
 // Each of these seeds has failed once.
 func TestFoundEdits(t *testing.T) {
 	slow.Test(t)
-	runInMemory(t, []uint64{93013, 93036, 94028, 200098, 200106, 300206, 300326}, returnsAtRandom)
+	runInMemory(t, []uint64{93013, 93036, 94028, 200098, 200106, 300206, 300326, 500022}, returnsAtRandom)
 	runInMemory(t, []uint64{6598}, returnsTwice)
 }
 
