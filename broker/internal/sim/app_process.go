@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/health/symptom"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -238,7 +239,7 @@ func (p *appProcess) assign(joined []kmsg.JoinGroupResponseMember) []kmsg.Consum
 	}
 	goal := a.goal
 	goal.Ends = p.changelogEnds()
-	told, _ := assign.Lead(goal, members)
+	told, _ := assign.LeadPrograms(transition.Census{Program: members[0].Program, AllowsTasks: true}, goal, members) // the app never deploys
 	list := make([]kmsg.ConsumerMemberAssignment, len(members))
 	for i := range members {
 		share := told[members[i].ID]
