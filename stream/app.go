@@ -260,7 +260,7 @@ func (a *App) runMember(ctx context.Context, p *process) {
 	}
 	p.member.Run(ctx, member.Parts{
 		Runners: p.runners, Standbys: p.standbys, Address: a.cfg.queryPort().Published(p.queries.Address()),
-		SetCensus: p.queries.SetCensus, BeginDrain: p.beginDrain, EndDrain: p.endDrain,
+		SetCensus: p.followCensus, BeginDrain: p.beginDrain, EndDrain: p.endDrain,
 	})
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/overlap"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/badger"
@@ -456,6 +457,16 @@ func (p *process) whenSettled(run func(context.Context)) func(context.Context) {
 func (p *process) restWorkers() {
 	for _, r := range p.runners {
 		defer r.Rest()()
+	}
+}
+
+// followCensus passes a census to the components. Only the group's goroutine calls it.
+func (p *process) followCensus(census transition.Census) {
+	p.queries.SetCensus(census)
+	paused := census.Phase == transition.Pause
+	p.sources.Pause(paused)
+	for _, r := range p.runners {
+		r.PauseForSave(paused)
 	}
 }
 

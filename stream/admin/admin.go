@@ -4,7 +4,7 @@
 //   - [ComparePlan] checks whether a new version can use the deployed version's state.
 //   - [Reset] deletes a stopped app's state and rewinds its inputs.
 //   - [Rescale] spreads a stopped app over more partitions.
-//   - [Save] writes a savepoint of a stopped app, and [Restore] loads it into the same cluster or another one.
+//   - [Save] writes a savepoint of an app, and [Restore] loads it into the same cluster or another one.
 //   - [Prune] deletes internal topics that an app no longer uses.
 //   - [Redrive] makes an app reprocess its dead letters.
 //   - [RestartSource] makes a source read its input from the beginning.

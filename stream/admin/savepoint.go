@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/savepoint"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/member"
@@ -14,8 +15,8 @@ import (
 
 // SaveOptions configures [Save].
 type SaveOptions struct {
-	// Retire prevents the app from starting on this cluster again. Set it when you move the app to another cluster. To
-	// undo it, run [Restore] on this cluster.
+	// Retire prevents the app from starting on this cluster again. Set it when you move the app to another cluster. The
+	// app must be stopped. To undo the move, run [Restore] on this cluster.
 	Retire bool
 	// WholeTopics also saves the input records that the app has already read, and all records in its output and
 	// dead-letter topics.
@@ -48,11 +49,14 @@ type SaveReport struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Save writes a savepoint of a stopped app to a new or empty directory. The savepoint contains:
+// Save writes a savepoint of an app to a new or empty directory. The savepoint contains:
 //
 //   - the app's plan, state, timers, event time and input positions
 //   - records in flight, unread input and pending dead letters
 //   - entity events and vault keys
+//
+// The app may be running. Save copies its state first, and then pauses it while it copies the last changes. That usually
+// takes less than a second, and at most 20. The app resumes by itself if the caller dies.
 //
 // Erasing a person doesn't remove their key from existing savepoints, so the report warns you if vault keys were
 // saved.
@@ -148,6 +152,7 @@ func savepointConfig(cfg stream.Config, dir string, dryRun bool) (savepoint.Conf
 	return savepoint.Config{
 		App: cfg.AppID, Dir: dir, Client: c, Log: cfg.Logger, DryRun: dryRun, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg),
 		ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1), Now: time.Now, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
+		Connect: func() (*client.Client, error) { return connect(cfg) },
 	}, err
 }
 

@@ -123,7 +123,7 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; if false, print the commands to create them and exit")
 	f.BoolVar(&o.reset, "reset", false, "delete the app's state and reprocess all input")
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt for --reset and --restore; without a terminal, they never ask")
-	f.StringVar(&o.save, "save", "", "write a savepoint of the stopped app to the new directory `DIR` and exit; with an embedded broker, this includes all topics")
+	f.StringVar(&o.save, "save", "", "write a savepoint of the app to the new directory `DIR` and exit; with an embedded broker, this includes all topics")
 	f.BoolVar(&o.retire, "retire", false, "with --save: prevent the app from starting on this cluster again, when moving it to another")
 	f.StringVar(&o.restore, "restore", "", "restore the stopped app from the savepoint in `DIR`, which may be from another cluster, and exit")
 	f.StringVar(&o.restartSource, "restart-source", "", "discard the position of source `NAME` in the stopped app and exit; "+

@@ -25,12 +25,12 @@ func (o *options) checkSavepoint() error {
 	return nil
 }
 
-// isMaintenance reports whether the flags request a one-off operation on the stopped app, such as --save.
+// isMaintenance reports whether the flags request a one-off operation on the app, such as --save.
 func (o *options) isMaintenance() bool {
 	return o.given["save"] || o.given["restore"] || o.given["restart-source"] || o.events.entity != ""
 }
 
-// runMaintenance performs a one-off operation on the stopped app. It doesn't start the app afterwards, because every
+// runMaintenance performs a one-off operation on the app. It doesn't start the app afterwards, because every
 // restart of such a process would repeat the operation.
 func (o *options) runMaintenance(ctx context.Context, c *cluster, r *Running, out io.Writer) (err error) {
 	defer func() {

@@ -34,7 +34,7 @@ type App struct {
 // Basis is the state of an app on which a command bases its decision.
 type Basis struct {
 	plantopic.History
-	// Offsets is only set by [App.ReadStopped].
+	// Offsets is only set by [App.ReadStopped] and [App.ReadWithOffsets].
 	Offsets map[client.Partition]client.Offset
 	app     App
 }
@@ -57,6 +57,17 @@ func (a App) ReadStopped(ctx context.Context) (*Basis, error) {
 		}
 	}
 	b.Offsets, err = b.readOffsets(ctx)
+	return b, err
+}
+
+// ReadWithOffsets is like [App.ReadStopped], but the app may be running. It doesn't wait for open transactions, because a
+// busy app almost always has one.
+func (a App) ReadWithOffsets(ctx context.Context) (*Basis, error) {
+	b, err := a.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	b.Offsets, err = a.Client.CommittedSoFar(ctx, a.ID, nil)
 	return b, err
 }
 

@@ -1,5 +1,5 @@
 // Package offline runs resets, restores, rescales and prunes on a cluster, as operations of package transition. It also
-// has the topic operations that they share with other tools.
+// has the topic operations that they share with other tools, and the [Pause] that a save needs.
 //
 // # Before the commit
 //

@@ -88,7 +88,7 @@ func (r *restore) follow(ctx context.Context, p client.Partition, from int64, sa
 // fill writes a partition's saved records, resuming after any that an earlier attempt wrote.
 func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error) {
 	p := t.partition(partition)
-	saved, err := openPart(r.Dir, t, partition)
+	saved, err := openPart(r.Dir, t.Parts[partition])
 	if err != nil {
 		return err
 	}
@@ -191,7 +191,7 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 	processed := 0
 	unread := 0
 	since := at.Since
-	if err := eachSaved(r.Dir, t, partition, func(record *plan.Record) error {
+	if err := eachSaved(r.Dir, t.Parts[partition], func(record *plan.Record) error {
 		if record.Offset < at.Unread {
 			processed++
 			return nil
@@ -251,7 +251,7 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 	}); err != nil && !errors.Is(err, errEnough) {
 		return err
 	}
-	saved, err := openPart(r.Dir, t, partition)
+	saved, err := openPart(r.Dir, t.Parts[partition])
 	if err != nil {
 		return err
 	}
@@ -310,7 +310,7 @@ func (s *search) end() (int, error) {
 func (r *restore) missingKeys(ctx context.Context, t *topic) (map[string]bool, error) {
 	missing := map[string]bool{}
 	foreign := false
-	if err := eachSaved(r.Dir, t, 0, func(record *plan.Record) error {
+	if err := eachSaved(r.Dir, t.Parts[0], func(record *plan.Record) error {
 		missing[string(record.Key)] = true
 		return nil
 	}); err != nil || r.found[t.Name] == nil {
@@ -336,7 +336,7 @@ func (r *restore) fillVault(ctx context.Context, t *topic) error {
 	if err != nil {
 		return err
 	}
-	if err := eachSaved(r.Dir, t, 0, func(record *plan.Record) error {
+	if err := eachSaved(r.Dir, t.Parts[0], func(record *plan.Record) error {
 		if !missing[string(record.Key)] {
 			return nil
 		}
@@ -389,7 +389,7 @@ func (r *restore) rewindLetters(ctx context.Context, t *topic) error {
 				}
 			}
 			if i < len(t.Parts) {
-				err = eachSaved(r.Dir, t, i, appendIf(false, before[i]))
+				err = eachSaved(r.Dir, t.Parts[i], appendIf(false, before[i]))
 			}
 			if err == nil && len(r.kept) > 0 {
 				err = offline.EachRecord(ctx, r.Client, p, now[i], ends[p], appendIf(true, 0))

@@ -1,11 +1,28 @@
-// Package savepoint saves a stopped app to a directory and restores it from there. See admin.Save and admin.Restore.
+// Package savepoint saves an app to a directory and restores it from there. See admin.Save and admin.Restore.
 //
 // # What is saved
 //
-// A stopped app's entire state is in its cluster: the changelogs, the unread records in repartition and sink topics,
-// the plan topic, and the committed offsets with their checkpoints. These were committed together, so copying them
-// while no process is running gives a consistent savepoint. The copy doesn't need the topology, and holds only a few
-// batches in memory.
+// An app's entire state is in its cluster: the changelogs, the unread records in repartition and sink topics, the plan
+// topic, and the committed offsets with their checkpoints. These are committed together, so copying them between two
+// commits gives a consistent savepoint. The copy doesn't need the topology, and holds only a few batches in memory.
+//
+// # Passes
+//
+// A save repeats three steps, whether or not the app is running:
+//
+//  1. A survey reads the app's offsets, and then the ends of its topics.
+//  2. Each volatile partition's file is extended up to that end. A topic is volatile if the app can make its records
+//     disappear, by compaction or by deleting what it has processed.
+//  3. The offsets are read again. If they are the same, the files and the survey describe one moment.
+//
+// Suppose that the first pass copies a changelog up to offset 1,000. Meanwhile the app replaces the row at offset 900 with
+// one at 1,050, and compaction removes the older one before the pass gets there. The file then lacks the row, but the
+// app has committed, so there is a second pass, which begins at 1,000. Only a tombstone can disappear without a
+// successor, so a file is started again if its last two passes have outlasted delete.retention.ms.
+//
+// When the passes stop getting shorter, the save pauses the app ([offline.Pause]), so that one can succeed. It copies the
+// other topics after the app has resumed, up to the ends from the last survey. The reasons are in
+// docs/contributing/decisions/savepoints.md.
 //
 // # Offsets
 //
@@ -44,7 +61,6 @@
 //
 // # Rejected designs
 //
-// Saving a running app would require reading each changelog as of one commit, but compaction removes those records.
 // Padding the new topics to preserve their offsets would mean writing one record for every record that the app has
 // ever read.
 package savepoint

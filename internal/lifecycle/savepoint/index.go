@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -126,8 +127,12 @@ type topic struct {
 	// App is the first app that uses the topic, or "".
 	App      string            `json:"app,omitempty"`
 	Settings map[string]string `json:"settings"`
-	File     string            `json:"file,omitempty"`
 	Parts    []*part           `json:"partitions"`
+	// File is only set by Leat 0.1, which wrote all of a topic's partitions to one file.
+	File string `json:"file,omitempty"`
+
+	// tombstoneMillis is the topic's delete.retention.ms, which only a save needs.
+	tombstoneMillis int64
 }
 
 // part is a partition of a topic.
@@ -142,9 +147,9 @@ type part struct {
 	// Since is the first such record's timestamp.
 	Before []byte `json:"before,omitempty"`
 	Since  int64  `json:"since,omitempty"`
-	// Records is the number of saved records. At, Bytes and Sum are their position, length and SHA-256 in the topic's
-	// file.
+	// Records is the number of saved records. At, Bytes and Sum are their position, length and SHA-256 in File.
 	Records int64  `json:"records"`
+	File    string `json:"file,omitempty"`
 	At      int64  `json:"at,omitempty"`
 	Bytes   int64  `json:"bytes,omitempty"`
 	Sum     []byte `json:"sha256,omitempty"`
@@ -159,7 +164,9 @@ func (t *topic) id() (id [16]byte) {
 	return id
 }
 
-// size returns the number of records and their bytes in the file.
+func (t *topic) isCompacted() bool { return strings.Contains(t.Settings["cleanup.policy"], "compact") }
+
+// size returns the number of records and their bytes in the files.
 func (t *topic) size() (records, bytes int64) {
 	for _, p := range t.Parts {
 		records, bytes = records+p.Records, bytes+p.Bytes
@@ -231,6 +238,11 @@ func readIndex(dir string) (*index, error) {
 	}
 	if x.Format < oldestFormat || x.Format > format || len(x.Apps) == 0 {
 		return nil, fmt.Errorf("the savepoint has format %d, but this program knows format %d: use the version of Leat that wrote it", x.Format, format)
+	}
+	for _, t := range x.Topics {
+		for _, p := range t.Parts {
+			p.File = cmp.Or(p.File, t.File)
+		}
 	}
 	for _, a := range x.Apps {
 		for i := range a.Offsets {

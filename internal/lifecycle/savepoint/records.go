@@ -19,32 +19,84 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 )
 
-// A topic's file contains one zstd stream per non-empty partition. Within a stream, all numbers are varints, and a
-// length of -1 means nil:
+// A partition's records are one or more zstd frames. Within a frame, all numbers are varints, and a length of -1 means
+// nil:
 //
 //	record   | length of the rest | offset | timestamp | key | value | header | header | ...
 //	header   | key | value |
 //	key      | length | bytes |
 
-// partWriter writes a topic's file, one partition at a time.
-type partWriter struct {
+// partFile is a partition's file while it is being written. It is created with its first record.
+type partFile struct {
+	path           string
+	records, bytes int64
+	sum            hash.Hash
+	// first is the offset of the first record.
+	first int64
+}
+
+// extend appends one frame, with the records that fill passes to add. After an error, the file is useless.
+func (f *partFile) extend(fill func(add func(*plan.Record) error) error) error {
+	w := &frameWriter{partFile: f}
+	return errors.Join(fill(w.add), w.close())
+}
+
+// remove deletes the file, if it exists.
+func (f *partFile) remove() error {
+	if f.records == 0 {
+		return nil
+	}
+	return os.Remove(f.path)
+}
+
+// finish syncs the file, and describes it in p.
+func (f *partFile) finish(p *part) error {
+	if f.records == 0 {
+		return nil
+	}
+	f.describe(p)
+	file, err := os.OpenFile(f.path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(file.Sync(), file.Close())
+}
+
+func (f *partFile) describe(p *part) {
+	p.File = filepath.Base(f.path)
+	p.Records = f.records
+	p.Bytes = f.bytes
+	p.Sum = f.sum.Sum(nil)
+}
+
+// frameWriter appends a frame to a partFile. file and encoder are nil until the frame's first record.
+type frameWriter struct {
+	*partFile
 	file    *os.File
-	written int64
-	sum     hash.Hash
 	encoder *zstd.Encoder
 	buffer  []byte
 }
 
-func newPartWriter() (*partWriter, error) {
-	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
-	return &partWriter{encoder: encoder, sum: sha256.New()}, err
+func (w *frameWriter) open(first *plan.Record) (err error) {
+	if w.records == 0 {
+		w.first = first.Offset
+		w.sum = sha256.New()
+		w.file, err = createFile(w.path)
+	} else {
+		w.file, err = os.OpenFile(w.path, os.O_WRONLY|os.O_APPEND, 0)
+	}
+	if err != nil {
+		return err
+	}
+	w.encoder, err = zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
+	return err
 }
 
 // Write implements io.Writer for the encoder.
-func (w *partWriter) Write(b []byte) (int, error) {
+func (w *frameWriter) Write(b []byte) (int, error) {
 	n, err := w.file.Write(b)
 	w.sum.Write(b[:n])
-	w.written += int64(n)
+	w.bytes += int64(n)
 	return n, err
 }
 
@@ -55,13 +107,13 @@ func appendBytes(dst, b []byte) []byte {
 	return append(binary.AppendVarint(dst, int64(len(b))), b...)
 }
 
-func (w *partWriter) add(p *part, r *plan.Record) error {
-	p.Records++
-	if p.Records == 1 {
-		p.At = w.written
-		w.sum.Reset()
-		w.encoder.Reset(w)
+func (w *frameWriter) add(r *plan.Record) error {
+	if w.encoder == nil {
+		if err := w.open(r); err != nil {
+			return err
+		}
 	}
+	w.records++
 	b := appendBytes(appendBytes(binary.AppendVarint(binary.AppendVarint(w.buffer[:0], r.Offset), r.Timestamp), r.Key), r.Value)
 	for _, h := range r.Headers {
 		b = appendBytes(append(binary.AppendVarint(b, int64(len(h.Key))), h.Key...), h.Value)
@@ -74,42 +126,45 @@ func (w *partWriter) add(p *part, r *plan.Record) error {
 	return err
 }
 
-func (w *partWriter) end(p *part) error {
-	if p.Records == 0 {
-		return nil
+func (w *frameWriter) close() (err error) {
+	if w.encoder != nil {
+		err = w.encoder.Close()
 	}
-	err := w.encoder.Close()
-	p.Bytes = w.written - p.At
-	p.Sum = w.sum.Sum(nil)
+	if w.file != nil {
+		err = errors.Join(err, w.file.Close())
+	}
 	return err
 }
 
-func (t *topic) open(dir string) (*os.File, error) {
-	return os.Open(filepath.Join(dir, filepath.Base(t.File)))
+func (p *part) open(dir string) (*os.File, error) {
+	return os.Open(filepath.Join(dir, filepath.Base(p.File)))
 }
 
 // verify compares the files with their checksums.
 func (x *index) verify(ctx context.Context, dir string) error {
 	for _, t := range x.Topics {
-		if t.File == "" {
-			continue
-		}
-		file, err := t.open(dir)
-		if err != nil {
-			return fmt.Errorf("the savepoint is not complete: copy it again: %w", err)
-		}
-		for i := 0; i < len(t.Parts) && err == nil; i++ {
-			p := t.Parts[i]
-			sum := sha256.New()
-			if _, err = io.Copy(sum, io.NewSectionReader(file, p.At, p.Bytes)); err == nil && p.Records > 0 && !bytes.Equal(sum.Sum(nil), p.Sum) {
-				err = errDamaged(t.File)
+		for _, p := range t.Parts {
+			if err := errors.Join(p.verify(dir), ctx.Err()); err != nil {
+				return err
 			}
-		}
-		if err := errors.Join(err, file.Close(), ctx.Err()); err != nil {
-			return err
 		}
 	}
 	return nil
+}
+
+func (p *part) verify(dir string) error {
+	if p.Records == 0 {
+		return nil
+	}
+	file, err := p.open(dir)
+	if err != nil {
+		return fmt.Errorf("the savepoint is not complete: copy it again: %w", err)
+	}
+	sum := sha256.New()
+	if _, err = io.Copy(sum, io.NewSectionReader(file, p.At, p.Bytes)); err == nil && !bytes.Equal(sum.Sum(nil), p.Sum) {
+		err = errDamaged(p.File)
+	}
+	return errors.Join(err, file.Close())
 }
 
 // partReader reads the records of a partition.
@@ -122,13 +177,12 @@ type partReader struct {
 	record  plan.Record
 }
 
-func openPart(dir string, t *topic, partition int) (r *partReader, err error) {
-	p := t.Parts[partition]
+func openPart(dir string, p *part) (r *partReader, err error) {
 	r = &partReader{left: p.Records}
 	if p.Records == 0 {
 		return r, nil
 	}
-	r.file, err = t.open(dir)
+	r.file, err = p.open(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -198,8 +252,8 @@ func (r *partReader) each(f func(*plan.Record) error) error {
 }
 
 // eachSaved calls f with the saved records of a partition.
-func eachSaved(dir string, t *topic, partition int, f func(*plan.Record) error) error {
-	r, err := openPart(dir, t, partition)
+func eachSaved(dir string, p *part, f func(*plan.Record) error) error {
+	r, err := openPart(dir, p)
 	if err != nil {
 		return err
 	}

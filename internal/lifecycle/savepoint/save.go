@@ -2,22 +2,21 @@ package savepoint
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
@@ -38,6 +37,8 @@ type Config struct {
 	Codec              record.Codec
 	ReplicationFactor  int16
 	Now                func() time.Time
+	// Connect returns another client. A save needs one for each app that it pauses.
+	Connect func() (*client.Client, error)
 }
 
 func (c Config) target(app string) offline.App {
@@ -74,19 +75,39 @@ type SaveReport struct {
 type save struct {
 	Config
 	Scope
+	findings
+	// vaults and copies outlast the passes.
+	vaults map[topicKey]*vaultScan
+	copies map[partKey]*partCopy
+	// files counts the file names that have been used.
+	files atomic.Int64
+}
+
+// findings is the result of one survey.
+type findings struct {
 	index
 	// found holds all of the cluster's topics. skips lists the damaged batches that the apps may skip.
-	found    map[string]*client.Topic
-	skips    plantopic.Skips
-	whole    map[string]bool // topics that are saved in full
-	events   map[string]bool // entities' event topics
+	found  map[string]*client.Topic
+	skips  plantopic.Skips
+	whole  map[string]bool // topics that are saved in full
+	events map[string]bool // entities' event topics
+	// absent lists the topics that would be saved if they existed. fed maps each topic that a source writes to its app.
+	absent []string
+	fed    map[string]string
+	// loss is set if records that an app needs seem to be lost. That is only certain if the app hasn't advanced since.
+	loss     error
 	warnings []string
+}
+
+// topicKey identifies a topic, even on a cluster without topic IDs.
+type topicKey struct {
+	name string
+	id   [16]byte
 }
 
 // Save writes a savepoint.
 func Save(ctx context.Context, cfg Config, scope Scope) (report SaveReport, err error) {
-	s := &save{Config: cfg, Scope: scope, whole: map[string]bool{}, events: map[string]bool{}}
-	s.index = index{Format: format, ID: rand.Text(), Time: cfg.Now().UTC(), Retired: scope.Retire}
+	s := &save{Config: cfg, Scope: scope, vaults: map[topicKey]*vaultScan{}, copies: map[partKey]*partCopy{}}
 	if err := s.run(ctx); err != nil {
 		return report, err
 	}
@@ -124,9 +145,9 @@ func (s *save) run(ctx context.Context) error {
 			return err
 		}
 	}
-	w, err := newPartWriter()
-	for i := 0; i < len(s.index.Topics) && err == nil; i++ {
-		err = s.copyTopic(ctx, w, i)
+	err = s.copyUntilConsistent(ctx)
+	if err == nil {
+		err = s.complete(ctx)
 	}
 	if err == nil {
 		err = s.retire(ctx)
@@ -169,65 +190,19 @@ func (x *index) isSameAs(y *index) bool {
 }
 
 func (a *app) isSameAs(b *app) bool {
+	return a.hasSameState(b) && slices.EqualFunc(a.Offsets, b.Offsets, offset.isSameAs)
+}
+
+// hasSameState is like isSameAs, but ignores how far the sinks have come. They don't pause, and a target may always be
+// ahead of its committed offset.
+func (a *app) hasSameState(b *app) bool {
 	first, _ := a.plan().Encode() // can't fail: both manifests were decoded from this format
 	second, _ := b.plan().Encode()
-	return string(first) == string(second) && slices.EqualFunc(a.Offsets, b.Offsets, offset.isSameAs) && (len(a.Notes)+len(b.Notes) == 0 || reflect.DeepEqual(a.Notes, b.Notes))
+	return string(first) == string(second) && slices.EqualFunc(a.taskOffsets(), b.taskOffsets(), offset.isSameAs) && maps.Equal(a.Notes, b.Notes)
 }
 
-// copyTopic writes the file of a topic.
-func (s *save) copyTopic(ctx context.Context, w *partWriter, number int) (err error) {
-	t := s.index.Topics[number]
-	s.Log.Info().Str("topic", t.Name).Msg("save: copying a topic")
-	if slices.ContainsFunc(t.Parts, func(p *part) bool { return p.From < p.End }) {
-		t.File = fmt.Sprintf("%03d-%.200s%s", number, t.Name, partSuffix)
-		w.file, err = createFile(filepath.Join(s.Dir, t.File))
-		if err != nil {
-			return err
-		}
-		w.written = 0
-		defer func() { err = errors.Join(err, w.file.Sync(), w.file.Close()) }()
-	}
-	for i, p := range t.Parts {
-		if err := s.copyPart(ctx, w, t, i, p); err != nil {
-			return fmt.Errorf("copy %s: %w", t.partition(i), err)
-		}
-	}
-	return ctx.Err()
-}
-
-func (s *save) copyPart(ctx context.Context, w *partWriter, t *topic, i int, p *part) (err error) {
-	erased := map[string]bool{}
-	switch t.Kind {
-	case input, letters:
-		err = s.noteBefore(ctx, t, i)
-	case vault: // don't save erased people's keys that compaction hasn't removed yet
-		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error {
-			if r.Value == nil {
-				erased[string(r.Key)] = true
-			}
-			return nil
-		})
-	}
-	var events catalog.Index // omit stray records, which would look genuine once restored in a transaction
-	if err == nil && s.events[t.Name] {
-		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error { events.Add(r); return nil })
-	}
-	if err == nil {
-		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error {
-			if erased[string(r.Key)] || (s.events[t.Name] && !events.Counts(r)) {
-				return nil
-			}
-			return w.add(p, r)
-		})
-	}
-	if err != nil || p.From >= p.End {
-		return errors.Join(err, w.end(p))
-	}
-	start, err := s.Client.ListOffset(ctx, t.partition(i), client.EarliestOffset)
-	if err == nil && start > max(p.From, p.Unread) && !t.Kind.isOwn() && p.Unread < p.End && !s.AcceptLostRecords {
-		err = errors.New("its retention has deleted unread records during the save: raise the retention, and save again")
-	}
-	return errors.Join(err, w.end(p))
+func (a *app) taskOffsets() []offset {
+	return slices.DeleteFunc(slices.Clone(a.Offsets), func(o offset) bool { return o.sink.Topic != "" })
 }
 
 // read reads the records of a partition, without the damaged batches that an app may skip.
@@ -253,7 +228,7 @@ const contextRecords = 128
 func (s *save) noteBefore(ctx context.Context, t *topic, partition int) error {
 	p := t.Parts[partition]
 	wanted := contextRecords
-	if strings.Contains(t.Settings["cleanup.policy"], "compact") {
+	if t.isCompacted() {
 		wanted = 1
 	}
 	var last []checkpoint.Witness
@@ -275,8 +250,11 @@ func (s *save) noteBefore(ctx context.Context, t *topic, partition int) error {
 	return nil
 }
 
-// retire checks that none of the apps ran during the save, and retires them if that is requested.
+// retire retires the apps if that is requested.
 func (s *save) retire(ctx context.Context) error {
+	if !s.Retire {
+		return nil
+	}
 	var moves []*offline.Operation
 	for _, a := range s.index.Apps {
 		move, err := s.retireApp(ctx, a)
@@ -290,19 +268,13 @@ func (s *save) retire(ctx context.Context) error {
 			moves = append(moves, move)
 		}
 	}
-	if !s.Retire {
-		return nil
-	}
 	return s.findLateRecords(ctx)
 }
 
-// retireApp checks that an app hasn't run during the save, and retires it if that is requested. It returns the move
-// unless the app stays here or was already retired.
+// retireApp retires an app, unless it has run since it was saved. It returns the move, or nil if the app was already retired.
 func (s *save) retireApp(ctx context.Context, saved *app) (*offline.Operation, error) {
-	if s.Retire {
-		if err := s.target(saved.ID).FinishCleanUp(ctx, transition.Prune); err != nil {
-			return nil, err
-		}
+	if err := s.target(saved.ID).FinishCleanUp(ctx, transition.Prune); err != nil {
+		return nil, err
 	}
 	now, basis, err := s.readApp(ctx, saved.ID)
 	if err != nil {
@@ -310,9 +282,6 @@ func (s *save) retireApp(ctx context.Context, saved *app) (*offline.Operation, e
 	}
 	if !now.isSameAs(saved) {
 		return nil, fmt.Errorf("app %q has run or was changed during the save: stop it, and save again", saved.ID)
-	}
-	if !s.Retire {
-		return nil, nil
 	}
 	work := plantopic.Work{Command: plantopic.RestoreCommand(s.Dir)}
 	move, err := basis.Commit(ctx, offline.Change{Kind: transition.Move, Manifest: basis.Record.Manifest, Work: work})

@@ -2,10 +2,12 @@ package savepoint
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -21,8 +23,11 @@ import (
 
 // This file decides which topics and records go into a savepoint.
 
-// survey fills in the index, except for the fields that are computed while the records are copied.
+// survey replaces the findings. It fills in the index, except for the fields that are computed while the records are
+// copied. An app may be paused meanwhile, so a repeated survey must not take longer for larger state.
 func (s *save) survey(ctx context.Context) (err error) {
+	s.findings = findings{whole: map[string]bool{}, events: map[string]bool{}, fed: map[string]string{}}
+	s.index = index{Format: format, ID: rand.Text(), Time: s.Now().UTC(), Retired: s.Retire}
 	s.Cluster, err = s.Client.ClusterID(ctx)
 	if err != nil {
 		return err
@@ -59,7 +64,13 @@ func (s *save) survey(ctx context.Context) (err error) {
 	if err := s.noteSettings(ctx); err != nil {
 		return err
 	}
-	return s.noteRanges(ctx)
+	if err := s.noteRanges(ctx); err != nil || s.loss == nil {
+		return err
+	}
+	if advanced, err := s.findAdvanced(ctx); err != nil || len(advanced) > 0 { // an app deletes records as it advances
+		return err
+	}
+	return s.loss
 }
 
 // findApps returns the ids of the apps to save.
@@ -91,16 +102,19 @@ func (s *save) findApps(ctx context.Context) ([]string, error) {
 	return append([]string{s.App}, slices.DeleteFunc(slices.Compact(more), func(id string) bool { return id == s.App })...), nil
 }
 
-// readApp reads a stopped app's offsets and plan topic.
+// readApp reads an app's offsets and plan topic. An app that is to be retired must be stopped.
 func (s *save) readApp(ctx context.Context, id string) (a *app, basis *offline.Basis, err error) {
-	basis, err = s.target(id).ReadStopped(ctx)
+	if s.Retire {
+		basis, err = s.target(id).ReadStopped(ctx)
+	} else {
+		basis, err = s.target(id).ReadWithOffsets(ctx)
+	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("app %q: %w", id, err)
 	}
 	if u := basis.Unfinished; u.HoldsApp() && u.Kind != transition.Move {
 		return nil, nil, fmt.Errorf("app %q: %w", id, u.Refusal())
 	}
-	committed := basis.Offsets
 	a = &app{ID: id, Manifest: basis.Manifest}
 	if a.Manifest == nil {
 		a.Lasting, err = plantopic.LastingFormatsOf(basis.Record)
@@ -108,6 +122,19 @@ func (s *save) readApp(ctx context.Context, id string) (a *app, basis *offline.B
 			return nil, nil, err
 		}
 	}
+	a.Offsets, err = s.selectOffsets(a, basis.Offsets)
+	if err != nil {
+		return nil, nil, err
+	}
+	if t := s.found[plan.ManifestTopicName(id)]; t != nil {
+		a.PlanID = t.ID[:]
+		a.Notes, err = readNotes(ctx, s.Client, id)
+	}
+	return a, basis, err
+}
+
+// selectOffsets decodes the committed offsets that belong in the savepoint.
+func (s *save) selectOffsets(a *app, committed map[client.Partition]client.Offset) (offsets []offset, err error) {
 	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
 		t := s.found[p.Topic]
 		if t == nil || int(p.Partition) >= len(t.Partitions) || !a.needsOffsets(p.Topic) {
@@ -116,17 +143,13 @@ func (s *save) readApp(ctx context.Context, id string) (a *app, basis *offline.B
 		o := offset{Topic: p.Topic, Partition: p.Partition, Offset: committed[p].Offset, Metadata: committed[p].Metadata}
 		o.decode()
 		if o.unreadable != nil {
-			return nil, nil, plantopic.RefuseCheckpoint(id, p, o.unreadable)
+			return nil, plantopic.RefuseCheckpoint(a.ID, p, o.unreadable)
 		}
 		if !o.saved.IsForOtherTopic(t.ID) {
-			a.Offsets = append(a.Offsets, o)
+			offsets = append(offsets, o)
 		}
 	}
-	if t := s.found[plan.ManifestTopicName(id)]; t != nil {
-		a.PlanID = t.ID[:]
-		a.Notes, err = readNotes(ctx, s.Client, id)
-	}
-	return a, basis, err
+	return offsets, nil
 }
 
 // sources returns the topics that the app reads, plus those that fed its retired stores.
@@ -249,11 +272,24 @@ func (s *save) addApp(ctx context.Context, id string) error {
 // copied to another cluster, but never rewound. It is found by its name, because a reset forgets the app's sources.
 func (s *save) addPosition(ctx context.Context, app, input string) error {
 	name, isFeed := plan.FeedName(app, input)
-	if !isFeed || s.found[plan.PositionTopic(app, name)] == nil {
+	if !isFeed {
 		return nil
 	}
 	s.add(plan.PositionTopic(app, name), permanent, app, true)
+	if s.found[plan.PositionTopic(app, name)] == nil {
+		return nil
+	}
+	s.fed[input] = app
+	s.fed[plan.PositionTopic(app, name)] = app
+	if running, err := s.isRunning(ctx, app); err != nil || running {
+		return err
+	}
 	return offline.AbortFeed(ctx, s.Client, app, name)
+}
+
+func (s *save) isRunning(ctx context.Context, app string) (bool, error) {
+	group, err := plantopic.DescribeGroup(ctx, s.Client, app)
+	return err == nil && len(group.Members) > 0, err
 }
 
 // add adds a topic to the savepoint if it exists. If whole is set, all of its records are saved, not just the unread
@@ -261,6 +297,7 @@ func (s *save) addPosition(ctx context.Context, app, input string) error {
 func (s *save) add(name string, k kind, app string, whole bool) {
 	found := s.found[name]
 	if found == nil {
+		s.absent = append(s.absent, name)
 		return
 	}
 	t := s.topic(name)
@@ -291,17 +328,7 @@ func (s *save) findVaults(ctx context.Context, apps []string) error {
 		if s.found[name].Internal || hasKnownRole {
 			continue
 		}
-		settings, _ := s.Client.TopicConfigs(ctx, name) // if we can't read the settings, the topic isn't a vault that we may open
-		if settings[name]["cleanup.policy"].Value != "compact" || settings[name]["message.timestamp.type"].Value != "LogAppendTime" {
-			continue
-		}
-		var users []string
-		err := offline.EachRecord(ctx, s.Client, client.Partition{Topic: name}, 0, offline.ToEnd, func(r *plan.Record) error {
-			if user := strings.TrimPrefix(string(r.Key), entityinfo.VaultHeartbeat); isHeartbeat(r) && !slices.Contains(users, user) {
-				users = append(users, user)
-			}
-			return nil
-		})
+		users, err := s.vaultUsers(ctx, s.found[name])
 		switch {
 		case err != nil && !errors.Is(err, client.ErrAccess):
 			return err
@@ -316,8 +343,40 @@ func (s *save) findVaults(ctx context.Context, apps []string) error {
 	return nil
 }
 
+// vaultScan is what the surveys so far have read of a topic that might be a vault.
+type vaultScan struct {
+	hasSettings bool // whether the topic is configured like a vault
+	users       []string
+	next        int64
+}
+
+// vaultUsers returns the apps that have written heartbeats to a topic. It reads each record only once.
+func (s *save) vaultUsers(ctx context.Context, t *client.Topic) ([]string, error) {
+	scan := s.vaults[topicKey{t.Name, t.ID}]
+	if scan == nil {
+		all, _ := s.Client.TopicConfigs(ctx, t.Name) // if we can't read the settings, the topic isn't a vault that we may open
+		settings := all[t.Name]
+		scan = &vaultScan{hasSettings: settings["cleanup.policy"].Value == "compact" && settings["message.timestamp.type"].Value == "LogAppendTime"}
+		s.vaults[topicKey{t.Name, t.ID}] = scan
+	}
+	if !scan.hasSettings {
+		return nil, nil
+	}
+	err := offline.EachRecord(ctx, s.Client, client.Partition{Topic: t.Name}, scan.next, offline.ToEnd, func(r *plan.Record) error {
+		if user := strings.TrimPrefix(string(r.Key), entityinfo.VaultHeartbeat); isHeartbeat(r) && !slices.Contains(scan.users, user) {
+			scan.users = append(scan.users, user)
+		}
+		scan.next = r.Offset + 1
+		return nil
+	})
+	return scan.users, err
+}
+
 // essential lists the topic settings that are always saved, even if they are just this cluster's defaults.
 var essential = []string{"cleanup.policy", "max.message.bytes", "message.timestamp.type", "retention.bytes", "retention.ms"}
+
+// defaultTombstoneMillis is Kafka's default for delete.retention.ms. It applies if a cluster doesn't reveal the setting.
+const defaultTombstoneMillis = 24 * 60 * 60 * 1000
 
 func (s *save) noteSettings(ctx context.Context) error {
 	var names []string
@@ -326,6 +385,10 @@ func (s *save) noteSettings(ctx context.Context) error {
 	}
 	all, err := s.Client.TopicConfigs(ctx, names...)
 	for _, t := range s.index.Topics {
+		t.tombstoneMillis = defaultTombstoneMillis
+		if millis, err := strconv.ParseInt(all[t.Name]["delete.retention.ms"].Value, 10, 64); err == nil {
+			t.tombstoneMillis = millis
+		}
 		t.Settings = map[string]string{}
 		for name, e := range all[t.Name] {
 			aboutBrokers := name == "min.insync.replicas" || strings.HasSuffix(name, ".throttled.replicas") || strings.HasPrefix(name, "remote.")
@@ -365,7 +428,7 @@ func (s *save) noteRanges(ctx context.Context) error {
 		}
 	}
 	for _, t := range s.index.Topics {
-		isTable := t.Kind == input && strings.Contains(t.Settings["cleanup.policy"], "compact")
+		isTable := t.Kind == input && t.isCompacted()
 		for _, p := range t.Parts {
 			p.From = p.Unread
 			if s.whole[t.Name] || isTable {
@@ -379,16 +442,15 @@ func (s *save) noteRanges(ctx context.Context) error {
 // noteUnread makes sure that the savepoint includes the records that the app hasn't processed yet. In each partition
 // that the app reads, it moves part.Unread back to the app's position, if that position is earlier.
 //
-// If the cluster has lost records that the app needs, noteUnread returns an error, unless AcceptLostRecords is set.
+// If the cluster has lost records that the app needs, noteUnread sets s.loss, unless AcceptLostRecords is set.
 func (s *save) noteUnread(ctx context.Context, a *app) error {
 	m := a.plan()
 	positions := map[client.Partition]int64{}
-	lost := func(p client.Partition) error {
-		if s.AcceptLostRecords {
-			return nil
+	lost := func(p client.Partition) {
+		if !s.AcceptLostRecords && s.loss == nil {
+			s.loss = fmt.Errorf("partition %s has lost records that app %q needs: start the app over with `leat app reset %[2]s`, "+
+				"or save it without them with --accept-lost-records", p, a.ID)
 		}
-		return fmt.Errorf("partition %s has lost records that app %q needs: start the app over with `leat app reset %[2]s`, "+
-			"or save it without them with --accept-lost-records", p, a.ID)
 	}
 	var fresh []client.Partition
 	for _, name := range a.sources() {
@@ -412,12 +474,11 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 		}
 		positions[p] = o.Offset
 		gone, err := plantopic.CheckInput(ctx, s.Client, p, o.commit())
-		inputLost := err == nil && (gone != nil || (t.Kind.isOwn() && o.Offset < t.Parts[o.Partition].Start))
-		if inputLost {
-			err = lost(p)
-		}
 		if err != nil {
 			return err
+		}
+		if gone != nil || (t.Kind.isOwn() && o.Offset < t.Parts[o.Partition].Start) {
+			lost(p)
 		}
 	}
 	slices.SortFunc(fresh, client.Partition.Compare)
@@ -452,8 +513,8 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 	}
 	for _, store := range m.Stores { // a truncated changelog has lost state, unless it holds windows or sessions
 		if t := s.topic(store.Changelog); t != nil && store.Kind != "window" && store.Kind != "session" {
-			if i := slices.IndexFunc(t.Parts, func(p *part) bool { return p.Start > 0 }); i >= 0 && !s.AcceptLostRecords {
-				return lost(t.partition(i))
+			if i := slices.IndexFunc(t.Parts, func(p *part) bool { return p.Start > 0 }); i >= 0 {
+				lost(t.partition(i))
 			}
 		}
 	}

@@ -50,6 +50,7 @@ type Census struct {
 	// Prepared counts the prepared candidates of the program that has the most.
 	Prepared int
 	// Successor is the candidate that should deploy its program now, or "". If IsRehearsal is set, it stops short of the commit.
+	// If there is no such candidate in the phase [Pause], Successor is the pause's owner, as long as that is a member.
 	Successor   string
 	IsRehearsal bool
 	// IsDraining is set if all serving members are draining, and IsIdle if no member had a task when it joined.
@@ -82,6 +83,9 @@ func TakeCensus(r Record, members []Member) Census {
 		c.Successor = choose(r, members, needsRehearsal)
 		c.IsRehearsal = c.Successor != ""
 	}
+	if c.Successor == "" && c.Phase == Pause {
+		c.Successor = choose(r, members, func(m Member) bool { return m.Process == r.Operation.Owner })
+	}
 	return c
 }
 
@@ -110,4 +114,6 @@ func (c Census) mayTakeOver(m Member, prepared int) bool {
 func (c Census) Admits(program string) bool { return c.AllowsTasks && c.Program == program }
 
 // IsChanging reports whether an operation that concerns the members is in progress, or is about to begin.
-func (c Census) IsChanging() bool { return c.Successor != "" || c.Phase == Drain || !c.AllowsTasks }
+func (c Census) IsChanging() bool {
+	return c.Successor != "" || c.Phase.IsUncommitted() || !c.AllowsTasks
+}

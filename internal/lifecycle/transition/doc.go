@@ -13,6 +13,7 @@
 //	deploy                     Drain <-> Hold -> Sealed -> commit
 //	reset, restore, rescale, move        Hold -----------> commit -> Finish
 //	prune                                                  commit -> Finish
+//	save                                 Pause
 //
 // A deploy skips Drain if the previous generation has no process, and Sealed if it rebuilds nothing. Preparations such
 // as a rebuild come before all of this. They change nothing that the app uses, so they need no phase.
@@ -21,6 +22,9 @@
 //
 // Some checks need a held app, but a refusal at the handover would come after a rollout has begun to stop old processes. So
 // a candidate can first ask for a rehearsal: a deploy that needs no majority, and ends instead of committing.
+//
+// A save commits nothing, and only asks the processes to pause. Its owner joins the app's group meanwhile, so the
+// processes notice if it dies. See [BeginPause].
 //
 // # Invariants
 //

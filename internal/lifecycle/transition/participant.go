@@ -41,7 +41,7 @@ type Seal func(rebuild string, missed plan.Offsets) error
 type Participant struct {
 	Log  Log
 	Host Host
-	// Patience is how long a serving process lets a deploy stay in one phase.
+	// Patience is how long a serving process lets a deploy or a save stay in one phase.
 	Patience time.Duration
 	// Grace is how long a canary waits for crashed serving processes to return, before it takes their place.
 	Grace time.Duration
@@ -88,7 +88,9 @@ func (p *Participant) step(ctx context.Context, self Member, c Census) error {
 	case op.Phase == Finish && isSuccessor:
 		return p.Host.Finish(ctx, r)
 	case op.Phase == Steady, op.Phase == Finish:
-	case op.Kind != Deploy:
+	case op.Kind == Save && op.Owner != c.Successor:
+		return p.abandon(ctx, r, "the command has left, or a deploy is about to begin")
+	case op.Kind != Deploy && op.Kind != Save:
 		return p.abandon(ctx, r, "the app has started")
 	case op.Owner != c.Successor:
 		return p.abandon(ctx, r, "the process that began it has left, or its version has lost the majority")

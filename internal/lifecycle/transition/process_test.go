@@ -116,6 +116,11 @@ func (p *process) join(t *thread) {
 	}
 	p.generation = generation
 	isCurrent := func() bool { return g.generation == generation && g.joining == nil }
+	if isCommand := p.version.id == ""; isCommand && g.members[0] == p { // it can't lead
+		p.isDead = true
+		g.remove(p)
+		t.idle()
+	}
 	if g.members[0] == p {
 		told := p.lead(t, g.joined)
 		if isCurrent() {
@@ -167,7 +172,7 @@ func (p *process) apply(joinedAs assign.Member, told assign.Told) {
 func (p *process) work(t *thread) {
 	for ; ; t.idle() {
 		isFenced := !t.group.has(p) || p.generation != t.group.generation
-		if len(p.member.Owned) == 0 || isFenced {
+		if len(p.member.Owned) == 0 || isFenced || p.census.Phase == transition.Pause {
 			continue
 		}
 		if t.record.Program != p.version.id {
@@ -268,6 +273,36 @@ func (w *world) startCommand(kind transition.Kind, isRefused bool, delay int) {
 			_ = t.finish(context.Background(), f) // the scenario checks what becomes of the app
 		}
 	})
+}
+
+// saveTicks is how long a simulated save keeps the app paused.
+const saveTicks = 20
+
+// startSave pauses the app once, after a delay.
+func (w *world) startSave(delay int) {
+	self := transition.Pauser("command")
+	p := &process{node: &node{name: self.Process}}
+	p.member = assign.Member{ID: self.Process, Process: self.Process, Program: self.Program, Status: self.Status}
+	hasBegun := false
+	save := func(t *thread) {
+		for range delay {
+			t.idle()
+		}
+		hasBegun = transition.BeginPause(context.Background(), t, self.Process) == nil
+		for i := 0; hasBegun && (p.census.Revision == 0 || i < saveTicks); i++ {
+			t.idle()
+		}
+		_ = transition.EndPause(context.Background(), t, self.Process) // the simulated log doesn't fail
+		p.isDead = true
+		t.group.remove(p)
+	}
+	stayInGroup := func(t *thread) {
+		for !hasBegun {
+			t.idle()
+		}
+		p.stayInGroup(t)
+	}
+	w.spawn(p.node, save, stayInGroup)
 }
 
 func (t *thread) checkStopped(context.Context) error {

@@ -63,6 +63,8 @@ const (
 	Restore Kind = "restore"
 	Rescale Kind = "rescale"
 	Prune   Kind = "prune"
+	// Save only pauses the app. It never commits.
+	Save Kind = "save"
 	// Move retires an app that continues on another cluster. It is never finished here, so the app stays held until a
 	// restore or a reset replaces it.
 	Move Kind = "move"
@@ -75,6 +77,8 @@ type Phase string
 const (
 	// Steady means that there is no operation.
 	Steady Phase = ""
+	// Pause makes the processes stop committing. Unlike in [Hold], they keep their tasks open, so they can resume at once.
+	Pause Phase = "pause"
 	// Drain makes the tasks finish the records in flight and reach [Operation.Targets], with as little other input as possible.
 	Drain Phase = "drain"
 	// Hold makes the processes give up their tasks. The owner then verifies the change, which is its last chance to
@@ -92,7 +96,7 @@ func (p Phase) IsUncommitted() bool { return p != Steady && p != Finish }
 // AllowsTasks reports whether the processes of r.Program may run tasks.
 func (r Record) AllowsTasks() bool {
 	op := r.Operation
-	return op.Phase == Steady || op.Phase == Drain || op.Kind == Prune
+	return op.Phase == Steady || op.Phase == Pause || op.Phase == Drain || op.Kind == Prune
 }
 
 // IsVacant reports whether no program may run and no operation is in progress. There is nobody to take over from, so

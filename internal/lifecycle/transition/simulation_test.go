@@ -46,6 +46,8 @@ func scenarios() []scenario {
 		{name: "rehearsed majority", serving: []version{old}, starting: []version{careful, careful}, winners: newWins},
 		{name: "rivals", serving: []version{old}, starting: []version{next, next, rival, rival}, winners: []string{"new", "rival"}},
 		{name: "prune", serving: []version{old}, command: transition.Prune, starting: []version{next, next}, winners: newWins},
+		{name: "save", serving: []version{old, old}, command: transition.Save, starting: []version{old}, startsAt: 20, winners: oldWins},
+		{name: "save and deploy", serving: []version{old}, command: transition.Save, starting: []version{next, next}, winners: newWins},
 		{name: "refused command", command: transition.Reset, isCommandRefused: true, starting: []version{old}, startsAt: 20, winners: oldWins},
 		{name: "command and start at once", command: transition.Reset, starting: []version{old, old}, winners: oldWins},
 	}
@@ -130,7 +132,9 @@ func simulate(s scenario, seed uint64, f fault) ([]*node, error) {
 	for range s.starting {
 		r.starts = append(r.starts, w.now+s.startsAt+w.random.IntN(8))
 	}
-	if s.command != "" {
+	if s.command == transition.Save {
+		w.startSave(w.random.IntN(8))
+	} else if s.command != "" {
 		w.startCommand(s.command, s.isCommandRefused, w.random.IntN(8))
 	}
 	for quietSince, offset := w.now, 0; w.now-quietSince < quietTicks || w.offset == offset; w.tick() {

@@ -20,12 +20,14 @@ func appSave(c *connection) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "save APP DIR",
-		Short: "Save a stopped app to a savepoint directory",
-		Long: `Write a savepoint of a stopped app to a new directory. The savepoint contains the app's state, timers,
+		Short: "Save an app to a savepoint directory",
+		Long: `Write a savepoint of an app to a new directory. The savepoint contains the app's state, timers,
 buffered records, input positions and unread input, as well as entity events and vault keys. Use
 "leat app restore" to resume the app from the savepoint, on this cluster or another one.
 
-If you are moving the app to another cluster, add --retire to prevent it from starting here again.
+The app may be running. It pauses briefly while its last changes are copied.
+
+If you are moving the app to another cluster, stop it, and add --retire to prevent it from starting here again.
 
 If a save is interrupted, run the command again.`,
 		Example: "  leat app save orders before-deploy\n  leat app save orders moving --retire --whole-topics",

@@ -18,7 +18,10 @@ func TestAppSaveAndRestore(t *testing.T) {
 	l.run("a\nb\n", "produce", in)
 	stop := l.runApp(id, in)
 	await.True(t, "the app has counted", func() bool { return strings.Count(l.run("", "consume", in+"-counts", "--until-end"), "\n") >= 2 })
-	l.refused("stop its processes first", "app", "save", id, dir)
+	l.refused("stop its processes first", "app", "save", id, dir, "--retire")
+	if out := l.run("", "app", "save", id, t.TempDir()); !strings.Contains(out, "saved "+id) {
+		t.Errorf("save of the running app:\n%s", out)
+	}
 	stop()
 
 	if out := l.run("", "app", "save", id, dir, "--retire"); !strings.Contains(out, id+"-words-changelog") || !strings.Contains(out, "can no longer start on this cluster") {

@@ -169,10 +169,13 @@ func (h *Handover) observe(ctx context.Context, view member.View) error {
 	if before.Census.Serving > 0 {
 		h.lastServed = time.Now()
 	}
-	if before.Census.Phase == transition.Steady {
+	if before.Census.Phase == transition.Steady || before.Census.Phase == transition.Pause {
 		h.deployBegan = time.Now()
 	}
 	wasAbandoned := before.Census.Phase.IsUncommitted() && census.Phase == transition.Steady && census.Program == before.Census.Program
+	if before.Census.Phase == transition.Pause { // a save never commits
+		wasAbandoned = false
+	}
 	if before.Census.IsRehearsal { // it always ends without a commit, and only its owner knows why
 		wasAbandoned = wasAbandoned && before.Census.Successor == view.Self.Process && h.cfg.Member.Status() == transition.Rehearsing
 	}

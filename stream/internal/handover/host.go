@@ -131,6 +131,10 @@ func (h *host) Rehearsed() { h.cfg.Member.ChangeStatus(transition.Rehearsing, tr
 func (h *host) Finish(ctx context.Context, _ transition.Record) error { return h.cfg.Finish(ctx) }
 
 func (h *host) Abandoned(op transition.Operation, why string) {
+	if op.Kind == transition.Save { // the app is unaffected, and the command reports its own failure
+		h.cfg.Monitor.Log.Info().Msg("ending a save's pause, because " + why)
+		return
+	}
 	err := fmt.Errorf("a %s was abandoned before its commit, because %s", op.Kind, why)
 	h.cfg.Monitor.Log.Warn().Str("phase", string(op.Phase)).Str("owner", op.Owner).Msg(err.Error())
 	h.cfg.Monitor.Report(err)

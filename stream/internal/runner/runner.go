@@ -78,6 +78,12 @@ type Runner struct {
 	abandoned chan struct{}
 	hang      error
 
+	// pauses has the two reasons for pausing the worker.
+	pauses struct {
+		sync.Mutex
+		byProcess, forSave bool
+	}
+
 	// mu is never held while calling another package.
 	mu     sync.Mutex
 	posted []func()
@@ -216,11 +222,23 @@ func (r *Runner) Open(ids []plan.TaskID) {
 // Rest pauses the worker, see [Runner.Pause], and commits.
 func (r *Runner) Rest() (wait func()) {
 	return r.do(func() {
-		r.worker.Pause(true)
-		if err := r.worker.Commit(r.context()); err != nil {
-			r.cfg.Monitor.Fail(err)
-		}
+		r.Pause(true)
+		r.commit()
 	})
+}
+
+// PauseForSave pauses the worker and makes it commit soon, or ends that pause. It is independent of [Runner.Pause].
+func (r *Runner) PauseForSave(paused bool) {
+	r.setPause(&r.pauses.forSave, paused)
+	if paused {
+		r.do(r.commit)
+	}
+}
+
+func (r *Runner) commit() {
+	if err := r.worker.Commit(r.context()); err != nil {
+		r.cfg.Monitor.Fail(err)
+	}
 }
 
 // BeginDrain asks the worker to commit and to start draining. See [worker.Worker.BeginDrain].
@@ -308,8 +326,13 @@ func (r *Runner) AtRest() bool {
 }
 
 // Pause stops or continues the processing of records.
-func (r *Runner) Pause(paused bool) {
-	r.worker.Pause(paused)
+func (r *Runner) Pause(paused bool) { r.setPause(&r.pauses.byProcess, paused) }
+
+func (r *Runner) setPause(reason *bool, paused bool) {
+	r.pauses.Lock()
+	*reason = paused
+	r.worker.Pause(r.pauses.byProcess || r.pauses.forSave)
+	r.pauses.Unlock()
 	r.WakeUp()
 }
 

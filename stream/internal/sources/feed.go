@@ -40,6 +40,8 @@ type feed struct {
 	// fedUntil is the time up to which the source has committed all of its input (see progress.Snapshot.Fed). It is 0
 	// unless a session is running.
 	fedUntil atomic.Int64
+	// resumed is nil unless the source is paused. The channel is closed when the pause ends.
+	resumed atomic.Pointer[chan struct{}]
 	// committedStreak counts the consecutive rejected records before the committed position. Only the session uses it.
 	committedStreak plan.Streak
 	// longestSession is the most records that any session has committed. A retried snapshot counts as recovered once it

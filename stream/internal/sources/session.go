@@ -192,6 +192,7 @@ func (s *session) finish() {
 func (s *session) do(step func() error) error {
 	s.lock.Lock()
 	defer s.lock.Unlock()
+	s.waitIfPaused()
 	if s.reading.Err() != nil {
 		return context.Cause(s.reading)
 	}
@@ -200,6 +201,21 @@ func (s *session) do(step func() error) error {
 		s.interrupt(err)
 	}
 	return err
+}
+
+// waitIfPaused follows [Sources.Pause]. It commits first, because a save can't copy a topic that has an open transaction.
+func (s *session) waitIfPaused() {
+	resumed := s.resumed.Load()
+	if resumed == nil || !s.open.canCommit() || s.reading.Err() != nil {
+		return
+	}
+	if err := s.commit(); err != nil {
+		s.interrupt(err)
+	}
+	select {
+	case <-*resumed:
+	case <-s.reading.Done():
+	}
 }
 
 // commitAfter commits if possible, unless the last commit was less than age ago.

@@ -107,6 +107,18 @@ func runWhile(ctx context.Context, feeds []*feed, isOwner func() bool) {
 	running.Wait()
 }
 
+// Pause makes the sources commit and wait at their next checkpoint, or lets them continue. They stay connected. Calls must
+// not overlap.
+func (s *Sources) Pause(paused bool) {
+	for _, f := range s.feeds {
+		if paused {
+			f.resumed.CompareAndSwap(nil, new(make(chan struct{})))
+		} else if resumed := f.resumed.Swap(nil); resumed != nil {
+			close(*resumed)
+		}
+	}
+}
+
 func (s *Sources) isOwner() bool {
 	return slices.Contains(s.cfg.Monitor.Owned(), s.cfg.Topics.Layout().Tasks[0])
 }

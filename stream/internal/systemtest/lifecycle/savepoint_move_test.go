@@ -242,7 +242,8 @@ func TestRefusalsOfAMove(t *testing.T) {
 	old.until(joined(), "the input is read", func(p *process) bool {
 		read := old.hasRead(p)
 		if read {
-			old.wantError(save(t.TempDir()), "the app is running")
+			_, err := admin.Save(t.Context(), old.config, t.TempDir(), admin.SaveOptions{Retire: true})
+			old.wantError(err, "the app is running")
 		}
 		return read
 	})

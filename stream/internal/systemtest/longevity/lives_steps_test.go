@@ -2,11 +2,17 @@ package longevity
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -57,6 +63,7 @@ var steps = []step{
 	{name: "rollback-after-rescale", run: func(l *life) { rescale(l); rollBack(l) }, needs: generate.Growth | generate.Changes},
 	{name: "tables", run: changeTables},
 	{name: "keyed-stream", run: changeKeyedStream},
+	{name: "save-while-running", run: saveWhileRunning},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
@@ -395,4 +402,90 @@ func replayAndDiff(l *life) {
 	if stopped {
 		l.startAll()
 	}
+}
+
+// saveWhileRunning saves the app while input arrives, lets it continue, and restores the savepoint. The results that were
+// written before the saved moment, and those after the restore, must together match the model.
+func saveWhileRunning(l *life) {
+	dir := l.newPath("savepoint")
+	l.whileFlowing(l.recordsOf(l.feed.Next(max(12, 2*l.portion))), false, func() {
+		saved := false
+		l.must(l.command("running-save", 4, func(ctx context.Context, cfg stream.Config) (err error) {
+			if !saved { // a kill can come when the command has nothing more to do
+				cfg.Logger = cfg.Logger.Level(zerolog.DebugLevel).Hook(l.disturbSave())
+				_, err = admin.Save(ctx, cfg, dir, admin.SaveOptions{})
+				saved = err == nil
+			}
+			return err
+		}))
+	})
+	l.write()
+	l.stopAll()
+	l.produce(l.feed.Ties())
+	l.expire()
+	l.checkSoFar()
+
+	ends := l.savedEnds(dir)
+	kept := l.allStored()
+	for id, results := range kept {
+		topic := l.topic(id)
+		if l.whole.Program[id].How.Sink {
+			topic = plan.SinkTopic(l.app, topic)
+		}
+		isLater := func(r generate.Stored) bool {
+			end, isSaved := ends[client.Partition{Topic: topic, Partition: r.Partition}]
+			return isSaved && r.Offset >= end
+		}
+		kept[id] = slices.Concat(l.past[id], slices.DeleteFunc(results[len(l.past[id]):], isLater))
+	}
+	l.checkAnnounced(l.restore(dir).Outputs, kept)
+	l.countFromNow(kept)
+	l.mixed = true
+	l.write()
+	l.startAll()
+}
+
+// disturbSave returns a log hook that writes a record in each of a save's passes. Until the app is paused, the hook also gives it
+// time to commit, so that most saves need a pause.
+func (l *life) disturbSave() zerolog.Hook {
+	const patience = 300 * time.Millisecond // the app needn't commit, and its processes may have been killed
+	isPaused := false
+	return zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+		isPaused = isPaused || strings.HasPrefix(message, "save: pausing")
+		if !strings.HasPrefix(message, "save: checking") || len(l.flow.left) == 0 {
+			return
+		}
+		committed := func() map[client.Partition]client.Offset {
+			offsets, err := l.client.CommittedSoFar(l.t.Context(), l.app, nil)
+			l.must(err)
+			return offsets
+		}
+		before := committed()
+		l.advanceFlow(1)
+		for began := time.Now(); !isPaused && time.Since(began) < patience && maps.Equal(before, committed()); {
+			time.Sleep(5 * time.Millisecond)
+		}
+	})
+}
+
+// savedEnds returns the end offsets of a savepoint's topics at the saved moment.
+func (l *life) savedEnds(dir string) map[client.Partition]int64 {
+	var index struct {
+		Savepoint struct {
+			Topics []struct {
+				Name       string
+				Partitions []struct{ End int64 }
+			}
+		}
+	}
+	content, err := os.ReadFile(filepath.Join(dir, "savepoint.json"))
+	l.must(err)
+	l.must(json.Unmarshal(content, &index))
+	ends := map[client.Partition]int64{}
+	for _, t := range index.Savepoint.Topics {
+		for i, p := range t.Partitions {
+			ends[client.Partition{Topic: t.Name, Partition: int32(i)}] = p.End
+		}
+	}
+	return ends
 }
