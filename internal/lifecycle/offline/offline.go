@@ -58,8 +58,15 @@ func CheckDeletable(ctx context.Context, c *client.Client, names []string) error
 // checkUnprotected returns an error for each protected topic. It skips topics whose settings the client may not read,
 // because deleting a topic doesn't require that permission.
 func checkUnprotected(ctx context.Context, c *client.Client, names []string) error {
+	found, err := c.Topics(ctx, names...)
+	if err != nil {
+		return err
+	}
 	var refusals []error
 	for _, name := range names {
+		if found[name] == nil { // a client that expects its topics would wait a minute for the settings
+			continue
+		}
 		settings, err := c.TopicConfigs(ctx, name)
 		switch {
 		case errors.Is(err, client.ErrUnknownTopic), errors.Is(err, client.ErrNotAuthorized):
