@@ -126,7 +126,7 @@ func TestRollbackLettersPassAKeptDistinctOnce(t *testing.T) {
 	r.expect(r.events, "first=a k=x")
 }
 
-// One input record has three elements, and both versions reject the first.
+// One input record has three elements, and both versions reject the first. The letters must also survive a restore.
 func TestRollbackTellsTheElementsOfARecordApart(t *testing.T) {
 	slow.Test(t)
 	r := newRedriving(t)
@@ -136,6 +136,9 @@ func TestRollbackTellsTheElementsOfARecordApart(t *testing.T) {
 	r.produce(r.in, row("k", "xyz", 2))
 	r.run(r.migrating(2, "x"))
 	r.run(r.migrating(1, "xyz"))
+	dir := t.TempDir()
+	must(admin.Save(t.Context(), r.appConfig(), dir, admin.SaveOptions{}))(t)
+	must(admin.Restore(t.Context(), r.appConfig(), dir, admin.RestoreOptions{}))(t)
 	r.redrive(r.dead, 3)
 	r.run(r.migrating(1, ""))
 	r.awaitRows(r.rows, map[string]string{"k": "axyz"})
