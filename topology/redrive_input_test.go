@@ -192,6 +192,29 @@ func TestLetterBehindADistinctHoldsTheSourceRecord(t *testing.T) {
 	}
 }
 
+func TestLetterOfAnElementIsNotRedrivenThroughANewRepartition(t *testing.T) {
+	f := &flaky{true}
+	program := func(repartitions bool) *driver {
+		top := topology.New(topology.OnError(topology.DeadLetter("dead")))
+		s := top.From(in)
+		if repartitions {
+			s = s.Repartition("spread")
+		}
+		words := s.FlatMapValues(strings.Fields)
+		writeTexts(words.FilterRecord(func(r *textRecord) (bool, error) { return true, f.check(r.Value) }, topology.Named("check")))
+		return newDriver(t, top)
+	}
+	before := program(false)
+	before.send("in", rec("a", "6 7", 1))
+	f.broken = false
+	d := program(true)
+	d.letters = before.letters
+	d.redriveAll()
+	if len(d.letters) != 1 || !strings.Contains(d.dropped[0], "would repeat all of them") {
+		t.Errorf("the output is %q", d.output)
+	}
+}
+
 func TestRedriveDoesNotPeekAgain(t *testing.T) {
 	f := &flaky{true}
 	peeked := 0

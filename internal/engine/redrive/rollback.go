@@ -111,7 +111,8 @@ func (a Adopted) convert(app string, shared fingerprints, record *plan.Record) (
 			return false
 		}
 		letter.FailedIn = []int64{a.Generation}
-		record.Headers = slices.Concat(own, a.withAppTopics(app, record.Headers[len(own):]), []plan.Header{{Key: plan.HeaderApp, Value: []byte(app)}})
+		added := append(a.withAppTopics(app, record.Headers[len(own):]), plan.Header{Key: plan.HeaderApp, Value: []byte(app)})
+		record.Headers = slices.Concat(own, added)
 	}
 	letter.OnlyFor = append(letter.OnlyFor, a.Generation)
 	record.Headers = plan.WithLetter(record.Headers, letter)

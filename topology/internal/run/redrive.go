@@ -25,9 +25,9 @@ import (
 //
 //   - The source, if every operator on the path can safely run twice (see pathTo). The dead letter is then the
 //     original record, which users recognize, and the redrive benefits from fixes to upstream operators.
-//   - Otherwise, the failed operator's input (see [Inlet]). This covers everything downstream of a store, records
-//     that fail after waiting in a store, and timers. It also covers sinks: a sink's topic holds the operator's
-//     input, so package sinks writes the same kind of dead letter.
+//   - Otherwise, the failed operator's input (see [Inlet]). This covers everything downstream of a store other than a
+//     Distinct, records that fail after waiting in a store, and timers. It also covers sinks: a sink's topic holds
+//     the operator's input, so package sinks writes the same kind of dead letter.
 //
 // The alternative would be to always start at the source, and have stateful operators forward redriven records
 // unchanged. That can't work for a result derived from many records, or for a call whose result is gone.
@@ -131,7 +131,12 @@ func (r redriver) enterSource(source int, record *plan.Record, about map[string]
 	}
 	redrive.elements = map[int]int{}
 	several := multipliers(r.nodes, redrive.path, redrive.operator)
-	for k, text := range strings.Split(string(about[plan.HeaderElement]), ",") {
+	elements := strings.FieldsFunc(string(about[plan.HeaderElement]), func(r rune) bool { return r == ',' })
+	if isInOtherTask := !slices.Contains(r.part.Nodes, redrive.operator); isInOtherTask && len(elements) > len(several) {
+		return nil, errors.New("only one of the record's elements has failed, but the operator that splits the record now runs " +
+			"after a repartition, and would repeat all of them: redrive it with the earlier version of the program")
+	}
+	for k, text := range elements {
 		if element, err := strconv.Atoi(text); err == nil && k < len(several) {
 			redrive.elements[several[k].ID] = element
 		}
