@@ -239,7 +239,7 @@ func TestLettersPassANewDistinct(t *testing.T) {
 // Each version rejects a random set of records. In the end, every record must have reached each store and output exactly once.
 func TestLettersInRandomHistories(t *testing.T) {
 	slow.Test(t)
-	for seed := range slow.Rounds(1, 8) {
+	for seed := range slow.Rounds(3, 12) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(uint64(seed), 0))
 			r := newRedriving(t)
@@ -249,7 +249,11 @@ func TestLettersInRandomHistories(t *testing.T) {
 				byValue := s.Map(func(_, v string) (string, string) { return v, v }).Repartition("by-value")
 				return byValue.Distinct("seen", time.Hour).Map(func(_, v string) (string, string) { return "k", v })
 			}
-			hasDistinct := seed%2 == 1
+			hasDistinct := seed%3 == 1
+			if throttles := seed%3 == 2; throttles { // all records have the same key, but are too far apart to be duplicates
+				after := r.after
+				r.after = func(s texts) texts { return after(s.Distinct("throttle", 500*time.Millisecond)) }
+			}
 			r.before = []func(texts) texts{nil, spread}[random.IntN(2)]
 			if hasDistinct {
 				r.before = unique

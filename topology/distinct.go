@@ -23,6 +23,8 @@ import (
 // skip that time. A key that keeps repeating without a pause of that duration may then pass at other moments than before:
 // with ten minutes, at 12:03 and 12:13 instead of 12:00 and 12:10.
 //
+// A redriven dead letter is judged by its own event time, so it is a duplicate only of a record from about that time.
+//
 // The keys are kept in a store with the given name. Records with a null key or value always pass through. To
 // deduplicate by an ID inside the value, re-key the stream with [Stream.SelectKey] and [Stream.Repartition] first.
 func (s *Stream[K, V]) Distinct[_ onUse](name string, within time.Duration, opts ...StoreOption) *Stream[K, V] {

@@ -215,6 +215,23 @@ func TestLetterOfAnElementIsNotRedrivenThroughANewRepartition(t *testing.T) {
 	}
 }
 
+func TestDistinctJudgesLettersByTheirOwnTime(t *testing.T) {
+	f := &flaky{true}
+	top := topology.New(topology.OnError(topology.DeadLetter("dead")))
+	checked := top.From(in).FilterRecord(func(r *textRecord) (bool, error) { return true, f.check(r.Value) })
+	writeTexts(checked.Distinct("seen", 100*time.Millisecond))
+	d := newDriver(t, top)
+	d.send("in", rec("a", "first 7", 10), rec("a", "its duplicate 7", 20), rec("a", "second 7", 500))
+	d.send("in", rec("a", "live", 1000), rec("a", "its duplicate 7", 1010))
+	f.broken = false
+	d.output = nil
+	d.redriveAll()
+	d.restart()
+	d.send("in", rec("a", "its duplicate", 1099), rec("a", "next", 1100))
+	d.dropped = nil
+	d.expect("out: a=first 7 @10", "out: a=second 7 @500", "out: a=next @1100")
+}
+
 func TestRedriveDoesNotPeekAgain(t *testing.T) {
 	f := &flaky{true}
 	peeked := 0

@@ -353,7 +353,7 @@ func (c *comparison) findLostInCatchUp(o *ManifestOperator, failed Failures) *Fi
 		since := c.old.Previous.timeIn(inputs...)
 		failed = failed.where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last >= since })
 	}
-	f := &Finding{Failed: Failures{}, missedUntil: plan.NoTime}
+	f := &Finding{Failed: Failures{}, MissedUntil: plan.NoTime}
 	f.Failed.add(c.old.Previous.Failed[o.Store])
 	f.Failed.add(failed)
 	f.Lost = failed.beyond(c.new.failuresBefore(o, c.history.Commits))

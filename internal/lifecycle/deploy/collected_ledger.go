@@ -147,7 +147,7 @@ func (c *comparison) verifyCollected(v *Verification, rebuilt Commits, rows map[
 		default:
 			continue
 		}
-		f := &Finding{missedUntil: plan.NoTime}
+		f := &Finding{MissedUntil: plan.NoTime}
 		f.Withheld = c.new.describeOutputs([]*ManifestOperator{sink}) + " receives only future results, " + found.explained()
 		v.Findings[store] = f
 		v.Summary = append(v.Summary, f.describe(store))

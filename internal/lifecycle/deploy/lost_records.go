@@ -129,7 +129,7 @@ func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Find
 	if c.new.isCaughtUp(o.Store) {
 		return c.findLostInCatchUp(o, failed)
 	}
-	f := &Finding{Failed: Failures{}, missedUntil: plan.NoTime}
+	f := &Finding{Failed: Failures{}, MissedUntil: plan.NoTime}
 	f.Failed.add(failed)
 	was := c.inherited(o)
 	previous := o
@@ -163,7 +163,7 @@ func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Find
 		}
 		missed, isHarmless := c.asTruncation(o, origin, span.Last)
 		if isHarmless && span.First <= lastLost {
-			f.missedUntil = max(f.missedUntil, missed)
+			f.MissedUntil = max(f.MissedUntil, missed)
 		}
 		return !isHarmless
 	})

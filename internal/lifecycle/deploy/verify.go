@@ -30,9 +30,8 @@ type Finding struct {
 	Rows *rowdiff.Counts `json:"rows,omitempty"`
 	// Withheld explains why an output doesn't receive the results that were collected in the store, or is "".
 	Withheld string `json:"withheld,omitempty"`
-
-	// missedUntil is the latest event time at which an old window lacks a lost record, or plan.NoTime.
-	missedUntil int64
+	// MissedUntil is the latest event time at which an old window lacks a lost record, or plan.NoTime.
+	MissedUntil int64 `json:"missed_until"`
 }
 
 func (f *Finding) keepsAllRows() bool {
@@ -48,6 +47,11 @@ func (f *Finding) describe(store string) string {
 	if f.Lost > 0 {
 		lost = fmt.Sprintf("lacks %d records that only failed in the rebuild", f.Lost)
 	}
+	if f.MissedUntil != plan.NoTime {
+		lost = clauses(lost, fmt.Sprintf("the windows until %s keep their previous results, because some of their records fail now "+
+			"(if an operator is meant to reject them, raise its topology.Version, and give this store a higher Version with FromRetained)",
+			plan.TimeText(f.MissedUntil)))
+	}
 	if rows == "" && lost == "" && f.Withheld == "" {
 		return ""
 	}
@@ -59,7 +63,7 @@ func (f *Finding) overwritesRows(o *ManifestOperator) bool {
 	if f.Rows == nil || f.Rows.Overwritten() == 0 {
 		return false
 	}
-	return f.missedUntil == plan.NoTime || f.Rows.LastWindow > o.Windows.PartialUntil(f.missedUntil)
+	return f.MissedUntil == plan.NoTime || f.Rows.LastWindow > o.Windows.PartialUntil(f.MissedUntil)
 }
 
 // Verification is the verdict on a rebuild.
@@ -87,14 +91,9 @@ func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verifi
 			f.Lost = 0
 		}
 		v.Findings[o.Store] = f
-		v.LacksRecords = v.LacksRecords || f.Lost > 0 || f.missedUntil != plan.NoTime
+		v.LacksRecords = v.LacksRecords || f.Lost > 0 || f.MissedUntil != plan.NoTime
 		if line := f.describe(o.Store); line != "" {
 			v.Summary = append(v.Summary, line)
-		}
-		if f.missedUntil != plan.NoTime {
-			v.Summary = append(v.Summary, fmt.Sprintf("%s: the windows until %s keep their results, because some of their records fail now "+
-				"(if an operator is meant to reject them, raise its topology.Version, and give %q a higher Version with FromRetained)",
-				o.Store, plan.TimeText(f.missedUntil), o.Name))
 		}
 		if line := c.describeExpiredInput(o); line != "" {
 			v.Summary = append(v.Summary, line)
@@ -262,7 +261,7 @@ func (m *Manifest) adoptFindings(findings map[string]*Finding) {
 	for store, f := range findings {
 		e := m.entry(storePlace(store))
 		e.Verified = f
-		e.MissedUntil = max(e.MissedUntil, f.missedUntil)
+		e.MissedUntil = max(e.MissedUntil, f.MissedUntil)
 		m.put(e)
 		if f.Withheld != "" {
 			m.withhold(store)

@@ -2,6 +2,7 @@ package window
 
 import (
 	"encoding/binary"
+	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/mutant"
@@ -13,17 +14,16 @@ import (
 
 // distinct drops records whose key was seen recently. Its store uses tumbling windows as long as the deduplication
 // interval, so a recent key is always in one of the last two windows, and older keys expire without a scan. A row
-// holds the partition time at which its key was last admitted, and the app's generation at that time, unless it was 0.
+// is a [distinctRow].
 type distinct struct {
 	stores.WindowCache
 	// spare is a placeholder cell for cache lookups. It is empty because the operator needs only the encoded key, which
 	// is in the entry.
 	spare  stores.Cell[struct{}, []byte]
 	within int64
-	// instance and node locate the operator. generation is the value of new rows.
-	instance   *run.Instance
-	node       int
-	generation []byte
+	// instance and node locate the operator.
+	instance *run.Instance
+	node     int
 }
 
 // Distinct forwards a record, and then drops records with the same key for a period of event time. within is the
@@ -47,7 +47,7 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 			if raw, err = spec.Key.Append(raw[:0], r.Key); err != nil {
 				return in.Handle(run.Wrap("key", err), r)
 			}
-			switch first, err := admit(raw); {
+			switch first, err := admit(raw, r.Time.UnixMilli()); {
 			case err != nil:
 				return err
 			case !first:
@@ -60,33 +60,94 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 
 // newDistinct creates the operator, and returns its clock and its admit method. Returning the struct itself would
 // make every user program instantiate the generic cell type.
-func newDistinct(i *run.Instance, n *graph.Node, within int64) (*stores.EventClock, func(raw []byte) (bool, error)) {
+func newDistinct(i *run.Instance, n *graph.Node, within int64) (*stores.EventClock, func(raw []byte, eventTime int64) (bool, error)) {
 	d := &distinct{WindowCache: stores.NewWindowCache(i, n, stores.NewCellType[struct{}](nil, serde.Bytes), 2*within, within), within: within}
 	d.instance = i
 	d.node = n.ID
-	if generation := i.Generation(); generation > 0 {
-		d.generation = binary.AppendVarint(nil, generation)
-	}
 	i.Register(d)
 	return &d.Clock, d.admit
 }
 
-// admit reports whether a record with this key should be forwarded. If so, it remembers the key.
-func (d *distinct) admit(raw []byte) (bool, error) {
+// admit reports whether a record with this key and event time should be forwarded. If so, it remembers the key.
+func (d *distinct) admit(raw []byte, eventTime int64) (bool, error) {
 	if d.Full() {
 		if err := d.FlushEntries(nil); err != nil {
 			return false, err
 		}
 		d.Evict(d.Pages...)
 	}
-	if seen, err := d.seen(raw); seen || err != nil {
+	row, err := d.rowOf(raw)
+	if err != nil {
 		return false, err
 	}
-	return true, d.remember(raw)
+	now := d.Clock.Time
+	if d.instance.Stamp.Letter != nil {
+		return d.admitRedriven(raw, row, min(eventTime, now))
+	}
+	if row.latest != never && now-row.latest.time < d.within {
+		return false, nil
+	}
+	return true, d.remember(raw, distinctRow{latest: admission{now, d.instance.Generation()}, redriven: never})
 }
 
-// seen reports whether the key was admitted within the deduplication interval.
-func (d *distinct) seen(raw []byte) (bool, error) {
+// admitRedriven judges a dead letter by its own time. Two letters that are a day apart aren't duplicates, although they return
+// together, and neither says anything about today's records.
+//
+// If a rollback repeats the record, the undone version may have admitted this very record. That admission doesn't count.
+func (d *distinct) admitRedriven(raw []byte, row distinctRow, eventTime int64) (bool, error) {
+	for _, earlier := range [...]admission{row.latest, row.redriven} {
+		isNear := earlier != never && max(earlier.time-eventTime, eventTime-earlier.time) < d.within
+		if isNear && !d.instance.IsUndone(d.node, earlier.generation) {
+			return false, nil
+		}
+	}
+	row.redriven = admission{eventTime, d.instance.Generation()}
+	if row.latest.time < eventTime {
+		row.latest = row.redriven
+	}
+	return true, d.remember(raw, row)
+}
+
+// admission says at which event time a key was admitted, and in which of the app's generations.
+type admission struct{ time, generation int64 }
+
+var never = admission{time: plan.NoTime}
+
+// distinctRow holds a key's admission with the latest time, and that of the last dead letter since then.
+//
+// The stored row's timestamp is latest.time. Its value has the other fields as varints, without any defaults at the end.
+type distinctRow struct{ latest, redriven admission }
+
+func (r distinctRow) value() (value []byte) {
+	if r.latest.generation > 0 || r.redriven != never {
+		value = binary.AppendVarint(value, r.latest.generation)
+	}
+	if r.redriven != never {
+		value = binary.AppendVarint(value, r.redriven.time)
+		value = binary.AppendVarint(value, r.redriven.generation)
+	}
+	return value
+}
+
+func parseDistinctRow(e *stores.Entry) (distinctRow, error) {
+	row := distinctRow{latest: admission{time: e.Timestamp}, redriven: never}
+	rest := cellOf(e).Value
+	for _, field := range [...]*int64{&row.latest.generation, &row.redriven.time, &row.redriven.generation} {
+		if len(rest) == 0 {
+			break
+		}
+		n, size := binary.Varint(rest)
+		if size <= 0 {
+			return row, fmt.Errorf("the row of key %q is truncated", e.Raw)
+		}
+		*field = n
+		rest = rest[size:]
+	}
+	return row, nil
+}
+
+// rowOf returns a key's latest row in the last two windows. If there is none, both admissions are never.
+func (d *distinct) rowOf(raw []byte) (distinctRow, error) {
 	for j := len(d.Pages) - 1; j >= 0 && d.recent(d.Pages[j]); j-- {
 		p := d.Pages[j]
 		if p.Complete && p.Entries[string(raw)] == nil {
@@ -94,34 +155,28 @@ func (d *distinct) seen(raw []byte) (bool, error) {
 		}
 		e, err := d.Find(p, raw, &d.spare)
 		if err != nil {
-			return false, err
+			return distinctRow{}, err
 		}
 		if e.Present {
-			return d.Clock.Time-e.Timestamp < d.within && !d.isUndone(e), nil
+			row, err := parseDistinctRow(e)
+			return row, d.Broken(err)
 		}
 	}
-	return false, nil
-}
-
-// isUndone reports whether a key was admitted by a version whose records a rollback is now repeating for some stores. The row
-// then stands for the current record itself, which is no duplicate of its own.
-func (d *distinct) isUndone(e *stores.Entry) bool {
-	generation, _ := binary.Varint(cellOf(e).Value) // an empty value is generation 0
-	return d.instance.IsUndone(d.node, generation)
+	return distinctRow{never, never}, nil
 }
 
 // recent reports whether a page belongs to one of the last two windows.
 func (d *distinct) recent(p *stores.Page) bool { return d.Clock.Time-p.Start < d.Retention }
 
 // remember adds a key to the last window.
-func (d *distinct) remember(raw []byte) error {
+func (d *distinct) remember(raw []byte, row distinctRow) error {
 	now := d.Clock.Time
 	e, err := d.Find(d.PageAt(now-now%d.within), raw, &d.spare)
 	if err != nil {
 		return err
 	}
-	cellOf(e).Value = d.generation
-	d.Changed(e, true, now)
+	cellOf(e).Value = row.value()
+	d.Changed(e, true, row.latest.time)
 	return nil
 }
 
