@@ -113,7 +113,7 @@ type admission struct{ time, generation int64 }
 
 var never = admission{time: plan.NoTime}
 
-// distinctRow holds a key's admission with the latest time, and that of the last dead letter since then.
+// distinctRow holds a key's latest admission by event time, and the last admission of a dead letter since then.
 //
 // The stored row's timestamp is latest.time. Its value has the other fields as varints, without any defaults at the end.
 type distinctRow struct{ latest, redriven admission }
