@@ -196,6 +196,7 @@ func (a *App) run(ctx context.Context) (err error) {
 		})()
 	}
 	defer start(func(ctx context.Context) { a.runRebuild(ctx, p) })()
+	defer start(func(ctx context.Context) { a.copyForRescale(ctx, p) })()
 	defer start(func(ctx context.Context) { a.runMember(ctx, p) })()
 	defer func() {
 		if view, _ := p.member.View(); err == nil && p.startup.IsSettled() && view.Self.Program == view.Census.Program {
@@ -221,7 +222,7 @@ func (a *App) run(ctx context.Context) (err error) {
 		p.meter.Run(ctx, progress.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout}, p.wakeWorkers)
 	}))()
 	defer start(p.whenSettled(func(ctx context.Context) {
-		p.watcher.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign)
+		p.watcher.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign, p.isAdmitted)
 	}))()
 
 	defer start(func(ctx context.Context) {

@@ -158,6 +158,15 @@ type Config struct {
 	// just enough new input to process the records in flight in order, so it doesn't affect the results.
 	Drain bool
 
+	// Rescale spreads the app's state over this many partitions, a multiple of the current count. Roll it out like a new
+	// version: the new processes copy the state while the old ones keep serving, and take over once they are the
+	// majority. The output pauses only briefly, however large the state is. Change nothing else in the same deploy.
+	//
+	// Rescale has no effect once the app has that many partitions. It covers the state behind a GroupBy, a Repartition
+	// or a source. For an entity, or for state that is partitioned like an input topic, use admin.Rescale instead. See
+	// docs/guides/rescale.md. Default: 0, which keeps the current count.
+	Rescale int32
+
 	// Stdin replaces standard input for sources that read it. Default: os.Stdin.
 	Stdin io.Reader
 
@@ -258,6 +267,7 @@ func (c *Config) complete() error { return errors.Join(member.CheckAppID(c.AppID
 func (c *Config) completeOthers() error {
 	var wrong mistakes
 	number(&wrong, "StandbyReplicas", &c.StandbyReplicas, 0, 0)
+	number(&wrong, "Rescale", &c.Rescale, 0, 0)
 	number(&wrong, "TransactionTimeout", &c.TransactionTimeout, 10*time.Second, time.Millisecond)
 	number(&wrong, "CommitInterval", &c.CommitInterval, 100*time.Millisecond, time.Millisecond)
 	number(&wrong, "CheckpointInterval", &c.CheckpointInterval, 30*time.Second, time.Millisecond)
@@ -315,7 +325,7 @@ func (m *mistakes) add(format string, arguments ...any) {
 }
 
 // number applies a numeric field's default and checks its minimum.
-func number[T ~int | ~int16 | ~int64](wrong *mistakes, name string, field *T, standard, least T) {
+func number[T ~int | ~int16 | ~int32 | ~int64](wrong *mistakes, name string, field *T, standard, least T) {
 	*field = cmp.Or(*field, standard)
 	if *field < least {
 		wrong.add("%s is %v: use at least %v", name, *field, least)

@@ -146,6 +146,10 @@ func (a *App) addWork(work *symptom.Process) {
 	if isRestoring || (p.deployer.IsRebuilding() && !p.rebuild.supervisor.IsClose()) {
 		work.Joining = false // the process doesn't want any tasks yet
 	}
+	if p.deployer.IsRescaling() && (isRestoring || p.rescale.Remaining() > 0) { // however long the copy takes, it is no stall
+		work.Joining = false
+		work.DeployWait = ""
+	}
 	if s := a.rebuildStanding.Load(); s != nil {
 		work.Offsets.Topics = s.UpToCut(work.Offsets.Topics)
 	}

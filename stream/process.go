@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/overlap"
+	"github.com/leatlog/leat/internal/lifecycle/rescale"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/state"
@@ -104,6 +105,8 @@ type process struct {
 	includedBySuccessor *included.Tracker
 	// rebuild is nil unless the process has started with stores to rebuild.
 	rebuild *rebuildRun
+	// rescale is nil unless the process has started in order to rescale the app.
+	rescale *rescale.Candidate
 	// hasTriedCleanup is set after the first attempt to clean up after rebuilds, which includes redriving a rollback's letters.
 	hasTriedCleanup atomic.Bool
 	// rebuildHang is the rebuild's error if one of its workers hung and had to be abandoned.
@@ -185,7 +188,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := rescue.CheckStart(ctx, a.rescueProgram(p.client)); err != nil {
 		return err
 	}
-	if err := p.deployer.Prepare(ctx); err != nil {
+	if err := a.prepareDeploy(ctx, p); err != nil {
 		return err
 	}
 	if err := rescue.CheckReader(ctx, a.rescueProgram(p.client)); err != nil {
@@ -221,7 +224,7 @@ func (a *App) handoverConfig(p *process) handover.Config {
 		Finish:           func(ctx context.Context) error { return a.finishOperation(ctx, p.client) },
 		IsRebuildFailing: a.isRebuildFailing, SetTargets: p.setTargets, OrderDelay: a.cfg.OrderDelay, CommitInterval: a.cfg.CommitInterval,
 		DrainTimeout: a.cfg.tuning.StopTimeout / 2, DrainPatience: a.cfg.tuning.DrainPatience, SessionTimeout: a.cfg.SessionTimeout,
-		Patience: a.handoverPatience(),
+		Patience: a.handoverPatience(), Rescale: p.rescale,
 	}
 	if a.entrance != nil { // the process serves HTTP requests
 		cfg.Notice = a.cfg.tuning.StopTimeout / 2
@@ -439,7 +442,7 @@ func (a *App) memberConfig(p *process) member.Config {
 		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(cfg.tuning.AcceptableLag), WarmUps: cfg.tuning.WarmUps},
 		InstanceID: cfg.InstanceID, StateDir: cfg.StateDir, LivenessListen: cfg.LivenessListen, Workers: cfg.Workers,
 		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout, ExactlyOnce: cfg.Guarantee == ExactlyOnce,
-		Lifecycle: p.deployer.Lifecycle(), Program: p.deployer.Program(), IsRebuilding: p.deployer.IsRebuilding,
+		Lifecycle: p.deployer.Lifecycle(), Program: p.deployer.Program(), NeedsHandover: p.deployer.NeedsHandover,
 		BeforeTasks: func(ctx context.Context) error { return a.prepareSchemas(ctx, false) },
 	}
 }
@@ -528,8 +531,14 @@ func (p *process) wakeWorkers() {
 // tidy periodically purges old records from internal topics, until ctx is done.
 func (p *process) tidy(ctx context.Context) {
 	for pause.For(ctx, tidyInterval) {
-		if view, _ := p.member.View(); view.Census.Admits(p.deployer.Program()) { // the next generation may replace the topics
+		if p.isAdmitted() {
 			p.purger.Purge(ctx)
 		}
 	}
+}
+
+// isAdmitted reports whether the process may run tasks. If not, the next generation may replace or enlarge its topics.
+func (p *process) isAdmitted() bool {
+	view, _ := p.member.View()
+	return view.Census.Admits(p.deployer.Program())
 }

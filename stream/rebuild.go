@@ -94,6 +94,7 @@ func (a *App) rebuildConfig(id string) Config {
 	cfg.InstanceID = ""
 	cfg.StandbyReplicas = 0
 	cfg.Drain = false
+	cfg.Rescale = 0
 	cfg.AcceptLostRecords = false
 	cfg.Guests = nil
 	cfg.Tracer = nil

@@ -35,7 +35,7 @@ func (a *App) finishBeforeStart(ctx context.Context, c *client.Client) error {
 // that work, and otherwise does it. If it can't, the error names the command to run.
 func (a *App) finishOperation(ctx context.Context, c *client.Client) error {
 	app := offline.App{ID: a.cfg.AppID, Client: c, Log: a.monitor.Log, Writer: offline.WriterConfig{Codec: a.cfg.codec()}}
-	app.Log.Info().Msg("a maintenance command has work left, which this process will do unless that command is still running")
+	app.Log.Info().Msg("a change to the app has work left, which this process will do unless another one is doing it")
 	for {
 		basis, err := app.AwaitOwner(ctx, cmp.Or(a.cfg.tuning.OwnerTimeout, offline.OwnerTimeout))
 		if err != nil || basis.Unfinished.Kind == "" {
@@ -57,7 +57,7 @@ func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offli
 		return op.Finish(ctx, offline.CleanUp)
 	case transition.Rescale:
 		return rescale.Resume(ctx, rescale.Config{
-			App: app.ID, Plan: a.plan, Client: app.Client, Log: app.Log, Now: time.Now,
+			App: app.ID, Plan: a.plan, Client: app.Client, Log: app.Log, Codec: a.cfg.codec(), Now: time.Now,
 			SaveInterval: rescale.SaveInterval, SenderDelay: rescale.SenderDelay,
 		}, basis)
 	case transition.Restore:

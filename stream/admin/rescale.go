@@ -36,7 +36,7 @@ type RescaleReport struct {
 // Rescale spreads a stopped app over more partitions, so that more workers can share the load. It moves each key's
 // state, timers and unprocessed records to the key's new task, and the app then resumes where it left off. Rescale is
 // also the remedy for [stream.ErrPartitionsAdded]. p must be the plan that the app last ran. See
-// docs/guides/rescale.md.
+// docs/guides/rescale.md. To rescale an app without stopping it, set [stream.Config.Rescale] instead.
 //
 // Rescale first reads all state and unread input. If anything can't be redistributed, it returns an error without
 // making changes. If it fails after that point or is interrupted, call it again or start the app, which

@@ -131,7 +131,7 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.Func("export-events", "export an entity's events or a vault's keys to a new JSON Lines file and exit, even if their topic is lost; "+
 		"the value is `ENTITY=FILE` or vault:TOPIC=FILE", o.events.set)
 	f.Func("import-events", "validate a JSON Lines file, add it to a vault or to an entity in the stopped app, and exit; the value is `ENTITY=FILE` or vault:TOPIC=FILE", o.events.set)
-	f.Func("rescale", "before starting, spread the stopped app's state over `N` partitions, a multiple of the current count", func(value string) error {
+	f.Func("rescale", "spread the app's state over `N` partitions, a multiple of the current count; if the app is running, roll this out like a new version", func(value string) error {
 		n, err := strconv.ParseInt(value, 10, 32)
 		o.rescale = int32(n)
 		if err != nil || n < 1 {

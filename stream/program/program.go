@@ -339,14 +339,14 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 		return showPlan(ctx, o.plan, built, r.Config, p.Stdout)
 	}
 	r.Config.Drain = r.Config.Drain || o.drain
-	r.App, err = stream.New(built, r.Config)
-	if err != nil {
-		return err
-	}
 	if o.rescale > 0 {
 		if err := r.rescale(ctx, built, o.rescale, c.broker != nil); err != nil {
 			return err
 		}
+	}
+	r.App, err = stream.New(built, r.Config)
+	if err != nil {
+		return err
 	}
 	return p.runParts(ctx, o, version{p, built}, r, c, w)
 }

@@ -3,6 +3,7 @@ package plan
 import (
 	"regexp"
 	"slices"
+	"strings"
 )
 
 // RebuildApp returns the app ID under which one of an app's rebuilds runs, or the common prefix of these IDs if rebuild
@@ -32,6 +33,15 @@ func RebuildOwner(id string) (app string, ok bool) {
 		return "", false
 	}
 	return match[1], true
+}
+
+// RebuildOfChangelog returns the rebuild's ID in a changelog's name, or false unless the topic is named like the changelog
+// of one of app's rebuilds.
+func RebuildOfChangelog(app, topic string) (id string, ok bool) {
+	rest, hasPrefix := strings.CutPrefix(topic, RebuildApp(app, ""))
+	id, _, _ = strings.Cut(rest, "-")
+	_, isID := RebuildOwner(RebuildApp(app, id))
+	return id, hasPrefix && isID && strings.HasSuffix(topic, "-changelog")
 }
 
 // WithRebuilds returns a copy of the plan whose stores use the changelogs that rebuilds have written. ids maps store

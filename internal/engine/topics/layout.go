@@ -37,7 +37,7 @@ func (set *Set) LayOut(ctx context.Context, assumed ...string) (ran bool, err er
 	_, ran = topics[manifest]
 	counts := make(map[string]int32)
 	for name, t := range topics {
-		counts[name] = int32(len(t.Partitions))
+		counts[name] = max(int32(len(t.Partitions)), set.assumed[name])
 	}
 	for _, name := range assumed {
 		counts[name] = max(1, set.plan.SettingsOf(name, counts).Partitions)

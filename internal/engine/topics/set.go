@@ -32,7 +32,7 @@ type Config struct {
 // Set describes the topics that an app's plan uses, and how their partitions map to tasks.
 //
 // The layout is nil until [Set.LayOut] has succeeded. After that it can be replaced, but is never modified. All methods
-// except [Set.UseRebuilds] are safe for concurrent use.
+// except [Set.UseRebuilds] and [Set.AssumePartitions] are safe for concurrent use.
 type Set struct {
 	app    string
 	plan   *plan.Physical
@@ -41,6 +41,8 @@ type Set struct {
 	drain  bool
 	// repartition marks the internal topics whose records are deleted after processing. It never changes.
 	repartition map[string]bool
+	// assumed holds the argument of [Set.AssumePartitions].
+	assumed map[string]int32
 	// layout holds an *assign.Layout. With an atomic.Pointer, every importer would have to recompile its generic methods.
 	layout atomic.Value
 }
@@ -62,6 +64,10 @@ func NewSet(cfg Config) *Set {
 // UseRebuilds points the plan's stores at the changelogs of rebuilds, see [plan.Physical.WithRebuilds]. Call it only
 // before other goroutines use the Set.
 func (set *Set) UseRebuilds(rebuilds map[string]string) { set.plan = set.plan.WithRebuilds(rebuilds) }
+
+// AssumePartitions makes [Set.LayOut] use the partition counts that a rescale is going to give some topics. Call it only
+// before other goroutines use the Set.
+func (set *Set) AssumePartitions(counts map[string]int32) { set.assumed = counts }
 
 // Plan returns the plan with the changelogs that the process will use. It doesn't change after startup.Deployer.Prepare.
 func (set *Set) Plan() *plan.Physical { return set.plan }

@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -338,11 +337,9 @@ func (s *ManifestStore) setRebuild(app, id string) {
 
 // rebuildInChangelog returns the ID that [ManifestStore.setRebuild] has put into the changelog's name, or "".
 func (s *ManifestStore) rebuildInChangelog(app string) string {
-	rest, hasPrefix := strings.CutPrefix(s.Changelog, plan.RebuildApp(app, ""))
-	id, _, _ := strings.Cut(rest, "-")
-	_, isID := plan.RebuildOwner(plan.RebuildApp(app, id))
+	id, isRebuilt := plan.RebuildOfChangelog(app, s.Changelog)
 	isOriginal := s.Permanent || s.Changelog == plan.ChangelogTopic(app, state.Spec{Name: s.Name})
-	if !hasPrefix || !isID || isOriginal {
+	if !isRebuilt || isOriginal {
 		return ""
 	}
 	return id

@@ -126,7 +126,7 @@ func (b *Basis) Commit(ctx context.Context, change Change) (_ *Operation, err er
 			return nil, fmt.Errorf("nothing was changed: %w", err)
 		}
 	}
-	work, err := encodeWork(change.Work, change.Detail)
+	work, err := EncodeWork(change.Work, change.Detail)
 	if err != nil {
 		return nil, err
 	}
@@ -184,8 +184,7 @@ func (b *Basis) lacksTransactions(ctx context.Context) (bool, error) {
 	if b.app.AtLeastOnce && isStateless {
 		return true, nil
 	}
-	// Acquiring the operations' own ID before the commit would fence their current owner.
-	err := b.app.Client.Fence(ctx, b.app.transactionalID()+"-check", transactionTimeout)
+	err := b.app.CheckTransactions(ctx)
 	isDenied := errors.Is(err, client.ErrNotAuthorized)
 	switch {
 	case errors.Is(err, client.ErrNoTransactions), isDenied && isStateless:
@@ -197,6 +196,12 @@ func (b *Basis) lacksTransactions(ctx context.Context) (bool, error) {
 	return false, err
 }
 
+// CheckTransactions returns an error unless the client could finish one of the app's operations in transactions.
+func (a App) CheckTransactions(ctx context.Context) error {
+	// Acquiring the operations' own ID before the commit would fence their current owner.
+	return a.Client.Fence(ctx, a.transactionalID()+"-check", transactionTimeout)
+}
+
 func (a App) transactionalID() string { return plan.TransactionalID(a.ID, "operation") }
 
 // announce logs a step, and returns an error if the command has been interrupted.
@@ -205,7 +210,8 @@ func (a App) announce(ctx context.Context, kind transition.Kind, step string) er
 	return ctx.Err()
 }
 
-func encodeWork(work plantopic.Work, detail any) (_ []byte, err error) {
+// EncodeWork returns the [transition.Operation.Work] for some work and its detail.
+func EncodeWork(work plantopic.Work, detail any) (_ []byte, err error) {
 	work.Detail, err = json.Marshal(detail)
 	if err != nil {
 		return nil, err

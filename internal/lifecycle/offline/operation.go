@@ -113,7 +113,7 @@ func (op *Operation) Step(ctx context.Context, what string) error {
 
 // SaveProgress records op.Work with a new detail, for the next owner.
 func (op *Operation) SaveProgress(ctx context.Context, detail any) error {
-	work, err := encodeWork(op.Work, detail)
+	work, err := EncodeWork(op.Work, detail)
 	if err != nil {
 		return err
 	}

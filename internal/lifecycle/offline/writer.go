@@ -25,14 +25,16 @@ type WriterConfig struct {
 	Codec record.Codec
 	// TransactionalID fences an earlier writer with the same id. If it is "", there are no transactions.
 	TransactionalID string
+	// TransactionTimeout is how long a dead writer's transaction can block readers. The default is a minute.
+	TransactionTimeout time.Duration
 	// TransactionBytes is roughly how many bytes of input to copy per transaction. The default is 16 MiB.
 	TransactionBytes int
 	// Failpoint is called before and after each transaction, unless it is nil. Commit returns its error.
 	Failpoint func() error
 }
 
-// Writer copies records. It uses transactions only so that a newer writer can fence it, not for atomicity, so a
-// transaction may end after any record.
+// Writer copies records. An operation uses its transactions only so that a newer writer can fence it, not for
+// atomicity, so a transaction may end after any record.
 type Writer struct {
 	cfg      WriterConfig
 	client   *client.Client
@@ -44,7 +46,9 @@ type Writer struct {
 
 // NewWriter returns a writer. It fences any previous writer with the same transactional ID.
 func NewWriter(ctx context.Context, c *client.Client, cfg WriterConfig) (*Writer, error) {
-	producer, err := c.NewProducer(ctx, client.ProducerConfig{Codec: cfg.Codec, TransactionalID: cfg.TransactionalID, TransactionTimeout: transactionTimeout})
+	producer, err := c.NewProducer(ctx, client.ProducerConfig{
+		Codec: cfg.Codec, TransactionalID: cfg.TransactionalID, TransactionTimeout: cmp.Or(cfg.TransactionTimeout, transactionTimeout),
+	})
 	return &Writer{cfg: cfg, client: c, producer: producer}, err
 }
 
@@ -97,6 +101,15 @@ func (w *Writer) CommitOffsets(ctx context.Context, app string, offsets map[clie
 	}
 	_, err := w.client.CommittedOffsets(ctx, app, slices.Collect(maps.Keys(offsets)))
 	return err
+}
+
+// CommitAsMember commits what was written, along with a group's offsets. It fails if the member has left the group.
+func (w *Writer) CommitAsMember(ctx context.Context, member *client.Group, offsets map[client.Partition]client.Offset) error {
+	w.written = true
+	if err := w.producer.SendOffsets(ctx, member, offsets); err != nil {
+		return err
+	}
+	return w.Commit(ctx)
 }
 
 // ReplaceOffsets commits what was written along with some offsets, and removes the app's other offsets,

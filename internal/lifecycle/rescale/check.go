@@ -43,35 +43,71 @@ func (r *rescale) catchUpAdvice() string {
 	return "run the app with its present partitions until it has caught up"
 }
 
+// check makes all checks for a rescale in place.
 func (r *rescale) check(ctx context.Context) error {
 	r.Log.Info().Strs("topics", r.topics()).Msg("rescale: checking the state and the unread records")
-	if err := r.checkPermission(ctx); err != nil {
-		return err
-	}
 	committed, err := r.committed(ctx)
 	if err != nil {
 		return err
 	}
+	if err := r.checkApp(ctx, committed); err != nil {
+		return err
+	}
+	var found []error
+	for _, s := range r.work.Stores {
+		found = append(found, r.checkRows(ctx, s, partitionsOf(s.Topic, 0, s.From)...))
+	}
+	return errors.Join(found...)
+}
+
+// checkApp makes the checks whose cost doesn't depend on the size of the state.
+func (r *rescale) checkApp(ctx context.Context, committed plantopic.Offsets) error {
+	if err := r.checkPermission(ctx); err != nil {
+		return err
+	}
 	if r.manifest.IsCuttingOver(committed.ByTopic()) {
-		return fmt.Errorf("the app hasn't finished switching to its rebuilt stores: %s", r.runFirst("run it with --until-end"))
+		return fmt.Errorf("the app hasn't finished switching to its rebuilt stores: %s", r.runFirst("let it run until it has, for example with --until-end"))
 	}
 	found := []error{r.checkEntities(ctx)}
 	for _, s := range r.work.Sources {
-		if r.isInternal(s) {
-			found = append(found, r.checkComplete(ctx, s.Topic, s.From, committed))
-		} else if worksByKey(r.reader(s.Topic)) { // surveyInput has already checked stateless tasks' inputs
+		if !r.isInternal(s) && worksByKey(r.reader(s.Topic)) { // surveyInput has already checked stateless tasks' inputs
 			found = append(found, r.checkUnread(ctx, s, committed))
 		}
 	}
-	for _, s := range r.work.Stores {
-		found = append(found, r.checkRows(ctx, s, committed))
+	if !r.isRunning {
+		found = append(found, r.checkInFlight(ctx, committed))
 	}
 	return errors.Join(append(found, r.checkDeadLetters(ctx))...)
 }
 
-// committed returns the offsets of the app. It waits for the last transactions of its processes.
+// checkInFlight returns an error if some records in flight are lost, or wait in a store whose rows can't be redistributed.
+func (r *rescale) checkInFlight(ctx context.Context, committed plantopic.Offsets) error {
+	var found []error
+	for _, s := range r.work.Sources {
+		if r.isInternal(s) {
+			found = append(found, r.checkComplete(ctx, partitionsOf(s.Topic, 0, s.From), committed))
+		}
+	}
+	for _, s := range r.work.Stores {
+		rows := r.rowsOf(s)
+		for p, o := range committed {
+			if rows.routing.IfWaiting && o.Checkpoint.Work.Holding.Contains(rows.store) {
+				found = append(found, fmt.Errorf("records wait in store %q of partition %d, and %s: %s", rows.store, p.Partition, rows.routing.Refusal,
+					r.runFirst("let it process them, for example with --drain")))
+				break
+			}
+		}
+	}
+	return errors.Join(found...)
+}
+
+// committed returns the offsets of the app. Unless the app is running, it waits for the last transactions of its processes.
 func (r *rescale) committed(ctx context.Context) (plantopic.Offsets, error) {
-	fetched, err := r.Client.CommittedOffsets(ctx, r.App, nil)
+	fetch := r.Client.CommittedOffsets
+	if r.isRunning {
+		fetch = r.Client.CommittedSoFar
+	}
+	fetched, err := fetch(ctx, r.App, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -106,8 +142,8 @@ func (r *rescale) checkPermission(ctx context.Context) error {
 
 // checkComplete returns an error if an internal topic has lost records at or after the offsets in from. After the
 // copy, the loss would be undetectable in the new partitions.
-func (r *rescale) checkComplete(ctx context.Context, topic string, count int32, from plantopic.Offsets) error {
-	starts, err := r.Client.ListOffsets(ctx, partitionsOf(topic, 0, count), client.EarliestOffset, false)
+func (r *rescale) checkComplete(ctx context.Context, partitions []client.Partition, from plantopic.Offsets) error {
+	starts, err := r.Client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
 	for p, start := range starts {
 		if start > from[p].Offset && !r.AcceptLostRecords {
 			return fmt.Errorf("partition %s has lost the records before offset %d: set Config.AcceptLostRecords, or %s", p, start, r.resetAdvice())
@@ -122,7 +158,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 	if err != nil || topics[s.Topic] == nil {
 		return errors.Join(err, client.ErrUnknownTopic)
 	}
-	if feed := r.Plan.FeedOf(s.Topic); feed != nil {
+	if feed := r.Plan.FeedOf(s.Topic); feed != nil && !r.isRunning {
 		if err := offline.AbortFeed(ctx, r.Client, r.App, feed.Name); err != nil {
 			return err
 		}
@@ -175,25 +211,19 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 // until their tombstones are read.
 const maxSuspects = 100_000
 
-// checkRows returns an error if a store's rows can't be redistributed, for example because they aren't in their keys'
-// partitions.
-func (r *rescale) checkRows(ctx context.Context, s *store, committed plantopic.Offsets) error {
+// checkRows returns an error if the rows in some partitions of a changelog can't be redistributed, for example because
+// they aren't in their keys' partitions.
+func (r *rescale) checkRows(ctx context.Context, s *store, partitions ...client.Partition) error {
 	rows := r.rowsOf(s)
-	if rows.routing.Owner == nil {
-		for p, o := range committed {
-			if o.Checkpoint.Work.Holding.Contains(rows.store) {
-				return fmt.Errorf("records wait in store %q of partition %d, and %s: %s", rows.store, p.Partition, rows.routing.Refusal,
-					r.runFirst("let it process them, for example with --drain"))
-			}
-		}
+	if rows.routing.IfWaiting {
 		return nil
 	}
 	if !rows.kind.Expires() {
-		if err := r.checkComplete(ctx, s.Topic, s.From, nil); err != nil {
+		if err := r.checkComplete(ctx, partitions, nil); err != nil {
 			return err
 		}
 	}
-	for _, p := range partitionsOf(s.Topic, 0, s.From) {
+	for _, p := range partitions {
 		suspects := map[string]int64{}
 		err := r.eachRecord(ctx, p, 0, offline.ToEnd, func(record *plan.Record) error {
 			owner, err := rows.ownerOf(p, record)

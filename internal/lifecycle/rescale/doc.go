@@ -1,4 +1,5 @@
-// Package rescale gives a stopped app more partitions and redistributes its state. See admin.Rescale.
+// Package rescale gives an app more partitions and redistributes its state. [Run] rescales a stopped app in place, and a
+// [Candidate] rescales a running app by a deploy. The two differ only in how they split the changelogs.
 //
 // # The problem
 //
@@ -31,12 +32,25 @@
 //     The two sides of a foreign-key join are independent, because each side's stores are partitioned like its own
 //     topics.
 //
-// # Changelogs
+// # Changelogs of a stopped app
 //
 // Partitions are added to each changelog. Each parent's records, including deletions, are streamed in order to their
 // new owners, so nothing has to fit in memory. The parent then receives a tombstone for each row that has moved. The
 // topic keeps its ID and is only appended to. Existing state directories and standbys therefore stay valid and catch
 // up as usual, even if their process returns much later.
+//
+// # Changelogs of a running app
+//
+// Each changelog is copied to a new topic that has the new partition count. The app's processes don't notice that. The
+// new processes share the copying (copier.go), and restore their future tasks from the copies. They then take over as in
+// any deploy:
+//
+//	Drain    the old processes finish the records in flight, as far as they can
+//	Hold     [Candidate.Verify] repeats the checks, and waits until the copies are complete
+//	commit   the manifest names the copies and the new partition counts
+//	Finish   [Resume] adds partitions to the sources, and moves their unread records and offsets
+//
+// Until the commit, nothing that the app uses has changed. No step during the pause depends on the size of the state.
 //
 // # Repartition topics
 //
@@ -72,7 +86,7 @@
 //
 // # Interruptions
 //
-// A rescale commits the new partition counts before it changes any topic, see package offline. The operation
+// A rescale commits the new partition counts before it changes any of the app's topics, see package offline. The operation
 // records the completed steps and the end offsets from before the first copy. Every step can be repeated, and steps that
 // read a changelog resume where they stopped. A step begins only after the previous one has been recorded. That
 // matters most for the tombstones: once they are written, compaction may remove the rows that a repeated copy would
@@ -83,6 +97,5 @@
 // Allowing any partition count, as Flink does, would give one task keys from several parents. If one parent has
 // closed a window and another hasn't, no watermark is right for both.
 //
-// Copying to new topics would leave the old ones intact, but every process would have to restore all of its state,
-// and topic names would depend on the app's history.
+// docs/contributing/decisions/rescale.md explains why there are two ways to split a changelog.
 package rescale

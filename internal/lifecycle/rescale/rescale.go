@@ -3,6 +3,7 @@ package rescale
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -32,6 +33,8 @@ type Config struct {
 	ExactlyOnce, AcceptLostRecords bool
 	Codec                          record.Codec
 	Now                            func() time.Time
+	// SessionTimeout and TransactionTimeout are those of a [Candidate]'s process.
+	SessionTimeout, TransactionTimeout time.Duration
 	// Failpoint is called before and after each transaction, and after saving the progress, unless it is nil.
 	// Its error interrupts the rescale.
 	Failpoint func() error
@@ -119,12 +122,15 @@ type rescale struct {
 	warnings []string
 	// stuck is set if the app can't run until it is rescaled, because partitions were already added to a stateful input.
 	stuck bool
+	// isRunning is set if the app's tasks and sources may be running. The checks must not disturb them.
+	isRunning bool
+
 	op    *offline.Operation
 	out   *offline.Writer
 	saved time.Time // when the progress was last saved
 }
 
-// Run rescales an app, or completes a rescale that was interrupted. If there is nothing to do, the app may be running.
+// Run rescales a stopped app in place, or completes a rescale that was interrupted. If there is nothing to do, the app may be running.
 func Run(ctx context.Context, cfg Config) (Report, error) {
 	r := &rescale{Config: cfg}
 	err := r.run(ctx)
@@ -170,7 +176,11 @@ func (r *rescale) run(ctx context.Context) error {
 		}
 		return r.resume(ctx, basis)
 	}
-	if err := r.prepare(ctx, basis); err != nil || len(r.work.Sources) == 0 {
+	err = r.prepareBesideApp(ctx, basis)
+	if errors.Is(err, transition.ErrConflict) {
+		return r.run(ctx)
+	}
+	if err != nil || len(r.work.Sources) == 0 {
 		return err
 	}
 	if !r.DryRun {
@@ -182,6 +192,7 @@ func (r *rescale) run(ctx context.Context) error {
 	if basis, err = r.target().ReadStopped(ctx); err != nil {
 		return err
 	}
+	r.isRunning = false
 	if err := r.prepare(ctx, basis); err != nil || len(r.work.Sources) == 0 {
 		return err
 	}
@@ -222,6 +233,22 @@ func (r *rescale) prepare(ctx context.Context, basis *offline.Basis) error {
 		return nil
 	}
 	return cmp.Or(r.checkPlan(), err)
+}
+
+// prepareBesideApp is like prepare for an app that may be running. It returns [transition.ErrConflict] if another process
+// has committed an operation meanwhile, because the topics then needn't fit the manifest.
+func (r *rescale) prepareBesideApp(ctx context.Context, basis *offline.Basis) error {
+	group, err := plantopic.DescribeGroup(ctx, r.Client, r.App)
+	if err != nil {
+		return err
+	}
+	r.isRunning = len(group.Members) > 0
+	refused := r.prepare(ctx, basis)
+	now, err := r.target().Read(ctx)
+	if err == nil && now.Record.Generation != basis.Record.Generation {
+		return transition.ErrConflict
+	}
+	return cmp.Or(err, refused)
 }
 
 // step is a part of the work that can be repeated until the next one begins.
@@ -321,30 +348,20 @@ func (r *rescale) commitOffsets(ctx context.Context) error {
 	return r.out.CommitOffsets(ctx, r.App, offsets)
 }
 
+// remaining describes the work that is left after the commit, except for its details.
+func (r *rescale) remaining() plantopic.Work {
+	return plantopic.Work{Command: fmt.Sprintf("the program with --rescale %d", r.work.To)}
+}
+
 // commit commits the work, along with a manifest that has the new partition counts.
 func (r *rescale) commit(ctx context.Context, basis *offline.Basis) (*offline.Operation, error) {
-	m := *r.manifest
 	split := r.topics()
-	m.Topics = slices.Clone(m.Topics)
-	m.Repartitions = slices.Clone(m.Repartitions)
-	m.Stores = slices.Clone(m.Stores)
-	for _, list := range [][]deploy.ManifestTopic{m.Topics, m.Repartitions} {
-		for i := range list {
-			if slices.Contains(split, list[i].Topic) {
-				list[i].Partitions = r.work.To
-			}
-		}
-	}
-	for i := range m.Stores {
-		if slices.ContainsFunc(m.Stores[i].Sources, func(topic string) bool { return slices.Contains(split, topic) }) {
-			m.Stores[i].Partitions = r.work.To
-		}
-	}
+	m := r.manifest.Rescaled(split, r.work.To)
 	encoded, err := m.Encode()
 	if err != nil {
 		return nil, err
 	}
-	remaining := plantopic.Work{Command: fmt.Sprintf("the program with --rescale %d", r.work.To)}
+	remaining := r.remaining()
 	for _, s := range m.Stores {
 		if s.Permanent && slices.Contains(split, s.Changelog) {
 			remaining.Filled = append(remaining.Filled, s.Changelog)

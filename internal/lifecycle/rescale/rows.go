@@ -36,6 +36,7 @@ func (s *rows) ownerOf(p client.Partition, record *plan.Record) (owner plan.Owne
 	var ok bool
 	s.key, ok = statekey.StoreKey(s.key[:0], s.kind, record.Key)
 	switch {
+	case s.routing.IfWaiting: // the store will have no waiting record left, and any other row stays where it is
 	case s.routing.Owner == nil:
 		err = fmt.Errorf("it cannot be redistributed, because %s", s.routing.Refusal) // the program has changed since the check
 	case !ok:
@@ -55,7 +56,7 @@ func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32,
 	rows := r.rowsOf(s)
 	next := &r.work.Next
 	if rows.routing.IfWaiting {
-		return nil // checkRows has verified that no records are waiting in the store
+		return nil // checkInFlight has verified that no records are waiting in the store
 	}
 	for ; next.Partition < s.From; *next = (cursor{Partition: next.Partition + 1}) {
 		p := client.Partition{Topic: s.Topic, Partition: next.Partition}

@@ -6,9 +6,33 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/topics"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
+
+// PrepareRescale takes the place of [Deployer.Prepare] in a process that is going to rescale the app. next is the manifest
+// that the rescale will commit, and partitions has the topics that it will enlarge. The process then lays out its tasks as
+// if that had happened. PrepareRescale creates the new changelogs, so that standbys can follow them.
+func (d *Deployer) PrepareRescale(ctx context.Context, next *deploy.Manifest, partitions map[string]int32) error {
+	d.rescales = true
+	d.topics.UseRebuilds(next.Rebuilds())
+	d.topics.AssumePartitions(partitions)
+	if _, err := d.topics.LayOut(ctx); err != nil {
+		return err
+	}
+	d.client.ExpectTopics()
+	if err := d.entities.checkEntities(ctx); err != nil {
+		return err
+	}
+	isOther := func(t client.NewTopic) bool {
+		return !slices.ContainsFunc(next.Stores, func(s deploy.ManifestStore) bool { return s.Changelog == t.Name })
+	}
+	if err := d.creator.CreateInternal(ctx, slices.DeleteFunc(d.creator.InternalTopics(), isOther)); err != nil {
+		return err
+	}
+	return d.startWith(ctx, verdict{manifest: next, previous: next, deployment: next.Deployment()})
+}
 
 // explainLayout adds a cause and a remedy to an error about topics that no longer fit the plan, if it can tell what
 // has changed since the last run.

@@ -34,8 +34,8 @@ const (
 	rebalancePoll = 100 * time.Millisecond
 )
 
-// Deployer takes a process through its start. Call [Deployer.Prepare] once. The other methods are then safe for
-// concurrent use.
+// Deployer takes a process through its start. Call [Deployer.Prepare] or [Deployer.PrepareRescale] once. The other
+// methods are then safe for concurrent use.
 type Deployer struct {
 	*env
 	checker  *Checker
@@ -43,8 +43,9 @@ type Deployer struct {
 	creator  *topics.Creator
 	result   *Result
 	foundIDs func(map[string]state.LogID)
-	// program is set by Prepare.
-	program string
+	// program is set by Prepare or PrepareRescale, and rescales by the latter.
+	program  string
+	rescales bool
 
 	// busy is held during Verify and Settle.
 	busy *semaphore.Weighted
@@ -80,6 +81,12 @@ func (d *Deployer) Program() string { return d.program }
 func (d *Deployer) IsRebuilding() bool {
 	return d.checker.atStart.rebuild != nil && !d.result.IsSettled()
 }
+
+// IsRescaling reports whether the process was prepared by [Deployer.PrepareRescale], and hasn't served the app yet.
+func (d *Deployer) IsRescaling() bool { return d.rescales && !d.result.IsSettled() }
+
+// NeedsHandover reports whether the process can't simply begin in a vacant app, because its changelogs are incomplete.
+func (d *Deployer) NeedsHandover() bool { return d.IsRebuilding() || d.IsRescaling() }
 
 // programID hashes the sub-topologies, their source topics and the [deploy.Manifest.Structure].
 func programID(p *plan.Physical, app string) string {
@@ -131,12 +138,17 @@ func (d *Deployer) Prepare(ctx context.Context) error {
 			return err
 		}
 		d.logDifferences(v.differences) // after a refusal, the error lists them
-		d.checker.atStart = v
-		d.topics.UseRebuilds(v.manifest.Rebuilds())
-		d.program = programID(d.topics.Plan(), d.app)
-		d.result.setDeployment(*v.deployment)
-		return d.lookUpIDs(ctx)
+		return d.startWith(ctx, v)
 	}
+}
+
+// startWith makes the process use a verdict's manifest.
+func (d *Deployer) startWith(ctx context.Context, v verdict) error {
+	d.checker.atStart = v
+	d.topics.UseRebuilds(v.manifest.Rebuilds())
+	d.program = programID(d.topics.Plan(), d.app)
+	d.result.setDeployment(*v.deployment)
+	return d.lookUpIDs(ctx)
 }
 
 func (d *Deployer) logDifferences(differences []deploy.Difference) {

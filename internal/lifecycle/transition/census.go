@@ -51,6 +51,7 @@ type Census struct {
 	Prepared int
 	// Successor is the candidate that should deploy its program now, or "". If IsRehearsal is set, it stops short of the commit.
 	// If there is no such candidate in the phase [Pause], Successor is the pause's owner, as long as that is a member.
+	// If a deploy has left work, Successor is the serving process that should finish it.
 	Successor   string
 	IsRehearsal bool
 	// IsDraining is set if all serving members are draining, and IsIdle if no member had a task when it joined.
@@ -85,6 +86,9 @@ func TakeCensus(r Record, members []Member) Census {
 	}
 	if c.Successor == "" && c.Phase == Pause {
 		c.Successor = choose(r, members, func(m Member) bool { return m.Process == r.Operation.Owner })
+	}
+	if c.Phase == Finish && !c.AllowsTasks && c.Staying > 0 {
+		c.Successor = choose(r, members, func(m Member) bool { return m.Program == r.Program && m.Status != Stopping })
 	}
 	return c
 }

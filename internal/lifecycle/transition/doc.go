@@ -11,7 +11,9 @@
 // # Phases
 //
 //	deploy                     Drain <-> Hold -> Sealed -> commit
-//	reset, restore, rescale, move        Hold -----------> commit -> Finish
+//	rescale by a deploy        Drain <-> Hold -----------> commit -> Finish
+//	reset, restore, move                 Hold -----------> commit -> Finish
+//	rescale in place                     Hold -----------> commit -> Finish
 //	prune                                                  commit -> Finish
 //	save                                 Pause
 //

@@ -22,12 +22,12 @@ type Host interface {
 	ChooseTargets(ctx context.Context) (plan.Offsets, error)
 	// FollowTargets passes the current [Operation.Targets] to the process's tasks.
 	FollowTargets(plan.Offsets)
-	// Verify returns the next generation's manifest, or refuses the deploy. The app is held. If a rebuild has yet to
-	// finish, Verify calls seal after its checks, and then waits for the rebuild.
-	Verify(ctx context.Context, r Record, isRehearsal bool, seal Seal) (manifest []byte, err error)
+	// Verify returns what to commit, or refuses the deploy. The app is held. If a rebuild has yet to finish, Verify calls
+	// seal after its checks, and then waits for the rebuild. Only a deploy that rescales the app may leave work.
+	Verify(ctx context.Context, r Record, isRehearsal bool, seal Seal) (Outcome, error)
 	// Rehearsed reports that a rehearsal has passed and ended. The process must leave the status [Rehearsing] before its next step.
 	Rehearsed()
-	// Finish sees to it that a command's committed operation gets finished.
+	// Finish sees to it that a committed operation gets finished.
 	Finish(ctx context.Context, r Record) error
 	// Abandoned reports that the process has abandoned somebody's operation. why is a clause that can follow "because".
 	Abandoned(op Operation, why string)
@@ -157,7 +157,7 @@ func (p *Participant) checkDrain(ctx context.Context, op Operation) (needsDrain 
 }
 
 func (p *Participant) verifyAndCommit(ctx context.Context, r Record, program string, isRehearsal bool) error {
-	manifest, err := p.Host.Verify(ctx, r, isRehearsal, func(rebuild string, missed plan.Offsets) error {
+	outcome, err := p.Host.Verify(ctx, r, isRehearsal, func(rebuild string, missed plan.Offsets) error {
 		r.Operation.Targets = missed
 		r.Operation.Rebuild = rebuild
 		sealed, err := enter(ctx, p.Log, r, Sealed)
@@ -173,7 +173,10 @@ func (p *Participant) verifyAndCommit(ctx context.Context, r Record, program str
 		defer p.Host.Rehearsed()
 		return end(ctx, p.Log, r)
 	}
-	_, err = commit(ctx, p.Log, r, program, Outcome{Manifest: manifest})
+	if outcome.Work != nil {
+		r.Operation = Operation{Kind: Rescale} // it has no owner yet, so the next census's successor can take it at once
+	}
+	_, err = commit(ctx, p.Log, r, program, outcome)
 	return err
 }
 

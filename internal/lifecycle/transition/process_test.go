@@ -16,7 +16,7 @@ import (
 type version struct {
 	id string
 	// A version that isStuck never finishes its records in flight.
-	isStuck, isRefused, rebuilds, rehearses bool
+	isStuck, isRefused, rebuilds, rehearses, rescales bool
 }
 
 var (
@@ -178,6 +178,9 @@ func (p *process) work(t *thread) {
 		if t.record.Program != p.version.id {
 			t.violate("%s of program %s commits in generation %d, which belongs to %q", p.name, p.version.id, t.record.Generation, t.record.Program)
 		}
+		if op := t.record.Operation; op.Phase == transition.Finish && !t.record.AllowsTasks() {
+			t.violate("%s commits before the %s is finished", p.name, op.Kind)
+		}
 		closesWindow := t.random.IntN(30) == 0
 		t.inFlight = !p.member.IsDraining || p.version.isStuck || closesWindow
 		t.offset++
@@ -228,19 +231,21 @@ func (p *process) ChooseTargets(context.Context) (plan.Offsets, error) {
 	return plan.Offsets{"lagging": {p.host.leading}}, nil
 }
 
-func (p *process) Verify(_ context.Context, r transition.Record, _ bool, seal transition.Seal) ([]byte, error) {
+func (p *process) Verify(_ context.Context, r transition.Record, _ bool, seal transition.Seal) (transition.Outcome, error) {
 	canCommit := r.Revision == p.host.record.Revision
 	if canCommit && p.couldDrain && p.needsTargets() {
 		p.host.violate("a rebuild is verified while one partition is at %d and another at %d", p.host.leading, p.host.lagging)
 	}
-	manifest := p.host.verifyOffsets()
+	outcome := transition.Outcome{Manifest: p.host.verifyOffsets()}
 	switch {
 	case p.version.isRefused:
-		return nil, errRefused
+		return transition.Outcome{}, errRefused
 	case p.version.rebuilds:
-		return manifest, seal("rebuild", nil)
+		return outcome, seal("rebuild", nil)
+	case p.version.rescales:
+		outcome.Work = []byte("0")
 	}
-	return manifest, nil
+	return outcome, nil
 }
 
 func (p *process) Finish(ctx context.Context, r transition.Record) error {

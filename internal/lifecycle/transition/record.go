@@ -16,7 +16,7 @@ type Record struct {
 	Revision   int64 `json:"-"`
 	Generation int64 `json:"generation"`
 	// Program identifies the programs that may run the app's tasks. Programs share an ID if they can run side by side.
-	// It is "" until the first start, and again after a reset, a restore or a rescale.
+	// It is "" until the first start, and again after a reset, a restore or a rescale in place.
 	Program string `json:"program,omitempty"`
 	// Manifest is the generation's encoded deploy.Manifest, or nil.
 	Manifest json.RawMessage `json:"manifest,omitempty"`

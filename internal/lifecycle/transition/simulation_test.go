@@ -32,6 +32,7 @@ func scenarios() []scenario {
 	next := version{id: "new", rebuilds: true}
 	refused := version{id: "new", isRefused: true}
 	careful := version{id: "new", rebuilds: true, rehearses: true}
+	wider := version{id: "new", rescales: true}
 	rival := version{id: "rival"}
 	oldWins := []string{"old"}
 	newWins := []string{"new"}
@@ -45,6 +46,8 @@ func scenarios() []scenario {
 		{name: "rehearsing canary", serving: []version{old, old}, starting: []version{careful}, winners: oldWins},
 		{name: "rehearsed majority", serving: []version{old}, starting: []version{careful, careful}, winners: newWins},
 		{name: "rivals", serving: []version{old}, starting: []version{next, next, rival, rival}, winners: []string{"new", "rival"}},
+		{name: "rescaling majority", serving: []version{old}, starting: []version{wider, wider}, winners: newWins},
+		{name: "rescaling update", serving: []version{old}, stops: true, starting: []version{wider}, winners: newWins},
 		{name: "prune", serving: []version{old}, command: transition.Prune, starting: []version{next, next}, winners: newWins},
 		{name: "save", serving: []version{old, old}, command: transition.Save, starting: []version{old}, startsAt: 20, winners: oldWins},
 		{name: "save and deploy", serving: []version{old}, command: transition.Save, starting: []version{next, next}, winners: newWins},

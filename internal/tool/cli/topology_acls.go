@@ -184,7 +184,10 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 		{"write topics outside the topology", with("Write DescribeConfigs", ""), topic, literal, also.write},
 		{"read topics outside the topology", with("Read", ""), topic, literal, also.read},
 	}
-	all = slices.Concat(all, sourcePermissions(m, with(own+" Delete", "Alter")), rebuildPermissions(m))
+	all = slices.Concat(all, sourcePermissions(m, with(own+" Delete", "Alter")))
+	if len(m.Rebuilds()) > 0 || also.admin { // a rescale names its copies like the changelogs of a rebuild
+		all = append(all, rebuildPermissions(m)...)
+	}
 	for i := range all {
 		slices.Sort(all[i].Names)
 		all[i].Names = slices.DeleteFunc(slices.Compact(all[i].Names), func(name string) bool { return name == "" })
@@ -203,11 +206,8 @@ func sourcePermissions(m *deploy.Manifest, operations []string) []permission {
 	return []permission{{"keep the records and positions of sources, and delete old records", operations, "topic", "literal", topics}}
 }
 
-// rebuildPermissions returns the permissions needed to rebuild stores, or nil if the plan has no rebuilds.
+// rebuildPermissions returns the permissions needed to rebuild stores.
 func rebuildPermissions(m *deploy.Manifest) []permission {
-	if len(m.Rebuilds()) == 0 {
-		return nil
-	}
 	prefix := []string{plan.RebuildApp(m.App, "")}
 	return []permission{
 		{"keep the state of rebuilds", strings.Fields("Create Read Write DescribeConfigs AlterConfigs Delete"), "topic", "prefixed", prefix},

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -304,4 +305,85 @@ func TestTopologyACLsOfARollup(t *testing.T) {
 	await.True(t, "the command has changed the settings of its samples", func() bool {
 		return strings.Contains(l.run("", "config", "get", "topic", "rollup-samples", "--changed", asAdmin), "segment.bytes")
 	})
+}
+
+// An app's own permissions are enough to save it while it runs. Rescaling it needs those of --admin.
+func TestTopologyACLsOfChangesToARunningApp(t *testing.T) {
+	t.Parallel()
+	l := &leat{t: t}
+	settings, _ := l.startSecured()
+	asAdmin := "--command-config=" + settings("admin")
+	top := topology.New()
+	top.From(topology.NewTopic("words", serde.String, serde.String)).GroupBy("by-word", strings.ToUpper).Count("counts").
+		To(topology.NewTopic("totals", serde.String, serde.Int64))
+	p, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(t.TempDir(), "plan.json")
+	data, err := deploy.NewManifest(plan.Open(p), "shop", nil).Encode()
+	if err = errors.Join(err, os.WriteFile(file, data, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, topic := range []string{"words", "totals"} {
+		l.run("", "topic", "create", topic, "--partitions", "1", asAdmin)
+	}
+	grant := []string{"topology", "acls", "--file", file, "--principal", "User:app", "--apply", asAdmin}
+	l.run("", grant...)
+	start := func(rescale int32) (app *stream.App, stop func() error) {
+		config, err := stream.LoadProperties(settings("app"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		config.AppID = "shop"
+		config.Rescale = rescale
+		app, err = stream.New(p, config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(context.Background())
+		ended := make(chan error, 1)
+		go func() { ended <- app.Run(ctx) }()
+		stop = sync.OnceValue(func() error {
+			cancel()
+			return <-ended
+		})
+		t.Cleanup(func() { _ = stop() })
+		await.True(t, "the process is ready or has failed", func() bool { return app.Ready() == nil || app.State() == stream.Failed })
+		return app, stop
+	}
+	_, stopOld := start(0)
+	l.run("a\n", "produce", "words", asAdmin)
+	l.run("", "consume", "totals", "--count", "1", asAdmin)
+
+	var sending sync.WaitGroup
+	busy, calm := context.WithCancel(t.Context())
+	sending.Go(func() {
+		for busy.Err() == nil {
+			_, _ = (&leat{t: t, addr: l.addr}).try(busy, "b\n", "produce", "words", asAdmin) // the next check shows whether it has worked
+		}
+	})
+	await.True(t, "a save has paused the app", func() bool {
+		l.run("", "app", "save", "shop", filepath.Join(t.TempDir(), "savepoint"), "--command-config="+settings("app"))
+		return strings.Contains(l.run("", "consume", "shop-plan", "--until-end", asAdmin), `"phase":"pause"`)
+	})
+	calm()
+	sending.Wait()
+
+	_, stop := start(2)
+	if err := stop(); err == nil || !strings.Contains(err.Error(), "leat topology acls --admin") {
+		t.Errorf("without the permissions of --admin: %v", err)
+	}
+	l.run("", append(grant, "--admin")...)
+	next, stop := start(2)
+	if err := stopOld(); err != nil {
+		t.Error(err)
+	}
+	l.run("c\n", "produce", "words", asAdmin)
+	await.True(t, "the app goes on with three tasks", func() bool {
+		return len(next.Health().Tasks) == 3 && strings.Contains(l.run("", "consume", "totals", "--until-end", "--json", asAdmin), `"C"`)
+	})
+	if err := stop(); err != nil {
+		t.Error(err)
+	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/lifecycle/cutover"
 	"github.com/leatlog/leat/internal/lifecycle/drain"
+	"github.com/leatlog/leat/internal/lifecycle/rescale"
 	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/internal/pause"
@@ -53,6 +54,8 @@ type Config struct {
 	Drain    *drain.Drain
 	// Rebuild is nil unless the process rebuilds stores.
 	Rebuild *cutover.Supervisor
+	// Rescale is nil unless the process has started in order to rescale the app.
+	Rescale *rescale.Candidate
 	// IsRebuildFailing reports whether a task in the process's share of the rebuild is failing.
 	IsRebuildFailing func() bool
 	// AreWarm reports whether the process's standbys have nearly caught up.
@@ -61,7 +64,7 @@ type Config struct {
 	SetTargets func(plan.Offsets)
 	// CheckTopics returns an error if a topic that can't be recomputed has been lost.
 	CheckTopics func(context.Context) error
-	// Finish finishes a command that was interrupted after its commit.
+	// Finish does the work that a rescale or an interrupted command has left after its commit.
 	Finish func(context.Context) error
 
 	// DrainTimeout limits a drain. If the deploy can do without it, the drain also ends after DrainPatience without progress.

@@ -73,6 +73,9 @@ func (h *host) NeedsDrain(ctx context.Context, targets plan.Offsets) (_ bool, er
 	}
 	var inFlight drain.InFlight
 	places := h.cfg.Deployer.Checker().PlacesToDrain()
+	if h.cfg.Deployer.IsRescaling() {
+		places.All = append(places.All, h.cfg.Rescale.PlacesToEmpty()...)
+	}
 	if len(places.All) > 0 {
 		if inFlight, err = h.cfg.Drain.InFlight(ctx, places.All); err != nil {
 			return false, err
@@ -104,10 +107,18 @@ func (h *host) ChooseTargets(ctx context.Context) (plan.Offsets, error) {
 
 func (h *host) FollowTargets(targets plan.Offsets) { h.cfg.SetTargets(targets) }
 
-func (h *host) Verify(ctx context.Context, r transition.Record, isRehearsal bool, seal transition.Seal) ([]byte, error) {
+func (h *host) Verify(ctx context.Context, r transition.Record, isRehearsal bool, seal transition.Seal) (transition.Outcome, error) {
 	if err := h.cfg.CheckTopics(ctx); err != nil {
-		return nil, err
+		return transition.Outcome{}, err
 	}
+	if h.cfg.Deployer.IsRescaling() {
+		return h.cfg.Rescale.Verify(ctx)
+	}
+	manifest, err := h.verifyDeploy(ctx, r, isRehearsal, seal)
+	return transition.Outcome{Manifest: manifest}, err
+}
+
+func (h *host) verifyDeploy(ctx context.Context, r transition.Record, isRehearsal bool, seal transition.Seal) ([]byte, error) {
 	return h.cfg.Deployer.Verify(ctx, r, isRehearsal, func() (_ deploy.Outcome, err error) {
 		var missed plan.Offsets
 		if h.cut != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/health/monitor"
@@ -26,12 +27,22 @@ const (
 // errStateLags is the ordinary reason to wait. The rebuild and the standbys report their own progress.
 var errStateLags = errors.New("its rebuild or its copy of the state has fallen behind")
 
+// previewer repeats a change's checks while the previous version is serving. See [startup.Checker.Preview].
+type previewer interface {
+	Preview(context.Context) (isInDoubt bool, err error)
+	Recheck(context.Context) error
+}
+
 // prepare waits for a delay, and then keeps checking the deploy until ctx ends. It returns an error if the deploy is refused.
 //
 // A rollout removes old processes for as long as the new ones are ready. So the sooner a candidate notices that it can't take
 // over, the more old processes are left to continue. Being prepared is therefore a lease, which only a pass of all checks renews.
 func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 	checker := h.cfg.Deployer.Checker()
+	var change previewer = checker
+	if h.cfg.Deployer.IsRescaling() {
+		change = h.cfg.Rescale
+	}
 	lap := h.cfg.Drain.NewLap(checker.PlacesToDrain().Required)
 	targets := &targetProbe{checker: checker, patience: h.cfg.DrainPatience + h.cfg.CommitInterval, limit: h.cfg.DrainTimeout}
 	compared := time.Now()
@@ -56,10 +67,10 @@ func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 		obstacle = h.findObstacle(ctx, lap, targets)
 		isInDoubt := false
 		if obstacle == nil {
-			isInDoubt, obstacle = checker.Preview(ctx)
+			isInDoubt, obstacle = change.Preview(ctx)
 			compared = time.Now()
 		} else if time.Since(compared) > recheckInterval {
-			obstacle = cmp.Or(checker.Recheck(ctx), obstacle)
+			obstacle = cmp.Or(change.Recheck(ctx), obstacle)
 			compared = time.Now()
 		}
 		if _, isRefused := errors.AsType[*report.PlanError](obstacle); isRefused {
@@ -104,6 +115,9 @@ func (h *Handover) withdraw(reason string) {
 // findObstacle returns an error unless both versions are fit for a short handover.
 func (h *Handover) findObstacle(ctx context.Context, lap *drain.Lap, targets *targetProbe) error {
 	isRebuilt := h.cfg.Rebuild == nil || h.cfg.Rebuild.IsClose()
+	if h.cfg.Deployer.IsRescaling() && !h.awaitCopy(ctx) {
+		return errStateLags
+	}
 	if !isRebuilt || !h.cfg.AreWarm() {
 		return errStateLags
 	}
@@ -111,6 +125,23 @@ func (h *Handover) findObstacle(ctx context.Context, lap *drain.Lap, targets *ta
 		return err
 	}
 	return targets.await(ctx)
+}
+
+// awaitCopy reports whether a rescale's copy of the state is keeping up with the app. If not, it shows the copy's progress.
+func (h *Handover) awaitCopy(ctx context.Context) bool {
+	isClose := h.cfg.Rescale.AwaitClose(ctx)
+	if isClose && h.cfg.AreWarm() {
+		return true
+	}
+	progress := "a rescale has copied the state, and this process is restoring its share"
+	if !isClose {
+		progress = fmt.Sprintf("a rescale is copying the state, and has %d offsets left", h.cfg.Rescale.Remaining())
+	}
+	if h.cfg.Member.Status() != transition.Prepared && ctx.Err() == nil {
+		h.cfg.Monitor.SetDeployWait(progress)
+		h.cfg.Monitor.Seldom("rescale", func(int) { h.log.Info().Msg(progress) })
+	}
+	return false
 }
 
 func (h *Handover) logWait(ctx context.Context, reason error) {

@@ -67,7 +67,7 @@ func (m *Member) takeCensus(ctx context.Context, members []assign.Member) (trans
 		return transition.Census{}, err
 	}
 	census := transition.TakeCensus(r, standings)
-	canBegin := r.IsVacant() && census.IsIdle && !m.cfg.IsRebuilding()
+	canBegin := r.IsVacant() && census.IsIdle && !m.cfg.NeedsHandover()
 	if !canBegin && !census.Admits(m.cfg.Program) {
 		return census, nil
 	}

@@ -47,8 +47,8 @@ type Config struct {
 	// Lifecycle has the app's record, and Program is this program's ID in it.
 	Lifecycle transition.Log
 	Program   string
-	// IsRebuilding is startup.Deployer.IsRebuilding.
-	IsRebuilding func() bool
+	// NeedsHandover is startup.Deployer.NeedsHandover.
+	NeedsHandover func() bool
 	// Settle records the plan and creates the topics, see startup.Deployer.Settle.
 	Settle func(ctx context.Context, hasTasks, wasAway bool) error
 	// Disk holds the stores. If it has checkpoints for a task, the group leader prefers to assign that task to this

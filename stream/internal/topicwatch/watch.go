@@ -106,8 +106,9 @@ func (w *Watcher) CheckNow() {
 const deletedAfter = 2
 
 // Watch checks the topics at an interval until ctx ends. It calls reassign if the group has to assign new tasks. static
-// reports whether this process is a static member.
-func (w *Watcher) Watch(ctx context.Context, interval time.Duration, static bool, reassign func()) {
+// reports whether this process is a static member. There are no checks unless isAdmitted returns true, because a change to the
+// app may be adding partitions on purpose.
+func (w *Watcher) Watch(ctx context.Context, interval time.Duration, static bool, reassign func(), isAdmitted func() bool) {
 	// A restarted static member gets its previous assignment without a rebalance. Partitions that were added while it was
 	// away may therefore have no task, so check for that.
 	mayLack := static
@@ -119,7 +120,7 @@ func (w *Watcher) Watch(ctx context.Context, interval time.Duration, static bool
 		case <-time.After(interval):
 		}
 		names := w.watchedTopics(checks)
-		if names == nil {
+		if names == nil || !isAdmitted() {
 			continue
 		}
 		changed, err := w.refresh(ctx, names)

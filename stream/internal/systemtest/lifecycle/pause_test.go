@@ -31,6 +31,8 @@ type tableRig struct {
 	producer *kgo.Client
 	// suffix is appended to the values by the processes that start from now on.
 	suffix string
+	// regroups puts the table behind a repartition topic.
+	regroups bool
 	// isSlow makes each row take some time on its way to the output.
 	isSlow atomic.Bool
 }
@@ -68,7 +70,11 @@ func (r *tableRig) start(version int, cfg stream.Config) *tableProcess {
 		return value
 	}
 	top := topology.New()
-	top.From(topology.NewTopic("in", serde.String, serde.String)).GroupByKey().
+	input := top.From(topology.NewTopic("in", serde.String, serde.String))
+	if r.regroups {
+		input = input.Repartition("regrouped")
+	}
+	input.GroupByKey().
 		Aggregate("rows", func(_, value string) string { return value + suffix }, topology.Version(version)).
 		MapValues(delay).
 		To(topology.NewTopic("out", serde.String, serde.String))

@@ -64,6 +64,7 @@ var steps = []step{
 	{name: "tables", run: changeTables},
 	{name: "keyed-stream", run: changeKeyedStream},
 	{name: "save-while-running", run: saveWhileRunning},
+	{name: "rescale-while-running", run: rescaleWhileRunning, needs: generate.Growth},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }

@@ -1,0 +1,70 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/rescale"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
+)
+
+// prepareDeploy decides how the process will take over the app: by a rescale if [Config.Rescale] needs one, and otherwise
+// by an ordinary deploy.
+func (a *App) prepareDeploy(ctx context.Context, p *process) (err error) {
+	if a.cfg.Rescale > 0 {
+		p.rescale, err = a.proposeRescale(ctx, p)
+		if err != nil {
+			return a.rescaleFailed(err)
+		}
+	}
+	if p.rescale == nil {
+		return p.deployer.Prepare(ctx)
+	}
+	return p.deployer.PrepareRescale(ctx, p.rescale.Manifest(), p.rescale.Partitions())
+}
+
+// proposeRescale returns nil if there is nothing to rescale.
+func (a *App) proposeRescale(ctx context.Context, p *process) (*rescale.Candidate, error) {
+	c, err := client.New(a.cfg.client()) // the copy has a consumer group of its own
+	if err != nil {
+		return nil, err
+	}
+	p.atEnd(c.Close)
+	for {
+		candidate, err := rescale.Propose(ctx, rescale.Config{
+			App: a.cfg.AppID, Plan: a.plan, Client: c, Log: a.monitor.Log, Partitions: a.cfg.Rescale,
+			ExactlyOnce: a.cfg.Guarantee == ExactlyOnce, AcceptLostRecords: a.cfg.AcceptLostRecords, Codec: a.cfg.codec(), Now: time.Now,
+			SessionTimeout: a.cfg.SessionTimeout, TransactionTimeout: a.cfg.TransactionTimeout,
+		})
+		if !errors.Is(err, transition.ErrConflict) {
+			return candidate, err
+		}
+		if err := a.finishBeforeStart(ctx, p.client); err != nil { // another process may have just committed this rescale
+			return nil, err
+		}
+	}
+}
+
+// copyForRescale does the process's share of a rescale's copy, until the process serves the app.
+func (a *App) copyForRescale(ctx context.Context, p *process) {
+	if p.rescale == nil {
+		return
+	}
+	untilServing, stop := context.WithCancel(ctx)
+	defer stop()
+	defer start(p.whenSettled(func(context.Context) {
+		stop()
+		a.monitor.Log.Info().Int32("partitions", a.cfg.Rescale).
+			Msgf("rescaled: the app continues where it was, and `leat app prune %s` will delete its previous changelogs", a.cfg.AppID)
+	}))()
+	if err := p.rescale.Copy(untilServing); untilServing.Err() == nil {
+		a.monitor.Fail(a.rescaleFailed(err))
+	}
+}
+
+func (a *App) rescaleFailed(err error) error {
+	return fmt.Errorf("rescale to %d partitions: %w", a.cfg.Rescale, err)
+}
