@@ -38,6 +38,13 @@ func (r *restore) done() bool {
 	return next >= end
 }
 
+func (r *restore) apply(chunk *Chunk, now time.Time) error {
+	if err := r.store.CheckAge(now); err != nil {
+		return err
+	}
+	return r.store.Restore(chunk.Records, chunk.Next, chunk.LeaderEpoch)
+}
+
 // beginRestore starts to fetch the changelog of a store, unless the store is complete.
 func (t *Task) beginRestore(store int) {
 	w := t.worker
@@ -77,7 +84,7 @@ func (t *Task) restore() (worked bool, err error) {
 	for _, r := range t.restores {
 		chunk, err := r.feed.Next()
 		if err == nil && chunk != nil {
-			err = r.store.Restore(chunk.Records, chunk.Next, chunk.LeaderEpoch)
+			err = r.apply(chunk, t.worker.cfg.Now())
 		}
 		if err != nil {
 			return worked, fmt.Errorf("task %s: restore store %q: %w", t.ID, r.name, err)

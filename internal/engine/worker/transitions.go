@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -165,6 +166,8 @@ func whatIsBroken(err error) string {
 		return "a topic was deleted and created again"
 	case errors.Is(err, state.ErrDamaged):
 		return "a store is damaged and must be rebuilt"
+	case errors.Is(err, changelog.ErrOutlasted):
+		return "a restore may have missed a deletion"
 	case errors.Is(err, state.ErrNoSpace):
 		return "the disk is full"
 	case errors.Is(err, client.ErrUnknownTopic):

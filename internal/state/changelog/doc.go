@@ -26,7 +26,7 @@
 // the replay starts at the checkpoint. Otherwise Open clears the engine, and the replay starts at the first record.
 // The [Reason] constants list the ways in which a checkpoint can be unsafe. For example, a process that was down for
 // longer than delete.retention.ms may have missed a tombstone that compaction has since removed. Resuming from its
-// checkpoint would resurrect the deleted key.
+// checkpoint would resurrect the deleted key. The same deadline can pass during the restore, see [Store.CheckAge].
 //
 // The caller must also check that the changelog still contains the record identified by [Store.Last], because a
 // broker restored from a backup reuses offsets for different records.

@@ -65,6 +65,8 @@ type restorer struct {
 	// asOf is when end was looked up. resumedAsOf is the time in the checkpoint from which the restore began. It is 0
 	// if there was none, or once the end is reached.
 	asOf, resumedAsOf int64
+	// retention is Bounds.TombstoneRetention, or 0 if the store never deletes a row.
+	retention int64
 	// hasAdded is set once Add has applied a record.
 	hasAdded bool
 
@@ -85,8 +87,10 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 		return nil, fmt.Errorf("changelog: restore store %q: the changelog's offsets are %d to %d", spec.Name, bounds.Start, bounds.End)
 	}
 	r := &restorer{spec: spec, engine: engine, log: bounds.Log, asOf: bounds.Time, end: bounds.End, epoch: -1, newest: -1}
+	if spec.Kind != state.Events {
+		r.retention = bounds.TombstoneRetention
+	}
 	position, found := engine.Position()
-	hasTombstones := spec.Kind != state.Events
 	switch {
 	case !found:
 		r.reason = NoCheckpoint
@@ -96,8 +100,7 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 		r.reason = BeforeStart
 	case position.Offset > bounds.End:
 		r.reason = AfterEnd
-	case hasTombstones && position.Offset < bounds.End && position.AsOf > 0 && bounds.TombstoneRetention > 0 &&
-		bounds.Time-position.AsOf >= bounds.TombstoneRetention:
+	case position.Offset < bounds.End && r.outlastsTombstones(position.AsOf, bounds.Time):
 		r.reason = TooOld
 	default:
 		r.reason = FromCheckpoint
@@ -118,6 +121,11 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 		}
 	}
 	return r, nil
+}
+
+// outlastsTombstones reports whether compaction may by now have removed a tombstone that was needed since a given time.
+func (r *restorer) outlastsTombstones(since, now int64) bool {
+	return since > 0 && r.retention > 0 && now-since >= r.retention
 }
 
 // Reason returns where the restore began, and why.

@@ -138,6 +138,24 @@ func (s *Store) Restore(records []Record, next int64, epoch int32) error {
 	return s.noteFailure(s.restorer.Add(records, next, epoch))
 }
 
+// ErrOutlasted means that a restore may have missed a tombstone. The store will start over when it is opened again.
+var ErrOutlasted = errors.New("the restore has taken longer than the changelog keeps its tombstones")
+
+// CheckAge returns [ErrOutlasted] if records that were fetched just now may lack a tombstone for one of the store's rows.
+// Call it before each [Store.Restore].
+//
+// Suppose that tombstones are kept for 24 hours, and a process returns after 23. Its checkpoint is still usable. But if the
+// restore takes two hours, compaction can remove a tombstone before the restore reaches it.
+func (s *Store) CheckAge(now time.Time) error {
+	r := s.restorer
+	hasRows := r.reason == FromCheckpoint || r.hasAdded
+	if hasRows && r.outlastsTombstones(r.tombstonesSince(), now.UnixMilli()) {
+		return fmt.Errorf("%w (%v): if this happens again, raise the topic's delete.retention.ms",
+			ErrOutlasted, time.Duration(r.retention)*time.Millisecond)
+	}
+	return nil
+}
+
 // Restored completes the restore and makes the store readable. It writes the restored rows to disk, which can take
 // minutes. If ctx is done first, it returns an error, and the store must be closed.
 func (s *Store) Restored(ctx context.Context) error {

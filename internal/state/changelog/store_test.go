@@ -3,6 +3,7 @@ package changelog
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -154,4 +155,49 @@ func TestInterruptedRestoreResumesUntilItCouldMissATombstone(t *testing.T) {
 		}
 		check(s.Close())
 	}
+}
+
+func TestRestoreStartsOverOnceItCouldMissATombstone(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	backend, err := badger.New(badger.Config{Dir: t.TempDir()})
+	check(err)
+	defer backend.Close()
+	log := &testChangelog{}
+	for n := range 10 {
+		check(log.Append(1, fmt.Append(nil, n), []byte("value")))
+	}
+	log.commit()
+	openAt := func(now int64, want Reason) *Store {
+		t.Helper()
+		s, err := Open(t.Context(), backend, "0_0", storetest.Spec, Bounds{End: log.next, Time: now, TombstoneRetention: 100}, time.Hour)
+		check(err)
+		if _, _, reason := s.RestoreFrom(); reason != want {
+			t.Fatalf("at %d, the restore begins %s", now, reason)
+		}
+		return s
+	}
+	outlastsAt := func(s *Store, deadline int64) {
+		t.Helper()
+		check(s.CheckAge(time.UnixMilli(deadline - 1)))
+		if err := s.CheckAge(time.UnixMilli(deadline)); !errors.Is(err, ErrOutlasted) {
+			t.Errorf("at %d, the check returns %v", deadline, err)
+		}
+	}
+
+	s := openAt(1000, NoCheckpoint)
+	check(s.CheckAge(time.UnixMilli(5000))) // an empty store needs no tombstones
+	check(s.Restore(log.records[:3], 3, -1))
+	outlastsAt(s, 1100)
+	check(s.Close())
+
+	s = openAt(1090, FromCheckpoint)
+	outlastsAt(s, 1100) // resuming doesn't extend the deadline
+	check(s.Close())
+
+	check(openAt(1100, TooOld).Close())
 }
