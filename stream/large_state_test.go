@@ -119,6 +119,44 @@ func TestLargeStoresArePrefetchedAndCheckpointedWhileRestoring(t *testing.T) {
 	}
 }
 
+func TestStreamJoinPrefetchesAllOfItsBuckets(t *testing.T) {
+	t.Parallel()
+	const keys, buckets = 2000, 4
+	c := newCluster(t)
+	left, right := c.topic("left", 1), c.topic("right", 1)
+	top := topology.New()
+	var pairs atomic.Int64
+	pair := func(_, _ string) string {
+		pairs.Add(1)
+		return ""
+	}
+	top.From(topology.NewTopic(left, serde.String, serde.String)).
+		Join("pairs", top.From(topology.NewTopic(right, serde.String, serde.String)), topology.Within(time.Hour).Grace(time.Hour), pair).
+		To(topology.NewTopic(c.topic("out", 1), serde.String, serde.String))
+	built := must(top.Build())(t)
+	record := func(n, minutes int) plan.Record {
+		return plan.Record{Key: fmt.Append(nil, "key-", n), Value: []byte{}, Timestamp: 1000 * minute(minutes)}
+	}
+	var stored, partners []plan.Record
+	for n := range keys {
+		stored = append(stored, record(n, 30*(n*buckets/keys)))
+		partners = append(partners, record(n, 59))
+	}
+	c.produce(left, stored...)
+	c.produce(right, record(keys-1, 90))
+	app := c.start(built, nil)
+	await.True(t, "the last record is stored", func() bool { return pairs.Load() > 0 })
+	app.stopped()
+
+	c.produce(right, partners...)
+	stores := &observedStores{Backend: memory.New()}
+	c.start(built, func(cfg *stream.Config) { cfg.Stores = stores })
+	await.True(t, "each record has found its partner", func() bool { return pairs.Load() > keys })
+	if n := stores.surprisesInWindows.Load(); n > 256*buckets { // the first batch tells the store which buckets to prefetch
+		t.Errorf("%d of %d lookups weren't announced", n, stores.lookups.Load())
+	}
+}
+
 func TestStoresOfMovedTasksAreDeleted(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

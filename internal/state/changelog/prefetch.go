@@ -1,29 +1,47 @@
 package changelog
 
 import (
+	"slices"
+
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/state"
 )
 
-// recentWindows holds the starts of the last two windows in which a store has looked up a key, the latest first. Upcoming records
-// will nearly always need the same windows. Two cover a Distinct, and the time around a window's end.
-type recentWindows []int64
+// recentWindows holds the windows in which a store has recently looked up a key. Upcoming records will nearly always need the
+// same ones: a tumbling window has one, and a stream join about five.
+type recentWindows struct {
+	lookups int64
+	used    []usedWindow
+}
+
+type usedWindow struct {
+	start      int64
+	lastLookup int64 // the value of recentWindows.lookups
+}
+
+const (
+	// maxRecentWindows limits the cost of prefetching. A window is forgotten if none of the last recentLookups has used it.
+	maxRecentWindows = 8
+	recentLookups    = 256
+)
 
 func (w *recentWindows) note(storeKey []byte) {
 	start, _, ok := statekey.SplitWindowKey(storeKey)
-	switch {
-	case !ok || start < 0: // a negative time marks an operator's metadata row
-	case len(*w) == 0:
-		*w = append(*w, start)
-	case (*w)[0] != start:
-		*w = append((*w)[:0], start, (*w)[0])
+	if !ok || start < 0 { // a negative time marks an operator's metadata row
+		return
 	}
+	w.lookups++
+	w.used = slices.DeleteFunc(w.used, func(u usedWindow) bool { return u.start == start || u.lastLookup < w.lookups-recentLookups })
+	if len(w.used) == maxRecentWindows {
+		w.used = slices.Delete(w.used, 0, 1)
+	}
+	w.used = append(w.used, usedWindow{start, w.lookups})
 }
 
 // WantsPrefetch implements [state.Prefetcher].
 func (l *logged) WantsPrefetch() bool {
 	engine, canPrefetch := l.cfg.Engine.(state.Prefetcher)
-	hasPredictableKeys := l.cfg.Spec.Kind == state.KeyValue || len(l.windows) > 0
+	hasPredictableKeys := l.cfg.Spec.Kind == state.KeyValue || len(l.windows.used) > 0
 	return canPrefetch && hasPredictableKeys && engine.WantsPrefetch()
 }
 
@@ -34,10 +52,10 @@ func (l *logged) Prefetch(recordKeys [][]byte) {
 		engine.Prefetch(recordKeys)
 		return
 	}
-	storeKeys := make([][]byte, 0, len(l.windows)*len(recordKeys))
-	for _, start := range l.windows {
+	storeKeys := make([][]byte, 0, len(l.windows.used)*len(recordKeys))
+	for _, window := range l.windows.used {
 		for _, key := range recordKeys {
-			storeKeys = append(storeKeys, statekey.WindowKey(nil, start, key))
+			storeKeys = append(storeKeys, statekey.WindowKey(nil, window.start, key))
 		}
 	}
 	engine.Prefetch(storeKeys)
