@@ -114,7 +114,8 @@ type Prefetcher interface {
 // Backend opens engines. It is safe for concurrent use.
 type Backend interface {
 	// Open opens a task's store. task has the form "<sub-topology>_<partition>". If the store's files are damaged, Open
-	// logs the problem and returns an empty engine without a position.
+	// logs the problem and returns an empty engine without a position. For [Events], the engine may keep its readable rows
+	// until it is cleared.
 	Open(ctx context.Context, task string, spec Spec) (Engine, error)
 	// Close closes the backend; every engine must be closed first.
 	Close() error

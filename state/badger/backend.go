@@ -176,7 +176,7 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 	}
 	e.writing.Lock()
 	defer e.writing.Unlock()
-	if !e.ended {
+	if e.failed == nil {
 		_ = e.trim() // enforce the memory budget; if the error persists, the next write reports it
 	}
 	return e, nil

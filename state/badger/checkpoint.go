@@ -197,7 +197,10 @@ func (d *decoder) sums() (files []fileSum) {
 // readCheckpoint reads the checkpoint in dir. It returns fs.ErrNotExist if there is none, and errCheckpoint if the
 // file is damaged.
 func readCheckpoint(dir string) (*checkpoint, error) {
-	path := filepath.Join(dir, checkpointName)
+	return readCheckpointFile(filepath.Join(dir, checkpointName))
+}
+
+func readCheckpointFile(path string) (*checkpoint, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err

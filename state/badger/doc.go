@@ -90,7 +90,10 @@
 // backend logs the reason, deletes the store's directory, and returns an empty store without a position.
 //
 // Pages and indexes are verified each time they are read. If one is damaged, the read and all further writes fail with
-// state.ErrDamaged. The checkpoint is removed, so the store will be empty when it is next opened.
+// state.ErrDamaged. The checkpoint is retired, so the store will be empty when it is next opened.
+//
+// An event store can be the last copy of its topic. So a damaged one is opened with the rows that are still readable, but
+// without a position, and keeps its files until it is cleared (salvage.go).
 //
 // # Full disks
 //

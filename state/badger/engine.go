@@ -60,7 +60,7 @@ var (
 	_ state.Prefetcher = (*engine)(nil)
 )
 
-// openVerified opens the store. If the files are damaged, it opens an empty one.
+// openVerified opens the store. If the files are damaged, it opens an empty one, or salvages an event store.
 func (e *engine) openVerified(ctx context.Context) error {
 	e.idle = sync.NewCond(&e.mu)
 	e.resetBuffer()
@@ -69,10 +69,22 @@ func (e *engine) openVerified(ctx context.Context) error {
 		return nil
 	}
 	e.unload()
-	if errors.Is(reason, errNoCheckpoint) {
-		e.log.Debug().Msg("the store has no checkpoint. Starting with an empty store")
-	} else if ctx.Err() != nil || cannotOpen(reason) {
+	isNew := errors.Is(reason, errNoCheckpoint)
+	if !isNew && (ctx.Err() != nil || cannotOpen(reason)) {
 		return reason
+	}
+	if e.spec.Kind == state.Events {
+		found, err := e.salvage()
+		if found {
+			return nil
+		}
+		e.unload()
+		if err != nil {
+			return err
+		}
+	}
+	if isNew {
+		e.log.Debug().Msg("the store has no checkpoint. Starting with an empty store")
 	} else {
 		e.log.Warn().Err(reason).Str("directory", e.dir).
 			Msg("the store's files differ from its checkpoint: they are removed and the store is rebuilt from its changelog; " +
@@ -137,6 +149,9 @@ func (e *engine) openChecked(ctx context.Context) error {
 // cannotOpen reports whether err was caused by the environment, such as missing permissions, rather than by damaged
 // files.
 func cannotOpen(err error) bool {
+	if err == nil {
+		return false
+	}
 	return errors.Is(err, os.ErrPermission) || errors.Is(err, state.ErrNoSpace) || errors.Is(err, errConversion) || isResourceError(err)
 }
 
@@ -299,6 +314,9 @@ func (e *engine) remember(c *checkpoint) {
 func (e *engine) Clear() error {
 	e.writing.Lock()
 	defer e.writing.Unlock()
+	if errors.Is(e.failed, errSalvaged) {
+		e.failed = nil
+	}
 	if err := e.writable(0); err != nil {
 		return err
 	}
@@ -365,7 +383,7 @@ func (e *engine) end() {
 	e.pollMerge()
 	e.unload()
 	if e.isDamaged.Load() { // a checkpoint may have been in progress when the damage was found
-		_ = removeCheckpoint(e.dir) // if this fails, the damage will be found again
+		_ = retireCheckpoint(e.dir) // if this fails, the damage will be found again
 	}
 }
 

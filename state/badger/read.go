@@ -166,12 +166,12 @@ func (e *engine) orderBuffer() {
 	}
 }
 
-// damaged logs corruption and removes the checkpoint, so that the store will be rebuilt when it is next opened. The
+// damaged logs corruption and retires the checkpoint, so that the store will be rebuilt when it is next opened. The
 // next write fails too, so the task reopens the store even if a query has found the damage.
 func (e *engine) damaged(reason error) error {
 	e.isDamaged.Store(true)
-	if err := removeCheckpoint(e.dir); err != nil {
-		reason = errors.Join(reason, fmt.Errorf("remove the checkpoint: %w", err))
+	if err := retireCheckpoint(e.dir); err != nil {
+		reason = errors.Join(reason, fmt.Errorf("retire the checkpoint: %w", err))
 	}
 	e.log.Warn().Err(reason).Str("directory", e.dir).
 		Msg("store damaged: its task stops, and the store is rebuilt from its changelog when it is reopened")

@@ -80,6 +80,23 @@ type runFiles struct {
 // openRun maps a run's tables. It reads only the table of contents, and the last page to make sure that both files belong
 // together. The caller must release the run.
 func (e *engine) openRun(m runInfo) (run, error) {
+	r, err := e.mapRun(m)
+	if err != nil {
+		return run{}, err
+	}
+	c := r.cursor()
+	_, err = c.seek(m.last)
+	c.close()
+	if err != nil {
+		r.listed.Store(true) // the caller decides what happens to the files
+		release([]run{r})
+		return run{}, fmt.Errorf("%s: %w", r.dir, err)
+	}
+	return r, nil
+}
+
+// mapRun is like openRun, but reads no page.
+func (e *engine) mapRun(m runInfo) (run, error) {
 	f := &runFiles{owner: e, dir: runDir(e.dir, m.number)}
 	at := slices.IndexFunc(m.files, func(file fileSum) bool { return file.name == contentsName })
 	if at < 0 {
@@ -96,12 +113,6 @@ func (e *engine) openRun(m runInfo) (run, error) {
 	f.data, err = mapFile(filepath.Join(f.dir, tablesName), int64(f.contents.size()))
 	if err != nil {
 		return run{}, err
-	}
-	c := f.cursor()
-	_, err = c.seek(m.last)
-	c.close()
-	if err != nil {
-		return run{}, errors.Join(fmt.Errorf("%s: %w", f.dir, err), z.Munmap(f.data))
 	}
 	f.memory = memoryOfRun(len(f.tables), len(encoded))
 	e.backend.addRun(f.memory)

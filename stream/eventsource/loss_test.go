@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/entity/catalog"
+	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/pause"
@@ -396,6 +397,37 @@ func TestMissingEventsAreNamedAndNeverDiscarded(t *testing.T) {
 	_, err = c.runTopology(top, "--import-events", "accounts="+files[0])
 	c.must(err)
 	c.use(plainWallets(), 3)
+}
+
+func TestDamagedStoreStillYieldsItsEvents(t *testing.T) {
+	c := newCluster(t)
+	stale, damaged := c.config.StateDir, t.TempDir()
+	c.use(plainWallets(), 1, Paid{1})
+	c.config.StateDir = damaged
+	c.use(plainWallets(), 3, Paid{2})
+	checkpoints, err := filepath.Glob(filepath.Join(damaged, "*", "accounts"+status.HistorySuffix, "checkpoint"))
+	if len(checkpoints) == 0 {
+		t.Fatal("found no event stores:", err)
+	}
+	for _, name := range checkpoints { // a read that finds a bad page does the same
+		c.must(os.Rename(name, name+".damaged"))
+	}
+	c.deleteTopics("accounts-events")
+	if lines, err := c.exportFrom(damaged); strings.Count(lines, `"version"`) != 2 {
+		t.Errorf("the export has ended with %v, and contains %s", err, lines)
+	}
+
+	lines, _ := c.exportFrom(stale) // it lacks the second event
+	c.config.AcceptLostRecords = true
+	_, err = c.importLines(lines)
+	c.must(err)
+	c.config.AcceptLostRecords = false
+	c.must(c.resetApp("bank"))
+	p := c.runProcess(c.prepare("bank", damaged, topologyOf(plainWallets())))
+	c.pay(c.client(plainWallets(), nil), 1)
+	if _, isReported := p.problem("set-aside-events"); !isReported {
+		t.Errorf("the second event wasn't set aside: the problems are %+v", p.Health().Problems)
+	}
 }
 
 func TestPartitionThatNobodyHeldIsNamedWithoutSnapshots(t *testing.T) {

@@ -138,7 +138,7 @@ func (c *Copies) Close() error {
 }
 
 // eachEvent calls each for all local events of an entity, including those of tasks that have moved away. If a store
-// fails, it continues with the others.
+// fails, it continues with the others. It may repeat some of a damaged store's events.
 func (c *Copies) eachEvent(ctx context.Context, entity string, each func(event []byte) error) error {
 	spec := storeOf(entity)
 	tasks, err := tasksIn(c.program.StateDir, entity)
@@ -150,10 +150,17 @@ func (c *Copies) eachEvent(ctx context.Context, entity string, each func(event [
 		}
 	}
 	c.mu.Unlock()
-	for _, task := range tasks {
+	read := func(task string) error {
 		store, err := c.Open(ctx, task, spec)
-		if err == nil {
-			err = errors.Join(eventlog.EachStored(store, each), store.Close())
+		if err != nil {
+			return err
+		}
+		return errors.Join(eventlog.EachStored(store, each), store.Close())
+	}
+	for _, task := range tasks {
+		err := read(task)
+		if errors.Is(err, state.ErrDamaged) { // the store will now skip the damage
+			err = errors.Join(err, read(task))
 		}
 		failed = append(failed, err)
 	}
@@ -209,7 +216,8 @@ func (s *eventStore) Close() error {
 
 // Clear implements state.Engine. It first sets aside the events that the topic lacks.
 func (s *eventStore) Clear() error {
-	if _, hasCheckpoint := s.Position(); hasCheckpoint {
+	_, hasCheckpoint := s.Position()
+	if hasCheckpoint || s.Size() > 0 { // a damaged store has events but no checkpoint
 		if err := s.setAside(); err != nil {
 			return fmt.Errorf("save the local events that topic %s lacks: %w", s.id.topic, err)
 		}
