@@ -108,8 +108,15 @@ func (t *seriesTable) inherit(from *seriesTable) {
 	}
 }
 
-func (t *seriesTable) slotOf(key uint64) (slot int32, found bool) {
-	return t.index.Find(key, func(slot int32) bool { return int(slot) < len(t.entries) && t.entries[slot].key == key })
+func (t *seriesTable) slotOf(key uint64) (slot int32, found bool) { return t.index.Find(t, key) }
+
+// HashAt implements metric.Table.
+func (t *seriesTable) HashAt(slot int32) (key uint64, used bool) {
+	if int(slot) >= len(t.entries) {
+		return 0, false
+	}
+	key = t.entries[slot].key
+	return key, key != 0
 }
 
 // reclassify changes the class of an entry.
@@ -244,7 +251,7 @@ func (t *seriesTable) put(e seriesEntry, use seriesUse) *seriesEntry {
 	}
 	t.entries[slot] = e
 	t.uses[slot] = use
-	t.index.Add(e.key, slot)
+	t.index.Add(t, slot)
 	t.count(int(slot), 1)
 	return &t.entries[slot]
 }
@@ -285,7 +292,7 @@ func (t *seriesTable) sweep(now time.Time) {
 		use := &t.uses[slot]
 		use.idle += uint8(min(max(elapsed, 0), seriesMinutes+1))
 		if e.key != 0 && use.idle > seriesMinutes {
-			t.index.Remove(e.key)
+			t.index.Remove(t, int32(slot))
 			t.count(slot, -1)
 			e.key = 0
 		}

@@ -257,10 +257,15 @@ func (c *collector) drop(reason plan.DropReason, samples int, cause error) {
 }
 
 // find returns the slot of a series.
-func (c *collector) find(id uint64) (slot int32, known bool) {
-	return c.slots.Find(id, func(slot int32) bool {
-		return int(slot) < len(c.pages)*pageSize && c.at(slot).id == id && c.at(slot).time != 0
-	})
+func (c *collector) find(id uint64) (slot int32, known bool) { return c.slots.Find(c, id) }
+
+// HashAt implements metric.Table.
+func (c *collector) HashAt(slot int32) (id uint64, used bool) {
+	if int(slot) >= len(c.pages)*pageSize {
+		return 0, false
+	}
+	s := c.at(slot)
+	return s.id, s.time != 0
 }
 
 // take adds a sample. It returns the reason if the sample was dropped, and "" otherwise.
@@ -407,7 +412,7 @@ func (c *collector) allocate(labels metric.Labels) int32 {
 func (c *collector) register(slot int32, labels metric.Labels) {
 	s := c.at(slot)
 	s.id = xxhash.Sum64String(string(labels))
-	c.slots.Add(s.id, slot)
+	c.slots.Add(c, slot)
 	c.join(s, labels)
 }
 
@@ -491,7 +496,7 @@ func (c *collector) sweep() error {
 func (c *collector) forget(slot int32) {
 	s := c.at(slot)
 	s.leave()
-	c.slots.Remove(s.id)
+	c.slots.Remove(c, slot)
 	*s = series{}
 	c.free = append(c.free, slot)
 	c.journal.outdated = true
