@@ -194,6 +194,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := rescue.CheckReader(ctx, a.rescueProgram(p.client)); err != nil {
 		return err
 	}
+	p.budget = p.budget.ToDivide(a.plan, p.topics.Layout().Tasks)
 	if err := a.openBackends(p); err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 )
 
 // Budget is the memory of an app in bytes.
@@ -29,6 +30,32 @@ type Budget int64
 
 // Smallest is the smallest budget.
 const Smallest = 16 << 20
+
+// The limits of [Budget.ToDivide]. A store's write buffer doesn't spill until it has 1 MiB, and all write buffers together get
+// 30% of a budget.
+const smallestForRollups, perRollupStore = 48 << 20, 4 << 20
+
+// ToDivide returns the part of the budget that the shares are taken from, given all tasks of an app. That is the whole
+// budget, unless all of the app's stores belong to rollups.
+//
+// A rollup keeps its series in memory of its own, and reads its stores only when it starts. Larger shares wouldn't make it
+// faster. They would only fill up with old snapshots of the series, and with their copies on the way to the changelog.
+func (b Budget) ToDivide(p *plan.Physical, tasks []plan.TaskID) Budget {
+	var stores, ofRollups int
+	for _, id := range tasks {
+		s := p.Of(id)
+		stores += len(s.Stores)
+		for _, o := range s.Operators {
+			if o.Holds == prop.HoldsSamples {
+				ofRollups++
+			}
+		}
+	}
+	if ofRollups == 0 || ofRollups < stores {
+		return b
+	}
+	return min(b, max(smallestForRollups, Budget(ofRollups)*perRollupStore))
+}
 
 // Stores returns the memory of all stores on disk.
 func (b Budget) Stores() int64 { return int64(b / 5 * 2) }

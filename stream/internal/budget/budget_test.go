@@ -4,13 +4,17 @@ import (
 	"math"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/state"
 )
 
 func TestDefault(t *testing.T) {
@@ -77,5 +81,34 @@ func TestCollectorFollowsTheBudgets(t *testing.T) {
 	stop()
 	if limit() != math.MaxInt64 {
 		t.Errorf("without an app, the limit is %d", limit())
+	}
+}
+
+func TestOnlyAnAppOfRollupsDividesLessThanItsBudget(t *testing.T) {
+	oneStore := []state.Spec{{Name: "store"}}
+	const stateless, table, rollup = 0, 1, 2
+	p := &plan.Physical{SubTopologies: []plan.SubTopology{
+		stateless: {},
+		table:     {Stores: oneStore, Operators: []plan.Operator{{}}},
+		rollup:    {Stores: oneStore, Operators: []plan.Operator{{Properties: prop.Properties{Holds: prop.HoldsSamples}}}},
+	}}
+	tasks := func(subTopology, count int) []plan.TaskID {
+		return slices.Repeat([]plan.TaskID{{SubTopology: subTopology}}, count)
+	}
+	const whole = Budget(1 << 30)
+	for name, c := range map[string]struct {
+		tasks []plan.TaskID
+		want  Budget
+	}{
+		"no stores":                {tasks(stateless, 4), whole},
+		"a rollup":                 {tasks(rollup, 8), 48 << 20},
+		"a rollup and a sink":      {slices.Concat(tasks(rollup, 8), tasks(stateless, 4)), 48 << 20},
+		"a rollup and a table":     {slices.Concat(tasks(rollup, 8), tasks(table, 1)), whole},
+		"many partitions":          {tasks(rollup, 64), 256 << 20},
+		"more than the budget has": {tasks(rollup, 1000), whole},
+	} {
+		if got := whole.ToDivide(p, c.tasks); got != c.want {
+			t.Errorf("%s: %d MiB, want %d", name, got>>20, c.want>>20)
+		}
 	}
 }
