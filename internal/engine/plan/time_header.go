@@ -82,7 +82,10 @@ func AppendPartial(dst []byte, records, time, timestamp int64) []byte {
 
 // PartialOf returns how many records a partial aggregate covers, or 0 if r isn't a partial aggregate.
 func PartialOf(r *Record) int64 {
-	if h, ok := parseTimeHeader(r); ok && h.kind == kindPartial {
+	if value := timeHeaderOf(r); len(value) == 0 || value[0] != kindPartial { // most records aren't worth parsing
+		return 0
+	}
+	if h, ok := parseTimeHeader(r); ok {
 		return max(0, h.partitionOrCount)
 	}
 	return 0
@@ -142,11 +145,16 @@ func appendTimeHeader(dst []byte, kind byte, time, partitionOrCount, offset int6
 	return binary.AppendVarint(dst, offset)
 }
 
-func parseTimeHeader(r *Record) (h timeHeader, ok bool) {
+// timeHeaderOf returns the value of a record's [HeaderTime], or nil.
+func timeHeaderOf(r *Record) []byte {
 	if !HasTimeHeader(r.Headers) {
-		return h, false
+		return nil
 	}
-	value := r.Headers[len(r.Headers)-1].Value
+	return r.Headers[len(r.Headers)-1].Value
+}
+
+func parseTimeHeader(r *Record) (h timeHeader, ok bool) {
+	value := timeHeaderOf(r)
 	if len(value) == 0 {
 		return h, false
 	}
