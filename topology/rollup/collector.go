@@ -39,7 +39,7 @@ type collector struct {
 	pages []*page
 	slots metric.Index
 	free  []int32
-	// relabeled holds the label changes that the next flush must write, by page number and index within the page. A freed
+	// relabeled holds the label changes that haven't been written yet, by page number and index within the page. A freed
 	// slot has empty labels.
 	relabeled map[int32]map[int32]metric.Labels
 	// lastSlot is the slot of the previous sample in the current record. To save space, the journal stores each slot as
@@ -228,6 +228,11 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 			cause = fmt.Errorf("the sample of %s for %s %s", c.nameOf(d.example.Series), plan.TimeText(d.example.Time), text)
 		}
 		c.drop(d.reason, d.count, cause)
+	}
+	if len(c.relabeled) > maxRelabeledPages {
+		if err := c.writeLabels(); err != nil {
+			return err
+		}
 	}
 	if !ticked {
 		return nil

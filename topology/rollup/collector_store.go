@@ -52,6 +52,32 @@ func (c *collector) labelsOf(number int32) (labels [pageSize]metric.Labels, err 
 	return labels, err
 }
 
+// maxRelabeledPages is how many pages' labels may wait for the next flush. When a rollup starts, all series are new, and their
+// labels take several times as much memory as the compressed rows.
+const maxRelabeledPages = 64
+
+// writeLabels writes the label changes to the store.
+func (c *collector) writeLabels() error {
+	now := c.i.Ctx.WallTime()
+	var row, compressed []byte
+	for _, number := range slices.Sorted(maps.Keys(c.relabeled)) {
+		page, err := c.labelsOf(number)
+		row = row[:0]
+		for _, labels := range page {
+			row = metric.AppendText(row, labels)
+		}
+		if err == nil {
+			compressed = snappy.Encode(compressed[:cap(compressed)], row)
+			err = c.journal.store.Put(rowKey(labelsRow, int(number)), compressed, now)
+		}
+		if err != nil {
+			return run.Broken(c.i, c.operator, damaged(err))
+		}
+	}
+	clear(c.relabeled)
+	return nil
+}
+
 // eachLabels calls f for all slots in order. The labels of a free slot are empty.
 func (c *collector) eachLabels(f func(slot int32, labels metric.Labels)) error {
 	for number := range int32(len(c.pages)) {
@@ -112,23 +138,10 @@ func (c *collector) Flush() error {
 	if err := c.sendRetired(); err != nil {
 		return err
 	}
-	now := c.i.Ctx.WallTime()
-	var row, compressed []byte
-	for _, number := range slices.Sorted(maps.Keys(c.relabeled)) {
-		page, err := c.labelsOf(number)
-		row = row[:0]
-		for _, labels := range page {
-			row = metric.AppendText(row, labels)
-		}
-		if err == nil {
-			compressed = snappy.Encode(compressed[:cap(compressed)], row)
-			err = c.journal.store.Put(rowKey(labelsRow, int(number)), compressed, now)
-		}
-		if err != nil {
-			return run.Broken(c.i, c.operator, damaged(err))
-		}
+	if err := c.writeLabels(); err != nil {
+		return err
 	}
-	clear(c.relabeled)
+	now := c.i.Ctx.WallTime()
 	var rules []Rule
 	var times []*ruleTimes
 	for _, r := range c.rules {
@@ -138,16 +151,16 @@ func (c *collector) Flush() error {
 	return run.Broken(c.i, c.operator, err)
 }
 
-func (c *collector) appendSnapshot(dst []byte) []byte {
+func (c *collector) appendSnapshot(dst []byte, drain drain) []byte {
 	dst = metric.AppendInts(c.head.moment.append(dst), int64(c.slots.Len()))
 	last := int32(0)
 	for slot, s := range c.all() {
-		dst = s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.moment)
+		dst = drain(s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.moment))
 		last = slot
 	}
 	for _, r := range c.rules {
 		for labels, g := range r.groups {
-			dst = g.append(metric.AppendText(metric.AppendInts(dst, int64(r.id)), labels))
+			dst = drain(g.append(metric.AppendText(metric.AppendInts(dst, int64(r.id)), labels)))
 		}
 	}
 	return dst

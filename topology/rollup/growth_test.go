@@ -3,6 +3,7 @@ package rollup_test
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -377,5 +378,27 @@ func TestTotalsGrowLikeTheirCounters(t *testing.T) {
 		}
 		r.wantDropped(t, "unknown-series", 0)
 		r.wantDropped(t, "colliding-sample", 0)
+	}
+}
+
+// With this many series, a collector writes labels before its flush, and its snapshot in several parts.
+func TestManySeriesSurviveARestart(t *testing.T) {
+	const series = 10_000
+	r := newRig(t, 1, oneRule(rollup.Total))
+	scrape := func(at float64) {
+		var points []metric.Point
+		for i := range series {
+			points = append(points, point(fmt.Sprint("x,i=", i), at, float64(i)*1000.1+at))
+		}
+		r.sendAt(at, points...)
+	}
+	scrape(10)
+	r.Restart()
+	scrape(70)
+	r.Restart()
+	scrape(130)
+	r.pass(135, 300)
+	if got := r.visibleGrowth()["r:x:total1m{}"]; math.Abs(got-120*series) > 0.01 {
+		t.Errorf("the total has grown by %v, want %d", got, 120*series)
 	}
 }

@@ -60,11 +60,11 @@ func (in inbox) take(limit int64) (taken []message) {
 	return taken
 }
 
-func (in inbox) append(dst []byte) []byte {
+func (in inbox) append(dst []byte, drain drain) []byte {
 	all := slices.Concat(slices.Collect(maps.Values(in))...)
 	dst = metric.AppendInts(dst, int64(len(all)))
 	for i := range all {
-		dst = all[i].append(dst)
+		dst = drain(all[i].append(dst))
 	}
 	return dst
 }

@@ -29,8 +29,8 @@ import (
 // We could have taken only snapshots, and reread the input since the last one. That writes less, but the state would
 // depend on the input's retention, and a standby couldn't follow it.
 
-// Each store key is one of these bytes, followed by a number. Rows are compressed, because the store keeps them in
-// memory.
+// Each store key is one of these bytes, followed by a number. Rows are compressed, because the store keeps the
+// recent ones in memory.
 const (
 	headRow     = 'h' // the collectorHead as JSON, updated at each commit
 	timesRow    = 't' // the collector's ruleTimes as JSON, which change less often
@@ -48,6 +48,8 @@ const (
 	journalFactor = 4
 	minJournal    = 64 << 10
 	rowCost       = 100
+	// maxKeptChanges is the largest buffer for changes that outlives a snapshot.
+	maxKeptChanges = 1 << 20
 )
 
 // journal manages an operator's snapshot and journal rows.
@@ -132,7 +134,7 @@ func (j *journal) load() (rules []*rule, snapshot, changes []byte, err error) {
 
 // flush appends the pending changes, or writes a new snapshot. A rule change always requires a snapshot. now is the
 // rows' timestamp.
-func (j *journal) flush(rules []Rule, snapshot func([]byte) []byte, now int64) error {
+func (j *journal) flush(rules []Rule, snapshot func([]byte, drain) []byte, now int64) error {
 	if j.outdated {
 		if err := j.save(rulesRow, rules, now); err != nil {
 			return err
@@ -147,14 +149,36 @@ func (j *journal) flush(rules []Rule, snapshot func([]byte) []byte, now int64) e
 	j.snapshot = extent{}
 	j.logged = extent{}
 	j.outdated = false
-	j.changes = nil
-	err := j.extend(snapshotRow, &j.snapshot, snapshot(make([]byte, 0, former.bytes)), now)
+	if cap(j.changes) > maxKeptChanges {
+		j.changes = nil
+	}
+	err := j.writeSnapshot(snapshot, now)
 	for row := j.snapshot.rows; row < former.rows && err == nil; row++ {
 		err = j.store.Delete(rowKey(snapshotRow, row), now)
 	}
 	for row := 0; row < formerLog.rows && err == nil; row++ {
 		err = j.store.Delete(rowKey(journalRow, row), now)
 	}
+	return err
+}
+
+// drain takes the part of a snapshot that has been encoded so far, and returns the buffer for what follows. Operators call it
+// after each series or group, so that a snapshot never needs a second copy of their state.
+type drain func(part []byte) []byte
+
+func (j *journal) writeSnapshot(snapshot func([]byte, drain) []byte, now int64) (err error) {
+	write := func(part []byte) {
+		if err == nil {
+			err = j.extend(snapshotRow, &j.snapshot, part, now)
+		}
+	}
+	write(snapshot(nil, func(part []byte) []byte {
+		if len(part) < rowBytes/2 {
+			return part
+		}
+		write(part)
+		return part[:0]
+	}))
 	return err
 }
 

@@ -30,9 +30,9 @@ func (m *merger) Flush() error {
 	return run.Broken(m.i, m.operator, m.journal.flush(rules, m.appendSnapshot, m.i.Ctx.WallTime()))
 }
 
-func (m *merger) appendSnapshot(dst []byte) []byte {
+func (m *merger) appendSnapshot(dst []byte, drain drain) []byte {
 	head, _ := json.Marshal(m.head) // can't fail, because the head holds only integers
-	dst = m.inbox.append(metric.AppendText(dst, head))
+	dst = m.inbox.append(metric.AppendText(dst, head), drain)
 	dst = metric.AppendInts(dst, int64(len(m.reports)))
 	for collector, report := range m.reports {
 		dst = report.append(metric.AppendInts(dst, collector))
@@ -40,7 +40,7 @@ func (m *merger) appendSnapshot(dst []byte) []byte {
 	for _, r := range slices.Concat(m.rules, m.retired) {
 		dst = metric.AppendInts(dst, r.written, int64(len(r.groups)))
 		for labels, g := range r.groups {
-			dst = g.append(metric.AppendText(dst, labels))
+			dst = drain(g.append(metric.AppendText(dst, labels)))
 		}
 	}
 	return dst
