@@ -20,23 +20,29 @@ var (
 // goalWorkloads are in the order in which they run.
 var goalWorkloads = []workload{
 	workloadNamed("stream-filter"),
-	workloadNamed("stream-windows"),
+	{"stream-windows", backlog(windowsJob), []string{leat, orderedLeat, mappedLeat, flink}},
 	{"join-heap", joinHeap, onlyLeat},
 	{"ordered", runAt(manyPartitions, scaleOrdered), onlyLeat},
 	{"command-steps-1", runAt(oneBroker, commandSteps), onlyLeat},
 	{"command-steps-3", runAt(threeBrokers, commandSteps), onlyLeat},
 	{"client-bytes-direct", clientBytes{replyPartitions: partitions}.run, onlyLeat},
 	{"client-bytes-topic", clientBytes{topicsOnly: true, replyPartitions: 128}.run, onlyLeat},
+	{"rollup-memory-total", rollupMemory{"total", "total"}.run, []string{leat, victoria}},
+	{"rollup-memory-rate", rollupMemory{"rate", "rate_sum"}.run, []string{leat, victoria}},
 	workloadNamed("commands-1"),
 	workloadNamed("commands-eight"),
 }
 
-var commandBytes = unit{"bytes/command", "", true}
+var (
+	commandBytes = unit{"bytes/command", "", true}
+	seriesBytes  = unit{"bytes/series", "sample", true}
+)
 
 // goalRows are the result rows specific to the "goals" command.
 var goalRows = []row{
 	{"transaction", "", milliseconds},
 	{"join-heap", "", unit{"times the records", "", true}},
+	{"rollup-memory-total", "", seriesBytes}, {"rollup-memory-rate", "", seriesBytes},
 	{"client-bytes-direct-1", "", commandBytes}, {"client-bytes-direct-64", "", commandBytes},
 	{"client-bytes-topic-1", "", commandBytes}, {"client-bytes-topic-64", "", commandBytes},
 }
@@ -65,8 +71,9 @@ func Goals(args []string) error {
 	flags := flag.NewFlagSet("goals", flag.ExitOnError)
 	o.define(flags, goalWorkloads, 10*time.Second)
 	o.settle = 2 * time.Second
+	o.keys = 1_000_000 * keysPerSeries
 	flags.IntVar(&o.samples, "samples", 3, "Measure each system this often, and report the median.")
-	choices(flags, &o.wanted, "systems", "leat,flink,postgresql", "Measure these `systems`.")
+	choices(flags, &o.wanted, "systems", "leat,flink,victoriametrics,postgresql", "Measure these `systems`.")
 	selected, err := o.parse(flags, args, goalWorkloads)
 	if err != nil {
 		return err
@@ -104,7 +111,10 @@ func goalSummary(all results) string {
 	t.atLeast("Filter: speed relative to Flink", ratio("stream-filter", leat, flink), 1.3)
 	t.atLeast("Windows with partial aggregates: speed relative to Flink", ratio("stream-windows", leat, flink), 1.7)
 	t.atLeast("Windows with an ordered `Aggregate`: speed relative to Flink", ratio("stream-windows", orderedLeat, flink), 1)
+	t.show("The same, if events are mapped to two fields first, as in Flink", ratio("stream-windows", mappedLeat, flink))
 	t.atMost("Stream join: live heap relative to its records", own("join-heap", point{}), 2.5)
+	t.atMost("Rollup of totals: peak memory relative to VictoriaMetrics", ratio("rollup-memory-total", leat, victoria), 3)
+	t.atMost("Rollup of rates: peak memory relative to VictoriaMetrics", ratio("rollup-memory-rate", leat, victoria), 3)
 	t.atMost("Ordered windows, 256 partitions, 10 records/s: kB/s of network", own("ordered-slow", manyPartitions), 100)
 	t.show("Ordered windows, 256 partitions, 10 records/s: cores", find("ordered-slow", leat, manyPartitions, cores))
 	t.show("Ordered windows, 256 partitions, 1,000 records/s: median latency in ms", own("ordered", manyPartitions))

@@ -129,6 +129,8 @@ func (j *job) start(ctx context.Context, engine *process, instance int) error {
 		name += "-10ms"
 	case orderedLeat:
 		name = orderedWindowsJob
+	case mappedLeat:
+		name = mappedWindowsJob
 	}
 	port := j.queryPorts[instance]
 	_, err := engine.ask(ctx, "start", name, j.app, j.broker.address, j.stateDir(instance), port.Listen, port.Advertise)

@@ -33,6 +33,8 @@ const (
 	orderedJob  = "ordered"
 	// orderedWindowsJob has the same results as windowsJob, but each whole event passes the repartition topic and is aggregated in order.
 	orderedWindowsJob = "ordered-windows"
+	// mappedWindowsJob is also ordered, but maps each event to its page and a number first, as Flink's job does.
+	mappedWindowsJob = "mapped-windows"
 	// These job names may be followed by a space and a number.
 	accountsJob = "accounts" // number of partitions
 	hoppingJob  = "hopping"  // number of windows per record
@@ -115,6 +117,10 @@ func leatTopology(job string, number int) *topology.Topology {
 			To(topology.NewTopic("out", serde.Windowed(serde.String, time.Minute), serde.Int64))
 	case orderedWindowsJob:
 		events.GroupBy("by-page", page).Window(topology.Tumbling(time.Minute)).Aggregate("views", func(n int64, _ event) int64 { return n + 1 }).
+			To(topology.NewTopic("out", serde.Windowed(serde.String, time.Minute), serde.Int64))
+	case mappedWindowsJob:
+		events.Map(func(_ string, e event) (string, int64) { return e.Page, 1 }).Repartition("by-page").
+			GroupByKey().Window(topology.Tumbling(time.Minute)).Aggregate("views", add).
 			To(topology.NewTopic("out", serde.Windowed(serde.String, time.Minute), serde.Int64))
 	case joinJob:
 		events.Join("paid", t.From(eventsIn("payments")), topology.Within(time.Minute).Grace(time.Minute),

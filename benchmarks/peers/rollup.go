@@ -72,7 +72,7 @@ func (c *counter) request() (method, path, status string) {
 func newScrapes(series int, end time.Time, otlp bool) *scrapes {
 	all := scrapes{otlp: otlp}
 	random := rand.New(rand.NewPCG(1, 2))
-	encode := encodeRemoteWrite
+	encode := new(remoteWriteEncoder).encode
 	if otlp {
 		encode = encodeOTLP
 	}
@@ -94,9 +94,13 @@ func newScrapes(series int, end time.Time, otlp bool) *scrapes {
 	return &all
 }
 
-func encodeRemoteWrite(counters []counter, at time.Time) []byte {
+// remoteWriteEncoder reuses its buffers, so that the sender takes little CPU time from the measured system.
+type remoteWriteEncoder struct{ plain, compressed []byte }
+
+// encode returns a request, which is valid until the next call.
+func (e *remoteWriteEncoder) encode(counters []counter, at time.Time) []byte {
 	var m easyproto.Marshaler
-	var plain []byte
+	e.plain = e.plain[:0]
 	for i := range counters {
 		c := &counters[i]
 		if c.labels == nil {
@@ -104,9 +108,10 @@ func encodeRemoteWrite(counters []counter, at time.Time) []byte {
 			method, path, status := c.request()
 			c.labels = encodeLabels("__name__", "http_requests_total", "cluster", cluster, "instance", instance, "job", job, "method", method, "path", path, "pod", pod, "status", status)
 		}
-		plain = appendSeries(plain, &m, c.labels, at, c.value)
+		e.plain = appendSeries(e.plain, &m, c.labels, at, c.value)
 	}
-	return snappy.Encode(nil, plain)
+	e.compressed = snappy.Encode(e.compressed[:cap(e.compressed)], e.plain)
+	return e.compressed
 }
 
 // encodeLabels returns the labels of a TimeSeries, from names and values.
@@ -233,7 +238,7 @@ func (l rollupLoad) run(ctx context.Context, t *trial) error {
 	var a *aggregator
 	switch {
 	case t.system != leat:
-		a, err = t.startVictoria(addresses)
+		a, err = t.startVictoria(addresses, "total")
 	case l.passes:
 		var target sampleCounter
 		server := httptest.NewServer(&target)
@@ -296,8 +301,8 @@ func (t *trial) logBytes(partitions string) (size float64) {
 	return size
 }
 
-func (t *trial) startVictoria(addresses []string) (*aggregator, error) {
-	p, err := t.scope.start(t.competitors("target", "victoriametrics"), addresses[0])
+func (t *trial) startVictoria(addresses []string, output string) (*aggregator, error) {
+	p, err := t.scope.start(t.competitors("target", "victoriametrics"), addresses[0], output)
 	return &aggregator{p, addresses[0], func(ctx context.Context, samples int, last bool) error {
 		if !last { // VictoriaMetrics aggregates before it responds, so there is nothing to wait for
 			return nil
@@ -310,14 +315,19 @@ func (t *trial) startVictoria(addresses []string) (*aggregator, error) {
 	}}, err
 }
 
-// startRollup starts `leat rollup` with its embedded broker, so the measured costs include the broker.
 func (t *trial) startRollup(addresses []string, match, send string) (*aggregator, error) {
-	rules := filepath.Join(t.dir, "rules.yaml")
-	if err := os.WriteFile(rules, fmt.Appendf(nil, rollupRules, addresses[0], match, send), 0o600); err != nil {
+	return t.startRollupWith(addresses, fmt.Sprintf(rollupRules, addresses[0], match, send), "--http=", "--console=")
+}
+
+// startRollupWith starts `leat rollup` with its embedded broker, so the measured costs include the broker. The first two
+// addresses are the receiver's and the broker's.
+func (t *trial) startRollupWith(addresses []string, rules string, options ...string) (*aggregator, error) {
+	file := filepath.Join(t.dir, "rules.yaml")
+	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {
 		return nil, err
 	}
-	p, err := t.scope.start(slices.Concat(t.child, []string{"rollup", rules, "--data-dir", filepath.Join(t.scope.dir, "rollup"),
-		"--listen", addresses[1], "--http=", "--console="})...)
+	p, err := t.scope.start(slices.Concat(t.child, []string{"rollup", file, "--data-dir", filepath.Join(t.scope.dir, "rollup"),
+		"--listen", addresses[1]}, options)...)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,8 @@ import (
 // The systems. The first word of each is its name in the flag --systems.
 const (
 	leat            = "Leat"
-	orderedLeat     = "Leat with ordering" // an Aggregate without a Merger, instead of Count
+	orderedLeat     = "Leat with ordering"                  // an Aggregate without a Merger, instead of Count
+	mappedLeat      = "Leat with ordering of mapped events" // also drops the unused fields before the repartition, as Flink's job does
 	kafkaStreams    = "Kafka Streams"
 	quickStreams    = "Kafka Streams, 10 ms" // commits every 10 ms instead of every 100 ms
 	flink           = "Flink"

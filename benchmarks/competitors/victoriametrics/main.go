@@ -1,8 +1,8 @@
 // Command victoriametrics runs the workload "rollup" with the decoder and the stream aggregation of VictoriaMetrics, as vmagent does.
 // It is a module of its own, because only this workload needs that large dependency.
 //
-// The argument is the address for remote write. A line on the standard input ends the last interval, and the program prints the
-// number of samples in all results.
+// The arguments are the address for remote write and an output, such as "total". A line on the standard input ends the last interval,
+// and the program prints the number of samples in all results.
 package main
 
 import (
@@ -26,14 +26,14 @@ const rules = `
 - match: http_requests_total
   by: [job, path, status]
   interval: 1m
-  outputs: [total, count_samples]
+  outputs: [%s, count_samples]
   flush_on_shutdown: true
   no_align_flush_to_interval: true
 `
 
 func main() {
 	var counted atomic.Int64
-	aggregators, err := streamaggr.LoadFromData([]byte(rules), func(results []prompb.TimeSeries) {
+	aggregators, err := streamaggr.LoadFromData(fmt.Appendf(nil, rules, os.Args[2]), func(results []prompb.TimeSeries) {
 		for _, r := range results {
 			for _, label := range r.Labels {
 				if label.Name == "__name__" && strings.HasSuffix(label.Value, "count_samples") {
