@@ -7,10 +7,11 @@
 //	go run -C benchmarks . scale report RESULTS.json...
 //	go run -C benchmarks . goals [FLAGS]
 //	go run -C benchmarks . goals report RESULTS.json...
+//	go run -C benchmarks . large [FLAGS]
 //
 // Without arguments it prints the cost of operators and of the start of a broker. peers compares Leat with its competitors, and scale
 // measures what partitions, processes and a network cost. With report, both put their results into docs/benchmarks.md. goals measures
-// the figures for which we have set goals, and prints them as a table.
+// the figures for which we have set goals, and prints them as a table. large measures state that far exceeds a container's memory.
 package main
 
 import (
@@ -48,8 +49,10 @@ func run(args []string) error {
 		return peers.Scale(args[1:])
 	case len(args) > 0 && args[0] == "goals":
 		return peers.Goals(args[1:])
+	case len(args) > 0 && args[0] == "large":
+		return peers.Large(args[1:])
 	case len(args) > 0:
-		return errors.New("usage: go run -C benchmarks . [peers [FLAGS] | scale [FLAGS] | goals [FLAGS]]")
+		return errors.New("usage: go run -C benchmarks . [peers [FLAGS] | scale [FLAGS] | goals [FLAGS] | large [FLAGS]]")
 	}
 	fmt.Printf("%s %s/%s, %d processors\n", runtime.Version(), runtime.GOOS, runtime.GOARCH, runtime.NumCPU())
 	if err := printEngine(); err != nil {

@@ -3,6 +3,7 @@ import java.io.InputStreamReader;
 import java.nio.ByteBuffer;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.ThreadLocalRandom;
@@ -17,6 +18,7 @@ import org.apache.kafka.streams.state.RocksDBConfigSetter;
 import org.rocksdb.BlockBasedTableConfig;
 import org.rocksdb.LRUCache;
 import org.rocksdb.Options;
+import org.rocksdb.WriteBufferManager;
 
 /** Runs the jobs of the comparison with Kafka Streams, and the Java producer. ../peers/child.go describes the commands that it reads. */
 public class Jobs {
@@ -48,7 +50,15 @@ public class Jobs {
 
     private static Topology topology(String job) {
         var builder = new StreamsBuilder();
-        if (job.equals("profiles")) {
+        if (job.equals("profiles-join-limited")) {
+            var profiles = Consumed.with(TEXT, Serdes.ByteArray());
+            builder.stream("events", profiles)
+                .join(builder.stream("payments", profiles), (left, right) -> Arrays.equals(left, right) ? left : new byte[8],
+                    JoinWindows.ofTimeDifferenceWithNoGrace(Duration.ofHours(1)), StreamJoined.with(TEXT, Serdes.ByteArray(), Serdes.ByteArray()))
+                .to("out", Produced.with(TEXT, Serdes.ByteArray()));
+            return builder.build();
+        }
+        if (job.startsWith("profiles")) {
             // With so many keys, the record cache would only cost time.
             var store = Materialized.<String, byte[], KeyValueStore<Bytes, byte[]>>as("profiles").withCachingDisabled();
             builder.stream("events", Consumed.with(TEXT, Serdes.ByteArray())).groupByKey()
@@ -103,7 +113,7 @@ public class Jobs {
         p.put("max.task.idle.ms", job.equals("join") ? 100 : 0);
         // These are the usual advice for throughput and for quick restarts.
         p.put("statestore.cache.max.bytes", 64L << 20);
-        p.put("rocksdb.config.setter", LargeCache.class);
+        p.put("rocksdb.config.setter", job.endsWith("-limited") ? SmallCache.class : LargeCache.class);
         p.put("producer.compression.type", "lz4");
         p.put("producer.batch.size", 256 << 10);
         p.put("consumer.max.partition.fetch.bytes", 4 << 20);
@@ -115,7 +125,7 @@ public class Jobs {
         p.put("poll.ms", job.startsWith("hops") ? 5 : 100);
         // Otherwise a new process waits ten minutes for its tasks.
         p.put("acceptable.recovery.lag", Long.MAX_VALUE);
-        if (job.equals("profiles")) {
+        if (job.startsWith("profiles")) {
             p.put("producer.transaction.timeout.ms", 120_000); // RocksDB can stall writes, and an abort would wipe the store
         }
         return p;
@@ -149,6 +159,21 @@ public class Jobs {
                 options.setMemtablePrefixBloomSizeRatio(0.02);
                 options.setMemtableWholeKeyFiltering(true);
             }
+        }
+
+        public void close(String store, Options options) {}
+    }
+
+    /** Gives all stores 256 MiB for blocks and write buffers. Indexes and filters get extra memory, so that they are never evicted. */
+    public static class SmallCache implements RocksDBConfigSetter {
+        private static final LRUCache cache = new LRUCache(256L << 20);
+        private static final WriteBufferManager buffers = new WriteBufferManager(128L << 20, cache);
+
+        public void setConfig(String store, Options options, Map<String, Object> settings) {
+            options.setTableFormatConfig(((BlockBasedTableConfig) options.tableFormatConfig()).setBlockCache(cache));
+            options.setWriteBufferManager(buffers);
+            options.setMemtablePrefixBloomSizeRatio(0.02);
+            options.setMemtableWholeKeyFiltering(true);
         }
 
         public void close(String store, Options options) {}

@@ -50,7 +50,7 @@ func (b *bench) buildFamily(ctx context.Context, name string) (string, error) {
 		version, err := b.buildJava(ctx, ".", "kafka_2.13-", "Jobs.java")
 		return "Kafka and Kafka Streams " + version, err
 	case family(flink):
-		version, err := b.buildJava(ctx, "flink", "flink-runtime-", "FlinkJobs.java", "Nexmark.java")
+		version, err := b.buildJava(ctx, "flink", "flink-runtime-", "FlinkJobs.java", "Nexmark.java", "LargeState.java")
 		return "Flink " + version, err
 	case family(goka):
 		if _, err := output(ctx, b.competitors(), "go", "build", "-buildvcs=false", "-o", "target/", "./goka"); err != nil {

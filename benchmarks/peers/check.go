@@ -76,6 +76,10 @@ func (c *checker) matches(ctx context.Context, out *topic, ends []int64) (bool, 
 				return
 			}
 			key := hash(r.Key)
+			if c.job == profilesJob+joinVariant {
+				read.checksum += key * visits(r.Value)
+				return
+			}
 			if c.job == filterJob || c.job == joinJob {
 				read.checksum += key * hash(r.Value)
 				return

@@ -63,7 +63,19 @@ func newDataset(job string, batchRecords, keys int) *dataset {
 	if query, ok := nexmark.Queries[job]; ok {
 		return newNexmarkDataset(query, batchRecords)
 	}
-	g := &generator{job: job, random: rand.New(rand.NewPCG(1, 1)), batchRecords: batchRecords}
+	g := &generator{job: job, batchRecords: batchRecords, profileBytes: 100}
+	return g.dataset(keys)
+}
+
+// newProfiles returns the input of profilesJob, with values of a given size.
+func newProfiles(batchRecords, keys, profileBytes int) *dataset {
+	g := &generator{job: profilesJob, batchRecords: batchRecords, profileBytes: profileBytes}
+	return g.dataset(keys)
+}
+
+func (g *generator) dataset(keys int) *dataset {
+	g.random = rand.New(rand.NewPCG(1, 1))
+	job, batchRecords := g.job, g.batchRecords
 	blocks, topics := eventBlocks, len(inputTopics(job))
 	switch job {
 	case profilesJob:
@@ -113,6 +125,7 @@ type generator struct {
 	job          string
 	random       *rand.Rand
 	batchRecords int
+	profileBytes int
 	users        [partitions][]int32 // in random order
 	key, value   []byte
 	events       int64
@@ -203,16 +216,17 @@ func (g *generator) event(user []byte) event {
 	}
 }
 
-// profile returns a 100-byte value: a visit count of 1, followed by text that is about 50% compressible. It is valid
+// profile returns a visit count of 1, followed by 44 bytes of fixed text and by random digits. It is valid
 // until the next call.
 func (g *generator) profile() []byte {
-	var random [24]byte
-	for i := 0; i < len(random); i += 8 {
-		binary.BigEndian.PutUint64(random[i:], g.random.Uint64())
-	}
 	g.value = binary.BigEndian.AppendUint64(g.value[:0], 1)
-	g.value = hex.AppendEncode(append(g.value, "plan=standard;language=en;newsletter=no;key="...), random[:])
-	return g.value
+	g.value = append(g.value, "plan=standard;language=en;newsletter=no;key="...)
+	for len(g.value) < g.profileBytes {
+		var random [8]byte
+		binary.BigEndian.PutUint64(random[:], g.random.Uint64())
+		g.value = hex.AppendEncode(g.value, random[:])
+	}
+	return g.value[:g.profileBytes]
 }
 
 func toJSON(v any) []byte {

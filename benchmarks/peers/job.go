@@ -17,12 +17,14 @@ const app = "shop"
 // job is a stream job of one system, as the load generator sees it.
 type job struct {
 	*trial
-	name   string
-	app    string
-	broker *broker
-	in     []*topic
-	out    *topic
-	engine *process
+	name string
+	// variant is appended to the name in the start command. See [limitedVariant].
+	variant string
+	app     string
+	broker  *broker
+	in      []*topic
+	out     *topic
+	engine  *process
 	// engines lists all of the job's processes. Only the "scale" measurements use it.
 	engines []*process
 	check   *checker
@@ -123,7 +125,7 @@ func (j *job) stateDir(instance int) string {
 }
 
 func (j *job) start(ctx context.Context, engine *process, instance int) error {
-	name := j.name
+	name := j.name + j.variant
 	switch j.system {
 	case quickStreams:
 		name += "-10ms"

@@ -41,6 +41,16 @@ const (
 	standbysJob = "standbys" // number of standby replicas; otherwise like windowsJob
 )
 
+// The variants of jobs that run in a container.
+const (
+	// limitedVariant has a memory budget of budgetBytes.
+	limitedVariant = "-limited"
+	// paddedVariant of profilesJob also stores large values, and emits every update.
+	paddedVariant = "-padded" + limitedVariant
+	// joinVariant of profilesJob joins two streams of profiles instead of counting them.
+	joinVariant = "-join" + limitedVariant
+)
+
 // hoppingAdds counts calls to hoppingJob's aggregation function in this process.
 var hoppingAdds atomic.Int64
 
@@ -101,6 +111,18 @@ func leatTopology(job string, number int) *topology.Topology {
 			To(topology.NewTopic("out", serde.String, serde.Bytes))
 		return t
 	}
+	if job+limitedVariant == profilesJob+paddedVariant {
+		t.From(topology.NewTopic("events", serde.String, serde.Bytes)).GroupByKey().Aggregate("profiles", nextPaddedProfile).
+			Stream().MapValues(func(padded []byte) []byte { return padded[:8] }).
+			To(topology.NewTopic("out", serde.String, serde.Bytes))
+		return t
+	}
+	if job+limitedVariant == profilesJob+joinVariant {
+		payments := t.From(topology.NewTopic("payments", serde.String, serde.Bytes))
+		t.From(topology.NewTopic("events", serde.String, serde.Bytes)).Join("paid", payments, topology.Within(largeJoinWindow), sameProfile).
+			To(topology.NewTopic("out", serde.String, serde.Bytes))
+		return t
+	}
 	eventsIn := func(name string) topology.Topic[string, event] {
 		return topology.NewTopic(name, serde.String, serde.JSON[event]())
 	}
@@ -150,6 +172,24 @@ func nextProfile(old, next []byte) []byte {
 	return next
 }
 
+// nextPaddedProfile counts a visit. A key's profile is always the same, so if the stored value differs from it, the
+// count is reset, and the checker will notice.
+func nextPaddedProfile(old, profile []byte) []byte {
+	next := bytes.Repeat(profile, paddedProfileBytes/len(profile))
+	if len(old) > 0 && bytes.Equal(old[8:], next[8:]) {
+		binary.BigEndian.PutUint64(next, visits(old)+1)
+	}
+	return next
+}
+
+// sameProfile joins two copies of a profile. If they differ, the result has no visits, and the checker will notice.
+func sameProfile(left, right []byte) []byte {
+	if !bytes.Equal(left, right) {
+		return make([]byte, 8)
+	}
+	return left
+}
+
 // leatApp is a job that runs in a child process with default settings.
 type leatApp struct {
 	*stream.App
@@ -159,12 +199,16 @@ type leatApp struct {
 func startLeatApp(job, app, broker, dir string, port stream.QueryPort) (*leatApp, error) {
 	job, argument, _ := strings.Cut(job, " ")
 	number, _ := strconv.Atoi(argument)
+	job, isLimited := strings.CutSuffix(job, limitedVariant)
 	plan, err := leatTopology(job, number).Build()
 	if err != nil {
 		return nil, err
 	}
 	config := stream.Config{AppID: app, Bootstrap: []string{broker}, StateDir: dir, Logger: zerolog.New(os.Stderr).Level(zerolog.WarnLevel)}
 	config.Query = port
+	if isLimited {
+		config.MemoryBytes = budgetBytes
+	}
 	switch job {
 	case standbysJob:
 		config.StandbyReplicas = number

@@ -14,7 +14,7 @@ import (
 // usage is what a process has used so far. It comes from /proc, so it is zero on systems other than Linux.
 type usage struct {
 	cpu, compiling float64 // seconds
-	written        float64 // bytes
+	read, written  float64 // bytes
 }
 
 // pid is a process, which need not be a child.
@@ -25,6 +25,7 @@ func (p pid) proc(name string) string { return fmt.Sprintf("/proc/%d/%s", p, nam
 func (p *process) pid() pid { return pid(p.cmd.Process.Pid) }
 
 func (p pid) usage() (u usage) {
+	u.read = procValue(p.proc("io"), "\nread_bytes:")
 	u.written = procValue(p.proc("io"), "\nwrite_bytes:")
 	_, u.cpu = procTime(p.proc("stat"))
 	threads, _ := filepath.Glob(p.proc("task/*/stat"))
@@ -38,6 +39,11 @@ func (p pid) usage() (u usage) {
 
 // memory returns the resident MiB without mapped files, which belong to the page cache.
 func (p pid) memory() float64 { return procValue(p.proc("status"), "\nRssAnon:") / 1024 }
+
+func (p pid) openFiles() int {
+	files, _ := os.ReadDir(p.proc("fd"))
+	return len(files)
+}
 
 func procValue(file, label string) (value float64) {
 	text, _ := os.ReadFile(file)
@@ -60,15 +66,16 @@ func procTime(file string) (name string, seconds float64) {
 // processed.
 func (t *trial) metered(p *process, work func() (sample, float64, error)) (sample, error) {
 	ctx, stop := context.WithCancel(context.Background())
-	peak := make(chan float64)
+	peak := make(chan sample)
 	go func() {
-		var highest float64
+		var highest sample
 		for ctx.Err() == nil {
 			select {
 			case <-time.After(100 * time.Millisecond):
 			case <-ctx.Done():
 			}
-			highest = max(highest, p.pid().memory())
+			highest.Memory = max(highest.Memory, p.pid().memory())
+			highest.Files = max(highest.Files, p.pid().openFiles())
 		}
 		peak <- highest
 	}()
@@ -76,11 +83,14 @@ func (t *trial) metered(p *process, work func() (sample, float64, error)) (sampl
 	jit := t.watchJIT()
 	s, amount, err := work()
 	stop()
-	s.Memory = <-peak
+	highest := <-peak
+	s.Memory = highest.Memory
+	s.Files = highest.Files
 	s.JIT = jit()
 	to := p.pid().usage()
 	if amount > 0 {
 		s.CPU = (to.cpu - from.cpu) * 1e6 / amount
+		s.Read = (to.read - from.read) / amount
 		s.Written = (to.written - from.written) / amount
 	}
 	return s, err

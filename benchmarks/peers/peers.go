@@ -29,7 +29,8 @@ type options struct {
 	verbose               bool
 	settle                time.Duration // how long after its last record an app counts as idle
 	onlyCounts            bool
-	records               int // size of the fixed-size backlogs
+	records               int     // size of the fixed-size backlogs
+	gigabytes             float64 // live state in the growth workload
 
 	batchRecords int
 	patience     time.Duration // how long a job may go without progress

@@ -69,7 +69,9 @@ type sample struct {
 	Seconds float64 `json:"seconds"`
 	CPU     float64 `json:"cpu_microseconds"`
 	Written float64 `json:"written_bytes"`
+	Read    float64 `json:"read_bytes,omitempty"`
 	Memory  float64 `json:"peak_mib"`
+	Files   int     `json:"peak_open_files,omitempty"`
 	JIT     float64 `json:"jit_percent,omitempty"`
 	Note    string  `json:"note,omitempty"`
 	// Unsteady is set if the system was busy with something else, so that a comparison would be unfair.
@@ -150,7 +152,7 @@ func (all results) of(row string) results {
 }
 
 func rowNamed(name string) row {
-	all := slices.Concat(rows, scaleRows, goalRows)
+	all := slices.Concat(rows, scaleRows, goalRows, largeRows)
 	return all[slices.IndexFunc(all, func(r row) bool { return r.name == name })]
 }
 

@@ -9,3 +9,5 @@ func dieWithParent() *syscall.SysProcAttr { return nil }
 func syncDisks() {}
 
 func unprivileged(string) (*syscall.SysProcAttr, error) { return nil, nil }
+
+func evict(string) error { return nil }

@@ -63,14 +63,17 @@ public class FlinkJobs {
     }
 
     private static JobClient start(String job, String app, String broker, String dir) throws Exception {
-        var env = StreamExecutionEnvironment.createLocalEnvironment(Math.min(4, Runtime.getRuntime().availableProcessors()),
-            Configuration.fromMap(Map.of(
-                "state.backend.type", "hashmap",
-                "execution.checkpointing.interval", "1s",
-                "execution.checkpointing.dir", Path.of(dir).toUri().toString(),
-                "pipeline.object-reuse", "true",
-                "pipeline.generic-types", "false", // fail instead of falling back to Kryo, which is slow
-                "restart-strategy.type", "none")));
+        var settings = Configuration.fromMap(Map.of(
+            "state.backend.type", "hashmap",
+            "execution.checkpointing.interval", "1s",
+            "execution.checkpointing.dir", Path.of(dir).toUri().toString(),
+            "pipeline.object-reuse", "true",
+            "pipeline.generic-types", "false", // fail instead of falling back to Kryo, which is slow
+            "restart-strategy.type", "none"));
+        if (job.startsWith("profiles")) {
+            settings.addAll(LargeState.rocksDB(dir));
+        }
+        var env = StreamExecutionEnvironment.createLocalEnvironment(Math.min(4, Runtime.getRuntime().availableProcessors()), settings);
         var sink = KafkaSink.<Tuple2<byte[], byte[]>>builder().setBootstrapServers(broker)
             .setDeliveryGuarantee(DeliveryGuarantee.EXACTLY_ONCE).setTransactionalIdPrefix(app)
             .setProperty("transaction.timeout.ms", "600000").setProperty("compression.type", "lz4").setProperty("batch.size", "262144")
@@ -92,12 +95,16 @@ public class FlinkJobs {
         return client;
     }
 
-    /** Reads topics with JSON values. */
+    /** Reads the input topics. */
     record Topics(StreamExecutionEnvironment env, String broker, String app) {
-        <T> DataStream<T> read(String topic, Class<T> type) {
+        <T> DataStream<T> read(String topic, Class<T> type) { return read(topic, new Parser<>(type)); }
+
+        DataStream<Tuple2<String, byte[]>> readBytes(String topic) { return read(topic, new KeyAndValue()); }
+
+        private <T> DataStream<T> read(String topic, KafkaRecordDeserializationSchema<T> parser) {
             var source = KafkaSource.<T>builder().setBootstrapServers(broker).setTopics(topic).setGroupId(app).setClientIdPrefix(topic)
                 .setProperty("isolation.level", "read_committed").setProperty("max.partition.fetch.bytes", "4194304")
-                .setDeserializer(new Parser<>(type)).build();
+                .setDeserializer(parser).build();
             return env.fromSource(source, WatermarkStrategy.forMonotonousTimestamps(), topic);
         }
     }
@@ -106,6 +113,9 @@ public class FlinkJobs {
         if (job.startsWith("q")) {
             return Nexmark.query(job, topics)
                 .map(r -> Tuple2.of(ByteBuffer.allocate(8).putLong(r.person != 0 ? r.person : r.auction).array(), r.toJson()), OUTPUT);
+        }
+        if (job.startsWith("profiles")) {
+            return LargeState.results(job, topics).map(r -> Tuple2.of(r.f0.getBytes(UTF_8), r.f1), OUTPUT);
         }
         var events = topics.read("events", Event.class);
         return switch (job) {
@@ -137,6 +147,15 @@ public class FlinkJobs {
         }
 
         public TypeInformation<T> getProducedType() { return TypeInformation.of(type); }
+    }
+
+    private static class KeyAndValue implements KafkaRecordDeserializationSchema<Tuple2<String, byte[]>> {
+        public void deserialize(ConsumerRecord<byte[], byte[]> record, Collector<Tuple2<String, byte[]>> out) {
+            out.collect(Tuple2.of(new String(record.key(), UTF_8), record.value()));
+            parsed.increment();
+        }
+
+        public TypeInformation<Tuple2<String, byte[]>> getProducedType() { return LargeState.PROFILES; }
     }
 
     /** Encodes the result of a window as Kafka Streams does. */
