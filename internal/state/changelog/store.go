@@ -142,7 +142,7 @@ func (s *Store) Restore(records []Record, next int64, epoch int32) error {
 var ErrOutlasted = errors.New("the restore has taken longer than the changelog keeps its tombstones")
 
 // CheckAge returns [ErrOutlasted] if records that were fetched just now may lack a tombstone for one of the store's rows.
-// Call it before each [Store.Restore].
+// Call it before each [Store.Restore] or [Store.Follow].
 //
 // Suppose that tombstones are kept for 24 hours, and a process returns after 23. Its checkpoint is still usable. But if the
 // restore takes two hours, compaction can remove a tombstone before the restore reaches it.

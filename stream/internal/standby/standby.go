@@ -308,7 +308,11 @@ func (b *standby) apply(ctx context.Context) error {
 			if chunk == nil {
 				break
 			}
-			if err := f.store.Follow(chunk.Records, chunk.Next, chunk.LeaderEpoch); err != nil {
+			err = f.store.CheckAge(b.set.cfg.Worker.Now())
+			if err == nil {
+				err = f.store.Follow(chunk.Records, chunk.Next, chunk.LeaderEpoch)
+			}
+			if err != nil {
 				b.whole = false
 				return fmt.Errorf("store %q: %w", f.name, err)
 			}
