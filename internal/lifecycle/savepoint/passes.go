@@ -30,6 +30,9 @@ const (
 // copyUntilConsistent makes passes until no app has advanced during one. The findings must be fresh, and will describe the
 // state that was copied.
 func (s *save) copyUntilConsistent(ctx context.Context) error {
+	if err := s.copyAhead(ctx); err != nil {
+		return err
+	}
 	for lost := 0; ; lost++ {
 		advanced, err := s.catchUp(ctx)
 		if err != nil || len(advanced) == 0 {
@@ -52,6 +55,19 @@ func (s *save) copyUntilConsistent(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// copyAhead makes an extra pass if the savepoint includes a compacted topic that other programs write. The first pass can take
+// hours. Meanwhile, a key can be updated, and compaction can remove its old record before the pass reads it. No app
+// needs to advance for that, so nothing else would cause the second pass that copies the new record.
+func (s *save) copyAhead(ctx context.Context) error {
+	if !slices.ContainsFunc(s.index.Topics, func(t *topic) bool { return s.isVolatile(t) && !t.Kind.isOwn() }) {
+		return nil
+	}
+	if err := s.copyVolatile(ctx); err != nil {
+		return err
+	}
+	return s.survey(ctx)
 }
 
 // catchUp makes passes until they stop getting shorter. It returns the apps that have advanced during the last one.

@@ -234,6 +234,41 @@ func TestSaveOfARunningEntityAndItsReader(t *testing.T) {
 	other.checkNumbered(in.Name)
 }
 
+// The app is stopped, so nothing but the input changes. Its old record is gone before the first pass reads it.
+func TestSaveDoesNotMissAKeyThatIsUpdatedMeanwhile(t *testing.T) {
+	t.Parallel()
+	c := newCompactingCluster(t)
+	c.must(c.client.AlterConfigs(t.Context(), client.TopicResource(in.Name), map[string]string{"cleanup.policy": "compact"}))
+	c.compactEagerly(in.Name, "86400000")
+	write := func(key, value string) {
+		c.write(client.Partition{Topic: in.Name, Partition: client.PartitionOf([]byte("busy"), 2)}, rawRecord(key, value, time.Now().UnixMilli()))
+	}
+	write("busy", "old")
+	c.run(numberedInput())
+
+	var update sync.Once
+	cfg := c.config
+	cfg.Logger = onLog(func(message string) {
+		if message != "save: copying a topic" {
+			return
+		}
+		update.Do(func() {
+			write("busy", "new")
+			await.True(t, "compaction has removed the old record", func() bool {
+				write("filler", "rolls the segment")
+				return len(c.values(in.Name)["busy"]) == 1
+			})
+		})
+	})
+	dir := t.TempDir()
+	get(admin.Save(t.Context(), cfg, dir, admin.SaveOptions{WholeTopics: true}))(t)
+	other := newCluster(t)
+	other.restore(dir)
+	if got := other.values(in.Name)["busy"]; len(got) != 1 {
+		t.Errorf("the savepoint has %q for the updated key", got)
+	}
+}
+
 // The first passes copy a row. Before the last one, the row is deleted, and compaction removes even its tombstone.
 func TestSaveDoesNotMissADeletion(t *testing.T) {
 	t.Parallel()
