@@ -85,6 +85,15 @@ func (set *Set) ReplaceLayout(layout *assign.Layout) { set.layout.Store(layout) 
 // Internal reports whether a source is one of the app's internal topics, which must never lose records.
 func (set *Set) Internal(source string) bool { return set.repartition[source] }
 
+// LeastPartitions returns the layout's partition count for a topic through which the app sends records to its own tasks, and 0
+// for other topics. Just after a rescale, some brokers may still report the previous count.
+func (set *Set) LeastPartitions(topic string) int32 {
+	if set.Internal(topic) || set.plan.FeedOf(topic) != nil {
+		return set.Layout().Partitions[topic]
+	}
+	return 0
+}
+
 // Names returns the sorted names of all topics that the plan reads or writes, including internal ones.
 func (set *Set) Names() []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(set.plan.Topics(set.app)))))

@@ -613,3 +613,23 @@ func TestFetcherNoticesARecreatedTopicAfterTheClient(t *testing.T) {
 		})
 	})
 }
+
+// To the producer, a topic that hasn't grown yet looks like a broker with outdated metadata.
+func TestProducerRefusesTooFewPartitions(t *testing.T) {
+	c := connect(t, nil)
+	name := newTopic(t, c, 2, nil)
+	producer, err := c.NewProducer(t.Context(), client.ProducerConfig{LeastPartitions: func(string) int32 { return 4 }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer producer.Close()
+	if _, err := producer.Topic(t.Context(), name); !errors.Is(err, client.ErrUnknownTopic) {
+		t.Errorf("with 2 of 4 partitions, the error is %v", err)
+	}
+	if err := c.AddPartitions(t.Context(), 4, name); err != nil {
+		t.Fatal(err)
+	}
+	if topic, err := producer.Topic(t.Context(), name); err != nil || topic.Partitions() != 4 {
+		t.Errorf("with all partitions, the result is %+v, %v", topic, err)
+	}
+}

@@ -36,6 +36,9 @@ type ProducerConfig struct {
 	// Pinned, if not nil, returns the ID that a topic must have. If a batch reaches a recreated topic instead, the
 	// producer fails with [ErrTopicRecreated], so its transaction can't commit.
 	Pinned func(topic string) (id [16]byte, isPinned bool)
+	// LeastPartitions, if not nil, returns how many partitions a topic is known to have. A broker that reports fewer has
+	// outdated metadata. The producer treats such a topic as unknown, because it would send keys to the wrong partitions.
+	LeastPartitions func(topic string) int32
 }
 
 // Producer sends record batches in order and idempotently, with acks=all. If a response is lost, the batch is resent
@@ -220,6 +223,10 @@ func (p *Producer) take(names []string, topics map[string]*Topic) error {
 		info, ok := topics[name]
 		if !ok {
 			return fmt.Errorf("client: produce to topic %q: %w: create it first", name, ErrUnknownTopic)
+		}
+		if least := p.cfg.LeastPartitions; least != nil && len(info.Partitions) < int(least(name)) {
+			return fmt.Errorf("client: produce to topic %q: %w: a broker knows only %d of its %d partitions",
+				name, ErrUnknownTopic, len(info.Partitions), least(name))
 		}
 		t := &ProducerTopic{producer: p, name: name, limits: unlimited}
 		t.grow(info)
