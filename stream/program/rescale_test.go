@@ -2,11 +2,18 @@ package program_test
 
 import (
 	"context"
+	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/source/file"
 )
 
 // A program with its own broker also adds partitions to its input. The option can stay.
@@ -37,4 +44,41 @@ func TestRescale(t *testing.T) {
 			t.Errorf("%+v: printed %q with %d tasks, %v", c, out, started.Load(), err)
 		}
 	}
+}
+
+func TestRescaleBesideARunningProcess(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
+	pattern := filepath.Join(t.TempDir(), "*.txt")
+	start := func(arguments ...string) (app *stream.App, stop func()) {
+		top := topology.New()
+		top.FromSource("text", file.Lines(pattern, file.Follow()), topology.Partitions(2)).
+			GroupBy("by-line", strings.ToLower).Count("counts").To(counts)
+		var ready atomic.Pointer[stream.App]
+		p := program.New("words", top, program.Go(func(ctx context.Context, r *program.Running) error {
+			ready.Store(r.App)
+			<-ctx.Done()
+			return nil
+		}))
+		p.Args = append(arguments, "--bootstrap", b.Addr(), "--data-dir", t.TempDir())
+		p.Stderr = t.Output()
+		ctx, cancel := context.WithCancel(context.Background())
+		var running sync.WaitGroup
+		running.Go(func() {
+			if err := p.Run(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+		stop = func() {
+			cancel()
+			running.Wait()
+		}
+		t.Cleanup(stop)
+		await.True(t, "the process is ready", func() bool { return ready.Load() != nil && ready.Load().Ready() == nil })
+		return ready.Load(), stop
+	}
+	_, stopOld := start()
+	next, _ := start("--rescale", "4")
+	stopOld()
+	await.True(t, "the new process has four tasks on each side of the repartition", func() bool { return len(next.Health().Tasks) == 8 })
 }

@@ -22,6 +22,7 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 		FormerFields: m.formerFields(old, commits),
 		KeptResults:  m.keptResults(old, commits),
 		RebuiltTurns: old.RebuiltTurns,
+		RescaledTo:   old.RescaledTo,
 	}
 	for _, partitions := range commits { // checkpoints can outlive the manifest, in a reset or a restore
 		for _, c := range partitions {

@@ -38,7 +38,7 @@ type Candidate struct {
 	remaining atomic.Int64
 }
 
-// Propose returns a candidate for a rescale, or nil if there is nothing to rescale. It changes nothing. It returns
+// Propose returns a candidate for a rescale, or nil if there is nothing to rescale. It returns
 // [transition.ErrConflict] if another change to the app is being committed or finished.
 func Propose(ctx context.Context, cfg Config) (*Candidate, error) {
 	r := &rescale{Config: cfg}
@@ -48,6 +48,9 @@ func Propose(ctx context.Context, cfg Config) (*Candidate, error) {
 	}
 	if basis.IsHeld() && !basis.Copied {
 		return nil, transition.ErrConflict
+	}
+	if r.isFulfilled(basis) {
+		return nil, nil
 	}
 	err = r.prepareBesideApp(ctx, basis)
 	if errors.Is(err, plantopic.ErrNoApp) {
@@ -87,8 +90,14 @@ func (r *rescale) checkCopyable() error {
 	if r.stuck {
 		return inPlace("an input has more partitions than the stores that it feeds")
 	}
-	if len(r.work.Stores) == 0 {
-		return inPlace("no store needs to move, and only that would tell the new processes from the old ones")
+	if len(r.work.Stores) == 0 { // without new changelogs, the candidates would count as the serving version
+		return inPlace("no store needs to move")
+	}
+	for _, s := range r.work.Sources {
+		if !r.isInternal(s) && worksByKey(r.reader(s.Topic)) && r.planned(s).DisorderMS > 0 {
+			return fmt.Errorf("source %q sorts its records, and several tasks can't share those that are waiting: "+
+				"put a Repartition after it, deploy that program, and rescale it afterwards", r.planned(s).Operator)
+		}
 	}
 	if !r.hasRecordedStructure() {
 		return errors.New("the topology is not the one that is running: rescale with the previous program, and deploy this one afterwards")
@@ -309,7 +318,8 @@ func (c *Candidate) awaitCopy(ctx context.Context, ends map[client.Partition]int
 			remaining += max(0, end-cmp.Or(copied[p], &progress{}).next)
 		}
 		c.remaining.Store(remaining)
-		if remaining == 0 && len(copied) == len(ends) { // even an empty partition needs an offset, see copier.begin
+		haveAllBegun := len(copied) == len(ends) // otherwise a late copier could take the app's first rows for a lost copy
+		if remaining == 0 && haveAllBegun {
 			return nil
 		}
 		if !pause.For(ctx, progressPoll) {

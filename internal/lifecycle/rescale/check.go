@@ -125,6 +125,12 @@ func (r *rescale) reader(topic string) *plan.SubTopology {
 	})]
 }
 
+// planned returns the plan's description of a source.
+func (r *rescale) planned(s *source) *plan.Source {
+	sources := r.reader(s.Topic).Sources
+	return &sources[slices.IndexFunc(sources, func(source plan.Source) bool { return source.FullName(r.App) == s.Topic })]
+}
+
 func (r *rescale) checkPermission(ctx context.Context) error {
 	small, err := r.smallTopics(ctx)
 	if err != nil || len(small) == 0 {
@@ -163,8 +169,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 			return err
 		}
 	}
-	sources := r.reader(s.Topic).Sources
-	source := &sources[slices.IndexFunc(sources, func(source plan.Source) bool { return source.FullName(r.App) == s.Topic })]
+	source := r.planned(s)
 	for _, p := range partitionsOf(s.Topic, 0, int32(len(topics[s.Topic].Partitions))) {
 		o := committed[p]
 		switch saved := o.Checkpoint; {

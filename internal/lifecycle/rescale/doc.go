@@ -42,8 +42,8 @@
 // # Changelogs of a running app
 //
 // Each changelog is copied to a new topic that has the new partition count. The app's processes don't notice that. The
-// new processes share the copying (copier.go), and restore their future tasks from the copies. They then take over as in
-// any deploy:
+// new processes share the copying (copier.go), and restore their future tasks from the copies. A program's identity
+// includes the names of its changelogs, so they count as another version of the app, and take over as in any deploy:
 //
 //	Drain    the old processes finish the records in flight, as far as they can
 //	Hold     [Candidate.Verify] repeats the checks, and waits until the copies are complete

@@ -171,10 +171,7 @@ func (r *rescale) run(ctx context.Context) error {
 		return err
 	}
 	if basis.Unfinished.Kind == transition.Rescale && !basis.Copied {
-		if err := basis.Unfinished.DecodeDetail(&r.work); err != nil {
-			return err
-		}
-		return r.resume(ctx, basis)
+		return r.resumeIfAbandoned(ctx, basis)
 	}
 	err = r.prepareBesideApp(ctx, basis)
 	if errors.Is(err, transition.ErrConflict) {
@@ -209,6 +206,32 @@ func (r *rescale) run(ctx context.Context) error {
 	return op.Finish(ctx, r.runSteps)
 }
 
+// resumeIfAbandoned finishes a committed rescale. A rollout often starts another process just as the app's own processes
+// are doing that. Taking the work away from them would prolong the pause, so it waits for them instead.
+func (r *rescale) resumeIfAbandoned(ctx context.Context, basis *offline.Basis) error {
+	group, err := plantopic.DescribeGroup(ctx, r.Client, r.App)
+	if err != nil {
+		return err
+	}
+	if len(group.Members) > 0 && !r.DryRun {
+		basis, err = r.target().AwaitOwner(ctx, offline.OwnerTimeout)
+		if err != nil {
+			return err
+		}
+		if basis.Unfinished.Kind != transition.Rescale {
+			return r.run(ctx)
+		}
+	}
+	if err := basis.Unfinished.DecodeDetail(&r.work); err != nil {
+		return err
+	}
+	err = r.resume(ctx, basis)
+	if errors.Is(err, transition.ErrConflict) && len(group.Members) > 0 {
+		return r.run(ctx)
+	}
+	return err
+}
+
 func (r *rescale) useManifest(m *deploy.Manifest) {
 	r.manifest = m
 	r.Plan = r.Plan.WithRebuilds(m.Rebuilds())
@@ -235,6 +258,13 @@ func (r *rescale) prepare(ctx context.Context, basis *offline.Basis) error {
 	return cmp.Or(r.checkPlan(), err)
 }
 
+// isFulfilled reports whether the app's last rescale had the requested partition count. Processes often keep that request in their
+// settings. If a later deploy adds a smaller topic, those that start after its handover must not begin another rescale: they
+// might never outnumber the others, and would stay without tasks.
+func (r *rescale) isFulfilled(basis *offline.Basis) bool {
+	return basis.Manifest != nil && basis.Manifest.RescaledTo == r.Partitions && !basis.IsHeld()
+}
+
 // prepareBesideApp is like prepare for an app that may be running. It returns [transition.ErrConflict] if another process
 // has committed an operation meanwhile, because the topics then needn't fit the manifest.
 func (r *rescale) prepareBesideApp(ctx context.Context, basis *offline.Basis) error {
@@ -243,6 +273,9 @@ func (r *rescale) prepareBesideApp(ctx context.Context, basis *offline.Basis) er
 		return err
 	}
 	r.isRunning = len(group.Members) > 0
+	if r.isRunning && r.isFulfilled(basis) {
+		return nil
+	}
 	refused := r.prepare(ctx, basis)
 	now, err := r.target().Read(ctx)
 	if err == nil && now.Record.Generation != basis.Record.Generation {

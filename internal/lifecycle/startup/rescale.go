@@ -31,6 +31,7 @@ func (d *Deployer) PrepareRescale(ctx context.Context, next *deploy.Manifest, pa
 	if err := d.creator.CreateInternal(ctx, slices.DeleteFunc(d.creator.InternalTopics(), isOther)); err != nil {
 		return err
 	}
+	// The topology doesn't change, so the program is its own predecessor.
 	return d.startWith(ctx, verdict{manifest: next, previous: next, deployment: next.Deployment()})
 }
 

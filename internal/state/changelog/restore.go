@@ -191,7 +191,7 @@ func (r *restorer) add(record *Record) error {
 	}
 	needsValue := record.Value != nil && r.spec.Kind.Expires() // a window's value can decide its key in an output
 	switch {
-	case r.spec.ValueFormat == plan.FormerKeys && !needsValue:
+	case r.spec.ValueFormat == plan.FormerKeys && !needsValue: // such a store lists every key that a table has had, even a deleted one
 		r.batch.Put(r.key, append(binary.BigEndian.AppendUint64(nil, uint64(record.Timestamp)), plan.FormerKeys...))
 	case record.Value == nil:
 		r.batch.Delete(r.key)

@@ -153,6 +153,8 @@ func (h *Handover) step(ctx context.Context, view member.View) error {
 	err := h.participant.Step(ctx, view.Self, view.Census)
 	switch {
 	case err == nil, ctx.Err() != nil:
+	case isSuccessor && h.canPostponeRescale(view, err):
+		h.withdraw("the next version can't take over yet: " + err.Error())
 	case isSuccessor && !errors.Is(err, plan.ErrTemporary):
 		return err
 	default: // another process's deploy is no reason for this one to end
@@ -160,6 +162,13 @@ func (h *Handover) step(ctx context.Context, view member.View) error {
 		pause.For(ctx, retryInterval)
 	}
 	return nil
+}
+
+// canPostponeRescale reports whether a candidate can prepare again after its handover has failed, for example because a dead
+// letter has arrived since its last check.
+func (h *Handover) canPostponeRescale(view member.View, failure error) bool {
+	_, isRefused := errors.AsType[*report.PlanError](failure)
+	return h.cfg.Deployer.IsRescaling() && !isRefused && !view.IsServing() && view.Census.Serving > 0
 }
 
 func isSuperseded(v member.View) bool { return v.Self.IsSuperseded(v.Census.Program) }

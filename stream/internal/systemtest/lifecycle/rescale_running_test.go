@@ -203,10 +203,9 @@ func TestRunningAppRefusesARescale(t *testing.T) {
 	r.finishRescale(stopOld, "a")
 }
 
-// A letter would return to a task that no longer has its key's row, so the rollout waits for the operator.
-func TestRescaleOfARunningAppWaitsForDeadLetters(t *testing.T) {
-	slow.Test(t)
-	r := newRescaleRig(t)
+// rejectBad builds the program of concatenate, except that it sends the value "bad" to a dead-letter topic.
+func (r *rescaleRig) rejectBad() (letters string) {
+	letters = r.prefix + "rows"
 	r.build(func(events, _ func() *text) *text {
 		isValid := func(r *record) (bool, error) {
 			if r.Value == "bad" {
@@ -214,25 +213,129 @@ func TestRescaleOfARunningAppWaitsForDeadLetters(t *testing.T) {
 			}
 			return true, nil
 		}
-		letters := topology.OnError(topology.DeadLetter(r.prefix + "rows"))
-		return events().Repartition("again").FilterRecord(isValid, letters).GroupByKey().Reduce("all", join).Stream()
+		return events().Repartition("again").FilterRecord(isValid, topology.OnError(topology.DeadLetter(letters))).
+			GroupByKey().Reduce("all", join).Stream()
 	})
+	return letters
+}
+
+func (r *rescaleRig) awaitLettersNamed(app *stream.App) {
+	r.Helper()
+	await.True(r.T, "the new process is unready, and names the letters", func() bool {
+		namesLetters := func(p report.Problem) bool { return strings.Contains(p.Detail, "dead letters wait") }
+		return app.Ready() != nil && slices.ContainsFunc(app.Health().Problems, namesLetters)
+	})
+}
+
+// A letter would return to a task that no longer has its key's row, so the rollout waits for the operator.
+func TestRescaleOfARunningAppWaitsForDeadLetters(t *testing.T) {
+	slow.Test(t)
+	r := newRescaleRig(t)
+	letters := r.rejectBad()
 	r.write(append(round("events", "bad", 1, before), round("events", "a", 2, before)...)...)
 	_, stopOld := r.start()
 	r.awaitRows(func(string) string { return "a" })
 
 	next, _ := r.startCandidate(after)
-	await.True(t, "the new process names the letters", func() bool {
-		return slices.ContainsFunc(next.Health().Problems, func(p report.Problem) bool { return strings.Contains(p.Detail, "dead letters wait") })
-	})
-	if next.Ready() == nil {
-		t.Error("the new process is ready")
-	}
-	get(admin.Redrive(t.Context(), r.config, r.prefix+"rows", admin.RedriveOptions{Discard: true}))(t)
+	r.awaitLettersNamed(next)
+	get(admin.Redrive(t.Context(), r.config, letters, admin.RedriveOptions{Discard: true}))(t)
 	r.awaitReady(next)
 	stopOld()
 	r.write(round("events", "b", 3, before)...)
 	r.awaitRows(func(string) string { return "ab" })
+	r.wantPartitions(after)
+}
+
+func TestDeadLetterJustBeforeTheHandoverPostponesARescale(t *testing.T) {
+	slow.Test(t)
+	r := newRescaleRig(t)
+	letters := r.rejectBad()
+	r.write(round("events", "a", 1, before)...)
+	r.start()
+	_, stopOld := r.start()
+	r.awaitRows(func(string) string { return "a" })
+	first, _ := r.startCandidate(after)
+	second, _ := r.startCandidate(after)
+	r.awaitReady(first)
+	r.awaitReady(second)
+
+	r.write(append(round("events", "bad", 2, before), round("events", "b", 3, before)...)...)
+	r.awaitRows(func(string) string { return "ab" })
+	stopOld()
+	r.awaitLettersNamed(first)
+	r.awaitLettersNamed(second)
+	get(admin.Redrive(t.Context(), r.config, letters, admin.RedriveOptions{Discard: true}))(t)
+	r.awaitRunning(first)
+	r.write(round("events", "c", 4, before)...)
+	r.awaitRows(func(string) string { return "abc" })
+	r.wantPartitions(after)
+}
+
+// The added topic has as few partitions as the input. Processes that start later must not try to rescale it.
+func TestRequestForARescaleCanStayInLaterDeploys(t *testing.T) {
+	slow.Test(t)
+	r := newRescaleRig(t)
+	stopOld := r.startWithRows()
+	rescaled, stopRescaled := r.startCandidate(after)
+	r.awaitReady(rescaled)
+	stopOld()
+	r.awaitRunning(rescaled)
+
+	r.build(func(events, _ func() *text) *text {
+		all := events()
+		all.Repartition("added").To(r.topic("rows"))
+		return all.Repartition("again").GroupByKey().Reduce("all", join).Stream()
+	})
+	next, _ := r.startCandidate(after)
+	r.awaitReady(next)
+	stopRescaled()
+	r.awaitRunning(next)
+
+	if done := get(admin.Rescale(t.Context(), r.plan, r.config, admin.RescaleOptions{Partitions: after}))(t); len(done.Topics) > 0 {
+		t.Errorf("the same request has rescaled %q", done.Topics)
+	}
+	late, _ := r.startCandidate(after)
+	r.awaitRunning(late)
+}
+
+// The test follows the refusal's advice.
+func TestRescaleOfARunningSourceThatSorts(t *testing.T) {
+	slow.Test(t)
+	r := newRescaleRig(t)
+	orders := newScript()
+	use := func(regroups bool) {
+		top := topology.New()
+		all := top.FromSource("orders", orders, topology.Partitions(before), topology.Disorder(time.Millisecond))
+		if regroups {
+			all = all.Repartition("again")
+		}
+		all.GroupByKey().Reduce("all", join).Stream().To(r.topic("out"))
+		r.use(top)
+	}
+	rows := ""
+	order := func(number string) {
+		t.Helper()
+		for _, e := range round("", "", 0, 1) {
+			orders.add(emit(sourceRecord{Key: e.Key, Value: number, Time: time.Now()}))
+		}
+		rows += number
+		r.awaitRows(func(string) string { return rows })
+	}
+	r.config.IdleTimeout = 100 * time.Millisecond
+	use(false)
+	_, stop := r.start()
+	order("1")
+	r.config.Rescale = after
+	r.refusesToStart("put a Repartition after it")
+
+	use(true)
+	for _, partitions := range []int32{0, after} {
+		next, stopNext := r.startCandidate(partitions)
+		r.awaitReady(next)
+		stop()
+		stop = stopNext
+		order(fmt.Sprint(len(rows) + 1))
+	}
 	r.wantPartitions(after)
 }
 
