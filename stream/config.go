@@ -162,9 +162,9 @@ type Config struct {
 	// version: the new processes copy the state while the old ones keep serving, and take over once they are the
 	// majority. The output pauses only briefly, however large the state is. Change nothing else in the same deploy.
 	//
-	// Rescale has no effect once the app has that many partitions. It covers the state behind a GroupBy, a Repartition
-	// or a source. For an entity, or for state that is partitioned like an input topic, use admin.Rescale instead. See
-	// docs/guides/rescale.md. Default: 0, which keeps the current count.
+	// Rescale has no effect on a new app, or once the app has had this request. It covers the state behind a GroupBy, a
+	// Repartition or a source. For an entity, or for state that is partitioned like an input topic, use admin.Rescale
+	// instead. See docs/guides/rescale.md. Default: 0, which keeps the current count.
 	Rescale int32
 
 	// Stdin replaces standard input for sources that read it. Default: os.Stdin.

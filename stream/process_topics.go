@@ -51,7 +51,7 @@ func (a *App) newStartupConfig(c *client.Client) startup.Config {
 		App: cfg.AppID, Client: c, Log: a.monitor.Log, Topics: set, IDs: ids, Lineages: topics.NewLineages(set, a.monitor.Log),
 		Follower: a.follower, Now: cfg.tuning.Now, ReplicationFactor: cfg.ReplicationFactor, CommitInterval: cfg.CommitInterval,
 		StateDir: cfg.StateDir, AcceptLostRecords: cfg.AcceptLostRecords, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
-		SampleBytes: int(cfg.MemoryBytes / 8), AtLeastOnce: cfg.Guarantee == AtLeastOnce,
+		SampleBytes: int(cfg.MemoryBytes / 8), AtLeastOnce: cfg.Guarantee == AtLeastOnce, Rescale: cfg.Rescale,
 	}
 }
 

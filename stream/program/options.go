@@ -171,8 +171,8 @@ func (o *options) checkConflicts() error {
 	if o.drain && (o.reset || o.untilEnd) {
 		return errors.New("--drain leaves the input unread: leave out --reset and --until-end")
 	}
-	if o.rescale > 0 && (o.reset || o.plan != "") {
-		return errors.New("--rescale moves the state of the app: leave out --reset and --plan")
+	if o.rescale > 0 && o.reset {
+		return errors.New("--rescale moves the state of the app: leave out --reset")
 	}
 	needsApp := o.reset || o.drain || o.untilEnd
 	if o.plan != "" && needsApp {

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -18,12 +19,14 @@ func (r *Running) rescale(ctx context.Context, built *topology.Plan, partitions 
 		config.Logger = r.log // show progress even on a terminal, where the app logs only problems
 	}
 	report, err := admin.Rescale(ctx, built, config, admin.RescaleOptions{Partitions: partitions, AddToInputs: ownBroker})
-	if errors.Is(err, client.ErrGroupNotEmpty) && !ownBroker {
+	hasOtherProcess := errors.Is(err, client.ErrGroupNotEmpty) || errors.Is(err, transition.ErrConflict)
+	if hasOtherProcess && !ownBroker {
 		r.Config.Rescale = partitions
 		return nil
 	}
 	if errors.Is(err, stream.ErrNoApp) {
 		r.log.Info().Msg("there is no state to rescale: the app will run one task per input partition")
+		r.Config.Rescale = partitions
 		return nil
 	}
 	if err != nil {

@@ -39,8 +39,8 @@ type Ledger struct {
 	// so a later plan that reuses a name will find the old contents.
 	RetiredStores       []ManifestStore `json:"retired_stores,omitempty"`
 	RetiredRepartitions []ManifestTopic `json:"retired_repartitions,omitempty"`
-	// RescaledTo is the partition count of the last rescale, or 0. A request for that count is then already fulfilled, even if
-	// later deploys have added smaller topics.
+	// RescaledTo is the partition count of the last rescale, or the one that was requested when the app was new, or 0. A running
+	// app ignores further requests for that count.
 	RescaledTo int32 `json:"rescaled_to,omitempty"`
 	// Previous is nil if there is no program to roll back to, as after a reset or a restore.
 	Previous *PreviousProgram `json:"previous,omitempty"`

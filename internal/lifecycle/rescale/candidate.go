@@ -50,9 +50,10 @@ func Propose(ctx context.Context, cfg Config) (*Candidate, error) {
 		return nil, transition.ErrConflict
 	}
 	if r.isFulfilled(basis) {
-		return nil, nil
+		r.warnOfSmallTopics(basis.Manifest)
+	} else {
+		err = r.prepareBesideApp(ctx, basis)
 	}
-	err = r.prepareBesideApp(ctx, basis)
 	if errors.Is(err, plantopic.ErrNoApp) {
 		return nil, nil
 	}

@@ -274,7 +274,7 @@ func (cp *copier) readTombstoneRetention(ctx context.Context) error {
 // records but no progress has lost its offsets.
 func (cp *copier) begin(ctx context.Context, p client.Partition) error {
 	r := cp.proposal
-	s := r.work.Stores[slices.IndexFunc(r.work.Stores, func(s *store) bool { return s.Topic == p.Topic })]
+	s := r.storeOf(p.Topic)
 	ids, err := cp.copyTopicIDs(ctx)
 	if err != nil {
 		return err
@@ -310,20 +310,17 @@ func (cp *copier) pass(ctx context.Context, share []client.Partition) error {
 	if err != nil {
 		return err
 	}
-	hasNews := false
-	for _, s := range r.work.Stores {
-		unread := map[client.Partition]int64{}
-		for _, p := range share {
-			if p.Topic == s.Topic && cp.copied[p].next < ends[p] {
-				unread[p] = cp.copied[p].next
-			}
+	hasNews := slices.ContainsFunc(share, func(p client.Partition) bool { return cp.copied[p].next < ends[p] })
+	for {
+		err = cp.copyUntil(ctx, ends)
+		missing, isMissing := errors.AsType[*client.OffsetError](err)
+		if !isMissing || !cp.hasExpired(missing) {
+			break
 		}
-		if len(unread) > 0 {
-			hasNews = true
-			if err := cp.copyStore(ctx, s, unread, ends); err != nil {
-				return err
-			}
-		}
+		cp.copied[missing.Partition].next = missing.Start
+	}
+	if err != nil {
+		return err
 	}
 	for _, p := range share {
 		cp.copied[p].completeAt = began
@@ -334,36 +331,32 @@ func (cp *copier) pass(ctx context.Context, share []client.Partition) error {
 	return cp.commit(ctx)
 }
 
-// copyStore copies some partitions of one changelog, from the offsets in unread until at least those in ends.
-func (cp *copier) copyStore(ctx context.Context, s *store, unread, ends map[client.Partition]int64) error {
+// hasExpired reports whether some records are missing only because the app has deleted them along with their windows.
+func (cp *copier) hasExpired(missing *client.OffsetError) bool {
 	r := cp.proposal
-	rows := r.rowsOf(s)
-	target := cp.copyOf(s)
-	reset := client.ResetFail
-	if rows.kind.Expires() { // the app deletes the records of expired windows
-		reset = client.ResetEarliest
+	return missing.Offset < missing.Start && r.rowsOf(r.storeOf(missing.Partition.Topic)).kind.Expires()
+}
+
+// copyUntil copies partitions until at least the offsets in ends. It reads all of them at once, so that a pass takes the
+// same few round trips however many stores there are.
+func (cp *copier) copyUntil(ctx context.Context, ends map[client.Partition]int64) error {
+	r := cp.proposal
+	unread := map[client.Partition]int64{}
+	for p, end := range ends {
+		if next := cp.copied[p].next; next < end {
+			unread[p] = next
+		}
 	}
-	return r.Client.Read(ctx, client.FetcherConfig{ReadCommitted: true}, reset, maps.Clone(unread), func(p client.Partition, records *client.Records) error {
+	if len(unread) == 0 {
+		return nil
+	}
+	return r.Client.Read(ctx, client.FetcherConfig{ReadCommitted: true}, client.ResetFail, maps.Clone(unread), func(p client.Partition, records *client.Records) error {
 		if r.Now().Sub(cp.copied[p].completeAt) > cp.tombstoneRetention {
 			return cp.unusable(fmt.Sprintf("it has fallen behind by more than delete.retention.ms (%v), and may have missed deletions in %s", cp.tombstoneRetention, p))
 		}
-		family := r.family(s.From, p.Partition)
-		isFull := false
-		for i := range records.Records {
-			record := &records.Records[i]
-			owner, err := rows.ownerOf(p, record)
-			if err != nil {
-				return err
-			}
-			if owner.All {
-				err = cp.out.Write(ctx, target, record, record.Value, family...)
-			} else {
-				err = cp.out.Write(ctx, target, record, record.Value, r.heir(s.From, p.Partition, owner.Key))
-			}
-			if err != nil {
-				return err
-			}
-			isFull = cp.out.IsFullAfter(record)
+		isFull, err := cp.write(ctx, p, records.Records)
+		if err != nil {
+			return err
 		}
 		cp.copied[p].next = records.Next
 		if records.Next >= ends[p] {
@@ -377,6 +370,32 @@ func (cp *copier) copyStore(ctx context.Context, s *store, unread, ends map[clie
 		}
 		return cp.commit(ctx)
 	})
+}
+
+// write writes a changelog partition's records to their new owners, and reports whether the transaction is full.
+func (cp *copier) write(ctx context.Context, p client.Partition, records []plan.Record) (isFull bool, _ error) {
+	r := cp.proposal
+	s := r.storeOf(p.Topic)
+	rows := r.rowsOf(s)
+	target := cp.copyOf(s)
+	family := r.family(s.From, p.Partition)
+	for i := range records {
+		record := &records[i]
+		owner, err := rows.ownerOf(p, record)
+		if err != nil {
+			return false, err
+		}
+		if owner.All {
+			err = cp.out.Write(ctx, target, record, record.Value, family...)
+		} else {
+			err = cp.out.Write(ctx, target, record, record.Value, r.heir(s.From, p.Partition, owner.Key))
+		}
+		if err != nil {
+			return false, err
+		}
+		isFull = cp.out.IsFullAfter(record)
+	}
+	return isFull, nil
 }
 
 func (cp *copier) commit(ctx context.Context) (err error) {

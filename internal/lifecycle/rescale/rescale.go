@@ -96,6 +96,11 @@ type store struct {
 	From  int32  `json:"from"`
 }
 
+// storeOf returns the store that has a changelog.
+func (r *rescale) storeOf(changelog string) *store {
+	return r.work.Stores[slices.IndexFunc(r.work.Stores, func(s *store) bool { return s.Topic == changelog })]
+}
+
 // isInternal reports whether a source is a repartition topic.
 func (r *rescale) isInternal(s *source) bool { return r.Plan.Input(s.Topic) == nil }
 
@@ -258,11 +263,21 @@ func (r *rescale) prepare(ctx context.Context, basis *offline.Basis) error {
 	return cmp.Or(r.checkPlan(), err)
 }
 
-// isFulfilled reports whether the app's last rescale had the requested partition count. Processes often keep that request in their
-// settings. If a later deploy adds a smaller topic, those that start after its handover must not begin another rescale: they
-// might never outnumber the others, and would stay without tasks.
+// isFulfilled reports whether the app has already had the request, at its last rescale or its first start. Processes often
+// keep the request in their settings. If a later deploy adds a smaller topic, those that start after its handover must not
+// begin another rescale: they might never outnumber the others, and would stay without tasks.
 func (r *rescale) isFulfilled(basis *offline.Basis) bool {
 	return basis.Manifest != nil && basis.Manifest.RescaledTo == r.Partitions && !basis.IsHeld()
+}
+
+// warnOfSmallTopics names the repartition topics to which a fulfilled request hasn't applied.
+func (r *rescale) warnOfSmallTopics(m *deploy.Manifest) {
+	for _, t := range m.Repartitions {
+		if t.Role == "" && t.Partitions < r.Partitions {
+			r.warn("topic %s keeps its %d partitions, because the app has had --rescale %d before: to rescale it, use a higher number, or stop the app first",
+				t.Topic, t.Partitions, r.Partitions)
+		}
+	}
 }
 
 // prepareBesideApp is like prepare for an app that may be running. It returns [transition.ErrConflict] if another process
@@ -274,6 +289,7 @@ func (r *rescale) prepareBesideApp(ctx context.Context, basis *offline.Basis) er
 	}
 	r.isRunning = len(group.Members) > 0
 	if r.isRunning && r.isFulfilled(basis) {
+		r.warnOfSmallTopics(basis.Manifest)
 		return nil
 	}
 	refused := r.prepare(ctx, basis)

@@ -170,6 +170,9 @@ func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy
 	if old == nil {
 		old, err = c.withoutPlan(ctx, commits, admitted, &v)
 		v.restructures = true
+		if err == nil {
+			old.RescaledTo = c.cfg.Rescale
+		}
 		if err == nil && (r.Generation > 0 || commits.FollowReset()) { // a restore or reset replaced the sink topics on purpose
 			old.Renew(mine.SinkTopics()...)
 		}
@@ -333,6 +336,9 @@ func (c *Checker) hasOwnTopics(ctx context.Context) (bool, error) {
 
 // judgeChange compares the program with the app's recorded plan, and returns an error if the program must not run.
 func (c *Checker) judgeChange(ctx context.Context, old *deploy.Manifest, admitted bool, v *verdict) error {
+	if first := c.atStart.manifest; first != nil && old.RescaledTo > first.RescaledTo { // the process has outdated partition counts
+		return &report.PlanError{Differences: []string{"the app was rescaled after this process had started: start the process again"}}
+	}
 	mine := v.manifest
 	structure := old.Structure()
 	stores := len(old.Stores) + len(old.Repartitions)

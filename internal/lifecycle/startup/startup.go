@@ -38,6 +38,7 @@ type Config struct {
 	StateDir           string
 	AcceptLostRecords  bool
 	AcceptDuplicatesIn []string
+	Rescale            int32
 }
 
 // env holds a Config, with short names for the fields that most checks use. It never changes.

@@ -44,7 +44,7 @@ func (b Budget) Enforce(log zerolog.Logger) (stop func()) {
 				if total, limit := adjust(0); limit > total && now.Sub(warned) >= warnInterval {
 					warned = now
 					log.Warn().Int64("budget", total).Int64("needed", limit).
-						Msg("the process needs more memory than its budget: raise Config.MemoryBytes, set Config.StateDir, or run more processes")
+						Msg("the process needs more memory than its budget: raise Config.MemoryBytes, run more processes, or set Config.StateDir if it is empty")
 				}
 			}
 		}

@@ -185,6 +185,9 @@ func (h *Handover) observe(ctx context.Context, view member.View) error {
 		h.deployBegan = time.Now()
 	}
 	wasAbandoned := before.Census.Phase.IsUncommitted() && census.Phase == transition.Steady && census.Program == before.Census.Program
+	if census.Phase == transition.Pause && before.Census.Phase != transition.Pause {
+		h.log.Info().Msg("a save is pausing the app while it copies the last changes")
+	}
 	if before.Census.Phase == transition.Pause { // a save never commits
 		wasAbandoned = false
 	}

@@ -298,6 +298,41 @@ func TestRequestForARescaleCanStayInLaterDeploys(t *testing.T) {
 	r.awaitRunning(late)
 }
 
+// Suppose that a staging system shares its settings with production. A restart there must not begin a rescale.
+func TestNewAppIgnoresARequestForARescale(t *testing.T) {
+	r := newRescaleRig(t)
+	r.config.Rescale = after
+	r.startWithRows()
+	second, _ := r.startCandidate(after)
+	r.awaitRunning(second)
+	r.wantPartitions(before)
+}
+
+// The process has outdated partition counts, for which a comparison would advise a reset.
+func TestSupersededProcessAsksForARestartAfterARescale(t *testing.T) {
+	slow.Test(t)
+	r := newRescaleRig(t)
+	r.config.SessionTimeout = 2 * time.Second
+	r.concatenate()
+	r.write(round("events", "a", 1, before)...)
+	old := get(stream.New(r.plan, r.config))(t)
+	ended := make(chan error, 1)
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
+	defer cancel()
+	go func() { ended <- old.Run(ctx) }()
+	r.awaitRows(func(string) string { return "a" })
+	first, stopFirst := r.startCandidate(after)
+	_, stopSecond := r.startCandidate(after)
+	r.awaitRunning(first)
+	stopFirst()
+	stopSecond()
+	r.wantError(<-ended, "was rescaled after this process had started: start the process again")
+
+	r.start()
+	r.write(round("events", "b", 2, before)...)
+	r.awaitRows(func(string) string { return "ab" })
+}
+
 // The test follows the refusal's advice.
 func TestRescaleOfARunningSourceThatSorts(t *testing.T) {
 	slow.Test(t)
