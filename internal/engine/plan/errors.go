@@ -122,7 +122,7 @@ type MissedError struct {
 
 func (e MissedError) Error() string {
 	return fmt.Sprintf("a record of %s may be missing in results that were final before it arrived, and counts only in the others: "+
-		"its partition was idle or was added later, so increase the idle time or the grace", TimeText(e.Time))
+		"its producer was delayed, or its partition was idle or new, so increase the grace, Config.OrderDelay or the idle time", TimeText(e.Time))
 }
 
 // DisorderError warns that a record's position in its partition has affected results. Apps count these warnings.

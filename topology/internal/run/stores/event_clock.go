@@ -181,8 +181,8 @@ func (c *EventClock) SkipTo(time int64) {
 }
 
 // Missed reports whether the window that closes at the given time has closed, even though the current record isn't
-// late for it. This happens only if the window closed while the record's partition was idle, or if the record is
-// being redriven.
+// late for it. This happens only if the window closed while the record's partition was idle, if the record has missed
+// its turn in an ordered task, or if it is being redriven.
 func (c *EventClock) Missed(closes int64) bool {
 	return closes <= c.Time && (!c.Reached(closes) || c.i.Stamp.Redriven)
 }
