@@ -184,13 +184,9 @@ func (a *App) run(ctx context.Context) (err error) {
 
 	// Components stop in reverse order. That keeps the process in the group while the workers make their final commit and
 	// the sinks write the results.
-	host := Host{
-		AppID: a.cfg.AppID, Bootstrap: a.cfg.Bootstrap, Dialer: a.cfg.client().LoggedIn(), Stores: p.disk, Topic: p.topicIDs.ID,
-		ReplicationFactor: a.cfg.ReplicationFactor, Logger: a.monitor.Log,
-	}
 	for _, g := range a.cfg.Guests {
 		defer start(func(ctx context.Context) {
-			if err := runGuest(ctx, g, host); err != nil {
+			if err := runGuest(ctx, g, a.hostOfGuests(p)); err != nil {
 				a.monitor.Fail(err)
 			}
 		})()
@@ -252,6 +248,13 @@ func (a *App) run(ctx context.Context) (err error) {
 	}
 	p.member.Stopping()
 	return err
+}
+
+func (a *App) hostOfGuests(p *process) Host {
+	return Host{
+		AppID: a.cfg.AppID, Bootstrap: a.cfg.Bootstrap, Dialer: a.cfg.client().LoggedIn(), Stores: p.disk, Topic: p.topicIDs.ID,
+		ReplicationFactor: a.cfg.ReplicationFactor, Logger: a.monitor.Log,
+	}
 }
 
 // runMember keeps the process in the app's group until ctx ends.

@@ -60,7 +60,8 @@ func (a *App) copyForRescale(ctx context.Context, p *process) {
 		a.monitor.Log.Info().Int32("partitions", a.cfg.Rescale).
 			Msgf("rescaled: the app continues where it was, and `leat app prune %s` will delete its previous changelogs", a.cfg.AppID)
 	}))()
-	if err := p.rescale.Copy(untilServing); untilServing.Err() == nil {
+	err := p.rescale.Copy(untilServing)
+	if untilServing.Err() == nil {
 		a.monitor.Fail(a.rescaleFailed(err))
 	}
 }

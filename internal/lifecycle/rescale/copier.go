@@ -145,7 +145,8 @@ func (c *Candidate) Copy(ctx context.Context) error {
 			assigned, cancel := context.WithCancel(ctx)
 			var copying sync.WaitGroup
 			copying.Go(func() {
-				if err := cp.keepCopying(assigned, share); assigned.Err() == nil {
+				err := cp.keepCopying(assigned, share)
+				if assigned.Err() == nil {
 					fail(err)
 				}
 			})

@@ -86,7 +86,11 @@ func TestCollectorFollowsTheBudgets(t *testing.T) {
 
 func TestOnlyAnAppOfRollupsDividesLessThanItsBudget(t *testing.T) {
 	oneStore := []state.Spec{{Name: "store"}}
-	const stateless, table, rollup = 0, 1, 2
+	const (
+		stateless = iota
+		table
+		rollup
+	)
 	p := &plan.Physical{SubTopologies: []plan.SubTopology{
 		stateless: {},
 		table:     {Stores: oneStore, Operators: []plan.Operator{{}}},
