@@ -32,7 +32,7 @@ func TestEveryHTTPServerIsGuarded(t *testing.T) {
 				switch types.ExprString(name) {
 				case "http.Server", "http.Serve", "http.ServeTLS", "http.ListenAndServe", "http.ListenAndServeTLS":
 					servers[f.pkg]++
-				case "httpguard.Protect", "httpguard.ProtectService":
+				case "httpguard.Protect", "httpguard.ProtectService", "httpguard.ProtectEndpoint":
 					guards[f.pkg]++
 				}
 			}

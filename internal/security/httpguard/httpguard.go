@@ -36,6 +36,52 @@ const allowVariable = "LEAT_HTTP_ALLOW"
 // To allow more, set LEAT_HTTP_ALLOW to a comma-separated list of host names and origins, such as
 // https://shop.example.
 func ProtectService(next http.Handler, listening net.Addr) http.Handler {
+	return serviceGuard(next, listening)
+}
+
+// Endpoint configures [ProtectEndpoint].
+type Endpoint struct {
+	// Origins are allowed in addition to those in LEAT_HTTP_ALLOW.
+	Origins []string
+	// AnyHost skips the check of the Host header, even on loopback. Set it only if every request is authenticated.
+	AnyHost bool
+}
+
+// ProtectEndpoint is [ProtectService] for a port to which web pages post. It sends CORS headers to the allowed origins, and
+// answers their preflight requests without calling next, because browsers send those without credentials.
+func ProtectEndpoint(next http.Handler, listening net.Addr, e Endpoint) http.Handler {
+	g := serviceGuard(nil, listening)
+	g.anyHost = g.anyHost || e.AnyHost
+	g.origins = append(g.origins, e.Origins...)
+	g.next = withCORS(next, g.origins)
+	return g
+}
+
+func withCORS(next http.Handler, origins []string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Add("Vary", "Origin")
+		origin := r.Header.Get("Origin")
+		if !slices.Contains(origins, origin) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		h.Set("Access-Control-Allow-Origin", origin)
+		h.Set("Access-Control-Allow-Credentials", "true") // navigator.sendBeacon always asks for credentials
+		isPreflight := r.Method == http.MethodOptions && r.Header.Get("Access-Control-Request-Method") != ""
+		if !isPreflight {
+			h.Set("Access-Control-Expose-Headers", "Retry-After")
+			next.ServeHTTP(w, r)
+			return
+		}
+		h.Set("Access-Control-Allow-Methods", http.MethodPost)
+		h.Set("Access-Control-Allow-Headers", strings.Join(r.Header.Values("Access-Control-Request-Headers"), ","))
+		h.Set("Access-Control-Max-Age", "600")
+		w.WriteHeader(http.StatusNoContent)
+	})
+}
+
+func serviceGuard(next http.Handler, listening net.Addr) *guard {
 	g := &guard{next: next, anyHost: !IsLoopback(listening.String()),
 		hostRemedy: "use localhost or an IP address, or add the name to " + allowVariable, originRemedy: "add the origin to " + allowVariable}
 	for allowed := range strings.FieldsSeq(strings.ReplaceAll(os.Getenv(allowVariable), ",", " ")) {

@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"reflect"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -14,13 +17,47 @@ import (
 // maxValue limits both a key and a value, so that together they fit in the 1 MiB that brokers accept by default.
 const maxValue = 500_000
 
-// check counts the records in a body, and makes sure that they can be stored, so that a bad request can't fail a commit.
-// It doesn't keep the values, because they can take far more memory than their JSON.
-func (s *Source[K, V]) check(body []byte) (records int, err error) {
+// values calls a function for each of a request's values, until that function fails. It can be called repeatedly.
+type values[V any] func(each func(V) error) error
+
+// jsonValues decodes the body at each call, because the values can take far more memory than their JSON.
+func jsonValues[V any](body []byte) values[V] {
+	return func(each func(V) error) error { return decodeBody(body, each) }
+}
+
+func listedValues[V any](list []V) values[V] {
+	return func(each func(V) error) error {
+		for i, v := range list {
+			if err := each(v); err != nil {
+				return fmt.Errorf("record %d: %w", i+1, err)
+			}
+		}
+		return nil
+	}
+}
+
+// decode runs the handler, if there is one, and checks the records.
+func (s *Source[K, V]) decode(r *http.Request, body []byte) (*request[V], error) {
+	decoded := &request[V]{key: r.Header.Get(keyHeader), bodyHash: xxhash.Sum64(body), values: jsonValues[V](body), done: make(chan answer, 1)}
+	if s.hasHandler {
+		list, key, err := s.handler(r, body)
+		if err != nil {
+			return nil, err
+		}
+		decoded.key = key
+		decoded.values = listedValues(list)
+	}
+	var err error
+	decoded.records, err = s.check(decoded.values)
+	return decoded, err
+}
+
+// check counts a request's records, and makes sure that they can be stored, so that a bad request can't fail a commit.
+func (s *Source[K, V]) check(all values[V]) (records int, err error) {
 	_, values := s.Serdes()
 	keys := serde.For[K]()
 	var encoded []byte
-	err = decodeBody(body, func(v V) (err error) {
+	err = all(func(v V) (err error) {
 		records++
 		record := s.record(v) // if the key function panics, only this request fails
 		encoded, err = keys.Append(encoded[:0], record.Key)

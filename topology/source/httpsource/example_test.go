@@ -1,7 +1,17 @@
 package httpsource_test
 
 import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/source/httpsource"
@@ -14,6 +24,72 @@ func ExampleJSON() {
 	clicks.GroupByKey().Count("clicks-per-user")
 
 	_, err := t.Build() // the port opens when the app starts
+	fmt.Println(err)
+	// Output: <nil>
+}
+
+// Event is an event from GitHub. Add the payload's fields that you need.
+type Event struct {
+	Type    string
+	Payload struct{ Action string }
+}
+
+func gitHub(secret string) httpsource.Handler[Event] {
+	return func(r *http.Request, body []byte) ([]Event, string, error) {
+		mac := hmac.New(sha256.New, []byte(secret))
+		mac.Write(body)
+		want := "sha256=" + hex.EncodeToString(mac.Sum(nil))
+		if secret == "" || !hmac.Equal([]byte(r.Header.Get("X-Hub-Signature-256")), []byte(want)) {
+			return nil, "", httpsource.Reject(http.StatusUnauthorized, "the signature is wrong")
+		}
+		event := Event{Type: r.Header.Get("X-GitHub-Event")}
+		err := json.Unmarshal(body, &event.Payload)
+		return []Event{event}, r.Header.Get("X-GitHub-Delivery"), err
+	}
+}
+
+func ExampleHandle() {
+	secret := os.Getenv("GITHUB_WEBHOOK_SECRET")
+	t := topology.New()
+	hooks := httpsource.Handle(":8090", gitHub(secret), httpsource.HandlerAuthenticates())
+	t.FromSource("github", hooks.KeyBy(func(e Event) string { return e.Type })).GroupByKey().Count("events-per-type")
+
+	_, err := t.Build()
+	fmt.Println(err)
+	// Output: <nil>
+}
+
+// StripeEvent is an event from Stripe.
+type StripeEvent struct{ ID, Type string }
+
+// stripe verifies a header such as "t=1700000000,v1=5257a8...". While you replace a secret, the header has several signatures.
+func stripe(secret string) httpsource.Handler[StripeEvent] {
+	return func(r *http.Request, body []byte) ([]StripeEvent, string, error) {
+		fields := strings.Split(r.Header.Get("Stripe-Signature"), ",")
+		signedAt := strings.TrimPrefix(fields[0], "t=")
+		mac := hmac.New(sha256.New, []byte(secret))
+		fmt.Fprintf(mac, "%s.%s", signedAt, body)
+		want := []byte("v1=" + hex.EncodeToString(mac.Sum(nil)))
+		if secret == "" || !slices.ContainsFunc(fields, func(field string) bool { return hmac.Equal([]byte(field), want) }) {
+			return nil, "", httpsource.Reject(http.StatusUnauthorized, "the signature is wrong")
+		}
+		seconds, err := strconv.ParseInt(signedAt, 10, 64)
+		if err != nil || time.Since(time.Unix(seconds, 0)) > 5*time.Minute {
+			return nil, "", httpsource.Reject(http.StatusUnauthorized, "the signature has expired")
+		}
+		var event StripeEvent
+		err = json.Unmarshal(body, &event)
+		return []StripeEvent{event}, event.ID, err
+	}
+}
+
+func ExampleHandle_stripe() {
+	secret := os.Getenv("STRIPE_WEBHOOK_SECRET")
+	t := topology.New()
+	events := httpsource.Handle(":8090", stripe(secret), httpsource.HandlerAuthenticates())
+	t.FromSource("stripe", events.KeyBy(func(e StripeEvent) string { return e.Type })).GroupByKey().Count("events-per-type")
+
+	_, err := t.Build()
 	fmt.Println(err)
 	// Output: <nil>
 }

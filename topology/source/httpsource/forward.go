@@ -122,13 +122,13 @@ func (f *forwarder) lookUp(ctx context.Context) (position, error) {
 	return f.reader, f.err
 }
 
-func (f *forwarder) forward(ctx context.Context, key string, body []byte) answer {
+func (f *forwarder) forward(ctx context.Context, m message) answer {
 	a := noReader
 	reader, err := f.lookUp(ctx)
 	if err != nil {
 		a.text += fmt.Sprintf(" (%v)", err)
 	} else if reader.Address != "" {
-		if a, err = f.send(ctx, reader, key, body); err != nil {
+		if a, err = f.send(ctx, reader, m); err != nil {
 			a = outcomeUnknown
 			a.text += fmt.Sprintf(" (forwarding to %s failed: %v; if this persists, check httpsource.Advertise)", reader.Address, err)
 		}
@@ -141,16 +141,13 @@ func (f *forwarder) forward(ctx context.Context, key string, body []byte) answer
 	return a
 }
 
-func (f *forwarder) send(ctx context.Context, reader position, key string, body []byte) (answer, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, f.scheme+"://"+reader.Address, bytes.NewReader(body))
+func (f *forwarder) send(ctx context.Context, reader position, m message) (answer, error) {
+	r, err := m.wrap(ctx, f.scheme+"://"+reader.Address)
 	if err != nil {
 		return answer{}, err
 	}
 	r.Header.Set(readerHeader, reader.Reader)
 	r.Header.Set("Authorization", "Bearer "+forwardingToken(f.token, reader.Proof))
-	if key != "" { // never send an empty key, because net/http may retry any request with this header
-		r.Header.Set(keyHeader, key)
-	}
 	response, err := f.transport.RoundTrip(r)
 	if err != nil {
 		return answer{}, err

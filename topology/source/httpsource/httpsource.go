@@ -1,10 +1,10 @@
-// Package httpsource receives records as JSON over HTTP.
+// Package httpsource receives records over HTTP.
 //
 //	clicks := t.FromSource("clicks", httpsource.JSON[Click]("127.0.0.1:8090").KeyBy(Click.User))
 //
 // A request is stored completely or not at all, and gets its response once its records are durable. A client that sends the
 // header Idempotency-Key can retry without creating duplicates. Every process of the app accepts requests, so you can put
-// them behind a load balancer. See docs/guides/http.md.
+// them behind a load balancer. For webhooks and formats other than JSON, use [Handle]. See docs/guides/http.md.
 package httpsource
 
 import (
@@ -13,6 +13,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/topology/serde"
@@ -22,10 +24,12 @@ import (
 // Source is an HTTP endpoint. Its records have no key, unless you call [Source.KeyBy].
 type Source[K, V any] struct {
 	options
-	record func(V) source.Record[K, V]
-	keyed  bool
+	// handler is nil for a source from JSON.
+	handler Handler[V]
+	record  func(V) source.Record[K, V]
+	keyed   bool
 	// server is set by Open.
-	server *server
+	server *server[V]
 }
 
 // Option configures a [Source].
@@ -37,6 +41,9 @@ type options struct {
 	token, keyStore    string
 	maxBody            int64
 	maxKeys            int
+	origins            []string
+	// hasHandler is set for a source from Handle.
+	hasHandler, handlerAuthenticates bool
 	// queueTime is how long a request waits for its turn before it gets status 429.
 	queueTime time.Duration
 }
@@ -53,7 +60,15 @@ func Token(token string) Option {
 // of the app need the same certificate, because they recognize each other by it.
 func KeyStore(path string) Option { return func(o *options) { o.keyStore = path } }
 
-// MaxBody limits the size of a request's body. The default is 1 MiB. A process buffers up to 32 times as much.
+// AllowOrigins lets web pages from the given origins, such as "https://shop.example", send requests and read the
+// responses (CORS). By default, only the origins in the environment variable LEAT_HTTP_ALLOW can. Requests from other
+// sites get status 403.
+func AllowOrigins(origins ...string) Option {
+	return func(o *options) { o.origins = append(o.origins, origins...) }
+}
+
+// MaxBody limits the size of a request's body, both before and after decompression. The default is 1 MiB. A process buffers
+// up to 32 times as much.
 func MaxBody(bytes int64) Option { return func(o *options) { o.maxBody = bytes } }
 
 // RememberKeys sets how many of the most recent idempotency keys are remembered. The default is 100,000.
@@ -64,7 +79,7 @@ func RememberKeys(n int) Option { return func(o *options) { o.maxKeys = n } }
 func Advertise(address string) Option { return func(o *options) { o.advertise = address } }
 
 // JSON returns a source that listens at HOST:PORT for POST requests to any path. A body holds one JSON value, an array
-// of values, or JSON lines.
+// of values, or JSON lines, and may be compressed with gzip.
 func JSON[V any](address string, opts ...Option) *Source[string, V] {
 	o := options{address: address, maxBody: 1 << 20, maxKeys: 100_000, queueTime: 5 * time.Second}
 	for _, apply := range opts {
@@ -76,7 +91,7 @@ func JSON[V any](address string, opts ...Option) *Source[string, V] {
 // KeyBy returns a source that takes each record's key from its value. The function may be called concurrently, and
 // more than once for a value.
 func (s *Source[K, V]) KeyBy[Key any](key func(V) Key) *Source[Key, V] {
-	return &Source[Key, V]{options: s.options, keyed: true, record: func(v V) source.Record[Key, V] {
+	return &Source[Key, V]{options: s.options, handler: s.handler, keyed: true, record: func(v V) source.Record[Key, V] {
 		return source.Record[Key, V]{Key: key(v), Value: v}
 	}}
 }
@@ -88,10 +103,33 @@ func (s *Source[K, V]) Validate() error {
 			return fmt.Errorf("%w: use HOST:PORT, such as 127.0.0.1:8090", err)
 		}
 	}
-	if s.maxBody < 1 || s.maxKeys < 1 {
+	for _, origin := range s.origins {
+		if !isOrigin(origin) {
+			return fmt.Errorf("httpsource.AllowOrigins was given %q: list each origin as browsers send it, such as https://shop.example, "+
+				"in lower case and without a path, a wildcard or the default port", origin)
+		}
+	}
+	switch {
+	case s.maxBody < 1 || s.maxKeys < 1:
 		return errors.New("httpsource.MaxBody and RememberKeys must be positive")
+	case s.hasHandler && s.handler == nil:
+		return errors.New("httpsource.Handle was given a nil handler")
+	case s.handlerAuthenticates && !s.hasHandler:
+		return errors.New("httpsource.JSON has no handler that could authenticate requests: use Handle, or replace HandlerAuthenticates with Token")
+	case s.handlerAuthenticates && s.needsToken:
+		return errors.New("httpsource.Token would refuse webhooks before the handler sees them: remove either Token or HandlerAuthenticates")
 	}
 	return nil
+}
+
+// isOrigin reports whether a browser could send text in its Origin header.
+func isOrigin(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" || strings.Contains(text, "*") {
+		return false
+	}
+	defaultPort := map[string]string{"http": ":80", "https": ":443"}[u.Scheme]
+	return text == u.Scheme+"://"+strings.TrimSuffix(strings.ToLower(u.Host), defaultPort)
 }
 
 // Serdes implements [source.Serdes].
@@ -102,7 +140,7 @@ func (s *Source[K, V]) Open(_ context.Context, host source.Host) (err error) {
 	if host.Table && !s.keyed {
 		return errors.New("a table's rows need a key: call KeyBy on the HTTP source")
 	}
-	s.server, err = listen(s.options, host, s.check)
+	s.server, err = listen(s.options, host, s.decode)
 	return err
 }
 
@@ -147,7 +185,7 @@ func (s *Source[K, V]) Read(ctx context.Context, from []byte, out source.Output[
 }
 
 // commit stores requests and answers them. A duplicate waits for the commit too, because its original may be in the same batch.
-func (s *Source[K, V]) commit(batch []*request, keys *keyMemory, out source.Output[K, V]) error {
+func (s *Source[K, V]) commit(batch []*request[V], keys *keyMemory, out source.Output[K, V]) error {
 	committed := false
 	answers := make([]answer, len(batch))
 	defer func() {
@@ -173,17 +211,17 @@ func (s *Source[K, V]) commit(batch []*request, keys *keyMemory, out source.Outp
 	return err
 }
 
-func (s *Source[K, V]) store(r *request, keys *keyMemory, out source.Output[K, V]) (answer, error) {
+func (s *Source[K, V]) store(r *request[V], keys *keyMemory, out source.Output[K, V]) (answer, error) {
 	if r.key != "" {
-		switch known, sameBody := keys.find(r); {
-		case known && sameBody:
+		switch known, sameBody := keys.find(r.key, r.bodyHash); {
+		case known && (sameBody || s.hasHandler): // a webhook's body can change between deliveries
 			return stored(r.records, true), nil
 		case known:
 			return keyReused, nil
 		}
-		if err := keys.add(r); err != nil {
+		if err := keys.add(r.key, r.bodyHash); err != nil {
 			return answer{}, err
 		}
 	}
-	return stored(r.records, false), decodeBody(r.body, func(v V) error { return out.Emit(s.record(v)) })
+	return stored(r.records, false), r.values(func(v V) error { return out.Emit(s.record(v)) })
 }

@@ -91,11 +91,11 @@ func TestRequests(t *testing.T) {
 	}
 	expect(t, s, "403 ", "{}", "Origin: http://evil.example")
 	expect(t, s, "403 ", "{}", "Host: evil.example")
-	expect(t, s, "415 ", "{}", "Content-Encoding: gzip")
+	expect(t, s, "415 ", "{}", "Content-Encoding: br")
 	if got := len(run.State().Records); got != 6 {
 		t.Errorf("stored %d records, want 6", got)
 	}
-	if _, err := s.check([]byte(`{"Page":"` + strings.Repeat("x", maxValue) + `"}`)); err == nil {
+	if _, err := s.check(jsonValues[click]([]byte(`{"Page":"` + strings.Repeat("x", maxValue) + `"}`))); err == nil {
 		t.Error("a record that is too large was accepted")
 	}
 }
@@ -109,7 +109,7 @@ func TestUnusableKeysAreRefused(t *testing.T) {
 	}
 	type ratio struct{ Value float64 }
 	infinite := newSource().KeyBy(func(c click) ratio { return ratio{1 / float64(c.N)} })
-	if _, err := infinite.check([]byte("{}")); err == nil {
+	if _, err := infinite.check(jsonValues[click]([]byte("{}"))); err == nil {
 		t.Error("a key that can't be encoded was accepted")
 	}
 	if err := newSource().Open(t.Context(), source.Host{Table: true}); err == nil || !strings.Contains(err.Error(), "KeyBy") {

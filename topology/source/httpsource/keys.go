@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-
-	"github.com/cespare/xxhash/v2"
 )
 
 const receiptVersion = 1
@@ -64,13 +62,13 @@ func loadKeys(notes notebook, limit int) (*keyMemory, error) {
 	return m, nil
 }
 
-func (m *keyMemory) find(r *request) (known, sameBody bool) {
-	hash, known := m.bodyHashes[digestOf(r.key)]
-	return known, known && hash == xxhash.Sum64(r.body)
+func (m *keyMemory) find(key string, bodyHash uint64) (known, sameBody bool) {
+	hash, known := m.bodyHashes[digestOf(key)]
+	return known, known && hash == bodyHash
 }
 
-func (m *keyMemory) add(r *request) error {
-	next := receipt{Version: receiptVersion, Slot: uint32(len(m.receipts)), Key: digestOf(r.key), BodyHash: xxhash.Sum64(r.body)}
+func (m *keyMemory) add(key string, bodyHash uint64) error {
+	next := receipt{Version: receiptVersion, Slot: uint32(len(m.receipts)), Key: digestOf(key), BodyHash: bodyHash}
 	if len(m.receipts) > 0 {
 		next.Sequence = m.receipts[len(m.receipts)-1].Sequence + 1
 	}

@@ -1,7 +1,6 @@
 package httpsource
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -10,10 +9,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -26,7 +26,8 @@ import (
 )
 
 const (
-	keyHeader = "Idempotency-Key"
+	keyHeader      = "Idempotency-Key"
+	encodingHeader = "Content-Encoding"
 	// requestTimeout limits the upload of a body, and then the wait for its commit.
 	requestTimeout = 30 * time.Second
 	// bufferedBodies is the memory limit for buffered requests, as a multiple of the maximum body size.
@@ -36,12 +37,17 @@ const (
 )
 
 // request is a valid request that waits to be stored.
-type request struct {
-	key     string
-	body    []byte
-	records int
-	done    chan answer // buffered, so that answering doesn't block if the client has left
+type request[V any] struct {
+	// key is the idempotency key, or "".
+	key      string
+	bodyHash uint64
+	values   values[V]
+	records  int
+	done     chan answer // buffered, so that answering doesn't block if the client has left
 }
+
+// decoder turns an HTTP request and its decompressed body into records. It runs the user's functions.
+type decoder[V any] func(r *http.Request, body []byte) (*request[V], error)
 
 // answer is a response. Its text is JSON for status 200, and otherwise an explanation.
 type answer struct {
@@ -62,19 +68,19 @@ func stored(records int, duplicate bool) answer {
 
 // server is one process's HTTP listener. It passes requests to Source.Read, or forwards them to the process where
 // Read is running.
-type server struct {
+type server[V any] struct {
 	options
-	http  *http.Server
-	ended chan struct{}
-	log   *slog.Logger
-	check func(body []byte) (records int, err error)
+	http   *http.Server
+	ended  chan struct{}
+	log    *slog.Logger
+	decode decoder[V]
 	// id and proof identify this server, and position is the encoded position that names it as the reader.
 	id, proof string
 	position  []byte
 	// While reading is set, Read receives from requests. The channel is unbuffered, so a request that has given up on
 	// sending was certainly not stored.
 	reading   atomic.Bool
-	requests  chan *request
+	requests  chan *request[V]
 	forwarder *forwarder
 	// buffered counts the bytes of all open requests, and refused counts the responses other than 200.
 	buffered, refused atomic.Int64
@@ -82,7 +88,7 @@ type server struct {
 	lastLogged atomic.Int64
 }
 
-func listen(o options, host source.Host, check func([]byte) (int, error)) (*server, error) {
+func listen[V any](o options, host source.Host, decode decoder[V]) (*server[V], error) {
 	if o.needsToken && o.token == "" {
 		return nil, errors.New("httpsource.Token is empty: set a token, or remove the option to accept all clients")
 	}
@@ -99,8 +105,8 @@ func listen(o options, host source.Host, check func([]byte) (int, error)) (*serv
 	if err != nil {
 		return nil, fmt.Errorf("%w: give each process on this machine its own port", err)
 	}
-	s := &server{options: o, log: host.Logger, check: check, id: rand.Text(), proof: rand.Text(), ended: make(chan struct{}),
-		requests: make(chan *request), forwarder: newForwarder(host, o.token, encryption)}
+	s := &server[V]{options: o, log: host.Logger, decode: decode, id: rand.Text(), proof: rand.Text(), ended: make(chan struct{}),
+		requests: make(chan *request[V]), forwarder: newForwarder(host, o.token, encryption)}
 	s.position, err = json.Marshal(position{Version: positionVersion, Reader: s.id, Proof: s.proof, Address: o.advertised(l.Addr().(*net.TCPAddr))})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -108,11 +114,12 @@ func listen(o options, host source.Host, check func([]byte) (int, error)) (*serv
 	if encryption != nil {
 		l = tls.NewListener(l, encryption)
 	}
-	if !o.needsToken && !httpguard.IsLoopback(l.Addr().String()) {
-		s.log.Warn("every host that reaches this port can send records: set httpsource.Token", "address", l.Addr().String())
+	if !o.needsToken && !o.handlerAuthenticates && !httpguard.IsLoopback(l.Addr().String()) {
+		s.log.Warn("every host that reaches this port can send records: set httpsource.Token, or HandlerAuthenticates for a webhook", "address", l.Addr().String())
 	}
 	s.log.Info("receiving records over HTTP", "address", l.Addr().String())
-	s.http = &http.Server{Handler: httpguard.ProtectService(s, l.Addr()), ErrorLog: warnings,
+	guarded := httpguard.ProtectEndpoint(s, l.Addr(), httpguard.Endpoint{Origins: o.origins, AnyHost: o.handlerAuthenticates})
+	s.http = &http.Server{Handler: guarded, ErrorLog: warnings,
 		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: requestTimeout, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10}
 	go func() {
 		defer close(s.ended)
@@ -124,7 +131,7 @@ func listen(o options, host source.Host, check func([]byte) (int, error)) (*serv
 }
 
 // close gives open requests a moment to send their responses.
-func (s *server) close() error {
+func (s *server[V]) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	err := s.http.Shutdown(ctx)
@@ -136,7 +143,7 @@ func (s *server) close() error {
 	return err
 }
 
-func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *server[V]) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a := s.answer(w, r)
 	if r.Header.Get(readerHeader) == s.id {
 		w.Header().Set(proofHeader, s.proof)
@@ -157,7 +164,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (s *server) answer(w http.ResponseWriter, r *http.Request) answer {
+func (s *server[V]) answer(w http.ResponseWriter, r *http.Request) answer {
 	meantFor := r.Header.Get(readerHeader)
 	switch {
 	case meantFor != "" && meantFor != s.id:
@@ -168,32 +175,52 @@ func (s *server) answer(w http.ResponseWriter, r *http.Request) answer {
 	case r.Method != http.MethodPost:
 		w.Header().Set("Allow", http.MethodPost)
 		return answer{http.StatusMethodNotAllowed, "send records with POST"}
-	case cmp.Or(r.Header.Get("Content-Encoding"), "identity") != "identity":
-		return answer{http.StatusUnsupportedMediaType, "compressed bodies aren't supported: send plain JSON"}
 	}
-	upload := &meteredBody{body: http.MaxBytesReader(w, r.Body, s.maxBody), server: s}
-	defer upload.release()
-	body, err := io.ReadAll(upload)
-	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
-	case tooLarge:
-		return answer{http.StatusRequestEntityTooLarge, fmt.Sprintf("the body has more than %d bytes: split it, or raise httpsource.MaxBody", s.maxBody)}
-	case errors.Is(err, errBuffersFull):
-		return overloaded
-	case err != nil:
-		return answer{http.StatusRequestTimeout, "the body didn't arrive completely: send the request again"}
+	memory := &reservation{total: &s.buffered, maxBody: s.maxBody}
+	defer memory.release()
+	raw, err := memory.readAll(http.MaxBytesReader(w, r.Body, s.maxBody))
+	if err != nil {
+		return s.unreadable(err, answer{http.StatusRequestTimeout, "the body didn't arrive completely: send the request again"})
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
+	original := s.original(r, raw)
 	switch {
 	case s.reading.Load():
-		return s.submit(ctx, r.Header.Get(keyHeader), body)
+		return s.submit(ctx, original, memory)
 	case meantFor == "":
-		return s.forwarder.forward(ctx, r.Header.Get(keyHeader), body)
+		return s.forwarder.forward(ctx, original)
 	}
 	return noReader // never forward a request twice, to avoid loops
 }
 
-func (s *server) authorized(r *http.Request) bool {
+// original returns a request as its client sent it, without the headers that the reader doesn't need.
+func (s *server[V]) original(r *http.Request, raw []byte) message {
+	if r.Header.Get(readerHeader) == s.id {
+		return unwrap(r, raw)
+	}
+	m := message{url: r.URL, host: r.Host, client: r.RemoteAddr, header: r.Header.Clone(), raw: raw}
+	if s.needsToken {
+		m.header.Del("Authorization")
+	}
+	if !s.hasHandler {
+		maps.DeleteFunc(m.header, func(name string, _ []string) bool { return name != keyHeader && name != encodingHeader })
+	}
+	return m
+}
+
+// unreadable returns the answer for an error from reading a body. fallback is for errors that aren't caused by a limit.
+func (s *server[V]) unreadable(err error, fallback answer) answer {
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return answer{http.StatusRequestEntityTooLarge, fmt.Sprintf("the body has more than %d bytes: split it, or raise httpsource.MaxBody", s.maxBody)}
+	}
+	if errors.Is(err, errBuffersFull) {
+		return overloaded
+	}
+	return fallback
+}
+
+func (s *server[V]) authorized(r *http.Request) bool {
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	expected := s.token
 	if r.Header.Get(readerHeader) == s.id {
@@ -203,13 +230,25 @@ func (s *server) authorized(r *http.Request) bool {
 	return !s.needsToken || (strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare(got[:], want[:]) == 1)
 }
 
-// submit passes a request to Source.Read, and waits for the commit.
-func (s *server) submit(ctx context.Context, key string, body []byte) answer {
-	records, err := s.check(body)
-	if err != nil {
-		return answer{http.StatusBadRequest, fmt.Sprintf("%.500s", err)}
+// submit decodes a request, passes it to Source.Read, and waits for the commit. It is the only way to Source.Read, so
+// forwarded requests reach the handler too.
+func (s *server[V]) submit(ctx context.Context, m message, memory *reservation) answer {
+	body := m.raw
+	switch encoding := strings.ToLower(strings.Join(m.header.Values(encodingHeader), ",")); encoding {
+	case "", "identity":
+	case "gzip", "x-gzip":
+		var err error
+		body, err = memory.gunzip(m.raw)
+		if err != nil {
+			return s.unreadable(err, answer{http.StatusBadRequest, fmt.Sprintf("the body isn't valid gzip: %v", err)})
+		}
+	default:
+		return answer{http.StatusUnsupportedMediaType, fmt.Sprintf("the encoding %.50q isn't supported: use gzip, or don't compress the body", encoding)}
 	}
-	r := &request{key: key, body: body, records: records, done: make(chan answer, 1)}
+	r, err := s.decodeSafely(m.request(ctx), body)
+	if err != nil {
+		return refusal(err)
+	}
 	select {
 	case s.requests <- r:
 	case <-time.After(s.queueTime):
@@ -225,9 +264,20 @@ func (s *server) submit(ctx context.Context, key string, body []byte) answer {
 	}
 }
 
+// decodeSafely turns a panic in the user's functions into status 500, so that the request is counted and answered.
+func (s *server[V]) decodeSafely(r *http.Request, body []byte) (decoded *request[V], err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			s.log.Error("a panic has failed a request", "panic", fmt.Sprint(cause), "stack", string(debug.Stack()))
+			err = Reject(http.StatusInternalServerError, "the app has failed on this request: see its log")
+		}
+	}()
+	return s.decode(r, body)
+}
+
 // gather returns a request together with the others that are waiting.
-func (s *server) gather(first *request) []*request {
-	batch := []*request{first}
+func (s *server[V]) gather(first *request[V]) []*request[V] {
+	batch := []*request[V]{first}
 	for len(batch) < maxBatch {
 		select {
 		case r := <-s.requests:
@@ -238,23 +288,3 @@ func (s *server) gather(first *request) []*request {
 	}
 	return batch
 }
-
-var errBuffersFull = errors.New("too many bytes are waiting")
-
-// meteredBody counts bytes as they arrive, so a client can't reserve the server's memory just by announcing a large body.
-type meteredBody struct {
-	body   io.Reader
-	server *server
-	bytes  int64
-}
-
-func (m *meteredBody) Read(p []byte) (int, error) {
-	n, err := m.body.Read(p)
-	m.bytes += int64(n)
-	if m.server.buffered.Add(int64(n))/bufferedBodies > m.server.maxBody {
-		return n, errBuffersFull
-	}
-	return n, err
-}
-
-func (m *meteredBody) release() { m.server.buffered.Add(-m.bytes) }
