@@ -26,8 +26,8 @@ const defaultFeedRetention = 7 * 24 * time.Hour
 //
 // The records are first copied to the topic <app>-<name>-source. Replays, rebuilds and resets read that topic instead
 // of the original system. Unless you set [Partitions], the topic has one partition, or as many as the topics that it
-// is joined with. The app deletes a record from the topic once the record has been processed and its [Retention] has
-// passed, which is seven days by default.
+// is joined with. For a [source.Partitioned], it has at least as many as the source's input. The app deletes a record from
+// the topic once the record has been processed and its [Retention] has passed, which is seven days by default.
 //
 // While the source is down or lagging, windows and joins wait for it. [OnError] also applies to input that the source
 // can't decode.
@@ -57,10 +57,14 @@ func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], 
 	stored := flow{t: t, key: serdeOf[K](key), value: serdeOf[V](value)}.stored(feed.Name, o)
 	topic := NewTopic(feed.Name+plan.FeedSuffix, serdeOf[K](stored.key), serdeOf[V](stored.value))
 	topic.sealedSettings = bridge.Seal(plan.TopicSettings{Partitions: o.partitions, Compacted: feed.Table})
-	topic.noHandover = true
 
 	feed.Topic = topic.Name
 	feed.Source = src
+	_, keepsPartitions := feed.Partitioned()
+	topic.noHandover = !keepsPartitions // another app's time header only makes sense in the partition that it was written to
+	if keepsPartitions {
+		o.partitioner = OtherHash // which also lets the topic gain partitions without moving any state
+	}
 	feed.Serdes = topic
 	if stored.key != nil && stored.value != nil { // otherwise Build reports the missing serde
 		feed.Types = append(stores.ValueTypes("values", stored.value), stores.KeyType("keys", stored.key))
@@ -175,6 +179,8 @@ func (o *encodingOutput[K, V]) encode(r source.Record[K, V]) (encoded source.Rec
 	encoded.Origin = r.Origin
 	encoded.Time = r.Time
 	encoded.Snapshot = r.Snapshot
+	encoded.Partition = r.Partition
+	encoded.Headers = r.Headers
 	if !r.Time.IsZero() {
 		if _, err := run.TimestampOf(r.Time); err != nil {
 			return encoded, err

@@ -31,8 +31,8 @@ const MaxPosition = 512 << 10
 // Source reads records from an external system.
 //
 // If a source has a "Validate() error" method, Topology.Build calls it and reports the error. If it has a "Close()
-// error" method, the app calls it on shutdown. A source may also implement [Opener], [Confirmer], [Finite] and
-// [Serdes].
+// error" method, the app calls it on shutdown. A source may also implement [Opener], [Confirmer], [Finite],
+// [Partitioned] and [Serdes].
 type Source[K, V any] interface {
 	// Read emits the records that follow the position from. The position is nil on the first run, and after the user
 	// restarts the source from scratch. At the end of the input, Read must checkpoint and then return nil. It must return
@@ -104,9 +104,19 @@ type Record[K, V any] struct {
 	// If a later snapshot follows a call to Output.Clear, Time is ignored, and the rows get the same time as Clear's
 	// deletions.
 	Snapshot bool
+	// Partition is the input partition that the record comes from. It only counts for a stream from a [Partitioned] source.
+	Partition int32
+	// Headers become the headers of a stream's record. Tables ignore them.
+	Headers []Header
 	// Origin is optional, and says where the record comes from, such as "orders.csv:17". Emit uses it if the record can't be
 	// stored, and doesn't keep it.
 	Origin fmt.Stringer
+}
+
+// Header is a Kafka record header. It is the same type as topology.Header.
+type Header = struct {
+	Key   string
+	Value []byte
 }
 
 // Host describes the app that runs a source.
@@ -122,6 +132,8 @@ type Host struct {
 	Warn func(err error)
 	// Stdin is the program's standard input.
 	Stdin io.Reader
+	// Registry is the app's Schema Registry, or nil. Use it with serde.Bind if the input has schemas.
+	Registry *serde.Registry
 	// Position fetches the last committed position, or nil. It works in every process, and asks the cluster each time.
 	Position func(ctx context.Context) ([]byte, error)
 }
@@ -150,6 +162,19 @@ type Finite interface {
 	// Finite reports whether Read will return at the end of the input instead of waiting for more. If all of a program's
 	// sources are finite, and it reads no topic that others write, the program ends with its input.
 	Finite() bool
+}
+
+// Partitioned is an optional interface of a [Source] whose input has partitions that each advance in time at their own pace.
+//
+// A stream from such a source keeps each record in its [Record.Partition], instead of placing it by its key. So a record
+// isn't late just because the source has read another partition first. Operators that work by key receive the records
+// through a repartition topic. A table's rows are always placed by their keys.
+type Partitioned interface {
+	// Partitions returns the input's current number of partitions. Leat calls it before it creates the source's topic, and
+	// before each Read to add any missing partitions to that topic. It can be called without Open, and concurrently with Read.
+	//
+	// If the input gains a partition during a Read, emitting a record for that partition fails. Leat then starts a new Read.
+	Partitions(ctx context.Context) (int32, error)
 }
 
 // Serdes is an optional interface of a [Source] that chooses how its records are stored in its topic.

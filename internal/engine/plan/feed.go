@@ -60,6 +60,12 @@ func (f *Feed) IsLocal() bool {
 	return ok && s.Local()
 }
 
+// Partitioned returns the source if its records keep their partitions in the feed's topic.
+func (f *Feed) Partitioned() (s source.Partitioned, ok bool) {
+	s, ok = f.Source.(source.Partitioned)
+	return s, ok && !f.Table
+}
+
 // Reloads reports whether the source loads its table again when the rows get a new field.
 func (f *Feed) Reloads() bool {
 	s, ok := f.Source.(ReloadingSource)

@@ -43,7 +43,9 @@ func (set *Set) LayOut(ctx context.Context, assumed ...string) (ran bool, err er
 		counts[name] = max(1, set.plan.SettingsOf(name, counts).Partitions)
 	}
 	set.assumeOwnEvents(counts)
-	set.assumeFeeds(counts)
+	if err := set.assumeFeeds(ctx, counts); err != nil {
+		return ran, err
+	}
 	if err := set.checkFeeds(ctx); err != nil {
 		return ran, err
 	}
@@ -97,12 +99,21 @@ func (set *Set) assumeOwnEvents(counts map[string]int32) {
 
 // assumeFeeds fills in counts for the sources' topics that don't exist yet, using the partition counts that
 // Creator.CreateFeeds will give them.
-func (set *Set) assumeFeeds(counts map[string]int32) {
+func (set *Set) assumeFeeds(ctx context.Context, counts map[string]int32) error {
 	for _, f := range set.plan.Feeds {
-		if counts[f.Topic] == 0 {
-			counts[f.Topic] = max(1, set.plan.SettingsOf(f.Topic, counts).Partitions)
+		if counts[f.Topic] > 0 {
+			continue
+		}
+		counts[f.Topic] = max(1, set.plan.SettingsOf(f.Topic, counts).Partitions)
+		if input, ok := f.Partitioned(); ok {
+			n, err := input.Partitions(ctx)
+			if err != nil {
+				return fmt.Errorf("source %q is new, and its topic needs as many partitions as its input: %w", f.Name, err)
+			}
+			counts[f.Topic] = max(counts[f.Topic], n)
 		}
 	}
+	return nil
 }
 
 // checkFeeds returns an error if a feed's existing topics don't fit the program.

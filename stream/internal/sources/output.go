@@ -41,7 +41,12 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 		if s.Table && r.Snapshot && s.bookmark.Loaded {
 			s.laterSnapshot.Do(func() { s.warnOfLaterSnapshot(at) })
 		}
-		err := s.write(at, r.Key, r.Value)
+		var err error
+		if s.Table {
+			err = s.write(at, r.Key, r.Value)
+		} else {
+			err = s.writeEvent(at, r)
+		}
 		if errors.Is(err, record.ErrRejected) {
 			origin := fmt.Sprintf("the record with key %.100q", r.Key)
 			if r.Origin != nil {

@@ -74,6 +74,9 @@ func (f *feed) runSession(ctx context.Context) (err error) {
 	s := &session{feed: f, unconfirmed: make(chan []byte, 1), streak: f.committedStreak}
 	s.reading, s.interrupt = context.WithCancelCause(ctx)
 	defer s.interrupt(nil)
+	if err := f.matchPartitions(ctx); err != nil {
+		return err
+	}
 	// The new producer fences the previous one, so the position can't change after we have read it.
 	s.producer, err = f.cfg.Client.NewProducer(ctx, client.ProducerConfig{
 		Codec: f.cfg.Codec, BufferBytes: f.cfg.BufferBytes, LeastPartitions: f.cfg.Topics.LeastPartitions,

@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/poller"
 	"github.com/leatlog/leat/stream/report"
+	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/source"
 )
 
@@ -43,6 +44,8 @@ type Config struct {
 	Monitor *monitor.Monitor
 	// Hurry requests an early measurement of the app's progress.
 	Hurry func()
+	// CheckTopics makes the app look for added partitions at once.
+	CheckTopics func()
 	// BufferBytes limits each source's unacknowledged records.
 	BufferBytes int
 	// These come from stream.Config.
@@ -50,6 +53,7 @@ type Config struct {
 	CommitInterval time.Duration
 	Now            func() time.Time
 	Stdin          io.Reader
+	Registry       *serde.Registry
 }
 
 // Sources runs the sources of a process. It is safe for concurrent use.
