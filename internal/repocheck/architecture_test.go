@@ -55,8 +55,8 @@ var bannedCalls = map[string][]string{
 
 // onlyIn maps libraries to the packages that may import them.
 var onlyIn = map[string][]string{
-	"github.com/twmb/franz-go/pkg/kgo":        {"internal/kafka/client", "broker/internal/chaos", "benchmarks/competitors/corpus"},
-	"github.com/twmb/franz-go/pkg/kadm":       {"internal/kafka/client", "internal/tool/cli", "internal/tool/inspect", "broker/internal/chaos"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"internal/kafka/client", "broker/internal/chaos", "benchmarks/competitors/corpus", "topology/source/kafkasource"},
+	"github.com/twmb/franz-go/pkg/kadm":       {"internal/kafka/client", "internal/tool/cli", "internal/tool/inspect", "broker/internal/chaos", "topology/source/kafkasource"},
 	"github.com/aws/aws-sdk-go-v2":            {"stream/awslogin"},
 	"github.com/dgraph-io/badger/v4":          {"state/badger"},
 	"github.com/twmb/avro":                    {"topology/serde/schema"},
@@ -78,7 +78,7 @@ var public = []string{
 	"stream/admin", "stream/personal", "stream/report", "stream/tracing",
 	"topology/serde/schema", "topology/debezium",
 	"topology/sketch",
-	"topology/source/file", "topology/source/httpsource", "topology/source/natssource", "topology/source/pgsource",
+	"topology/source/file", "topology/source/httpsource", "topology/source/kafkasource", "topology/source/natssource", "topology/source/pgsource",
 	"topology/source", "topology/source/sourcetest",
 	"topology/rollup", "stream/metrics",
 	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",

@@ -84,6 +84,7 @@ var layers = []layer{
 		{"broker/internal/testdisk", impure},
 		{"internal/engine/watermark", pure},
 		{"stream/tracing", impure},
+		{"topology/source/kafkasource", impure},
 	}},
 	{"checkpoints", []entry{
 		{"internal/engine/checkpoint", pure},

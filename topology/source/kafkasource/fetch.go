@@ -1,0 +1,197 @@
+package kafkasource
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+)
+
+// The source sends its own fetch requests instead of using kgo's consumer. That consumer doesn't tell when a fetch found
+// nothing or skipped an aborted transaction, so the source couldn't know that it has caught up.
+
+const (
+	// describeInterval is how often the source looks for new partitions and leaders.
+	describeInterval = time.Second
+	// brokerBytes limits a response. A table queues records from all partitions, so tableBytes limits its queues together.
+	// A batch that exceeds these limits is still fetched.
+	brokerBytes = 4 << 20
+	tableBytes  = 8 << 20
+	// busyWait is how long an idle broker may delay a round of fetches while another broker has a backlog.
+	busyWait = 5 * time.Millisecond
+)
+
+// description is a topic's metadata.
+type description struct {
+	kmsg.MetadataResponseTopic
+	cluster string
+}
+
+func describe(ctx context.Context, client *kgo.Client, topic string) (found description, err error) {
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	response, err := request.RequestWith(ctx, client)
+	if err != nil {
+		return found, err
+	}
+	if len(response.Topics) != 1 {
+		return found, fmt.Errorf("the broker has described %d topics instead of one", len(response.Topics))
+	}
+	found.MetadataResponseTopic = response.Topics[0]
+	if response.ClusterID != nil {
+		found.cluster = *response.ClusterID
+	}
+	return found, kerr.ErrorForCode(found.ErrorCode)
+}
+
+// fetcher fills the queues of a topic's partitions.
+type fetcher struct {
+	client   *kgo.Client
+	isTable  bool
+	since    time.Time
+	idleWait time.Duration
+	// position's cursors are only updated for a checkpoint. partitions has the current ones.
+	position    position
+	partitions  []*partition
+	topicID     [16]byte
+	describedAt time.Time
+}
+
+// refresh checks that the topic is still the same, and learns its partitions and their leaders.
+func (f *fetcher) refresh(ctx context.Context) error {
+	found, err := describe(ctx, f.client, f.position.Topic)
+	if err := cmp.Or(f.position.identify(found), err); err != nil {
+		return err
+	}
+	if len(found.Partitions) < len(f.partitions) {
+		return fmt.Errorf("the topic had %d partitions, but a broker knows only %d", len(f.partitions), len(found.Partitions))
+	}
+	if len(f.partitions) == 0 {
+		if err := f.begin(ctx, len(found.Partitions)); err != nil {
+			return err
+		}
+	}
+	for len(f.partitions) < len(found.Partitions) { // begin at 0, to notice if retention has already deleted records
+		f.partitions = append(f.partitions, newPartition(len(f.partitions), cursor{Epoch: unknownEpoch}))
+	}
+	for _, p := range found.Partitions {
+		f.partitions[p.Partition].leader = p.Leader
+		f.partitions[p.Partition].leaderEpoch = p.LeaderEpoch
+	}
+	f.topicID = found.TopicID
+	f.describedAt = time.Now()
+	return nil
+}
+
+// begin finds the offsets at which a source without a position starts.
+func (f *fetcher) begin(ctx context.Context, count int) error {
+	admin := kadm.NewClient(f.client)
+	// List the ends first, so that a record can't slip in between the search for the time and the end that replaces a miss.
+	ends, err := admin.ListCommittedOffsets(ctx, f.position.Topic)
+	if err := cmp.Or(err, ends.Error()); err != nil {
+		return fmt.Errorf("list the end offsets: %w", err)
+	}
+	var starts kadm.ListedOffsets
+	if f.since.UnixMilli() > 0 {
+		starts, err = admin.ListOffsetsAfterMilli(ctx, f.since.UnixMilli(), f.position.Topic)
+	} else {
+		starts, err = admin.ListStartOffsets(ctx, f.position.Topic)
+	}
+	if err := cmp.Or(err, starts.Error()); err != nil {
+		return fmt.Errorf("list the start offsets: %w", err)
+	}
+	partitions := make([]*partition, count)
+	for i := range partitions {
+		start, hasStart := starts.Lookup(f.position.Topic, int32(i))
+		end, hasEnd := ends.Lookup(f.position.Topic, int32(i))
+		if !hasStart || !hasEnd {
+			return fmt.Errorf("the cluster has listed no offsets for partition %d", i)
+		}
+		partitions[i] = newPartition(i, cursor{Offset: min(start.Offset, end.Offset), Epoch: unknownEpoch})
+	}
+	f.partitions = partitions
+	return nil
+}
+
+// fetch asks all leaders at once for the partitions whose queues are empty.
+func (f *fetcher) fetch(ctx context.Context) error {
+	if time.Since(f.describedAt) >= describeInterval {
+		if err := f.refresh(ctx); err != nil {
+			return err
+		}
+	}
+	byLeader := map[int32][]*partition{}
+	for _, i := range rand.Perm(len(f.partitions)) { // a broker fills its response in order, so give each partition a chance to be first
+		if p := f.partitions[i]; len(p.queue) == 0 {
+			byLeader[p.leader] = append(byLeader[p.leader], p)
+		}
+	}
+	wait := f.idleWait
+	if slices.ContainsFunc(f.partitions, (*partition).hasMore) {
+		wait = busyWait
+	}
+	var requests errgroup.Group
+	for leader, partitions := range byLeader {
+		requests.Go(func() error { return f.fetchFrom(ctx, leader, partitions, wait) })
+	}
+	err := requests.Wait()
+	if err != nil {
+		f.describedAt = time.Time{}
+	}
+	return err
+}
+
+func (f *fetcher) fetchFrom(ctx context.Context, leader int32, partitions []*partition, wait time.Duration) error {
+	if leader < 0 {
+		return fmt.Errorf("partition %d: %w", partitions[0].id, kerr.LeaderNotAvailable)
+	}
+	sent := time.Now()
+	response, err := f.request(partitions, wait).RequestWith(ctx, f.client.Broker(int(leader)))
+	if err == nil {
+		err = kerr.ErrorForCode(response.ErrorCode)
+	}
+	if err != nil {
+		return fmt.Errorf("fetch from broker %d: %w", leader, err)
+	}
+	mayMissTombstones := f.isTable && time.Since(f.position.CurrentAt) > tombstoneLife
+	var failed []error
+	for _, topic := range response.Topics {
+		for _, answer := range topic.Partitions {
+			failed = append(failed, f.partitions[answer.Partition].accept(&answer, sent, mayMissTombstones))
+		}
+	}
+	return errors.Join(failed...)
+}
+
+func (f *fetcher) request(partitions []*partition, wait time.Duration) *kmsg.FetchRequest {
+	partitionBytes := 1 << 20
+	if f.isTable {
+		partitionBytes = min(partitionBytes, tableBytes/len(f.partitions))
+	}
+	topic := kmsg.FetchRequestTopic{Topic: f.position.Topic, TopicID: f.topicID}
+	for _, p := range partitions {
+		q := kmsg.NewFetchRequestTopicPartition()
+		q.Partition = p.id
+		q.CurrentLeaderEpoch = p.leaderEpoch
+		q.FetchOffset = p.fetched.Offset
+		q.LastFetchedEpoch = p.fetched.Epoch
+		q.PartitionMaxBytes = int32(partitionBytes)
+		topic.Partitions = append(topic.Partitions, q)
+	}
+	request := kmsg.NewPtrFetchRequest()
+	request.Topics = []kmsg.FetchRequestTopic{topic}
+	request.IsolationLevel = 1 // read committed
+	request.MaxWaitMillis = int32(wait.Milliseconds())
+	request.MinBytes = 1
+	request.MaxBytes = brokerBytes
+	return request
+}

@@ -1,0 +1,109 @@
+package kafkasource
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// tombstoneLife is Kafka's default for delete.retention.ms. Reading the topic's real setting would need another permission.
+const tombstoneLife = 24 * time.Hour
+
+var (
+	errOutOfRange = errors.New("the offset is no longer in the log")
+	decompressor  = kgo.DefaultDecompressor()
+)
+
+// partition tracks the reading of one partition.
+type partition struct {
+	id, leader, leaderEpoch int32
+	// queue has the fetched records that haven't been emitted. next is the cursor before them, and fetched is the cursor after them.
+	queue         []*kgo.Record
+	next, fetched cursor
+	// stable is the last stable offset, up to which the broker hands out records.
+	stable int64
+	// newest is the end that the last fetch has reported, and goal is the oldest end that next hasn't reached.
+	newest, goal end
+	// readUntil is the time of the last end that next has reached.
+	readUntil time.Time
+}
+
+// end says that all records written before a time are below an offset. The offset is the high watermark and not the last
+// stable offset, because committed records can be waiting behind an open transaction.
+type end struct {
+	offset int64
+	at     time.Time
+}
+
+func newPartition(id int, next cursor) *partition {
+	return &partition{id: int32(id), next: next, fetched: next, stable: math.MaxInt64}
+}
+
+// hasMore reports whether a fetch would return records at once.
+func (p *partition) hasMore() bool { return p.fetched.Offset < p.stable }
+
+// accept queues the records from a fetch that was sent at the given time. The queue must be empty. With refuseGaps, accept
+// fails if compaction has removed any records.
+func (p *partition) accept(answer *kmsg.FetchResponseTopicPartition, sent time.Time, refuseGaps bool) error {
+	from := p.fetched.Offset
+	if answer.ErrorCode == kerr.OffsetOutOfRange.Code {
+		return fmt.Errorf("partition %d, offset %d: %w", p.id, from, errOutOfRange)
+	}
+	if answer.ErrorCode == 0 && answer.DivergingEpoch.EndOffset >= 0 {
+		return cannotResume("partition %d was read up to offset %d, but the cluster has since lost the records from offset %d on",
+			p.id, from, answer.DivergingEpoch.EndOffset)
+	}
+	committed := kgo.ProcessFetchPartitionOpts{Offset: from, Partition: p.id, IsolationLevel: kgo.ReadCommitted(), KeepControlRecords: true}
+	batch, after := kgo.ProcessFetchPartition(committed, answer, decompressor, nil)
+	if batch.Err != nil {
+		return fmt.Errorf("fetch partition %d from offset %d: %w", p.id, from, batch.Err)
+	}
+	if refuseGaps {
+		all, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: from, KeepControlRecords: true}, answer, decompressor, nil)
+		if int64(len(all.Records)) < after-from {
+			return cannotResume("the table is more than a day behind, and partition %d was compacted after offset %d, so it could miss deletions", p.id, from)
+		}
+	}
+	p.queue = batch.Records
+	if after > from {
+		p.fetched = cursor{Offset: after, Epoch: unknownEpoch}
+		if n := len(p.queue); n > 0 && p.queue[n-1].Offset == after-1 {
+			p.fetched.Epoch = p.queue[n-1].LeaderEpoch
+		}
+	}
+	p.stable = answer.LastStableOffset
+	p.newest = end{offset: answer.HighWatermark, at: sent}
+	if p.goal.at.IsZero() {
+		p.goal = p.newest
+	}
+	p.settle()
+	return nil
+}
+
+// pop moves past the first queued record.
+func (p *partition) pop() {
+	p.next = cursor{Offset: p.queue[0].Offset + 1, Epoch: p.queue[0].LeaderEpoch}
+	p.queue = p.queue[1:]
+	p.settle()
+}
+
+// settle skips any aborted or compacted offsets after the last queued record, and notes which ends have been reached.
+func (p *partition) settle() {
+	if len(p.queue) == 0 {
+		p.queue = nil
+		p.next = p.fetched
+	}
+	switch {
+	case p.next.Offset >= p.newest.offset:
+		p.readUntil = p.newest.at
+		p.goal = end{}
+	case p.next.Offset >= p.goal.offset:
+		p.readUntil = p.goal.at
+		p.goal = p.newest
+	}
+}
