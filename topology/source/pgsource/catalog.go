@@ -92,6 +92,23 @@ func (r *reader) awaitVisible(ctx context.Context, xid uint32) error {
 
 // inspect reads the catalog, and checks that the program's types fit the table.
 func (r *reader) inspect(ctx context.Context) (*table, error) {
+	for {
+		t, err := r.readCatalog(ctx)
+		if err == nil || !r.isReplaced(ctx, t) {
+			return t, err
+		}
+	}
+}
+
+// isReplaced reports whether the table's name has come to mean another table. PostgreSQL resolves names outside of a
+// transaction's snapshot, so readCatalog may then have seen parts of both.
+func (r *reader) isReplaced(ctx context.Context, t *table) bool {
+	var now uint32
+	err := r.pool.QueryRow(ctx, `SELECT to_regclass($1)::oid`, r.mapping.table.Sanitize()).Scan(&now)
+	return err == nil && t.oid != 0 && now != t.oid
+}
+
+func (r *reader) readCatalog(ctx context.Context) (*table, error) {
 	t := new(table)
 	err := pgx.BeginTxFunc(ctx, r.pool, consistentRead, func(tx pgx.Tx) error {
 		name := r.mapping.table.Sanitize()
