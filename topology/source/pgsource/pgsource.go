@@ -69,8 +69,11 @@ const (
 //
 // The source creates a publication and a replication slot. The slot makes the server retain WAL until the source has read it,
 // so drop the slot when you retire the source.
-func Table[K, Row any](url, table string) source.Source[K, Row] {
+func Table[K, Row any](url, table string, opts ...Option) source.Source[K, Row] {
 	s := new(tableSource[K, Row])
+	for _, set := range opts {
+		set(&s.options)
+	}
 	var badURL, badMapping error
 	s.config, badURL = parseConfig(url)
 	s.mapping, badMapping = newMapping(table, reflect.TypeFor[K](), reflect.TypeFor[Row]())
@@ -78,7 +81,18 @@ func Table[K, Row any](url, table string) source.Source[K, Row] {
 	return s
 }
 
+// Option is an option of [Table].
+type Option func(*options)
+
+type options struct{ allowsSynchronous bool }
+
+// AllowSynchronous lets the source run although the server's synchronous_standby_names could select it, as '*' does. By
+// default, the source refuses that. If the server does select it, each commit in the database can take a second longer, and
+// can be lost in a failover.
+func AllowSynchronous() Option { return func(o *options) { o.allowsSynchronous = true } }
+
 type tableSource[K, Row any] struct {
+	options
 	config  *pgxpool.Config
 	mapping mapping
 	mistake error
@@ -152,7 +166,7 @@ func (s *tableSource[K, Row]) Read(ctx context.Context, from []byte, out source.
 		return err
 	}
 	r := &reader{
-		mapping: s.mapping, committed: &s.committed, pool: pool, out: &typedOutput[K, Row]{Output: out},
+		options: s.options, mapping: s.mapping, committed: &s.committed, pool: pool, out: &typedOutput[K, Row]{Output: out},
 		slot: slotName(database, out.Host()), position: start,
 	}
 	if err := r.measureSlot(ctx); err != nil {
@@ -185,6 +199,7 @@ func slotName(database string, host source.Host) string {
 
 // reader holds the state of one call to Read.
 type reader struct {
+	options
 	mapping  mapping
 	pool     *pgxpool.Pool
 	out      output

@@ -37,6 +37,28 @@ func TestPrintedSQLSetsUpTheServer(t *testing.T) {
 	}
 }
 
+func TestSourceDoesNotBecomeASynchronousStandby(t *testing.T) {
+	t.Parallel()
+	db := ownServer(t, "--wal_level=logical", "--synchronous_commit=local")
+	r := newRig(t, db, items)
+	r.start()
+	r.awaitCopy()
+	db.Query(t, `ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 ("a b", *)'`)
+	db.Query(t, `SELECT pg_reload_conf()`)
+	refusal := r.run.Wait()
+	expectError(t, refusal, `synchronous_standby_names = 'FIRST 1 ("a b", "walreceiver")'`)
+	r.stop()
+	sourcetest.Read(t, pgsource.Table[int, item](db.URL, "items", pgsource.AllowSynchronous()), db.host)
+
+	for statement := range strings.Lines(fixes(refusal)) {
+		db.Query(t, statement)
+	}
+	db.await(t, `SELECT current_setting('synchronous_standby_names') !~ '[*]'`)
+	listed := pgsource.Table[int, item](db.URL+" application_name='A b'", "items")
+	expectError(t, sourcetest.Start(t, listed, nil, db.host).Wait(), `other than "A b"`)
+	sourcetest.Read(t, pgsource.Table[int, item](db.URL, "items"), db.host)
+}
+
 func TestUnsuitableTablesAreRefused(t *testing.T) {
 	t.Parallel()
 	for tables, want := range map[string]string{

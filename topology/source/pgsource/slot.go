@@ -36,14 +36,16 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// measureSlot reports how many bytes of WAL the slot retains.
+// measureSlot reports how many bytes of WAL the slot retains. It returns an error if the source must not replicate.
 func (r *reader) measureSlot(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	const query = `SELECT greatest(wal - restart_lsn, 0)::bigint, greatest(wal - confirmed_flush_lsn, 0)::bigint
+	const query = `SELECT greatest(wal - restart_lsn, 0)::bigint, greatest(wal - confirmed_flush_lsn, 0)::bigint,
+		current_setting('synchronous_standby_names'), current_setting('application_name')
 		FROM pg_current_wal_flush_lsn() wal LEFT JOIN pg_replication_slots ON slot_name = $1`
 	var retained, lag int64
-	if err := r.pool.QueryRow(ctx, query, r.slot).Scan(&retained, &lag); err != nil {
+	var standbys synchronousStandbys
+	if err := r.pool.QueryRow(ctx, query, r.slot).Scan(&retained, &lag, &standbys.setting, &standbys.ownName); err != nil {
 		return fmt.Errorf("measure replication slot %s: %w", r.slot, err)
 	}
 	r.out.Report("retained_wal_bytes", float64(retained))
@@ -54,7 +56,7 @@ func (r *reader) measureSlot(ctx context.Context) error {
 			"and look for long transactions in pg_stat_activity", r.slot, retained>>30)
 	}
 	r.out.Host().Warn(warning)
-	return nil
+	return r.refuseSynchronous(ctx, standbys)
 }
 
 // checkSlot verifies that the slot still has all changes after the position. It returns the LSN that the slot can start from.
