@@ -240,7 +240,7 @@ func (a *App) openSources(ctx context.Context, p *process) (err error) {
 	cfg := &a.cfg
 	p.sources, err = sources.Open(ctx, sources.Config{
 		App: cfg.AppID, Feeds: a.plan.Feeds, Client: p.client, Topics: p.topics, Hurry: p.meter.Hurry, Poller: p.poller, Monitor: a.monitor,
-		CheckTopics: p.watcher.CheckNow, Registry: cfg.SchemaRegistry,
+		CheckTopics: p.watcher.CheckNow, Registry: cfg.SchemaRegistry, Stores: p.disk,
 		BufferBytes: p.budget.Produce(cfg.Workers + len(a.plan.Feeds)),
 		Codec:       cfg.codec(), CommitInterval: cfg.CommitInterval, Now: cfg.tuning.Now, Stdin: cmp.Or[io.Reader](cfg.Stdin, os.Stdin),
 	})

@@ -45,13 +45,18 @@ type Source[K, V any] interface {
 
 // Output receives the records from one call to [Source.Read]. Only Report and Host are safe for concurrent use.
 type Output[K, V any] interface {
-	// Emit adds a record, and encodes it before it returns. It blocks while the cluster can't keep up.
+	// Emit adds a record, and encodes it before it returns. It blocks while the cluster can't keep up. A table leaves out a
+	// row whose encoded value hasn't changed.
 	Emit(r Record[K, V]) error
 	// Reject applies the error policy to input that can't be decoded. The origin says where the input is, such as
 	// "orders.csv:17". If Reject returns nil, continue with the next record.
 	Reject(origin string, raw []byte, cause error) error
-	// Clear deletes every row that the source has emitted so far, including rows from earlier runs. Call it when the
+	// Clear discards every row that the source has emitted so far, including rows from earlier runs. Call it when the
 	// table was truncated, or when a snapshot starts over. For a stream, Clear does nothing.
+	//
+	// The rows stay in the table while you emit rows with [Record.Snapshot]. When that snapshot ends, Leat deletes those that it
+	// hasn't repeated. Meanwhile, Leat stores no position after the snapshot's first row. So if the snapshot is interrupted, the
+	// next Read begins before that row, or at nil.
 	//
 	// The argument is the event time of the deletions. If you don't know when the rows changed, pass the zero time, and
 	// Leat will choose a time as described at [Record.Snapshot]. If you call Clear, begin a snapshot, and call Clear

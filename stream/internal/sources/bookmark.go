@@ -31,18 +31,17 @@ type bookmark struct {
 	Loaded bool `json:"loaded,omitempty"`
 	// CaughtUpFor is the ID of the last rebuild for which the source has brought its table's topic up to date. See [Preload].
 	CaughtUpFor string `json:"caught_up_for,omitempty"`
-	// ClearedAt is set while a table is being reloaded. It is the timestamp of the tombstones that cleared the table. The
-	// reloaded rows use the same timestamp, even across several attempts, so there is no event time at which a lookup
-	// would find the table empty.
+	// ClearedAt is set while a table is being reloaded. It is the timestamp of all changes that the reload finds, even across
+	// several attempts, so there is no event time at which a lookup would find half of them.
 	ClearedAt time.Time `json:"cleared_at,omitzero"`
+	// IsReplacing is set if the table's previous rows have yet to be compared with the reload. See table.go.
+	IsReplacing bool `json:"is_replacing,omitempty"`
 	// CurrentAt is the last time at which a table is known to have been current. See timestamps.go.
 	CurrentAt time.Time `json:"current_at,omitzero"`
 	plantopic.FeedFormats
 
 	// TopicID identifies the topic to which the following offsets refer. A copy on another cluster has different offsets.
 	TopicID string `json:"topic_id,omitempty"`
-	// Cleared has, by partition, the offset below which all of a table's rows have been deleted.
-	Cleared map[int32]int64 `json:"cleared,omitempty"`
 	// Arrivals says when a stream's records were written, oldest first.
 	Arrivals []arrival `json:"arrivals,omitempty"`
 }

@@ -22,7 +22,7 @@ func (s *session) noteFormat() {
 	s.bookmark.Formats = append(others, deploy.FeedFormat{Types: s.Types})
 }
 
-// clearFormats records in the bookmark that all of a table's rows are deleted.
+// clearFormats records in the bookmark that none of a table's rows has an earlier format any more.
 func (s *session) clearFormats() {
 	s.formatNoted = false
 	for i := range s.bookmark.Formats {

@@ -2,30 +2,19 @@ package sources
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/topology/source"
 )
 
-const (
-	// rememberedKeyBytes limits the set of keys that Clear remembers to avoid duplicate tombstones. keyOverhead is the
-	// size of one map entry.
-	rememberedKeyBytes = 8 << 20
-	keyOverhead        = 48
-	// shortenedLetterBytes is the length to which input is truncated if it doesn't fit in a dead letter.
-	shortenedLetterBytes = 16 << 10
-)
+// shortenedLetterBytes is the length to which input is truncated if it doesn't fit in a dead letter.
+const shortenedLetterBytes = 16 << 10
 
-var (
-	snapshotMark    = []plan.Header{{Key: plan.HeaderSnapshot}}
-	errNoCheckpoint = errors.New("the source's last records have no position: it must call Checkpoint before CaughtUp, Commit and the end of Read")
-)
+var errNoCheckpoint = errors.New("the source's last records have no position: it must call Checkpoint before CaughtUp, Commit and the end of Read")
 
 // Emit implements source.Output. A nil key or value is null.
 func (s *session) Emit(r source.Record[[]byte, []byte]) error {
@@ -35,7 +24,9 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 		}
 		s.beginWrite()
 		if !r.Snapshot {
-			s.endSnapshot()
+			if err := s.endSnapshot(); err != nil {
+				return err
+			}
 		}
 		at := s.timestampOf(r)
 		if s.Table && r.Snapshot && s.bookmark.Loaded {
@@ -43,7 +34,7 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 		}
 		var err error
 		if s.Table {
-			err = s.write(at, r.Key, r.Value)
+			err = s.writeRow(at, r.Key, r.Value)
 		} else {
 			err = s.writeEvent(at, r)
 		}
@@ -73,29 +64,18 @@ func (s *session) beginWrite() {
 	s.open.needsCheckpoint = true
 }
 
-func (s *session) endSnapshot() {
+func (s *session) endSnapshot() error {
+	if s.bookmark.IsReplacing {
+		if err := s.endReplacement(); err != nil {
+			return err
+		}
+	}
 	s.startedOver = false
 	if !s.bookmark.Loaded || !s.bookmark.ClearedAt.IsZero() {
 		s.bookmark.ClearedAt = time.Time{}
 		s.bookmark.Loaded = true
 		s.open.changed = true
 	}
-}
-
-func (s *session) write(at time.Time, key, value []byte) error {
-	var headers []plan.Header
-	if s.Table && !s.bookmark.Loaded {
-		headers = snapshotMark
-	}
-	partition := int32(0)
-	if n := s.topic.Partitions(); key != nil && n > 1 {
-		partition = client.PartitionOf(key, n)
-	}
-	if err := s.topic.Append(partition, at.UnixMilli(), key, value, headers); err != nil {
-		return err
-	}
-	s.open.records++
-	s.noteCurrent(at)
 	return nil
 }
 
@@ -151,53 +131,6 @@ func (s *session) writeLetter(raw []byte, cause error) error {
 	})
 }
 
-// Clear implements source.Output.
-func (s *session) Clear(at time.Time) error {
-	if !s.Table {
-		return nil
-	}
-	return s.do(func() error { return s.deleteRows(cmp.Or(at, s.bookmark.CurrentAt, s.cfg.Now())) })
-}
-
-// deleteRows writes a tombstone for each key that has had a row since the last Clear. It has to see the open transaction's rows,
-// so it reads uncommitted records. It therefore deletes the keys of aborted rows too, which changes nothing.
-func (s *session) deleteRows(at time.Time) error {
-	s.beginWrite()
-	s.startedOver = true
-	if s.bookmark.ClearedAt.IsZero() {
-		s.bookmark.ClearedAt = at
-	}
-	if err := s.producer.Flush(s.writing); err != nil {
-		return err
-	}
-	ends, err := endsOf(s.reading, s.cfg.Client, s.Topic)
-	if err != nil {
-		return err
-	}
-	deleted := map[string]bool{}
-	size := 0
-	deleteRow := func(r *plan.Record) error {
-		if r.Value == nil || deleted[string(r.Key)] {
-			return nil
-		}
-		if size < rememberedKeyBytes {
-			size += len(r.Key) + keyOverhead
-			deleted[string(r.Key)] = true
-		}
-		return s.write(s.bookmark.ClearedAt, r.Key, nil)
-	}
-	cleared := map[int32]int64{}
-	for p, end := range ends {
-		if err := s.cfg.Client.ReadRange(s.reading, p, s.bookmark.Cleared[p.Partition], end, false, deleteRow); err != nil {
-			return fmt.Errorf("delete the table's rows: %w", err)
-		}
-		cleared[p.Partition] = end
-	}
-	s.bookmark.Cleared = cleared
-	s.clearFormats()
-	return nil
-}
-
 // Checkpoint implements source.Output.
 func (s *session) Checkpoint(position []byte) error {
 	return s.do(func() error {
@@ -205,13 +138,21 @@ func (s *session) Checkpoint(position []byte) error {
 			return fmt.Errorf("the source's position has %d bytes: it needs between 1 and %d", len(position), source.MaxPosition)
 		}
 		s.open.needsCheckpoint = false
-		if !bytes.Equal(position, s.bookmark.Position) {
-			s.bookmark.Position = append(s.bookmark.Position[:0], position...)
-			s.open.changed = true
-			s.open.moved = true
+		if s.table.holdsPositions {
+			s.table.heldPosition = append(s.table.heldPosition[:0], position...)
+		} else {
+			s.storePosition(position)
 		}
 		return s.commitAfter(s.cfg.CommitInterval)
 	})
+}
+
+func (s *session) storePosition(position []byte) {
+	if !bytes.Equal(position, s.bookmark.Position) {
+		s.bookmark.Position = append(s.bookmark.Position[:0], position...)
+		s.open.changed = true
+		s.open.moved = true
+	}
 }
 
 // Commit implements source.Output.
@@ -238,7 +179,9 @@ func (s *session) caughtUpUntil(until int64) error {
 		if s.open.needsCheckpoint {
 			return errNoCheckpoint
 		}
-		s.endSnapshot()
+		if err := s.endSnapshot(); err != nil {
+			return err
+		}
 		if s.rebuildID != "" && s.bookmark.CaughtUpFor != s.rebuildID {
 			s.bookmark.CaughtUpFor = s.rebuildID
 			s.open.changed = true

@@ -47,6 +47,7 @@ type session struct {
 	streak    plan.Streak
 	readUntil int64
 	open      transaction
+	table     table
 	// committedAt is when the last commit ended, and committedRecords counts the records of all commits.
 	committedAt      time.Time
 	committedRecords int
@@ -97,6 +98,13 @@ func (f *feed) runSession(ctx context.Context) (err error) {
 		}
 	})
 	defer s.finish()
+	if s.Table {
+		if err := s.openTable(); err != nil {
+			s.open.failed = true
+			return err
+		}
+		defer s.closeTable()
+	}
 	if err := s.resume(); err != nil {
 		s.open.failed = true
 		return err
@@ -116,7 +124,7 @@ func (f *feed) runSession(ctx context.Context) (err error) {
 	return context.Cause(s.reading)
 }
 
-// resume loads the bookmark. If the source starts over, resume also deletes the table's rows.
+// resume loads the bookmark. If the source starts over, its rows will replace the table's.
 func (s *session) resume() (err error) {
 	s.topic, err = s.producer.Topic(s.reading, s.Topic)
 	if err != nil {
@@ -129,28 +137,25 @@ func (s *session) resume() (err error) {
 	}
 	if id := plantopic.TopicID(s.topic.ID()); id != s.bookmark.TopicID {
 		s.bookmark.TopicID = id
-		s.bookmark.Cleared = nil
 		s.bookmark.Arrivals = nil
 	}
 	if s.bookmark.Position != nil {
 		return nil
 	}
-	if !found {
-		// A bookmark is committed before the first record, so a topic with records always has one.
-		if written, err := hasRecords(s.reading, s.cfg.Client, s.Topic); err != nil {
-			return err
-		} else if written {
-			return fmt.Errorf("%w: topic %q has records, but their position is missing", source.ErrCannotResume, s.Topic)
-		}
-	}
-	if err := s.Clear(time.Time{}); err != nil {
+	written, err := hasRecords(s.reading, s.cfg.Client, s.Topic)
+	if err != nil {
 		return err
 	}
-	// The tombstones need no checkpoint, because the empty position already describes an empty table. The bookmark is
-	// committed even without tombstones, so that it precedes the first record.
-	s.open.needsCheckpoint = false
-	s.open.changed = true
-	s.open.records = 0 // deleting rows doesn't show that a failing source has recovered
+	if written && !found {
+		return fmt.Errorf("%w: topic %q has records, but their position is missing", source.ErrCannotResume, s.Topic)
+	}
+	if s.Table {
+		s.beginSnapshot(time.Time{})
+		if written {
+			s.beginReplacement()
+		}
+	}
+	s.open.changed = true // a bookmark precedes the first record, so a topic with records always has one
 	return s.commit()
 }
 

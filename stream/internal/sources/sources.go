@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/poller"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/serde"
@@ -42,6 +43,8 @@ type Config struct {
 	Topics  *topics.Set
 	Poller  *poller.Poller
 	Monitor *monitor.Monitor
+	// Stores holds the indexes of the tables' rows.
+	Stores state.Backend
 	// Hurry requests an early measurement of the app's progress.
 	Hurry func()
 	// CheckTopics makes the app look for added partitions at once.

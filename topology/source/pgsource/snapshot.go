@@ -92,6 +92,9 @@ func (r *reader) copyRows(ctx context.Context, tx pgx.Tx, t *table) error {
 		if err := r.out.Clear(time.Time{}); err != nil {
 			return err
 		}
+		if err := r.checkpoint(); err != nil { // keeps the count of snapshots if this one is interrupted
+			return err
+		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	rows := tx.Conn().PgConn().ExecParams(ctx, t.selectRows(), nil, nil, nil, nil)
@@ -121,7 +124,7 @@ func (t *table) selectRows() string {
 }
 
 // badRow is the error for a row that stopped a snapshot. The source doesn't retry until the row changes, because
-// every attempt would delete and re-emit all the preceding rows.
+// every attempt would read all the preceding rows again.
 type badRow struct {
 	error
 	query      string // selects the row by its key
