@@ -69,13 +69,37 @@ func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], 
 	if stored.key != nil && stored.value != nil { // otherwise Build reports the missing serde
 		feed.Types = append(stores.ValueTypes("values", stored.value), stores.KeyType("keys", stored.key))
 	}
-	feed.Read = func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error {
-		return src.Read(ctx, from, &encodingOutput[K, V]{Output: out, topic: topic, nullValue: run.NullCheck[V](), buffer: []byte{}})
-	}
 	o.name = o.nameOr(t, feed.Name+".source")
 	s := from(t, &topic, o)
-	t.addFeed(feed, t.graph.Nodes[s.out.node], o)
+	reader := t.graph.Nodes[s.out.node]
+	eventTime := eventTimeFor[V](o, reader.Guards)
+	feed.Read = func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error {
+		return src.Read(ctx, from, &encodingOutput[K, V]{
+			Output: out, topic: topic, nullValue: run.NullCheck[V](), buffer: []byte{}, eventTime: eventTime,
+		})
+	}
+	t.addFeed(feed, reader, o)
 	return s
+}
+
+// eventTimeFor returns the function for [source.Host.EventTime], or nil if the options have no [EventTime].
+func eventTimeFor[V any](o *options, guards plan.Guards) func(any, time.Time) (time.Time, bool) {
+	eventTime, _ := o.eventTime.Given.(func(V) time.Time) // Build reports a function of another type
+	movesTime, _ := o.movesTime.Given.(func(V) bool)
+	if eventTime == nil {
+		return nil
+	}
+	return func(value any, now time.Time) (at time.Time, moves bool) {
+		defer func() {
+			if recover() != nil { // the task will call the functions again, and apply the error policy
+				moves = false
+			}
+		}()
+		at = eventTime(value.(V))
+		timestamp, err := run.TimestampOf(at)
+		isTooFarAhead := guards.AheadMS > 0 && timestamp-now.UnixMilli() > guards.AheadMS
+		return at, err == nil && !isTooFarAhead && (movesTime == nil || movesTime(value.(V)))
+	}
 }
 
 // addFeed validates a source's options and adds the source to the topology. reader is the node that reads the
@@ -161,6 +185,13 @@ type encodingOutput[K, V any] struct {
 	topic     Topic[K, V]
 	nullValue run.Nulls[V]
 	buffer    []byte // never nil, because nil stands for null
+	eventTime func(any, time.Time) (time.Time, bool)
+}
+
+func (o *encodingOutput[K, V]) Host() source.Host {
+	host := o.Output.Host()
+	host.EventTime = o.eventTime
+	return host
 }
 
 func (o *encodingOutput[K, V]) Emit(r source.Record[K, V]) error {

@@ -135,6 +135,10 @@ type Host struct {
 	Logger *slog.Logger
 	// Warn reports a problem that doesn't stop the source. The problem lasts until the next call, and nil ends it.
 	Warn func(err error)
+	// EventTime is set in [Output.Host] if the topology takes event times from the values. It returns false for a value
+	// that wouldn't advance event time if it were emitted at the time now. A source with several inputs uses it to merge
+	// them in time order, so that one input's backlog doesn't make the others late.
+	EventTime func(value any, now time.Time) (time.Time, bool)
 	// Stdin is the program's standard input.
 	Stdin io.Reader
 	// Registry is the app's Schema Registry, or nil. Use it with serde.Bind if the input has schemas.
