@@ -61,7 +61,7 @@ func TestWhatAMinimalAppLinks(t *testing.T) {
 		more      []string // modules
 	}{
 		{[]string{"./stream", "./topology/serde"}, nil},
-		{[]string{"-tags=leat_production", "./examples/wordcount"}, []string{"golang.org/x/term", "github.com/jszwec/csvutil"}},
+		{[]string{"-tags=leat_production", "./examples/wordcount"}, []string{"golang.org/x/term", "github.com/jszwec/csvutil", "github.com/bmatcuk/doublestar/v4"}},
 	} {
 		list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-deps", "-f", "{{.ImportPath}} {{with .Module}}{{.Path}}{{end}}"}, app.arguments...)...)
 		list.Stderr = t.Output()

@@ -3,16 +3,16 @@
 //	lines := t.FromSource("lines", file.Lines("/var/log/nginx/*.log", file.Follow()))
 //	sales := t.FromSource("sales", file.CSV[Sale]("sales-*.csv.gz").KeyBy(Sale.Shop))
 //
-// A pattern has the syntax of [filepath.Match]. Files whose names end in ".gz" are decompressed. The source remembers how
-// far it has read each file, so a later run reads only new files and new lines. A table is loaded again if one of its
-// files is replaced or removed. See docs/guides/files.md.
+// A pattern has the syntax of [path/filepath.Match]. In addition, ** stands for any number of directories, and {a,b} for
+// either name. Files that are compressed with gzip are decompressed. The source remembers how far it has read each file,
+// so a later run reads only new files and new lines. If the topology sets EventTime, a stream merges its files by that
+// time. A table is loaded again if one of its files is replaced or removed. See docs/guides/files.md.
 package file
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -46,14 +46,15 @@ type options struct {
 
 // Follow keeps reading as files grow and new files appear, like tail -F. It also reads the rotated copies of the
 // files, such as app.log.1 and app.log-20260131.gz, even if the pattern doesn't match them. Their records have the
-// key "app.log" too. A table doesn't read rotated copies.
+// key "app.log" too. If a path is a symbolic link, it reads the rotated copies of the link's target. A table doesn't read
+// rotated copies.
 //
 // If a table comes from [Stdin], joins normally wait for the end of the input. With Follow, they wait only until the
 // input first pauses.
 func Follow() Option { return func(o *options) { o.follow = true } }
 
-// AcceptLoss logs a warning and continues if a file has disappeared before it was read to its end. Without this option,
-// the source stops.
+// AcceptLoss only logs a warning if a file has disappeared before it was read to its end. Without this option, the source
+// also reports a problem until the file is back. It reads the other files either way, but without [Follow], it then fails.
 func AcceptLoss() Option { return func(o *options) { o.acceptLoss = true } }
 
 // Separator sets the ASCII character between the fields of a [CSV] file. The default is a comma.
@@ -114,8 +115,8 @@ func (s *Source[K, V]) KeyBy[Key any](key func(V) Key) *Source[Key, V] {
 
 // Validate reports mistakes in the pattern and the options.
 func (s *Source[K, V]) Validate() error {
-	if _, err := filepath.Match(s.pattern, ""); err != nil || s.pattern == "" {
-		return fmt.Errorf("%q is not a valid file pattern: use a path, a pattern such as logs/*.log, or file.Stdin", s.pattern)
+	if err := validatePattern(s.pattern); err != nil {
+		return err
 	}
 	if !s.format.isCSV() && s.csv.given() {
 		return errors.New("the options Separator, TimeZone and TimeLayout apply only to file.CSV: remove them")
@@ -138,8 +139,7 @@ func (s *Source[K, V]) Read(ctx context.Context, from []byte, out source.Output[
 	if s.pattern == Stdin {
 		return s.readPipe(ctx, at.Pipe, out)
 	}
-	r := &reader[K, V]{src: s, out: out, tracker: newTracker(s.options, at, out.Host())}
-	return r.run(ctx)
+	return newReader(s, out, at).run(ctx)
 }
 
 // Confirm implements [source.Confirmer]. It frees the committed lines of standard input.
@@ -189,26 +189,32 @@ func (in *input[K, V]) restoreHeader(text []byte) {
 	}
 }
 
-func (in *input[K, V]) emit(e entry) error {
-	if e.mistake != nil {
-		return in.reject(e, e.mistake)
-	}
-	value, err := in.decode(e.text)
-	switch {
-	case err == nil:
-		record := in.src.record(in.name, value)
-		record.Snapshot = true // a file doesn't say when its rows were written
-		in.origin = origin{in.path, e.line}
-		record.Origin = &in.origin
-		return in.out.Emit(record)
-	case errors.Is(err, errBadHeader):
-		return fmt.Errorf("%s: %w", in.path, err)
-	case errors.Is(err, errNoRecord):
-		return nil
-	}
-	return in.reject(e, err)
+// parsed is a decoded entry. It has a value unless entry.mistake is set.
+type parsed[V any] struct {
+	entry
+	value V
 }
 
-func (in *input[K, V]) reject(e entry, cause error) error {
-	return in.out.Reject(origin{in.path, e.line}.String(), e.text, cause)
+func (in *input[K, V]) parse(e entry) parsed[V] {
+	p := parsed[V]{entry: e}
+	if e.mistake == nil {
+		p.value, p.mistake = in.decode(e.text)
+	}
+	return p
+}
+
+func (in *input[K, V]) emit(p parsed[V]) error {
+	switch {
+	case p.mistake == nil:
+		record := in.src.record(in.name, p.value)
+		record.Snapshot = true // a file doesn't say when its rows were written
+		in.origin = origin{in.path, p.line}
+		record.Origin = &in.origin
+		return in.out.Emit(record)
+	case errors.Is(p.mistake, errBadHeader):
+		return fmt.Errorf("%s: %w", in.path, p.mistake)
+	case errors.Is(p.mistake, errNoRecord):
+		return nil
+	}
+	return in.out.Reject(origin{in.path, p.line}.String(), p.text, p.mistake)
 }

@@ -36,3 +36,14 @@ func (h *hold) update(reason error) {
 		h.warn(reason)
 	}
 }
+
+// report ends the hold, and reports a problem at once. nil ends the problem.
+func (h *hold) report(problem error) {
+	if problem == nil {
+		h.update(nil)
+	} else if h.reported != problem.Error() {
+		h.since = time.Time{}
+		h.reported = problem.Error()
+		h.warn(problem)
+	}
+}

@@ -74,11 +74,10 @@ func (p *pipe) fill(ctx context.Context, stdin io.Reader) error {
 
 // decompress unpacks input that starts with gzip's magic number. It peeks byte by byte, so it doesn't hold back a short line.
 func decompress(in *bufio.Reader) (io.Reader, error) {
-	const magic = "\x1f\x8b"
-	if start, err := in.Peek(1); err != nil || start[0] != magic[0] {
+	if start, err := in.Peek(1); err != nil || start[0] != gzipMagic[0] {
 		return in, err
 	}
-	if start, _ := in.Peek(2); string(start) != magic { // ignore errors, which the next read will return again
+	if start, _ := in.Peek(2); string(start) != gzipMagic { // ignore errors, which the next read will return again
 		return in, nil
 	}
 	return gzip.NewReader(in)
@@ -176,7 +175,7 @@ func (in *input[K, V]) emitPiped(entries []entry, after pipePosition) error {
 		return nil
 	}
 	for _, e := range entries {
-		if err := in.emit(e); err != nil {
+		if err := in.emit(in.parse(e)); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package file
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/cespare/xxhash/v2"
@@ -10,7 +11,7 @@ import (
 )
 
 const (
-	positionVersion = 1
+	positionVersion = 2
 	// A cursor recognizes its file by hashing the first headBytes and the last tailBytes that it has read. Changing these
 	// sizes would invalidate stored positions.
 	headBytes = 8 << 10
@@ -19,12 +20,13 @@ const (
 
 // position is the stored position of a source.
 type position struct {
-	Version  int          `cbor:"1,keyasint"`
-	Files    []*cursor    `cbor:"2,keyasint"`
-	Pipe     pipePosition `cbor:"3,keyasint"`
-	Pattern  string       `cbor:"4,keyasint"`
-	Vanished []*cursor    `cbor:"5,keyasint,omitempty"`
-	Excluded []*cursor    `cbor:"6,keyasint,omitempty"`
+	Version int          `cbor:"1,keyasint"`
+	Files   []*cursor    `cbor:"2,keyasint"`
+	Pipe    pipePosition `cbor:"3,keyasint"`
+	Pattern string       `cbor:"4,keyasint"`
+	Copies  []stamp      `cbor:"7,keyasint,omitempty"`
+	// upgraded is set if the position was converted from Leat 0.1's format.
+	upgraded bool
 }
 
 // cursor says how far a file has been read. Rotation changes names and inodes, and both get reused, so a cursor recognizes
@@ -41,12 +43,58 @@ type cursor struct {
 	First, Head prefix
 	// Tail is the hash of up to tailBytes before Offset.
 	Tail uint64
-	// Checksum is the CRC-32C of everything before Offset. Only tables verify it, because that means reading the file again.
+	// Checksum is the CRC-32C of everything before Offset. Verifying it means reading the file again.
 	Checksum uint32
 	// Behind is set if the file is known to have unread lines.
 	Behind bool
 	// Settled is set if there is nothing to read until Stamp changes.
 	Settled bool
+	// Log is the file's log, unless logOf(Path) gives the same result. Use the method log to read it.
+	Log   string
+	Stage stage
+	// Time is the latest event time that has been read, in Unix milliseconds. It is 0 until a line has had one.
+	Time int64
+	// Failed is set while the user is being alerted that the file can't be read.
+	Failed  bool
+	Absence absence
+	// failure is the reason for Failed, if another attempt would fail in the same way until Stamp changes. It isn't stored.
+	failure error
+	// knownLog caches the result of the method log.
+	knownLog string
+}
+
+// absence says why a cursor is kept although it has no file. If the file returns, it continues at the cursor.
+type absence int
+
+const (
+	present absence = iota
+	// gone is kept only while there are no files at all, because they may return after a remount.
+	gone
+	// excluded means that a changed pattern has left out the file. A rollback must not repeat its lines.
+	excluded
+	// lost means that the file probably had unread lines. The source alerts until the file returns or the user accepts the loss.
+	lost
+)
+
+func (c *cursor) log() string {
+	if c.knownLog == "" {
+		c.knownLog = cmp.Or(c.Log, logOf(c.Path))
+	}
+	return c.knownLog
+}
+
+// moveTo makes the cursor describe a file.
+func (c *cursor) moveTo(f *diskFile) {
+	if c.Path != f.path || c.log() != f.log {
+		c.Log = ""
+		if f.log != logOf(f.path) {
+			c.Log = f.log
+		}
+		c.knownLog = f.log
+	}
+	c.Path = f.path
+	c.Stamp = f.stamp
+	c.Stage = f.stage
 }
 
 // stamp changes when a file is written or replaced.
@@ -91,8 +139,12 @@ func decodePosition(data []byte) (p position, err error) {
 	if err != nil {
 		return p, err
 	}
-	if err := mode.Unmarshal(data, &p); err != nil || p.Version != positionVersion {
-		return p, fmt.Errorf("%w: it was stored by another kind of source, or by a newer version of Leat", source.ErrCannotResume)
+	if err := mode.Unmarshal(data, &p); err == nil && p.Version == positionVersion {
+		return p, nil
 	}
-	return p, nil
+	var old positionV1
+	if err := mode.Unmarshal(data, &old); err == nil && old.Version == 1 {
+		return old.upgrade(), nil
+	}
+	return position{}, fmt.Errorf("%w: it was stored by another kind of source, or by a newer version of Leat", source.ErrCannotResume)
 }

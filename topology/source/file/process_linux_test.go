@@ -31,7 +31,7 @@ var copied = topology.NewTopic("copied", serde.String, serde.String)
 func TestMain(m *testing.M) {
 	t := topology.New()
 	switch pattern := os.Getenv("LEAT_TEST_PATTERN"); filepath.Ext(pattern) {
-	case ".log":
+	case ".log", ".log*":
 		t.FromSource("lines", Lines(pattern, Follow())).To(copied)
 		program.Main("copy", t, program.Print(copied))
 	case ".jsonl":

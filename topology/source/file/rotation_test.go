@@ -2,7 +2,7 @@ package file
 
 import (
 	"bytes"
-	"compress/gzip"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/klauspost/compress/gzip"
 
 	"github.com/leatlog/leat/topology/source"
 	"github.com/leatlog/leat/topology/source/sourcetest"
@@ -26,7 +28,7 @@ func must(t testing.TB, err error) {
 
 func gzipped(text string) string {
 	var packed bytes.Buffer
-	w := gzip.NewWriter(&packed)
+	w, _ := gzip.NewWriterLevel(&packed, gzip.StatelessCompression) // a valid level that allocates little
 	w.Write([]byte(text))
 	w.Close()
 	return packed.String()
@@ -46,7 +48,10 @@ type recorder struct {
 	lines    []string
 	position []byte
 	onEmit   func()
+	host     source.Host
 }
+
+func (r *recorder) Host() source.Host { return r.host }
 
 func (r *recorder) Emit(record source.Record[string, string]) error {
 	r.lines = append(r.lines, record.Value)
@@ -94,8 +99,9 @@ func (s *scene) restart(opts ...Option) {
 	at, err := decodePosition(s.out.position)
 	must(s.t, err)
 	src := Lines(filepath.Join(s.dir, "*.log"), append(opts, Follow())...)
-	s.reader = &reader[string, string]{src: src, out: &s.out, unfinished: map[stamp]time.Time{},
-		tracker: newTracker(src.options, at, source.Host{Table: s.table, Logger: slog.New(slog.NewTextHandler(&s.log, nil))})}
+	s.out.host.Table = s.table
+	s.out.host.Logger = slog.New(slog.NewTextHandler(&s.log, nil))
+	s.reader = newReader(src, &s.out, at)
 }
 
 // do runs one command. In a file's text, a comma stands for a line ending.
@@ -180,25 +186,29 @@ func TestRotationAtEveryStep(t *testing.T) {
 
 func TestIrregularRotation(t *testing.T) {
 	for name, c := range map[string]struct{ script, want, logged string }{
-		"truncation":            {"add a.log 1,; read; set a.log 2,3,", "1 2 3", "truncated"},
-		"unknown name":          {"add a.log 1,; read; add a.log 2,; mv a.log old; add a.log 3,; restart; read", "1 2 3", ""},
-		"write after the copy":  {"add a.log 1,2,; add a.log.1 1,2,; add a.log 3,; read; set a.log 4,", "1 2 3 4", "rotate it by renaming"},
-		"equal successor":       {"add a.log 1,; read; rm a.log; add b.log 1,", "1 1", "deleted"},
-		"lasting copy":          {"add a.log 1,; add a.log.1 1,", "1", "is a copy"},
-		"oldest file expires":   {"add a.log.1 1,; add a.log 2,; read; rm a.log.1; restart", "1 2", ""},
-		"line that never ends":  {"add a.log.1 1,2; add a.log 3,; read; wait", "1 3 2", ""},
-		"line that ends late":   {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 1,2,", "3 1 rejected:1 2", ""},
-		"late line ending only": {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 ,2,", "3 1 2", ""},
-		"dated current file":    {"add a.log.2026-01-30 1,; add a.log.2026-01-31 2; read; wait; read; add a.log.2026-01-31 2,", "1 22", ""},
-		"dated file expires":    {"add a-0130.log 1,; add a-0131.log 2,; read; rm a-0130.log; restart", "1 2", "deleted"},
-		"numbered file expires": {"add a.1.log 1,; add a.log 2,; read; mv a.log a.1.log; add a.log 3,; restart", "1 2 3", "deleted"},
-		"remount":               {"add a.log.1 1,; add a.log 2,; read; unmount; read; restart; read; mount; add a.log 3,", "1 2 3", ""},
-		"emptied directory":     {"add a.log 1,; read; rm a.log; read; restart; add a.log 1,", "1 1", "deleted"},
+		"truncation":             {"add a.log 1,; read; set a.log 2,3,", "1 2 3", "truncated"},
+		"unknown name":           {"add a.log 1,; read; add a.log 2,; mv a.log old; add a.log 3,; restart; read", "1 2 3", ""},
+		"write after the copy":   {"add a.log 1,2,; add a.log.1 1,2,; add a.log 3,; read; set a.log 4,", "1 2 3 4", "rotate it by renaming"},
+		"equal successor":        {"add a.log 1,; read; rm a.log; add b.log 1,", "1 1", "deleted"},
+		"lasting copy":           {"add a.log 1,; add a.log.1 1,", "1", "is a copy"},
+		"oldest file expires":    {"add a.log.1 1,; add a.log 2,; read; rm a.log.1; restart", "1 2", ""},
+		"line that never ends":   {"add a.log.1 1,2; add a.log 3,; read; wait", "1 3 2", ""},
+		"line that ends late":    {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 1,2,", "3 1 rejected:1 2", ""},
+		"late line ending only":  {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 ,2,", "3 1 2", ""},
+		"dated current file":     {"add a.log.2026-01-30 1,; add a.log.2026-01-31 2; read; wait; read; add a.log.2026-01-31 2,", "1 22", ""},
+		"dated file expires":     {"add a-0130.log 1,; add a-0131.log 2,; read; rm a-0130.log; restart", "1 2", "deleted"},
+		"numbered file expires":  {"add a.1.log 1,; add a.log 2,; read; mv a.log a.1.log; add a.log 3,; restart", "1 2 3", "deleted"},
+		"copy outlives its name": {"add a.log 1,; add a.log.1 1,; read; mv a.log.1 a.log.2; mv a.log a.log.1; read; rm a.log.1; read; add a.log 2,", "1 2", "is a copy"},
+		"unpacked for a look":    {"gzip a.log.1.gz 1,2,; read; add a.log.1 1,; read; add a.log.1 2,; rm a.log.1.gz", "1 2", ""},
+		"identical files":        {"add a.log 1,; add b.log 1,", "1 1", ""},
+		"remount":                {"add a.log.1 1,; add a.log 2,; read; unmount; read; restart; read; mount; add a.log 3,", "1 2 3", ""},
+		"emptied directory":      {"add a.log 1,; read; rm a.log; read; restart; add a.log 1,", "1 1", "deleted"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene(t)
 			must(t, s.run(c.script+"; read"))
 			s.expect(c.want)
+			s.expectProblem("")
 			if !strings.Contains(s.log.String(), c.logged) {
 				t.Errorf("the log doesn't mention %q:\n%s", c.logged, &s.log)
 			}
@@ -249,19 +259,117 @@ func TestEmptyExportOfATableIsRefused(t *testing.T) {
 	}
 }
 
-func TestLostFileStopsTheSource(t *testing.T) {
+// expectProblem checks what the last pass has reported. The empty text stands for no problem.
+func (s *scene) expectProblem(text string) {
+	s.t.Helper()
+	problem := s.reader.last.problem
+	if (problem == nil) != (text == "") || !strings.Contains(fmt.Sprint(problem), text) {
+		s.t.Fatalf("got the problem %v, want %q\n%s", problem, text, &s.log)
+	}
+}
+
+func TestLostFileAlertsUntilItIsResolved(t *testing.T) {
 	for name, remedy := range map[string]func(*scene){
 		"put the file back": func(s *scene) { must(t, s.run("add a.log.1 1,; restart")) },
 		"file.AcceptLoss":   func(s *scene) { s.restart(AcceptLoss()) },
 	} {
 		s := newScene(t)
-		err := s.run("add a.log 1,; read; rm a.log; add a.log 2,; restart; read")
-		if !errors.Is(err, source.ErrCannotResume) || !strings.Contains(err.Error(), name) {
-			t.Fatalf("got %v", err)
-		}
+		must(t, s.run("add a.log 1,; read; rm a.log; add a.log 2,; restart; read; restart; read"))
+		s.expect("1 2")
+		s.expectProblem(name)
 		remedy(s)
 		must(t, s.do("read"))
 		s.expect("1 2")
+		s.expectProblem("")
+	}
+}
+
+func TestLostFileFailsAFiniteRun(t *testing.T) {
+	s := newScene(t)
+	must(t, s.run("add a.log "+numbers(0, checkpointBytes/5)+"; add b.log last,"))
+	ctx, cancel := context.WithCancel(t.Context())
+	s.out.onEmit = func() {
+		if s.out.position != nil {
+			cancel()
+		}
+	}
+	if err := s.reader.pass(ctx); !errors.Is(err, context.Canceled) {
+		t.Fatalf("got %v", err)
+	}
+	must(t, s.run("rm a.log; restart"))
+	s.reader.src.follow = false
+	s.reader.tracker.follow = false
+	if err := s.do("read"); !errors.Is(err, source.ErrCannotResume) || !slices.Contains(s.out.lines, "last") {
+		t.Fatalf("got %v", err)
+	}
+}
+
+func TestDamagedFileAlertsAndBlocksNoOther(t *testing.T) {
+	packed := gzipped("1\n2\n")
+	cut := packed[:len(packed)-4]
+	for name, c := range map[string]struct{ before, damaged, want, repaired string }{
+		"truncated":         {"", cut, "1 2 3", "1 2 3"},
+		"wrong checksum":    {"", packed[:len(packed)-8] + "crc!" + packed[len(cut):], "3", "3 1 2"},
+		"only a header":     {"", packed[:10], "3", "3 1 2"},
+		"not compressed":    {"", "this is plain text", "3", "3 1 2"},
+		"after it was read": {"add a.log 1,2,; read; rm a.log", "this is plain text", "1 2 3", "1 2 3"},
+	} {
+		for _, remedy := range []string{"gzip a.log.1.gz 1,2,", "rm a.log.1.gz"} {
+			t.Run(name+"/"+remedy, func(t *testing.T) {
+				s := newScene(t)
+				if c.before != "" {
+					must(t, s.run(c.before))
+				}
+				appendTo(t, filepath.Join(s.dir, "a.log.1.gz"), c.damaged)
+				must(t, s.run("add a.log.1.gz; add b.log 3,; read; restart; read; read"))
+				s.expect(c.want)
+				s.expectProblem("a.log.1.gz")
+				must(t, s.run(remedy+"; read"))
+				s.expectProblem("")
+				if strings.HasPrefix(remedy, "gzip") {
+					s.expect(c.repaired)
+				}
+			})
+		}
+	}
+}
+
+func TestDamagedFileIsNotCommittedToATable(t *testing.T) {
+	s := newScene(t)
+	s.table = true
+	must(t, s.run("restart; add a.log 1,; read"))
+	before := s.out.position
+	must(t, os.WriteFile(filepath.Join(s.dir, "a.log"), []byte(gzipped("2\n3\n")[:20]), 0o600))
+	if err := s.run("add a.log; read"); err == nil || !bytes.Equal(s.out.position, before) {
+		t.Fatalf("got %v", err)
+	}
+}
+
+func TestFilesThatBeginAndEndAlikeStayDistinct(t *testing.T) {
+	padding := strings.Repeat("x", headBytes) + ","
+	s := newScene(t)
+	must(t, s.run("add a.log.1 "+padding+"1,"+padding+"; add a.log "+padding+"2,"+padding+"; read"))
+	must(t, s.run("gzip a.log.2.gz "+padding+"3,"+padding+"; rm a.log.1; restart; read"))
+	s.out.lines = slices.DeleteFunc(s.out.lines, func(line string) bool { return len(line) == headBytes })
+	s.expect("1 2 3")
+}
+
+func TestDoubleStar(t *testing.T) {
+	for _, opts := range [][]Option{nil, {Follow()}} {
+		dir := t.TempDir()
+		must(t, os.MkdirAll(filepath.Join(dir, "a", "b"), 0o700))
+		must(t, os.Symlink(dir, filepath.Join(dir, "a", "loop")))
+		for _, name := range []string{"1.log", "a/2.log", "a/b/3.log", "a/b/4.txt"} {
+			appendTo(t, filepath.Join(dir, name), name+"\n")
+		}
+		for pattern, want := range map[string]int{"**/*.log": 3, "a/**": 3, "*/*.log": 1, "**/*.{log,txt}": 4} {
+			if got := sourcetest.Read(t, Lines(filepath.Join(dir, pattern), opts...)).Records; len(got) != want {
+				t.Errorf("%s: got %v, want %d records", pattern, got, want)
+			}
+		}
+	}
+	if err := Lines("logs/**.log").Validate(); err == nil {
+		t.Error("** was accepted within a name")
 	}
 }
 
@@ -275,11 +383,10 @@ func TestChangedPattern(t *testing.T) {
 	s.expect("1 2 4 3")
 }
 
-func TestLosingTheNewestDatedFileStopsTheSource(t *testing.T) {
-	err := newScene(t).run("add a-0130.log 1,; add a-0131.log 2,; read; rm a-0131.log; restart; read")
-	if !errors.Is(err, source.ErrCannotResume) {
-		t.Fatalf("got %v", err)
-	}
+func TestLosingTheNewestDatedFileAlerts(t *testing.T) {
+	s := newScene(t)
+	must(t, s.run("add a-0130.log 1,; add a-0131.log 2,; read; rm a-0131.log; restart; read"))
+	s.expectProblem("a-0131.log after line 1")
 }
 
 func numbers(from, to int) string {

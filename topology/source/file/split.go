@@ -17,7 +17,8 @@ const (
 	maxEntry = 1_000_000
 	// excerptBytes is how much of an oversized entry is passed to the error policy.
 	excerptBytes = 1 << 10
-	bufferBytes  = 64 << 10
+	// bufferBytes is small, because all files whose event times overlap are open at once.
+	bufferBytes = 16 << 10
 )
 
 var (

@@ -1,0 +1,220 @@
+package file
+
+import (
+	"bytes"
+	"cmp"
+	"hash/crc32"
+	"io"
+	"path/filepath"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// Two questions decide what a file is, and its content answers both:
+//
+//   - Does the file begin with everything that a cursor has read? Then the cursor can continue there. See match.
+//   - Does the file only repeat the start of another file? Then it may be a copy that rotation is making. See isCopyOf.
+//
+// Content isn't enough on its own, because today's export can be the same as yesterday's. So names, inodes and
+// modification times select the pairs that are compared. An error in a comparison becomes the file's failure.
+
+// match assigns cursors to the files that have none, and returns the cursors whose content wasn't found. Several files can
+// have the same content, so it tries the candidates with the strongest evidence first.
+func match(cursors []*cursor, files []*diskFile, table bool) (unmatched []*cursor) {
+	free := slices.DeleteFunc(slices.Clone(files), func(f *diskFile) bool { return f.cursor != nil })
+	assign := func(isCandidate func(*cursor, *diskFile) bool) {
+		unmatched = slices.DeleteFunc(unmatched, func(c *cursor) bool {
+			i := slices.IndexFunc(free, func(f *diskFile) bool { return isCandidate(c, f) && c.isIn(f, table) })
+			if i >= 0 {
+				free[i].cursor = c
+				free = slices.Delete(free, i, i+1)
+			}
+			return i >= 0
+		})
+	}
+	unmatched = slices.Clone(cursors)
+	assign((*cursor).isUnchangedIn)
+
+	// A cursor that has read only a banner fits every file with that banner, so it must choose last. And a plain file is
+	// better than its compressed copy, which may be incomplete.
+	slices.SortStableFunc(unmatched, func(a, b *cursor) int { return cmp.Compare(b.Offset, a.Offset) })
+	slices.SortStableFunc(free, func(a, b *diskFile) int { return cmp.Compare(a.stage, b.stage) })
+	assign((*cursor).hasGrownInto)
+	if !table { // any other change to a table's file replaces the table
+		assign((*cursor).mayHaveRotatedTo)
+		assign((*cursor).mayHaveMovedTo)
+	}
+	return slices.DeleteFunc(slices.Clone(cursors), func(c *cursor) bool { return !slices.Contains(unmatched, c) }) // in their order
+}
+
+// isUnchangedIn reports whether a file is as the cursor last saw it, except for its name.
+func (c *cursor) isUnchangedIn(f *diskFile) bool { return c.Stamp == f.stamp }
+
+// hasGrownInto reports whether the cursor's inode has grown, possibly under a new name.
+func (c *cursor) hasGrownInto(f *diskFile) bool {
+	isReused := f.stage == compressed && c.Stage != compressed
+	return c.Stamp.Inode == f.stamp.Inode && c.Stamp.Size < f.stamp.Size && !isReused && c.canReach(f)
+}
+
+// mayHaveRotatedTo reports whether a file has a name that rotation could have given the cursor's file.
+func (c *cursor) mayHaveRotatedTo(f *diskFile) bool {
+	isNumberedSibling := extends(f.path, c.Path) && filepath.Dir(f.path) == filepath.Dir(c.Path)
+	return (c.log() == f.log || isNumberedSibling) && c.canReach(f)
+}
+
+// mayHaveMovedTo reports whether a file of another log could be the cursor's file.
+func (c *cursor) mayHaveMovedTo(f *diskFile) bool {
+	wasCompressed := f.stage == compressed && c.Stage != compressed
+	hasRelatedName := filepath.Base(c.log()) == filepath.Base(f.log) || extends(f.path, c.Path)
+	if c.Stamp.Modified == f.stamp.Modified {
+		return true
+	}
+	return (wasCompressed || hasRelatedName) && c.canReach(f)
+}
+
+// canReach rules out the changes that rotation never makes. Otherwise, the cursor of an expired file could be taken for the
+// cursor of a new file that begins with the same lines.
+func (c *cursor) canReach(f *diskFile) bool {
+	isWrittenAgain := f.stage == live && c.Stamp.Size == f.stamp.Size && c.Stamp.Modified != f.stamp.Modified
+	isFinishedArchive := c.Stage == compressed && !c.Behind
+	switch {
+	case c.Absence != present && isWrittenAgain:
+		return false
+	case c.Path == f.path || c.Path == f.path+".gz":
+		return true
+	case isFinishedArchive:
+		return c.Stamp.Size == f.stamp.Size
+	}
+	return c.Stage == live || f.stage != live
+}
+
+// isIn reports whether a file begins with the content that the cursor has read. If the file has merely grown, isIn
+// compares only both ends of that content. For a table it compares everything, to notice a changed price in the middle.
+func (c *cursor) isIn(f *diskFile, table bool) bool {
+	unchanged := c.isUnchangedIn(f)
+	if unchanged && c.Settled {
+		return true
+	}
+	if !f.loadHead() || !c.Head.begins(f.head) {
+		return false
+	}
+	switch {
+	case unchanged && f.stage == compressed:
+		return true
+	case f.extent != nil && (f.extent.length < c.Offset || f.extent.isCorrupt()):
+		return false
+	case unchanged, c.hasGrownInto(f) && !table:
+		return c.hasTailIn(f)
+	}
+	return c.hasChecksumIn(f)
+}
+
+func (c *cursor) hasTailIn(f *diskFile) bool {
+	rest, err := f.open(c.Offset)
+	if err != nil {
+		f.noteFailure(err)
+		return false
+	}
+	defer rest.Close()
+	return xxhash.Sum64(rest.tail) == c.Tail
+}
+
+func (c *cursor) hasChecksumIn(f *diskFile) bool {
+	if checksum, known := f.checksums[c.Offset]; known {
+		return checksum == c.Checksum
+	}
+	if f.stage != compressed && !c.hasTailIn(f) { // saves reading most files that differ
+		return false
+	}
+	all, err := f.open(0)
+	if err != nil {
+		f.noteFailure(err)
+		return false
+	}
+	defer all.Close()
+	checksum := crc32.New(castagnoli)
+	if _, err := io.CopyN(checksum, all, c.Offset); err != nil {
+		f.noteFailure(err)
+		return false
+	}
+	if f.checksums == nil {
+		f.checksums = map[int64]uint32{}
+	}
+	f.checksums[c.Offset] = checksum.Sum32()
+	return checksum.Sum32() == c.Checksum
+}
+
+// beginsLike reports whether a file starts like the cursor's file, as far as the cursor's hashes can tell.
+func (c *cursor) beginsLike(f *diskFile) bool {
+	if len(f.head) >= c.Head.Length {
+		return c.Head.begins(f.head)
+	}
+	return c.First.Length > 0 && c.First.begins(f.head)
+}
+
+// isCopyOf reports whether a file is a rotated or compressed copy of the original, possibly an incomplete one.
+func (f *diskFile) isCopyOf(original *diskFile) bool {
+	switch {
+	case extends(f.path, original.path), f.path+".gz" == original.path:
+		return f.repeats(original)
+	case f.stage == compressed && original.stage != compressed && f.sharesHeadWith(original):
+		e := f.measure()
+		return (e.damage != nil || e.length == original.stamp.Size) && f.repeats(original)
+	}
+	return false
+}
+
+func (f *diskFile) sharesHeadWith(other *diskFile) bool {
+	return f.loadHead() && other.loadHead() && (bytes.HasPrefix(other.head, f.head) || bytes.HasPrefix(f.head, other.head))
+}
+
+// repeats reports whether the original begins with all of the file's content.
+func (f *diskFile) repeats(original *diskFile) bool {
+	if !f.sharesHeadWith(original) {
+		return false
+	}
+	mine, err := f.open(0)
+	if err != nil {
+		f.noteFailure(err)
+		return false
+	}
+	defer mine.Close()
+	theirs, err := original.open(0)
+	if err != nil {
+		original.noteFailure(err)
+		return false
+	}
+	defer theirs.Close()
+	a := make([]byte, bufferBytes)
+	b := make([]byte, bufferBytes)
+	for {
+		n, end := io.ReadFull(mine, a)
+		f.noteFailure(end)
+		_, err := io.ReadFull(theirs, b[:n])
+		original.noteFailure(err)
+		if err != nil || !bytes.Equal(a[:n], b[:n]) {
+			return false
+		}
+		if end != nil {
+			return isShort(end)
+		}
+	}
+}
+
+// cursorAtEnd returns a cursor that has read the whole file.
+func (f *diskFile) cursorAtEnd() (c *cursor, ok bool) {
+	all, err := f.open(0)
+	if err != nil {
+		f.noteFailure(err)
+		return nil, false
+	}
+	defer all.Close()
+	p := &progress{cursor: &cursor{Path: f.path}, head: f.head}
+	for split := newSplitter(all, 0); err == nil; p.advance(split) {
+		_, err = split.next()
+	}
+	f.noteFailure(err)
+	p.updateHashes()
+	return p.cursor, isShort(err)
+}

@@ -1,0 +1,208 @@
+package file
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/bmatcuk/doublestar/v4"
+)
+
+// maxLinks limits the length of a chain of symbolic links.
+const maxLinks = 16
+
+func validatePattern(pattern string) error {
+	slashed := filepath.ToSlash(pattern)
+	if pattern == "" || !doublestar.ValidatePattern(slashed) || !doublestar.ValidatePathPattern(filepath.Dir(pattern)) {
+		return fmt.Errorf("%q is not a valid file pattern: use a path, a pattern such as logs/*.log, or file.Stdin", pattern)
+	}
+	for element := range strings.SplitSeq(slashed, "/") {
+		if element != "**" && strings.Contains(element, "**") {
+			return fmt.Errorf("%q is not a valid file pattern: write ** between slashes to include subdirectories, as in logs/**/*.log, "+
+				"or use a single *", pattern)
+		}
+	}
+	return nil
+}
+
+// covers reports whether a path matches the pattern, or did so before it was rotated.
+func (o options) covers(path string) bool {
+	pattern := filepath.Clean(o.pattern)
+	return doublestar.PathMatchUnvalidated(pattern, path) || doublestar.PathMatchUnvalidated(pattern, logOf(path))
+}
+
+// listing collects the files that a scan considers.
+type listing struct {
+	files []*diskFile
+	// seen has the listed files by inode, so that a file with several names is listed once.
+	seen map[uint64]fs.FileInfo
+	// unreadable is the first error from a directory that couldn't be searched.
+	unreadable error
+}
+
+// list returns the files to consider, in the order in which they are read unless event time decides.
+func (t *tracker) list() (*listing, error) {
+	l := &listing{seen: map[uint64]fs.FileInfo{}}
+	pattern := filepath.Clean(t.pattern)
+	includesRotated := t.follow && !t.table
+	if includesRotated && filepath.Base(pattern) != "**" {
+		pattern = filepath.Join(filepath.Dir(pattern), "*")
+	}
+	paths, err := l.glob(pattern)
+	if err != nil {
+		return nil, err
+	}
+	for _, path := range paths {
+		switch {
+		case !includesRotated:
+			err = l.add(path, logOf(path), stageOf(path))
+		case t.covers(path):
+			err = l.addWithTarget(path)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	if !includesRotated {
+		return l, nil
+	}
+	for _, c := range t.cursors {
+		if c.Absence == present && !t.isExcluded(c) {
+			l.addRenamed(c)
+		}
+	}
+	slices.SortFunc(l.files, oldestFirst)
+	return l, nil
+}
+
+func (l *listing) glob(pattern string) ([]string, error) {
+	var opts []doublestar.GlobOption
+	if strings.Contains(pattern, "**") {
+		opts = append(opts, doublestar.WithNoFollow()) // links to directories can form a loop
+	}
+	paths, err := doublestar.FilepathGlob(pattern, append(opts, doublestar.WithFailOnIOErrors())...)
+	if err == nil {
+		return paths, nil
+	}
+	l.noteUnreadable(err)
+	return doublestar.FilepathGlob(pattern, opts...)
+}
+
+func (l *listing) noteUnreadable(err error) {
+	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
+		l.unreadable = cmp.Or(l.unreadable, err)
+	}
+}
+
+func (l *listing) readDir(dir string) []fs.DirEntry {
+	entries, err := os.ReadDir(dir)
+	l.noteUnreadable(err)
+	return entries
+}
+
+// add lists the file at a path. It returns errRotated if the path no longer exists.
+func (l *listing) add(path, log string, stage stage) error {
+	info, err := os.Stat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		if _, err := os.Readlink(path); err != nil { // a dangling link is harmless
+			return errRotated
+		}
+	case err != nil:
+		l.files = append(l.files, &diskFile{path: path, log: log, stage: stage, findings: &findings{}, failure: err})
+	case !info.IsDir() && !os.SameFile(info, l.seen[inodeOf(info)]):
+		l.seen[inodeOf(info)] = info
+		l.files = append(l.files, newDiskFile(path, log, stage, info))
+	}
+	return nil
+}
+
+// addWithTarget lists a file. If the path is a symbolic link, it lists the link's target and the target's rotated copies
+// instead. For example, the kubelet links /var/log/containers/NAME.log to /var/log/pods/DIR/0.log, and rotates 0.log.
+func (l *listing) addWithTarget(path string) error {
+	log := logOf(path)
+	target := targetOf(path)
+	if target == path {
+		return l.add(path, log, stageOf(path))
+	}
+	dir, name := filepath.Split(target)
+	for _, e := range l.readDir(cmp.Or(dir, ".")) {
+		var err error
+		if e.Name() == name {
+			err = l.add(target, log, stageOf(path))
+		} else if strings.HasPrefix(e.Name(), name[:1]) && logOf(e.Name()) == name {
+			err = l.add(dir+e.Name(), log, stageOf(e.Name()))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// targetOf follows symbolic links. Unlike filepath.EvalSymlinks, it works while the target is being rotated and doesn't exist.
+func targetOf(path string) string {
+	for range maxLinks {
+		target, err := os.Readlink(path)
+		if err != nil {
+			break
+		}
+		if !filepath.IsAbs(target) {
+			dir := filepath.Dir(path)
+			if resolved, err := filepath.EvalSymlinks(dir); err == nil && strings.HasPrefix(target, "..") {
+				dir = resolved // the parent of a linked directory isn't the link's parent
+			}
+			target = filepath.Join(dir, target)
+		}
+		path = filepath.Clean(target)
+	}
+	return path
+}
+
+// addRenamed lists a cursor's file if it is still in its directory, but under a name that the pattern doesn't cover.
+func (l *listing) addRenamed(c *cursor) {
+	if c.Stamp.Inode == 0 || l.seen[c.Stamp.Inode] != nil {
+		return
+	}
+	addIfSame := func(path string, stage stage) bool {
+		info, err := os.Lstat(path)
+		if err != nil || !info.Mode().IsRegular() || inodeOf(info) != c.Stamp.Inode {
+			return false
+		}
+		f := newDiskFile(path, c.log(), stage, info)
+		f.outsidePattern = true
+		l.seen[f.stamp.Inode] = info
+		l.files = append(l.files, f)
+		return true
+	}
+	if addIfSame(c.Path, c.Stage) {
+		return
+	}
+	dir := filepath.Dir(c.Path)
+	for _, e := range l.readDir(dir) {
+		if addIfSame(filepath.Join(dir, e.Name()), max(c.Stage, rotated)) {
+			return
+		}
+	}
+}
+
+// oldestFirst orders files by name, but puts the rotated copies of a file before it, in the order in which they were written.
+func oldestFirst(a, b *diskFile) int {
+	switch {
+	case a.log != b.log:
+		return cmp.Compare(a.log, b.log)
+	case a.stage != live && b.stage == live:
+		return -1
+	case a.stage == live && b.stage != live:
+		return 1
+	case a.stamp.Modified != b.stamp.Modified:
+		return cmp.Compare(a.stamp.Modified, b.stamp.Modified)
+	}
+	return cmp.Compare(b.path, a.path) // app.log.2 is older than app.log.1
+}

@@ -1,0 +1,299 @@
+package file
+
+import (
+	"container/heap"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"time"
+)
+
+// longWait is how long lines may wait for another file's event time before the source reports a problem.
+const longWait = time.Minute
+
+// merge reads the unread lines of one listing. It always emits the earliest of the files' next lines, so a line is late only
+// if an earlier line of its own file makes it so. Without event times, it reads the files one after the other.
+//
+// Suppose that web1.log has reached 12:05, and web2.log ends at 12:03 but is still being written. Its next line could be from
+// 12:04, so web1.log waits at 12:03. The wait ends when web2.log catches up, fails, or stays unchanged for quietTime.
+type merge[K, V any] struct {
+	*reader[K, V]
+	files []*diskFile
+	queue queue[K, V]
+	logs  map[string]*logClock
+	// slowest is the earliest active log that has nothing more to read, or nil.
+	slowest *logClock
+}
+
+// logClock is the event time of a log, which continues from one file to the next when the log is rotated.
+type logClock struct {
+	name  string
+	files []*diskFile
+	// queued counts the files that may have more lines.
+	queued int
+	// time is set once queued is 0.
+	time int64
+}
+
+// turn is a file's place in the queue.
+type turn[K, V any] struct {
+	file *diskFile
+	// at is the time of the file's next line. Ties are broken by index, the file's place in the listing.
+	at    int64
+	index int
+	// scanner is nil until the file first reaches the front. So only files whose times overlap are open together.
+	scanner *scanner[K, V]
+}
+
+func newMerge[K, V any](r *reader[K, V], files []*diskFile) *merge[K, V] {
+	m := &merge[K, V]{reader: r, files: files, logs: map[string]*logClock{}}
+	for i, f := range files {
+		if m.logs[f.log] == nil {
+			m.logs[f.log] = &logClock{name: f.log}
+		}
+		log := m.logs[f.log]
+		log.files = append(log.files, f)
+		if !f.mayHaveLines() {
+			continue
+		}
+		t := &turn[K, V]{file: f, at: untimed, index: i}
+		if r.eventTime != nil {
+			t.at = r.peek(f, files)
+		}
+		m.queue = append(m.queue, t)
+		log.queued++
+	}
+	heap.Init(&m.queue)
+	for _, log := range m.logs {
+		m.holdBackFor(log)
+	}
+	return m
+}
+
+// mayHaveLines reports whether a file is worth opening. It also brings the file's failure and its cursor into agreement.
+func (f *diskFile) mayHaveLines() bool {
+	c := f.cursor
+	if c == nil || f.failure != nil {
+		return false
+	}
+	f.failure = c.failure
+	if f.failure != nil {
+		return false
+	}
+	if f.stage == compressed && !c.Settled && c.Offset > 0 && f.measure() == (extent{length: c.Offset}) {
+		c.Behind = false
+		c.Settled = true
+	}
+	if c.Settled {
+		c.Failed = false
+	}
+	return !c.Settled
+}
+
+// holdBackFor makes later lines wait for a log that has nothing more to read now, but is still being written.
+func (m *merge[K, V]) holdBackFor(log *logClock) {
+	isBeingWritten := func(f *diskFile) bool { return m.src.mayBeInProgress(f) && f.stage != compressed && f.failure == nil }
+	if log.queued > 0 || !slices.ContainsFunc(log.files, isBeingWritten) {
+		return
+	}
+	for _, f := range log.files {
+		if f.cursor != nil {
+			log.time = max(log.time, f.cursor.Time)
+		}
+	}
+	if log.time > 0 && (m.slowest == nil || log.time < m.slowest.time) {
+		m.slowest = log
+	}
+}
+
+// run emits lines until none is left, or the remaining ones have to wait.
+func (m *merge[K, V]) run(ctx context.Context) error {
+	defer func() {
+		for _, t := range m.queue {
+			if t.scanner != nil {
+				t.scanner.close()
+			}
+		}
+	}()
+	for len(m.queue) > 0 && ctx.Err() == nil {
+		t := m.queue[0]
+		if m.slowest != nil && t.at > m.slowest.time {
+			return nil
+		}
+		if t.scanner != nil {
+			if err := t.scanner.deliver(); err != nil {
+				return err
+			}
+			m.unstored += len(t.scanner.split.raw)
+		}
+		// Each checkpoint encodes all cursors, so they get rarer as the position grows.
+		isDue := m.unstored >= max(checkpointBytes, 4*len(m.stored))
+		switch err := m.fetch(t); {
+		case err == nil:
+			heap.Fix(&m.queue, 0)
+		case errors.Is(err, errRotated):
+			return errRotated
+		default:
+			heap.Pop(&m.queue)
+			m.finish(t, err)
+			if m.tracker.table && t.file.failure != nil { // an incomplete table must not be committed
+				return t.file.failure
+			}
+			isDue = m.unstored+bufferBytes >= len(m.stored)
+		}
+		if isDue {
+			if err := m.checkpointOpenFiles(); err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+func (m *merge[K, V]) checkpointOpenFiles() error {
+	for _, t := range m.queue {
+		if t.scanner != nil {
+			t.scanner.updateHashes()
+		}
+	}
+	return m.checkpoint()
+}
+
+// fetch finds a file's next entry, and opens the file if necessary. It returns io.EOF at the end.
+func (m *merge[K, V]) fetch(t *turn[K, V]) (err error) {
+	f := t.file
+	if t.scanner == nil {
+		if f.stage == compressed && f.measure().isCorrupt() { // gzip finds wrong content only at the end
+			return f.damageError(f.measure().damage)
+		}
+		t.scanner, err = m.openScanner(f, m.files)
+		if err != nil {
+			return err
+		}
+	}
+	s := t.scanner
+	if err := s.fetch(); err != nil {
+		return err
+	}
+	if s.at > f.cursor.Time+maxJump {
+		s.updateHashes()
+		s.at = m.peek(f, m.files)
+	}
+	t.at = s.at
+	return nil
+}
+
+// finish records why a file has left the queue.
+func (m *merge[K, V]) finish(t *turn[K, V], cause error) {
+	f := t.file
+	c := f.cursor
+	if t.scanner != nil {
+		t.scanner.close()
+	}
+	isBeingCompressed := errors.Is(cause, io.ErrUnexpectedEOF) && m.src.mayBeInProgress(f)
+	switch {
+	case cause == io.EOF:
+		m.reachEnd(t.scanner)
+	case isBeingCompressed:
+		m.awaitRows(cause)
+	default:
+		f.failure = cause
+		if !isAccessError(cause) && f.age > stampResolution {
+			c.failure = cause
+		}
+	}
+	c.Failed = f.failure != nil
+	log := m.logs[f.log]
+	log.queued--
+	m.holdBackFor(log)
+}
+
+// reachEnd handles a file that has no further complete entry.
+func (m *merge[K, V]) reachEnd(s *scanner[K, V]) {
+	f := s.file
+	c := f.cursor
+	end := origin{f.path, s.next.line}
+	switch {
+	case s.split.inQuotes.Load():
+		c.Behind = true
+		m.awaitRows(awaitingQuote(end.String()))
+		if !m.tracker.table && !f.isRecent() {
+			f.failure = awaitingQuote(end.String())
+		}
+	case len(s.split.raw) > 0:
+		c.Behind = f.stage != live // a rotated file's last line will count even if it stays incomplete
+		m.awaitRows(fmt.Errorf("%s: %w", end, errUnfinishedRow))
+	default:
+		c.Behind = false
+		c.Settled = f.age > stampResolution
+	}
+}
+
+// awaitRows keeps a table from catching up. A stream doesn't wait for the rest of a file.
+func (r *reader[K, V]) awaitRows(reason error) {
+	if r.tracker.table {
+		r.last.missing = reason
+	}
+}
+
+// backlog describes the lines that had to wait in an earlier pass. While several files are being written, the newest lines
+// are nearly always waiting, so the source can only report that it has caught up with an earlier pass.
+type backlog struct {
+	// since is when that pass began, and ends has the offsets at which its waiting files ended.
+	since time.Time
+	ends  map[*cursor]int64
+}
+
+// updateBacklog sets r.last.caughtUp after a merge. It returns an error if lines have waited for a long time.
+func (r *reader[K, V]) updateBacklog(m *merge[K, V]) error {
+	if len(m.queue) == 0 {
+		r.backlog = nil
+		r.last.caughtUp = r.last.began
+		return nil
+	}
+	if b := r.backlog; b != nil {
+		i := slices.IndexFunc(m.queue, func(t *turn[K, V]) bool { return t.file.cursor.Offset < b.ends[t.file.cursor] })
+		switch {
+		case i < 0:
+			r.last.caughtUp = b.since
+		case time.Since(b.since) > longWait:
+			return fmt.Errorf("lines have waited for over a minute, because the event times in %s are behind those in other files: "+
+				"check its writer's clock and time zone, or read it with a source of its own", m.slowest.name)
+		default:
+			return nil
+		}
+	}
+	r.backlog = &backlog{since: r.last.began, ends: map[*cursor]int64{}}
+	for _, t := range m.queue {
+		r.backlog.ends[t.file.cursor] = t.file.stamp.Size
+		if t.file.stage == compressed {
+			r.backlog.ends[t.file.cursor] = math.MaxInt64
+		}
+	}
+	return nil
+}
+
+// queue implements heap.Interface.
+type queue[K, V any] []*turn[K, V]
+
+func (q queue[K, V]) Len() int      { return len(q) }
+func (q queue[K, V]) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
+func (q *queue[K, V]) Push(t any)   { *q = append(*q, t.(*turn[K, V])) }
+
+func (q queue[K, V]) Less(i, j int) bool {
+	if q[i].at != q[j].at {
+		return q[i].at < q[j].at
+	}
+	return q[i].index < q[j].index
+}
+
+func (q *queue[K, V]) Pop() any {
+	last := len(*q) - 1
+	t := (*q)[last]
+	(*q)[last] = nil // frees the file's buffers
+	*q = (*q)[:last]
+	return t
+}

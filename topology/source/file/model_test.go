@@ -1,0 +1,220 @@
+package file
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// world rotates logs step by step. Between any two steps, the source may look at the files, and may be restarted. The
+// model is simple: every line that was written arrives once.
+type world struct {
+	*scene
+	random  *rand.Rand
+	pattern string
+	// banner starts every file.
+	banner string
+	// interest is the chance that the source looks after a step. It is 0 during downtime.
+	interest float64
+	written  map[string]int
+	serial   int
+	// freed holds the last removed file outside the pattern. The next new file reuses its inode, on any file system.
+	freed string
+}
+
+// scheme describes one way of rotating a log, and the patterns that should find all of its lines.
+type scheme struct {
+	patterns []string
+	rotate   func(w *world, log string, generation int)
+	// linked gives each log a symbolic link in the top directory.
+	linked bool
+}
+
+var schemes = map[string]scheme{
+	"logrotate": {patterns: []string{"*/app.log", "**/app.log*"}, rotate: func(w *world, log string, generation int) {
+		for i := generation; i > 1; i-- {
+			w.rename(fmt.Sprint(log, ".", i, ".gz"), fmt.Sprint(log, ".", i+1, ".gz"))
+		}
+		if generation > 0 {
+			w.compress(log+".1", log+".2.gz")
+			w.remove(log + ".1")
+		}
+		w.rename(log, log+".1")
+		w.write(log + ".1")
+	}},
+	"copytruncate": {patterns: []string{"*/app.log", "*/*"}, rotate: func(w *world, log string, generation int) {
+		dated := fmt.Sprint(log, "-", 20260101+generation)
+		w.create(dated, w.read(log))
+		must(w.t, os.Truncate(log, 0))
+		w.touch(log)
+		w.compress(dated, dated+".gz")
+		w.remove(dated)
+	}},
+	"copytruncate before the extension": {patterns: []string{"*/*.log"}, rotate: func(w *world, log string, generation int) {
+		w.create(fmt.Sprint(strings.TrimSuffix(log, "log"), generation, ".log"), w.read(log))
+		must(w.t, os.Truncate(log, 0))
+		w.touch(log)
+	}},
+	"spring boot": {patterns: []string{"*/app.log", "*/app.log*"}, rotate: func(w *world, log string, generation int) {
+		w.rollOver(log, fmt.Sprint(log, ".2026-01-31.", generation))
+	}},
+	"logback": {patterns: []string{"*/*.log", "*/app*", "**"}, rotate: func(w *world, log string, generation int) {
+		w.rollOver(log, fmt.Sprint(strings.TrimSuffix(log, ".log"), "-2026-01-31.", generation, ".log"))
+	}},
+	"lumberjack": {patterns: []string{"*/app.log", "*/*"}, rotate: func(w *world, log string, generation int) {
+		dated := fmt.Sprintf("%s-2026-01-31T14-05-00.%03d.log", strings.TrimSuffix(log, ".log"), generation)
+		w.rename(log, dated)
+		w.compress(dated, dated+".gz")
+		w.remove(dated)
+	}},
+	"kubelet": {linked: true, patterns: []string{"*.log", "*/app.log*", "**/*.log"}, rotate: func(w *world, log string, generation int) {
+		dated := func(i int) string { return fmt.Sprint(log, ".20260131-", 140500+i) }
+		if generation > 0 {
+			previous := dated(generation - 1)
+			w.compress(previous, previous+".tmp")
+			w.rename(previous+".tmp", previous+".gz")
+			w.remove(previous)
+		}
+		w.rename(log, dated(generation))
+		w.write(dated(generation))
+	}},
+}
+
+func (w *world) restart() {
+	w.scene.restart(func(o *options) { o.pattern = filepath.Join(w.dir, w.pattern) })
+}
+
+func (w *world) step() {
+	if w.random.Float64() >= w.interest {
+		return
+	}
+	if w.random.IntN(3) == 0 {
+		w.restart()
+	}
+	must(w.t, w.do("read"))
+}
+
+// touch ends a step that has changed a file. It dates the file by the fake clock of package synctest.
+func (w *world) touch(path string) {
+	time.Sleep(time.Millisecond)
+	must(w.t, os.Chtimes(path, time.Now(), time.Now()))
+	w.step()
+}
+
+func (w *world) read(path string) string {
+	text, err := os.ReadFile(path)
+	must(w.t, err)
+	return string(text)
+}
+
+// create appends text in two steps.
+func (w *world) create(path, text string) {
+	_, err := os.Stat(path)
+	if err != nil && os.Truncate(w.freed, 0) == nil {
+		must(w.t, os.Rename(w.freed, path))
+	}
+	cut := w.random.IntN(len(text) + 1)
+	for _, piece := range []string{text[:cut], text[cut:]} {
+		appendTo(w.t, path, piece)
+		w.touch(path)
+	}
+}
+
+func (w *world) write(path string) {
+	var text strings.Builder
+	if info, err := os.Stat(path); err != nil || info.Size() == 0 {
+		text.WriteString(w.banner)
+	}
+	for range 1 + w.random.IntN(3) {
+		w.serial++
+		fmt.Fprintf(&text, "line %d\n", w.serial)
+	}
+	for line := range strings.Lines(text.String()) {
+		w.written[strings.TrimSpace(line)]++
+	}
+	w.create(path, text.String())
+}
+
+func (w *world) compress(from, to string) { w.create(to, gzipped(w.read(from))) }
+
+func (w *world) rename(from, to string) {
+	must(w.t, os.Rename(from, to))
+	w.step()
+}
+
+func (w *world) remove(path string) {
+	must(w.t, os.Rename(path, w.freed))
+	w.step()
+}
+
+// rollOver rotates as Logback does, which compresses in the background.
+func (w *world) rollOver(log, archive string) {
+	temporary := archive + "7643768542281.tmp"
+	w.rename(log, temporary)
+	w.write(log)
+	w.compress(temporary, archive+".gz")
+	w.remove(temporary)
+}
+
+func TestRotationSchemesAgainstAModel(t *testing.T) {
+	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("LEAT_SEEDS"), "15"))
+	must(t, err)
+	for name, scheme := range schemes {
+		for seed := range seeds {
+			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { scheme.check(t, seed) })
+			})
+		}
+	}
+}
+
+func (s scheme) check(t *testing.T, seed int) {
+	banners := []string{"", "started\n", strings.Repeat(strings.Repeat("#", 999)+"\n", 10)}
+	w := &world{
+		scene: newScene(t), random: rand.New(rand.NewPCG(uint64(seed), 0)), banner: banners[seed%len(banners)],
+		written: map[string]int{}, freed: filepath.Join(t.TempDir(), "freed"),
+	}
+	w.pattern = s.patterns[w.random.IntN(len(s.patterns))]
+	w.restart()
+	dirs := []string{"a", "b"}
+	for _, dir := range dirs {
+		must(t, os.Mkdir(filepath.Join(w.dir, dir), 0o700))
+		if s.linked {
+			must(t, os.Symlink(filepath.Join(dir, "app.log"), filepath.Join(w.dir, dir+".log")))
+		}
+	}
+	generations := map[string]int{}
+	for range 8 {
+		w.interest = []float64{0, 0.2, 1}[w.random.IntN(3)]
+		time.Sleep([]time.Duration{0, 2 * stampResolution, 2 * quietTime}[w.random.IntN(3)])
+		w.step()
+		log := filepath.Join(w.dir, dirs[w.random.IntN(len(dirs))], "app.log")
+		w.write(log)
+		if w.random.IntN(4) > 0 {
+			s.rotate(w, log, generations[log])
+			generations[log]++
+		}
+	}
+	must(t, w.run("read; read"))
+
+	got := map[string]int{}
+	for _, line := range w.out.lines {
+		got[line]++
+	}
+	for line, times := range w.written {
+		if got[line] != times {
+			t.Errorf("%.20q arrived %d times instead of %d", line, got[line], times)
+		}
+	}
+	if t.Failed() || len(got) != len(w.written) {
+		t.Fatalf("with the pattern %s, got %d different lines, want %d\n%s", w.pattern, len(got), len(w.written), &w.log)
+	}
+	w.expectProblem("")
+}
