@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -39,7 +40,7 @@ type scheme struct {
 
 var schemes = map[string]scheme{
 	"logrotate": {patterns: []string{"*/app.log", "**/app.log*"}, rotate: func(w *world, log string, generation int) {
-		for i := generation; i > 1; i-- {
+		for i := len(w.archivesOf(log)) + 1; i > 1; i-- {
 			w.rename(fmt.Sprint(log, ".", i, ".gz"), fmt.Sprint(log, ".", i+1, ".gz"))
 		}
 		if generation > 0 {
@@ -154,6 +155,27 @@ func (w *world) remove(path string) {
 	w.step()
 }
 
+func (w *world) archivesOf(log string) []string {
+	paths, err := filepath.Glob(filepath.Join(filepath.Dir(log), "*.gz"))
+	must(w.t, err)
+	return paths
+}
+
+// expire removes a log's oldest archive after the source has read it, unless it is the only one.
+func (w *world) expire(log string) {
+	archives := w.archivesOf(log)
+	if len(archives) < 2 {
+		return
+	}
+	must(w.t, w.do("read"))
+	modified := func(path string) time.Time {
+		info, err := os.Stat(path)
+		must(w.t, err)
+		return info.ModTime()
+	}
+	w.remove(slices.MinFunc(archives, func(a, b string) int { return modified(a).Compare(modified(b)) }))
+}
+
 // rollOver rotates as Logback does, which compresses in the background.
 func (w *world) rollOver(log, archive string) {
 	temporary := archive + "7643768542281.tmp"
@@ -196,6 +218,9 @@ func (s scheme) check(t *testing.T, seed int) {
 		time.Sleep([]time.Duration{0, 2 * stampResolution, 2 * quietTime}[w.random.IntN(3)])
 		w.step()
 		log := filepath.Join(w.dir, dirs[w.random.IntN(len(dirs))], "app.log")
+		if w.random.IntN(2) == 0 {
+			w.expire(log)
+		}
 		w.write(log)
 		if w.random.IntN(4) > 0 {
 			s.rotate(w, log, generations[log])

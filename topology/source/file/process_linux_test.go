@@ -34,6 +34,12 @@ func TestMain(m *testing.M) {
 	case ".log", ".log*":
 		t.FromSource("lines", Lines(pattern, Follow())).To(copied)
 		program.Main("copy", t, program.Print(copied))
+	case ".seconds":
+		counts := topology.NewTopic("counts", serde.String, serde.Int64)
+		at := topology.EventTime(func(s sale) time.Time { return time.Unix(int64(s.Amount), 0) })
+		t.FromSource("sales", JSON[sale](pattern).KeyBy(func(sale) string { return "all" }), at).GroupByKey().
+			Window(topology.Tumbling(time.Minute)).Count("counts", topology.OnWindowClose()).DropWindow().To(counts)
+		program.Main("windows", t, program.Print(counts))
 	case ".jsonl":
 		counts := topology.NewTopic("counts", serde.String, serde.Int64, topology.Compacted())
 		t.FromSource("sales", JSON[sale](pattern).KeyBy(func(sale) string { return "all" })).GroupByKey().Count("counts").To(counts)
@@ -157,6 +163,24 @@ func TestEachLineOnceAfterKillsAndRotations(t *testing.T) {
 		}
 	}
 	t.Logf("%d lines, %d rotations, %d kills", log.lines, len(log.suffixes), kills)
+}
+
+func TestWindowsCountTheBacklogOfEveryFile(t *testing.T) {
+	slow.Test(t)
+	dir := t.TempDir()
+	var text strings.Builder
+	for second := range 5*60 + 1 {
+		fmt.Fprintf(&text, `{"amount":%d}`+"\n", 60+second)
+	}
+	for _, name := range []string{"a.seconds", "b.seconds", "c.seconds"} {
+		appendTo(t, filepath.Join(dir, name), text.String())
+	}
+	app := newApp(t, filepath.Join(dir, "*.seconds"), "127.0.0.1:0")
+	must(t, app.Start())
+	<-app.Ended()
+	if output := readText(t, app.Log); strings.Count(output, "all 180\n") != 5 {
+		t.Fatalf("want five windows with 180 records each, got:\n%s", output)
+	}
 }
 
 const loadBudget = 256 << 20
