@@ -29,6 +29,8 @@ type observedStores struct {
 	lookups, surprises, surprisesInWindows atomic.Int64
 	// resumable counts the checkpoints after which a restore went on.
 	resumable atomic.Int64
+	// scanned counts the bytes that scans have returned.
+	scanned atomic.Int64
 }
 
 func (b *observedStores) Open(ctx context.Context, task string, spec state.Spec) (state.Engine, error) {
@@ -62,6 +64,13 @@ func (e *observedEngine) Get(dst, key []byte) ([]byte, bool, error) {
 		e.backend.lookups.Add(1)
 	}
 	return e.Engine.Get(dst, key)
+}
+
+func (e *observedEngine) Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error {
+	return e.Engine.Scan(from, to, reverse, func(key, value []byte) bool {
+		e.backend.scanned.Add(int64(len(value)))
+		return fn(key, value)
+	})
 }
 
 func (e *observedEngine) Load(b *state.Batch) error {
@@ -154,6 +163,42 @@ func TestStreamJoinPrefetchesAllOfItsBuckets(t *testing.T) {
 	await.True(t, "each record has found its partner", func() bool { return pairs.Load() > keys })
 	if n := stores.surprisesInWindows.Load(); n > 256*buckets { // the first batch tells the store which buckets to prefetch
 		t.Errorf("%d of %d lookups weren't announced", n, stores.lookups.Load())
+	}
+}
+
+func TestInnerStreamJoinStartsWithoutReadingItsStore(t *testing.T) {
+	t.Parallel()
+	const keys, recordBytes = 1000, 20_000
+	c := newCluster(t)
+	left, right := c.topic("left", 1), c.topic("right", 1)
+	top := topology.New()
+	var pairs atomic.Int64
+	pair := func(_, _ string) string {
+		pairs.Add(1)
+		return ""
+	}
+	top.From(topology.NewTopic(left, serde.String, serde.String)).
+		Join("pairs", top.From(topology.NewTopic(right, serde.String, serde.String)), topology.Within(time.Hour).Grace(time.Hour), pair).
+		To(topology.NewTopic(c.topic("out", 1), serde.String, serde.String))
+	built := must(top.Build())(t)
+	var stored, partners []plan.Record
+	for n := range keys {
+		key := fmt.Append(nil, "key-", n)
+		stored = append(stored, plan.Record{Key: key, Value: make([]byte, recordBytes), Timestamp: 1000 * minute(n*100/keys)})
+		partners = append(partners, plan.Record{Key: key, Value: []byte{}, Timestamp: 1000 * minute(55)})
+	}
+	c.produce(left, stored...)
+	c.produce(right, plan.Record{Key: stored[keys-1].Key, Value: []byte{}, Timestamp: 1000 * minute(100)})
+	app := c.start(built, nil)
+	await.True(t, "the last record is stored", func() bool { return pairs.Load() > 0 })
+	app.stopped()
+
+	c.produce(right, partners...)
+	stores := &observedStores{Backend: memory.New()}
+	c.start(built, func(cfg *stream.Config) { cfg.Stores = stores })
+	await.True(t, "each record has found its partner", func() bool { return pairs.Load() > keys })
+	if n := stores.scanned.Load(); n > keys*recordBytes/4 {
+		t.Errorf("the join has scanned %d of %d bytes", n, keys*recordBytes)
 	}
 }
 

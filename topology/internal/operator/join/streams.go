@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -343,35 +342,6 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 		}
 	}
 	return joined, missed, nil
-}
-
-// Open reads the clock row, the buckets and the records that wait for a partner.
-func (j *streamJoiner[K, A, B, R]) Open() error {
-	if err := j.openBuckets(&j.cache); err != nil {
-		return err
-	}
-	return stores.EachRow(j.cache.I, j.cache.Operator, j.cache.Store, nil, j.cache.Clock.Key, func(key, stored []byte) error {
-		start, raw, _ := statekey.SplitWindowKey(key)
-		if len(j.cache.Pages) == 0 || j.cache.Pages[len(j.cache.Pages)-1].Start != start {
-			j.cache.Pages = append(j.cache.Pages, stores.NewPage(start, false))
-		}
-		first, second := withoutPartner(stored[min(len(stored), stores.TimestampSize):])
-		if j.first.only == nil && !j.hasExpired(start) {
-			j.pendingDrops[start] += first
-		}
-		if j.second.only == nil && !j.hasExpired(start) {
-			j.pendingDrops[start] += second
-		}
-		if !j.spec.emitsUnmatched() {
-			return nil
-		}
-		_, err := j.cache.Decode(&j.spare, stored)
-		if err == nil {
-			await(j, &j.first, j.spare.Value, start, string(raw))
-			await(j, &j.second, j.spare.Value, start, string(raw))
-		}
-		return j.cache.Broken(err)
-	})
 }
 
 // await adds a row's unmatched records to j.due.
