@@ -163,15 +163,31 @@ func (s *Source[K, V]) Close() error {
 	return nil
 }
 
-// input is one file, or standard input, whose entries become records.
+// emitter turns the entries of one file into records.
+type emitter interface {
+	// restoreHeader prepares the decoder for continuing in the middle of CSV input.
+	restoreHeader(text []byte)
+	// parse decodes an entry, and returns it with the decoder's mistake, if any. value returns the decoded value.
+	parse(entry) entry
+	value() any
+	// emit emits or rejects the entry that parse has returned last.
+	emit(entry) error
+}
+
+// input is the [emitter] of one file, or of standard input.
 type input[K, V any] struct {
 	src *Source[K, V]
 	out source.Output[K, V]
 	// name is the default key, and path appears in errors.
 	name, path string
 	decode     decoder[V]
+	parsed     V
 	// origin is the current record's origin. It is reused to save an allocation per record.
 	origin origin
+}
+
+func (s *Source[K, V]) newInput(out source.Output[K, V], name, path string) *input[K, V] {
+	return &input[K, V]{src: s, out: out, name: name, path: path, decode: s.format.newDecoder()}
 }
 
 // origin identifies a line in errors.
@@ -182,39 +198,33 @@ type origin struct {
 
 func (o origin) String() string { return fmt.Sprintf("%s:%d", o.path, o.line) }
 
-// restoreHeader prepares the decoder for continuing in the middle of CSV input.
 func (in *input[K, V]) restoreHeader(text []byte) {
 	if in.src.format.isCSV() {
 		_, _ = in.decode(text) // ignore errors: the decoder will report an invalid header with every row
 	}
 }
 
-// parsed is a decoded entry. It has a value unless entry.mistake is set.
-type parsed[V any] struct {
-	entry
-	value V
-}
-
-func (in *input[K, V]) parse(e entry) parsed[V] {
-	p := parsed[V]{entry: e}
+func (in *input[K, V]) parse(e entry) entry {
 	if e.mistake == nil {
-		p.value, p.mistake = in.decode(e.text)
+		in.parsed, e.mistake = in.decode(e.text)
 	}
-	return p
+	return e
 }
 
-func (in *input[K, V]) emit(p parsed[V]) error {
+func (in *input[K, V]) value() any { return in.parsed }
+
+func (in *input[K, V]) emit(e entry) error {
 	switch {
-	case p.mistake == nil:
-		record := in.src.record(in.name, p.value)
+	case e.mistake == nil:
+		record := in.src.record(in.name, in.parsed)
 		record.Snapshot = true // a file doesn't say when its rows were written
-		in.origin = origin{in.path, p.line}
+		in.origin = origin{in.path, e.line}
 		record.Origin = &in.origin
 		return in.out.Emit(record)
-	case errors.Is(p.mistake, errBadHeader):
-		return fmt.Errorf("%s: %w", in.path, p.mistake)
-	case errors.Is(p.mistake, errNoRecord):
+	case errors.Is(e.mistake, errBadHeader):
+		return fmt.Errorf("%s: %w", in.path, e.mistake)
+	case errors.Is(e.mistake, errNoRecord):
 		return nil
 	}
-	return in.out.Reject(origin{in.path, p.line}.String(), p.text, p.mistake)
+	return in.out.Reject(origin{in.path, e.line}.String(), e.text, e.mistake)
 }

@@ -19,10 +19,10 @@ const longWait = time.Minute
 //
 // Suppose that web1.log has reached 12:05, and web2.log ends at 12:03 but is still being written. Its next line could be from
 // 12:04, so web1.log waits at 12:03. The wait ends when web2.log catches up, fails, or stays unchanged for quietTime.
-type merge[K, V any] struct {
-	*reader[K, V]
+type merge struct {
+	*reader
 	files []*diskFile
-	queue queue[K, V]
+	queue queue
 	logs  map[string]*logClock
 	// slowest is the earliest active log that has nothing more to read, or nil.
 	slowest *logClock
@@ -39,17 +39,17 @@ type logClock struct {
 }
 
 // turn is a file's place in the queue.
-type turn[K, V any] struct {
+type turn struct {
 	file *diskFile
 	// at is the time of the file's next line. Ties are broken by index, the file's place in the listing.
 	at    int64
 	index int
 	// scanner is nil until the file first reaches the front. So only files whose times overlap are open together.
-	scanner *scanner[K, V]
+	scanner *scanner
 }
 
-func newMerge[K, V any](r *reader[K, V], files []*diskFile) *merge[K, V] {
-	m := &merge[K, V]{reader: r, files: files, logs: map[string]*logClock{}}
+func newMerge(r *reader, files []*diskFile) *merge {
+	m := &merge{reader: r, files: files, logs: map[string]*logClock{}}
 	for i, f := range files {
 		if m.logs[f.log] == nil {
 			m.logs[f.log] = &logClock{name: f.log}
@@ -59,7 +59,7 @@ func newMerge[K, V any](r *reader[K, V], files []*diskFile) *merge[K, V] {
 		if !f.mayHaveLines() {
 			continue
 		}
-		t := &turn[K, V]{file: f, at: untimed, index: i}
+		t := &turn{file: f, at: untimed, index: i}
 		if r.eventTime != nil {
 			t.at = r.peek(f, files)
 		}
@@ -94,8 +94,8 @@ func (f *diskFile) mayHaveLines() bool {
 }
 
 // holdBackFor makes later lines wait for a log that has nothing more to read now, but is still being written.
-func (m *merge[K, V]) holdBackFor(log *logClock) {
-	isBeingWritten := func(f *diskFile) bool { return m.src.mayBeInProgress(f) && f.stage != compressed && f.failure == nil }
+func (m *merge) holdBackFor(log *logClock) {
+	isBeingWritten := func(f *diskFile) bool { return m.mayBeInProgress(f) && f.stage != compressed && f.failure == nil }
 	if log.queued > 0 || !slices.ContainsFunc(log.files, isBeingWritten) {
 		return
 	}
@@ -110,7 +110,7 @@ func (m *merge[K, V]) holdBackFor(log *logClock) {
 }
 
 // run emits lines until none is left, or the remaining ones have to wait.
-func (m *merge[K, V]) run(ctx context.Context) error {
+func (m *merge) run(ctx context.Context) error {
 	defer func() {
 		for _, t := range m.queue {
 			if t.scanner != nil {
@@ -153,7 +153,7 @@ func (m *merge[K, V]) run(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (m *merge[K, V]) checkpointOpenFiles() error {
+func (m *merge) checkpointOpenFiles() error {
 	for _, t := range m.queue {
 		if t.scanner != nil {
 			t.scanner.updateHashes()
@@ -163,7 +163,7 @@ func (m *merge[K, V]) checkpointOpenFiles() error {
 }
 
 // fetch finds a file's next entry, and opens the file if necessary. It returns io.EOF at the end.
-func (m *merge[K, V]) fetch(t *turn[K, V]) (err error) {
+func (m *merge) fetch(t *turn) (err error) {
 	f := t.file
 	if t.scanner == nil {
 		if f.stage == compressed && f.measure().isCorrupt() { // gzip finds wrong content only at the end
@@ -187,13 +187,13 @@ func (m *merge[K, V]) fetch(t *turn[K, V]) (err error) {
 }
 
 // finish records why a file has left the queue.
-func (m *merge[K, V]) finish(t *turn[K, V], cause error) {
+func (m *merge) finish(t *turn, cause error) {
 	f := t.file
 	c := f.cursor
 	if t.scanner != nil {
 		t.scanner.close()
 	}
-	isBeingCompressed := errors.Is(cause, io.ErrUnexpectedEOF) && m.src.mayBeInProgress(f)
+	isBeingCompressed := errors.Is(cause, io.ErrUnexpectedEOF) && m.mayBeInProgress(f)
 	switch {
 	case cause == io.EOF:
 		m.reachEnd(t.scanner)
@@ -212,7 +212,7 @@ func (m *merge[K, V]) finish(t *turn[K, V], cause error) {
 }
 
 // reachEnd handles a file that has no further complete entry.
-func (m *merge[K, V]) reachEnd(s *scanner[K, V]) {
+func (m *merge) reachEnd(s *scanner) {
 	f := s.file
 	c := f.cursor
 	end := origin{f.path, s.next.line}
@@ -233,7 +233,7 @@ func (m *merge[K, V]) reachEnd(s *scanner[K, V]) {
 }
 
 // awaitRows keeps a table from catching up. A stream doesn't wait for the rest of a file.
-func (r *reader[K, V]) awaitRows(reason error) {
+func (r *reader) awaitRows(reason error) {
 	if r.tracker.table {
 		r.last.missing = reason
 	}
@@ -248,14 +248,14 @@ type backlog struct {
 }
 
 // updateBacklog sets r.last.caughtUp after a merge. It returns an error if lines have waited for a long time.
-func (r *reader[K, V]) updateBacklog(m *merge[K, V]) error {
+func (r *reader) updateBacklog(m *merge) error {
 	if len(m.queue) == 0 {
 		r.backlog = nil
 		r.last.caughtUp = r.last.began
 		return nil
 	}
 	if b := r.backlog; b != nil {
-		i := slices.IndexFunc(m.queue, func(t *turn[K, V]) bool { return t.file.cursor.Offset < b.ends[t.file.cursor] })
+		i := slices.IndexFunc(m.queue, func(t *turn) bool { return t.file.cursor.Offset < b.ends[t.file.cursor] })
 		switch {
 		case i < 0:
 			r.last.caughtUp = b.since
@@ -277,20 +277,20 @@ func (r *reader[K, V]) updateBacklog(m *merge[K, V]) error {
 }
 
 // queue implements heap.Interface.
-type queue[K, V any] []*turn[K, V]
+type queue []*turn
 
-func (q queue[K, V]) Len() int      { return len(q) }
-func (q queue[K, V]) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *queue[K, V]) Push(t any)   { *q = append(*q, t.(*turn[K, V])) }
+func (q queue) Len() int      { return len(q) }
+func (q queue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
+func (q *queue) Push(t any)   { *q = append(*q, t.(*turn)) }
 
-func (q queue[K, V]) Less(i, j int) bool {
+func (q queue) Less(i, j int) bool {
 	if q[i].at != q[j].at {
 		return q[i].at < q[j].at
 	}
 	return q[i].index < q[j].index
 }
 
-func (q *queue[K, V]) Pop() any {
+func (q *queue) Pop() any {
 	last := len(*q) - 1
 	t := (*q)[last]
 	(*q)[last] = nil // frees the file's buffers

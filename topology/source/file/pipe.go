@@ -127,7 +127,7 @@ func (s *Source[K, V]) readPipe(ctx context.Context, from pipePosition, out sour
 	if from.Session == p.session {
 		p.dropBefore(from.Entries)
 	}
-	in := &input[K, V]{src: s, out: out, path: "stdin", decode: s.format.newDecoder()}
+	in := s.newInput(out, "", "stdin")
 	in.restoreHeader(p.header)
 	held := hold{warn: out.Host().Warn}
 	defer held.update(nil)

@@ -21,11 +21,24 @@ const (
 	stampResolution = 2 * time.Second
 )
 
-// reader holds the state of one call to Source.Read on files.
-type reader[K, V any] struct {
-	src     *Source[K, V]
-	out     source.Output[K, V]
-	tracker *tracker
+// output is the part of a source.Output that doesn't depend on the records' types.
+type output interface {
+	Clear(at time.Time) error
+	Checkpoint(position []byte) error
+	CaughtUp(asOf time.Time) error
+	Report(name string, value float64)
+	Host() source.Host
+}
+
+// reader holds the state of one call to Source.Read on files. It has no type parameters, so that a program doesn't compile it
+// again for each type of record.
+type reader struct {
+	options
+	// separator is 0 unless the files are CSV.
+	separator  byte
+	newEmitter func(name, path string) emitter
+	out        output
+	tracker    *tracker
 	// eventTime is nil if the files are read one after the other.
 	eventTime func(value any, now time.Time) (time.Time, bool)
 	// stored is the position of the last checkpoint, and unstored counts the bytes that have been read since.
@@ -49,23 +62,26 @@ type outcome struct {
 	problem error
 }
 
-func newReader[K, V any](src *Source[K, V], out source.Output[K, V], from position) *reader[K, V] {
+func newReader[K, V any](src *Source[K, V], out source.Output[K, V], from position) *reader {
 	host := out.Host()
-	r := &reader[K, V]{src: src, out: out, tracker: newTracker(src.options, from, host), unfinished: map[stamp]time.Time{}}
+	r := &reader{
+		options: src.options, separator: src.format.separator, out: out, tracker: newTracker(src.options, from, host), unfinished: map[stamp]time.Time{},
+		newEmitter: func(name, path string) emitter { return src.newInput(out, name, path) },
+	}
 	if !host.Table { // in a table, the order of the files decides which row wins
 		r.eventTime = host.EventTime
 	}
 	return r
 }
 
-func (r *reader[K, V]) run(ctx context.Context) error {
+func (r *reader) run(ctx context.Context) error {
 	held := hold{warn: r.out.Host().Warn}
 	defer held.update(nil)
 	for {
 		err := r.pass(ctx)
 		switch {
 		case errors.Is(err, errRotated):
-		case err != nil || !r.src.follow:
+		case err != nil || !r.follow:
 			return err
 		case r.last.missing != nil:
 			held.update(r.last.missing)
@@ -86,7 +102,7 @@ func (r *reader[K, V]) run(ctx context.Context) error {
 }
 
 // pass reads what is in the files now, and sets r.last.
-func (r *reader[K, V]) pass(ctx context.Context) error {
+func (r *reader) pass(ctx context.Context) error {
 	r.last = outcome{began: time.Now()}
 	files, err := r.tracker.scan()
 	if errors.Is(err, errTableReplaced) {
@@ -100,8 +116,8 @@ func (r *reader[K, V]) pass(ctx context.Context) error {
 		return err
 	}
 	hasContent := slices.ContainsFunc(files, func(f *diskFile) bool { return f.stamp.Size > 0 || f.failure != nil })
-	if r.tracker.table && !r.src.follow && !hasContent { // probably a failed export, so the deletions must not be committed
-		return fmt.Errorf("%s: %w", r.src.pattern, errNoTableInput)
+	if r.tracker.table && !r.follow && !hasContent { // probably a failed export, so the deletions must not be committed
+		return fmt.Errorf("%s: %w", r.pattern, errNoTableInput)
 	}
 	if err := failureOf(files); err != nil && r.tracker.table {
 		return err
@@ -121,10 +137,10 @@ func (r *reader[K, V]) pass(ctx context.Context) error {
 	r.reportFigures(files)
 	hasInput := slices.ContainsFunc(files, func(f *diskFile) bool { return f.cursor != nil && f.cursor.Offset > 0 })
 	if r.tracker.table && !hasInput && r.last.missing == nil {
-		r.last.missing = fmt.Errorf("%s: %w", r.src.pattern, errNoTableInput)
+		r.last.missing = fmt.Errorf("%s: %w", r.pattern, errNoTableInput)
 	}
 	r.last.problem = errors.Join(failureOf(files), r.tracker.lossError(), r.updateBacklog(m))
-	if !r.src.follow || haveOnlyBadHeaders(files) { // a finite run must not look complete
+	if !r.follow || haveOnlyBadHeaders(files) { // a finite run must not look complete
 		return r.last.problem
 	}
 	return nil
@@ -135,7 +151,7 @@ func haveOnlyBadHeaders(files []*diskFile) bool {
 	return len(files) > 0 && !slices.ContainsFunc(files, func(f *diskFile) bool { return !errors.Is(f.failure, errBadHeader) })
 }
 
-func (r *reader[K, V]) reportFigures(files []*diskFile) {
+func (r *reader) reportFigures(files []*diskFile) {
 	tracked := 0
 	failed := 0
 	for _, f := range files {
@@ -152,7 +168,7 @@ func (r *reader[K, V]) reportFigures(files []*diskFile) {
 }
 
 // checkpoint stores the cursors if they have changed, so that an idle source commits nothing.
-func (r *reader[K, V]) checkpoint() error {
+func (r *reader) checkpoint() error {
 	r.unstored = 0
 	encoded, err := r.tracker.position().encode()
 	if err != nil || bytes.Equal(encoded, r.stored) {
@@ -162,12 +178,12 @@ func (r *reader[K, V]) checkpoint() error {
 	return r.out.Checkpoint(encoded)
 }
 
-// timeOf returns a value's event time in Unix milliseconds, or untimed.
-func (r *reader[K, V]) timeOf(value V) int64 {
+// timeOf returns the event time of an emitter's last parsed value in Unix milliseconds, or untimed.
+func (r *reader) timeOf(e emitter) int64 {
 	if r.eventTime == nil {
 		return untimed
 	}
-	if at, ok := r.eventTime(value, time.Now()); ok {
+	if at, ok := r.eventTime(e.value(), time.Now()); ok {
 		return at.UnixMilli()
 	}
 	return untimed
@@ -176,8 +192,8 @@ func (r *reader[K, V]) timeOf(value V) int64 {
 // isComplete reports whether a file's last line counts although it has no line ending. A writer can finish the line even
 // after its file was renamed. A name such as app.log.2026-01-31 can also belong to the current file, so only a newer
 // file shows that the writer has moved on.
-func (r *reader[K, V]) isComplete(f *diskFile, listing []*diskFile) bool {
-	if !r.src.follow || f.stage == compressed {
+func (r *reader) isComplete(f *diskFile, listing []*diskFile) bool {
+	if !r.follow || f.stage == compressed {
 		return true
 	}
 	if f.stage == live || !slices.ContainsFunc(listing, f.isSucceededBy) {

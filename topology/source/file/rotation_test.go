@@ -86,7 +86,7 @@ type scene struct {
 	clock  time.Time
 	out    recorder
 	log    strings.Builder
-	reader *reader[string, string]
+	reader *reader
 }
 
 func newScene(t *testing.T) *scene {
@@ -253,7 +253,7 @@ func TestEmptyExportOfATableIsRefused(t *testing.T) {
 	s := newScene(t)
 	s.table = true
 	must(t, s.run("restart; add a.log 1,2,; read"))
-	s.reader.src.follow = false
+	s.reader.follow = false
 	if err := s.run("set a.log; read"); !errors.Is(err, errNoTableInput) {
 		t.Fatalf("got %v, want %v", err, errNoTableInput)
 	}
@@ -297,7 +297,7 @@ func TestLostFileFailsAFiniteRun(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	must(t, s.run("rm a.log; restart"))
-	s.reader.src.follow = false
+	s.reader.follow = false
 	s.reader.tracker.follow = false
 	if err := s.do("read"); !errors.Is(err, source.ErrCannotResume) || !slices.Contains(s.out.lines, "last") {
 		t.Fatalf("got %v", err)

@@ -28,30 +28,31 @@ var (
 
 // scanner reads a file's entries, from its cursor to the size that it had in the listing. It stays one entry ahead of
 // the cursor.
-type scanner[K, V any] struct {
-	input[K, V]
+type scanner struct {
+	emitter
 	progress
-	file      *diskFile
-	content   io.Closer
-	split     *splitter
-	eventTime func(V) int64
+	reader  *reader
+	path    string
+	file    *diskFile
+	content io.Closer
+	split   *splitter
 	// next is the entry that fetch has found, and at is its event time in Unix milliseconds.
-	next parsed[V]
+	next entry
 	at   int64
 }
 
 // openScanner opens a file at its cursor. Call fetch to get the first entry.
-func (r *reader[K, V]) openScanner(f *diskFile, listing []*diskFile) (*scanner[K, V], error) {
+func (r *reader) openScanner(f *diskFile, listing []*diskFile) (*scanner, error) {
 	c := f.cursor
 	if !f.loadHead() && f.failure != nil {
 		return nil, f.failure
 	}
-	s := &scanner[K, V]{file: f, eventTime: r.timeOf}
-	s.input = input[K, V]{src: r.src, out: r.out, name: f.path, path: f.path, decode: r.src.format.newDecoder()}
-	if r.src.follow {
-		s.name = f.log
+	name := f.path
+	if r.follow {
+		name = f.log
 	}
-	if r.src.format.isCSV() && c.Offset > 0 {
+	s := &scanner{emitter: r.newEmitter(name, f.path), reader: r, path: f.path, file: f}
+	if r.separator != 0 && c.Offset > 0 {
 		if err := s.rereadHeader(); err != nil {
 			return nil, fmt.Errorf("read the header of %s: %w", f.path, err)
 		}
@@ -70,7 +71,7 @@ func (r *reader[K, V]) openScanner(f *diskFile, listing []*diskFile) (*scanner[K
 	}
 	s.content = rest
 	s.progress = progress{cursor: c, head: f.head, tail: rest.tail}
-	s.split = newSplitter(listed, r.src.format.separator)
+	s.split = newSplitter(listed, r.separator)
 	s.split.offset = c.Offset
 	s.split.lines = c.Lines
 	s.split.checksum = c.Checksum
@@ -89,13 +90,13 @@ func (r *reader[K, V]) openScanner(f *diskFile, listing []*diskFile) (*scanner[K
 }
 
 // rereadHeader passes a CSV file's header to the decoder, if the cursor is already beyond it.
-func (s *scanner[K, V]) rereadHeader() error {
+func (s *scanner) rereadHeader() error {
 	all, err := s.file.open(0)
 	if err != nil {
 		return err
 	}
 	defer all.Close()
-	for split := newSplitter(io.LimitReader(all, s.file.cursor.Offset), s.src.format.separator); ; {
+	for split := newSplitter(io.LimitReader(all, s.file.cursor.Offset), s.reader.separator); ; {
 		e, err := split.next()
 		if err != nil && err != io.EOF {
 			return err
@@ -109,7 +110,7 @@ func (s *scanner[K, V]) rereadHeader() error {
 
 // fetch finds the next entry. It returns io.EOF if the file has no further complete entry. Any other error is about this
 // file only.
-func (s *scanner[K, V]) fetch() error {
+func (s *scanner) fetch() error {
 	isFirst := s.split.offset == 0
 	e, err := s.split.next()
 	s.next.line = e.line
@@ -119,7 +120,7 @@ func (s *scanner[K, V]) fetch() error {
 		return s.file.damageError(err)
 	case err != nil && !atEnd:
 		return fmt.Errorf("read %s after line %d: %w", s.path, e.line-1, err)
-	case isFirst && s.src.format.isCSV() && hasOnlyCarriageReturns(e.text):
+	case isFirst && s.reader.separator != 0 && hasOnlyCarriageReturns(e.text):
 		return fmt.Errorf("%s: %w", s.path, errCarriageReturns) // don't wait for a line ending that will never come
 	case atEnd && s.split.inQuotes.Load():
 		return io.EOF
@@ -130,7 +131,7 @@ func (s *scanner[K, V]) fetch() error {
 	case !s.inLine():
 	case len(e.text) == 0:
 		e.mistake = errNoRecord // only the line ending was missing
-	case s.src.follow && s.file.stage != live:
+	case s.reader.follow && s.file.stage != live:
 		e.mistake = errRestOfRotatedLine
 	default:
 		e.mistake = errRestOfLine
@@ -138,7 +139,7 @@ func (s *scanner[K, V]) fetch() error {
 	s.next = s.parse(e)
 	s.at = untimed
 	if s.next.mistake == nil {
-		s.at = s.eventTime(s.next.value)
+		s.at = s.reader.timeOf(s.emitter)
 	} else if errors.Is(s.next.mistake, errBadHeader) {
 		return fmt.Errorf("%s: %w", s.path, s.next.mistake)
 	}
@@ -146,7 +147,7 @@ func (s *scanner[K, V]) fetch() error {
 }
 
 // deliver emits the fetched entry, and moves the cursor past it. Its errors come from the output, and end the source's run.
-func (s *scanner[K, V]) deliver() error {
+func (s *scanner) deliver() error {
 	if err := s.emit(s.next); err != nil {
 		return err
 	}
@@ -156,14 +157,14 @@ func (s *scanner[K, V]) deliver() error {
 	return nil
 }
 
-func (s *scanner[K, V]) close() {
+func (s *scanner) close() {
 	s.updateHashes()
 	s.content.Close()
 }
 
 // peek returns the event time at which a file continues, without moving its cursor or keeping it open. It passes over a
 // single line with a wrong time, which would otherwise keep the rest of its file waiting until it is late.
-func (r *reader[K, V]) peek(f *diskFile, listing []*diskFile) int64 {
+func (r *reader) peek(f *diskFile, listing []*diskFile) int64 {
 	s, err := r.openScanner(f, listing)
 	if err != nil {
 		return untimed // the file comes first, and reading it will report the error
