@@ -34,7 +34,7 @@ type Config struct {
 	Deployment *plan.Deployment
 	// Drain is set if the app drains. The task then processes its inputs only up to [plan.Progress.Horizon].
 	Drain bool
-	// Targets returns the input offsets up to which a draining task must read in any case. It can be nil.
+	// Targets returns the input offsets up to which a draining task must process its input in any case. It can be nil.
 	Targets func() plan.Offsets
 	// Cut is nil unless the task belongs to a rebuild. It returns the position that the rebuild must reach, or nil if
 	// that isn't known yet. The owner must not add input records at or beyond [Task.ReadLimit].

@@ -85,7 +85,7 @@ func (s *source) isBeforeTarget() bool {
 	if s.inherits() {
 		return s.start < s.target
 	}
-	return s.buffer.offset() < s.target
+	return s.input.position() < s.target
 }
 
 // horizonForTarget returns a horizon that covers the fetched records before the target, so that they don't each need their

@@ -72,6 +72,13 @@ func (c *cursor) String() string { return fmt.Sprintf("%s/%d", c.source.Name, c.
 // hasUnread reports whether there are offsets after the cursor that the serving program could read.
 func (c *cursor) hasUnread() bool { return c.next < c.end && !hasGivenUp(c.served) }
 
+// holdsRecordUntil reports whether the serving program's oldest unprocessed record waits to be sorted, and has its turn at or
+// before a time. For example, another partition may have released its last records first, because it became idle earlier.
+func (c *cursor) holdsRecordUntil(time int64) bool {
+	sorting := c.served.Checkpoint.Input.Unsorted
+	return sorting != nil && sorting.OldestTime != plan.NoTime && sorting.OldestTime <= time && !hasGivenUp(c.served)
+}
+
 func (c *cursor) mayHaveRecordsUntil(time int64) bool { return c.hasUnread() && c.passed < time }
 
 // advanceTo returns a scan that moves the cursor past all records whose turn is at or before a time.

@@ -38,7 +38,8 @@
 // So once the serving program has drained, its successor asks a [Chooser] for targets. Here, the target for partition 1 is
 // the offset after its last record up to 12:05. The serving program reads that far and drains again, and the rebuild
 // follows its commits as usual. The second drain may need further input, so the successor repeats the choice until no
-// partition lags. Targets are offsets because the two programs may assign event times differently.
+// partition lags. Targets are offsets because the two programs may assign event times differently. A record that waits
+// in a sorter lags just like an unread one, so a target is reached only once the records before it are processed.
 //
 // If the serving program is gone or stuck, the cut stays where it is. See [Chooser.FindBacklog]. The exception is a
 // table that the rebuild only looks up. The app won't adopt that table, so the rebuild reads up to its targets alone.

@@ -2,6 +2,7 @@ package cut
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -89,6 +90,8 @@ func (c *Chooser) Choose(in Input) (plan.Offsets, error) {
 	for _, at := range cursors {
 		if at.next > at.served.FirstUnread() {
 			targets.Set(at.source.Name, at.partition, at.next)
+		} else if leader := leaderOf(at, cursors, c.groups...); leader != nil && at.holdsRecordUntil(leader.clock.Time) {
+			targets.Set(at.source.Name, at.partition, at.served.Offset+1)
 		}
 	}
 	return targets, nil
@@ -105,7 +108,7 @@ func (c *Chooser) catchUp(in Input, cursors []*cursor) (bool, error) {
 	return len(scans) > 0, in.Read(scans)
 }
 
-// openCursors returns a cursor at the serving program's position in each partition, or nil if all input has been read.
+// openCursors returns a cursor at the serving program's position in each partition, or nil if all input has been processed.
 func (c *Chooser) openCursors(in Input) ([]*cursor, error) {
 	var cursors []*cursor
 	var scans []Scan
@@ -116,7 +119,8 @@ func (c *Chooser) openCursors(in Input) ([]*cursor, error) {
 			scans = append(scans, scan)
 		}
 	}
-	if len(cursors) < 2 || !slices.ContainsFunc(cursors, (*cursor).hasUnread) {
+	mayLag := func(at *cursor) bool { return at.hasUnread() || at.holdsRecordUntil(math.MaxInt64) }
+	if len(cursors) < 2 || !slices.ContainsFunc(cursors, mayLag) {
 		return nil, nil
 	}
 	return cursors, in.Read(scans)
@@ -140,12 +144,12 @@ func leaderOf(own *cursor, cursors []*cursor, groups ...plan.MergedInputs) (lead
 	return leader
 }
 
-// Remaining returns how many offsets the serving program has yet to read in order to reach some targets.
+// Remaining returns how many offsets the serving program has yet to process in order to reach some targets.
 func Remaining(targets plan.Offsets, served deploy.Commits) (offsets int64) {
 	for topic, partitions := range targets {
 		for partition, target := range partitions {
 			if commit := commitAt(served, topic, int32(partition)); !hasGivenUp(commit) {
-				offsets += max(0, target-commit.FirstUnread())
+				offsets += max(0, target-commit.Offset)
 			}
 		}
 	}

@@ -57,7 +57,7 @@ func (c *Cut) Choose(ctx context.Context) (plan.Offsets, error) {
 	return c.chooser.Choose(in)
 }
 
-// Remaining returns how many offsets the previous version has yet to read in order to reach some targets.
+// Remaining returns how many offsets the previous version has yet to process in order to reach some targets.
 func (c *Cut) Remaining(ctx context.Context, targets plan.Offsets) (int64, error) {
 	commits, err := plantopic.ReadCommits(ctx, c.client, c.app, false)
 	return cut.Remaining(targets, commits), err

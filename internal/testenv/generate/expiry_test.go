@@ -59,3 +59,35 @@ func TestCutoverWithAnOverdueRow(t *testing.T) {
 		},
 	})
 }
+
+// Partition 1 becomes idle and releases its last record, while the other two still hold theirs.
+func TestCutWaitsForRecordsInASorter(t *testing.T) {
+	check(t, Case{
+		Partitions: 3, Tail: 0, Uneven: false, Pace: 0, Schedule: 137979, Drains: false, Stuck: false, Raises: 599,
+		Program: model.Program{
+			0: {Op: "From", Salt: 777, Ahead: 10, Disorder: 4, How: model.How{EventTime: true}},
+			1: {Op: "From", Salt: 15},
+			2: {Op: "GroupBy", In: []int{0}, Salt: 542},
+			3: {Op: "Aggregate", In: []int{2}, Salt: 701, Fold: "Reduce", Windows: model.Windows{Kind: "Hopping", Size: 240, Advance: 20, OnClose: true}},
+			4: {Op: "To", In: []int{1}, Salt: 670, How: model.How{Form: 160950}},
+			5: {Op: "To", In: []int{0}, Salt: 948},
+			6: {Op: "To", In: []int{3}, Salt: 785},
+			7: {Op: "To", In: []int{0}, Salt: 827},
+		},
+		Input: []model.Event{
+			{Partition: 2, Key: "b", Value: "v20", Time: 1169, Ahead: 11},
+			{Source: 1, Value: "v21", Time: 1161},
+			{Partition: 1, Key: "c", Value: "v22", Time: 1167},
+			{Partition: 1, Key: "a", Value: "v23", Time: 1171},
+			{Partition: 2, Key: "ab", Value: "v24", Time: 1178},
+			{Partition: 2, Key: "b", Value: "v25", Time: 1185},
+			{Partition: 1, Key: "a", Value: "v26", Time: 1199, Ahead: 11},
+			{Partition: 2, Key: "ab", Value: "v27", Time: 1189},
+			{Partition: 2, Key: "e", Value: "v28", Time: 1197},
+			{Source: 1, Partition: 1, Key: "c", Value: "v29", Time: 1201},
+			{Source: 1, Partition: 1, Key: "c", Value: "v32", Time: 1215},
+			{Source: 1, Partition: 1, Key: "c", Value: "v33", Time: 1221},
+			{Partition: 1, Key: "a", Value: "v34", Time: 1225},
+		},
+	})
+}
