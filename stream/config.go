@@ -160,7 +160,7 @@ type Config struct {
 
 	// Rescale spreads the app's state over this many partitions, a multiple of the current count. Roll it out like a new
 	// version: the new processes copy the state while the old ones keep serving, and take over once they are the
-	// majority. The output pauses only briefly, however large the state is. Change nothing else in the same deploy.
+	// majority. The output pauses only for the last changes. Change nothing else in the same deploy.
 	//
 	// Rescale has no effect on a new app, or once the app has had this request. It covers the state behind a GroupBy, a
 	// Repartition or a source. For an entity, or for state that is partitioned like an input topic, use admin.Rescale

@@ -50,7 +50,7 @@
 //	commit   the manifest names the copies and the new partition counts
 //	Finish   [Resume] adds partitions to the sources, and moves their unread records and offsets
 //
-// Until the commit, nothing that the app uses has changed. No step during the pause depends on the size of the state.
+// Until the commit, nothing that the app uses has changed. None of these steps reads the whole state.
 //
 // # Repartition topics
 //
