@@ -145,15 +145,17 @@ func (c *cluster) awaitProgress() {
 func (c *cluster) saveWithPause(observe func(message string), otherApps ...string) (dir string) {
 	c.Helper()
 	cfg := c.config
-	hasPaused := false
+	var hasPaused atomic.Bool // the save logs from several goroutines
 	cfg.Logger = onLog(func(message string) {
-		hasPaused = hasPaused || message == duringPause
+		if message == duringPause {
+			hasPaused.Store(true)
+		}
 		observe(message)
 	})
 	await.True(c, "a save needs a pause", func() bool {
 		dir = c.TempDir()
 		get(admin.Save(c.Context(), cfg, dir, admin.SaveOptions{WholeTopics: true, Apps: otherApps}))(c)
-		return hasPaused
+		return hasPaused.Load()
 	})
 	return dir
 }

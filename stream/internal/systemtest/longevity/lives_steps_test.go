@@ -452,7 +452,9 @@ func (l *life) disturbSave() zerolog.Hook {
 	const patience = 300 * time.Millisecond // the app needn't commit, and its processes may have been killed
 	isPaused := false
 	return zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
-		isPaused = isPaused || strings.HasPrefix(message, "save: pausing")
+		if strings.HasPrefix(message, "save: pausing") { // other messages come from several goroutines
+			isPaused = true
+		}
 		if !strings.HasPrefix(message, "save: checking") || len(l.flow.left) == 0 {
 			return
 		}
