@@ -221,7 +221,8 @@ func (a *App) handoverPatience() time.Duration {
 
 func (a *App) handoverConfig(p *process) handover.Config {
 	cfg := handover.Config{
-		Monitor: a.monitor, Member: p.member, Deployer: p.deployer, Drain: p.drain, AreWarm: p.standbys.AreWarm, CheckTopics: p.guard.Recheck,
+		Monitor: a.monitor, Member: p.member, Deployer: p.deployer, Drain: p.drain, CheckTopics: p.guard.Recheck,
+		AreWarm: p.standbys.AreWarm, CheckpointStandbys: p.standbys.Checkpoint,
 		Finish:           func(ctx context.Context) error { return a.finishOperation(ctx, p.client) },
 		IsRebuildFailing: a.isRebuildFailing, SetTargets: p.setTargets, OrderDelay: a.cfg.OrderDelay, CommitInterval: a.cfg.CommitInterval,
 		DrainTimeout: a.cfg.tuning.StopTimeout / 2, DrainPatience: a.cfg.tuning.DrainPatience, SessionTimeout: a.cfg.SessionTimeout,

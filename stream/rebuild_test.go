@@ -27,12 +27,14 @@ type rebuilding struct {
 	in, rows, events string
 	// seen counts the records of each output that expect has checked.
 	seen map[string]int
+	// next is the offset after those records. It doesn't follow from their number, because outputs may be compacted.
+	next map[string]int64
 }
 
 func newRebuilding(t *testing.T) *rebuilding {
 	t.Parallel()
 	c := newCluster(t)
-	return &rebuilding{c, c.topic("in", 2), c.topic("rows", 1), c.topic("events", 1), map[string]int{}}
+	return &rebuilding{c, c.topic("in", 2), c.topic("rows", 1), c.topic("events", 1), map[string]int{}, map[string]int64{}}
 }
 
 func concatenate(all, next string) string { return all + next }
@@ -64,7 +66,8 @@ func (r *rebuilding) run(p *topology.Plan) {
 
 // written returns the final records that an output has received since the last call, sorted and in the form key=value.
 func (r *rebuilding) written(topic string) (records []string) {
-	err := offline.EachRecord(r.t.Context(), r.client, client.Partition{Topic: topic}, 0, offline.ToEnd, func(record *plan.Record) error {
+	err := offline.EachRecord(r.t.Context(), r.client, client.Partition{Topic: topic}, r.next[topic], offline.ToEnd, func(record *plan.Record) error {
+		r.next[topic] = record.Offset + 1
 		if !slices.ContainsFunc(record.Headers, func(h plan.Header) bool { return h.Key == plan.HeaderProvisional }) {
 			records = append(records, fmt.Sprintf("%s=%s", record.Key, record.Value))
 		}
@@ -73,7 +76,6 @@ func (r *rebuilding) written(topic string) (records []string) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	records = records[r.seen[topic]:]
 	r.seen[topic] += len(records)
 	slices.Sort(records)
 	return records

@@ -60,6 +60,8 @@ type Config struct {
 	IsRebuildFailing func() bool
 	// AreWarm reports whether the process's standbys have nearly caught up.
 	AreWarm func() bool
+	// CheckpointStandbys makes the standbys write out their rows now, instead of during the pause.
+	CheckpointStandbys func(context.Context)
 	// SetTargets tells the process's tasks how far they must read in a drain.
 	SetTargets func(plan.Offsets)
 	// CheckTopics returns an error if a topic that can't be recomputed has been lost.

@@ -121,6 +121,9 @@ func (h *Handover) findObstacle(ctx context.Context, lap *drain.Lap, targets *ta
 	if !isRebuilt || !h.cfg.AreWarm() {
 		return errStateLags
 	}
+	limited, cancel := context.WithTimeout(ctx, preparedFor) // a standby may fail just now
+	defer cancel()
+	h.cfg.CheckpointStandbys(limited)
 	if err := lap.Await(ctx, h.cfg.DrainPatience); err != nil {
 		return err
 	}

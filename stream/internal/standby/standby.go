@@ -76,6 +76,8 @@ type standby struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the goroutine has ended
 	warmUp atomic.Bool   // the task will move to this process when the standby has caught up
+	// checkpoints carries requests from [Set.Checkpoint]. The goroutine closes each channel when it has handled the request.
+	checkpoints chan chan struct{}
 
 	// Only the goroutine uses these until it ends.
 	stores   []*followed // see [needs]
@@ -165,7 +167,7 @@ func (s *Set) newStandby(id plan.TaskID) *standby {
 	ctx, cancel := context.WithCancel(context.Background())
 	b := &standby{
 		set: s, id: id, log: s.cfg.Monitor.Log.With().Stringer("task", id).Logger(), intake: intake.New(s.cfg.Fetcher, s.cfg.Damages),
-		cancel: cancel, done: make(chan struct{}), health: report.StandbyHealth{Task: id.String()},
+		cancel: cancel, done: make(chan struct{}), checkpoints: make(chan chan struct{}), health: report.StandbyHealth{Task: id.String()},
 	}
 	go b.run(ctx)
 	return b
@@ -275,6 +277,12 @@ func (b *standby) followOnce(ctx context.Context) error {
 			if err := b.apply(ctx); err != nil {
 				return err
 			}
+		case handled := <-b.checkpoints:
+			err := b.keepAll(b.set.cfg.Worker.Now())
+			close(handled)
+			if err != nil {
+				return err
+			}
 		case <-ticker.C:
 		}
 		if !b.reviewAt.IsZero() && time.Now().After(b.reviewAt) {
@@ -335,19 +343,36 @@ func (b *standby) keepDue(now time.Time) error {
 		case now.Sub(f.keptAt) < b.set.cfg.Worker.CheckpointIntervalOf(b.id):
 			continue
 		}
-		if f.next >= f.end() {
-			f.store.CaughtUp(now)
+		if err := b.keep(f, now); err != nil {
+			return err
 		}
-		if err := f.store.Keep(context.Background()); err != nil {
-			b.whole = false
-			return fmt.Errorf("store %q: %w", f.name, err)
-		}
-		if f.isScanned && f.hasCaughtUp {
-			f.store.PrepareScans()
-		}
-		f.keptAt = now
-		b.attempt = 0
 	}
+	return nil
+}
+
+func (b *standby) keepAll(now time.Time) error {
+	for _, f := range b.stores {
+		if err := b.keep(f, now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keep checkpoints a store.
+func (b *standby) keep(f *followed, now time.Time) error {
+	if f.next >= f.end() {
+		f.store.CaughtUp(now)
+	}
+	if err := f.store.Keep(context.Background()); err != nil {
+		b.whole = false
+		return fmt.Errorf("store %q: %w", f.name, err)
+	}
+	if f.isScanned && f.hasCaughtUp {
+		f.store.PrepareScans()
+	}
+	f.keptAt = now
+	b.attempt = 0
 	return nil
 }
 
@@ -391,6 +416,23 @@ func (s *Set) AreWarm() bool {
 		defer b.mu.Unlock()
 		return !b.warm
 	})
+}
+
+// Checkpoint makes the standbys checkpoint their stores, one after the other, until ctx ends. A promotion has to write out
+// all rows that have arrived since the last checkpoint, so a call shortly before a handover shortens the pause.
+func (s *Set) Checkpoint(ctx context.Context) {
+	s.mu.Lock()
+	copies := slices.Collect(maps.Values(s.copies))
+	s.mu.Unlock()
+	for _, b := range copies {
+		handled := make(chan struct{})
+		select {
+		case b.checkpoints <- handled:
+			<-handled
+		case <-b.done:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // Following returns the standbys' health, sorted by task, and each standby's changelog offsets, summed over its
