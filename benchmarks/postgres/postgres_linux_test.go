@@ -45,6 +45,10 @@ const (
 )
 
 func TestMain(m *testing.M) {
+	if os.Getenv(appVariable) != "" && os.Args[1] == joinsArgument {
+		runJoins(os.Args[2], os.Args[3:])
+		return
+	}
 	if os.Getenv(appVariable) != "" {
 		fmt.Println(runApp(os.Args[1], os.Args[2], os.Args[3], os.Args[4:]))
 		os.Exit(1)
@@ -283,7 +287,7 @@ func BenchmarkPgbench(b *testing.B) {
 		r.awaitRecords(c, size)
 		snapshots[c] = size
 	}
-	r.await(`SELECT count(*) = 4 FROM pg_stat_replication WHERE state = 'streaming'`)
+	r.await(`SELECT count(*) = 1 AND bool_and(state = 'streaming') FROM pg_stat_replication`)
 	r.measure(app, func() {
 		r.must(r.db.Command("pgbench", "-n", "-c4", "-Mprepared", fmt.Sprint("-T", *seconds), r.db.URL).Run())
 		ended := time.Now()

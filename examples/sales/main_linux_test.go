@@ -42,9 +42,8 @@ func TestSalesFollowTheJoin(t *testing.T) {
 	expectJoinAfter(tables)
 	expectJoinAfter(`UPDATE customers SET city = 'Paris' WHERE id = 1; DELETE FROM orders WHERE id = 12`)
 
-	// The guide's remedy for a lost slot also removes the rows that were deleted in the meantime.
-	await.True(t, "the slots are released", func() bool { return db.Query(t, `SELECT FROM pg_replication_slots WHERE active`) == "[]" })
-	db.Query(t, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name LIKE '%orders%'`)
-	run("--restart-source", "orders")
+	// After a lost slot, the tables reload by themselves, and lose the rows that were deleted in the meantime.
+	await.True(t, "the slot is released", func() bool { return db.Query(t, `SELECT FROM pg_replication_slots WHERE active`) == "[]" })
+	db.Query(t, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots`)
 	expectJoinAfter(`UPDATE orders SET id = 13 WHERE id = 10`)
 }

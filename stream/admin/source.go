@@ -13,8 +13,8 @@ import (
 // RestartSource discards the saved position of one source in a stopped app. Use it to recover from
 // source.ErrCannotResume.
 //
-// When the app next starts, a table source deletes its rows and reloads them. A stream source keeps its records and
-// rereads everything that the external system still holds, which can produce duplicates.
+// When the app next starts, a table source reloads its rows, and emits those that differ. A stream source keeps its records
+// and rereads everything that the external system still holds, which can produce duplicates.
 func RestartSource(ctx context.Context, cfg stream.Config, name string) error {
 	if err := member.CheckAppID(cfg.AppID); err != nil {
 		return err

@@ -126,7 +126,7 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.StringVar(&o.save, "save", "", "write a savepoint of the app to the new directory `DIR` and exit; with an embedded broker, this includes all topics")
 	f.BoolVar(&o.retire, "retire", false, "with --save: prevent the app from starting on this cluster again, when moving it to another")
 	f.StringVar(&o.restore, "restore", "", "restore the stopped app from the savepoint in `DIR`, which may be from another cluster, and exit")
-	f.StringVar(&o.restartSource, "restart-source", "", "discard the position of source `NAME` in the stopped app and exit; "+
+	f.StringVar(&o.restartSource, "restart-source", "", "discard the position of source `NAME`, or of several with commas, in the stopped app and exit; "+
 		"a table will be reloaded, and a stream may receive duplicates")
 	f.Func("export-events", "export an entity's events or a vault's keys to a new JSON Lines file and exit, even if their topic is lost; "+
 		"the value is `ENTITY=FILE` or vault:TOPIC=FILE", o.events.set)

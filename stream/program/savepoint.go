@@ -48,7 +48,7 @@ func (o *options) runMaintenance(ctx context.Context, c *cluster, r *Running, ou
 		}
 	}
 	if o.given["restart-source"] {
-		return r.restartSource(ctx, o.restartSource)
+		return r.restartSources(ctx, o.restartSource)
 	}
 	if o.events.entity != "" {
 		return r.copyEvents(ctx, o.events, o.given["import-events"])

@@ -62,10 +62,13 @@ func hasFiniteInput(p *plan.Physical) bool {
 	return len(p.Feeds) > 0 && len(p.Entities) == 0 // an entity's input never ends, since commands can arrive at any time
 }
 
-func (r *Running) restartSource(ctx context.Context, name string) error {
-	if err := admin.RestartSource(ctx, r.Config, name); err != nil {
-		return err
+// restartSources takes names that are separated by commas.
+func (r *Running) restartSources(ctx context.Context, names string) error {
+	for name := range strings.SplitSeq(names, ",") {
+		if err := admin.RestartSource(ctx, r.Config, name); err != nil {
+			return err
+		}
+		r.log.Info().Str("source", name).Msg("the source has forgotten its position, and will read its input from the beginning at the next start")
 	}
-	r.log.Info().Str("source", name).Msg("the source has forgotten its position, and will read its input from the beginning at the next start")
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/topology/serde"
@@ -20,6 +21,19 @@ import (
 // ErrCannotResume means that the input after the stored position is gone, or is no longer the same input. Wrap it with the
 // reason. Leat stops the source, reports a problem, and tells the user how to start the source over.
 var ErrCannotResume = errors.New("the source cannot continue from its stored position")
+
+// SharedLoss is an [ErrCannotResume] that affects several sources, such as all tables of a restored database. If each of
+// them returns the same SharedLoss, Leat reports one problem, with one command that starts them all over.
+type SharedLoss struct {
+	Reason string
+	// Sources has the [Host.Name] of each source.
+	Sources []string
+}
+
+func (l *SharedLoss) Error() string { return ErrCannotResume.Error() + ": " + l.Reason }
+
+// Unwrap returns [ErrCannotResume].
+func (l *SharedLoss) Unwrap() error { return ErrCannotResume }
 
 // ErrBadRecord is wrapped by the error that Emit or Reject returns when the error policy stops the source at a
 // record. The same record will fail again, so a source can check for this error to avoid an expensive retry.
@@ -31,8 +45,8 @@ const MaxPosition = 512 << 10
 // Source reads records from an external system.
 //
 // If a source has a "Validate() error" method, Topology.Build calls it and reports the error. If it has a "Close()
-// error" method, the app calls it on shutdown. A source may also implement [Opener], [Confirmer], [Finite],
-// [Partitioned] and [Serdes].
+// error" method, the app calls it on shutdown. A source may also implement [Opener], [Watcher], [Confirmer],
+// [Finite], [Partitioned] and [Serdes].
 type Source[K, V any] interface {
 	// Read emits the records that follow the position from. The position is nil on the first run, and after the user
 	// restarts the source from scratch. At the end of the input, Read must checkpoint and then return nil. It must return
@@ -111,7 +125,7 @@ type Record[K, V any] struct {
 	Snapshot bool
 	// Partition is the input partition that the record comes from. It only counts for a stream from a [Partitioned] source.
 	Partition int32
-	// Headers become the headers of a stream's record. Tables ignore them.
+	// Headers become the record's headers, except in a table's first snapshot. A table compares its rows without them.
 	Headers []Header
 	// Origin is optional, and says where the record comes from, such as "orders.csv:17". Emit uses it if the record can't be
 	// stored, and doesn't keep it.
@@ -135,6 +149,11 @@ type Host struct {
 	Logger *slog.Logger
 	// Warn reports a problem that doesn't stop the source. The problem lasts until the next call, and nil ends it.
 	Warn func(err error)
+	// Report is the same as [Output.Report].
+	Report func(name string, value float64)
+	// Shared is the same map for all of the app's sources in this process, so that they can share a connection, for example.
+	// Give your keys an unexported type, as you would in a context.
+	Shared *sync.Map
 	// EventTime is set in [Output.Host] if the topology takes event times from the values. It returns false for a value
 	// that wouldn't advance event time if it were emitted at the time now. A source with several inputs uses it to merge
 	// them in time order, so that one input's backlog doesn't make the others late.
@@ -154,6 +173,13 @@ type Host struct {
 type Opener interface {
 	// Open is called once when the app starts, before any Read. An error stops the app. ctx only covers the call.
 	Open(ctx context.Context, host Host) error
+}
+
+// Watcher is an optional interface of a [Source] that has something to report even while Read is failing or has stopped, such
+// as the data that piles up in its system.
+type Watcher interface {
+	// Watch is called when this process begins to run the source. It runs concurrently with Read, and must return when ctx ends.
+	Watch(ctx context.Context, host Host)
 }
 
 // Confirmer is an optional interface of a [Source] whose system keeps input until it is acknowledged.

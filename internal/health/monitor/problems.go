@@ -409,9 +409,13 @@ func (h *Health) standstills() (problems []status.Problem) {
 	for _, s := range h.Sinks {
 		addPause(s.Failure)
 	}
+	stops := map[string]bool{} // the tables of one database stop with the same error, which names them all
 	for _, s := range h.Sources {
 		if s.State == report.SourceStopped {
-			add(status.FailingSource, s.Source, 0, "the source has stopped: "+s.Failure.Error)
+			if !stops[s.Failure.Error] {
+				add(status.FailingSource, s.Source, 0, "the source has stopped: "+s.Failure.Error)
+			}
+			stops[s.Failure.Error] = true
 		} else if s.Failure != nil && s.Failure.Attempts >= fewestSourceFailures {
 			add(status.FailingSource, s.Source, 0, s.Failure.Error)
 		}

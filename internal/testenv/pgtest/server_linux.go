@@ -1,6 +1,7 @@
 package pgtest
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"os"
@@ -16,6 +17,9 @@ import (
 
 	"github.com/leatlog/leat/internal/testenv/await"
 )
+
+// BinVariable names an environment variable that can hold the directory with PostgreSQL's programs. The default is Debian's.
+const BinVariable = "LEAT_TEST_POSTGRES"
 
 // Server is a PostgreSQL server that listens on a Unix socket in its directory.
 type Server struct {
@@ -64,12 +68,12 @@ func (s *Server) Create(t testing.TB) {
 	s.run(t, "initdb", "-D", s.Dir, "-U", "postgres", "-E", "UTF8", "--no-locale", "--no-sync")
 }
 
-// Replica starts a server that follows s until the test ends.
-func (s *Server) Replica(t testing.TB) *Server {
+// Replica starts a server that follows s until the test ends. The arguments are passed to pg_basebackup.
+func (s *Server) Replica(t testing.TB, arguments ...string) *Server {
 	r := &Server{Settings: s.Settings}
 	r.prepare(t)
 	t.Cleanup(r.Remove)
-	r.run(t, "pg_basebackup", "-D", r.Dir, "-d", s.URL, "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
+	r.run(t, "pg_basebackup", append(arguments, "-D", r.Dir, "-d", s.URL, "--write-recovery-conf", "--checkpoint=fast", "--no-sync")...)
 	must(t, os.Remove(filepath.Join(r.Dir, ".s.PGSQL.5432.lock"))) // copied from the primary
 	r.Start(t)
 	return r
@@ -77,7 +81,7 @@ func (s *Server) Replica(t testing.TB) *Server {
 
 // prepare creates the empty directory of a server.
 func (s *Server) prepare(t testing.TB) {
-	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
+	found, err := filepath.Glob(filepath.Join(cmp.Or(os.Getenv(BinVariable), "/usr/lib/postgresql/*/bin"), "initdb"))
 	if err != nil || len(found) == 0 {
 		t.Skip("PostgreSQL is not installed: apt-get install postgresql")
 	}
@@ -132,6 +136,12 @@ func (s *Server) Start(t testing.TB) {
 		conn, err := pgx.Connect(t.Context(), s.URL)
 		return err == nil && conn.Close(t.Context()) == nil
 	})
+}
+
+// Stop shuts the server down cleanly, so that its replicas receive all of its WAL.
+func (s *Server) Stop(t testing.TB) {
+	must(t, s.process.Signal(syscall.SIGINT))
+	<-s.ended
 }
 
 // Kill ends all processes of the server like kill -9.

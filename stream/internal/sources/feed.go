@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,6 +36,8 @@ type feed struct {
 	plan.Feed
 	cfg *Config
 	log zerolog.Logger
+	// shared is source.Host.Shared.
+	shared *sync.Map
 	// rebuildID identifies the rebuild that waits for the source's table, or is "". It is set before the source runs.
 	rebuildID string
 	// fedUntil is the time up to which the source has committed all of its input (see progress.Snapshot.Fed). It is 0
@@ -54,9 +57,9 @@ type feed struct {
 	failure error
 }
 
-func newFeed(cfg *Config, spec plan.Feed) *feed {
+func newFeed(cfg *Config, spec plan.Feed, shared *sync.Map) *feed {
 	return &feed{
-		Feed: spec, cfg: cfg, log: cfg.Monitor.Log.With().Str("source", spec.Name).Logger(),
+		Feed: spec, cfg: cfg, log: cfg.Monitor.Log.With().Str("source", spec.Name).Logger(), shared: shared,
 		committedStreak: plan.Streak{Operator: spec.Operator},
 		status:          report.SourceHealth{Figures: map[string]float64{}},
 	}
@@ -66,6 +69,11 @@ func newFeed(cfg *Config, spec plan.Feed) *feed {
 func (f *feed) run(ctx context.Context) {
 	f.setState(report.SourceBehind)
 	defer f.release()
+	if watcher, ok := f.Source.(source.Watcher); ok {
+		var watching sync.WaitGroup
+		defer watching.Wait()
+		watching.Go(func() { watcher.Watch(ctx, f.Host()) })
+	}
 	for {
 		err := f.runSession(ctx)
 		if ctx.Err() != nil {
@@ -102,7 +110,11 @@ func (f *feed) fail(err error) time.Duration {
 	state := report.SourceFailing
 	if errors.Is(err, source.ErrCannotResume) {
 		state = report.SourceStopped
-		err = fmt.Errorf("%w; to read the source from its beginning, stop the app and run its program once with --restart-source %s", err, f.Name)
+		names := []string{f.Name}
+		if loss, ok := errors.AsType[*source.SharedLoss](err); ok {
+			names = loss.Sources
+		}
+		err = fmt.Errorf("%w; to read the input from its beginning, stop the app and run its program once with --restart-source %s", err, strings.Join(names, ","))
 		f.log.Error().Err(err).Msg("a source has stopped")
 	} else {
 		failure.RetryAt = time.Now().Add(backoff)
@@ -180,7 +192,7 @@ func (f *feed) Report(name string, value float64) {
 func (f *feed) Host() source.Host {
 	return source.Host{
 		App: f.cfg.App, Name: f.Name, Table: f.Table, Logger: slog.New(zerolog.NewSlogHandler(f.log)), Warn: f.warn, Stdin: f.cfg.Stdin,
-		Registry: f.cfg.Registry,
+		Registry: f.cfg.Registry, Report: f.Report, Shared: f.shared,
 		Position: func(ctx context.Context) ([]byte, error) {
 			saved, _, err := readBookmark(ctx, f.cfg.Client, f.cfg.App, f.Name)
 			return saved.Position, err

@@ -34,7 +34,7 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 		}
 		var err error
 		if s.Table {
-			err = s.writeRow(at, r.Key, r.Value)
+			err = s.writeRow(at, r)
 		} else {
 			err = s.writeEvent(at, r)
 		}

@@ -68,8 +68,9 @@ type Sources struct {
 // Open opens the sources. Call Close even after an error.
 func Open(ctx context.Context, cfg Config) (*Sources, error) {
 	s := &Sources{cfg: &cfg}
+	shared := new(sync.Map)
 	for _, spec := range cfg.Feeds {
-		f := newFeed(&cfg, spec)
+		f := newFeed(&cfg, spec, shared)
 		if opener, ok := f.Source.(source.Opener); ok {
 			if err := opener.Open(ctx, f.Host()); err != nil {
 				return s, fmt.Errorf("open source %q: %w", f.Name, err)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/topology/source"
 )
 
 // A table's source writes only real changes to its topic. It compares each row with a [rowIndex].
@@ -105,34 +106,34 @@ func (s *session) pollIndex() error {
 }
 
 // writeRow writes a row, unless the table has it already.
-func (s *session) writeRow(at time.Time, key, value []byte) error {
+func (s *session) writeRow(at time.Time, r source.Record[[]byte, []byte]) error {
 	t := &s.table
 	if err := s.pollIndex(); err != nil {
 		return err
 	}
 	if !t.isIndexed {
-		return s.writeChange(at, key, value)
+		return s.writeChange(at, r)
 	}
 	t.holdsPositions = s.bookmark.IsReplacing
-	isUnchanged, err := t.index.has(key, value)
+	isUnchanged, err := t.index.has(r.Key, r.Value)
 	if err != nil {
 		return err
 	}
 	if isUnchanged {
 		s.noteCurrent(at)
-	} else if err := s.writeChange(at, key, value); err != nil {
+	} else if err := s.writeChange(at, r); err != nil {
 		return err
 	}
-	return t.index.put(key, value)
+	return t.index.put(r.Key, r.Value)
 }
 
 // writeChange writes a row to the topic. A nil value deletes the row.
-func (s *session) writeChange(at time.Time, key, value []byte) error {
-	var headers []plan.Header
+func (s *session) writeChange(at time.Time, r source.Record[[]byte, []byte]) error {
+	headers := r.Headers
 	if !s.bookmark.Loaded {
 		headers = snapshotMark
 	}
-	if err := s.topic.Append(client.PartitionOf(key, s.topic.Partitions()), at.UnixMilli(), key, value, headers); err != nil {
+	if err := s.topic.Append(client.PartitionOf(r.Key, s.topic.Partitions()), at.UnixMilli(), r.Key, r.Value, headers); err != nil {
 		return err
 	}
 	s.open.records++
@@ -177,7 +178,10 @@ func (s *session) endReplacement() error {
 	if err := s.awaitIndex(); err != nil {
 		return err
 	}
-	if err := t.index.removeDoubted(func(key []byte) error { return s.writeChange(s.bookmark.ClearedAt, key, nil) }); err != nil {
+	deleteRow := func(key []byte) error {
+		return s.writeChange(s.bookmark.ClearedAt, source.Record[[]byte, []byte]{Key: key})
+	}
+	if err := t.index.removeDoubted(deleteRow); err != nil {
 		return err
 	}
 	s.clearFormats()

@@ -1,6 +1,7 @@
 package pgsource
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,30 +14,39 @@ import (
 
 // table is what the catalog says about a table at one moment.
 type table struct {
-	oid         uint32
-	name        string // quoted where SQL needs it
-	fields      []field
-	leaves      []leaf
-	enumValues  descriptions
-	publication publication
+	oid           uint32
+	name          string // quoted where SQL needs it
+	isPartitioned bool
+	columns       []column
+	fields        []field // those of the record's key come first
+	leaves        []leaf  // sorted by OID
+	enumValues    descriptions
+	// publication changes whenever the table's publication is altered, or gains or loses this table.
+	publication string
 }
 
+// hasKey reports whether the table's records have a key. Those of a stream of inserts don't.
+func (t *table) hasKey() bool { return t.fields[0].inKey }
+
 type column struct {
-	Name      string
-	Number    int16
-	Type      uint32
-	Version   string // the transaction that last altered the column
-	InKey     bool
-	Generated bool
-	Large     bool // values of this type are routinely stored out of line (TOAST)
+	Name    string
+	Number  int16
+	Type    uint32
+	Version string // the transaction that last altered the column
+	InKey   bool
+	// PlaceInKey is the column's position in the primary key, counted from 1.
+	PlaceInKey int
+	Generated  bool
+	Large      bool // values of this type are routinely stored out of line (TOAST)
 }
 
 // selectColumns lists a table's columns. It ignores a deferrable primary key, because two rows can then have the same
 // key in the middle of a transaction.
 const selectColumns = `SELECT attname, attnum, atttypid, a.xmin::text,
-		EXISTS (SELECT FROM pg_constraint WHERE conrelid = attrelid AND contype = 'p' AND NOT condeferrable AND attnum = ANY (conkey)),
-		attgenerated <> '', typstorage IN ('x', 'e')
-	FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum`
+		attnum = ANY (conkey) IS TRUE, coalesce(array_position(conkey, attnum), 0), attgenerated <> '', typstorage IN ('x', 'e')
+	FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid
+		LEFT JOIN pg_constraint ON conrelid = attrelid AND contype = 'p' AND NOT condeferrable
+	WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum`
 
 // leaf is a relation that holds rows: a partition, or the table itself if it isn't partitioned.
 type leaf struct {
@@ -64,18 +74,24 @@ const selectLeaves = `WITH RECURSIVE tree (oid, attachments) AS (
 		relreplident = 'f'
 	FROM tree JOIN pg_class c ON c.oid = tree.oid WHERE relkind <> 'p' ORDER BY 1`
 
-type publication struct {
-	version  string // empty if the publication doesn't exist
-	complete bool   // it publishes all changes of the table, and nothing else
-}
+const selectPublication = `SELECT coalesce((SELECT concat(p.xmin, ' ', r.oid)
+	FROM pg_publication p LEFT JOIN pg_publication_rel r ON prpubid = p.oid AND prrelid = $2 WHERE pubname = $1), '')`
 
-// selectPublication returns the publication's version, and whether it publishes exactly the table's changes. It
-// rejects pubviaroot, with which the server omits a partition's TRUNCATE. It reads the row filter and column list
-// through to_jsonb, because older servers lack those catalog columns.
-const selectPublication = `SELECT coalesce(string_agg(concat(p.xmin, ' ', r.oid), ' ' ORDER BY r.oid), ''),
-		bool_and(pubinsert AND pubupdate AND pubdelete AND pubtruncate AND NOT pubviaroot AND prrelid IS NOT DISTINCT FROM $2
-			AND to_jsonb(r) ->> 'prqual' IS NULL AND to_jsonb(r) ->> 'prattrs' IS NULL) IS TRUE
-	FROM pg_publication p LEFT JOIN pg_publication_rel r ON prpubid = p.oid WHERE pubname = $1`
+// selectFingerprints returns a hash for each table in $1. The hash changes whenever [reader.inspect] could find something
+// else, so one query can watch all tables. $2 lists the publications.
+const selectFingerprints = `WITH RECURSIVE tree (n, oid, attachment) AS (
+		SELECT n, to_regclass(name)::oid, '' FROM unnest($1::text[]) WITH ORDINALITY names (name, n)
+	UNION ALL
+		SELECT n, inhrelid, i.xmin::text FROM tree JOIN pg_inherits i ON inhparent = tree.oid)
+	SELECT hashtextextended(concat(
+		string_agg(concat_ws(' ', tree.oid, attachment,
+			(SELECT concat_ws(' ', xmin, relfilenode) FROM pg_class WHERE oid = tree.oid),
+			(SELECT sum(xmin::text::bigint) FROM pg_attribute WHERE attrelid = tree.oid AND attachment = ''),
+			(SELECT sum(xmin::text::bigint) FROM pg_constraint WHERE conrelid = tree.oid AND attachment = ''),
+			(SELECT sum(oid::bigint) FROM pg_publication_rel WHERE prrelid = tree.oid)), ',' ORDER BY tree.oid),
+		(SELECT sum(xmin::text::bigint) FROM pg_publication WHERE pubname = ANY ($2)), ' ',
+		(SELECT sum(xmin::text::bigint) FROM pg_enum)), 0)
+	FROM tree GROUP BY n ORDER BY n`
 
 // awaitVisible waits until queries see a committed transaction. Replication sends a transaction as soon as its commit is on
 // disk, so it can report a renamed column while the catalog still shows the old name.
@@ -112,7 +128,8 @@ func (r *reader) readCatalog(ctx context.Context) (*table, error) {
 	t := new(table)
 	err := pgx.BeginTxFunc(ctx, r.pool, consistentRead, func(tx pgx.Tx) error {
 		name := r.mapping.table.Sanitize()
-		err := tx.QueryRow(ctx, `SELECT oid, oid::regclass::text FROM pg_class WHERE oid = to_regclass($1)`, name).Scan(&t.oid, &t.name)
+		const query = `SELECT oid, oid::regclass::text, relkind = 'p' FROM pg_class WHERE oid = to_regclass($1)`
+		err := tx.QueryRow(ctx, query, name).Scan(&t.oid, &t.name, &t.isPartitioned)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return fmt.Errorf("table %s does not exist: create it, or correct the name or the URL", name)
 		}
@@ -125,7 +142,7 @@ func (r *reader) readCatalog(ctx context.Context) (*table, error) {
 		if err := t.readFields(ctx, tx, r.mapping); err != nil {
 			return err
 		}
-		return tx.QueryRow(ctx, selectPublication, r.slot, t.oid).Scan(&t.publication.version, &t.publication.complete)
+		return tx.QueryRow(ctx, selectPublication, r.publication, t.oid).Scan(&t.publication)
 	})
 	return t, err
 }
@@ -144,9 +161,9 @@ func (t *table) readLeaves(ctx context.Context, tx pgx.Tx) (err error) {
 	return nil
 }
 
-func (t *table) readFields(ctx context.Context, tx pgx.Tx, m mapping) error {
+func (t *table) readFields(ctx context.Context, tx pgx.Tx, m mapping) (err error) {
 	rows, _ := tx.Query(ctx, selectColumns, t.oid) // CollectRows returns the error
-	columns, err := pgx.CollectRows(rows, pgx.RowToStructByPos[column])
+	t.columns, err = pgx.CollectRows(rows, pgx.RowToStructByPos[column])
 	if err != nil {
 		return err
 	}
@@ -154,7 +171,7 @@ func (t *table) readFields(ctx context.Context, tx pgx.Tx, m mapping) error {
 	if err != nil {
 		return err
 	}
-	t.fields, err = m.bind(columns, types)
+	t.fields, err = m.bind(t.columns, types)
 	if err != nil {
 		return fmt.Errorf("table %s: %w", t.name, err)
 	}
@@ -167,5 +184,6 @@ func (t *table) readFields(ctx context.Context, tx pgx.Tx, m mapping) error {
 }
 
 func (t *table) hasLeaf(oid uint32) bool {
-	return slices.ContainsFunc(t.leaves, func(l leaf) bool { return l.OID == oid })
+	_, found := slices.BinarySearchFunc(t.leaves, oid, func(l leaf, oid uint32) int { return cmp.Compare(l.OID, oid) })
+	return found
 }

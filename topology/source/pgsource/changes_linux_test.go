@@ -38,7 +38,7 @@ var changeCases = []struct {
 	{"rewritten values", items, `ALTER TABLE items ALTER v TYPE text USING upper(v)`, 2},
 	{"replaced column", items, `ALTER TABLE items DROP v, ADD v text DEFAULT 'new'`, 2},
 	{"replaced table", items, `DROP TABLE items; CREATE TABLE items (id int PRIMARY KEY, v int); INSERT INTO items VALUES (5, 5)`, 2},
-	{"altered publication", items, `ALTER PUBLICATION SLOT SET (publish = 'insert'); DELETE FROM items WHERE id = 1`, 2},
+	{"altered publication", items, `ALTER PUBLICATION SLOT_tables SET (publish = 'insert'); DELETE FROM items WHERE id = 1`, 2},
 	{"new enum value", enums, `ALTER TYPE mood ADD VALUE 'bad' | UPDATE items SET v = 'bad'`, 1},
 	{"renamed enum value", enums, `ALTER TYPE mood RENAME VALUE 'good' TO 'fine'`, 2},
 	{"move between partitions", partitioned, `UPDATE items SET id = 12 WHERE id = 1 | UPDATE items SET v = v + 1`, 1},
@@ -62,7 +62,7 @@ func TestCopyEqualsTheTable(t *testing.T) {
 				if !running {
 					r.stop()
 				}
-				slot := strings.Trim(r.db.Query(t, "SELECT slot_name"+r.db.slot()), "[]")
+				slot := strings.Trim(r.db.Query(t, "SELECT slot_name"+r.db.slot()+" AND NOT temporary"), "[]")
 				for statement := range strings.SplitSeq(c.statements, " | ") {
 					r.db.Query(t, strings.ReplaceAll(statement, "SLOT", slot))
 				}
@@ -93,6 +93,20 @@ func TestChangesDuringTheSnapshotArriveOnce(t *testing.T) {
 	got := r.awaitCopy().Records
 	if len(got) != 3 || got[1].Value.V != "b" || !got[1].Snapshot || got[2].Snapshot || !got[2].Time.After(got[1].Time) {
 		t.Errorf("got the records %v", got)
+	}
+}
+
+func TestChangesNameTheirTransaction(t *testing.T) {
+	t.Parallel()
+	r := copied(t, newDatabase(t))
+	before := strings.Trim(r.db.Query(t, `SELECT pg_current_wal_insert_lsn()`), "[]")
+	xid := strings.Trim(r.db.Query(t, `UPDATE items SET v = 'c'; SELECT txid_current()`), "[]")
+	r.start()
+	for _, got := range r.awaitCopy().Records {
+		if h := got.Headers; len(h) != 2 || h[0].Key != pgsource.HeaderTransaction || string(h[0].Value) != xid || h[1].Key != pgsource.HeaderCommit {
+			t.Fatalf("got the headers %q for transaction %s", h, xid)
+		}
+		r.db.Expect(t, fmt.Sprintf("SELECT '%s' BETWEEN '%s' AND pg_current_wal_lsn()", got.Headers[1].Value, before), "[[t]]")
 	}
 }
 

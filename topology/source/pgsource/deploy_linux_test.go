@@ -22,8 +22,11 @@ func deploy[Row any](t *testing.T, db database, broker *brokertest.Broker, name 
 	top := topology.New()
 	top.TableFromSource(name, pgsource.Table[int, Row](db.URL, "items")).
 		ToSink("copy", postgres.Upsert(db.URL, "copies", func(id int, v Row) row { return row{id, v} }, postgres.CreateTable()))
-	p := program.New(db.schema, top)
-	p.Args = []string{"--until-end", "--bootstrap", broker.Addr(), "--data-dir", t.TempDir(), "--http", "127.0.0.1:0"}
+	return runProgram(t, program.New(db.schema, top), broker, append(flags, "--until-end")...)
+}
+
+func runProgram(t *testing.T, p *program.Program, broker *brokertest.Broker, flags ...string) error {
+	p.Args = []string{"--bootstrap", broker.Addr(), "--data-dir", t.TempDir(), "--http", "127.0.0.1:0"}
 	p.Args = append(p.Args, flags...)
 	p.Stdout = t.Output()
 	p.Stderr = t.Output()
@@ -66,6 +69,26 @@ func TestDeployWithOtherFields(t *testing.T) {
 
 	must(t, deploy[sameName](t, db, broker, "items2", "--reset"))
 	db.Expect(t, query, `[[{"V": null, "Other": "7"}]]`)
+}
+
+func TestRestoredDatabaseAsksOnce(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t)
+	clone := ownServer(t, settings...)
+	broker := brokertest.Start(t, brokertest.InMemoryDisk())
+	run := func(url string, flags ...string) error {
+		top := topology.New()
+		top.TableFromSource("first", pgsource.Table[int, item](url, "items"))
+		top.TableFromSource("second", pgsource.Table[int, item](url, "items"))
+		return runProgram(t, program.New(db.schema, top), broker, flags...)
+	}
+	db.Query(t, items)
+	clone.Query(t, items)
+	must(t, run(db.URL, "--until-end"))
+	expectError(t, run(clone.URL, "--until-end"), "another server", "--restart-source first,second")
+	clone.Expect(t, `SELECT count(*) FROM pg_replication_slots`, "[[0]]")
+	must(t, run(clone.URL, "--restart-source", "first,second"))
+	must(t, run(clone.URL, "--until-end"))
 }
 
 func TestBuildRefusesAStream(t *testing.T) {

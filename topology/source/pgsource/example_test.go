@@ -1,10 +1,12 @@
 package pgsource_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/source/pgsource"
 )
 
@@ -23,6 +25,23 @@ func ExampleTable() {
 		Count("unshipped")
 
 	_, err := t.Build() // the source connects only when the app runs
+	fmt.Println(err)
+	// Output: <nil>
+}
+
+// This topology publishes the rows of an outbox table. The service may delete them as soon as they are committed.
+func ExampleInserts() {
+	type Event struct {
+		OrderID string
+		Payload json.RawMessage
+	}
+
+	t := topology.New()
+	t.FromSource("outbox", pgsource.Inserts[Event]("postgres://localhost/shop", "outbox")).
+		SelectKey(func(e Event) string { return e.OrderID }).
+		To(topology.NewTopic("order-events", serde.String, serde.JSON[Event]()))
+
+	_, err := t.Build()
 	fmt.Println(err)
 	// Output: <nil>
 }

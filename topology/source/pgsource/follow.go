@@ -1,44 +1,55 @@
 package pgsource
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"sync"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/leatlog/leat/topology/source"
 )
 
-// follower reads the changes from one replication connection.
+const (
+	// idleCheckpointInterval is how often a source checkpoints while only other tables change.
+	idleCheckpointInterval = time.Second
+	// closeToLead is how soon a source must be able to reach the lead before it subscribes. The lead may have to wait that long.
+	closeToLead = 500 * time.Millisecond
+)
+
+// follower picks its table's changes from the database's events, and emits those that come after its position.
 //
-// It starts at the position's last transaction, or as close to it as the slot allows, and checks that the server repeats what
-// was emitted before. Suppose the source has read up to LSN 200, and the server's disk is then restored to LSN 100. Once the
-// server has written past 200 again, its LSNs and its slot look fine. Only the transactions in between reveal the restore.
+// The events begin at or before the position, and the follower checks that they repeat what it has emitted before. Suppose the
+// source has read up to LSN 200, and the server's disk is then restored to LSN 100. Once the server has written past 200 again,
+// its LSNs and its slot look fine. Only the transactions in between reveal the restore.
 type follower struct {
 	*reader
-	table     *table
-	inspected time.Time
+	table *table
+	// inspected is the member's fingerprint from just before the table was inspected.
+	inspected int64
 	relations map[uint32]relation
+	// lookedUp has the relations that might have been new partitions.
+	lookedUp map[uint32]bool
 
-	current  transaction // zero between transactions
-	received uint64      // the number of changes so far in the current transaction
+	// from is the LSN from which the events have every transaction in full.
+	from  pglogrepl.LSN
+	phase phase
 
-	phase              phase
-	probes             probeQueue
-	lastIdleCheckpoint time.Time
+	current  transaction // zero until the current transaction changes the table
+	received uint64      // the number of the table's changes so far in the current transaction
+	headers  []source.Header
 
-	conn    *pgconn.PgConn
-	sending sync.Mutex // guards writes to conn
+	needsCheckpoint bool
+	checkpointed    time.Time
 }
 
-// phase says how much of its starting position a follower has verified. It only moves forward.
+// phase says how much of its position a follower has verified.
 type phase int
 
 const (
-	// awaitingLast: the server has yet to repeat the position's last transaction. This phase is skipped if the slot is past it.
+	// awaitingLast: the server has yet to repeat the position's last transaction. This phase is skipped if the events begin later.
 	awaitingLast phase = iota
 	// awaitingPosition: the server has yet to reach the position's LSN, and must send no other change before it.
 	awaitingPosition
@@ -46,216 +57,223 @@ const (
 	verified
 )
 
-// follow emits the changes after the position, which must be committed. It only returns with an error.
-func (r *reader) follow(ctx context.Context) error {
+func (r *reader) newFollower(ctx context.Context) (*follower, error) {
 	r.out.Report("snapshots", float64(r.position.Snapshots))
-	conn, err := r.connectForReplication(ctx)
+	f := &follower{reader: r, lookedUp: map[uint32]bool{}}
+	return f, f.refreshTable(ctx)
+}
+
+// follow emits the changes after the position. It only returns with an error.
+func (r *reader) follow(ctx context.Context) error {
+	if err := r.dropOwnSlot(ctx); err != nil {
+		return err
+	}
+	f, err := r.newFollower(ctx)
 	if err != nil {
 		return err
 	}
-	defer conn.Close(ctx)
-	f := &follower{reader: r, conn: conn, relations: map[uint32]relation{}}
-	if err := f.start(ctx); err != nil {
+	if err := r.awaitLead(ctx); err != nil {
 		return err
 	}
-
-	// The server disconnects a silent client, so status updates must continue while Emit blocks.
-	ctx, stop := context.WithCancelCause(ctx)
-	var reporting sync.WaitGroup
-	defer reporting.Wait()
-	defer stop(nil)
-	context.AfterFunc(ctx, func() { _ = conn.Conn().Close() }) // interrupts reads and writes
-	reporting.Go(func() { stop(f.sendProbes(ctx)) })
-	for {
-		message, err := conn.Frontend().Receive()
+	events := r.lead.subscribe(ctx)
+	r.stopWaitingFor(r.member)
+	if events.from > r.position.LSN {
+		events.cancel()
+		events, err = f.catchUp(ctx)
 		if err != nil {
-			return fmt.Errorf("read replication slot %s: %w", r.slot, errors.Join(context.Cause(ctx), err))
-		}
-		if err := f.receive(ctx, message); err != nil {
 			return err
 		}
 	}
+	defer events.cancel()
+	f.begin(events.from)
+	for {
+		// The lead may be waiting for a paused source, so the rest of a transaction can take a long time.
+		if f.needsCheckpoint && len(events.batches) == 0 {
+			if err := f.checkpoint(); err != nil {
+				return err
+			}
+		}
+		batch, err := events.receive()
+		if err != nil {
+			return err
+		}
+		for i := range batch {
+			if err := f.handle(ctx, &batch[i]); err != nil {
+				return err
+			}
+		}
+	}
 }
 
-func (f *follower) start(ctx context.Context) error {
-	f.committed.Store(0) // confirming the position now would discard the WAL that verifies it
-	if err := f.checkHistory(ctx, f.conn); err != nil {
-		return err
+// catchUp reads a copy of the slot until it reaches the lead, and returns the subscription with which to continue.
+func (f *follower) catchUp(ctx context.Context) (*subscription, error) {
+	if err := f.db.spareSlot.Acquire(ctx, 1); err != nil {
+		return nil, err
 	}
-	options := pglogrepl.StartReplicationOptions{
-		Mode:       pglogrepl.LogicalReplication,
-		PluginArgs: []string{"proto_version '1'", "publication_names '" + f.slot + "'"},
-	}
-	startErr := pglogrepl.StartReplication(ctx, f.conn, f.slot, f.position.Last.CommitLSN, options)
-	// If the slot is ahead of our position, the server silently starts there and skips changes. Check for that now that
-	// we hold the slot, so that nobody else can move it.
-	confirmed, err := f.checkSlot(ctx)
+	defer f.db.spareSlot.Release(1)
+	stream, err := f.openCopy(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if startErr != nil {
-		return fmt.Errorf("start replication: %w", startErr)
+	defer stream.close()
+	if err := f.beginAlone(stream); err != nil {
+		return nil, err
 	}
-	if confirmed > f.position.Last.CommitLSN {
-		f.phase = awaitingPosition
+	for isClose := false; !isClose; {
+		began := time.Now()
+		if err := f.readUntil(ctx, stream, f.lead.position()); err != nil {
+			return nil, err
+		}
+		isClose = time.Since(began) < closeToLead
 	}
-	return f.refreshTable(ctx)
+	events := f.lead.subscribe(ctx)
+	if err := f.readUntil(ctx, stream, events.from); err != nil {
+		events.cancel()
+		return nil, err
+	}
+	return events, nil
+}
+
+// beginAlone prepares for a connection that only this source reads.
+func (f *follower) beginAlone(stream *replication) error {
+	if stream.start > f.position.LSN {
+		return fmt.Errorf("%w: %s", errGap, cmp.Or(f.slotLoss, "the replication slot is ahead of the source's position; "+
+			"the slot was recreated, the app has run without this source, or the app was restored from a backup"))
+	}
+	stream.inBackground(stream.keepAlive)
+	f.begin(stream.start)
+	return nil
+}
+
+// readUntil handles a connection's events until the position has reached an LSN, between two transactions.
+func (f *follower) readUntil(ctx context.Context, stream *replication, target pglogrepl.LSN) error {
+	for f.position.LSN < target || f.phase != verified || f.inTransaction() {
+		e, ok, err := stream.next()
+		if err == nil && ok {
+			err = f.handle(ctx, &e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// begin prepares for events that start at an LSN, which must not be after the position.
+func (f *follower) begin(from pglogrepl.LSN) {
+	f.setClaim(claimsAll) // confirming the position now would discard the WAL that verifies it
+	f.from = from
+	f.phase = awaitingPosition
+	if f.position.hasLast() && from <= f.position.Last.CommitLSN {
+		f.phase = awaitingLast
+	}
 }
 
 func (f *follower) refreshTable(ctx context.Context) (err error) {
+	f.inspected = f.fingerprint.Load()
 	f.table, err = f.inspect(ctx)
 	if err != nil {
 		return err
 	}
-	f.inspected = time.Now()
+	f.relations = map[uint32]relation{}
 	return f.updateLayout(ctx, f.table)
-}
-
-// sendStatus confirms the committed position, and asks for a keepalive in return.
-func (f *follower) sendStatus(ctx context.Context) error {
-	f.sending.Lock()
-	defer f.sending.Unlock()
-	status := pglogrepl.StandbyStatusUpdate{WALWritePosition: pglogrepl.LSN(f.committed.Load()), ReplyRequested: true}
-	return pglogrepl.SendStandbyStatusUpdate(ctx, f.conn, status)
-}
-
-func (f *follower) receive(ctx context.Context, message pgproto3.BackendMessage) error {
-	if !f.inTransaction() && time.Since(f.inspected) >= pollInterval {
-		if err := f.refreshTable(ctx); err != nil {
-			return err
-		}
-	}
-	switch m := message.(type) {
-	case *pgproto3.CopyData:
-		return f.receiveData(ctx, m.Data)
-	case *pgproto3.ErrorResponse:
-		return pgconn.ErrorResponseToPgError(m)
-	case *pgproto3.NoticeResponse, *pgproto3.ParameterStatus:
-		return nil
-	}
-	return errors.New("the server has ended replication, probably to shut down")
-}
-
-func (f *follower) receiveData(ctx context.Context, data []byte) error {
-	if data[0] == pglogrepl.PrimaryKeepaliveMessageByteID {
-		keepalive, err := pglogrepl.ParsePrimaryKeepaliveMessage(data[1:])
-		if err != nil {
-			return err
-		}
-		return f.keepalive(ctx, keepalive.ServerWALEnd, keepalive.ServerTime)
-	}
-	wal, err := pglogrepl.ParseXLogData(data[1:])
-	if err != nil {
-		return err
-	}
-	message, err := pglogrepl.Parse(wal.WALData)
-	if err != nil {
-		return err
-	}
-	switch m := message.(type) {
-	case *pglogrepl.BeginMessage:
-		f.current = transaction{m.FinalLSN, m.CommitTime.UnixMicro()}
-		f.received = 0
-		f.lastXID = m.Xid
-	case *pglogrepl.CommitMessage:
-		return f.commit(ctx, m.TransactionEndLSN)
-	case *pglogrepl.RelationMessage:
-		return f.addRelation(ctx, m)
-	case *pglogrepl.InsertMessage, *pglogrepl.UpdateMessage, *pglogrepl.DeleteMessage, *pglogrepl.TruncateMessage:
-		return f.receiveChange(ctx, m)
-	}
-	return nil
 }
 
 func (f *follower) inTransaction() bool { return f.current != transaction{} }
 
-var errDiverged = cannotResume("the server's transactions differ from those that were read before; the database was restored to an earlier state")
-
-// advance moves the position, once the server has sent all transactions that committed before lsn.
-func (f *follower) advance(ctx context.Context, lsn pglogrepl.LSN) error {
-	if f.phase == awaitingLast && lsn > f.position.Last.CommitLSN {
-		return errDiverged
-	}
-	if f.phase == awaitingLast || lsn < f.position.LSN {
-		return nil
-	}
-	if f.phase == awaitingPosition {
-		f.phase = verified
-		f.committed.Store(uint64(f.position.LSN))
-		if err := f.sendStatus(ctx); err != nil {
-			return err
-		}
-	}
-	f.position.LSN = lsn
-	return nil
+func (f *follower) checkpoint() error {
+	f.needsCheckpoint = false
+	f.checkpointed = time.Now()
+	return f.reader.checkpoint()
 }
 
-func (f *follower) receiveChange(ctx context.Context, m pglogrepl.Message) error {
-	f.received++
-	if f.received == 1 {
-		if err := f.firstChange(ctx); err != nil {
+func (f *follower) handle(ctx context.Context, e *event) error {
+	if e.change == nil {
+		return f.handleProgress(ctx, e)
+	}
+	if e.transaction.CommitLSN < max(f.from, f.position.Last.CommitLSN) {
+		return nil
+	}
+	f.lastXID = e.xid
+	if isOwn, err := f.owns(ctx, e); err != nil || !isOwn {
+		return err
+	}
+	if !f.inTransaction() {
+		if err := f.beginTransaction(e); err != nil {
 			return err
 		}
 	}
+	f.received++
 	if f.received <= f.position.Emitted {
 		return nil
 	}
-	if err := f.apply(m); err != nil {
+	if err := f.apply(e); err != nil {
 		return err
 	}
 	f.position.Emitted = f.received
+	f.needsCheckpoint = true
 	if f.received%checkpointRows == 0 {
 		return f.checkpoint()
 	}
 	return nil
 }
 
-// firstChange makes the current transaction the position's last one. That doesn't happen at BEGIN, because servers before
-// version 15 also send the transactions that don't touch the table.
-func (f *follower) firstChange(ctx context.Context) error {
+// beginTransaction makes a change's transaction the position's last one.
+func (f *follower) beginTransaction(e *event) error {
+	f.current = e.transaction
+	f.received = 0
+	f.headers = []source.Header{
+		{Key: HeaderTransaction, Value: strconv.AppendUint(nil, uint64(e.xid), 10)},
+		{Key: HeaderCommit, Value: []byte(f.current.CommitLSN.String())},
+	}
 	switch {
 	case f.current == f.position.Last:
 		f.phase = max(f.phase, awaitingPosition)
 	case f.phase == awaitingLast || f.current.CommitLSN < f.position.LSN:
-		return errDiverged
+		return errRestored
 	default:
 		f.position.Last = f.current
 		f.position.Emitted = 0
 	}
-	return f.advance(ctx, f.current.CommitLSN)
+	return f.advance(f.current.CommitLSN)
 }
 
-func (f *follower) commit(ctx context.Context, end pglogrepl.LSN) error {
+// advance moves the position, once the server has sent all transactions that committed before lsn.
+func (f *follower) advance(lsn pglogrepl.LSN) error {
+	if f.phase == awaitingLast && lsn > f.position.Last.CommitLSN {
+		return errRestored
+	}
+	if f.phase == awaitingLast || lsn < f.position.LSN {
+		return nil
+	}
+	if f.phase == awaitingPosition {
+		f.phase = verified
+		f.setClaim(claimsUncommitted)
+	}
+	f.position.LSN = lsn
+	return nil
+}
+
+// handleProgress handles the end of a transaction, or a report that the server has decoded the WAL up to an LSN. If the table is
+// idle in a busy database, only these events move the position, and so let the server discard WAL.
+func (f *follower) handleProgress(ctx context.Context, e *event) error {
 	f.current = transaction{}
-	if err := f.advance(ctx, end); err != nil {
+	if err := f.advance(e.decoded); err != nil || f.phase != verified {
 		return err
 	}
-	if f.phase != verified || f.received == 0 {
-		return nil
-	}
-	if err := f.checkpoint(); err != nil {
-		return err
-	}
-	return f.reportProgress(end, time.Time{})
-}
-
-// keepalive handles the server's report that it has decoded the WAL up to an LSN. If the table is idle in a busy database, only
-// these reports move the position, and so let the server discard WAL.
-func (f *follower) keepalive(ctx context.Context, decoded pglogrepl.LSN, sentAt time.Time) error {
-	if f.inTransaction() {
-		return nil
-	}
-	if err := f.advance(ctx, decoded); err != nil {
-		return err
-	}
-	if f.phase != verified {
-		return nil
-	}
-	if uint64(decoded) > f.committed.Load() && time.Since(f.lastIdleCheckpoint) >= pollInterval {
-		f.lastIdleCheckpoint = time.Now()
+	holdsBackSlot := uint64(e.decoded) > f.committed.Load() && time.Since(f.checkpointed) >= idleCheckpointInterval
+	if f.needsCheckpoint || holdsBackSlot {
 		if err := f.checkpoint(); err != nil {
 			return err
 		}
 	}
-	return f.reportProgress(decoded, sentAt)
+	if f.fingerprint.Load() != f.inspected {
+		if err := f.refreshTable(ctx); err != nil {
+			return err
+		}
+	}
+	if e.caughtUp.IsZero() {
+		return nil
+	}
+	return f.out.CaughtUp(e.caughtUp)
 }

@@ -11,10 +11,12 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -80,8 +82,8 @@ func killedTopology(url string) *topology.Topology {
 			func(s total, balance int64) total { return total{0, s.Accounts + 1, s.Balance + balance} },
 			func(s total, balance int64) total { return total{0, s.Accounts - 1, s.Balance - balance} }).
 		ToSink("totals", postgres.Upsert(url, "totals", func(bucket int, s total) total { return total{bucket, s.Accounts, s.Balance} }))
-	t.TableFromSource("history", pgsource.Table[int, delta](url, "pgbench_history")).Stream().
-		ToSink("deltas", postgres.Insert(url, "deltas", func(_ int, d delta) delta { return d }))
+	t.FromSource("history", pgsource.Inserts[delta](url, "pgbench_history")).
+		ToSink("deltas", postgres.Insert(url, "deltas", func(_ string, d delta) delta { return d }))
 	return t
 }
 
@@ -92,11 +94,20 @@ var expected = map[string]string{
 	"deltas": `SELECT id, delta FROM pgbench_history`,
 }
 
-// appVariable makes the test binary run the app.
+// appVariable makes the test binary run one of the apps.
 const appVariable = "LEAT_TEST_APP"
 
+var apps = map[string]func(url string) *topology.Topology{
+	"pgbench":       killedTopology,
+	"eleven tables": func(url string) *topology.Topology { return joinTopology(url, 11) },
+	"twelve tables": func(url string) *topology.Topology { return joinTopology(url, 12) },
+}
+
+// readyLine is in an app's log once it could replace the previous version.
+const readyLine = "ready to take over"
+
 func runApp(bootstrap, url, dir string) error {
-	plan, err := killedTopology(url).Build()
+	plan, err := apps[os.Getenv(appVariable)](url).Build()
 	if err != nil {
 		return err
 	}
@@ -106,7 +117,15 @@ func runApp(bootstrap, url, dir string) error {
 	if err != nil {
 		return err
 	}
-	return app.Run(context.Background())
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	go func() {
+		for app.Ready() != nil {
+			time.Sleep(50 * time.Millisecond)
+		}
+		fmt.Println(readyLine)
+	}()
+	return app.Run(ctx)
 }
 
 func startProcess(t *testing.T, name string, command func() *exec.Cmd) *procs.Process {
@@ -119,6 +138,15 @@ func startProcess(t *testing.T, name string, command func() *exec.Cmd) *procs.Pr
 		}
 	})
 	return p
+}
+
+func startApp(t *testing.T, name, bootstrap, url string) *procs.Process {
+	dir := t.TempDir()
+	return startProcess(t, "the app with "+name, func() *exec.Cmd {
+		cmd := exec.Command(os.Args[0], bootstrap, url, dir)
+		cmd.Env = append(os.Environ(), appVariable+"="+name)
+		return cmd
+	})
 }
 
 func killAndRestart(t *testing.T, p *procs.Process) {
@@ -173,13 +201,8 @@ func testKills(t *testing.T, defaultKills int, bootstrap string, killBroker func
 	db := ownServer(t, "--wal_level=logical", "--synchronous_commit=on")
 	must(t, db.Command("pgbench", "-i", db.URL).Run())
 	db.Query(t, workload)
-	dir := t.TempDir()
 	stopLoad := startLoad(t, db)
-	app := startProcess(t, "the app", func() *exec.Cmd {
-		cmd := exec.Command(os.Args[0], bootstrap, db.URL, dir)
-		cmd.Env = append(os.Environ(), appVariable+"=1")
-		return cmd
-	})
+	app := startApp(t, "pgbench", bootstrap, db.URL)
 	faults := []func(){
 		func() { killAndRestart(t, app) },
 		func() { killBroker(random.Uint64()) },
@@ -188,9 +211,7 @@ func testKills(t *testing.T, defaultKills int, bootstrap string, killBroker func
 			db.Start(t)
 		},
 	}
-	// A second snapshot of the history would repeat its rows. The first kill usually hits the snapshot of the accounts.
-	awaitResult(t, db, "[[1]]", `SELECT count(*) FROM pg_stat_replication JOIN pg_replication_slots ON pid = active_pid
-		WHERE slot_name LIKE '%history%' AND state = 'streaming'`)
+	awaitResult(t, db, "[[t]]", `SELECT count(*) > 0 FROM pg_replication_slots WHERE active`) // the first kill usually hits a load
 	for i, fault := range random.Perm(kills) {
 		if i > 0 && random.IntN(4) > 0 { // the other kills hit the recovery
 			newest := strings.Trim(db.Query(t, `SELECT coalesce(max(id), 0) FROM pgbench_history`), "[]")

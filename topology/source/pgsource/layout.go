@@ -71,7 +71,7 @@ func (t *table) layout() layout {
 	slices.Sort(definitions)
 	files, attachments := t.describeLeaves()
 	return layout{
-		Table: t.oid, Publication: digest(t.publication.version), Columns: digest(columns...), Definitions: digest(definitions...),
+		Table: t.oid, Publication: digest(t.publication), Columns: digest(columns...), Definitions: digest(definitions...),
 		Files: files.fingerprint(), Partitions: attachments.fingerprint(), EnumValues: t.enumValues.fingerprint(),
 	}
 }
@@ -85,6 +85,8 @@ func (r *reader) updateLayout(ctx context.Context, t *table) error {
 		return fmt.Errorf("%w: another table has replaced it", errStale)
 	case current.Publication != previous.Publication:
 		return fmt.Errorf("%w: its publication was altered", errStale)
+	case !r.mapping.isTable(): // the other changes can't hide an insert
+		return nil
 	case current.Columns != previous.Columns:
 		return fmt.Errorf("%w: its columns or the program's fields have changed", errStale)
 	case current.Definitions != previous.Definitions && !files.extends(previous.Files):

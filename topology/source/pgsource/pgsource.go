@@ -1,4 +1,5 @@
-// Package pgsource keeps a Leat table in sync with a PostgreSQL table, using logical replication.
+// Package pgsource reads PostgreSQL tables through logical replication. [Table] keeps a Leat table in sync with one, and
+// [Inserts] turns an outbox or event table into a stream.
 //
 //	type Order struct {
 //		CustomerID int64
@@ -8,7 +9,8 @@
 //
 //	orders := t.TableFromSource("orders", pgsource.Table[int64, Order](url, "orders"))
 //
-// See docs/guides/postgres.md for the server's settings, and for what happens when a table is altered.
+// An app's sources with the same URL share one replication slot. See docs/guides/postgres.md for the server's settings, and
+// for what happens when a table is altered. docs/contributing/decisions/postgres.md explains the design.
 //
 // # Types
 //
@@ -33,29 +35,20 @@ package pgsource
 import (
 	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"reflect"
-	"regexp"
-	"strings"
-	"sync"
 	"sync/atomic"
-	"time"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/leatlog/leat/topology/source"
 )
 
+// Each change has these headers, as text. Rows from a snapshot, and the deletions of a TRUNCATE, don't have them.
 const (
-	// pollInterval is how often the source reads the catalog and measures its slot.
-	pollInterval = time.Second
-	// answerTimeout is how long the server may take to accept a connection or answer a trivial query.
-	answerTimeout = 30 * time.Second
-	// checkpointRows is the number of rows between two checkpoints in a snapshot or a large transaction.
-	checkpointRows = 1000
+	// HeaderTransaction is the transaction's ID, such as "7431".
+	HeaderTransaction = "postgres.xid"
+	// HeaderCommit is the position of the transaction's commit in the WAL, such as "16/B374D848".
+	HeaderCommit = "postgres.commit_lsn"
 )
 
 // Table returns a source for topology.Topology.TableFromSource. It takes a consistent snapshot of a table, and then follows
@@ -67,188 +60,99 @@ const (
 // need. As in the PostgreSQL sink, the field CustomerID is the column customer_id. The tag `db:"name"` sets another name,
 // and `db:"-"` leaves the field out.
 //
-// The source creates a publication and a replication slot. The slot makes the server retain WAL until the source has read it,
-// so drop the slot when you retire the source.
+// The app creates a replication slot and two publications in the database. The slot makes the server retain WAL until the
+// app has read it, so drop the slot when you retire the app.
 func Table[K, Row any](url, table string, opts ...Option) source.Source[K, Row] {
-	s := new(tableSource[K, Row])
-	for _, set := range opts {
-		set(&s.options)
-	}
-	var badURL, badMapping error
-	s.config, badURL = parseConfig(url)
-	s.mapping, badMapping = newMapping(table, reflect.TypeFor[K](), reflect.TypeFor[Row]())
-	s.mistake = errors.Join(badURL, badMapping)
-	return s
+	return &typedSource[K, Row]{declare(url, table, reflect.TypeFor[K](), reflect.TypeFor[Row](), opts)}
 }
 
-// Option is an option of [Table].
+// Inserts returns a source for topology.Topology.FromSource. It emits the rows that a table already has, in the order of its
+// primary key, and then each inserted row in commit order. It ignores updates, deletes and TRUNCATE, so you can clean up
+// the table at any time. The table needs no primary key.
+//
+// The arguments and Row are as for [Table]. The records have no key. Their event time is the commit time, or the time of the
+// first start for the rows that existed then.
+//
+// If inserts may have been missed, for example because the replication slot was lost, the source stops with
+// [source.ErrCannotResume].
+func Inserts[Row any](url, table string, opts ...Option) source.Source[string, Row] {
+	return &typedSource[string, Row]{declare(url, table, nil, reflect.TypeFor[Row](), opts)}
+}
+
+// Option is an option of [Table] or [Inserts].
 type Option func(*options)
 
-type options struct{ allowsSynchronous bool }
+type options struct{ allowsSynchronous, onlyNewRows bool }
 
-// AllowSynchronous lets the source run although the server's synchronous_standby_names could select it, as '*' does. By
-// default, the source refuses that. If the server does select it, each commit in the database can take a second longer, and
-// can be lost in a failover.
+// AllowSynchronous lets the app read the database although synchronous_standby_names could select it, as '*' does. By
+// default, the app refuses that. If the server does select it, each commit in the database can take a second longer, and
+// can be lost in a failover. The option applies to all sources with the same URL.
 func AllowSynchronous() Option { return func(o *options) { o.allowsSynchronous = true } }
 
-type tableSource[K, Row any] struct {
+// OnlyNewRows makes [Inserts] leave out the rows that exist when the source first starts, or starts over. Without it, those
+// rows are copied in one transaction, which must not take longer than ten minutes.
+func OnlyNewRows() Option { return func(o *options) { o.onlyNewRows = true } }
+
+// declaration is the part of a source that doesn't depend on its type parameters.
+type declaration struct {
 	options
 	config  *pgxpool.Config
 	mapping mapping
 	mistake error
-	// committed is the LSN of the last committed position. The server may discard the WAL before it.
+	// committed is the LSN of the last committed position.
 	committed atomic.Uint64
 	// badRow is the row that stopped the previous call to Read, or nil.
 	badRow *badRow
 }
 
-// sessionSettings override the defaults of the server, the database and the role.
-var sessionSettings = map[string]string{
-	// These fix the text format of values.
-	"client_encoding": "UTF8", "datestyle": "ISO", "timezone": "UTC", "intervalstyle": "postgres",
-	"extra_float_digits": "3", "bytea_output": "hex",
-	// Disable timeouts, because a snapshot can take hours. With row_security off, a query fails instead of silently
-	// hiding rows.
-	"statement_timeout": "0", "idle_in_transaction_session_timeout": "0", "row_security": "off",
-	// A suspended process holds the slot for this long, while its successor waits.
-	"wal_sender_timeout": "30s",
-	// Compiling the recursive catalog queries would take far longer than running them.
-	"jit": "off",
+// declare describes a source. key is nil for a stream of inserts.
+func declare(url, table string, key, row reflect.Type, opts []Option) *declaration {
+	d := new(declaration)
+	for _, set := range opts {
+		set(&d.options)
+	}
+	var badURL, badMapping, badOption error
+	d.config, badURL = parseConfig(url)
+	d.mapping, badMapping = newMapping(table, key, row)
+	if d.onlyNewRows && d.mapping.isTable() {
+		badOption = errors.New("OnlyNewRows only applies to Inserts, because a table needs all of its rows: remove the option")
+	}
+	d.mistake = errors.Join(badURL, badMapping, badOption)
+	return d
 }
 
-func parseConfig(url string) (*pgxpool.Config, error) {
-	config, err := pgxpool.ParseConfig(url)
-	if err != nil {
-		return nil, err
-	}
-	config.MaxConns = 2 // one for the catalog and the snapshot, and one for watchSlot and sendProbes
-	c := config.ConnConfig
-	maps.DeleteFunc(c.RuntimeParams, func(name, _ string) bool { return sessionSettings[strings.ToLower(name)] != "" })
-	maps.Copy(c.RuntimeParams, sessionSettings)
-	if c.ConnectTimeout == 0 {
-		c.ConnectTimeout = answerTimeout
-	}
-	if c.ValidateConnect == nil {
-		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary // finds the primary among several hosts
-	}
-	return config, nil
-}
-
-func (s *tableSource[K, Row]) Validate() error { return s.mistake }
+func (d *declaration) Validate() error { return d.mistake }
 
 // Reloads implements plan.ReloadingSource.
-func (s *tableSource[K, Row]) Reloads() bool { return true }
+func (d *declaration) Reloads() bool { return d.mapping.isTable() }
 
-func (s *tableSource[K, Row]) Confirm(_ context.Context, encoded []byte) error {
+// Open makes the source known to its database. The slot will then keep the source's WAL, even before the source runs.
+func (d *declaration) Open(_ context.Context, host source.Host) error {
+	if host.Table && !d.mapping.isTable() {
+		return errors.New("a stream of inserts has no keys: pass it to FromSource, or use pgsource.Table")
+	}
+	d.memberIn(host)
+	return nil
+}
+
+func (d *declaration) Watch(ctx context.Context, host source.Host) {
+	d.memberIn(host).watchSlots(ctx, host)
+}
+
+func (d *declaration) Confirm(_ context.Context, encoded []byte) error {
 	p, err := decodePosition(encoded)
 	if err != nil {
 		return err
 	}
-	s.committed.Store(uint64(p.LSN))
+	d.committed.Store(uint64(p.LSN))
 	return nil
 }
 
-func (s *tableSource[K, Row]) Read(ctx context.Context, from []byte, out source.Output[K, Row]) error {
+type typedSource[K, Row any] struct{ *declaration }
+
+func (s *typedSource[K, Row]) Read(ctx context.Context, from []byte, out source.Output[K, Row]) error {
 	if s.mistake != nil {
 		return s.mistake
 	}
-	start, err := decodePosition(from)
-	if err != nil {
-		return err
-	}
-	pool, err := pgxpool.NewWithConfig(ctx, s.config.Copy())
-	if err != nil {
-		return err
-	}
-	defer pool.Close()
-	var database string
-	if err := pool.QueryRow(ctx, `SELECT current_database()`).Scan(&database); err != nil {
-		return err
-	}
-	r := &reader{
-		options: s.options, mapping: s.mapping, committed: &s.committed, pool: pool, out: &typedOutput[K, Row]{Output: out},
-		slot: slotName(database, out.Host()), position: start,
-	}
-	if err := r.measureSlot(ctx); err != nil {
-		return err
-	}
-	if s.badRow != nil && !start.hasSnapshot() && s.badRow.unchanged(ctx, pool) {
-		return s.badRow
-	}
-	ctx, stop := context.WithCancelCause(ctx)
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	defer stop(nil)
-	watching.Go(func() { stop(r.watchSlot(ctx)) })
-	err = r.run(ctx)
-	s.badRow, _ = errors.AsType[*badRow](err)
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
+	return s.memberIn(out.Host()).read(ctx, from, &typedOutput[K, Row]{Output: out})
 }
-
-var notInSlotName = regexp.MustCompile(`[^a-z0-9]+`)
-
-// slotName returns the name of a source's slot and publication. The hash keeps shortened names apart. It includes the database,
-// because all databases of a server share one namespace for slots.
-func slotName(database string, host source.Host) string {
-	readable := notInSlotName.ReplaceAllString(strings.ToLower(host.App+"_"+host.Name), "_")
-	return fmt.Sprintf("leat_%.48s_%08x", readable, uint32(digest(database, host.App, host.Name)))
-}
-
-// reader holds the state of one call to Read.
-type reader struct {
-	options
-	mapping  mapping
-	pool     *pgxpool.Pool
-	out      output
-	slot     string // also the name of the publication
-	position position
-	encoded  []byte // a buffer for the position
-	lastXID  uint32 // the ID of the last transaction that the server has sent
-
-	committed *atomic.Uint64 // see tableSource
-}
-
-// errStale means that rows may have changed in a way that logical replication doesn't report, so only a new snapshot can make
-// the copy right again.
-var errStale = errors.New("the table needs a new snapshot")
-
-func (r *reader) run(ctx context.Context) error {
-	if !r.position.hasSnapshot() {
-		if err := r.snapshot(ctx); err != nil {
-			return err
-		}
-	}
-	for {
-		err := r.follow(ctx)
-		if !errors.Is(err, errStale) {
-			return err
-		}
-		r.out.Host().Logger.Warn("reloading a PostgreSQL table", "table", r.mapping.table.Sanitize(), "reason", err.Error())
-		if err := r.awaitVisible(ctx, r.lastXID); err != nil {
-			return err
-		}
-		if err := r.snapshot(ctx); err != nil {
-			return err
-		}
-	}
-}
-
-func (r *reader) checkpoint() (err error) {
-	r.encoded, err = r.position.appendTo(r.encoded[:0])
-	if err != nil {
-		return err
-	}
-	return r.out.Checkpoint(r.encoded)
-}
-
-// connectForReplication opens a connection that speaks the replication protocol.
-func (r *reader) connectForReplication(ctx context.Context) (*pgconn.PgConn, error) {
-	config := r.pool.Config().ConnConfig.Config
-	config.RuntimeParams["replication"] = "database"
-	return pgconn.ConnectConfig(ctx, &config)
-}
-
-var consistentRead = pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}

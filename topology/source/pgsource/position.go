@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/topology/source"
 )
 
-const positionVersion = 1
+const positionVersion = 2
 
 // position is stored as a version byte, followed by its fields in big-endian order. Its size is fixed, because the source
 // checkpoints after every transaction.
@@ -23,10 +23,15 @@ type position struct {
 	// LSN is the point before which all committed transactions have been emitted. It is zero during a snapshot.
 	LSN pglogrepl.LSN
 	// Last is the last transaction that changed the table, and Emitted counts its changes that were emitted. The server always
-	// sends whole transactions, so after a restart the source skips that many changes.
+	// sends whole transactions, so after a restart the source skips that many changes. See also [position.startAt].
 	Last    transaction
 	Emitted uint64
 	Layout  layout
+	// HasOwnSlot is set until a source from Leat 0.1 has moved to the shared slot. See upgrade.go.
+	HasOwnSlot bool
+	// IsRestored is set once the server has shown that it was restored to an earlier state. That evidence would disappear
+	// when the server's WAL grows past the position.
+	IsRestored bool
 }
 
 // transaction identifies a transaction. After a restore, another transaction can have the same LSN, but not the same time.
@@ -37,6 +42,16 @@ type transaction struct {
 
 func (p *position) hasSnapshot() bool { return p.LSN != 0 }
 
+// startAt makes the source skip all transactions that committed before an LSN, and expect none of them.
+func (p *position) startAt(lsn pglogrepl.LSN) {
+	p.LSN = lsn
+	p.Last = transaction{CommitLSN: lsn}
+	p.Emitted = 0
+}
+
+// hasLast reports whether Last is a real transaction.
+func (p *position) hasLast() bool { return p.Last.CommitMicros != 0 }
+
 func (p *position) appendTo(dst []byte) ([]byte, error) {
 	return binary.Append(append(dst, positionVersion), binary.BigEndian, p)
 }
@@ -45,6 +60,7 @@ func decodePosition(encoded []byte) (p position, err error) {
 	if len(encoded) == 0 {
 		return p, nil
 	}
+	encoded = upgradePosition(encoded)
 	if encoded[0] != positionVersion || len(encoded) != 1+binary.Size(p) {
 		return p, cannotResume("the position was stored by another kind of source, or by a newer version of Leat")
 	}

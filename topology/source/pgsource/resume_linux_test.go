@@ -4,9 +4,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/source"
 	"github.com/leatlog/leat/topology/source/pgsource"
@@ -20,11 +22,7 @@ func TestConformance(t *testing.T) {
 	db.Query(t, items)
 	sourcetest.Conform(t, func(t *testing.T) sourcetest.Case[int, item] {
 		return sourcetest.Case[int, item]{
-			New: func() source.Source[int, item] {
-				// An app would retry until the server has released the slot.
-				db.await(t, "SELECT bool_or(active) IS NOT TRUE"+database{schema: "test"}.slot())
-				return pgsource.Table[int, item](db.URL, "items")
-			},
+			New:  func() source.Source[int, item] { return pgsource.Table[int, item](db.URL, "items") },
 			Want: []record{{Key: 1, Value: item{"a"}}, {Key: 2, Value: item{"b"}}}, Table: true,
 		}
 	})
@@ -42,7 +40,7 @@ func TestCrashDuringTheSnapshot(t *testing.T) {
 	r.db.Query(t, `DELETE FROM items WHERE id < 10`)
 	r.start()
 	r.awaitCopy()
-	r.db.Expect(t, "SELECT count(*)"+r.db.slot(), "[[1]]")
+	r.db.await(t, "SELECT count(*) = 1"+r.db.slot())
 }
 
 func TestBadRowDoesNotRepeatTheSnapshot(t *testing.T) {
@@ -91,15 +89,17 @@ func TestCrashesInALargeTransaction(t *testing.T) {
 	r.stop()
 	r.db.Query(t, manyItems)
 	r.db.Query(t, `INSERT INTO items VALUES (3003, ''), (3004, '')`)
-	for _, c := range []struct{ crash, committed int }{{500, 2}, {1500, 1002}, {1003, 1002}, {3002, 2002}, {3004, 3002}} {
+	for _, c := range []struct{ crash, leastCommitted int }{{500, 2}, {1500, 1002}, {1501, 1002}, {3002, 2002}, {3004, 3002}} {
 		r.crashAt(c.crash)
-		if got := len(r.earlier.Records); got != c.committed {
-			t.Fatalf("after a crash at row %d, %d records are committed, want %d", c.crash, got, c.committed)
+		if got := len(r.earlier.Records); got < c.leastCommitted {
+			t.Fatalf("after a crash at row %d, %d records are committed, want at least %d", c.crash, got, c.leastCommitted)
 		}
 	}
 	r.start()
-	if got := len(r.awaitCopy().Records); got != 2 {
-		t.Errorf("got %d more records, want 2", got)
+	for i, got := range slices.Concat(r.earlier.Records, r.awaitCopy().Records) {
+		if got.Key != i+1 {
+			t.Fatalf("record %d has the key %d", i+1, got.Key)
+		}
 	}
 }
 
@@ -117,8 +117,8 @@ func TestBlockedSourceReportsWALAndConfirmsNothing(t *testing.T) {
 	end := strings.Trim(r.db.Query(t, `SELECT pg_current_wal_lsn()`), "[]")
 	now := strings.Trim(r.db.Query(t, `SELECT now()`), "[]")
 	r.run.Await(func(s state) bool { return s.Figures["retained_wal_bytes"] > 100_000 })
-	r.db.await(t, "SELECT reply_time > '"+now+"' FROM pg_stat_replication WHERE pid = (SELECT active_pid"+r.db.slot()+")")
-	r.db.Expect(t, "SELECT confirmed_flush_lsn < '"+end+"'"+r.db.slot(), "[[t]]")
+	r.db.await(t, "SELECT reply_time > '"+now+"' FROM pg_stat_replication WHERE pid = (SELECT active_pid"+r.db.slot()+" AND NOT temporary)")
+	r.db.Expect(t, "SELECT bool_and(confirmed_flush_lsn < '"+end+"')"+r.db.slot(), "[[t]]")
 }
 
 func TestIdleTableReleasesWAL(t *testing.T) {
@@ -155,23 +155,63 @@ func TestSlotIsGoneOrAhead(t *testing.T) {
 	t.Parallel()
 	r := copied(t, newDatabase(t))
 	r.db.Query(t, "SELECT pg_drop_replication_slot(slot_name)"+r.db.slot())
-	r.expectCannotResume("no longer exists")
+	r.expectReload("was dropped")
 
 	r.db.Query(t, `DELETE FROM items WHERE id = 1`)
 	r.db.Query(t, "SELECT pg_replication_slot_advance(slot_name, pg_current_wal_lsn())"+r.db.slot())
-	r.expectCannotResume("ahead of the stored position")
+	r.expectReload("ahead of the source's position")
 }
 
-func TestSlotInUseIsNotTakenOver(t *testing.T) {
+// While a deploy loads a new table, the previous version still reads the slot.
+func TestSecondProcessReadsACopyOfTheSlot(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items)
 	r.start()
 	r.awaitCopy()
 	other := &rig{t: t, db: r.db}
-	other.start()
-	expectError(t, other.run.Wait(), "give this app another ID")
-	r.db.Query(t, `DELETE FROM items`)
+	isBlocked := make(chan struct{})
+	other.startWith(func(r record) error {
+		if r.Key == 4 {
+			<-isBlocked
+		}
+		return nil
+	})
+	other.awaitCopy()
+	r.db.Query(t, `INSERT INTO items VALUES (3, 'c')`)
 	r.awaitCopy()
+	other.awaitCopy()
+
+	r.db.Query(t, `INSERT INTO items VALUES (4, 'd')`)
+	r.awaitCopy()
+	for range 3 { // the first process reports its position
+		now := strings.Trim(r.db.Query(t, `SELECT now()`), "[]")
+		r.db.await(t, "SELECT reply_time > '"+now+"' FROM pg_stat_replication WHERE pid = (SELECT active_pid"+r.db.slot()+" AND NOT temporary)")
+	}
+	r.db.await(t, "SELECT max(confirmed_flush_lsn) FILTER (WHERE NOT temporary) <= min(confirmed_flush_lsn) FILTER (WHERE temporary)"+r.db.slot())
+	must(t, r.run.Stop())
+	close(isBlocked)
+	expectError(t, other.run.Wait(), "has released replication slot")
+	other.stop()
+	other.start()
+	if got := other.awaitCopy().Figures["snapshots"]; got != 1 {
+		t.Errorf("the second process took %v snapshots, want 1", got)
+	}
+}
+
+func TestDroppedPublicationDoesNotBlockTheSlot(t *testing.T) {
+	t.Parallel()
+	r := copied(t, newDatabase(t))
+	slot := strings.Trim(r.db.Query(t, "SELECT slot_name"+r.db.slot()), "[]")
+	r.db.Query(t, "DROP PUBLICATION "+slot+"_tables")
+	r.db.Query(t, `UPDATE items SET v = 'unpublished'`)
+	await.True(t, "an attempt gets past the changes without a publication", func() bool {
+		r.start()
+		defer r.stop()
+		r.run.Await(func(s state) bool { return s.CaughtUp || s.Ended })
+		r.db.Query(t, `UPDATE items SET v = v || '.'`)
+		want := r.db.Query(t, "SELECT id, v FROM items ORDER BY id")
+		return !r.run.Await(func(s state) bool { return s.Ended || s.CaughtUp && r.rows(s) == want }).Ended
+	})
 }
 
 func TestServerLosesHistory(t *testing.T) {
@@ -210,5 +250,25 @@ func TestServerLosesHistory(t *testing.T) {
 	r.db.Query(t, `ALTER SYSTEM SET max_slot_wal_keep_size = 0`)
 	r.db.Query(t, `SELECT pg_reload_conf()`)
 	r.db.await(t, `SELECT pg_switch_wal(); CHECKPOINT; SELECT wal_status = 'lost'`+r.db.slot())
-	r.expectCannotResume("max_slot_wal_keep_size")
+	r.expectReload("max_slot_wal_keep_size")
+
+	// A restored server is caught while its WAL is short of the position. It must stay caught when its slot is gone too.
+	r.db.Kill(t)
+	must(t, os.RemoveAll(backup))
+	must(t, exec.Command("cp", "-a", r.db.Dir, backup).Run())
+	r.db.Start(t)
+	r.db.Query(t, `SELECT pg_switch_wal(); UPDATE items SET v = 'lost again'`)
+	r.catchUp()
+	r.db.Kill(t)
+	must(t, os.RemoveAll(r.db.Dir))
+	must(t, exec.Command("cp", "-a", backup, r.db.Dir).Run())
+	r.db.Start(t)
+	r.start()
+	expectError(t, r.run.Wait(), "restored to an earlier state")
+	r.stop()
+	r.db.Query(t, "SELECT pg_drop_replication_slot(slot_name)"+r.db.slot())
+	for range 2 {
+		r.db.Query(t, `SELECT pg_switch_wal(); UPDATE items SET v = 'past the position'`)
+	}
+	r.expectCannotResume("restored to an earlier state")
 }

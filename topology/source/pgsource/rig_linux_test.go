@@ -77,7 +77,7 @@ func (db database) host(h *source.Host) {
 	h.Table = true
 }
 
-// slot returns the part of a query that selects the source's slot.
+// slot returns the part of a query that selects the app's slots.
 func (db database) slot() string {
 	return " FROM pg_replication_slots WHERE starts_with(slot_name, 'leat_" + db.schema + "_')"
 }
@@ -167,6 +167,24 @@ func (r *rig) expectCannotResume(reason string) {
 	r.stop()
 }
 
+// expectReload checks that the source loads the table again by itself, and warns of that meanwhile.
+func (r *rig) expectReload(reason string) {
+	r.t.Helper()
+	warned := make(chan struct{})
+	r.startWith(func(record) error {
+		select {
+		case <-warned:
+		case <-r.t.Context().Done():
+		}
+		return nil
+	})
+	r.run.Await(func(s state) bool { return s.Warning != nil && strings.Contains(s.Warning.Error(), reason) })
+	close(warned)
+	r.awaitCopy()
+	r.run.Await(func(s state) bool { return s.Warning == nil })
+	r.stop()
+}
+
 // hooked calls a function before each record, and turns Clear into a record with the key cleared.
 type hooked struct {
 	source.Source[int, item]
@@ -177,6 +195,14 @@ const cleared = -1
 
 func (h hooked) Read(ctx context.Context, from []byte, out source.Output[int, item]) error {
 	return h.Source.Read(ctx, from, hookedOutput{out, h.beforeEmit})
+}
+
+func (h hooked) Open(ctx context.Context, host source.Host) error {
+	return h.Source.(source.Opener).Open(ctx, host)
+}
+
+func (h hooked) Watch(ctx context.Context, host source.Host) {
+	h.Source.(source.Watcher).Watch(ctx, host)
 }
 
 func (h hooked) Confirm(ctx context.Context, position []byte) error {

@@ -19,10 +19,12 @@ import (
 // mapping lists the columns that the program's key and row types expect.
 type mapping struct {
 	table   pgx.Identifier
-	keyType reflect.Type
+	keyType reflect.Type   // nil for a stream of inserts
 	key     []pgmap.Column // nil if the key is a single value
 	row     []pgmap.Column
 }
+
+func (m mapping) isTable() bool { return m.keyType != nil }
 
 func newMapping(table string, key, row reflect.Type) (m mapping, err error) {
 	m.keyType = key
@@ -30,7 +32,7 @@ func newMapping(table string, key, row reflect.Type) (m mapping, err error) {
 	if err != nil {
 		return m, err
 	}
-	if pgmap.IsRow(key) && !parsesItself(key) {
+	if m.isTable() && pgmap.IsRow(key) && !parsesItself(key) {
 		m.key, err = pgmap.Columns(key)
 		if err != nil {
 			return m, err
@@ -115,6 +117,8 @@ func (m mapping) keyColumns(columns []column) ([]pgmap.Column, error) {
 	}
 	isExtra := func(c pgmap.Column) bool { return !slices.Contains(primary, c.Name) }
 	switch {
+	case !m.isTable():
+		return nil, nil
 	case len(primary) == 0:
 		return nil, errors.New("the primary key is missing or deferrable: add an ordinary one with ALTER TABLE ... ADD PRIMARY KEY")
 	case len(primary) == 1 && m.key == nil:
@@ -129,7 +133,9 @@ func (m mapping) keyColumns(columns []column) ([]pgmap.Column, error) {
 // change is a row that was read, written or deleted.
 type change struct {
 	texts             [][]byte // one for each field of the table; nil is NULL
+	relation          relation // zero in a snapshot
 	time              time.Time
+	headers           []source.Header
 	deleted, snapshot bool
 }
 
@@ -158,7 +164,7 @@ func (o *typedOutput[K, Row]) emit(t *table, c change) error {
 }
 
 func (o *typedOutput[K, Row]) emitOrReject(t *table, c change) error {
-	o.record = source.Record[K, Row]{Null: c.deleted, Time: c.time, Snapshot: c.snapshot}
+	o.record = source.Record[K, Row]{NoKey: !t.hasKey(), Null: c.deleted, Time: c.time, Snapshot: c.snapshot, Headers: c.headers}
 	cause := t.decode(c, reflect.ValueOf(&o.record.Key).Elem(), reflect.ValueOf(&o.record.Value).Elem())
 	if cause == nil {
 		return o.Emit(o.record)
@@ -171,11 +177,14 @@ func (o *typedOutput[K, Row]) emitOrReject(t *table, c change) error {
 }
 
 func (t *table) decode(c change, key, row reflect.Value) error {
+	if c.relation.doubt != nil {
+		return c.relation.doubt
+	}
 	for i, f := range t.fields {
 		target := row
 		if f.inKey {
 			target = key
-		} else if c.deleted {
+		} else if c.deleted || c.relation.lacks(i) {
 			continue
 		}
 		if f.index != nil {
@@ -190,6 +199,9 @@ func (t *table) decode(c change, key, row reflect.Value) error {
 
 // origin names a row, as in "orders (id=17)".
 func (t *table) origin(c change) string {
+	if !t.hasKey() {
+		return "a row of " + t.name
+	}
 	var key []string
 	for i, f := range t.fields {
 		if f.inKey {

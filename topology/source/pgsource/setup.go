@@ -9,14 +9,15 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// selectFixes returns a statement for each setting or privilege that is missing. $1 is the slot, $2 is the table, and $3 lists
-// the columns that the program reads. Amazon RDS grants replication through a role.
+// selectFixes returns a statement for each setting or privilege that is missing. $1 is the slot, $2 is the table, $3 lists
+// the columns that the program reads, and $4 is the number of slots that the app needs. Amazon RDS grants replication through
+// a role.
 const selectFixes = `SELECT fix FROM pg_roles, LATERAL (VALUES
 	(current_setting('wal_level') <> 'logical',
 		'ALTER SYSTEM SET wal_level = logical; -- then restart the server'),
-	(current_setting('max_replication_slots')::int <= (SELECT count(*) FROM pg_replication_slots WHERE slot_name <> $1),
+	(current_setting('max_replication_slots')::int < $4 + (SELECT count(*) FROM pg_replication_slots WHERE NOT starts_with(slot_name, $1)),
 		format('ALTER SYSTEM SET max_replication_slots = %s; -- then restart the server', current_setting('max_replication_slots')::int + 10)),
-	(current_setting('max_wal_senders')::int <= (SELECT count(*) FROM pg_stat_replication),
+	(current_setting('max_wal_senders')::int < 2 + (SELECT count(*) FROM pg_replication_slots WHERE active AND NOT starts_with(slot_name, $1)),
 		format('ALTER SYSTEM SET max_wal_senders = %s; -- then restart the server', current_setting('max_wal_senders')::int + 10)),
 	(NOT rolsuper AND NOT rolreplication AND pg_has_role(to_regrole('rds_replication'), 'MEMBER') IS NOT TRUE,
 		format('ALTER ROLE %I REPLICATION;', rolname)),
@@ -26,42 +27,45 @@ const selectFixes = `SELECT fix FROM pg_roles, LATERAL (VALUES
 		format('ALTER ROLE %I BYPASSRLS; -- row security would hide rows from the snapshot', rolname))
 	) checks (failed, fix) WHERE rolname = current_user AND failed`
 
-const selectMayPublish = `SELECT pg_has_role(relowner, 'USAGE') AND has_database_privilege(current_database(), 'CREATE')
-	FROM pg_class WHERE oid = $1`
-
-// prepare checks the server and the table, and creates the publication. If anything is wrong, it changes nothing and returns
+// prepare checks the server and the table, and publishes the table. If anything is wrong, it changes nothing and returns
 // all the fixes at once.
 func (r *reader) prepare(ctx context.Context) (*table, error) {
+	if err := r.db.setup.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer r.db.setup.Release(1)
 	t, err := r.inspect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	rows, _ := r.pool.Query(ctx, selectFixes, r.slot, t.oid, t.columnNames()) // CollectRows returns the error
+	slots := 2
+	if r.position.HasOwnSlot { // it will be dropped before a temporary one is needed
+		slots = 1
+	}
+	rows, _ := r.pool.Query(ctx, selectFixes, r.db.names.slot, t.oid, t.columnNames(), slots) // CollectRows returns the error
 	fixes, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		return nil, err
 	}
-	fixes = append(fixes, t.identityFixes()...)
-
-	var mayPublish bool
-	if err := r.pool.QueryRow(ctx, selectMayPublish, t.oid).Scan(&mayPublish); err != nil {
+	if r.mapping.isTable() {
+		fixes = append(fixes, t.identityFixes()...)
+	}
+	statements, mayPublish, err := r.planPublishing(ctx, t)
+	if err != nil {
 		return nil, err
 	}
-	publish := fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s;", r.slot, t.name)
-	if t.publication.version != "" {
-		publish = fmt.Sprintf("DROP PUBLICATION %s; %s", r.slot, publish)
-	}
-	if !t.publication.complete && !mayPublish {
-		fixes = append(fixes, publish)
+	if !mayPublish {
+		fixes = append(fixes, statements...)
 	}
 	if len(fixes) > 0 {
 		return nil, fmt.Errorf("the database isn't set up to replicate table %s: run this as an administrator:\n%s", t.name, strings.Join(fixes, "\n"))
 	}
-	if t.publication.complete {
+	if len(statements) == 0 {
 		return t, nil
 	}
-	if _, err := r.pool.Exec(ctx, publish); err != nil {
-		return nil, fmt.Errorf("create the publication: %w: run this as an administrator:\n%s", err, publish)
+	script := strings.Join(statements, "\n")
+	if _, err := r.pool.Exec(ctx, script); err != nil {
+		return nil, fmt.Errorf("publish table %s: %w: run this as an administrator:\n%s", t.name, err, script)
 	}
 	return r.inspect(ctx)
 }

@@ -4,133 +4,172 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// retentionWarning is the amount of retained WAL at which the app reports a problem.
-const retentionWarning = 1 << 30
+const (
+	// releasePatience is how long the server may take to release a slot after its connection has closed.
+	releasePatience = 2 * time.Second
+	releasePoll     = 50 * time.Millisecond
 
-// watchSlot measures the slot until ctx ends or the server stops answering. It has its own goroutine, because the slot grows
-// fastest while the reader is blocked.
-func (r *reader) watchSlot(ctx context.Context) error {
-	for pause(ctx, pollInterval) {
-		if err := r.measureSlot(ctx); err != nil {
-			return err
+	// After a slot is created, the next one must wait for firstLossBackoff. That time grows fourfold with each further loss.
+	firstLossBackoff   = time.Second
+	longestLossBackoff = 15 * time.Minute
+	// lossMemory is how long a slot must last for earlier losses to be forgotten.
+	lossMemory = 6 * time.Hour
+)
+
+// errGap is the kind of errStale in which the slot no longer has the changes after the position.
+var errGap = fmt.Errorf("%w", errStale)
+
+// slotState describes a replication slot.
+type slotState struct {
+	exists, isActive bool
+	// isInvalid is set if the server has removed WAL that the slot needs.
+	isInvalid bool
+	confirmed pglogrepl.LSN
+}
+
+func (s *session) lookUpSlot(ctx context.Context, name string) (slot slotState, err error) {
+	const query = `SELECT slot_name IS NOT NULL, active IS TRUE, wal_status IS NOT DISTINCT FROM 'lost', coalesce(confirmed_flush_lsn, '0/0')::text
+		FROM (SELECT) one LEFT JOIN pg_replication_slots ON slot_name = $1`
+	err = s.pool.QueryRow(ctx, query, name).Scan(&slot.exists, &slot.isActive, &slot.isInvalid, &slot.confirmed)
+	return slot, err
+}
+
+// awaitRelease is like lookUpSlot, but gives the server a moment to release the slot.
+func (s *session) awaitRelease(ctx context.Context, name string) (slotState, error) {
+	deadline := time.Now().Add(releasePatience)
+	for {
+		slot, err := s.lookUpSlot(ctx, name)
+		if err != nil || !slot.isActive || time.Now().After(deadline) {
+			return slot, err
+		}
+		if !pause(ctx, releasePoll) {
+			return slot, context.Cause(ctx)
 		}
 	}
-	return ctx.Err()
 }
 
-// pause waits for a duration. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
-// measureSlot reports how many bytes of WAL the slot retains. It returns an error if the source must not replicate.
-func (r *reader) measureSlot(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
-	defer cancel()
-	const query = `SELECT greatest(wal - restart_lsn, 0)::bigint, greatest(wal - confirmed_flush_lsn, 0)::bigint,
-		current_setting('synchronous_standby_names'), current_setting('application_name')
-		FROM pg_current_wal_flush_lsn() wal LEFT JOIN pg_replication_slots ON slot_name = $1`
-	var retained, lag int64
-	var standbys synchronousStandbys
-	if err := r.pool.QueryRow(ctx, query, r.slot).Scan(&retained, &lag, &standbys.setting, &standbys.ownName); err != nil {
-		return fmt.Errorf("measure replication slot %s: %w", r.slot, err)
-	}
-	r.out.Report("retained_wal_bytes", float64(retained))
-	r.out.Report("unconfirmed_wal_bytes", float64(lag))
-	var warning error
-	if retained >= retentionWarning {
-		warning = fmt.Errorf("replication slot %s retains more than %d GiB of WAL: check the server's free disk space, "+
-			"and look for long transactions in pg_stat_activity", r.slot, retained>>30)
-	}
-	r.out.Host().Warn(warning)
-	return r.refuseSynchronous(ctx, standbys)
-}
-
-// checkSlot verifies that the slot still has all changes after the position. It returns the LSN that the slot can start from.
-func (r *reader) checkSlot(ctx context.Context) (confirmed pglogrepl.LSN, err error) {
-	const query = `SELECT coalesce(confirmed_flush_lsn, '0/0')::text, coalesce(wal_status, 'lost') = 'lost'
-		FROM pg_replication_slots WHERE slot_name = $1`
-	var lost bool
-	err = r.pool.QueryRow(ctx, query, r.slot).Scan(&confirmed, &lost)
+// ensureSlot creates the permanent slot if it is missing or invalid. It reports whether another process is reading the slot.
+func (s *session) ensureSlot(ctx context.Context) (isTaken bool, err error) {
+	name := s.db.names.slot
+	slot, err := s.awaitRelease(ctx, name)
 	switch {
-	case errors.Is(err, pgx.ErrNoRows):
-		return 0, cannotResume("replication slot %s no longer exists; it was dropped, or lost in a failover or restore", r.slot)
 	case err != nil:
-		return 0, err
-	case lost:
-		return 0, cannotResume("the server has removed WAL that replication slot %s needed; consider raising max_slot_wal_keep_size", r.slot)
-	case confirmed > r.position.LSN:
-		return 0, cannotResume("replication slot %s is at %s, ahead of the stored position %s; the slot was recreated, "+
-			"another app has read from it, or this app was restored from a backup", r.slot, confirmed, r.position.LSN)
+		return false, err
+	case !slot.exists:
+		s.slotLoss = fmt.Sprintf("replication slot %s was dropped, or lost in a failover", name)
+	case slot.isInvalid:
+		s.slotLoss = fmt.Sprintf("the server has removed WAL that replication slot %s needed; consider raising max_slot_wal_keep_size", name)
+		if err := s.dropSlot(ctx, name); err != nil {
+			return false, err
+		}
+	default:
+		return slot.isActive, nil
 	}
-	return confirmed, nil
+	return false, s.createSlot(ctx)
 }
 
-// checkHistory verifies that the position is part of the server's history, and moves the position to the server's timeline.
-func (r *reader) checkHistory(ctx context.Context, conn *pgconn.PgConn) error {
-	server, err := pglogrepl.IdentifySystem(ctx, conn)
-	if err != nil {
+// createSlot creates the permanent slot, once the server's open transactions have ended.
+func (s *session) createSlot(ctx context.Context) error {
+	s.db.mu.Lock()
+	notBefore := s.db.losses.nextCreation()
+	s.db.mu.Unlock()
+	if time.Now().Before(notBefore) {
+		return fmt.Errorf("replication slot %s was lost again, so the tables will only be reloaded at %s: "+
+			"raise max_slot_wal_keep_size, or find out who drops the slot", s.db.names.slot, notBefore.Format(time.RFC3339))
+	}
+	var hasFailoverSlots bool
+	if err := s.pool.QueryRow(ctx, `SELECT current_setting('server_version_num')::int >= 170000`).Scan(&hasFailoverSlots); err != nil {
 		return err
 	}
-	if digest(server.SystemID) != r.position.System {
-		return cannotResume("the position belongs to another server; the URL has changed, or the database was upgraded or restored from a dump")
+	create := `SELECT FROM pg_create_logical_replication_slot($1, 'pgoutput')`
+	if hasFailoverSlots {
+		create = `SELECT FROM pg_create_logical_replication_slot($1, 'pgoutput', failover => true)`
 	}
-	end := server.XLogPos
-	if server.Timeline != r.position.Timeline {
-		end, err = timelineEnd(ctx, conn, r.position.Timeline, server.Timeline)
-		if err != nil {
-			return err
-		}
+	name := s.db.names.slot
+	s.db.log.Warn("creating a replication slot, once the server's open transactions have ended: "+
+		"drop the slot when you retire this app, or it will fill the server's disk",
+		"drop_with", fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); DROP PUBLICATION %s, %s;", name, s.db.names.publication(true), s.db.names.publication(false)))
+	if _, err := s.pool.Exec(ctx, create, name); err != nil {
+		return fmt.Errorf("create replication slot %s: %w", name, err)
 	}
-	if end < r.position.LSN {
-		return cannotResume("the source has read up to %s, but the server has lost the changes after %s in a failover or restore", r.position.LSN, end)
-	}
-	r.position.Timeline = server.Timeline
+	s.db.mu.Lock()
+	defer s.db.mu.Unlock()
+	s.db.losses.noteCreation(time.Now())
 	return nil
 }
 
-// timelineEnd returns the LSN at which the server's history branched off from a previous timeline.
-func timelineEnd(ctx context.Context, conn *pgconn.PgConn, previous, current int32) (pglogrepl.LSN, error) {
-	if previous < current {
-		history, err := pglogrepl.TimelineHistory(ctx, conn, current)
-		if err != nil {
-			return 0, err
-		}
-		for line := range strings.Lines(string(history.Content)) {
-			if words := strings.Fields(line); len(words) >= 2 && words[0] == fmt.Sprint(previous) {
-				return pglogrepl.ParseLSN(words[1])
-			}
-		}
-	}
-	return 0, cannotResume("after a failover or restore, the server's timeline %d doesn't continue timeline %d", current, previous)
+// slotLosses spaces out new slots. Each one reloads all tables, and if a load causes the next loss, they would never stop.
+type slotLosses struct {
+	created time.Time
+	backoff time.Duration
 }
 
-// dropSlot drops the slot if it exists. The server needs a moment to release the slot after a connection closes.
-func (r *reader) dropSlot(ctx context.Context) error {
-	const objectInUse = "55006"
-	for attempt := 1; ; attempt++ {
-		result, err := r.pool.Exec(ctx, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1`, r.slot)
-		if result.RowsAffected() > 0 {
-			r.out.Host().Logger.Warn("dropped the previous replication slot to take a new snapshot", "slot", r.slot)
-		}
-		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != objectInUse {
-			return err
-		}
-		if attempt == 20 || !pause(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("%w: if an app with the same ID reads this database from another cluster, give this app another ID", err)
-		}
+func (l *slotLosses) nextCreation() time.Time { return l.created.Add(l.backoff) }
+
+func (l *slotLosses) noteCreation(now time.Time) {
+	if now.Sub(l.created) > lossMemory {
+		l.backoff = 0
 	}
+	l.created = now
+	l.backoff = min(max(4*l.backoff, firstLossBackoff), longestLossBackoff)
+}
+
+// dropSlot drops a slot if it exists.
+func (s *session) dropSlot(ctx context.Context, name string) error {
+	if _, err := s.awaitRelease(ctx, name); err != nil {
+		return err
+	}
+	_, err := s.pool.Exec(ctx, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1`, name)
+	if err != nil {
+		return fmt.Errorf("drop replication slot %s: %w", name, err)
+	}
+	return nil
+}
+
+// openSlot starts to read a permanent slot. The caller must close the result.
+func (s *session) openSlot(ctx context.Context, name string, publications ...string) (*replication, error) {
+	conn, err := s.connectForReplication(ctx)
+	if err != nil {
+		return nil, err
+	}
+	stream := newReplication(ctx, conn, name)
+	if err := stream.begin(ctx, publications); err != nil {
+		stream.close()
+		return nil, err
+	}
+	// Only now that we hold the slot can nobody else move it.
+	slot, err := s.lookUpSlot(ctx, name)
+	if err != nil {
+		stream.close()
+		return nil, err
+	}
+	stream.start = slot.confirmed
+	return stream, nil
+}
+
+// openCopy starts to read a temporary copy of the app's slot. The caller must close the result, which drops the copy.
+func (s *session) openCopy(ctx context.Context) (*replication, error) {
+	conn, err := s.connectForReplication(ctx)
+	if err != nil {
+		return nil, err
+	}
+	stream := newReplication(ctx, conn, s.db.names.newTemporarySlot())
+	query := fmt.Sprintf(`SELECT lsn FROM pg_copy_logical_replication_slot('%s', '%s', true)`, s.db.names.slot, stream.slot)
+	results, err := conn.Exec(ctx, query).ReadAll()
+	if err != nil {
+		stream.close()
+		return nil, fmt.Errorf("make a temporary copy of replication slot %s: %w", s.db.names.slot, err)
+	}
+	var badLSN error
+	stream.start, badLSN = pglogrepl.ParseLSN(string(results[0].Rows[0][0]))
+	if err := errors.Join(badLSN, stream.begin(ctx, s.db.names.publications())); err != nil {
+		stream.close()
+		return nil, err
+	}
+	return stream, nil
 }

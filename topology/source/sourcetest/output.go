@@ -119,8 +119,6 @@ func (o *output[K, V]) CaughtUp(asOf time.Time) error {
 	return nil
 }
 
-func (o *output[K, V]) Report(name string, value float64) {
-	o.run.update(func(s *State[K, V]) { s.Figures[name] = value })
-}
+func (o *output[K, V]) Report(name string, value float64) { o.host.Report(name, value) }
 
 func (o *output[K, V]) Host() source.Host { return o.host }

@@ -86,6 +86,8 @@ func start[K, V any](t testing.TB, src source.Source[K, V], earlier State[K, V],
 	host := source.Host{
 		App: "test", Name: "source", Logger: slog.New(slog.DiscardHandler), Stdin: strings.NewReader(""),
 		Warn:     func(err error) { r.update(func(s *State[K, V]) { s.Warning = err }) },
+		Report:   func(name string, value float64) { r.update(func(s *State[K, V]) { s.Figures[name] = value }) },
+		Shared:   new(sync.Map),
 		Position: func(context.Context) ([]byte, error) { return r.State().Position, nil },
 	}
 	for _, f := range adjust {
@@ -98,7 +100,9 @@ func start[K, V any](t testing.TB, src source.Source[K, V], earlier State[K, V],
 	out.confirmer, _ = src.(source.Confirmer)
 	go func() {
 		defer close(r.done)
+		stopWatching := watch(ctx, src, host)
 		r.err = src.Read(ctx, bytes.Clone(earlier.Position), out)
+		stopWatching()
 		if ctx.Err() != nil {
 			r.err = context.Cause(ctx)
 		} else if r.err == nil {
@@ -125,6 +129,19 @@ func open(ctx context.Context, src any, host source.Host) error {
 		return o.Open(ctx, host)
 	}
 	return nil
+}
+
+// watch runs a source's Watch method, if it has one, until stop is called.
+func watch(ctx context.Context, src any, host source.Host) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	if w, ok := src.(source.Watcher); ok {
+		watching.Go(func() { w.Watch(ctx, host) })
+	}
+	return func() {
+		cancel()
+		watching.Wait()
+	}
 }
 
 func (r *Run[K, V]) update(change func(*State[K, V])) {

@@ -1,0 +1,201 @@
+package pgsource
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// checkpointRows is the number of rows between two checkpoints in a snapshot or a large transaction.
+const checkpointRows = 1000
+
+// load emits a snapshot of the table, and moves the position to the point in the WAL at which the snapshot was taken. The
+// snapshot ends with its connection, so an interrupted load has to start over.
+func (r *reader) load(ctx context.Context) error {
+	r.stopWaitingFor(r.member)
+	if r.badRow != nil && r.badRow.unchanged(ctx, r.pool) {
+		return r.badRow
+	}
+	if err := r.dropOwnSlot(ctx); err != nil {
+		return err
+	}
+	// The layout is read before the rows. If the table is altered in between, the follower will notice.
+	t, err := r.prepare(ctx)
+	if err != nil {
+		return err
+	}
+	r.setClaim(claimsAll)
+	if err := r.awaitLead(ctx); err != nil { // so the slot exists, and begins before the snapshot
+		return err
+	}
+	if err := r.db.loads.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer r.db.loads.Release(1)
+
+	r.position = position{Snapshots: r.position.Snapshots + 1, System: r.server.system, Timeline: r.server.timeline, Layout: t.layout()}
+	if err := r.commit(); err != nil {
+		return err
+	}
+	r.out.Report("snapshots", float64(r.position.Snapshots))
+	began := time.Now()
+	var start pglogrepl.LSN
+	err = pgx.BeginTxFunc(ctx, r.pool, consistentRead, func(tx pgx.Tx) (err error) {
+		start, err = r.takeSnapshot(ctx, tx)
+		if err != nil || r.onlyNewRows {
+			return err
+		}
+		return r.copyRows(ctx, tx, t)
+	})
+	if err != nil {
+		return fmt.Errorf("snapshot of table %s: %w", t.name, err)
+	}
+	r.position.startAt(start)
+	if err := r.checkpoint(); err != nil {
+		return err
+	}
+	if err := r.out.CaughtUp(began); err != nil { // end the snapshot, so that a later TRUNCATE isn't backdated to its start
+		return err
+	}
+	r.warnOfReload(r.out.Host(), nil)
+	return r.out.Commit()
+}
+
+// takeSnapshot makes tx see exactly the transactions that committed before some LSN, and returns that LSN. Only a new
+// replication slot can provide such a snapshot. The slot isn't needed afterwards.
+func (r *reader) takeSnapshot(ctx context.Context, tx pgx.Tx) (pglogrepl.LSN, error) {
+	if err := r.db.spareSlot.Acquire(ctx, 1); err != nil {
+		return 0, err
+	}
+	defer r.db.spareSlot.Release(1)
+	conn, err := r.connectForReplication(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close(ctx)
+	r.out.Host().Logger.Info("loading a PostgreSQL table, once the server's open transactions have ended", "table", r.mapping.table.Sanitize())
+	options := pglogrepl.CreateReplicationSlotOptions{Temporary: true, Mode: pglogrepl.LogicalReplication, SnapshotAction: "EXPORT_SNAPSHOT"}
+	slot, err := pglogrepl.CreateReplicationSlot(ctx, conn, r.db.names.newTemporarySlot(), "pgoutput", options)
+	if err != nil {
+		return 0, fmt.Errorf("create a temporary replication slot: %w", err)
+	}
+	if _, err := tx.Exec(ctx, "SET TRANSACTION SNAPSHOT '"+slot.SnapshotName+"'"); err != nil {
+		return 0, err
+	}
+	if err := pglogrepl.DropReplicationSlot(ctx, conn, slot.SlotName, pglogrepl.DropReplicationSlotOptions{}); err != nil {
+		return 0, err
+	}
+	return pglogrepl.ParseLSN(slot.ConsistentPoint)
+}
+
+func (r *reader) copyRows(ctx context.Context, tx pgx.Tx, t *table) error {
+	row := change{snapshot: true}
+	if err := tx.QueryRow(ctx, `SELECT now()`).Scan(&row.time); err != nil {
+		return err
+	}
+	if r.position.Snapshots > 1 {
+		if err := r.out.Clear(time.Time{}); err != nil {
+			return err
+		}
+		if err := r.checkpoint(); err != nil { // keeps the count of snapshots if this one is interrupted
+			return err
+		}
+	}
+	query := t.selectRows()
+	if !r.mapping.isTable() {
+		query += t.orderByPrimaryKey()
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	rows := tx.Conn().PgConn().ExecParams(ctx, query, nil, nil, nil, nil)
+	defer rows.Close()
+	defer cancel() // otherwise Close would read the rest of the table after an error
+	for n := 1; rows.NextRow(); n++ {
+		row.texts = rows.Values()
+		if err := r.out.emit(t, row); err != nil {
+			return err
+		}
+		if n%checkpointRows == 0 && r.mapping.isTable() { // a stream can't take back the rows of an interrupted load
+			if err := r.checkpoint(); err != nil {
+				return err
+			}
+		}
+	}
+	_, err := rows.Close()
+	return err
+}
+
+func (t *table) selectRows() string {
+	names := t.columnNames()
+	for i, name := range names {
+		names[i] = pgx.Identifier{name}.Sanitize()
+	}
+	return "SELECT " + strings.Join(names, ", ") + " FROM " + t.name
+}
+
+// orderByPrimaryKey returns an ORDER BY clause, or nothing if the table has no primary key.
+func (t *table) orderByPrimaryKey() string {
+	key := slices.DeleteFunc(slices.Clone(t.columns), func(c column) bool { return !c.InKey })
+	if len(key) == 0 {
+		return ""
+	}
+	slices.SortFunc(key, func(a, b column) int { return cmp.Compare(a.PlaceInKey, b.PlaceInKey) })
+	var names []string
+	for _, c := range key {
+		names = append(names, pgx.Identifier{c.Name}.Sanitize())
+	}
+	return " ORDER BY " + strings.Join(names, ", ")
+}
+
+// badRow is the error for a row that stopped a snapshot. The source doesn't retry until the row changes, because
+// every attempt would read all the preceding rows again.
+type badRow struct {
+	error
+	query      string // selects the row by its key, or else by all of its values
+	key, texts [][]byte
+}
+
+func newBadRow(t *table, c change, err error) *badRow {
+	b := &badRow{error: fmt.Errorf("%w; the snapshot will start again when the row changes or the process restarts", err)}
+	var conditions []string
+	for i, f := range t.fields {
+		b.texts = append(b.texts, bytes.Clone(c.texts[i]))
+		name := pgx.Identifier{f.column.Name}.Sanitize()
+		switch {
+		case f.inKey:
+			b.key = append(b.key, b.texts[i])
+			conditions = append(conditions, fmt.Sprintf("%s = $%d", name, len(b.key)))
+		case t.hasKey():
+		case b.texts[i] == nil:
+			conditions = append(conditions, name+" IS NULL")
+		default:
+			b.key = append(b.key, b.texts[i])
+			conditions = append(conditions, fmt.Sprintf("concat(%s) = $%d", name, len(b.key)))
+		}
+	}
+	b.query = t.selectRows() + " WHERE " + strings.Join(conditions, " AND ") + " LIMIT 1"
+	return b
+}
+
+func (b *badRow) Unwrap() error { return b.error }
+
+// unchanged reports whether the row still has the same values. If the query fails, the table may have been altered, so another
+// snapshot is worth a try.
+func (b *badRow) unchanged(ctx context.Context, pool *pgxpool.Pool) bool {
+	same := false
+	err := pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
+		rows := conn.Conn().PgConn().ExecParams(ctx, b.query, b.key, nil, nil, nil)
+		same = rows.NextRow() && reflect.DeepEqual(rows.Values(), b.texts)
+		_, err := rows.Close()
+		return err
+	})
+	return err == nil && same
+}
