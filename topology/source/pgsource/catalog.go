@@ -78,9 +78,11 @@ const selectPublication = `SELECT coalesce((SELECT concat(p.xmin, ' ', r.oid)
 	FROM pg_publication p LEFT JOIN pg_publication_rel r ON prpubid = p.oid AND prrelid = $2 WHERE pubname = $1), '')`
 
 // selectFingerprints returns a hash for each table in $1. The hash changes whenever [reader.inspect] could find something
-// else, so one query can watch all tables. $2 lists the publications.
+// else, so one query can watch all tables. $2 has their schemas, since to_regclass fails for a schema that the user
+// may not use. $3 lists the publications.
 const selectFingerprints = `WITH RECURSIVE tree (n, oid, attachment) AS (
-		SELECT n, to_regclass(name)::oid, '' FROM unnest($1::text[]) WITH ORDINALITY names (name, n)
+		SELECT n, CASE WHEN has_schema_privilege(to_regnamespace(schema), 'USAGE') IS NOT FALSE THEN to_regclass(name)::oid END, ''
+		FROM unnest($1::text[], $2::text[]) WITH ORDINALITY names (name, schema, n)
 	UNION ALL
 		SELECT n, inhrelid, i.xmin::text FROM tree JOIN pg_inherits i ON inhparent = tree.oid)
 	SELECT hashtextextended(concat(
@@ -89,7 +91,7 @@ const selectFingerprints = `WITH RECURSIVE tree (n, oid, attachment) AS (
 			(SELECT sum(xmin::text::bigint) FROM pg_attribute WHERE attrelid = tree.oid AND attachment = ''),
 			(SELECT sum(xmin::text::bigint) FROM pg_constraint WHERE conrelid = tree.oid AND attachment = ''),
 			(SELECT sum(oid::bigint) FROM pg_publication_rel WHERE prrelid = tree.oid)), ',' ORDER BY tree.oid),
-		(SELECT sum(xmin::text::bigint) FROM pg_publication WHERE pubname = ANY ($2)), ' ',
+		(SELECT sum(xmin::text::bigint) FROM pg_publication WHERE pubname = ANY ($3)), ' ',
 		(SELECT sum(xmin::text::bigint) FROM pg_enum)), 0)
 	FROM tree GROUP BY n ORDER BY n`
 
@@ -132,6 +134,9 @@ func (r *reader) readCatalog(ctx context.Context) (*table, error) {
 		err := tx.QueryRow(ctx, query, name).Scan(&t.oid, &t.name, &t.isPartitioned)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return fmt.Errorf("table %s does not exist: create it, or correct the name or the URL", name)
+		}
+		if schema := r.mapping.schema(); schema != nil && hasCode(err, insufficientPrivilege) {
+			return fmt.Errorf("%w: run this as an administrator:\nGRANT USAGE ON SCHEMA %s TO %s;", err, *schema, pgx.Identifier{r.config.ConnConfig.User}.Sanitize())
 		}
 		if err != nil {
 			return err

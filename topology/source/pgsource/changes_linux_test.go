@@ -96,6 +96,21 @@ func TestChangesDuringTheSnapshotArriveOnce(t *testing.T) {
 	}
 }
 
+func TestRewriteAtTheStartOfAReloadDeletesNoRows(t *testing.T) {
+	t.Parallel()
+	r := copied(t, newDatabase(t))
+	r.db.Query(t, `ALTER TABLE items ALTER v TYPE varchar(9)`)
+	r.startWith(func(record record) error {
+		if record.Key == cleared { // the snapshot exists, but the table isn't locked yet
+			r.db.Query(t, `ALTER TABLE items ADD more float DEFAULT random()`)
+		}
+		return nil
+	})
+	expectError(t, r.run.Wait(), "was rewritten")
+	r.stop()
+	r.catchUp()
+}
+
 func TestChangesNameTheirTransaction(t *testing.T) {
 	t.Parallel()
 	r := copied(t, newDatabase(t))

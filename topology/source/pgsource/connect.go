@@ -57,8 +57,9 @@ func parseConfig(url string) (*pgxpool.Config, error) {
 
 // These are PostgreSQL's error codes.
 const (
-	undefinedObject = "42704"
-	undefinedFile   = "58P01"
+	insufficientPrivilege = "42501"
+	undefinedObject       = "42704"
+	undefinedFile         = "58P01"
 )
 
 func hasCode(err error, code string) bool {

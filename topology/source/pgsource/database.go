@@ -36,8 +36,11 @@ type database struct {
 	config *pgxpool.Config
 	names  names
 	log    *slog.Logger
-	// setup serializes changes to the publications. spareSlot limits the sources to one temporary slot between them.
-	setup, spareSlot, loads *semaphore.Weighted
+	// setup serializes changes to the publications, and loads enforces maxLoads.
+	setup, loads *semaphore.Weighted
+	// The sources use at most one temporary slot for snapshots, and one for catching up. Creating the first can take hours if
+	// a transaction is open, which must not keep a source from recovering.
+	snapshotSlot, catchUpSlot *semaphore.Weighted
 
 	mu      sync.Mutex
 	members []*member
@@ -63,6 +66,9 @@ type member struct {
 }
 
 // claim says which part of the WAL the slot must keep for a member.
+//
+// A member claims all until its follower has verified its position, and again during each load. A claim outlasts a failed Read. It
+// returns to claimsAll when this process stops running the source, because another process may then change the position.
 type claim int32
 
 const (
@@ -83,7 +89,8 @@ type databaseKey string
 func (d *declaration) memberIn(host source.Host) *member {
 	shared, _ := host.Shared.LoadOrStore(databaseKey(d.config.ConnString()), &database{
 		config: d.config, names: namesFor(cmp.Or(d.config.ConnConfig.Database, d.config.ConnConfig.User), host.App), log: host.Logger,
-		setup: semaphore.NewWeighted(1), spareSlot: semaphore.NewWeighted(1), loads: semaphore.NewWeighted(maxLoads),
+		setup: semaphore.NewWeighted(1), loads: semaphore.NewWeighted(maxLoads),
+		snapshotSlot: semaphore.NewWeighted(1), catchUpSlot: semaphore.NewWeighted(1),
 	})
 	db := shared.(*database)
 	db.mu.Lock()

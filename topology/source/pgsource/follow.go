@@ -85,7 +85,7 @@ func (r *reader) follow(ctx context.Context) error {
 		}
 	}
 	defer events.cancel()
-	f.begin(events.from)
+	f.begin(events.from) // also after catching up, because the copy may have got further than the lead
 	for {
 		// The lead may be waiting for a paused source, so the rest of a transaction can take a long time.
 		if f.needsCheckpoint && len(events.batches) == 0 {
@@ -107,10 +107,10 @@ func (r *reader) follow(ctx context.Context) error {
 
 // catchUp reads a copy of the slot until it reaches the lead, and returns the subscription with which to continue.
 func (f *follower) catchUp(ctx context.Context) (*subscription, error) {
-	if err := f.db.spareSlot.Acquire(ctx, 1); err != nil {
+	if err := f.db.catchUpSlot.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer f.db.spareSlot.Release(1)
+	defer f.db.catchUpSlot.Release(1)
 	stream, err := f.openCopy(ctx)
 	if err != nil {
 		return nil, err
@@ -138,7 +138,7 @@ func (f *follower) catchUp(ctx context.Context) (*subscription, error) {
 func (f *follower) beginAlone(stream *replication) error {
 	if stream.start > f.position.LSN {
 		return fmt.Errorf("%w: %s", errGap, cmp.Or(f.slotLoss, "the replication slot is ahead of the source's position; "+
-			"the slot was recreated, the app has run without this source, or the app was restored from a backup"))
+			"the slot was recreated, the app has run without this source, a deploy was interrupted, or the app was restored from a backup"))
 	}
 	stream.inBackground(stream.keepAlive)
 	f.begin(stream.start)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -54,7 +55,10 @@ func (r *reader) load(ctx context.Context) error {
 		if err != nil || r.onlyNewRows {
 			return err
 		}
-		return r.copyRows(ctx, tx, t)
+		if err := r.copyRows(ctx, tx, t); err != nil {
+			return err
+		}
+		return checkNotRewritten(ctx, tx, t)
 	})
 	if err != nil {
 		return fmt.Errorf("snapshot of table %s: %w", t.name, err)
@@ -73,10 +77,10 @@ func (r *reader) load(ctx context.Context) error {
 // takeSnapshot makes tx see exactly the transactions that committed before some LSN, and returns that LSN. Only a new
 // replication slot can provide such a snapshot. The slot isn't needed afterwards.
 func (r *reader) takeSnapshot(ctx context.Context, tx pgx.Tx) (pglogrepl.LSN, error) {
-	if err := r.db.spareSlot.Acquire(ctx, 1); err != nil {
+	if err := r.db.snapshotSlot.Acquire(ctx, 1); err != nil {
 		return 0, err
 	}
-	defer r.db.spareSlot.Release(1)
+	defer r.db.snapshotSlot.Release(1)
 	conn, err := r.connectForReplication(ctx)
 	if err != nil {
 		return 0, err
@@ -139,6 +143,19 @@ func (t *table) selectRows() string {
 		names[i] = pgx.Identifier{name}.Sanitize()
 	}
 	return "SELECT " + strings.Join(names, ", ") + " FROM " + t.name
+}
+
+// checkNotRewritten returns an error if ALTER TABLE has rewritten the table between the snapshot and the query. The query has then
+// found no rows (see "Caveats" in the chapter on concurrency control of PostgreSQL's manual), and a reload would delete them all.
+func checkNotRewritten(ctx context.Context, tx pgx.Tx, t *table) error {
+	// pg_class is read as of the snapshot, and the function isn't.
+	const query = `SELECT EXISTS (SELECT FROM pg_class WHERE oid IN (SELECT $1::oid UNION SELECT relid FROM pg_partition_tree($1::oid))
+		AND relfilenode <> pg_relation_filenode(oid))`
+	var isRewritten bool
+	if err := tx.QueryRow(ctx, query, t.oid).Scan(&isRewritten); err != nil || !isRewritten {
+		return err
+	}
+	return errors.New("the table was rewritten just as the snapshot began, so the snapshot will start again")
 }
 
 // orderByPrimaryKey returns an ORDER BY clause, or nothing if the table has no primary key.

@@ -136,7 +136,10 @@ func (d *declaration) Open(_ context.Context, host source.Host) error {
 }
 
 func (d *declaration) Watch(ctx context.Context, host source.Host) {
-	d.memberIn(host).watchSlots(ctx, host)
+	m := d.memberIn(host)
+	m.watchSlots(ctx, host)
+	<-ctx.Done()
+	m.setClaim(claimsAll)
 }
 
 func (d *declaration) Confirm(_ context.Context, encoded []byte) error {

@@ -16,7 +16,7 @@ const (
 	// probeInterval is how often the lead asks where the WAL ends while tables are changing. Otherwise it asks every
 	// idleProbeInterval. A join can wait this long for the next answer.
 	probeInterval     = 100 * time.Millisecond
-	idleProbeInterval = 320 * time.Millisecond
+	idleProbeInterval = 350 * time.Millisecond
 	// catalogInterval is how often the lead looks for altered tables.
 	catalogInterval = time.Second
 	// lastWordsTime is how long the lead may take to read the error with which the server has ended its connection.
@@ -95,7 +95,8 @@ func (l *lead) sendProbes(ctx context.Context) error {
 	}
 	defer conn.Close(ctx)
 	defer l.db.setContested(false)
-	var previousEnd, confirmed pglogrepl.LSN
+	confirmed := l.stream.start // some servers would let a slot move back, which would hide a gap
+	var previousEnd pglogrepl.LSN
 	var catalogRead time.Time
 	for running := true; running; running = l.awaitNextProbe(ctx) {
 		if time.Since(catalogRead) >= catalogInterval {
@@ -185,10 +186,12 @@ func (l *lead) updateFingerprints(ctx context.Context, conn *pgx.Conn) error {
 	defer cancel()
 	members := l.db.allMembers()
 	var tables []string
+	var schemas []*string
 	for _, m := range members {
 		tables = append(tables, m.mapping.table.Sanitize())
+		schemas = append(schemas, m.mapping.schema())
 	}
-	rows, _ := conn.Query(ctx, selectFingerprints, tables, l.db.names.publications()) // CollectRows returns the error
+	rows, _ := conn.Query(ctx, selectFingerprints, tables, schemas, l.db.names.publications()) // CollectRows returns the error
 	fingerprints, err := pgx.CollectRows(rows, pgx.RowTo[int64])
 	for i, fingerprint := range fingerprints {
 		members[i].fingerprint.Store(fingerprint)

@@ -25,7 +25,7 @@ type reader struct {
 var errStale = errors.New("changes may have been missed")
 
 // read implements source.Source.Read.
-func (m *member) read(ctx context.Context, from []byte, out output) error {
+func (m *member) read(owned context.Context, from []byte, out output) error {
 	start, err := decodePosition(from)
 	if err != nil {
 		return err
@@ -38,7 +38,7 @@ func (m *member) read(ctx context.Context, from []byte, out output) error {
 	}
 	defer s.leave()
 	defer s.stopWaitingFor(m)
-	ctx, stop := context.WithCancelCause(ctx)
+	ctx, stop := context.WithCancelCause(owned)
 	defer stop(nil)
 	defer context.AfterFunc(s.ctx, func() { stop(context.Cause(s.ctx)) })()
 
@@ -52,7 +52,8 @@ func (m *member) read(ctx context.Context, from []byte, out output) error {
 		s.stop(errRestored) // the other tables may not notice it
 		err = r.noteRestore()
 	}
-	if !r.position.hasSnapshot() || errors.Is(err, source.ErrCannotResume) {
+	cannotContinue := !r.position.hasSnapshot() || errors.Is(err, source.ErrCannotResume)
+	if cannotContinue && owned.Err() == nil {
 		m.setClaim(claimsNothing)
 	}
 	return err

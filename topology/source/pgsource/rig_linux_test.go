@@ -214,7 +214,7 @@ type hookedOutput struct {
 	beforeEmit func(record) error
 }
 
-func (o hookedOutput) Clear(at time.Time) error { return o.Output.Emit(record{Key: cleared, Time: at}) }
+func (o hookedOutput) Clear(at time.Time) error { return o.Emit(record{Key: cleared, Time: at}) }
 
 // Reject behaves like the default error policy.
 func (o hookedOutput) Reject(_ string, _ []byte, cause error) error {

@@ -24,6 +24,14 @@ type mapping struct {
 	row     []pgmap.Column
 }
 
+// schema returns the quoted name of the table's schema, or nil if the search path decides.
+func (m mapping) schema() *string {
+	if len(m.table) == 1 {
+		return nil
+	}
+	return new(m.table[:1].Sanitize())
+}
+
 func (m mapping) isTable() bool { return m.keyType != nil }
 
 func newMapping(table string, key, row reflect.Type) (m mapping, err error) {

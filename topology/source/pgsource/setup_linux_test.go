@@ -1,6 +1,7 @@
 package pgsource_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -95,4 +96,22 @@ func TestMistakesNeedNoDatabase(t *testing.T) {
 	expectError(t, validate[string](), "has no columns")
 	expectError(t, validate[hidden](), "would be lost")
 	expectError(t, validate[omitted](), "omitzero")
+}
+
+func TestForbiddenSchemaStopsOnlyItsOwnSource(t *testing.T) {
+	t.Parallel()
+	s := newSharing(t)
+	user := s.db.schema
+	s.db.Query(t, fmt.Sprintf(`CREATE ROLE %s LOGIN REPLICATION; GRANT CREATE ON DATABASE postgres TO %[1]s; GRANT USAGE ON SCHEMA %[1]s TO %[1]s;
+		CREATE SCHEMA %[1]s_secret; CREATE TABLE %[1]s_secret.items (id int PRIMARY KEY, v int); ALTER TABLE %[1]s_secret.items OWNER TO %[1]s;
+		CREATE TABLE items (id int PRIMARY KEY, v int); ALTER TABLE items OWNER TO %[1]s`, user))
+	s.sources["allowed"] = pgsource.Table[int, item](s.db.URL+" user="+user, "items")
+	s.sources["forbidden"] = pgsource.Table[int, item](s.db.URL+" user="+user, user+"_secret.items")
+	refusal := s.start("forbidden", nil, accept).Wait()
+	allowed := s.start("allowed", nil, accept)
+	awaitRecords(allowed, 0)
+	s.db.Query(t, `INSERT INTO items VALUES (1, 1)`)
+	awaitRecords(allowed, 1)
+	s.db.Query(t, fixes(refusal))
+	awaitRecords(s.start("forbidden", nil, accept), 0)
 }

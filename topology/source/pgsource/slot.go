@@ -21,7 +21,7 @@ const (
 	lossMemory = 6 * time.Hour
 )
 
-// errGap is the kind of errStale in which the slot no longer has the changes after the position.
+// errGap is the kind of errStale in which the slot no longer has the changes after the position. It has the same text.
 var errGap = fmt.Errorf("%w", errStale)
 
 // slotState describes a replication slot.

@@ -18,7 +18,8 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/pgtest"
-	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/internal/testenv/procs"
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink/postgres"
 	"github.com/leatlog/leat/topology/source/pgsource"
@@ -127,8 +128,13 @@ func startStandby(t *testing.T, db database) (standby *pgtest.Server, hasFailove
 	return standby, true
 }
 
+func hasLogged(p *procs.Process, line string) bool {
+	log, err := os.ReadFile(p.Log)
+	return err == nil && bytes.Contains(log, []byte(line))
+}
+
 func TestTwelveTablesSurviveMaintenanceAndAFailover(t *testing.T) {
-	slow.Test(t)
+	thirdparty.Test(t)
 	t.Parallel()
 	db := ownServer(t, "--wal_level=logical", "--synchronous_commit=on", "--shared_preload_libraries=pg_stat_statements")
 	db.Query(t, twelveTables)
@@ -179,10 +185,11 @@ func TestTwelveTablesSurviveMaintenanceAndAFailover(t *testing.T) {
 	app = startApp(t, "twelve tables", broker.Addr(), url)
 	awaitResult(t, db, "[[1]]", `SELECT count(*) FROM pg_publication_rel WHERE prrelid = 't11'::regclass`)
 	awaitProgress(11)
-	await.True(t, "the next version is ready", func() bool {
-		log, err := os.ReadFile(app.Log)
-		return err == nil && bytes.Contains(log, []byte(readyLine))
-	})
+	for began := time.Now(); !hasLogged(app, readyLine); time.Sleep(100 * time.Millisecond) {
+		if time.Since(began) > 4*await.Timeout { // two versions with 21 tasks each keep a small machine busy
+			t.Fatal("the next version isn't ready")
+		}
+	}
 	previous.Signal(syscall.SIGTERM)
 	awaitProgress(12)
 	db.Expect(t, `SELECT sum(calls) FROM pg_stat_statements WHERE query ~ '^SELECT "id".* FROM t11$'`, "[[1]]") // it was loaded only once
@@ -212,13 +219,13 @@ func TestTwelveTablesSurviveMaintenanceAndAFailover(t *testing.T) {
 	expectFewQueries(t, db)
 }
 
-// expectFewQueries waits for a period in which the idle app sends at most five queries a second.
+// expectFewQueries waits for a period in which the idle app sends at most five queries a second. Its sink takes a while to slow down.
 func expectFewQueries(t *testing.T, db database) {
 	var rates []float64
 	for range 5 {
 		began := time.Now()
 		db.Query(t, `SELECT pg_stat_statements_reset()`)
-		time.Sleep(3 * time.Second) // the measured period
+		time.Sleep(10 * time.Second) // the measured period
 		calls, err := strconv.ParseFloat(strings.Trim(db.Query(t, `SELECT sum(calls) FROM pg_stat_statements WHERE query !~ 'pg_stat_statements'`), "[]"), 64)
 		must(t, err)
 		rates = append(rates, calls/time.Since(began).Seconds())
@@ -227,5 +234,5 @@ func expectFewQueries(t *testing.T, db database) {
 			return
 		}
 	}
-	t.Errorf("the idle app sends %.1f queries a second", rates)
+	t.Errorf("the idle app sends %.1f queries a second: %s", rates, db.Query(t, `SELECT calls, left(query, 60) FROM pg_stat_statements`))
 }

@@ -70,10 +70,10 @@ func (r *reader) awaitOpenTransactions(ctx context.Context) (after pglogrepl.LSN
 }
 
 func (r *reader) readOwnSlot(ctx context.Context, target pglogrepl.LSN) error {
-	if err := r.db.spareSlot.Acquire(ctx, 1); err != nil { // so that the sources don't take all WAL senders
+	if err := r.db.catchUpSlot.Acquire(ctx, 1); err != nil { // so that the sources don't take all WAL senders
 		return err
 	}
-	defer r.db.spareSlot.Release(1)
+	defer r.db.catchUpSlot.Release(1)
 	name := r.db.names.ownSlot(r.name)
 	slot, err := r.awaitRelease(ctx, name)
 	if err != nil {
