@@ -79,7 +79,7 @@ func (c *cursor) canReach(f *diskFile) bool {
 	isWrittenAgain := f.stage == live && c.Stamp.Size == f.stamp.Size && c.Stamp.Modified != f.stamp.Modified
 	isFinishedArchive := c.Stage == compressed && !c.Behind
 	switch {
-	case c.Absence != present && isWrittenAgain:
+	case c.Absence != present && c.Absence != lost && isWrittenAgain: // the user may have put a lost file back
 		return false
 	case c.Path == f.path || c.Path == f.path+".gz":
 		return true

@@ -69,6 +69,9 @@ func (t *tracker) list() (*listing, error) {
 			return nil, err
 		}
 	}
+	if l.unreadable != nil {
+		l.addKnown(t.cursors)
+	}
 	if !includesRotated {
 		return l, nil
 	}
@@ -95,7 +98,9 @@ func (l *listing) glob(pattern string) ([]string, error) {
 }
 
 func (l *listing) noteUnreadable(err error) {
-	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
+	failed, _ := errors.AsType[*fs.PathError](err)
+	isReserved := failed != nil && filepath.Base(failed.Path) == "lost+found" // only root can read it, on every ext4 volume
+	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !isReserved {
 		l.unreadable = cmp.Or(l.unreadable, err)
 	}
 }
@@ -121,6 +126,20 @@ func (l *listing) add(path, log string, stage stage) error {
 		l.files = append(l.files, newDiskFile(path, log, stage, info))
 	}
 	return nil
+}
+
+// addKnown lists the files that were present before, if they aren't listed yet. So a file in a directory that can't be searched
+// counts as failing, and not as deleted.
+func (l *listing) addKnown(cursors []*cursor) {
+	listed := map[string]bool{}
+	for _, f := range l.files {
+		listed[f.path] = true
+	}
+	for _, c := range cursors {
+		if c.Absence == present && !listed[c.Path] {
+			_ = l.add(c.Path, c.log(), c.Stage) // it only fails if the file is really gone
+		}
+	}
 }
 
 // addWithTarget lists a file. If the path is a symbolic link, it lists the link's target and the target's rotated copies

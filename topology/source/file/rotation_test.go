@@ -80,17 +80,18 @@ func (r *recorder) Report(string, float64) {}
 
 // scene is a directory in which a script changes files while a source follows *.log.
 type scene struct {
-	t      *testing.T
-	dir    string
-	table  bool
-	clock  time.Time
-	out    recorder
-	log    strings.Builder
-	reader *reader
+	t       *testing.T
+	dir     string
+	table   bool
+	pattern string
+	clock   time.Time
+	out     recorder
+	log     strings.Builder
+	reader  *reader
 }
 
 func newScene(t *testing.T) *scene {
-	s := &scene{t: t, dir: t.TempDir(), clock: time.Now().Add(-time.Hour)}
+	s := &scene{t: t, dir: t.TempDir(), pattern: "*.log", clock: time.Now().Add(-time.Hour)}
 	s.restart()
 	return s
 }
@@ -98,7 +99,7 @@ func newScene(t *testing.T) *scene {
 func (s *scene) restart(opts ...Option) {
 	at, err := decodePosition(s.out.position)
 	must(s.t, err)
-	src := Lines(filepath.Join(s.dir, "*.log"), append(opts, Follow())...)
+	src := Lines(filepath.Join(s.dir, s.pattern), append(opts, Follow())...)
 	s.out.host.Table = s.table
 	s.out.host.Logger = slog.New(slog.NewTextHandler(&s.log, nil))
 	s.reader = newReader(src, &s.out, at)
@@ -279,6 +280,35 @@ func TestLostFileAlertsUntilItIsResolved(t *testing.T) {
 		s.expectProblem(name)
 		remedy(s)
 		must(t, s.do("read"))
+		s.expect("1 2")
+		s.expectProblem("")
+	}
+}
+
+func TestLostFileCanReturnUnderItsOwnName(t *testing.T) {
+	s := newScene(t)
+	must(t, s.run("add a.log 1,; add b.log 2,; read; rm a.log; restart; read"))
+	s.expectProblem("put the file back")
+	must(t, s.run("add a.log 1,; read"))
+	s.expect("1 2")
+	s.expectProblem("")
+}
+
+func TestUnreadableDirectoryIsNotADeletion(t *testing.T) {
+	for _, isTable := range []bool{false, true} {
+		s := newScene(t)
+		s.table = isTable
+		s.pattern = "*/*.log"
+		s.restart()
+		for _, dir := range []string{"a", "b"} {
+			must(t, os.Mkdir(filepath.Join(s.dir, dir), 0o700))
+		}
+		must(t, s.run("add a/x.log 1,; add b/x.log 2,; read; mv b a/b"))
+		must(t, os.Symlink("b", filepath.Join(s.dir, "b"))) // unlike permissions, a loop also stops root
+		if err := s.do("read"); err == nil {
+			s.expectProblem("b/x.log")
+		}
+		must(t, s.run("rm b; mv a/b b; read"))
 		s.expect("1 2")
 		s.expectProblem("")
 	}

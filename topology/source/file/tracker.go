@@ -77,6 +77,9 @@ func (t *tracker) scan() ([]*diskFile, error) {
 	if err != nil {
 		return nil, err
 	}
+	if listed.unreadable != nil && !t.follow {
+		return nil, fmt.Errorf("%s may match files that can't be listed: %w: correct the permissions, or narrow the pattern", t.pattern, listed.unreadable)
+	}
 	t.logUnreadable(listed.unreadable)
 	files := slices.Clone(listed.files)
 	if len(files) == 0 && !t.follow {
@@ -289,6 +292,10 @@ func (t *tracker) adopt(files []*diskFile, absent []*cursor) {
 		}
 		if c.Path != f.path && c.log() != f.log {
 			t.log.Info("a file has been renamed, and continues where it was", "file", c.Path, "name", f.path, "lines_read", c.Lines)
+		}
+		if c.Path != f.path && f.outsidePattern {
+			t.log.Warn("a file has been rotated to a name that the pattern doesn't match, so lines would be lost if it were rotated twice "+
+				"while the app is down: widen the pattern", "name", f.path, "pattern", t.pattern)
 		}
 		if c.isUnchangedIn(f) && c.Stage == compressed {
 			f.stage = compressed // its name may not show that
