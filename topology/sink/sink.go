@@ -34,7 +34,8 @@ var (
 //     without credentials, such as `table "totals"`.
 type Target[K, V any] interface {
 	// Position returns Batch.To of the last batch that was stored for the partition, or 0 if there is none. The app
-	// calls it before the first batch, after each failure, and about once a second.
+	// calls it before the first batch, after each failure, and about once a second. While there is nothing to
+	// write, those calls slow down to one in 30 seconds.
 	Position(ctx context.Context, p Partition) (int64, error)
 	// Write stores the records and sets the position to b.To. If the current position isn't b.From, it must store nothing
 	// and return [ErrFenced]. If it does all this in one transaction, each record is stored exactly once. A target

@@ -26,8 +26,10 @@ const (
 	targetTimeout = time.Minute
 	// longestRetryAfter caps the retry delay that a target can request, so that a wrong date can't stop a sink forever.
 	longestRetryAfter = time.Hour
-	// checkInterval is how often positions are checked, and the lag is measured.
-	checkInterval = time.Second
+	// checkInterval is how often positions are checked, and the lag is measured. An idle writer checks its position less and
+	// less often, but at least every idleCheckInterval.
+	checkInterval     = time.Second
+	idleCheckInterval = 30 * time.Second
 	// retention is the least time for which written records stay in their topic. A target can lose its last
 	// transactions, for example in a failover, and then needs them again.
 	retention = 10 * time.Minute
@@ -155,6 +157,8 @@ func (w *writer) follow(ctx context.Context) error {
 	defer cursor.Close()
 	check := time.NewTicker(checkInterval)
 	defer check.Stop()
+	writtenAt := time.Now()
+	checkedAt := writtenAt
 	for err == nil {
 		select {
 		case <-ctx.Done():
@@ -163,8 +167,12 @@ func (w *writer) follow(ctx context.Context) error {
 			if w.server != nil {
 				w.raiseFloorEarly(ctx)
 			}
-			err = w.check(ctx)
+			if time.Since(checkedAt) >= min(checkedAt.Sub(writtenAt)/2, idleCheckInterval) {
+				checkedAt = time.Now()
+				err = w.check(ctx)
+			}
 		case <-inbox.Ready():
+			writtenAt = time.Now()
 			if err = w.writeFetched(ctx, inbox.Take(nil)); err == nil && w.position.Load() != w.committed {
 				err = w.commit(ctx)
 			}
