@@ -92,11 +92,18 @@ func (w *frameWriter) open(first *plan.Record) (err error) {
 	return err
 }
 
+// syncBytes is how much of a file is synced at once. One sync of a large file would stall a broker on the same disk, and so the app.
+const syncBytes = 4 << 20
+
 // Write implements io.Writer for the encoder.
 func (w *frameWriter) Write(b []byte) (int, error) {
 	n, err := w.file.Write(b)
 	w.sum.Write(b[:n])
+	before := w.bytes
 	w.bytes += int64(n)
+	if err == nil && w.bytes/syncBytes > before/syncBytes {
+		err = w.file.Sync()
+	}
 	return n, err
 }
 
