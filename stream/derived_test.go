@@ -49,8 +49,8 @@ func (s *cities) version(add func(customers, regions textTable)) *topology.Plan 
 	})
 }
 
-// runUntil runs a program until a topic has some rows, and then drains it.
-func (c *cluster) runUntil(p *topology.Plan, topic string, want map[string]string) {
+// runUntil runs a program until a topic has some rows, and until it has processed the given inputs. Then it drains the program.
+func (c *cluster) runUntil(p *topology.Plan, topic string, want map[string]string, inputs ...string) {
 	c.t.Helper()
 	app := c.start(p, nil)
 	got := map[string]string{}
@@ -62,6 +62,13 @@ func (c *cluster) runUntil(p *topology.Plan, topic string, want map[string]strin
 		}
 		return maps.Equal(got, want)
 	})
+	for _, input := range inputs {
+		for partition, end := range must(c.client.EndOffsets(c.t.Context(), must(c.client.Partitions(c.t.Context(), input))(c.t)))(c.t) {
+			if err := app.Await(c.t.Context(), stream.Position{Topic: input, Partition: partition.Partition, Offset: end}); err != nil {
+				c.t.Fatal(err)
+			}
+		}
+	}
 	app.stopped()
 	c.drain(p)
 }
@@ -119,7 +126,8 @@ func TestDerivedStoresBeginTogether(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newCities(t)
-			s.runUntil(s.version(func(customers, _ textTable) { countTo(byValue(customers, "group"), "n", s.out) }), s.out, byCity)
+			first := s.version(func(customers, _ textTable) { countTo(byValue(customers, "group"), "n", s.out) })
+			s.runUntil(first, s.out, byCity, s.regions) // the join can't be rebuilt if the regions lag behind the customers
 			if test.delete != "" {
 				s.deleted(s.prefix + "app-" + test.delete + "-changelog")
 			}
