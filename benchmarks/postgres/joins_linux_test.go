@@ -101,7 +101,11 @@ func BenchmarkForeignKeyJoins(b *testing.B) {
 	app := r.start("leat", os.Args[0], joinsArgument, r.db.URL, "--data-dir", dir, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
 	r.measure(app, func() {
 		r.await(`SELECT to_regclass('sales') IS NOT NULL`)
-		r.await(`SELECT count(*) = 100000 FROM sales`)
+		for r.db.Query(b, `SELECT pg_sleep(0.2); SELECT count(*) FROM sales`) != "[[100000]]" {
+			if app.Died() {
+				b.Fatal("the app has ended: ", app.LastWords())
+			}
+		}
 	})
 	app.Signal(syscall.SIGTERM)
 	<-app.Ended()
