@@ -210,7 +210,7 @@ func TestDroppedPublicationDoesNotBlockTheSlot(t *testing.T) {
 		r.run.Await(func(s state) bool { return s.CaughtUp || s.Ended })
 		r.db.Query(t, `UPDATE items SET v = v || '.'`)
 		want := r.db.Query(t, "SELECT id, v FROM items ORDER BY id")
-		return !r.run.Await(func(s state) bool { return s.Ended || s.CaughtUp && r.rows(s) == want }).Ended
+		return !r.run.Await(func(s state) bool { return s.Ended || (s.CaughtUp && r.rows(s) == want) }).Ended
 	})
 }
 

@@ -32,7 +32,13 @@ func (r *rig) downgrade() {
 	must(r.t, err)
 	publication := value("SELECT concat(p.xmin, ' ', r.oid) FROM pg_publication p JOIN pg_publication_rel r ON prpubid = p.oid WHERE pubname = '" + own + "'")
 
-	const lsnAt, lastAt, layoutAt, publicationAt, size = 17, 25, 49, 53, 113
+	const ( // offsets in a position of version 1
+		lsnAt         = 17
+		lastAt        = 25
+		layoutAt      = 49
+		publicationAt = 53
+		size          = 113
+	)
 	position := bytes.Clone(r.earlier.Position[:size])
 	position[0] = 1
 	binary.BigEndian.PutUint64(position[lsnAt:], lsn)
