@@ -385,8 +385,10 @@ func printApp(w io.Writer, app *appJSON) {
 	}
 	for _, p := range app.Problems {
 		fmt.Fprintf(w, "\n%s: %s\n", p.Severity, printable.String(p.Title))
-		if p.Detail != "" {
-			row(w, "  detail:", p.Detail)
+		label := "  detail:"
+		for line := range strings.Lines(p.Detail) { // it can end with SQL, which the user must be able to copy
+			row(w, label, strings.TrimSuffix(line, "\n"))
+			label = ""
 		}
 		if p.Ending {
 			p.Next = "The cause has gone away. This problem will clear unless the cause returns."
