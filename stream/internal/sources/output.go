@@ -29,7 +29,7 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 			}
 		}
 		at := s.timestampOf(r)
-		if s.Table && r.Snapshot && s.bookmark.Loaded {
+		if s.Table && r.Snapshot && s.bookmark.Loaded && !s.Reloads() { // for such a source, a reload is routine
 			s.laterSnapshot.Do(func() { s.warnOfLaterSnapshot(at) })
 		}
 		var err error

@@ -42,6 +42,9 @@ type database struct {
 	// a transaction is open, which must not keep a source from recovering.
 	snapshotSlot, catchUpSlot *semaphore.Weighted
 
+	// isRestored is set once a source has found that the server was restored. The others may not be able to tell by then.
+	isRestored atomic.Bool
+
 	mu      sync.Mutex
 	members []*member
 	session *session // nil while no source is reading
@@ -136,7 +139,7 @@ func oldestNeeded(members []*member) pglogrepl.LSN {
 	return slices.Min(needed)
 }
 
-// warnOfReload reports why a table is being reloaded. nil ends the warning.
+// warnOfReload reports why a table is being reloaded, or what its load is waiting for. nil ends the warning.
 func (m *member) warnOfReload(host source.Host, err error) {
 	m.warningsMu.Lock()
 	defer m.warningsMu.Unlock()

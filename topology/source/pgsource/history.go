@@ -56,6 +56,9 @@ func (r *reader) checkHistory(ctx context.Context) error {
 	if r.position.IsRestored {
 		return r.db.lostHistory(errRestored)
 	}
+	if r.db.isRestored.Load() {
+		return errRestored
+	}
 	if err := r.awaitServer(ctx); err != nil {
 		return err
 	}

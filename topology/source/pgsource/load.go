@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -35,7 +36,10 @@ func (r *reader) load(ctx context.Context) error {
 		return err
 	}
 	r.setClaim(claimsAll)
-	if err := r.awaitLead(ctx); err != nil { // so the slot exists, and begins before the snapshot
+	stopWarning := r.warnOfOpenTransactions(ctx)
+	err = r.awaitLead(ctx) // so the slot exists, and begins before the snapshot
+	stopWarning()
+	if err != nil {
 		return err
 	}
 	if err := r.db.loads.Acquire(ctx, 1); err != nil {
@@ -87,6 +91,7 @@ func (r *reader) takeSnapshot(ctx context.Context, tx pgx.Tx) (pglogrepl.LSN, er
 	}
 	defer conn.Close(ctx)
 	r.out.Host().Logger.Info("loading a PostgreSQL table, once the server's open transactions have ended", "table", r.mapping.table.Sanitize())
+	defer r.warnOfOpenTransactions(ctx)()
 	options := pglogrepl.CreateReplicationSlotOptions{Temporary: true, Mode: pglogrepl.LogicalReplication, SnapshotAction: "EXPORT_SNAPSHOT"}
 	slot, err := pglogrepl.CreateReplicationSlot(ctx, conn, r.db.names.newTemporarySlot(), "pgoutput", options)
 	if err != nil {
@@ -99,6 +104,27 @@ func (r *reader) takeSnapshot(ctx context.Context, tx pgx.Tx) (pglogrepl.LSN, er
 		return 0, err
 	}
 	return pglogrepl.ParseLSN(slot.ConsistentPoint)
+}
+
+// warnOfOpenTransactions reports a problem unless stop is called soon. The server creates a slot only once its open
+// transactions have ended.
+func (r *reader) warnOfOpenTransactions(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	host := r.out.Host()
+	var warning sync.WaitGroup
+	warning.Go(func() {
+		if !pause(ctx, answerTimeout) {
+			return
+		}
+		r.warnOfReload(host, errors.New("the table can't be loaded until the server's open transactions have ended: find them with "+
+			"SELECT pid, xact_start, query FROM pg_stat_activity WHERE backend_xid IS NOT NULL ORDER BY 2"))
+		<-ctx.Done()
+		r.warnOfReload(host, nil)
+	})
+	return func() {
+		cancel()
+		warning.Wait()
+	}
 }
 
 func (r *reader) copyRows(ctx context.Context, tx pgx.Tx, t *table) error {

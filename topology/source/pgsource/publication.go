@@ -68,7 +68,8 @@ func (r *reader) planPublishing(ctx context.Context, t *table) (statements []str
 		}
 		mayAlter := p.IsOwned || !p.Exists
 		if !p.Exists {
-			add(mayCreate, "CREATE PUBLICATION %s WITH (%s);", name, options)
+			// Each source prints this statement, so it must be possible to run it again.
+			add(mayCreate, "DO $$ BEGIN CREATE PUBLICATION %s WITH (%s); EXCEPTION WHEN duplicate_object THEN NULL; END $$;", name, options)
 		}
 		if forTables != r.mapping.isTable() {
 			continue

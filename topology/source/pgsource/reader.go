@@ -49,7 +49,8 @@ func (m *member) read(owned context.Context, from []byte, out output) error {
 	}
 	m.badRow, _ = errors.AsType[*badRow](err)
 	if errors.Is(err, errRestored) {
-		s.stop(errRestored) // the other tables may not notice it
+		m.db.isRestored.Store(true)
+		s.stop(errRestored)
 		err = r.noteRestore()
 	}
 	cannotContinue := !r.position.hasSnapshot() || errors.Is(err, source.ErrCannotResume)
@@ -89,7 +90,8 @@ func (r *reader) run(ctx context.Context) error {
 // discardPosition makes a table reload.
 func (r *reader) discardPosition(ctx context.Context, reason error) error {
 	if !r.mapping.isTable() {
-		return cannotResume("%v; starting over emits all rows that the table has then, or none with pgsource.OnlyNewRows", reason)
+		return cannotResume("%v; stop deleting the table's rows now, because starting over only emits the rows that it has then, "+
+			"or none with pgsource.OnlyNewRows", reason)
 	}
 	host := r.out.Host()
 	host.Logger.Warn("reloading a PostgreSQL table", "table", r.mapping.table.Sanitize(), "reason", reason.Error())

@@ -165,10 +165,14 @@ type typedOutput[K, Row any] struct {
 
 func (o *typedOutput[K, Row]) emit(t *table, c change) error {
 	err := o.emitOrReject(t, c)
-	if c.snapshot && errors.Is(err, source.ErrBadRecord) {
+	switch {
+	case !errors.Is(err, source.ErrBadRecord):
+		return err
+	case c.snapshot:
 		return newBadRow(t, c, err)
 	}
-	return err
+	return fmt.Errorf("%w; this change stays in the WAL, so if you correct the row instead of the program, also stop the app "+
+		"and run its program once with --restart-source %s", err, o.Host().Name)
 }
 
 func (o *typedOutput[K, Row]) emitOrReject(t *table, c change) error {

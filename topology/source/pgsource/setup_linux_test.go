@@ -33,6 +33,11 @@ func TestPrintedSQLSetsUpTheServer(t *testing.T) {
 	err := sourcetest.Start(t, table, nil, db.host).Wait()
 	expectError(t, err, "wal_level", "REPLICA IDENTITY FULL")
 	restartWith(fixes(err))
+	for statement := range strings.Lines(fixes(err)) {
+		if strings.Contains(statement, "CREATE PUBLICATION") { // the app's other sources print it too
+			db.Query(t, statement)
+		}
+	}
 	if got := sourcetest.Read(t, table, db.host).Records; len(got) != 1 {
 		t.Errorf("got the records %v", got)
 	}

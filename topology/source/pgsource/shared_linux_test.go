@@ -115,3 +115,19 @@ func TestSlotThatKeepsGettingLostIsNotRecreatedAtOnce(t *testing.T) {
 		return false
 	})
 }
+
+func TestRestoreStopsASourceThatCannotTell(t *testing.T) {
+	t.Parallel()
+	s := newSharing(t, "ahead", "behind")
+	positions := map[string][]byte{}
+	for name := range s.sources {
+		run := s.start(name, nil, accept)
+		awaitRecords(run, 1)
+		must(t, run.Stop())
+		positions[name] = run.State().Position
+	}
+	positions["ahead"][lsnAt] = 0x7f // as if the server's WAL had once been much longer
+	for _, name := range []string{"ahead", "behind"} {
+		expectError(t, s.start(name, positions[name], accept).Wait(), "restored to an earlier state")
+	}
+}

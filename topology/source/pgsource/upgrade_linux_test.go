@@ -12,6 +12,15 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
+// These are offsets in an encoded position, and the size of one from Leat 0.1.
+const (
+	lsnAt         = 17
+	lastAt        = 25
+	layoutAt      = 49
+	publicationAt = 53
+	version1Size  = 113
+)
+
 func hash(parts ...string) uint64 { return xxhash.Sum64String(strings.Join(parts, "\x00") + "\x00") }
 
 // createOwnSlot creates a source's slot and publication as Leat 0.1 did, and returns their name.
@@ -32,14 +41,7 @@ func (r *rig) downgrade() {
 	must(r.t, err)
 	publication := value("SELECT concat(p.xmin, ' ', r.oid) FROM pg_publication p JOIN pg_publication_rel r ON prpubid = p.oid WHERE pubname = '" + own + "'")
 
-	const ( // offsets in a position of version 1
-		lsnAt         = 17
-		lastAt        = 25
-		layoutAt      = 49
-		publicationAt = 53
-		size          = 113
-	)
-	position := bytes.Clone(r.earlier.Position[:size])
+	position := bytes.Clone(r.earlier.Position[:version1Size])
 	position[0] = 1
 	binary.BigEndian.PutUint64(position[lsnAt:], lsn)
 	clear(position[lastAt:layoutAt])
