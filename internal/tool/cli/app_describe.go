@@ -385,11 +385,7 @@ func printApp(w io.Writer, app *appJSON) {
 	}
 	for _, p := range app.Problems {
 		fmt.Fprintf(w, "\n%s: %s\n", p.Severity, printable.String(p.Title))
-		label := "  detail:"
-		for line := range strings.Lines(p.Detail) { // it can end with SQL, which the user must be able to copy
-			row(w, label, strings.TrimSuffix(line, "\n"))
-			label = ""
-		}
+		textRows(w, "  detail:", p.Detail) // it can end with SQL, which the user must be able to copy
 		if p.Ending {
 			p.Next = "The cause has gone away. This problem will clear unless the cause returns."
 		}

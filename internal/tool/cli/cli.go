@@ -222,6 +222,14 @@ func row(w io.Writer, cells ...any) {
 	fmt.Fprintln(w)
 }
 
+// textRows prints a row for each line of a text. Only the first has the label.
+func textRows(w io.Writer, label, text string) {
+	for line := range strings.Lines(text) {
+		row(w, label, strings.TrimSuffix(line, "\n"))
+		label = ""
+	}
+}
+
 func orDash(n *int64) string {
 	if n == nil {
 		return "-"
