@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/leatlog/leat/topology/serde"
@@ -151,9 +150,9 @@ type Host struct {
 	Warn func(err error)
 	// Report is the same as [Output.Report].
 	Report func(name string, value float64)
-	// Shared is the same map for all of the app's sources in this process, so that they can share a connection, for example.
-	// Give your keys an unexported type, as you would in a context.
-	Shared *sync.Map
+	// Share lets the app's sources in this process use one value together, such as a connection pool. It returns the first
+	// value that any of them has passed with the key. Give your keys an unexported type, as you would in a context.
+	Share func(key, value any) any
 	// EventTime is set in [Output.Host] if the topology takes event times from the values. It returns false for a value
 	// that wouldn't advance event time if it were emitted at the time now. A source with several inputs uses it to merge
 	// them in time order, so that one input's backlog doesn't make the others late.

@@ -36,7 +36,7 @@ type feed struct {
 	plan.Feed
 	cfg *Config
 	log zerolog.Logger
-	// shared is source.Host.Shared.
+	// shared has the values of source.Host.Share, for all sources.
 	shared *sync.Map
 	// rebuildID identifies the rebuild that waits for the source's table, or is "". It is set before the source runs.
 	rebuildID string
@@ -192,12 +192,17 @@ func (f *feed) Report(name string, value float64) {
 func (f *feed) Host() source.Host {
 	return source.Host{
 		App: f.cfg.App, Name: f.Name, Table: f.Table, Logger: slog.New(zerolog.NewSlogHandler(f.log)), Warn: f.warn, Stdin: f.cfg.Stdin,
-		Registry: f.cfg.Registry, Report: f.Report, Shared: f.shared,
+		Registry: f.cfg.Registry, Report: f.Report, Share: f.share,
 		Position: func(ctx context.Context) ([]byte, error) {
 			saved, _, err := readBookmark(ctx, f.cfg.Client, f.cfg.App, f.Name)
 			return saved.Position, err
 		},
 	}
+}
+
+func (f *feed) share(key, value any) any {
+	first, _ := f.shared.LoadOrStore(key, value)
+	return first
 }
 
 func (f *feed) warn(err error) {

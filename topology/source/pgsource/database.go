@@ -85,17 +85,16 @@ const (
 
 func (m *member) setClaim(c claim) { m.claim.Store(int32(c)) }
 
-// databaseKey is a URL, as a key in source.Host.Shared.
+// databaseKey is a URL, as a key for source.Host.Share.
 type databaseKey string
 
 // memberIn returns the source's member in an app. The first call adds the member to its database.
 func (d *declaration) memberIn(host source.Host) *member {
-	shared, _ := host.Shared.LoadOrStore(databaseKey(d.config.ConnString()), &database{
+	db := host.Share(databaseKey(d.config.ConnString()), &database{
 		config: d.config, names: namesFor(cmp.Or(d.config.ConnConfig.Database, d.config.ConnConfig.User), host.App), log: host.Logger,
 		setup: semaphore.NewWeighted(1), loads: semaphore.NewWeighted(maxLoads),
 		snapshotSlot: semaphore.NewWeighted(1), catchUpSlot: semaphore.NewWeighted(1),
-	})
-	db := shared.(*database)
+	}).(*database)
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	if i := slices.IndexFunc(db.members, func(m *member) bool { return m.declaration == d && m.name == host.Name }); i >= 0 {

@@ -32,7 +32,10 @@ func newSharing(t *testing.T, tables ...string) *sharing {
 func (s *sharing) start(name string, from []byte, beforeEmit func(record) error) *sourcetest.Run[int, item] {
 	return sourcetest.Start[int, item](s.t, hooked{s.sources[name], beforeEmit}, from, s.db.host, func(h *source.Host) {
 		h.Name = name
-		h.Shared = &s.shared
+		h.Share = func(key, value any) any {
+			first, _ := s.shared.LoadOrStore(key, value)
+			return first
+		}
 	})
 }
 

@@ -83,11 +83,15 @@ func start[K, V any](t testing.TB, src source.Source[K, V], earlier State[K, V],
 	r.state = State[K, V]{Records: earlier.Records, Rejected: earlier.Rejected, Position: earlier.Position, Figures: map[string]float64{}}
 	r.state.Notes = map[string][]byte{}
 	maps.Copy(r.state.Notes, earlier.Notes)
+	var shared sync.Map
 	host := source.Host{
 		App: "test", Name: "source", Logger: slog.New(slog.DiscardHandler), Stdin: strings.NewReader(""),
-		Warn:     func(err error) { r.update(func(s *State[K, V]) { s.Warning = err }) },
-		Report:   func(name string, value float64) { r.update(func(s *State[K, V]) { s.Figures[name] = value }) },
-		Shared:   new(sync.Map),
+		Warn:   func(err error) { r.update(func(s *State[K, V]) { s.Warning = err }) },
+		Report: func(name string, value float64) { r.update(func(s *State[K, V]) { s.Figures[name] = value }) },
+		Share: func(key, value any) any {
+			first, _ := shared.LoadOrStore(key, value)
+			return first
+		},
 		Position: func(context.Context) ([]byte, error) { return r.State().Position, nil },
 	}
 	for _, f := range adjust {
