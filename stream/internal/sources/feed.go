@@ -36,8 +36,8 @@ type feed struct {
 	plan.Feed
 	cfg *Config
 	log zerolog.Logger
-	// shared has the values of source.Host.Share, for all sources.
-	shared *sync.Map
+	// share is source.Host.Share. A field with a sync.Map would make every program compile that type's methods again.
+	share func(key, value any) any
 	// rebuildID identifies the rebuild that waits for the source's table, or is "". It is set before the source runs.
 	rebuildID string
 	// fedUntil is the time up to which the source has committed all of its input (see progress.Snapshot.Fed). It is 0
@@ -57,9 +57,9 @@ type feed struct {
 	failure error
 }
 
-func newFeed(cfg *Config, spec plan.Feed, shared *sync.Map) *feed {
+func newFeed(cfg *Config, spec plan.Feed, share func(key, value any) any) *feed {
 	return &feed{
-		Feed: spec, cfg: cfg, log: cfg.Monitor.Log.With().Str("source", spec.Name).Logger(), shared: shared,
+		Feed: spec, cfg: cfg, log: cfg.Monitor.Log.With().Str("source", spec.Name).Logger(), share: share,
 		committedStreak: plan.Streak{Operator: spec.Operator},
 		status:          report.SourceHealth{Figures: map[string]float64{}},
 	}
@@ -198,11 +198,6 @@ func (f *feed) Host() source.Host {
 			return saved.Position, err
 		},
 	}
-}
-
-func (f *feed) share(key, value any) any {
-	first, _ := f.shared.LoadOrStore(key, value)
-	return first
 }
 
 func (f *feed) warn(err error) {

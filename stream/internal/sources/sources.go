@@ -68,9 +68,13 @@ type Sources struct {
 // Open opens the sources. Call Close even after an error.
 func Open(ctx context.Context, cfg Config) (*Sources, error) {
 	s := &Sources{cfg: &cfg}
-	shared := new(sync.Map)
+	var shared sync.Map
+	share := func(key, value any) any {
+		first, _ := shared.LoadOrStore(key, value)
+		return first
+	}
 	for _, spec := range cfg.Feeds {
-		f := newFeed(&cfg, spec, shared)
+		f := newFeed(&cfg, spec, share)
 		if opener, ok := f.Source.(source.Opener); ok {
 			if err := opener.Open(ctx, f.Host()); err != nil {
 				return s, fmt.Errorf("open source %q: %w", f.Name, err)
