@@ -1,140 +1,129 @@
 package broker
 
 import (
-	"archive/tar"
-	"errors"
+	"context"
 	"fmt"
-	"io"
-	"io/fs"
-	"maps"
-	"path"
-	"path/filepath"
-	"slices"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/cluster/quorum"
-	"github.com/leatlog/leat/broker/internal/log/replica"
-	"github.com/leatlog/leat/broker/internal/log/storage"
-	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/backup"
+	"github.com/leatlog/leat/broker/internal/bucket"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 )
 
-// Marker files at the start and end of a backup archive. If both are present, the archive was fully extracted. The
-// broker removes them when it first starts from the backup.
-const (
-	backupBegin = "backup.begin"
-	backupEnd   = "backup.end"
-)
-
-// Backup writes the data directory to w as a tar archive, while the broker keeps serving clients. The archive is a
-// point-in-time snapshot of all of this node's partitions, so transactions and committed offsets are consistent with
-// the records. It also contains user credentials, so store it securely.
+// BackupSettings configures the continuous backup of a cluster, a single broker or an embedded broker. Give all nodes
+// of a cluster the same settings. See docs/operations/backup.md.
 //
-// To restore a backup, extract it into an empty directory. A node that belongs to a cluster must then be started with
-// the setting rejoin.enable=true (see [Config.Set]).
-//
-// Backup fails if another backup is running, a partition is out of service, or a leader change truncates a partition
-// during the backup. To cancel a backup, make w return an error.
-func (b *Broker) Backup(w io.Writer) error {
-	if !b.backingUp.TryLock() {
-		return errors.New("backup: another backup is running: wait until it has finished")
-	}
-	defer b.backingUp.Unlock()
-	out := tar.NewWriter(w)
-	now := b.env.Now()
-	err := b.backup(func(name string, size int64, content io.Reader) error {
-		name, err := filepath.Rel(b.cfg.DataDir, name)
-		if err == nil {
-			err = out.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: now.Truncate(time.Second)})
-		}
-		if err == nil {
-			_, err = io.CopyN(out, content, size)
-		}
-		return err
-	})
-	if err == nil {
-		err = out.Close()
-	}
-	if err != nil {
-		b.logger.Warn().Err(err).Msg("backup failed")
-		return fmt.Errorf("backup: %w", err)
-	}
-	b.logger.Info().Stringer("took", b.env.Now().Sub(now).Round(time.Millisecond)).Msg("backup written")
-	return nil
+// The backup never delays a write by more than a brief hold, and its failures don't stop the broker. They show in the
+// log, the metrics and the console.
+type BackupSettings struct {
+	// URL is s3://BUCKET/PREFIX, or the path of a directory. If it is empty, nothing is backed up. To use S3, import
+	// package s3backup.
+	URL string // backup.url
+	// Interval is the time between two restorable instants. The default is 10 seconds.
+	Interval time.Duration // backup.interval.ms
+	// Retention is how far back a restore can go. The default is 24 hours. The newest instant is kept however old it is.
+	Retention time.Duration // backup.retention.ms
 }
 
-func (b *Broker) backup(archive storage.Archive) error {
-	err := b.serving()
-	b.node.Replicas.Each(func(r *replica.Replica) {
-		if err == nil {
-			err = r.Failure()
-		}
-	})
-	if err != nil {
-		return err
-	}
-	logs, err := b.directory.Backup()
-	if err != nil {
-		return err
-	}
-	defer logs.Close()
-	// Snapshot the metadata after the logs, so that it covers every topic, leader epoch and producer ID in them.
-	var meta quorum.Backup
-	begun := make(chan error, 1)
-	b.node.Quorum.Backup(func(q quorum.Backup, err error) { meta = q; begun <- err })
-	if err := <-begun; err != nil {
-		return err
-	}
-	defer meta.Log.Close()
-	if !meta.Alone {
-		meta.Files[path.Join(b.cfg.quorumDir(), quorum.OutdatedFile)] = fmt.Appendf(nil, "%v: it is the backup of a node in a cluster\n", quorum.ErrOutdated)
-	}
-	book, addresses, err := b.book.Backup(!meta.Alone)
-	if err != nil {
-		return err
-	}
-	meta.Files[book] = addresses
-	identity := path.Join(b.cfg.DataDir, identityFile)
-	meta.Files[identity], err = vfs.ReadFile(b.env.FS, identity)
-	if err != nil {
-		return err
-	}
-
-	if err := archive.Bytes(path.Join(b.cfg.DataDir, backupBegin), nil); err != nil {
-		return err
-	}
-	for _, name := range slices.Sorted(maps.Keys(meta.Files)) {
-		if err := archive.Bytes(name, meta.Files[name]); err != nil {
-			return err
-		}
-	}
-	for _, part := range []*storage.Backup{meta.Log, logs} {
-		if err := part.Write(archive); err != nil {
-			return err
-		}
-	}
-	return archive.Bytes(path.Join(b.cfg.DataDir, backupEnd), nil)
+// RestoreSettings makes a new cluster start from a backup. Give all its nodes the same settings and empty data
+// directories. [Start] returns once the node has downloaded its partitions. If Start is interrupted, call it again with
+// the same settings.
+//
+// The restored cluster has a new cluster ID. Its topics, offsets, transactions, users and ACLs are those of one instant.
+// Once it has been restored, these settings have no further effect. They are refused for any other existing cluster.
+//
+// If [BackupSettings.URL] names the same backup, the new cluster takes it over, and the previous cluster can no longer
+// write to it. Otherwise the restore only reads the backup.
+type RestoreSettings struct {
+	// URL has the same form as [BackupSettings.URL].
+	URL string // restore.url
+	// Time selects the last restorable instant at or before it. It has the format of RFC 3339, such as
+	// "2027-01-31T14:05:00Z". The default is the newest instant.
+	Time string // restore.time
+	// Brokers is how many brokers to wait for and spread the partitions over. The default is Config.BootstrapExpect. A
+	// broker that isn't one of the first voters needs a Config.NodeID in order to count.
+	Brokers int // restore.brokers
 }
 
-// checkRestored rejects a partially extracted backup, whose missing partitions would look empty. It also rejects a
-// backup that was extracted over an existing data directory, where newer segments, indexes and journal files would be
-// mixed in.
-func (b *Broker) checkRestored() error {
-	disk := b.env.FS
-	dir := b.cfg.DataDir
-	if _, err := disk.Stat(path.Join(dir, backupBegin)); errors.Is(err, fs.ErrNotExist) {
+// backupLocation accepts what package bucket does. A refused URL may contain a password, so it isn't repeated.
+var backupLocation = rule{form: "s3://BUCKET/PREFIX or a directory, without credentials", hidesInvalid: true, accepts: func(s string) bool {
+	_, err := bucket.Canonical(s)
+	return err == nil
+}}
+
+// target is a backup that a setting names. The zero value stands for none.
+type target struct {
+	url    string
+	bucket bucket.Bucket
+}
+
+func openTarget(ctx context.Context, setting, location string) (t target, err error) {
+	if location == "" {
+		return t, nil
+	}
+	if t.url, err = bucket.Canonical(location); err != nil {
+		return t, invalid(setting, hidden, err.Error())
+	}
+	if t.bucket, err = bucket.Open(ctx, t.url); err != nil {
+		return t, invalid(setting, t.url, err.Error())
+	}
+	return t, nil
+}
+
+// store returns the target's bucket, for requests that end with ctx.
+func (t target) store(ctx context.Context) backup.Store {
+	return backup.Store{Bucket: t.bucket, Context: ctx, Runtime: scheduling.Real(ctx, func(f func()) { go f() })}
+}
+
+// openBackups opens the buckets that the settings name. It sends no requests.
+func (b *Broker) openBackups(ctx context.Context) (err error) {
+	if b.backupTo, err = openTarget(ctx, "backup.url", b.cfg.Backup.URL); err != nil {
+		return err
+	}
+	b.restoreFrom, err = openTarget(ctx, "restore.url", b.cfg.Restore.URL)
+	return err
+}
+
+// backupConfig returns the settings of the node's backup service.
+func (b *Broker) backupConfig() backup.Config {
+	return backup.Config{Bucket: b.backupTo.bucket, URL: b.backupTo.url, Interval: b.cfg.Backup.Interval, Retention: b.cfg.Backup.Retention,
+		Context: b.stopped, Limits: backup.Limits{RoundFiles: openFilesLimit() / 16}}
+}
+
+// lastBackupTimeout limits how long a single broker's shutdown waits for the bucket.
+const lastBackupTimeout = 10 * time.Second
+
+// startBackup lets this node coordinate the backup whenever it is the active controller.
+func (b *Broker) startBackup(context.Context) error {
+	if b.backupTo.bucket == nil {
 		return nil
 	}
-	if storage.WasOpened(disk, dir) {
-		return fmt.Errorf("data directory %s contains a backup, and files of a broker that has run there before: "+
-			"extract the backup into an empty directory, which has no hidden files either", dir)
-	}
-	if _, err := disk.Stat(path.Join(dir, backupEnd)); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("data directory %s contains only a part of a backup: extract a complete one into an empty directory", dir)
-	}
-	for _, name := range []string{backupBegin, backupEnd} {
-		if err := errors.Join(disk.Remove(path.Join(dir, name)), disk.SyncDir(dir)); err != nil {
-			return fmt.Errorf("remove the backup's marker files: %w", err)
+	b.tasks.run(b.node.Backup.Run)
+	b.started("backup", func(ctx context.Context) error {
+		// In a cluster, the other nodes continue the backup. A single broker may not run again for days.
+		if !b.cfg.clustered() && ctx.Err() == nil && !b.node.Backup.Flush(lastBackupTimeout) {
+			b.logger.Warn().Str("backup", b.backupTo.url).Str("reason", b.node.Backup.Status().Obstacle).
+				Msg("the backup lacks the newest records. It will catch up when this broker runs again")
 		}
-	}
+		return nil
+	})
 	return nil
+}
+
+// occupiedTimeout limits how long a new node waits for the bucket, which must not keep a cluster from starting.
+const occupiedTimeout = 5 * time.Second
+
+// checkUnoccupied returns an error if backup.url already holds a backup. A new cluster could never write to it. And if
+// the operator has lost all disks, an empty cluster is not what they want.
+func (b *Broker) checkUnoccupied(ctx context.Context) error {
+	if b.backupTo.bucket == nil || b.backupTo.url == b.restoreFrom.url {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, occupiedTimeout)
+	defer cancel()
+	if occupied, _ := backup.Exists(b.backupTo.store(ctx)); !occupied { // the running cluster will report any error
+		return nil
+	}
+	return fmt.Errorf("%w: %s holds the backup of another cluster: add --restore %[2]s (restore.url) to restore that cluster, "+
+		"or give this new cluster another backup.url", ErrConfig, b.backupTo.url)
 }

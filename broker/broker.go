@@ -74,7 +74,8 @@ type Broker struct {
 	peers           *peer.Client
 	internalTable   atomic.Pointer[wire.Table]
 
-	backingUp sync.Mutex // held by Backup
+	backupTo, restoreFrom target
+	restoring             atomic.Pointer[restoreProgress] // nil unless replicas are being downloaded
 
 	exposed  atomic.Bool // the admin port may use the node, see exposeNode
 	ready    atomic.Bool
@@ -264,6 +265,9 @@ func (b *Broker) healthy() error {
 func (b *Broker) serving() error {
 	if err := b.healthy(); err != nil {
 		return err
+	}
+	if progress := b.restoring.Load(); progress != nil {
+		return errors.New(progress.String())
 	}
 	if !b.ready.Load() {
 		return errors.New("starting or stopping")

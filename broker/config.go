@@ -101,7 +101,9 @@ type Config struct {
 	// FlushInterval is how often to sync in the [FlushInterval] mode. The default is one second.
 	FlushInterval time.Duration // flush.interval.ms
 
-	Topics TopicSettings
+	Topics  TopicSettings
+	Backup  BackupSettings
+	Restore RestoreSettings
 
 	// Logger receives the broker's log. The zero value discards it. The broker overrides the logger's sampler, so that
 	// clients can change the log level at run time.
@@ -428,6 +430,8 @@ func (c *Config) checkCombinations() error {
 	refuse(c.DataDir == "", "log.dirs", "", "set the broker's data directory")
 	refuse(!slices.Contains(c.Roles, ControllerRole) && len(c.Join) == 0,
 		"process.roles", strings.Join(c.Roles, ","), "a node that is not a controller must join others: set gossip.join")
+	refuse(c.Restore.Time != "" && c.Restore.URL == "", "restore.time", c.Restore.Time, "there is nothing to restore: set restore.url")
+	refuse(c.Restore.Brokers > 1 && !c.clustered(), "restore.brokers", strconv.Itoa(c.Restore.Brokers), "other brokers can't join this node: set gossip.listener")
 	refuse(*groups.MinSession > groups.MaxSession,
 		"group.min.session.timeout.ms", groups.MinSession.String(), "must not exceed group.max.session.timeout.ms")
 	refuse(groups.Consumer.Heartbeat > groups.Consumer.Session,

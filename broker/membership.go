@@ -45,8 +45,15 @@ func (b *Broker) startMembership(ctx context.Context) error {
 	if err := b.bindInternal(); err != nil {
 		return err
 	}
+	isNew := identity.cluster == ""
+	var origin originFunc
+	if isNew {
+		if origin, err = b.planOrigin(ctx); err != nil {
+			return err
+		}
+	}
 	known := make(chan struct{})
-	if err := b.openMembership(identity, func() { close(known) }); err != nil {
+	if err := b.openMembership(identity, origin, func() { close(known) }); err != nil {
 		return err
 	}
 	if err := b.startGossip(); err != nil {
@@ -62,10 +69,15 @@ func (b *Broker) startMembership(ctx context.Context) error {
 	}
 	outcome := b.membership.Outcome()
 	b.cfg.NodeID = outcome.Node
+	if isNew {
+		if err := b.seedQuorum(ctx, outcome); err != nil {
+			return err
+		}
+	}
 	return identity.keep(b.env.FS, b.cfg.DataDir, outcome)
 }
 
-func (b *Broker) openMembership(identity identity, known func()) error {
+func (b *Broker) openMembership(identity identity, origin originFunc, known func()) error {
 	controls := slices.Contains(b.cfg.Roles, ControllerRole)
 	cfg := node.MembershipConfig{Runtime: b.runtime(), Random: b.env.Random, Logger: b.logger, Book: b.book, Known: known, Fatal: b.fail,
 		Voter: b.cfg.tuning.AutoJoin && controls,
@@ -73,7 +85,8 @@ func (b *Broker) openMembership(identity identity, known func()) error {
 	if b.cfg.clustered() {
 		cfg.Gossip = &b.gossip
 	}
-	self := quorum.Candidate{Node: b.cfg.NodeID, Controller: controls, Expect: b.cfg.BootstrapExpect, Address: b.cfg.Gossip}
+	self := quorum.Candidate{Node: b.cfg.NodeID, Controller: controls, Expect: b.cfg.BootstrapExpect, Address: b.cfg.Gossip,
+		Broker: cfg.Meta.Broker, Rack: b.cfg.Rack}
 	if identity.node > 0 {
 		self.Node = identity.node
 	}
@@ -88,7 +101,7 @@ func (b *Broker) openMembership(identity identity, known func()) error {
 	if b.cfg.mayHaveForgottenItsCluster() {
 		cfg.Listen = b.cfg.tuning.Cluster.Session
 	}
-	cfg.Formation = quorum.FormationConfig{Dir: b.cfg.quorumDir(), FS: b.env.FS, Self: self}
+	cfg.Formation = quorum.FormationConfig{Dir: b.cfg.quorumDir(), FS: b.env.FS, Self: self, Origin: origin}
 	var err error
 	b.membership, err = node.OpenMembership(cfg)
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -46,7 +47,7 @@ func (b *Broker) startNode(context.Context) error {
 			Session: b.cfg.tuning.Cluster.Session, RecoveryTimeout: b.cfg.tuning.Cluster.RecoveryTimeout, TopicDefaults: b.cfg.Topics.Defaults, Groups: b.cfg.tuning.Groups.Consumer.rules(),
 			Imbalance: b.cfg.tuning.Cluster.imbalance(), Spread: b.cfg.tuning.Cluster.spread(),
 			HealAfter: b.cfg.tuning.Cluster.healAfter(), Moves: b.cfg.tuning.Cluster.moves()},
-		Replicas: replicas, Groups: groups, Transactions: transactions, Handlers: handlers,
+		Replicas: replicas, Groups: groups, Transactions: transactions, Handlers: handlers, Backup: b.backupConfig(),
 	})
 	if err != nil {
 		return err
@@ -77,6 +78,7 @@ func (b *Broker) startNode(context.Context) error {
 	b.started("quorum", func(context.Context) error { return b.node.Close() })
 	b.started("waiting goroutines", func(context.Context) error {
 		b.stop()
+		b.node.Backup.Close()
 		return nil
 	})
 	b.started("leadership of the metadata log", func(ctx context.Context) error {
@@ -87,28 +89,7 @@ func (b *Broker) startNode(context.Context) error {
 }
 
 // runtime returns the clock and the goroutines of the node.
-func (b *Broker) runtime() node.Runtime {
-	return node.Runtime{
-		Now:       b.env.Now,
-		AfterFunc: func(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop },
-		Go:        b.tasks.run,
-		Wait: func(start func(wake func())) bool {
-			woken := make(chan struct{}, 1)
-			start(func() {
-				select {
-				case woken <- struct{}{}:
-				default:
-				}
-			})
-			select {
-			case <-woken:
-				return true
-			case <-b.stopped.Done():
-				return false
-			}
-		},
-	}
-}
+func (b *Broker) runtime() scheduling.Runtime { return scheduling.Real(b.stopped, b.tasks.run) }
 
 // registration returns the request that registers the broker.
 func (b *Broker) registration() (*kmsg.BrokerRegistrationRequest, error) {
@@ -150,21 +131,25 @@ func (b *Broker) regainVote(ctx context.Context) error {
 
 // register registers the broker and waits until it is unfenced. Then it leads its partitions.
 func (b *Broker) register(ctx context.Context) error {
-	ready := b.unfenced
 	switch {
 	case slices.Contains(b.cfg.Roles, BrokerRole):
 		b.tasks.run(b.node.Registration.Run)
+		return b.awaitCluster(ctx, b.unfenced)
 	case b.cfg.tuning.ACLs.Enable || b.logins.passwords: // a controller answers clients too, so it needs current ACLs and passwords
-		ready = make(chan struct{})
-		b.tasks.run(func() {
-			if b.node.CatchUp() {
-				close(ready)
-			}
-		})
-	default:
-		return nil
+		return b.catchUp(ctx)
 	}
-	return b.awaitCluster(ctx, ready)
+	return nil
+}
+
+// catchUp waits until this node has the active controller's current metadata.
+func (b *Broker) catchUp(ctx context.Context) error {
+	caughtUp := make(chan struct{})
+	b.tasks.run(func() {
+		if b.node.CatchUp() {
+			close(caughtUp)
+		}
+	})
+	return b.awaitCluster(ctx, caughtUp)
 }
 
 // leave hands this broker's partition leaderships to other brokers, if there are any.

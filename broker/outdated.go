@@ -158,6 +158,9 @@ func (b *Broker) obstacle() string {
 	case len(b.gossip.Members()) < 2:
 		return "it has found no other node. Start them, and check gossip.join, cluster.name and the keys or certificates. " +
 			"A node whose data directory was emptied needs --join and its --node-id"
+	case b.membership.Outcome() == nil && b.restoreFrom.bucket != nil:
+		return fmt.Sprintf("the restore needs %d controllers (bootstrap.expect) and %d brokers (restore.brokers). "+
+			"Start them, and give each of them a --node-id", b.cfg.BootstrapExpect, b.cfg.restoreBrokers())
 	case b.membership.Outcome() == nil:
 		return "the nodes that it has found have not formed a cluster. Start as many controllers as bootstrap.expect says"
 	}

@@ -58,7 +58,7 @@ func (r *quorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 		return recovery.Survivor{}, err
 	}
 	// Lock the directory only if a broker has used it. Locking an extracted backup would create a lock file, and
-	// checkRestored would then reject the backup.
+	// acceptArchive would then reject the backup.
 	if storage.WasOpened(disk, dir) {
 		lock, err := storage.Lock(disk, dir)
 		if errors.Is(err, vfs.ErrLocked) {

@@ -26,12 +26,13 @@ type setting struct {
 
 // rule defines the allowed values of a setting or, for a list, of its items.
 type rule struct {
-	least, most int64    // smallest and largest number, in the unit of the setting
-	words       []string // allowed words; for a bool, those for false and true
-	form        string   // describes the allowed values
-	accepts     func(string) bool
-	prefix      string // comes before the value in Kafka's notation
-	secret      bool   // messages must not contain the value
+	least, most  int64    // smallest and largest number, in the unit of the setting
+	words        []string // allowed words; for a bool, those for false and true
+	form         string   // describes the allowed values
+	accepts      func(string) bool
+	prefix       string // comes before the value in Kafka's notation
+	secret       bool   // messages must not contain the value
+	hidesInvalid bool   // messages must not contain a value that was refused
 }
 
 var (
@@ -170,7 +171,7 @@ func (s *setting) parse(text string) (reflect.Value, error) {
 	if ok {
 		return v, nil
 	}
-	if s.rule.secret {
+	if s.rule.secret || s.rule.hidesInvalid {
 		text = hidden
 	}
 	return v, invalid(s.name, text, "must be "+s.allowed())

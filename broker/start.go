@@ -43,8 +43,8 @@ func (b *Broker) start(ctx context.Context) error {
 		return err
 	}
 	for _, step := range []func(context.Context) error{
-		b.openListeners, b.openDirectory, b.startAdmin, b.startMembership, b.startPeers, b.startNode, b.exposeNode, b.serveNodes,
-		b.regainVote, b.register, b.awaitOtherBrokers, b.createInitialUsers, b.serve,
+		b.openListeners, b.openBackups, b.openDirectory, b.startAdmin, b.startMembership, b.startPeers, b.startNode, b.exposeNode, b.serveNodes,
+		b.regainVote, b.restoreReplicas, b.register, b.awaitOtherBrokers, b.createInitialUsers, b.startBackup, b.serve,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -57,7 +57,7 @@ func (b *Broker) start(ctx context.Context) error {
 }
 
 func (b *Broker) openDirectory(context.Context) error {
-	if err := b.checkRestored(); err != nil {
+	if err := b.acceptArchive(); err != nil {
 		return err
 	}
 	// Opening the directory changes files, so their format must be checked first.

@@ -56,6 +56,8 @@ const (
 	MissedTombstonesIgnored Name = "missed-tombstones-ignored"
 	// HungDiskKeepsLeading: a broker with a hung disk keeps sending heartbeats.
 	HungDiskKeepsLeading Name = "hung-disk-keeps-leading"
+	// CutWithoutHold: a backup notes the log ends of each broker, but the brokers keep acknowledging records meanwhile.
+	CutWithoutHold Name = "cut-without-hold"
 	// DeletionFailsTheDisk: compaction mistakes the deletion of its log for a disk failure.
 	DeletionFailsTheDisk Name = "deletion-fails-the-disk"
 	// UnfencedCommit: an operation commits even if it has been abandoned in the meantime.

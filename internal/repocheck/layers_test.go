@@ -20,6 +20,8 @@ var layers = []layer{
 	}},
 	{"foundations", []entry{
 		{"broker/internal/access/audit", impure},
+		{"broker/internal/bucket", impure},
+		{"broker/internal/scheduling", impure},
 		{"broker/internal/timerqueue", pure},
 		{"broker/internal/workqueue", impure},
 		{"internal/engine/prop", pure},
@@ -45,7 +47,6 @@ var layers = []layer{
 		{"internal/testenv/procs", impure},
 		{"internal/testenv/slow", impure},
 		{"internal/testenv/thirdparty", impure},
-		{"internal/tool/backup", impure},
 		{"internal/tool/brokerops", impure},
 		{"state", pure},
 		{"stream/report", pure},
@@ -54,6 +55,7 @@ var layers = []layer{
 		{"topology/sketch", pure},
 	}},
 	{"descriptions of optional features", []entry{
+		{"broker/s3backup", impure},
 		{"internal/entity/entityinfo", pure},
 		{"internal/rollup/rollupinfo", pure},
 		{"topology/source", pure},
@@ -155,12 +157,14 @@ var layers = []layer{
 		{"topology/internal/run/timers", pure},
 	}},
 	{"typed stores and coordinator services", []entry{
+		{"broker/internal/backup", impure},
 		{"broker/internal/coordinator/service", impure},
 		{"internal/health/apphealth", impure},
 		{"stream/internal/eventlog", impure},
 		{"topology/internal/run/stores", pure},
 	}},
-	{"table operators", []entry{
+	{"table operators and quorum recovery", []entry{
+		{"broker/internal/cluster/recovery", impure},
 		{"topology/internal/operator/aggregate", pure},
 		{"topology/internal/operator/tables", pure},
 		{"topology/internal/run/backlog", pure},
@@ -173,7 +177,6 @@ var layers = []layer{
 	}},
 	{"the DSL and the node", []entry{
 		{"broker/internal/cluster/node", impure},
-		{"broker/internal/cluster/recovery", impure},
 		{"internal/engine/topics", impure},
 		{"internal/health/monitor", impure},
 		{"internal/lifecycle/rebuild", impure},
@@ -250,6 +253,7 @@ var layers = []layer{
 	{"commands and system tests", []entry{
 		{".", impure},
 		{"benchmarks/...", impure},
+		{"broker/internal/backup/backuptest", impure},
 		{"broker/internal/chaos", impure},
 		{"broker/internal/sim/cmd", impure},
 		{"broker/internal/sim/internal/pool", impure},

@@ -31,7 +31,7 @@ import (
 // whose key was lost, and a late retry would create a new key and store the data again.
 const (
 	keyPrefix    = "key/"
-	erasedPrefix = "erased/"
+	erasedPrefix = entityinfo.VaultErased
 )
 
 func newKeyRecord(person string) plan.Record {

@@ -52,7 +52,9 @@ type Dependencies struct {
 	LogDirs func() []LogDir
 	// CheckLogs applies an action to the replicas of some partitions on this broker.
 	CheckLogs func(logcheck.Action, []metadata.TopicPartition) logcheck.Report
-	Now       func() time.Time
+	// Backup answers a message of package backup. It may block. It is only used if Nodes is set, and requires Go.
+	Backup func(request []byte) (response []byte)
+	Now    func() time.Time
 	// Go runs f on a new goroutine. Default: the go statement.
 	Go     func(f func())
 	Logger zerolog.Logger

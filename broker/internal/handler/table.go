@@ -83,6 +83,7 @@ var apis = []api{
 // nodeAPIs lists the additional APIs served on the inter-node listener.
 var nodeAPIs = []api{
 	{56, 3, 3, forward}, // AlterPartition: KIP-497, KIP-841, KIP-903
+	{58, 0, 0, envelope},
 	{62, 4, 4, forward}, // BrokerRegistration: KIP-500, KIP-631
 	{63, 2, 2, forward}, // BrokerHeartbeat: KIP-500, KIP-631
 	{67, 0, 0, forward}, // AllocateProducerIds: KIP-730

@@ -5,12 +5,13 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 )
 
 // runtime returns the clock and the tasks of a process.
-func (p *process) runtime() node.Runtime {
+func (p *process) runtime() scheduling.Runtime {
 	s := p.node.c.s
-	return node.Runtime{
+	return scheduling.Runtime{
 		Now:       p.node.time,
 		AfterFunc: p.life.AfterFunc,
 		Go: func(f func()) {

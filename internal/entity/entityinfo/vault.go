@@ -1,6 +1,9 @@
 package entityinfo
 
-import "errors"
+import (
+	"errors"
+	"strings"
+)
 
 // HeaderSecret marks a record whose value is a key for encryption. The console does not show such a value.
 const HeaderSecret = "leat.secret"
@@ -8,6 +11,17 @@ const HeaderSecret = "leat.secret"
 // VaultHeartbeat is the key prefix of heartbeats in a vault's topic. The rest of the key is the ID of the app that
 // opened the vault, which lets a savepoint find an app's vaults.
 const VaultHeartbeat = "heartbeat/"
+
+// VaultErased is the key prefix of the record that marks a person as erased. The rest of the key is the person's ID.
+const VaultErased = "erased/"
+
+// OwnerOfSecret returns the person to whom a vault record with [HeaderSecret] belongs. The keys of these records have
+// the form <kind>/<random ID>/<person>.
+func OwnerOfSecret(recordKey string) (person string) {
+	_, rest, _ := strings.Cut(recordKey, "/")
+	_, person, _ = strings.Cut(rest, "/")
+	return person
+}
 
 // ErrErased means that a person's data has been erased. Package personal exports it. It is defined here so that
 // entities' HTTP handlers can recognize it without importing that package.

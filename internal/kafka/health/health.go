@@ -25,6 +25,34 @@ type Report struct {
 	Cluster *Cluster `json:"cluster,omitempty"`
 	// Quorum is nil unless the node leads the metadata quorum.
 	Quorum *Quorum `json:"quorum,omitempty"`
+	// Backup is nil unless the node has the setting backup.url.
+	Backup *Backup `json:"backup,omitempty"`
+}
+
+// Backup describes the cluster's continuous backup. The active controller writes the backup. Other nodes repeat what
+// they last heard from the controller, so among several reports, the one with the latest Checked time is current.
+type Backup struct {
+	URL string `json:"url"`
+	// Checked is when the controller last tried to update the backup. It is zero if this node knows of no attempt.
+	Checked time.Time `json:"checked"`
+	// Newest is the last instant whose data is in the backup, and Oldest is the first instant that can be restored. Both
+	// are zero while this node knows of no restorable instant.
+	Newest time.Time `json:"newest"`
+	Oldest time.Time `json:"oldest"`
+	// Due is when the backup counts as late, unless Newest advances before that.
+	Due time.Time `json:"due"`
+	// Bytes is the size of all objects in the backup.
+	Bytes int64 `json:"bytes"`
+	// Obstacle says why the last attempt didn't advance Newest, and what to do. It is empty if the attempt succeeded.
+	Obstacle string `json:"obstacle,omitempty"`
+	// MissingObjects is how many objects had vanished from the bucket at the last check. The cluster uploads their data
+	// again, but earlier instants may no longer be restorable.
+	MissingObjects int `json:"missing_objects,omitempty"`
+	// ErasureDue is when the bucket may still hold an erased key past its deadline, unless the backup makes progress
+	// before that. It is zero if there is no vault.
+	ErasureDue time.Time `json:"erasure_due"`
+	// KeepsErasedKeys means that there is a vault, and that the bucket keeps old versions of deleted objects.
+	KeepsErasedKeys bool `json:"keeps_erased_keys,omitempty"`
 }
 
 // Partitions counts partitions by topic.

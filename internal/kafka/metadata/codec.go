@@ -124,7 +124,7 @@ func decodeChange(raw json.RawMessage) (Change, error) {
 // Encode returns a snapshot of the image: the last entry's offset and epoch, followed by the changes that rebuild the
 // image. The encoding is deterministic.
 func (i *Image) Encode() []byte {
-	changes := i.changes()
+	changes := i.Changes()
 	b := make([]byte, 0, 96+160*len(changes))
 	b = append(b, `{"v":`...)
 	b = strconv.AppendInt(b, Version, 10)

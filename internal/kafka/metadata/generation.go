@@ -2,8 +2,9 @@ package metadata
 
 import "cmp"
 
-// Generation identifies one unbroken history of a cluster's metadata. A cluster begins in the zero Generation, and
-// each recovery of a lost quorum starts a new one. Nodes of different generations never work together.
+// Generation identifies one unbroken history of a cluster's metadata. A new cluster begins in the zero Generation.
+// Each recovery of a lost quorum starts a new one, and so does a restore from a backup. Nodes of different generations
+// never work together.
 type Generation struct {
 	// FirstEpoch is the lowest leader epoch of this generation, both for partitions and for the metadata log. It is
 	// higher than every leader epoch of the previous generations.
@@ -12,6 +13,19 @@ type Generation struct {
 	FirstProducerID int64 `json:"first_producer_id"`
 	// Time is when the quorum was recovered, in ms since 1970.
 	Time int64 `json:"time"`
+	// Restore is zero unless the cluster began as a restored backup. Later generations inherit it.
+	Restore Restore `json:"restore,omitzero"`
+}
+
+// Restore identifies the point in a backup from which a cluster was restored.
+type Restore struct {
+	// Cluster is the ID of the cluster that was backed up, and Manifest is the number of the point's manifest.
+	Cluster  string `json:"cluster"`
+	Manifest int64  `json:"manifest"`
+	// Time is the instant that was restored. Requested is the time that the operator asked for, or 0 for the newest
+	// point. Both are in ms since 1970.
+	Time      int64 `json:"time"`
+	Requested int64 `json:"requested,omitempty"`
 }
 
 // Compare returns a negative number if g is older than other, 0 if they are the same, and a positive number if g is newer.

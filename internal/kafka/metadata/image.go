@@ -219,8 +219,8 @@ func (i *Image) FeatureNames() []string { return slices.Sorted(maps.Keys(i.featu
 // ConfigNames returns the names of the configurations, sorted.
 func ConfigNames(config map[string]string) []string { return slices.Sorted(maps.Keys(config)) }
 
-// changes returns the changes that create the image.
-func (i *Image) changes() []Change {
+// Changes returns the changes that create the image.
+func (i *Image) Changes() []Change {
 	var cs []Change
 	if i.clusterID != "" {
 		cs = append(cs, &ClusterChange{ID: i.clusterID, NextBrokerEpoch: i.nextBrokerEpoch, Generation: i.generation})

@@ -16,7 +16,7 @@ func TestProtectionSurvivesARollback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, change := range image.changes() {
+	for _, change := range image.Changes() {
 		if config, ok := change.(*ConfigChange); ok && config.Resource == TopicResource {
 			t.Errorf("a 0.1 broker would ignore the topic's retention because of %+v", config)
 		}

@@ -17,7 +17,6 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/kafka/properties"
-	"github.com/leatlog/leat/internal/tool/backup"
 	"github.com/leatlog/leat/internal/tool/brokerops"
 	"github.com/leatlog/leat/internal/tool/console"
 )
@@ -48,6 +47,9 @@ var settingFlags = []struct {
 	{name: "rejoin", setting: "rejoin.enable", onOff: true},
 	{name: "node-id", setting: "node.id"},
 	{name: "roles", setting: "process.roles", list: true},
+	{name: "backup", setting: "backup.url"},
+	{name: "restore", setting: "restore.url"},
+	{name: "restore-time", setting: "restore.time"},
 	{name: "admin", setting: "admin.listener", value: "127.0.0.1:9644"},
 }
 
@@ -95,7 +97,7 @@ To join an existing cluster, use --join without --bootstrap-expect.`,
 		},
 	}
 	f.register(c)
-	c.AddCommand(brokerBackup(), brokerReady())
+	c.AddCommand(brokerReady())
 	return c
 }
 
@@ -189,11 +191,6 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 		}
 		return err
 	}
-	stopBackups, err := backup.Serve(config.DataDir, b.Backup)
-	if err != nil {
-		config.Logger.Warn().Err(err).Msg(backup.Unavailable)
-		stopBackups = func() {}
-	}
 	admin := b.AdminAddr()
 	if admin == "" {
 		admin = "none"
@@ -208,7 +205,6 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 	case <-ctx.Done():
 	case <-b.Done():
 	}
-	stopBackups()
 	stopping, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	err = b.Shutdown(stopping)

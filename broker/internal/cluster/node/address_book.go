@@ -174,16 +174,3 @@ func (b *AddressBook) Gossip() []string {
 	}
 	return list
 }
-
-// Backup returns the file's path and contents for a backup. If onlyAddresses is true, it omits the broker epoch and
-// the directory histories, which become stale if other nodes keep running after the backup.
-func (b *AddressBook) Backup(onlyAddresses bool) (name string, content []byte, err error) {
-	p := b.Page()
-	if onlyAddresses {
-		p.BrokerEpoch = nil
-		p.History = nil
-		p.Seen = nil
-	}
-	content, err = p.encode()
-	return path.Join(b.dir, membersFile), content, err
-}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
@@ -90,7 +91,7 @@ var errNoController = errors.New("there is no active controller")
 func (n *Node) try(request kmsg.Request, timeout time.Duration) (response kmsg.Response, err error) {
 	switch leader, _ := n.Log.Leader(); {
 	case leader == n.ID:
-		response, ok := await(&n.cfg.Runtime, func(done func(kmsg.Response)) { localController{n}.Decide(request, done) })
+		response, ok := scheduling.Await(&n.cfg.Runtime, func(done func(kmsg.Response)) { localController{n}.Decide(request, done) })
 		if !ok {
 			return nil, errNoController
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/broker/internal/workqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
@@ -23,7 +24,7 @@ const maxEntryBytes = 4 << 20
 
 // ControllerConfig configures a [Controller].
 type ControllerConfig struct {
-	Runtime
+	scheduling.Runtime
 	Core   *controller.Controller
 	Log    *MetadataLog
 	Random io.Reader

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -65,7 +66,7 @@ func (q *fakeQuorum) settle(err error) {
 }
 
 // real is a Runtime of goroutines; the node never stops.
-var real = Runtime{
+var real = scheduling.Runtime{
 	Now:       time.Now,
 	AfterFunc: func(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop },
 	Go:        func(f func()) { go f() },

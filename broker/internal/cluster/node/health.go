@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/net/gossip"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/health"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
@@ -14,6 +15,7 @@ import (
 // Health assesses this node and its cluster. It asks no other node, so it also works during an outage.
 func (n *Node) Health() health.Report {
 	report := health.Report{Failed: health.Partitions{}, UnderMinISR: health.Partitions{}, Stuck: health.Partitions{}}
+	report.Backup = n.Backup.Status()
 	if n.Disk.Hung() != nil {
 		return report // the hung write may be holding a log's lock, or the quorum's
 	}
@@ -114,7 +116,7 @@ func hasLiveDestination(image *metadata.Image, p *metadata.Partition) bool {
 
 // quorumHealth returns nil unless this node leads the quorum.
 func (n *Node) quorumHealth() *health.Quorum {
-	status, ok := await(&n.cfg.Runtime, n.Quorum.Status)
+	status, ok := scheduling.Await(&n.cfg.Runtime, n.Quorum.Status)
 	if !ok || status.Leader != n.ID {
 		return nil
 	}

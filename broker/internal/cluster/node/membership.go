@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/net/gossip"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/broker/internal/workqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
@@ -22,7 +23,7 @@ import (
 // MembershipConfig configures a [Membership]. All fields are required unless their comment says
 // otherwise.
 type MembershipConfig struct {
-	Runtime
+	scheduling.Runtime
 	Random io.Reader // safe for concurrent use
 	Logger zerolog.Logger
 	// Formation configures how this node forms the first quorum.
@@ -266,7 +267,8 @@ func candidates(members []gossip.Member) []quorum.Candidate {
 	var list []quorum.Candidate
 	for _, x := range members {
 		if d, ok := directoryOf(x.Name); ok {
-			list = append(list, quorum.Candidate{Directory: d, Node: x.Node, Address: x.Address, Controller: x.Controller, Expect: x.Expect, Cluster: x.Cluster})
+			list = append(list, quorum.Candidate{Directory: d, Node: x.Node, Address: x.Address, Controller: x.Controller, Expect: x.Expect, Cluster: x.Cluster,
+				Broker: x.Broker, Rack: x.Rack})
 		}
 	}
 	return list

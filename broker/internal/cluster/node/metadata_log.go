@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/broker/internal/workqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
@@ -38,7 +39,7 @@ type MetadataLog struct {
 
 // MetadataLogConfig configures a [MetadataLog]. All fields are required.
 type MetadataLogConfig struct {
-	Runtime
+	scheduling.Runtime
 	Logger zerolog.Logger
 	// Listen handles an image before it is published.
 	Listen func(*metadata.Image, *metadata.Delta)

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/access/audit"
 	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/broker/internal/access/limit"
+	"github.com/leatlog/leat/broker/internal/backup"
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/coordinator/group"
@@ -22,13 +23,14 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Config configures a [Node]. All fields are required unless their comment says otherwise.
 type Config struct {
-	Runtime
+	scheduling.Runtime
 	// Membership provides the cluster ID and this node's ID.
 	Membership *Membership
 	Random     io.Reader // safe for concurrent use
@@ -65,6 +67,8 @@ type Config struct {
 	Groups       group.Config
 	Transactions txn.Config
 	Handlers     handler.Config
+	// Backup has no Bucket if the cluster isn't backed up.
+	Backup backup.Config
 }
 
 // Network connects a node with the others.
@@ -95,6 +99,7 @@ type Node struct {
 	Replicas     *replica.Manager
 	Coordinators *service.Coordinators
 	Quorum       *quorum.Node // nil before Start
+	Backup       *backup.Service
 
 	cfg     Config
 	ids     *handler.ProducerIDs
@@ -138,7 +143,11 @@ func New(cfg Config) (*Node, error) {
 	n.Controller = NewController(ControllerConfig{Runtime: cfg.Runtime, Core: controller.New(cfg.Controller), Log: n.Log,
 		Random: cfg.Random, Logger: cfg.Logger, ClusterID: cfg.Membership.ClusterID, Activated: n.Suspicions.RaiseAll})
 	n.coordinate()
-	return n, n.replicate()
+	if err := n.replicate(); err != nil {
+		return nil, err
+	}
+	n.Backup = n.newBackup()
+	return n, nil
 }
 
 func (n *Node) replicate() (err error) {
@@ -226,7 +235,7 @@ func (n *Node) Close() error {
 func (n *Node) AwaitVote() bool {
 	for {
 		if n.Quorum.Role() != quorum.Outsider {
-			awaits, running := await(&n.cfg.Runtime, n.Quorum.AwaitsVote)
+			awaits, running := scheduling.Await(&n.cfg.Runtime, n.Quorum.AwaitsVote)
 			if !awaits {
 				return running
 			}
@@ -243,7 +252,7 @@ const resignTimeout = time.Second
 // Resign hands leadership of the metadata log to another node, if possible. This spares the cluster an election
 // timeout when this node stops.
 func (n *Node) Resign() {
-	if begun, ok := await(&n.cfg.Runtime, n.Quorum.TransferLeadership); !ok || !begun {
+	if begun, ok := scheduling.Await(&n.cfg.Runtime, n.Quorum.TransferLeadership); !ok || !begun {
 		return
 	}
 	for end := n.cfg.Now().Add(resignTimeout); n.cfg.Now().Before(end); {
@@ -267,6 +276,7 @@ func (n *Node) NodeHandler() (*wire.Table, func(context.Context, *wire.Request, 
 	d := n.dependencies()
 	d.Controller = localController{n}
 	d.Nodes = true
+	d.Backup = n.Backup.Handle
 	d.InterNode = InterNode
 	d.Config.Authorization = authorize.Config{}
 	h := handler.New(d)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -54,7 +55,7 @@ func (n *Node) awaitPublished(response kmsg.Response) bool {
 		if size <= 0 {
 			return
 		}
-		image, ok := await(&n.cfg.Runtime, func(done func(*metadata.Image)) {
+		image, ok := scheduling.Await(&n.cfg.Runtime, func(done func(*metadata.Image)) {
 			n.Log.When(func(i *metadata.Image) bool { return i.Offset() >= offset }, metadataPatience, done)
 		})
 		arrived = ok && image.Offset() >= offset

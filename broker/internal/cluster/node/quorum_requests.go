@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -67,7 +68,7 @@ func (n *Node) searchQuorum(request *kmsg.DescribeQuorumRequest) kmsg.Response {
 			return wire.Refuse(request, kerr.RequestTimedOut)
 		}
 	}
-	status, ok := await(&n.cfg.Runtime, n.Quorum.Status)
+	status, ok := scheduling.Await(&n.cfg.Runtime, n.Quorum.Status)
 	if !ok {
 		return refuse(request, kerr.NotLeaderForPartition, "this node is stopping")
 	}
@@ -76,7 +77,7 @@ func (n *Node) searchQuorum(request *kmsg.DescribeQuorumRequest) kmsg.Response {
 }
 
 func (n *Node) describeQuorum(request *kmsg.DescribeQuorumRequest) kmsg.Response {
-	status, ok := await(&n.cfg.Runtime, n.Quorum.Status)
+	status, ok := scheduling.Await(&n.cfg.Runtime, n.Quorum.Status)
 	if !ok || status.Leader != n.ID {
 		return refuse(request, kerr.NotLeaderForPartition, fmt.Sprintf("node %d does not lead the quorum", n.ID))
 	}
@@ -150,7 +151,7 @@ func (n *Node) changeVoters(request kmsg.Request, cluster *string, node int32, d
 	}
 	_, removes := request.(*kmsg.RemoveRaftVoterRequest)
 	for end := n.cfg.Now().Add(quorumTimeout(request)); ; {
-		err, ok := await(&n.cfg.Runtime, func(done func(error)) { change(quorum.Replica{Node: node, Directory: d}, done) })
+		err, ok := scheduling.Await(&n.cfg.Runtime, func(done func(error)) { change(quorum.Replica{Node: node, Directory: d}, done) })
 		again := errors.Is(err, quorum.ErrChangePending) || (!removes && (errors.Is(err, quorum.ErrLagging) || errors.Is(err, quorum.ErrNotMember)))
 		switch {
 		case !ok:

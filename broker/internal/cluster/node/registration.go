@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -22,7 +23,7 @@ const (
 
 // RegistrationConfig configures a [Registration].
 type RegistrationConfig struct {
-	Runtime
+	scheduling.Runtime
 	Log    *MetadataLog
 	Logger zerolog.Logger
 	// Request registers the broker, see [controller.RegistrationRequest]. Its PreviousBrokerEpoch

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -52,7 +53,7 @@ func TestReplicasStartWithAnImageThatHoldsTheRegistration(t *testing.T) {
 func TestFencedBrokerMayBeBehind(t *testing.T) {
 	start := time.Now()
 	now := start
-	r := NewRegistration(RegistrationConfig{Session: 9 * time.Second, Runtime: Runtime{Now: func() time.Time { return now }}})
+	r := NewRegistration(RegistrationConfig{Session: 9 * time.Second, Runtime: scheduling.Runtime{Now: func() time.Time { return now }}})
 	step := func(after time.Duration, want bool, answer *kmsg.BrokerHeartbeatResponse) {
 		t.Helper()
 		now = start.Add(after)

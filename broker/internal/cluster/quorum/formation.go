@@ -26,9 +26,12 @@ type Candidate struct {
 	Expect     int
 	// Cluster is the node's cluster ID, or empty if it has none yet.
 	Cluster string
+	// Broker is true if the node stores partitions, and Rack is its rack.
+	Broker bool
+	Rack   string
 }
 
-// FormationConfig configures a [Formation]. All fields except ListenTicks and Logger are required.
+// FormationConfig configures a [Formation]. All fields except ListenTicks, Origin and Logger are required.
 type FormationConfig struct {
 	// Dir is the directory of the metadata log. It is created if it is missing.
 	Dir string
@@ -40,6 +43,10 @@ type FormationConfig struct {
 	ListenTicks int
 	// NewClusterID returns a random ID for a new cluster.
 	NewClusterID func() (string, error)
+	// Origin is called before this node proposes a new cluster, with all nodes that would have an ID in it. Its result
+	// becomes [Outcome.Origin] on every voter. If it returns [ErrTooFewNodes], the proposal waits for more nodes. Any
+	// other error ends the formation.
+	Origin func(nodes []Candidate) (json.RawMessage, error)
 	// Send sends a message to another node, which passes it to Receive. It must not block. It may
 	// lose, repeat and reorder messages.
 	Send   func(to Directory, message []byte)
@@ -95,6 +102,7 @@ type firstQuorum struct {
 	// Rank orders competing proposals. The lowest rank wins.
 	Rank   string          `json:"rank"`
 	Voters []proposedVoter `json:"voters"`
+	Origin json.RawMessage `json:"origin,omitempty"`
 }
 
 type proposedVoter struct {
@@ -119,7 +127,12 @@ type Outcome struct {
 	Directory Directory
 	// Voters lists the initial voters, including this node. It is nil if the node joined an existing cluster.
 	Voters []Replica
+	// Origin says what the cluster starts from. It is nil if the cluster starts empty, or if Voters is nil.
+	Origin json.RawMessage
 }
+
+// ErrTooFewNodes is how [FormationConfig.Origin] postpones a proposal.
+var ErrTooFewNodes = errors.New("quorum: more nodes are needed to form the cluster")
 
 // ErrFormation means that the nodes' configurations prevent them from forming a cluster.
 var ErrFormation = errors.New("quorum: the cluster cannot be formed")
@@ -175,6 +188,7 @@ func (f *Formation) Outcome() *Outcome {
 	}
 	o := &Outcome{Cluster: f.saved.Cluster, Node: f.saved.Node, Directory: f.saved.Directory}
 	if p := f.saved.Proposal; p != nil {
+		o.Origin = p.Origin
 		for _, v := range p.Voters {
 			o.Voters = append(o.Voters, Replica(v))
 		}
@@ -274,6 +288,13 @@ func (f *Formation) propose() error {
 		p.Voters = append(p.Voters, proposedVoter{c.Node, c.Directory})
 	}
 	var err error
+	p.Origin, err = f.originOf(p)
+	if errors.Is(err, ErrTooFewNodes) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
 	p.Cluster, err = f.cfg.NewClusterID()
 	if err != nil {
 		return err
@@ -286,6 +307,23 @@ func (f *Formation) propose() error {
 	f.missing = 0
 	f.cfg.Logger.Info().Int("voters", len(p.Voters)).Str("cluster", p.Cluster).Msg("proposing to form a cluster")
 	return f.solicit()
+}
+
+// originOf asks the configuration what a proposed cluster starts from.
+func (f *Formation) originOf(p *firstQuorum) (json.RawMessage, error) {
+	if f.cfg.Origin == nil {
+		return nil, nil
+	}
+	var nodes []Candidate
+	for _, c := range append([]Candidate{f.cfg.Self}, f.seen...) {
+		if voter, ok := p.voter(c.Directory); ok {
+			c.Node = voter.Node
+		}
+		if c.Node >= 0 {
+			nodes = append(nodes, c)
+		}
+	}
+	return f.cfg.Origin(nodes)
 }
 
 // vote stores a vote on disk before it is sent.

@@ -38,6 +38,12 @@ func nextGeneration(highestEpoch int32, now time.Time) (metadata.Generation, err
 	return metadata.Generation{FirstEpoch: int32(first), Time: now.UnixMilli()}, nil
 }
 
+// countsSince returns how far the 64-bit counters must advance, in order to pass any value that the previous generation
+// could have reached in its lifetime.
+func countsSince(previous, next metadata.Generation) int64 {
+	return int64(next.FirstEpoch-previous.FirstEpoch) * countsPerEpoch
+}
+
 // startGeneration sets the seed's metadata: the salvaged image with higher counters, fenced brokers and no leaders.
 func (p *Plan) startGeneration(now time.Time) error {
 	highestEpoch := p.best.LastEpoch
@@ -48,9 +54,9 @@ func (p *Plan) startGeneration(now time.Time) error {
 	if err != nil {
 		return err
 	}
-	// Advance the 64-bit counters past any value that the previous generation could have reached in its lifetime.
-	jump := int64(generation.FirstEpoch-p.image.Generation().FirstEpoch) * countsPerEpoch
+	jump := countsSince(p.image.Generation(), generation)
 	generation.FirstProducerID = p.image.NextProducerID() + jump
+	generation.Restore = p.image.Generation().Restore
 
 	changes := []metadata.Change{
 		&metadata.ClusterChange{ID: p.image.ClusterID(), Generation: generation, NextBrokerEpoch: p.image.NextBrokerEpoch() + jump},

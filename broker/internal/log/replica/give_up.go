@@ -14,12 +14,12 @@ import (
 // A leader with a full disk also stays on if fewer than min.insync.replicas would remain. Producers with acks=all
 // would gain nothing from a new leader, and this log is known to be complete.
 func (p *Partition) GiveUp(fx *Effects) {
-	if slices.Contains(p.elr, p.self) && p.damaged && p.leader >= 0 && p.leader != p.self && p.proposal == nil && !p.hold {
+	if slices.Contains(p.elr, p.self) && p.damaged && p.leader >= 0 && p.leader != p.self && p.proposal == nil && !p.backingOff {
 		p.withdraw(fx)
 		return
 	}
 	holdsLeadership := p.leader == p.self && (p.role == Leader || p.fault == kerr.KafkaStorageError)
-	if !holdsLeadership || len(p.replicas) < 2 || p.proposal != nil || p.hold {
+	if !holdsLeadership || len(p.replicas) < 2 || p.proposal != nil || p.backingOff {
 		return
 	}
 	if p.role != Leader && p.resigned == p.brokers+1 {
@@ -42,7 +42,7 @@ func (p *Partition) withdraw(fx *Effects) { p.proposeISR(members(p.isr), fx) }
 func (p *Partition) stepAside(meta *metadata.Partition, fx *Effects) {
 	if meta.PartitionEpoch > p.partitionEpoch || meta.LeaderEpoch != p.leaderEpoch {
 		p.proposal = nil
-		p.hold = false
+		p.backingOff = false
 	}
 	if p.leader == p.self && meta.Leader != p.self {
 		p.resigned = p.brokers + 1

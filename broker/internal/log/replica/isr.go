@@ -79,7 +79,7 @@ func (p *Partition) lead(newEpoch bool, fx *Effects) {
 	}
 	if newEpoch {
 		p.epochStart = p.end
-		p.hold = false
+		p.backingOff = false
 		p.oneByOne = false
 	}
 	if len(p.pending) == p.head && p.high < p.end {
@@ -242,7 +242,7 @@ func (p *Partition) BrokersJoined(now time.Time, fx *Effects) {
 
 // propose works out which replicas belong in the ISR, and proposes the change unless a proposal is already in flight.
 func (p *Partition) propose(now time.Time, fx *Effects) {
-	if p.proposal != nil || p.hold || p.role != Leader {
+	if p.proposal != nil || p.backingOff || p.role != Leader {
 		return
 	}
 	isr := []Member{{ID: p.self, BrokerEpoch: -1}}
@@ -323,7 +323,7 @@ func (p *Partition) refused(of *Proposal) {
 	}
 	switch len(joined) {
 	case 0:
-		p.hold = true
+		p.backingOff = true
 	case 1:
 		joined[0].refused = true
 	}
@@ -332,7 +332,7 @@ func (p *Partition) refused(of *Proposal) {
 
 // retry allows rejected proposals to be made again.
 func (p *Partition) retry() {
-	p.hold = false
+	p.backingOff = false
 	for i := range p.followers {
 		p.followers[i].refused = false
 	}

@@ -111,7 +111,7 @@ type Partition struct {
 	// Leader state; see isr.go.
 	epochStart int64     // log end offset when this leader epoch began
 	proposal   *Proposal // sent to the controller, outcome unknown
-	hold       bool      // the controller refused: no proposal until the next Tick or BrokersJoined
+	backingOff bool      // the controller refused: no proposal until the next Tick or BrokersJoined
 	oneByOne   bool      // the controller refused in this epoch: replicas join one at a time
 	brokers    uint64    // counts calls to BrokersJoined; a change means that a refused proposal may now succeed
 	resigned   uint64    // brokers+1 when a fault made this replica resign, or 0; it resigns again only after a broker joins
@@ -121,6 +121,9 @@ type Partition struct {
 	synced    int64 // synced end of the local log, exclusive, at most end
 	high      int64 // high watermark; decreases only when the log is truncated
 	followers []follower
+	// During a hold, records at or after heldAt are neither acknowledged nor shown to consumers. See hold.go.
+	holding bool
+	heldAt  int64
 
 	readable  int64 // total bytes that the high watermark has passed; see Position
 	pending   []pending
@@ -242,7 +245,7 @@ func (p *Partition) Fault(err *kerr.Error, fx *Effects) {
 	p.role = Offline
 	p.fault = err
 	p.proposal = nil
-	p.hold = false
+	p.backingOff = false
 	p.failParked(err, fx)
 	p.interrupt(fx)
 	p.GiveUp(fx)
@@ -272,7 +275,7 @@ func (p *Partition) Appended(end, bytes int64, parked Parked, fx *Effects) {
 // Park adds a producer that waits for records which are already in the log, such as a retried
 // batch. It is answered at once if the records are durable.
 func (p *Partition) Park(parked Parked, fx *Effects) {
-	if parked.End <= p.high || (parked.LeaderOnly && parked.End <= p.synced) {
+	if parked.End <= p.high || (parked.LeaderOnly && parked.End <= p.acknowledgeable()) {
 		fx.Answered = append(fx.Answered, Answered{Parked: parked})
 		return
 	}
@@ -302,7 +305,7 @@ func (p *Partition) Synced(end int64, fx *Effects) {
 // answerSynced acknowledges the LeaderOnly appends past the given offset that are now synced. Call it after advancing
 // the high watermark, so that on a single replica the records are readable by the time the producer hears back.
 func (p *Partition) answerSynced(beyond int64, fx *Effects) {
-	for i := p.firstBeyond(beyond); i < len(p.pending) && p.pending[i].End <= p.synced; i++ {
+	for i := p.firstBeyond(beyond); i < len(p.pending) && p.pending[i].End <= p.acknowledgeable(); i++ {
 		if e := &p.pending[i]; e.LeaderOnly {
 			p.answer(e, nil, fx)
 		}
@@ -319,7 +322,7 @@ func (p *Partition) advance(fx *Effects) {
 	if tooFewInSync || p.unconfirmed() {
 		return
 	}
-	high := min(p.synced, p.end)
+	high := min(p.acknowledgeable(), p.end)
 	if mutant.Is(mutant.AckBeforeSync) {
 		high = p.end
 	}

@@ -104,7 +104,7 @@ func (l *Log) AppendFollower(batches []byte) error {
 		}
 		if base := batch.BaseOffset(); base < next {
 			return fmt.Errorf("%w: base offset %d, the log ends at %d", ErrInvalidBatch, base, next)
-		} else if base > next && !l.mayHaveGaps() {
+		} else if base > next && !l.MayHaveGaps() {
 			// The batch skips offsets, so the leader must have compacted its log under an earlier configuration. Allow gaps here
 			// too.
 			if err := l.allowGaps(); err != nil {

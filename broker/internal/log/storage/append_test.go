@@ -85,7 +85,7 @@ func TestRefusedBatches(t *testing.T) {
 	b := record.Batch(batchOf(1, 10, "x"))
 	b.SetBaseOffset(l.EndOffset() + 3)
 	b.SetLeaderEpoch(5)
-	if err := l.AppendFollower(b); err != nil || l.EndOffset() != 8 || !l.mayHaveGaps() {
+	if err := l.AppendFollower(b); err != nil || l.EndOffset() != 8 || !l.MayHaveGaps() {
 		t.Errorf("follower, gap: %v, the log ends at %d", err, l.EndOffset())
 	}
 }

@@ -81,7 +81,7 @@ func (l *Log) cleanable(now time.Time, lastStable int64) (cleanable, error) {
 	if mutant.Is(mutant.CompactionBeyondLastStable) {
 		lastStable = l.end.Load()
 	}
-	c := cleanable{from: max(l.cleanedTo, l.passedTo, l.start.Load()), bound: lastStable, truncations: l.truncations}
+	c := cleanable{from: max(l.cleanedTo, l.passedTo, l.start.Load()), bound: lastStable, truncations: l.truncations.Load()}
 	if !cfg.Compact || l.canAppend() != nil {
 		return cleanable{}, nil
 	}
@@ -127,8 +127,8 @@ func (c cleanable) due(cfg *Config) bool {
 	return c.from < c.bound && c.dirty > 0 && (c.overdue || c.ratio() > cfg.MinCleanableRatio)
 }
 
-// mayHaveGaps reports whether offsets may be missing, because the log is or was compacted.
-func (l *Log) mayHaveGaps() bool { return l.config().Compact || l.gaps.Load() }
+// MayHaveGaps reports whether offsets may be missing, because the log is or was compacted.
+func (l *Log) MayHaveGaps() bool { return l.config().Compact || l.gaps.Load() }
 
 // allowGaps durably records that the log may have offset gaps, even if compaction is later turned off. The caller
 // holds mu.
@@ -185,7 +185,7 @@ type cleanedSegments struct {
 // stillCleanable returns an error if the log accepts no writes, or was truncated after work was
 // planned. The caller holds mu.
 func (l *Log) stillCleanable(work cleanable) error {
-	if l.truncations != work.truncations {
+	if l.truncations.Load() != work.truncations {
 		return errObsolete
 	}
 	return l.canAppend()

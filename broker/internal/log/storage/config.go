@@ -36,10 +36,10 @@ type Config struct {
 	DeleteRetention   time.Duration // delete.retention.ms
 }
 
-// removesInTime reports whether the log promises to erase superseded records from disk within a deadline, for example
+// RemovesInTime reports whether the log promises to erase superseded records from disk within a deadline, for example
 // to delete personal data. Such a log must bypass the [journal], where records would linger until they happen to be
 // overwritten.
-func (c *Config) removesInTime() bool { return c.Compact && c.MaxCompactionLag < math.MaxInt64 }
+func (c *Config) RemovesInTime() bool { return c.Compact && c.MaxCompactionLag < math.MaxInt64 }
 
 func DefaultConfig() Config {
 	return Config{

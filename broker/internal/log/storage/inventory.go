@@ -149,5 +149,5 @@ func (l *Log) AcceptLoss() error {
 
 // gapMayHideSegment reports whether a segment that is missing between two others would look like a gap left by compaction.
 func (l *Log) gapMayHideSegment() bool {
-	return len(l.segments) > 1 && l.mayHaveGaps()
+	return len(l.segments) > 1 && l.MayHaveGaps()
 }

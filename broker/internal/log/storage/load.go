@@ -287,7 +287,7 @@ func (l *Log) verifySealed(s *segment) error {
 		if err != nil {
 			return err
 		}
-		if next != end && !(l.mayHaveGaps() && bad == nil) {
+		if next != end && !(l.MayHaveGaps() && bad == nil) {
 			if bad == nil {
 				bad = errors.New("records are missing at the end of the segment")
 			}

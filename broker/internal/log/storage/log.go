@@ -72,6 +72,9 @@ type Log struct {
 	doubtful atomic.Bool                 // acknowledged records may be missing; see Doubtful
 	gaps     atomic.Bool                 // offsets may be missing, whatever the configuration says
 
+	// truncations is incremented, with mu held, before segments lose records. It lets views and the cleaner notice that.
+	truncations atomic.Uint32
+
 	removedBelow, removals atomic.Int64 // see Removals
 	searchFailedBefore     atomic.Int64 // the end of the last batch that searchFailed has logged
 
@@ -99,7 +102,6 @@ type Log struct {
 	settled       int64    // offset below which the segments are durable without the journal
 	hiddenEnd     int64    // how far the log once reached, if it was damaged when opened
 	closed        bool
-	truncations   uint32 // incremented so that backups and the cleaner notice when segments change
 	// unnamed is true while a new log's directory entries aren't durable. Creating a log skips that sync, so a crash
 	// before the log's first sync may remove it.
 	unnamed bool

@@ -129,7 +129,7 @@ func (l *Log) find(offset, limit int64, maxBytes int, atLeastOne bool) (Slice, e
 		if err != nil || found {
 			return slice, err
 		}
-		if !l.mayHaveGaps() && (i+1 == len(l.segments) || offset < l.segments[i+1].base) {
+		if !l.MayHaveGaps() && (i+1 == len(l.segments) || offset < l.segments[i+1].base) {
 			return Slice{}, l.damaged(s, s.size.Load(), offset, errors.New("records are missing at the end of the segment"))
 		}
 	}
@@ -137,8 +137,10 @@ func (l *Log) find(offset, limit int64, maxBytes int, atLeastOne bool) (Slice, e
 }
 
 // segmentOf returns the index of the segment that contains offset.
-func (l *Log) segmentOf(offset int64) int {
-	i := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].base > offset })
+func (l *Log) segmentOf(offset int64) int { return segmentOf(l.segments, offset) }
+
+func segmentOf(segments []*segment, offset int64) int {
+	i := sort.Search(len(segments), func(i int) bool { return segments[i].base > offset })
 	return max(i-1, 0)
 }
 
@@ -215,7 +217,7 @@ var errMisplaced = errors.New("the batch's offsets are inconsistent with its nei
 
 // follows reports whether b's base offset is plausible, given that next is the expected offset.
 func (l *Log) follows(b record.Batch, next int64) bool {
-	return b.BaseOffset() == next || (b.BaseOffset() > next && l.mayHaveGaps())
+	return b.BaseOffset() == next || (b.BaseOffset() > next && l.MayHaveGaps())
 }
 
 // checkPlace checks that the first batch of a read has offsets consistent with its neighbors. It returns the batch's
@@ -227,7 +229,7 @@ func (l *Log) follows(b record.Batch, next int64) bool {
 // problem, it refetches the suspect batch, which is then checked here.
 func (l *Log) checkPlace(s *segment, w *window, b record.Batch, position, size, offset int64) (record.Batch, error) {
 	next, following := b.NextOffset(), position+int64(b.Size())
-	if next > s.end.Load() || (b.BaseOffset() > max(offset, s.base) && !l.mayHaveGaps()) {
+	if next > s.end.Load() || (b.BaseOffset() > max(offset, s.base) && !l.MayHaveGaps()) {
 		return nil, l.damaged(s, position, offset, errMisplaced)
 	}
 	if following == size {

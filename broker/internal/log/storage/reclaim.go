@@ -95,7 +95,7 @@ func (l *Log) firstKept(s *segment, now time.Time, highWatermark int64) (piece, 
 	err := l.eachHeader(s, s.base, func(h record.Batch, position int64) (bool, error) {
 		// Sanity-check the base offset. No checksum covers it, and a corrupt value could become the log's start offset.
 		base := h.BaseOffset()
-		unexplainedGap := base > next && !l.mayHaveGaps()
+		unexplainedGap := base > next && !l.MayHaveGaps()
 		if base < next || unexplainedGap || h.NextOffset() > s.end.Load() {
 			return false, l.damaged(s, position, next, fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, next))
 		}
@@ -144,9 +144,9 @@ func (l *Log) splitOff(s *segment, p piece) error {
 		l.discardCleaned(added)
 		return err
 	}
-	l.truncations++
 	l.readMu.Lock()
 	defer l.readMu.Unlock()
+	l.truncations.Add(1)
 	s.size.Store(p.position)
 	s.end.Store(p.base)
 	s.aborted = s.aborted[:len(s.aborted)-len(added.aborted)]

@@ -114,7 +114,7 @@ func (l *Log) beginCommit() (entry, bool) {
 	s := l.active()
 	position := max(s.syncedSize, s.journaled)
 	size := s.size.Load() - position
-	if l.closed || l.unnamed || size > l.env.BulkBytes || l.config().removesInTime() || l.writable() != nil {
+	if l.closed || l.unnamed || size > l.env.BulkBytes || l.config().RemovesInTime() || l.writable() != nil {
 		return entry{}, false
 	}
 	f, err := s.file.acquire()

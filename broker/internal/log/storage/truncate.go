@@ -30,7 +30,7 @@ func (l *Log) truncate(offset int64, keep string) error {
 		l.epochs.truncateEnd(offset)
 		return nil
 	}
-	l.truncations++
+	l.truncations.Add(1)
 	l.unstable.Store(true) // a transaction whose marker is removed is open again
 	if offset < l.start.Load() {
 		return fmt.Errorf("%w: truncate to %d, the log starts at %d", ErrOffsetOutOfRange, offset, l.start.Load())
@@ -346,7 +346,7 @@ func (l *Log) resetTo(offset int64, keep string) error {
 // A crash leaves a prefix of the old log, which may be empty. If the disk fills up before anything is removed, the
 // log is unchanged. If it fills up later, this log alone is marked damaged until the next ResetTo.
 func (l *Log) reset(what string, offset int64, keep string) error {
-	l.truncations++
+	l.truncations.Add(1)
 	l.hints.clear()
 	if err := l.forgetJournal(); err != nil {
 		return l.failed(what, err)

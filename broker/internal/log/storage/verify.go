@@ -104,7 +104,7 @@ func (v *Verifier) learnEpochs() {
 
 // scan checks a segment from the current position on.
 func (v *Verifier) scan(f io.ReaderAt, size, maxBytes int64) (bad, err error) {
-	gaps := v.log.mayHaveGaps()
+	gaps := v.log.MayHaveGaps()
 	from := v.position
 	v.position, bad, err = scan(f, from, size, func(b record.Batch, position int64) error {
 		switch base := b.BaseOffset(); {

@@ -80,7 +80,7 @@ func NewClient(cfg Config) *Client {
 
 // laneOf picks the connection to use for a request. Fetches get their own lane because they block for a long time,
 // and heartbeats because they must not be delayed. AddPartitionsToTxn can wait for the previous transaction's
-// markers, so markers must never queue behind it.
+// markers, so markers must never queue behind it. Producers wait while a backup exchanges its messages.
 func laneOf(request kmsg.Request) string {
 	switch request.(type) {
 	case *kmsg.FetchRequest:
@@ -91,6 +91,8 @@ func laneOf(request kmsg.Request) string {
 		return "transactions"
 	case *kmsg.WriteTxnMarkersRequest:
 		return "markers"
+	case *kmsg.EnvelopeRequest:
+		return "backup"
 	}
 	return "requests"
 }

@@ -1,0 +1,150 @@
+package backup
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/kafka/wire"
+)
+
+// ReadCommitted passes a topic's records to visit, as a read-committed consumer would see them in a cluster restored
+// from this point. Each partition's records arrive in order. A record is valid only during the call.
+//
+// It refuses a vault, because a copy of the keys would be out of reach of erasures.
+func (p *Point) ReadCommitted(topic *metadata.Topic, visit func(partition int32, r *record.Record) error) error {
+	chains := p.chainsOf(topic)
+	for _, c := range chains {
+		if c.isVault() {
+			return fmt.Errorf("%s is a vault, and erasures wouldn't reach a copy of its keys: restore the backup to a separate cluster, and export the vault from there", topic.Name)
+		}
+	}
+	outcomes, err := p.outcomesIn(chains)
+	if err != nil {
+		return err
+	}
+	return p.store.readChains(chains, func(i int, batches []byte) error {
+		return eachBatch(batches, func(b record.Batch) error {
+			if b.IsControl() || !outcomes[i].isCommitted(b) {
+				return nil
+			}
+			return b.Iterate(func(r *record.Record) error {
+				if r.Offset < chains[i].Start {
+					return nil
+				}
+				return visit(int32(i), r)
+			})
+		})
+	})
+}
+
+func (p *Point) chainsOf(topic *metadata.Topic) []chain {
+	chains := make([]chain, len(topic.Partitions))
+	for i := range chains {
+		chains[i] = p.chains[idOf(topic.ID, int32(i))]
+	}
+	return chains
+}
+
+// outcomes lists a partition's transactions that don't commit. Each map is keyed by producer ID.
+type outcomes struct {
+	// open holds the first offset of the transaction that has no marker.
+	open map[int64]int64
+	// aborted holds the offset ranges of the aborted transactions, in order.
+	aborted map[int64][]offsetRange
+}
+
+type offsetRange struct{ first, marker int64 }
+
+// outcomesIn reads the chains to find out how their transactions end.
+func (p *Point) outcomesIn(chains []chain) ([]outcomes, error) {
+	list := make([]outcomes, len(chains))
+	for i := range list {
+		list[i] = outcomes{open: map[int64]int64{}, aborted: map[int64][]offsetRange{}}
+	}
+	if err := p.store.readChains(chains, func(i int, batches []byte) error { return eachBatch(batches, list[i].note) }); err != nil {
+		return nil, err
+	}
+	// A transaction may have been decided, but have markers in only some of its partitions.
+	committing, err := p.committingProducers()
+	for _, o := range list {
+		for _, id := range committing {
+			delete(o.open, id)
+		}
+	}
+	return list, err
+}
+
+func (o *outcomes) note(b record.Batch) error {
+	id := b.ProducerID()
+	first, isOpen := o.open[id]
+	if !b.IsControl() {
+		if b.IsTransactional() && !isOpen {
+			o.open[id] = b.BaseOffset()
+		}
+		return nil
+	}
+	commit, isMarker, err := storage.ParseMarker(b)
+	if err != nil || !isMarker || !isOpen {
+		return err
+	}
+	delete(o.open, id)
+	if !commit {
+		o.aborted[id] = append(o.aborted[id], offsetRange{first, b.BaseOffset()})
+	}
+	return nil
+}
+
+// isCommitted must be called with a partition's data batches in order.
+func (o *outcomes) isCommitted(b record.Batch) bool {
+	if !b.IsTransactional() {
+		return true
+	}
+	id := b.ProducerID()
+	offset := b.BaseOffset()
+	for len(o.aborted[id]) > 0 && o.aborted[id][0].marker < offset {
+		o.aborted[id] = o.aborted[id][1:]
+	}
+	isAborted := len(o.aborted[id]) > 0 && o.aborted[id][0].first <= offset
+	first, hasOpen := o.open[id]
+	isOpen := hasOpen && first <= offset
+	return !isAborted && !isOpen
+}
+
+// committingProducers returns the producers whose transaction the coordinator had decided to commit, but not completed.
+func (p *Point) committingProducers() (producers []int64, err error) {
+	topic, exists := p.Image.Topic(metadata.TransactionsTopic)
+	if !exists {
+		return nil, nil
+	}
+	committing := map[string]int64{} // by the record key, which holds the transactional ID
+	note := func(r *record.Record) error {
+		delete(committing, string(r.Key))
+		isTransaction := len(r.Key) >= 2 && binary.BigEndian.Uint16(r.Key) == 0
+		if !isTransaction || r.Value == nil {
+			return nil
+		}
+		var value kmsg.TxnMetadataValue
+		if err := wire.TxnMetadataValue.Check(r.Value); err != nil {
+			return err
+		}
+		if err := value.ReadFrom(r.Value); err != nil {
+			return err
+		}
+		if value.State == kmsg.TransactionStatePrepareCommit {
+			committing[string(r.Key)] = value.ProducerID
+		}
+		return nil
+	}
+	err = p.store.readChains(p.chainsOf(topic), func(_ int, batches []byte) error {
+		return eachBatch(batches, func(b record.Batch) error { return b.Iterate(note) })
+	})
+	for _, id := range committing {
+		producers = append(producers, id)
+	}
+	return producers, err
+}

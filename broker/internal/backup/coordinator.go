@@ -1,0 +1,305 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/health"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// cutAttempts is how often a round tries to take a valid cut.
+const cutAttempts = 5
+
+// errBehind means that a round couldn't upload everything, but that the next one can continue at once.
+var errBehind = errors.New("the brokers are still uploading older records")
+
+// coordinator runs the rounds. Only [Service.Run] uses it.
+type coordinator struct {
+	cfg *Config
+	ask asker
+	// session is nil before the first round, and after the state of the bucket has become uncertain.
+	session *session
+	// encoded caches the encoding of image.
+	image   *metadata.Image
+	encoded []byte
+	// logged is the last obstacle that was logged, or "".
+	logged string
+}
+
+// forget ends the session.
+func (c *coordinator) forget() {
+	if c.session != nil && c.session.sweeping != nil {
+		c.session.sweeping.cancel()
+	}
+	c.session = nil
+}
+
+// step runs a round, updates status, and returns how long to wait before the next round.
+func (c *coordinator) step(epoch int32, status *health.Backup) (pause time.Duration) {
+	began := c.cfg.Now()
+	err := c.resume(epoch)
+	if err == nil {
+		err = c.round(status)
+	}
+	now := c.cfg.Now()
+	status.Checked = now
+	status.Obstacle = ""
+	if err != nil {
+		status.Obstacle = err.Error()
+	}
+	c.log(err, now.After(status.Due))
+	soon := c.cfg.Interval / 10
+	if errors.Is(err, errBehind) || errors.Is(err, errVoid) {
+		return soon
+	}
+	// A clock that has been set must not shorten or lengthen the pause beyond these bounds.
+	return min(max(c.cfg.Interval-now.Sub(began), soon), c.cfg.Interval)
+}
+
+// log reports a change in the backup's condition. A round fails whenever a broker restarts, so obstacles inside the
+// cluster are logged only once the backup is late.
+func (c *coordinator) log(err error, late bool) {
+	inBucket := c.session == nil
+	switch {
+	case c.cfg.Context.Err() != nil:
+	case err == nil && c.logged != "":
+		c.logged = ""
+		c.cfg.Logger.Info().Str("backup", c.cfg.URL).Msg("the backup is up to date again")
+	case err != nil && err.Error() != c.logged && (late || inBucket):
+		c.logged = err.Error()
+		c.cfg.Logger.Warn().Err(err).Str("backup", c.cfg.URL).Msg("the backup is falling behind. Clients are not affected")
+	}
+}
+
+// resume makes sure that there is a current session. It runs before every round, so no broker is held while the bucket
+// is unreachable or belongs to another cluster.
+func (c *coordinator) resume(epoch int32) (err error) {
+	store := c.cfg.store(c.cfg.Context)
+	if c.session != nil && c.session.epoch == epoch {
+		if current, err := c.session.isCurrent(store); current || err != nil {
+			return err
+		}
+	}
+	c.forget()
+	c.session, err = openSession(store, epoch, c.cfg.Cluster.Image().ClusterID())
+	return err
+}
+
+// round takes a cut, has it uploaded, and publishes what it got. It returns nil if the cut can now be restored.
+func (c *coordinator) round(status *health.Backup) error {
+	n := c.session
+	k, err := c.takeCut(*status)
+	if err != nil {
+		return err
+	}
+	// A controller that has been replaced could take stale leaders for current ones, and undo the backup's progress.
+	if err := c.cfg.Cluster.Confirm(n.epoch); err != nil {
+		return err
+	}
+	if !k.collect(c.ask, c.cfg, n.epoch) {
+		return errStopped
+	}
+	chains := maps.Clone(n.state.chains)
+	behind := c.applyReports(k, chains)
+	h := c.nextHeader(k.time)
+	if c.dropMissing(chains) {
+		h.Base = h.Number
+		behind = errBehind
+	}
+	obstacle := cmp.Or(k.check(), behind)
+	if obstacle == nil { // while no points are added, none expire
+		h.Restorable = true
+		h.Oldest = n.state.oldestNeeded(k.time.Add(-c.cfg.Retention))
+	}
+	dropDeleted(chains, k.image, h)
+	purgeErr := c.purgeVaults(chains, h)
+	if err := c.publish(n.state.manifestFor(h, c.encode(k.image), chains)); err != nil {
+		c.forget()
+		return err
+	}
+
+	c.startSweep()
+	tidyErr := cmp.Or(purgeErr, c.sweepVaults(), c.orderRewrites(k))
+	c.describe(status, k.time, obstacle == nil)
+	return cmp.Or(obstacle, tidyErr)
+}
+
+func (c *coordinator) encode(image *metadata.Image) []byte {
+	if c.image != image {
+		c.image = image
+		c.encoded = image.Encode()
+	}
+	return c.encoded
+}
+
+// takeCut takes a cut. If the cut isn't valid, the brokers can still upload their records.
+func (c *coordinator) takeCut(status health.Backup) (*cut, error) {
+	for attempt := 1; ; attempt++ {
+		id, err := randomNumber(c.cfg.Random)
+		if err != nil {
+			return nil, err
+		}
+		k := &cut{round: id, members: c.plan(status)}
+		if !k.take(c.ask, c.cfg) {
+			return nil, errStopped
+		}
+		if !errors.Is(k.check(), errVoid) || attempt == cutAttempts {
+			return k, nil
+		}
+		if !c.cfg.Sleep(time.Duration(attempt) * minHoldLimit) {
+			return nil, errStopped
+		}
+	}
+}
+
+// plan returns a member for each live broker.
+func (c *coordinator) plan(status health.Backup) (members []*member) {
+	n := c.session
+	image := c.cfg.Cluster.Image()
+	plans := map[int32]*prepareRequest{}
+	for _, b := range image.Brokers() {
+		if image.Alive(b.ID) {
+			plans[b.ID] = &prepareRequest{Manifest: n.state.Number + 1, Witness: n.state.witness(), Rewrite: n.orders[b.ID], Status: status}
+			members = append(members, &member{id: b.ID, plan: plans[b.ID]})
+		}
+	}
+	for topic, p := range image.Partitions() {
+		id := idOf(topic.ID, p.ID)
+		if known, ok := n.state.chains[id]; ok && plans[p.Leader] != nil {
+			plan := plans[p.Leader]
+			plan.Chains = append(plan.Chains, chainEnd{Partition: id, Tail: known.tail(), Vault: known.isVault()})
+		}
+	}
+	return members
+}
+
+// applyReports updates chains with what the members have uploaded. It returns nil if every chain has reached the cut.
+func (c *coordinator) applyReports(k *cut, chains map[partitionID]chain) (obstacle error) {
+	reached := 0
+	for _, m := range k.members {
+		planned := make(map[partitionID]bool, len(m.plan.Chains))
+		for _, end := range m.plan.Chains {
+			planned[end.Partition] = true
+		}
+		for _, p := range m.report.Partitions {
+			topic, leads := k.leads(m.id, p)
+			_, known := chains[p.Partition]
+			switch {
+			case !leads:
+			case known && !planned[p.Partition]: // the broker became the leader during the round, and didn't know the chain
+			case p.Problem != "":
+				obstacle = fmt.Errorf("broker %d cannot read partition %s-%d: %s", m.id, topic.Name, p.Partition.Index, p.Problem)
+			default:
+				chains[p.Partition] = chains[p.Partition].withProgress(p, k.time)
+				if p.Reached {
+					reached++
+				}
+			}
+		}
+		c.applyRewrite(m, chains)
+	}
+	if obstacle == nil && reached < k.image.PartitionCount() {
+		return errBehind
+	}
+	return obstacle
+}
+
+// leads reports whether progress comes from the partition's leader as of the cut.
+func (k *cut) leads(broker int32, p progress) (*metadata.Topic, bool) {
+	topic, exists := k.image.TopicByID(p.Partition.Topic)
+	if !exists || int(p.Partition.Index) >= len(topic.Partitions) {
+		return nil, false
+	}
+	partition := &topic.Partitions[p.Partition.Index]
+	return topic, partition.Leader == broker && partition.LeaderEpoch == p.LeaderEpoch
+}
+
+// nextHeader returns the header of the next manifest.
+func (c *coordinator) nextHeader(cut time.Time) header {
+	s := c.session.state
+	h := s.nextHeader()
+	h.Time = cut.UnixMilli()
+	h.Floor = c.session.floor()
+	h.TopicDefaults = c.cfg.TopicDefaults
+	// A manifest's objects are kept for as long as any delta builds on it. So an idle cluster needs a complete manifest
+	// too, or the records that it has deleted would stay in the bucket.
+	baseIsOld := s.Number > s.Base && h.Time-s.baseTime > c.cfg.tidyInterval().Milliseconds()
+	if baseIsOld || h.Number-s.Base > c.cfg.Limits.Deltas {
+		h.Base = h.Number
+	}
+	return h
+}
+
+// dropDeleted removes the chains of deleted topics. A vault's chain stays until no point has its topic, because those
+// points get their keys from the newest manifest.
+func dropDeleted(chains map[partitionID]chain, image *metadata.Image, h header) {
+	for id, c := range chains {
+		topic, exists := image.TopicByID(id.Topic)
+		switch {
+		case exists && int(id.Index) < len(topic.Partitions):
+		case !c.isVault():
+			delete(chains, id)
+		case c.Vault.DeletedAt == 0:
+			c.Vault.DeletedAt = h.Number
+			chains[id] = c
+		case c.Vault.DeletedAt <= h.Oldest:
+			delete(chains, id)
+		}
+	}
+}
+
+// publish writes a manifest, unless it would say nothing new.
+func (c *coordinator) publish(m *manifest) error {
+	n := c.session
+	s := n.state
+	sameContent := m.Image == nil && len(m.Edits) == 0 && len(m.Removed) == 0 && maps.Equal(m.TopicDefaults, s.TopicDefaults)
+	addsPoint := m.Restorable && !s.Restorable
+	if sameContent && !addsPoint && m.Base == s.Base && m.Oldest == s.Oldest {
+		return nil
+	}
+	next, size, err := c.cfg.store(c.cfg.Context).publish(s, m)
+	if err != nil {
+		return err
+	}
+	n.state = next
+	n.bytes += size
+	before, after := s.liveBytes(), next.liveBytes()
+	for o := range after {
+		if before[o] == 0 {
+			n.bytes += o.Size
+		}
+	}
+	for o := range before {
+		if o.Vault && after[o] == 0 {
+			n.vaultsSwept = false
+		}
+	}
+	return nil
+}
+
+// describe updates the parts of status that come from the bucket. complete says whether it has everything up to cut.
+func (c *coordinator) describe(status *health.Backup, cut time.Time, complete bool) {
+	n := c.session
+	if complete {
+		status.Newest = cut
+		status.Due = cut.Add(c.cfg.maxAge())
+	}
+	status.Bytes = n.bytes
+	status.MissingObjects = len(n.lastSweep.missing)
+	if points := n.state.points; len(points) > 0 {
+		status.Oldest = time.UnixMilli(points[0].Time)
+		if status.Newest.IsZero() {
+			status.Newest = time.UnixMilli(points[len(points)-1].Time)
+		}
+	}
+	due, hasVault := n.state.erasureDue(cut)
+	status.KeepsErasedKeys = hasVault && n.lastSweep.keepsDeleted
+	erasedUpToCut := complete && n.vaultsSwept
+	if erasedUpToCut || status.ErasureDue.IsZero() {
+		status.ErasureDue = due
+	}
+}

@@ -1,0 +1,46 @@
+// Package backup copies a cluster to a bucket continuously, and reads it back.
+//
+// The bucket is one more follower of every partition, and restoring it looks like recovering from a power failure.
+// Nothing in the cluster waits for the bucket. docs/contributing/decisions/backup.md explains why.
+//
+// # Objects
+//
+//	manifests/<number>            says which bytes of which objects make up each partition
+//	packs/<number>-<random>       unchanged record batches of many partitions
+//	vaults/<number>-<random>      the same for partitions that hold erasable keys
+//
+// Objects never change. Manifests are numbered without gaps, and each one is created only if its name is free. So two
+// writers can't both extend a backup, and the bucket is the only place that records the backup's state. Most manifests
+// are deltas. Each names the complete manifest that it builds on.
+//
+// A partition is stored as a chain of extents. An extent is a byte range of an object that holds a range of offsets.
+//
+// # A round
+//
+// The active controller acts as the coordinator. It runs a round every few seconds (coordinator.go):
+//
+//  1. Prepare. It tells each leader where the chains of its partitions end.
+//  2. Cut. Each leader notes its log ends, and holds back later records until all leaders have done so (cut.go).
+//  3. Upload. Each leader uploads what lies between the chains and the noted ends, and reports the new extents
+//     (uploader.go).
+//  4. Publish. The coordinator writes the next manifest, with the metadata as of the cut.
+//
+// A manifest is restorable if the cut was valid and every chain reaches its noted end. Otherwise it only records
+// progress. That happens during the first upload, after an outage of the bucket, or while a partition has no leader.
+//
+// # Invariants
+//
+//  1. A restorable manifest holds the cause of everything that it holds. For example, a committed offset never points
+//     past its input, and a transaction's marker never lacks the coordinator's decision. cut.go proves this.
+//  2. A chain has the same history as the leader's log. Like a follower, it is compared by leader epoch, and is
+//     truncated where it diverges (follow.go).
+//  3. Reading a chain gives each key the same final value as reading the leader's log up to the chain's end. So a chain
+//     that has missed a removed tombstone or marker is copied again, and no chain reflects compaction beyond its end.
+//  4. An object is deleted only after a published manifest has given up every point that needs it (sweep.go).
+//  5. Erasable keys never enter a pack, and only the newest manifest's vault objects are kept (vault.go).
+//
+// # Space
+//
+// Rounds add many small extents, and retention and compaction leave dead bytes in the bucket. Leaders fix both in the
+// background, by uploading parts of a chain again (rewrite.go).
+package backup

@@ -1,0 +1,87 @@
+package backup
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/health"
+)
+
+// request is a message from the coordinator to a broker. Exactly one of its pointers is set. The requests of a round
+// arrive in the order of these fields.
+type request struct {
+	// Round is a random number that identifies the round.
+	Round   uint64
+	Prepare *prepareRequest `cbor:",omitempty"`
+	Hold    *holdRequest    `cbor:",omitempty"`
+	Release *struct{}       `cbor:",omitempty"`
+	// Upload starts the upload, and waits a moment for its report. It is repeated until there is a report.
+	Upload *struct{} `cbor:",omitempty"`
+}
+
+type prepareRequest struct {
+	// Manifest is the number of the manifest that this round will publish.
+	Manifest int64
+	// Witness identifies the backup. A broker uploads nothing until it has found this manifest in its own bucket.
+	Witness witness
+	// Chains lists the partitions that the broker leads and that are already in the backup.
+	Chains []chainEnd
+	// Rewrite is the background work that the broker should be doing, or nil.
+	Rewrite *rewriteOrder
+	Status  health.Backup
+}
+
+// witness identifies a complete manifest.
+type witness struct {
+	Number, Time int64
+}
+
+// witness returns the complete manifest that s builds on. It changes rarely, so brokers rarely have to look for it.
+func (s *state) witness() witness { return witness{Number: s.Base, Time: s.baseTime} }
+
+type chainEnd struct {
+	_         struct{} `cbor:",toarray"`
+	Partition partitionID
+	Tail      tail
+	Vault     bool
+}
+
+type holdRequest struct {
+	// Limit is the time after which the broker ends the hold by itself.
+	Limit time.Duration
+}
+
+// response is a broker's answer to a request.
+type response struct {
+	Error string `cbor:",omitempty"`
+	// MetadataOffset answers Hold and Release. See [cut.check].
+	MetadataOffset int64 `cbor:",omitempty"`
+	// Held answers Release. It is false if the hold had already reached its limit.
+	Held bool `cbor:",omitempty"`
+	// Report answers Upload. It is nil while the upload is running.
+	Report *report `cbor:",omitempty"`
+}
+
+type report struct {
+	Partitions []progress
+	// Rewritten is set once the broker has finished its [rewriteOrder].
+	Rewritten *rewriteResult
+}
+
+// progress tells the coordinator how to update one chain.
+type progress struct {
+	_           struct{} `cbor:",toarray"`
+	Partition   partitionID
+	LeaderEpoch int32
+	// Problem says why the leader couldn't read the partition. If it is set, the chain must stay as it is.
+	Problem string
+	Start   int64
+	// The chain keeps its extents that end at or below the offset Keep, and continues with Added.
+	Keep  int64
+	Added []extent
+	// Reached is true if the chain then ends where the log did at the cut.
+	Reached bool
+	// LogBytes is the size of the leader's log.
+	LogBytes int64
+	// PurgeEvery is [vault.PurgeEvery], or 0 if the partition holds no erasable keys.
+	PurgeEvery time.Duration
+}

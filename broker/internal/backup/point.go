@@ -1,0 +1,147 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// Exists reports whether a bucket holds a backup.
+func Exists(s Store) (bool, error) {
+	_, err := s.newestNumber(0)
+	if errors.Is(err, ErrNoBackup) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// Catalog lists what can be restored from a backup. Opening and using it doesn't change the backup.
+type Catalog struct {
+	store  Store
+	newest *state
+}
+
+// OpenCatalog reads the newest manifest. It returns [ErrNoBackup] if there is none.
+func OpenCatalog(s Store) (*Catalog, error) {
+	newest, err := s.loadNewest()
+	if unreadable, ok := errors.AsType[*ObjectError](err); ok && unreadable.isPermanent() {
+		err = fmt.Errorf("%w. If you have no other copy of it, move all later manifests and this one out of the backup, and restore an earlier time", err)
+	}
+	return &Catalog{store: s, newest: newest}, err
+}
+
+// Cluster returns the ID of the cluster that owns the backup.
+func (c *Catalog) Cluster() string { return c.newest.Cluster }
+
+// Times returns the restorable instants, oldest first.
+func (c *Catalog) Times() []time.Time {
+	times := make([]time.Time, len(c.newest.points))
+	for i, p := range c.newest.points {
+		times[i] = time.UnixMilli(p.Time)
+	}
+	return times
+}
+
+// HighestEpoch returns an upper bound for the leader epochs in the backup.
+func (c *Catalog) HighestEpoch() (int32, error) {
+	image, err := metadata.DecodeImage(c.newest.image)
+	if err != nil {
+		return 0, &ObjectError{Name: manifestName(c.newest.Number), Err: err}
+	}
+	highest := image.Generation().FirstEpoch
+	for _, p := range image.Partitions() {
+		highest = max(highest, p.LeaderEpoch)
+	}
+	for _, known := range c.newest.chains { // a deleted vault isn't in the image
+		highest = max(highest, known.tail().Epoch)
+	}
+	return highest, nil
+}
+
+// At returns the last point at or before a time. The zero time selects the newest point.
+func (c *Catalog) At(at time.Time) (*Point, error) {
+	points := c.newest.points
+	if len(points) == 0 {
+		return nil, errors.New("the backup has no restorable time yet, because its first upload hasn't finished")
+	}
+	for _, p := range slices.Backward(points) {
+		if at.IsZero() || p.Time <= at.UnixMilli() {
+			return openPoint(c.store, p.Number)
+		}
+	}
+	return nil, fmt.Errorf("the backup doesn't go back to %s: choose %s or later",
+		at.UTC().Format(time.RFC3339Nano), time.UnixMilli(points[0].Time).UTC().Format(time.RFC3339Nano))
+}
+
+// Point is a restorable instant of a cluster.
+type Point struct {
+	// Manifest is the number of the point's manifest.
+	Manifest int64
+	Time     time.Time
+	Image    *metadata.Image
+	// TopicDefaults holds the default topic settings that the cluster's controller was started with.
+	TopicDefaults map[string]string
+
+	store  Store
+	chains map[partitionID]chain
+}
+
+// ReopenPoint reads the point that another node has chosen for a restore.
+func ReopenPoint(s Store, chosen metadata.Restore) (*Point, error) {
+	p, err := openPoint(s, chosen.Manifest)
+	if err == nil && (p.Image.ClusterID() != chosen.Cluster || p.Time.UnixMilli() != chosen.Time) {
+		return nil, errors.New("the other nodes are restoring a different backup: give all nodes the same --restore")
+	}
+	return p, err
+}
+
+func openPoint(s Store, number int64) (*Point, error) {
+	loaded, err := s.load(number)
+	if err != nil {
+		return nil, err
+	}
+	image, err := metadata.DecodeImage(loaded.image)
+	if err == nil && !loaded.Restorable {
+		err = errors.New("it isn't restorable")
+	}
+	if err != nil {
+		return nil, &ObjectError{Name: manifestName(number), Err: err}
+	}
+	return &Point{Manifest: number, Time: time.UnixMilli(loaded.Time), Image: image, TopicDefaults: loaded.TopicDefaults, store: s, chains: loaded.chains}, nil
+}
+
+// Range returns a partition's log start and log end offsets at this point, and how many bytes a restore downloads.
+func (p *Point) Range(topic metadata.UUID, partition int32) (start, end, bytes int64) {
+	c := p.chains[idOf(topic, partition)]
+	return c.Start, c.tail().End, c.bytes()
+}
+
+func (c chain) bytes() (total int64) {
+	for _, e := range c.Extents {
+		total += e.Size
+	}
+	return total
+}
+
+// takeOverAttempts is how often a takeover tries to get in between the manifests of a cluster that is still running.
+const takeOverAttempts = 10
+
+// TakeOver makes a restored cluster the owner of the backup that it was restored from. If the previous owner is still
+// running, it stops uploading and deleting, and alerts. The existing points stay restorable.
+func TakeOver(s Store, cluster string) error {
+	for attempt := 1; ; attempt++ {
+		newest, err := s.loadNewest()
+		if err != nil || newest.Cluster == cluster {
+			return err
+		}
+		h := newest.nextHeader()
+		h.Cluster = cluster
+		if _, _, err = s.publish(newest, &manifest{header: h}); !errors.Is(err, fs.ErrExist) || attempt == takeOverAttempts {
+			return err
+		}
+	}
+}

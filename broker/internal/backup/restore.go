@@ -1,0 +1,154 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// Target is a log to restore.
+type Target struct {
+	Topic     metadata.UUID
+	Partition int32
+	Log       *storage.Log
+}
+
+// Restore fills logs with their records as of this point, and syncs them. If it is interrupted, call it again, and it
+// will continue where the logs end.
+//
+// firstEpoch is the restored cluster's first leader epoch. progress is called with the bytes that are done and the total.
+func (p *Point) Restore(targets []Target, firstEpoch int32, progress func(done, total int64)) error {
+	targets, err := p.restoreVaults(targets, firstEpoch)
+	if err != nil {
+		return err
+	}
+	remaining := make([]chain, len(targets))
+	var done, total int64
+	for i, t := range targets {
+		c := p.chains[idOf(t.Topic, t.Partition)]
+		if err := prepareLog(t.Log, c); err != nil {
+			return err
+		}
+		remaining[i].Extents = c.Extents[c.countUpTo(t.Log.EndOffset()):]
+		total += c.bytes()
+		done += c.bytes() - remaining[i].bytes()
+	}
+	progress(done, total)
+	if err := p.store.readChains(remaining, func(i int, batches []byte) error {
+		done += int64(len(batches))
+		progress(done, total)
+		return appendNew(targets[i].Log, batches)
+	}); err != nil {
+		return err
+	}
+	return p.store.each(len(targets), parallelReads, func(i int) error {
+		t := targets[i]
+		return finishLog(t.Log, p.chains[idOf(t.Topic, t.Partition)])
+	})
+}
+
+// prepareLog makes a log begin where a chain does, unless it already holds an intact part of the chain.
+func prepareLog(log *storage.Log, c chain) error {
+	first := c.Start
+	if len(c.Extents) > 0 {
+		first = min(first, c.Extents[0].From)
+	}
+	intact := log.Damaged() == nil && log.LostSegment() == nil && !log.Unlisted()
+	if intact && log.EndOffset() >= first {
+		return nil
+	}
+	return log.ResetTo(first)
+}
+
+// appendNew appends the batches that a log doesn't have yet.
+func appendNew(log *storage.Log, batches []byte) error {
+	for len(batches) > 0 && record.Batch(batches).NextOffset() <= log.EndOffset() {
+		batches = batches[record.Batch(batches).Size():]
+	}
+	// A log begins a new segment only between appends, so no append may be larger than a segment.
+	limit := log.Config().SegmentBytes
+	for len(batches) > 0 {
+		size := record.Batch(batches).Size()
+		for size < len(batches) && int64(size+record.Batch(batches[size:]).Size()) <= limit {
+			size += record.Batch(batches[size:]).Size()
+		}
+		if err := log.AppendFollower(batches[:size]); err != nil {
+			return err
+		}
+		batches = batches[size:]
+	}
+	return nil
+}
+
+func finishLog(log *storage.Log, c chain) error {
+	if err := log.Sync(); err != nil {
+		return err
+	}
+	if err := log.AdvanceStart(c.Start); err != nil {
+		return err
+	}
+	return log.Trust() // any records that an interrupted restore had lost have been downloaded again
+}
+
+// vaultAttempts is how often a restore reads the vaults. A running cluster may replace their objects meanwhile.
+const vaultAttempts = 10
+
+// restoreVaults restores the targets that are vaults from the newest manifest, and returns the other targets.
+func (p *Point) restoreVaults(targets []Target, firstEpoch int32) (others []Target, err error) {
+	previous := int64(0)
+	for attempt := 1; ; attempt++ {
+		newest, loadErr := p.store.loadNewest()
+		if loadErr != nil {
+			return nil, loadErr
+		}
+		if newest.Number == previous {
+			return nil, err // the object is missing, and nothing has replaced it
+		}
+		others, err = p.restoreVaultsFrom(newest, targets, firstEpoch)
+		if !errors.Is(err, fs.ErrNotExist) || attempt == vaultAttempts {
+			return others, err
+		}
+		previous = newest.Number
+	}
+}
+
+func (p *Point) restoreVaultsFrom(newest *state, targets []Target, firstEpoch int32) (others []Target, err error) {
+	for _, t := range targets {
+		id := idOf(t.Topic, t.Partition)
+		then, now := p.chains[id], newest.chains[id]
+		if !now.isVault() {
+			if then.isVault() {
+				return nil, fmt.Errorf("the keys of vault %s have expired from the backup: restore a later time", t.Log.Topic())
+			}
+			others = append(others, t)
+			continue
+		}
+		if err := t.Log.ResetTo(0); err != nil {
+			return nil, err
+		}
+		if err := p.store.readPurged(now, then.tail().End, func(batches []byte) error {
+			// If other brokers of the restored cluster are already running, the chain may end with their records. This replica
+			// will fetch those from its leader.
+			return appendNew(t.Log, belowEpoch(batches, firstEpoch))
+		}); err != nil {
+			return nil, err
+		}
+		if err := finishLog(t.Log, chain{Start: min(then.Start, t.Log.EndOffset())}); err != nil {
+			return nil, err
+		}
+	}
+	return others, nil
+}
+
+// belowEpoch returns the batches whose leader epoch is lower than epoch.
+func belowEpoch(batches []byte, epoch int32) []byte {
+	size := 0
+	for size < len(batches) && record.Batch(batches[size:]).LeaderEpoch() < epoch {
+		size += record.Batch(batches[size:]).Size()
+	}
+	return batches[:size]
+}

@@ -1,0 +1,93 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+)
+
+// session is what a coordinator knows about the backup. All of it can be lost at any time, because a new session starts
+// from the newest manifest.
+type session struct {
+	// epoch is the epoch in which this node is the active controller.
+	epoch int32
+	state *state
+	// orders holds each broker's unfinished rewrite.
+	orders map[int32]*rewriteOrder
+	// bytes is the size of the backup at the last sweep, plus what has been added since. bytesBeforeSweep is its value
+	// when the running sweep began.
+	bytes, bytesBeforeSweep int64
+
+	sweeping *job[swept] // nil unless a sweep has yet to be acted on
+	sweptAt  time.Time
+	// lastSweep is the result of the last sweep that has finished.
+	lastSweep swept
+	// vaultsSwept is false while the bucket may hold vault objects that the newest manifest doesn't need.
+	vaultsSwept bool
+}
+
+// OwnerError means that a backup belongs to another cluster.
+type OwnerError struct {
+	Cluster string
+}
+
+// Error implements error.
+func (e *OwnerError) Error() string {
+	return fmt.Sprintf("the backup belongs to cluster %s, which has either written it or taken it over in a restore. "+
+		"If this cluster should keep running, give it a backup.url of its own", e.Cluster)
+}
+
+// openSession loads the newest manifest. If the bucket is empty, it claims the bucket for the cluster.
+func openSession(s Store, epoch int32, cluster string) (*session, error) {
+	newest, err := s.loadNewest()
+	if errors.Is(err, ErrNoBackup) {
+		first := header{Number: 1, Base: 1, Oldest: 1, Floor: 1, Cluster: cluster, Time: s.Now().UnixMilli()}
+		newest, _, err = s.publish(&state{}, &manifest{header: first})
+	}
+	if err != nil {
+		return nil, err
+	}
+	if newest.Cluster != cluster {
+		return nil, &OwnerError{Cluster: newest.Cluster}
+	}
+	if err := s.checkRefusesOverwrite(newest.Number); err != nil {
+		return nil, err
+	}
+	return &session{epoch: epoch, state: newest, orders: map[int32]*rewriteOrder{}}, nil
+}
+
+// checkRefusesOverwrite returns an error if the bucket lets an existing manifest be created again. Some servers ignore
+// the condition, and two writers could then corrupt the backup. The check writes the same bytes, so it does no harm.
+func (s Store) checkRefusesOverwrite(number int64) error {
+	name := manifestName(number)
+	data, err := s.readAll(name)
+	if err != nil {
+		return err
+	}
+	switch err := s.Bucket.Create(s.Context, name, sectionOf(data)); {
+	case errors.Is(err, fs.ErrExist):
+		return nil
+	case err != nil:
+		return &ObjectError{Name: name, Err: err}
+	}
+	return errors.New("the server ignores conditional writes (If-None-Match), so it can't keep two clusters from writing the same backup: upgrade it, or use another one")
+}
+
+// isCurrent reports whether the session's manifest is still the newest one.
+func (n *session) isCurrent(s Store) (bool, error) {
+	number, err := s.newestNumber(n.state.Number)
+	if errors.Is(err, ErrNoBackup) {
+		return false, nil
+	}
+	return err == nil && number == n.state.Number, err
+}
+
+// floor returns [header.Floor] for the next manifest.
+func (n *session) floor() int64 {
+	floor := n.state.Number + 1
+	for _, order := range n.orders {
+		floor = min(floor, order.Manifest)
+	}
+	return floor
+}

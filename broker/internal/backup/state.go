@@ -1,0 +1,207 @@
+package backup
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+)
+
+// state is what a backup contains as of one manifest. It is never modified once it has been loaded or published.
+type state struct {
+	header
+	image  []byte
+	chains map[partitionID]chain
+	points []point // sorted by number
+	// baseTime is the time of the manifest that Base names.
+	baseTime int64
+}
+
+// with returns the state after the next manifest.
+func (s *state) with(m *manifest) (*state, error) {
+	next := &state{chains: map[partitionID]chain{}, points: m.Points, baseTime: m.Time}
+	if m.Base != m.Number {
+		if m.Number != s.Number+1 || m.Base != s.Base {
+			return nil, fmt.Errorf("it doesn't follow manifest %d", s.Number)
+		}
+		next = &state{image: s.image, chains: maps.Clone(s.chains), points: s.points, baseTime: s.baseTime}
+	}
+	next.header = m.header
+	if m.Image != nil {
+		next.image = m.Image
+	}
+	for _, id := range m.Removed {
+		delete(next.chains, id)
+	}
+	for _, e := range m.Edits {
+		edited, err := e.apply(next.chains[e.Partition])
+		if err != nil {
+			return nil, err
+		}
+		next.chains[e.Partition] = edited
+	}
+	next.points = slices.DeleteFunc(slices.Clone(next.points), func(p point) bool { return p.Number < m.Oldest })
+	if m.Restorable {
+		next.points = append(next.points, point{Number: m.Number, Base: m.Base, Time: m.Time})
+	}
+	return next, nil
+}
+
+// nextHeader returns the header of a delta that changes nothing.
+func (s *state) nextHeader() header {
+	h := s.header
+	h.Number++
+	h.Restorable = false
+	return h
+}
+
+// manifestFor returns the manifest that leads from s to the given content.
+func (s *state) manifestFor(h header, image []byte, chains map[partitionID]chain) *manifest {
+	m := &manifest{header: h}
+	from := s
+	if h.Base == h.Number {
+		from = &state{}
+		m.Points = s.points
+	}
+	if !bytes.Equal(image, from.image) {
+		m.Image = image
+	}
+	for _, id := range sortedIDs(chains) {
+		if old, known := from.chains[id]; !known || !old.equal(chains[id]) {
+			m.Edits = append(m.Edits, editOf(id, old, chains[id]))
+		}
+	}
+	for _, id := range sortedIDs(from.chains) {
+		if _, kept := chains[id]; !kept {
+			m.Removed = append(m.Removed, id)
+		}
+	}
+	return m
+}
+
+// oldestNeeded returns the number of the first manifest that is needed to restore any instant from since on. That
+// includes the newest point before since, which stands for the time until the next point.
+func (s *state) oldestNeeded(since time.Time) int64 {
+	oldest := s.Oldest
+	for _, p := range s.points {
+		if p.Time > since.UnixMilli() {
+			break
+		}
+		oldest = p.Base
+	}
+	return oldest
+}
+
+// objects returns the names of the objects that the chains refer to.
+func (s *state) objects() map[string]bool {
+	distinct := map[object]bool{}
+	for _, c := range s.chains {
+		for _, e := range c.Extents {
+			distinct[e.Object] = true
+		}
+	}
+	names := make(map[string]bool, len(distinct))
+	for o := range distinct {
+		names[o.name()] = true
+	}
+	return names
+}
+
+// ErrNoBackup means that a bucket has no manifests.
+var ErrNoBackup = errors.New("there is no backup at this location")
+
+// newestNumber returns the number of the newest manifest. It only looks at the manifests from the given number on, and
+// returns [ErrNoBackup] if there are none.
+func (s Store) newestNumber(from int64) (int64, error) {
+	after := ""
+	if from > 0 {
+		after = manifestName(from - 1)
+	}
+	objects, err := s.Bucket.List(s.Context, manifestFolder, after)
+	if err != nil {
+		return 0, fmt.Errorf("list the manifests: %w", err)
+	}
+	for _, o := range slices.Backward(objects) {
+		if number, ok := numberIn(o.Name); ok {
+			return number, nil
+		}
+	}
+	return 0, ErrNoBackup
+}
+
+// loadNewest returns the state as of the newest manifest, or [ErrNoBackup].
+func (s Store) loadNewest() (*state, error) {
+	number, err := s.newestNumber(0)
+	if err != nil {
+		return nil, err
+	}
+	return s.load(number)
+}
+
+// parallelManifests is how many manifests are downloaded at once.
+const parallelManifests = 16
+
+// load returns the state as of a manifest.
+func (s Store) load(number int64) (*state, error) {
+	last, err := s.readManifest(number)
+	if err != nil {
+		return nil, err
+	}
+	earlier := make([]*manifest, number-last.Base)
+	if err := s.each(len(earlier), parallelManifests, func(i int) (err error) {
+		earlier[i], err = s.readManifest(last.Base + int64(i))
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	loaded := &state{}
+	for _, m := range append(earlier, last) {
+		if loaded, err = loaded.with(m); err != nil {
+			return nil, &ObjectError{Name: manifestName(m.Number), Err: fmt.Errorf("%w: %w", errDamaged, err)}
+		}
+	}
+	return loaded, nil
+}
+
+func (s Store) readManifest(number int64) (*manifest, error) {
+	name := manifestName(number)
+	data, err := s.readAll(name)
+	if err != nil {
+		return nil, err
+	}
+	m, err := decodeManifest(data)
+	if err == nil && (m.Number != number || m.Base < 1 || m.Base > number) {
+		err = fmt.Errorf("%w: it calls itself manifest %d, based on %d", errDamaged, m.Number, m.Base)
+	}
+	if err != nil {
+		return nil, &ObjectError{Name: name, Err: err}
+	}
+	return m, nil
+}
+
+// publish writes the manifest that follows from. It returns the new state and the manifest's size.
+//
+// After an error, the caller can't know whose manifest has this number, or will have it. So publish doesn't try again,
+// and the caller must load the state anew.
+func (s Store) publish(from *state, m *manifest) (next *state, size int64, err error) {
+	next, err = from.with(m)
+	if err != nil {
+		return nil, 0, fmt.Errorf("manifest %d would be invalid, which is a bug: %w", m.Number, err)
+	}
+	data, err := m.encode()
+	if err != nil {
+		return nil, 0, err
+	}
+	name := manifestName(m.Number)
+	if err := s.Bucket.Create(s.Context, name, sectionOf(data)); err != nil {
+		return nil, 0, &ObjectError{Name: name, Err: err}
+	}
+	return next, int64(len(data)), nil
+}
+
+func sectionOf(data []byte) *io.SectionReader {
+	return io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data)))
+}

@@ -1,0 +1,149 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/broker/internal/bucket"
+)
+
+// A sweep deletes what no kept manifest needs, including the objects of failed rounds.
+//
+// Suppose that the oldest kept manifest is number 100, and its floor is 95. Manifests after it only add objects that
+// were written for manifest 95 or later. So a pack with a lower number is garbage unless manifest 100 refers to it.
+//
+// A sweep depends only on manifests that have been published, and their oldest manifest never moves backward. So it is
+// safe for a replaced controller, or even a replaced cluster, to finish its sweep.
+
+// swept is the result of a sweep.
+type swept struct {
+	// bytes is the size of the objects that remain.
+	bytes int64
+	// missing holds the objects that the newest manifest needs, but the bucket doesn't have.
+	missing      map[string]bool
+	keepsDeleted bool
+}
+
+func (s Store) sweep(newest *state) (result swept, err error) {
+	oldest, err := s.load(newest.Oldest)
+	if errors.Is(err, fs.ErrNotExist) { // delete nothing until the oldest manifest has expired
+		oldest = &state{}
+	} else if err != nil {
+		return result, err
+	}
+	needed := oldest.objects()
+	isGarbage := map[string]func(name string, number int64) bool{
+		manifestFolder: func(_ string, number int64) bool { return number < newest.Oldest },
+		packFolder:     func(name string, number int64) bool { return number < oldest.Floor && !needed[name] },
+		vaultFolder:    newest.vaultGarbage(),
+	}
+	result.missing = newest.objects()
+	for number := newest.Base; number <= newest.Number; number++ {
+		result.missing[manifestName(number)] = true
+	}
+	for _, folder := range slices.Sorted(maps.Keys(isGarbage)) {
+		kept, err := s.sweepFolder(folder, isGarbage[folder])
+		if err != nil {
+			return result, err
+		}
+		for _, o := range kept {
+			result.bytes += o.Size
+			delete(result.missing, o.Name)
+		}
+	}
+	result.keepsDeleted, err = s.Bucket.KeepsDeleted(s.Context)
+	return result, err
+}
+
+// vaultGarbage returns a function that recognizes the vault objects that no later manifest can need. Unlike a pack, a
+// vault object is only ever added by the manifest that it was written for.
+func (s *state) vaultGarbage() func(name string, number int64) bool {
+	needed := s.objects()
+	return func(name string, number int64) bool { return number <= s.Number && !needed[name] }
+}
+
+// sweepFolder deletes the garbage in a folder, and returns the other objects.
+func (s Store) sweepFolder(folder string, isGarbage func(name string, number int64) bool) (kept []bucket.Object, err error) {
+	objects, err := s.Bucket.List(s.Context, folder, "")
+	if err != nil {
+		return nil, fmt.Errorf("list %s: %w", folder, err)
+	}
+	var garbage []string
+	for _, o := range objects {
+		if number, ok := numberIn(o.Name); ok && isGarbage(o.Name, number) {
+			garbage = append(garbage, o.Name)
+		} else {
+			kept = append(kept, o)
+		}
+	}
+	if len(garbage) == 0 {
+		return kept, nil
+	}
+	if err := s.Bucket.Delete(s.Context, garbage); err != nil {
+		return nil, fmt.Errorf("delete objects in %s: %w", folder, err)
+	}
+	return kept, nil
+}
+
+// startSweep starts a sweep in the background, if one is due.
+func (c *coordinator) startSweep() {
+	n := c.session
+	now := c.cfg.Now()
+	if n.sweeping != nil || now.Sub(n.sweptAt).Abs() < c.cfg.tidyInterval() {
+		return
+	}
+	newest := n.state
+	n.sweptAt = now
+	n.bytesBeforeSweep = n.bytes
+	n.sweeping = startJob(c.cfg, func(s Store) (swept, error) { return s.sweep(newest) })
+}
+
+// dropMissing acts on a finished sweep. It shortens the chains whose objects have vanished, so that the leaders upload
+// those records again. It returns true if anything was missing.
+func (c *coordinator) dropMissing(chains map[partitionID]chain) bool {
+	n := c.session
+	if n.sweeping == nil {
+		return false
+	}
+	result, done, err := n.sweeping.outcome()
+	if !done {
+		return false
+	}
+	n.sweeping = nil
+	if err != nil {
+		c.cfg.Logger.Warn().Err(err).Str("backup", c.cfg.URL).Msg("cannot delete expired objects, so the backup keeps growing. Check the bucket's permissions")
+		return false
+	}
+	// This coordinator may itself have deleted vault objects while the sweep was running.
+	current := n.state.objects()
+	maps.DeleteFunc(result.missing, func(name string, _ bool) bool { return strings.HasPrefix(name, vaultFolder) && !current[name] })
+	n.lastSweep = result
+	n.bytes += result.bytes - n.bytesBeforeSweep
+	if len(result.missing) == 0 {
+		return false
+	}
+	c.cfg.Logger.Error().Int("objects", len(result.missing)).Str("first", slices.Min(slices.Collect(maps.Keys(result.missing)))).Str("backup", c.cfg.URL).
+		Msg("objects have vanished from the backup. Uploading their records again, but earlier times may not be restorable. Remove any lifecycle rule from the bucket")
+	for id, known := range chains {
+		if slices.ContainsFunc(known.Extents, func(e extent) bool { return result.missing[e.Object.name()] }) {
+			known.Extents = nil
+			chains[id] = known
+		}
+	}
+	return true
+}
+
+// sweepVaults deletes the vault objects that the newest manifest has replaced.
+func (c *coordinator) sweepVaults() error {
+	n := c.session
+	if n.vaultsSwept {
+		return nil
+	}
+	_, err := c.cfg.store(c.cfg.Context).sweepFolder(vaultFolder, n.state.vaultGarbage())
+	n.vaultsSwept = err == nil
+	return err
+}

@@ -1,0 +1,194 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/log/replica"
+)
+
+const (
+	// reportPatience is how long an Upload request waits for the report.
+	reportPatience = time.Second
+	// coordinatorPatience is how long a broker keeps files open for a coordinator that has gone silent, in addition to
+	// the interval between two rounds.
+	coordinatorPatience = 30 * time.Second
+)
+
+// uploader is a broker's side of the backup. It takes part in one round at a time, and keeps nothing across restarts.
+// It is safe for concurrent use.
+type uploader struct {
+	cfg *Config
+	// witnessed is the last witness that was found in this broker's bucket.
+	witnessed atomic.Pointer[witness]
+
+	mu        sync.Mutex
+	round     *round // nil if the coordinator is silent
+	rewrite   *rewriting
+	stopTimer func() bool // stops the timer that gives up on the coordinator; nil before the first request
+}
+
+// round is a round in progress. Each request of the coordinator sets the next field.
+type round struct {
+	id      uint64
+	plan    *prepareRequest
+	hold    *replica.Hold
+	sources []*source
+	upload  *upload
+	job     *job[[]progress]
+}
+
+// end releases everything that a round holds.
+func (r *round) end() {
+	if r.hold != nil {
+		r.hold.Release()
+	}
+	switch {
+	case r.job != nil:
+		r.job.cancel() // the job releases the upload
+	case r.upload != nil:
+		r.upload.release()
+	}
+}
+
+var errUnknownRound = errors.New("it has restarted, or another controller has begun a round")
+
+func (u *uploader) handle(q *request) (response, error) {
+	if q.Upload == nil {
+		return u.advance(q)
+	}
+	running, rewrite, err := u.startUpload(q.Round)
+	if err != nil {
+		return response{}, err
+	}
+	running.wait(reportPatience)
+	partitions, done, err := running.outcome()
+	if !done || err != nil {
+		return response{}, err
+	}
+	return response{Report: &report{Partitions: partitions, Rewritten: rewrite.result()}}, nil
+}
+
+// advance handles the requests that come before Upload.
+func (u *uploader) advance(q *request) (response, error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.heard()
+	r := u.round
+	switch {
+	case q.Prepare != nil:
+		if r != nil {
+			r.end()
+		}
+		u.round = &round{id: q.Round, plan: q.Prepare}
+		return response{}, nil
+	case r == nil || r.id != q.Round:
+	case q.Hold != nil && r.hold == nil:
+		return u.hold(r, q.Hold.Limit), nil
+	case q.Release != nil && r.hold != nil && r.upload == nil:
+		return u.release(r), nil
+	}
+	return response{}, errUnknownRound
+}
+
+func (u *uploader) hold(r *round, limit time.Duration) response {
+	answer := response{MetadataOffset: u.cfg.Cluster.Published().Offset()}
+	hold := u.cfg.Hold()
+	u.cfg.AfterFunc(limit, func() { hold.Release() })
+	r.hold = hold
+	for _, held := range hold.Partitions {
+		r.sources = append(r.sources, &source{Held: held, view: held.Log.View()})
+	}
+	return answer
+}
+
+// release ends the hold, and then pins what this broker will upload.
+func (u *uploader) release(r *round) response {
+	answer := response{MetadataOffset: u.cfg.Cluster.Image().Offset()}
+	answer.Held = r.hold.Release()
+	r.upload = planUpload(u.cfg, r.plan, r.sources)
+	u.followOrder(r)
+	return answer
+}
+
+// followOrder starts the rewrite that the coordinator has ordered, and stops any other.
+func (u *uploader) followOrder(r *round) {
+	order := r.plan.Rewrite
+	if u.rewrite != nil && order != nil && u.rewrite.id == order.ID {
+		return
+	}
+	u.stopRewrite()
+	if order != nil {
+		u.rewrite = startRewrite(u.cfg, order, r.sources)
+	}
+}
+
+func (u *uploader) stopRewrite() {
+	if u.rewrite != nil {
+		u.rewrite.job.cancel()
+		u.rewrite = nil
+	}
+}
+
+// startUpload starts a round's upload, unless it is already running.
+func (u *uploader) startUpload(id uint64) (*job[[]progress], *rewriting, error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.heard()
+	r := u.round
+	if r == nil || r.id != id || r.upload == nil {
+		return nil, nil, errUnknownRound
+	}
+	if r.job == nil {
+		r.job = startJob(u.cfg, func(s Store) ([]progress, error) {
+			defer r.upload.release()
+			if err := u.checkBucket(s, r.plan.Witness); err != nil {
+				return nil, err
+			}
+			return r.upload.run(s)
+		})
+	}
+	return r.job, u.rewrite, nil
+}
+
+// checkBucket returns an error unless this broker's bucket is the coordinator's. Comparing URLs wouldn't be enough,
+// because the same path can name a different directory on each machine.
+func (u *uploader) checkBucket(s Store, want witness) error {
+	if found := u.witnessed.Load(); found != nil && *found == want {
+		return nil
+	}
+	m, err := s.readManifest(want.Number)
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && m.Time != want.Time) {
+		return fmt.Errorf("it doesn't find the controller's backup in %s: give all nodes the same backup.url. A directory must be shared between their machines", u.cfg.URL)
+	}
+	if err == nil {
+		u.witnessed.Store(&want)
+	}
+	return err
+}
+
+// heard restarts the timer that gives up on a silent coordinator. The caller holds mu.
+func (u *uploader) heard() {
+	if u.stopTimer != nil {
+		u.stopTimer()
+	}
+	u.stopTimer = u.cfg.AfterFunc(u.cfg.Interval+coordinatorPatience, u.abandon)
+}
+
+// abandon stops all uploads and closes their files.
+func (u *uploader) abandon() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.stopTimer != nil {
+		u.stopTimer()
+	}
+	if u.round != nil {
+		u.round.end()
+		u.round = nil
+	}
+	u.stopRewrite()
+}

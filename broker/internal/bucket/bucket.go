@@ -1,0 +1,86 @@
+// Package bucket defines the object storage that holds a backup, and implements it for a directory. Other kinds of
+// storage live in their own packages and call [Register], so that a program links only the ones that it imports.
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"path/filepath"
+	"strings"
+)
+
+// Bucket stores immutable objects. Names use slashes, and are relative to the backup's prefix.
+//
+// A Bucket is safe for concurrent use. Its methods return when ctx is done. Errors never contain credentials.
+type Bucket interface {
+	// Create stores an object durably, and all at once. If the name is taken, it changes nothing and returns
+	// fs.ErrExist. After any other error, the object may exist, or may still appear later.
+	Create(ctx context.Context, name string, content *io.SectionReader) error
+	// ReadAll returns an object's content, or fs.ErrNotExist.
+	ReadAll(ctx context.Context, name string) ([]byte, error)
+	// ReadAt fills buffer from an object, starting at position. It returns fs.ErrNotExist if the object is missing, and
+	// io.ErrUnexpectedEOF if it is too short.
+	ReadAt(ctx context.Context, name string, buffer []byte, position int64) error
+	// List returns the objects in a folder whose names sort behind after, in order. folder ends with a slash, and has no
+	// subfolders. after is a complete object name, or "".
+	List(ctx context.Context, folder, after string) ([]Object, error)
+	// Delete removes objects. It ignores names that don't exist.
+	Delete(ctx context.Context, names []string) error
+	// KeepsDeleted reports whether the bucket is known to keep old versions of deleted objects.
+	KeepsDeleted(ctx context.Context) (bool, error)
+}
+
+// Object describes a stored object.
+type Object struct {
+	Name string
+	Size int64
+}
+
+// Opener returns the bucket that a URL names. It must not depend on the bucket being reachable.
+type Opener func(ctx context.Context, location *url.URL) (Bucket, error)
+
+var openers = map[string]Opener{}
+
+// Register makes [Open] support a URL scheme. Call it from an init function.
+func Register(scheme string, open Opener) { openers[scheme] = open }
+
+// Open returns the bucket at a location, which is either a URL or the path of a directory.
+func Open(ctx context.Context, location string) (Bucket, error) {
+	canonical, err := Canonical(location)
+	if err != nil {
+		return nil, err
+	}
+	if !isURL(canonical) {
+		return Directory(canonical), nil
+	}
+	parsed, err := url.Parse(canonical)
+	if err != nil {
+		return nil, err
+	}
+	switch open := openers[parsed.Scheme]; {
+	case open != nil:
+		return open(ctx, parsed)
+	case parsed.Scheme == "s3":
+		return nil, errors.New(`this program was built without S3: add import _ "github.com/leatlog/leat/broker/s3backup"`)
+	}
+	return nil, fmt.Errorf("the scheme %.20q is not supported: use s3://BUCKET/PREFIX or a directory", parsed.Scheme)
+}
+
+// Canonical returns a spelling of a location that can be compared and logged. It refuses a URL that could contain
+// credentials, and never repeats such a URL in its error.
+func Canonical(location string) (string, error) {
+	location = strings.TrimPrefix(location, "file://")
+	if !isURL(location) {
+		return filepath.Abs(location)
+	}
+	if strings.ContainsAny(location, "@?#") {
+		return "", errors.New("the URL may only name a bucket and a prefix: pass credentials and the endpoint in the environment, " +
+			"for example in AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL")
+	}
+	return strings.TrimRight(location, "/"), nil
+}
+
+func isURL(location string) bool { return strings.Contains(location, "://") }

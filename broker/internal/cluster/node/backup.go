@@ -1,0 +1,89 @@
+package node
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/broker/internal/backup"
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/cluster/recovery"
+	"github.com/leatlog/leat/broker/internal/net/peer"
+	"github.com/leatlog/leat/broker/internal/scheduling"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+func (n *Node) newBackup() *backup.Service {
+	cfg := n.cfg.Backup
+	cfg.Runtime = n.cfg.Runtime
+	cfg.NodeID = n.ID
+	cfg.Cluster = backupLink{n}
+	cfg.Hold = n.Replicas.Hold
+	cfg.TopicDefaults = n.cfg.Replicas.TopicDefaults
+	cfg.Random = n.cfg.Random
+	cfg.Logger = n.cfg.Logger
+	return backup.New(cfg)
+}
+
+// backupLink implements [backup.Cluster].
+type backupLink struct{ n *Node }
+
+func (l backupLink) Image() *metadata.Image     { return l.n.Log.Image() }
+func (l backupLink) Published() *metadata.Image { return l.n.Log.Published() }
+
+func (l backupLink) Leads() (epoch int32, ok bool) {
+	leader, epoch := l.n.Log.Leader()
+	// The metadata names a controller only once it has applied everything that its predecessors committed.
+	id, activeIn := l.Image().Controller()
+	return epoch, leader == l.n.ID && id == l.n.ID && activeIn == epoch
+}
+
+func (l backupLink) Confirm(epoch int32) error {
+	err, running := scheduling.Await(&l.n.cfg.Runtime, func(done func(error)) { l.n.Quorum.Confirm(epoch, done) })
+	if !running {
+		return quorum.ErrClosed
+	}
+	return err
+}
+
+func (l backupLink) Ask(node int32, message []byte, timeout time.Duration) ([]byte, error) {
+	response, err := l.n.cfg.Network.Ask(node, &kmsg.EnvelopeRequest{RequestData: message}, timeout)
+	if errors.Is(err, peer.ErrUnsupported) {
+		return nil, errors.New("it runs a version without continuous backup: the backup starts once all brokers are upgraded")
+	}
+	if err != nil {
+		return nil, err
+	}
+	return response.(*kmsg.EnvelopeResponse).ResponseData, nil
+}
+
+// AwaitsRestore reports whether this broker must call RestoreReplicas before it registers. Call CatchUp first.
+func (n *Node) AwaitsRestore() bool {
+	return recovery.AwaitsRestore(n.Log.Published(), quorum.Replica{Node: n.ID, Directory: n.cfg.Membership.Outcome().Directory})
+}
+
+// RestoreReplicas downloads this broker's replicas of a restored cluster. See [backup.Point.Restore] for progress.
+func (n *Node) RestoreReplicas(store backup.Store, progress func(done, total int64)) error {
+	image := n.Log.Published()
+	generation := image.Generation()
+	point, err := backup.ReopenPoint(store, generation.Restore)
+	if err != nil {
+		return err
+	}
+	var targets []backup.Target
+	for topic, p := range image.Partitions() {
+		// Brokers that have finished earlier may already have created topics and partitions.
+		backedUp, restored := point.Image.TopicByID(topic.ID)
+		if !restored || int(p.ID) >= len(backedUp.Partitions) || !slices.Contains(p.Replicas, n.ID) {
+			continue
+		}
+		log, err := n.Replicas.OpenForRestore(image, topic, p.ID)
+		if err != nil {
+			return err
+		}
+		targets = append(targets, backup.Target{Topic: topic.ID, Partition: p.ID, Log: log})
+	}
+	return point.Restore(targets, generation.FirstEpoch, progress)
+}

@@ -1,0 +1,197 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/backup"
+	"github.com/leatlog/leat/broker/internal/cluster/quorum"
+	"github.com/leatlog/leat/broker/internal/cluster/recovery"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// This file runs a restore while the node starts. recovery/restore.go explains the steps.
+
+var restoreTime = rule{form: "a time such as 2027-01-31T14:05:00Z", accepts: func(s string) bool {
+	_, err := time.Parse(time.RFC3339, s)
+	return err == nil
+}}
+
+// time returns the requested time, or zero for the newest instant. The settings must have been validated.
+func (r *RestoreSettings) time() time.Time {
+	at, _ := time.Parse(time.RFC3339, r.Time)
+	return at
+}
+
+// originFunc is the type of quorum.FormationConfig.Origin.
+type originFunc = func([]quorum.Candidate) (json.RawMessage, error)
+
+// planOrigin decides what the cluster will start from, should this new node get to propose it.
+func (b *Broker) planOrigin(ctx context.Context) (originFunc, error) {
+	occupied := b.checkUnoccupied(ctx) // this is only an error if the node doesn't find a cluster to join
+	if b.restoreFrom.bucket == nil {
+		return func([]quorum.Candidate) (json.RawMessage, error) { return nil, occupied }, nil
+	}
+	origin, err := b.planRestore(ctx)
+	if err != nil {
+		return nil, b.restoreError(err)
+	}
+	return func(nodes []quorum.Candidate) (json.RawMessage, error) {
+		complete, err := origin.WithBrokers(nodes, b.cfg.restoreBrokers())
+		if err := cmp.Or(occupied, err); err != nil {
+			return nil, err
+		}
+		return json.Marshal(complete)
+	}, nil
+}
+
+func (c *Config) restoreBrokers() int { return cmp.Or(c.Restore.Brokers, c.BootstrapExpect) }
+
+func (b *Broker) restoreError(err error) error {
+	return fmt.Errorf("restore %s: %w", b.restoreFrom.url, err)
+}
+
+// planRestore chooses the point to restore.
+func (b *Broker) planRestore(ctx context.Context) (recovery.Origin, error) {
+	if logs, err := b.directory.List(); err != nil || len(logs) > 0 {
+		return recovery.Origin{}, cmp.Or(err, fmt.Errorf("data directory %s already has partitions: use an empty directory", b.cfg.DataDir))
+	}
+	catalog, err := backup.OpenCatalog(b.restoreFrom.store(ctx))
+	if err != nil {
+		return recovery.Origin{}, err
+	}
+	point, err := catalog.At(b.cfg.Restore.time())
+	if err != nil {
+		return recovery.Origin{}, err
+	}
+	if err := checkTopicDefaults(point.TopicDefaults, b.cfg.Topics.Defaults); err != nil {
+		return recovery.Origin{}, err
+	}
+	return recovery.NewOrigin(catalog, point, b.cfg.Restore.time(), b.env.Now())
+}
+
+// checkTopicDefaults returns an error if the backed-up cluster was started with a topic default that this node lacks.
+// For example, without its log.retention.ms=-1, the restored cluster would delete everything older than a week.
+func checkTopicDefaults(backedUp, own map[string]string) error {
+	var missing []string
+	for _, name := range slices.Sorted(maps.Keys(backedUp)) {
+		key, known := metadata.LookupTopicKey(name)
+		_, isSet := own[name]
+		if known && !isSet && backedUp[name] != key.Default && len(key.Synonyms) > 0 {
+			missing = append(missing, fmt.Sprintf("--set %s=%s", key.Synonyms[0].Name, backedUp[name]))
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the cluster was started with topic defaults that this node lacks, so topics could lose records: add %s, or set other values on purpose",
+		strings.Join(missing, " "))
+}
+
+// seedQuorum writes the first checkpoint of a restored cluster, if this new node is one of its first voters.
+func (b *Broker) seedQuorum(ctx context.Context, formed *quorum.Outcome) error {
+	_, err := b.env.FS.Stat(path.Join(b.cfg.quorumDir(), quorum.EndFile))
+	if formed.Origin == nil || !errors.Is(err, fs.ErrNotExist) { // an installed seed has that file
+		return nil
+	}
+	if b.restoreFrom.bucket == nil {
+		return errNeedsRestore
+	}
+	var origin recovery.Origin
+	if err := json.Unmarshal(formed.Origin, &origin); err != nil {
+		return b.restoreError(err)
+	}
+	store := b.restoreFrom.store(ctx)
+	if b.backupTo.url == b.restoreFrom.url {
+		if err := backup.TakeOver(store, formed.Cluster); err != nil {
+			return b.restoreError(fmt.Errorf("take the backup over: %w", err))
+		}
+	}
+	point, err := backup.ReopenPoint(store, origin.Generation.Restore)
+	if err != nil {
+		return b.restoreError(err)
+	}
+	seed, err := origin.Seed(point.Image, formed)
+	if err != nil {
+		return b.restoreError(err)
+	}
+	return seed.Install(b.env.FS, b.cfg.quorumDir())
+}
+
+var errNeedsRestore = fmt.Errorf("%w: the cluster is being restored from a backup: start this node with the same --restore (restore.url) as the others", ErrConfig)
+
+// restoreReplicas downloads this broker's replicas, if the cluster is waiting for that.
+func (b *Broker) restoreReplicas(ctx context.Context) error {
+	formed := b.membership.Outcome()
+	foundedEmptyCluster := formed.Voters != nil && formed.Origin == nil
+	hasRegistered := b.book.Page().BrokerEpoch != nil
+	if b.restoreFrom.bucket == nil && (foundedEmptyCluster || hasRegistered || !slices.Contains(b.cfg.Roles, BrokerRole)) {
+		return nil
+	}
+	if err := b.catchUp(ctx); err != nil {
+		return err
+	}
+	restored := b.node.Log.Published().Generation().Restore
+	if err := b.checkRestored(restored); err != nil || !b.node.AwaitsRestore() {
+		return err
+	}
+	if b.restoreFrom.bucket == nil {
+		return errNeedsRestore
+	}
+	logger := b.logger.With().Str("backup", b.restoreFrom.url).Time("instant", time.UnixMilli(restored.Time)).Logger()
+	logger.Info().Msg("restoring this broker's partitions")
+	began := b.env.Now()
+	logged := began
+	defer b.restoring.Store(nil)
+	if err := b.node.RestoreReplicas(b.restoreFrom.store(ctx), func(done, total int64) {
+		progress := &restoreProgress{done: done, total: total}
+		b.restoring.Store(progress)
+		if now := b.env.Now(); now.Sub(logged) >= restoreLogInterval {
+			logged = now
+			logger.Info().Msg(progress.String())
+		}
+	}); err != nil {
+		return b.restoreError(err)
+	}
+	logger.Info().Stringer("took", b.env.Now().Sub(began).Round(time.Millisecond)).Msg("restored this broker's partitions")
+	return nil
+}
+
+// checkRestored returns an error if the operator asks for a restore, but the cluster has other data.
+func (b *Broker) checkRestored(restored metadata.Restore) error {
+	requested := int64(0)
+	if at := b.cfg.Restore.time(); !at.IsZero() {
+		requested = at.UnixMilli()
+	}
+	const advice = "A restore never overwrites data. Start all nodes with empty data directories and the same --restore, or leave --restore out to keep this cluster"
+	switch {
+	case b.restoreFrom.bucket == nil:
+		return nil
+	case restored == metadata.Restore{}:
+		return invalid("restore.url", b.restoreFrom.url, fmt.Sprintf("data directory %s belongs to cluster %s, which wasn't restored. %s", b.cfg.DataDir, b.ClusterID(), advice))
+	case restored.Requested != requested:
+		return invalid("restore.time", b.cfg.Restore.Time, fmt.Sprintf("data directory %s belongs to a cluster that was already restored to %s. %s",
+			b.cfg.DataDir, time.UnixMilli(restored.Time).UTC().Format(time.RFC3339), advice))
+	}
+	return nil
+}
+
+// restoreLogInterval is how often a restore logs its progress.
+const restoreLogInterval = 5 * time.Second
+
+// restoreProgress counts the bytes of this broker's replicas.
+type restoreProgress struct{ done, total int64 }
+
+func (p *restoreProgress) String() string {
+	const mib = 1 << 20
+	return fmt.Sprintf("restoring: %d%% (%d of %d MiB)", 100*p.done/max(p.total, 1), p.done/mib, p.total/mib)
+}
