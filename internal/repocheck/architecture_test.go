@@ -57,7 +57,7 @@ var bannedCalls = map[string][]string{
 var onlyIn = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kgo":        {"internal/kafka/client", "broker/internal/chaos", "benchmarks/competitors/corpus", "topology/source/kafkasource"},
 	"github.com/twmb/franz-go/pkg/kadm":       {"internal/kafka/client", "internal/tool/cli", "internal/tool/inspect", "broker/internal/chaos", "topology/source/kafkasource"},
-	"github.com/aws/aws-sdk-go-v2":            {"stream/awslogin"},
+	"github.com/aws/aws-sdk-go-v2":            {"broker/s3backup", "stream/awslogin"},
 	"github.com/dgraph-io/badger/v4":          {"state/badger"},
 	"github.com/twmb/avro":                    {"topology/serde/schema"},
 	"github.com/hashicorp/memberlist":         {"broker/internal/net/gossip"},
@@ -73,7 +73,7 @@ var onlyIn = map[string][]string{
 
 // public are the packages that users import. docs/api records what they export.
 var public = []string{
-	"broker", "broker/brokertest", "state", "state/badger", "state/memory", "state/statetest",
+	"broker", "broker/brokertest", "broker/s3backup", "state", "state/badger", "state/memory", "state/statetest",
 	"stream", "stream/awslogin", "stream/eventsource", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
 	"stream/admin", "stream/personal", "stream/report", "stream/tracing",
 	"topology/serde/schema", "topology/debezium",

@@ -55,6 +55,7 @@ var layers = []layer{
 		{"topology/sketch", pure},
 	}},
 	{"descriptions of optional features", []entry{
+		{"broker/internal/bucket/buckettest", impure},
 		{"broker/s3backup", impure},
 		{"internal/entity/entityinfo", pure},
 		{"internal/rollup/rollupinfo", pure},

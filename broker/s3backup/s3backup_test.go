@@ -1,0 +1,70 @@
+package s3backup
+
+import (
+	"crypto/rand"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"github.com/leatlog/leat/broker/internal/bucket"
+	"github.com/leatlog/leat/broker/internal/bucket/buckettest"
+)
+
+// newBucket creates a bucket on the server that `.ci/compatibility backup` has started, and returns its URL.
+func newBucket(t *testing.T) (*s3Bucket, string) {
+	if os.Getenv("LEAT_TEST_BACKUP_URL") == "" {
+		t.Skip("needs an S3 server: run .ci/compatibility backup")
+	}
+	location := "s3://" + strings.ToLower(rand.Text()) + "/a/prefix"
+	opened, err := bucket.Open(t.Context(), location)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := opened.(*s3Bucket)
+	if _, err := b.List(t.Context(), "packs/", ""); err == nil || !strings.Contains(err.Error(), "Create the bucket") {
+		t.Errorf("listing a missing bucket: %v", err)
+	}
+	if _, err := b.client.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: b.name}); err != nil {
+		t.Fatal(err)
+	}
+	return b, location
+}
+
+func TestServerConforms(t *testing.T) {
+	b, _ := newBucket(t)
+	buckettest.Run(t, b)
+}
+
+func TestServerReportsVersioning(t *testing.T) {
+	b, _ := newBucket(t)
+	enabled := &types.VersioningConfiguration{Status: types.BucketVersioningStatusEnabled}
+	if _, err := b.client.PutBucketVersioning(t.Context(), &s3.PutBucketVersioningInput{Bucket: b.name, VersioningConfiguration: enabled}); err != nil {
+		t.Fatal(err)
+	}
+	if keeps, err := b.KeepsDeleted(t.Context()); !keeps || err != nil {
+		t.Errorf("got %v, %v", keeps, err)
+	}
+}
+
+func TestServerRefusesAWrongSecretWithoutShowingIt(t *testing.T) {
+	_, location := newBucket(t)
+	const secret = "a-wrong-secret"
+	t.Setenv("AWS_SECRET_ACCESS_KEY", secret)
+	b, err := bucket.Open(t.Context(), location)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = b.List(t.Context(), "packs/", "")
+	if err == nil || !strings.Contains(err.Error(), "Check the AWS credentials") || strings.Contains(err.Error(), secret) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestTheURLNamesABucketAndNotAServer(t *testing.T) {
+	if _, err := bucket.Open(t.Context(), "s3://127.0.0.1:9000/backups"); err == nil || !strings.Contains(err.Error(), "AWS_ENDPOINT_URL") {
+		t.Errorf("got %v", err)
+	}
+}
