@@ -30,10 +30,12 @@ type BackupSettings struct {
 // the same settings.
 //
 // The restored cluster has a new cluster ID. Its topics, offsets, transactions, users and ACLs are those of one instant.
-// Once it has been restored, these settings have no further effect. They are refused for any other existing cluster.
+// A restore never overwrites data. You can restart the restored cluster with the same settings, but they are refused for a
+// cluster that holds anything else.
 //
 // If [BackupSettings.URL] names the same backup, the new cluster takes it over, and the previous cluster can no longer
-// write to it. Otherwise the restore only reads the backup.
+// write to it. That is refused while the previous cluster is seen to be writing. With any other BackupSettings.URL, or
+// none, the restore only reads the backup.
 type RestoreSettings struct {
 	// URL has the same form as [BackupSettings.URL].
 	URL string // restore.url
@@ -87,7 +89,7 @@ func (b *Broker) openBackups(ctx context.Context) (err error) {
 // backupConfig returns the settings of the node's backup service.
 func (b *Broker) backupConfig() backup.Config {
 	return backup.Config{Bucket: b.backupTo.bucket, URL: b.backupTo.url, Interval: b.cfg.Backup.Interval, Retention: b.cfg.Backup.Retention,
-		Context: b.stopped, Limits: backup.Limits{RoundFiles: openFilesLimit() / 16}}
+		Context: b.stopped, Limits: backup.Limits{RoundFiles: openFilesLimit() / 8}}
 }
 
 // lastBackupTimeout limits how long a single broker's shutdown waits for the bucket.
@@ -110,16 +112,16 @@ func (b *Broker) startBackup(context.Context) error {
 	return nil
 }
 
-// occupiedTimeout limits how long a new node waits for the bucket, which must not keep a cluster from starting.
-const occupiedTimeout = 5 * time.Second
+// bucketPatience limits how long a starting node waits for a bucket that it can do without.
+const bucketPatience = 5 * time.Second
 
 // checkUnoccupied returns an error if backup.url already holds a backup. A new cluster could never write to it. And if
 // the operator has lost all disks, an empty cluster is not what they want.
 func (b *Broker) checkUnoccupied(ctx context.Context) error {
-	if b.backupTo.bucket == nil || b.backupTo.url == b.restoreFrom.url {
+	if b.backupTo.bucket == nil || b.takesOver() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, occupiedTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bucketPatience)
 	defer cancel()
 	if occupied, _ := backup.Exists(b.backupTo.store(ctx)); !occupied { // the running cluster will report any error
 		return nil

@@ -41,13 +41,19 @@ func (b *Broker) planOrigin(ctx context.Context) (originFunc, error) {
 	if b.restoreFrom.bucket == nil {
 		return func([]quorum.Candidate) (json.RawMessage, error) { return nil, occupied }, nil
 	}
-	origin, err := b.planRestore(ctx)
-	if err != nil {
-		return nil, b.restoreError(err)
+	// A node that replaces a lost one may still have the settings of a restore from months ago. It only joins its cluster, so
+	// a failure to plan the restore matters only if this node gets to propose.
+	origin, unplanned := b.planRestore(ctx)
+	switch {
+	case errors.Is(unplanned, ErrConfig):
+		return nil, b.restoreError(unplanned)
+	case unplanned != nil:
+		unplanned = b.restoreError(unplanned)
+		b.logger.Warn().Err(unplanned).Msg("this node cannot begin a restore, so it can only join other nodes")
 	}
 	return func(nodes []quorum.Candidate) (json.RawMessage, error) {
 		complete, err := origin.WithBrokers(nodes, b.cfg.restoreBrokers())
-		if err := cmp.Or(occupied, err); err != nil {
+		if err := cmp.Or(unplanned, occupied, err); err != nil {
 			return nil, err
 		}
 		return json.Marshal(complete)
@@ -60,10 +66,13 @@ func (b *Broker) restoreError(err error) error {
 	return fmt.Errorf("restore %s: %w", b.restoreFrom.url, err)
 }
 
+// takesOver reports whether the restored cluster continues the backup that it is restored from.
+func (b *Broker) takesOver() bool { return b.backupTo.url == b.restoreFrom.url }
+
 // planRestore chooses the point to restore.
 func (b *Broker) planRestore(ctx context.Context) (recovery.Origin, error) {
 	if logs, err := b.directory.List(); err != nil || len(logs) > 0 {
-		return recovery.Origin{}, cmp.Or(err, fmt.Errorf("data directory %s already has partitions: use an empty directory", b.cfg.DataDir))
+		return recovery.Origin{}, cmp.Or(err, fmt.Errorf("%w: data directory %s already has partitions: use an empty directory", ErrConfig, b.cfg.DataDir))
 	}
 	catalog, err := backup.OpenCatalog(b.restoreFrom.store(ctx))
 	if err != nil {
@@ -75,6 +84,12 @@ func (b *Broker) planRestore(ctx context.Context) (recovery.Origin, error) {
 	}
 	if err := checkTopicDefaults(point.TopicDefaults, b.cfg.Topics.Defaults); err != nil {
 		return recovery.Origin{}, err
+	}
+	if b.takesOver() {
+		b.logger.Info().Str("backup", b.restoreFrom.url).Msg("making sure that no other cluster is writing to the backup")
+		if err := catalog.CheckTakeOver(b.cfg.Backup.Retention); err != nil {
+			return recovery.Origin{}, err
+		}
 	}
 	return recovery.NewOrigin(catalog, point, b.cfg.Restore.time(), b.env.Now())
 }
@@ -93,8 +108,8 @@ func checkTopicDefaults(backedUp, own map[string]string) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return fmt.Errorf("the cluster was started with topic defaults that this node lacks, so topics could lose records: add %s, or set other values on purpose",
-		strings.Join(missing, " "))
+	return fmt.Errorf("%w: the cluster was started with topic defaults that this node lacks, so topics could lose records: add %s, or set other values on purpose",
+		ErrConfig, strings.Join(missing, " "))
 }
 
 // seedQuorum writes the first checkpoint of a restored cluster, if this new node is one of its first voters.
@@ -111,11 +126,6 @@ func (b *Broker) seedQuorum(ctx context.Context, formed *quorum.Outcome) error {
 		return b.restoreError(err)
 	}
 	store := b.restoreFrom.store(ctx)
-	if b.backupTo.url == b.restoreFrom.url {
-		if err := backup.TakeOver(store, formed.Cluster); err != nil {
-			return b.restoreError(fmt.Errorf("take the backup over: %w", err))
-		}
-	}
 	point, err := backup.ReopenPoint(store, origin.Generation.Restore)
 	if err != nil {
 		return b.restoreError(err)
@@ -123,6 +133,11 @@ func (b *Broker) seedQuorum(ctx context.Context, formed *quorum.Outcome) error {
 	seed, err := origin.Seed(point.Image, formed)
 	if err != nil {
 		return b.restoreError(err)
+	}
+	if b.takesOver() {
+		if err := backup.TakeOver(store, formed.Cluster); err != nil {
+			return b.restoreError(fmt.Errorf("take the backup over: %w", err))
+		}
 	}
 	return seed.Install(b.env.FS, b.cfg.quorumDir())
 }
@@ -141,8 +156,14 @@ func (b *Broker) restoreReplicas(ctx context.Context) error {
 		return err
 	}
 	restored := b.node.Log.Published().Generation().Restore
-	if err := b.checkRestored(restored); err != nil || !b.node.AwaitsRestore() {
+	if err := b.checkRestored(restored); err != nil {
 		return err
+	}
+	if hasRegistered {
+		return b.checkRepeatedRestore(ctx, restored)
+	}
+	if !b.node.AwaitsRestore() {
+		return nil
 	}
 	if b.restoreFrom.bucket == nil {
 		return errNeedsRestore
@@ -160,10 +181,41 @@ func (b *Broker) restoreReplicas(ctx context.Context) error {
 			logger.Info().Msg(progress.String())
 		}
 	}); err != nil {
-		return b.restoreError(err)
+		return b.restoreError(fmt.Errorf("%w. Once that is corrected, start this node again, and it will continue. "+
+			"To restore another time instead, empty the data directories of all nodes", err))
 	}
 	logger.Info().Stringer("took", b.env.Now().Sub(began).Round(time.Millisecond)).Msg("restored this broker's partitions")
 	return nil
+}
+
+const existingDataAdvice = "A restore never overwrites data. Start all nodes with empty data directories and the same --restore, " +
+	"or leave --restore out to keep this cluster"
+
+// checkRepeatedRestore handles a broker that is started with --restore although it has finished its restore before.
+//
+// That is usually a restart with an unchanged command, which must work. But it may also be next week's rehearsal in last
+// week's directory, which must not appear to succeed. So a cluster without a backup of its own is refused if the same
+// request would now restore something else.
+func (b *Broker) checkRepeatedRestore(ctx context.Context, restored metadata.Restore) error {
+	instant := time.UnixMilli(restored.Time).UTC().Format(time.RFC3339)
+	if b.backupTo.bucket == nil && b.restoreWouldDiffer(ctx, restored) {
+		return invalid("restore.url", b.restoreFrom.url, fmt.Sprintf("data directory %s belongs to a cluster that was already restored to %s, "+
+			"but the backup now has another instant. %s", b.cfg.DataDir, instant, existingDataAdvice))
+	}
+	b.logger.Warn().Str("instant", instant).Msg("nothing is restored, because this cluster has been restored before. You can remove --restore")
+	return nil
+}
+
+// restoreWouldDiffer reports whether the settings are known to select another point than the one that was restored.
+func (b *Broker) restoreWouldDiffer(ctx context.Context, restored metadata.Restore) bool {
+	ctx, cancel := context.WithTimeout(ctx, bucketPatience)
+	defer cancel()
+	catalog, err := backup.OpenCatalog(b.restoreFrom.store(ctx))
+	if err != nil {
+		return false
+	}
+	point, err := catalog.At(b.cfg.Restore.time())
+	return err == nil && point.Time.UnixMilli() != restored.Time
 }
 
 // checkRestored returns an error if the operator asks for a restore, but the cluster has other data.
@@ -172,15 +224,14 @@ func (b *Broker) checkRestored(restored metadata.Restore) error {
 	if at := b.cfg.Restore.time(); !at.IsZero() {
 		requested = at.UnixMilli()
 	}
-	const advice = "A restore never overwrites data. Start all nodes with empty data directories and the same --restore, or leave --restore out to keep this cluster"
 	switch {
 	case b.restoreFrom.bucket == nil:
 		return nil
 	case restored == metadata.Restore{}:
-		return invalid("restore.url", b.restoreFrom.url, fmt.Sprintf("data directory %s belongs to cluster %s, which wasn't restored. %s", b.cfg.DataDir, b.ClusterID(), advice))
+		return invalid("restore.url", b.restoreFrom.url, fmt.Sprintf("data directory %s belongs to cluster %s, which wasn't restored. %s", b.cfg.DataDir, b.ClusterID(), existingDataAdvice))
 	case restored.Requested != requested:
 		return invalid("restore.time", b.cfg.Restore.Time, fmt.Sprintf("data directory %s belongs to a cluster that was already restored to %s. %s",
-			b.cfg.DataDir, time.UnixMilli(restored.Time).UTC().Format(time.RFC3339), advice))
+			b.cfg.DataDir, time.UnixMilli(restored.Time).UTC().Format(time.RFC3339), existingDataAdvice))
 	}
 	return nil
 }

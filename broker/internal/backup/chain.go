@@ -28,6 +28,8 @@ type partitionID struct {
 	_     struct{} `cbor:",toarray"`
 	Topic metadata.UUID
 	Index int32
+	// Retired is 0, except in the key of a vault's chain that no leader extends any more. See vault.go.
+	Retired int64
 }
 
 func idOf(topic metadata.UUID, index int32) partitionID {
@@ -35,7 +37,7 @@ func idOf(topic metadata.UUID, index int32) partitionID {
 }
 
 func (p partitionID) compare(other partitionID) int {
-	return cmp.Or(bytes.Compare(p.Topic[:], other.Topic[:]), cmp.Compare(p.Index, other.Index))
+	return cmp.Or(bytes.Compare(p.Topic[:], other.Topic[:]), cmp.Compare(p.Index, other.Index), cmp.Compare(p.Retired, other.Retired))
 }
 
 func sortedIDs[V any](m map[partitionID]V) []partitionID {
@@ -157,7 +159,7 @@ func (c chain) countUpTo(offset int64) int {
 }
 
 // withProgress returns c after a leader's upload.
-func (c chain) withProgress(p progress, cut time.Time) chain {
+func (c chain) withProgress(p progress, topic string, cut time.Time) chain {
 	c.Start = p.Start
 	if kept := c.countUpTo(p.Keep); kept < len(c.Extents) || len(p.Added) > 0 {
 		c.Extents = slices.Concat(c.Extents[:kept], p.Added)
@@ -167,12 +169,16 @@ func (c chain) withProgress(p progress, cut time.Time) chain {
 		return c
 	}
 	if !c.isVault() {
-		c.Vault.PurgedAt = cut.UnixMilli() // the bucket had no keys before
+		c.Vault = vault{Topic: topic, PurgedAt: cut.UnixMilli()} // the bucket had no keys before
 	}
 	c.Vault.PurgeEvery = p.PurgeEvery
 	c.Vault.Unpurged = c.Vault.Unpurged || len(p.Added) > 0
-	c.Vault.DeletedAt = 0 // a restore has brought the topic back
 	return c
+}
+
+// uses reports whether any of the named objects holds a part of the chain.
+func (c chain) uses(objects map[string]bool) bool {
+	return len(objects) > 0 && slices.ContainsFunc(c.Extents, func(e extent) bool { return objects[e.Object.name()] })
 }
 
 func (c chain) equal(other chain) bool {

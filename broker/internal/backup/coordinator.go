@@ -15,7 +15,8 @@ import (
 const cutAttempts = 5
 
 // errBehind means that a round couldn't upload everything, but that the next one can continue at once.
-var errBehind = errors.New("the brokers are still uploading older records")
+var errBehind = errors.New("the brokers are still uploading older records. If that doesn't end, check the bandwidth to the bucket, " +
+	"and that each broker may open eight times as many files as it leads partitions")
 
 // coordinator runs the rounds. Only [Service.Run] uses it.
 type coordinator struct {
@@ -26,8 +27,8 @@ type coordinator struct {
 	// encoded caches the encoding of image.
 	image   *metadata.Image
 	encoded []byte
-	// logged is the last obstacle that was logged, or "".
-	logged string
+	// warned is when an obstacle was last logged. It is zero while the backup is up to date.
+	warned time.Time
 }
 
 // forget ends the session.
@@ -42,6 +43,7 @@ func (c *coordinator) forget() {
 func (c *coordinator) step(epoch int32, status *health.Backup) (pause time.Duration) {
 	began := c.cfg.Now()
 	err := c.resume(epoch)
+	bucketFails := err != nil
 	if err == nil {
 		err = c.round(status)
 	}
@@ -51,7 +53,10 @@ func (c *coordinator) step(epoch int32, status *health.Backup) (pause time.Durat
 	if err != nil {
 		status.Obstacle = err.Error()
 	}
-	c.log(err, now.After(status.Due))
+	// A round fails whenever a broker restarts, so that is worth a warning only once the backup is late.
+	if err == nil || bucketFails || now.After(status.Due) {
+		c.log(err, now)
+	}
 	soon := c.cfg.Interval / 10
 	if errors.Is(err, errBehind) || errors.Is(err, errVoid) {
 		return soon
@@ -60,18 +65,19 @@ func (c *coordinator) step(epoch int32, status *health.Backup) (pause time.Durat
 	return min(max(c.cfg.Interval-now.Sub(began), soon), c.cfg.Interval)
 }
 
-// log reports a change in the backup's condition. A round fails whenever a broker restarts, so obstacles inside the
-// cluster are logged only once the backup is late.
-func (c *coordinator) log(err error, late bool) {
-	inBucket := c.session == nil
+// warningInterval is how often an obstacle is logged while it lasts.
+const warningInterval = time.Minute
+
+// log reports an obstacle, or its end.
+func (c *coordinator) log(obstacle error, now time.Time) {
 	switch {
 	case c.cfg.Context.Err() != nil:
-	case err == nil && c.logged != "":
-		c.logged = ""
+	case obstacle == nil && !c.warned.IsZero():
+		c.warned = time.Time{}
 		c.cfg.Logger.Info().Str("backup", c.cfg.URL).Msg("the backup is up to date again")
-	case err != nil && err.Error() != c.logged && (late || inBucket):
-		c.logged = err.Error()
-		c.cfg.Logger.Warn().Err(err).Str("backup", c.cfg.URL).Msg("the backup is falling behind. Clients are not affected")
+	case obstacle != nil && now.Sub(c.warned) >= warningInterval:
+		c.warned = now
+		c.cfg.Logger.Warn().Err(obstacle).Str("backup", c.cfg.URL).Msg("the backup is falling behind. Clients are not affected")
 	}
 }
 
@@ -92,6 +98,7 @@ func (c *coordinator) resume(epoch int32) (err error) {
 // round takes a cut, has it uploaded, and publishes what it got. It returns nil if the cut can now be restored.
 func (c *coordinator) round(status *health.Backup) error {
 	n := c.session
+	c.finishSweep()
 	k, err := c.takeCut(*status)
 	if err != nil {
 		return err
@@ -106,14 +113,13 @@ func (c *coordinator) round(status *health.Backup) error {
 	chains := maps.Clone(n.state.chains)
 	behind := c.applyReports(k, chains)
 	h := c.nextHeader(k.time)
-	if c.dropMissing(chains) {
-		h.Base = h.Number
-		behind = errBehind
-	}
 	obstacle := cmp.Or(k.check(), behind)
-	if obstacle == nil { // while no points are added, none expire
-		h.Restorable = true
-		h.Oldest = n.state.oldestNeeded(k.time.Add(-c.cfg.Retention))
+	h.Restorable = obstacle == nil
+	// No point expires while none is added. Nor does any for a whole retention after a restore, because brokers may still be
+	// downloading, and the operator may find that an earlier time would have been better.
+	expiry := k.time.Add(-c.cfg.Retention)
+	if h.Restorable && k.image.Generation().Time < expiry.UnixMilli() {
+		h.Oldest = n.state.oldestNeeded(expiry)
 	}
 	dropDeleted(chains, k.image, h)
 	purgeErr := c.purgeVaults(chains, h)
@@ -170,8 +176,11 @@ func (c *coordinator) plan(status health.Backup) (members []*member) {
 	for topic, p := range image.Partitions() {
 		id := idOf(topic.ID, p.ID)
 		if known, ok := n.state.chains[id]; ok && plans[p.Leader] != nil {
-			plan := plans[p.Leader]
-			plan.Chains = append(plan.Chains, chainEnd{Partition: id, Tail: known.tail(), Vault: known.isVault()})
+			end := chainEnd{Partition: id, Tail: known.tail(), Vault: known.isVault()}
+			if known.uses(n.lastSweep.missing) {
+				end.Tail = chain{}.tail() // the leader starts over
+			}
+			plans[p.Leader].Chains = append(plans[p.Leader].Chains, end)
 		}
 	}
 	return members
@@ -194,7 +203,7 @@ func (c *coordinator) applyReports(k *cut, chains map[partitionID]chain) (obstac
 			case p.Problem != "":
 				obstacle = fmt.Errorf("broker %d cannot read partition %s-%d: %s", m.id, topic.Name, p.Partition.Index, p.Problem)
 			default:
-				chains[p.Partition] = chains[p.Partition].withProgress(p, k.time)
+				chains[p.Partition] = chains[p.Partition].withProgress(p, topic.Name, k.time)
 				if p.Reached {
 					reached++
 				}
@@ -225,28 +234,29 @@ func (c *coordinator) nextHeader(cut time.Time) header {
 	h.Time = cut.UnixMilli()
 	h.Floor = c.session.floor()
 	h.TopicDefaults = c.cfg.TopicDefaults
+	h.Interval = c.cfg.Interval
+	h.Retention = c.cfg.Retention
 	// A manifest's objects are kept for as long as any delta builds on it. So an idle cluster needs a complete manifest
 	// too, or the records that it has deleted would stay in the bucket.
 	baseIsOld := s.Number > s.Base && h.Time-s.baseTime > c.cfg.tidyInterval().Milliseconds()
-	if baseIsOld || h.Number-s.Base > c.cfg.Limits.Deltas {
+	if baseIsOld || h.Number-s.Base > c.cfg.Limits.Deltas || c.session.lacksManifest() {
 		h.Base = h.Number
 	}
 	return h
 }
 
-// dropDeleted removes the chains of deleted topics. A vault's chain stays until no point has its topic, because those
-// points get their keys from the newest manifest.
+// dropDeleted removes the chains of deleted topics. A vault's chain is retired instead, and stays until no point needs it.
 func dropDeleted(chains map[partitionID]chain, image *metadata.Image, h header) {
-	for id, c := range chains {
+	for _, id := range sortedIDs(chains) {
 		topic, exists := image.TopicByID(id.Topic)
 		switch {
-		case exists && int(id.Index) < len(topic.Partitions):
-		case !c.isVault():
+		case id.Retired > h.Oldest:
+		case id.Retired > 0:
 			delete(chains, id)
-		case c.Vault.DeletedAt == 0:
-			c.Vault.DeletedAt = h.Number
-			chains[id] = c
-		case c.Vault.DeletedAt <= h.Oldest:
+		case exists && int(id.Index) < len(topic.Partitions):
+		case chains[id].isVault():
+			retire(chains, id, h.Number)
+		default:
 			delete(chains, id)
 		}
 	}
@@ -256,9 +266,10 @@ func dropDeleted(chains map[partitionID]chain, image *metadata.Image, h header) 
 func (c *coordinator) publish(m *manifest) error {
 	n := c.session
 	s := n.state
-	sameContent := m.Image == nil && len(m.Edits) == 0 && len(m.Removed) == 0 && maps.Equal(m.TopicDefaults, s.TopicDefaults)
+	sameContent := m.Image == nil && len(m.Edits) == 0 && len(m.Removed) == 0
+	sameSettings := maps.Equal(m.TopicDefaults, s.TopicDefaults) && m.Interval == s.Interval && m.Retention == s.Retention
 	addsPoint := m.Restorable && !s.Restorable
-	if sameContent && !addsPoint && m.Base == s.Base && m.Oldest == s.Oldest {
+	if sameContent && sameSettings && !addsPoint && m.Base == s.Base && m.Oldest == s.Oldest {
 		return nil
 	}
 	next, size, err := c.cfg.store(c.cfg.Context).publish(s, m)

@@ -20,7 +20,7 @@ type source struct {
 func (s *source) id() partitionID { return idOf(s.Topic, s.Partition) }
 
 // continues reports whether the log has the same history as a chain with this tail. If not, the two histories diverge
-// at or below shared.
+// at or below shared. That offset is always below the chain's end, so truncating there drops at least one extent.
 func (s *source) continues(t tail) (shared int64, ok bool) {
 	epoch, end := s.Log.EndOffsetForEpoch(t.Epoch)
 	end = min(end, s.End)

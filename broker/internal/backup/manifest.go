@@ -9,12 +9,17 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 	"github.com/klauspost/compress/zstd"
 )
 
 // header is the part of a manifest that doesn't depend on earlier manifests.
+//
+// For example, manifest 9,050 has Base 9,001, so a reader loads 9,001 and applies 49 deltas. It has Oldest 405, so
+// manifests 1 to 404 have expired. And it has Floor 9,030, because a broker is still rewriting a chain into objects
+// whose names begin with that number.
 type header struct {
 	Number int64 `cbor:"1,keyasint"`
 	// Base is the number of the complete manifest that this one builds on. It equals Number in a complete manifest.
@@ -31,6 +36,9 @@ type header struct {
 	Floor int64 `cbor:"7,keyasint"`
 	// TopicDefaults holds the default topic settings that the controller was started with. They aren't in the metadata.
 	TopicDefaults map[string]string `cbor:"8,keyasint,omitempty"`
+	// Interval and Retention are the controller's settings of the same names.
+	Interval  time.Duration `cbor:"13,keyasint"`
+	Retention time.Duration `cbor:"14,keyasint"`
 }
 
 // manifest lists the changes to the previous manifest's state. A complete manifest lists the changes to an empty state.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"slices"
 	"time"
 
@@ -29,7 +30,8 @@ type Catalog struct {
 func OpenCatalog(s Store) (*Catalog, error) {
 	newest, err := s.loadNewest()
 	if unreadable, ok := errors.AsType[*ObjectError](err); ok && unreadable.isPermanent() {
-		err = fmt.Errorf("%w. If you have no other copy of it, move all later manifests and this one out of the backup, and restore an earlier time", err)
+		err = fmt.Errorf("%w. If you have no other copy of it, move this manifest and all later ones out of the backup. "+
+			"You can then restore an earlier time, but must repeat any erasures since then", err)
 	}
 	return &Catalog{store: s, newest: newest}, err
 }
@@ -127,6 +129,37 @@ func (c chain) bytes() (total int64) {
 	return total
 }
 
+// maxOwnerWait limits how long CheckTakeOver watches the backup.
+const maxOwnerWait = 30 * time.Second
+
+// CheckTakeOver returns an error if a cluster with the given retention shouldn't take the backup over. If the last
+// manifest is recent, it waits for up to two intervals to see whether another one follows.
+//
+// A running cluster that is idle writes nothing, so it goes unnoticed. [TakeOver] is still safe then.
+func (c *Catalog) CheckTakeOver(retention time.Duration) error {
+	last := c.newest
+	if retention < last.Retention {
+		return fmt.Errorf("the backup keeps its instants for %v, but this node would delete them after %v: add --set backup.retention.ms=%d. You can lower it afterward",
+			last.Retention, retention, last.Retention.Milliseconds())
+	}
+	patience := min(2*last.Interval, maxOwnerWait)
+	left := min(patience, time.UnixMilli(last.Time).Add(patience).Sub(c.store.Now()))
+	for step := patience / 10; left > 0; left -= step {
+		if !c.store.Sleep(step) {
+			return errStopped
+		}
+		number, err := c.store.newestNumber(last.Number)
+		if err != nil {
+			return err
+		}
+		if number != last.Number {
+			return fmt.Errorf("cluster %s is still writing to the backup, and would lose it: for a rehearsal, leave out --backup. "+
+				"To replace that cluster, stop it first, or give the new one another backup.url", last.Cluster)
+		}
+	}
+	return nil
+}
+
 // takeOverAttempts is how often a takeover tries to get in between the manifests of a cluster that is still running.
 const takeOverAttempts = 10
 
@@ -140,7 +173,14 @@ func TakeOver(s Store, cluster string) error {
 		}
 		h := newest.nextHeader()
 		h.Cluster = cluster
-		if _, _, err = s.publish(newest, &manifest{header: h}); !errors.Is(err, fs.ErrExist) || attempt == takeOverAttempts {
+		chains := maps.Clone(newest.chains)
+		for id, c := range newest.chains {
+			if c.isVault() && id.Retired == 0 {
+				retire(chains, id, h.Number)
+				chains[id] = chain{Vault: c.Vault} // its successor is a vault even while it has no keys
+			}
+		}
+		if _, _, err = s.publish(newest, newest.manifestFor(h, newest.image, chains)); !errors.Is(err, fs.ErrExist) || attempt == takeOverAttempts {
 			return err
 		}
 	}

@@ -20,9 +20,9 @@ type Target struct {
 // Restore fills logs with their records as of this point, and syncs them. If it is interrupted, call it again, and it
 // will continue where the logs end.
 //
-// firstEpoch is the restored cluster's first leader epoch. progress is called with the bytes that are done and the total.
-func (p *Point) Restore(targets []Target, firstEpoch int32, progress func(done, total int64)) error {
-	targets, err := p.restoreVaults(targets, firstEpoch)
+// progress is called with the bytes that are done and the total.
+func (p *Point) Restore(targets []Target, progress func(done, total int64)) error {
+	targets, err := p.restoreVaults(targets)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (p *Point) Restore(targets []Target, firstEpoch int32, progress func(done, 
 	}
 	return p.store.each(len(targets), parallelReads, func(i int) error {
 		t := targets[i]
-		return finishLog(t.Log, p.chains[idOf(t.Topic, t.Partition)])
+		return finishLog(t.Log, p.chains[idOf(t.Topic, t.Partition)].Start)
 	})
 }
 
@@ -84,11 +84,12 @@ func appendNew(log *storage.Log, batches []byte) error {
 	return nil
 }
 
-func finishLog(log *storage.Log, c chain) error {
+// finishLog makes a restored log durable, and sets its log start offset.
+func finishLog(log *storage.Log, start int64) error {
 	if err := log.Sync(); err != nil {
 		return err
 	}
-	if err := log.AdvanceStart(c.Start); err != nil {
+	if err := log.AdvanceStart(start); err != nil {
 		return err
 	}
 	return log.Trust() // any records that an interrupted restore had lost have been downloaded again
@@ -98,7 +99,7 @@ func finishLog(log *storage.Log, c chain) error {
 const vaultAttempts = 10
 
 // restoreVaults restores the targets that are vaults from the newest manifest, and returns the other targets.
-func (p *Point) restoreVaults(targets []Target, firstEpoch int32) (others []Target, err error) {
+func (p *Point) restoreVaults(targets []Target) (others []Target, err error) {
 	previous := int64(0)
 	for attempt := 1; ; attempt++ {
 		newest, loadErr := p.store.loadNewest()
@@ -108,7 +109,7 @@ func (p *Point) restoreVaults(targets []Target, firstEpoch int32) (others []Targ
 		if newest.Number == previous {
 			return nil, err // the object is missing, and nothing has replaced it
 		}
-		others, err = p.restoreVaultsFrom(newest, targets, firstEpoch)
+		others, err = p.restoreVaultsFrom(newest, targets)
 		if !errors.Is(err, fs.ErrNotExist) || attempt == vaultAttempts {
 			return others, err
 		}
@@ -116,39 +117,39 @@ func (p *Point) restoreVaults(targets []Target, firstEpoch int32) (others []Targ
 	}
 }
 
-func (p *Point) restoreVaultsFrom(newest *state, targets []Target, firstEpoch int32) (others []Target, err error) {
+func (p *Point) restoreVaultsFrom(newest *state, targets []Target) (others []Target, err error) {
+	vaults := successions(newest.chains)
 	for _, t := range targets {
-		id := idOf(t.Topic, t.Partition)
-		then, now := p.chains[id], newest.chains[id]
-		if !now.isVault() {
-			if then.isVault() {
-				return nil, fmt.Errorf("the keys of vault %s have expired from the backup: restore a later time", t.Log.Topic())
-			}
+		then := p.chains[idOf(t.Topic, t.Partition)]
+		if !then.isVault() {
 			others = append(others, t)
 			continue
+		}
+		list := p.servingAndLater(vaults, t).chainsIn(newest.chains)
+		if len(list) == 0 {
+			return nil, fmt.Errorf("the keys of vault %s have expired from the backup: restore a later time", then.Vault.Topic)
 		}
 		if err := t.Log.ResetTo(0); err != nil {
 			return nil, err
 		}
-		if err := p.store.readPurged(now, then.tail().End, func(batches []byte) error {
-			// If other brokers of the restored cluster are already running, the chain may end with their records. This replica
-			// will fetch those from its leader.
-			return appendNew(t.Log, belowEpoch(batches, firstEpoch))
-		}); err != nil {
+		if err := p.store.readPurged(list[0], list[1:], then.tail().End, func(batches []byte) error { return appendNew(t.Log, batches) }); err != nil {
 			return nil, err
 		}
-		if err := finishLog(t.Log, chain{Start: min(then.Start, t.Log.EndOffset())}); err != nil {
+		if err := finishLog(t.Log, min(then.Start, t.Log.EndOffset())); err != nil {
 			return nil, err
 		}
 	}
 	return others, nil
 }
 
-// belowEpoch returns the batches whose leader epoch is lower than epoch.
-func belowEpoch(batches []byte, epoch int32) []byte {
-	size := 0
-	for size < len(batches) && record.Batch(batches[size:]).LeaderEpoch() < epoch {
-		size += record.Batch(batches[size:]).Size()
+// servingAndLater returns the chain that has a vault's keys as of this point, followed by its successors.
+func (p *Point) servingAndLater(vaults []succession, t Target) succession {
+	for _, ids := range vaults {
+		for i, id := range ids {
+			if id.Topic == t.Topic && id.Index == t.Partition && p.Manifest < id.until() {
+				return ids[i:]
+			}
+		}
 	}
-	return batches[:size]
+	return nil
 }

@@ -159,7 +159,7 @@ func startRewrite(cfg *Config, order *rewriteOrder, sources []*source) *rewritin
 	files := 0
 	for _, r := range order.Ranges {
 		s := led[r.Partition]
-		if s == nil || files >= cfg.Limits.RoundFiles {
+		if s == nil || files > cfg.Limits.RoundFiles/4 {
 			continue
 		}
 		if _, ok := s.continues(r.Last.tail()); !ok || r.Last.To <= s.view.Start {

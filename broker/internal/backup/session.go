@@ -91,3 +91,13 @@ func (n *session) floor() int64 {
 	}
 	return floor
 }
+
+// lacksManifest reports whether the newest manifest builds on one that has vanished.
+func (n *session) lacksManifest() bool {
+	for number := n.state.Base; number <= n.state.Number; number++ {
+		if n.lastSweep.missing[manifestName(number)] {
+			return true
+		}
+	}
+	return false
+}

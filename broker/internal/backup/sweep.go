@@ -102,39 +102,31 @@ func (c *coordinator) startSweep() {
 	n.sweeping = startJob(c.cfg, func(s Store) (swept, error) { return s.sweep(newest) })
 }
 
-// dropMissing acts on a finished sweep. It shortens the chains whose objects have vanished, so that the leaders upload
-// those records again. It returns true if anything was missing.
-func (c *coordinator) dropMissing(chains map[partitionID]chain) bool {
+// finishSweep takes note of a finished sweep. The next round replaces any chain whose objects have vanished.
+func (c *coordinator) finishSweep() {
 	n := c.session
 	if n.sweeping == nil {
-		return false
+		return
 	}
 	result, done, err := n.sweeping.outcome()
 	if !done {
-		return false
+		return
 	}
 	n.sweeping = nil
 	if err != nil {
 		c.cfg.Logger.Warn().Err(err).Str("backup", c.cfg.URL).Msg("cannot delete expired objects, so the backup keeps growing. Check the bucket's permissions")
-		return false
+		return
 	}
 	// This coordinator may itself have deleted vault objects while the sweep was running.
 	current := n.state.objects()
 	maps.DeleteFunc(result.missing, func(name string, _ bool) bool { return strings.HasPrefix(name, vaultFolder) && !current[name] })
 	n.lastSweep = result
 	n.bytes += result.bytes - n.bytesBeforeSweep
-	if len(result.missing) == 0 {
-		return false
+	if len(result.missing) > 0 {
+		first := slices.Min(slices.Collect(maps.Keys(result.missing)))
+		c.cfg.Logger.Error().Int("objects", len(result.missing)).Str("first", first).Str("backup", c.cfg.URL).
+			Msg("objects have vanished from the backup. Uploading their records again, but earlier times may not be restorable. Remove any lifecycle rule from the bucket")
 	}
-	c.cfg.Logger.Error().Int("objects", len(result.missing)).Str("first", slices.Min(slices.Collect(maps.Keys(result.missing)))).Str("backup", c.cfg.URL).
-		Msg("objects have vanished from the backup. Uploading their records again, but earlier times may not be restorable. Remove any lifecycle rule from the bucket")
-	for id, known := range chains {
-		if slices.ContainsFunc(known.Extents, func(e extent) bool { return result.missing[e.Object.name()] }) {
-			known.Extents = nil
-			chains[id] = known
-		}
-	}
-	return true
 }
 
 // sweepVaults deletes the vault objects that the newest manifest has replaced.

@@ -1,9 +1,6 @@
 package backup
 
-import (
-	"errors"
-	"time"
-)
+import "time"
 
 // parallelPacks is how many packs a round uploads at once.
 const parallelPacks = 4
@@ -52,7 +49,7 @@ func planUpload(cfg *Config, plan *prepareRequest, sources []*source) *upload {
 // run uploads the ranges, and reports on each of them.
 func (u *upload) run(s Store) ([]progress, error) {
 	packs := &packer{cfg: u.cfg, manifest: u.manifest}
-	vaults := &packer{cfg: u.cfg, manifest: u.manifest, vault: true}
+	packers := []*packer{packs}
 	for _, r := range u.ranges {
 		if err := s.Context.Err(); err != nil {
 			return nil, err
@@ -62,14 +59,18 @@ func (u *upload) run(s Store) ([]progress, error) {
 		}
 		switch {
 		case r.err != nil:
-		case r.vault:
-			r.placed, r.err = vaults.add(r.pinned)
+		case r.vault: // a shared object would keep this vault's erased keys until the other vault is purged too
+			own := &packer{cfg: u.cfg, manifest: u.manifest, vault: true}
+			packers = append(packers, own)
+			r.placed, r.err = own.add(r.pinned)
 		default:
 			r.placed, r.err = packs.add(r.pinned)
 		}
 	}
-	if err := errors.Join(packs.upload(s, parallelPacks), vaults.upload(s, parallelPacks)); err != nil {
-		return nil, err
+	for _, k := range packers {
+		if err := k.upload(s, parallelPacks); err != nil {
+			return nil, err
+		}
 	}
 	var list []progress
 	for _, r := range u.ranges {

@@ -2,36 +2,45 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // A vault (see package personal) is a topic of encryption keys, and erasing a person must remove the person's key from
-// the backup too. That needs three exceptions to the usual rules:
+// the backup too. That needs four exceptions to the usual rules:
 //
 //   - A vault's batches go into their own objects, from the first key on. Packs stay for a day or for years, but a vault
 //     object is deleted as soon as the newest manifest doesn't need it.
 //   - The coordinator regularly purges the vault: it copies the chain without the erased keys. It reads the bucket
 //     rather than the leader's log, because compaction may remove a key only just before its deadline, and because the
 //     topic may have been deleted since.
-//   - A restore to any point reads the vault's newest chain. It leaves out the keys that were created after that point,
-//     and applies all erasures.
+//   - A restore to any point reads the vault's chain in the newest manifest. It leaves out the keys that were created
+//     after that point, and applies all erasures.
+//   - A chain follows only one history. When the topic is deleted, or a restored cluster takes the backup over, the
+//     chain is retired: it stays for the earlier points, under a key that has the number of the first manifest without
+//     it. A later chain of the same topic name is its successor, whose erasures apply to it too.
+//
+// For example, Ada gets a key at 10:05, and the cluster is then restored to 10:00. There, Ada gets a second key. A restore
+// to 10:10 in the old history has only her first key, and a restore of the new history has only her second. If she is
+// erased in the new history, both keys leave the bucket.
 
 // vault is the part of a chain's state that concerns erasure.
 type vault struct {
-	_ struct{} `cbor:",toarray"`
+	_     struct{} `cbor:",toarray"`
+	Topic string
 	// PurgeEvery is the topic's max.compaction.lag.ms, or 0 if the partition isn't a vault.
 	PurgeEvery time.Duration
 	// PurgedAt is the time of the cut at the last purge, in ms since 1970. Unpurged is true if records were added since.
 	PurgedAt int64
 	Unpurged bool
-	// DeletedAt is the number of the first manifest without the topic, or 0.
-	DeletedAt int64
 }
 
 const (
@@ -44,6 +53,47 @@ const (
 )
 
 func (c chain) isVault() bool { return c.Vault.PurgeEvery > 0 }
+
+// retire retires a vault's chain as of a manifest.
+func retire(chains map[partitionID]chain, id partitionID, manifest int64) {
+	c := chains[id]
+	delete(chains, id)
+	id.Retired = manifest
+	chains[id] = c
+}
+
+// until returns the number of the first manifest that a chain doesn't serve.
+func (p partitionID) until() int64 { return cmp.Or(p.Retired, math.MaxInt64) }
+
+// succession lists the chains that one vault has had, oldest first. Only the last one can be unretired.
+type succession []partitionID
+
+// successions groups the vaults' chains by topic name and partition.
+func successions(chains map[partitionID]chain) (all []succession) {
+	index := map[metadata.TopicPartition]int{}
+	for _, id := range sortedIDs(chains) {
+		if !chains[id].isVault() {
+			continue
+		}
+		name := metadata.TopicPartition{Topic: chains[id].Vault.Topic, Partition: id.Index}
+		if _, seen := index[name]; !seen {
+			index[name] = len(all)
+			all = append(all, nil)
+		}
+		all[index[name]] = append(all[index[name]], id)
+	}
+	for _, ids := range all {
+		slices.SortStableFunc(ids, func(a, b partitionID) int { return cmp.Compare(a.until(), b.until()) })
+	}
+	return all
+}
+
+func (ids succession) chainsIn(chains map[partitionID]chain) (list []chain) {
+	for _, id := range ids {
+		list = append(list, chains[id])
+	}
+	return list
+}
 
 func isSecret(r *record.Record) bool {
 	return slices.ContainsFunc(r.Headers, func(h record.Header) bool { return h.Key == entityinfo.HeaderSecret })
@@ -80,22 +130,43 @@ func (p *pinned) hasSecrets() (found bool, err error) {
 	return false, nil
 }
 
-// readPurged passes a vault's batches to visit, without the erased keys, the keys at or after the offset keysBelow, and
-// the other records that have been superseded. The data is valid only during the call.
-func (s Store) readPurged(c chain, keysBelow int64, visit func(batches []byte) error) error {
-	// Only the records without a secret need to be indexed. They are the erasures, tombstones and heartbeats.
-	latest := map[string]int64{}
-	if err := s.readChain(c, func(batches []byte) error {
+// eachPlainRecord visits a vault's records that have no secret. They are the erasures, tombstones and heartbeats.
+func (s Store) eachPlainRecord(c chain, visit func(*record.Record)) error {
+	return s.readChain(c, func(batches []byte) error {
 		return eachBatch(batches, func(b record.Batch) error {
 			return b.Iterate(func(r *record.Record) error {
 				if !b.IsControl() && !isSecret(r) {
-					latest[string(r.Key)] = r.Offset
+					visit(r)
 				}
 				return nil
 			})
 		})
-	}); err != nil {
+	})
+}
+
+// readPurged passes the batches of a vault's chain to visit, followed by the erasures that only its successors have. It
+// leaves out the erased keys, the keys at or after the offset keysBelow, and the other records that have been
+// superseded. The data is valid only during the call.
+func (s Store) readPurged(c chain, successors []chain, keysBelow int64, visit func(batches []byte) error) error {
+	latest := map[string]int64{} // the last offset of each record key
+	if err := s.eachPlainRecord(c, func(r *record.Record) { latest[string(r.Key)] = r.Offset }); err != nil {
 		return err
+	}
+	// Each inherited erasure gets its own batch. So if two brokers restore the vault at different times, one log is a
+	// prefix of the other.
+	var inherited []byte
+	next := c.tail().End
+	for _, successor := range successors {
+		if err := s.eachPlainRecord(successor, func(r *record.Record) {
+			_, known := latest[string(r.Key)]
+			if !known && r.Value != nil && bytes.HasPrefix(r.Key, []byte(entityinfo.VaultErased)) {
+				latest[string(r.Key)] = next
+				inherited = append(inherited, batchOf(r, next, c.tail().Epoch)...)
+				next++
+			}
+		}); err != nil {
+			return err
+		}
 	}
 	keeps := func(r *record.Record) bool {
 		if latest[string(r.Key)] > r.Offset {
@@ -109,7 +180,7 @@ func (s Store) readPurged(c chain, keysBelow int64, visit func(batches []byte) e
 	}
 	end := c.tail().End
 	var kept []byte
-	return s.readChain(c, func(batches []byte) error {
+	if err := s.readChain(c, func(batches []byte) error {
 		kept = kept[:0]
 		if err := eachBatch(batches, func(b record.Batch) (err error) {
 			kept, err = appendFiltered(kept, b, keeps, b.NextOffset() == end)
@@ -118,7 +189,20 @@ func (s Store) readPurged(c chain, keysBelow int64, visit func(batches []byte) e
 			return err
 		}
 		return visit(kept)
-	})
+	}); err != nil {
+		return err
+	}
+	return visit(inherited)
+}
+
+// batchOf returns a batch with a copy of one record.
+func batchOf(r *record.Record, offset int64, epoch int32) record.Batch {
+	builder := record.NewBuilder(record.CodecNone)
+	builder.Append(r.Timestamp, r.Key, r.Value, nil)
+	batch := record.Batch(builder.Build(nil))
+	batch.SetBaseOffset(offset)
+	batch.SetLeaderEpoch(epoch)
+	return batch
 }
 
 // appendFiltered appends the records of b that keeps accepts. If there are none, it appends an empty batch only if b is
@@ -140,31 +224,46 @@ func appendFiltered(dst []byte, b record.Batch, keeps func(*record.Record) bool,
 	return b.Filter(dst, record.MaxRecordsBytes, -1, func(i int) bool { return keep[i] })
 }
 
-// purgeVaults purges the vaults that are due. If one fails, its chain stays as it is.
+// needsPurge reports whether a vault's chain should be purged at the given time.
+func (c chain) needsPurge(now time.Time, limits *Limits) bool {
+	isDue := now.Sub(time.UnixMilli(c.Vault.PurgedAt)).Abs() >= c.Vault.PurgeEvery
+	return c.Vault.Unpurged && (isDue || len(c.Extents) > limits.SmallExtents)
+}
+
+// purgeVaults purges the vaults that are due. If that fails for a vault, all its chains stay as they are.
 func (c *coordinator) purgeVaults(chains map[partitionID]chain, h header) (failure error) {
-	for _, id := range sortedIDs(chains) {
-		v := chains[id]
-		overdue := time.UnixMilli(h.Time).Sub(time.UnixMilli(v.Vault.PurgedAt)).Abs() >= v.Vault.PurgeEvery
-		fragmented := len(v.Extents) > c.cfg.Limits.SmallExtents
-		if !v.Vault.Unpurged || (!overdue && !fragmented) {
+	for _, ids := range successions(chains) {
+		list := ids.chainsIn(chains)
+		if !slices.ContainsFunc(list, func(v chain) bool { return v.needsPurge(time.UnixMilli(h.Time), &c.cfg.Limits) }) {
 			continue
 		}
-		purged, err := c.purge(v, h.Number)
-		if err != nil {
-			failure = fmt.Errorf("cannot remove erased keys: %w", err)
-			continue
-		}
-		v.Extents = purged
-		v.Vault.PurgedAt = h.Time
-		v.Vault.Unpurged = false
-		chains[id] = v
 		c.session.vaultsSwept = false
+		if err := c.purgeAll(list, h); err != nil {
+			failure = fmt.Errorf("cannot remove the erased keys of %s: %w", list[0].Vault.Topic, err)
+			continue
+		}
+		for i, id := range ids {
+			chains[id] = list[i]
+		}
 	}
 	return failure
 }
 
+// purgeAll replaces each chain of a succession with a purged copy.
+func (c *coordinator) purgeAll(list []chain, h header) (err error) {
+	for i := range list {
+		v := &list[i]
+		if v.Extents, err = c.purge(*v, list[i+1:], h.Number); err != nil {
+			return err
+		}
+		v.Vault.PurgedAt = h.Time
+		v.Vault.Unpurged = false
+	}
+	return nil
+}
+
 // purge copies a vault's chain to new objects, without its erased keys.
-func (c *coordinator) purge(v chain, manifest int64) (extents []extent, err error) {
+func (c *coordinator) purge(v chain, successors []chain, manifest int64) (extents []extent, err error) {
 	store := c.cfg.store(c.cfg.Context)
 	var content []byte
 	flush := func() error {
@@ -188,7 +287,7 @@ func (c *coordinator) purge(v chain, manifest int64) (extents []extent, err erro
 		content = nil
 		return err
 	}
-	if err := store.readPurged(v, v.tail().End, func(batches []byte) error {
+	if err := store.readPurged(v, successors, v.tail().End, func(batches []byte) error {
 		content = append(content, batches...)
 		if int64(len(content)) < c.cfg.Limits.ExtentBytes/4 {
 			return nil

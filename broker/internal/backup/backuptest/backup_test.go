@@ -120,8 +120,29 @@ func TestTheBucketShrinksAfterCompactionAndDeletion(t *testing.T) {
 }
 
 // keyOf returns the record with which a vault stores a person's key.
-func keyOf(person string) *kgo.Record {
-	return &kgo.Record{Topic: "keys", Key: []byte("key/1/" + person), Value: []byte("secret of " + person), Headers: []kgo.RecordHeader{{Key: entityinfo.HeaderSecret}}}
+func keyOf(person string, id int) *kgo.Record {
+	return &kgo.Record{Topic: "keys", Key: fmt.Appendf(nil, "key/%d/%s", id, person), Value: []byte("secret of " + person),
+		Headers: []kgo.RecordHeader{{Key: entityinfo.HeaderSecret}}}
+}
+
+func erasureOf(person string) *kgo.Record {
+	return &kgo.Record{Topic: "keys", Key: []byte(entityinfo.VaultErased + person), Value: []byte("true")}
+}
+
+var vaultSettings = map[string]*string{"cleanup.policy": new("compact"), "max.compaction.lag.ms": new("500")}
+
+// expectVault restores a time, and compares the record keys in its vault.
+func expectVault(t *testing.T, dir string, at time.Time, want string) {
+	t.Helper()
+	restored := brokertest.Start(t, append(restoring(dir, at), brokertest.Set("log.cleaner.enable", "false"))...)
+	defer restored.Stop()
+	var keys []string
+	for _, r := range readAll(t, []string{restored.Addr()}, "keys")[0] {
+		keys = append(keys, string(r.Key))
+	}
+	if got := strings.Join(keys, " "); got != want {
+		t.Errorf("the restored vault has %q, want %q", got, want)
+	}
 }
 
 func bucketContains(t *testing.T, dir, text string) bool {
@@ -138,15 +159,14 @@ func TestErasureReachesEarlierTimes(t *testing.T) {
 	dir := t.TempDir()
 	b := brokertest.Start(t, backingUp(dir, brokertest.Set("log.cleaner.enable", "false"))...)
 	client := connect(t, []string{b.Addr()}, kgo.ProducerBatchCompression(kgo.NoCompression()))
-	createTopic(t, client, "keys", 1, map[string]*string{"cleanup.policy": new("compact"), "max.compaction.lag.ms": new("500")})
-	noError(t, client.ProduceSync(t.Context(), keyOf("ada"), keyOf("bob")).FirstErr())
+	createTopic(t, client, "keys", 1, vaultSettings)
+	noError(t, client.ProduceSync(t.Context(), keyOf("ada", 1), keyOf("bob", 1)).FirstErr())
 	early := awaitBackup(t, client)
 	if !bucketContains(t, dir, "secret of ada") {
 		t.Fatal("the key was never backed up")
 	}
 
-	erasure := &kgo.Record{Topic: "keys", Key: []byte(entityinfo.VaultErased + "ada"), Value: []byte("true")}
-	noError(t, client.ProduceSync(t.Context(), keyOf("cy"), erasure).FirstErr())
+	noError(t, client.ProduceSync(t.Context(), keyOf("cy", 1), erasureOf("ada")).FirstErr())
 	awaitBackup(t, client)
 	_, err := kadm.NewClient(client).DeleteTopic(t.Context(), "keys")
 	noError(t, err)
@@ -154,12 +174,37 @@ func TestErasureReachesEarlierTimes(t *testing.T) {
 	if status := statusOf(t, client); !status.ErasureDue.After(time.Now()) {
 		t.Errorf("erasure is due at %v", status.ErasureDue)
 	}
+	expectVault(t, dir, early, "key/1/bob erased/ada")
 
-	var keys []string
-	for _, r := range readAll(t, []string{brokertest.Start(t, restoring(dir, early)...).Addr()}, "keys")[0] {
-		keys = append(keys, string(r.Key))
-	}
-	if got := fmt.Sprint(keys); got != "[key/1/bob erased/ada]" {
-		t.Errorf("the restored vault has %s", got)
-	}
+	// The erasures in a recreated vault also apply to its predecessor.
+	client.PurgeTopicsFromClient("keys")
+	createTopic(t, client, "keys", 1, vaultSettings)
+	noError(t, client.ProduceSync(t.Context(), keyOf("bob", 1), erasureOf("bob")).FirstErr())
+	awaitBackup(t, client)
+	expectVault(t, dir, early, "erased/ada erased/bob")
+	await.True(t, "the key to leave the bucket", func() bool { return !bucketContains(t, dir, "secret of bob") })
+}
+
+func TestEachHistoryKeepsItsOwnKeys(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	first := brokertest.Start(t, backingUp(dir)...)
+	client := connect(t, []string{first.Addr()}, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	createTopic(t, client, "keys", 1, vaultSettings)
+	noError(t, client.ProduceSync(t.Context(), keyOf("bob", 1)).FirstErr())
+	early := awaitBackup(t, client)
+	noError(t, client.ProduceSync(t.Context(), keyOf("ada", 1)).FirstErr())
+	abandoned := awaitBackup(t, client)
+	first.Stop()
+
+	second := brokertest.Start(t, backingUp(dir, restoring(dir, early)...)...)
+	client = connect(t, []string{second.Addr()}, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	noError(t, client.ProduceSync(t.Context(), keyOf("ada", 2)).FirstErr())
+	awaitBackup(t, client)
+	expectVault(t, dir, time.Time{}, "key/1/bob key/2/ada")
+	expectVault(t, dir, abandoned, "key/1/bob key/1/ada")
+
+	noError(t, client.ProduceSync(t.Context(), erasureOf("ada")).FirstErr())
+	await.True(t, "both keys to leave the bucket", func() bool { return !bucketContains(t, dir, "secret of ada") })
+	expectVault(t, dir, abandoned, "key/1/bob erased/ada")
 }

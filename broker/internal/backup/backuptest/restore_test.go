@@ -143,7 +143,32 @@ func TestAnEarlierTimeUndoesADeletion(t *testing.T) {
 	awaitBackup(t, client)
 }
 
-func TestATakeoverStopsThePreviousCluster(t *testing.T) {
+func TestMistakesInARehearsalAreRefused(t *testing.T) {
+	t.Parallel()
+	dir, rehearsalDir := t.TempDir(), t.TempDir()
+	running := brokertest.Start(t, backingUp(dir, brokertest.Set("backup.interval.ms", "1000"))...)
+	client := connect(t, []string{running.Addr()})
+	createTopic(t, client, "orders", 1, nil)
+	awaitBackup(t, client)
+	brokertest.Start(t, brokertest.Dir(rehearsalDir), brokertest.Set("restore.url", dir)).Stop()
+
+	ctx, stop := context.WithCancel(t.Context())
+	var producing sync.WaitGroup
+	defer producing.Wait()
+	defer stop()
+	producing.Go(func() {
+		for ctx.Err() == nil {
+			client.ProduceSync(ctx, &kgo.Record{Topic: "orders"})
+		}
+	})
+	awaitBackup(t, client)
+	from := broker.RestoreSettings{URL: dir}
+	expectRefusal(t, broker.Config{DataDir: t.TempDir(), Restore: from, Backup: broker.BackupSettings{URL: dir}}, "is still writing to the backup")
+	expectRefusal(t, broker.Config{DataDir: rehearsalDir, Restore: from}, "the backup now has another instant")
+	awaitBackup(t, client)
+}
+
+func TestATakeoverStopsAnIdlePreviousCluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	previous := brokertest.Start(t, backingUp(dir)...)
@@ -202,6 +227,8 @@ func TestRefusals(t *testing.T) {
 	expectRefusal(t, broker.Config{DataDir: fresh, Restore: broker.RestoreSettings{URL: t.TempDir()}}, "there is no backup")
 	expectRefusal(t, broker.Config{DataDir: fresh, Restore: broker.RestoreSettings{URL: dir, Time: "2026-01-01T00:00:00Z"}}, "doesn't go back to 2026")
 	expectRefusal(t, broker.Config{DataDir: fresh, Restore: from}, "add --set log.retention.ms=-1")
+	brief := broker.BackupSettings{URL: dir, Retention: time.Hour}
+	expectRefusal(t, broker.Config{DataDir: fresh, Restore: from, Topics: forever, Backup: brief}, "add --set backup.retention.ms=86400000")
 	expectRefusal(t, broker.Config{DataDir: fresh, Backup: broker.BackupSettings{URL: "s3://ada:secret@bucket"}}, "backup.url=(hidden)")
 	expectRefusal(t, broker.Config{DataDir: fresh, Backup: broker.BackupSettings{URL: "s3://bucket"}}, "broker/s3backup")
 

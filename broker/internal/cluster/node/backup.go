@@ -67,8 +67,7 @@ func (n *Node) AwaitsRestore() bool {
 // RestoreReplicas downloads this broker's replicas of a restored cluster. See [backup.Point.Restore] for progress.
 func (n *Node) RestoreReplicas(store backup.Store, progress func(done, total int64)) error {
 	image := n.Log.Published()
-	generation := image.Generation()
-	point, err := backup.ReopenPoint(store, generation.Restore)
+	point, err := backup.ReopenPoint(store, image.Generation().Restore)
 	if err != nil {
 		return err
 	}
@@ -85,5 +84,5 @@ func (n *Node) RestoreReplicas(store backup.Store, progress func(done, total int
 		}
 		targets = append(targets, backup.Target{Topic: topic.ID, Partition: p.ID, Log: log})
 	}
-	return point.Restore(targets, generation.FirstEpoch, progress)
+	return point.Restore(targets, progress)
 }
