@@ -27,15 +27,15 @@ func (b *Broker) acceptArchive() error {
 		return nil
 	}
 	if storage.WasOpened(disk, dir) {
-		return fmt.Errorf("data directory %s contains a backup, and files of a broker that has run there before: "+
-			"extract the backup into an empty directory, which has no hidden files either", dir)
+		return fmt.Errorf("data directory %s contains an extracted archive, and files of a broker that has run there before: "+
+			"extract the archive into an empty directory, which has no hidden files either", dir)
 	}
 	if _, err := disk.Stat(path.Join(dir, archiveEnd)); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("data directory %s contains only a part of a backup: extract a complete one into an empty directory", dir)
+		return fmt.Errorf("data directory %s contains only a part of an archive: extract a complete one into an empty directory", dir)
 	}
 	for _, name := range []string{archiveBegin, archiveEnd} {
 		if err := errors.Join(disk.Remove(path.Join(dir, name)), disk.SyncDir(dir)); err != nil {
-			return fmt.Errorf("remove the backup's marker files: %w", err)
+			return fmt.Errorf("remove the archive's marker files: %w", err)
 		}
 	}
 	return nil
