@@ -52,11 +52,13 @@ func callerOf(r *http.Request) adminCaller { return r.Context().Value(adminCalle
 // them until the node is ready, because passwords and ACLs may have been revoked while the node was down.
 //
 // Meanwhile, /metrics reports only leat_ready 0. That reveals no more than /readyz, and lets an alert fire if the
-// node never becomes ready.
+// node never becomes ready. During a restore, all other pages show its progress.
 func (b *Broker) requireStarted(p *login.Policy, next http.Handler) http.Handler {
 	public := !p.Required() && !b.cfg.tuning.ACLs.Enable
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch {
+		switch progress := b.restoring.Load(); {
+		case progress != nil && r.URL.Path != "/metrics":
+			progress.serve(w, public)
 		case b.ready.Load(), public && b.exposed.Load():
 			next.ServeHTTP(w, r)
 		case r.URL.Path != "/metrics":

@@ -47,7 +47,7 @@ func newMetrics(b *Broker) *metrics {
 	took := prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "leat", Name: "request_seconds",
 		Help: "Time from the arrival of a request until its response was sent, by API.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9)}, []string{"api"})
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		m.connections, m.refused, m.received, m.sent, m.syncs, took, newTopicMetrics(b), healthMetrics{b})
+		m.connections, m.refused, m.received, m.sent, m.syncs, took, newTopicMetrics(b), healthMetrics{b}, backupMetrics{b})
 	for key := range m.took {
 		m.took[key] = sync.OnceValue(func() prometheus.Observer { return took.WithLabelValues(wire.Name(int16(key))) })
 	}

@@ -40,7 +40,7 @@ func (m healthMetrics) Collect(out chan<- prometheus.Metric) {
 	gauge("partitions_under_min_isr", nil, float64(report.UnderMinISR.Total()),
 		"Partitions led by this node with fewer replicas in sync than min.insync.replicas. They refuse writes with acks=all.")
 	gauge("partitions_stuck", nil, float64(report.Stuck.Total()),
-		"Partitions led by this node whose last stable offset has been held back for longer than transaction.max.timeout.ms.")
+		"Partitions led by this node that have been blocked for 40 seconds by a transaction which no coordinator confirms as ongoing.")
 	for id, at := range report.Progress {
 		gauge("follower_progress_timestamp_seconds", ofNode(id), unixSeconds(at),
 			"Unix time since which an out-of-sync replica on a live broker has not reduced its lag. This is the earliest such time among the partitions that this node leads.")

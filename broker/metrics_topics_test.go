@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // TestTopicMetrics scrapes a broker that has moved some records.
@@ -28,6 +29,7 @@ func TestTopicMetrics(t *testing.T) {
 	// some metrics need TLS
 	c.Listen = "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"
 	c.tuning.TLS.KeyStore = files.KeyStore
+	c.Backup.URL = t.TempDir() // and some need a backup
 	b, err := Start(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
@@ -62,6 +64,7 @@ func TestTopicMetrics(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	await.True(t, "the first backup", func() bool { return !b.node.Backup.Status().Newest.IsZero() })
 	_, body := get(t, "http://"+b.AdminAddr()+"/metrics")
 	for _, want := range []string{
 		`leat_topic_received_records_total{topic="clicks"} 5`,

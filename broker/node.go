@@ -134,6 +134,7 @@ func (b *Broker) register(ctx context.Context) error {
 	switch {
 	case slices.Contains(b.cfg.Roles, BrokerRole):
 		b.tasks.run(b.node.Registration.Run)
+		b.tasks.run(b.node.Transactions.Run)
 		return b.awaitCluster(ctx, b.unfenced)
 	case b.cfg.tuning.ACLs.Enable || b.logins.passwords: // a controller answers clients too, so it needs current ACLs and passwords
 		return b.catchUp(ctx)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"net/http"
 	"path"
 	"slices"
 	"strings"
@@ -244,5 +245,18 @@ type restoreProgress struct{ done, total int64 }
 
 func (p *restoreProgress) String() string {
 	const mib = 1 << 20
-	return fmt.Sprintf("restoring: %d%% (%d of %d MiB)", 100*p.done/max(p.total, 1), p.done/mib, p.total/mib)
+	return fmt.Sprintf("restoring: %d%% (%d of %d MiB)", p.percent(), p.done/mib, p.total/mib)
+}
+
+func (p *restoreProgress) percent() int64 { return 100 * p.done / max(p.total, 1) }
+
+// serve answers in place of the console, with a page that reloads itself. Nobody can log in yet, so the page reveals the
+// size of the data only if the admin port is public.
+func (p *restoreProgress) serve(w http.ResponseWriter, public bool) {
+	text := fmt.Sprintf("restoring: %d%%", p.percent())
+	if public {
+		text = p.String()
+	}
+	w.Header().Set("Refresh", "2")
+	http.Error(w, text+"\nThe console will open once this node has downloaded its partitions from the backup.", http.StatusServiceUnavailable)
 }

@@ -124,6 +124,17 @@ func (c *monitoredCluster) write(value string) {
 	c.must(client.ProduceSync(clusterContext(c.t), kgo.StringRecord(value)).FirstErr())
 }
 
+// openTransaction writes to a topic's first partitions in a transaction, and leaves it open for ten minutes.
+func (c *monitoredCluster) openTransaction(id, topic string, partitions int32) {
+	c.t.Helper()
+	producer := c.client(kgo.TransactionalID(id), kgo.TransactionTimeout(10*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	defer producer.Close()
+	c.must(producer.BeginTransaction())
+	for p := range partitions {
+		c.must(producer.ProduceSync(clusterContext(c.t), &kgo.Record{Topic: topic, Partition: p, Value: []byte("open")}).FirstErr())
+	}
+}
+
 // writeIsRefused waits until a write to the topic orders fails because of the disk.
 func (c *monitoredCluster) writeIsRefused() {
 	c.t.Helper()

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker"
@@ -28,6 +28,7 @@ var alertScenarios = []struct {
 	run    func(*monitor)
 	covers []string
 }{
+	{"erasure in the backup", erasureScenario, []string{"LeatBackupKeepsErasedKeys", "LeatBackupErasureOverdue"}},
 	{"maintenance", maintenanceScenario, nil},
 	{"lost quorum", lostQuorumScenario, []string{"LeatNoController", "LeatClusterDown"}},
 	{"recovered quorum", recoveredQuorumScenario, []string{"LeatNoController"}},
@@ -40,8 +41,12 @@ var alertScenarios = []struct {
 	{"disk quota", diskQuotaScenario, []string{"LeatDiskFull"}},
 	{"hung disk", hungDiskScenario, []string{"LeatDiskFailed"}},
 	{"hanging transaction", hangingTransactionScenario, []string{"LeatStuckTransaction"}},
+	{"offline coordinator", offlineCoordinatorScenario, []string{"LeatStuckTransaction"}},
 	{"unclean election", uncleanElectionScenario, []string{"LeatUncleanElection", "LeatTruncatedRecords"}},
 	{"damaged log", damagedLogScenario, []string{"LeatDamageFound", "LeatDamagedPartitions"}},
+	{"late backup", lateBackupScenario, []string{"LeatBackupLate"}},
+	{"backup loses an object", lostObjectScenario, []string{"LeatBackupLostObjects"}},
+	{"restored cluster", restoredClusterScenario, nil},
 }
 
 func TestEveryAlertHasAScenario(t *testing.T) {
@@ -306,26 +311,54 @@ func hungDiskScenario(m *monitor) {
 }
 
 // hangingTransactionScenario leaves an open transaction that no coordinator knows, as in a log copied from another cluster.
+// Next to it is a healthy transaction that is just as old, with local and remote coordinators for its partitions.
 func hangingTransactionScenario(m *monitor) {
-	c := m.startCluster(1)
+	c := m.startCluster(3)
 	c.leat("topic create orders")
-	producer := c.client(kgo.TransactionalID("shop"), kgo.TransactionTimeout(10*time.Minute))
-	c.must(producer.BeginTransaction())
-	c.must(producer.ProduceSync(clusterContext(m.t), kgo.StringRecord("open")).FirstErr())
-	m.elapse(1)
+	c.leat("topic create reports --partitions 3")
+	c.openTransaction("shop", "orders", 1)
 	m.expect() // a transaction may stay open until its timeout
 
 	c.Stop()
-	config := c.Node(0).Config()
-	for _, dir := range c.files(0, "__transaction_state-*") {
-		c.must(os.RemoveAll(dir))
+	for i := range c.Size() {
+		for _, dir := range c.files(i, "__transaction_state-*") {
+			c.must(os.RemoveAll(dir))
+		}
 	}
-	c.must(config.Set("transaction.max.timeout.ms", "500"))
+	c.Restart()
+	c.openTransaction("reporter", "reports", 3)
+	c.Stop()
+	for i := range c.Size() {
+		c.must(c.Node(i).Config().Set("transaction.max.timeout.ms", "2000")) // this makes the checks more frequent
+	}
 	c.Restart()
 	m.expect("LeatStuckTransaction")
 	c.shows("cluster brokers", "1 partition with a stuck transaction\n  Topics: orders\n")
+	c.shows("txn list", "1 partition with a stuck transaction\n  Topics: orders\n")
 	c.shows("txn describe --topic orders", "offset 0")
 	c.leat("txn abort --topic orders --partition 0 --start-offset 0")
+	c.shows("txn describe reporter", "Ongoing")
+}
+
+// offlineCoordinatorScenario loses the only replica of a transaction's state. The transaction must not be taken for hanging.
+func offlineCoordinatorScenario(m *monitor) {
+	c := m.startCluster(3, brokertest.Set("default.replication.factor", "1"), brokertest.Set("transaction.state.log.replication.factor", "1"),
+		brokertest.Set("transaction.state.log.min.isr", "1"))
+	c.leat("topic create orders --partitions 3")
+	c.openTransaction("shop", "orders", 3)
+	coordinator := kadm.NewClient(c.client()).FindTxnCoordinators(clusterContext(m.t), "shop")["shop"]
+	c.must(coordinator.Err)
+	c.Stop()
+	for i := range c.Size() {
+		c.must(c.Node(i).Config().Set("transaction.max.timeout.ms", "2000"))
+	}
+	c.Restart()
+	c.Node(int(coordinator.NodeID) - 1).Stop()
+	m.expect("LeatStuckTransaction", "LeatPartitionsOffline", "LeatVoterMissing", "LeatBrokerAway")
+	if _, err := c.try("txn abort --topic orders --partition 0 --start-offset 0"); err == nil || !strings.Contains(err.Error(), "may still know") {
+		m.t.Errorf("the abort returns %v", err)
+	}
+	c.Restart()
 }
 
 func uncleanElectionScenario(m *monitor) {

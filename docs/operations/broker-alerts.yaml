@@ -67,7 +67,7 @@ groups:
           severity: critical
         annotations:
           summary: "A stuck transaction is blocking read_committed consumers on {{ $value }} partitions in cluster {{ $labels.cluster_id }}"
-          description: "A transaction has outlived transaction.max.timeout.ms. Resolve the other alerts first, so that its coordinator can finish it. If it stays open, find the topic with `leat cluster brokers`, and follow 'Transactions' in brokers.md."
+          description: "No coordinator confirms that the transaction is ongoing. Resolve the other alerts first, so that its coordinator can finish it. If it stays open, find the topic with `leat cluster brokers`, and follow 'Transactions' in brokers.md."
 
       # Problems that can lead to an outage.
 
@@ -143,6 +143,40 @@ groups:
         annotations:
           summary: "{{ $value }} topics of cluster {{ $labels.cluster_id }} have fewer replicas than the default"
           description: "`leat cluster brokers` names the topics and the default. Add replicas with `leat topic alter NAME --replication-factor N`."
+
+      # The backup. These rules also cover a program's embedded broker, if you scrape the program's /metrics.
+
+      # A node that doesn't store partitions hears nothing about the backup, so the backup is late only if all nodes say so.
+      - alert: LeatBackupLate
+        expr: min by (job, cluster_id) (leat_backup_late) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup of cluster {{ $labels.cluster_id }} is late, so a restore would lose more than it should"
+          description: "Clients are not affected. `leat cluster brokers` shows the backup's age, and what keeps it from advancing. Once that is resolved, the backup will catch up by itself."
+      - alert: LeatBackupLostObjects
+        expr: max by (job, cluster_id) (leat_backup_missing_objects) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup of cluster {{ $labels.cluster_id }} has lost {{ $value }} objects, so earlier times may not be restorable"
+          description: "The brokers upload the records again. Remove any lifecycle rule or job that deletes objects in the backup. Leat deletes expired objects itself."
+      - alert: LeatBackupErasureOverdue
+        expr: max by (job, cluster_id) (leat_backup_erasure_overdue) == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup of cluster {{ $labels.cluster_id }} may hold erased keys past their deadline"
+          description: "`leat cluster brokers` shows the reason. Make sure that the brokers can read, write and delete the backup's objects. They will then remove the keys."
+      - alert: LeatBackupKeepsErasedKeys
+        expr: max by (job, cluster_id) (leat_backup_keeps_erased_keys) == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup of cluster {{ $labels.cluster_id }} is in a bucket with versioning, which keeps erased keys"
+          description: "Restart the nodes with a `--backup` in a bucket that has never had versioning. Once that backup is up to date, delete all versions of the old one."
 
       # Damaged disks, and records that may be missing.
 

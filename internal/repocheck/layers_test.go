@@ -47,7 +47,6 @@ var layers = []layer{
 		{"internal/testenv/procs", impure},
 		{"internal/testenv/slow", impure},
 		{"internal/testenv/thirdparty", impure},
-		{"internal/tool/brokerops", impure},
 		{"state", pure},
 		{"stream/report", pure},
 		{"topology/serde", pure},
@@ -59,6 +58,7 @@ var layers = []layer{
 		{"broker/s3backup", impure},
 		{"internal/entity/entityinfo", pure},
 		{"internal/rollup/rollupinfo", pure},
+		{"internal/tool/brokerops", impure},
 		{"topology/source", pure},
 	}},
 	{"formats and the plan", []entry{

@@ -7,8 +7,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
+
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
 // brokerDir is the subdirectory of a program's data directory that holds its embedded broker's data.
@@ -16,14 +20,13 @@ const brokerDir = "broker"
 
 // startBroker starts an embedded broker, for a program that wasn't given a cluster.
 func (c *cluster) startBroker(ctx context.Context, o *options) error {
-	config := broker.Config{DataDir: filepath.Join(c.dir, brokerDir)}
+	config := broker.Config{DataDir: filepath.Join(c.dir, brokerDir), Backup: broker.BackupSettings{URL: o.backup.to},
+		Restore: broker.RestoreSettings{URL: o.backup.from, Time: o.backup.time}}
 	if _, err := os.Stat(filepath.Join(c.dir, "meta.properties")); err == nil {
 		return fmt.Errorf("%s has the files of a broker, but the program expects them in %s: "+
-			"move them there, or extract the backup into the directory %q of a new data directory", c.dir, config.DataDir, brokerDir)
+			"move them there, or extract the archive into the directory %q of a new data directory", c.dir, config.DataDir, brokerDir)
 	}
-	// The broker's routine messages would be noise to the program's user, so log only warnings and errors.
-	log := onlyProblems(c.log).With().Str("part", "broker").Logger()
-	config.Logger = log
+	config.Logger = brokerLogger(c.log, o.backup.from != "")
 	// The program is the only member of its group, so do not wait for others.
 	if err := config.Set("group.initial.rebalance.delay.ms", "0"); err != nil {
 		return err
@@ -42,9 +45,25 @@ func (c *cluster) startBroker(ctx context.Context, o *options) error {
 		return fmt.Errorf("start the broker in %s: %w", config.DataDir, err)
 	}
 	c.broker = b
+	c.metrics.MustRegister(brokerops.BackupMetrics(b))
 	c.config.Bootstrap = []string{b.Addr()}
 	// Static membership lets the program resume immediately after a crash, without waiting for the old session to expire.
 	c.config.InstanceID = c.config.AppID
 	c.log.Info().Str("address", b.Addr()).Str("data", c.dir).Msg("started a broker for this program")
 	return nil
+}
+
+// brokerLogger returns the embedded broker's logger. The broker's routine messages would be noise to the program's
+// user, so it passes on only warnings, errors and the progress of a restore.
+func brokerLogger(log zerolog.Logger, restores bool) zerolog.Logger {
+	log = log.With().Str("part", "broker").Logger()
+	if !restores {
+		return onlyProblems(log)
+	}
+	return log.Hook(zerolog.HookFunc(func(e *zerolog.Event, level zerolog.Level, message string) {
+		isProgress := strings.HasPrefix(message, "restoring") || strings.HasPrefix(message, "restored")
+		if level < zerolog.WarnLevel && !isProgress {
+			e.Discard()
+		}
+	}))
 }

@@ -44,6 +44,9 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 		return nil, err
 	}
 	ownBroker := o.bootstrap == "" && to.File == "" && os.Getenv("KAFKA_BOOTSTRAP_SERVERS") == ""
+	if err := o.backup.check(ownBroker); err != nil {
+		return nil, err
+	}
 	c := &cluster{log: log, metrics: prometheus.NewRegistry()}
 	c.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	c.dir, c.remove, err = o.openDataDir(name, ownBroker)

@@ -28,6 +28,7 @@ type options struct {
 	yes, drain                        bool
 	acceptLost, retire                bool
 	save, restore                     string // savepoint directories
+	backup                            backupOptions
 	acceptDuplicatesIn                []string
 	restartSource                     string
 	events                            eventFile
@@ -99,6 +100,7 @@ func parse(name string, arguments []string, stderr io.Writer, console string) (*
 		return nil, fmt.Errorf("unexpected arguments: %q", f.Args())
 	}
 	f.Visit(func(f *flag.Flag) { o.given[f.Name] = true })
+	o.classifyRestore()
 	return o, nil
 }
 
@@ -125,7 +127,10 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt for --reset and --restore; without a terminal, they never ask")
 	f.StringVar(&o.save, "save", "", "write a savepoint of the app to the new directory `DIR` and exit; with an embedded broker, this includes all topics")
 	f.BoolVar(&o.retire, "retire", false, "with --save: prevent the app from starting on this cluster again, when moving it to another")
-	f.StringVar(&o.restore, "restore", "", "restore the stopped app from the savepoint in `DIR`, which may be from another cluster, and exit")
+	f.StringVar(&o.restore, "restore", "", "restore the stopped app from the savepoint in `DIR`, which may be from another cluster, and exit; "+
+		"or, given the URL or directory of a --backup, start a new embedded broker from that backup and keep running")
+	f.StringVar(&o.backup.to, "backup", "", "back the embedded broker up continuously to `URL`, which is a directory or s3://BUCKET/PREFIX")
+	f.StringVar(&o.backup.time, "restore-time", "", "restore the backup as of `TIME`, such as 2027-01-31T14:05:00Z (default: the newest instant)")
 	f.StringVar(&o.restartSource, "restart-source", "", "discard the position of source `NAME`, or of several with commas, in the stopped app and exit; "+
 		"a table will be reloaded, and a stream may receive duplicates")
 	f.Func("export-events", "export an entity's events or a vault's keys to a new JSON Lines file and exit, even if their topic is lost; "+

@@ -22,6 +22,9 @@
 // deployed app's. See docs/guides/replay.md. The --save and --restore flags move the app to another cluster or roll
 // back its state. See docs/guides/savepoints.md.
 //
+// The --backup flag backs the embedded broker up continuously, and --restore also accepts such a backup. To use S3
+// instead of a directory, import package s3backup. See docs/operations/backup.md.
+//
 // If your service already has its own command line or connection handling, use package stream directly.
 //
 // # Production builds

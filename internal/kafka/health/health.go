@@ -6,6 +6,8 @@ import "time"
 
 // Report is a node's assessment.
 type Report struct {
+	// Time is when the node made the report, by its own clock.
+	Time time.Time `json:"time"`
 	// DiskFull means that the node refuses records, because only disk.min.free.bytes are left.
 	DiskFull bool `json:"disk_full"`
 	// DiskUsed is the fraction of the disk in use, from 0 to 1. It reaches 1 when only disk.min.free.bytes are left.
@@ -15,8 +17,8 @@ type Report struct {
 	// UnderMinISR counts the partitions led by this node that have too few in-sync replicas to accept writes with
 	// acks=all.
 	UnderMinISR Partitions `json:"under_min_isr"`
-	// Stuck counts the partitions led by this node whose last stable offset has been held back for longer than the
-	// maximum transaction timeout.
+	// Stuck counts the partitions led by this node that are blocked by a transaction which no coordinator confirms as
+	// ongoing.
 	Stuck Partitions `json:"stuck"`
 	// Progress has an entry for each live broker that is out of sync on partitions led by this node. The value is when
 	// that broker's longest-stalled replica last reduced its lag. Progress is empty if Cluster is nil.
@@ -53,6 +55,14 @@ type Backup struct {
 	ErasureDue time.Time `json:"erasure_due"`
 	// KeepsErasedKeys means that there is a vault, and that the bucket keeps old versions of deleted objects.
 	KeepsErasedKeys bool `json:"keeps_erased_keys,omitempty"`
+}
+
+// IsLate reports whether the backup has made no progress for too long.
+func (b *Backup) IsLate(now time.Time) bool { return now.After(b.Due) }
+
+// IsErasureOverdue reports whether the bucket may hold an erased key past its deadline.
+func (b *Backup) IsErasureOverdue(now time.Time) bool {
+	return !b.ErasureDue.IsZero() && now.After(b.ErasureDue)
 }
 
 // Partitions counts partitions by topic.

@@ -1,4 +1,5 @@
-// Package brokerops gives the leat command access to broker operations that aren't in the public API.
+// Package brokerops gives the leat command and package program access to broker operations that aren't in the
+// public API.
 //
 // Package broker implements the operations, and sets the function variables when it is initialized.
 package brokerops

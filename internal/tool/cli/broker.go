@@ -66,7 +66,10 @@ The broker prints one line to standard output when it is ready, and logs to stan
 
 By default, the broker forms a single-node cluster. To form a cluster of three, start three brokers in any
 order with --bootstrap-expect 3. On all but one of them, set --join to another broker's --gossip address.
-To join an existing cluster, use --join without --bootstrap-expect.`,
+To join an existing cluster, use --join without --bootstrap-expect.
+
+To back the cluster up continuously, give every node the same --backup. To restore it, start new nodes with
+empty data directories and the same --restore. See docs/operations/backup.md.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			config, err := f.resolve(c)
@@ -97,8 +100,16 @@ To join an existing cluster, use --join without --bootstrap-expect.`,
 		},
 	}
 	f.register(c)
-	c.AddCommand(brokerReady())
+	c.AddCommand(brokerReady(), removedBackupCommand())
 	return c
+}
+
+// removedBackupCommand tells the scripts that were written for version 0.1 what to do instead.
+func removedBackupCommand() *cobra.Command {
+	return &cobra.Command{Use: "backup", Hidden: true, DisableFlagParsing: true, RunE: func(*cobra.Command, []string) error {
+		return errors.New("`leat broker backup` was removed, so nothing was backed up: start every node with --backup s3://BUCKET/PREFIX " +
+			"or --backup DIRECTORY, and the cluster will back itself up continuously. See docs/operations/backup.md")
+	}}
 }
 
 func (f *flags) register(c *cobra.Command) {

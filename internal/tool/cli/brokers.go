@@ -2,7 +2,9 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -24,7 +26,8 @@ PARTITIONS is the number of replicas on the broker, and LEADS is the number of p
 the size of its logs. FREE and DISK are the free and total space on its log volumes. Values that the cluster
 doesn't report are left blank.
 
-After the table, the command prints any cluster problems, and how to fix them, to standard error.`,
+After the table, the command prints the state of the backup, if there is one. It also prints any cluster
+problems, and how to fix them. Both go to standard error.`,
 		Args: cobra.NoArgs,
 		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
 			topics, err := s.Topics(ctx)
@@ -37,6 +40,7 @@ After the table, the command prints any cluster problems, and how to fix them, t
 			}
 			if !s.json {
 				defer s.printProblems(cluster.Problems()...)
+				defer s.printBackup(cluster.Backup())
 			}
 			return s.print(cluster.Brokers, func(w io.Writer) {
 				row(w, "BROKER", "ADDRESS", "RACK", "STATE", "PARTITIONS", "LEADS", "DATA", "FREE", "DISK")
@@ -47,6 +51,18 @@ After the table, the command prints any cluster problems, and how to fix them, t
 			})
 		}),
 	}
+}
+
+// printBackup writes a summary of the backup to standard error. b may be nil.
+func (s *session) printBackup(b *inspect.Backup) {
+	if b == nil {
+		return
+	}
+	summary := "no restorable time is known yet"
+	if age, ok := b.Age(); ok {
+		summary = fmt.Sprintf("%v old, %s, restorable from %s", age.Round(time.Second), sizeText(&b.Bytes), inspect.BackupTime(b.Oldest))
+	}
+	fmt.Fprintf(s.cmd.ErrOrStderr(), "\nbackup %s: %s\n", b.URL, summary)
 }
 
 // sizeText formats a byte count, as in "1.5 GiB". It returns "" if bytes is nil.

@@ -36,6 +36,7 @@ func Commands() []*cobra.Command {
 		brokerCommand(), certCommand(), clusterCommand(), logCommand(), produceCommand(), consumeCommand(), consoleCommand(), rollupCommand(), config,
 		group("topic", "Create, list, describe, change and delete topics",
 			topicCreate, topicList, topicDescribe, topicAlter, topicAddPartitions, topicDelete),
+		group("backup", "List a backup's restorable times, and copy a topic from it", backupList, backupCopy),
 		group("partition", "Verify and repair a partition's replicas, and elect its leader", partitionVerify, partitionElect),
 		group("group", "List, describe and delete consumer groups, and reset their offsets", groupList, groupDescribe, groupResetOffsets, groupDelete),
 		group("acl", "Add, list and remove permissions", aclAdd, aclList, aclRemove),

@@ -56,11 +56,18 @@ func (s *session) checkListing(ctx context.Context, err error, what, topic strin
 	if err != nil {
 		return s.tolerateOutage(err, what+" may be missing")
 	}
-	topics, err := s.Topics(ctx) // list all topics, because asking by name requires permission on the topic
-	if t := topics[topic]; t != nil && len(inspect.Available(s.Client, t)) < len(t.Partitions) {
+	offline, err := s.hasOfflinePartitions(ctx, topic)
+	if offline {
 		s.warn("%s may be missing, because partitions of %s are offline: `leat cluster brokers` shows why", what, topic)
 	}
 	return err
+}
+
+// hasOfflinePartitions reports whether a topic that the user may see has partitions without a reachable leader.
+func (s *session) hasOfflinePartitions(ctx context.Context, topic string) (bool, error) {
+	topics, err := s.Topics(ctx) // list all topics, because asking by name requires permission on the topic
+	t := topics[topic]
+	return t != nil && len(inspect.Available(s.Client, t)) < len(t.Partitions), err
 }
 
 // printProblems writes problems to standard error, so that scripts can still parse standard output.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 // txnStates lists the states of a transactional ID. openStates is the subset in which a transaction is open.
@@ -64,6 +65,13 @@ func txnList(c *connection) *cobra.Command {
 				}
 				if err != nil {
 					return err
+				}
+				if !s.json { // a hanging transaction has no ID, so the list can't show it
+					problems, err := inspect.TransactionProblems(ctx, s.Client)
+					if err := s.tolerateOutage(err, "stuck transactions may be missing"); err != nil {
+						return err
+					}
+					defer s.printProblems(problems...)
 				}
 				views := []txnJSON{}
 				for _, t := range listed.Sorted() {
@@ -357,6 +365,9 @@ func (s *session) fence(ctx context.Context, id string) error {
 
 // abortInPartition aborts a transaction in one partition (KIP-664).
 func (s *session) abortInPartition(ctx context.Context, a *hangingFlags) error {
+	if err := s.checkCoordinators(ctx, a); err != nil {
+		return err
+	}
 	p, err := s.findProducer(ctx, a)
 	if err != nil {
 		return err
@@ -378,6 +389,9 @@ func (s *session) abortInPartition(ctx context.Context, a *hangingFlags) error {
 
 // commitInPartition commits a transaction in one partition.
 func (s *session) commitInPartition(ctx context.Context, a *hangingFlags) error {
+	if err := s.checkCoordinators(ctx, a); err != nil {
+		return err
+	}
 	p, err := s.findProducer(ctx, a)
 	if err != nil {
 		return err
@@ -395,6 +409,16 @@ func (s *session) commitInPartition(ctx context.Context, a *hangingFlags) error 
 	}
 	return s.report(map[string]any{"committed": p}, "committed the transaction of producer %d, epoch %d, that started at offset %d of %s-%d",
 		p.ProducerID, p.Epoch, *p.Start, p.Topic, p.Partition)
+}
+
+// checkCoordinators returns an error if a coordinator is offline. Its transactions would look as if they were hanging.
+func (s *session) checkCoordinators(ctx context.Context, a *hangingFlags) error {
+	offline, err := s.hasOfflinePartitions(ctx, metadata.TransactionsTopic)
+	if offline && !a.force {
+		return fmt.Errorf("partitions of %s are offline, so a coordinator may still know the transaction: "+
+			"resolve the problems that `leat cluster brokers` shows, or add --force to end it in only this partition", metadata.TransactionsTopic)
+	}
+	return err
 }
 
 // endTransaction writes the marker that commits or aborts the open transaction of a producer in one partition.

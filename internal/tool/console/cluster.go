@@ -18,9 +18,33 @@ type clusterData struct {
 	Problems  []problem       `json:"problems"`
 	Brokers   []brokerRow     `json:"brokers"`
 	Quorum    *inspect.Quorum `json:"quorum"`
+	Backup    *backupData     `json:"backup,omitempty"`
 	Moves     []moveRow       `json:"moves"`
 	// MovesError is the reason why the moves are unknown.
 	MovesError string `json:"moves_error,omitempty"`
+}
+
+// backupData describes the cluster's continuous backup. Age, Size and Oldest are unset while no restorable instant is
+// known.
+type backupData struct {
+	URL    string `json:"url"`
+	Late   bool   `json:"late"`
+	Age    *int64 `json:"age_ms"`
+	Size   *int64 `json:"size_bytes"`
+	Oldest string `json:"oldest,omitempty"` // in the format of --restore-time
+}
+
+func describeBackup(b *inspect.Backup) *backupData {
+	if b == nil {
+		return nil
+	}
+	d := &backupData{URL: b.URL, Late: b.IsLate(b.Now)}
+	if age, ok := b.Age(); ok {
+		d.Age = new(age.Milliseconds())
+		d.Size = &b.Bytes
+		d.Oldest = inspect.BackupTime(b.Oldest)
+	}
+	return d
 }
 
 // moveRow is a partition whose replicas move to other brokers.
@@ -38,7 +62,7 @@ func clusterPage(ctx context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := clusterData{ClusterID: s.clusterID, Brokers: s.brokers, Quorum: s.quorum, Problems: bySeverity(s.problems, s.gaps)}
+	d := clusterData{ClusterID: s.clusterID, Brokers: s.brokers, Quorum: s.quorum, Backup: s.backup, Problems: bySeverity(s.problems, s.gaps)}
 	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
 	defer cancel()
 	moves, err := s.moves(ctx, r.client)

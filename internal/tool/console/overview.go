@@ -17,6 +17,7 @@ type overviewData struct {
 	Problems        []problem   `json:"problems"`
 	Controller      *int32      `json:"controller"`
 	Brokers         []brokerRow `json:"brokers"`
+	Backup          *backupData `json:"backup,omitempty"`
 	Topics          int         `json:"topics"`
 	Partitions      int         `json:"partitions"`
 	Groups          int         `json:"groups"`
@@ -32,7 +33,7 @@ func overviewPage(ctx context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := overviewData{ClusterID: s.clusterID, Brokers: s.brokers, Topics: len(s.topics), Groups: len(s.groups), Written: s.written, Consumed: s.consumed}
+	d := overviewData{ClusterID: s.clusterID, Brokers: s.brokers, Backup: s.backup, Topics: len(s.topics), Groups: len(s.groups), Written: s.written, Consumed: s.consumed}
 	waiting, cancel := context.WithTimeout(ctx, appsPatience)
 	defer cancel()
 	apps := r.apps(waiting, s)

@@ -37,6 +37,7 @@ type snapshot struct {
 	groups    []groupRow      // ordered by name
 	apps      []groupRow      // ordered by name; includes rebuilds and apps without a group
 	quorum    *inspect.Quorum // nil if unknown
+	backup    *backupData     // nil if there is none, or it is unknown
 	// written and consumed are records per second.
 	written, consumed *float64
 	// problems lists broker, quorum and partition problems.
@@ -181,6 +182,7 @@ func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client) (err error
 	}
 	cluster, err := inspect.DescribeCluster(ctx, c, s.topics)
 	s.quorum = cluster.Quorum
+	s.backup = describeBackup(cluster.Backup())
 	s.problems = clusterProblems(&cluster)
 	s.sizes = inspect.PartitionSizes(cluster.Dirs)
 	for _, d := range cluster.Dirs {

@@ -43,6 +43,21 @@ func DescribeCluster(ctx context.Context, c *client.Client, topics map[string]*c
 	return cluster, nil
 }
 
+// TransactionProblems returns the part of [Cluster.Problems] that concerns transactions, with fewer requests.
+func TransactionProblems(ctx context.Context, c *client.Client) ([]Problem, error) {
+	brokers, err := c.Brokers(ctx)
+	if err != nil || c.ClusterHidden(ctx) {
+		return nil, err
+	}
+	topics, err := c.Topics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cluster := Cluster{Topics: topics, Brokers: Brokers(brokers, nil, nil)}
+	addReports(ctx, c, cluster.Brokers)
+	return cluster.transactionProblems(), nil
+}
+
 // addReports fetches each running broker's health report.
 func addReports(ctx context.Context, c *client.Client, brokers []*Broker) {
 	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)

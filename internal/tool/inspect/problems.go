@@ -51,7 +51,7 @@ func (c *Cluster) Problems() []Problem {
 		problems = append(problems, b.problems()...)
 		problems = append(problems, c.truncationProblems(b)...)
 	}
-	return slices.Concat(problems, c.replicationProblems(), c.reportedProblems())
+	return slices.Concat(problems, c.replicationProblems(), c.reportedProblems(), c.backupProblems())
 }
 
 func (c *Cluster) quorumProblems() (problems []Problem) {
@@ -183,14 +183,13 @@ func OutOfSync(p client.PartitionState) (brokers []int32) {
 
 // reportedProblems returns the problems that only Leat brokers report.
 func (c *Cluster) reportedProblems() (problems []Problem) {
-	underMinISR, stuck := health.Partitions{}, health.Partitions{}
+	underMinISR := health.Partitions{}
 	var cluster health.Cluster
 	for _, b := range c.Brokers {
 		if b.health == nil {
 			continue
 		}
 		underMinISR.Add(b.health.UnderMinISR)
-		stuck.Add(b.health.Stuck)
 		if b.health.Cluster != nil {
 			cluster = *b.health.Cluster
 		}
@@ -204,11 +203,22 @@ func (c *Cluster) reportedProblems() (problems []Problem) {
 	return slices.Concat(problems,
 		c.ifAny(underMinISR, Problem{Severity: status.Critical, Title: "%d %s with too few replicas in sync", Cause: Replication,
 			Action: "Writes with `acks=all` are refused. Start the brokers that are down, and add space where a disk is full."}),
-		c.ifAny(stuck, Problem{Severity: status.Critical, Title: "%d %s with a stuck transaction",
-			Action: "Consumers of committed records cannot advance. Resolve the other problems first, so that the coordinator can finish " +
-				"the transaction. If it stays open, find it with `leat txn describe --topic TOPIC`."}),
+		c.transactionProblems(),
 		c.ifAny(cluster.FewReplicas, Problem{Severity: status.Warning, Title: "%d %s with fewer replicas than the default",
 			Action: fmt.Sprintf("Add replicas with `leat topic alter TOPIC --replication-factor %d`.", cluster.DefaultReplicas)}))
+}
+
+func (c *Cluster) transactionProblems() []Problem {
+	stuck := health.Partitions{}
+	for _, b := range c.Brokers {
+		if b.health != nil {
+			stuck.Add(b.health.Stuck)
+		}
+	}
+	return c.ifAny(stuck, Problem{Severity: status.Critical, Title: "%d %s with a stuck transaction",
+		Action: "Consumers of committed records cannot advance. Resolve the other problems first, so that the coordinator can finish " +
+			"the transaction. If it stays open, find its offset with `leat txn describe --topic TOPIC`. Then end it with " +
+			"`leat txn abort --topic TOPIC --partition N --start-offset OFFSET`, or with `leat txn commit` if its producer's commit was confirmed."})
 }
 
 // ifAny returns p, with the affected topics listed in its Detail, or nil if no topic in c.Topics is affected. p.Title

@@ -14,7 +14,7 @@ import (
 
 // Health assesses this node and its cluster. It asks no other node, so it also works during an outage.
 func (n *Node) Health() health.Report {
-	report := health.Report{Failed: health.Partitions{}, UnderMinISR: health.Partitions{}, Stuck: health.Partitions{}}
+	report := health.Report{Time: n.cfg.Now(), Failed: health.Partitions{}, UnderMinISR: health.Partitions{}, Stuck: health.Partitions{}}
 	report.Backup = n.Backup.Status()
 	if n.Disk.Hung() != nil {
 		return report // the hung write may be holding a log's lock, or the quorum's
@@ -28,8 +28,7 @@ func (n *Node) Health() health.Report {
 		if r.UnderMinISR() {
 			report.UnderMinISR[r.Topic()]++
 		}
-		blocked := r.ObserveStableOffset() // followers track this too, so that a failover doesn't reset the time blocked
-		if r.Role() == replica.Leader && blocked > n.cfg.Transactions.MaxTimeout {
+		if n.Transactions.isStuck(r) {
 			report.Stuck[r.Topic()]++
 		}
 	})

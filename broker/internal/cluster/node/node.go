@@ -96,6 +96,7 @@ type Node struct {
 	Registration *Registration
 	Suspicions   *Suspicions
 	Disk         *DiskWatch
+	Transactions *TransactionWatch
 	Replicas     *replica.Manager
 	Coordinators *service.Coordinators
 	Quorum       *quorum.Node // nil before Start
@@ -114,6 +115,7 @@ func New(cfg Config) (*Node, error) {
 	n.cluster = newClusterTopic(n)
 	n.Suspicions = newSuspicions(n)
 	n.Disk = &DiskWatch{node: n}
+	n.Transactions = &TransactionWatch{node: n}
 	n.Log = NewMetadataLog(MetadataLogConfig{Runtime: cfg.Runtime, Logger: cfg.Logger, Fatal: cfg.Fatal,
 		Listen: func(image *metadata.Image, delta *metadata.Delta) {
 			n.Replicas.Apply(image, delta)

@@ -50,7 +50,7 @@ func (m *Manager) begin() bool {
 func (m *Manager) Retain() {
 	now := m.clock.Now()
 	m.eachIntact("retention failed", func(r *Replica) error {
-		r.ObserveStableOffset() // also prunes finished transactions, in case no read has done so
+		r.BlockedAt() // prunes finished transactions, in case no read has done so
 		removed, err := r.log.ApplyRetention(now, r.HighWatermark())
 		if err == nil && removed > 0 {
 			m.logger.Debug().Str("topic", r.name).Int32("partition", r.partition).Int("segments", removed).

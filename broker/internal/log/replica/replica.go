@@ -45,7 +45,6 @@ type Replica struct {
 	meta      *metadata.Partition // the last metadata that was applied
 	check     requestedCheck
 	source    sourceCheck
-	blockage  *blockage // nil if no open transaction was observed
 	// gotInvalid is nonzero after the leader has sent an invalid batch, which makes this follower ask the leader to
 	// verify its log. It holds the leader's epoch plus one, and is reset once that verification has passed.
 	gotInvalid int32
@@ -391,7 +390,7 @@ func (r *Replica) damaged(err error) {
 		}
 		r.failure = err
 		r.manager.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).
-			Msg("replica offline: its log is damaged or its disk failed. If another replica is in sync, it takes over and this one is copied again. Otherwise restore the log from a backup, or restart the broker if the disk works again")
+			Msg("replica offline: its log is damaged or its disk failed. If another replica is in sync, it takes over and this one is copied again. Otherwise run `leat log repair`, or restart the broker if the disk works again")
 		if errors.Is(err, storage.ErrDamaged) {
 			p.Damaged(fx)
 		} else {

@@ -1,0 +1,37 @@
+package broker
+
+import "github.com/prometheus/client_golang/prometheus"
+
+// backupMetrics exports the backup's part of the health report. It is separate from [healthMetrics], because a program
+// exports it for its embedded broker.
+type backupMetrics struct{ broker *Broker }
+
+// Describe implements prometheus.Collector. It announces nothing, because the metrics depend on what the node knows.
+func (backupMetrics) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements prometheus.Collector.
+func (m backupMetrics) Collect(out chan<- prometheus.Metric) {
+	b := m.broker
+	status := b.node.Backup.Status()
+	if status == nil {
+		return
+	}
+	gauge := func(name string, value float64, help string) {
+		description := prometheus.NewDesc("leat_backup_"+name, help, nil, prometheus.Labels{"cluster_id": b.membership.ClusterID()})
+		out <- prometheus.MustNewConstMetric(description, prometheus.GaugeValue, value)
+	}
+	now := b.env.Now()
+	// Every node reports this, so that an alert also fires if the controller was started without backup.url.
+	gauge("late", truth(status.IsLate(now)), "1 if this node knows of no progress of the backup within six times backup.interval.ms.")
+	if leader, _ := b.node.Log.Leader(); leader != b.node.ID {
+		return // only the controller's knowledge is sure to be current
+	}
+	if !status.Newest.IsZero() {
+		gauge("newest_timestamp_seconds", unixSeconds(status.Newest), "The last instant whose data is in the backup.")
+		gauge("oldest_timestamp_seconds", unixSeconds(status.Oldest), "The first instant that can be restored.")
+	}
+	gauge("bytes", float64(status.Bytes), "Size of all objects in the backup.")
+	gauge("missing_objects", float64(status.MissingObjects), "Objects that had vanished from the backup at the last check.")
+	gauge("erasure_overdue", truth(status.IsErasureOverdue(now)), "1 if the backup may hold a vault's erased keys past their deadline.")
+	gauge("keeps_erased_keys", truth(status.KeepsErasedKeys), "1 if the backup has a vault, and its bucket keeps old versions of deleted objects.")
+}

@@ -1,0 +1,136 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/tool/brokerops"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+// timeRangeJSON is a series of restorable instants without a long pause.
+type timeRangeJSON struct {
+	From     time.Time `json:"from"`
+	To       time.Time `json:"to"`
+	Instants int       `json:"instants"`
+}
+
+type backupJSON struct {
+	Cluster string          `json:"cluster_id"`
+	Ranges  []timeRangeJSON `json:"ranges"`
+}
+
+type backupPointJSON struct {
+	Time   time.Time         `json:"time"`
+	Topics []backupTopicJSON `json:"topics"`
+}
+
+type backupTopicJSON struct {
+	Name       string `json:"name"`
+	Partitions int32  `json:"partitions"`
+	Offsets    int64  `json:"offsets"`
+	Size       int64  `json:"size_bytes"`
+}
+
+func backupList(c *connection) *cobra.Command {
+	var at time.Time
+	cmd := &cobra.Command{
+		Use:   "list URL",
+		Short: "List a backup's restorable times, or its topics at one time",
+		Long: `List the times to which a backup can be restored. URL is s3://BUCKET/PREFIX or a directory. The command
+only reads the backup, and needs no running cluster.
+
+Each line is a range of closely spaced instants. Between two ranges, either nothing changed in the cluster
+or the backup was interrupted. A time in such a gap restores the instant before the gap.
+
+With --time, list the topics at the last instant at or before that time. OFFSETS also counts transaction
+markers, and aborted or compacted records. SIZE is what a restore downloads for one replica.`,
+		Example: "  leat backup list s3://backups/shop\n  leat backup list s3://backups/shop --time 2027-01-31T14:05:00Z",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			backup, err := brokerops.OpenBackup(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			s := &session{connection: c, cmd: cmd, out: cmd.OutOrStdout()}
+			if at.IsZero() && len(backup.Times()) > 0 {
+				return s.printBackupTimes(backup)
+			}
+			point, err := backup.At(at) // this also explains a backup without any instants
+			if err != nil {
+				return err
+			}
+			return s.printBackupPoint(point)
+		},
+	}
+	addTimeFlag(cmd, &at, "list the topics as of `TIME`, such as 2027-01-31T14:05:00Z")
+	return cmd
+}
+
+func addTimeFlag(cmd *cobra.Command, at *time.Time, usage string) {
+	cmd.Flags().Func("time", usage, func(value string) (err error) {
+		*at, err = time.Parse(time.RFC3339, value)
+		if err != nil {
+			return fmt.Errorf("use a time with its zone, such as %s", time.Now().UTC().Format(time.RFC3339))
+		}
+		return nil
+	})
+}
+
+func (s *session) printBackupTimes(backup brokerops.Backup) error {
+	view := backupJSON{Cluster: backup.Cluster(), Ranges: timeRanges(backup.Times())}
+	return s.print(view, func(w io.Writer) {
+		fmt.Fprintf(w, "backup of cluster %s\n\n", view.Cluster)
+		row(w, "FROM", "TO", "INSTANTS", "GAP BEFORE")
+		for i, r := range view.Ranges {
+			gap := "-"
+			if i > 0 {
+				gap = r.From.Sub(view.Ranges[i-1].To).Round(time.Second).String()
+			}
+			row(w, inspect.BackupTime(r.From), inspect.BackupTime(r.To), r.Instants, gap)
+		}
+	})
+}
+
+// timeRanges splits sorted instants at the gaps. The interval may have changed over time, so a gap is a pause of more
+// than a minute, and of more than three times the median pause.
+func timeRanges(times []time.Time) (ranges []timeRangeJSON) {
+	var pauses []time.Duration
+	for i := 1; i < len(times); i++ {
+		pauses = append(pauses, times[i].Sub(times[i-1]))
+	}
+	slices.Sort(pauses)
+	gap := time.Minute
+	if len(pauses) > 1 {
+		gap = max(gap, 3*pauses[(len(pauses)-1)/2])
+	}
+	for i, t := range times {
+		if i == 0 || t.Sub(times[i-1]) > gap {
+			ranges = append(ranges, timeRangeJSON{From: t.UTC()})
+		}
+		last := &ranges[len(ranges)-1]
+		last.To = t.UTC()
+		last.Instants++
+	}
+	return ranges
+}
+
+func (s *session) printBackupPoint(point brokerops.BackupPoint) error {
+	view := backupPointJSON{Time: point.Time.UTC(), Topics: []backupTopicJSON{}}
+	for _, name := range slices.Sorted(maps.Keys(point.Topics)) {
+		t := point.Topics[name]
+		view.Topics = append(view.Topics, backupTopicJSON{Name: name, Partitions: t.Partitions, Offsets: t.Offsets, Size: t.Bytes})
+	}
+	return s.print(view, func(w io.Writer) {
+		fmt.Fprintf(w, "topics at %s\n\n", inspect.BackupTime(view.Time))
+		row(w, "TOPIC", "PARTITIONS", "OFFSETS", "SIZE")
+		for _, t := range view.Topics {
+			row(w, t.Name, t.Partitions, t.Offsets, sizeText(&t.Size))
+		}
+	})
+}

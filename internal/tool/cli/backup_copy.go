@@ -1,0 +1,251 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/dustin/go-humanize/english"
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/tool/brokerops"
+	"github.com/leatlog/leat/internal/tool/inspect"
+)
+
+func backupCopy(c *connection) *cobra.Command {
+	var at time.Time
+	cmd := &cobra.Command{
+		Use:   "copy URL TOPIC NEW",
+		Short: "Copy a topic from a backup into a running cluster",
+		Long: `Copy TOPIC's committed records from the backup at URL into the new topic NEW. The name NEW must be unused.
+The command only reads the backup.
+
+Records keep their partitions, order, keys, headers and timestamps, but get new offsets. The new topic has
+the original's settings, and the cluster's default number of replicas. If the original's retention would
+delete copied records at once, the new topic gets unlimited retention, and the command says so.
+
+Until the copy is complete, there is also an empty topic named NEW` + incompleteSuffix + `. If the command
+fails or is killed, that topic stays. Delete both topics, and copy again.`,
+		Example: "  leat backup copy s3://backups/shop orders orders-before --time 2027-01-31T14:05:00Z",
+		Args:    cobra.ExactArgs(3),
+		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+			err := s.copyFromBackup(ctx, args[0], args[1], args[2], at)
+			if err != nil && ctx.Err() != nil { // hide the cause, or the interruption would pass for a success
+				return errors.New("interrupted: " + err.Error())
+			}
+			return err
+		}),
+	}
+	addTimeFlag(cmd, &at, "copy the topic as of `TIME`, such as 2027-01-31T14:05:00Z (default: the newest instant)")
+	return cmd
+}
+
+const (
+	// incompleteSuffix names the topic that marks a copy as incomplete. A topic can't be renamed, and a killed command
+	// can't clean up, so the mark is created before the copy and deleted after it.
+	incompleteSuffix = "-incomplete-copy"
+	// copyProgressInterval is how often a copy prints its progress.
+	copyProgressInterval = 5 * time.Second
+)
+
+// topicCopy copies a topic from a backup.
+type topicCopy struct {
+	*session
+	name, mark string
+	from       brokerops.BackupTopic
+	settings   copySettings
+
+	// marked is true once the mark may belong to a topic that this command has created.
+	marked bool
+	// producer and to are nil until the topic has been created.
+	producer *client.Producer
+	to       *client.ProducerTopic
+
+	partitions []copiedPartition
+	records    int64
+	reported   time.Time // when progress was last printed
+}
+
+// copiedPartition summarizes the records that were written to a partition.
+type copiedPartition struct {
+	records int64
+	bytes   int64 // an upper bound
+	oldest  int64 // the lowest timestamp, if there are records
+}
+
+func (s *session) copyFromBackup(ctx context.Context, url, topic, name string, at time.Time) error {
+	backup, err := brokerops.OpenBackup(ctx, url)
+	if err != nil {
+		return err
+	}
+	point, err := backup.At(at)
+	if err != nil {
+		return err
+	}
+	return s.copyTopic(ctx, point, topic, name)
+}
+
+func (s *session) copyTopic(ctx context.Context, point brokerops.BackupPoint, topic, name string) error {
+	instant := inspect.BackupTime(point.Time)
+	from, exists := point.Topics[topic]
+	if !exists {
+		return fmt.Errorf("the backup has no topic %q at %s: choose another --time; `leat backup list URL --time TIME` shows the topics", topic, instant)
+	}
+	c := &topicCopy{session: s, name: name, mark: name + incompleteSuffix, from: from, partitions: make([]copiedPartition, from.Partitions),
+		settings: copySettings{own: from.Settings, defaults: point.TopicDefaults}}
+	if err := c.checkUnused(ctx); err != nil {
+		return err
+	}
+	fmt.Fprintf(s.cmd.ErrOrStderr(), "verifying %s of topic %s at %s\n", sizeText(&from.Bytes), topic, instant)
+	switch err := c.run(ctx); {
+	case err != nil && c.marked:
+		return fmt.Errorf("%w; topic %s is incomplete: %s", err, name, c.startOver())
+	case err != nil:
+		return fmt.Errorf("%w; nothing was copied", err)
+	}
+	if err := c.DeleteTopics(ctx, c.mark); err != nil {
+		return fmt.Errorf("%w; topic %s is complete, so run `leat topic delete %s`", err, name, c.mark)
+	}
+	return s.report(map[string]any{"topic": name, "records": c.records, "time": point.Time.UTC()},
+		"copied %s of topic %s at %s to topic %s", english.Plural(int(c.records), "record", ""), topic, instant, name)
+}
+
+func (c *topicCopy) startOver() string {
+	return fmt.Sprintf("run `leat topic delete %s %s`, and copy again", c.name, c.mark)
+}
+
+func (c *topicCopy) checkUnused(ctx context.Context) error {
+	topics, err := c.Topics(ctx, c.name, c.mark)
+	switch {
+	case err != nil:
+		return err
+	case topics[c.mark] != nil:
+		return fmt.Errorf("another copy to topic %s is running or has failed: if it isn't running, %s", c.name, c.startOver())
+	case topics[c.name] != nil:
+		return fmt.Errorf("topic %s already exists: choose an unused name", c.name)
+	}
+	return nil
+}
+
+// run copies the records. It creates the topic only after the backup's data has been verified, so that a damaged backup
+// leaves nothing behind.
+func (c *topicCopy) run(ctx context.Context) error {
+	defer func() {
+		if c.producer != nil {
+			c.producer.Close()
+		}
+	}()
+	if err := c.from.ReadCommitted(func(partition int32, r *record.Record) error {
+		if err := c.open(ctx); err != nil {
+			return err
+		}
+		return c.append(partition, r)
+	}); err != nil {
+		return err
+	}
+	if err := c.open(ctx); err != nil { // the topic may have no records
+		return err
+	}
+	if err := c.producer.Flush(ctx); err != nil {
+		return err
+	}
+	return c.finish(ctx)
+}
+
+// open creates the topic and its producer, unless it has done so before.
+func (c *topicCopy) open(ctx context.Context) (err error) {
+	if c.to != nil {
+		return nil
+	}
+	if err := c.create(ctx); err != nil {
+		return err
+	}
+	c.producer, err = c.NewProducer(ctx, client.ProducerConfig{Codec: record.CodecZstd})
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, c.producer.Abort) // Append has no context, and can wait for the cluster
+	c.reported = time.Now()
+	c.to, err = c.producer.Topic(ctx, c.name)
+	return err
+}
+
+func (c *topicCopy) create(ctx context.Context) error {
+	if err := c.CreateTopics(ctx, client.NewTopic{Name: c.mark, Partitions: 1, Replication: -1}); err != nil {
+		return err
+	}
+	err := c.CreateTopics(ctx, client.NewTopic{Name: c.name, Partitions: c.from.Partitions, Replication: -1, Config: c.settings.whileCopying()})
+	if err == nil {
+		c.marked = true
+		return nil
+	}
+	// Keep the mark unless the cluster has certainly not created the topic for this command.
+	if !errors.Is(err, client.ErrTopicExists) {
+		topics, lookupErr := c.Topics(ctx, c.name)
+		c.marked = lookupErr != nil || topics[c.name] != nil
+	}
+	if c.marked {
+		return err
+	}
+	return errors.Join(err, c.DeleteTopics(ctx, c.mark))
+}
+
+func (c *topicCopy) append(partition int32, r *record.Record) error {
+	p := &c.partitions[partition]
+	if p.records == 0 || r.Timestamp < p.oldest {
+		p.oldest = r.Timestamp
+	}
+	p.records++
+	p.bytes += storedSizeBound(r)
+	c.records++
+	if time.Since(c.reported) >= copyProgressInterval {
+		c.reported = time.Now()
+		fmt.Fprintf(c.cmd.ErrOrStderr(), "copied %d of at most %d records\n", c.records, c.from.Offsets)
+	}
+	return c.to.Append(partition, r.Timestamp, r.Key, r.Value, r.Headers)
+}
+
+// storedSizeBound returns the most space that a record can take in a log, which is in a batch of its own.
+func storedSizeBound(r *record.Record) int64 {
+	const recordOverhead, headerOverhead = 40, 10
+	size := record.HeaderSize + recordOverhead + len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += headerOverhead + len(h.Key) + len(h.Value)
+	}
+	return int64(size)
+}
+
+// finish gives the topic its final settings.
+func (c *topicCopy) finish(ctx context.Context) error {
+	configs, err := c.TopicConfigs(ctx, c.mark) // the mark has no settings of its own, so these are the cluster's defaults
+	if err != nil {
+		return err
+	}
+	set, remove := c.settings.afterCopying(configs[c.mark])
+	exceeded, err := c.settings.exceededLimits(c.partitions, time.Now())
+	if err != nil {
+		return err
+	}
+	for _, name := range exceeded {
+		delete(set, name)
+		remove = slices.DeleteFunc(remove, func(other string) bool { return other == name })
+	}
+	if err := c.AlterConfigs(ctx, client.TopicResource(c.name), set, remove...); err != nil {
+		return err
+	}
+	for _, name := range exceeded {
+		c.warn("topic %s has %s=-1, because the original value could delete copied records at once. To apply it anyway, run `leat topic alter %[1]s --config %[2]s=%s`",
+			c.name, name, c.settings.original(name))
+	}
+	for i, p := range c.partitions {
+		if c.to.NextOffset(int32(i)) > p.records {
+			c.warn("another producer wrote to topic %s during the copy, so its records are mixed with the copied ones", c.name)
+			break
+		}
+	}
+	return nil
+}

@@ -1,0 +1,266 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/tool/brokerops"
+)
+
+func TestTheOldBackupCommandNamesItsReplacement(t *testing.T) {
+	runLocally(t, brokerCommand(), "start every node with --backup", "backup", "--data-dir", t.TempDir(), "backup.tar")
+}
+
+func TestTimeRanges(t *testing.T) {
+	for want, seconds := range map[string][]int64{
+		"0-0:1":               {0},
+		"0-0:1 900-900:1":     {0, 900},
+		"0-70:4 900-910:2":    {0, 10, 20, 70, 900, 910},
+		"0-600:3 9000-9000:1": {0, 300, 600, 9000},
+	} {
+		var times []time.Time
+		for _, s := range seconds {
+			times = append(times, time.Unix(s, 0))
+		}
+		var got []string
+		for _, r := range timeRanges(times) {
+			got = append(got, fmt.Sprintf("%d-%d:%d", r.From.Unix(), r.To.Unix(), r.Instants))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%v: got %v, want %s", seconds, got, want)
+		}
+	}
+}
+
+// backedUpBroker is a broker whose backup is in dir.
+type backedUpBroker struct {
+	*leat
+	broker *brokertest.Broker
+	dir    string
+}
+
+func newBackedUpBroker(t *testing.T, options ...brokertest.Option) *backedUpBroker {
+	dir := t.TempDir()
+	// Naming the node keeps it a single broker, whose shutdown completes the backup.
+	b := brokertest.Start(t, append(options, brokertest.InMemoryDisk(), brokertest.Set("node.id", "1"), brokertest.Set("backup.url", dir))...)
+	return &backedUpBroker{leat: &leat{t: t, addr: b.Addr()}, broker: b, dir: dir}
+}
+
+func (l *leat) must(err error) {
+	l.t.Helper()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// do runs a command whose arguments contain no spaces.
+func (l *leat) do(format string, args ...any) string {
+	l.t.Helper()
+	return l.run("", strings.Fields(fmt.Sprintf(format, args...))...)
+}
+
+func (l *leat) refuses(want, format string, args ...any) {
+	l.t.Helper()
+	if out, err := l.try(l.t.Context(), "", strings.Fields(fmt.Sprintf(format, args...))...); err == nil || !strings.Contains(err.Error(), want) {
+		l.t.Fatalf("got %v, want %q in it; output %q", err, want, out)
+	}
+}
+
+func (l *leat) write(topic string, partition int32, records ...record.Record) {
+	l.t.Helper()
+	c, err := client.New(client.Config{Bootstrap: []string{l.addr}})
+	l.must(err)
+	defer c.Close()
+	p, err := c.NewProducer(l.t.Context(), client.ProducerConfig{})
+	l.must(err)
+	defer p.Close()
+	to, err := p.Topic(l.t.Context(), topic)
+	l.must(err)
+	for _, r := range records {
+		l.must(to.Append(partition, r.Timestamp, r.Key, r.Value, r.Headers))
+	}
+	l.must(p.Flush(l.t.Context()))
+}
+
+// content returns the committed records of a topic's first two partitions, without their offsets.
+func (l *leat) content(topic string) (text string) {
+	for partition := range 2 {
+		text += l.do(`consume %s --partition %d --from start --until-end --format %s`, topic, partition, `%p,%T,%k,%s,%h\n`)
+	}
+	return text
+}
+
+// settings returns the values that apply to a topic.
+func (l *leat) settings(topic string) map[string]string {
+	values := map[string]string{}
+	for _, s := range read[topicJSON](l, "topic", "describe", topic).Config {
+		values[s.Name] = s.Value
+	}
+	return values
+}
+
+// filesOf returns the content of all files below a directory.
+func filesOf(t *testing.T, dir string) map[string][]byte {
+	files := map[string][]byte{}
+	if err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			files[path], err = os.ReadFile(path)
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+func TestACopyHasTheOriginalsRecordsAndSettings(t *testing.T) {
+	t.Parallel()
+	from := newBackedUpBroker(t, brokertest.Set("log.retention.ms", "-1"), brokertest.Set("log.retention.check.interval.ms", "3600000"))
+	large := make([]byte, 2<<20)
+	rand.NewChaCha8([32]byte{}).Read(large)
+	now := time.Now().UnixMilli()
+	// Each topic is created with the first settings, and changed to the second after its records were written.
+	topics := map[string][2]string{
+		"inherited": {"max.message.bytes=3000000", "max.message.bytes=1000"},
+		"appended":  {"message.timestamp.type=LogAppendTime", "leat.protected=true"},
+		"strict":    {"message.timestamp.after.max.ms=999999999", "message.timestamp.before.max.ms=1 --config message.timestamp.after.max.ms=1"},
+		"compacted": {"min.compaction.lag.ms=999999999999999", "cleanup.policy=compact"},
+	}
+	contents := map[string]string{}
+	settings := map[string]map[string]string{}
+	for name, config := range topics {
+		from.do("topic create %s --partitions 2 --config %s", name, config[0])
+		from.write(name, 0, record.Record{Timestamp: 1000, Key: []byte("k"), Value: []byte("v"), Headers: []record.Header{{Key: "h", Value: []byte("1")}}})
+		from.write(name, 1, record.Record{Timestamp: now, Value: []byte("no key")}, record.Record{Timestamp: now + 1_800_000, Key: []byte("deleted")})
+		if name == "inherited" {
+			from.write(name, 0, record.Record{Timestamp: now, Value: large})
+			from.must(from.openTransaction("aborted", name, 0, 1).EndTransaction(t.Context(), false))
+			from.must(from.openTransaction("committed", name, 0, 1).EndTransaction(t.Context(), true))
+			await.True(t, "the markers", func() bool { return strings.Count(from.content(name), ",open,") == 2 })
+		}
+		from.do("topic alter %s --config %s", name, config[1])
+		contents[name] = from.content(name)
+		settings[name] = from.settings(name)
+	}
+	from.openTransaction("open", "inherited", 1)
+	from.broker.Stop()
+	before := filesOf(t, from.dir)
+
+	to := &leat{t: t, addr: brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}
+	for name := range topics {
+		if out := to.do("backup copy %s %s copy-of-%[2]s", from.dir, name); strings.Contains(out, "warning") {
+			t.Errorf("%s: %s", name, out)
+		}
+		if got := to.content("copy-of-" + name); got != contents[name] {
+			t.Errorf("%s: the copy has %.300q, want %.300q", name, got, contents[name])
+		}
+		got := to.settings("copy-of-" + name)
+		delete(got, "min.insync.replicas") // its default depends on the number of brokers
+		delete(settings[name], "min.insync.replicas")
+		if !reflect.DeepEqual(got, settings[name]) {
+			t.Errorf("%s: the copy has the settings %v, want %v", name, got, settings[name])
+		}
+	}
+	if out := to.do("topic list"); strings.Contains(out, incompleteSuffix) {
+		t.Errorf("a complete copy is still marked:\n%s", out)
+	}
+	if !reflect.DeepEqual(filesOf(t, from.dir), before) {
+		t.Error("the backup has changed")
+	}
+}
+
+func TestListAndCopyAnEarlierTime(t *testing.T) {
+	t.Parallel()
+	b := newBackedUpBroker(t, brokertest.Set("log.retention.check.interval.ms", "3600000"))
+	b.do("topic create orders --partitions 2 --config retention.ms=3600000 --config retention.bytes=10")
+	b.do("topic create empty --partitions 2 --config retention.ms=3600000")
+	b.write("orders", 1, record.Record{Timestamp: 1000, Value: []byte("old")})
+	b.broker.Stop()
+	ranges := read[backupJSON](b.leat, "backup", "list", b.dir).Ranges
+	last := regexp.MustCompile(`Z +(\S+Z) +\d+ +-\n`).FindStringSubmatch(b.do("backup list %s", b.dir))
+	if len(ranges) != 1 || last == nil {
+		t.Fatalf("ranges %v, last time %q", ranges, last)
+	}
+	b.broker.Restart()
+	b.do("topic delete orders")
+	b.broker.Stop()
+	b.broker.Restart()
+
+	if out := b.do("backup list %s --time %s", b.dir, last[1]); !regexp.MustCompile(`orders +2 +1 +\d+ B`).MatchString(out) {
+		t.Errorf("the topics at %s:\n%s", last[1], out)
+	}
+	b.refuses(`no topic "orders"`, "backup copy %s orders orders", b.dir)
+	b.refuses("doesn't go back to", "backup copy %s orders orders --time 2020-01-01T00:00:00Z", b.dir)
+	b.refuses("there is no backup", "backup list %s", t.TempDir())
+	out := b.do("backup copy %s orders orders --time %s", b.dir, last[1])
+	settings := b.settings("orders")
+	if settings["retention.ms"] != "-1" || settings["retention.bytes"] != "-1" || !strings.Contains(out, "leat topic alter orders --config retention.ms=3600000") {
+		t.Errorf("retention would delete the copy: %v\n%s", settings, out)
+	}
+	b.refuses("topic orders already exists", "backup copy %s empty orders", b.dir)
+	if got := b.content("orders"); got != "1,1000,NULL,old,\n" {
+		t.Errorf("the copy has %q", got)
+	}
+	b.do("backup copy %s empty still-empty", b.dir)
+	if got := b.settings("still-empty")["retention.ms"]; got != "3600000" {
+		t.Errorf("the copy of an empty topic has retention.ms=%s", got)
+	}
+}
+
+func TestAnIncompleteCopyIsMarked(t *testing.T) {
+	t.Parallel()
+	b := newBackedUpBroker(t)
+	b.do("topic create orders --partitions 2 --config leat.protected=true")
+	b.write("orders", 0, record.Record{Timestamp: time.Now().UnixMilli(), Value: []byte("a")})
+	b.broker.Stop()
+	b.broker.Restart()
+
+	// The download breaks off after the first record.
+	backup, err := brokerops.OpenBackup(t.Context(), b.dir)
+	b.must(err)
+	point, err := backup.At(time.Time{})
+	b.must(err)
+	orders := point.Topics["orders"]
+	readAll := orders.ReadCommitted
+	orders.ReadCommitted = func(visit func(int32, *record.Record) error) error {
+		b.must(readAll(visit))
+		return context.DeadlineExceeded
+	}
+	point.Topics["orders"] = orders
+	cmd := backupCopy(&connection{})
+	cmd.SetContext(t.Context())
+	cmd.SetErr(t.Output())
+	err = (&connection{bootstrap: []string{b.addr}, timeout: await.Timeout}).run(cmd, func(ctx context.Context, s *session) error {
+		return s.copyTopic(ctx, point, "orders", "copy")
+	})
+	const remedy = "topic delete copy copy-incomplete-copy"
+	if err == nil || !strings.Contains(err.Error(), remedy) {
+		t.Fatalf("the copy returns %v", err)
+	}
+	b.refuses(remedy, "backup copy %s orders copy", b.dir)
+	b.do(remedy)
+	await.True(t, "the topics to disappear", func() bool { return !strings.Contains(b.do("topic list"), "copy") })
+	b.do("backup copy %s orders copy", b.dir)
+
+	// Damage is found before anything is created.
+	b.broker.Stop()
+	b.must(os.RemoveAll(filepath.Join(b.dir, "packs")))
+	to := &leat{t: t, addr: brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}
+	to.refuses("is missing; nothing was copied", "backup copy %s orders copy", b.dir)
+	if out := to.do("topic list"); strings.Contains(out, "copy") {
+		t.Errorf("the failed copy has left topics:\n%s", out)
+	}
+}
