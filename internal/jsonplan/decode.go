@@ -4,6 +4,7 @@ import (
 	"bytes"
 	jsonv2 "encoding/json/v2"
 	"math"
+	"math/big"
 	"reflect"
 	"strconv"
 	"time"
@@ -70,6 +71,9 @@ func (d *decoder) value(n *node, to reflect.Value) bool {
 	case timeKind:
 		text, ok := d.text()
 		return ok && to.Addr().Interface().(*time.Time).UnmarshalText(text) == nil
+	case rationalKind:
+		text, ok := d.text()
+		return ok && parseRational(to.Addr().Interface().(*big.Rat), text) == nil
 	case pointerKind:
 		to.Set(reflect.New(to.Type().Elem()))
 		return d.value(n.element, to.Elem())
@@ -115,13 +119,14 @@ func (d *decoder) mapValue(n *node, to reflect.Value) bool {
 
 func (d *decoder) structValue(n *node, to reflect.Value) bool {
 	expected := 0
+	fields := members{of: to}
 	return d.list('{', '}', func() bool {
 		f, ok := d.field(n, expected)
 		if f == nil {
 			return ok && d.skip()
 		}
 		expected = f.position + 1
-		return d.value(f.node, f.in(to))
+		return d.value(f.node, fields.get(f))
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
 	"math"
+	"math/big"
 	"reflect"
 	"slices"
 	"strconv"
@@ -62,6 +63,8 @@ func (e *encoder) value(n *node, v reflect.Value) bool {
 		return e.text(v.String())
 	case timeKind:
 		return e.time(timeOf(v))
+	case rationalKind:
+		return e.rational(v)
 	case pointerKind:
 		return e.value(n.element, v.Elem())
 	case sliceKind:
@@ -119,6 +122,15 @@ func (e *encoder) time(t time.Time) bool {
 	return err == nil
 }
 
+func (e *encoder) rational(v reflect.Value) bool {
+	if !v.CanAddr() {
+		return false // see delegate
+	}
+	out, err := appendRational(append(e.out, '"'), v.Addr().Interface().(*big.Rat))
+	e.out = append(out, '"')
+	return err == nil
+}
+
 func (e *encoder) open(bracket byte) {
 	e.out = append(e.out, bracket)
 	e.depth++
@@ -167,8 +179,9 @@ func (e *encoder) mapValue(n *node, v reflect.Value) bool {
 
 func (e *encoder) structValue(n *node, v reflect.Value) bool {
 	e.open('{')
+	fields := members{of: v}
 	for _, f := range n.fields {
-		member := f.in(v)
+		member := fields.get(f)
 		if f.omitEmpty && isEmpty(member) {
 			continue
 		}

@@ -92,6 +92,7 @@ var (
 	leafValues    = []any{
 		"", 0, label(""), shout(""), int8(0), uint8(0), uint16(0), int32(0), uint64(0), uintptr(0), 0.0, float32(0), false,
 		time.Time{}, time.Second, big.Int{}, netip.Addr{}, json.Number(""), json.RawMessage{}, []any{}, zeroer(0), nested{}, 0i,
+		big.Rat{}, new(big.Rat),
 	}
 	// oddJSON has values and fragments on which decoders tend to differ.
 	oddJSON = []string{
@@ -105,6 +106,8 @@ var (
 		`"\"\\\/\b\f\n\r\t"`, `"\'"`, `"<&>\u2028\u2029"`, "\"\xff\"", "\"\xed\xa0\x80\"", "\"\n\"", "\"12345678\x1f12345678\"",
 		`"2026-03-14T15:09:26+01:00"`, `"2026-03-14T5:09:26,5Z"`, `"2026-03-14T15:09:26+24:00"`,
 		`"2026-02-30T00:00:00Z"`, `"2026-03-14T15:09:26\u005a"`,
+		`"99/100"`, `"-1/3"`, `"2/4"`, `"3/1"`, `"0"`, `"-0"`, `"0/5"`, `"1/0"`, `"010/3"`, `"1/010"`, `"1/-2"`, `"1/"`, `"/2"`, `"1/2/3"`,
+		`"1/2 "`, `"1.5"`, `"-9223372036854775807/2"`, `"-9223372036854775808"`, `"1/9223372036854775808"`, `"36893488147419103232/3"`,
 		"[]", "[ ]", "[1,]", "[,1]", "[1 2]", `[1,"a",[{}],null]`,
 		"{}", "{ }", `{"a":1,}`, `{"a"}`, `{1:1}`, `{"b":1,"a":2,"a":3}`, `{"ſ":1,"K":2,"\u0041":3}`,
 		"", " ", "\t\r\n", "\f", "\x00", "\ufeff", ",", ":", `"`, `\`, "]", "}",
@@ -169,6 +172,8 @@ func randomJSON(r *rand.Rand, t reflect.Type, depth int) string {
 	switch kind := t.Kind(); {
 	case t == reflect.TypeFor[time.Time]():
 		return pick(r, `"2026-03-14T15:09:26.5-07:30"`, `"0001-01-01T00:00:00Z"`)
+	case t == ratType:
+		return fmt.Sprintf(`"%d/%d"`, r.IntN(20)-10, r.IntN(20))
 	case kind == reflect.Pointer:
 		return randomJSON(r, t.Elem(), depth)
 	case kind == reflect.Slice || kind == reflect.Array:
@@ -218,6 +223,9 @@ func randomize(r *rand.Rand, v reflect.Value, depth int) {
 	case t == timeType:
 		zone := time.FixedZone("", pick(r, 0, 0, 3600, -27000, 3208, 24*3600, -100*3600))
 		v.Set(reflect.ValueOf(time.Date(pick(r, 1, 2026, 2026, -1, 10000), 1, 1, 0, 0, 0, pick(r, 0, 1, 5000), time.UTC).In(zone)))
+	case t == ratType:
+		x := big.NewRat(pick(r, 0, 1, -3, math.MinInt64, r.Int64()), pick[int64](r, 1, 2, 100, math.MaxInt64))
+		v.Set(reflect.ValueOf(x.Mul(x, pick(r, x, big.NewRat(1, 1)))).Elem())
 	case v.CanInt():
 		v.SetInt(pick(r, 1, -1, math.MinInt64, r.Int64()))
 	case v.CanUint():

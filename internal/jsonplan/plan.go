@@ -18,6 +18,7 @@ package jsonplan
 import (
 	"encoding"
 	jsonv2 "encoding/json/v2"
+	"math/big"
 	"reflect"
 	"slices"
 	"strings"
@@ -68,6 +69,7 @@ const (
 	floatKind
 	stringKind
 	timeKind
+	rationalKind
 	pointerKind
 	sliceKind
 	mapKind
@@ -87,26 +89,44 @@ type node struct {
 
 // field is a struct field, which may be promoted from an embedded struct.
 type field struct {
-	node     *node
-	index    []int // the path through embedded structs
-	position int   // this field's index in node.fields
-	name     []byte
-	label    string // the quoted name and a colon
+	node  *node
+	index []int // the path through embedded structs
+	// firstSibling is the first of the adjacent fields that are declared in the same struct as this one.
+	firstSibling *field
+	position     int // this field's index in node.fields
+	name         []byte
+	label        string // the quoted name and a colon
 
 	omitEmpty bool
 	omitZero  bool
 }
 
-// in returns this field's value in the struct v.
-func (f *field) in(v reflect.Value) reflect.Value {
-	for _, i := range f.index {
-		v = v.Field(i)
+// parentIndex returns the path to the embedded struct that declares the field. It is empty if the field isn't promoted.
+func (f *field) parentIndex() []int { return f.index[:len(f.index)-1] }
+
+// members finds the fields of a struct value. Reflection is slow, so it walks to an embedded struct only once for all of
+// that struct's fields.
+type members struct {
+	of reflect.Value
+	// parent is the struct that declares firstSibling.
+	parent       reflect.Value
+	firstSibling *field
+}
+
+func (m *members) get(f *field) reflect.Value {
+	if f.firstSibling != m.firstSibling {
+		m.firstSibling = f.firstSibling
+		m.parent = m.of
+		for _, i := range f.parentIndex() {
+			m.parent = m.parent.Field(i)
+		}
 	}
-	return v
+	return m.parent.Field(f.index[len(f.index)-1])
 }
 
 var (
 	timeType   = reflect.TypeFor[time.Time]()
+	ratType    = reflect.TypeFor[big.Rat]()
 	zeroerType = reflect.TypeFor[interface{ IsZero() bool }]()
 	// customEncodings lists the interfaces that a type can implement to customize its encoding.
 	customEncodings = []reflect.Type{
@@ -156,12 +176,19 @@ func (p planner) addFields(n *node, t reflect.Type) {
 	slices.SortFunc(n.fields, func(a, b *field) int { return slices.Compare(a.index, b.index) })
 	for position, f := range n.fields {
 		f.position = position
+		f.firstSibling = f
+		if position > 0 && slices.Equal(f.parentIndex(), n.fields[position-1].parentIndex()) {
+			f.firstSibling = n.fields[position-1].firstSibling
+		}
 	}
 }
 
 func kindOf(t reflect.Type) kind {
-	if t == timeType {
+	switch t {
+	case timeType:
 		return timeKind
+	case ratType:
+		return rationalKind
 	}
 	if slices.ContainsFunc(customEncodings, reflect.PointerTo(t).Implements) {
 		return delegated

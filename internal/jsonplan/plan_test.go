@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"hash/crc32"
+	"math/big"
 	"math/rand/v2"
 	"net/netip"
 	"reflect"
@@ -165,6 +166,14 @@ func TestOrdinaryRecordsTakeTheFastPath(t *testing.T) {
 		if !c.decode([]byte(src)) || !c.plan.Decode([]byte(src), &v, newString) || !c.encode(&v, &v) {
 			t.Errorf("the plan gave up on %s", src)
 		}
+	}
+}
+
+func TestFractionsAreNotDelegated(t *testing.T) {
+	type line struct{ Price, Discount *big.Rat }
+	c := compare(t, reflect.TypeFor[line]())
+	if c.plan.Delegates() || !c.decode([]byte(`{"Price":"-199/100","Discount":null}`)) {
+		t.Error("the plan left a fraction to encoding/json")
 	}
 }
 
