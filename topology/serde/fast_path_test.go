@@ -55,3 +55,20 @@ func TestFastPathFollowsTheOptions(t *testing.T) {
 		}
 	}
 }
+
+// The serde reuses the value that it encodes from and decodes into.
+func TestCallsDoNotShareValues(t *testing.T) {
+	type order struct {
+		Items []string
+		Note  string
+	}
+	s := JSON[order]()
+	first, _ := s.Decode([]byte(`{"Items":["a"],"Note":"urgent"}`))
+	if _, err := s.Append(nil, first); err != nil {
+		t.Fatal(err)
+	}
+	second, err := s.Decode([]byte(`{"Items":["b"]}`))
+	if err != nil || first.Items[0] != "a" || second.Items[0] != "b" || second.Note != "" {
+		t.Errorf("decoded %v and %v, %v", first, second, err)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -40,6 +41,8 @@ type jsonFormat struct {
 	plan    *jsonplan.Plan // the fast path, or nil
 	// forState is the format for stores: [For]'s if it preserves values that this format would change, and otherwise this format.
 	forState *jsonFormat
+	// spare holds pointers to zero values. Reflection needs a value on the heap, and each call would otherwise allocate one.
+	spare sync.Pool
 }
 
 // newJSON returns [For]'s format if exact is set, and otherwise [JSON]'s.
@@ -49,6 +52,7 @@ func newJSON(t reflect.Type, exact bool) *jsonFormat {
 	checked := checkJSON(t, exact)
 	f := &jsonFormat{name: "json(" + t.String() + ")", lost: checked.lost, garbled: checked.garbled, options: json.DefaultOptionsV1()}
 	f.forState = f
+	f.spare.New = func() any { return reflect.New(t).Interface() }
 	if !exact {
 		if other := checkJSON(t, true); other.lost == nil && (other.hasAny || other.ownForm) {
 			f.forState = newJSON(t, true)
@@ -97,6 +101,14 @@ func (f *jsonFormat) decode(src []byte, pointer any, newString func([]byte) stri
 	return nil
 }
 
+// recycle returns a value to spare, unless a marshal or unmarshal method might have kept a pointer to it.
+func (f *jsonFormat) recycle(pointer any) {
+	if !f.plan.Delegates() {
+		reflect.ValueOf(pointer).Elem().SetZero()
+		f.spare.Put(pointer)
+	}
+}
+
 // encodingError adds the offending field's name to an encoding error. Only json/v2 errors include it, so the value is
 // encoded again with v2 error reporting.
 func (f *jsonFormat) encodingError(pointer any, err error) error {
@@ -116,12 +128,18 @@ func (f *jsonFormat) encodingError(pointer any, err error) error {
 func (s *jsonSerde[T]) Name() string { return s.name }
 
 func (s *jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
-	return (*jsonFormat)(s).append(dst, &v)
+	pointer := s.spare.Get().(*T)
+	*pointer = v
+	dst, err := (*jsonFormat)(s).append(dst, pointer)
+	(*jsonFormat)(s).recycle(pointer)
+	return dst, err
 }
 
 func (s *jsonSerde[T]) Decode(src []byte) (T, error) {
-	var v T
-	err := (*jsonFormat)(s).decode(src, &v, allocateString)
+	pointer := s.spare.Get().(*T)
+	err := (*jsonFormat)(s).decode(src, pointer, allocateString)
+	v := *pointer
+	(*jsonFormat)(s).recycle(pointer)
 	return v, err
 }
 
