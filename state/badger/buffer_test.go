@@ -22,10 +22,19 @@ func randomWrites(random *rand.Rand, n, keys int) *state.Batch {
 		if random.IntN(10) == 0 {
 			b.Delete(key)
 		} else {
-			b.Put(key, fmt.Appendf(nil, "%0*d", 500+random.IntN(2), random.Int()))
+			b.Put(key, noise(random, 500+random.IntN(2)))
 		}
 	}
 	return b
+}
+
+// noise returns bytes that can't be compressed, so that the size of a buffer file shows how many rows it holds.
+func noise(random *rand.Rand, size int) []byte {
+	value := make([]byte, size)
+	for i := range value {
+		value[i] = byte(random.Uint32())
+	}
+	return value
 }
 
 // afterCrash opens a copy of the files of an open store.
@@ -72,6 +81,33 @@ func TestBufferDoesNotGrowWithUpdates(t *testing.T) {
 	}
 	must(t, e.Close())
 	storetest.MustEqual(t, openStore(t, b), m)
+}
+
+func TestSavedSegmentsAreCompressedIfThatHelps(t *testing.T) {
+	t.Parallel()
+	b, _ := open(t, t.TempDir())
+	e := openStore(t, b)
+	m := storetest.Model{}
+	random := rand.New(rand.NewPCG(1, 1))
+	// save checkpoints 1,000 more rows, and returns by how much the files have grown.
+	save := func(value func(row int) []byte) int64 {
+		before := sizeOnDisk(t, e.dir)
+		batch := &state.Batch{}
+		for row := len(m); batch.Len() < 1000; row++ {
+			batch.Put(fmt.Append(nil, row), value(row))
+		}
+		m.Apply(batch)
+		must(t, e.Apply(batch))
+		must(t, e.Checkpoint(state.Position{Offset: int64(len(m))}))
+		return sizeOnDisk(t, e.dir) - before
+	}
+	if size := save(func(row int) []byte { return fmt.Appendf(nil, `{"quantity":%87d}`, row) }); size > 25_000 {
+		t.Errorf("100 KB of JSON need %d bytes", size)
+	}
+	if size := save(func(int) []byte { return noise(random, 100) }); size > 108_000 {
+		t.Errorf("100 KB of noise need %d bytes", size)
+	}
+	storetest.MustEqual(t, afterCrash(t, e, storetest.Spec), m)
 }
 
 func TestBuffersShareTheirBudget(t *testing.T) {
@@ -134,6 +170,7 @@ func TestFrequentScansSortTheBuffer(t *testing.T) {
 // It is not parallel, because it counts goroutines.
 func TestSmallStoresAreCheap(t *testing.T) {
 	b, _ := open(t, t.TempDir())
+	random := rand.New(rand.NewPCG(1, 1))
 	before := runtime.NumGoroutine()
 	for _, spec := range []state.Spec{
 		{Name: "table"},
@@ -145,7 +182,7 @@ func TestSmallStoresAreCheap(t *testing.T) {
 		for round := range 100 { // 2 MB of rows pass through, and the last 60 KB stay
 			batch := &state.Batch{}
 			for i := range 20 {
-				batch.Put(fmt.Appendf(nil, "%03d-%d", round, i), make([]byte, 1000))
+				batch.Put(fmt.Appendf(nil, "%03d-%d", round, i), noise(random, 1000))
 			}
 			batch.DeleteBefore(fmt.Appendf(nil, "%03d", max(0, round-2)))
 			m.Apply(batch)

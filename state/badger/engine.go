@@ -170,6 +170,10 @@ func (e *engine) newRunNumber() uint64 {
 	return e.lastRun
 }
 
+// smallWrite is the size below which a batch doesn't look up the free space, which would take longer than the write itself.
+// The batch only goes to the write buffer, and [Backend.watch] notices a full disk within 100 ms.
+const smallWrite = 4 << 10
+
 // writable returns an error if no writes are possible.
 func (e *engine) writable(size int64) error {
 	e.mu.Lock()
@@ -184,6 +188,9 @@ func (e *engine) writable(size int64) error {
 	}
 	if e.isDamaged.Load() {
 		return e.fail("write", state.ErrDamaged)
+	}
+	if 0 < size && size < smallWrite {
+		return nil
 	}
 	return e.roomFor(size)
 }

@@ -13,13 +13,18 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/klauspost/compress/s2"
+
 	"github.com/leatlog/leat/internal/state/rowtable"
 )
 
 // savedBuffer describes a write buffer's on-disk copy. The segments are stored in append-only files, each named after
 // its first segment's number. A file is a sequence of
 //
-//	| length (4, big-endian) | segment |
+//	| compressed (1 bit) | length (31 bits, big-endian) | segment |
+//
+// A segment is compressed with S2 unless that would make it larger. Rows that are written together repeat their field
+// names, so a JSON store shrinks to about a quarter. S2 is faster than most disks, so it doesn't prolong a checkpoint.
 //
 // The checkpoint records each file's length along with its checksum, so later appends don't invalidate the checkpoint.
 type savedBuffer struct {
@@ -32,6 +37,8 @@ const (
 	bufferExt = ".buffer"
 	// largestBufferFile is the size at which a new file begins. A file is deleted when none of its segments is needed.
 	largestBufferFile = 16 << 20
+	// compressedBit is added to the length of a compressed segment.
+	compressedBit = 1 << 31
 )
 
 func bufferFileName(first uint64) string { return fmt.Sprintf("%020d%s", first, bufferExt) }
@@ -79,9 +86,16 @@ func appendSegments(dir string, sum *fileSum, buffer *rowtable.Table, n, next ui
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	out := bufio.NewWriter(io.NewOffsetWriter(f, sum.size)) // overwrites what an interrupted save has left
+	var compressed []byte
 	for ; n < next && sum.size < largestBufferFile; n++ {
 		segment := buffer.Segment(n)
-		for _, part := range [][]byte{binary.BigEndian.AppendUint32(nil, uint32(len(segment))), segment} {
+		header := uint32(len(segment))
+		compressed = s2.Encode(compressed[:cap(compressed)], segment)
+		if len(compressed) < len(segment) {
+			segment = compressed
+			header = uint32(len(compressed)) | compressedBit
+		}
+		for _, part := range [][]byte{binary.BigEndian.AppendUint32(nil, header), segment} {
 			if _, err := out.Write(part); err != nil {
 				return n, err
 			}
@@ -113,11 +127,11 @@ func (s savedBuffer) load(dir string, buffer *rowtable.Table) error {
 			return err
 		}
 		for n := firstSegment(f); len(content) > 0; n++ {
-			if len(content) < 4 || uint64(binary.BigEndian.Uint32(content)) > uint64(len(content)-4) {
-				return fmt.Errorf("%s: segment %d is truncated", f.name, n)
+			var segment []byte
+			segment, content, err = cutSegment(content)
+			if err != nil {
+				return fmt.Errorf("%s: segment %d: %w", f.name, n, err)
 			}
-			segment := content[4:][:binary.BigEndian.Uint32(content)]
-			content = content[4+len(segment):]
 			if _, next := buffer.Segments(); n != next {
 				continue // the segment is obsolete, or an earlier segment is missing
 			}
@@ -130,6 +144,24 @@ func (s savedBuffer) load(dir string, buffer *rowtable.Table) error {
 		return fmt.Errorf("the files of the write buffer end at segment %d, at the checkpoint it ended at %d", next, s.next)
 	}
 	return nil
+}
+
+// cutSegment returns the first segment in a buffer file's verified content, decompressed, and the content that follows it.
+func cutSegment(content []byte) (segment, rest []byte, err error) {
+	if len(content) < 4 {
+		return nil, nil, io.ErrUnexpectedEOF
+	}
+	header := binary.BigEndian.Uint32(content)
+	content = content[4:]
+	length := int(header &^ compressedBit)
+	if length > len(content) {
+		return nil, nil, io.ErrUnexpectedEOF
+	}
+	segment = content[:length]
+	if header&compressedBit != 0 {
+		segment, err = s2.Decode(nil, segment)
+	}
+	return segment, content[length:], err
 }
 
 // readVerified returns the first want.size bytes of a file, and an error if they don't match the checksum.
