@@ -121,7 +121,7 @@ func (b *fetchBuffer) retainLast() {
 	if b.retained {
 		return
 	}
-	b.records = []plan.Record{cloneRecord(&b.records[0])}
+	b.records = []plan.Record{cloneRecord(&b.records[0], nil)}
 	b.retained = true
 	b.effort.steps++
 	b.effort.needsChunk = true
@@ -142,8 +142,9 @@ func payloadSize(r *plan.Record) int {
 	return size
 }
 
-// cloneRecord returns a deep copy of a record, with the whole payload in one allocation.
-func cloneRecord(r *plan.Record) plan.Record {
+// cloneRecord returns a deep copy of a record, with the whole payload in one allocation. It appends the headers to
+// the given empty slice.
+func cloneRecord(r *plan.Record, headers []plan.Header) plan.Record {
 	payload := make([]byte, 0, payloadSize(r))
 	cloneBytes := func(b []byte) []byte {
 		if b == nil {
@@ -156,7 +157,10 @@ func cloneRecord(r *plan.Record) plan.Record {
 	clone := *r
 	clone.Key = cloneBytes(r.Key)
 	clone.Value = cloneBytes(r.Value)
-	clone.Headers = slices.Clone(r.Headers)
+	clone.Headers = nil
+	if len(r.Headers) > 0 {
+		clone.Headers = append(headers, r.Headers...)
+	}
 	for i, h := range r.Headers {
 		clone.Headers[i].Value = cloneBytes(h.Value)
 	}

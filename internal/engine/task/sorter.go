@@ -39,6 +39,8 @@ type entry struct {
 	oldest restartPoint
 	// record is an array so that it can be passed on as a batch without an allocation.
 	record [1]plan.Record
+	// header saves an allocation for a record with one header, which is usually a repartition topic's stamp.
+	header [1]plan.Header
 	origin plan.Origin
 	// isAnnounced is set once the prefetcher has seen the record.
 	isAnnounced bool
@@ -64,13 +66,14 @@ type restartPoint struct {
 const entryOverhead = 304
 
 func newEntry(r *plan.Record, key checkpoint.SortKey, origin plan.Origin, oldest restartPoint) *entry {
-	return &entry{
+	e := &entry{
 		key:    key,
 		oldest: oldest,
-		record: [1]plan.Record{cloneRecord(r)},
 		origin: origin,
 		size:   payloadSize(r) + len(key.Turn.Path) + entryOverhead,
 	}
+	e.record[0] = cloneRecord(r, e.header[:0])
+	return e
 }
 
 // canFollow reports whether e can come after another entry in a chain.

@@ -19,6 +19,7 @@ type Range struct {
 	rows           []Row
 	sorted, isHeap bool
 	first          [4]Row // backing array for the first page
+	later          []Row  // backing array for the other pages
 	page           int    // size of the next page, or 0 if there are no more pages
 
 	// These fields are guarded by Table.mu. [from, to) is the key range still to be loaded. hasFrom means that the row at
@@ -114,7 +115,8 @@ func (r *Range) nextPage() {
 		r.page = 0
 		return
 	}
-	r.rows = r.read(make([]Row, 0, r.page), r.page)
+	r.later = slices.Grow(r.later, r.page)
+	r.rows = r.read(r.later, r.page)
 	r.page = min(2*r.page, largestPage)
 }
 

@@ -34,6 +34,11 @@ func (t *Table) Sorted(n int) iter.Seq[Row] {
 			offset += e.size
 		}
 	}
+	return t.inKeyOrder(entries)
+}
+
+// inKeyOrder sorts the entries, whose digits must hold the first bytes of their keys, and returns their rows.
+func (t *Table) inKeyOrder(entries []sortEntry) iter.Seq[Row] {
 	t.sortFrom(entries, 0)
 	return func(yield func(Row) bool) {
 		for batch := range slices.Chunk(entries, PrefetchKeys) {

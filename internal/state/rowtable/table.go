@@ -14,7 +14,6 @@ import (
 	"bytes"
 	"hash/maphash"
 	"iter"
-	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -72,16 +71,18 @@ func (t *Table) Order() {
 	if t.order != nil {
 		return
 	}
-	keys := make([][]byte, 0, t.Len())
+	entries := make([]sortEntry, 0, t.Len())
 	for _, s := range t.index.slots { // don't use t.All, which would include rows that Restore hasn't indexed yet
 		if s != 0 {
-			keys = append(keys, decode(t.segments[s.segment(t.first)][s.offset():]).Key())
+			entries = append(entries, sortEntry{segment: uint32(s.segment(t.first)), offset: uint32(s.offset())})
 		}
 	}
-	slices.SortFunc(keys, bytes.Compare)
+	for i, e := range entries {
+		entries[i].digits = digitsAt(t.rowOf(e).Key(), 0)
+	}
 	t.order = new(order)
-	for _, key := range keys {
-		t.order.insert(key)
+	for row := range t.inKeyOrder(entries) {
+		t.order.insert(row.Key())
 	}
 }
 
