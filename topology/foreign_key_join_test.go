@@ -88,6 +88,54 @@ func TestForeignKeyJoin(t *testing.T) {
 	d.expect("inner: 1=null @14", "left-join: 1=bob cherries for false @14")
 }
 
+func customersOfOrders() *topology.Topology {
+	top := topology.New()
+	top.From(left).ToTable("orders").
+		JoinForeign("inner", top.From(people).ToTable("customers"), customerOf, func(_, customer string) string { return customer }).
+		To(joined)
+	return top
+}
+
+func TestForeignKeyJoinDoesNotAnswerNewRowsWithoutPartner(t *testing.T) {
+	d := newDriver(t, customersOfOrders())
+	// expectRecords counts the records in all topics, including the one that it sends.
+	expectRecords := func(want int64, topic string, r plan.Record) {
+		t.Helper()
+		before := d.offset
+		d.send(topic, r)
+		if got := d.offset - before; got != want {
+			t.Errorf("%s=%s caused %d records, want %d", r.Key, r.Value, got, want)
+		}
+	}
+	expectRecords(2, "left", rec("1", "ann apples", 1)) // only the subscription follows
+	expectRecords(3, "left", rec("1", "ann pears", 2))  // an earlier result might have to be withdrawn
+	expectRecords(2, "people", rec("ann", "Ann", 3))
+	d.commitAll()
+	d.expect("joined: 1=Ann @3")
+}
+
+func TestOnlyTablesWithLookupsStayCached(t *testing.T) {
+	d := newDriver(t, customersOfOrders())
+	d.send("people", rec("ann", "Ann", 1))
+	d.send("left", rec("1", "ann apples", 2))
+	d.commitAll()
+	var cached []string
+	for _, task := range d.tasks {
+		task.processor.(plan.Cached).Caches(func(f plan.CacheFigures) {
+			if f.Bytes > 0 {
+				cached = append(cached, f.Store)
+			}
+		})
+	}
+	if !slices.Equal(cached, []string{"customers"}) {
+		t.Errorf("these stores have cached rows: %q", cached)
+	}
+	// The tables still know which rows they have stored.
+	d.send("left", gone("1", 3), gone("2", 4))
+	d.commitAll()
+	d.expect("joined: 1=Ann @2", "joined: 1=null @3")
+}
+
 // A table can be joined with itself. Then one task reads the topics that it writes.
 func TestForeignKeySelfJoin(t *testing.T) {
 	top := topology.New()

@@ -87,7 +87,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 	next := run.Next[FK, Subscription](i, n)
 	out := new(run.Record[FK, Subscription])
 	null := run.NullCheck[FK]()
-	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Bytes, stores.Discard)
+	rows := stores.NewUncachedTable(i, n, spec.Key)
 	in := run.NewInlet(i, n, run.Erase(run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.Value}))
 	send := func(foreignKey []byte, s Subscription, r *run.Record[K, A]) (err error) {
 		raw, _, has := stores.CutSized(foreignKey)
@@ -100,51 +100,59 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 		}
 		return next.Send(out)
 	}
+	var row encodedRow // reused, because the repartition encodes each subscription at once
 	return run.Sink[K, A](func(r *run.Record[K, A]) error {
-		e, err := rows.Entry(r.Key)
+		key, before, err := rows.Get(r.Key)
 		if err != nil {
 			return in.Settle(err, r)
 		}
-		var now, value []byte
+		var now []byte
 		if !in.NoValue(r) {
-			if now, value, err = spec.encode(r.Value, null); err != nil {
+			if err := spec.encode(&row, r.Value, null); err != nil {
 				return in.Handle(err, r)
 			}
-			if err := i.CheckRowSize(n.Store.Name, value); err != nil {
+			if err := i.CheckRowSize(n.Store.Name, row.value); err != nil {
 				return in.Handle(err, r)
+			}
+			if len(row.foreignKey) > 0 {
+				now = row.foreignKey
 			}
 		}
-		key, before := []byte(e.Raw), rows.Cell(e).Value
 		moved := !bytes.Equal(before, now)
 		if moved {
-			rows.Set(e, now, r.Time.UnixMilli())
+			if err := rows.Replace(now, r.Time.UnixMilli()); err != nil {
+				return err
+			}
 		}
 		if now != nil { // subscribe first, so that a row whose foreign key changes always has a result
-			err = send(now, Subscription{rowSet, key, value}, r)
+			err = send(now, Subscription{rowSet, key, row.value}, r)
 		}
 		if err == nil && moved && before != nil && !(now != nil && mutant.Is(mutant.OldForeignKeyKept)) {
 			err = send(before, Subscription{change: rowRemoved, key: key}, r)
 		}
-		if err != nil {
-			return err
-		}
-		return rows.Cache.Relieve()
+		return err
 	})
 }
 
-// encode returns a row's encoded foreign key and value. foreignKey is nil if the row can't produce a result.
-func (spec *ForeignJoin[K, A, FK, B, R]) encode(a A, null run.Nulls[FK]) (foreignKey, value []byte, err error) {
+// encodedRow is a row of A. foreignKey is empty if the row can't produce a result.
+type encodedRow struct{ foreignKey, value []byte }
+
+// encode overwrites row, and reuses its memory.
+func (spec *ForeignJoin[K, A, FK, B, R]) encode(row *encodedRow, a A, null run.Nulls[FK]) (err error) {
+	row.foreignKey = row.foreignKey[:0]
 	if foreign := spec.ForeignKey(a); !run.IsNull(null, foreign) {
-		if foreignKey, err = stores.AppendSized(nil, spec.Foreign, foreign); err != nil {
-			return nil, nil, run.Wrap("foreign key", err)
+		row.foreignKey, err = stores.AppendSized(row.foreignKey, spec.Foreign, foreign)
+		if err != nil {
+			return run.Wrap("foreign key", err)
 		}
 	} else if spec.Left {
-		foreignKey = noForeignKey
+		row.foreignKey = append(row.foreignKey, noForeignKey...)
 	}
-	if value, err = spec.Value.Append([]byte{}, a); err != nil {
-		return nil, nil, run.Wrap("value", err)
+	row.value, err = spec.Value.Append(run.NotNil(row.value[:0]), a)
+	if err != nil {
+		return run.Wrap("value", err)
 	}
-	return foreignKey, value, nil
+	return nil
 }
 
 // Subscribers creates the operator that performs the join in B's task. Its store holds the rows of A:
@@ -174,7 +182,22 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 		*out = run.Record[K, Response[R]]{Key: key, Value: response, Time: run.At(timestamp)}
 		return next.Send(out)
 	}
-	var prefix []byte
+	var prefix, previous []byte
+	// subscribe stores a row of A under rowKey, and looks up its partner in B. It reports whether the row needs a response.
+	//
+	// If an inner join's new subscriber has no partner, there is no result to send, and no earlier result to withdraw. That
+	// applies to every row of A when A is loaded before B.
+	subscribe := func(rowKey []byte, r *run.Record[FK, Subscription]) (b tableValue[B], needsResponse bool, err error) {
+		b, err = lookUp[FK, B](i, n.Tables[0], r.Key)
+		needsResponse = b.found || spec.Left
+		if err == nil && !needsResponse {
+			previous, needsResponse, err = store.Get(previous[:0], rowKey)
+		}
+		if err != nil {
+			return b, false, err
+		}
+		return b, needsResponse, store.Put(rowKey, run.NotNil(r.Value.value), r.Time.UnixMilli())
+	}
 	respondToAll := func(b tableValue[B], timestamp int64) error {
 		return stores.EachRow(i, n.Name, store, prefix, statekey.PrefixEnd(prefix), func(key, value []byte) error {
 			return respond(prefix, Subscription{rowSet, key[len(prefix):], value}, b, timestamp)
@@ -201,12 +224,13 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 			var b tableValue[B]
 			length := len(prefix)
 			prefix = append(prefix, r.Value.key...)
-			if r.Value.change != rowSet {
+			needsResponse := true
+			if r.Value.change == rowSet {
+				b, needsResponse, err = subscribe(prefix, r)
+			} else {
 				err = store.Delete(prefix, r.Time.UnixMilli())
-			} else if err = store.Put(prefix, run.NotNil(r.Value.value), r.Time.UnixMilli()); err == nil {
-				b, err = lookUp[FK, B](i, n.Tables[0], r.Key)
 			}
-			if err != nil {
+			if err != nil || !needsResponse {
 				return run.Broken(i, n.Name, err)
 			}
 			return respond(prefix[:length], r.Value, b, r.Time.UnixMilli())

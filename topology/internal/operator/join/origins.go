@@ -90,11 +90,14 @@ func parseOrigins(row []byte) (o origins, ok bool) {
 	return o, ok
 }
 
-func (o *origins) encode() (row []byte) {
-	add := func(field []byte) { row, _ = stores.AppendSized(row, serde.Bytes, field) }
-	if o.shown != nil {
-		add(o.shown)
+// encode overwrites buffer with the row. It returns nil if there is no result.
+func (o *origins) encode(buffer []byte) []byte {
+	if o.shown == nil {
+		return nil
 	}
+	row := buffer[:0]
+	add := func(field []byte) { row, _ = stores.AppendSized(row, serde.Bytes, field) }
+	add(o.shown)
 	for _, r := range o.replaced {
 		add(r.foreignKey)
 		add(r.result)
@@ -122,7 +125,7 @@ func OriginValues(results run.Format) plan.Rewriter {
 func (spec *ForeignJoin[K, A, FK, B, R]) Origins(i *run.Instance, n *graph.Node) any {
 	results := stores.NewUpdates[K, R](i, n)
 	table := i.Graph.Readers(n.ID)[0]
-	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Bytes, stores.Discard)
+	rows := stores.NewUncachedTable(i, n, spec.Key)
 	in := run.NewInlet(i, n, run.Erase(run.Input[K, Response[R]]{Policy: spec.Policy, Key: spec.Key, Value: ResponseSerde[R]{spec.Result}}))
 	// apply updates a row's origins and returns the update for the table. A response without a foreign key means that the
 	// table doesn't change.
@@ -152,12 +155,12 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Origins(i *run.Instance, n *graph.Node)
 		}
 		return r, err
 	}
+	var now []byte
 	return run.Sink[K, Response[R]](func(r *run.Record[K, Response[R]]) error {
-		e, err := rows.Entry(r.Key)
+		_, before, err := rows.Get(r.Key)
 		if err != nil {
 			return in.Settle(err, r)
 		}
-		before := rows.Cell(e).Value
 		o, ok := parseOrigins(before)
 		if !ok {
 			return run.Broken(i, n.Name, fmt.Errorf("the stored origins of key %s are damaged", run.KeyText(r.Key)))
@@ -166,12 +169,12 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Origins(i *run.Instance, n *graph.Node)
 		if err != nil {
 			return run.Broken(i, n.Name, err)
 		}
-		if now := o.encode(); !bytes.Equal(before, now) {
-			rows.Set(e, now, r.Time.UnixMilli())
+		now = o.encode(now)
+		if !bytes.Equal(before, now) {
+			if err := rows.Replace(now, r.Time.UnixMilli()); err != nil {
+				return err
+			}
 		}
-		if err := results.Emit(r.Key, r.Time.UnixMilli(), update.result, update.found, update.foreignKey != nil); err != nil {
-			return err
-		}
-		return rows.Cache.Relieve()
+		return results.Emit(r.Key, r.Time.UnixMilli(), update.result, update.found, update.foreignKey != nil)
 	})
 }

@@ -2,8 +2,10 @@ package tables
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -12,6 +14,7 @@ import (
 // Table keeps the last value of each key.
 func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 	t := stores.NewKeyedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K]))
+	t.Cache.WriteOnly = !isLookedUp(i.Graph, n.ID)
 	early := i.EarlyLookups(n)
 	early.Watch()
 	in := run.NewInlet(i, n, run.Erase(spec))
@@ -19,7 +22,12 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
 		}
-		e, err := t.Entry(r.Key)
+		if !in.NoValue(r) {
+			if err := t.Check(r.Value); err != nil {
+				return in.Handle(err, r)
+			}
+		}
+		e, err := stores.EntryToReplace(t, r.Key)
 		if err == nil && i.Redrive != nil && e.Timestamp > r.Time.UnixMilli() {
 			warnOfOverwrite(i, n.Name, r.Key, e.Timestamp, r.Time.UnixMilli())
 		}
@@ -29,9 +37,6 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 		case in.NoValue(r):
 			t.Cache.Remove(e, r.Time.UnixMilli())
 		default:
-			if err := t.Check(r.Value); err != nil {
-				return in.Handle(err, r)
-			}
 			t.Set(e, r.Value, r.Time.UnixMilli())
 			early.RowArrived(r.Time.UnixMilli(), false)
 		}
@@ -40,6 +45,15 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 			return err
 		}
 		return t.Cache.Relieve()
+	})
+}
+
+// isLookedUp reports whether any operator looks up a table's rows, directly or through a table that is computed from it.
+//
+//go:noinline
+func isLookedUp(g *graph.Graph, table int) bool {
+	return slices.ContainsFunc(g.Nodes, func(n *graph.Node) bool {
+		return slices.Contains(n.Tables, table) && (n.Emits != prop.MappedRows || isLookedUp(g, n.ID))
 	})
 }
 

@@ -115,10 +115,17 @@ func (c *cache) FindEncoded(p *Page, raw []byte) (*Entry, error) {
 // Add creates the entry for an uncached key, and loads its value from the store. Hot paths call Cached and Add
 // instead of Find, so that they fill a key cell only on a miss.
 func (c *cache) Add(p *Page, raw []byte, key AnyCell) (*Entry, error) {
+	return c.add(p, raw, key, (*cache).Fill)
+}
+
+// filler copies a stored row into a new entry.
+type filler func(c *cache, e *Entry, stored []byte) error
+
+func (c *cache) add(p *Page, raw []byte, key AnyCell, fill filler) (*Entry, error) {
 	e := c.newEntry(p, raw, key)
 	if !p.MayBeStored(raw) {
 		c.Counted.Hits++
-	} else if err := c.read(e); err != nil {
+	} else if err := c.read(e, fill); err != nil {
 		return nil, c.Broken(err)
 	}
 	p.Entries[e.Raw] = e
@@ -163,7 +170,7 @@ func (c *cache) recycle(e *Entry) {
 }
 
 // read fills a new entry from the store.
-func (c *cache) read(e *Entry) error {
+func (c *cache) read(e *Entry, fill filler) error {
 	c.Counted.Misses++
 	if c.load != nil {
 		return c.load(e)
@@ -173,15 +180,23 @@ func (c *cache) read(e *Entry) error {
 		return err
 	}
 	c.ValueBuf = stored[:0]
-	return c.Fill(e, stored)
+	return fill(c, e, stored)
 }
 
 // Fill decodes a stored row into an entry.
-func (c *cache) Fill(e *Entry, stored []byte) (err error) {
-	e.Timestamp, err = c.Decode(e.Cell, stored)
-	if err != nil {
+func (c *cache) Fill(e *Entry, stored []byte) error {
+	if _, err := c.Decode(e.Cell, stored); err != nil {
 		return err
 	}
+	return c.fillWithoutValue(e, stored)
+}
+
+// fillWithoutValue is Fill for an entry whose value is about to be replaced.
+func (c *cache) fillWithoutValue(e *Entry, stored []byte) error {
+	if len(stored) < TimestampSize {
+		return ErrTooShort
+	}
+	e.Timestamp = int64(binary.BigEndian.Uint64(stored))
 	e.size = int32(len(stored))
 	e.Present = true
 	e.stored = true
@@ -306,12 +321,16 @@ func (c *cache) Evict(pages ...*Page) {
 
 // evictAll empties a cache whose only page is p. Call it only after a flush, when no entry is dirty.
 func (c *cache) evictAll(p *Page) {
+	if len(p.List) == 0 {
+		return
+	}
+	p.shrink() // otherwise a map that was once large would be slow to clear
 	for _, e := range p.List {
 		c.recycle(e)
 	}
 	c.Bytes = 0
+	clear(p.Entries)
 	clear(p.List)
-	p.Entries = make(map[string]*Entry, len(p.List))
 	p.List = p.List[:0]
 	p.Complete = false
 }

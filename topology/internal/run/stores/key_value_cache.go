@@ -23,6 +23,8 @@ type KeyValueCache struct {
 	eager bool
 	// hasReceivers is set if any operator receives the table's updates.
 	hasReceivers bool
+	// WriteOnly is set if no operator reads the values. The cache then only combines writes, and each flush empties it.
+	WriteOnly bool
 	// flushing prevents lookups from evicting entries during a flush.
 	flushing bool
 	// evicted is a snapshot of the cache's statistics at the last eviction. Until the miss count reaches bypassUntil, the
@@ -85,6 +87,16 @@ func (c *KeyValueCache) Open() error {
 	}))
 }
 
+// Figures returns the cache's size and statistics. A write-only cache reports no misses, because more memory wouldn't
+// avoid them.
+func (c *KeyValueCache) Figures() plan.CacheFigures {
+	figures := c.cache.Figures()
+	if c.WriteOnly {
+		figures.Misses = 0
+	}
+	return figures
+}
+
 // Punctuate implements [run.Stateful].
 func (c *KeyValueCache) Punctuate() error { return nil }
 
@@ -104,7 +116,8 @@ func (c *KeyValueCache) Flush() error {
 	c.flushing = true
 	defer func() { c.flushing = false }()
 	err := c.FlushEntries(c.emitEntry)
-	if err == nil && c.Counted.Misses < c.bypassUntil && !c.eager {
+	isBypassed := c.Counted.Misses < c.bypassUntil && !c.eager
+	if err == nil && (c.WriteOnly || isBypassed) {
 		c.evictAll(c.page)
 		c.evicted = c.Counted
 	}

@@ -34,7 +34,14 @@ func makeTable[K, V any](i *run.Instance, n *graph.Node, keys run.Serde[K], valu
 }
 
 // Entry returns the entry of a key, or a [run.RecordError] if the key does not encode.
-func (t *KeyedTable[K, V]) Entry(key K) (*Entry, error) {
+func (t *KeyedTable[K, V]) Entry(key K) (*Entry, error) { return t.entry(key, (*cache).Fill) }
+
+// EntryToReplace is like [KeyedTable.Entry], but doesn't decode a stored value. The caller must set or remove the value.
+func EntryToReplace[K, V any](t *KeyedTable[K, V], key K) (*Entry, error) {
+	return t.entry(key, (*cache).fillWithoutValue)
+}
+
+func (t *KeyedTable[K, V]) entry(key K, fill filler) (*Entry, error) {
 	raw, err := t.keys.Append(t.raw[:0], key)
 	if err != nil {
 		return nil, run.RecordError{Err: run.Wrap("key", err)}
@@ -44,7 +51,7 @@ func (t *KeyedTable[K, V]) Entry(key K) (*Entry, error) {
 		return e, nil
 	}
 	t.spare.Key = key
-	return t.Cache.Add(t.Cache.page, raw, &t.spare)
+	return t.Cache.add(t.Cache.page, raw, &t.spare, fill)
 }
 
 // Cell returns the key and the value of an entry.
