@@ -84,6 +84,36 @@ func TestCollectorFollowsTheBudgets(t *testing.T) {
 	}
 }
 
+func TestGarbageFollowsTheCostOfMarking(t *testing.T) {
+	for _, c := range []struct {
+		liveMiB, scannableMiB int64
+		want                  int
+	}{{0, 0, 100}, {50, 1, 100}, {128, 1, 50}, {1000, 1, 25}, {1000, 200, 40}, {1000, 900, 100}} {
+		if got := percentFor(c.liveMiB<<20, c.scannableMiB<<20); got != c.want {
+			t.Errorf("%d MiB of which %d are scannable: GOGC is %d, want %d", c.liveMiB, c.scannableMiB, got, c.want)
+		}
+	}
+}
+
+func TestCollectorSetsOnlyTheDefaultPercent(t *testing.T) {
+	if ownLimit() > 0 {
+		t.Skip("GOMEMLIMIT is set")
+	}
+	defer debug.SetGCPercent(debug.SetGCPercent(defaultPercent))
+	buffers := make([]byte, 300<<20)
+	runtime.GC()
+	for before, want := range map[int]int{defaultPercent: lowestPercent, 200: 200, -1: -1} {
+		debug.SetGCPercent(before)
+		stop := Budget(1 << 30).Enforce(zerolog.Nop())
+		during := readHeap().percent
+		stop()
+		if after := readHeap().percent; during != want || after != before {
+			t.Errorf("GOGC went from %d to %d and then %d, want %d in between", before, during, after, want)
+		}
+	}
+	runtime.KeepAlive(buffers)
+}
+
 func TestOnlyAnAppOfRollupsDividesLessThanItsBudget(t *testing.T) {
 	oneStore := []state.Spec{{Name: "store"}}
 	const (

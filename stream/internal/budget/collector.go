@@ -15,13 +15,19 @@ const (
 	checkInterval = 250 * time.Millisecond
 	// warnInterval is the time between two warnings that the budget is too small.
 	warnInterval = 10 * time.Minute
+	// defaultPercent is Go's default for GOGC, and lowestPercent is the least garbage that a large heap may have.
+	defaultPercent, lowestPercent = 100, 25
+	// harmlessGarbage is too little memory to be worth extra collections.
+	harmlessGarbage = 64 << 20
 )
 
 // enforced is the sum of the budgets of the running apps, because a process has only one garbage collector.
-var enforced struct {
+var enforced = struct {
 	sync.Mutex
 	total int64
-}
+	// percent is the GOGC that adjust has set last.
+	percent int
+}{percent: defaultPercent}
 
 // Enforce makes the garbage collector keep the process within the budget until stop is called. Without a limit, the
 // collector lets the heap grow to twice its live size.
@@ -29,6 +35,9 @@ var enforced struct {
 // A fixed limit would be dangerous. If the program needed more, for example for a large global table, the collector
 // would run constantly and use half the CPU. So Enforce raises the limit along with the live heap, and logs a
 // warning. If the program has its own limit, such as GOMEMLIMIT, Enforce leaves it alone and only warns.
+//
+// Below the limit, Enforce keeps garbage in proportion to the cost of collecting it (see percentFor), unless the program has
+// its own limit or its own GOGC.
 func (b Budget) Enforce(log zerolog.Logger) (stop func()) {
 	adjust(int64(b))
 	done := make(chan struct{})
@@ -62,29 +71,55 @@ func adjust(change int64) (total, limit int64) {
 	defer enforced.Unlock()
 	enforced.total += change
 	limit = math.MaxInt64
+	percent := defaultPercent
+	heap := readHeap()
 	if enforced.total > 0 {
-		live, overhead := inUse()
-		limit = limitFor(enforced.total, live, overhead)
+		limit = limitFor(enforced.total, heap.live, heap.overhead)
+		percent = percentFor(heap.live, heap.scannable)
 	}
-	if ownLimit() == 0 {
-		debug.SetMemoryLimit(limit)
+	if ownLimit() > 0 {
+		return enforced.total, limit
+	}
+	debug.SetMemoryLimit(limit)
+	hasOwnPercent := heap.percent != enforced.percent
+	if !hasOwnPercent && percent != enforced.percent {
+		debug.SetGCPercent(percent)
+		enforced.percent = percent
 	}
 	return enforced.total, limit
+}
+
+// percentFor returns the GOGC for a live heap, of which scannable bytes may contain pointers.
+//
+// By default, Go allows as much garbage as there is live memory, on the assumption that a larger heap takes longer to mark.
+// But most of an app's heap is its stores' write buffers, which have no pointers and cost almost nothing to mark. With 1 GiB
+// of them, the default would take another GiB and save little time. So the garbage is limited to twice the scannable memory.
+// Marking then costs at most half as much per allocated byte as it does in a program whose heap is full of pointers.
+func percentFor(live, scannable int64) int {
+	garbage := max(2*scannable, harmlessGarbage)
+	return int(min(max(100*garbage/max(live, 1), lowestPercent), defaultPercent))
 }
 
 // limitFor returns the garbage collector's memory limit. It allows at least 25% of the live heap for garbage.
 func limitFor(budget, live, overhead int64) int64 { return max(budget, live+live/4+overhead) }
 
-// inUse returns the size of the heap after the last collection, and the memory of the runtime that no collection frees.
-func inUse() (live, overhead int64) {
+// heapFigures describes the garbage collector's state.
+type heapFigures struct {
+	// live is the size of the heap after the last collection.
+	live int64
+	// scannable is the memory that may contain pointers. It includes newer garbage, which errs on the side of Go's default.
+	scannable int64
+	// overhead is the memory of the runtime that no collection frees.
+	overhead int64
+	percent  int // the current GOGC
+}
+
+func readHeap() heapFigures {
 	samples := []metrics.Sample{
-		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/total:bytes"},
+		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}, {Name: "/gc/gogc:percent"}, {Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/released:bytes"},
 	}
 	metrics.Read(samples)
-	overhead = int64(samples[1].Value.Uint64())
-	for _, s := range samples[2:] {
-		overhead -= int64(s.Value.Uint64())
-	}
-	return int64(samples[0].Value.Uint64()), overhead
+	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
+	return heapFigures{live: value(0), scannable: value(1), percent: int(value(2)), overhead: value(3) - value(4) - value(5) - value(6)}
 }
