@@ -22,10 +22,10 @@ import (
 var ErrCannotResume = errors.New("the source cannot continue from its stored position")
 
 // SharedLoss is an [ErrCannotResume] that affects several sources, such as all tables of a restored database. If each of
-// them returns the same SharedLoss, Leat reports one problem, with one command that starts them all over.
+// them returns the same SharedLoss, Leat reports one problem, with one command that starts them over.
 type SharedLoss struct {
 	Reason string
-	// Sources has the [Host.Name] of each source.
+	// Sources has the [Host.Name] of each source that has to start over. The others can continue after that.
 	Sources []string
 }
 

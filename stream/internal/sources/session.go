@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"sync"
@@ -115,13 +116,18 @@ func (f *feed) runSession(ctx context.Context) (err error) {
 	background.Go(s.commitWhileQuiet)
 	background.Go(s.confirmCommits)
 	background.Go(s.expireRecords)
-	if err := s.readToEnd(from); err != nil {
+	err = s.readToEnd(from)
+	if err != nil {
 		s.interrupt(err)
 	}
 	<-s.reading.Done()
 	f.fedUntil.Store(0)
 	background.Wait()
-	return context.Cause(s.reading)
+	cause := context.Cause(s.reading)
+	if errors.Is(err, cause) { // the source may have added its own advice to an error from the Output
+		return err
+	}
+	return cause
 }
 
 // resume loads the bookmark. If the source starts over, its rows will replace the table's.

@@ -21,8 +21,16 @@ type table struct {
 	fields        []field // those of the record's key come first
 	leaves        []leaf  // sorted by OID
 	enumValues    descriptions
-	// publication changes whenever the table's publication is altered, or gains or loses this table.
-	publication string
+	publication   publicationEntry
+}
+
+// publicationEntry describes how a table is published. It is zero if the publication doesn't exist.
+type publicationEntry struct {
+	// version changes whenever the publication is altered, or gains or loses the table.
+	version string
+	// membership has the publication's options, and the OID of its entry for the table.
+	membership string
+	owner      uint32
 }
 
 // hasKey reports whether the table's records have a key. Those of a stream of inserts don't.
@@ -74,14 +82,27 @@ const selectLeaves = `WITH RECURSIVE tree (oid, attachments) AS (
 		relreplident = 'f'
 	FROM tree JOIN pg_class c ON c.oid = tree.oid WHERE relkind <> 'p' ORDER BY 1`
 
-const selectPublication = `SELECT coalesce((SELECT concat(p.xmin, ' ', r.oid)
-	FROM pg_publication p LEFT JOIN pg_publication_rel r ON prpubid = p.oid AND prrelid = $2 WHERE pubname = $1), '')`
+const selectPublication = `SELECT CASE WHEN p.oid IS NULL THEN '' ELSE concat(p.xmin, ' ', r.oid) END,
+		concat_ws(' ', r.oid, pubinsert, pubupdate, pubdelete, pubtruncate, pubviaroot), coalesce(pubowner, 0)
+	FROM (SELECT) one LEFT JOIN pg_publication p ON pubname = $1 LEFT JOIN pg_publication_rel r ON prpubid = p.oid AND prrelid = $2`
+
+// resolveName is the OID of the table with a name and a schema, or NULL. It needs the schema, since to_regclass fails for one
+// that the user may not use.
+const resolveName = `CASE WHEN has_schema_privilege(to_regnamespace(schema), 'USAGE') IS NOT FALSE THEN to_regclass(name)::oid END`
+
+// namesOf returns the arguments of resolveName for each member's table.
+func namesOf(members []*member) (tables []string, schemas []*string) {
+	for _, m := range members {
+		tables = append(tables, m.mapping.table.Sanitize())
+		schemas = append(schemas, m.mapping.schema())
+	}
+	return tables, schemas
+}
 
 // selectFingerprints returns a hash for each table in $1. The hash changes whenever [reader.inspect] could find something
-// else, so one query can watch all tables. $2 has their schemas, since to_regclass fails for a schema that the user
-// may not use. $3 lists the publications.
+// else, so one query can watch all tables. $2 has their schemas, and $3 lists the publications.
 const selectFingerprints = `WITH RECURSIVE tree (n, oid, attachment) AS (
-		SELECT n, CASE WHEN has_schema_privilege(to_regnamespace(schema), 'USAGE') IS NOT FALSE THEN to_regclass(name)::oid END, ''
+		SELECT n, ` + resolveName + `, ''
 		FROM unnest($1::text[], $2::text[]) WITH ORDINALITY names (name, schema, n)
 	UNION ALL
 		SELECT n, inhrelid, i.xmin::text FROM tree JOIN pg_inherits i ON inhparent = tree.oid)
@@ -147,7 +168,7 @@ func (r *reader) readCatalog(ctx context.Context) (*table, error) {
 		if err := t.readFields(ctx, tx, r.mapping); err != nil {
 			return err
 		}
-		return tx.QueryRow(ctx, selectPublication, r.publication, t.oid).Scan(&t.publication)
+		return tx.QueryRow(ctx, selectPublication, r.publication, t.oid).Scan(&t.publication.version, &t.publication.membership, &t.publication.owner)
 	})
 	return t, err
 }

@@ -29,7 +29,7 @@ func (r relation) lacks(field int) bool { return r.indexes != nil && r.indexes[f
 func (f *follower) owns(ctx context.Context, e *event) (bool, error) {
 	if !f.mapping.isTable() {
 		_, isInsert := e.change.(*pglogrepl.InsertMessage)
-		return isInsert && e.relation.RelationID == f.table.oid, nil
+		return isInsert && e.relation.RelationID == f.position.Layout.Table, nil
 	}
 	if truncation, ok := e.change.(*pglogrepl.TruncateMessage); ok {
 		return slices.ContainsFunc(truncation.RelationIDs, f.table.hasLeaf), nil
@@ -112,6 +112,7 @@ func (t *table) matchInserted(m *pglogrepl.RelationMessage) relation {
 	for _, field := range t.fields {
 		i := indexOf(m, field.column.Name)
 		place, isFixed := t.fixedPlace(field.column)
+		isFixed = isFixed && m.RelationID == t.oid // the table that t has replaced could have had any columns
 		switch {
 		case i >= 0:
 		case isFixed && place < len(m.Columns): // the column was renamed

@@ -39,6 +39,7 @@ var changeCases = []struct {
 	{"replaced column", items, `ALTER TABLE items DROP v, ADD v text DEFAULT 'new'`, 2},
 	{"replaced table", items, `DROP TABLE items; CREATE TABLE items (id int PRIMARY KEY, v int); INSERT INTO items VALUES (5, 5)`, 2},
 	{"altered publication", items, `ALTER PUBLICATION SLOT_tables SET (publish = 'insert'); DELETE FROM items WHERE id = 1`, 2},
+	{"new owner of the publication", items, `ALTER PUBLICATION SLOT_tables OWNER TO pg_monitor | UPDATE items SET v = 'c'`, 1},
 	{"new enum value", enums, `ALTER TYPE mood ADD VALUE 'bad' | UPDATE items SET v = 'bad'`, 1},
 	{"renamed enum value", enums, `ALTER TYPE mood RENAME VALUE 'good' TO 'fine'`, 2},
 	{"move between partitions", partitioned, `UPDATE items SET id = 12 WHERE id = 1 | UPDATE items SET v = v + 1`, 1},

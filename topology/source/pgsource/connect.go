@@ -58,6 +58,7 @@ func parseConfig(url string) (*pgxpool.Config, error) {
 // These are PostgreSQL's error codes.
 const (
 	insufficientPrivilege = "42501"
+	lockNotAvailable      = "55P03"
 	undefinedObject       = "42704"
 	undefinedFile         = "58P01"
 )

@@ -2,6 +2,7 @@ package pgsource
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -13,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"golang.org/x/sync/semaphore"
 
@@ -42,25 +42,28 @@ type database struct {
 	// a transaction is open, which must not keep a source from recovering.
 	snapshotSlot, catchUpSlot *semaphore.Weighted
 
-	// isRestored is set once a source has found that the server was restored. The others may not be able to tell by then.
-	isRestored atomic.Bool
+	// lostHistory is set once the server has turned out to lack changes that a source has read.
+	lostHistory atomic.Pointer[lostHistory]
 
 	mu      sync.Mutex
 	members []*member
-	session *session // nil while no source is reading
+	// users counts the running calls to Read and Watch. session is nil while there are none.
+	users   int
+	session *session
 	losses  slotLosses
 	// contestedSince is when the lead found that another program keeps the permanent slot from it, or zero.
 	contestedSince time.Time
+	// unread lists the tables whose inserts are published, although the program has no source for them.
+	unread []string
 }
 
 // member is one source of a database.
 type member struct {
 	*declaration
-	db   *database
-	name string
-
-	claim   atomic.Int32 // holds a claim
-	hasRead atomic.Bool  // the source runs in this process
+	name  string
+	claim claim
+	// fetchPosition is source.Host.Position. It is protected by the database's mutex.
+	fetchPosition func(context.Context) ([]byte, error)
 	// fingerprint is the table's latest hash from selectFingerprints.
 	fingerprint atomic.Int64
 
@@ -68,28 +71,11 @@ type member struct {
 	reloadWarning, slotWarning error
 }
 
-// claim says which part of the WAL the slot must keep for a member.
-//
-// A member claims all until its follower has verified its position, and again during each load. A claim outlasts a failed Read. It
-// returns to claimsAll when this process stops running the source, because another process may then change the position.
-type claim int32
-
-const (
-	// claimsAll keeps the slot where it is. The member's position is unknown or not yet verified, or the member is loading.
-	claimsAll claim = iota
-	// claimsUncommitted keeps the WAL after the member's committed position.
-	claimsUncommitted
-	// claimsNothing is for a member that has no position from which it could continue.
-	claimsNothing
-)
-
-func (m *member) setClaim(c claim) { m.claim.Store(int32(c)) }
-
 // databaseKey is a URL, as a key for source.Host.Share.
 type databaseKey string
 
-// memberIn returns the source's member in an app. The first call adds the member to its database.
-func (d *declaration) memberIn(host source.Host) *member {
+// memberIn returns the source's database and member in an app. The first call adds the member to its database.
+func (d *declaration) memberIn(host source.Host) (*database, *member) {
 	db := host.Share(databaseKey(d.config.ConnString()), &database{
 		config: d.config, names: namesFor(cmp.Or(d.config.ConnConfig.Database, d.config.ConnConfig.User), host.App), log: host.Logger,
 		setup: semaphore.NewWeighted(1), loads: semaphore.NewWeighted(maxLoads),
@@ -97,12 +83,13 @@ func (d *declaration) memberIn(host source.Host) *member {
 	}).(*database)
 	db.mu.Lock()
 	defer db.mu.Unlock()
-	if i := slices.IndexFunc(db.members, func(m *member) bool { return m.declaration == d && m.name == host.Name }); i >= 0 {
-		return db.members[i]
+	i := slices.IndexFunc(db.members, func(m *member) bool { return m.declaration == d && m.name == host.Name })
+	if i < 0 {
+		i = len(db.members)
+		db.members = append(db.members, &member{declaration: d, name: host.Name})
 	}
-	m := &member{declaration: d, db: db, name: host.Name}
-	db.members = append(db.members, m)
-	return m
+	db.members[i].fetchPosition = host.Position
+	return db, db.members[i]
 }
 
 func (db *database) allMembers() []*member {
@@ -118,24 +105,7 @@ func (db *database) allowsSynchronous() bool {
 // runsAllMembers reports whether all of the database's sources run in this process. While a deploy loads a new table, the
 // others still run in the previous version.
 func (db *database) runsAllMembers() bool {
-	return !slices.ContainsFunc(db.allMembers(), func(m *member) bool { return !m.hasRead.Load() })
-}
-
-// oldestNeeded returns the LSN before which no member needs the WAL, or zero if the slot must stay where it is.
-func oldestNeeded(members []*member) pglogrepl.LSN {
-	var needed []pglogrepl.LSN
-	for _, m := range members {
-		switch claim(m.claim.Load()) {
-		case claimsAll:
-			return 0
-		case claimsUncommitted:
-			needed = append(needed, pglogrepl.LSN(m.committed.Load()))
-		}
-	}
-	if len(needed) == 0 {
-		return 0
-	}
-	return slices.Min(needed)
+	return !slices.ContainsFunc(db.allMembers(), (*member).runsElsewhere)
 }
 
 // warnOfReload reports why a table is being reloaded, or what its load is waiting for. nil ends the warning.

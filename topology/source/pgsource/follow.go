@@ -3,6 +3,7 @@ package pgsource
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -32,6 +33,9 @@ type follower struct {
 	relations map[uint32]relation
 	// lookedUp has the relations that might have been new partitions.
 	lookedUp map[uint32]bool
+	// replacedAt is when a stream of inserts found that another table has replaced its own, or zero. The stream emits the
+	// previous table's inserts up to that time, and then stops.
+	replacedAt time.Time
 
 	// from is the LSN from which the events have every transaction in full.
 	from  pglogrepl.LSN
@@ -161,7 +165,7 @@ func (f *follower) readUntil(ctx context.Context, stream *replication, target pg
 
 // begin prepares for events that start at an LSN, which must not be after the position.
 func (f *follower) begin(from pglogrepl.LSN) {
-	f.setClaim(claimsAll) // confirming the position now would discard the WAL that verifies it
+	f.claim.enter(verifying) // confirming the position now would discard the WAL that verifies it
 	f.from = from
 	f.phase = awaitingPosition
 	if f.position.hasLast() && from <= f.position.Last.CommitLSN {
@@ -176,7 +180,12 @@ func (f *follower) refreshTable(ctx context.Context) (err error) {
 		return err
 	}
 	f.relations = map[uint32]relation{}
-	return f.updateLayout(ctx, f.table)
+	err = f.updateLayout(ctx, f.table)
+	if errors.Is(err, errReplaced) && !f.mapping.isTable() {
+		f.replacedAt = cmp.Or(f.replacedAt, time.Now())
+		return nil
+	}
+	return err
 }
 
 func (f *follower) inTransaction() bool { return f.current != transaction{} }
@@ -248,7 +257,7 @@ func (f *follower) advance(lsn pglogrepl.LSN) error {
 	}
 	if f.phase == awaitingPosition {
 		f.phase = verified
-		f.setClaim(claimsUncommitted)
+		f.claim.enter(following)
 	}
 	f.position.LSN = lsn
 	return nil
@@ -272,8 +281,13 @@ func (f *follower) handleProgress(ctx context.Context, e *event) error {
 			return err
 		}
 	}
-	if e.caughtUp.IsZero() {
+	switch {
+	case e.caughtUp.IsZero():
 		return nil
+	case f.replacedAt.IsZero():
+		return f.out.CaughtUp(e.caughtUp)
+	case e.caughtUp.After(f.replacedAt):
+		return errReplaced
 	}
-	return f.out.CaughtUp(e.caughtUp)
+	return nil
 }

@@ -1,9 +1,11 @@
 package pgsource
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -51,43 +53,150 @@ func describeServer(ctx context.Context, conn *pgconn.PgConn, system pglogrepl.I
 // errRestored means that the server has lost or replaced WAL that a source has read, without beginning a new timeline.
 var errRestored = errors.New("the server lacks transactions that were read from it, so the database was restored to an earlier state")
 
-// checkHistory verifies that the position is part of the server's history, and moves the position to the server's timeline.
-func (r *reader) checkHistory(ctx context.Context) error {
-	if r.position.IsRestored {
-		return r.db.lostHistory(errRestored)
-	}
-	if r.db.isRestored.Load() {
-		return errRestored
-	}
-	if err := r.awaitServer(ctx); err != nil {
-		return err
-	}
-	branch, isEarlier := r.server.branches[r.position.Timeline]
+// errSuspectHistory ends a session in which a source has found a loss, but couldn't have the history judged.
+var errSuspectHistory = errors.New("the server seems to lack changes that a source has read, so all sources will check its history again")
+
+// explainLoss returns nil if a position is part of the server's history, whose WAL ends at end.
+func (s server) explainLoss(p position, end pglogrepl.LSN) error {
+	branch, isEarlier := s.branches[p.Timeline]
 	switch {
-	case r.server.system != r.position.System:
-		return r.db.lostHistory(errors.New("the position belongs to another server; the URL has changed, or the database was upgraded or restored from a dump"))
-	case isEarlier && branch < r.position.LSN:
-		return r.db.lostHistory(fmt.Errorf("the server has lost the changes after %s in a failover or restore", branch))
-	case !isEarlier && r.server.timeline != r.position.Timeline:
-		return r.db.lostHistory(fmt.Errorf("after a failover or restore, the server's timeline %d doesn't continue timeline %d", r.server.timeline, r.position.Timeline))
+	case p.IsRestored:
+		return errRestored
+	case s.system != p.System:
+		return errors.New("the position belongs to another server; the URL has changed, or the database was upgraded or restored from a dump")
+	case isEarlier && branch < p.reached():
+		return fmt.Errorf("the server has lost the changes after %s in a failover or restore", branch)
+	case !isEarlier && s.timeline != p.Timeline:
+		return fmt.Errorf("after a failover or restore, the server's timeline %d doesn't continue timeline %d", s.timeline, p.Timeline)
+	case end < p.reached():
+		return errRestored
 	}
-	var end pglogrepl.LSN
-	if err := r.pool.QueryRow(ctx, `SELECT pg_current_wal_flush_lsn()::text`).Scan(&end); err != nil {
+	return nil
+}
+
+// storedPosition is a member's committed position.
+type storedPosition struct {
+	position
+	member *member
+}
+
+// fetchPositions returns the positions of all members that have one, wherever they run.
+func (db *database) fetchPositions(ctx context.Context) (positions []storedPosition, err error) {
+	for _, m := range db.allMembers() {
+		db.mu.Lock()
+		fetch := m.fetchPosition
+		db.mu.Unlock()
+		var p position
+		encoded, err := fetch(ctx)
+		if err == nil {
+			p, err = decodePosition(encoded)
+		}
+		switch {
+		case errors.Is(err, source.ErrCannotResume): // that source will stop by itself
+		case err != nil:
+			return nil, fmt.Errorf("read the position of source %q: %w", m.name, err)
+		case p.hasServer():
+			positions = append(positions, storedPosition{p, m})
+		}
+	}
+	return positions, nil
+}
+
+// lostHistory is the verdict that the server lacks changes that the app has read. It stops all of the database's sources. The
+// server may be a restored backup or a clone, so only an operator can decide that its rows should replace ours.
+type lostHistory struct {
+	loss source.SharedLoss
+	// witnesses are the members whose positions prove a restore. They have to store that. See [position.IsRestored].
+	witnesses []*member
+}
+
+// judgeHistory stops all sources unless the server's history includes all of their positions.
+//
+// The operator is asked to start over all tables, because a reload loses nothing, and a table can't always tell whether a
+// restore has affected it. Starting a stream over repeats or skips inserts, so a stream is only named if it can't continue.
+func (s *session) judgeHistory(ctx context.Context, positions []storedPosition) error {
+	end, err := s.endOfWAL(ctx)
+	if err != nil {
 		return err
 	}
-	if end < r.position.LSN {
-		return errRestored
+	slot, err := s.lookUpSlot(ctx, s.db.names.slot)
+	if err != nil {
+		return err
+	}
+	verdict := new(lostHistory)
+	for _, p := range positions {
+		reason := s.server.explainLoss(p.position, end)
+		if reason != nil && verdict.loss.Reason == "" {
+			verdict.loss.Reason = fmt.Sprintf("%v; check that the URL leads to the right database", reason)
+		}
+		if errors.Is(reason, errRestored) {
+			verdict.witnesses = append(verdict.witnesses, p.member)
+		}
+		hasGap := !p.HasOwnSlot && !slot.has(p.LSN)
+		if reason != nil || p.member.mapping.isTable() || hasGap {
+			verdict.loss.Sources = append(verdict.loss.Sources, p.member.name)
+		}
+	}
+	if verdict.loss.Reason == "" {
+		return nil
+	}
+	s.db.lostHistory.CompareAndSwap(nil, verdict) // all sources must report the same error
+	loss := &s.db.lostHistory.Load().loss
+	s.stop(loss)
+	return loss
+}
+
+func (s *session) endOfWAL(ctx context.Context) (end pglogrepl.LSN, err error) {
+	err = s.pool.QueryRow(ctx, `SELECT pg_current_wal_flush_lsn()::text`).Scan(&end)
+	return end, err
+}
+
+// checkHistory waits for the database's verdict, and moves the position to the server's timeline. A source that has never read
+// anything needs the verdict only once it has checked the server's settings.
+func (r *reader) checkHistory(ctx context.Context) error {
+	var err error
+	if r.position.hasServer() && r.db.lostHistory.Load() == nil {
+		err = r.awaitServer(ctx)
+	}
+	if verdict := r.db.lostHistory.Load(); verdict != nil {
+		if slices.Contains(verdict.witnesses, r.member) {
+			if err := r.noteRestore(); err != nil {
+				return err
+			}
+		}
+		return &verdict.loss
+	}
+	if err != nil || !r.position.hasServer() {
+		return err
+	}
+	// The position can be newer than the verdict, because a snapshot outlasts its session.
+	end, err := r.endOfWAL(ctx)
+	if err != nil {
+		return err
+	}
+	if reason := r.server.explainLoss(r.position, end); reason != nil {
+		return r.reportLoss(ctx, reason)
 	}
 	r.position.Timeline = r.server.timeline
 	return nil
 }
 
-// lostHistory returns the error that stops all of the database's sources. The server may be a restored backup or a clone, so
-// only an operator can decide that its rows should replace ours.
-func (db *database) lostHistory(reason error) error {
-	loss := &source.SharedLoss{Reason: fmt.Sprintf("%v; check that the URL leads to the right database", reason)}
-	for _, m := range db.allMembers() {
-		loss.Sources = append(loss.Sources, m.name)
+// reportLoss has the history judged again, after the source has found that the server lacks its position. It returns an error.
+func (r *reader) reportLoss(ctx context.Context, reason error) error {
+	defer r.stop(errSuspectHistory) // if the judgment fails, the next session will repeat it
+	if errors.Is(reason, errRestored) {
+		if err := r.noteRestore(); err != nil {
+			return err
+		}
 	}
-	return loss
+	positions, err := r.db.fetchPositions(ctx)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(r.judgeHistory(ctx, positions), reason)
+}
+
+func (r *reader) noteRestore() error {
+	r.position.IsRestored = true
+	return r.commit()
 }

@@ -1,6 +1,8 @@
 package pgsource_test
 
 import (
+	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"strings"
@@ -25,11 +27,45 @@ func readInserts[Row any](t *testing.T, db database, from []byte, opts ...pgsour
 	run := sourcetest.Start(t, pgsource.Inserts[Row](db.URL, "outbox", opts...), from, db.streamHost)
 	run.Await(func(s sourcetest.State[string, Row]) bool { return s.CaughtUp })
 	must(t, run.Stop())
+	return valuesOf(run), run.State().Position
+}
+
+func valuesOf[Row any](run *sourcetest.Run[string, Row]) string {
 	var rows []Row
 	for _, r := range run.State().Records {
 		rows = append(rows, r.Value)
 	}
-	return fmt.Sprint(rows), run.State().Position
+	return fmt.Sprint(rows)
+}
+
+// inApp runs a stream of inserts as an app would. The process keeps the source after Read has returned, a bad row stops the
+// source, and notes survive.
+type inApp struct {
+	source.Source[string, item]
+	notes map[string][]byte
+}
+
+func (a inApp) Confirm(ctx context.Context, position []byte) error {
+	return a.Source.(source.Confirmer).Confirm(ctx, position)
+}
+
+func (a inApp) Read(ctx context.Context, from []byte, out source.Output[string, item]) error {
+	return a.Source.Read(ctx, from, appOutput{out, a.notes})
+}
+
+type appOutput struct {
+	source.Output[string, item]
+	notes map[string][]byte
+}
+
+func (o appOutput) Notes() (map[string][]byte, error) { return o.notes, nil }
+
+func (o appOutput) Reject(_ string, _ []byte, cause error) error {
+	return errors.Join(cause, source.ErrBadRecord)
+}
+
+func (s *sharing) startOutbox(from []byte, notes map[string][]byte, opts ...pgsource.Option) *sourcetest.Run[string, item] {
+	return sourcetest.Start[string, item](s.t, inApp{pgsource.Inserts[item](s.db.URL, "outbox", opts...), notes}, from, s.host("outbox"))
 }
 
 func TestInserts(t *testing.T) {
@@ -43,6 +79,8 @@ func TestInserts(t *testing.T) {
 			`SELECT`, "[]"},
 		{"dropped partitions", partitionedOutbox, "[{a}]",
 			`CREATE TABLE new PARTITION OF outbox DEFAULT | INSERT INTO outbox VALUES (2, 'b'), (20, 'c') | DROP TABLE old, new`, "[{b} {c}]"},
+		{"new owner", outbox, "[{a}]",
+			`INSERT INTO outbox VALUES (2, 'b') | ALTER PUBLICATION SLOT_inserts OWNER TO pg_monitor | ALTER TABLE outbox OWNER TO pg_monitor`, "[{b}]"},
 		{"new type", outbox, "[{a}]",
 			`INSERT INTO outbox VALUES (2, 'b') | ALTER TABLE outbox ALTER v TYPE char(2) | INSERT INTO outbox VALUES (3, 'cc')`, "[{b} {cc}]"},
 	} {
@@ -52,7 +90,7 @@ func TestInserts(t *testing.T) {
 			db.Query(t, c.tables)
 			first, position := readInserts[item](t, db, nil)
 			for statement := range strings.SplitSeq(c.statements, " | ") {
-				db.Query(t, statement)
+				db.Query(t, strings.ReplaceAll(statement, "SLOT", db.value(t, "SELECT slot_name"+db.slot()+" AND NOT temporary")))
 			}
 			if then, _ := readInserts[item](t, db, position); first != c.first || then != c.then {
 				t.Errorf("got %s and then %s, want %s and then %s", first, then, c.first, c.then)
@@ -82,6 +120,7 @@ func TestInsertsStopAtAGap(t *testing.T) {
 	for name, statement := range map[string]string{
 		"lost slot":      `SELECT pg_drop_replication_slot('SLOT')`,
 		"unpublished":    `ALTER PUBLICATION SLOT_inserts DROP TABLE outbox; ALTER PUBLICATION SLOT_inserts ADD TABLE outbox`,
+		"undone options": `ALTER PUBLICATION SLOT_inserts SET (publish = ''); ALTER PUBLICATION SLOT_inserts SET (publish = 'insert')`,
 		"replaced table": `DROP TABLE outbox; ` + outbox,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -101,6 +140,94 @@ func TestInsertsStopAtAGap(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestInsertsLoseNothingIfYouFollowTheAdviceForABadRow(t *testing.T) {
+	t.Parallel()
+	s := newSharing(t)
+	s.db.Query(t, outbox)
+	_, position := readInserts[item](t, s.db, nil)
+	s.db.Query(t, `INSERT INTO outbox VALUES (2, NULL), (3, 'c'); DELETE FROM outbox`)
+	failed := s.startOutbox(position, nil)
+	err := failed.Wait()
+	expectError(t, err, "deploy a field type that fits")
+	if strings.Contains(err.Error(), "--restart-source") {
+		t.Error("the advice would lose inserts: ", err)
+	}
+	type fits struct{ V sql.NullString }
+	if rows, _ := readInserts[fits](t, s.db, failed.State().Position); rows != "[{{ false}} {{c true}}]" {
+		t.Error("after the deploy, got ", rows)
+	}
+}
+
+func TestInsertsOfAReplacedTableAreReadBeforeTheSourceStops(t *testing.T) {
+	t.Parallel()
+	s := newSharing(t)
+	s.db.Query(t, outbox)
+	_, position := readInserts[item](t, s.db, nil)
+	s.db.Query(t, `INSERT INTO outbox VALUES (2, 'b')`)
+	s.db.Query(t, `DROP TABLE outbox; CREATE TABLE outbox (v text); INSERT INTO outbox VALUES ('new')`)
+	run := s.startOutbox(position, nil)
+	expectError(t, run.Wait(), source.ErrCannotResume.Error(), "has replaced it")
+	if rows := valuesOf(run); rows != "[{b}]" {
+		t.Error("got ", rows)
+	}
+}
+
+func TestInsertsThatStartOverReadWhatTheSlotHasKept(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ gap, want string }{
+		"lost slot":   {`SELECT pg_drop_replication_slot('SLOT')`, "[{after}]"},
+		"unpublished": {`ALTER PUBLICATION SLOT_inserts DROP TABLE outbox; ALTER PUBLICATION SLOT_inserts ADD TABLE outbox`, "[{before} {after}]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSharing(t, "other")
+			s.db.Query(t, outbox)
+			_, position := readInserts[item](t, s.db, nil)
+			s.restart()
+			s.db.Query(t, `INSERT INTO outbox VALUES (2, 'before')`)
+			s.db.Query(t, strings.ReplaceAll(c.gap, "SLOT", s.db.value(t, "SELECT slot_name"+s.db.slot())))
+			stopped := s.startOutbox(position, nil)
+			expectError(t, stopped.Wait(), source.ErrCannotResume.Error())
+
+			s.db.Query(t, `INSERT INTO outbox VALUES (3, 'after'); DELETE FROM outbox`)
+			other := s.start("other", nil, accept)
+			awaitRecords(other, 1)
+			s.db.awaitConfirmations(t)
+			must(t, other.Stop())
+			s.restart()
+
+			restarted := s.startOutbox(nil, stopped.State().Notes, pgsource.OnlyNewRows())
+			restarted.Await(func(s sourcetest.State[string, item]) bool { return s.CaughtUp })
+			if rows := valuesOf(restarted); rows != c.want {
+				t.Errorf("got %s, want %s", rows, c.want)
+			}
+		})
+	}
+}
+
+func TestInsertsOfARemovedSourceAreKeptUntilTheyAreGivenUp(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, newDatabase(t), items+outbox)
+	_, position := readInserts[item](t, r.db, nil)
+	r.db.await(t, "SELECT bool_or(active) IS NOT TRUE"+r.db.slot())
+	r.db.Query(t, `INSERT INTO outbox VALUES (2, 'b'); DELETE FROM outbox`)
+	r.start()
+	r.awaitCopy()
+	r.db.awaitConfirmations(t)
+	warning := r.run.Await(func(s state) bool { return s.Warning != nil }).Warning
+	r.stop()
+	if rows, _ := readInserts[item](t, r.db, position); rows != "[{b}]" {
+		t.Error("after the source came back, got ", rows)
+	}
+
+	r.db.await(t, "SELECT bool_or(active) IS NOT TRUE"+r.db.slot())
+	_, remedy, _ := strings.Cut(warning.Error(), " run ")
+	r.db.Query(t, remedy)
+	end := r.db.value(t, `SELECT pg_current_wal_lsn()`)
+	r.start()
+	r.db.await(t, "SELECT bool_and(confirmed_flush_lsn >= '"+end+"')"+r.db.slot())
 }
 
 func TestInsertsConform(t *testing.T) {

@@ -23,6 +23,19 @@ type layout struct {
 	Files       members
 	// Adding a partition or an enum value is fine, but changing or removing an existing one requires a new snapshot.
 	Partitions, EnumValues members
+	// Publication changes with any ALTER PUBLICATION, even with one that was undone. Only a new owner is harmless. It shows as a change
+	// of Owner, with the same Membership, which covers the publication's options and its entry for the table.
+	Membership uint64
+	Owner      uint32
+}
+
+// errReplaced is the kind of errStale in which the table's name has come to mean another table.
+var errReplaced = fmt.Errorf("%w: another table has replaced it", errStale)
+
+// hasPublicationOf reports whether the table has been published in the same way since a previous layout.
+func (l layout) hasPublicationOf(previous layout) bool {
+	hasOnlyNewOwner := l.Owner != previous.Owner && l.Membership == previous.Membership
+	return l.Publication == previous.Publication || hasOnlyNewOwner
 }
 
 // members is a fingerprint of a set of catalog objects that may grow.
@@ -71,8 +84,9 @@ func (t *table) layout() layout {
 	slices.Sort(definitions)
 	files, attachments := t.describeLeaves()
 	return layout{
-		Table: t.oid, Publication: digest(t.publication), Columns: digest(columns...), Definitions: digest(definitions...),
+		Table: t.oid, Publication: digest(t.publication.version), Columns: digest(columns...), Definitions: digest(definitions...),
 		Files: files.fingerprint(), Partitions: attachments.fingerprint(), EnumValues: t.enumValues.fingerprint(),
+		Membership: digest(t.publication.membership), Owner: t.publication.owner,
 	}
 }
 
@@ -82,10 +96,11 @@ func (r *reader) updateLayout(ctx context.Context, t *table) error {
 	files, attachments := t.describeLeaves()
 	switch {
 	case current.Table != previous.Table:
-		return fmt.Errorf("%w: another table has replaced it", errStale)
-	case current.Publication != previous.Publication:
+		return errReplaced
+	case !current.hasPublicationOf(previous):
 		return fmt.Errorf("%w: its publication was altered", errStale)
 	case !r.mapping.isTable(): // the other changes can't hide an insert
+		r.position.Layout = current
 		return nil
 	case current.Columns != previous.Columns:
 		return fmt.Errorf("%w: its columns or the program's fields have changed", errStale)

@@ -15,6 +15,8 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/leatlog/leat/topology/source"
 )
 
 // checkpointRows is the number of rows between two checkpoints in a snapshot or a large transaction.
@@ -22,60 +24,97 @@ const checkpointRows = 1000
 
 // load emits a snapshot of the table, and moves the position to the point in the WAL at which the snapshot was taken. The
 // snapshot ends with its connection, so an interrupted load has to start over.
-func (r *reader) load(ctx context.Context) error {
+//
+// ctx ends with the session, and forSnapshots can outlast it.
+func (r *reader) load(ctx, forSnapshots context.Context) error {
 	r.stopWaitingFor(r.member)
-	if r.badRow != nil && r.badRow.unchanged(ctx, r.pool) {
-		return r.badRow
-	}
-	if err := r.dropOwnSlot(ctx); err != nil {
-		return err
-	}
-	// The layout is read before the rows. If the table is altered in between, the follower will notice.
-	t, err := r.prepare(ctx)
+	beforeGap, err := r.positionBeforeGap()
 	if err != nil {
 		return err
 	}
-	r.setClaim(claimsAll)
-	stopWarning := r.warnOfOpenTransactions(ctx)
-	err = r.awaitLead(ctx) // so the slot exists, and begins before the snapshot
-	stopWarning()
-	if err != nil {
-		return err
+	withoutSnapshot := queued
+	if beforeGap.hasSnapshot() {
+		withoutSnapshot = stopped // the source still needs the inserts that the slot has kept
 	}
-	if err := r.db.loads.Acquire(ctx, 1); err != nil {
+	r.claim.enter(withoutSnapshot)
+	t, err := r.awaitTurnToLoad(ctx)
+	if err != nil {
 		return err
 	}
 	defer r.db.loads.Release(1)
 
-	r.position = position{Snapshots: r.position.Snapshots + 1, System: r.server.system, Timeline: r.server.timeline, Layout: t.layout()}
-	if err := r.commit(); err != nil {
-		return err
-	}
-	r.out.Report("snapshots", float64(r.position.Snapshots))
+	r.claim.enter(loading)
 	began := time.Now()
-	var start pglogrepl.LSN
-	err = pgx.BeginTxFunc(ctx, r.pool, consistentRead, func(tx pgx.Tx) (err error) {
-		start, err = r.takeSnapshot(ctx, tx)
-		if err != nil || r.onlyNewRows {
-			return err
-		}
-		if err := r.copyRows(ctx, tx, t); err != nil {
-			return err
-		}
-		return checkNotRewritten(ctx, tx, t)
-	})
+	snapshot, err := r.emitSnapshot(forSnapshots, t)
 	if err != nil {
+		r.claim.enter(withoutSnapshot)
 		return fmt.Errorf("snapshot of table %s: %w", t.name, err)
 	}
-	r.position.startAt(start)
+	r.position.startAt(snapshot)
+	if beforeGap.hasSnapshot() {
+		if err := r.rewindToGap(forSnapshots, beforeGap, snapshot); err != nil {
+			return err
+		}
+	}
 	if err := r.checkpoint(); err != nil {
 		return err
 	}
-	if err := r.out.CaughtUp(began); err != nil { // end the snapshot, so that a later TRUNCATE isn't backdated to its start
-		return err
+	if r.position.LSN == snapshot {
+		if err := r.out.CaughtUp(began); err != nil { // end the snapshot, so that a later TRUNCATE isn't backdated to its start
+			return err
+		}
 	}
 	r.warnOfReload(r.out.Host(), nil)
 	return r.out.Commit()
+}
+
+// awaitTurnToLoad publishes the table, and waits until the slot exists. Unless it fails, the caller must release db.loads.
+func (r *reader) awaitTurnToLoad(ctx context.Context) (*table, error) {
+	if r.badRow != nil && r.badRow.unchanged(ctx, r.pool) {
+		return nil, r.badRow
+	}
+	if err := r.dropOwnSlot(ctx); err != nil {
+		return nil, err
+	}
+	// The layout is read before the rows. If the table is altered in between, the follower will notice.
+	t, err := r.prepare(ctx)
+	if err != nil {
+		return nil, err
+	}
+	stopWarning := r.warnOfOpenTransactions(ctx, r.out.Host())
+	err = r.awaitLead(ctx) // so the slot begins before the snapshot
+	stopWarning()
+	if err != nil {
+		return nil, err
+	}
+	return t, r.db.loads.Acquire(ctx, 1)
+}
+
+// emitSnapshot emits the table's rows, and returns the point in the WAL at which they were read.
+func (r *reader) emitSnapshot(ctx context.Context, t *table) (snapshot pglogrepl.LSN, err error) {
+	r.position = r.position.withoutSnapshot()
+	r.position.Snapshots++
+	r.position.System = r.server.system
+	r.position.Timeline = r.server.timeline
+	r.position.Layout = t.layout()
+	if err := r.commit(); err != nil {
+		return 0, err
+	}
+	r.out.Report("snapshots", float64(r.position.Snapshots))
+	err = pgx.BeginTxFunc(ctx, r.pool, consistentRead, func(tx pgx.Tx) (err error) {
+		snapshot, err = r.takeSnapshot(ctx, tx)
+		if err != nil || r.onlyNewRows {
+			return err
+		}
+		r.position.Last.CommitLSN = snapshot
+		return r.runYielding(ctx, tx, func() error {
+			if err := r.copyRows(ctx, tx, t); err != nil {
+				return err
+			}
+			return checkNotRewritten(ctx, tx, t)
+		})
+	})
+	return snapshot, err
 }
 
 // takeSnapshot makes tx see exactly the transactions that committed before some LSN, and returns that LSN. Only a new
@@ -91,7 +130,7 @@ func (r *reader) takeSnapshot(ctx context.Context, tx pgx.Tx) (pglogrepl.LSN, er
 	}
 	defer conn.Close(ctx)
 	r.out.Host().Logger.Info("loading a PostgreSQL table, once the server's open transactions have ended", "table", r.mapping.table.Sanitize())
-	defer r.warnOfOpenTransactions(ctx)()
+	defer r.warnOfOpenTransactions(ctx, r.out.Host())()
 	options := pglogrepl.CreateReplicationSlotOptions{Temporary: true, Mode: pglogrepl.LogicalReplication, SnapshotAction: "EXPORT_SNAPSHOT"}
 	slot, err := pglogrepl.CreateReplicationSlot(ctx, conn, r.db.names.newTemporarySlot(), "pgoutput", options)
 	if err != nil {
@@ -108,18 +147,17 @@ func (r *reader) takeSnapshot(ctx context.Context, tx pgx.Tx) (pglogrepl.LSN, er
 
 // warnOfOpenTransactions reports a problem unless stop is called soon. The server creates a slot only once its open
 // transactions have ended.
-func (r *reader) warnOfOpenTransactions(ctx context.Context) (stop func()) {
+func (m *member) warnOfOpenTransactions(ctx context.Context, host source.Host) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	host := r.out.Host()
 	var warning sync.WaitGroup
 	warning.Go(func() {
 		if !pause(ctx, answerTimeout) {
 			return
 		}
-		r.warnOfReload(host, errors.New("the table can't be loaded until the server's open transactions have ended: find them with "+
+		m.warnOfReload(host, errors.New("the table can't be loaded until the server's open transactions have ended: find them with "+
 			"SELECT pid, xact_start, query FROM pg_stat_activity WHERE backend_xid IS NOT NULL ORDER BY 2"))
 		<-ctx.Done()
-		r.warnOfReload(host, nil)
+		m.warnOfReload(host, nil)
 	})
 	return func() {
 		cancel()

@@ -74,7 +74,8 @@ func Table[K, Row any](url, table string, opts ...Option) source.Source[K, Row] 
 // first start for the rows that existed then.
 //
 // If inserts may have been missed, for example because the replication slot was lost, the source stops with
-// [source.ErrCannotResume].
+// [source.ErrCannotResume]. The slot retains WAL for a source that has stopped, and also for one that you have removed from the
+// program, until you run the statement that the app's warning names.
 func Inserts[Row any](url, table string, opts ...Option) source.Source[string, Row] {
 	return &typedSource[string, Row]{declare(url, table, nil, reflect.TypeFor[Row](), opts)}
 }
@@ -90,7 +91,8 @@ type options struct{ allowsSynchronous, onlyNewRows bool }
 func AllowSynchronous() Option { return func(o *options) { o.allowsSynchronous = true } }
 
 // OnlyNewRows makes [Inserts] leave out the rows that exist when the source first starts, or starts over. Without it, those
-// rows are copied in one transaction, which must not take longer than ten minutes.
+// rows are copied in one transaction, which must not take longer than ten minutes. In either case, a source that starts over after
+// a gap emits the later inserts that the slot has kept.
 func OnlyNewRows() Option { return func(o *options) { o.onlyNewRows = true } }
 
 // declaration is the part of a source that doesn't depend on its type parameters.
@@ -135,11 +137,16 @@ func (d *declaration) Open(_ context.Context, host source.Host) error {
 	return nil
 }
 
+// Watch lasts as long as this process runs the source, even between its calls to Read.
 func (d *declaration) Watch(ctx context.Context, host source.Host) {
-	m := d.memberIn(host)
-	m.watchSlots(ctx, host)
+	db, m := d.memberIn(host)
+	db.retain()
+	defer db.release()
+	if m == db.allMembers()[0] {
+		db.watchSlots(ctx, m, host)
+	}
 	<-ctx.Done()
-	m.setClaim(claimsAll)
+	m.claim.enter(elsewhere)
 }
 
 func (d *declaration) Confirm(_ context.Context, encoded []byte) error {
@@ -157,5 +164,6 @@ func (s *typedSource[K, Row]) Read(ctx context.Context, from []byte, out source.
 	if s.mistake != nil {
 		return s.mistake
 	}
-	return s.memberIn(out.Host()).read(ctx, from, &typedOutput[K, Row]{Output: out})
+	db, m := s.memberIn(out.Host())
+	return db.read(ctx, m, from, &typedOutput[K, Row]{Output: out})
 }

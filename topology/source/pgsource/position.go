@@ -24,6 +24,7 @@ type position struct {
 	LSN pglogrepl.LSN
 	// Last is the last transaction that changed the table, and Emitted counts its changes that were emitted. The server always
 	// sends whole transactions, so after a restart the source skips that many changes. See also [position.startAt].
+	// During a snapshot, Last only has the LSN of [position.reached].
 	Last    transaction
 	Emitted uint64
 	Layout  layout
@@ -41,6 +42,17 @@ type transaction struct {
 }
 
 func (p *position) hasSnapshot() bool { return p.LSN != 0 }
+
+// hasServer reports whether the source has begun to read from a server.
+func (p *position) hasServer() bool { return p.System != 0 }
+
+// reached returns the newest point in the WAL that the source's records reflect, even if a snapshot is incomplete.
+func (p *position) reached() pglogrepl.LSN { return max(p.LSN, p.Last.CommitLSN) }
+
+// withoutSnapshot returns the position from which a new snapshot begins.
+func (p *position) withoutSnapshot() position {
+	return position{Snapshots: p.Snapshots, System: p.System, Timeline: p.Timeline, Last: transaction{CommitLSN: p.reached()}}
+}
 
 // startAt makes the source skip all transactions that committed before an LSN, and expect none of them.
 func (p *position) startAt(lsn pglogrepl.LSN) {

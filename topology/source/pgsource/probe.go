@@ -73,15 +73,20 @@ type observation struct {
 	isConnected, isSlotFree bool
 	// oldestCopy is the lowest position of the app's temporary slots, or nil.
 	oldestCopy *pglogrepl.LSN
+	// unread lists the tables whose inserts are published, although the program has no source for them.
+	unread []string
 }
 
 // selectObservation takes the permanent slot, the lead's slot, and whether to look at the process that sends the latter.
+// $4 is the publication of inserts, and $5 and $6 are the names and schemas of the tables whose inserts the program reads.
 const selectObservation = `SELECT pg_current_wal_flush_lsn()::text, ` + synchronousColumns + `,
 		bool_or(active AND slot_name = $2) IS TRUE, bool_or(active AND slot_name = $1) IS NOT TRUE,
 		min(confirmed_flush_lsn) FILTER (WHERE temporary)::text,
 		bool_or(CASE WHEN $3 AND slot_name = $2 THEN
 			EXISTS (SELECT FROM pg_stat_activity WHERE pid = active_pid AND wait_event ILIKE 'WalSenderWaitForWAL') END) IS TRUE,
-		clock_timestamp()
+		clock_timestamp(),
+		ARRAY(SELECT prrelid::regclass::text FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid WHERE pubname = $4 AND
+			NOT EXISTS (SELECT FROM unnest($5::text[], $6::text[]) names (name, schema) WHERE prrelid = ` + resolveName + `) ORDER BY 1)
 	FROM pg_replication_slots WHERE starts_with(slot_name, $1)`
 
 // sendProbes takes probes until it fails or ctx ends. After each one it confirms the slot, and requests a report of progress.
@@ -143,9 +148,10 @@ func (l *lead) observe(ctx context.Context, conn *pgx.Conn, previousEnd pglogrep
 	mayEndInRecord := previousEnd%walPageBytes == 0
 	var isDrained bool
 	var now time.Time
+	tables, schemas := namesOf(slices.DeleteFunc(slices.Clone(l.db.allMembers()), func(m *member) bool { return m.mapping.isTable() }))
 	o.askedAt = time.Now()
-	err = conn.QueryRow(ctx, selectObservation, l.db.names.slot, l.stream.slot, mayEndInRecord).
-		Scan(&o.end, &o.standbys.setting, &o.standbys.ownName, &o.isConnected, &o.isSlotFree, &o.oldestCopy, &isDrained, &now)
+	err = conn.QueryRow(ctx, selectObservation, l.db.names.slot, l.stream.slot, mayEndInRecord, l.db.names.publication(false), tables, schemas).
+		Scan(&o.end, &o.standbys.setting, &o.standbys.ownName, &o.isConnected, &o.isSlotFree, &o.oldestCopy, &isDrained, &now, &o.unread)
 	if isDrained && o.end == previousEnd {
 		o.drainedAt = now
 	}
@@ -156,6 +162,7 @@ func (l *lead) observe(ctx context.Context, conn *pgx.Conn, previousEnd pglogrep
 func (l *lead) check(ctx context.Context, o observation) error {
 	wantsSlot := l.readsCopy() && l.db.runsAllMembers()
 	l.db.setContested(wantsSlot)
+	l.db.setUnread(o.unread)
 	switch {
 	case o.isConnected:
 		l.lastConnected = time.Now()
@@ -172,7 +179,10 @@ func (l *lead) check(ctx context.Context, o observation) error {
 func (l *lead) confirmable(o observation) pglogrepl.LSN {
 	members := l.db.allMembers()
 	if l.readsCopy() { // the permanent slot keeps the WAL for the sources that run elsewhere
-		return oldestNeeded(slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return !m.hasRead.Load() }))
+		return oldestNeeded(slices.DeleteFunc(slices.Clone(members), (*member).runsElsewhere))
+	}
+	if len(o.unread) > 0 { // their source may come back, for example after a rollback
+		return 0
 	}
 	if o.oldestCopy != nil {
 		return min(oldestNeeded(members), *o.oldestCopy)
@@ -185,12 +195,7 @@ func (l *lead) updateFingerprints(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	members := l.db.allMembers()
-	var tables []string
-	var schemas []*string
-	for _, m := range members {
-		tables = append(tables, m.mapping.table.Sanitize())
-		schemas = append(schemas, m.mapping.schema())
-	}
+	tables, schemas := namesOf(members)
 	rows, _ := conn.Query(ctx, selectFingerprints, tables, schemas, l.db.names.publications()) // CollectRows returns the error
 	fingerprints, err := pgx.CollectRows(rows, pgx.RowTo[int64])
 	for i, fingerprint := range fingerprints {

@@ -8,11 +8,10 @@ import (
 	"github.com/leatlog/leat/topology/source"
 )
 
-// reader holds the state of one call to Read.
+// reader holds the state of one call to Read. Its member outlasts the call, and its session is shared with the other sources.
 type reader struct {
 	*member
 	*session
-	db          *database
 	out         output
 	publication string // the one that has the table
 	position    position
@@ -25,92 +24,80 @@ type reader struct {
 var errStale = errors.New("changes may have been missed")
 
 // read implements source.Source.Read.
-func (m *member) read(owned context.Context, from []byte, out output) error {
+func (db *database) read(ctx context.Context, m *member, from []byte, out output) error {
 	start, err := decodePosition(from)
 	if err != nil {
 		return err
 	}
-	m.hasRead.Store(true)
+	m.claim.beginRead()
 	m.committed.Store(uint64(start.LSN))
-	s, err := m.db.enter()
+	db.retain()
+	defer db.release()
+	s, err := db.enter()
 	if err != nil {
 		return err
 	}
 	defer s.leave()
 	defer s.stopWaitingFor(m)
-	ctx, stop := context.WithCancelCause(owned)
-	defer stop(nil)
-	defer context.AfterFunc(s.ctx, func() { stop(context.Cause(s.ctx)) })()
 
-	r := &reader{member: m, session: s, db: m.db, out: out, publication: m.db.names.publication(m.mapping.isTable()), position: start}
-	err = r.run(ctx)
-	if ctx.Err() != nil {
+	// A snapshot doesn't need the lead, so it only ends with the session if it is reading from the wrong history.
+	forSnapshots, stopSnapshots := context.WithCancelCause(ctx)
+	defer stopSnapshots(nil)
+	ctx, stop := context.WithCancelCause(forSnapshots)
+	defer stop(nil)
+	defer context.AfterFunc(s.ctx, func() {
+		cause := context.Cause(s.ctx)
+		stop(cause)
+		if errors.Is(cause, source.ErrCannotResume) || errors.Is(cause, errSuspectHistory) {
+			stopSnapshots(cause)
+		}
+	})()
+
+	r := &reader{member: m, session: s, out: out, publication: db.names.publication(m.mapping.isTable()), position: start}
+	err = r.run(ctx, forSnapshots)
+	m.badRow, _ = errors.AsType[*badRow](err)
+	if ctx.Err() != nil && !errors.Is(err, source.ErrBadRecord) && !errors.Is(err, source.ErrCannotResume) {
 		err = context.Cause(ctx)
 	}
-	m.badRow, _ = errors.AsType[*badRow](err)
-	if errors.Is(err, errRestored) {
-		m.db.isRestored.Store(true)
-		s.stop(errRestored)
-		err = r.noteRestore()
-	}
-	cannotContinue := !r.position.hasSnapshot() || errors.Is(err, source.ErrCannotResume)
-	if cannotContinue && owned.Err() == nil {
-		m.setClaim(claimsNothing)
+	if errors.Is(err, source.ErrCannotResume) {
+		m.claim.enter(stopped)
 	}
 	return err
 }
 
 // run only returns with an error.
-func (r *reader) run(ctx context.Context) error {
-	if r.position.hasSnapshot() {
-		r.setClaim(claimsAll)
-		if err := r.checkHistory(ctx); err != nil {
-			return err
-		}
-	}
-	for {
-		var err error
+func (r *reader) run(ctx, forSnapshots context.Context) error {
+	err := r.checkHistory(ctx)
+	for err == nil {
 		switch {
 		case !r.position.hasSnapshot():
-			err = r.load(ctx)
+			err = r.load(ctx, forSnapshots)
 		case r.position.HasOwnSlot:
 			err = r.leaveOwnSlot(ctx)
 		default:
 			err = r.follow(ctx)
 		}
-		if errors.Is(err, errStale) {
+		switch {
+		case errors.Is(err, errRestored):
+			return r.reportLoss(ctx, err)
+		case errors.Is(err, errStale) && r.mapping.isTable():
 			err = r.discardPosition(ctx, err)
-		}
-		if err != nil {
-			return err
+		case errors.Is(err, errStale):
+			return r.stopAtGap(err)
 		}
 	}
+	return err
 }
 
 // discardPosition makes a table reload.
 func (r *reader) discardPosition(ctx context.Context, reason error) error {
-	if !r.mapping.isTable() {
-		return cannotResume("%v; stop deleting the table's rows now, because starting over only emits the rows that it has then, "+
-			"or none with pgsource.OnlyNewRows", reason)
-	}
 	host := r.out.Host()
 	host.Logger.Warn("reloading a PostgreSQL table", "table", r.mapping.table.Sanitize(), "reason", reason.Error())
 	if errors.Is(reason, errGap) { // unlike a migration, this isn't routine
 		r.warnOfReload(host, fmt.Errorf("the table is being reloaded, because %w", reason))
 	}
-	r.position = position{Snapshots: r.position.Snapshots}
+	r.position = r.position.withoutSnapshot()
 	return r.awaitVisible(ctx, r.lastXID)
-}
-
-// noteRestore stores that the server was restored, and returns the error that stops the source.
-func (r *reader) noteRestore() error {
-	if r.position.hasSnapshot() {
-		r.position.IsRestored = true
-		if err := r.commit(); err != nil {
-			return err
-		}
-	}
-	return r.db.lostHistory(errRestored)
 }
 
 func (r *reader) checkpoint() (err error) {

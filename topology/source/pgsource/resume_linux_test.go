@@ -43,6 +43,18 @@ func TestCrashDuringTheSnapshot(t *testing.T) {
 	r.db.await(t, "SELECT count(*) = 1"+r.db.slot())
 }
 
+func TestInterruptedSnapshotIsNotReplacedFromAnotherHistory(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, newDatabase(t), items+manyItems)
+	r.crashAt(1500)
+	interrupted := r.earlier.Position
+	for reason, changedByte := range map[string]int{"another server": systemAt, "restored to an earlier state": lastAt} {
+		r.earlier.Position = slices.Clone(interrupted)
+		r.earlier.Position[changedByte]++
+		r.expectCannotResume(reason)
+	}
+}
+
 func TestBadRowDoesNotRepeatTheSnapshot(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t)
@@ -183,10 +195,7 @@ func TestSecondProcessReadsACopyOfTheSlot(t *testing.T) {
 
 	r.db.Query(t, `INSERT INTO items VALUES (4, 'd')`)
 	r.awaitCopy()
-	for range 3 { // the first process reports its position
-		now := strings.Trim(r.db.Query(t, `SELECT now()`), "[]")
-		r.db.await(t, "SELECT reply_time > '"+now+"' FROM pg_stat_replication WHERE pid = (SELECT active_pid"+r.db.slot()+" AND NOT temporary)")
-	}
+	r.db.awaitConfirmations(t)
 	r.db.await(t, "SELECT max(confirmed_flush_lsn) FILTER (WHERE NOT temporary) <= min(confirmed_flush_lsn) FILTER (WHERE temporary)"+r.db.slot())
 	must(t, r.run.Stop())
 	close(isBlocked)

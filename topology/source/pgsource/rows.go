@@ -154,6 +154,8 @@ type output interface {
 	Checkpoint(position []byte) error
 	Commit() error
 	CaughtUp(asOf time.Time) error
+	Note(key string, value []byte) error
+	Notes() (map[string][]byte, error)
 	Report(name string, value float64)
 	Host() source.Host
 }
@@ -170,6 +172,9 @@ func (o *typedOutput[K, Row]) emit(t *table, c change) error {
 		return err
 	case c.snapshot:
 		return newBadRow(t, c, err)
+	case !t.hasKey():
+		return fmt.Errorf("%w; this insert stays in the WAL, so correcting the row won't help, and starting the source over would "+
+			"lose the inserts that wait behind it: deploy a field type that fits, or an error policy, and the source will continue here", err)
 	}
 	return fmt.Errorf("%w; this change stays in the WAL, so if you correct the row instead of the program, also stop the app "+
 		"and run its program once with --restart-source %s", err, o.Host().Name)

@@ -6,14 +6,16 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// session holds a database's connections to one server. It lasts while any source is reading, or until it fails, which also
-// ends the sources' calls to Read.
+// session holds a database's connections to one server. It lasts while this process runs any of the sources, so a failed
+// Read doesn't cost the lead its copy of the slot. If the session fails, the sources' calls to Read end too, but those that are
+// taking a snapshot finish it first.
 //
 // A session does each of its two steps when a source first asks for it. So a source can check the server's settings before the
 // session connects for replication, and the server's history before the session creates a slot.
@@ -23,7 +25,8 @@ type session struct {
 	ctx     context.Context
 	stop    context.CancelCauseFunc
 	running sync.WaitGroup
-	readers int // protected by db.mu
+	// holders counts the readers, and the database while this is its current session.
+	holders atomic.Int32
 
 	identifying, leading step
 	// server is set by identifying, and the others by leading.
@@ -44,36 +47,64 @@ type step struct {
 	done  chan struct{} // closed if the work has succeeded
 }
 
-// enter returns the database's session, and begins one if necessary. Call leave when you're done.
-func (db *database) enter() (*session, error) {
+// retain keeps the database's session open until release is called.
+func (db *database) retain() {
 	db.mu.Lock()
 	defer db.mu.Unlock()
-	if db.session == nil || db.session.ctx.Err() != nil {
-		pool, err := pgxpool.NewWithConfig(context.Background(), db.config.Copy()) // it connects only when it is used
-		if err != nil {
-			return nil, err
-		}
-		s := &session{
-			db: db, pool: pool, identifying: step{done: make(chan struct{})}, leading: step{done: make(chan struct{})},
-			awaited:  slices.DeleteFunc(slices.Clone(db.members), func(m *member) bool { return claim(m.claim.Load()) == claimsNothing }),
-			gathered: make(chan struct{}),
-		}
-		s.ctx, s.stop = context.WithCancelCause(context.Background())
-		db.session = s
+	db.users++
+}
+
+func (db *database) release() {
+	var ended *session
+	db.mu.Lock()
+	db.users--
+	if db.users == 0 {
+		ended = db.session
+		db.session = nil
 	}
-	db.session.readers++
-	return db.session, nil
+	db.mu.Unlock()
+	if ended != nil {
+		ended.leave()
+	}
+}
+
+// enter returns the database's session, and begins one if necessary. The caller must have retained the database, and must leave
+// the session when it is done.
+func (db *database) enter() (*session, error) {
+	db.mu.Lock()
+	previous := db.session
+	if previous != nil && previous.ctx.Err() == nil {
+		previous.holders.Add(1)
+		db.mu.Unlock()
+		return previous, nil
+	}
+	s, err := db.newSession()
+	db.session = s
+	db.mu.Unlock()
+	if previous != nil {
+		previous.leave()
+	}
+	return s, err
+}
+
+// newSession returns a session that is held by the database and by the caller, who must have locked db.mu.
+func (db *database) newSession() (*session, error) {
+	pool, err := pgxpool.NewWithConfig(context.Background(), db.config.Copy()) // it connects only when it is used
+	if err != nil {
+		return nil, err
+	}
+	s := &session{
+		db: db, pool: pool, identifying: step{done: make(chan struct{})}, leading: step{done: make(chan struct{})},
+		awaited:  slices.DeleteFunc(slices.Clone(db.members), (*member).isAwayFromLead),
+		gathered: make(chan struct{}),
+	}
+	s.ctx, s.stop = context.WithCancelCause(context.Background())
+	s.holders.Store(2)
+	return s, nil
 }
 
 func (s *session) leave() {
-	s.db.mu.Lock()
-	s.readers--
-	isLast := s.readers == 0
-	if isLast && s.db.session == s {
-		s.db.session = nil
-	}
-	s.db.mu.Unlock()
-	if isLast {
+	if s.holders.Add(-1) == 0 {
 		s.stop(nil)
 		s.running.Wait()
 		s.pool.Close()
@@ -99,7 +130,7 @@ func (s *session) await(ctx context.Context, st *step, work func(context.Context
 	}
 }
 
-// awaitServer waits until s.server is known.
+// awaitServer waits until s.server is known, and has proved to have the history of all sources.
 func (s *session) awaitServer(ctx context.Context) error {
 	return s.await(ctx, &s.identifying, s.identify)
 }
@@ -137,13 +168,20 @@ func (s *session) identify(ctx context.Context) error {
 	if err := s.refuseSynchronous(ctx, standbys); err != nil {
 		return err
 	}
+	positions, err := s.db.fetchPositions(ctx) // first, so that none of them is newer than the server's description
+	if err != nil {
+		return err
+	}
 	conn, system, err := s.dialForReplication(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close(ctx)
 	s.server, err = describeServer(ctx, conn, system)
-	return err
+	if err != nil {
+		return err
+	}
+	return s.judgeHistory(ctx, positions)
 }
 
 var errOtherServer = errors.New("the URL now leads to another server, probably after a failover")

@@ -30,10 +30,6 @@ const selectFixes = `SELECT fix FROM pg_roles, LATERAL (VALUES
 // prepare checks the server and the table, and publishes the table. If anything is wrong, it changes nothing and returns
 // all the fixes at once.
 func (r *reader) prepare(ctx context.Context) (*table, error) {
-	if err := r.db.setup.Acquire(ctx, 1); err != nil {
-		return nil, err
-	}
-	defer r.db.setup.Release(1)
 	t, err := r.inspect(ctx)
 	if err != nil {
 		return nil, err
@@ -50,24 +46,46 @@ func (r *reader) prepare(ctx context.Context) (*table, error) {
 	if r.mapping.isTable() {
 		fixes = append(fixes, t.identityFixes()...)
 	}
+	if err := r.publish(ctx, t, fixes); err != nil {
+		return nil, err
+	}
+	return r.inspect(ctx)
+}
+
+// publish adds a table to its publication, unless other fixes are needed first.
+func (r *reader) publish(ctx context.Context, t *table, fixes []string) error {
+	if err := r.db.setup.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer r.db.setup.Release(1)
 	statements, mayPublish, err := r.planPublishing(ctx, t)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if !mayPublish {
 		fixes = append(fixes, statements...)
 	}
 	if len(fixes) > 0 {
-		return nil, fmt.Errorf("the database isn't set up to replicate table %s: run this as an administrator:\n%s", t.name, strings.Join(fixes, "\n"))
+		return fmt.Errorf("the database isn't set up to replicate table %s: run this as an administrator:\n%s", t.name, strings.Join(fixes, "\n"))
 	}
 	if len(statements) == 0 {
-		return t, nil
+		return nil
 	}
+	if err := r.awaitServer(ctx); err != nil { // so that nothing is changed on a server with the wrong history
+		return err
+	}
+	// The other sources are waiting for db.setup. Autovacuum gives up its lock after deadlock_timeout, which is normally a second.
+	const limitWaiting = "SET LOCAL lock_timeout = '2s';\n"
 	script := strings.Join(statements, "\n")
-	if _, err := r.pool.Exec(ctx, script); err != nil {
-		return nil, fmt.Errorf("publish table %s: %w: run this as an administrator:\n%s", t.name, err, script)
+	_, err = r.pool.Exec(ctx, limitWaiting+script)
+	switch {
+	case hasCode(err, lockNotAvailable):
+		return fmt.Errorf("publish table %s: another session has locked it, so the source will try again: if this lasts, "+
+			"look for that session in pg_locks", t.name)
+	case err != nil:
+		return fmt.Errorf("publish table %s: %w: run this as an administrator:\n%s", t.name, err, script)
 	}
-	return r.inspect(ctx)
+	return nil
 }
 
 // identityFixes returns the statements that make updates and deletes carry all the values that the source needs.

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/leatlog/leat/topology/source/pgsource"
 	"github.com/leatlog/leat/topology/source/sourcetest"
 )
@@ -85,6 +87,18 @@ func TestUnsuitableTablesAreRefused(t *testing.T) {
 		r.db.Expect(t, "SELECT count(*) FROM pg_publication_rel WHERE prrelid = to_regclass('items')", "[[0]]")
 		r.db.Expect(t, "SELECT count(*)"+r.db.slot(), "[[0]]")
 	}
+}
+
+func TestPublishingDoesNotWaitForALock(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, newDatabase(t), items)
+	maintenance, err := pgx.Connect(t.Context(), r.db.URL)
+	must(t, err)
+	defer maintenance.Close(t.Context())
+	_, err = maintenance.Exec(t.Context(), `BEGIN; LOCK items IN SHARE UPDATE EXCLUSIVE MODE`)
+	must(t, err)
+	r.start()
+	expectError(t, r.run.Wait(), "another session has locked it")
 }
 
 func validate[Row any]() error {

@@ -1,7 +1,11 @@
 package pgsource_test
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -30,13 +34,56 @@ func newSharing(t *testing.T, tables ...string) *sharing {
 }
 
 func (s *sharing) start(name string, from []byte, beforeEmit func(record) error) *sourcetest.Run[int, item] {
-	return sourcetest.Start[int, item](s.t, hooked{s.sources[name], beforeEmit}, from, s.db.host, func(h *source.Host) {
+	return sourcetest.Start[int, item](s.t, hooked{s.sources[name], beforeEmit}, from, s.host(name))
+}
+
+func (s *sharing) host(name string) func(*source.Host) {
+	return func(h *source.Host) {
+		h.App = s.db.schema
 		h.Name = name
+		h.Table = name != "outbox"
 		h.Share = func(key, value any) any {
 			first, _ := s.shared.LoadOrStore(key, value)
 			return first
 		}
-	})
+	}
+}
+
+// open adds a source to the app without running it, and returns its host.
+func (s *sharing) open(name string, src any, position []byte) source.Host {
+	host := source.Host{
+		Logger: slog.New(slog.DiscardHandler), Warn: func(error) {}, Report: func(string, float64) {},
+		Position: func(context.Context) ([]byte, error) { return position, nil },
+	}
+	s.host(name)(&host)
+	must(s.t, src.(source.Opener).Open(s.t.Context(), host))
+	return host
+}
+
+// restart simulates a new process, once the server has released the slot.
+func (s *sharing) restart() {
+	s.db.await(s.t, "SELECT bool_or(active) IS NOT TRUE"+s.db.slot())
+	s.shared.Clear()
+}
+
+// load runs a table's source until it has caught up, and returns its position.
+func (s *sharing) load(name string) []byte {
+	run := s.start(name, nil, accept)
+	awaitRecords(run, 1)
+	must(s.t, run.Stop())
+	return run.State().Position
+}
+
+// awaitConfirmations waits until the slot's reader has had time to confirm what its sources have committed.
+func (db database) awaitConfirmations(t *testing.T) {
+	for range 3 {
+		now := db.value(t, `SELECT now()`)
+		db.await(t, "SELECT reply_time > '"+now+"' FROM pg_stat_replication WHERE pid = (SELECT active_pid"+db.slot()+" AND NOT temporary)")
+	}
+}
+
+func (db database) value(t *testing.T, query string) string {
+	return strings.Trim(db.Query(t, query), "[]")
 }
 
 func accept(record) error { return nil }
@@ -124,13 +171,100 @@ func TestRestoreStopsASourceThatCannotTell(t *testing.T) {
 	s := newSharing(t, "ahead", "behind")
 	positions := map[string][]byte{}
 	for name := range s.sources {
-		run := s.start(name, nil, accept)
-		awaitRecords(run, 1)
-		must(t, run.Stop())
-		positions[name] = run.State().Position
+		positions[name] = s.load(name)
 	}
 	positions["ahead"][lsnAt] = 0x7f // as if the server's WAL had once been much longer
 	for _, name := range []string{"ahead", "behind"} {
 		expectError(t, s.start(name, positions[name], accept).Wait(), "restored to an earlier state")
+	}
+}
+
+func TestOneLostPositionStopsTheDatabaseBeforeAnythingChanges(t *testing.T) {
+	t.Parallel()
+	s := newSharing(t, "busy", "quiet")
+	s.db.Query(t, outbox)
+	busy := s.load("busy")
+	quiet := s.load("quiet")
+	s.restart()
+	_, inserts := readInserts[item](t, s.db, nil)
+	busy[timelineAt] = 1 // as if the server had been promoted without this timeline's changes
+	expectStop := func(want string) {
+		t.Helper()
+		s.restart()
+		s.open("busy", s.sources["busy"], busy)
+		s.open("outbox", pgsource.Inserts[item](s.db.URL, "outbox"), inserts)
+		err := s.start("quiet", quiet, accept).Wait()
+		if loss, ok := errors.AsType[*source.SharedLoss](err); !ok || fmt.Sprint(loss.Sources) != want {
+			t.Fatalf("got the error %#v, want a loss of the sources %s", err, want)
+		}
+	}
+	expectStop("[busy quiet]")
+	s.db.Query(t, "SELECT pg_drop_replication_slot(slot_name)"+s.db.slot())
+	expectStop("[busy outbox quiet]")
+	s.db.Expect(t, "SELECT count(*)"+s.db.slot(), "[[0]]")
+}
+
+// pauseSnapshot returns a hook that makes a source wait at the first row of its snapshot. awaitPause waits for that.
+func pauseSnapshot(t *testing.T) (hook func(record) error, awaitPause, resume func()) {
+	var isPaused atomic.Bool
+	paused, resume := context.WithCancel(t.Context())
+	hook = func(record) error {
+		isPaused.Store(true)
+		<-paused.Done()
+		return nil
+	}
+	return hook, func() { await.True(t, "the snapshot has begun", isPaused.Load) }, resume
+}
+
+func TestSnapshotSurvivesAFailureOfTheLead(t *testing.T) {
+	t.Parallel()
+	s := newSharing(t, "steady", "loading")
+	s.db.Query(t, `INSERT INTO loading SELECT n, n FROM generate_series(1, 2999) n`)
+	steady := s.start("steady", nil, accept)
+	awaitRecords(steady, 1)
+	hook, awaitPause, resume := pauseSnapshot(t)
+	loading := s.start("loading", nil, hook)
+	awaitPause()
+	s.db.Query(t, "SELECT pg_terminate_backend(active_pid)"+s.db.slot())
+	expectError(t, steady.Wait(), "replication")
+	resume()
+	expectError(t, loading.Wait(), "replication")
+	if got := awaitRecords(s.start("loading", loading.State().Position, accept), 0).Figures["snapshots"]; got != 1 {
+		t.Errorf("the table took %v snapshots, want 1", got)
+	}
+}
+
+func TestSnapshotGivesWayToAMigration(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, newDatabase(t), items)
+	hook, awaitPause, resume := pauseSnapshot(t)
+	r.startWith(hook)
+	awaitPause()
+	r.db.Query(t, `SET lock_timeout = '30s'; ALTER TABLE items ADD more int`)
+	resume()
+	expectError(t, r.run.Wait(), "has given way")
+	r.stop()
+	r.catchUp()
+}
+
+// While a deploy loads a new table, only that source's copy of the slot keeps the previous version from discarding its WAL.
+func TestFailedReadKeepsTheCopyOfTheSlot(t *testing.T) {
+	t.Parallel()
+	s := newSharing(t, "added")
+	previous := newRig(t, s.db, items)
+	previous.start()
+	previous.awaitCopy()
+	host := s.open("added", s.sources["added"], nil)
+	var watching sync.WaitGroup
+	t.Cleanup(watching.Wait)
+	watching.Go(func() { s.sources["added"].(source.Watcher).Watch(t.Context(), host) })
+	position := s.load("added")
+
+	s.db.Query(t, `INSERT INTO added VALUES (1, 1)`)
+	s.db.Query(t, `DELETE FROM items`)
+	previous.awaitCopy()
+	s.db.awaitConfirmations(t)
+	if got := awaitRecords(s.start("added", position, accept), 1).Figures["snapshots"]; got != 1 {
+		t.Errorf("the table took %v snapshots, want 1", got)
 	}
 }

@@ -32,6 +32,9 @@ type slotState struct {
 	confirmed pglogrepl.LSN
 }
 
+// has reports whether the slot can still send the transactions from an LSN on.
+func (s slotState) has(lsn pglogrepl.LSN) bool { return s.exists && !s.isInvalid && s.confirmed <= lsn }
+
 func (s *session) lookUpSlot(ctx context.Context, name string) (slot slotState, err error) {
 	const query = `SELECT slot_name IS NOT NULL, active IS TRUE, wal_status IS NOT DISTINCT FROM 'lost', coalesce(confirmed_flush_lsn, '0/0')::text
 		FROM (SELECT) one LEFT JOIN pg_replication_slots ON slot_name = $1`

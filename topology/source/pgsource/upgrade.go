@@ -3,6 +3,7 @@ package pgsource
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pglogrepl"
 )
@@ -10,13 +11,14 @@ import (
 // In Leat 0.1, each source had its own slot, and a publication with the same name. A source moves to the shared slot once, at
 // its first start, and neither skips nor repeats a change.
 
-// upgradePosition converts a position of version 1, which lacks the last two fields. It returns others as they are.
+// upgradePosition converts a position of version 1, which ends before layout.Membership. It returns others as they are.
 func upgradePosition(encoded []byte) []byte {
 	if encoded[0] != 1 {
 		return encoded
 	}
 	const hasOwnSlot, isRestored = 1, 0
-	return append(append([]byte{positionVersion}, encoded[1:]...), hasOwnSlot, isRestored)
+	var membershipAndOwner [8 + 4]byte
+	return slices.Concat([]byte{positionVersion}, encoded[1:], membershipAndOwner[:], []byte{hasOwnSlot, isRestored})
 }
 
 func (n names) ownSlot(source string) string {

@@ -14,6 +14,8 @@ import (
 
 // These are offsets in an encoded position, and the size of one from Leat 0.1.
 const (
+	systemAt      = 5
+	timelineAt    = 13
 	lsnAt         = 17
 	lastAt        = 25
 	layoutAt      = 49
@@ -60,6 +62,7 @@ func TestUpgradeNeitherSkipsNorRepeatsAChange(t *testing.T) {
 	// Another source has created the shared slot, and a transaction writes to this table before it is published.
 	db.Query(t, outbox)
 	readInserts[item](t, db, nil)
+	db.Query(t, `DROP TABLE outbox`)
 	open, err := pgx.Connect(t.Context(), db.URL)
 	must(t, err)
 	defer open.Close(t.Context())

@@ -36,29 +36,26 @@ const selectSlotSizes = `SELECT slot_name, greatest(wal - restart_lsn, 0)::bigin
 	WHERE starts_with(slot_name, $1) OR starts_with(slot_name, $2) AND NOT active AND slot_name IN (SELECT pubname FROM pg_publication)
 	ORDER BY 1`
 
-// watchSlots reports the WAL that the app's slots retain, until ctx ends. Only a database's first source does that.
+// watchSlots reports the WAL that the app's slots retain, as figures and warnings of one member, until ctx ends.
 //
 // It doesn't need a session, because a slot grows fastest while its sources are failing or have stopped.
-func (m *member) watchSlots(ctx context.Context, host source.Host) {
-	if m != m.db.allMembers()[0] {
-		return
-	}
+func (db *database) watchSlots(ctx context.Context, m *member, host source.Host) {
 	for running := true; running; running = pause(ctx, watchInterval) {
-		err := m.watchOverOneConnection(ctx, host)
+		err := db.watchOverOneConnection(ctx, m, host)
 		host.Logger.Debug("can't measure the replication slots", "error", err) // the sources report the same failure
 	}
 }
 
 // watchOverOneConnection only returns with an error.
-func (m *member) watchOverOneConnection(ctx context.Context, host source.Host) error {
-	conn, err := pgx.ConnectConfig(ctx, m.db.config.ConnConfig)
+func (db *database) watchOverOneConnection(ctx context.Context, m *member, host source.Host) error {
+	conn, err := pgx.ConnectConfig(ctx, db.config.ConnConfig)
 	if err != nil {
 		return err
 	}
 	defer conn.Close(ctx)
 	for running := true; running; running = pause(ctx, watchInterval) {
 		limited, cancel := context.WithTimeout(ctx, answerTimeout)
-		rows, _ := conn.Query(limited, selectSlotSizes, m.db.names.slot, m.db.names.ownSlotPrefix()) // CollectRows returns the error
+		rows, _ := conn.Query(limited, selectSlotSizes, db.names.slot, db.names.ownSlotPrefix()) // CollectRows returns the error
 		slots, err := pgx.CollectRows(rows, pgx.RowToStructByPos[slotSize])
 		cancel()
 		if err != nil {
@@ -71,7 +68,7 @@ func (m *member) watchOverOneConnection(ctx context.Context, host source.Host) e
 		}
 		host.Report("retained_wal_bytes", float64(retained))
 		host.Report("unconfirmed_wal_bytes", float64(unconfirmed))
-		m.warnOfSlots(host, m.db.assess(slots))
+		m.warnOfSlots(host, db.assess(slots))
 	}
 	return ctx.Err()
 }
@@ -86,11 +83,15 @@ func (db *database) assess(slots []slotSize) error {
 				"unless it belongs to another app, run SELECT pg_drop_replication_slot('%[1]s'); DROP PUBLICATION %[1]s;", slot.Name, slot.Retained>>20))
 		case slot.Retained >= retentionWarning:
 			warnings = append(warnings, fmt.Errorf("replication slot %s retains more than %d GiB of WAL: check the server's free disk space, "+
-				"and look for a failing source, or for long transactions in pg_stat_activity", slot.Name, slot.Retained>>30))
+				"and look for a failing or stopped source, or for long transactions in pg_stat_activity", slot.Name, slot.Retained>>30))
 		}
 	}
 	db.mu.Lock()
 	defer db.mu.Unlock()
+	for _, table := range db.unread {
+		warnings = append(warnings, fmt.Errorf("replication slot %s retains all new WAL, because no source reads the inserts of %s any longer: "+
+			"put the source back, or give up its inserts and run ALTER PUBLICATION %s DROP TABLE %[2]s;", db.names.slot, table, db.names.publication(false)))
+	}
 	if !db.contestedSince.IsZero() && time.Since(db.contestedSince) > contestWarning {
 		warnings = append(warnings, fmt.Errorf("another program is reading replication slot %s, so a restart can reload the tables: "+
 			"give all sources for this database the same URL, and if an app on another cluster has the same ID, change one ID", db.names.slot))
@@ -112,4 +113,10 @@ func (db *database) setContested(isContested bool) {
 	} else if db.contestedSince.IsZero() {
 		db.contestedSince = time.Now()
 	}
+}
+
+func (db *database) setUnread(tables []string) {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	db.unread = tables
 }
