@@ -29,4 +29,7 @@ const (
 	SourceFailing SourceState = "failing"
 	// SourceStopped means that the source can't continue from its position. See admin.RestartSource.
 	SourceStopped SourceState = "stopped"
+	// SourceRemoved means that the source is no longer in the program, but has left something behind, such as a replication slot.
+	// Its Warning says what to do, and it has no Operator.
+	SourceRemoved SourceState = "removed"
 )

@@ -48,6 +48,29 @@ type ReloadingSource interface {
 	Reloads() bool
 }
 
+// RetainingSource is implemented by built-in sources whose system keeps retaining data after they were removed from the program.
+type RetainingSource interface {
+	// Leftover returns the fields of the [Leftover] that would remain of an app's source.
+	Leftover(app string) (id, advice string)
+}
+
+// Leftover is something that a removed source leaves in its system, such as a replication slot. It is stored as JSON.
+type Leftover struct {
+	// ID is the same for all sources that share the thing.
+	ID string `json:"id"`
+	// Advice says what remains, and how to remove it.
+	Advice string `json:"advice"`
+}
+
+// Leftover returns the result of [RetainingSource.Leftover], or the zero value for other sources.
+func (f *Feed) Leftover(app string) Leftover {
+	if s, ok := f.Source.(RetainingSource); ok {
+		id, advice := s.Leftover(app)
+		return Leftover{ID: id, Advice: advice}
+	}
+	return Leftover{}
+}
+
 // IsFinite reports whether the source ends by itself.
 func (f *Feed) IsFinite() bool {
 	s, ok := f.Source.(source.Finite)
@@ -85,8 +108,11 @@ func FeedName(app, topic string) (name string, ok bool) {
 	return name, hasPrefix && hasSuffix
 }
 
+// PositionSuffix follows the name of a feed's topic in the name of its position topic.
+const PositionSuffix = "-position"
+
 // PositionTopic returns the name of the topic that stores a feed's position.
-func PositionTopic(app, name string) string { return FeedTopic(app, name) + "-position" }
+func PositionTopic(app, name string) string { return FeedTopic(app, name) + PositionSuffix }
 
 // FeedTransactionalID returns the transactional ID with which any process writes a feed's topics.
 func FeedTransactionalID(app, name string) string { return TransactionalID(app, "source:"+name) }

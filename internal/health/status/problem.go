@@ -143,7 +143,7 @@ var ProblemKinds = []ProblemKind{
 	{FailedReload, Warning, "A reload has failed, so the previous version is still running", "",
 		"The log has the reason. Correct the file and reload it before you restart the process, because the restart may fail too."},
 	{SourceWarning, Warning, "Source {subject} needs attention", "",
-		"Follow the advice in the source's message. The source keeps reading."},
+		"Follow the advice in the source's message. The warning doesn't stop the source."},
 	{FallingBehind, Warning, "The lag keeps growing in {count} of {subject}", "partition",
 		"Find the slowest operator in the console and make it faster, or add workers or processes. If a sink is lagging, check its target system."},
 	{UnmetExpectation, Warning, "Operator {subject} does not meet an expectation", "",

@@ -38,6 +38,8 @@ type bookmark struct {
 	IsReplacing bool `json:"is_replacing,omitempty"`
 	// CurrentAt is the last time at which a table is known to have been current. See timestamps.go.
 	CurrentAt time.Time `json:"current_at,omitzero"`
+	// Leftover is stored for the time after the source was removed from the program. See removed.go.
+	Leftover plan.Leftover `json:"leftover,omitzero"`
 	plantopic.FeedFormats
 
 	// TopicID identifies the topic to which the following offsets refer. A copy on another cluster has different offsets.
@@ -45,6 +47,9 @@ type bookmark struct {
 	// Arrivals says when a stream's records were written, oldest first.
 	Arrivals []arrival `json:"arrivals,omitempty"`
 }
+
+// errOtherApp is the part of an error that says that a position topic isn't this app's.
+var errOtherApp = errors.New("belongs to app")
 
 // readBookmark returns the last committed bookmark, or an empty one if none is found. It waits for an open transaction.
 func readBookmark(ctx context.Context, c *client.Client, app, name string) (b bookmark, found bool, err error) {
@@ -71,7 +76,7 @@ func readBookmark(ctx context.Context, c *client.Client, app, name string) (b bo
 	case b.Format != bookmarkFormat:
 		return bookmark{}, false, fmt.Errorf("%w: it has format %d, so use the version of Leat that wrote it", source.ErrCannotResume, b.Format)
 	case b.App != app:
-		return bookmark{}, false, fmt.Errorf("topic %q belongs to app %q: give the source another name", p.Topic, b.App)
+		return bookmark{}, false, fmt.Errorf("topic %q %w %q: give the source another name", p.Topic, errOtherApp, b.App)
 	}
 	return b, true, nil
 }

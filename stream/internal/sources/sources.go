@@ -13,6 +13,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -63,6 +64,8 @@ type Config struct {
 type Sources struct {
 	cfg   *Config
 	feeds []*feed
+	// removed has the warnings from [Sources.watchRemoved], or is nil.
+	removed atomic.Pointer[[]report.SourceHealth]
 }
 
 // Open opens the sources. Call Close even after an error.
@@ -98,6 +101,9 @@ func (s *Sources) Close() error {
 
 // Run runs the sources whenever this process has the first task, until ctx ends.
 func (s *Sources) Run(ctx context.Context) {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { s.watchRemoved(ctx) })
 	for len(s.feeds) > 0 && s.awaitOwnership(ctx) {
 		runWhile(ctx, s.feeds, s.isOwner)
 	}
@@ -168,12 +174,15 @@ func (s *Sources) Fed() map[string]int64 {
 	return fed
 }
 
-// Health describes the sources that run in this process.
+// Health describes the sources that run in this process, and the removed ones that need attention.
 func (s *Sources) Health() (list []report.SourceHealth) {
 	for _, f := range s.feeds {
 		if h := f.health(); h.State != "" {
 			list = append(list, h)
 		}
+	}
+	if removed := s.removed.Load(); removed != nil && len(*removed) > 0 && s.isOwner() {
+		list = append(list, *removed...)
 	}
 	return list
 }

@@ -15,13 +15,12 @@ import (
 // position that it could ever continue from, and a stream only gets there at its first start, or through --restart-source.
 // A failed Read changes nothing, so a failing source keeps its WAL.
 //
-//	elsewhere ──> verifying <──> following
-//	                │  ^  └─────────┴──> stopped
-//	                v  │
-//	          queued <─> loading
+//	elsewhere -> verifying -> following
+//	elsewhere -> verifying -> queued -> loading -> verifying -> following
 //
-// Each Read begins in verifying, a table can go from following to queued, and every state can return to elsewhere. A stream
-// that was removed from the program has no claim, so its published table stands in for one. See [lead.confirmable].
+// These are a restart and a first start. Each Read begins in verifying, a reload goes back to queued, and every state can
+// end in stopped or elsewhere. A stream that was removed from the program has no claim, so its published table stands in
+// for one. See [lead.confirmable].
 type claim struct {
 	mu    sync.Mutex
 	state claimState
@@ -40,7 +39,8 @@ const (
 	queued
 	// loading: the source is taking a snapshot, and will need the WAL from that snapshot on.
 	loading
-	// stopped: the source waits for the operator. A stream that starts over will read what the slot has kept. See gap.go.
+	// stopped: the source can't continue from its position. A stream stays in this state until it takes its next snapshot, and then
+	// reads what the slot has kept. See gap.go.
 	stopped
 )
 

@@ -77,7 +77,7 @@ type databaseKey string
 // memberIn returns the source's database and member in an app. The first call adds the member to its database.
 func (d *declaration) memberIn(host source.Host) (*database, *member) {
 	db := host.Share(databaseKey(d.config.ConnString()), &database{
-		config: d.config, names: namesFor(cmp.Or(d.config.ConnConfig.Database, d.config.ConnConfig.User), host.App), log: host.Logger,
+		config: d.config, names: d.namesIn(host.App), log: host.Logger,
 		setup: semaphore.NewWeighted(1), loads: semaphore.NewWeighted(maxLoads),
 		snapshotSlot: semaphore.NewWeighted(1), catchUpSlot: semaphore.NewWeighted(1),
 	}).(*database)
@@ -141,6 +141,15 @@ func forSlotName(text string) string {
 // namespace for slots.
 func namesFor(database, app string) names {
 	return names{database: database, app: app, slot: fmt.Sprintf("leat_%.36s_%08x", forSlotName(app), uint32(digest(database, app)))}
+}
+
+func (d *declaration) namesIn(app string) names {
+	return namesFor(cmp.Or(d.config.ConnConfig.Database, d.config.ConnConfig.User), app)
+}
+
+// dropStatements returns the SQL that removes all of the app's objects.
+func (n names) dropStatements() string {
+	return fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); DROP PUBLICATION %s, %s;", n.slot, n.publication(true), n.publication(false))
 }
 
 func (n names) publication(forTables bool) string {

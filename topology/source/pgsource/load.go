@@ -32,11 +32,11 @@ func (r *reader) load(ctx, forSnapshots context.Context) error {
 	if err != nil {
 		return err
 	}
-	withoutSnapshot := queued
+	waiting := queued
 	if beforeGap.hasSnapshot() {
-		withoutSnapshot = stopped // the source still needs the inserts that the slot has kept
+		waiting = stopped // the source still needs the inserts that the slot has kept
 	}
-	r.claim.enter(withoutSnapshot)
+	r.claim.enter(waiting)
 	t, err := r.awaitTurnToLoad(ctx)
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (r *reader) load(ctx, forSnapshots context.Context) error {
 	began := time.Now()
 	snapshot, err := r.emitSnapshot(forSnapshots, t)
 	if err != nil {
-		r.claim.enter(withoutSnapshot)
+		r.claim.enter(waiting)
 		return fmt.Errorf("snapshot of table %s: %w", t.name, err)
 	}
 	r.position.startAt(snapshot)
@@ -59,7 +59,7 @@ func (r *reader) load(ctx, forSnapshots context.Context) error {
 	if err := r.checkpoint(); err != nil {
 		return err
 	}
-	if r.position.LSN == snapshot {
+	if r.position.LSN == snapshot { // otherwise the kept inserts are still to come
 		if err := r.out.CaughtUp(began); err != nil { // end the snapshot, so that a later TRUNCATE isn't backdated to its start
 			return err
 		}

@@ -35,6 +35,7 @@ package pgsource
 import (
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
 	"sync/atomic"
 
@@ -127,6 +128,13 @@ func (d *declaration) Validate() error { return d.mistake }
 
 // Reloads implements plan.ReloadingSource.
 func (d *declaration) Reloads() bool { return d.mapping.isTable() }
+
+// Leftover implements plan.RetainingSource.
+func (d *declaration) Leftover(app string) (id, advice string) {
+	n := d.namesIn(app)
+	advice = fmt.Sprintf("replication slot %s retains all WAL of database %q until it is dropped: run %s", n.slot, n.database, n.dropStatements())
+	return n.slot, advice
+}
 
 // Open makes the source known to its database. The slot will then keep the source's WAL, even before the source runs.
 func (d *declaration) Open(_ context.Context, host source.Host) error {

@@ -1,6 +1,8 @@
 package pgsource_test
 
 import (
+	"context"
+	"encoding/binary"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -147,6 +149,31 @@ func TestIdleTableReleasesWAL(t *testing.T) {
 	r.db.Query(t, `DELETE FROM items`)
 	r.start()
 	r.awaitCopy()
+}
+
+// staleConfirmer only ever tells its source about one position.
+type staleConfirmer struct {
+	hooked
+	position []byte
+}
+
+func (s staleConfirmer) Confirm(ctx context.Context, _ []byte) error {
+	return s.hooked.Confirm(ctx, s.position)
+}
+
+// Some servers would move the slot back. It would then seem to have changes that it has discarded.
+func TestStalePositionIsNotConfirmed(t *testing.T) {
+	t.Parallel()
+	r := copied(t, newDatabase(t))
+	stale := slices.Clone(r.earlier.Position)
+	binary.BigEndian.PutUint64(stale[lsnAt:], 1)
+	before := r.db.value(t, "SELECT confirmed_flush_lsn"+r.db.slot())
+	r.db.Query(t, `DELETE FROM items WHERE id = 1`)
+	table := staleConfirmer{hooked{pgsource.Table[int, item](r.db.URL, "items"), accept}, stale}
+	r.run = sourcetest.Start[int, item](t, table, r.earlier.Position, r.db.host)
+	r.awaitCopy()
+	r.db.awaitConfirmations(t)
+	r.db.Expect(t, "SELECT flush_lsn >= '"+before+"' FROM pg_stat_replication WHERE pid = (SELECT active_pid"+r.db.slot()+")", "[[t]]")
 }
 
 // copied returns a rig whose source has copied the table and stopped.

@@ -96,7 +96,7 @@ func (s *session) createSlot(ctx context.Context) error {
 	name := s.db.names.slot
 	s.db.log.Warn("creating a replication slot, once the server's open transactions have ended: "+
 		"drop the slot when you retire this app, or it will fill the server's disk",
-		"drop_with", fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); DROP PUBLICATION %s, %s;", name, s.db.names.publication(true), s.db.names.publication(false)))
+		"drop_with", s.db.names.dropStatements())
 	if _, err := s.pool.Exec(ctx, create, name); err != nil {
 		return fmt.Errorf("create replication slot %s: %w", name, err)
 	}

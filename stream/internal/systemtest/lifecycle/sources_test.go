@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -162,6 +163,47 @@ func TestUndecodableInputFollowsTheErrorPolicy(t *testing.T) {
 		origins = append(origins, origin)
 	})
 	c.want(strings.Join(origins, ", "), "orders.csv:17, the record with key old, orders.csv:19")
+}
+
+func TestSourceCanAddAdviceToAnErrorOfItsOutput(t *testing.T) {
+	t.Parallel()
+	c := newSourceCluster(t)
+	s := newScript(func(ctx context.Context, out output) error {
+		return fmt.Errorf("%w; fix the export", garbage(ctx, out))
+	})
+	s.finite = true
+	c.wantError(c.runToEnd(copyStream(s)), "fix the export")
+}
+
+// retaining is a source that leaves a slot behind.
+type retaining struct {
+	*script
+	slot string
+}
+
+func (r retaining) Leftover(string) (id, advice string) { return r.slot, "drop slot " + r.slot }
+
+func TestRemovedSourceIsReportedUntilItIsCleanedUp(t *testing.T) {
+	t.Parallel()
+	c := newSourceCluster(t)
+	slots := map[string]string{"kept": "a", "sibling": "a", "last": "b"}
+	program := func(names ...string) *topology.Topology {
+		top := topology.New()
+		for _, name := range names {
+			top.FromSource[string, string](name, retaining{newScript(emitEvent("k", name)), slots[name]}).To(out)
+		}
+		return top
+	}
+	c.must(c.runToEnd(program("kept", "sibling", "last")))
+	p := c.startAndWait(program("kept"))
+	await.True(t, "the slot is reported", func() bool { return p.hasProblem(status.SourceWarning) })
+	removed := slices.DeleteFunc(p.Health().Sources, func(h report.SourceHealth) bool { return h.State != report.SourceRemoved })
+	if len(removed) != 1 || !strings.Contains(removed[0].Warning, "drop slot b") {
+		t.Fatalf("got the removed sources %+v", removed)
+	}
+	_, topics, _ := strings.Cut(removed[0].Warning, "leat topic delete ")
+	c.must(c.client.DeleteTopics(t.Context(), strings.Fields(topics)...))
+	await.True(t, "the warning ends", func() bool { return !p.hasProblem(status.SourceWarning) })
 }
 
 func TestClearDeletesCommittedAndUncommittedRows(t *testing.T) {
