@@ -82,7 +82,8 @@ func (s *Sources) findLeftovers(ctx context.Context) (warnings []report.SourceHe
 		for _, name := range sourcesOf[id] {
 			topics = append(topics, plan.FeedTopic(s.cfg.App, name), plan.PositionTopic(s.cfg.App, name))
 		}
-		warning := fmt.Sprintf("the source was removed, but %s and then end this warning with: leat topic delete %s", advice[id], strings.Join(topics, " "))
+		warning := fmt.Sprintf("the source was removed, but %s then, once you no longer need its records for a rollback, "+
+			"end this warning with: leat topic delete %s", advice[id], strings.Join(topics, " "))
 		warnings = append(warnings, report.SourceHealth{Source: sourcesOf[id][0], State: report.SourceRemoved, Warning: warning})
 	}
 	return warnings, nil

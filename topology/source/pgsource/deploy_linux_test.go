@@ -91,6 +91,32 @@ func TestRestoredDatabaseAsksOnce(t *testing.T) {
 	must(t, run(clone.URL, "--until-end"))
 }
 
+func TestRestartedOutboxEmitsRowsThatWereCleanedUpWhileItWasStopped(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	db := newDatabase(t)
+	broker := brokertest.Start(t, brokertest.InMemoryDisk())
+	type row struct {
+		V string `db:",key"`
+	}
+	run := func(flags ...string) error {
+		top := topology.New()
+		top.FromSource("outbox", pgsource.Inserts[item](db.URL, "outbox")).
+			ToSink("copy", postgres.Upsert(db.URL, "copies", func(_ string, v item) row { return row(v) }, postgres.CreateTable(), postgres.NoDeletes()))
+		return runProgram(t, program.New(db.schema, top), broker, flags...)
+	}
+	db.Query(t, outbox)
+	must(t, run("--until-end"))
+	db.await(t, "SELECT bool_or(active) IS NOT TRUE"+db.slot())
+	db.Query(t, "SELECT pg_drop_replication_slot(slot_name)"+db.slot())
+	db.Query(t, `INSERT INTO outbox VALUES (2, 'in the gap')`)
+	expectError(t, run("--until-end"), "--restart-source outbox")
+	db.Query(t, `INSERT INTO outbox VALUES (3, 'cleaned up'); DELETE FROM outbox WHERE id = 3`)
+	must(t, run("--restart-source", "outbox"))
+	must(t, run("--until-end"))
+	db.Expect(t, `SELECT v FROM copies ORDER BY v`, "[[a] [cleaned up] [in the gap]]")
+}
+
 func TestBuildRefusesAStream(t *testing.T) {
 	top := topology.New()
 	top.FromSource("items", pgsource.Table[int, item]("postgres://localhost/shop", "items"))
