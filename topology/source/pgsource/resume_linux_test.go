@@ -1,6 +1,8 @@
 package pgsource_test
 
 import (
+	"context"
+	"encoding/binary"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,6 +43,18 @@ func TestCrashDuringTheSnapshot(t *testing.T) {
 	r.start()
 	r.awaitCopy()
 	r.db.await(t, "SELECT count(*) = 1"+r.db.slot())
+}
+
+func TestInterruptedSnapshotIsNotReplacedFromAnotherHistory(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, newDatabase(t), items+manyItems)
+	r.crashAt(1500)
+	interrupted := r.earlier.Position
+	for reason, changedByte := range map[string]int{"another server": systemAt, "restored to an earlier state": lastAt} {
+		r.earlier.Position = slices.Clone(interrupted)
+		r.earlier.Position[changedByte]++
+		r.expectCannotResume(reason)
+	}
 }
 
 func TestBadRowDoesNotRepeatTheSnapshot(t *testing.T) {
@@ -137,6 +151,31 @@ func TestIdleTableReleasesWAL(t *testing.T) {
 	r.awaitCopy()
 }
 
+// staleConfirmer only ever tells its source about one position.
+type staleConfirmer struct {
+	hooked
+	position []byte
+}
+
+func (s staleConfirmer) Confirm(ctx context.Context, _ []byte) error {
+	return s.hooked.Confirm(ctx, s.position)
+}
+
+// Some servers would move the slot back. It would then seem to have changes that it has discarded.
+func TestStalePositionIsNotConfirmed(t *testing.T) {
+	t.Parallel()
+	r := copied(t, newDatabase(t))
+	stale := slices.Clone(r.earlier.Position)
+	binary.BigEndian.PutUint64(stale[lsnAt:], 1)
+	before := r.db.value(t, "SELECT confirmed_flush_lsn"+r.db.slot())
+	r.db.Query(t, `DELETE FROM items WHERE id = 1`)
+	table := staleConfirmer{hooked{pgsource.Table[int, item](r.db.URL, "items"), accept}, stale}
+	r.run = sourcetest.Start[int, item](t, table, r.earlier.Position, r.db.host)
+	r.awaitCopy()
+	r.db.awaitConfirmations(t)
+	r.db.Expect(t, "SELECT flush_lsn >= '"+before+"' FROM pg_stat_replication WHERE pid = (SELECT active_pid"+r.db.slot()+")", "[[t]]")
+}
+
 // copied returns a rig whose source has copied the table and stopped.
 func copied(t *testing.T, db database) *rig {
 	r := newRig(t, db, items)
@@ -183,10 +222,7 @@ func TestSecondProcessReadsACopyOfTheSlot(t *testing.T) {
 
 	r.db.Query(t, `INSERT INTO items VALUES (4, 'd')`)
 	r.awaitCopy()
-	for range 3 { // the first process reports its position
-		now := strings.Trim(r.db.Query(t, `SELECT now()`), "[]")
-		r.db.await(t, "SELECT reply_time > '"+now+"' FROM pg_stat_replication WHERE pid = (SELECT active_pid"+r.db.slot()+" AND NOT temporary)")
-	}
+	r.db.awaitConfirmations(t)
 	r.db.await(t, "SELECT max(confirmed_flush_lsn) FILTER (WHERE NOT temporary) <= min(confirmed_flush_lsn) FILTER (WHERE temporary)"+r.db.slot())
 	must(t, r.run.Stop())
 	close(isBlocked)

@@ -32,6 +32,9 @@ type slotState struct {
 	confirmed pglogrepl.LSN
 }
 
+// has reports whether the slot can still send the transactions from an LSN on.
+func (s slotState) has(lsn pglogrepl.LSN) bool { return s.exists && !s.isInvalid && s.confirmed <= lsn }
+
 func (s *session) lookUpSlot(ctx context.Context, name string) (slot slotState, err error) {
 	const query = `SELECT slot_name IS NOT NULL, active IS TRUE, wal_status IS NOT DISTINCT FROM 'lost', coalesce(confirmed_flush_lsn, '0/0')::text
 		FROM (SELECT) one LEFT JOIN pg_replication_slots ON slot_name = $1`
@@ -93,7 +96,7 @@ func (s *session) createSlot(ctx context.Context) error {
 	name := s.db.names.slot
 	s.db.log.Warn("creating a replication slot, once the server's open transactions have ended: "+
 		"drop the slot when you retire this app, or it will fill the server's disk",
-		"drop_with", fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); DROP PUBLICATION %s, %s;", name, s.db.names.publication(true), s.db.names.publication(false)))
+		"drop_with", s.db.names.dropStatements())
 	if _, err := s.pool.Exec(ctx, create, name); err != nil {
 		return fmt.Errorf("create replication slot %s: %w", name, err)
 	}
