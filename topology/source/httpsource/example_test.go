@@ -44,7 +44,7 @@ func gitHub(secret string) httpsource.Handler[Event] {
 		}
 		event := Event{Type: r.Header.Get("X-GitHub-Event")}
 		err := json.Unmarshal(body, &event.Payload)
-		return []Event{event}, r.Header.Get("X-GitHub-Delivery"), err
+		return []Event{event}, want, err // the signature is the key, because X-GitHub-Delivery isn't signed
 	}
 }
 

@@ -1,11 +1,13 @@
 package httpsource
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -144,12 +146,47 @@ func TestBackpressure(t *testing.T) {
 
 	full := newSource()
 	start(t, full)
-	full.server.buffered.Add(1 << 30)
+	other := &reservation{buffers: full.server.buffers}
+	other.Write(make([]byte, (bufferedBodies+1)*full.maxBody))
 	expect(t, full, "429 ", "{}")
-	if left := full.server.buffered.Add(-1 << 30); left != 0 {
+	other.release()
+	if left := usedBytes(full); left != 0 {
 		t.Errorf("%d bytes are still counted", left)
 	}
 	expect(t, full, "200 ", "{}")
+}
+
+func usedBytes(s *Source[string, click]) int64 {
+	s.server.buffers.mu.Lock()
+	defer s.server.buffers.mu.Unlock()
+	return s.server.buffers.used
+}
+
+func TestStalledUploadsGiveWay(t *testing.T) {
+	const limit = 1000
+	s := newSource(MaxBody(limit))
+	start(t, s)
+	own, _ := decodePosition(s.server.position)
+	var stalled []net.Conn
+	for i := range int64(bufferedBodies) {
+		conn, err := net.Dial("tcp", own.Address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%*s", limit, limit-1, "")
+		await.True(t, "the upload is buffered", func() bool { return usedBytes(s) == (i+1)*(limit-1) })
+		stalled = append(stalled, conn)
+	}
+	await.True(t, "a prompt request is stored", func() bool {
+		return strings.HasPrefix(post(t.Context(), s, "{}"+strings.Repeat(" ", limit/2)), "200 ")
+	})
+	if status, err := bufio.NewReader(stalled[0]).ReadString('\n'); !strings.Contains(status, " 429 ") {
+		t.Errorf("the oldest upload got %q and the error %v, want status 429", status, err)
+	}
+	if got, want := usedBytes(s), int64((bufferedBodies-1)*(limit-1)); got != want {
+		t.Errorf("%d bytes are counted, want %d", got, want)
+	}
 }
 
 func TestForwardingFollowsTheReader(t *testing.T) {

@@ -82,8 +82,9 @@ type server[V any] struct {
 	reading   atomic.Bool
 	requests  chan *request[V]
 	forwarder *forwarder
-	// buffered counts the bytes of all open requests, and refused counts the responses other than 200.
-	buffered, refused atomic.Int64
+	buffers   *buffers
+	// refused counts the responses other than 200.
+	refused atomic.Int64
 	// lastLogged is the Unix time of the last log line about a refused request.
 	lastLogged atomic.Int64
 }
@@ -106,7 +107,7 @@ func listen[V any](o options, host source.Host, decode decoder[V]) (*server[V], 
 		return nil, fmt.Errorf("%w: give each process on this machine its own port", err)
 	}
 	s := &server[V]{options: o, log: host.Logger, decode: decode, id: rand.Text(), proof: rand.Text(), ended: make(chan struct{}),
-		requests: make(chan *request[V]), forwarder: newForwarder(host, o.token, encryption)}
+		requests: make(chan *request[V]), forwarder: newForwarder(host, o.token, encryption), buffers: &buffers{maxBody: o.maxBody}}
 	s.position, err = json.Marshal(position{Version: positionVersion, Reader: s.id, Proof: s.proof, Address: o.advertised(l.Addr().(*net.TCPAddr))})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -176,9 +177,9 @@ func (s *server[V]) answer(w http.ResponseWriter, r *http.Request) answer {
 		w.Header().Set("Allow", http.MethodPost)
 		return answer{http.StatusMethodNotAllowed, "send records with POST"}
 	}
-	memory := &reservation{total: &s.buffered, maxBody: s.maxBody}
+	memory := &reservation{buffers: s.buffers}
 	defer memory.release()
-	raw, err := memory.readAll(http.MaxBytesReader(w, r.Body, s.maxBody))
+	raw, err := memory.upload(w, r.Body)
 	if err != nil {
 		return s.unreadable(err, answer{http.StatusRequestTimeout, "the body didn't arrive completely: send the request again"})
 	}

@@ -141,7 +141,10 @@ func TestGitHub(t *testing.T) {
 		e.post(storedOne, body, issues, first, signature, "Host: hooks.example")
 		e.post(duplicate, body, issues, first, signature)
 		e.post("401 ", body, issues, first) // a forged request doesn't learn that the key is known
-		e.post(storedOne, body, "X-GitHub-Event: pull_request", "X-GitHub-Delivery: 2", signature)
+		const pullRequest = "X-GitHub-Event: pull_request"
+		e.post(duplicate, body, pullRequest, "X-GitHub-Delivery: 2", signature) // a replay with forged headers
+		const other = `{"action":"closed"}`
+		e.post(storedOne, other, pullRequest, "X-GitHub-Delivery: 2", signed+sign(secret, other))
 
 		// Claiming to be another process doesn't help, even with the reader's secrets.
 		var reader struct{ Reader, Proof string }
@@ -151,7 +154,7 @@ func TestGitHub(t *testing.T) {
 		e.post("503 ", body, "Leat-Reader: guess")
 		e.url = "http://" + addressOf(e)
 		e.post("401 the signature", body, "Leat-Reader: "+reader.Reader, "Leat-Proof: "+reader.Proof, "Authorization: Bearer "+sign(reader.Proof, ""))
-		e.expectStored("[{issues {opened}} {pull_request {opened}}]")
+		e.expectStored("[{issues {opened}} {pull_request {closed}}]")
 	})
 }
 
