@@ -84,8 +84,7 @@ func (f *fetcher) refresh(ctx context.Context) error {
 		f.partitions = append(f.partitions, newPartition(len(f.partitions), cursor{Epoch: unknownEpoch}))
 	}
 	for _, p := range found.Partitions {
-		f.partitions[p.Partition].leader = p.Leader
-		f.partitions[p.Partition].leaderEpoch = p.LeaderEpoch
+		f.partitions[p.Partition].setLeader(p.Leader, p.LeaderEpoch)
 	}
 	f.topicID = found.TopicID
 	f.describedAt = time.Now()
@@ -129,14 +128,15 @@ func (f *fetcher) fetch(ctx context.Context) error {
 			return err
 		}
 	}
+	wanted := f.wantedPartitions()
 	byLeader := map[int32][]*partition{}
-	for _, i := range rand.Perm(len(f.partitions)) { // a broker fills its response in order, so give each partition a chance to be first
-		if p := f.partitions[i]; len(p.queue) == 0 {
+	for _, i := range rand.Perm(len(wanted)) { // a broker fills its response in order, so give each partition a chance to be first
+		if p := wanted[i]; len(p.queue) == 0 {
 			byLeader[p.leader] = append(byLeader[p.leader], p)
 		}
 	}
 	wait := f.idleWait
-	if slices.ContainsFunc(f.partitions, (*partition).hasMore) {
+	if slices.ContainsFunc(wanted, (*partition).hasMore) {
 		wait = busyWait
 	}
 	var requests errgroup.Group
@@ -148,6 +148,27 @@ func (f *fetcher) fetch(ctx context.Context) error {
 		f.describedAt = time.Time{}
 	}
 	return err
+}
+
+// wantedPartitions returns the partitions that a fetch must cover. A stream leaves out those without a leader, as long as it has
+// others to read. A table merges its partitions, so it needs them all.
+func (f *fetcher) wantedPartitions() []*partition {
+	led := slices.DeleteFunc(slices.Clone(f.partitions), (*partition).isLeaderless)
+	if f.isTable || len(led) == 0 {
+		return f.partitions
+	}
+	return led
+}
+
+// offlinePartitions returns the partitions that have had no leader for longer than an election takes.
+func (f *fetcher) offlinePartitions() []int32 {
+	var offline []int32
+	for _, p := range f.partitions {
+		if p.isLeaderless() && time.Since(p.leaderlessSince) > retryTime {
+			offline = append(offline, p.id)
+		}
+	}
+	return offline
 }
 
 func (f *fetcher) fetchFrom(ctx context.Context, leader int32, partitions []*partition, wait time.Duration) error {

@@ -97,6 +97,7 @@ func (s *Source[K, V]) Read(ctx context.Context, from []byte, out source.Output[
 		return s.wrap(err)
 	}
 	defer r.client.Close()
+	defer r.reportOffline(nil) // the next Read finds out again which partitions are offline
 	for err == nil {
 		err = r.step(ctx)
 	}

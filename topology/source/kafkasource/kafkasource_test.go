@@ -289,6 +289,24 @@ func TestLeadersMove(t *testing.T) {
 	expectValues(t, run.Await(func(s state) bool { return len(s.Records) >= 6 && s.CaughtUp }), "1 1 1 2 2 2")
 }
 
+func TestStreamKeepsReadingBesideALeaderlessPartition(t *testing.T) {
+	t.Parallel()
+	nodes := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
+	u := cluster{address: nodes.Addrs()[0]}.create(t, 3) // one address, so each partition has one replica
+	run := sourcetest.Start(t, u.source(), nil)
+	run.Await(caughtUp)
+	nodes.Node(2).Stop()
+	run.Await(func(s state) bool { return s.Warning != nil && strings.Contains(s.Warning.Error(), "no leader") })
+	found, err := describe(t.Context(), u.connect(t), u.name)
+	must(t, err)
+	for _, p := range found.Partitions {
+		if p.Leader >= 0 {
+			u.write(at(0, p.Partition, "a", "1"))
+		}
+	}
+	expectValues(t, run.Await(func(s state) bool { return len(s.Records) >= 2 }), "1 1")
+}
+
 func TestMistakes(t *testing.T) {
 	for want, s := range map[string]*Source[string, string]{
 		"bootstrap address": Topic("", "in", serde.String, serde.String),

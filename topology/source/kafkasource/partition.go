@@ -22,6 +22,8 @@ var (
 // partition tracks the reading of one partition.
 type partition struct {
 	id, leader, leaderEpoch int32
+	// leaderlessSince is zero while the partition has a leader.
+	leaderlessSince time.Time
 	// queue has the fetched records that haven't been emitted. next is the cursor before them, and fetched is the cursor after them.
 	queue         []*kgo.Record
 	next, fetched cursor
@@ -43,6 +45,18 @@ type end struct {
 func newPartition(id int, next cursor) *partition {
 	return &partition{id: int32(id), next: next, fetched: next, stable: math.MaxInt64}
 }
+
+func (p *partition) setLeader(leader, epoch int32) {
+	p.leader = leader
+	p.leaderEpoch = epoch
+	if !p.isLeaderless() {
+		p.leaderlessSince = time.Time{}
+	} else if p.leaderlessSince.IsZero() {
+		p.leaderlessSince = time.Now()
+	}
+}
+
+func (p *partition) isLeaderless() bool { return p.leader < 0 }
 
 // hasMore reports whether a fetch would return records at once.
 func (p *partition) hasMore() bool { return p.fetched.Offset < p.stable }

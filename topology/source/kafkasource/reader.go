@@ -32,6 +32,8 @@ type reader[K, V any] struct {
 	schemaIDs *plan.SchemaIDs
 	// hasPosition is set once there is a checkpoint, from this Read or an earlier one.
 	hasPosition bool
+	// offline has the partitions that the current problem names.
+	offline []int32
 }
 
 func newReader[K, V any](s *Source[K, V], from []byte, out source.Output[K, V]) (*reader[K, V], error) {
@@ -72,6 +74,7 @@ func (r *reader[K, V]) step(ctx context.Context) error {
 	if err := r.fetchPatiently(ctx); err != nil {
 		return err
 	}
+	r.reportOffline(r.offlinePartitions())
 	emit := r.emitAll
 	if r.isTable {
 		emit = r.emitMerged
@@ -95,6 +98,20 @@ func (r *reader[K, V]) step(ctx context.Context) error {
 		return err
 	}
 	return r.out.CaughtUp(asOf)
+}
+
+// reportOffline reports a problem that names the given partitions, or ends that problem if there are none.
+func (r *reader[K, V]) reportOffline(offline []int32) {
+	if slices.Equal(offline, r.offline) {
+		return
+	}
+	r.offline = offline
+	var problem error
+	if len(offline) > 0 {
+		problem = fmt.Errorf("the partitions %v of topic %q have no leader, so windows and joins are waiting for them: "+
+			"bring their brokers back", offline, r.position.Topic)
+	}
+	r.out.Host().Warn(problem)
 }
 
 func (r *reader[K, V]) fetchPatiently(ctx context.Context) error {
