@@ -32,7 +32,7 @@ type diskFile struct {
 	outsidePattern bool
 	// cursor is nil until the file has been recognized, or has turned out to be new.
 	cursor *cursor
-	// head holds up to headBytes from the start of the content, once loadHead has been called.
+	// head holds up to headBytes from the start of the content, once inspect has been called.
 	head []byte
 	*findings
 	// failure says why the file can't be read.
@@ -150,19 +150,22 @@ func (f *diskFile) readHead() []byte {
 	return head
 }
 
-// loadHead reports whether the file is readable and has any content. It also finds out whether the file is compressed,
-// because writers compress to temporary names.
-func (f *diskFile) loadHead() bool {
-	if f.head == nil && f.failure == nil {
-		f.head = f.readHead()
-		start := f.head[:min(len(f.head), len(gzipMagic))]
-		if f.stage != compressed && len(start) > 0 && bytes.HasPrefix([]byte(gzipMagic), start) {
-			f.stage = compressed
-			f.head = f.readHead()
-		}
+// inspect sets head, or else failure. It also corrects stage if the content is compressed, because writers compress to
+// temporary names. Later calls do nothing.
+func (f *diskFile) inspect() {
+	if f.head != nil || f.failure != nil {
+		return
 	}
-	return f.failure == nil && len(f.head) > 0
+	f.head = f.readHead()
+	start := f.head[:min(len(f.head), len(gzipMagic))]
+	if f.stage != compressed && len(start) > 0 && bytes.HasPrefix([]byte(gzipMagic), start) {
+		f.stage = compressed
+		f.head = f.readHead()
+	}
 }
+
+// hasContent reports whether inspect has found the file to be readable and not empty.
+func (f *diskFile) hasContent() bool { return f.failure == nil && len(f.head) > 0 }
 
 // measure decompresses a whole file.
 func (f *diskFile) measure() extent {

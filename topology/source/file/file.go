@@ -38,10 +38,10 @@ type Source[K, V any] struct {
 type Option func(*options)
 
 type options struct {
-	pattern    string
-	follow     bool
-	acceptLoss bool
-	csv        csvOptions
+	pattern         string
+	follow          bool
+	acceptLossUntil time.Time
+	csv             csvOptions
 }
 
 // Follow keeps reading as files grow and new files appear, like tail -F. It also reads the rotated copies of the
@@ -53,9 +53,12 @@ type options struct {
 // input first pauses.
 func Follow() Option { return func(o *options) { o.follow = true } }
 
-// AcceptLoss only logs a warning if a file has disappeared before it was read to its end. Without this option, the source
-// also reports a problem until the file is back. It reads the other files either way, but without [Follow], it then fails.
-func AcceptLoss() Option { return func(o *options) { o.acceptLoss = true } }
+// AcceptLoss ends the problem that the source reports if a file has disappeared with unread lines. Without [Follow], that
+// problem fails the source after it has read the other files.
+//
+// The option covers the files whose last write, as far as the source saw, was no later than until. The problem's message
+// has the time to pass. You can leave the option in your program, because the loss of a newer file is a problem again.
+func AcceptLoss(until time.Time) Option { return func(o *options) { o.acceptLossUntil = until } }
 
 // Separator sets the ASCII character between the fields of a [CSV] file. The default is a comma.
 func Separator(c rune) Option { return func(o *options) { o.csv.separator = c } }

@@ -42,6 +42,7 @@ func match(cursors []*cursor, files []*diskFile, table bool) (unmatched []*curso
 	slices.SortStableFunc(free, func(a, b *diskFile) int { return cmp.Compare(a.stage, b.stage) })
 	assign((*cursor).hasGrownInto)
 	if !table { // any other change to a table's file replaces the table
+		assign((*cursor).wasTouchedIn)
 		assign((*cursor).mayHaveRotatedTo)
 		assign((*cursor).mayHaveMovedTo)
 	}
@@ -57,6 +58,12 @@ func (c *cursor) hasGrownInto(f *diskFile) bool {
 	return c.Stamp.Inode == f.stamp.Inode && c.Stamp.Size < f.stamp.Size && !isReused && c.canReach(f)
 }
 
+// wasTouchedIn reports whether only the modification time of the cursor's file has changed. The cursor must stay with such
+// a file, even if rotation has made a copy of it.
+func (c *cursor) wasTouchedIn(f *diskFile) bool {
+	return c.Path == f.path && c.Stamp.Inode == f.stamp.Inode && c.Stamp.Size == f.stamp.Size && c.canReach(f)
+}
+
 // mayHaveRotatedTo reports whether a file has a name that rotation could have given the cursor's file.
 func (c *cursor) mayHaveRotatedTo(f *diskFile) bool {
 	isNumberedSibling := extends(f.path, c.Path) && filepath.Dir(f.path) == filepath.Dir(c.Path)
@@ -65,27 +72,35 @@ func (c *cursor) mayHaveRotatedTo(f *diskFile) bool {
 
 // mayHaveMovedTo reports whether a file of another log could be the cursor's file.
 func (c *cursor) mayHaveMovedTo(f *diskFile) bool {
-	wasCompressed := f.stage == compressed && c.Stage != compressed
-	hasRelatedName := filepath.Base(c.log()) == filepath.Base(f.log) || extends(f.path, c.Path)
+	// gzip, and mv between file systems, give the new file the old one's modification time. A file that was written separately
+	// would have a time of its own, so equal times need no support from names or from canReach.
 	if c.Stamp.Modified == f.stamp.Modified {
 		return true
 	}
+	wasCompressed := f.stage == compressed && c.Stage != compressed
+	hasRelatedName := filepath.Base(c.log()) == filepath.Base(f.log) || extends(f.path, c.Path)
 	return (wasCompressed || hasRelatedName) && c.canReach(f)
 }
 
-// canReach rules out the changes that rotation never makes. Otherwise, the cursor of an expired file could be taken for the
-// cursor of a new file that begins with the same lines.
+// canReach reports whether rotation could have turned the cursor's file into f. Without this check, a new file that begins
+// with the same lines as an expired one would inherit its cursor, and those lines would be skipped.
 func (c *cursor) canReach(f *diskFile) bool {
 	isWrittenAgain := f.stage == live && c.Stamp.Size == f.stamp.Size && c.Stamp.Modified != f.stamp.Modified
-	isFinishedArchive := c.Stage == compressed && !c.Behind
 	switch {
-	case c.Absence != present && c.Absence != lost && isWrittenAgain: // the user may have put a lost file back
+	case c.Absence == gone && f.log != c.log():
+		// a/app.log was deleted a while ago, and a new b/app.log has the same banner. A remount wouldn't change the path.
 		return false
-	case c.Path == f.path || c.Path == f.path+".gz":
+	case (c.Absence == gone || c.Absence == excluded) && isWrittenAgain:
+		// Yesterday's export.csv was removed, and today's is identical. A lost file is different: we ask the user to put it back.
+		return false
+	case c.Path == f.path || c.Path == compressedName(f.path):
+		// The file was replaced by a longer version, or the user has unpacked app.log.1.gz.
 		return true
-	case isFinishedArchive:
+	case c.isFinishedArchive():
+		// app.log.2.gz can be renamed to app.log.3.gz, but an archive of another size is another archive.
 		return c.Stamp.Size == f.stamp.Size
 	}
+	// app.log can become app.log.1, but app.log.1 never becomes app.log again.
 	return c.Stage == live || f.stage != live
 }
 
@@ -96,7 +111,8 @@ func (c *cursor) isIn(f *diskFile, table bool) bool {
 	if unchanged && c.Settled {
 		return true
 	}
-	if !f.loadHead() || !c.Head.begins(f.head) {
+	f.inspect()
+	if !f.hasContent() || !c.Head.begins(f.head) {
 		return false
 	}
 	switch {
@@ -156,7 +172,7 @@ func (c *cursor) beginsLike(f *diskFile) bool {
 // isCopyOf reports whether a file is a rotated or compressed copy of the original, possibly an incomplete one.
 func (f *diskFile) isCopyOf(original *diskFile) bool {
 	switch {
-	case extends(f.path, original.path), f.path+".gz" == original.path:
+	case extends(f.path, original.path), compressedName(f.path) == original.path:
 		return f.repeats(original)
 	case f.stage == compressed && original.stage != compressed && f.sharesHeadWith(original):
 		e := f.measure()
@@ -166,7 +182,9 @@ func (f *diskFile) isCopyOf(original *diskFile) bool {
 }
 
 func (f *diskFile) sharesHeadWith(other *diskFile) bool {
-	return f.loadHead() && other.loadHead() && (bytes.HasPrefix(other.head, f.head) || bytes.HasPrefix(f.head, other.head))
+	f.inspect()
+	other.inspect()
+	return f.hasContent() && other.hasContent() && (bytes.HasPrefix(other.head, f.head) || bytes.HasPrefix(f.head, other.head))
 }
 
 // repeats reports whether the original begins with all of the file's content.

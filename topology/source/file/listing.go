@@ -44,7 +44,11 @@ type listing struct {
 	seen map[uint64]fs.FileInfo
 	// unreadable is the first error from a directory that couldn't be searched.
 	unreadable error
+	links      []link
 }
+
+// link is a symbolic link that the pattern covers.
+type link struct{ target, log string }
 
 // list returns the files to consider, in the order in which they are read unless event time decides.
 func (t *tracker) list() (*listing, error) {
@@ -69,6 +73,11 @@ func (t *tracker) list() (*listing, error) {
 			return nil, err
 		}
 	}
+	for _, from := range l.links { // after all targets, because one link's other date can be another link's target
+		if err := l.addOtherDates(from, t.covers); err != nil {
+			return nil, err
+		}
+	}
 	if l.unreadable != nil {
 		l.addKnown(t.cursors)
 	}
@@ -76,7 +85,7 @@ func (t *tracker) list() (*listing, error) {
 		return l, nil
 	}
 	for _, c := range t.cursors {
-		if c.Absence == present && !t.isExcluded(c) {
+		if c.Absence == present && !c.isEmpty() && !t.isExcluded(c) {
 			l.addRenamed(c)
 		}
 	}
@@ -162,6 +171,29 @@ func (l *listing) addWithTarget(path string) error {
 			return err
 		}
 	}
+	l.links = append(l.links, link{target: target, log: log})
+	return nil
+}
+
+// addOtherDates lists the previous targets of a link that its writer points at a new dated file each day, as cronolog does.
+// It leaves out the files that the pattern covers, because they are listed under their own names.
+func (l *listing) addOtherDates(from link, covers func(path string) bool) error {
+	pattern, ok := anyDatePattern(from.target)
+	if !ok {
+		return nil
+	}
+	paths, err := l.glob(pattern)
+	if err != nil {
+		return err
+	}
+	for _, path := range paths {
+		if path == from.target || covers(path) {
+			continue
+		}
+		if err := l.add(path, from.log, max(stageOf(path), rotated)); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -200,7 +232,11 @@ func (l *listing) addRenamed(c *cursor) {
 		l.files = append(l.files, f)
 		return true
 	}
-	if addIfSame(c.Path, c.Stage) {
+	stage := c.Stage
+	if slices.ContainsFunc(l.files, func(f *diskFile) bool { return f.log == c.log() && f.stage == live }) {
+		stage = max(stage, rotated) // the log's link points at another file now
+	}
+	if addIfSame(c.Path, stage) {
 		return
 	}
 	dir := filepath.Dir(c.Path)

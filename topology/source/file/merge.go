@@ -18,7 +18,8 @@ const longWait = time.Minute
 // if an earlier line of its own file makes it so. Without event times, it reads the files one after the other.
 //
 // Suppose that web1.log has reached 12:05, and web2.log ends at 12:03 but is still being written. Its next line could be from
-// 12:04, so web1.log waits at 12:03. The wait ends when web2.log catches up, fails, or stays unchanged for quietTime.
+// 12:04, so web1.log waits at 12:03. The wait ends when web2.log catches up, fails, or has no line with an event time
+// for quietTime.
 type merge struct {
 	*reader
 	files []*diskFile
@@ -36,11 +37,29 @@ type logClock struct {
 	queued int
 	// time is set once queued is 0.
 	time int64
+	// untimedSince is when the log's lines stopped having event times. It is zero if the last line had one.
+	untimedSince time.Time
+}
+
+// noteLine records whether the line that was just read had an event time.
+func (l *logClock) noteLine(at int64, now time.Time) {
+	if at != untimed {
+		l.untimedSince = time.Time{}
+	} else if l.untimedSince.IsZero() {
+		l.untimedSince = now
+	}
+}
+
+// hasStopped reports whether the log's lines have had no event times for quietTime. A stack trace doesn't take that long, but a
+// log that has changed its format would keep the other logs waiting for ever.
+func (l *logClock) hasStopped(now time.Time) bool {
+	return !l.untimedSince.IsZero() && now.Sub(l.untimedSince) > quietTime
 }
 
 // turn is a file's place in the queue.
 type turn struct {
 	file *diskFile
+	log  *logClock
 	// at is the time of the file's next line. Ties are broken by index, the file's place in the listing.
 	at    int64
 	index int
@@ -53,19 +72,23 @@ func newMerge(r *reader, files []*diskFile) *merge {
 	for i, f := range files {
 		if m.logs[f.log] == nil {
 			m.logs[f.log] = &logClock{name: f.log}
+			if previous := r.previousLogs[f.log]; previous != nil {
+				m.logs[f.log].untimedSince = previous.untimedSince
+			}
 		}
 		log := m.logs[f.log]
 		log.files = append(log.files, f)
 		if !f.mayHaveLines() {
 			continue
 		}
-		t := &turn{file: f, at: untimed, index: i}
+		t := &turn{file: f, log: log, at: untimed, index: i}
 		if r.eventTime != nil {
 			t.at = r.peek(f, files)
 		}
 		m.queue = append(m.queue, t)
 		log.queued++
 	}
+	r.previousLogs = m.logs
 	heap.Init(&m.queue)
 	for _, log := range m.logs {
 		m.holdBackFor(log)
@@ -73,30 +96,15 @@ func newMerge(r *reader, files []*diskFile) *merge {
 	return m
 }
 
-// mayHaveLines reports whether a file is worth opening. It also brings the file's failure and its cursor into agreement.
+// mayHaveLines reports whether a file is worth opening.
 func (f *diskFile) mayHaveLines() bool {
-	c := f.cursor
-	if c == nil || f.failure != nil {
-		return false
-	}
-	f.failure = c.failure
-	if f.failure != nil {
-		return false
-	}
-	if f.stage == compressed && !c.Settled && c.Offset > 0 && f.measure() == (extent{length: c.Offset}) {
-		c.Behind = false
-		c.Settled = true
-	}
-	if c.Settled {
-		c.Failed = false
-	}
-	return !c.Settled
+	return f.cursor != nil && f.failure == nil && !f.cursor.Settled
 }
 
 // holdBackFor makes later lines wait for a log that has nothing more to read now, but is still being written.
 func (m *merge) holdBackFor(log *logClock) {
 	isBeingWritten := func(f *diskFile) bool { return m.mayBeInProgress(f) && f.stage != compressed && f.failure == nil }
-	if log.queued > 0 || !slices.ContainsFunc(log.files, isBeingWritten) {
+	if log.queued > 0 || log.hasStopped(m.last.began) || !slices.ContainsFunc(log.files, isBeingWritten) {
 		return
 	}
 	for _, f := range log.files {
@@ -128,9 +136,9 @@ func (m *merge) run(ctx context.Context) error {
 				return err
 			}
 			m.unstored += len(t.scanner.split.raw)
+			t.log.noteLine(t.scanner.at, m.last.began)
 		}
-		// Each checkpoint encodes all cursors, so they get rarer as the position grows.
-		isDue := m.unstored >= max(checkpointBytes, 4*len(m.stored))
+		isDue := m.isCheckpointDueWithinFile()
 		switch err := m.fetch(t); {
 		case err == nil:
 			heap.Fix(&m.queue, 0)
@@ -142,7 +150,7 @@ func (m *merge) run(ctx context.Context) error {
 			if m.tracker.table && t.file.failure != nil { // an incomplete table must not be committed
 				return t.file.failure
 			}
-			isDue = m.unstored+bufferBytes >= len(m.stored)
+			isDue = m.isCheckpointDueAfterFile()
 		}
 		if isDue {
 			if err := m.checkpointOpenFiles(); err != nil {
@@ -151,6 +159,21 @@ func (m *merge) run(ctx context.Context) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// isCheckpointDueWithinFile spaces checkpoints by the amount of input. Each checkpoint encodes all cursors, so they get rarer
+// as the position grows: with a position of 400 KiB, one is due after 1,600 KiB of input.
+func (m *merge) isCheckpointDueWithinFile() bool {
+	const inputPerPositionByte = 4
+	return m.unstored >= max(checkpointBytes, inputPerPositionByte*len(m.stored))
+}
+
+// isCheckpointDueAfterFile asks for a checkpoint after every file while the position is small, so that a bad line in the next
+// file doesn't discard this file's records. With thousands of small files, that would write far more than it reads. So a large
+// position waits until the input since the last checkpoint is as large as the position.
+func (m *merge) isCheckpointDueAfterFile() bool {
+	const smallPosition = 16 << 10
+	return len(m.stored) <= smallPosition || m.unstored >= len(m.stored)
 }
 
 func (m *merge) checkpointOpenFiles() error {
@@ -206,9 +229,8 @@ func (m *merge) finish(t *turn, cause error) {
 		}
 	}
 	c.Failed = f.failure != nil
-	log := m.logs[f.log]
-	log.queued--
-	m.holdBackFor(log)
+	t.log.queued--
+	m.holdBackFor(t.log)
 }
 
 // reachEnd handles a file that has no further complete entry.

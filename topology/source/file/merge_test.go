@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -112,4 +113,24 @@ func TestOnlyActiveFilesHoldBackTime(t *testing.T) {
 	s.activate("c.log.1.gz")
 	must(t, s.do("read"))
 	s.expect("1 2 3 4 5 6 7 8")
+}
+
+func TestLogWithoutEventTimesStopsHoldingBackTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTimedScene(t)
+		write := func(text string) {
+			must(t, s.do("add a.log "+text))
+			s.activate("a.log")
+			must(t, s.run("read; read"))
+		}
+		must(t, s.do("add b.log 2,"))
+		write("1,x,")
+		s.expect("1 x")
+		time.Sleep(quietTime + time.Second)
+		write("y,")
+		s.expect("1 x y 2")
+		must(t, s.do("add b.log 4,"))
+		write("3,")
+		s.expect("1 x y 2 3")
+	})
 }

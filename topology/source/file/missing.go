@@ -1,96 +1,92 @@
 package file
 
 import (
-	"cmp"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/topology/source"
 )
 
-// maxAbsent limits how many absent files a position remembers.
-const maxAbsent = 500
-
-// findRemains looks among the new files for what is left of the files that are missing, so that their lines aren't read
-// again. It returns the cursors that are still missing, and the ones that were replaced by the cursor of a short copy.
-func findRemains(cursors []*cursor, fresh, files []*diskFile) (missing, shortened []*cursor) {
-	for _, c := range cursors {
-		switch {
-		case slices.ContainsFunc(fresh, c.claimIfBroken):
-		case slices.ContainsFunc(fresh, func(f *diskFile) bool { return c.claimIfShortCopy(f, files) }):
-			shortened = append(shortened, c)
-		default:
-			missing = append(missing, c)
-		}
-	}
-	return missing, shortened
-}
-
-// claimIfBroken makes the cursor wait at a file that may have its content, but can't be read far enough to tell.
-func (c *cursor) claimIfBroken(f *diskFile) bool {
-	if f.cursor != nil {
-		return false
-	}
-	isRelated := c.mayHaveRotatedTo(f) || c.hasGrownInto(f) || c.isUnchangedIn(f)
-	mayBeArchive := f.stage == compressed && (isRelated || c.mayHaveMovedTo(f))
-	if f.failure == nil && mayBeArchive && c.beginsLike(f) {
-		if e := f.measure(); e.isCorrupt() || (e.damage != nil && e.length < c.Offset) {
-			f.failure = f.damageError(e.damage)
-			isRelated = true
-		}
-	}
-	isOlder := f.stamp != stamp{} && f.stamp.Modified < c.Stamp.Modified-int64(stampResolution)
-	if f.failure == nil || !isRelated || isOlder {
-		return false
-	}
-	f.cursor = c
-	return true
-}
-
-// claimIfShortCopy handles lines that were written and read after rotation had copied or compressed their file. The cursor
-// is then beyond the end of the copy, and the whole copy has been read already.
+// A file is missing if no file on disk has its content any more. One rule decides what the source then reports:
 //
-// The cursor's hashes can confirm only the copy's start, which a later file could share. So the copy must be no newer than
-// the last line that was read, or else share a full head with a file that was truncated in place.
-func (c *cursor) claimIfShortCopy(f *diskFile, files []*diskFile) bool {
-	hasNameOfCopy := extends(f.path, c.Path) || (f.stage != live && f.log == c.log())
-	if f.cursor != nil || f.failure != nil || c.Stage == compressed || !hasNameOfCopy {
-		return false
+// A missing file is a problem if the source had seen lines in it that it hasn't read, and otherwise a warning.
+//
+// The problem states a fact. The warning states what the source can't know: any file may have been written between the last
+// look and its deletion. Names, other files and the length of the downtime would only be guesses, so they have no say.
+
+const (
+	// maxAbsent limits how many absent files a position remembers.
+	maxAbsent = 500
+	// returnTime is how long the source waits for a file to return before it forgets how far it has read that file.
+	returnTime = time.Hour
+)
+
+// reportMissing applies the rule above to a cursor whose file has gone missing in this scan.
+func (t *tracker) reportMissing(c *cursor) absence {
+	switch {
+	case t.isExcluded(c):
+		t.log.Info("a file no longer matches the pattern", "file", c.Path, "lines_read", c.Lines)
+		return excluded
+	case c.isFinishedArchive(): // it can't have been written since
+		return gone
+	case !c.Behind:
+		t.warnOfLoss(c, "a file was deleted, truncated or rewritten: if it got new lines just before that, or while the source was stopped, they are lost")
+		return gone
 	}
-	wasTruncated := slices.ContainsFunc(files, func(other *diskFile) bool { return other.path == c.Path && other.stamp.Inode == c.Stamp.Inode })
-	sharesFullHead := c.Head.Length == headBytes && c.Head.begins(f.head)
-	isEarlyCopy := f.stamp.Modified <= c.Stamp.Modified && c.beginsLike(f)
-	isLateCopy := c.Stage == live && wasTruncated && sharesFullHead
-	if !isEarlyCopy && !isLateCopy {
-		return false
+	t.warnOfLoss(c, "a file was deleted, truncated or rewritten before it was finished: its unread lines are lost")
+	if c.Failed { // the failure was a problem already, and removing the file is how the user ends it
+		return gone
 	}
-	end, ok := f.cursorAtEnd()
-	if !ok || end.Offset >= c.Offset {
-		return false
-	}
-	end.Time = c.Time
-	f.cursor = end
-	return true
+	return lost
+}
+
+// warnOfLoss logs and counts an event that has lost lines, or may have.
+func (t *tracker) warnOfLoss(c *cursor, message string) {
+	t.lossWarnings++
+	t.log.Warn(message, "file", c.Path, "lines_read", c.Lines, "last_write_seen", c.lastWrite())
 }
 
 // setAside reports the files that have gone missing in this scan, and returns the absent cursors that are worth keeping.
 func (t *tracker) setAside(absent, missing []*cursor, files []*diskFile) []*cursor {
 	for _, c := range missing {
-		c.Absence = t.reportMissing(c, files)
+		c.Absence = t.reportMissing(c)
+		c.awaitedUntil = time.Now().Add(returnTime)
 	}
-	absent = slices.DeleteFunc(append(absent, missing...), func(c *cursor) bool {
-		if c.Absence == lost && t.acceptLoss {
+	absent = append(absent, missing...)
+	for _, c := range absent {
+		if c.Absence == lost && !c.lastWrite().After(t.acceptLossUntil) {
 			c.Absence = gone
 		}
-		return c.Absence == gone && len(files) > 0
-	})
-	if extra := len(absent) - maxAbsent; extra > 0 {
-		t.log.Warn("too many files are missing or no longer match the pattern, so some are forgotten: if they return, their lines will be repeated", "files", extra)
-		absent = absent[extra:]
 	}
-	return absent
+	absent = slices.DeleteFunc(absent, func(c *cursor) bool { return c.Absence != lost && !c.isWorthKeeping(files) })
+	if len(absent) <= maxAbsent {
+		return absent
+	}
+	t.log.Warn("too many files are missing or no longer match the pattern, so some are forgotten: if they return, their lines will be repeated",
+		"files", len(absent)-maxAbsent)
+	slices.SortStableFunc(absent, func(a, b *cursor) int { return int(a.Absence - b.Absence) }) // forget lost files last
+	return absent[len(absent)-maxAbsent:]
+}
+
+// isWorthKeeping reports whether an absent file may return with lines that must not be read again.
+func (c *cursor) isWorthKeeping(files []*diskFile) bool {
+	if c.Offset == 0 {
+		return false
+	}
+	if c.Absence == excluded {
+		return true
+	}
+	isReplaced := slices.ContainsFunc(files, func(f *diskFile) bool { return f.path == c.Path && f.failure == nil })
+	return !isReplaced && time.Now().Before(c.awaitedUntil)
+}
+
+// awaitReturn gives absent files another returnTime to come back.
+func awaitReturn(absent []*cursor) {
+	for _, c := range absent {
+		c.awaitedUntil = time.Now().Add(returnTime)
+	}
 }
 
 func (t *tracker) coversCursor(c *cursor) bool { return t.covers(c.Path) || t.covers(c.log()) }
@@ -98,57 +94,33 @@ func (t *tracker) coversCursor(c *cursor) bool { return t.covers(c.Path) || t.co
 // isExcluded reports whether the user has changed the pattern so that it leaves out the cursor's file.
 func (t *tracker) isExcluded(c *cursor) bool { return t.patternChanged && !t.coversCursor(c) }
 
-// reportMissing logs what it means that no file has a cursor's content.
-func (t *tracker) reportMissing(c *cursor, files []*diskFile) absence {
-	if t.isExcluded(c) {
-		t.log.Info("a file no longer matches the pattern", "file", c.Path, "lines_read", c.Lines)
-		return excluded
+// lostCursors returns the cursors of the files whose loss is a current problem.
+func (t *tracker) lostCursors() []*cursor {
+	var all []*cursor
+	for _, c := range t.cursors {
+		if c.Absence == lost {
+			all = append(all, c)
+		}
 	}
-	replaced := slices.ContainsFunc(files, func(f *diskFile) bool { return f.path == c.Path })
-	rewrittenBetweenRuns := replaced && !t.follow
-	if rewrittenBetweenRuns && c.Offset == 0 {
-		return gone // the file was edited before we read any of it
-	}
-	// Rotation deletes the oldest files first, so nothing is missing as long as another known file of the log remains.
-	hasSuccessor := slices.ContainsFunc(files, func(f *diskFile) bool { return f.cursor != nil && f.log == c.log() })
-	mayHaveGrown := t.follow && (c.Stage == live || !hasSuccessor)
-	if !c.Behind && !mayHaveGrown && !rewrittenBetweenRuns {
-		return gone
-	}
-	t.lost++
-	t.log.Warn("a file was deleted, truncated or rewritten: any unread lines are lost, and new content is read from its start",
-		"file", c.Path, "lines_read", c.Lines)
-
-	hasNewContent := slices.ContainsFunc(files, func(f *diskFile) bool { return f.path == c.Path && f.cursor == nil })
-	cleanedUp := !hasNewContent && slices.ContainsFunc(t.cursors, c.precedesInSeries)
-	mayHaveGrownUnwatched := mayHaveGrown && !t.scanned && !cleanedUp
-	if !c.Failed && (c.Behind || mayHaveGrownUnwatched) { // removing a failed file is how the user ends its alert
-		return lost
-	}
-	return gone
-}
-
-// precedesInSeries reports whether the cursor's file had already been followed by another file when both were last seen,
-// as app-0130.log is followed by app-0131.log. The names are only a hint, so deleting such a file still causes a warning.
-func (c *cursor) precedesInSeries(other *cursor) bool {
-	isOlder := cmp.Or(cmp.Compare(c.Stamp.Modified, other.Stamp.Modified), cmp.Compare(c.Path, other.Path)) < 0
-	isNumbered := filepath.Dir(c.Path) != filepath.Dir(other.Path) || serialNumber.MatchString(filepath.Base(c.Path))
-	return isOlder && isNumbered && seriesOf(c.Path) == seriesOf(other.Path)
+	return all
 }
 
 // lossError describes the lost files, or returns nil.
 func (t *tracker) lossError() error {
 	var places []string
-	for _, c := range t.cursors {
-		if c.Absence == lost {
-			places = append(places, fmt.Sprintf("%s after line %d", c.Path, c.Lines))
+	var newest time.Time
+	for _, c := range t.lostCursors() {
+		places = append(places, fmt.Sprintf("%s after line %d", c.Path, c.Lines))
+		if c.lastWrite().After(newest) {
+			newest = c.lastWrite()
 		}
 	}
 	if len(places) == 0 {
 		return nil
 	}
-	err := fmt.Errorf("a file was deleted, truncated or rewritten before it was finished, so lines may be missing from %s: "+
-		"put the file back, or add the option file.AcceptLoss to do without those lines", summarize(places))
+	until := newest.Truncate(time.Second).Add(time.Second)
+	err := fmt.Errorf("a file was deleted, truncated or rewritten before it was finished, so lines are missing from %s: "+
+		"put the file back, or add the option file.AcceptLoss(%#v) to do without those lines", summarize(places), until)
 	if !t.follow {
 		return fmt.Errorf("%w: %w", source.ErrCannotResume, err)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // world rotates logs step by step. Between any two steps, the source may look at the files, and may be restarted. The
-// model is simple: every line that was written arrives once.
+// model is simple: every line that was written arrives once, unless a vandal has destroyed it.
 type world struct {
 	*scene
 	random  *rand.Rand
@@ -28,6 +28,10 @@ type world struct {
 	serial   int
 	// freed holds the last removed file outside the pattern. The next new file reuses its inode, on any file system.
 	freed string
+	// vandal is nil unless files are deleted and truncated at random.
+	vandal *vandal
+	// busy is the file that is being written in two steps, or "".
+	busy string
 }
 
 // scheme describes one way of rotating a log, and the patterns that should find all of its lines.
@@ -40,7 +44,7 @@ type scheme struct {
 
 var schemes = map[string]scheme{
 	"logrotate": {patterns: []string{"*/app.log", "**/app.log*"}, rotate: func(w *world, log string, generation int) {
-		for i := len(w.archivesOf(log)) + 1; i > 1; i-- {
+		for i := generation; i > 1; i-- {
 			w.rename(fmt.Sprint(log, ".", i, ".gz"), fmt.Sprint(log, ".", i+1, ".gz"))
 		}
 		if generation > 0 {
@@ -52,16 +56,12 @@ var schemes = map[string]scheme{
 	}},
 	"copytruncate": {patterns: []string{"*/app.log", "*/*"}, rotate: func(w *world, log string, generation int) {
 		dated := fmt.Sprint(log, "-", 20260101+generation)
-		w.create(dated, w.read(log))
-		must(w.t, os.Truncate(log, 0))
-		w.touch(log)
+		w.copyAndTruncate(log, dated)
 		w.compress(dated, dated+".gz")
 		w.remove(dated)
 	}},
 	"copytruncate before the extension": {patterns: []string{"*/*.log"}, rotate: func(w *world, log string, generation int) {
-		w.create(fmt.Sprint(strings.TrimSuffix(log, "log"), generation, ".log"), w.read(log))
-		must(w.t, os.Truncate(log, 0))
-		w.touch(log)
+		w.copyAndTruncate(log, fmt.Sprint(strings.TrimSuffix(log, "log"), generation, ".log"))
 	}},
 	"spring boot": {patterns: []string{"*/app.log", "*/app.log*"}, rotate: func(w *world, log string, generation int) {
 		w.rollOver(log, fmt.Sprint(log, ".2026-01-31.", generation))
@@ -93,13 +93,28 @@ func (w *world) restart() {
 }
 
 func (w *world) step() {
+	if w.vandal != nil && w.random.IntN(10) == 0 {
+		w.vandal.strike()
+	}
 	if w.random.Float64() >= w.interest {
 		return
 	}
 	if w.random.IntN(3) == 0 {
 		w.restart()
 	}
-	must(w.t, w.do("read"))
+	if w.vandal != nil && w.random.IntN(2) == 0 {
+		w.look("glance")
+	} else {
+		w.look("read")
+	}
+}
+
+// look lets the source run one of the commands "read" and "glance".
+func (w *world) look(command string) {
+	must(w.t, w.do(command))
+	if w.vandal != nil {
+		w.vandal.afterLook()
+	}
 }
 
 // touch ends a step that has changed a file. It dates the file by the fake clock of package synctest.
@@ -117,14 +132,33 @@ func (w *world) read(path string) string {
 
 // create appends text in two steps.
 func (w *world) create(path, text string) {
-	_, err := os.Stat(path)
+	info, err := os.Stat(path)
 	if err != nil && os.Truncate(w.freed, 0) == nil {
 		must(w.t, os.Rename(w.freed, path))
 	}
 	cut := w.random.IntN(len(text) + 1)
+	if cut == 0 && err == nil && info.Size() == 0 { // touching an empty file would look like a write and a truncation
+		cut = len(text)
+	}
+	w.busy = path
 	for _, piece := range []string{text[:cut], text[cut:]} {
 		appendTo(w.t, path, piece)
 		w.touch(path)
+	}
+	w.busy = ""
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// copyAndTruncate does nothing if its file has been deleted, and neither do the other steps of a rotation.
+func (w *world) copyAndTruncate(from, to string) {
+	if exists(from) {
+		w.create(to, w.read(from))
+		must(w.t, os.Truncate(from, 0))
+		w.touch(from)
 	}
 }
 
@@ -143,16 +177,25 @@ func (w *world) write(path string) {
 	w.create(path, text.String())
 }
 
-func (w *world) compress(from, to string) { w.create(to, gzipped(w.read(from))) }
-
-func (w *world) rename(from, to string) {
-	must(w.t, os.Rename(from, to))
-	w.step()
+func (w *world) compress(from, to string) {
+	if exists(from) {
+		w.create(to, gzipped(w.read(from)))
+	}
 }
 
+func (w *world) rename(from, to string) {
+	if exists(from) {
+		must(w.t, os.Rename(from, to))
+		w.step()
+	}
+}
+
+// remove loses lines if a vandal has destroyed the file's compressed copy.
 func (w *world) remove(path string) {
-	must(w.t, os.Rename(path, w.freed))
-	w.step()
+	if w.vandal != nil {
+		w.vandal.noteLossOf(path)
+	}
+	w.rename(path, w.freed)
 }
 
 func (w *world) archivesOf(log string) []string {
@@ -167,7 +210,7 @@ func (w *world) expire(log string) {
 	if len(archives) < 2 {
 		return
 	}
-	must(w.t, w.do("read"))
+	w.look("read")
 	modified := func(path string) time.Time {
 		info, err := os.Stat(path)
 		must(w.t, err)
@@ -186,23 +229,48 @@ func (w *world) rollOver(log, archive string) {
 }
 
 func TestRotationSchemesAgainstAModel(t *testing.T) {
+	forEachWorld(t, func(w *world, s scheme, seed int) {
+		banners := []string{"", "started\n", strings.Repeat(strings.Repeat("#", 999)+"\n", 10)}
+		w.banner = banners[seed%len(banners)]
+		w.play(s)
+		w.expectEachLineOnce(nil)
+		w.expectProblem("")
+		if strings.Contains(w.log.String(), "was deleted") {
+			w.t.Errorf("rotation has caused a warning\n%s", &w.log)
+		}
+	})
+}
+
+// These files have no banner, because the source can't tell a file of which it has read only the banner from its successor.
+func TestEveryLineArrivesOrItsLossIsReported(t *testing.T) {
+	forEachWorld(t, func(w *world, s scheme, _ int) {
+		w.vandal = &vandal{world: w, destroyed: map[string]bool{}}
+		w.play(s)
+		w.expectEachLineOnce(w.vandal.destroyed)
+	})
+}
+
+func forEachWorld(t *testing.T, test func(w *world, s scheme, seed int)) {
 	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("LEAT_SEEDS"), "15"))
 	must(t, err)
 	for name, scheme := range schemes {
 		for seed := range seeds {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { scheme.check(t, seed) })
+				synctest.Test(t, func(t *testing.T) {
+					w := &world{
+						scene: newScene(t), random: rand.New(rand.NewPCG(uint64(seed), 0)),
+						written: map[string]int{}, freed: filepath.Join(t.TempDir(), "freed"),
+					}
+					test(w, scheme, seed)
+				})
 			})
 		}
 	}
 }
 
-func (s scheme) check(t *testing.T, seed int) {
-	banners := []string{"", "started\n", strings.Repeat(strings.Repeat("#", 999)+"\n", 10)}
-	w := &world{
-		scene: newScene(t), random: rand.New(rand.NewPCG(uint64(seed), 0)), banner: banners[seed%len(banners)],
-		written: map[string]int{}, freed: filepath.Join(t.TempDir(), "freed"),
-	}
+// play writes and rotates two logs, and then lets the source catch up.
+func (w *world) play(s scheme) {
+	t := w.t
 	w.pattern = s.patterns[w.random.IntN(len(s.patterns))]
 	w.restart()
 	dirs := []string{"a", "b"}
@@ -227,19 +295,26 @@ func (s scheme) check(t *testing.T, seed int) {
 			generations[log]++
 		}
 	}
-	must(t, w.run("read; read"))
+	w.look("read")
+	w.look("read")
+}
 
+// expectEachLineOnce checks the delivered lines. The destroyed ones may be missing.
+func (w *world) expectEachLineOnce(destroyed map[string]bool) {
 	got := map[string]int{}
 	for _, line := range w.out.lines {
 		got[line]++
-	}
-	for line, times := range w.written {
-		if got[line] != times {
-			t.Errorf("%.20q arrived %d times instead of %d", line, got[line], times)
+		if w.written[line] == 0 {
+			w.t.Errorf("%.20q was never written", line)
 		}
 	}
-	if t.Failed() || len(got) != len(w.written) {
-		t.Fatalf("with the pattern %s, got %d different lines, want %d\n%s", w.pattern, len(got), len(w.written), &w.log)
+	for line, times := range w.written {
+		isExcused := got[line] == 0 && destroyed[line]
+		if got[line] != times && !isExcused {
+			w.t.Errorf("%.20q arrived %d times instead of %d", line, got[line], times)
+		}
 	}
-	w.expectProblem("")
+	if w.t.Failed() {
+		w.t.Fatalf("the pattern was %s\n%s", w.pattern, &w.log)
+	}
 }

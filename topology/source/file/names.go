@@ -13,16 +13,32 @@ import (
 var rotationMark = regexp.MustCompile(
 	`(?:\.\d{1,4}|[.-]\d{4}-?\d\d-?\d\d[-_.T\d]*(?:\.tmp)?|-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}(\.\w+))$`)
 
+const gzipExtension = ".gz"
+
+func compressedName(path string) string   { return path + gzipExtension }
+func uncompressedName(path string) string { return strings.TrimSuffix(path, gzipExtension) }
+
 // logOf returns the path that a file had before it was rotated or compressed.
 func logOf(path string) string {
-	return rotationMark.ReplaceAllString(strings.TrimSuffix(path, ".gz"), "$1")
+	return rotationMark.ReplaceAllString(uncompressedName(path), "$1")
 }
 
-// serialNumber matches the numbers that tell the files of a series apart, as in app-2026-01-31.log and app.1.log.
-var serialNumber = regexp.MustCompile(`[-_./]\d[T\d]*`)
+var (
+	// dateMark matches a date in a path, possibly with a time: app-20260131.log, 2026/01/31/app.log or app.log.2026-01-31-14.
+	dateMark = regexp.MustCompile(`20\d\d[-_./]?[01]\d[-_./]?[0-3]\d(?:[-_T/]?\d\d){0,3}`)
+	digit    = regexp.MustCompile(`\d`)
+	wildcard = regexp.MustCompile(`[*[{}]`)
+)
 
-func seriesOf(path string) string {
-	return serialNumber.ReplaceAllString(strings.TrimSuffix(path, ".gz"), "")
+// anyDatePattern returns a pattern for the paths that differ from the given one only in their date, or by being compressed.
+// It returns false if the path has no date.
+func anyDatePattern(path string) (pattern string, ok bool) {
+	if !dateMark.MatchString(path) {
+		return "", false
+	}
+	literal := wildcard.ReplaceAllString(path, "?") // Windows has no way to escape them
+	anyDate := dateMark.ReplaceAllStringFunc(literal, func(date string) string { return digit.ReplaceAllString(date, "[0-9]") })
+	return anyDate + "{," + gzipExtension + "}", true
 }
 
 // extends reports whether a file's name is the original's name with a suffix, as in app.log.old, or with a number before
@@ -54,7 +70,7 @@ const (
 
 func stageOf(path string) stage {
 	switch {
-	case strings.HasSuffix(path, ".gz"):
+	case strings.HasSuffix(path, gzipExtension):
 		return compressed
 	case rotationMark.MatchString(path):
 		return rotated

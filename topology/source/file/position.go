@@ -3,6 +3,7 @@ package file
 import (
 	"cmp"
 	"fmt"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/fxamacker/cbor/v2"
@@ -39,13 +40,13 @@ type cursor struct {
 	// Offset and Lines count the uncompressed bytes and the line endings that have been read.
 	Offset, Lines int64
 	// First is the hash of the file's first entry. Head is the hash of up to headBytes from the start of what has been
-	// read.
+	// read, or of the file if nothing has been read yet.
 	First, Head prefix
 	// Tail is the hash of up to tailBytes before Offset.
 	Tail uint64
 	// Checksum is the CRC-32C of everything before Offset. Verifying it means reading the file again.
 	Checksum uint32
-	// Behind is set if the file is known to have unread lines.
+	// Behind is set if the source has seen lines in the file that it hasn't read.
 	Behind bool
 	// Settled is set if there is nothing to read until Stamp changes.
 	Settled bool
@@ -61,6 +62,8 @@ type cursor struct {
 	failure error
 	// knownLog caches the result of the method log.
 	knownLog string
+	// awaitedUntil is when the source will forget a file that is gone.
+	awaitedUntil time.Time
 }
 
 // absence says why a cursor is kept although it has no file. If the file returns, it continues at the cursor.
@@ -68,11 +71,11 @@ type absence int
 
 const (
 	present absence = iota
-	// gone is kept only while there are no files at all, because they may return after a remount.
+	// gone is kept for a while, because the file may return after a remount.
 	gone
 	// excluded means that a changed pattern has left out the file. A rollback must not repeat its lines.
 	excluded
-	// lost means that the file probably had unread lines. The source alerts until the file returns or the user accepts the loss.
+	// lost means that the file had unread lines. The source alerts until the file returns or the user accepts the loss.
 	lost
 )
 
@@ -82,6 +85,14 @@ func (c *cursor) log() string {
 	}
 	return c.knownLog
 }
+
+// isEmpty reports whether the cursor only records that its file existed and had no content.
+func (c *cursor) isEmpty() bool { return c.Head.Length == 0 }
+
+func (c *cursor) isFinishedArchive() bool { return c.Stage == compressed && !c.Behind }
+
+// lastWrite returns the file's modification time when it was last seen.
+func (c *cursor) lastWrite() time.Time { return time.Unix(0, c.Stamp.Modified).UTC() }
 
 // moveTo makes the cursor describe a file.
 func (c *cursor) moveTo(f *diskFile) {

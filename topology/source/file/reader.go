@@ -48,7 +48,9 @@ type reader struct {
 	unfinished map[stamp]time.Time
 	// backlog is nil unless lines are waiting for another file's event time.
 	backlog *backlog
-	last    outcome
+	// previousLogs has the clocks of the last merge.
+	previousLogs map[string]*logClock
+	last         outcome
 }
 
 // outcome is the result of a pass.
@@ -123,6 +125,10 @@ func (r *reader) pass(ctx context.Context) error {
 		return err
 	}
 
+	if !r.tracker.table { // a table is loaded again if a file goes missing
+		stopWatching := watchGrowth(files)
+		defer stopWatching()
+	}
 	m := newMerge(r, files)
 	readErr := m.run(ctx)
 	if readErr != nil && !errors.Is(readErr, errRotated) {
@@ -164,7 +170,8 @@ func (r *reader) reportFigures(files []*diskFile) {
 	}
 	r.out.Report("tracked_files", float64(tracked))
 	r.out.Report("failed_files", float64(failed))
-	r.out.Report("lost_files", float64(r.tracker.lost))
+	r.out.Report("lost_files", float64(len(r.tracker.lostCursors())))
+	r.out.Report("loss_warnings", float64(r.tracker.lossWarnings))
 }
 
 // checkpoint stores the cursors if they have changed, so that an idle source commits nothing.

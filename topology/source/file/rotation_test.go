@@ -113,6 +113,11 @@ func (s *scene) do(command string) error {
 	switch words[0] {
 	case "read":
 		return s.reader.pass(s.t.Context())
+	case "glance": // sees the files, but is stopped before it reads a line
+		if _, err := s.reader.tracker.scan(); err != nil {
+			return err
+		}
+		return s.reader.checkpoint()
 	case "restart":
 		s.restart()
 		return nil
@@ -166,6 +171,7 @@ func TestRotationAtEveryStep(t *testing.T) {
 		"partial line":    {"add a.log 1,2; add a.log 2; mv a.log a.log.1; add a.log.1 2,; add a.log 3,4", "1 222 3"},
 		"same first line": {"add a.log hi,; add a.log 1,; mv a.log a.log.1; add a.log hi,; add a.log 2,", "hi 1 hi 2"},
 		"equal files":     {"add a.log 1,; add b.log 1,; add b.log 2,", "1 1 2"},
+		"touch and copy":  {"add a.log 1,; add a.log; add a.0.log 1,; set a.log; add a.log 2,", "1 2"},
 		"lumberjack":      {"add a.log 1,; mv a.log a-2026-01-31T14-05-00.000.log; add a.log 2,", "1 2"},
 	} {
 		commands := strings.Split(c.script, ";")
@@ -187,23 +193,28 @@ func TestRotationAtEveryStep(t *testing.T) {
 
 func TestIrregularRotation(t *testing.T) {
 	for name, c := range map[string]struct{ script, want, logged string }{
-		"truncation":             {"add a.log 1,; read; set a.log 2,3,", "1 2 3", "truncated"},
-		"unknown name":           {"add a.log 1,; read; add a.log 2,; mv a.log old; add a.log 3,; restart; read", "1 2 3", ""},
-		"write after the copy":   {"add a.log 1,2,; add a.log.1 1,2,; add a.log 3,; read; set a.log 4,", "1 2 3 4", "rotate it by renaming"},
-		"equal successor":        {"add a.log 1,; read; rm a.log; add b.log 1,", "1 1", "deleted"},
-		"lasting copy":           {"add a.log 1,; add a.log.1 1,", "1", "is a copy"},
-		"oldest file expires":    {"add a.log.1 1,; add a.log 2,; read; rm a.log.1; restart", "1 2", ""},
-		"line that never ends":   {"add a.log.1 1,2; add a.log 3,; read; wait", "1 3 2", ""},
-		"line that ends late":    {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 1,2,", "3 1 rejected:1 2", ""},
-		"late line ending only":  {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 ,2,", "3 1 2", ""},
-		"dated current file":     {"add a.log.2026-01-30 1,; add a.log.2026-01-31 2; read; wait; read; add a.log.2026-01-31 2,", "1 22", ""},
-		"dated file expires":     {"add a-0130.log 1,; add a-0131.log 2,; read; rm a-0130.log; restart", "1 2", "deleted"},
-		"numbered file expires":  {"add a.1.log 1,; add a.log 2,; read; mv a.log a.1.log; add a.log 3,; restart", "1 2 3", "deleted"},
-		"copy outlives its name": {"add a.log 1,; add a.log.1 1,; read; mv a.log.1 a.log.2; mv a.log a.log.1; read; rm a.log.1; read; add a.log 2,", "1 2", "is a copy"},
-		"unpacked for a look":    {"gzip a.log.1.gz 1,2,; read; add a.log.1 1,; read; add a.log.1 2,; rm a.log.1.gz", "1 2", ""},
-		"identical files":        {"add a.log 1,; add b.log 1,", "1 1", ""},
-		"remount":                {"add a.log.1 1,; add a.log 2,; read; unmount; read; restart; read; mount; add a.log 3,", "1 2 3", ""},
-		"emptied directory":      {"add a.log 1,; read; rm a.log; read; restart; add a.log 1,", "1 1", "deleted"},
+		"truncation":                   {"add a.log 1,; read; set a.log 2,3,", "1 2 3", "truncated"},
+		"unknown name":                 {"add a.log 1,; read; add a.log 2,; mv a.log old; add a.log 3,; restart; read", "1 2 3", ""},
+		"write after the copy":         {"add a.log 1,2,; add a.log.1 1,2,; add a.log 3,; read; set a.log 4,", "1 2 3 4", "rotate it by renaming"},
+		"equal successor":              {"add a.log 1,; read; rm a.log; add b.log 1,", "1 1", "deleted"},
+		"lasting copy":                 {"add a.log 1,; add a.log.1 1,", "1", "is a copy"},
+		"oldest file expires":          {"add a.log.1 1,; add a.log 2,; read; rm a.log.1; restart", "1 2", ""},
+		"line that never ends":         {"add a.log.1 1,2; add a.log 3,; read; wait", "1 3 2", ""},
+		"line that ends late":          {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 1,2,", "3 1 rejected:1 2", ""},
+		"late line ending only":        {"add a.log.1 1; add a.log 3,; read; wait; read; add a.log.1 ,2,", "3 1 2", ""},
+		"dated current file":           {"add a.log.2026-01-30 1,; add a.log.2026-01-31 2; read; wait; read; add a.log.2026-01-31 2,", "1 22", ""},
+		"dated file expires":           {"add a-0130.log 1,; add a-0131.log 2,; read; rm a-0130.log; restart", "1 2", "deleted"},
+		"numbered file expires":        {"add a.1.log 1,; add a.log 2,; read; mv a.log a.1.log; add a.log 3,; restart", "1 2 3", "deleted"},
+		"copy outlives its name":       {"add a.log 1,; add a.log.1 1,; read; mv a.log.1 a.log.2; mv a.log a.log.1; read; rm a.log.1; read; add a.log 2,", "1 2", "is a copy"},
+		"unpacked for a look":          {"gzip a.log.1.gz 1,2,; read; add a.log.1 1,; read; add a.log.1 2,; rm a.log.1.gz", "1 2", ""},
+		"identical files":              {"add a.log 1,; add b.log 1,", "1 1", ""},
+		"remount":                      {"add a.log.1 1,; add a.log 2,; read; unmount; read; restart; read; mount; add a.log 3,", "1 2 3", ""},
+		"files return one by one":      {"add a.log 1,; add b.log 2,; read; mv a.log ../a; mv b.log ../b; read; mv ../a a.log; read; restart; read; mv ../b b.log", "1 2", ""},
+		"refilled with the same start": {"add a.log 1,; read; set a.log; read; add a.log 1,2,", "1 1 2", "truncated"},
+		"same start in another log":    {"add a.log 1,; read; mv a.log ../a; read; mv ../a b.log; add b.log 2,", "1 1 2", "deleted"},
+		"copy outlives its original":   {"add a.log 1,; add a.log.9 1,; read; add a.log 2,; read; gzip a.log.1.gz 1,2,; rm a.log; read; rm a.log.1.gz", "1 2", "is a copy"},
+		"copy lacks unread lines":      {"add a.log 1,; read; add a.log.1 1,; add a.log 2,; glance; set a.log", "1", "is shorter"},
+		"emptied directory":            {"add a.log 1,; read; rm a.log; read; restart; add a.log 1,", "1 1", "deleted"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene(t)
@@ -269,31 +280,6 @@ func (s *scene) expectProblem(text string) {
 	}
 }
 
-func TestLostFileAlertsUntilItIsResolved(t *testing.T) {
-	for name, remedy := range map[string]func(*scene){
-		"put the file back": func(s *scene) { must(t, s.run("add a.log.1 1,; restart")) },
-		"file.AcceptLoss":   func(s *scene) { s.restart(AcceptLoss()) },
-	} {
-		s := newScene(t)
-		must(t, s.run("add a.log 1,; read; rm a.log; add a.log 2,; restart; read; restart; read"))
-		s.expect("1 2")
-		s.expectProblem(name)
-		remedy(s)
-		must(t, s.do("read"))
-		s.expect("1 2")
-		s.expectProblem("")
-	}
-}
-
-func TestLostFileCanReturnUnderItsOwnName(t *testing.T) {
-	s := newScene(t)
-	must(t, s.run("add a.log 1,; add b.log 2,; read; rm a.log; restart; read"))
-	s.expectProblem("put the file back")
-	must(t, s.run("add a.log 1,; read"))
-	s.expect("1 2")
-	s.expectProblem("")
-}
-
 func TestUnreadableDirectoryIsNotADeletion(t *testing.T) {
 	for _, isTable := range []bool{false, true} {
 		s := newScene(t)
@@ -312,6 +298,18 @@ func TestUnreadableDirectoryIsNotADeletion(t *testing.T) {
 		s.expect("1 2")
 		s.expectProblem("")
 	}
+}
+
+func TestFiniteSourceRefusesAnUnreadableDirectory(t *testing.T) {
+	s := newScene(t)
+	must(t, os.Mkdir(filepath.Join(s.dir, "a"), 0o700))
+	must(t, s.do("add a/x.log 1,"))
+	must(t, os.Symlink("b", filepath.Join(s.dir, "b"))) // unlike permissions, a loop also stops root
+	err := Lines(filepath.Join(s.dir, "*/*.log")).Read(t.Context(), nil, &s.out)
+	if err == nil || !strings.Contains(err.Error(), "can't be listed") {
+		t.Fatalf("got %v", err)
+	}
+	s.expect("")
 }
 
 func TestLostFileFailsAFiniteRun(t *testing.T) {
@@ -413,10 +411,32 @@ func TestChangedPattern(t *testing.T) {
 	s.expect("1 2 4 3")
 }
 
-func TestLosingTheNewestDatedFileAlerts(t *testing.T) {
-	s := newScene(t)
-	must(t, s.run("add a-0130.log 1,; add a-0131.log 2,; read; rm a-0131.log; restart; read"))
-	s.expectProblem("a-0131.log after line 1")
+func TestLinkThatIsPointedAtANewFileEachDay(t *testing.T) {
+	for name, c := range map[string]struct{ target, want, logged string }{
+		"dated name":      {"old/a-2026-01-0%d.txt", "1 2 3", ""},
+		"dated suffix":    {"old/a.log.2026010%d", "1 2 3", ""},
+		"dated directory": {"old/{a}[b]/2026/01/0%d/a.log", "1 2 3", ""},
+		"no date":         {"old/a%d.txt", "1 3", "widen the pattern"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScene(t)
+			link := filepath.Join(s.dir, "current.log")
+			for day := 1; day <= 3; day++ {
+				target := fmt.Sprintf(c.target, day)
+				must(t, os.MkdirAll(filepath.Join(s.dir, filepath.Dir(target)), 0o700))
+				must(t, s.do(fmt.Sprintf("add %s %d,", target, day)))
+				must(t, os.RemoveAll(link))
+				must(t, os.Symlink(target, link))
+				if day != 2 {
+					must(t, s.run("restart; read; read"))
+				}
+			}
+			s.expect(c.want)
+			if c.logged != "" && strings.Count(s.log.String(), c.logged) != 1 {
+				t.Errorf("the log doesn't mention %q once:\n%s", c.logged, &s.log)
+			}
+		})
+	}
 }
 
 func numbers(from, to int) string {

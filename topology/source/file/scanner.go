@@ -44,7 +44,8 @@ type scanner struct {
 // openScanner opens a file at its cursor. Call fetch to get the first entry.
 func (r *reader) openScanner(f *diskFile, listing []*diskFile) (*scanner, error) {
 	c := f.cursor
-	if !f.loadHead() && f.failure != nil {
+	f.inspect()
+	if f.failure != nil {
 		return nil, f.failure
 	}
 	name := f.path

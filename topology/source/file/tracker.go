@@ -18,6 +18,8 @@ import (
 // quietTime is how long a file must stay unchanged before we assume that its writer is idle, or done with it.
 const quietTime = 10 * time.Second
 
+const writtenAfterCopy = "a file was written after rotation had copied it, which can lose lines: rotate it by renaming, and delay compression"
+
 // errTableReplaced means that a scan has dropped all cursors. The caller clears the table and scans again.
 var errTableReplaced = errors.New("a file of the table was replaced or removed")
 
@@ -34,13 +36,13 @@ var errTableReplaced = errors.New("a file of the table was replaced or removed")
 type tracker struct {
 	options
 	log *slog.Logger
-	// cursors has one cursor for each file that is being read, followed by the cursors of absent files, oldest first.
+	// cursors has one cursor for each file that is being read or is empty, followed by the cursors of absent files, oldest first.
 	cursors []*cursor
 	// copies has the stamps of the copies that have outlasted their rotation.
 	copies []stamp
 	// table is set if the files hold a table's rows. Such files get replaced instead of rotated.
 	table bool
-	// scanned is set after the first scan. Before it, the files may have been unwatched for any length of time.
+	// scanned is set after the first scan.
 	scanned bool
 	// findings come from the last scan, even if it failed. Otherwise, rotation could interrupt a long scan every time.
 	findings map[stamp]*findings
@@ -50,8 +52,8 @@ type tracker struct {
 	upgraded bool
 	// unreadable is the last logged error about a directory.
 	unreadable string
-	// lost counts the files that have disappeared with lines that may not have been read.
-	lost int
+	// lossWarnings counts the events that have lost lines, or may have.
+	lossWarnings int
 }
 
 func newTracker(o options, from position, host source.Host) *tracker {
@@ -63,6 +65,9 @@ func newTracker(o options, from position, host source.Host) *tracker {
 		if c.Absence == excluded && t.coversCursor(c) {
 			c.Absence = present
 		}
+	}
+	if t.follow { // a finite source waits for an absent file only until its next run
+		awaitReturn(t.cursors)
 	}
 	return t
 }
@@ -91,20 +96,22 @@ func (t *tracker) scan() ([]*diskFile, error) {
 	}
 	t.reuseFindings(files)
 
-	missing, absent := t.cursorsByPresence()
+	missing, empty, absent := t.cursorsByKind()
 	missing = match(missing, files, t.table)
-	absent = match(absent, files, t.table)
 	files = slices.DeleteFunc(files, func(f *diskFile) bool { return f.outsidePattern && f.cursor == nil })
 	hasMoved := len(missing) > 0 || slices.ContainsFunc(files, (*diskFile).hasNewInode)
 	fresh, copies := t.separateCopies(files, hasMoved)
+	stillAbsent := match(absent, fresh, t.table)
 	if t.upgraded && t.follow && !t.table && !t.patternChanged {
 		t.skipHistory(fresh, files)
 	}
 	var shortened []*cursor
 	if !t.table {
 		missing, shortened = findRemains(missing, fresh, files)
+		t.skipOrphanedCopies(fresh, missing)
+		missing = append(missing, missingAmongEmpty(empty, files)...)
 	}
-	if err := t.verify(listed.files, hasMoved || len(fresh) > 0); err != nil {
+	if err := t.verify(listed.files, hasMoved || len(fresh) > 0 || len(missing) > 0); err != nil {
 		return nil, err
 	}
 	if t.table && len(missing) > 0 {
@@ -112,20 +119,32 @@ func (t *tracker) scan() ([]*diskFile, error) {
 	}
 
 	for _, c := range shortened {
-		t.log.Warn("a file was written after rotation had copied it, which can lose lines: rotate it by renaming, and delay compression", "file", c.Path)
+		t.warnOfLoss(c, writtenAfterCopy)
 	}
 	if len(files) == 0 && !t.scanned {
 		t.log.Warn("no file matches the pattern yet", "pattern", t.pattern)
 	}
-	absent = t.setAside(absent, missing, files)
+	if !t.follow {
+		missing = excuseCorrections(missing, fresh)
+	}
+	isRemounting := len(files) == 0 || len(stillAbsent) < len(absent)
+	if isRemounting {
+		awaitReturn(stillAbsent)
+	}
+	stillAbsent = t.setAside(stillAbsent, missing, files)
 	for _, f := range fresh {
 		if f.cursor == nil && f.failure == nil {
-			f.cursor = &cursor{Path: f.path, Head: prefixOf(f.head, headBytes), Tail: xxhash.Sum64(nil)}
+			f.cursor = newCursor(f)
 		}
 	}
-	t.adopt(files, absent)
+	t.adopt(files, stillAbsent)
 	t.rememberCopies(copies)
 	return files, nil
+}
+
+// newCursor returns a cursor at the start of a file.
+func newCursor(f *diskFile) *cursor {
+	return &cursor{Path: f.path, Head: prefixOf(f.head, headBytes), Tail: xxhash.Sum64(nil)}
 }
 
 func (t *tracker) reuseFindings(files []*diskFile) {
@@ -140,16 +159,19 @@ func (t *tracker) reuseFindings(files []*diskFile) {
 	t.findings = kept
 }
 
-// cursorsByPresence separates the cursors whose files were there in the last scan from the others.
-func (t *tracker) cursorsByPresence() (seen, absent []*cursor) {
+// cursorsByKind divides the cursors by what the last scan has found: a file with content, an empty file, or no file.
+func (t *tracker) cursorsByKind() (filled, empty, absent []*cursor) {
 	for _, c := range t.cursors {
-		if c.Absence == present {
-			seen = append(seen, c)
-		} else {
+		switch {
+		case c.Absence != present:
 			absent = append(absent, c)
+		case c.isEmpty():
+			empty = append(empty, c)
+		default:
+			filled = append(filled, c)
 		}
 	}
-	return seen, absent
+	return filled, empty, absent
 }
 
 func (f *diskFile) hasNewInode() bool {
@@ -179,12 +201,19 @@ func (t *tracker) replaceTable(files []*diskFile) error {
 func (t *tracker) separateCopies(files []*diskFile, hasMoved bool) (fresh, copies []*diskFile) {
 	var originals, unknown []*diskFile
 	for _, f := range files {
-		switch {
-		case f.cursor != nil:
+		if f.cursor != nil {
 			originals = append(originals, f)
-		case !hasMoved && slices.Contains(t.copies, f.stamp):
+			continue
+		}
+		if !hasMoved && slices.Contains(t.copies, f.stamp) {
 			copies = append(copies, f)
-		case f.stamp.Size > 0 && f.loadHead(), f.failure != nil:
+			continue
+		}
+		if f.stamp.Size > 0 {
+			f.inspect()
+		}
+		switch {
+		case f.hasContent() || f.failure != nil:
 			unknown = append(unknown, f)
 		case f.stamp.Size > 0 && f.stage == compressed && !t.mayBeInProgress(f) && f.measure().damage != nil:
 			f.failure = f.damageError(f.measure().damage)
@@ -263,7 +292,8 @@ func (t *tracker) verify(files []*diskFile, hasNews bool) error {
 
 // wasRefilled reports whether a file has been truncated and written again since the scan compared it.
 func (f *diskFile) wasRefilled() bool {
-	if !f.loadHead() || f.stage == compressed {
+	f.inspect()
+	if !f.hasContent() || f.stage == compressed {
 		return false
 	}
 	if !bytes.HasPrefix(f.readHead(), f.head) {
@@ -282,30 +312,62 @@ func (t *tracker) adopt(files []*diskFile, absent []*cursor) {
 	for _, f := range files {
 		c := f.cursor
 		if c == nil {
+			t.noteIfEmpty(f)
 			continue
 		}
 		t.cursors = append(t.cursors, c)
 		c.Absence = present
-		if f.failure != nil {
-			c.Failed = true
-			continue
+		if f.failure == nil {
+			t.logMove(c, f)
+			c.observe(f)
+			f.failure = c.failure
 		}
-		if c.Path != f.path && c.log() != f.log {
-			t.log.Info("a file has been renamed, and continues where it was", "file", c.Path, "name", f.path, "lines_read", c.Lines)
-		}
-		if c.Path != f.path && f.outsidePattern {
-			t.log.Warn("a file has been rotated to a name that the pattern doesn't match, so lines would be lost if it were rotated twice "+
-				"while the app is down: widen the pattern", "name", f.path, "pattern", t.pattern)
-		}
-		if c.isUnchangedIn(f) && c.Stage == compressed {
-			f.stage = compressed // its name may not show that
-		}
-		if !c.isUnchangedIn(f) {
-			c.Settled = false
-			c.Behind = c.Behind || f.stage == compressed || f.stamp.Size > c.Offset
-			c.failure = nil
-		}
-		c.moveTo(f)
+		// A file that has failed before stays failed until a pass has read it, or until it has nothing left to read.
+		c.Failed = f.failure != nil || (c.Failed && !c.Settled)
 	}
 	t.cursors = append(t.cursors, absent...)
+}
+
+// noteIfEmpty stores a cursor for a stream's empty file, so that a later scan will notice if the file is missing.
+func (t *tracker) noteIfEmpty(f *diskFile) {
+	if !t.table && f.stamp.Size == 0 && f.failure == nil {
+		c := &cursor{}
+		c.moveTo(f)
+		t.cursors = append(t.cursors, c)
+	}
+}
+
+// logMove logs anything unusual about the step from a cursor's previous file to f.
+func (t *tracker) logMove(c *cursor, f *diskFile) {
+	if c.Path != f.path && c.log() != f.log {
+		t.log.Info("a file has been renamed, and continues where it was", "file", c.Path, "name", f.path, "lines_read", c.Lines)
+	}
+	if f.outsidePattern && (c.Path != f.path || c.Stage != f.stage) {
+		t.log.Warn("a file has been rotated to a name that the pattern doesn't match, so lines are lost if the log is rotated twice "+
+			"while the app is down: widen the pattern", "name", f.path, "pattern", t.pattern)
+	}
+	if c.Behind && c.Stage != compressed && f.stage != compressed && f.stamp.Size < c.Stamp.Size {
+		t.warnOfLoss(c, "a file or its rotated copy is shorter than it was: unless you have edited it, unread lines are lost")
+	}
+}
+
+// observe moves a cursor to its file, and records whether that file has unread lines.
+func (c *cursor) observe(f *diskFile) {
+	if c.isUnchangedIn(f) && c.Stage == compressed {
+		f.stage = compressed // its name may not show that
+	}
+	if !c.isUnchangedIn(f) {
+		c.Settled = false
+		c.Behind = c.Behind || f.stage == compressed || f.stamp.Size > c.Offset
+		c.failure = nil
+	}
+	if c.Offset == 0 && f.hasContent() {
+		c.Head = prefixOf(f.head, headBytes)
+	}
+	mayBeFinishedArchive := f.stage == compressed && c.Offset > 0 && !c.Settled && c.failure == nil
+	if mayBeFinishedArchive && f.measure() == (extent{length: c.Offset}) {
+		c.Behind = false
+		c.Settled = true
+	}
+	c.moveTo(f)
 }

@@ -4,7 +4,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 )
 
 // rotationMarkV1 matches the rotated names that Leat 0.1 listed.
@@ -58,7 +57,7 @@ func (t *tracker) skipHistory(fresh, files []*diskFile) {
 			isComparable := other.stage != compressed || f.stage == compressed // compression can make a file look newer
 			return other.log == f.log && isComparable && oldestFirst(f, other) < 0
 		}
-		if f.failure != nil || t.wasListedByV1(f.path) || !slices.ContainsFunc(known, isLater) {
+		if f.cursor != nil || f.failure != nil || t.wasListedByV1(f.path) || !slices.ContainsFunc(known, isLater) {
 			continue
 		}
 		if end, ok := f.cursorAtEnd(); ok {
@@ -72,5 +71,5 @@ func (o options) wasListedByV1(path string) bool {
 		ok, err := filepath.Match(filepath.Clean(o.pattern), path)
 		return ok && err == nil
 	}
-	return matches(path) || matches(rotationMarkV1.ReplaceAllString(strings.TrimSuffix(path, ".gz"), "$1"))
+	return matches(path) || matches(rotationMarkV1.ReplaceAllString(uncompressedName(path), "$1"))
 }
