@@ -36,7 +36,8 @@ type logWriter struct {
 func (w logWriter) check(t *testing.T) {
 	var written []string
 	write := func() {
-		written = append(written, fmt.Sprint("line-", len(written)))
+		// With 16 bytes per line, no write spans two pages. Otherwise, logrotate can copy half a line.
+		written = append(written, fmt.Sprintf("line-%010d", len(written)))
 		w.write(written[len(written)-1] + "\n")
 	}
 	churn := func() {
