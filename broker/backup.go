@@ -59,17 +59,19 @@ type target struct {
 	bucket bucket.Bucket
 }
 
-func openTarget(ctx context.Context, setting, location string) (t target, err error) {
+func openTarget(ctx context.Context, setting, location string) (target, error) {
 	if location == "" {
-		return t, nil
+		return target{}, nil
 	}
-	if t.url, err = bucket.Canonical(location); err != nil {
-		return t, invalid(setting, hidden, err.Error())
+	url, err := bucket.Canonical(location)
+	if err != nil {
+		return target{}, invalid(setting, hidden, err.Error())
 	}
-	if t.bucket, err = bucket.Open(ctx, t.url); err != nil {
-		return t, invalid(setting, t.url, err.Error())
+	opened, err := bucket.Open(ctx, url)
+	if err != nil {
+		return target{}, invalid(setting, url, err.Error())
 	}
-	return t, nil
+	return target{url: url, bucket: opened}, nil
 }
 
 // store returns the target's bucket, for requests that end with ctx.
@@ -79,7 +81,8 @@ func (t target) store(ctx context.Context) backup.Store {
 
 // openBackups opens the buckets that the settings name. It sends no requests.
 func (b *Broker) openBackups(ctx context.Context) (err error) {
-	if b.backupTo, err = openTarget(ctx, "backup.url", b.cfg.Backup.URL); err != nil {
+	b.backupTo, err = openTarget(ctx, "backup.url", b.cfg.Backup.URL)
+	if err != nil {
 		return err
 	}
 	b.restoreFrom, err = openTarget(ctx, "restore.url", b.cfg.Restore.URL)

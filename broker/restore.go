@@ -150,7 +150,8 @@ func (b *Broker) restoreReplicas(ctx context.Context) error {
 	formed := b.membership.Outcome()
 	foundedEmptyCluster := formed.Voters != nil && formed.Origin == nil
 	hasRegistered := b.book.Page().BrokerEpoch != nil
-	if b.restoreFrom.bucket == nil && (foundedEmptyCluster || hasRegistered || !slices.Contains(b.cfg.Roles, BrokerRole)) {
+	mayAwaitRestore := slices.Contains(b.cfg.Roles, BrokerRole) && !foundedEmptyCluster && !hasRegistered
+	if b.restoreFrom.bucket == nil && !mayAwaitRestore {
 		return nil
 	}
 	if err := b.catchUp(ctx); err != nil {

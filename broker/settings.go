@@ -22,7 +22,7 @@ const (
 // validation, DescribeConfigs and docs/reference/configuration.md. Settings use Kafka's names where they exist. Topic
 // settings have their own table, metadata.TopicKeys.
 func (c *Config) settings() []setting {
-	return slices.Concat(c.nodeSettings(), c.brokerSettings(), c.listenerSettings())
+	return slices.Concat(c.nodeSettings(), c.brokerSettings(), c.backupSettings(), c.listenerSettings())
 }
 
 // nodeSettings returns the settings for the node's identity, addresses and security.
@@ -94,13 +94,6 @@ func (c *Config) brokerSettings() []setting {
 		{"disk.min.free.bytes", &c.tuning.MinFree, 64 << 20, atLeast(0), "Disk space reserved for metadata, committed offsets and transaction markers. If less is free, the broker refuses new records."},
 		{"disk.timeout.ms", &c.tuning.DiskTimeout, 15 * time.Second, atLeast(100), "Time after which a disk operation counts as hung. The node then hands its partitions over and fails its health check, until the operation returns."},
 
-		{"backup.url", &c.Backup.URL, nil, backupLocation, "Where to back the cluster up continuously: s3://BUCKET/PREFIX or a directory. All nodes need the same value."},
-		{"backup.interval.ms", &c.Backup.Interval, 10 * time.Second, between(100, 86_400_000), "Time between two restorable instants. The backup counts as late after six intervals."},
-		{"backup.retention.ms", &c.Backup.Retention, 24 * time.Hour, atLeast(1000), "How far back a restore can go. The newest instant is kept however old it is."},
-		{"restore.url", &c.Restore.URL, nil, backupLocation, "Backup that a new cluster starts from. If backup.url is the same, the new cluster takes the backup over. Otherwise the backup is only read."},
-		{"restore.time", &c.Restore.Time, nil, restoreTime, "Restores the last instant at or before this time, instead of the newest one."},
-		{"restore.brokers", &c.Restore.Brokers, nil, atLeast(1), "Number of brokers that a restore waits for and spreads the partitions over. Defaults to bootstrap.expect."},
-
 		{"auto.create.topics.enable", &topics.AutoCreate, true, onOff, "Whether a metadata request for an unknown topic creates it."},
 		{"delete.topic.enable", &topics.allowDelete, true, onOff, "Whether topics can be deleted."},
 		{"num.partitions", &topics.Partitions, 1, between(1, maxPartitions), "Default partition count for new topics."},
@@ -171,6 +164,18 @@ func (c *Config) brokerSettings() []setting {
 		{"partition.rebalance.max.bytes.per.second", &cluster.PartitionMoveRate, 100 << 20, atLeast(1), "Per-broker rate limit for automatic healing and rebalancing."},
 		{"auto.partition.heal.enable", &cluster.Heal, true, onOff, "Whether the controller recreates a dead broker's replicas elsewhere. It does nothing while several brokers are down."},
 		{"partition.heal.timeout.ms", &cluster.HealTimeout, 15 * time.Minute, atLeast(1), "How long a broker must be down before its replicas are recreated."},
+	}
+}
+
+// backupSettings returns the settings for backups and restores.
+func (c *Config) backupSettings() []setting {
+	return []setting{
+		{"backup.url", &c.Backup.URL, nil, backupLocation, "Where to back the cluster up continuously: s3://BUCKET/PREFIX or a directory. All nodes need the same value."},
+		{"backup.interval.ms", &c.Backup.Interval, 10 * time.Second, between(100, 86_400_000), "Time between two restorable instants. The backup counts as late after six intervals."},
+		{"backup.retention.ms", &c.Backup.Retention, 24 * time.Hour, atLeast(1000), "How far back a restore can go. The newest instant is kept however old it is."},
+		{"restore.url", &c.Restore.URL, nil, backupLocation, "Backup that a new cluster starts from. If backup.url is the same, the new cluster takes the backup over. Otherwise the backup is only read."},
+		{"restore.time", &c.Restore.Time, nil, restoreTime, "Restores the last instant at or before this time, instead of the newest one."},
+		{"restore.brokers", &c.Restore.Brokers, nil, atLeast(1), "Number of brokers that a restore waits for and spreads the partitions over. Defaults to bootstrap.expect."},
 	}
 }
 
