@@ -136,7 +136,7 @@ func (b *Broker) seedQuorum(ctx context.Context, formed *quorum.Outcome) error {
 		return b.restoreError(err)
 	}
 	if b.takesOver() {
-		if err := backup.TakeOver(store, formed.Cluster); err != nil {
+		if err := point.TakeOver(formed.Cluster); err != nil {
 			return b.restoreError(fmt.Errorf("take the backup over: %w", err))
 		}
 	}

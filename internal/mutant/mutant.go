@@ -58,6 +58,15 @@ const (
 	HungDiskKeepsLeading Name = "hung-disk-keeps-leading"
 	// CutWithoutHold: a backup notes the log ends of each broker, but the brokers keep acknowledging records meanwhile.
 	CutWithoutHold Name = "cut-without-hold"
+	// BackupIgnoresEpochs: a new leader continues a partition's backup without checking that it has the same history.
+	BackupIgnoresEpochs Name = "backup-ignores-epochs"
+	// BackupMissesTombstones: a leader continues a partition's backup, even though it has compacted away tombstones or
+	// transaction markers that the backup lacks.
+	BackupMissesTombstones Name = "backup-misses-tombstones"
+	// SweepIgnoresOldPoints: a sweep of the bucket keeps only the old objects that the newest manifest needs.
+	SweepIgnoresOldPoints Name = "sweep-ignores-old-points"
+	// VaultNeverPurged: the backup of a vault is never purged, so erased keys stay in the bucket.
+	VaultNeverPurged Name = "vault-never-purged"
 	// DeletionFailsTheDisk: compaction mistakes the deletion of its log for a disk failure.
 	DeletionFailsTheDisk Name = "deletion-fails-the-disk"
 	// UnfencedCommit: an operation commits even if it has been abandoned in the meantime.

@@ -176,6 +176,16 @@ func (c chain) withProgress(p progress, topic string, cut time.Time) chain {
 	return c
 }
 
+// sharedWith returns the longest beginning of c whose extents are also the beginning of other.
+func (c chain) sharedWith(other chain) chain {
+	shared := 0
+	for shared < min(len(c.Extents), len(other.Extents)) && c.Extents[shared] == other.Extents[shared] {
+		shared++
+	}
+	c.Extents = c.Extents[:shared]
+	return c
+}
+
 // uses reports whether any of the named objects holds a part of the chain.
 func (c chain) uses(objects map[string]bool) bool {
 	return len(objects) > 0 && slices.ContainsFunc(c.Extents, func(e extent) bool { return objects[e.Object.name()] })

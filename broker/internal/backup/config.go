@@ -53,7 +53,8 @@ type Cluster interface {
 // Limits bounds the size of objects and rounds. Zero fields have defaults. The simulator uses tiny values.
 type Limits struct {
 	// PackBytes and ExtentBytes are the sizes at which a new object or extent is begun. They default to 64 and 16 MiB.
-	// An extent below half of ExtentBytes counts as small.
+	// An extent below half of ExtentBytes counts as small. PackBytes must be at least ExtentBytes, or merging small extents
+	// would yield small ones again.
 	PackBytes, ExtentBytes int64
 	// RoundBytes and RoundFiles limit what a broker uploads in one round, so that a failure wastes little work and few
 	// files stay open. They default to 1 GiB and 4,096.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/health"
@@ -115,11 +116,8 @@ func (c *coordinator) round(status *health.Backup) error {
 	h := c.nextHeader(k.time)
 	obstacle := cmp.Or(k.check(), behind)
 	h.Restorable = obstacle == nil
-	// No point expires while none is added. Nor does any for a whole retention after a restore, because brokers may still be
-	// downloading, and the operator may find that an earlier time would have been better.
-	expiry := k.time.Add(-c.cfg.Retention)
-	if h.Restorable && k.image.Generation().Time < expiry.UnixMilli() {
-		h.Oldest = n.state.oldestNeeded(expiry)
+	if h.Restorable && c.mayExpire(k) { // no point expires while none is added
+		h.Oldest = n.state.oldestNeeded(k.time, c.cfg.Retention)
 	}
 	dropDeleted(chains, k.image, h)
 	purgeErr := c.purgeVaults(chains, h)
@@ -128,10 +126,18 @@ func (c *coordinator) round(status *health.Backup) error {
 		return err
 	}
 
-	c.startSweep()
-	tidyErr := cmp.Or(purgeErr, c.sweepVaults(), c.orderRewrites(k))
+	tidyErr := cmp.Or(purgeErr, c.sweep(), c.orderRewrites(k))
 	c.describe(status, k.time, obstacle == nil)
 	return cmp.Or(obstacle, tidyErr)
+}
+
+// mayExpire reports whether old points may expire at a cut. None do for a whole retention after a restore, because the
+// operator may find that an earlier time would have been better. Nor do any until all brokers have finished their
+// download, which they do before they first register.
+func (c *coordinator) mayExpire(k *cut) bool {
+	sinceRestore := k.time.Sub(time.UnixMilli(k.image.Generation().Time)).Abs() // the clock may have been wrong then
+	isDownloading := func(b metadata.Broker) bool { return b.Epoch < 0 }
+	return sinceRestore > c.cfg.Retention && !slices.ContainsFunc(k.image.Brokers(), isDownloading)
 }
 
 func (c *coordinator) encode(image *metadata.Image) []byte {
@@ -176,7 +182,7 @@ func (c *coordinator) plan(status health.Backup) (members []*member) {
 	for topic, p := range image.Partitions() {
 		id := idOf(topic.ID, p.ID)
 		if known, ok := n.state.chains[id]; ok && plans[p.Leader] != nil {
-			end := chainEnd{Partition: id, Tail: known.tail(), Vault: known.isVault()}
+			end := chainEnd{Partition: id, Start: known.Start, Tail: known.tail(), Vault: known.isVault()}
 			if known.uses(n.lastSweep.missing) {
 				end.Tail = chain{}.tail() // the leader starts over
 			}

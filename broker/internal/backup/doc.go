@@ -33,7 +33,7 @@
 //  1. A restorable manifest holds the cause of everything that it holds. For example, a committed offset never points
 //     past its input, and a transaction's marker never lacks the coordinator's decision. cut.go proves this.
 //  2. A chain has the same history as the leader's log. Like a follower, it is compared by leader epoch, and is
-//     truncated where it diverges (follow.go).
+//     truncated where it diverges (follow.go). It is copied again if the log starts earlier than the chain does.
 //  3. Reading a chain gives each key the same final value as reading the leader's log up to the chain's end. So a chain
 //     that has missed a removed tombstone or marker is copied again, and no chain reflects compaction beyond its end.
 //  4. An object is deleted only after a published manifest has given up every point that needs it (sweep.go).

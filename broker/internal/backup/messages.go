@@ -41,6 +41,7 @@ func (s *state) witness() witness { return witness{Number: s.Base, Time: s.baseT
 type chainEnd struct {
 	_         struct{} `cbor:",toarray"`
 	Partition partitionID
+	Start     int64
 	Tail      tail
 	Vault     bool
 }

@@ -135,7 +135,7 @@ const maxOwnerWait = 30 * time.Second
 // CheckTakeOver returns an error if a cluster with the given retention shouldn't take the backup over. If the last
 // manifest is recent, it waits for up to two intervals to see whether another one follows.
 //
-// A running cluster that is idle writes nothing, so it goes unnoticed. [TakeOver] is still safe then.
+// A running cluster that is idle writes nothing, so it goes unnoticed. [Point.TakeOver] is still safe then.
 func (c *Catalog) CheckTakeOver(retention time.Duration) error {
 	last := c.newest
 	if retention < last.Retention {
@@ -163,9 +163,13 @@ func (c *Catalog) CheckTakeOver(retention time.Duration) error {
 // takeOverAttempts is how often a takeover tries to get in between the manifests of a cluster that is still running.
 const takeOverAttempts = 10
 
-// TakeOver makes a restored cluster the owner of the backup that it was restored from. If the previous owner is still
+// TakeOver makes the cluster that is restored from this point the owner of the backup. If the previous owner is still
 // running, it stops uploading and deleting, and alerts. The existing points stay restorable.
-func TakeOver(s Store, cluster string) error {
+//
+// The new owner continues only the extents that this point has too. Later ones may reflect compaction by records that
+// the restored cluster will never have.
+func (p *Point) TakeOver(cluster string) error {
+	s := p.store
 	for attempt := 1; ; attempt++ {
 		newest, err := s.loadNewest()
 		if err != nil || newest.Cluster == cluster {
@@ -175,7 +179,10 @@ func TakeOver(s Store, cluster string) error {
 		h.Cluster = cluster
 		chains := maps.Clone(newest.chains)
 		for id, c := range newest.chains {
-			if c.isVault() && id.Retired == 0 {
+			switch {
+			case !c.isVault():
+				chains[id] = p.chains[id].sharedWith(c)
+			case id.Retired == 0:
 				retire(chains, id, h.Number)
 				chains[id] = chain{Vault: c.Vault} // its successor is a vault even while it has no keys
 			}

@@ -25,11 +25,12 @@ type rewriteOrder struct {
 }
 
 // rewriteRange names the extents that end above the offset Keep, up to and including Last. In a result, Added
-// replaces them.
+// replaces them. It holds the records from the offset From on.
 type rewriteRange struct {
 	Partition partitionID
 	Keep      int64
 	Last      extent
+	From      int64
 	Added     []extent
 }
 
@@ -85,13 +86,17 @@ func (s *state) liveBytes() map[object]int64 {
 	return live
 }
 
-// withRewritten returns c with a rewritten range in place. It returns c unchanged if the range's last extent is gone,
-// because the chain has then been truncated or copied again since the rewrite was ordered.
+// withRewritten returns c with a rewritten range in place. It returns c unchanged if the range no longer fits.
+//
+// That happens if the chain has been truncated or copied again since the rewrite was ordered. It also happens after a
+// change of the leader. Suppose that the new leader rewrites offsets 50 to 100, while the old one merges offsets 0 to 80
+// into one extent. Replacing that extent would lose the offsets below 50.
 func (c chain) withRewritten(r rewriteRange) chain {
-	end := c.countUpTo(r.Last.To)
-	if end > 0 && c.Extents[end-1] == r.Last {
-		c.Extents = slices.Concat(c.Extents[:c.countUpTo(r.Keep)], r.Added, c.Extents[end:])
+	first, end := c.countUpTo(r.Keep), c.countUpTo(r.Last.To)
+	if first >= end || c.Extents[end-1] != r.Last || max(c.Start, c.Extents[first].From) < r.From {
+		return c
 	}
+	c.Extents = slices.Concat(c.Extents[:first], r.Added, c.Extents[end:])
 	return c
 }
 
@@ -133,10 +138,11 @@ func (c *coordinator) orderRewrites(k *cut) error {
 		if len(order.Ranges) == 0 {
 			continue
 		}
-		var err error
-		if order.ID, err = randomNumber(c.cfg.Random); err != nil {
+		id, err := randomNumber(c.cfg.Random)
+		if err != nil {
 			return err
 		}
+		order.ID = id
 		n.orders[m.id] = order
 	}
 	return nil
@@ -168,7 +174,8 @@ func startRewrite(cfg *Config, order *rewriteOrder, sources []*source) *rewritin
 		if r.Keep < s.completeFrom() { // the kept extents could hold values whose tombstones are gone
 			r.Keep = 0
 		}
-		p, err := s.pin(max(r.Keep, s.view.Start), r.Last.To, new(unlimited))
+		r.From = max(r.Keep, s.view.Start)
+		p, err := s.pin(r.From, r.Last.To, new(unlimited))
 		if err != nil {
 			continue
 		}
@@ -205,7 +212,8 @@ func uploadRewritten(s Store, packs *packer, ranges []rewriteRange, pins []*pinn
 	}
 	for i, r := range ranges {
 		layout, ok := layouts[i]
-		if r.Added, err = extentsOf(pins[i], layout); ok && err == nil {
+		r.Added, err = extentsOf(pins[i], layout)
+		if ok && err == nil {
 			done = append(done, r)
 		}
 	}

@@ -82,15 +82,18 @@ func (s *state) manifestFor(h header, image []byte, chains map[partitionID]chain
 	return m
 }
 
-// oldestNeeded returns the number of the first manifest that is needed to restore any instant from since on. That
-// includes the newest point before since, which stands for the time until the next point.
-func (s *state) oldestNeeded(since time.Time) int64 {
+// oldestNeeded returns the number of the first manifest that is needed to restore any instant within the retention. That
+// includes the newest point before the retention, which stands for the time until the next point.
+func (s *state) oldestNeeded(now time.Time, retention time.Duration) int64 {
 	oldest := s.Oldest
 	for _, p := range s.points {
-		if p.Time > since.UnixMilli() {
-			break
+		switch age := now.Sub(time.UnixMilli(p.Time)); {
+		case age < 0: // a wrong clock has dated this point, so it expires together with a later one
+		case age < retention:
+			return oldest
+		default:
+			oldest = p.Base
 		}
-		oldest = p.Base
 	}
 	return oldest
 }
@@ -173,13 +176,18 @@ func (s Store) readManifest(number int64) (*manifest, error) {
 		return nil, err
 	}
 	m, err := decodeManifest(data)
-	if err == nil && (m.Number != number || m.Base < 1 || m.Base > number) {
+	if err == nil && !m.isNumbered(number) {
 		err = fmt.Errorf("%w: it calls itself manifest %d, based on %d", errDamaged, m.Number, m.Base)
 	}
 	if err != nil {
 		return nil, &ObjectError{Name: name, Err: err}
 	}
 	return m, nil
+}
+
+// isNumbered reports whether h has the given number, and a base that such a manifest can have.
+func (h *header) isNumbered(number int64) bool {
+	return h.Number == number && h.Base >= 1 && h.Base <= number
 }
 
 // publish writes the manifest that follows from. It returns the new state and the manifest's size.

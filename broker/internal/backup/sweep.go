@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/broker/internal/bucket"
+	"github.com/leatlog/leat/internal/mutant"
 )
 
 // A sweep deletes what no kept manifest needs, including the objects of failed rounds.
@@ -36,6 +38,9 @@ func (s Store) sweep(newest *state) (result swept, err error) {
 		return result, err
 	}
 	needed := oldest.objects()
+	if mutant.Is(mutant.SweepIgnoresOldPoints) {
+		needed = newest.objects()
+	}
 	isGarbage := map[string]func(name string, number int64) bool{
 		manifestFolder: func(_ string, number int64) bool { return number < newest.Oldest },
 		packFolder:     func(name string, number int64) bool { return number < oldest.Floor && !needed[name] },
@@ -89,15 +94,36 @@ func (s Store) sweepFolder(folder string, isGarbage func(name string, number int
 	return kept, nil
 }
 
-// startSweep starts a sweep in the background, if one is due.
+// sweep deletes the vault objects that the newest manifest has replaced, and starts a full sweep if one is due.
+//
+// First it checks that no newer manifest exists. If this node was suspended for longer than the retention, the number of
+// its manifest may have been used and swept meanwhile. Publishing that manifest succeeded, but it isn't part of the backup.
+func (c *coordinator) sweep() error {
+	n := c.session
+	store := c.cfg.store(c.cfg.Context)
+	isDue := n.sweeping == nil && c.cfg.Now().Sub(n.sweptAt).Abs() >= c.cfg.tidyInterval()
+	if !isDue && n.vaultsSwept {
+		return nil
+	}
+	if current, err := n.isCurrent(store); !current {
+		return cmp.Or(err, errors.New("another controller has continued the backup"))
+	}
+	if isDue {
+		c.startSweep()
+	}
+	if n.vaultsSwept {
+		return nil
+	}
+	_, err := store.sweepFolder(vaultFolder, n.state.vaultGarbage())
+	n.vaultsSwept = err == nil
+	return err
+}
+
+// startSweep starts a sweep in the background.
 func (c *coordinator) startSweep() {
 	n := c.session
-	now := c.cfg.Now()
-	if n.sweeping != nil || now.Sub(n.sweptAt).Abs() < c.cfg.tidyInterval() {
-		return
-	}
 	newest := n.state
-	n.sweptAt = now
+	n.sweptAt = c.cfg.Now()
 	n.bytesBeforeSweep = n.bytes
 	n.sweeping = startJob(c.cfg, func(s Store) (swept, error) { return s.sweep(newest) })
 }
@@ -127,15 +153,4 @@ func (c *coordinator) finishSweep() {
 		c.cfg.Logger.Error().Int("objects", len(result.missing)).Str("first", first).Str("backup", c.cfg.URL).
 			Msg("objects have vanished from the backup. Uploading their records again, but earlier times may not be restorable. Remove any lifecycle rule from the bucket")
 	}
-}
-
-// sweepVaults deletes the vault objects that the newest manifest has replaced.
-func (c *coordinator) sweepVaults() error {
-	n := c.session
-	if n.vaultsSwept {
-		return nil
-	}
-	_, err := c.cfg.store(c.cfg.Context).sweepFolder(vaultFolder, n.state.vaultGarbage())
-	n.vaultsSwept = err == nil
-	return err
 }

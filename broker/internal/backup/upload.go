@@ -35,7 +35,7 @@ func planUpload(cfg *Config, plan *prepareRequest, sources []*source) *upload {
 		if !known {
 			c.Tail = tail{Epoch: -1}
 		}
-		r := &uploadRange{source: s, step: s.nextStep(c.Tail), vault: c.Vault}
+		r := &uploadRange{source: s, step: s.nextStep(c.Start, c.Tail), vault: c.Vault}
 		left := &shared
 		if c.Vault { // earlier points depend on a vault's chain, so it must never be replaced by a part of the log
 			left = new(unlimited)

@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"sync/atomic"
+	"sync"
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/internal/kafka/metadata"
@@ -40,7 +40,9 @@ func (p *Partition) acknowledgeable() int64 {
 type Hold struct {
 	// Partitions is sorted by topic name and partition.
 	Partitions []Held
-	released   atomic.Bool
+
+	mu       sync.Mutex // held while the partitions are released
+	released bool
 }
 
 // Held describes a partition at the beginning of a hold.
@@ -68,11 +70,15 @@ func (m *Manager) Hold() *Hold {
 	return h
 }
 
-// Release ends the hold. It returns false if the hold had already ended.
+// Release ends the hold. It returns false if the hold had already ended. It waits for a concurrent call to finish, which
+// could otherwise release a partition from the next hold.
 func (h *Hold) Release() (wasHolding bool) {
-	if h.released.Swap(true) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.released {
 		return mutant.Is(mutant.CutWithoutHold)
 	}
+	h.released = true
 	for _, p := range h.Partitions {
 		p.replica.step((*Partition).Release)
 	}

@@ -151,6 +151,10 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 		s.p.Unwait(s.tokens[name])
 	case "expire":
 		s.p.Expire(scriptStart.Add(time.Duration(number(t, d, "at", 0))*time.Millisecond), &fx)
+	case "hold":
+		return fmt.Sprintf("held at %d\n", s.p.Hold()) + s.describe(&fx)
+	case "release":
+		s.p.Release(&fx)
 	case "give-up":
 		s.p.GiveUp(&fx)
 	case "fault":

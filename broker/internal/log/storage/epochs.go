@@ -3,6 +3,8 @@ package storage
 import (
 	"fmt"
 	"sort"
+
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 type epochEntry struct {
@@ -70,6 +72,18 @@ func (e *epochs) at(offset int64) int32 {
 		return -1
 	}
 	return e.entries[next-1].epoch
+}
+
+// check returns an error if a batch's leader epoch contradicts the history. No checksum covers that field.
+func (e *epochs) check(b record.Batch) error {
+	if epoch := e.at(b.BaseOffset()); epoch >= 0 && epoch != b.LeaderEpoch() {
+		return fmt.Errorf("%w: leader epoch %d, expected %d", errOutOfPlace, b.LeaderEpoch(), epoch)
+	}
+	// The history may start late if it was damaged. A batch from before its first entry still can't have a higher epoch.
+	if len(e.entries) > 0 && b.BaseOffset() < e.entries[0].start && b.LeaderEpoch() > e.entries[0].epoch {
+		return fmt.Errorf("%w: leader epoch %d before that of %d", errOutOfPlace, b.LeaderEpoch(), e.entries[0].epoch)
+	}
+	return nil
 }
 
 // truncateEnd removes the epochs that begin at or after end.

@@ -113,13 +113,8 @@ func (v *Verifier) scan(f io.ReaderAt, size, maxBytes int64) (bad, err error) {
 		case base < v.next || (base > v.next && !gaps):
 			return fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, v.next)
 		}
-		if epoch := v.epochs.at(b.BaseOffset()); epoch >= 0 && epoch != b.LeaderEpoch() {
-			return fmt.Errorf("%w: leader epoch %d, expected %d", errOutOfPlace, b.LeaderEpoch(), epoch)
-		}
-		// The epoch history may start late if it was damaged. A batch from before its first entry still can't have a higher
-		// epoch.
-		if known := v.epochs.entries; len(known) > 0 && b.BaseOffset() < known[0].start && b.LeaderEpoch() > known[0].epoch {
-			return fmt.Errorf("%w: leader epoch %d before that of %d", errOutOfPlace, b.LeaderEpoch(), known[0].epoch)
+		if err := v.epochs.check(b); err != nil {
+			return err
 		}
 		v.next = b.NextOffset()
 		return nil

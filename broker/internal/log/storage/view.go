@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/record"
 )
@@ -61,14 +62,20 @@ func (v View) Slice(from, to int64) (Slice, error) {
 	return Slice{}, nil
 }
 
-// Scan verifies the checksums and offsets of a slice's batches, and calls visit with each batch's header and file
-// position. The header is valid only during the call. next is the offset after the batch that precedes the slice, or
-// any offset within the slice's first batch.
+// Scan verifies the checksums, offsets and leader epochs of a slice's batches, and calls visit with each batch's header
+// and file position. The header is valid only during the call. next is the offset after the batch that precedes the
+// slice, or any offset within the slice's first batch.
 func (s Slice) Scan(next int64, visit func(header record.Batch, position int64) error) error {
+	s.log.mu.Lock()
+	history := epochs{entries: slices.Clone(s.log.epochs.entries)}
+	s.log.mu.Unlock()
 	position, bad, err := scan(s.File, s.Position, s.Position+int64(s.Size), func(b record.Batch, position int64) error {
 		containsNext := position == s.Position && b.BaseOffset() < next && next < b.NextOffset()
 		if !containsNext && !s.log.follows(b, next) {
 			return fmt.Errorf("offset %d: %w", next, errMisplaced)
+		}
+		if err := history.check(b); err != nil {
+			return err
 		}
 		next = b.NextOffset()
 		return visit(b[:record.HeaderSize], position)

@@ -1,0 +1,159 @@
+package backup
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/broker/internal/bucket"
+	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/internal/scheduling"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+func testConfig(t *testing.T) *Config {
+	return &Config{Bucket: bucket.Directory(t.TempDir()), Context: t.Context(), Retention: time.Hour,
+		Runtime: scheduling.Real(t.Context(), func(f func()) { go f() })}
+}
+
+// publishChains publishes a complete manifest after from.
+func publishChains(t *testing.T, s Store, from *state, chains map[partitionID]chain) *state {
+	t.Helper()
+	h := from.nextHeader()
+	h.Base = h.Number
+	next, _, err := s.publish(from, from.manifestFor(h, nil, chains))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return next
+}
+
+func TestPointsExpire(t *testing.T) {
+	now := time.Unix(1_000_000, 0)
+	for name, test := range map[string]struct {
+		minutesAgo []int64 // of the points, whose numbers begin at 1
+		want       int64
+	}{
+		"all are recent":            {[]int64{50, 40}, 1},
+		"the last old one is kept":  {[]int64{90, 80, 70, 50}, 3},
+		"a clock was ahead":         {[]int64{90, -5000, 80, 70, 50}, 4},
+		"a clock was behind":        {[]int64{90, 50, 5000, 40}, 1},
+		"the clock is still behind": {[]int64{-5000, -4990}, 1},
+	} {
+		s := &state{header: header{Oldest: 1}}
+		for i, ago := range test.minutesAgo {
+			s.points = append(s.points, point{Number: int64(i + 1), Base: int64(i + 1), Time: now.UnixMilli() - ago*60_000})
+		}
+		if got := s.oldestNeeded(now, time.Hour); got != test.want {
+			t.Errorf("%s: keeps manifest %d and later, want %d", name, got, test.want)
+		}
+	}
+}
+
+func TestNothingExpiresDuringRestore(t *testing.T) {
+	now := time.Unix(1_000_000, 0)
+	c := &coordinator{cfg: &Config{Retention: time.Hour}}
+	for name, test := range map[string]struct {
+		restoredAgo time.Duration
+		brokerEpoch int64
+		want        bool
+	}{
+		"just restored":                 {time.Minute, 1, false},
+		"restored long ago":             {2 * time.Hour, 1, true},
+		"restored with a wrong clock":   {-100 * time.Hour, 1, true},
+		"a broker is still downloading": {2 * time.Hour, -1, false},
+	} {
+		image, _, err := metadata.Empty().Apply(0, 0, []metadata.Change{
+			&metadata.ClusterChange{ID: "new", Generation: metadata.Generation{Time: now.Add(-test.restoredAgo).UnixMilli()}},
+			(&metadata.Broker{ID: 1, Epoch: test.brokerEpoch, Fenced: true}).Change()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.mayExpire(&cut{image: image, time: now}); got != test.want {
+			t.Errorf("%s: points may expire: %v", name, got)
+		}
+	}
+}
+
+// A controller is suspended just before it publishes manifest 2. Its successor publishes that number with a vault's
+// keys, and sweeps the manifest a day later. The first controller then resumes, and finds the name free.
+func TestSuspendedControllerSweepsNothing(t *testing.T) {
+	cfg := testConfig(t)
+	s := cfg.store(t.Context())
+	keys := extentOf(0, 10)
+	keys.Object.Manifest = 2
+	keys.Object.Vault = true
+	withKeys := map[partitionID]chain{{}: {Extents: []extent{keys}, Vault: vault{PurgeEvery: time.Hour}}}
+	first := publishChains(t, s, &state{}, nil)
+	publishChains(t, s, publishChains(t, s, first, withKeys), withKeys)
+	if err := errors.Join(s.upload(keys.Object, bytes.NewReader(make([]byte, 10))), s.Bucket.Delete(t.Context(), []string{manifestName(2)})); err != nil {
+		t.Fatal(err)
+	}
+
+	stale := &coordinator{cfg: cfg, session: &session{state: publishChains(t, s, first, nil), sweptAt: cfg.Now()}}
+	if err := stale.sweep(); err == nil {
+		t.Error("the controller doesn't notice that it has been replaced")
+	}
+	if _, err := s.readAll(keys.Object.name()); errors.Is(err, fs.ErrNotExist) {
+		t.Error("the controller has deleted keys that the newest manifest needs")
+	}
+}
+
+// The operator restores an earlier time, to undo a compaction and a deletion of records. The new cluster must not continue
+// the chains that lack those records.
+func TestTakeOverKeepsOnlyWhatThePointHas(t *testing.T) {
+	s := testConfig(t).store(t.Context())
+	extended := partitionID{Index: 0}
+	compacted := partitionID{Index: 1}
+	trimmed := partitionID{Index: 2}
+	then := map[partitionID]chain{extended: chainOf(0, 10, 20), compacted: chainOf(0, 10, 20), trimmed: chainOf(0, 10, 20)}
+	later := map[partitionID]chain{extended: chainOf(0, 10, 20, 30), compacted: chainOf(0, 15), trimmed: chainOf(10, 20)}
+	publishChains(t, s, publishChains(t, s, &state{}, then), later)
+
+	if err := (&Point{Manifest: 1, store: s, chains: then}).TakeOver("new"); err != nil {
+		t.Fatal(err)
+	}
+	got := must(s.loadNewest())
+	for id, want := range map[partitionID]chain{extended: chainOf(0, 10, 20), compacted: chainOf(0), trimmed: chainOf(0)} {
+		if !got.chains[id].equal(want) {
+			t.Errorf("partition %d continues from %+v, want %+v", id.Index, got.chains[id], want)
+		}
+	}
+}
+
+func TestLeaderContinuesOnlyChainsThatMatchItsLog(t *testing.T) {
+	// The log has the offsets 2 to 4 in epoch 1, and 5 to 9 in epoch 3.
+	log := must(storage.Open(storage.Env{FS: vfs.NewMem(), Now: time.Now}, "topic-0", storage.DefaultConfig()))
+	for offset := range int32(10) {
+		b := record.NewBuilder(record.CodecNone)
+		b.Append(time.Now().UnixMilli(), nil, []byte("value"), nil)
+		must(log.Append(b.Build(nil), 1+offset/5*2))
+	}
+	if err := log.AdvanceStart(2); err != nil {
+		t.Fatal(err)
+	}
+	s := &source{Held: replica.Held{End: 10, Log: log}, view: log.View()}
+	startOver := step{from: 2, to: 10}
+	for name, test := range map[string]struct {
+		start int64
+		tail  tail
+		want  step
+	}{
+		"new":                       {0, tail{Epoch: -1}, startOver},
+		"behind":                    {0, tail{End: 4, Epoch: 1}, step{keep: 4, from: 4, to: 10}},
+		"current":                   {2, tail{End: 10, Epoch: 3}, step{keep: 10, from: 10, to: 10}},
+		"overtaken by retention":    {0, tail{End: 1, Epoch: 1}, startOver},
+		"starts later than the log": {3, tail{End: 7, Epoch: 3}, startOver},
+		"longer in an old epoch":    {2, tail{End: 7, Epoch: 1}, step{keep: 5, truncates: true}},
+		"has an unknown epoch":      {2, tail{End: 4, Epoch: 2}, step{keep: 3, truncates: true}},
+	} {
+		if got := s.nextStep(test.start, test.tail); got != test.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
+		}
+	}
+}
