@@ -22,6 +22,9 @@ func (x *client) append(tp topicPartition, version int16, transactionalID *strin
 	r := kmsg.NewPtrProduceRequest()
 	r.SetVersion(version)
 	r.Acks = -1
+	if x.leaderOnly {
+		r.Acks = 1
+	}
 	r.TimeoutMillis = 1000
 	r.TransactionID = transactionalID
 	p := kmsg.NewProduceRequestTopicPartition()

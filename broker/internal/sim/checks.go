@@ -122,7 +122,7 @@ func (c *Cluster) answered(n *machine, request *wire.Request, r *wire.Response) 
 	alone := len(response.Topics) == 1 && len(response.Topics[0].Partitions) == 1
 	for _, t := range response.Topics {
 		known, ok := n.Log.Published().Topic(t.Topic)
-		if !ok || strings.HasPrefix(t.Topic, scratchPrefix) { // scratch topics are recreated, which reuses their epochs
+		if !ok {
 			continue
 		}
 		for _, p := range t.Partitions {
@@ -132,6 +132,12 @@ func (c *Cluster) answered(n *machine, request *wire.Request, r *wire.Response) 
 				continue // the node may have lost leadership while the response was waiting for other replicas
 			}
 			_, epoch := here.Leader()
+			isScratch := strings.HasPrefix(t.Topic, scratchPrefix)
+			mayBeLost := isScratch || request.Body.(*kmsg.ProduceRequest).Acks == 1
+			c.timeline.acknowledged(partitionID{known.ID, p.Partition}, acknowledgement{c.s.now, p.BaseOffset, epoch, mayBeLost})
+			if isScratch { // scratch topics are recreated, which reuses their epochs
+				continue
+			}
 			c.checks.leads(n.id, leadership{topicPartition{t.Topic, p.Partition}, epoch})
 			c.struck(n)
 		}

@@ -30,10 +30,15 @@ type client struct {
 	ids     map[string]metadata.UUID
 
 	coordinators map[coordinated]int32 // cached coordinator node IDs
+	leaderOnly   bool                  // append uses acks=1
 }
 
+// mostClients is more than the number of clients in one cluster. A restored cluster's clients have new addresses, and
+// so they have new transactional IDs.
+const mostClients = 100
+
 func (c *Cluster) newClient() *client {
-	x := &client{c: c, address: firstClient + address(len(c.clients)), leaders: map[topicPartition]int32{}, epochs: map[topicPartition]int32{}, ids: map[string]metadata.UUID{}, coordinators: map[coordinated]int32{}}
+	x := &client{c: c, address: firstClient + address(c.losses*mostClients+len(c.clients)), leaders: map[topicPartition]int32{}, epochs: map[topicPartition]int32{}, ids: map[string]metadata.UUID{}, coordinators: map[coordinated]int32{}}
 	c.clients = append(c.clients, x)
 	return x
 }
@@ -126,6 +131,9 @@ func (c *Cluster) makeTopics() {
 	x.makeTopic(movedTopic, 2, movedMinISR, "CreateTime")
 	x.makeTopic(transactedTopic, transactedPartitions, c.minISR, "CreateTime")
 	x.create(creation(tableTopic, 1, c.minISR, tableConfig...))
+	if c.backup != nil {
+		x.makeBackupTopics()
+	}
 }
 
 // makeTopic creates a topic with a replica on each node, which keeps all its records.
@@ -174,4 +182,7 @@ func (c *Cluster) work() {
 	}
 	c.startTable()
 	c.startReaders()
+	if c.backup != nil {
+		c.startBackupClients()
+	}
 }

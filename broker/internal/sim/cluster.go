@@ -31,6 +31,8 @@ type Config struct {
 	OnlyApp bool
 	// Bank runs an app with event-sourced entities. It implies OnlyApp.
 	Bank bool
+	// Backup backs the cluster up. By default, one cluster in five has a backup. It has no effect with OnlyApp.
+	Backup bool
 	// Log, if set, receives the output of the nodes and the simulator.
 	Log io.Writer
 	// Progress, if it is set, is called once in each second of virtual time.
@@ -58,25 +60,18 @@ type Cluster struct {
 	outside *life // runs the clients and the fault injector
 	errs    []string
 
-	minISR      int
-	losesDisks  bool   // faults may destroy data, so progress isn't required while a node is down
-	wrongClocks bool   // clocks of nodes may be wrong
-	compactsAll bool   // the topics of the coordinators are compacted too, so their replicas may differ
-	bulkBytes   int64  // writes larger than this bypass the journal; see storage.Env
-	journalLogs int    // see storage.Env
-	tightDisks  bool   // disks report little free space
-	strike      string // the fault that follows the next acknowledgement
-	damaged     []damaged
-	newest      *metadata.Image // the latest metadata that any node has
-	flipped     *flippedVote    // the undetected bit flip in a quorum file, or nil
-	rolling     bool            // the nodes are being restarted, one after the other
-	topics      []string
-	diskSlow    time.Duration // maximum duration of a sync
-	healAfter   time.Duration // how long a node may be down before its replicas are recreated
-	healed      bool
-	oneAway     bool // set while the minority check keeps one node down
-	clients     []*client
-	producers   []*producer
+	settings
+	strike    string // the fault that follows the next acknowledgement
+	damaged   []damaged
+	newest    *metadata.Image // the latest metadata that any node has
+	flipped   *flippedVote    // the undetected bit flip in a quorum file, or nil
+	rolling   bool            // the nodes are being restarted, one after the other
+	topics    []string
+	diskSlow  time.Duration // maximum duration of a sync
+	healed    bool
+	oneAway   bool // set while the minority check keeps one node down
+	clients   []*client
+	producers []*producer
 
 	transactors  []*transactor
 	zombieHunter *client // takes over transactional ids
@@ -86,6 +81,25 @@ type Cluster struct {
 	groups []*watchedGroup
 	unsure map[string]bool // members whose last heartbeat was answered by a coordinator that did not know the group yet
 	app    *streamApp      // nil on a cluster without an app
+
+	backup          *backupStore // nil on a cluster without a backup
+	timeline        *timeline
+	strikesAfterCut bool      // the fault [struckAfterCut] is armed
+	withholding     *machine  // the node that answers no fetches of followers, or nil
+	restored        *restored // the point from which this cluster was restored, or nil
+	losses          int       // how many clusters of this run were lost before this one
+}
+
+// settings are drawn once for each run.
+type settings struct {
+	minISR      int
+	losesDisks  bool          // faults may destroy data, so progress isn't required while a node is down
+	wrongClocks bool          // clocks of nodes may be wrong
+	compactsAll bool          // the topics of the coordinators are compacted too, so their replicas may differ
+	bulkBytes   int64         // writes larger than this bypass the journal; see storage.Env
+	journalLogs int           // see storage.Env
+	tightDisks  bool          // disks report little free space
+	healAfter   time.Duration // how long a node may be down before its replicas are recreated
 }
 
 // randomness ensures that only one simulation runs at a time. Each replaces the global crypto/rand reader, to make
@@ -100,22 +114,40 @@ func Run(cfg Config) Result {
 		cfg.Duration = 2 * time.Minute
 	}
 	cfg.OnlyApp = cfg.OnlyApp || cfg.Bank
-	c := &Cluster{cfg: cfg, newest: metadata.Empty(), unsure: map[string]bool{}, nodes: map[int32]*machine{}, diskSlow: 2 * time.Millisecond}
-	c.s = newScheduler(cfg.Seed, c.fail)
-	c.s.progress = cfg.Progress
+	s := newScheduler(cfg.Seed, nil)
+	s.progress = cfg.Progress
 	system := cryptorand.Reader
-	cryptorand.Reader = reader{c.s}
+	cryptorand.Reader = reader{s}
 	defer func() { cryptorand.Reader = system }()
-	c.net = newNetwork(c)
-	c.checks = newChecks(c)
-	c.outside = c.s.newLife()
+	c := newCluster(cfg, s)
+	c.drawSettings()
+	c.drawBackup()
 	c.start()
-	c.live()
-	c.s.end()
-	return Result{Seed: cfg.Seed, Simulated: c.s.now, Events: c.s.steps, Trace: uint64(c.s.trace), Stats: c.stats, Violations: c.errs}
+	c.prepare()
+	losses := c.plannedLosses()
+	lifetime := cfg.Duration / time.Duration(losses+1)
+	for range losses {
+		c.endure(lifetime)
+		c = c.loseCluster()
+	}
+	c.endure(lifetime)
+	c.finish()
+	s.end()
+	return Result{Seed: cfg.Seed, Simulated: s.now, Events: s.steps, Trace: uint64(s.trace), Stats: c.stats, Violations: c.errs}
 }
 
-func (c *Cluster) start() {
+// newCluster returns a cluster without nodes. From now on, the scheduler reports panics to it.
+func newCluster(cfg Config, s *scheduler) *Cluster {
+	c := &Cluster{cfg: cfg, s: s, newest: metadata.Empty(), unsure: map[string]bool{}, nodes: map[int32]*machine{}, diskSlow: 2 * time.Millisecond}
+	s.failed = c.fail
+	c.net = newNetwork(c)
+	c.checks = newChecks(c)
+	c.timeline = &timeline{acknowledgements: map[partitionID][]acknowledgement{}, keys: map[string]*write{}, cutting: &bell{s: s}}
+	c.outside = s.newLife()
+	return c
+}
+
+func (c *Cluster) drawSettings() {
 	c.minISR = 1 + min(c.s.random.IntN(4), 1)
 	c.wrongClocks = c.s.random.IntN(2) == 0
 	c.tightDisks = c.s.random.IntN(2) == 0
@@ -128,9 +160,12 @@ func (c *Cluster) start() {
 	}
 	c.losesDisks = c.s.random.IntN(2) == 0
 	c.healAfter = c.drawHealAfter()
+}
+
+func (c *Cluster) start() {
 	for id := int32(1); id <= nodeCount; id++ {
 		directory, _ := metadata.NewUUID(reader{c.s})
-		c.nodes[id] = &machine{c: c, id: id, disk: vfs.NewMem(), directory: directory}
+		c.nodes[id] = &machine{c: c, id: id, disk: vfs.NewMem(), directory: directory, needsSeed: c.restored != nil, needsReplicas: c.restored != nil}
 	}
 	for id := int32(1); id <= nodeCount; id++ {
 		c.boot(id)
@@ -147,25 +182,44 @@ func (c *Cluster) anyNode() *machine {
 	return c.nodes[id]
 }
 
-// live runs the phases of a simulation: create topics, use the cluster under faults, heal and
-// compare.
-func (c *Cluster) live() {
-	wrong := func() bool { return len(c.errs) > 0 }
+// wrong reports whether there has been a violation. The remaining phases of the run are then skipped.
+func (c *Cluster) wrong() bool { return len(c.errs) > 0 }
+
+// prepare creates the topics and the clients.
+func (c *Cluster) prepare() {
+	if c.wrong() {
+		return
+	}
 	made := false
 	c.outside.Go(func() {
 		c.makeTopics()
 		made = true
 	})
-	if !c.s.run(c.s.now+time.Minute, func() bool { return made || wrong() }) {
+	if !c.s.run(c.s.now+time.Minute, func() bool { return made || c.wrong() }) {
 		c.fail("I9: cannot create a topic on a cluster without faults%s", c.describe())
 	}
-	if wrong() {
+	if !c.wrong() && c.backup != nil && c.restored == nil {
+		c.backup.faults = bucketFaults{}
+		c.operate(c.awaitCurrentBackup)
+	}
+	if !c.wrong() {
+		c.work()
+	}
+}
+
+// endure injects faults for the given time.
+func (c *Cluster) endure(d time.Duration) {
+	if c.wrong() {
 		return
 	}
-	c.work()
 	c.outside.after(c.s.between(0, time.Second), c.disturb)
 	c.outside.after(compareEvery, c.compareSome)
-	c.s.run(c.s.now+c.cfg.Duration, wrong)
+	c.s.run(c.s.now+d, c.wrong)
+}
+
+// finish heals the cluster, and compares everything.
+func (c *Cluster) finish() {
+	wrong := c.wrong
 	if !wrong() && c.losesDisks { // let lost replicas be recopied before taking another node down
 		c.healAll(wrong)
 	}
@@ -182,6 +236,9 @@ func (c *Cluster) live() {
 	if !wrong() {
 		c.checks.compareAll()
 		c.app.check()
+	}
+	if !wrong() && c.backup != nil {
+		c.operate(c.checkBackupSettles)
 	}
 }
 

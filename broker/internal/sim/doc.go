@@ -39,6 +39,16 @@
 // If Config.Bank is set, the app consists of event-sourced entities and a saga instead (app_bank.go). Callers retry
 // commands, old commands are redelivered, clocks jump, and the app stays down for longer than it remembers outcomes.
 //
+// # The backup
+//
+// One cluster in five is backed up (backup.go), to a bucket that can be slow, down or full, and whose failed writes may
+// still take effect, even seconds later (bucket.go). While the cluster runs, random points are restored into plain logs,
+// and compared with what clients were told (backup_checks.go). Additional clients give those checks a vault, a topic
+// with a short retention, and effects that closely follow their causes (backup_clients.go).
+//
+// Up to twice in a run, the whole cluster is lost and restored to a random point (lost_cluster.go). The restored cluster
+// takes the backup over, and its clients and its app continue under faults.
+//
 // # Invariants
 //
 //   - I1: After healing, every replica has each acknowledged record at the acknowledged offset.
@@ -66,4 +76,8 @@
 //     gaps, every transfer finishes, and the balances add up. No direct reply precedes its command's commit.
 //   - I14: If one node stays down and there is a spare node, the controller recreates the missing replicas
 //     (dead_node.go). No throttle outlives its move.
+//   - I15: Every listed point of a backup can be restored. It has everything that was acknowledged before its cut, and
+//     no effect without its cause. A vault has the cut's keys, minus the erasures that have reached the bucket, and its
+//     keys never enter a pack. All other invariants hold across a restore. After healing, the backup becomes current,
+//     stays in proportion to the logs, and loses its expired objects and erased keys.
 package sim

@@ -82,6 +82,18 @@ var faults = []fault{
 	{name: "flipped bit in an index", weight: 3, may: isUp, inject: func(c *Cluster, n *machine) { c.flip(n, indexFiles) }},
 	{name: "flipped bit in a producer snapshot", weight: 3, may: isUp, inject: func(c *Cluster, n *machine) { c.flip(n, snapshotFiles) }},
 	{name: tornTail, weight: 30, may: mayLose, inject: (*Cluster).tear, armed: true},
+	{name: struckAfterCut, weight: 15, may: hasBackup, inject: func(c *Cluster, _ *machine) { c.strikesAfterCut = true }, armed: true},
+	{name: "bucket slow", weight: 5, may: hasBackup, inject: func(c *Cluster, _ *machine) {
+		c.disturbBucket(bucketFaults{slow: 20 * time.Millisecond << c.s.random.IntN(8)})
+	}},
+	{name: "bucket down", weight: 3, may: hasBackup, inject: func(c *Cluster, _ *machine) { c.disturbBucket(bucketFaults{down: true}) }},
+	{name: "bucket full", weight: 3, may: hasBackup, inject: func(c *Cluster, _ *machine) { c.disturbBucket(bucketFaults{full: true}) }},
+	{name: "bucket fails at random", weight: 5, may: hasBackup, inject: func(c *Cluster, _ *machine) {
+		c.disturbBucket(bucketFaults{unsure: 1 + c.s.random.IntN(400)})
+	}},
+	{name: "bucket writes late", weight: 5, may: hasBackup, inject: func(c *Cluster, _ *machine) {
+		c.disturbBucket(bucketFaults{late: 1 + c.s.random.IntN(400)})
+	}},
 }
 
 // FaultKinds returns the names of all faults.
@@ -90,7 +102,7 @@ func FaultKinds() []string {
 	for i := range faults {
 		names = append(names, faults[i].name)
 	}
-	return append(names, leftAlone, nodeAdded, nodeRemoved)
+	return append(names, leftAlone, nodeAdded, nodeRemoved, clusterRestored)
 }
 
 func isUp(_ *Cluster, n *machine) bool      { return n.process != nil }
@@ -142,6 +154,10 @@ func (c *Cluster) disturb() {
 	if c.cfg.OnlyApp && c.s.chance(250) {
 		c.calmDown() // let the cluster recover, because a blocked app can't expose its own races
 		pause = c.s.between(3*time.Second, 12*time.Second)
+	}
+	if c.backup != nil && c.s.chance(150) {
+		c.calmDown() // a cut needs a leader for every partition, and an answer from every live broker
+		pause = c.s.between(2*time.Second, 5*time.Second)
 	}
 	c.outside.after(pause, c.disturb)
 }

@@ -20,6 +20,14 @@ type groupChecks struct {
 	committed map[topicPartition]int64 // the highest acknowledged offset
 	leases    map[topicPartition]lease
 	claimed   map[string][]*claim // by instance id
+	commits   []groupCommit
+}
+
+// groupCommit is an acknowledged offset commit.
+type groupCommit struct {
+	topicPartition
+	offset int64
+	at     time.Duration
 }
 
 // lease is a period during which the coordinator must regard a member as a partition's owner. It ends one session
@@ -65,6 +73,7 @@ func (k *groupChecks) acknowledged(member string, tp topicPartition, offset int6
 		k.c.fail("I6: member %s of group %s was allowed to commit %d for %v after %d was committed", member, k.group, offset, tp, promised[tp])
 	}
 	k.committed[tp] = max(k.committed[tp], offset)
+	k.commits = append(k.commits, groupCommit{tp, offset, k.c.s.now})
 }
 
 // fetched checks an offset returned by OffsetFetch, where -1 means no offset. promised holds the offsets that had

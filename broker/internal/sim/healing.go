@@ -25,6 +25,9 @@ func (c *Cluster) heal() {
 	c.say("healing")
 	c.healed = true
 	c.calmDown()
+	if c.backup != nil {
+		c.backup.faults = bucketFaults{}
+	}
 	for id := int32(1); id <= nodeCount; id++ {
 		c.revive(id)
 	}
@@ -44,7 +47,7 @@ func (c *Cluster) revive(id int32) {
 	n.empty()
 	n.cure()
 	n.thaw()
-	n.wall = wallClock{}
+	n.wall = wallClock{since: c.s.now}
 	if n.process != nil && n.leaving {
 		n.kill(false)
 	}
@@ -80,6 +83,9 @@ func (c *Cluster) minority(wrong func() bool) {
 		}
 	}
 	c.reviveGuest()
+	if c.backup != nil && c.s.chance(500) {
+		c.backup.faults = bucketFaults{down: true} // no producer may depend on the bucket
+	}
 	switch n, how := c.nodes[id], c.s.random.IntN(3); {
 	case how == 0:
 		n.kill(true)

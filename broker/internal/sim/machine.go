@@ -56,8 +56,11 @@ type machine struct {
 	needsSpace   bool // the next start may need free space to recover from the journal
 	quota        vfs.Quota
 	wall         wallClock
-	starting     *process // a process that is not in a cluster yet
-	*process              // nil while it is down or starting
+	// A node of a restored cluster first writes its metadata, and then downloads its replicas. See lost_cluster.go.
+	needsSeed, needsReplicas bool
+	downloadsAfter           time.Duration
+	starting                 *process // a process that is not in a cluster yet
+	*process                          // nil while it is down or starting
 }
 
 // process is one run of a broker, from startup until it stops or is killed.
@@ -72,6 +75,7 @@ type process struct {
 	// missesMetadata makes the process drop raft messages, so that its metadata goes stale while its partitions keep
 	// replicating.
 	missesMetadata bool
+	downloading    bool // it is restoring its replicas from the backup
 
 	clients, nodes *endpoint
 
@@ -125,14 +129,28 @@ func (n *machine) boot() error {
 	p.gossip = &gossipView{p: p, seen: map[int32]sighting{}}
 	n.starting = p
 	opening, known := true, false
+	beginSoon := func() {
+		p.life.after(0, func() {
+			if err := p.begin(); err != nil {
+				c.fail("I11: node %d does not start: %v", n.id, err)
+			}
+		})
+	}
+	seedAndBegin := func() {
+		if err := p.seedQuorum(); err != nil {
+			p.restoreFailed(err)
+			return
+		}
+		beginSoon()
+	}
 	err := p.openMembership(func() {
-		known = true
-		if !opening {
-			p.life.after(0, func() {
-				if err := p.begin(); err != nil {
-					c.fail("I11: node %d does not start: %v", n.id, err)
-				}
-			})
+		switch {
+		case n.needsSeed:
+			p.life.Go(seedAndBegin)
+		case opening:
+			known = true
+		default:
+			beginSoon()
 		}
 	})
 	opening = false
@@ -157,8 +175,9 @@ func (p *process) openMembership(known func()) error {
 		return err
 	}
 	p.membership, err = node.OpenMembership(node.MembershipConfig{Runtime: p.runtime(), Random: reader{n.c.s}, Logger: logger, Book: book, Known: known, Fatal: p.fatal,
-		Formation: quorum.FormationConfig{Dir: "data/quorum", FS: n.disk, Self: quorum.Candidate{Node: n.id, Controller: true, Expect: nodeCount, Address: p.gossip.Address()}},
-		Meta:      gossip.Meta{Broker: true, Controller: true, Internal: fmt.Sprintf("node%d:9093", n.id)}, Gossip: p.gossip, Voter: n.id == guestID})
+		Formation: quorum.FormationConfig{Dir: "data/quorum", FS: n.disk, Origin: n.c.origin,
+			Self: quorum.Candidate{Node: n.id, Controller: true, Broker: true, Expect: nodeCount, Address: p.gossip.Address()}},
+		Meta: gossip.Meta{Broker: true, Controller: true, Internal: fmt.Sprintf("node%d:9093", n.id)}, Gossip: p.gossip, Voter: n.id == guestID})
 	return err
 }
 
@@ -172,8 +191,22 @@ func (p *process) begin() error {
 	n.process = p
 	n.starting = nil
 	n.needsSpace = false
-	p.life.Go(p.Registration.Run)
+	p.life.Go(func() {
+		if err := p.restoreReplicas(); err != nil {
+			p.restoreFailed(err)
+			return
+		}
+		p.Registration.Run()
+	})
 	return nil
+}
+
+// unfenced starts what a broker starts once the controller has admitted it.
+func (p *process) unfenced() {
+	p.listens = true
+	if p.node.c.backup != nil {
+		p.life.Go(p.Backup.Run)
+	}
 }
 
 func (p *process) start() error {
@@ -194,7 +227,7 @@ func (p *process) start() error {
 	p.Node, err = node.New(node.Config{
 		Runtime: p.runtime(), Membership: p.membership, Random: reader{c.s}, Logger: logger, Network: p, Fatal: p.fatal,
 		Directory: directory, Disk: disk, DiskTimeout: diskTimeout, Tick: tick, Heartbeat: heartbeat, Registration: p.registration(),
-		Unfenced: func() { p.listens = true },
+		Unfenced: p.unfenced, Backup: p.backupConfig(),
 		Controller: controller.Config{Partitions: 1, Replication: 3, Session: session, RecoveryTimeout: c.recoveryTimeout(), TopicDefaults: c.topicDefaults(),
 			FirstProducerID: c.firstProducerID(), Imbalance: controller.Imbalance{Check: 20 * time.Second, Percent: 0},
 			HealAfter: c.healAfter, Moves: controllerMoves},

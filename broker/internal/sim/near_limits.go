@@ -21,7 +21,7 @@ func (c *Cluster) transactionConfig() txn.Config {
 
 // firstProducerID returns the cluster's first producer id. Near the limits, the ids soon need more than 32 bits.
 func (c *Cluster) firstProducerID() int64 {
-	if c.nearLimits() {
+	if c.nearLimits() && c.restored == nil { // a restore chooses the next ID itself
 		return math.MaxUint32 - 2
 	}
 	return 0

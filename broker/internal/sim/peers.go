@@ -22,6 +22,10 @@ func (p *process) Ask(to int32, request kmsg.Request, timeout time.Duration) (km
 
 // Fetch implements node.Network.
 func (p *process) Fetch(_ context.Context, from int32, lane string, request kmsg.Request) (kmsg.Response, error) {
+	if c := p.node.c; c.withholding == c.nodes[from] {
+		c.s.sleep(100 * time.Millisecond)
+		return nil, errUnreachable
+	}
 	return p.request(from, lane, request, fetchTimeout)
 }
 

@@ -21,10 +21,7 @@ func (p *process) runtime() scheduling.Runtime {
 			}
 			p.life.goAfter(pause, f)
 		},
-		Wait: func(start func(wake func())) bool {
-			s.park(start)
-			return true
-		},
+		Wait: s.wait,
 	}
 }
 

@@ -91,8 +91,26 @@ func TestSimulatedBank(t *testing.T) {
 	}
 }
 
+func TestSimulatedBackup(t *testing.T) {
+	slow.Test(t)
+	var total Stats
+	for _, seed := range []uint64{13, 28} {
+		result := Run(Config{Seed: seed, Duration: 40 * time.Second, Backup: true})
+		for _, v := range result.Violations {
+			t.Error(v)
+		}
+		total.Add(&result.Stats)
+	}
+	if total.PointsRestored < 20 || total.CausesChecked < 100 || total.ObjectsSwept < 100 || total.PeopleErased < 10 || total.BucketErrors == 0 {
+		t.Errorf("a backup in which little happens shows little:\n%s", total.String())
+	}
+	if total.Faults[clusterRestored] == 0 || total.DeletedTopicsRestored == 0 {
+		t.Errorf("a lost cluster and a deleted topic must be restored:\n%s", total.String())
+	}
+}
+
 func TestSeedRepeats(t *testing.T) {
-	cfg := Config{Seed: 7, Duration: slow.Size(5*time.Second, 30*time.Second)}
+	cfg := Config{Seed: 7, Duration: slow.Size(5*time.Second, 30*time.Second), Backup: true}
 	first, second := Run(cfg), Run(cfg)
 	if first.Trace != second.Trace || first.Events != second.Events || !reflect.DeepEqual(first.Stats, second.Stats) {
 		t.Errorf("seed 7 gave the trace %016x of %d events and then %016x of %d", first.Trace, first.Events, second.Trace, second.Events)

@@ -36,6 +36,10 @@ type Stats struct {
 	RestoresFromZero, RestoresContinued, StandbysPromoted, ResultsCompared                                                            int
 	// The bank and its faults.
 	CallsChecked, CommandsRetried, DirectReplies, RecordsRepeated, RecordsExpired, CalendarSkips, LongAbsences int
+	// The bucket and its faults.
+	ObjectsStored, ObjectsSwept, BucketErrors, LateWrites, PeopleErased int
+	// Restores. An uncommitted tail consists of restored batches that a later leader replaced in the original cluster.
+	PointsRestored, DeletedTopicsRestored, UncommittedTailsRestored, CausesChecked, RestoresInterrupted int
 	// Checks.
 	ComparedBatches, MetadataEntries, AckedOffsets int
 }

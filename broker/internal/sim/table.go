@@ -28,6 +28,38 @@ type table struct {
 	// possible lists the values that each key may have, where "" means absent. A key has several possible values after a
 	// commit with an unknown outcome. Unlisted keys must be absent.
 	possible map[string][]string
+	// changes lists the changes that the writers have tried to commit.
+	changes []*tableChange
+}
+
+type tableChange struct {
+	write
+	key, value string
+}
+
+// trying notes a change that is about to be committed.
+func (t *table) trying(key, value string) *tableChange {
+	change := &tableChange{write: write{sent: t.c.s.now}, key: key, value: value}
+	t.changes = append(t.changes, change)
+	return change
+}
+
+// between returns a table with the values that each key could have at some time between from and to.
+func (t *table) between(from, to time.Duration) *table {
+	then := &table{possible: map[string][]string{}}
+	for _, change := range t.changes {
+		if change.ackedBefore(from) {
+			then.possible[change.key] = []string{change.value}
+		} else if change.sent <= to {
+			then.possible[change.key] = append(then.values(change.key), change.value)
+		}
+	}
+	return then
+}
+
+// keysOf returns a writer's keys. They differ from those of the writer in a cluster that was lost.
+func (t *table) keysOf(writer string) tableKeys {
+	return tableKeys{table: t, prefix: strings.Repeat("new ", t.c.losses) + writer}
 }
 
 // tableKeys generates one writer's keys. Deleted keys are never reused, so a later write can't hide a key that
@@ -101,13 +133,14 @@ func (t *table) rest(busy *bool) {
 
 // write changes keys without transactions. It repeats each batch until it is acknowledged.
 func (t *table) write(p *producer) {
-	keys := tableKeys{table: t, prefix: "plain"}
+	keys := t.keysOf("plain")
 	p.begin()
 	for sequence := int32(0); ; sequence++ {
 		t.rest(&p.busy)
 		key, value := keys.draw()
 		b := record.NewBuilder(record.CodecNone)
 		b.SetProducer(p.id, 0, sequence)
+		change := t.trying(key, value)
 		for batch := t.batch(b, key, value); ; t.c.s.sleep(20 * time.Millisecond) {
 			_, err := p.client.append(tablePartition, 11, nil, batch)
 			if err == nil {
@@ -118,13 +151,14 @@ func (t *table) write(p *producer) {
 				t.c.fail("I3: producer %d got the error %v for sequence %d of the table, but all earlier ones were acknowledged", p.id, err, sequence)
 			}
 		}
+		change.acknowledge(t.c.s.now)
 		keys.changed(key, value)
 	}
 }
 
 // transact changes a key in each transaction. It aborts some.
 func (t *table) transact(x *transactor) {
-	keys := tableKeys{table: t, prefix: "transacted"}
+	keys := t.keysOf("transacted")
 	x.begin()
 	for {
 		t.rest(&x.busy)
@@ -145,16 +179,28 @@ func (t *table) transact(x *transactor) {
 		})
 		if err == nil {
 			t.c.s.sleep(t.c.s.between(0, 100*time.Millisecond)) // pause, so that a fault can make a follower miss only the marker
-			if err = x.end(commit); err != nil && commit {
-				keys.mayHaveChanged(key, value)
+			if commit {
+				err = keys.commit(x, key, value)
+			} else {
+				err = x.end(false)
 			}
 		}
 		if err != nil {
 			x.over(err)
-		} else if commit {
-			keys.changed(key, value)
 		}
 	}
+}
+
+// commit commits a transaction that has made one change.
+func (k *tableKeys) commit(x *transactor, key, value string) error {
+	change := k.table.trying(key, value)
+	if err := x.end(true); err != nil {
+		k.mayHaveChanged(key, value)
+		return err
+	}
+	change.acknowledge(k.table.c.s.now)
+	k.changed(key, value)
+	return nil
 }
 
 // check compares a replica with what the writers were told.

@@ -110,6 +110,12 @@ func (s *scheduler) park(arm func(wake func())) {
 	}
 }
 
+// wait implements scheduling.Runtime.Wait. A task never sees its node stop, because it is killed first.
+func (s *scheduler) wait(start func(wake func())) bool {
+	s.park(start)
+	return true
+}
+
 // sleep blocks the current task.
 func (s *scheduler) sleep(d time.Duration) {
 	s.park(func(wake func()) { s.after(d, wake) })

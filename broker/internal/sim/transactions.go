@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/record"
 )
@@ -27,6 +28,8 @@ type transaction struct {
 	number  int
 	outcome outcome
 	values  map[topicPartition][]string
+	// commit is nil unless the producer has asked to commit.
+	commit *write
 }
 
 // value returns the value of the next record of a batch.
@@ -68,7 +71,31 @@ func (k *transactions) check() {
 	for partition := range int32(transactedPartitions) {
 		k.replay(topicPartition{transactedTopic, partition}, found)
 	}
+	checkOutcomes(k.all, found, func(format string, args ...any) { k.c.fail("I4: "+format, args...) })
+}
+
+// asOf returns the transactions with the outcomes that they have in a cut. A commit that wasn't acknowledged by then may
+// go either way. That holds even if the transaction was aborted later, because the cut may have an uncommitted decision.
+func (k *transactions) asOf(cut time.Duration) (list []*transaction) {
 	for _, t := range k.all {
+		then := *t
+		switch {
+		case t.commit == nil:
+			then.outcome = aborted
+		case t.commit.ackedBefore(cut):
+			then.outcome = committed
+		default:
+			then.outcome = doubtful
+			then.commit = &write{sent: t.commit.sent}
+		}
+		list = append(list, &then)
+	}
+	return list
+}
+
+// checkOutcomes compares transactions with the offsets at which their values were found committed.
+func checkOutcomes(all []*transaction, found map[string][]int64, fail func(format string, args ...any)) {
+	for _, t := range all {
 		there, missing := 0, 0
 		for _, values := range t.values {
 			for _, value := range values {
@@ -76,7 +103,7 @@ func (k *transactions) check() {
 				case n == 0:
 					missing++
 				case n > 1:
-					k.c.fail("I4: %q was committed %d times", value, n)
+					fail("%q was committed %d times", value, n)
 				default:
 					there++
 				}
@@ -84,11 +111,11 @@ func (k *transactions) check() {
 		}
 		switch {
 		case t.outcome == aborted && there > 0:
-			k.c.fail("I4: transaction %d of %s was not committed, but %d of its records can be read", t.number, t.id, there)
+			fail("transaction %d of %s was not committed, but %d of its records can be read", t.number, t.id, there)
 		case t.outcome == committed && missing > 0:
-			k.c.fail("I4: the commit of transaction %d of %s was acknowledged, but %d of its %d records are missing", t.number, t.id, missing, there+missing)
+			fail("the commit of transaction %d of %s was acknowledged, but %d of its %d records are missing", t.number, t.id, missing, there+missing)
 		case there > 0 && missing > 0:
-			k.c.fail("I4: transaction %d of %s is incomplete: %d of its %d records are committed", t.number, t.id, there, there+missing)
+			fail("transaction %d of %s is incomplete: %d of its %d records are committed", t.number, t.id, there, there+missing)
 		}
 	}
 }

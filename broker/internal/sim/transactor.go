@@ -125,6 +125,7 @@ func (t *transactor) transact() {
 	t.current.outcome = aborted
 	if commit {
 		t.current.outcome = committed
+		t.current.commit.acknowledge(c.s.now)
 		c.stats.Committed++
 	}
 }
@@ -259,6 +260,7 @@ func (t *transactor) add(tp topicPartition) error {
 func (t *transactor) end(commit bool) error {
 	if commit {
 		t.current.outcome = doubtful // until there is a response
+		t.current.commit = &write{sent: t.client.c.s.now}
 	}
 	return t.until("the end of a transaction", func() error {
 		r := kmsg.NewPtrEndTxnRequest()

@@ -29,6 +29,7 @@ type plan struct {
 	log      bool
 	onlyApp  bool
 	bank     bool
+	backup   bool
 	parallel int
 }
 
@@ -42,6 +43,7 @@ func main() {
 	flag.BoolVar(&p.log, "log", false, "print what the nodes log")
 	flag.BoolVar(&p.onlyApp, "only-app", false, "run an app on every cluster, and no other clients")
 	flag.BoolVar(&p.bank, "bank", false, "like --only-app, with an app of event-sourced entities and its callers")
+	flag.BoolVar(&p.backup, "backup", false, "back up every cluster, instead of one in five")
 	flag.IntVar(&p.repeat, "repeat", 100, "run every Nth cluster twice and compare the traces (0 disables this)")
 	flag.IntVar(&p.parallel, "parallel", runtime.GOMAXPROCS(0), "number of worker processes (ignored for a single cluster or with --log)")
 	flag.Parse()
@@ -52,7 +54,7 @@ func main() {
 }
 
 func run(j pool.Job, progress func()) sim.Result {
-	cfg := sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp, Bank: j.Bank, Progress: progress}
+	cfg := sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp, Bank: j.Bank, Backup: j.Backup, Progress: progress}
 	if j.Log {
 		cfg.Log = os.Stdout
 	}
@@ -63,7 +65,7 @@ func run(j pool.Job, progress func()) sim.Result {
 func (p *plan) clusters() iter.Seq[[]pool.Job] {
 	return func(yield func([]pool.Job) bool) {
 		for n := 0; p.runs == 0 || n < p.runs; n++ {
-			j := pool.Job{Seed: p.seed + uint64(n), Duration: time.Duration(p.minutes * float64(time.Minute)), OnlyApp: p.onlyApp, Bank: p.bank, Log: p.log}
+			j := pool.Job{Seed: p.seed + uint64(n), Duration: time.Duration(p.minutes * float64(time.Minute)), OnlyApp: p.onlyApp, Bank: p.bank, Backup: p.backup, Log: p.log}
 			jobs := []pool.Job{j}
 			if p.repeat > 0 && n%p.repeat == 0 {
 				j.Log = false
@@ -131,7 +133,8 @@ func (p *plan) wrong(results []pool.Result) bool {
 		default:
 			continue
 		}
-		fmt.Printf("repeat: go run ./broker/internal/sim/cmd --seed %d --runs 1 --minutes %v --only-app=%v --bank=%v --log\n", r.Job.Seed, p.minutes, p.onlyApp, p.bank)
+		fmt.Printf("repeat: go run ./broker/internal/sim/cmd --seed %d --runs 1 --minutes %v --only-app=%v --bank=%v --backup=%v --log\n",
+			r.Job.Seed, p.minutes, p.onlyApp, p.bank, p.backup)
 		return true
 	}
 	return false

@@ -27,7 +27,7 @@ import (
 )
 
 // bugs lists the mutants, and the number of seeds within which each must be caught.
-var bugs = slices.Concat(brokerBugs, engineBugs, bankBugs)
+var bugs = slices.Concat(brokerBugs, engineBugs, bankBugs, backupBugs)
 
 type bug struct {
 	name  mutant.Name
@@ -86,6 +86,15 @@ var bankBugs = []bug{
 	{mutant.ReplyBeforeCommit, 10},
 }
 
+// backupBugs are simulated in clusters that are backed up.
+var backupBugs = []bug{
+	{mutant.CutWithoutHold, 10},
+	{mutant.BackupIgnoresEpochs, 40},
+	{mutant.BackupMissesTombstones, 30},
+	{mutant.SweepIgnoresOldPoints, 10},
+	{mutant.VaultNeverPurged, 10},
+}
+
 func main() {
 	clusters := pool.New(run)
 	first := flag.Uint64("seed", 1, "first seed")
@@ -105,7 +114,7 @@ func main() {
 
 func run(j pool.Job, progress func()) sim.Result {
 	mutant.Set(j.Mutant)
-	return sim.Run(sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp, Bank: j.Bank, Progress: progress})
+	return sim.Run(sim.Config{Seed: j.Seed, Duration: j.Duration, OnlyApp: j.OnlyApp, Bank: j.Bank, Backup: j.Backup, Progress: progress})
 }
 
 // seeds returns a series of jobs that run a mutant with consecutive seeds.
@@ -113,7 +122,7 @@ func seeds(name mutant.Name, first uint64, count int, duration time.Duration) []
 	jobs := make([]pool.Job, count)
 	in := func(bugs []bug) bool { return slices.ContainsFunc(bugs, func(b bug) bool { return b.name == name }) }
 	for n := range jobs {
-		jobs[n] = pool.Job{Seed: first + uint64(n), Duration: duration, Mutant: name, OnlyApp: in(engineBugs), Bank: in(bankBugs)}
+		jobs[n] = pool.Job{Seed: first + uint64(n), Duration: duration, Mutant: name, OnlyApp: in(engineBugs), Bank: in(bankBugs), Backup: in(backupBugs)}
 	}
 	return jobs
 }

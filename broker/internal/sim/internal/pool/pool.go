@@ -22,6 +22,7 @@ type Job struct {
 	Mutant   mutant.Name `json:",omitempty"` // the bug to inject
 	OnlyApp  bool        `json:",omitempty"`
 	Bank     bool        `json:",omitempty"`
+	Backup   bool        `json:",omitempty"`
 	Log      bool        `json:",omitempty"` // print the logs
 }
 
