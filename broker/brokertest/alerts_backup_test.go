@@ -140,9 +140,6 @@ func erasureScenario(m *monitor) {
 	to.full.Store(true)
 	erasure := &kgo.Record{Topic: "keys", Key: []byte(entityinfo.VaultErased + "ada"), Value: []byte("true")}
 	c.must(c.client().ProduceSync(clusterContext(m.t), erasure).FirstErr())
-	// No deadline is shorter than a minute, which is too long for one wait.
-	began := time.Now()
-	m.awaitValue("leat_backup_erasure_overdue", "may change soon", func(value string) bool { return value == "1" || time.Since(began) > 30*time.Second })
 	m.expect("LeatBackupKeepsErasedKeys", "LeatBackupLate", "LeatBackupErasureOverdue")
 	c.shows("cluster brokers", "The backup may hold erased keys past their deadline")
 

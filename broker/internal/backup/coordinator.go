@@ -313,7 +313,7 @@ func (c *coordinator) describe(status *health.Backup, cut time.Time, complete bo
 			status.Newest = time.UnixMilli(points[len(points)-1].Time)
 		}
 	}
-	due, hasVault := n.state.erasureDue(cut)
+	due, hasVault := n.state.erasureDue(cut, c.cfg.maxAge())
 	status.KeepsErasedKeys = hasVault && n.lastSweep.keepsDeleted
 	erasedUpToCut := complete && n.vaultsSwept
 	if erasedUpToCut || status.ErasureDue.IsZero() {

@@ -54,7 +54,11 @@ func openSession(s Store, epoch int32, cluster string) (*session, error) {
 	if err := s.checkRefusesOverwrite(newest.Number); err != nil {
 		return nil, err
 	}
-	return &session{epoch: epoch, state: newest, orders: map[int32]*rewriteOrder{}}, nil
+	n := &session{epoch: epoch, state: newest, orders: map[int32]*rewriteOrder{}}
+	for o := range newest.liveBytes() { // a lower bound, until the first sweep has counted all objects
+		n.bytes += o.Size
+	}
+	return n, nil
 }
 
 // checkRefusesOverwrite returns an error if the bucket lets an existing manifest be created again. Some servers ignore

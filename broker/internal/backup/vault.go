@@ -47,8 +47,6 @@ type vault struct {
 const (
 	// purgesPerDeadline follows from package personal, which sets max.compaction.lag.ms to a quarter of its deadline.
 	purgesPerDeadline = 4
-	// minErasureTime is the shortest deadline that we alert on. Brokers can't reliably meet a shorter one either.
-	minErasureTime = time.Minute
 	// maxPurgeInterval applies if a vault's topic has lost its max.compaction.lag.ms.
 	maxPurgeInterval = 7 * 24 * time.Hour
 )
@@ -305,8 +303,9 @@ func (c *coordinator) purge(v chain, successors []chain, manifest int64) (extent
 	return extents, err
 }
 
-// erasureDue returns [health.Backup.ErasureDue], given that the state has all records up to cut.
-func (s *state) erasureDue(cut time.Time) (due time.Time, hasVault bool) {
+// erasureDue returns [health.Backup.ErasureDue], given that the state has all records up to cut. A deadline is never
+// shorter than maxAge, the time that a healthy backup may need.
+func (s *state) erasureDue(cut time.Time, maxAge time.Duration) (due time.Time, hasVault bool) {
 	for _, c := range s.chains {
 		if !c.isVault() {
 			continue
@@ -315,7 +314,7 @@ func (s *state) erasureDue(cut time.Time) (due time.Time, hasVault bool) {
 		if c.Vault.Unpurged {
 			erasedUpTo = time.UnixMilli(c.Vault.PurgedAt)
 		}
-		deadline := erasedUpTo.Add(max(purgesPerDeadline*c.Vault.PurgeEvery, minErasureTime))
+		deadline := erasedUpTo.Add(max(purgesPerDeadline*c.Vault.PurgeEvery, maxAge))
 		if !hasVault || deadline.Before(due) {
 			due = deadline
 		}
