@@ -30,6 +30,8 @@ type diskFile struct {
 	age time.Duration
 	// outsidePattern is set if the file is listed only because it has a cursor's inode.
 	outsidePattern bool
+	// isRewritten is set if the last scan found the same inode at this path, but empty or with other content.
+	isRewritten bool
 	// cursor is nil until the file has been recognized, or has turned out to be new.
 	cursor *cursor
 	// head holds up to headBytes from the start of the content, once inspect has been called.

@@ -64,10 +64,13 @@ func (c *cursor) wasTouchedIn(f *diskFile) bool {
 	return c.Path == f.path && c.Stamp.Inode == f.stamp.Inode && c.Stamp.Size == f.stamp.Size && c.canReach(f)
 }
 
-// mayHaveRotatedTo reports whether a file has a name that rotation could have given the cursor's file.
-func (c *cursor) mayHaveRotatedTo(f *diskFile) bool {
+// mayHaveRotatedTo reports whether rotation could have turned the cursor's file into f, within its own log.
+func (c *cursor) mayHaveRotatedTo(f *diskFile) bool { return c.sharesLogWith(f) && c.canReach(f) }
+
+// sharesLogWith reports whether a file has a name that rotation could have given the cursor's file.
+func (c *cursor) sharesLogWith(f *diskFile) bool {
 	isNumberedSibling := extends(f.path, c.Path) && filepath.Dir(f.path) == filepath.Dir(c.Path)
-	return (c.log() == f.log || isNumberedSibling) && c.canReach(f)
+	return c.log() == f.log || isNumberedSibling
 }
 
 // mayHaveMovedTo reports whether a file of another log could be the cursor's file.
@@ -87,8 +90,11 @@ func (c *cursor) mayHaveMovedTo(f *diskFile) bool {
 func (c *cursor) canReach(f *diskFile) bool {
 	isWrittenAgain := f.stage == live && c.Stamp.Size == f.stamp.Size && c.Stamp.Modified != f.stamp.Modified
 	switch {
-	case c.Absence == gone && f.log != c.log():
+	case c.Absence == gone && !c.sharesLogWith(f):
 		// a/app.log was deleted a while ago, and a new b/app.log has the same banner. A remount wouldn't change the path.
+		return false
+	case c.Absence == gone && f.isRewritten:
+		// app.log was truncated, and has been filled with the same first lines again. It has never been away.
 		return false
 	case (c.Absence == gone || c.Absence == excluded) && isWrittenAgain:
 		// Yesterday's export.csv was removed, and today's is identical. A lost file is different: we ask the user to put it back.

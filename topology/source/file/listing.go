@@ -86,7 +86,7 @@ func (t *tracker) list() (*listing, error) {
 	}
 	for _, c := range t.cursors {
 		if c.Absence == present && !c.isEmpty() && !t.isExcluded(c) {
-			l.addRenamed(c)
+			l.addRenamed(c, t.covers)
 		}
 	}
 	slices.SortFunc(l.files, oldestFirst)
@@ -217,7 +217,8 @@ func targetOf(path string) string {
 }
 
 // addRenamed lists a cursor's file if it is still in its directory, but under a name that the pattern doesn't cover.
-func (l *listing) addRenamed(c *cursor) {
+// It also finds a file that was rotated to a covered name just after its directory was listed.
+func (l *listing) addRenamed(c *cursor, covers func(path string) bool) {
 	if c.Stamp.Inode == 0 || l.seen[c.Stamp.Inode] != nil {
 		return
 	}
@@ -227,7 +228,11 @@ func (l *listing) addRenamed(c *cursor) {
 			return false
 		}
 		f := newDiskFile(path, c.log(), stage, info)
-		f.outsidePattern = true
+		if covers(path) {
+			f.log = logOf(path)
+		} else {
+			f.outsidePattern = !slices.Contains(l.links, link{target: logOf(path), log: f.log})
+		}
 		l.seen[f.stamp.Inode] = info
 		l.files = append(l.files, f)
 		return true

@@ -60,26 +60,51 @@ func (t *tracker) setAside(absent, missing []*cursor, files []*diskFile) []*curs
 			c.Absence = gone
 		}
 	}
-	absent = slices.DeleteFunc(absent, func(c *cursor) bool { return c.Absence != lost && !c.isWorthKeeping(files) })
+	absent = slices.DeleteFunc(absent, func(c *cursor) bool { return c.Absence != lost && !c.isWorthKeeping() })
 	if len(absent) <= maxAbsent {
 		return absent
 	}
+	return t.forgetSome(absent, files)
+}
+
+// forgetSome reduces the absent cursors to maxAbsent.
+//
+// Rotation deletes a file every time, so the files of logs that are still there go first, oldest first and without a warning.
+// Lost files go last.
+func (t *tracker) forgetSome(absent []*cursor, files []*diskFile) []*cursor {
+	hasFiles := map[string]bool{}
+	for _, f := range files {
+		hasFiles[f.log] = true
+	}
+	excess := len(absent) - maxAbsent
+	var kept []*cursor
+	for _, c := range absent {
+		if excess > 0 && c.Absence == gone && hasFiles[c.log()] {
+			excess--
+		} else {
+			kept = append(kept, c)
+		}
+	}
+	if excess == 0 {
+		return kept
+	}
 	t.log.Warn("too many files are missing or no longer match the pattern, so some are forgotten: if they return, their lines will be repeated",
-		"files", len(absent)-maxAbsent)
-	slices.SortStableFunc(absent, func(a, b *cursor) int { return int(a.Absence - b.Absence) }) // forget lost files last
-	return absent[len(absent)-maxAbsent:]
+		"files", excess)
+	slices.SortStableFunc(kept, func(a, b *cursor) int { return int(a.Absence - b.Absence) })
+	return kept[excess:]
 }
 
 // isWorthKeeping reports whether an absent file may return with lines that must not be read again.
-func (c *cursor) isWorthKeeping(files []*diskFile) bool {
-	if c.Offset == 0 {
-		return false
+func (c *cursor) isWorthKeeping() bool {
+	isAwaited := c.Absence == excluded || time.Now().Before(c.awaitedUntil)
+	return c.Offset > 0 && isAwaited
+}
+
+// noteRewritten marks the new files that have been written in place of the content that the last scan found.
+func noteRewritten(fresh []*diskFile, previous []*cursor) {
+	for _, f := range fresh {
+		f.isRewritten = slices.ContainsFunc(previous, func(c *cursor) bool { return c.Path == f.path && c.Stamp.Inode == f.stamp.Inode })
 	}
-	if c.Absence == excluded {
-		return true
-	}
-	isReplaced := slices.ContainsFunc(files, func(f *diskFile) bool { return f.path == c.Path && f.failure == nil })
-	return !isReplaced && time.Now().Before(c.awaitedUntil)
 }
 
 // awaitReturn gives absent files another returnTime to come back.

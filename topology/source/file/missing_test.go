@@ -96,3 +96,23 @@ func TestCorrectingAnUnreadFileIsNotALoss(t *testing.T) {
 	must(t, Lines(filepath.Join(s.dir, s.pattern)).Read(t.Context(), s.out.position, &s.out))
 	s.expect("good")
 }
+
+// Each restart gives the missing files another hour, so an app that restarts often forgets them only when there are too many.
+func TestOnlyLogsThatHaveVanishedAreForgottenWithAWarning(t *testing.T) {
+	s := newScene(t)
+	const batch = maxAbsent/2 + 1
+	for round := range 3 {
+		for i := range batch {
+			must(t, s.do(fmt.Sprintf("set a.log.%d %d-%d,", i, round, i)))
+		}
+		must(t, s.run("read; restart"))
+	}
+	const warning = "too many files are missing"
+	if got := len(s.reader.tracker.cursors); got != batch+maxAbsent || strings.Contains(s.log.String(), warning) {
+		t.Fatalf("got %d cursors, want %d and no warning that %s", got, batch+maxAbsent, warning)
+	}
+	must(t, s.run("unmount; read; mount; read"))
+	if len(s.out.lines) != 3*batch || !strings.Contains(s.log.String(), warning) {
+		t.Errorf("after a remount, got %d lines, want %d and a warning that %s", len(s.out.lines), 3*batch, warning)
+	}
+}

@@ -30,6 +30,8 @@ type world struct {
 	freed string
 	// vandal is nil unless files are deleted and truncated at random.
 	vandal *vandal
+	// traveler is nil unless files and directories are moved away and back.
+	traveler *traveler
 	// busy is the file that is being written in two steps, or "".
 	busy string
 }
@@ -250,6 +252,19 @@ func TestEveryLineArrivesOrItsLossIsReported(t *testing.T) {
 	})
 }
 
+func TestFilesThatReturnAreNotReadAgain(t *testing.T) {
+	forEachWorld(t, func(w *world, s scheme, _ int) {
+		w.traveler = &traveler{world: w}
+		w.play(s)
+		for range len(w.traveler.trips) {
+			w.traveler.bringBack(0)
+		}
+		w.look("read")
+		w.expectEachLineOnce(nil)
+		w.expectProblem("")
+	})
+}
+
 func forEachWorld(t *testing.T, test func(w *world, s scheme, seed int)) {
 	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("LEAT_SEEDS"), "15"))
 	must(t, err)
@@ -285,6 +300,9 @@ func (w *world) play(s scheme) {
 		w.interest = []float64{0, 0.2, 1}[w.random.IntN(3)]
 		time.Sleep([]time.Duration{0, 2 * stampResolution, 2 * quietTime}[w.random.IntN(3)])
 		w.step()
+		if w.traveler != nil {
+			w.traveler.act()
+		}
 		log := filepath.Join(w.dir, dirs[w.random.IntN(len(dirs))], "app.log")
 		if w.random.IntN(2) == 0 {
 			w.expire(log)

@@ -210,6 +210,9 @@ func TestIrregularRotation(t *testing.T) {
 		"identical files":              {"add a.log 1,; add b.log 1,", "1 1", ""},
 		"remount":                      {"add a.log.1 1,; add a.log 2,; read; unmount; read; restart; read; mount; add a.log 3,", "1 2 3", ""},
 		"files return one by one":      {"add a.log 1,; add b.log 2,; read; mv a.log ../a; mv b.log ../b; read; mv ../a a.log; read; restart; read; mv ../b b.log", "1 2", ""},
+		"name reused meanwhile":        {"gzip a.log.5.gz 1,; read; mv a.log.5.gz ../a; gzip a.log.5.gz 2,; read; restart; mv ../a a.log.85.gz", "1 2", ""},
+		"returns and is rotated":       {"add a.log 1,; read; mv a.log ../a; read; mv ../a a.log; add a.log 2,; mv a.log a.1.log", "1 2", ""},
+		"rewritten with an old start":  {"add a.log 1,; read; set a.log 2,; read; set a.log 1,3,", "1 2 1 3", "rewritten"},
 		"refilled with the same start": {"add a.log 1,; read; set a.log; read; add a.log 1,2,", "1 1 2", "truncated"},
 		"same start in another log":    {"add a.log 1,; read; mv a.log ../a; read; mv ../a b.log; add b.log 2,", "1 1 2", "deleted"},
 		"copy outlives its original":   {"add a.log 1,; add a.log.9 1,; read; add a.log 2,; read; gzip a.log.1.gz 1,2,; rm a.log; read; rm a.log.1.gz", "1 2", "is a copy"},
@@ -478,6 +481,33 @@ func TestConformance(t *testing.T) {
 				c.Want = append(c.Want, source.Record[int, row]{Key: len(text), Value: row{text}})
 			}
 			return c
+		})
+	}
+}
+
+func TestRotationDuringAListingStaysWithinThePattern(t *testing.T) {
+	for name, c := range map[string]struct {
+		file, renamed string
+		isOutside     bool
+	}{
+		"usual name":    {"a.log", "a.log.1", false},
+		"link's target": {"target", "target.1", false},
+		"unknown name":  {"a.log", "old", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScene(t)
+			must(t, os.Symlink("target", filepath.Join(s.dir, "link.log")))
+			must(t, s.run("add "+c.file+" 1,; read"))
+			tracker := s.reader.tracker
+			l, err := tracker.list()
+			must(t, err)
+			must(t, s.do("mv "+c.file+" "+c.renamed))
+			l.files = nil // the listing has missed the file under both names
+			clear(l.seen)
+			l.addRenamed(tracker.cursors[0], tracker.covers)
+			if len(l.files) != 1 || l.files[0].outsidePattern != c.isOutside {
+				t.Errorf("got the files %+v, want one whose outsidePattern is %t", l.files, c.isOutside)
+			}
 		})
 	}
 }

@@ -101,6 +101,7 @@ func (t *tracker) scan() ([]*diskFile, error) {
 	files = slices.DeleteFunc(files, func(f *diskFile) bool { return f.outsidePattern && f.cursor == nil })
 	hasMoved := len(missing) > 0 || slices.ContainsFunc(files, (*diskFile).hasNewInode)
 	fresh, copies := t.separateCopies(files, hasMoved)
+	noteRewritten(fresh, slices.Concat(missing, empty))
 	stillAbsent := match(absent, fresh, t.table)
 	if t.upgraded && t.follow && !t.table && !t.patternChanged {
 		t.skipHistory(fresh, files)
