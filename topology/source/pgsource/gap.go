@@ -2,8 +2,14 @@ package pgsource
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/jackc/pglogrepl"
+
+	"github.com/leatlog/leat/topology/source"
 )
 
 // A stream of inserts stops at a gap, but the slot goes on keeping the inserts after that gap.
@@ -11,12 +17,15 @@ import (
 // Suppose that the slot is lost at 12:00 and created again at 12:05, and that the operator starts the source over at 15:00.
 // The inserts of those five minutes can only come from the table. The later ones are in the slot, even if their rows have been
 // cleaned up. So the source emits the table's rows, and then continues from 12:05 instead of from its snapshot.
+//
+// A restore or a lagging failover is a gap too. If the server still has the slot, the source continues from the slot's start.
+// That can repeat some inserts, but the server can't always tell where its history has diverged from the source's.
 
 // gapNote is the key of the note with the position at which a stream has stopped. Unlike a position, a note survives starting over.
 const gapNote = "position before the gap"
 
-// stopAtGap stores the stream's position for the time when it starts over, and returns the error that stops it.
-func (r *reader) stopAtGap(reason error) error {
+// noteGap stores the stream's position for the time when it starts over.
+func (r *reader) noteGap() error {
 	encoded, err := r.position.appendTo(nil)
 	if err != nil {
 		return err
@@ -24,11 +33,36 @@ func (r *reader) stopAtGap(reason error) error {
 	if err := r.out.Note(gapNote, encoded); err != nil {
 		return err
 	}
-	if err := r.commit(); err != nil {
+	return r.commit()
+}
+
+// stopAtGap notes the gap, and returns the error that stops the stream.
+func (r *reader) stopAtGap(reason error) error {
+	if err := r.noteGap(); err != nil {
 		return err
 	}
 	return cannotResume("%v; stop deleting the table's rows now, because starting over can only recover the missed inserts "+
 		"from the rows that it has then, and not at all with pgsource.OnlyNewRows", reason)
+}
+
+// noteLostHistory notes a gap if the error that ends a Read asks the operator to start this stream over.
+func (r *reader) noteLostHistory(ending error) error {
+	loss, ok := errors.AsType[*source.SharedLoss](ending)
+	if !ok || r.mapping.isTable() || !r.position.hasSnapshot() || !slices.Contains(loss.Sources, r.name) {
+		return nil
+	}
+	return r.noteGap()
+}
+
+// adviseOnLostHistory says what to do about a server that lacks the app's history. streams has the tables whose inserts are read.
+func adviseOnLostHistory(slot slotState, streams []string) string {
+	const checkURL = "check that the URL leads to the right database"
+	if len(streams) == 0 || slot.isUsable() {
+		return checkURL
+	}
+	return fmt.Sprintf("first stop deleting rows from %s until the app has caught up again, because no replication slot is keeping "+
+		"this server's inserts: starting over will lose each insert whose row has been deleted, and all of them with "+
+		"pgsource.OnlyNewRows; then %s", strings.Join(streams, " and "), checkURL)
 }
 
 // positionBeforeGap returns the position at which a stream has stopped before it was started over. Otherwise it returns the
@@ -49,15 +83,16 @@ func (r *reader) rewindToGap(ctx context.Context, before position, snapshot pglo
 	if err := r.out.Note(gapNote, nil); err != nil {
 		return err
 	}
+	isSameHistory := r.server.explainLoss(before, snapshot) == nil
 	isReplaced := before.Layout.Table != r.position.Layout.Table // then the source has read all of the previous table's inserts
-	if isReplaced || r.server.explainLoss(before, snapshot) != nil {
+	if isSameHistory && isReplaced {
 		return nil
 	}
 	slot, err := r.lookUpSlot(ctx, r.db.names.slot)
 	switch {
 	case err != nil:
 		return err
-	case slot.has(before.LSN):
+	case isSameHistory && slot.has(before.LSN):
 		r.position.LSN = before.LSN
 		r.position.Last = before.Last
 		r.position.Emitted = before.Emitted

@@ -124,10 +124,13 @@ func (s *session) judgeHistory(ctx context.Context, positions []storedPosition) 
 		return err
 	}
 	verdict := new(lostHistory)
+	var firstReason error
+	var streams []string
 	for _, p := range positions {
 		reason := s.server.explainLoss(p.position, end)
-		if reason != nil && verdict.loss.Reason == "" {
-			verdict.loss.Reason = fmt.Sprintf("%v; check that the URL leads to the right database", reason)
+		firstReason = cmp.Or(firstReason, reason)
+		if !p.member.mapping.isTable() {
+			streams = append(streams, p.member.mapping.table.Sanitize())
 		}
 		if errors.Is(reason, errRestored) {
 			verdict.witnesses = append(verdict.witnesses, p.member)
@@ -137,9 +140,10 @@ func (s *session) judgeHistory(ctx context.Context, positions []storedPosition) 
 			verdict.loss.Sources = append(verdict.loss.Sources, p.member.name)
 		}
 	}
-	if verdict.loss.Reason == "" {
+	if firstReason == nil {
 		return nil
 	}
+	verdict.loss.Reason = fmt.Sprintf("%v; %s", firstReason, adviseOnLostHistory(slot, streams))
 	s.db.lostHistory.CompareAndSwap(nil, verdict) // all sources must report the same error
 	loss := &s.db.lostHistory.Load().loss
 	s.stop(loss)

@@ -5,6 +5,9 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -204,6 +207,38 @@ func TestInsertsThatStartOverReadWhatTheSlotHasKept(t *testing.T) {
 				t.Errorf("got %s, want %s", rows, c.want)
 			}
 		})
+	}
+}
+
+func TestInsertsThatStartOverReadWhatARestoredSlotHasKept(t *testing.T) {
+	t.Parallel()
+	s := &sharing{t: t, db: ownServer(t, settings...)}
+	s.db.Query(t, outbox)
+	_, position := readInserts[item](t, s.db, nil)
+	s.db.Kill(t)
+	backup := filepath.Join(t.TempDir(), "backup")
+	must(t, exec.Command("cp", "-a", s.db.Dir, backup).Run())
+	s.db.Start(t)
+	s.db.Query(t, `SELECT pg_switch_wal(); INSERT INTO outbox VALUES (2, 'not in the backup')`)
+	_, position = readInserts[item](t, s.db, position)
+
+	s.db.Kill(t)
+	must(t, os.RemoveAll(s.db.Dir))
+	must(t, exec.Command("cp", "-a", backup, s.db.Dir).Run())
+	s.db.Start(t)
+	s.db.Query(t, `INSERT INTO outbox VALUES (3, 'before the position')`)
+	stopped := s.startOutbox(position, nil)
+	expectError(t, stopped.Wait(), "restored to an earlier state")
+	for range 2 {
+		s.db.Query(t, `SELECT pg_switch_wal(); DELETE FROM outbox`)
+	}
+	s.db.Query(t, `INSERT INTO outbox VALUES (4, 'after it'); DELETE FROM outbox`)
+	s.restart()
+
+	restarted := s.startOutbox(nil, stopped.State().Notes)
+	restarted.Await(func(s sourcetest.State[string, item]) bool { return s.CaughtUp })
+	if got, want := valuesOf(restarted), "[{before the position} {after it}]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

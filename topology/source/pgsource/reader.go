@@ -59,6 +59,9 @@ func (db *database) read(ctx context.Context, m *member, from []byte, out output
 	if ctx.Err() != nil && !errors.Is(err, source.ErrBadRecord) && !errors.Is(err, source.ErrCannotResume) {
 		err = context.Cause(ctx)
 	}
+	if err := r.noteLostHistory(err); err != nil {
+		return err
+	}
 	if errors.Is(err, source.ErrCannotResume) {
 		m.claim.enter(stopped)
 	}

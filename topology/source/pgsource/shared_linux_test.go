@@ -188,7 +188,7 @@ func TestOneLostPositionStopsTheDatabaseBeforeAnythingChanges(t *testing.T) {
 	s.restart()
 	_, inserts := readInserts[item](t, s.db, nil)
 	busy[timelineAt] = 1 // as if the server had been promoted without this timeline's changes
-	expectStop := func(want string) {
+	expectStop := func(want, advice string) {
 		t.Helper()
 		s.restart()
 		s.open("busy", s.sources["busy"], busy)
@@ -197,10 +197,11 @@ func TestOneLostPositionStopsTheDatabaseBeforeAnythingChanges(t *testing.T) {
 		if loss, ok := errors.AsType[*source.SharedLoss](err); !ok || fmt.Sprint(loss.Sources) != want {
 			t.Fatalf("got the error %#v, want a loss of the sources %s", err, want)
 		}
+		expectError(t, err, advice)
 	}
-	expectStop("[busy quiet]")
+	expectStop("[busy quiet]", "; check that the URL")
 	s.db.Query(t, "SELECT pg_drop_replication_slot(slot_name)"+s.db.slot())
-	expectStop("[busy outbox quiet]")
+	expectStop("[busy outbox quiet]", `; first stop deleting rows from "outbox"`)
 	s.db.Expect(t, "SELECT count(*)"+s.db.slot(), "[[0]]")
 }
 

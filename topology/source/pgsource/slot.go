@@ -32,8 +32,11 @@ type slotState struct {
 	confirmed pglogrepl.LSN
 }
 
+// isUsable reports whether the slot is keeping the server's new transactions.
+func (s slotState) isUsable() bool { return s.exists && !s.isInvalid }
+
 // has reports whether the slot can still send the transactions from an LSN on.
-func (s slotState) has(lsn pglogrepl.LSN) bool { return s.exists && !s.isInvalid && s.confirmed <= lsn }
+func (s slotState) has(lsn pglogrepl.LSN) bool { return s.isUsable() && s.confirmed <= lsn }
 
 func (s *session) lookUpSlot(ctx context.Context, name string) (slot slotState, err error) {
 	const query = `SELECT slot_name IS NOT NULL, active IS TRUE, wal_status IS NOT DISTINCT FROM 'lost', coalesce(confirmed_flush_lsn, '0/0')::text
