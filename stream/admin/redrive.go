@@ -30,8 +30,8 @@ type RedriveReport struct {
 	// hourly count whose hour has closed. The total receives the record once, but it remains a dead letter for the
 	// hourly count. Expired is a forecast, since each operator only decides when the record arrives.
 	Expired int64 `json:"expired"`
-	// Incomplete counts the dead letters that can't be reprocessed, because neither the stream's serde nor JSON could
-	// encode the failed record. They remain dead letters.
+	// Incomplete counts the dead letters that can't be reprocessed, because a source rejected their input, or because
+	// neither the stream's serde nor JSON could encode the failed record. They remain dead letters.
 	Incomplete int64 `json:"incomplete"`
 	// Others counts other apps' dead letters, and records that aren't dead letters.
 	Others int64 `json:"others"`

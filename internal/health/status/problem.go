@@ -113,7 +113,7 @@ var ProblemKinds = []ProblemKind{
 		"Fix the cause of the error, or give the operator a policy with `OnError`."},
 	{FailingSource, Critical, "Source {subject} cannot read", "",
 		"Fix the cause of the error, and the source will retry by itself. Windows and joins wait until then. " +
-			"If the source has stopped because its position is gone, restore the missing input and restart the process, or start over with `--restart-source`."},
+			"A source that has stopped won't retry: follow the advice in its error, or restore the missing input and restart the process."},
 	{StuckProcess, Critical, "A process is waiting for the brokers, a rebalance or a deploy", "",
 		"Check that the process can reach every broker, and look for another process that is stuck or keeps restarting. " +
 			"If a deploy is stuck, finish it or roll it back."},
@@ -142,8 +142,9 @@ var ProblemKinds = []ProblemKind{
 			"To resume a rebuild, deploy its program again. To abandon it, pass the rebuild's ID to `leat app reset`."},
 	{FailedReload, Warning, "A reload has failed, so the previous version is still running", "",
 		"The log has the reason. Correct the file and reload it before you restart the process, because the restart may fail too."},
-	{SourceWarning, Warning, "Source {subject} needs attention", "",
-		"Follow the advice in the source's message. The warning doesn't stop the source."},
+	{SourceWarning, Warning, "Source {subject} reports a warning", "",
+		"Follow the advice in the message. It may be about something that several sources share, such as their database. " +
+			"The warning doesn't stop the source."},
 	{FallingBehind, Warning, "The lag keeps growing in {count} of {subject}", "partition",
 		"Find the slowest operator in the console and make it faster, or add workers or processes. If a sink is lagging, check its target system."},
 	{UnmetExpectation, Warning, "Operator {subject} does not meet an expectation", "",
@@ -188,7 +189,9 @@ var ProblemKinds = []ProblemKind{
 		"Check the service that the entity calls. `leat entity parked` lists the calls, and `leat entity discard` drops one. " +
 			"If the call polls until something is ready, return a result instead of an error, and set a timeout for the next attempt."},
 	{DeadLetters, Warning, "Topic {subject} has {count}", "waiting dead letter",
-		"Fix the cause, then reprocess the dead letters in the console or with `leat app redrive`. Add `--discard` to drop them instead."},
+		"Fix the cause, then reprocess the dead letters in the console or with `leat app redrive`. Add `--discard` to drop them instead. " +
+			"Input that a source has rejected can't be reprocessed: read it with `leat consume`, and send it to the source again in corrected form, " +
+			"for example as a new row. Then discard its dead letters, after you have reprocessed any others."},
 	{UncountedDeadLetters, Warning, "The app isn't allowed to count its dead letters in topic {subject}", "",
 		"Allow the app to read the topic. `leat topology acls` prints the permissions that it needs."},
 	{SkippedRecords, Warning, "Operator {subject} has skipped {count} after errors", "record",

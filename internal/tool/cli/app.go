@@ -243,8 +243,8 @@ func printRedrive(w io.Writer, report *admin.RedriveReport, options admin.Redriv
 	if report.Incomplete > 0 && options.Discard {
 		fmt.Fprintf(w, "%d more were discarded, which did not contain the original record\n", report.Incomplete)
 	} else if report.Incomplete > 0 {
-		fmt.Fprintf(w, "%d cannot be processed again, because no serde could encode the original record. They remain until you discard them; "+
-			"the app's log names the operators\n", report.Incomplete)
+		fmt.Fprintf(w, "%d cannot be processed again, because a source rejected their input, or no serde could encode the original record. "+
+			"Read them with `leat consume`, send the corrected input again, and then drop them with --discard\n", report.Incomplete)
 	}
 	if report.Others > 0 {
 		fmt.Fprintf(w, "%d records are not dead letters of this app\n", report.Others)

@@ -204,7 +204,7 @@ func (f *feed) warn(err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
-		f.cfg.Monitor.Seldom("warning of source "+f.Name, func(int) { f.log.Warn().Err(err).Msg("a source needs attention") })
+		f.cfg.Monitor.Seldom("warning of source "+f.Name, func(int) { f.log.Warn().Err(err).Msg("a source reports a warning") })
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

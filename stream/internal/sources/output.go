@@ -90,7 +90,7 @@ func (s *session) reject(origin string, raw []byte, cause error) error {
 	case errors.Is(cause, plan.ErrTemporary):
 		return cause
 	case !s.Skip:
-		return badRecord{fmt.Errorf("%w: correct the input, or give the source topology.OnError with DeadLetter or Skip", cause)}
+		return badRecord{fmt.Errorf("%w: to continue past such records, give the source topology.OnError with DeadLetter or Skip", cause)}
 	case s.PauseAfter > 0 && s.streak.Length >= s.PauseAfter:
 		return badRecord{plan.PausedError(s.streak.Length, cause)}
 	}
