@@ -224,6 +224,7 @@ var layers = []layer{
 		{"stream/internal/sources", impure},
 	}},
 	{"group membership", []entry{
+		{"internal/testenv/backups", impure},
 		{"internal/testenv/moving", impure},
 		{"stream/internal/member", impure},
 	}},

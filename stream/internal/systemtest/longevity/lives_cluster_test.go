@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/backups"
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/internal/testenv/model"
 )
@@ -18,9 +19,9 @@ import (
 type cluster struct {
 	address string
 	client  *client.Client
-	// broker is nil for Apache Kafka, which all lives share. data is its directory, or "" if it is in memory.
+	// broker is nil for Apache Kafka, which all lives share. backup is the directory with its backup, or "".
 	broker *brokertest.Broker
-	data   string
+	backup string
 }
 
 // hostile has defaults that would break an app if they applied to its internal topics.
@@ -33,16 +34,22 @@ var hostile = []brokertest.Option{
 // keepsAll has the settings of the topics of the user.
 var keepsAll = map[string]string{"message.timestamp.type": "CreateTime", "retention.ms": "-1", "retention.bytes": "-1", "segment.ms": "604800000"}
 
+func (c cluster) brokerOptions() []brokertest.Option {
+	options := append([]brokertest.Option{brokertest.InMemoryDisk(), brokertest.Set("flush", "os")}, hostile...)
+	if c.backup != "" {
+		options = append(options, backups.To(c.backup))
+	}
+	return options
+}
+
 // newCluster starts a broker, unless kafka has an address.
 func (l *life) newCluster(kafka string) cluster {
 	c := cluster{address: kafka}
-	disk := brokertest.InMemoryDisk()
 	if kafka == "" {
-		if l.onDisk {
-			c.data = l.newPath("broker")
-			disk = brokertest.Dir(c.data)
+		if l.backsUp {
+			c.backup = l.newPath("backup")
 		}
-		c.broker = brokertest.Start(l.t, append([]brokertest.Option{disk, brokertest.Set("flush", "os")}, hostile...)...)
+		c.broker = brokertest.Start(l.t, c.brokerOptions()...)
 		c.address = c.broker.Addr()
 	}
 	var err error

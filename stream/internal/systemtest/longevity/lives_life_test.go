@@ -31,9 +31,9 @@ type life struct {
 	cluster
 	prefix, app, dir string
 	settings         stream.Config
-	// kafka is the address of an Apache Kafka to which the app can move, or "". onDisk is set if brokers need a directory.
-	kafka  string
-	onDisk bool
+	// kafka is the address of an Apache Kafka to which the app can move, or "". backsUp is set if brokers need a backup.
+	kafka   string
+	backsUp bool
 
 	// whole has the steps of all programs so far, and program is the one that is deployed.
 	whole, program generate.Case
@@ -96,7 +96,7 @@ func newLife(t *testing.T, seed uint64, kafka string, chosen []step) *life {
 	var needs generate.Needs
 	for _, s := range chosen {
 		needs |= s.needs
-		l.onDisk = l.onDisk || s.name == "broker-from-backup"
+		l.backsUp = l.backsUp || s.name == "broker-from-backup"
 		if s.name == "move" && kafka != "" {
 			l.kafka = kafka
 			kafka = ""

@@ -1,18 +1,15 @@
 package longevity
 
 import (
-	"archive/tar"
 	"bytes"
 	"context"
 	"errors"
-	"io"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/backups"
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -163,8 +160,7 @@ func restoreBroker(l *life) {
 	if keepsRunning {
 		l.settle() // a process that continues must be able to finish its input
 	}
-	var backup bytes.Buffer
-	l.must(l.broker.Running().Backup(&backup))
+	instant := backups.Await(l.t, l.address)
 	l.say("the broker has written a backup")
 	mark := l.feed.Mark()
 	l.write()
@@ -175,11 +171,11 @@ func restoreBroker(l *life) {
 		l.stopAll()
 	}
 	l.produce(l.feed.Ties())
-	l.broker.Kill()
-	l.extract(&backup)
 	running := l.processes
 	l.processes = nil // they may end
-	l.broker.Restart()
+	lost := l.backup
+	l.backup = l.newPath("backup")
+	l.broker = backups.Restore(l.t, l.broker, lost, instant, l.brokerOptions()...)
 	l.say("the broker is back at the backup")
 	l.feed.Return(mark, true)
 	l.meetRestoredBroker(running)
@@ -250,24 +246,4 @@ func (l *life) continueAfterLoss() {
 	}
 	l.countFromNow(results)
 	l.startAll()
-}
-
-// extract replaces the directory of the broker by a backup.
-func (l *life) extract(backup io.Reader) {
-	l.must(os.RemoveAll(l.data))
-	for archive := tar.NewReader(backup); ; {
-		header, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			return
-		}
-		l.must(err)
-		path := filepath.Join(l.data, header.Name)
-		if header.Typeflag == tar.TypeDir {
-			l.must(os.MkdirAll(path, 0o700))
-			continue
-		}
-		content, err := io.ReadAll(archive)
-		l.must(errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700)))
-		l.must(os.WriteFile(path, content, 0o600))
-	}
 }
