@@ -170,10 +170,13 @@ type Config struct {
 	// Stdin replaces standard input for sources that read it. Default: os.Stdin.
 	Stdin io.Reader
 
-	// AcceptLostRecords lets the app continue after the cluster has lost records, for example because a broker was
-	// restored from a backup. Results may be wrong from then on. Without this option, Run fails with a
+	// AcceptLostRecords lets the app continue after the cluster has lost records, for example in an unclean
+	// leader election. Results may be wrong from then on. Without this option, Run fails with a
 	// [report.LostRecordsError] if the lost records were in an internal topic, or had already been processed or written
 	// to a sink.
+	//
+	// After the cluster was restored from a backup, an app with sources, sinks or calls needs this option for one start.
+	// It confirms that the app may change those systems again; see docs/operations/apps-after-restore.md.
 	//
 	// It also permits a reset whose results can't be recomputed exactly. It doesn't skip damaged batches; see
 	// [report.UnreadableError].

@@ -157,7 +157,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 		p.atEnd(p.budget.Enforce(a.monitor.Log))
 	}
 	connection := a.cfg.client()
-	connection.Continuity = &client.Continuity{Group: a.cfg.AppID, Broken: a.clusterWentBack}
+	connection.Continuity = &client.Continuity{Group: a.cfg.AppID, Broken: a.clusterWentBack, Restored: a.clusterWasRestored}
 	p.client, err = client.New(connection)
 	if err != nil {
 		return err
@@ -264,6 +264,14 @@ func (a *App) clusterWentBack(p client.Partition, seen, end int64) {
 	})
 }
 
+// clusterWasRestored fails the app, because its stores and watermarks may be ahead of the restored cluster.
+func (a *App) clusterWasRestored() {
+	a.monitor.Fail(&report.HistoryError{
+		What: "the cluster was restored from a backup while the process was running",
+		Do:   "start the process again; it will continue from the restored instant",
+	})
+}
+
 // checkTransactions returns an error if the cluster does not support the guarantee.
 func (a *App) checkTransactions(ctx context.Context, c *client.Client) error {
 	if a.cfg.Guarantee != ExactlyOnce {
@@ -337,7 +345,8 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	m.Seen = fetcher.Seen
 	p.sinks, err = sinks.Open(sinks.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
-		TopicIDs: p.topicIDs, IsRenewed: p.startup.IsRenewed, Tracer: plan.OpenTracer(cfg.Tracer), Snapshot: p.poller.Try, Drain: cfg.Drain,
+		TopicIDs: p.topicIDs, IsRenewed: p.startup.IsRenewed, Restore: p.startup.Restore,
+		Tracer: plan.OpenTracer(cfg.Tracer), Snapshot: p.poller.Try, Drain: cfg.Drain,
 		Codec: cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
 	})
 	p.closers = append(p.closers, p.sinks.Close)

@@ -89,6 +89,9 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 	if l, ok := target.(sink.Lister); ok {
 		s.t.targets[node].TopicIDs = l.TopicIDs
 	}
+	if _, ok := target.(sink.Sweeper[K, V]); ok {
+		s.t.targets[node].Sweep = typed.sweep
+	}
 }
 
 // typedTarget decodes the records for a target.
@@ -100,19 +103,45 @@ type typedTarget[K, V any] struct {
 func (t typedTarget[K, V]) write(ctx context.Context, encoded plan.SinkBatch) error {
 	b := sink.Batch[K, V]{Partition: encoded.Partition, From: encoded.From, To: encoded.To, Repeated: encoded.Repeated}
 	b.Records = make([]sink.Record[K, V], len(encoded.Records))
-	for i, raw := range encoded.Records {
-		r, err := t.topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), nil)
-		if errors.Is(err, ErrTemporary) {
+	for i := range encoded.Records {
+		var err error
+		b.Records[i], err = t.decode(&encoded.Records[i])
+		if err != nil {
 			return err
-		} else if err != nil {
-			return fmt.Errorf("%w: %w", sink.ErrRejected, err)
-		}
-		b.Records[i] = sink.Record[K, V]{
-			Key: r.Key, Value: r.Value, Null: !r.HasValue(), Time: r.Time, Offset: raw.Offset,
-			Provisional: plan.IsProvisional(raw.Headers),
 		}
 	}
 	return t.target.Write(ctx, b)
+}
+
+func (t typedTarget[K, V]) decode(raw *plan.Record) (sink.Record[K, V], error) {
+	r, err := t.topic.Decode(raw.Key, raw.Value, time.UnixMilli(raw.Timestamp), nil)
+	if errors.Is(err, ErrTemporary) {
+		return sink.Record[K, V]{}, err
+	} else if err != nil {
+		return sink.Record[K, V]{}, fmt.Errorf("%w: %w", sink.ErrRejected, err)
+	}
+	return sink.Record[K, V]{
+		Key: r.Key, Value: r.Value, Null: !r.HasValue(), Time: r.Time, Offset: raw.Offset,
+		Provisional: plan.IsProvisional(raw.Headers),
+	}, nil
+}
+
+func (t typedTarget[K, V]) sweep(ctx context.Context, once sink.Partition, kept func(keep func([]plan.Record) error) error) (int64, error) {
+	return t.target.(sink.Sweeper[K, V]).Sweep(ctx, once, func(keep func([]sink.Record[K, V]) error) error {
+		return kept(func(encoded []plan.Record) error {
+			var records []sink.Record[K, V]
+			for i := range encoded {
+				r, err := t.decode(&encoded[i])
+				if errors.Is(err, sink.ErrRejected) { // the sink's error policy will apply when the record is written
+					continue
+				} else if err != nil {
+					return err
+				}
+				records = append(records, r)
+			}
+			return keep(records)
+		})
+	})
 }
 
 func (t typedTarget[K, V]) close() error {

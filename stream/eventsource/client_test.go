@@ -32,6 +32,7 @@ func TestMain(m *testing.M) {
 type cluster struct {
 	t      *testing.T
 	ctx    context.Context
+	broker *brokertest.Broker
 	config stream.Config
 	admin  *client.Client
 	policy topology.ErrorPolicy
@@ -43,7 +44,7 @@ func newCluster(t *testing.T, options ...brokertest.Option) *cluster {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*await.Timeout)
 	t.Cleanup(cancel)
 	b := brokertest.Start(t, append(options, brokertest.InMemoryDisk())...)
-	c := &cluster{t: t, ctx: ctx, config: stream.Config{AppID: "bank", Bootstrap: []string{b.Addr()}, StateDir: t.TempDir(), Workers: 1}}
+	c := &cluster{t: t, ctx: ctx, broker: b, config: stream.Config{AppID: "bank", Bootstrap: []string{b.Addr()}, StateDir: t.TempDir(), Workers: 1}}
 	var err error
 	c.admin, err = client.New(client.Config{Bootstrap: c.config.Bootstrap})
 	c.must(err)

@@ -31,7 +31,7 @@ func (d *definition) planned() entityinfo.Entity {
 		case kindEvent:
 			add(entityinfo.ReactionKind, r.other, h.dataType)
 		case kindResult:
-			add("call", "", h.dataType)
+			add(entityinfo.CallKind, "", h.dataType)
 			add("result of", "", dataType{h.name, h.call.value.goType, h.call.value.strictness})
 		default:
 			add(string(r.kind), r.other, h.dataType)

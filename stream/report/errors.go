@@ -114,7 +114,8 @@ func (e *LostRecordsError) Error() string {
 
 // HistoryError means that an app's state, input offsets and sink positions may be inconsistent with each other. This
 // happens if the app was copied or moved between clusters, or if a broker, topic or sink target was restored from a
-// backup. The app stops rather than skip or repeat records. See docs/guides/savepoints.md.
+// backup. The app stops rather than skip or repeat records. See docs/guides/savepoints.md, and
+// docs/operations/apps-after-restore.md for a restored cluster.
 type HistoryError struct {
 	// What describes the problem, and Do explains how to fix it.
 	What, Do string

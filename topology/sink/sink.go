@@ -21,6 +21,9 @@ var (
 	// consumer group after each batch. Delivery is at least once: after a failure, the target receives the last batch
 	// again, possibly along with later records.
 	ErrNoPosition = errors.New("the target stores no position")
+	// ErrShared is returned by [Sweeper.Sweep] if other sinks write to the same place, so that the target can't tell which
+	// rows are outdated. The app logs a warning and continues.
+	ErrShared = errors.New("other sinks write to the same place")
 )
 
 // Target stores records together with its position in each partition. Its methods must be safe for concurrent use,
@@ -63,6 +66,18 @@ type Table[K, V any] interface {
 	RowKey(K, V) (string, error)
 	// Deletes reports whether the target accepts null values.
 	Deletes() bool
+}
+
+// Sweeper is an optional interface for an [Upserter]. After the cluster was restored from a backup, it lets the app
+// delete the rows that were only written after the restored instant. The app uses it only if the operator has confirmed,
+// and if the sink holds nothing but the rows of a table that never forgets any.
+type Sweeper[K, V any] interface {
+	// Sweep calls kept, which calls keep for each batch of records. Sweep then deletes every row whose key isn't among
+	// those records, and returns the number of such rows. It must not store the records. No Write runs meanwhile.
+	//
+	// In the same transaction, Sweep must advance the position of once from 0 to 1. If that position isn't 0, it must
+	// delete nothing and return [ErrFenced].
+	Sweep(ctx context.Context, once Partition, kept func(keep func([]Record[K, V]) error) error) (deleted int64, err error)
 }
 
 // Lister is an optional interface for a [Target]. It lets an app detect that its cluster has lost track of the sink,

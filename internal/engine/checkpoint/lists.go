@@ -94,8 +94,9 @@ type ChangelogEnds []ChangelogEnd
 // ChangelogEnd is the offset after the last committed record of a changelog partition.
 type ChangelogEnd struct {
 	_ struct{} `cbor:",toarray"`
-	// Log is a checksum of the topic's name and ID, the partition and the cluster. The entry therefore never matches a
-	// copied or recreated topic, or a partition that a rescale has added.
+	// Log is a checksum of the topic's name and ID, and the partition. The entry therefore never matches a copied or
+	// recreated topic, or a partition that a rescale has added. It includes the cluster only if the topic has no ID,
+	// because it must still match after the cluster was restored from a backup.
 	Log NameSum
 	End int64 `unit:"number"`
 }
@@ -104,16 +105,25 @@ func changelogSum(topic string, partition int32, id state.LogID) NameSum {
 	return SumOf(fmt.Sprintf("%s %d %s %s", topic, partition, id.Cluster, id.Topic[:]))
 }
 
+// lastingPart returns as much of an ID as is needed to identify a topic.
+func lastingPart(id state.LogID) state.LogID {
+	if id.Topic != [16]byte{} {
+		id.Cluster = ""
+	}
+	return id
+}
+
 // With returns a copy with one more end.
 func (e ChangelogEnds) With(topic string, partition int32, id state.LogID, end int64) ChangelogEnds {
-	return append(slices.Clip(e), ChangelogEnd{Log: changelogSum(topic, partition, id), End: end})
+	return append(slices.Clip(e), ChangelogEnd{Log: changelogSum(topic, partition, lastingPart(id)), End: end})
 }
 
 // Of returns the end of a changelog partition, or 0 if it is unknown.
 func (e ChangelogEnds) Of(topic string, partition int32, id state.LogID) int64 {
-	sum := changelogSum(topic, partition, id)
+	sum := changelogSum(topic, partition, lastingPart(id))
+	olderSum := changelogSum(topic, partition, id) // Leat 0.1 always included the cluster
 	for _, entry := range e {
-		if entry.Log == sum {
+		if entry.Log == sum || entry.Log == olderSum {
 			return entry.End
 		}
 	}

@@ -3,7 +3,8 @@ package checkpoint
 import "github.com/leatlog/leat/internal/engine/plan"
 
 // Provenance ties an offset to the log in which it was committed. With it, an app notices that a tool has copied its
-// offsets from another cluster, or that an input has lost records. Only Cluster is set for a repartition topic.
+// offsets from another cluster, that the cluster was restored from a backup, or that an input has lost records. Only
+// Cluster is set for a repartition topic.
 type Provenance struct {
 	// Cluster is the checksum of the cluster's ID, or 0 if the cluster has none.
 	Cluster NameSum `cbor:"1,keyasint,omitzero"`
@@ -20,6 +21,14 @@ type Provenance struct {
 	// 0 if no loss is known.
 	LostUntil int64 `cbor:"6,keyasint,omitzero" unit:"time"`
 }
+
+// IsFromOtherCluster reports whether the offset is known to have been committed on a cluster with a different ID.
+func (p Provenance) IsFromOtherCluster(cluster string) bool {
+	return p.Cluster != 0 && p.Cluster != SumOf(cluster)
+}
+
+// IsFor reports whether the checkpoint is known to belong to the topic with this ID.
+func (c Checkpoint) IsFor(topic [16]byte) bool { return topic != [16]byte{} && c.TopicID == topic }
 
 // SetByOthers reports whether another program has set the offset. Some programs replace the checkpoint, and others
 // leave it in place. A checkpoint that was left in place still tells where the offset came from, but a task must not

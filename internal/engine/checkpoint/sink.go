@@ -34,6 +34,8 @@ type Sink struct {
 	Former SinkPosition `cbor:"7,keyasint,omitzero"`
 	// Order is set only for a sink.Ordered target.
 	Order SinkOrder `cbor:"8,keyasint,omitzero"`
+	// RestoredTo is the checksum of a restored cluster's ID, once the writer has compared the target with that cluster.
+	RestoredTo NameSum `cbor:"9,keyasint,omitzero"`
 }
 
 // SinkOrder holds an ordered sink's progress. The partition's next writer resumes from it, and other writers that

@@ -48,6 +48,21 @@ type ReloadingSource interface {
 	Reloads() bool
 }
 
+// AcknowledgingSource is implemented by built-in sources whose system forgets the input that they have read.
+type AcknowledgingSource interface {
+	// AfterRestore returns the result for [Feed.AfterRestore].
+	AfterRestore() string
+}
+
+// AfterRestore says what happens to the source's input after the cluster was restored from a backup. The result continues
+// a sentence whose subject is the source.
+func (f *Feed) AfterRestore() string {
+	if s, ok := f.Source.(AcknowledgingSource); ok {
+		return s.AfterRestore()
+	}
+	return "will read its input again from the restored position. Input that its system no longer has is lost"
+}
+
 // IsFinite reports whether the source ends by itself.
 func (f *Feed) IsFinite() bool {
 	s, ok := f.Source.(source.Finite)

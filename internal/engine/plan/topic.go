@@ -151,6 +151,8 @@ type Target struct {
 	Close    func() error
 	// TopicIDs is nil unless the target is a sink.Lister.
 	TopicIDs func(ctx context.Context, p sink.Partition) ([]string, error)
+	// Sweep is nil unless the target is a sink.Sweeper.
+	Sweep func(ctx context.Context, once sink.Partition, kept func(keep func([]Record) error) error) (deleted int64, err error)
 	// Order is nil unless the target is sink.Ordered.
 	Order *sink.Order
 	// Destination says where the target stores the records, or is "" if the target has no Destination method.

@@ -49,6 +49,8 @@ const (
 	Compacted Damage = "has gaps in its keys' versions"
 	// Rewound is only visible to a process that has read the lost records.
 	Rewound Damage = "has lost its newest records"
+	// Restored is like Rewound, but the operator has restored the whole cluster on purpose. A restart is all it takes.
+	Restored Damage = "has gone back, because the cluster was restored from a backup"
 )
 
 // Loss is the error for an [Original] that no program may use until an import has recreated it.
@@ -59,6 +61,9 @@ type Loss struct {
 
 // Error describes the loss and the remedy.
 func (l *Loss) Error() string {
+	if l.Damage == Restored {
+		return fmt.Sprintf("topic %s %s: start the process again, and repeat the erasures that the backup has missed", l.Topic, l.Damage)
+	}
 	holders := "the app's processes and state directories"
 	steps := "stop the app and the topic's readers, and run the program with `--import-events %s=FILE`"
 	if strings.HasPrefix(l.Name, VaultPrefix) {

@@ -42,6 +42,9 @@ type Type struct {
 // another entity.
 const EventKind, ReactionKind = "event", "reaction to"
 
+// CallKind is the [Type.Kind] of a call to another system.
+const CallKind = "call"
+
 // Code exposes the entity functions that tools need. None of them handles commands or makes external calls.
 type Code interface {
 	// CheckEvent and CheckMessage return an error unless the program understands every field of the encoded event or

@@ -169,7 +169,8 @@ var ProblemKinds = []ProblemKind{
 		"No windows are closing. Check `EventTime` and the producer's clock. If a partition receives no records, lower `IdleTimeout`. " +
 			"For a rollup, check that samples are arriving."},
 	{SetAsideEvents, Warning, "Topic {subject} lacks events that a process has set aside in {count}", "file",
-		"Copy the files from `set-aside` in the state directory, stop the app, and pass them to `--import-events`. " +
+		"Copy the files from `set-aside` in the state directory. After a restore from a backup, they hold the events that were recorded " +
+			"after the restored instant, and the app needs no repair. Otherwise, stop the app and pass the files to `--import-events`. " +
 			"If their keys have recorded other events since, the import is refused, and you must send the commands again with new IDs. " +
 			"Remove the files afterwards, or at once if you have given up these events on purpose."},
 	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",

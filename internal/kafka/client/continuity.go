@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -17,7 +18,9 @@ import (
 // lost records' event times, or commit the second half of a transaction whose first half is gone.
 //
 // A restore always closes all connections. So the client remembers how far it has read or written each partition.
-// Before using a new connection, it checks that the partitions still reach those offsets.
+// Before using a new connection, it checks that the partitions still reach those offsets. That reveals a data directory
+// that was replaced by an older copy. A cluster that was restored from a continuous backup is easier to recognize, because
+// it has the same topic IDs under a new cluster ID.
 //
 // Most new connections just replace idle ones. If an older connection still works, there can't have been a restore,
 // and the full check can be skipped. The client keeps one connection open for this purpose, called the sentinel.
@@ -39,6 +42,8 @@ type Continuity struct {
 	// Broken is called once if a partition now ends before an offset that the client has already read or written. The
 	// client is then closed.
 	Broken func(p Partition, seen, end int64)
+	// Restored is called instead if such a partition now belongs to a cluster with another ID, wherever it ends.
+	Restored func()
 }
 
 // continuity checks each new connection for signs that the cluster was restored from a backup. A nil *continuity
@@ -48,6 +53,7 @@ type continuity struct {
 	// opened receives new connections that are waiting to be checked.
 	opened   chan opening
 	sentinel net.Conn // owned by run; nil before the first check
+	cluster  string   // owned by run; the cluster's ID at the first check
 	// The timeouts are owned by run. They adapt, because fixed timeouts could lock the client out of a slow cluster.
 	pingTimeout, compareTimeout AdaptiveTimeout
 
@@ -156,6 +162,9 @@ func (n *continuity) check(ctx context.Context, address string) error {
 	unchecked, err := New(cfg)
 	if err == nil {
 		defer unchecked.Close()
+		err = n.checkCluster(ctx, unchecked)
+	}
+	if err == nil {
 		err = n.compare(ctx, unchecked)
 	}
 	n.replaceSentinel(next)
@@ -173,6 +182,31 @@ func (n *continuity) pingSentinel(ctx context.Context) error {
 	req.Version = 4
 	req.Topics = []kmsg.MetadataRequestTopic{}
 	return exchange(conn, req, kmsg.NewPtrMetadataResponse())
+}
+
+// checkCluster closes the client if a topic that it has used now belongs to a cluster with another ID. Another cluster
+// without any such topic passes, because readers and writers notice by themselves that their topics are gone.
+func (n *continuity) checkCluster(ctx context.Context, unchecked *Client) error {
+	cluster, err := unchecked.ClusterID(ctx)
+	if err != nil {
+		return err
+	}
+	n.cluster = cmp.Or(n.cluster, cluster)
+	n.mu.Lock()
+	seen := maps.Clone(n.seen)
+	n.mu.Unlock()
+	if cluster == n.cluster || cluster == "" || len(seen) == 0 {
+		return nil
+	}
+	topics, err := unchecked.Topics(ctx, byTopic(maps.Keys(seen)).Topics()...)
+	for p, reached := range seen {
+		if t := topics[p.Topic]; t != nil && t.ID == reached.topic && t.ID != [16]byte{} {
+			n.client.cfg.Continuity.Restored()
+			n.client.Close()
+			return ErrClosed
+		}
+	}
+	return err
 }
 
 // compare verifies that every partition still reaches the offset recorded in n.seen. It sends its requests through

@@ -59,6 +59,8 @@ type Ledger struct {
 	EndsAtRecreation map[string][]int64 `json:"ends_at_recreation,omitempty"`
 	// Corrections lists the outputs that may still hold outdated rows.
 	Corrections []Correction `json:"corrections,omitempty"`
+	// Restore is the zero value unless the app has continued on a restored cluster.
+	Restore Restore `json:"restore,omitzero"`
 	// Preloads says how far a rebuild has read its new inputs on behalf of the app, by topic.
 	Preloads map[string]Preload `json:"preloads,omitempty"`
 	// RebuiltTurns lets tasks count the records that reach a rebuilt store too late, see [Manifest.adoptTurns].

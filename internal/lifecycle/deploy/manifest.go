@@ -66,6 +66,8 @@ type Manifest struct {
 
 	// LeftInFlight passes the topics from [Comparison.NoteInFlight] to [Manifest.Succeed].
 	LeftInFlight []string `json:"-"`
+	// RestoredTo tells [Manifest.Succeed] that this is the app's first start on a restored cluster. It is that cluster's ID, or "".
+	RestoredTo string `json:"-"`
 	// unconverted is an unfinished rebuild by Leat 0.1, which the current format can't express. See [Manifest.CheckConverted].
 	unconverted oldHeadStart
 }

@@ -13,7 +13,7 @@ import (
 // lasting returns the part of the ledger that stays true if the app's state is deleted. All outputs count as retired, at
 // an unknown cut: even if the app reaches the same offsets again, it may have other results there.
 func (m *Manifest) lasting() Ledger {
-	l := Ledger{Generation: m.Generation, Compacted: m.Compacted, Renewed: m.pastSinks()}
+	l := Ledger{Generation: m.Generation, Compacted: m.Compacted, Renewed: m.pastSinks(), Restore: Restore{Cluster: m.Restore.Cluster}}
 	for _, e := range m.outputEntries() {
 		l.put(Entry{Place: e.Place, MissedUntil: plan.NoTime, End: UnknownCut, Table: e.Table, Window: e.Window})
 	}
@@ -27,6 +27,7 @@ func (m *Manifest) Replace(later *Manifest) {
 	lasting := later.lasting()
 	m.Renewed = m.pastSinks().Union(lasting.Renewed)
 	m.Compacted = merged(lasting.Compacted, m.Compacted)
+	m.Restore = lasting.Restore
 	for _, written := range lasting.Entries {
 		saved := m.entry(written.Place)
 		e := written
@@ -72,6 +73,7 @@ func (m *Manifest) Translate(before, after Commits, copies map[string]TopicCopy)
 		return id
 	}
 	m.Previous = nil
+	m.Restore.Sinks = nil // the copies lack the rows that a sweep would have to keep
 	m.Topics = slices.Clone(m.Topics)
 	for i, t := range m.Topics {
 		m.Topics[i].ID = translateID(t.Topic, t.ID)

@@ -39,10 +39,11 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	s.retireTopics()
 	s.enterPlaces()
 	corrects := m.continueCorrections(old, commits)
+	resends := m.continueRestore(old)
 	m.sortOwn()
 	m.dropUnusedCuts()
 
-	cutsOver := corrects || len(m.ReplacedChangelogs()) > 0
+	cutsOver := corrects || resends || len(m.ReplacedChangelogs()) > 0
 	isNew := func(e Entry) bool { return e.Generation == s.generation }
 	hasPast := func(e Entry) bool {
 		return isNew(e) && (len(old.Stores) > 0 || e.MissedUntil != plan.NoTime || e.Rebuilt != NotRebuilt)

@@ -189,7 +189,7 @@ func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program
 		switch from := n.Provenance; {
 		case n.TopicID == t.ID && (t.ID != [16]byte{} || from.Cluster == checkpoint.SumOf(cluster)):
 			original = original || n.Task.Commits > 0
-		case from.Cluster != 0 && from.Cluster != checkpoint.SumOf(cluster):
+		case from.IsFromOtherCluster(cluster):
 			found = true
 		case from.Last != checkpoint.Witness{} && !ranWith[base64.RawURLEncoding.EncodeToString(n.TopicID[:])]:
 			found, err = hasCopyOf(ctx, c, p, from.Last)

@@ -233,6 +233,9 @@ func rewoundCommit(previous checkpoint.Commit, topic *client.Topic, offset int64
 	fresh := checkpoint.Initial()
 	fresh.TopicID = topic.ID
 	fresh.Provenance.Cut = previous.Checkpoint.Provenance.Cut
+	if previous.Checkpoint.IsFor(topic.ID) { // the next start must still notice that the cluster was restored
+		fresh.Provenance.Cluster = previous.Checkpoint.Provenance.Cluster
+	}
 	fresh.Reset.FedState = fedState
 	if fedState {
 		fresh.Provenance.LostUntil = lostUntil(previous, topic, offset)

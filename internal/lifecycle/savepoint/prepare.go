@@ -110,14 +110,18 @@ func (r *restore) checkReadable(a *app) error {
 		"but give up its other state, restore it with --accept-lost-records and then run `leat app reset %s`", problem, a.ID)
 }
 
-// isSameCluster reports whether the savepoint was taken on this cluster. Two clusters can share an ID, so at least
-// one topic ID must match too.
+// isSameCluster reports whether the savepoint was taken on this cluster, or on the one from whose backup this
+// cluster was restored. Two clusters can share an ID, and a restore changes it, so at least one topic ID must match.
 func (r *restore) isSameCluster() bool {
 	same := func(name string, id []byte) bool {
-		return r.found[name] != nil && string(r.found[name].ID[:]) == string(id)
+		found := r.found[name]
+		if found == nil || string(found.ID[:]) != string(id) {
+			return false
+		}
+		return found.ID != [16]byte{} || r.cluster == r.Cluster // old brokers have no topic IDs
 	}
-	return r.cluster == r.Cluster && (same(plan.ManifestTopicName(r.Apps[0].ID), r.Apps[0].PlanID) ||
-		slices.ContainsFunc(r.Topics, func(t *topic) bool { return same(t.Name, t.ID) }))
+	return same(plan.ManifestTopicName(r.Apps[0].ID), r.Apps[0].PlanID) ||
+		slices.ContainsFunc(r.Topics, func(t *topic) bool { return same(t.Name, t.ID) })
 }
 
 // readPresent reads an app's current metadata from the cluster. It refuses to overwrite an unrelated app with the

@@ -95,7 +95,7 @@ func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	for _, t := range missing {
 		compared.Missing = append(compared.Missing, c.topics.Plan().SettingsOf(t, c.topics.Layout().Partitions).CreateCommand(t))
 	}
-	return compared, c.history.compareHistory(ctx, compared)
+	return compared, c.history.compareHistory(ctx, compared, commits)
 }
 
 // missingOutputs returns the missing topics that a comparison does not need: outputs that no task reads, the topics of
@@ -180,6 +180,9 @@ func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy
 		err = c.judgeChange(ctx, old, admitted, &v)
 	}
 	if err != nil {
+		return v, err
+	}
+	if err := c.checkRestore(ctx, old, mine, commits); err != nil {
 		return v, err
 	}
 	if v.restructures && admitted {

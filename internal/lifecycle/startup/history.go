@@ -141,7 +141,7 @@ func (h *History) offsetReplaced(ctx context.Context, topic string, changelogs [
 }
 
 // compareHistory adds a refusal to compared if no program could safely resume from the app's state and offsets.
-func (h *History) compareHistory(ctx context.Context, compared *deploy.Comparison) error {
+func (h *History) compareHistory(ctx context.Context, compared *deploy.Comparison, commits deploy.Commits) error {
 	if err := plantopic.CompareHistory(ctx, h.client, compared); err != nil || compared.Running == nil || compared.Refusal != "" {
 		return err
 	}
@@ -150,6 +150,9 @@ func (h *History) compareHistory(ctx context.Context, compared *deploy.Compariso
 	err := h.checkSetByOthers(ctx)
 	if err == nil {
 		err = h.CheckOffsets(ctx)
+	}
+	if err == nil {
+		err = h.checkRestore(ctx, compared.Running, compared.Program, commits)
 	}
 	if _, refused := errors.AsType[*report.HistoryError](err); refused || errors.Is(err, ErrOffsetsForgotten) {
 		compared.Refuse(err.Error())

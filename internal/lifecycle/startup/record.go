@@ -145,6 +145,9 @@ func (d *Deployer) createBeforeManifest(ctx context.Context, v *verdict) error {
 }
 
 func (d *Deployer) logConsequences(v *verdict) {
+	if v.manifest.RestoredTo != "" {
+		d.log.Info().Msg("the cluster was restored from a backup, and the app continues from that instant")
+	}
 	d.logStarts(v.manifest)
 	if previous := v.manifest.Previous; v.restructures && previous != nil && len(previous.Unfinished) > 0 {
 		d.log.Warn().Strs("stores", previous.Unfinished).

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/state"
@@ -41,6 +42,7 @@ type settled struct {
 	endsAtRecreation map[string][]int64
 	resets           ResetTopics
 	renewed          checkpoint.NameSet // sink topics that were deliberately replaced
+	restore          deploy.Restore
 }
 
 // AwaitSettled waits until the topics of the app exist, and reports whether that happened before ctx ended.
@@ -92,6 +94,9 @@ func (r *Result) isRebuilt(changelog state.LogID) bool {
 func (r *Result) IsRenewed(topic string) bool {
 	return r.lastSettled().renewed.Contains(topic)
 }
+
+// Restore describes the restored cluster on which the app has continued, if any.
+func (r *Result) Restore() deploy.Restore { return r.lastSettled().restore }
 
 // predates reports whether the process has settled before a reset or a restore, so that what it has found is obsolete.
 func (r *Result) predates(o transition.Origin) bool {

@@ -201,7 +201,7 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 		d.result.origin = v.record.Origin.ID
 	}
 	d.result.setDeployment(*v.deployment)
-	now := settled{endsAtRecreation: v.manifest.EndsAtRecreation, renewed: v.manifest.Renewed}
+	now := settled{endsAtRecreation: v.manifest.EndsAtRecreation, renewed: v.manifest.Renewed, restore: v.manifest.Restore}
 	if before != nil {
 		now.beginnings = before.beginnings
 		now.resets = before.resets

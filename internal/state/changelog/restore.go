@@ -42,6 +42,9 @@ const (
 	// OtherLog means that the checkpoint refers to a different changelog. Either the topic was re-created, or the store
 	// belongs to another app or cluster. The engine was cleared.
 	OtherLog Reason = "from the beginning: the checkpoint belongs to another changelog"
+	// Restored means that the checkpoint predates the cluster's restore from a backup, so the engine may have had changes
+	// that the changelog has lost. The engine was cleared.
+	Restored Reason = "from the beginning: the cluster was restored from a backup"
 	// TooOld means that compaction may have removed tombstones written after the checkpoint. The engine was cleared.
 	TooOld Reason = "from the beginning: the checkpoint is older than the changelog's tombstone retention"
 	// AfterEnd means that the checkpoint is past the end of the changelog. Either the changelog lost records, or it was
@@ -95,7 +98,7 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 	case !found:
 		r.reason = NoCheckpoint
 	case !position.Log.Matches(bounds.Log):
-		r.reason = OtherLog
+		r.reason = whyNoMatch(position.Log, bounds.Log)
 	case position.Offset < bounds.Start:
 		r.reason = BeforeStart
 	case position.Offset > bounds.End:
@@ -121,6 +124,14 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 		}
 	}
 	return r, nil
+}
+
+// whyNoMatch explains why a checkpoint's changelog isn't the current one. Only a restore puts a topic's ID on another cluster.
+func whyNoMatch(saved, current state.LogID) Reason {
+	if saved.Topic == current.Topic && saved.Topic != [16]byte{} {
+		return Restored
+	}
+	return OtherLog
 }
 
 // outlastsTombstones reports whether compaction may by now have removed a tombstone that was needed since a given time.

@@ -62,7 +62,7 @@ func Open(ctx context.Context, backend state.Backend, task string, spec state.Sp
 			s.reason = s.restorer.Reason()
 		}
 	} else if found, ok := engine.Position(); ok && !found.Log.Matches(bounds.Log) {
-		s.reason = OtherLog
+		s.reason = whyNoMatch(found.Log, bounds.Log)
 		err = engine.Clear()
 	}
 	if err == nil {

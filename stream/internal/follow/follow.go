@@ -51,6 +51,7 @@ type Topic struct {
 
 	cfg       Config
 	original  catalog.Original
+	cluster   string // the cluster's ID when the topic was opened
 	partition client.Partition
 	log       zerolog.Logger
 	writer    *client.Writer
@@ -129,6 +130,10 @@ func (t *Topic) open(ctx context.Context) error {
 		return err
 	}
 	t.ID = plantopic.TopicID(found.ID)
+	t.cluster, err = t.Client.ClusterID(ctx)
+	if err != nil {
+		return err
+	}
 	if err := t.original.Probe(ctx, t.Client, t.ID); err != nil {
 		return err
 	}

@@ -111,7 +111,7 @@ func (t *Topic) Check(ctx context.Context) *catalog.Loss {
 	defer t.mu.Unlock()
 	wasLost := t.loss.Load() != nil
 	if isLost {
-		if !wasLost {
+		if !wasLost && loss.Damage != catalog.Restored {
 			t.log.Error().Err(loss).Msg("a topic that can't be recomputed is lost: don't restart this process")
 		}
 		t.loss.Store(loss)

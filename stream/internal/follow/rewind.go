@@ -18,7 +18,21 @@ type landmark struct {
 
 func landmarkOf(r *plan.Record) landmark { return landmark{r.Offset + 1, r.Timestamp, string(r.Key)} }
 
-func isRewound(loss *catalog.Loss) bool { return loss != nil && loss.Damage == catalog.Rewound }
+func isRewound(loss *catalog.Loss) bool {
+	return loss != nil && (loss.Damage == catalog.Rewound || loss.Damage == catalog.Restored)
+}
+
+// explainRewind returns the [catalog.Loss] for a topic that has lost its newest records, unless the cluster doesn't answer.
+func (t *Topic) explainRewind(ctx context.Context) error {
+	cluster, err := t.Client.ClusterID(ctx)
+	if err != nil {
+		return err
+	}
+	if cluster != t.cluster {
+		return &catalog.Loss{Original: t.original, Damage: catalog.Restored}
+	}
+	return &catalog.Loss{Original: t.original, Damage: catalog.Rewound}
+}
 
 // checkEnd returns a [catalog.Loss] if the topic no longer has the newest records that this process has applied.
 //
@@ -34,16 +48,15 @@ func (t *Topic) checkEnd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	rewound := &catalog.Loss{Original: t.original, Damage: catalog.Rewound}
 	if end < applied.next {
-		return rewound
+		return t.explainRewind(ctx)
 	}
 	if applied != verified || t.Loss() != nil { // an idle topic needs no fetch
 		for _, mark := range []landmark{verified, applied} { // applied may already come from after the restore
 			if isThere, err := t.stillHas(ctx, mark); err != nil {
 				return err
 			} else if !isThere {
-				return rewound
+				return t.explainRewind(ctx)
 			}
 		}
 	}

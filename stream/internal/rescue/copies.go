@@ -247,7 +247,7 @@ func (s *eventStore) setAside() error {
 		return errors.Join(err, os.Remove(file.Name()))
 	}
 	s.copies.log.Error().Str("topic", s.id.topic).Str("file", file.Name()).
-		Msg("a store held events that their topic lacks, so they were set aside: stop the app, and import the file with --import-events")
+		Msg("a store held events that their topic lacks, so they were set aside: keep the file, and see the problem set-aside-events")
 	return nil
 }
 

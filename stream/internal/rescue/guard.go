@@ -211,7 +211,7 @@ func (g *Guard) findLosses(ctx context.Context, before map[string]*catalog.Loss)
 		}
 	}
 	for _, v := range g.vaults() {
-		if loss := v.Loss(); loss != nil {
+		if loss := v.Loss(); loss != nil && loss.Damage != catalog.Restored { // after a restore, the process ends in order to start again
 			now[v.Topic] = loss
 		}
 	}

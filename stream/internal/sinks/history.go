@@ -3,11 +3,13 @@ package sinks
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/sink"
@@ -42,6 +44,29 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 	if err != nil {
 		return 0, err
 	}
+	restore := w.cfg.Restore()
+	convergence, mayBeAhead := restore.Sinks[w.partition.Topic]
+	followsRestore := mayBeAhead && w.metadata.RestoredTo != checkpoint.SumOf(restore.Cluster)
+	if followsRestore && convergence == deploy.Swept && w.Target.Sweep != nil {
+		if err := w.awaitSweep(ctx, restore.Cluster); err != nil {
+			return 0, err
+		}
+	}
+	position, err = w.comparePosition(ctx, followsRestore)
+	if errors.Is(err, errOvertaken) {
+		return w.findPosition(ctx)
+	}
+	if followsRestore {
+		w.metadata.RestoredTo = checkpoint.SumOf(restore.Cluster)
+	}
+	return position, err
+}
+
+var errOvertaken = errors.New("the partition's previous owner was still writing")
+
+// comparePosition compares the target's position with w.metadata, and returns the offset at which the writer continues.
+// If followsRestore is set, the operator has already accepted that the target is ahead.
+func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (position int64, err error) {
 	w.id = sink.Partition{Topic: w.partition.Topic, TopicID: w.metadata.ID(), Number: w.partition.Partition}
 	if position, err = w.stored(ctx); err != nil || w.inGroup {
 		return position, err
@@ -49,9 +74,9 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 	if _, now, err := w.readCommitted(ctx, w.topic); err != nil {
 		return 0, err
 	} else if now != w.metadata {
-		return w.findPosition(ctx) // the partition's previous owner was still writing
+		return 0, errOvertaken
 	}
-	if err := w.checkOthers(ctx); err != nil {
+	if err := w.checkOthers(ctx, followsRestore); err != nil {
 		return 0, err
 	}
 	if position == w.metadata.Begin && w.metadata.Former.ID != "" {
@@ -62,13 +87,18 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 		return position, err
 	}
 	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: position, To: shared}
-	if err := w.accept(lost, fmt.Sprintf("the target has the records up to offset %d, but the cluster knows of them only up to offset %d: it was restored "+
-		"from a backup, or has lost records or the offsets of the app, so the sink would skip the records that take their place", position, shared),
-		"to keep what the target has and write all records from there on, which can repeat some results"); err != nil {
-		return 0, err
+	if !followsRestore {
+		what := fmt.Sprintf("the target has the records up to offset %d, but the cluster knows of them only up to offset %d: it was restored "+
+			"from a backup, or has lost records or the offsets of the app, so the sink would skip the records that take their place", position, shared)
+		if err := w.accept(lost, what, "to keep what the target has and write all records from there on, which can repeat some results"); err != nil {
+			return 0, err
+		}
 	}
 	m := &w.metadata
-	*m = checkpoint.Sink{Topic: m.Topic, Limit: shared, Branch: "-" + rand.Text()[:8], Begin: shared, Others: m.Others + 1, Former: m.Reached(position)}
+	*m = checkpoint.Sink{
+		Topic: m.Topic, Limit: shared, Branch: "-" + rand.Text()[:8], Begin: shared, Others: m.Others + 1, Former: m.Reached(position),
+		RestoredTo: m.RestoredTo,
+	}
 	w.id.TopicID = m.ID()
 	w.purgeTo = 0
 	return shared, nil
@@ -116,7 +146,7 @@ func (w *writer) checkFormer(ctx context.Context) error {
 
 // checkOthers fails the app if the target holds this sink's records under a topic ID that the cluster doesn't know.
 // Either this is a different cluster, or it was restored from a backup that predates the sink or a reset.
-func (w *writer) checkOthers(ctx context.Context) error {
+func (w *writer) checkOthers(ctx context.Context, followsRestore bool) error {
 	if w.Target.TopicIDs == nil {
 		return nil
 	}
@@ -136,7 +166,7 @@ func (w *writer) checkOthers(ctx context.Context) error {
 		}
 	}
 	isSuccessor := w.metadata.Limit == 0 && (w.replaced || w.cfg.IsRenewed(w.partition.Topic))
-	if err == nil && others > w.metadata.Others && !isSuccessor {
+	if err == nil && others > w.metadata.Others && !isSuccessor && !followsRestore {
 		err = w.accept(lost, "the target has received records from this sink that the cluster knows nothing about: "+
 			"it is another cluster, or was restored from a backup that predates the sink or a reset, "+
 			"so the target could receive results twice", "to write the results regardless of what the target already has")

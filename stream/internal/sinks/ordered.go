@@ -134,14 +134,18 @@ type repeat struct {
 // take copies the records that belong to the batch, and returns the others.
 func (r *repeat) take(records []plan.Record) []plan.Record {
 	for len(records) > 0 && records[0].Offset < r.until {
-		kept := records[0]
-		kept.Key = slices.Clone(kept.Key)
-		kept.Value = slices.Clone(kept.Value)
-		kept.Headers = plan.CloneHeaders(kept.Headers)
-		r.records = append(r.records, kept)
+		r.records = append(r.records, cloneRecord(records[0]))
 		records = records[1:]
 	}
 	return records
+}
+
+// cloneRecord returns a copy that outlives the fetch.
+func cloneRecord(r plan.Record) plan.Record {
+	r.Key = slices.Clone(r.Key)
+	r.Value = slices.Clone(r.Value)
+	r.Headers = plan.CloneHeaders(r.Headers)
+	return r
 }
 
 func (w *writer) withinLead(eventTime int64) bool {

@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/unreadable"
@@ -51,6 +52,8 @@ type Config struct {
 	Monitor  *monitor.Monitor
 	// IsRenewed reports whether a sink's topic has replaced an earlier one on purpose.
 	IsRenewed func(topic string) bool
+	// Restore describes the restored cluster on which the app has continued, if any.
+	Restore func() deploy.Restore
 	// Tasks returns the tasks of this process.
 	Tasks func() assign.Placement
 	// Snapshot reads the app's progress.

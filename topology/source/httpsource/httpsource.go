@@ -135,6 +135,11 @@ func isOrigin(text string) bool {
 // Serdes implements [source.Serdes].
 func (s *Source[K, V]) Serdes() (serde.Serde[K], serde.Serde[V]) { return nil, serde.JSON[V]() }
 
+// AfterRestore says what the source loses if the cluster is restored from a backup. The app shows this to the operator.
+func (s *Source[K, V]) AfterRestore() string {
+	return "has lost the requests that it accepted after that instant, and their idempotency keys. Its clients must send them again"
+}
+
 // Open implements [source.Opener]. It opens the port.
 func (s *Source[K, V]) Open(_ context.Context, host source.Host) (err error) {
 	if host.Table && !s.keyed {

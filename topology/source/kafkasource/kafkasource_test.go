@@ -19,6 +19,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/backups"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/source"
@@ -303,4 +304,21 @@ func TestMistakes(t *testing.T) {
 	if err := sourcetest.Start(t, partial, nil, asTable).Wait(); err == nil || !strings.Contains(err.Error(), "remove Since") {
 		t.Errorf("a table with Since: got %v", err)
 	}
+}
+
+func TestRestoredCluster(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	lost := brokertest.Start(t, brokertest.InMemoryDisk(), backups.To(dir))
+	u := cluster{address: lost.Addr()}.create(t, 1)
+	u.write(at(0, 0, "a", "1"))
+	covered := sourcetest.Read(t, u.source()).Position
+	instant := backups.Await(t, lost.Addr())
+	u.write(at(1, 0, "a", "2"))
+	ahead := sourcetest.Read(t, u.source()).Position
+
+	backups.Restore(t, lost, dir, instant)
+	u.write(at(2, 0, "a", "3"), at(3, 0, "a", "4"))
+	expectValues(t, sourcetest.Start(t, u.source(), covered).Await(caughtUp), "3 4")
+	expectStop(t, sourcetest.Start(t, u.source(), ahead), "lost the records from offset 1")
 }

@@ -56,15 +56,18 @@ func decodePosition(data []byte, topic string) (p position, err error) {
 
 // identify records the IDs of the cluster and the topic, and fails if they differ from those that it has recorded before.
 // An ID that a broker doesn't report is skipped.
+//
+// A Leat cluster that was restored from a backup has a new ID, but keeps its topics' IDs and offsets. The source continues
+// there, and the cursors' epochs reveal whether it has read records that the backup lacks.
 func (p *position) identify(found description) error {
+	id := hex.EncodeToString(found.TopicID[:])
 	if found.cluster != "" {
-		if p.Cluster != "" && p.Cluster != found.cluster {
+		if p.Cluster != "" && p.Cluster != found.cluster && p.TopicID != id {
 			return cannotResume("its offsets belong to cluster %s, but this is cluster %s", p.Cluster, found.cluster)
 		}
 		p.Cluster = found.cluster
 	}
 	if found.TopicID != [16]byte{} {
-		id := hex.EncodeToString(found.TopicID[:])
 		if p.TopicID != "" && p.TopicID != id {
 			return cannotResume("the topic was deleted and created again")
 		}

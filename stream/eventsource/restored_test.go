@@ -1,0 +1,56 @@
+package eventsource_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/backups"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/personal"
+)
+
+// The process holds newer events and vault keys than the backup. It must not wait for an export, as it would after a loss.
+func TestEntityContinuesOnARestoredCluster(t *testing.T) {
+	backup := t.TempDir()
+	c := newCluster(t, backups.To(backup))
+	top := topologyOf(plainWallets())
+	vault, err := personal.OpenVault(c.ctx, c.config, "people")
+	c.must(err)
+	defer vault.Close()
+	running := c.prepare("bank", c.config.StateDir, top)
+	ended := make(chan error, 1)
+	go func() { ended <- running.Run(c.ctx) }()
+	await.True(t, "the process runs", func() bool { return running.State() == stream.Running })
+	wallets := c.client(plainWallets(), nil)
+	c.pay(wallets, 1, Paid{1})
+	instant := backups.Await(t, c.broker.Addr())
+	c.pay(wallets, 3, Paid{2})
+	_, err = vault.Seal(c.ctx, "ada", "Ada")
+	c.must(err)
+
+	backups.Restore(t, c.broker, backup, instant)
+	c.expectError(<-ended, "restored from a backup")
+	await.True(t, "the vault notices the restore", func() bool {
+		_, err := vault.Seal(c.ctx, "ada", "Ada")
+		return strings.Contains(fmt.Sprint(err), "restored from a backup: start the process again")
+	})
+	vault.Close()
+
+	p := c.runProcess(c.prepare("bank", c.config.StateDir, top))
+	c.pay(c.client(plainWallets(), nil), 5, Paid{4})
+	c.pay(wallets, 13, Paid{8}) // a client that was running works too
+	if problems := p.Health().Problems; len(problems) != 1 || problems[0].Kind != "set-aside-events" {
+		t.Errorf("the problems are %+v", problems)
+	}
+	files, err := filepath.Glob(filepath.Join(c.config.StateDir, "set-aside", "*"))
+	if len(files) != 1 {
+		t.Fatalf("the files that were set aside are %v (%v)", files, err)
+	}
+	if events, err := os.ReadFile(files[0]); strings.Count(string(events), "\n") != 1 || !strings.Contains(string(events), `"version":2`) {
+		t.Errorf("the events that were set aside are %s (%v)", events, err)
+	}
+}
