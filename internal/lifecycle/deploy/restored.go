@@ -85,7 +85,8 @@ func (m *Manifest) holdsOnlyRowsOf(sink *ManifestOperator, tables []*ManifestOpe
 		return slices.Contains(tables, sender) || slices.Contains(path, sender)
 	}
 	for _, o := range path {
-		if o.Role == prop.Source || slices.ContainsFunc(o.senders(), func(name string) bool { return !isCovered(name) }) {
+		hasOtherRecords := o.Role == prop.Source || slices.ContainsFunc(o.senders(), func(name string) bool { return !isCovered(name) })
+		if hasOtherRecords || o.onlyHolds() { // a row that is being held wouldn't reach the sink before the sweep
 			return false
 		}
 	}
