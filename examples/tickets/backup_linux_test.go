@@ -53,6 +53,7 @@ func TestRestoreAfterAllDisksAreLost(t *testing.T) {
 	d.must(os.RemoveAll(filepath.Join(d.dir, "old")))
 	stopClients()
 	d.kill(shop) // the job keeps running, although the guide says to stop it
+	d.mustRunLeat("backup", "list", d.backup)
 	d.startBrokers("new", 3, "--restore", d.backup)
 	d.await("the job has noticed the restore", d.job.Died)
 	d.expectOutput(d.job, "restored from a backup while the process was running")

@@ -26,7 +26,7 @@ const (
 	// batchSize is the number of records in each of kcat's transactions.
 	batchSize = 50
 	// loadGap limits the CPU time that the load takes.
-	loadGap = 20 * time.Millisecond
+	loadGap = 100 * time.Millisecond
 )
 
 // load keeps the shop, the database and kcat busy, and remembers what they have acknowledged.

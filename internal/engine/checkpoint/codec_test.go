@@ -187,3 +187,16 @@ func BenchmarkCodec(b *testing.B) {
 		})
 	}
 }
+
+func TestChangelogEndsSurviveARestoreOfTheCluster(t *testing.T) {
+	original := state.LogID{Cluster: "original", Topic: [16]byte{1}}
+	ends := ChangelogEnds{}.With("counts", 0, original, 7)
+	ofOlderRelease := ChangelogEnds{{Log: changelogSum("counts", 0, original), End: 7}}
+	if ends.Of("counts", 0, state.LogID{Cluster: "restored", Topic: original.Topic}) != 7 || ofOlderRelease.Of("counts", 0, original) != 7 {
+		t.Error("the end of the same topic is unknown")
+	}
+	withoutID := ChangelogEnds{}.With("counts", 0, state.LogID{Cluster: "original"}, 7)
+	if withoutID.Of("counts", 0, state.LogID{Cluster: "other"}) != 0 {
+		t.Error("a topic without an ID has matched on another cluster")
+	}
+}

@@ -146,7 +146,8 @@ func TestRestoreBeginsOverWhenThePositionIsNotInTheChangelog(t *testing.T) {
 		{11, log, Bounds{Log: log, Start: 0, End: 10}, AfterEnd, 0, false},
 		{5, log, Bounds{Log: recreated, Start: 0, End: 10}, OtherLog, 0, false},
 		{5, log, Bounds{Log: recreated, Start: 3, End: 10}, OtherLog, 3, false},
-		{5, log, Bounds{Log: elsewhere, Start: 0, End: 10}, Restored, 0, false},
+		{5, log, Bounds{Log: elsewhere, Start: 0, End: 10}, OtherLog, 0, false},
+		{5, log, Bounds{Log: state.LogID{Cluster: "restored", Topic: log.Topic}, Start: 0, End: 10}, Restored, 0, false},
 		{5, state.LogID{}, Bounds{Log: log, Start: 0, End: 10}, FromCheckpoint, 5, true}, // of brokers without ids
 		{5, log, Bounds{Start: 0, End: 10}, FromCheckpoint, 5, true},                     // brokers without ids
 		{5, log, week(10, 100+6), FromCheckpoint, 5, true},

@@ -3,6 +3,7 @@ package postgres_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -37,6 +38,12 @@ func TestSinksConvergeAfterARestore(t *testing.T) {
 		table.ToSink("all", upsert("everything"))
 		table.Filter(func(text string) bool { return text != "old" }).ToSink("filtered", upsert("filtered"))
 		changes.ToSink("changes", upsert("changes")) // no table has these rows, so none of them may be deleted
+		counts := changes.GroupByKey().Count("counts")
+		table.Join(counts, func(text string, n int64) string { return fmt.Sprint(text, "/", n) }).ToSink("joined", upsert("joined"))
+		changes.ToTable("recent", topology.TTL(time.Hour)).ToSink("expiring", upsert("expiring"))
+		table.Suppress("held", topology.UntilTimeLimit(time.Hour)).ToSink("suppressed", upsert("suppressed"))
+		changes.GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hourly").ToSink("hours", postgres.Upsert(db.URL, "hours",
+			func(k topology.WindowedKey[string], n int64) row { return row{k.Key, fmt.Sprint(n)} }, postgres.CreateTable()))
 		plan, err := top.Build()
 		must(t, err)
 		app, err := stream.New(plan, stream.Config{AppID: "app", Bootstrap: []string{b.Addr()}, Workers: 1, AcceptLostRecords: confirms})
@@ -49,6 +56,7 @@ func TestSinksConvergeAfterARestore(t *testing.T) {
 		cancel()
 		return errors.Join(<-ended, err)
 	}
+	noon := time.Date(2024, 5, 1, 12, 0, 0, 0, time.UTC)
 	send := func(changes ...string) {
 		c, err := client.New(client.Config{Bootstrap: []string{b.Addr()}})
 		must(t, err)
@@ -67,7 +75,7 @@ func TestSinksConvergeAfterARestore(t *testing.T) {
 			if hasValue {
 				value = []byte(text)
 			}
-			must(t, topic.Append(client.PartitionOf([]byte(word), 3), time.Now().UnixMilli(), []byte(word), value, nil))
+			must(t, topic.Append(client.PartitionOf([]byte(word), 3), noon.UnixMilli(), []byte(word), value, nil))
 		}
 		must(t, producer.Flush(t.Context()))
 	}
@@ -83,13 +91,21 @@ func TestSinksConvergeAfterARestore(t *testing.T) {
 
 	send("later=1")
 	const ahead = "[[added 1] [changed new] [kept 1] [other 1] [revived 2] [third 1]]"
-	if err := run(false); err == nil || !strings.Contains(err.Error(), `Sink "all" (table "everything") will overwrite its rows with the restored ones, and delete`) {
-		t.Fatalf("got %v, want a request for confirmation", err)
+	refusal := fmt.Sprint(run(false))
+	const swept, resent = "will overwrite its rows with the restored ones, and delete", "will overwrite its rows with the restored ones. Rows"
+	for table, fate := range map[string]string{
+		"everything": swept, "filtered": swept, "joined": swept, "expiring": resent, "suppressed": resent, "hours": resent, "changes": "keeps",
+	} {
+		if want := fmt.Sprintf("(table %q) %s", table, fate); !strings.Contains(refusal, want) {
+			t.Errorf("the refusal lacks %s: %s", want, refusal)
+		}
 	}
 	db.Expect(t, "SELECT * FROM everything ORDER BY word", ahead)
 	must(t, run(true))
 	db.Expect(t, "SELECT * FROM everything ORDER BY word", "[[changed old] [deleted 1] [kept 1] [later 1]]")
 	db.Expect(t, "SELECT * FROM filtered ORDER BY word", "[[deleted 1] [kept 1] [later 1]]")
+	db.Expect(t, "SELECT * FROM joined ORDER BY word", "[[changed old/1] [deleted 1/1] [kept 1/1] [later 1/1]]")
+	db.Expect(t, "SELECT * FROM hours WHERE word IN ('added', 'changed') ORDER BY word", "[[added 1] [changed 1]]")
 	db.Expect(t, "SELECT count(*) FROM changes", "[[7]]")
 
 	send("last=1") // a second sweep would keep only this row
