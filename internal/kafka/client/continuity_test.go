@@ -1,11 +1,17 @@
 package client_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -141,5 +147,37 @@ func TestFingerprintOfACommittedRecord(t *testing.T) {
 		if open == 0 || wrongAfterCommit || wrongAfterAbort {
 			t.Errorf("commit %t: the fingerprint is %d, and was %d during the transaction", commit, got, open)
 		}
+	}
+}
+
+// A restore closes the client while its producers are still looking for the lost brokers.
+func TestClosingTheClientEndsAFlush(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, brokertest.InMemoryDisk())
+	var isRetrying atomic.Bool
+	logger := zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+		if strings.HasPrefix(message, "produce: request failed") {
+			isRetrying.Store(true)
+		}
+	}))
+	c, err := client.New(client.Config{Bootstrap: []string{b.Addr()}, Logger: logger})
+	must(t, err)
+	defer c.Close()
+	producer, err := c.NewProducer(t.Context(), client.ProducerConfig{})
+	must(t, err)
+	defer producer.Close()
+	to, err := producer.Topic(t.Context(), newTopic(t, c, 1, nil))
+	must(t, err)
+
+	b.Kill()
+	must(t, to.Append(0, 1, nil, []byte("x"), nil))
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
+	defer cancel()
+	flushed := make(chan error, 1)
+	go func() { flushed <- producer.Flush(ctx) }()
+	await.True(t, "the producer retries", isRetrying.Load)
+	c.Close()
+	if err := <-flushed; !errors.Is(err, client.ErrClosed) {
+		t.Errorf("the flush has ended with %v", err)
 	}
 }

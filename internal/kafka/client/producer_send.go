@@ -226,6 +226,7 @@ func (p *Producer) refresh() {
 	defer p.wait.Done()
 	for try := 1; ; try++ {
 		if !p.client.sleep(p.ctx, backoff(try)) {
+			p.fail(ErrClosed) // if only the client was closed, nothing else would end a Flush
 			return
 		}
 		p.mu.Lock()
