@@ -143,8 +143,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	a.writers.close()
 	a.monitor.Close()
-	_, wasRefused := errors.AsType[*report.PlanError](err)
-	end(err != nil && !wasRefused) // a refused deploy is not a crash
+	end(err != nil && !a.wasRefused(err))
 	if err != nil {
 		err = fmt.Errorf("stream: app %q: %w", a.cfg.AppID, err)
 		if errors.Is(err, client.ErrNotAuthorized) {
@@ -160,6 +159,13 @@ func (a *App) Run(ctx context.Context) error {
 		a.monitor.Log.Info().Msg("the app has stopped")
 	}
 	return nil
+}
+
+// wasRefused reports whether err has kept the app from starting, for example until a restore is confirmed. That is not a crash.
+func (a *App) wasRefused(err error) bool {
+	_, isPlan := errors.AsType[*report.PlanError](err)
+	_, isHistory := errors.AsType[*report.HistoryError](err)
+	return isPlan || (isHistory && !a.loggedReady.Load())
 }
 
 func (a *App) run(ctx context.Context) (err error) {
