@@ -158,7 +158,8 @@ func (d *disaster) spawn(name, address string, cmd *exec.Cmd) *process {
 	d.must(p.Start())
 	d.t.Cleanup(func() {
 		p.Kill()
-		if log := p.output(); d.t.Failed() {
+		if d.t.Failed() {
+			log := p.output()
 			d.t.Logf("the log of %s:\n%s", name, log[max(0, len(log)-4000):])
 		}
 	})
@@ -282,6 +283,9 @@ func (d *disaster) awaitNoProblems(p *process) {
 		_, answer = request(d.t.Context(), p.address, "GET /health", "", "")
 		isHealthy := json.Unmarshal([]byte(answer), &health) == nil && health.State == stream.Running
 		for _, problem := range health.Problems {
+			if problem.Kind == status.AppRestarts { // this problem would end by itself
+				d.t.Fatalf("%s has counted a refusal as a crash", p.Name)
+			}
 			isHealthy = isHealthy && problem.Kind == status.SetAsideEvents
 		}
 		return isHealthy

@@ -193,7 +193,8 @@ func (l *load) checkOrders(safe acknowledged) {
 	for id, o := range all {
 		var charges int
 		l.note(func() { charges = len(l.charges[id]) })
-		if charges > 1 || o.Status == "stuck" || (o.Status == "sold" && charges == 0) {
+		isUnpaid := o.Status == "sold" && charges == 0
+		if charges > 1 || isUnpaid || o.Status == "stuck" {
 			t.Errorf("order %s has %d charges with different keys, and is %+v", id, charges, o)
 		}
 		if o.Status != "refused" {

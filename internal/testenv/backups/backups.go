@@ -5,10 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/testenv/await"
 )
@@ -26,13 +25,17 @@ func To(dir string) brokertest.Option {
 func Await(t testing.TB, address string) (newest time.Time) {
 	t.Helper()
 	began := time.Now()
-	client, err := kgo.NewClient(kgo.SeedBrokers(address))
+	c, err := client.New(client.Config{Bootstrap: []string{address}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer client.Close()
+	defer c.Close()
+	brokers, err := c.Brokers(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	await.True(t, "the backup catches up", func() bool {
-		report, err := logcheck.Ask(t.Context(), client.SeedBrokers()[0], logcheck.Show)
+		report, err := logcheck.Ask(t.Context(), c.Broker(brokers[0].ID), logcheck.Show)
 		if err == nil && report.Health != nil && report.Health.Backup != nil {
 			newest = report.Health.Backup.Newest
 		}
