@@ -43,7 +43,9 @@ func TestSinksConvergeAfterARestore(t *testing.T) {
 		changes.ToTable("recent", topology.TTL(time.Hour)).ToSink("expiring", upsert("expiring"))
 		table.Suppress("held", topology.UntilTimeLimit(time.Hour)).ToSink("suppressed", upsert("suppressed"))
 		changes.GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hourly").ToSink("hours", postgres.Upsert(db.URL, "hours",
-			func(k topology.WindowedKey[string], n int64) row { return row{k.Key, fmt.Sprint(n)} }, postgres.CreateTable()))
+			func(k topology.WindowedKey[string], n int64) row {
+				return row{fmt.Sprint(k.Key, "@", k.StartTime().UTC().Hour()), fmt.Sprint(n)}
+			}, postgres.CreateTable()))
 		plan, err := top.Build()
 		must(t, err)
 		app, err := stream.New(plan, stream.Config{AppID: "app", Bootstrap: []string{b.Addr()}, Workers: 1, AcceptLostRecords: confirms})
@@ -105,7 +107,7 @@ func TestSinksConvergeAfterARestore(t *testing.T) {
 	db.Expect(t, "SELECT * FROM everything ORDER BY word", "[[changed old] [deleted 1] [kept 1] [later 1]]")
 	db.Expect(t, "SELECT * FROM filtered ORDER BY word", "[[deleted 1] [kept 1] [later 1]]")
 	db.Expect(t, "SELECT * FROM joined ORDER BY word", "[[changed old/1] [deleted 1/1] [kept 1/1] [later 1/1]]")
-	db.Expect(t, "SELECT * FROM hours WHERE word IN ('added', 'changed') ORDER BY word", "[[added 1] [changed 1]]")
+	db.Expect(t, "SELECT * FROM hours WHERE word IN ('added@12', 'changed@12') ORDER BY word", "[[added@12 1] [changed@12 1]]")
 	db.Expect(t, "SELECT count(*) FROM changes", "[[7]]")
 
 	send("last=1") // a second sweep would keep only this row
