@@ -48,6 +48,21 @@ type ReloadingSource interface {
 	Reloads() bool
 }
 
+// AcknowledgingSource is implemented by built-in sources whose system forgets the input that they have read.
+type AcknowledgingSource interface {
+	// AfterRestore returns the result for [Feed.AfterRestore].
+	AfterRestore() string
+}
+
+// AfterRestore says what happens to the source's input after the cluster was restored from a backup. The result continues
+// a sentence whose subject is the source.
+func (f *Feed) AfterRestore() string {
+	if s, ok := f.Source.(AcknowledgingSource); ok {
+		return s.AfterRestore()
+	}
+	return "will read its input again from the restored position. Input that its system no longer has is lost"
+}
+
 // RetainingSource is implemented by built-in sources whose system keeps retaining data after they were removed from the program.
 type RetainingSource interface {
 	// Leftover returns the fields of the [Leftover] that would remain of an app's source.
