@@ -31,12 +31,12 @@ func TestFastPathFollowsTheOptions(t *testing.T) {
 		{Any: struct{}{}},
 		{Nested: map[string]struct{ Any any }{"a": {Any: uint8(1)}}},
 	}
-	for _, s := range []Serde[record]{JSON[record](), For[record]()} {
-		standard := *s.(*jsonSerde[record])
-		if standard.plan == nil {
+	for _, s := range []*jsonSerde[record]{JSON[record]().(*jsonSerde[record]), For[record]().(*jsonSerde[record])} {
+		if s.plan == nil {
 			t.Fatalf("%s has no fast path", s.Name())
 		}
-		standard.plan = nil
+		standard := &jsonSerde[record]{name: s.name, garbled: s.garbled, options: s.options}
+		standard.spare.New = s.spare.New
 		documents := [][]byte{[]byte("{\"Text\":\"\xff\"}"), []byte(`{"Text":"a","Float":"b"}`), []byte(`{"unknown":"\ud800"}`)}
 		for _, v := range values {
 			got, gotErr := s.Append(nil, v)
