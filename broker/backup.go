@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 	"fmt"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/backup"
@@ -85,8 +87,17 @@ func (b *Broker) openBackups(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if isWithin(b.backupTo.url, b.cfg.DataDir) {
+		return invalid("backup.url", b.backupTo.url, "it is inside the data directory, so it would be lost along with the data: use a directory on another disk")
+	}
 	b.restoreFrom, err = openTarget(ctx, "restore.url", b.cfg.Restore.URL)
 	return err
+}
+
+// isWithin reports whether a canonical location is dir, or a directory below it.
+func isWithin(location, dir string) bool {
+	dir, err := filepath.Abs(dir)
+	return err == nil && strings.HasPrefix(location+"/", dir+"/")
 }
 
 // backupConfig returns the settings of the node's backup service.

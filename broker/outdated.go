@@ -158,9 +158,12 @@ func (b *Broker) obstacle() string {
 	case len(b.gossip.Members()) < 2:
 		return "it has found no other node. Start them, and check gossip.join, cluster.name and the keys or certificates. " +
 			"A node whose data directory was emptied needs --join and its --node-id"
-	case b.membership.Outcome() == nil && b.restoreFrom.bucket != nil:
+	case b.membership.Outcome() == nil && b.restoreFrom.bucket != nil && b.cfg.BootstrapExpect > 1:
 		return fmt.Sprintf("the restore needs %d controllers (bootstrap.expect) and %d brokers (restore.brokers). "+
 			"Start them, and give each of them a --node-id", b.cfg.BootstrapExpect, b.cfg.restoreBrokers())
+	case b.membership.Outcome() == nil && b.restoreFrom.bucket != nil:
+		return "the restore has not begun. It needs as many controllers and brokers as the first controller's bootstrap.expect " +
+			"and restore.brokers say. Start them, and give each of them a --node-id"
 	case b.membership.Outcome() == nil:
 		return "the nodes that it has found have not formed a cluster. Start as many controllers as bootstrap.expect says"
 	}

@@ -88,8 +88,12 @@ func (b *Broker) planRestore(ctx context.Context) (recovery.Origin, error) {
 	}
 	if b.takesOver() {
 		b.logger.Info().Str("backup", b.restoreFrom.url).Msg("making sure that no other cluster is writing to the backup")
-		if err := catalog.CheckTakeOver(b.cfg.Backup.Retention); err != nil {
+		if err := catalog.CheckTakeOver(b.cfg.Restore.time(), b.cfg.Backup.Retention); err != nil {
 			return recovery.Origin{}, err
+		}
+		if newest := catalog.Times()[len(catalog.Times())-1]; !newest.Equal(point.Time) {
+			b.logger.Warn().Time("instant", point.Time).Time("newest", newest).
+				Msg("going back in time. The later instants can still be restored, until backup.retention.ms has passed")
 		}
 	}
 	return recovery.NewOrigin(catalog, point, b.cfg.Restore.time(), b.env.Now())
@@ -184,14 +188,15 @@ func (b *Broker) restoreReplicas(ctx context.Context) error {
 		}
 	}); err != nil {
 		return b.restoreError(fmt.Errorf("%w. Once that is corrected, start this node again, and it will continue. "+
-			"To restore another time instead, empty the data directories of all nodes", err))
+			"To restore another time instead, empty the data directories of all nodes. "+
+			"If an object is damaged and the backed-up cluster still runs, delete the object, so that the cluster uploads its records again", err))
 	}
 	logger.Info().Stringer("took", b.env.Now().Sub(began).Round(time.Millisecond)).Msg("restored this broker's partitions")
 	return nil
 }
 
-const existingDataAdvice = "A restore never overwrites data. Start all nodes with empty data directories and the same --restore, " +
-	"or leave --restore out to keep this cluster"
+const existingDataAdvice = "A restore never overwrites data. To keep this cluster, leave out --restore and --restore-time. " +
+	"To restore, give all nodes other, empty data directories and the same --restore"
 
 // checkRepeatedRestore handles a broker that is started with --restore although it has finished its restore before.
 //
@@ -222,16 +227,13 @@ func (b *Broker) restoreWouldDiffer(ctx context.Context, restored metadata.Resto
 
 // checkRestored returns an error if the operator asks for a restore, but the cluster has other data.
 func (b *Broker) checkRestored(restored metadata.Restore) error {
-	requested := int64(0)
-	if at := b.cfg.Restore.time(); !at.IsZero() {
-		requested = at.UnixMilli()
-	}
+	requested := b.cfg.Restore.time()
 	switch {
 	case b.restoreFrom.bucket == nil:
 		return nil
 	case restored == metadata.Restore{}:
 		return invalid("restore.url", b.restoreFrom.url, fmt.Sprintf("data directory %s belongs to cluster %s, which wasn't restored. %s", b.cfg.DataDir, b.ClusterID(), existingDataAdvice))
-	case restored.Requested != requested:
+	case !requested.IsZero() && requested.UnixMilli() != restored.Requested:
 		return invalid("restore.time", b.cfg.Restore.Time, fmt.Sprintf("data directory %s belongs to a cluster that was already restored to %s. %s",
 			b.cfg.DataDir, time.UnixMilli(restored.Time).UTC().Format(time.RFC3339), existingDataAdvice))
 	}

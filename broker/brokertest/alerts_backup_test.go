@@ -115,7 +115,7 @@ func lostObjectScenario(m *monitor) {
 	c.must(os.RemoveAll(filepath.Join(string(to.Directory), "packs")))
 	c.Restart()
 	m.expect("LeatBackupLostObjects")
-	c.shows("cluster brokers", "The backup has lost 1 object")
+	c.shows("cluster brokers", "The backup has lost at least 1 object")
 
 	c.awaitBackup()
 	c.Stop()

@@ -160,7 +160,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The backup of cluster {{ $labels.cluster_id }} has lost {{ $value }} objects, so earlier times may not be restorable"
+          summary: "The backup of cluster {{ $labels.cluster_id }} has lost objects, so earlier times may not be restorable"
           description: "The brokers upload the records again. Remove any lifecycle rule or job that deletes objects in the backup. Leat deletes expired objects itself."
       - alert: LeatBackupErasureOverdue
         expr: max by (job, cluster_id) (leat_backup_erasure_overdue) == 1

@@ -43,7 +43,10 @@ func (c *coordinator) forget() {
 // step runs a round, updates status, and returns how long to wait before the next round.
 func (c *coordinator) step(epoch int32, status *health.Backup) (pause time.Duration) {
 	began := c.cfg.Now()
-	err := c.resume(epoch)
+	if status.URL != c.cfg.URL { // it came from a controller that hadn't been restarted with the new backup.url yet
+		*status = c.cfg.initialStatus()
+	}
+	err := c.resume(epoch, status)
 	bucketFails := err != nil
 	if err == nil {
 		err = c.round(status)
@@ -84,7 +87,7 @@ func (c *coordinator) log(obstacle error, now time.Time) {
 
 // resume makes sure that there is a current session. It runs before every round, so no broker is held while the bucket
 // is unreachable or belongs to another cluster.
-func (c *coordinator) resume(epoch int32) (err error) {
+func (c *coordinator) resume(epoch int32, status *health.Backup) (err error) {
 	store := c.cfg.store(c.cfg.Context)
 	if c.session != nil && c.session.epoch == epoch {
 		if current, err := c.session.isCurrent(store); current || err != nil {
@@ -93,7 +96,21 @@ func (c *coordinator) resume(epoch int32) (err error) {
 	}
 	c.forget()
 	c.session, err = openSession(store, epoch, c.cfg.Cluster.Image().ClusterID())
+	if err == nil && len(c.session.state.points) == 0 && !status.Oldest.IsZero() {
+		c.noteVanished(status)
+	}
 	return err
+}
+
+// noteVanished reports that something has deleted the whole backup. Like any other loss of objects, it stays in the
+// status until the next sweep.
+func (c *coordinator) noteVanished(status *health.Backup) {
+	c.cfg.Logger.Error().Str("backup", c.cfg.URL).Time("oldest", status.Oldest).
+		Msg("the whole backup has vanished. Uploading all records again, but earlier times can't be restored. Find out what has deleted it")
+	c.session.sweptAt = c.cfg.Now()
+	c.session.lastSweep = swept{missing: map[string]bool{manifestFolder: true}, keepsDeleted: status.KeepsErasedKeys}
+	status.Oldest = time.Time{}
+	status.Newest = time.Time{}
 }
 
 // round takes a cut, has it uploaded, and publishes what it got. It returns nil if the cut can now be restored.

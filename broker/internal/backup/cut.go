@@ -115,7 +115,7 @@ func (k *cut) forEach(cfg *Config, send func(*member) error) bool {
 func (k *cut) check() error {
 	for topic, p := range k.image.Partitions() {
 		if !k.image.Alive(p.Leader) {
-			return fmt.Errorf("partition %s-%d has no leader, and an instant without it would be inconsistent: bring the partition back online, or delete its topic", topic.Name, p.ID)
+			return fmt.Errorf("partition %s-%d has no leader, and an instant without it would be inconsistent: start its brokers. `leat cluster brokers` says what to do if they are lost", topic.Name, p.ID)
 		}
 		if !slices.ContainsFunc(k.members, func(m *member) bool { return m.id == p.Leader }) {
 			return fmt.Errorf("%w: the leaders changed", errVoid)

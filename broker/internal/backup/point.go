@@ -48,11 +48,19 @@ func (c *Catalog) Times() []time.Time {
 	return times
 }
 
-// HighestEpoch returns an upper bound for the leader epochs in the backup.
-func (c *Catalog) HighestEpoch() (int32, error) {
+func (c *Catalog) newestImage() (*metadata.Image, error) {
 	image, err := metadata.DecodeImage(c.newest.image)
 	if err != nil {
-		return 0, &ObjectError{Name: manifestName(c.newest.Number), Err: err}
+		return nil, &ObjectError{Name: manifestName(c.newest.Number), Err: err}
+	}
+	return image, nil
+}
+
+// HighestEpoch returns an upper bound for the leader epochs in the backup.
+func (c *Catalog) HighestEpoch() (int32, error) {
+	image, err := c.newestImage()
+	if err != nil {
+		return 0, err
 	}
 	highest := image.Generation().FirstEpoch
 	for _, p := range image.Partitions() {
@@ -75,9 +83,11 @@ func (c *Catalog) At(at time.Time) (*Point, error) {
 			return openPoint(c.store, p.Number)
 		}
 	}
-	return nil, fmt.Errorf("the backup doesn't go back to %s: choose %s or later",
-		at.UTC().Format(time.RFC3339Nano), time.UnixMilli(points[0].Time).UTC().Format(time.RFC3339Nano))
+	return nil, fmt.Errorf("the backup doesn't go back to %s: choose %s or later", formatTime(at), formatTime(time.UnixMilli(points[0].Time)))
 }
+
+// formatTime spells a time as --restore-time accepts it.
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
 // Point is a restorable instant of a cluster.
 type Point struct {
@@ -129,19 +139,39 @@ func (c chain) bytes() (total int64) {
 	return total
 }
 
-// maxOwnerWait limits how long CheckTakeOver watches the backup.
+// maxOwnerWait limits how long a takeover watches the backup for signs of its owner.
 const maxOwnerWait = 30 * time.Second
 
-// CheckTakeOver returns an error if a cluster with the given retention shouldn't take the backup over. If the last
-// manifest is recent, it waits for up to two intervals to see whether another one follows.
+// CheckTakeOver returns an error if a cluster shouldn't take the backup over. requested is the time that the cluster is
+// restored to, or zero for the newest point. retention is its backup.retention.ms.
+func (c *Catalog) CheckTakeOver(requested time.Time, retention time.Duration) error {
+	if kept := c.newest.Retention; retention < kept {
+		return fmt.Errorf("the backup keeps its instants for %v, but this node would delete them after %v: add --set backup.retention.ms=%d. You can lower it afterward",
+			kept, retention, kept.Milliseconds())
+	}
+	if err := c.checkNotLeftOver(requested); err != nil {
+		return err
+	}
+	return c.checkOwnerHasStopped()
+}
+
+// checkNotLeftOver returns an error if the backed-up cluster was itself restored to the requested time. The setting has
+// then probably stayed in its configuration, and would discard everything that the cluster has stored since.
+func (c *Catalog) checkNotLeftOver(requested time.Time) error {
+	image, err := c.newestImage()
+	if err != nil || requested.IsZero() || image.Generation().Restore.Requested != requested.UnixMilli() {
+		return err
+	}
+	return fmt.Errorf("the backed-up cluster was itself restored to this time, and then ran until %s: remove --restore-time (restore.time) to get its newest data. "+
+		"If you really want to discard that data and go back again, use --restore-time %s",
+		formatTime(time.UnixMilli(c.newest.Time)), formatTime(requested.Add(time.Millisecond)))
+}
+
+// checkOwnerHasStopped returns an error if another manifest appears within two intervals of the last one.
 //
 // A running cluster that is idle writes nothing, so it goes unnoticed. [Point.TakeOver] is still safe then.
-func (c *Catalog) CheckTakeOver(retention time.Duration) error {
+func (c *Catalog) checkOwnerHasStopped() error {
 	last := c.newest
-	if retention < last.Retention {
-		return fmt.Errorf("the backup keeps its instants for %v, but this node would delete them after %v: add --set backup.retention.ms=%d. You can lower it afterward",
-			last.Retention, retention, last.Retention.Milliseconds())
-	}
 	patience := min(2*last.Interval, maxOwnerWait)
 	left := min(patience, time.UnixMilli(last.Time).Add(patience).Sub(c.store.Now()))
 	for step := patience / 10; left > 0; left -= step {

@@ -27,8 +27,13 @@ func New(cfg Config) *Service {
 	cfg.Limits.fill()
 	s := &Service{cfg: cfg, wake: func() {}}
 	s.uploader.cfg = &s.cfg
-	s.status = health.Backup{URL: cfg.URL, Due: cfg.Now().Add(cfg.maxAge())}
+	s.status = cfg.initialStatus()
 	return s
+}
+
+// initialStatus describes a backup of which nothing is known yet.
+func (c *Config) initialStatus() health.Backup {
+	return health.Backup{URL: c.URL, Due: c.Now().Add(c.maxAge())}
 }
 
 // standbyPause is how often a node checks whether it has become the active controller.

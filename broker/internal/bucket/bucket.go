@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/url"
 	"path/filepath"
+	"regexp"
 	"strings"
 )
 
@@ -74,6 +75,9 @@ func Open(ctx context.Context, location string) (Bucket, error) {
 func Canonical(location string) (string, error) {
 	location = strings.TrimPrefix(location, "file://")
 	if !isURL(location) {
+		if mistypedURL.MatchString(location) {
+			return "", errors.New("it is neither a URL nor a path: write s3://BUCKET/PREFIX, or begin a directory's path with ./")
+		}
 		return filepath.Abs(location)
 	}
 	if strings.ContainsAny(location, "@?#") {
@@ -82,5 +86,8 @@ func Canonical(location string) (string, error) {
 	}
 	return strings.TrimRight(location, "/"), nil
 }
+
+// mistypedURL matches locations such as s3:/bucket and s3//bucket, which must not become local directories.
+var mistypedURL = regexp.MustCompile(`^(\w+:|s3//)`)
 
 func isURL(location string) bool { return strings.Contains(location, "://") }

@@ -48,7 +48,7 @@ func (c *Cluster) backupProblems() (problems []Problem) {
 		problems = append(problems, b.lateProblem())
 	}
 	if b.MissingObjects > 0 {
-		problems = append(problems, Problem{Severity: status.Warning, Title: "The backup has lost " + english.Plural(b.MissingObjects, "object", ""),
+		problems = append(problems, Problem{Severity: status.Warning, Title: "The backup has lost at least " + english.Plural(b.MissingObjects, "object", ""),
 			Detail: "The brokers upload the records again, but earlier times may no longer be restorable.",
 			Action: "Remove any lifecycle rule or job that deletes objects in " + b.URL + ". Leat deletes expired objects itself."})
 	}

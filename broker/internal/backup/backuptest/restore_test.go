@@ -190,6 +190,24 @@ func TestATakeoverStopsAnIdlePreviousCluster(t *testing.T) {
 	expectValues(t, []string{brokertest.Start(t, restoring(dir, late)...).Addr()}, "orders", "a", "b")
 }
 
+func TestALeftoverRestoreTimeDoesNotDiscardNewerRecords(t *testing.T) {
+	t.Parallel()
+	dir, _ := backupOfOrders(t)
+	at := time.Now()
+	dataDir := brokertest.Dir(t.TempDir())
+	brokertest.Start(t, backingUp(dir, append(restoring(dir, at), dataDir)...)...).Stop()
+	restarted := brokertest.Start(t, backingUp(dir, append(restoring(dir, time.Time{}), dataDir)...)...)
+	produce(t, connect(t, []string{restarted.Addr()}), "orders", "c")
+	restarted.Stop()
+
+	leftover := broker.RestoreSettings{URL: dir, Time: at.Format(time.RFC3339Nano)}
+	expectRefusal(t, broker.Config{DataDir: t.TempDir(), Restore: leftover, Backup: broker.BackupSettings{URL: dir}}, "remove --restore-time")
+
+	// Both remedies work.
+	expectValues(t, []string{brokertest.Start(t, restoring(dir, time.Time{})...).Addr()}, "orders", "a", "b", "c")
+	expectValues(t, []string{brokertest.Start(t, backingUp(dir, restoring(dir, at.Add(time.Millisecond))...)...).Addr()}, "orders", "a", "b")
+}
+
 // backupOfOrders returns a stopped broker's backup and data directory. The broker's shutdown backs up its records.
 func backupOfOrders(t *testing.T, options ...brokertest.Option) (dir, dataDir string) {
 	dir = t.TempDir()
@@ -231,6 +249,8 @@ func TestRefusals(t *testing.T) {
 	expectRefusal(t, broker.Config{DataDir: fresh, Restore: from, Topics: forever, Backup: brief}, "add --set backup.retention.ms=86400000")
 	expectRefusal(t, broker.Config{DataDir: fresh, Backup: broker.BackupSettings{URL: "s3://ada:secret@bucket"}}, "backup.url=(hidden)")
 	expectRefusal(t, broker.Config{DataDir: fresh, Backup: broker.BackupSettings{URL: "s3://bucket"}}, "broker/s3backup")
+	expectRefusal(t, broker.Config{DataDir: fresh, Backup: broker.BackupSettings{URL: "s3:/bucket"}}, "s3://BUCKET/PREFIX")
+	expectRefusal(t, broker.Config{DataDir: fresh, Backup: broker.BackupSettings{URL: filepath.Join(fresh, "backup")}}, "inside the data directory")
 
 	// None of the refusals keeps their advice from working.
 	restored := brokertest.Start(t, brokertest.Dir(fresh), brokertest.Set("restore.url", dir), brokertest.Set("log.retention.ms", "-1"))
