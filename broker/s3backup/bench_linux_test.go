@@ -179,13 +179,20 @@ func listPacks(b *testing.B, location string) (bucket.Bucket, []bucket.Object) {
 	return store, packs
 }
 
-// BenchmarkBackupUnderLoad compares three brokers with and without a backup, at half of their peak load. It alternates
-// between the two, and reports the medians. Run it with -benchtime 3x.
+// BenchmarkBackupUnderLoad compares three brokers with and without a backup, at a half and a tenth of their peak load.
+// Run it with -benchtime 3x.
 func BenchmarkBackupUnderLoad(b *testing.B) {
-	const peakTime, runTime = 5 * time.Second, 31 * time.Second
+	const peakTime = 5 * time.Second
 	c := startCluster(b, 3, "")
-	rate := float64(len(c.load(b, 0, peakTime))) / peakTime.Seconds() / 2
+	peak := float64(len(c.load(b, 0, peakTime))) / peakTime.Seconds()
 	c.destroy()
+	b.Run("half", func(b *testing.B) { compareAtRate(b, peak/2) })
+	b.Run("tenth", func(b *testing.B) { compareAtRate(b, peak/10) })
+}
+
+// compareAtRate alternates between clusters with and without a backup, and reports the medians. rate is in records per second.
+func compareAtRate(b *testing.B, rate float64) {
+	const runTime = 31 * time.Second
 	p99, memory := map[bool][]time.Duration{}, map[bool][]float64{}
 	for b.Loop() {
 		for _, backedUp := range []bool{false, true} {
