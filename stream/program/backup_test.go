@@ -1,61 +1,66 @@
 package program_test
 
 import (
-	"bytes"
-	"context"
-	"io"
-	"os"
-	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/leatlog/leat/internal/tool/backup"
+	"github.com/prometheus/client_golang/prometheus"
+	model "github.com/prometheus/client_model/go"
+
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 )
 
-func TestBackUpARunningProgram(t *testing.T) {
+func TestBackUpAndRestoreAProgram(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("tar"); err != nil {
-		t.Skip(err)
-	}
-	var archive bytes.Buffer
-	ctx, stop := context.WithCancel(t.Context())
-	p := program.New("words", countWords(), program.Go(func(ctx context.Context, r *program.Running) error {
-		defer stop()
-		if err := r.App.Writer(lines).Write(ctx, "", "be"); err != nil {
-			return err
+	backup := t.TempDir()
+	expect := func(want string, arguments ...string) {
+		t.Helper()
+		if out, err := run(t, "be", withStdin(countWords()), arguments); out != want || err != nil {
+			t.Fatalf("%v: the program printed %q, %v, want %q", arguments, out, err, want)
 		}
-		for _, err := range stream.Read(ctx, r.Config, counts) { // the first result
-			if err != nil {
-				return err
-			}
-			break
-		}
-		return backup.Fetch(ctx, r.DataDir, &archive)
-	}))
-	p.Args = []string{"--data-dir", t.TempDir(), "--http", "", "--listen", "127.0.0.1:0"}
-	p.Stderr = io.Discard
-	if err := p.Run(ctx); err != nil {
-		t.Fatal(err)
 	}
+	original := []string{"--data-dir", t.TempDir(), "--backup", backup}
+	expect("be 1\n", original...)
+	afterFirst := time.Now().Format(time.RFC3339Nano)
+	expect("be 2\n", original...)
+	restored := []string{"--data-dir", t.TempDir(), "--restore", backup}
+	expect("be 3\n", restored...)
+	expect("be 4\n", restored...) // a restart doesn't restore again
+	expect("be 2\n", "--data-dir", t.TempDir(), "--restore", backup, "--restore-time", afterFirst)
 
-	restored := t.TempDir()
-	extract := exec.Command("tar", "-xf", "-")
-	extract.Dir = filepath.Join(restored, "broker")
-	extract.Stdin = &archive
-	if err := os.Mkdir(extract.Dir, 0o700); err != nil {
-		t.Fatal(err)
+	missing := filepath.Join(t.TempDir(), "not-mounted")
+	for _, c := range []struct {
+		want      string
+		arguments []string
+	}{
+		{"only an embedded broker", []string{"--backup", backup, "--bootstrap", "127.0.0.1:1"}},
+		{"only an embedded broker", []string{"--restore", backup, "--bootstrap", "127.0.0.1:1"}},
+		{"--restore-time needs a backup", []string{"--restore-time", afterFirst}},
+		{"there is no backup", []string{"--restore", missing, "--backup", missing}},
+		{"broker/s3backup", []string{"--backup", "s3://bucket/prefix"}},
+		{"has the files of a broker", []string{"--data-dir", filepath.Join(restored[1], "broker")}},
+	} {
+		if _, err := run(t, "be", withStdin(countWords()), c.arguments); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%v: got %v, want %q in it", c.arguments, err, c.want)
+		}
 	}
-	if out, err := extract.CombinedOutput(); err != nil {
-		t.Fatalf("tar: %v: %s", err, out)
-	}
-	if out, err := run(t, "be", withStdin(countWords()), []string{"--data-dir", restored}); out != "be 2\n" || err != nil {
-		t.Errorf("the restored program printed %q, %v, want be 2", out, err)
-	}
-	// That is what a program finds if the backup was extracted into its data directory, and not into "broker".
-	if out, err := run(t, "be", withStdin(countWords()), []string{"--data-dir", extract.Dir}); err == nil || !strings.Contains(err.Error(), "has the files of a broker") {
-		t.Errorf("beside the files of the backup, the program printed %q, %v", out, err)
+}
+
+func TestAProgramExportsItsBackupsMetrics(t *testing.T) {
+	t.Parallel()
+	var metrics prometheus.Gatherer
+	check := program.Configure(func(c *stream.Config) {
+		metrics = c.Metrics.(prometheus.Gatherer)
+		families, err := metrics.Gather()
+		if !slices.ContainsFunc(families, func(f *model.MetricFamily) bool { return f.GetName() == "leat_backup_late" }) {
+			t.Errorf("the metrics lack leat_backup_late: %v", err)
+		}
+	})
+	if _, err := run(t, "be", withStdin(countWords()), []string{"--backup", t.TempDir()}, check); err != nil || metrics == nil {
+		t.Errorf("the program returns %v, and has the metrics %v", err, metrics)
 	}
 }

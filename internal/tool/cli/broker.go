@@ -17,7 +17,6 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/kafka/properties"
-	"github.com/leatlog/leat/internal/tool/backup"
 	"github.com/leatlog/leat/internal/tool/brokerops"
 	"github.com/leatlog/leat/internal/tool/console"
 )
@@ -48,6 +47,9 @@ var settingFlags = []struct {
 	{name: "rejoin", setting: "rejoin.enable", onOff: true},
 	{name: "node-id", setting: "node.id"},
 	{name: "roles", setting: "process.roles", list: true},
+	{name: "backup", setting: "backup.url"},
+	{name: "restore", setting: "restore.url"},
+	{name: "restore-time", setting: "restore.time"},
 	{name: "admin", setting: "admin.listener", value: "127.0.0.1:9644"},
 }
 
@@ -64,7 +66,10 @@ The broker prints one line to standard output when it is ready, and logs to stan
 
 By default, the broker forms a single-node cluster. To form a cluster of three, start three brokers in any
 order with --bootstrap-expect 3. On all but one of them, set --join to another broker's --gossip address.
-To join an existing cluster, use --join without --bootstrap-expect.`,
+To join an existing cluster, use --join without --bootstrap-expect.
+
+To back the cluster up continuously, give every node the same --backup. To restore it, start new nodes with
+empty data directories and the same --restore. See docs/operations/backup.md.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			config, err := f.resolve(c)
@@ -95,8 +100,16 @@ To join an existing cluster, use --join without --bootstrap-expect.`,
 		},
 	}
 	f.register(c)
-	c.AddCommand(brokerBackup(), brokerReady())
+	c.AddCommand(brokerReady(), removedBackupCommand())
 	return c
+}
+
+// removedBackupCommand tells the scripts that were written for version 0.1 what to do instead.
+func removedBackupCommand() *cobra.Command {
+	return &cobra.Command{Use: "backup", Hidden: true, DisableFlagParsing: true, RunE: func(*cobra.Command, []string) error {
+		return errors.New("`leat broker backup` was removed, so nothing was backed up: start every node with --backup s3://BUCKET/PREFIX " +
+			"or --backup DIRECTORY, and the cluster will back itself up continuously. See docs/operations/backup.md")
+	}}
 }
 
 func (f *flags) register(c *cobra.Command) {
@@ -189,11 +202,6 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 		}
 		return err
 	}
-	stopBackups, err := backup.Serve(config.DataDir, b.Backup)
-	if err != nil {
-		config.Logger.Warn().Err(err).Msg(backup.Unavailable)
-		stopBackups = func() {}
-	}
 	admin := b.AdminAddr()
 	if admin == "" {
 		admin = "none"
@@ -208,7 +216,6 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 	case <-ctx.Done():
 	case <-b.Done():
 	}
-	stopBackups()
 	stopping, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	err = b.Shutdown(stopping)

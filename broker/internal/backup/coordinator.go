@@ -1,0 +1,339 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/health"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// cutAttempts is how often a round tries to take a valid cut.
+const cutAttempts = 5
+
+// errBehind means that a round couldn't upload everything, but that the next one can continue at once.
+var errBehind = errors.New("the brokers are still uploading older records. If that doesn't end, check the bandwidth to the bucket, " +
+	"and that each broker may open eight times as many files as it leads partitions")
+
+// coordinator runs the rounds. Only [Service.Run] uses it.
+type coordinator struct {
+	cfg *Config
+	ask asker
+	// session is nil before the first round, and after the state of the bucket has become uncertain.
+	session *session
+	// encoded caches the encoding of image.
+	image   *metadata.Image
+	encoded []byte
+	// warned is when an obstacle was last logged. It is zero while the backup is up to date.
+	warned time.Time
+}
+
+// forget ends the session.
+func (c *coordinator) forget() {
+	if c.session != nil && c.session.sweeping != nil {
+		c.session.sweeping.cancel()
+	}
+	c.session = nil
+}
+
+// step runs a round, updates status, and returns how long to wait before the next round.
+func (c *coordinator) step(epoch int32, status *health.Backup) (pause time.Duration) {
+	began := c.cfg.Now()
+	if status.URL != c.cfg.URL { // it came from a controller that hadn't been restarted with the new backup.url yet
+		*status = c.cfg.initialStatus()
+	}
+	err := c.resume(epoch, status)
+	bucketFails := err != nil
+	if err == nil {
+		err = c.round(status)
+	}
+	now := c.cfg.Now()
+	status.Checked = now
+	status.Obstacle = ""
+	if err != nil {
+		status.Obstacle = err.Error()
+	}
+	// A round fails whenever a broker restarts, so that is worth a warning only once the backup is late.
+	if err == nil || bucketFails || now.After(status.Due) {
+		c.log(err, now)
+	}
+	soon := c.cfg.Interval / 10
+	if errors.Is(err, errBehind) || errors.Is(err, errVoid) {
+		return soon
+	}
+	// A clock that has been set must not shorten or lengthen the pause beyond these bounds.
+	return min(max(c.cfg.Interval-now.Sub(began), soon), c.cfg.Interval)
+}
+
+// warningInterval is how often an obstacle is logged while it lasts.
+const warningInterval = time.Minute
+
+// log reports an obstacle, or its end.
+func (c *coordinator) log(obstacle error, now time.Time) {
+	switch {
+	case c.cfg.Context.Err() != nil:
+	case obstacle == nil && !c.warned.IsZero():
+		c.warned = time.Time{}
+		c.cfg.Logger.Info().Str("backup", c.cfg.URL).Msg("the backup is up to date again")
+	case obstacle != nil && now.Sub(c.warned) >= warningInterval:
+		c.warned = now
+		c.cfg.Logger.Warn().Err(obstacle).Str("backup", c.cfg.URL).Msg("the backup is falling behind. Clients are not affected")
+	}
+}
+
+// resume makes sure that there is a current session. It runs before every round, so no broker is held while the bucket
+// is unreachable or belongs to another cluster.
+func (c *coordinator) resume(epoch int32, status *health.Backup) (err error) {
+	store := c.cfg.store(c.cfg.Context)
+	if c.session != nil && c.session.epoch == epoch {
+		if current, err := c.session.isCurrent(store); current || err != nil {
+			return err
+		}
+	}
+	c.forget()
+	c.session, err = openSession(store, epoch, c.cfg.Cluster.Image().ClusterID())
+	if err == nil && len(c.session.state.points) == 0 && !status.Oldest.IsZero() {
+		c.noteVanished(status)
+	}
+	return err
+}
+
+// noteVanished reports that something has deleted the whole backup. Like any other loss of objects, it stays in the
+// status until the next sweep.
+func (c *coordinator) noteVanished(status *health.Backup) {
+	c.cfg.Logger.Error().Str("backup", c.cfg.URL).Time("oldest", status.Oldest).
+		Msg("the whole backup has vanished. Uploading all records again, but earlier times can't be restored. Find out what has deleted it")
+	c.session.sweptAt = c.cfg.Now()
+	c.session.lastSweep = swept{missing: map[string]bool{manifestFolder: true}, keepsDeleted: status.KeepsErasedKeys}
+	status.Oldest = time.Time{}
+	status.Newest = time.Time{}
+}
+
+// round takes a cut, has it uploaded, and publishes what it got. It returns nil if the cut can now be restored.
+func (c *coordinator) round(status *health.Backup) error {
+	n := c.session
+	c.finishSweep()
+	k, err := c.takeCut(*status)
+	if err != nil {
+		return err
+	}
+	// A controller that has been replaced could take stale leaders for current ones, and undo the backup's progress.
+	if err := c.cfg.Cluster.Confirm(n.epoch); err != nil {
+		return err
+	}
+	if !k.collect(c.ask, c.cfg, n.epoch) {
+		return errStopped
+	}
+	chains := maps.Clone(n.state.chains)
+	behind := c.applyReports(k, chains)
+	h := c.nextHeader(k.time)
+	obstacle := cmp.Or(k.check(), behind)
+	h.Restorable = obstacle == nil
+	if h.Restorable && c.mayExpire(k) { // no point expires while none is added
+		h.Oldest = n.state.oldestNeeded(k.time, c.cfg.Retention)
+	}
+	dropDeleted(chains, k.image, h)
+	purgeErr := c.purgeVaults(chains, h)
+	if err := c.publish(n.state.manifestFor(h, c.encode(k.image), chains)); err != nil {
+		c.forget()
+		return err
+	}
+
+	tidyErr := cmp.Or(purgeErr, c.sweep(), c.orderRewrites(k))
+	c.describe(status, k.time, obstacle == nil)
+	return cmp.Or(obstacle, tidyErr)
+}
+
+// mayExpire reports whether old points may expire at a cut. None do for a whole retention after a restore, because the
+// operator may find that an earlier time would have been better. Nor do any until all brokers have finished their
+// download, which they do before they first register.
+func (c *coordinator) mayExpire(k *cut) bool {
+	sinceRestore := k.time.Sub(time.UnixMilli(k.image.Generation().Time)).Abs() // the clock may have been wrong then
+	isDownloading := func(b metadata.Broker) bool { return b.Epoch < 0 }
+	return sinceRestore > c.cfg.Retention && !slices.ContainsFunc(k.image.Brokers(), isDownloading)
+}
+
+func (c *coordinator) encode(image *metadata.Image) []byte {
+	if c.image != image {
+		c.image = image
+		c.encoded = image.Encode()
+	}
+	return c.encoded
+}
+
+// takeCut takes a cut. If the cut isn't valid, the brokers can still upload their records.
+func (c *coordinator) takeCut(status health.Backup) (*cut, error) {
+	for attempt := 1; ; attempt++ {
+		id, err := randomNumber(c.cfg.Random)
+		if err != nil {
+			return nil, err
+		}
+		k := &cut{round: id, members: c.plan(status)}
+		if !k.take(c.ask, c.cfg) {
+			return nil, errStopped
+		}
+		if !errors.Is(k.check(), errVoid) || attempt == cutAttempts {
+			return k, nil
+		}
+		if !c.cfg.Sleep(time.Duration(attempt) * minHoldLimit) {
+			return nil, errStopped
+		}
+	}
+}
+
+// plan returns a member for each live broker.
+func (c *coordinator) plan(status health.Backup) (members []*member) {
+	n := c.session
+	image := c.cfg.Cluster.Image()
+	plans := map[int32]*prepareRequest{}
+	for _, b := range image.Brokers() {
+		if image.Alive(b.ID) {
+			plans[b.ID] = &prepareRequest{Manifest: n.state.Number + 1, Witness: n.state.witness(), Rewrite: n.orders[b.ID], Status: status}
+			members = append(members, &member{id: b.ID, plan: plans[b.ID]})
+		}
+	}
+	for topic, p := range image.Partitions() {
+		id := idOf(topic.ID, p.ID)
+		if known, ok := n.state.chains[id]; ok && plans[p.Leader] != nil {
+			end := chainEnd{Partition: id, Start: known.Start, Tail: known.tail(), Vault: known.isVault()}
+			if known.uses(n.lastSweep.missing) {
+				end.Tail = chain{}.tail() // the leader starts over
+			}
+			plans[p.Leader].Chains = append(plans[p.Leader].Chains, end)
+		}
+	}
+	return members
+}
+
+// applyReports updates chains with what the members have uploaded. It returns nil if every chain has reached the cut.
+func (c *coordinator) applyReports(k *cut, chains map[partitionID]chain) (obstacle error) {
+	reached := 0
+	for _, m := range k.members {
+		planned := make(map[partitionID]bool, len(m.plan.Chains))
+		for _, end := range m.plan.Chains {
+			planned[end.Partition] = true
+		}
+		for _, p := range m.report.Partitions {
+			topic, leads := k.leads(m.id, p)
+			_, known := chains[p.Partition]
+			switch {
+			case !leads:
+			case known && !planned[p.Partition]: // the broker became the leader during the round, and didn't know the chain
+			case p.Problem != "":
+				obstacle = fmt.Errorf("broker %d cannot read partition %s-%d: %s", m.id, topic.Name, p.Partition.Index, p.Problem)
+			default:
+				chains[p.Partition] = chains[p.Partition].withProgress(p, topic.Name, k.time)
+				if p.Reached {
+					reached++
+				}
+			}
+		}
+		c.applyRewrite(m, chains)
+	}
+	if obstacle == nil && reached < k.image.PartitionCount() {
+		return errBehind
+	}
+	return obstacle
+}
+
+// leads reports whether progress comes from the partition's leader as of the cut.
+func (k *cut) leads(broker int32, p progress) (*metadata.Topic, bool) {
+	topic, exists := k.image.TopicByID(p.Partition.Topic)
+	if !exists || int(p.Partition.Index) >= len(topic.Partitions) {
+		return nil, false
+	}
+	partition := &topic.Partitions[p.Partition.Index]
+	return topic, partition.Leader == broker && partition.LeaderEpoch == p.LeaderEpoch
+}
+
+// nextHeader returns the header of the next manifest.
+func (c *coordinator) nextHeader(cut time.Time) header {
+	s := c.session.state
+	h := s.nextHeader()
+	h.Time = cut.UnixMilli()
+	h.Floor = c.session.floor()
+	h.TopicDefaults = c.cfg.TopicDefaults
+	h.Interval = c.cfg.Interval
+	h.Retention = c.cfg.Retention
+	// A manifest's objects are kept for as long as any delta builds on it. So an idle cluster needs a complete manifest
+	// too, or the records that it has deleted would stay in the bucket.
+	baseIsOld := s.Number > s.Base && h.Time-s.baseTime > c.cfg.tidyInterval().Milliseconds()
+	if baseIsOld || h.Number-s.Base > c.cfg.Limits.Deltas || c.session.lacksManifest() {
+		h.Base = h.Number
+	}
+	return h
+}
+
+// dropDeleted removes the chains of deleted topics. A vault's chain is retired instead, and stays until no point needs it.
+func dropDeleted(chains map[partitionID]chain, image *metadata.Image, h header) {
+	for _, id := range sortedIDs(chains) {
+		topic, exists := image.TopicByID(id.Topic)
+		switch {
+		case id.Retired > h.Oldest:
+		case id.Retired > 0:
+			delete(chains, id)
+		case exists && int(id.Index) < len(topic.Partitions):
+		case chains[id].isVault():
+			retire(chains, id, h.Number)
+		default:
+			delete(chains, id)
+		}
+	}
+}
+
+// publish writes a manifest, unless it would say nothing new.
+func (c *coordinator) publish(m *manifest) error {
+	n := c.session
+	s := n.state
+	sameContent := m.Image == nil && len(m.Edits) == 0 && len(m.Removed) == 0
+	sameSettings := maps.Equal(m.TopicDefaults, s.TopicDefaults) && m.Interval == s.Interval && m.Retention == s.Retention
+	addsPoint := m.Restorable && !s.Restorable
+	if sameContent && sameSettings && !addsPoint && m.Base == s.Base && m.Oldest == s.Oldest {
+		return nil
+	}
+	next, size, err := c.cfg.store(c.cfg.Context).publish(s, m)
+	if err != nil {
+		return err
+	}
+	n.state = next
+	n.bytes += size
+	before, after := s.liveBytes(), next.liveBytes()
+	for o := range after {
+		if before[o] == 0 {
+			n.bytes += o.Size
+		}
+	}
+	for o := range before {
+		if o.Vault && after[o] == 0 {
+			n.vaultsSwept = false
+		}
+	}
+	return nil
+}
+
+// describe updates the parts of status that come from the bucket. complete says whether it has everything up to cut.
+func (c *coordinator) describe(status *health.Backup, cut time.Time, complete bool) {
+	n := c.session
+	if complete {
+		status.Newest = cut
+		status.Due = cut.Add(c.cfg.maxAge())
+	}
+	status.Bytes = n.bytes
+	status.MissingObjects = len(n.lastSweep.missing)
+	if points := n.state.points; len(points) > 0 {
+		status.Oldest = time.UnixMilli(points[0].Time)
+		if status.Newest.IsZero() {
+			status.Newest = time.UnixMilli(points[len(points)-1].Time)
+		}
+	}
+	due, hasVault := n.state.erasureDue(cut, c.cfg.maxAge())
+	status.KeepsErasedKeys = hasVault && n.lastSweep.keepsDeleted
+	erasedUpToCut := complete && n.vaultsSwept
+	if erasedUpToCut || status.ErasureDue.IsZero() {
+		status.ErasureDue = due
+	}
+}

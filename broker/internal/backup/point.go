@@ -1,0 +1,224 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// Exists reports whether a bucket holds a backup.
+func Exists(s Store) (bool, error) {
+	_, err := s.newestNumber(0)
+	if errors.Is(err, ErrNoBackup) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// Catalog lists what can be restored from a backup. Opening and using it doesn't change the backup.
+type Catalog struct {
+	store  Store
+	newest *state
+}
+
+// OpenCatalog reads the newest manifest. It returns [ErrNoBackup] if there is none.
+func OpenCatalog(s Store) (*Catalog, error) {
+	newest, err := s.loadNewest()
+	if unreadable, ok := errors.AsType[*ObjectError](err); ok && unreadable.isPermanent() {
+		err = fmt.Errorf("%w. If you have no other copy of it, move this manifest and all later ones out of the backup. "+
+			"You can then restore an earlier time, but must repeat any erasures since then", err)
+	}
+	return &Catalog{store: s, newest: newest}, err
+}
+
+// Cluster returns the ID of the cluster that owns the backup.
+func (c *Catalog) Cluster() string { return c.newest.Cluster }
+
+// Times returns the restorable instants, oldest first.
+func (c *Catalog) Times() []time.Time {
+	times := make([]time.Time, len(c.newest.points))
+	for i, p := range c.newest.points {
+		times[i] = time.UnixMilli(p.Time)
+	}
+	return times
+}
+
+func (c *Catalog) newestImage() (*metadata.Image, error) {
+	image, err := metadata.DecodeImage(c.newest.image)
+	if err != nil {
+		return nil, &ObjectError{Name: manifestName(c.newest.Number), Err: err}
+	}
+	return image, nil
+}
+
+// HighestEpoch returns an upper bound for the leader epochs in the backup.
+func (c *Catalog) HighestEpoch() (int32, error) {
+	image, err := c.newestImage()
+	if err != nil {
+		return 0, err
+	}
+	highest := image.Generation().FirstEpoch
+	for _, p := range image.Partitions() {
+		highest = max(highest, p.LeaderEpoch)
+	}
+	for _, known := range c.newest.chains { // a deleted vault isn't in the image
+		highest = max(highest, known.tail().Epoch)
+	}
+	return highest, nil
+}
+
+// At returns the last point at or before a time. The zero time selects the newest point.
+func (c *Catalog) At(at time.Time) (*Point, error) {
+	points := c.newest.points
+	if len(points) == 0 {
+		return nil, errors.New("the backup has no restorable time yet, because its first upload hasn't finished")
+	}
+	for _, p := range slices.Backward(points) {
+		if at.IsZero() || p.Time <= at.UnixMilli() {
+			return openPoint(c.store, p.Number)
+		}
+	}
+	return nil, fmt.Errorf("the backup doesn't go back to %s: choose %s or later", formatTime(at), formatTime(time.UnixMilli(points[0].Time)))
+}
+
+// formatTime spells a time as --restore-time accepts it.
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
+
+// Point is a restorable instant of a cluster.
+type Point struct {
+	// Manifest is the number of the point's manifest.
+	Manifest int64
+	Time     time.Time
+	Image    *metadata.Image
+	// TopicDefaults holds the default topic settings that the cluster's controller was started with.
+	TopicDefaults map[string]string
+
+	store  Store
+	chains map[partitionID]chain
+}
+
+// ReopenPoint reads the point that another node has chosen for a restore.
+func ReopenPoint(s Store, chosen metadata.Restore) (*Point, error) {
+	p, err := openPoint(s, chosen.Manifest)
+	if err == nil && (p.Image.ClusterID() != chosen.Cluster || p.Time.UnixMilli() != chosen.Time) {
+		return nil, errors.New("the other nodes are restoring a different backup: give all nodes the same --restore")
+	}
+	return p, err
+}
+
+func openPoint(s Store, number int64) (*Point, error) {
+	loaded, err := s.load(number)
+	if err != nil {
+		return nil, err
+	}
+	image, err := metadata.DecodeImage(loaded.image)
+	if err == nil && !loaded.Restorable {
+		err = errors.New("it isn't restorable")
+	}
+	if err != nil {
+		return nil, &ObjectError{Name: manifestName(number), Err: err}
+	}
+	return &Point{Manifest: number, Time: time.UnixMilli(loaded.Time), Image: image, TopicDefaults: loaded.TopicDefaults, store: s, chains: loaded.chains}, nil
+}
+
+// Range returns a partition's log start and log end offsets at this point, and how many bytes a restore downloads.
+func (p *Point) Range(topic metadata.UUID, partition int32) (start, end, bytes int64) {
+	c := p.chains[idOf(topic, partition)]
+	return c.Start, c.tail().End, c.bytes()
+}
+
+func (c chain) bytes() (total int64) {
+	for _, e := range c.Extents {
+		total += e.Size
+	}
+	return total
+}
+
+// maxOwnerWait limits how long a takeover watches the backup for signs of its owner.
+const maxOwnerWait = 30 * time.Second
+
+// CheckTakeOver returns an error if a cluster shouldn't take the backup over. requested is the time that the cluster is
+// restored to, or zero for the newest point. retention is its backup.retention.ms.
+func (c *Catalog) CheckTakeOver(requested time.Time, retention time.Duration) error {
+	if kept := c.newest.Retention; retention < kept {
+		return fmt.Errorf("the backup keeps its instants for %v, but this node would delete them after %v: add --set backup.retention.ms=%d. You can lower it afterward",
+			kept, retention, kept.Milliseconds())
+	}
+	if err := c.checkNotLeftOver(requested); err != nil {
+		return err
+	}
+	return c.checkOwnerHasStopped()
+}
+
+// checkNotLeftOver returns an error if the backed-up cluster was itself restored to the requested time. The setting has
+// then probably stayed in its configuration, and would discard everything that the cluster has stored since.
+func (c *Catalog) checkNotLeftOver(requested time.Time) error {
+	image, err := c.newestImage()
+	if err != nil || requested.IsZero() || image.Generation().Restore.Requested != requested.UnixMilli() {
+		return err
+	}
+	return fmt.Errorf("the backed-up cluster was itself restored to this time, and then ran until %s: remove --restore-time (restore.time) to get its newest data. "+
+		"If you really want to discard that data and go back again, use --restore-time %s",
+		formatTime(time.UnixMilli(c.newest.Time)), formatTime(requested.Add(time.Millisecond)))
+}
+
+// checkOwnerHasStopped returns an error if another manifest appears within two intervals of the last one.
+//
+// A running cluster that is idle writes nothing, so it goes unnoticed. [Point.TakeOver] is still safe then.
+func (c *Catalog) checkOwnerHasStopped() error {
+	last := c.newest
+	patience := min(2*last.Interval, maxOwnerWait)
+	left := min(patience, time.UnixMilli(last.Time).Add(patience).Sub(c.store.Now()))
+	for step := patience / 10; left > 0; left -= step {
+		if !c.store.Sleep(step) {
+			return errStopped
+		}
+		number, err := c.store.newestNumber(last.Number)
+		if err != nil {
+			return err
+		}
+		if number != last.Number {
+			return fmt.Errorf("cluster %s is still writing to the backup, and would lose it: for a rehearsal, leave out --backup. "+
+				"To replace that cluster, stop it first, or give the new one another backup.url", last.Cluster)
+		}
+	}
+	return nil
+}
+
+// takeOverAttempts is how often a takeover tries to get in between the manifests of a cluster that is still running.
+const takeOverAttempts = 10
+
+// TakeOver makes the cluster that is restored from this point the owner of the backup. If the previous owner is still
+// running, it stops uploading and deleting, and alerts. The existing points stay restorable.
+//
+// The new owner continues only the extents that this point has too. Later ones may reflect compaction by records that
+// the restored cluster will never have.
+func (p *Point) TakeOver(cluster string) error {
+	s := p.store
+	for attempt := 1; ; attempt++ {
+		newest, err := s.loadNewest()
+		if err != nil || newest.Cluster == cluster {
+			return err
+		}
+		h := newest.nextHeader()
+		h.Cluster = cluster
+		chains := maps.Clone(newest.chains)
+		for id, c := range newest.chains {
+			switch {
+			case !c.isVault():
+				chains[id] = p.chains[id].sharedWith(c)
+			case id.Retired == 0:
+				retire(chains, id, h.Number)
+				chains[id] = chain{Vault: c.Vault} // its successor is a vault even while it has no keys
+			}
+		}
+		if _, _, err = s.publish(newest, newest.manifestFor(h, newest.image, chains)); !errors.Is(err, fs.ErrExist) || attempt == takeOverAttempts {
+			return err
+		}
+	}
+}
