@@ -64,7 +64,7 @@ var commandGroups = []struct {
 	{"Run Leat:", []string{"broker", "console", "rollup"}},
 	{"Work with topics and records:", []string{"consume", "group", "produce", "topic"}},
 	{"Operate stream apps:", []string{"app", "entity", "topology"}},
-	{"Operate and repair a cluster:", []string{"cluster", "config", "log", "partition", "txn"}},
+	{"Operate and repair a cluster:", []string{"backup", "cluster", "config", "log", "partition", "txn"}},
 	{"Control access:", []string{"acl", "cert", "quota", "user"}},
 	{"Get help:", []string{"completion", "help", "version"}},
 }
