@@ -119,7 +119,7 @@ func (b *Broker) startBackup(context.Context) error {
 		// In a cluster, the other nodes continue the backup. A single broker may not run again for days.
 		if !b.cfg.clustered() && ctx.Err() == nil && !b.node.Backup.Flush(lastBackupTimeout) {
 			b.logger.Warn().Str("backup", b.backupTo.url).Str("reason", b.node.Backup.Status().Obstacle).
-				Msg("the backup lacks the newest records. It will catch up when this broker runs again")
+				Msg("the backup lacks the newest records. Remove the cause, and run this broker again")
 		}
 		return nil
 	})

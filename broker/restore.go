@@ -88,7 +88,7 @@ func (b *Broker) planRestore(ctx context.Context) (recovery.Origin, error) {
 	}
 	if b.takesOver() {
 		b.logger.Info().Str("backup", b.restoreFrom.url).Msg("making sure that no other cluster is writing to the backup")
-		if err := catalog.CheckTakeOver(b.cfg.Restore.time(), b.cfg.Backup.Retention); err != nil {
+		if err := catalog.CheckTakeOver(point, b.cfg.Backup.Retention); err != nil {
 			return recovery.Origin{}, err
 		}
 		if newest := catalog.Times()[len(catalog.Times())-1]; !newest.Equal(point.Time) {

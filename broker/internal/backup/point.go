@@ -48,19 +48,11 @@ func (c *Catalog) Times() []time.Time {
 	return times
 }
 
-func (c *Catalog) newestImage() (*metadata.Image, error) {
-	image, err := metadata.DecodeImage(c.newest.image)
-	if err != nil {
-		return nil, &ObjectError{Name: manifestName(c.newest.Number), Err: err}
-	}
-	return image, nil
-}
-
 // HighestEpoch returns an upper bound for the leader epochs in the backup.
 func (c *Catalog) HighestEpoch() (int32, error) {
-	image, err := c.newestImage()
+	image, err := metadata.DecodeImage(c.newest.image)
 	if err != nil {
-		return 0, err
+		return 0, &ObjectError{Name: manifestName(c.newest.Number), Err: err}
 	}
 	highest := image.Generation().FirstEpoch
 	for _, p := range image.Partitions() {
@@ -83,7 +75,8 @@ func (c *Catalog) At(at time.Time) (*Point, error) {
 			return openPoint(c.store, p.Number)
 		}
 	}
-	return nil, fmt.Errorf("the backup doesn't go back to %s: choose %s or later", formatTime(at), formatTime(time.UnixMilli(points[0].Time)))
+	return nil, fmt.Errorf("the backup doesn't go back to %s: leave the time out to get the newest instant, or choose one from %s on",
+		formatTime(at), formatTime(time.UnixMilli(points[0].Time)))
 }
 
 // formatTime spells a time as --restore-time accepts it.
@@ -142,29 +135,30 @@ func (c chain) bytes() (total int64) {
 // maxOwnerWait limits how long a takeover watches the backup for signs of its owner.
 const maxOwnerWait = 30 * time.Second
 
-// CheckTakeOver returns an error if a cluster shouldn't take the backup over. requested is the time that the cluster is
-// restored to, or zero for the newest point. retention is its backup.retention.ms.
-func (c *Catalog) CheckTakeOver(requested time.Time, retention time.Duration) error {
+// CheckTakeOver returns an error if a cluster that is restored from p shouldn't take the backup over. retention is that
+// cluster's backup.retention.ms.
+func (c *Catalog) CheckTakeOver(p *Point, retention time.Duration) error {
 	if kept := c.newest.Retention; retention < kept {
 		return fmt.Errorf("the backup keeps its instants for %v, but this node would delete them after %v: add --set backup.retention.ms=%d. You can lower it afterward",
 			kept, retention, kept.Milliseconds())
 	}
-	if err := c.checkNotLeftOver(requested); err != nil {
+	if err := c.checkInNewestHistory(p); err != nil {
 		return err
 	}
 	return c.checkOwnerHasStopped()
 }
 
-// checkNotLeftOver returns an error if the backed-up cluster was itself restored to the requested time. The setting has
-// then probably stayed in its configuration, and would discard everything that the cluster has stored since.
-func (c *Catalog) checkNotLeftOver(requested time.Time) error {
-	image, err := c.newestImage()
-	if err != nil || requested.IsZero() || image.Generation().Restore.Requested != requested.UnixMilli() {
+// checkInNewestHistory returns an error if a point is from before the last restore.
+//
+// A --restore-time that has stayed in the configuration always selects such a point. A takeover would then let everything
+// that the restored cluster has stored expire.
+func (c *Catalog) checkInNewestHistory(p *Point) error {
+	newest, err := c.At(time.Time{})
+	if err != nil || newest.Image.ClusterID() == p.Image.ClusterID() {
 		return err
 	}
-	return fmt.Errorf("the backed-up cluster was itself restored to this time, and then ran until %s: remove --restore-time (restore.time) to get its newest data. "+
-		"If you really want to discard that data and go back again, use --restore-time %s",
-		formatTime(time.UnixMilli(c.newest.Time)), formatTime(requested.Add(time.Millisecond)))
+	return fmt.Errorf("the time is from before the last restore, and the restored cluster ran until %s: remove --restore-time (restore.time) "+
+		"to get its newest data. If you really want to go back, give the new cluster another backup.url", formatTime(newest.Time))
 }
 
 // checkOwnerHasStopped returns an error if another manifest appears within two intervals of the last one.

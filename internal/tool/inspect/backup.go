@@ -66,7 +66,8 @@ func (c *Cluster) backupProblems() (problems []Problem) {
 
 func (b *Backup) lateProblem() Problem {
 	p := Problem{Severity: status.Warning, Title: "The backup is late", Detail: b.Obstacle,
-		Action: "Clients are not affected. Check that all nodes run with the same `--backup`, and can write to " + b.URL + ". The backup will then catch up by itself."}
+		Action: "Clients are not affected. Remove the cause, and the backup will catch up by itself. " +
+			"If none is named, check that all nodes run with the same `--backup`, and can write to " + b.URL + "."}
 	if age, ok := b.Age(); ok {
 		p.Title = fmt.Sprintf("The backup is late: a restore would lose the last %v", age.Round(time.Second))
 	}

@@ -204,8 +204,13 @@ func TestALeftoverRestoreTimeDoesNotDiscardNewerRecords(t *testing.T) {
 	expectRefusal(t, broker.Config{DataDir: t.TempDir(), Restore: leftover, Backup: broker.BackupSettings{URL: dir}}, "remove --restore-time")
 
 	// Both remedies work.
-	expectValues(t, []string{brokertest.Start(t, restoring(dir, time.Time{})...).Addr()}, "orders", "a", "b", "c")
-	expectValues(t, []string{brokertest.Start(t, backingUp(dir, restoring(dir, at.Add(time.Millisecond))...)...).Addr()}, "orders", "a", "b")
+	expectValues(t, []string{brokertest.Start(t, backingUp(t.TempDir(), restoring(dir, at)...)...).Addr()}, "orders", "a", "b")
+	newest := brokertest.Start(t, backingUp(dir, restoring(dir, time.Time{})...)...)
+	expectValues(t, []string{newest.Addr()}, "orders", "a", "b", "c")
+	newest.Stop()
+
+	// The time is still refused after that further restore.
+	expectRefusal(t, broker.Config{DataDir: t.TempDir(), Restore: leftover, Backup: broker.BackupSettings{URL: dir}}, "remove --restore-time")
 }
 
 // backupOfOrders returns a stopped broker's backup and data directory. The broker's shutdown backs up its records.
