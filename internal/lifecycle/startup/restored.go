@@ -85,6 +85,9 @@ func (e *env) findRestore(ctx context.Context, cluster string, commits deploy.Co
 func (e *env) consequencesOfRestore(old, program *deploy.Manifest) (lines []string) {
 	p := e.topics.Plan()
 	for _, feed := range p.Feeds {
+		if feed.IsLocal() { // standard input isn't another system
+			continue
+		}
 		lines = append(lines, fmt.Sprintf("Source %q %s.", feed.Name, feed.AfterRestore()))
 	}
 	convergences := program.Convergences(old)
