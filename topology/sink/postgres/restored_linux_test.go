@@ -44,7 +44,7 @@ func TestSinksConvergeAfterARestore(t *testing.T) {
 		table.Suppress("held", topology.UntilTimeLimit(time.Hour)).ToSink("suppressed", upsert("suppressed"))
 		changes.GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hourly").ToSink("hours", postgres.Upsert(db.URL, "hours",
 			func(k topology.WindowedKey[string], n int64) row {
-				return row{fmt.Sprint(k.Key, "@", k.StartTime().UTC().Hour()), fmt.Sprint(n)}
+				return row{fmt.Sprint(k.Key, "@", k.StartTime().UTC().Format("2006-01-02T15")), fmt.Sprint(n)}
 			}, postgres.CreateTable()))
 		plan, err := top.Build()
 		must(t, err)
@@ -107,7 +107,7 @@ func TestSinksConvergeAfterARestore(t *testing.T) {
 	db.Expect(t, "SELECT * FROM everything ORDER BY word", "[[changed old] [deleted 1] [kept 1] [later 1]]")
 	db.Expect(t, "SELECT * FROM filtered ORDER BY word", "[[deleted 1] [kept 1] [later 1]]")
 	db.Expect(t, "SELECT * FROM joined ORDER BY word", "[[changed old/1] [deleted 1/1] [kept 1/1] [later 1/1]]")
-	db.Expect(t, "SELECT * FROM hours WHERE word IN ('added@12', 'changed@12') ORDER BY word", "[[added@12 1] [changed@12 1]]")
+	db.Expect(t, "SELECT * FROM hours WHERE word ~ '^(added|changed)@' ORDER BY word", "[[added@2024-05-01T12 1] [changed@2024-05-01T12 1]]")
 	db.Expect(t, "SELECT count(*) FROM changes", "[[7]]")
 
 	send("last=1") // a second sweep would keep only this row
