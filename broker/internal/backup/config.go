@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/bucket"
 	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
@@ -28,6 +29,7 @@ type Config struct {
 	// The node sets the remaining fields.
 	scheduling.Runtime
 	NodeID  int32
+	DataDir DataDir
 	Cluster Cluster
 	// Hold is [replica.Manager.Hold].
 	Hold func() *replica.Hold
@@ -35,6 +37,14 @@ type Config struct {
 	TopicDefaults map[string]string
 	Random        io.Reader
 	Logger        zerolog.Logger
+}
+
+// DataDir is a node's data directory.
+type DataDir struct {
+	// ID is the ID with which the broker registers the directory. A copy of the directory has the same one.
+	ID   metadata.UUID
+	FS   vfs.FS
+	Path string
 }
 
 // Cluster connects a [Service] to its node and to the other nodes. It is safe for concurrent use.

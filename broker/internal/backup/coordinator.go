@@ -58,7 +58,7 @@ func (c *coordinator) step(epoch int32, status *health.Backup) (pause time.Durat
 		status.Obstacle = err.Error()
 	}
 	// A round fails whenever a broker restarts, so that is worth a warning only once the backup is late.
-	if err == nil || bucketFails || now.After(status.Due) {
+	if err == nil || bucketFails || errors.Is(err, errCopy) || now.After(status.Due) {
 		c.log(err, now)
 	}
 	soon := c.cfg.Interval / 10
@@ -128,9 +128,13 @@ func (c *coordinator) round(status *health.Backup) error {
 	if !k.collect(c.ask, c.cfg, n.epoch) {
 		return errStopped
 	}
+	if err := k.checkReceipts(); err != nil {
+		return err
+	}
 	chains := maps.Clone(n.state.chains)
 	behind := c.applyReports(k, chains)
 	h := c.nextHeader(k.time)
+	h.Receipts = k.receiptsAfter(n.state.Receipts)
 	obstacle := cmp.Or(k.check(), behind)
 	h.Restorable = obstacle == nil
 	if h.Restorable && c.mayExpire(k) { // no point expires while none is added
@@ -192,7 +196,8 @@ func (c *coordinator) plan(status health.Backup) (members []*member) {
 	plans := map[int32]*prepareRequest{}
 	for _, b := range image.Brokers() {
 		if image.Alive(b.ID) {
-			plans[b.ID] = &prepareRequest{Manifest: n.state.Number + 1, Witness: n.state.witness(), Rewrite: n.orders[b.ID], Status: status}
+			plans[b.ID] = &prepareRequest{Manifest: n.state.Number + 1, Witness: n.state.witness(), Receipts: n.state.Receipts,
+				Rewrite: n.orders[b.ID], Status: status}
 			members = append(members, &member{id: b.ID, plan: plans[b.ID]})
 		}
 	}

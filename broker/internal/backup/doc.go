@@ -38,6 +38,8 @@
 //     that has missed a removed tombstone or marker is copied again, and no chain reflects compaction beyond its end.
 //  4. An object is deleted only after a published manifest has given up every point that needs it (sweep.go).
 //  5. Erasable keys never enter a pack, and only the newest manifest's vault objects are kept (vault.go).
+//  6. Only the cluster that wrote the newest manifest writes the next one, unless a restore takes the backup over. A
+//     clone or an older snapshot of that cluster doesn't count (receipts.go).
 //
 // # Space
 //

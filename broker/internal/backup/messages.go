@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/health"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // request is a message from the coordinator to a broker. Exactly one of its pointers is set. The requests of a round
@@ -23,6 +24,8 @@ type prepareRequest struct {
 	Manifest int64
 	// Witness identifies the backup. A broker uploads nothing until it has found this manifest in its own bucket.
 	Witness witness
+	// Receipts comes from the newest manifest. A broker uploads nothing if it lacks its receipt.
+	Receipts receipts
 	// Chains lists the partitions that the broker leads and that are already in the backup.
 	Chains []chainEnd
 	// Rewrite is the background work that the broker should be doing, or nil.
@@ -63,6 +66,11 @@ type response struct {
 }
 
 type report struct {
+	// IsCopy means that the broker lacks its receipt, and so has uploaded nothing.
+	IsCopy bool
+	// ReceiptIn is the ID of the data directory that now has a receipt for this round. It is zero if the broker couldn't
+	// store one.
+	ReceiptIn  metadata.UUID
 	Partitions []progress
 	// Rewritten is set once the broker has finished its [rewriteOrder].
 	Rewritten *rewriteResult

@@ -27,6 +27,7 @@ func New(cfg Config) *Service {
 	cfg.Limits.fill()
 	s := &Service{cfg: cfg, wake: func() {}}
 	s.uploader.cfg = &s.cfg
+	s.uploader.receipts.cfg = &s.cfg
 	s.status = cfg.initialStatus()
 	return s
 }

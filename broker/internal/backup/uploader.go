@@ -19,12 +19,13 @@ const (
 	coordinatorPatience = 30 * time.Second
 )
 
-// uploader is a broker's side of the backup. It takes part in one round at a time, and keeps nothing across restarts.
-// It is safe for concurrent use.
+// uploader is a broker's side of the backup. It takes part in one round at a time, and keeps only its receipts across
+// restarts. It is safe for concurrent use.
 type uploader struct {
 	cfg *Config
 	// witnessed is the last witness that was found in this broker's bucket.
 	witnessed atomic.Pointer[witness]
+	receipts  receiptBook
 
 	mu        sync.Mutex
 	round     *round // nil if the coordinator is silent
@@ -39,7 +40,7 @@ type round struct {
 	hold    *replica.Hold
 	sources []*source
 	upload  *upload
-	job     *job[[]progress]
+	job     *job[report]
 }
 
 // end releases everything that a round holds.
@@ -66,11 +67,12 @@ func (u *uploader) handle(q *request) (response, error) {
 		return response{}, err
 	}
 	running.wait(reportPatience)
-	partitions, done, err := running.outcome()
+	result, done, err := running.outcome()
 	if !done || err != nil {
 		return response{}, err
 	}
-	return response{Report: &report{Partitions: partitions, Rewritten: rewrite.result()}}, nil
+	result.Rewritten = rewrite.result()
+	return response{Report: &result}, nil
 }
 
 // advance handles the requests that come before Upload.
@@ -135,7 +137,7 @@ func (u *uploader) stopRewrite() {
 }
 
 // startUpload starts a round's upload, unless it is already running.
-func (u *uploader) startUpload(id uint64) (*job[[]progress], *rewriting, error) {
+func (u *uploader) startUpload(id uint64) (*job[report], *rewriting, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.heard()
@@ -144,15 +146,28 @@ func (u *uploader) startUpload(id uint64) (*job[[]progress], *rewriting, error) 
 		return nil, nil, errUnknownRound
 	}
 	if r.job == nil {
-		r.job = startJob(u.cfg, func(s Store) ([]progress, error) {
-			defer r.upload.release()
-			if err := u.checkBucket(s, r.plan.Witness); err != nil {
-				return nil, err
-			}
-			return r.upload.run(s)
-		})
+		r.job = startJob(u.cfg, func(s Store) (report, error) { return u.runUpload(s, r) })
 	}
 	return r.job, u.rewrite, nil
+}
+
+// runUpload makes sure that this broker may write to the backup, and then uploads its share of a round.
+func (u *uploader) runUpload(s Store, r *round) (result report, err error) {
+	defer r.upload.release()
+	if err := u.checkBucket(s, r.plan.Witness); err != nil {
+		return report{}, err
+	}
+	stored, err := u.receipts.add(r.plan.Receipts, r.id)
+	switch {
+	case errors.Is(err, errCopy):
+		return report{IsCopy: true}, nil
+	case err != nil:
+		return report{}, err
+	case stored:
+		result.ReceiptIn = u.cfg.DataDir.ID
+	}
+	result.Partitions, err = r.upload.run(s)
+	return result, err
 }
 
 // checkBucket returns an error unless this broker's bucket is the coordinator's. Comparing URLs wouldn't be enough,

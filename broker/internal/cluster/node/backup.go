@@ -19,6 +19,8 @@ func (n *Node) newBackup() *backup.Service {
 	cfg := n.cfg.Backup
 	cfg.Runtime = n.cfg.Runtime
 	cfg.NodeID = n.ID
+	book := n.cfg.Membership.cfg.Book
+	cfg.DataDir = backup.DataDir{ID: n.cfg.Membership.Outcome().Directory.ID(), FS: book.disk, Path: book.dir}
 	cfg.Cluster = backupLink{n}
 	cfg.Hold = n.Replicas.Hold
 	cfg.TopicDefaults = n.cfg.Replicas.TopicDefaults
