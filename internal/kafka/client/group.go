@@ -22,6 +22,9 @@ var errNotStored = errors.New("the coordinator could not store the assignment, m
 
 // GroupConfig configures a consumer group member that uses the classic protocol. The caller controls the assignment:
 // each member sends user data when it joins, and the leader's Assign function computes the assignment from that data.
+//
+// If Assign or Assigned fails, the member joins again, unless the error is a permanent one from the cluster. To give up
+// instead, cancel the context of [Group.Run].
 type GroupConfig struct {
 	// Group is the name of the group. It is required.
 	Group string

@@ -61,17 +61,23 @@ func (a App) Pause(ctx context.Context) (*Pause, error) {
 func (a App) keepPaused(p *Pause, told chan<- struct{}) {
 	self := transition.Pauser(rand.Text())
 	var expiry *time.Timer
+	// The group would only join again after an error from a callback, so the callbacks have to stop it.
+	giveUp := func(cause error) error {
+		err := errors.Join(ErrPauseLost, cause)
+		p.stop(err)
+		return err
+	}
 	group := a.Client.NewGroup(client.GroupConfig{
 		Group: a.ID, Protocol: assign.Protocol, SessionTimeout: pauseSession,
 		UserData: func() []byte {
 			return assign.AppendMember(nil, assign.Member{Process: self.Process, Program: self.Program, Status: self.Status})
 		},
 		// Only the app's processes can assign its tasks. If the group makes this member its leader, it leaves.
-		Assign: func(context.Context, []client.Member) ([]client.Assignment, error) { return nil, ErrPauseLost },
+		Assign: func(context.Context, []client.Member) ([]client.Assignment, error) { return nil, giveUp(nil) },
 		Assigned: func(userData []byte) (bool, error) {
 			assignment, err := assign.DecodeTold(userData)
 			if err != nil || assignment.Census.Successor != self.Process {
-				return false, errors.Join(ErrPauseLost, err)
+				return false, giveUp(err)
 			}
 			if expiry == nil {
 				expiry = time.AfterFunc(LongestPause, func() { p.stop(ErrPauseExpired) })

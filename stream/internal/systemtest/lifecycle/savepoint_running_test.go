@@ -2,6 +2,7 @@ package lifecycle_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -17,6 +18,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
@@ -373,6 +375,18 @@ func TestSaveOutlastsOtherChanges(t *testing.T) {
 			other.run(numberedInput(topology.Version(test.version)))
 			other.checkNumbered(in.Name)
 		})
+	}
+}
+
+// A save that keeps rejoining the app's group would never end, and would keep the app rebalancing.
+func TestPauseIsGivenUpIfNoProcessGrantsIt(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(2, in.Name, out.Name)
+	c.run(numberedInput())
+	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
+	defer cancel()
+	if _, err := (offline.App{ID: c.config.AppID, Client: c.client}).Pause(ctx); !errors.Is(err, offline.ErrPauseLost) {
+		t.Errorf("got %v, want %v", err, offline.ErrPauseLost)
 	}
 }
 
