@@ -117,17 +117,14 @@ const (
 // load produces random records with acks=all, at the given rate or as fast as possible if it is 0. It returns each
 // record's latency, measured from the time at which the record was due.
 func (c *cluster) load(b *testing.B, perSecond float64, duration time.Duration) (latencies []time.Duration) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.addresses...), kgo.DefaultProduceTopic("load"), kgo.ProducerLinger(0),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.addresses...), kgo.DefaultProduceTopic("load"), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	must(b, err)
 	defer client.Close()
 	_, err = kadm.NewClient(client).CreateTopic(b.Context(), partitions, -1, nil, "load")
 	must(b, err)
 	values := make([]byte, 1<<20)
 	rand.Read(values)
-	for range partitions {
-		must(b, client.ProduceSync(b.Context(), &kgo.Record{}).FirstErr())
-	}
+	must(b, client.ProduceSync(b.Context(), &kgo.Record{}).FirstErr())
 	var mu sync.Mutex
 	began := time.Now()
 	for n := 0; time.Since(began) < duration; n++ {

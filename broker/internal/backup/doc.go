@@ -22,7 +22,7 @@
 //  1. Prepare. It tells each leader where the chains of its partitions end.
 //  2. Cut. Each leader notes its log ends, and holds back later records until all leaders have done so (cut.go).
 //  3. Upload. Each leader uploads what lies between the chains and the noted ends, and reports the new extents
-//     (uploader.go).
+//     (uploader.go). It spreads the upload over a few seconds (pace.go).
 //  4. Publish. The coordinator writes the next manifest, with the metadata as of the cut.
 //
 // A manifest is restorable if the cut was valid and every chain reaches its noted end. Otherwise it only records

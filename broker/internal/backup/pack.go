@@ -123,9 +123,16 @@ func (k *packer) undo(extents []placed) {
 	}
 }
 
-// upload uploads the packs, at most limit at a time.
-func (k *packer) upload(s Store, limit int) error {
-	return s.each(len(k.packs), limit, func(i int) error { return s.upload(k.packs[i].object, k.packs[i]) })
+// upload uploads the packs, at most limit at a time. It paces them for as long as isUrgent returns false.
+func (k *packer) upload(s Store, limit int, isUrgent func() bool) error {
+	bytes := int64(0)
+	for _, p := range k.packs {
+		bytes += p.object.Size
+	}
+	shared := newPace(s, bytes, k.cfg.Interval, isUrgent)
+	return s.each(len(k.packs), limit, func(i int) error {
+		return s.upload(k.packs[i].object, pacedReader{content: k.packs[i], pace: shared})
+	})
 }
 
 // extentsOf returns the final form of a range's extents. It fails if the uploaded bytes may differ from those that

@@ -207,7 +207,8 @@ func uploadRewritten(s Store, packs *packer, ranges []rewriteRange, pins []*pinn
 			packs.cfg.Logger.Warn().Msg("the backup cannot read older records again: " + problem)
 		}
 	}
-	if err := packs.upload(s, 2); err != nil {
+	neverUrgent := func() bool { return false }
+	if err := packs.upload(s, 2, neverUrgent); err != nil {
 		return nil, err
 	}
 	for i, r := range ranges {

@@ -86,6 +86,8 @@ func (s *Service) pause(d time.Duration) (waiters []func(), running bool) {
 // records that were acknowledged before the call. It has no effect unless this node is the active controller.
 func (s *Service) Flush(atMost time.Duration) bool {
 	began := s.cfg.Now()
+	s.uploader.isFlushing.Store(true)
+	defer s.uploader.isFlushing.Store(false)
 	var stopTimer func() bool
 	s.cfg.Wait(func(wake func()) {
 		s.mu.Lock()

@@ -10,6 +10,8 @@ type upload struct {
 	cfg      *Config
 	manifest int64
 	ranges   []*uploadRange
+	// isBehind is true if the ranges are as much as one round may upload, so that more is probably waiting.
+	isBehind bool
 }
 
 type uploadRange struct {
@@ -43,11 +45,12 @@ func planUpload(cfg *Config, plan *prepareRequest, sources []*source) *upload {
 		r.pinned, r.err = s.pin(r.step.from, r.step.to, left)
 		u.ranges = append(u.ranges, r)
 	}
+	u.isBehind = shared.spent()
 	return u
 }
 
-// run uploads the ranges, and reports on each of them.
-func (u *upload) run(s Store) ([]progress, error) {
+// run uploads the ranges, and reports on each of them. isAwaited reports whether someone is waiting for the upload.
+func (u *upload) run(s Store, isAwaited func() bool) ([]progress, error) {
 	packs := &packer{cfg: u.cfg, manifest: u.manifest}
 	packers := []*packer{packs}
 	for _, r := range u.ranges {
@@ -67,8 +70,9 @@ func (u *upload) run(s Store) ([]progress, error) {
 			r.placed, r.err = packs.add(r.pinned)
 		}
 	}
+	isUrgent := func() bool { return u.isBehind || isAwaited() }
 	for _, k := range packers {
-		if err := k.upload(s, parallelPacks); err != nil {
+		if err := k.upload(s, parallelPacks, isUrgent); err != nil {
 			return nil, err
 		}
 	}

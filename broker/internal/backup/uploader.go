@@ -26,6 +26,8 @@ type uploader struct {
 	// witnessed is the last witness that was found in this broker's bucket.
 	witnessed atomic.Pointer[witness]
 	receipts  receiptBook
+	// isFlushing is true during [Service.Flush].
+	isFlushing atomic.Bool
 
 	mu        sync.Mutex
 	round     *round // nil if the coordinator is silent
@@ -166,7 +168,7 @@ func (u *uploader) runUpload(s Store, r *round) (result report, err error) {
 	case stored:
 		result.ReceiptIn = u.cfg.DataDir.ID
 	}
-	result.Partitions, err = r.upload.run(s)
+	result.Partitions, err = r.upload.run(s, u.isFlushing.Load)
 	return result, err
 }
 
