@@ -103,16 +103,23 @@ type Config struct {
 	// StandbyReplicas is how many copies of each task's state other processes maintain. If a process fails, its tasks
 	// move to the standbys and resume without a restore. All processes must use the same value. Default: 0. Maximum: 16.
 	StandbyReplicas int
-	// MemoryBytes is the process's memory budget. The app divides it among caches, stores and network buffers, and tunes
-	// the garbage collector to stay within it. State that fits in memory is several times faster than state on disk.
+	// MemoryBytes is the app's memory budget in this process. The app divides it among caches, stores and network buffers.
+	// State that fits in memory is several times faster than state on disk. The default suits a process that does nothing
+	// else, so set a smaller budget if the app shares its process with a service.
 	//
-	// Global tables never spill to disk, and neither do stores if there is no StateDir. If they or your own code exceed
-	// the budget, the process grows and the app logs a warning. If one process runs several apps, their budgets add up.
-	// See docs/operations/memory.md.
+	// Global tables never spill to disk, and neither do stores if there is no StateDir, so they can exceed the budget. If
+	// one process runs several apps, their budgets add up. See TuneGC and docs/operations/memory.md.
 	//
 	// Default: the first available of GOMEMLIMIT, two thirds of the container's limit, a quarter of the machine's memory,
 	// and 1 GiB. Minimum: 16 MiB.
 	MemoryBytes int64
+	// TuneGC lets the app adjust the whole process's garbage collector while it runs. The app then uses MemoryBytes as Go's
+	// soft memory limit, lowers GOGC if stores dominate the heap, and logs a warning if the process needs more than its
+	// budget. It never overrides a limit or a GOGC that you have set. Package program sets TuneGC. Set it yourself only if
+	// MemoryBytes also covers the rest of your process.
+	//
+	// Default: the app leaves the collector alone, so the heap can grow to twice the budget unless you set GOMEMLIMIT.
+	TuneGC bool
 
 	// Guarantee is ExactlyOnce by default.
 	Guarantee Guarantee

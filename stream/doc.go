@@ -10,6 +10,10 @@
 // Use this package to embed an app in an existing service. For a standalone program with flags, logging and health
 // endpoints, use [github.com/leatlog/leat/stream/program].
 //
+// An App changes no process-wide settings, unless you set [Config.TuneGC]. But two of its dependencies import package
+// expvar, which publishes the process's command line at /debug/vars on http.DefaultServeMux. Don't serve that mux to the
+// public; see docs/operations/security.md.
+//
 // # Reading and writing
 //
 // [App.Table] queries a running app's state. [Writer], [Read] and [TopicView] access topics directly, with or without

@@ -153,7 +153,7 @@ func (a *App) closeAfter(p *process, err error) error {
 // the cluster are left to [startup.Deployer.Settle].
 func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.budget = budget.Budget(a.cfg.MemoryBytes)
-	if a.follower == nil { // a rebuild borrows its app's budget
+	if a.cfg.TuneGC && a.follower == nil { // a rebuild borrows its app's budget
 		p.atEnd(p.budget.Enforce(a.monitor.Log))
 	}
 	connection := a.cfg.client()

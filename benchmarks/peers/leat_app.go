@@ -206,6 +206,7 @@ func startLeatApp(job, app, broker, dir string, port stream.QueryPort) (*leatApp
 	}
 	config := stream.Config{AppID: app, Bootstrap: []string{broker}, StateDir: dir, Logger: zerolog.New(os.Stderr).Level(zerolog.WarnLevel)}
 	config.Query = port
+	config.TuneGC = true // as in a program
 	if isLimited {
 		config.MemoryBytes = budgetBytes
 	}

@@ -88,7 +88,7 @@ func runApp(bootstrap, url, dir string, tables []string) error {
 		return err
 	}
 	app, err := stream.New(plan, stream.Config{
-		AppID: "app", Bootstrap: []string{bootstrap}, StateDir: dir, MemoryBytes: budgetMiB << 20, Logger: zerolog.New(os.Stderr),
+		AppID: "app", Bootstrap: []string{bootstrap}, StateDir: dir, MemoryBytes: budgetMiB << 20, TuneGC: true, Logger: zerolog.New(os.Stderr),
 	})
 	if err != nil {
 		return err

@@ -80,3 +80,30 @@ func TestWhatAMinimalAppLinks(t *testing.T) {
 		t.Logf("%s: %d packages", strings.Join(app.arguments, " "), strings.Count(string(out), "\n"))
 	}
 }
+
+// Some packages add routes to http.DefaultServeMux when they are imported. docs/operations/security.md explains the two
+// imports that we can't avoid.
+func TestImportsAddNoOtherRoutes(t *testing.T) {
+	t.Chdir(repositoryRoot)
+	addsRoutes := []string{"expvar", "net/http/pprof", "golang.org/x/net/trace"}
+	documented := []string{
+		"github.com/dgraph-io/badger/v4 imports expvar", "github.com/dgraph-io/badger/v4/y imports expvar",
+		"github.com/prometheus/client_golang/prometheus imports expvar",
+	}
+	arguments := []string{"list", "-deps", "-f", "{{range .Imports}}{{$.ImportPath}} imports {{.}}\n{{end}}"}
+	for _, pkg := range public {
+		arguments = append(arguments, "./"+pkg)
+	}
+	list := exec.CommandContext(t.Context(), "go", arguments...)
+	list.Stderr = t.Output()
+	out, err := list.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.SplitSeq(string(out), "\n") {
+		_, imported, _ := strings.Cut(line, " imports ")
+		if slices.Contains(addsRoutes, imported) && !slices.Contains(documented, line) {
+			t.Errorf("%s, which adds routes to the default mux of our users' services: avoid that import", line)
+		}
+	}
+}

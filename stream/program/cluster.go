@@ -54,7 +54,7 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 		return nil, err
 	}
 	c.config = stream.Config{AppID: name, Bootstrap: to.Bootstrap, TLS: to.TLS, SASL: to.SASL, StateDir: filepath.Join(c.dir, "state"),
-		SchemaRegistry: (*serde.Registry)(to.Registry), Query: o.query, Logger: appLog, Metrics: c.metrics}
+		SchemaRegistry: (*serde.Registry)(to.Registry), Query: o.query, Logger: appLog, Metrics: c.metrics, TuneGC: true}
 	if ownBroker {
 		err = c.startBroker(ctx, o)
 	} else {

@@ -15,6 +15,8 @@
 // The arguments after the topology are optional parts. For example, [Serve] adds HTTP handlers, [Go] runs a
 // background function, and [Configure] adjusts the app's settings.
 //
+// A program owns its process, so it also tunes the garbage collector. See [stream.Config.TuneGC].
+//
 // Logs go to standard error, unless you use [Logger]. A terminal shows only startup messages and problems. A file or
 // pipe receives all messages as JSON.
 //

@@ -87,7 +87,7 @@ func (o *replayOptions) run(ctx context.Context, built *topology.Plan, c *cluste
 	}
 	report, err := replay.Run(ctx, replay.Config{
 		App: c.config.AppID, Plan: physical, Client: c.client, Range: o.times, Topics: o.topics, Dir: c.dir, MemoryBytes: c.config.MemoryBytes,
-		Diff: o.diff, Tolerance: o.tolerance, Examples: o.examples, Results: stdout, Timeout: o.timeout, Log: c.log,
+		TuneGC: c.config.TuneGC, Diff: o.diff, Tolerance: o.tolerance, Examples: o.examples, Results: stdout, Timeout: o.timeout, Log: c.log,
 	})
 	switch {
 	case err != nil && ctx.Err() != nil: // an interrupt normally exits with status 0, which here would mean "equal"

@@ -56,7 +56,7 @@ func run(args []string) error {
 	app, err := stream.New(p, stream.Config{
 		AppID: "tally", Bootstrap: strings.Split(*brokers, ","), InstanceID: *instance, StateDir: *dir, StandbyReplicas: *standbys, Workers: 2,
 		CommitInterval: 40 * time.Millisecond, CheckpointInterval: 500 * time.Millisecond,
-		SessionTimeout: 3 * time.Second, TransactionTimeout: 4 * time.Second,
+		SessionTimeout: 3 * time.Second, TransactionTimeout: 4 * time.Second, TuneGC: true,
 		Logger: zerolog.New(os.Stderr).Level(zerolog.InfoLevel).With().Timestamp().Logger(),
 	})
 	if err != nil {

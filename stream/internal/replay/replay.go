@@ -82,6 +82,8 @@ type Config struct {
 	Dir string
 	// MemoryBytes is the memory budget, or 0 for the default.
 	MemoryBytes int64
+	// TuneGC makes the garbage collector keep the whole process within the budget.
+	TuneGC bool
 	// Timeout is how long the tasks wait for calls, retries and fetches while none of them makes progress.
 	Timeout time.Duration
 	Log     zerolog.Logger
@@ -118,7 +120,9 @@ func Run(ctx context.Context, cfg Config) (_ *Report, err error) {
 		Config: cfg, budget: budget.Budget(cmp.Or(cfg.MemoryBytes, budget.Default())), graph: newGraph(cfg.Plan, cfg.App),
 		report: &Report{app: cfg.App, times: cfg.Range, diff: cfg.Diff}, logged: time.Now(),
 	}
-	defer r.budget.Enforce(cfg.Log)()
+	if cfg.TuneGC {
+		defer r.budget.Enforce(cfg.Log)()
+	}
 	entities, outputs := r.chooseEntities()
 	if err := r.graph.keep(outputs); err != nil {
 		return nil, err
