@@ -15,7 +15,7 @@ import (
 // Check looks for problems that would make [App.Run] fail at startup:
 //
 //   - an unreachable cluster
-//   - topics that are missing or don't match the topology
+//   - topics that don't match the topology, or are missing and won't be created by the App
 //   - incompatible output schemas
 //   - Permanent stores whose rows don't match the program's types
 //   - output topics that hold windows of another size

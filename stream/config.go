@@ -142,7 +142,8 @@ type Config struct {
 	// Compression is the codec for output, repartition and changelog topics: none, gzip, snappy, lz4
 	// or zstd. Default: snappy, which is the fastest (see docs/contributing/measurements.md).
 	Compression string
-	// ReplicationFactor is the number of replicas for internal topics. Default: the cluster's default.
+	// ReplicationFactor is the number of replicas for internal topics and for the topics of the app's entities.
+	// Default: the cluster's default.
 	ReplicationFactor int16
 	// SessionTimeout is how long a process can miss heartbeats before its tasks are reassigned. Tasks move sooner if the
 	// process is known to be dead; see LivenessListen and StateDir. Default: 10 seconds.

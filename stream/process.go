@@ -149,8 +149,8 @@ func (a *App) closeAfter(p *process, err error) error {
 	return err
 }
 
-// connect connects to the cluster, compares the plan with the deployed one, and creates the components. Changes to
-// the cluster are left to [startup.Deployer.Settle].
+// connect connects to the cluster, compares the plan with the deployed one, and creates the components. It creates
+// a new entity's commands and replies topics, but leaves other changes to the cluster to [startup.Deployer.Settle].
 func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.budget = budget.Budget(a.cfg.MemoryBytes)
 	if a.cfg.TuneGC && a.follower == nil { // a rebuild borrows its app's budget
@@ -186,6 +186,9 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 		return err
 	}
 	if err := rescue.CheckStart(ctx, a.rescueProgram(p.client)); err != nil {
+		return err
+	}
+	if err := a.createMessageTopics(ctx, p.client); err != nil {
 		return err
 	}
 	if err := a.prepareDeploy(ctx, p); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/declared"
 	"github.com/leatlog/leat/stream/internal/poller"
 	"github.com/leatlog/leat/stream/internal/positions"
 	"github.com/leatlog/leat/stream/internal/progressmeter"
@@ -53,6 +54,20 @@ func (a *App) newStartupConfig(c *client.Client) startup.Config {
 		StateDir: cfg.StateDir, AcceptLostRecords: cfg.AcceptLostRecords, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
 		SampleBytes: int(cfg.MemoryBytes / 8), AtLeastOnce: cfg.Guarantee == AtLeastOnce, Rescale: cfg.Rescale,
 	}
+}
+
+// createMessageTopics creates the commands and replies topics that the app's entities lack. It can't wait until the process
+// takes over, because the commands topic determines the entity's tasks, and clients may already be sending to it.
+func (a *App) createMessageTopics(ctx context.Context, c *client.Client) error {
+	if a.follower != nil { // this App only rebuilds stores for another one, which has created the topics
+		return nil
+	}
+	own := declared.Topics{Plan: a.plan, Client: c, Log: a.monitor.Log, Bootstrap: a.cfg.Bootstrap, ReplicationFactor: a.cfg.ReplicationFactor}
+	_, missing, err := own.Find(ctx, a.plan.MessageTopics())
+	if err != nil {
+		return err
+	}
+	return own.Create(ctx, missing)
 }
 
 // newTopicParts creates the components without asking the cluster.

@@ -152,6 +152,7 @@ var layers = []layer{
 		{"internal/lifecycle/downstream", impure},
 		{"internal/lifecycle/offline", impure},
 		{"internal/tool/inspect", impure},
+		{"stream/internal/declared", impure},
 		{"stream/internal/included", impure},
 		{"stream/internal/poller", impure},
 		{"topology/internal/operator/stateless", pure},

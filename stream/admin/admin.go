@@ -1,6 +1,7 @@
 // Package admin performs maintenance on the data that an app stores in its cluster. It backs the leat command and the
 // flags of package program, and you can call it from your own deploy scripts.
 //
+//   - [CreateTopics] creates the topics that a topology reads and writes.
 //   - [ComparePlan] checks whether a new version can use the deployed version's state.
 //   - [Reset] deletes a stopped app's state and rewinds its inputs.
 //   - [Rescale] spreads a stopped app over more partitions.

@@ -40,3 +40,35 @@ func Example() {
 	fmt.Println("compatible:", comparison.Compatible())
 	// Output: compatible: true
 }
+
+func ExampleCreateTopics() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "example-")
+	if err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(dir)
+	b, err := broker.Start(ctx, broker.Config{DataDir: dir, Listen: "127.0.0.1:0"})
+	if err != nil {
+		panic(err)
+	}
+	defer b.Close()
+
+	t := topology.New()
+	orders := topology.NewTopic("orders", serde.String, serde.String, topology.Partitions(2))
+	t.From(orders).GroupByKey().Count("counts").To(topology.NewTopic("totals", serde.String, serde.Int64, topology.Compacted()))
+	plan, err := t.Build()
+	if err != nil {
+		panic(err)
+	}
+	for range 2 {
+		report, err := admin.CreateTopics(ctx, plan, stream.Config{AppID: "shop", Bootstrap: []string{b.Addr()}}, admin.CreateTopicsOptions{})
+		if err != nil {
+			panic(err)
+		}
+		fmt.Println("created:", report.Topics)
+	}
+	// Output:
+	// created: [orders totals]
+	// created: []
+}

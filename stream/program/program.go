@@ -333,7 +333,7 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	}
 	r.watchState(c.config.OnState)
 	if o.plan == "" || c.broker != nil { // --plan must not modify a shared cluster
-		if err := r.prepareTopics(ctx, o.createTopics); err != nil {
+		if err := r.prepareTopics(ctx, built, o.createTopics); err != nil {
 			return err
 		}
 	}

@@ -124,7 +124,7 @@ func (l *reloader) runUntilReload(ctx context.Context, o *options, v version, r 
 				loaded.built, err = loaded.build()
 			}
 			if err == nil {
-				err = r.with(loaded, c).prepareTopics(ctx, o.createTopics)
+				err = r.with(loaded, c).prepareTopics(ctx, loaded.built, o.createTopics)
 			}
 			if err == nil {
 				stop()

@@ -90,6 +90,16 @@ func (p *Physical) ExternalTopics() []string {
 	return names
 }
 
+// MessageTopics returns the commands and replies topics of the plan's entities. They are external topics, because other
+// programs use them too, but the app creates them.
+func (p *Physical) MessageTopics() []string {
+	var names []string
+	for _, e := range p.Entities {
+		names = append(names, e.Name+entityinfo.CommandsSuffix, e.Name+entityinfo.RepliesSuffix)
+	}
+	return names
+}
+
 // SettingsOf returns the settings for creating a missing topic. If the program declares no partition count, the topic
 // takes the count of the topics it is joined with, because the cluster's default might not match. existing holds the
 // partition counts of the topics that exist.

@@ -74,6 +74,7 @@ type EncodedEvent struct {
 // Suffixes of an entity's topic names.
 const (
 	CommandsSuffix = "-commands"
+	RepliesSuffix  = "-replies"
 	EventsSuffix   = "-events"
 	CatalogSuffix  = "-catalog"
 )

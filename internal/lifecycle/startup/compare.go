@@ -117,7 +117,12 @@ func (c *Checker) missingOutputs(ctx context.Context) ([]string, error) {
 
 // Check returns an error if the topics that the plan reads and writes do not fit it. It changes nothing.
 func (c *Checker) Check(ctx context.Context) error {
-	if _, err := c.topics.LayOut(ctx); err != nil {
+	missing, err := c.missingOutputs(ctx)
+	if err != nil {
+		return err
+	}
+	createdAtStart := slices.DeleteFunc(missing, func(name string) bool { return !slices.Contains(c.topics.Plan().MessageTopics(), name) })
+	if _, err := c.topics.LayOut(ctx, createdAtStart...); err != nil {
 		return err
 	}
 	program := c.topics.Manifest()

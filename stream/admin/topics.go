@@ -1,0 +1,78 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/declared"
+	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/rescue"
+	"github.com/leatlog/leat/topology"
+)
+
+// CreateTopicsOptions configures [CreateTopics].
+type CreateTopicsOptions struct {
+	// DryRun returns the report, but creates nothing.
+	DryRun bool
+}
+
+// CreateTopicsReport describes what [CreateTopics] does.
+type CreateTopicsReport struct {
+	// Topics lists the topics that were missing.
+	Topics []string `json:"topics"`
+	// Commands holds a leat command for each of Topics, with which an administrator could create it.
+	Commands []string `json:"commands"`
+}
+
+// CreateTopics creates the missing topics that p reads, writes or declares, with the settings that were passed to
+// topology.NewTopic. An app creates its internal topics and those of its sources and entities by itself, but won't start
+// without its other inputs and outputs. You can call CreateTopics before every start, even from several processes at once.
+//
+// An existing topic keeps its settings. If they differ from the declaration, CreateTopics logs the difference. If an
+// entity's events topic has been lost, CreateTopics returns [stream.ErrTopicLost] and creates nothing.
+func CreateTopics(ctx context.Context, p *topology.Plan, cfg stream.Config, options CreateTopicsOptions) (*CreateTopicsReport, error) {
+	if err := member.CheckAppID(cfg.AppID); err != nil {
+		return nil, err
+	}
+	c, err := connect(cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	topics := declared.Topics{
+		Plan: plan.Open(p).For(cfg.AppID), Client: c, Log: cfg.Logger, Bootstrap: cfg.Bootstrap, ReplicationFactor: cfg.ReplicationFactor,
+	}
+	report, err := createTopics(ctx, topics, cfg, options)
+	if err != nil {
+		return nil, fmt.Errorf("stream: app %q: %w", cfg.AppID, err)
+	}
+	return report, nil
+}
+
+func createTopics(ctx context.Context, topics declared.Topics, cfg stream.Config, options CreateTopicsOptions) (*CreateTopicsReport, error) {
+	program := rescue.Program{App: cfg.AppID, Plan: topics.Plan, Client: topics.Client, StateDir: cfg.StateDir}
+	if err := rescue.CheckStart(ctx, program); err != nil {
+		return nil, err
+	}
+	names := declared.Names(topics.Plan)
+	partitions, missing, err := topics.Find(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if count, exists := partitions[name]; exists {
+			topics.LogOtherSettings(ctx, name, count)
+		}
+	}
+	report := &CreateTopicsReport{}
+	for _, m := range missing {
+		report.Topics = append(report.Topics, m.Name)
+		report.Commands = append(report.Commands, m.Command)
+	}
+	if options.DryRun {
+		return report, nil
+	}
+	return report, topics.Create(ctx, missing)
+}
