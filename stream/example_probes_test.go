@@ -3,14 +3,15 @@ package stream_test
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// A service with its own HTTP server can answer Kubernetes probes with Live and Ready.
-func ExampleApp_Ready() {
+// A service with its own HTTP server can answer Kubernetes probes.
+func ExampleApp_ReadyHandler() {
 	t := topology.New()
 	t.From(topology.NewTopic("orders", serde.String, serde.String)).GroupByKey().Count("orders-of")
 	plan, err := t.Build()
@@ -22,16 +23,15 @@ func ExampleApp_Ready() {
 		panic(err)
 	}
 	mux := http.NewServeMux()
-	for path, probe := range map[string]func() error{"/livez": app.Live, "/readyz": app.Ready} {
-		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) {
-			if err := probe(); err != nil {
-				http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			}
-		})
+	mux.Handle("GET /livez", app.LiveHandler())
+	mux.Handle("GET /readyz", app.ReadyHandler())
+
+	for _, path := range []string{"/livez", "/readyz"} {
+		response := httptest.NewRecorder()
+		mux.ServeHTTP(response, httptest.NewRequest(http.MethodGet, path, nil))
+		fmt.Print(response.Code, " ", response.Body)
 	}
-	fmt.Println(app.Live())
-	fmt.Println(app.Ready())
 	// Output:
-	// <nil>
-	// stream: the app is not ready: its state is created
+	// 200 ok
+	// 503 stream: the app is not ready: its state is created
 }

@@ -1,6 +1,7 @@
 package program
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -91,12 +92,13 @@ func (r *Running) partFailed(ctx context.Context, err error) error {
 	return unlessInterrupted(ctx, err)
 }
 
-// checkReady returns an error if the program isn't ready for requests.
-func (r *Running) checkReady() error {
-	if err := r.App.Ready(); err != nil || r.pending.serving.Load() == 0 {
-		return err
+// serveReadiness reports whether the app is ready and the program's handlers are registered.
+func (r *Running) serveReadiness(w http.ResponseWriter, request *http.Request) {
+	if r.pending.serving.Load() == 0 {
+		r.App.ReadyHandler().ServeHTTP(w, request)
+		return
 	}
-	return errAddingPages
+	answerProbe(w, cmp.Or(r.App.Ready(), errAddingPages))
 }
 
 // servePage dispatches a request to Mux. While handlers are still being registered, unknown paths return status 503.

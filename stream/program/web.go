@@ -3,7 +3,6 @@ package program
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	stdlog "log"
@@ -139,16 +138,9 @@ func answerProbe(w http.ResponseWriter, err error) {
 func (w *web) addPages(r *Running, c *cluster) {
 	r.URL = w.url
 	w.offerEntrance(r)
-	r.Mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { answerProbe(w, r.App.Live()) })
-	r.Mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answerProbe(w, r.checkReady()) })
-	r.Mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
-		health := r.App.Health()
-		w.Header().Set("Content-Type", "application/json")
-		if health.State == stream.Failed {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-		_ = json.NewEncoder(w).Encode(health) // fails only if the client has disconnected
-	})
+	r.Mux.Handle("GET /livez", r.App.LiveHandler())
+	r.Mux.HandleFunc("GET /readyz", r.serveReadiness)
+	r.Mux.Handle("GET /health", r.App.HealthHandler())
 	r.Mux.Handle("GET /metrics", promhttp.HandlerFor(c.metrics, promhttp.HandlerOpts{}))
 }
 
