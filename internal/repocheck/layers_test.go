@@ -237,6 +237,7 @@ var layers = []layer{
 	}},
 	{"libraries on top of the app", []entry{
 		{"stream/admin", impure},
+		{"stream/console", impure},
 		{"stream/eventsource", impure},
 		{"stream/gokastream", impure},
 		{"stream/internal/follow", impure},

@@ -3,24 +3,25 @@
 package program
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"sync"
+	"time"
 
-	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/tool/console"
-	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/internal/security/httpguard"
+	"github.com/leatlog/leat/stream/console"
+	"github.com/leatlog/leat/topology"
 )
 
 // defaultConsole is the default of --console in [Main].
-const defaultConsole = console.DefaultAddress
+const defaultConsole = "127.0.0.1:9645"
 
 // serveConsole serves the web console until stop is called. The console has its own port, because the --http address
 // may be public, and because the program's pages must not share the console's origin.
-func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), err error) {
+func (o *options) serveConsole(ctx context.Context, built *topology.Plan, r *Running) (stop func(), err error) {
 	if o.console == "" || (o.batch && !o.given["console"]) {
 		return func() {}, nil
 	}
@@ -28,12 +29,15 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 		r.log.Info().Msg("the web console is off, because it would let any user on this machine use the app's credentials: to allow that, use --console " + o.console)
 		return func() {}, nil
 	}
-	pages, err := console.New(console.Config{ExcludeTopics: strings.Fields(strings.ReplaceAll(o.consoleExclude, ",", " ")), Logger: r.log,
-		RollupApp: rollupApp(r),
-		Schemas:   r.plan.SchemaConverter(r.Config.SchemaRegistry),
-		Apps:      query.Port(r.Config.Query).Credentials(),
-		Visitor:   console.Anonymous(client.Config{Bootstrap: r.Config.Bootstrap, Dialer: r.Config.Dialer, TLS: r.Config.TLS, SASL: r.Config.SASL})})
-	if err = cmp.Or(err, console.CheckAddress(o.console)); err != nil {
+	if !httpguard.IsLoopback(o.console) {
+		return nil, fmt.Errorf("this console has no login, so it cannot listen on %q: "+
+			"use an address such as %s, and connect from other machines through a tunnel", o.console, defaultConsole)
+	}
+	config := r.Config
+	config.Logger = r.log // on a terminal, the app's logger shows only problems
+	excluded := strings.Fields(strings.ReplaceAll(o.consoleExclude, ",", " "))
+	pages, err := console.New(built, config, console.Options{NoLogin: true, ExcludeTopics: excluded})
+	if err != nil {
 		return nil, err
 	}
 	l, err := listen(o.console, o.given["console"])
@@ -42,10 +46,13 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 	}
 	r.ConsoleURL = "http://" + l.Addr().String()
 	r.log.Info().Str("console", r.ConsoleURL).Msg("serving the web console")
+	server := &http.Server{Handler: httpguard.Protect(pages), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 128 << 10}
 	ctx, cancel := context.WithCancel(ctx)
+	context.AfterFunc(ctx, func() { _ = server.Close() })
 	var serving sync.WaitGroup
 	serving.Go(func() {
-		if err := pages.Serve(ctx, l); err != nil {
+		defer pages.Close()
+		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 			r.log.Warn().Err(err).Msg("the web console has stopped")
 		}
 	})
@@ -53,16 +60,4 @@ func (o *options) serveConsole(ctx context.Context, r *Running) (stop func(), er
 		cancel()
 		serving.Wait()
 	}, nil
-}
-
-// rollupApp returns the app ID if the app rolls up metrics, or "".
-func rollupApp(r *Running) string {
-	for _, s := range r.plan.SubTopologies {
-		for _, o := range s.Operators {
-			if o.Holds == prop.HoldsSamples {
-				return r.Config.AppID
-			}
-		}
-	}
-	return ""
 }

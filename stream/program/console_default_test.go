@@ -9,15 +9,23 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 func TestConsoleWithALoginIsOffByDefault(t *testing.T) {
+	top := topology.New()
+	top.From(topology.NewTopic("lines", serde.String, serde.String)).GroupByKey().Count("counts")
+	built, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := stream.Config{Bootstrap: []string{"127.0.0.1:1"}, TLS: &tls.Config{}}
 	for given, want := range map[bool]string{false: "the web console is off", true: "serving the web console"} {
 		var log strings.Builder
 		o := options{console: "127.0.0.1:0", given: map[string]bool{"console": given}}
-		stop, err := o.serveConsole(t.Context(), &Running{Config: stream.Config{TLS: &tls.Config{}}, plan: &plan.Physical{}, log: zerolog.New(&log)})
+		stop, err := o.serveConsole(t.Context(), built, &Running{Config: config, log: zerolog.New(&log)})
 		if err != nil {
 			t.Fatal(err)
 		}

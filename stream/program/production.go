@@ -5,6 +5,8 @@ package program
 import (
 	"context"
 	"errors"
+
+	"github.com/leatlog/leat/topology"
 )
 
 // This file replaces broker.go and console.go, the only files that import the broker and the console.
@@ -16,7 +18,7 @@ func (*cluster) startBroker(context.Context, *options) error {
 		"name a cluster with --bootstrap, --command-config, --profile or KAFKA_BOOTSTRAP_SERVERS")
 }
 
-func (o *options) serveConsole(context.Context, *Running) (stop func(), err error) {
+func (o *options) serveConsole(context.Context, *topology.Plan, *Running) (stop func(), err error) {
 	if o.console != "" {
 		return nil, errors.New("the program was built with the tag leat_production, so it has no web console: leave out --console, and run `leat console`")
 	}

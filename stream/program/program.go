@@ -379,7 +379,7 @@ func (p *Program) prepare(ctx context.Context, o *options, built *topology.Plan,
 
 // runParts runs the app, the servers and the parts until the program ends.
 func (p *Program) runParts(ctx context.Context, o *options, first version, r *Running, c *cluster, w *web) error {
-	stopConsole, err := o.serveConsole(ctx, r)
+	stopConsole, err := o.serveConsole(ctx, first.built, r)
 	if err != nil {
 		return err
 	}

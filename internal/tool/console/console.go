@@ -41,6 +41,11 @@ type Config struct {
 	RollupApp string
 	// Open allows unauthenticated visitors from non-loopback addresses.
 	Open bool
+	// Prefix is the path under which the console is mounted, such as "/admin/leat". Requests must still contain it. Default:
+	// the console is at the root.
+	Prefix string
+	// Secret is the key for deriving CSRF tokens. Consoles behind one load balancer need the same one. Default: random.
+	Secret string
 	// Logger logs the changes that visitors make.
 	Logger zerolog.Logger
 }
@@ -71,7 +76,6 @@ func AdminCaller(r *http.Request) Visitor {
 // parses no templates. It is safe for concurrent use.
 type Console struct {
 	cfg    Config
-	secret string // key for deriving CSRF tokens
 	mux    func() *http.ServeMux
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
@@ -91,18 +95,22 @@ type Console struct {
 	running  sync.WaitGroup
 }
 
-// New returns a console. It returns an error for an invalid pattern or certificate.
+// New returns a console. It returns an error for an invalid pattern, prefix or certificate.
 func New(cfg Config) (*Console, error) {
 	for _, pattern := range cfg.ExcludeTopics {
 		if _, err := path.Match(pattern, ""); err != nil {
 			return nil, fmt.Errorf("invalid pattern %q for excluded topics: use a name, with * for any characters", pattern)
 		}
 	}
+	if err := checkPrefix(cfg.Prefix); err != nil {
+		return nil, err
+	}
+	cfg.Secret = cmp.Or(cfg.Secret, rand.Text())
 	ports, err := status.NewClientWithDialer(cmp.Or(cfg.Apps, status.CredentialsFrom(os.Getenv)), cfg.Logger, cfg.DialApps)
 	if err != nil {
 		return nil, err
 	}
-	c := &Console{cfg: cfg, ports: ports, secret: rand.Text(), sessions: map[sessionKey]*session{}, searchLimits: defaultSearchLimits,
+	c := &Console{cfg: cfg, ports: ports, sessions: map[sessionKey]*session{}, searchLimits: defaultSearchLimits,
 		partTimeout: defaultPartTimeout, pageScan: 250 * time.Millisecond, refresh: 2 * time.Second, linger: 15 * time.Minute}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.mux = sync.OnceValue(c.routes)
@@ -142,8 +150,13 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "other sites cannot embed the console: use a link", http.StatusForbidden)
 		return
 	}
+	c.servePrefixed(w, r)
+}
+
+// route serves a request whose path no longer has the prefix.
+func (c *Console) route(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/" && c.cfg.RollupApp != "" {
-		http.Redirect(w, r, c.sections()[0].Path, http.StatusFound)
+		http.Redirect(w, r, c.cfg.Prefix+c.sections()[0].Path, http.StatusFound)
 		return
 	}
 	ctx, cancel := context.WithCancel(r.Context())
@@ -154,7 +167,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // token returns the CSRF token that a user must send with every change.
 func (c *Console) token(user string) string {
-	mac := hmac.New(sha256.New, []byte(c.secret))
+	mac := hmac.New(sha256.New, []byte(c.cfg.Secret))
 	mac.Write([]byte(user))
 	return hex.EncodeToString(mac.Sum(nil))
 }

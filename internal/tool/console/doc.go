@@ -22,5 +22,7 @@
 // "content". The same data is served as HTML at /PATH, as JSON at /api/PATH, and as server-sent events at /events/PATH.
 // Each event updates the elements that have both an id and a data-live attribute.
 //
+// Write links as if the console were at the root, and put them in double quotes. prefix.go adds [Config.Prefix] to them.
+//
 // The content security policy forbids inline scripts and styles. Use classes, SVG attributes and <meter> elements instead.
 package console

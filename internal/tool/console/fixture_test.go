@@ -72,7 +72,7 @@ func fixtureWith(t *testing.T, bootstrap []string, configure func(*Console)) *fi
 		cancel()
 		must(t, <-served)
 	})
-	return &fixture{t, bootstrap, cl, c, "http://" + l.Addr().String(), nil}
+	return &fixture{t, bootstrap, cl, c, "http://" + l.Addr().String() + c.cfg.Prefix, nil}
 }
 
 // topic creates a topic. Settings have the form name=value.

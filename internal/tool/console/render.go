@@ -80,7 +80,7 @@ func (c *Console) render(r *http.Request, name, part string, data any) (string, 
 	user := c.cfg.Visitor(r).User
 	var html strings.Builder
 	err = t.ExecuteTemplate(&html, part, view{data, name, strings.TrimPrefix(r.URL.EscapedPath(), "/events"), r.URL.Query(), user, c.token(user), c.sections()})
-	return makeVisible(html.String()), err
+	return makeVisible(c.prefixLinks(html.String())), err
 }
 
 // respond writes data as JSON or HTML. If it returns an error, nothing has been written.

@@ -92,6 +92,7 @@ func (m router) change(path string, do func(ctx context.Context, r *request) (re
 		}
 		r.snapshots.forget()
 		m.console.cfg.Logger.Info().Str("user", r.User).Str("from", r.RemoteAddr).Str("path", r.URL.EscapedPath()).Msg("change made in the console")
+		next = m.console.cfg.Prefix + next
 		if wantsJSON(r.Request) {
 			w.Header().Set("Location", next)
 			return writeJSON(w, http.StatusOK, result)

@@ -2,6 +2,11 @@
 const byId = id => document.getElementById(id);
 const parse = html => new DOMParser().parseFromString(html, "text/html");
 
+// root is the path under which the console is mounted, without a final slash.
+const root = new URL("..", import.meta.url).pathname.slice(0, -1);
+// variantOf returns the address of a page's JSON ("/api") or live updates ("/events").
+const variantOf = (variant, {pathname, search}) => `${location.origin}${root}${variant}${pathname.slice(root.length)}${search}`;
+
 // morph updates node to match next. It reuses existing nodes where possible, to preserve focus and scroll positions.
 function morph(node, next) {
   if (node.isEqualNode(next)) return;
@@ -40,7 +45,7 @@ function listen() {
     return;
   }
   if (events) return;
-  events = new EventSource(`${location.origin}/events${location.pathname}${location.search}`);
+  events = new EventSource(variantOf("/events", location));
   events.addEventListener("content", event => {
     const next = parse(JSON.parse(event.data));
     for (const part of document.querySelectorAll("[data-live]")) morph(part, next.getElementById(part.id) ?? part);
@@ -73,8 +78,8 @@ document.addEventListener("submit", async event => {
   form.ariaBusy = "true";
   form.querySelector("[role=alert]")?.remove();
   try {
-    const {pathname, search} = new URL(form.getAttribute("action") ?? "", location);
-    const response = await fetch(`${location.origin}/api${pathname}${search}`, {method: "POST", body: new FormData(form, event.submitter)});
+    const action = new URL(form.getAttribute("action") ?? "", location);
+    const response = await fetch(variantOf("/api", action), {method: "POST", body: new FormData(form, event.submitter)});
     if (!response.ok) {
       throw new Error(response.headers.get("Content-Type") === "application/json" ? (await response.json()).error : await response.text());
     }
@@ -116,7 +121,7 @@ async function search() {
   const text = query.value;
   let found = null;
   try {
-    const response = await fetch(`${location.origin}/search?q=${encodeURIComponent(text)}`);
+    const response = await fetch(`${location.origin}${root}/search?q=${encodeURIComponent(text)}`);
     found = parse(await response.text()).querySelector(".results, [role=alert]");
   } catch {
     // Fall through to the notice below.
