@@ -75,7 +75,7 @@ var onlyIn = map[string][]string{
 var public = []string{
 	"broker", "broker/brokertest", "broker/s3backup", "state", "state/badger", "state/memory", "state/statetest",
 	"stream", "stream/awslogin", "stream/eventsource", "stream/gokastream", "stream/program", "stream/streamtest", "topology", "topology/serde",
-	"stream/admin", "stream/console", "stream/personal", "stream/report", "stream/tracing",
+	"stream/admin", "stream/console", "stream/maintenance", "stream/personal", "stream/report", "stream/tracing",
 	"topology/serde/schema", "topology/debezium",
 	"topology/sketch",
 	"topology/source/file", "topology/source/httpsource", "topology/source/kafkasource", "topology/source/natssource", "topology/source/pgsource",

@@ -244,7 +244,8 @@ var layers = []layer{
 		{"stream/metrics", impure},
 		{"stream/streamtest", impure},
 	}},
-	{"vaults", []entry{
+	{"vaults and maintenance commands", []entry{
+		{"stream/maintenance", impure},
 		{"stream/personal", impure},
 	}},
 	{"complete programs", []entry{

@@ -1,5 +1,5 @@
 // Package admin performs maintenance on the data that an app stores in its cluster. It backs the leat command and the
-// flags of package program, and you can call it from your own deploy scripts.
+// flags of package maintenance, and you can call it from your own deploy scripts.
 //
 //   - [CreateTopics] creates the topics that a topology reads and writes.
 //   - [ComparePlan] checks whether a new version can use the deployed version's state.

@@ -26,8 +26,7 @@ import (
 
 // cluster holds a program's cluster connection, and its embedded broker if it has one.
 type cluster struct {
-	config  stream.Config
-	lasting stream.Config  // used after reloads; omits one-time flags such as --accept-lost-records
+	config  stream.Config  // omits one-time flags such as --accept-lost-records, so that reloads don't repeat them
 	log     zerolog.Logger // for the program's own messages
 	metrics *prometheus.Registry
 	dir     string
@@ -80,6 +79,23 @@ func (c *cluster) endLastSession(ctx context.Context) error {
 		return nil
 	}
 	return c.client.RemoveInstance(ctx, c.config.AppID, c.config.InstanceID, "the program starts again")
+}
+
+// endAllSessions is like endLastSession, but also covers other apps that shared Running.Config.
+func (c *cluster) endAllSessions(ctx context.Context) error {
+	if c.broker == nil {
+		return nil
+	}
+	groups, err := c.client.Groups(ctx)
+	if err != nil {
+		return err
+	}
+	for _, g := range groups {
+		if err := c.client.RemoveInstance(ctx, g.Group, c.config.InstanceID, "the program has stopped"); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // close closes the connections and stops the embedded broker.

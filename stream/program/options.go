@@ -7,12 +7,11 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/maintenance"
 )
 
 // options holds the parsed command line.
@@ -21,19 +20,16 @@ type options struct {
 	dataDir                           string
 	listen, http                      string
 	console, consoleExclude           string
-	plan                              string // one of the values of --plan, or "" for a normal run
 	query                             stream.QueryPort
-	reset, createTopics, untilEnd     bool
+	createTopics, untilEnd            bool
 	finished                          bool // the program has reached the end of its input
-	yes, drain                        bool
-	acceptLost, retire                bool
-	save, restore                     string // savepoint directories
 	backup                            backupOptions
-	acceptDuplicatesIn                []string
-	restartSource                     string
-	events                            eventFile
-	replay                            replayOptions
-	rescale                           int32 // the number of partitions, or 0
+	restore                           string // a savepoint's directory, see [options.classifyRestore]
+
+	// maintenance holds the flags that commands defines. reset and drain are copies of two of them.
+	maintenance  *maintenance.Flags
+	commands     *flag.FlagSet
+	reset, drain bool
 
 	given map[string]bool // the flags that were set explicitly
 	batch bool            // the input is finite, and the program exits after processing it
@@ -101,7 +97,7 @@ func parse(name string, arguments []string, stderr io.Writer, console string) (*
 	}
 	f.Visit(func(f *flag.Flag) { o.given[f.Name] = true })
 	o.classifyRestore()
-	return o, nil
+	return o, o.settleMaintenance()
 }
 
 // register defines this package's flags.
@@ -123,67 +119,12 @@ func (o *options) register(f *flag.FlagSet, console string) {
 	f.StringVar(&o.console, "console", console, "loopback `HOST:PORT` for the web console, or \"\" for none; falls back to a free port if the default is in use")
 	f.StringVar(&o.consoleExclude, "console-exclude-topics", "", "keep the topics that match `PATTERN,...` out of the web console")
 	f.BoolVar(&o.createTopics, "create-topics", true, "create missing topics; if false, print the commands to create them and exit")
-	f.BoolVar(&o.reset, "reset", false, "delete the app's state and reprocess all input")
-	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt for --reset and --restore; without a terminal, they never ask")
-	f.StringVar(&o.save, "save", "", "write a savepoint of the app to the new directory `DIR` and exit; with an embedded broker, this includes all topics")
-	f.BoolVar(&o.retire, "retire", false, "with --save: prevent the app from starting on this cluster again, when moving it to another")
 	f.StringVar(&o.restore, "restore", "", "restore the stopped app from the savepoint in `DIR`, which may be from another cluster, and exit; "+
 		"or, given the URL or directory of a --backup, start a new embedded broker from that backup and keep running")
 	f.StringVar(&o.backup.to, "backup", "", "back the embedded broker up continuously to `URL`, which is a directory or s3://BUCKET/PREFIX")
 	f.StringVar(&o.backup.time, "restore-time", "", "restore the backup as of `TIME`, such as 2027-01-31T14:05:00Z (default: the newest instant)")
-	f.StringVar(&o.restartSource, "restart-source", "", "discard the position of source `NAME`, or of several with commas, in the stopped app and exit; "+
-		"a table will be reloaded, and a stream may receive duplicates")
-	f.Func("export-events", "export an entity's events or a vault's keys to a new JSON Lines file and exit, even if their topic is lost; "+
-		"the value is `ENTITY=FILE` or vault:TOPIC=FILE", o.events.set)
-	f.Func("import-events", "validate a JSON Lines file, add it to a vault or to an entity in the stopped app, and exit; the value is `ENTITY=FILE` or vault:TOPIC=FILE", o.events.set)
-	f.Func("rescale", "spread the app's state over `N` partitions, a multiple of the current count; if the app is running, roll this out like a new version", func(value string) error {
-		n, err := strconv.ParseInt(value, 10, 32)
-		o.rescale = int32(n)
-		if err != nil || n < 1 {
-			return errors.New("give the number of partitions that the app will have")
-		}
-		return nil
-	})
-	f.BoolVar(&o.drain, "drain", false, "finish the records in flight and exit, so that a changed topology can be deployed")
-	f.BoolVar(&o.acceptLost, "accept-lost-records", false, "continue even if the cluster has lost records that the app needs or has processed (Config.AcceptLostRecords)")
-	f.Func("accept-duplicates-in", "reset, restore or deploy even if this downstream `APP` will count results twice (Config.AcceptDuplicatesIn)", func(apps string) error {
-		o.acceptDuplicatesIn = append(o.acceptDuplicatesIn, strings.Split(apps, ",")...)
-		return nil
-	})
 	f.BoolVar(&o.untilEnd, "until-end", false, "process the input that exists now, emit results for open windows, wait for the sinks, and exit")
-	o.replay.register(f)
-	f.BoolFunc("plan", "compare the topology with the deployed one and exit, with status 2 if they are incompatible; "+
-		"--plan=json prints JSON, and --plan=export prints the plan for leat topology", func(value string) error {
-		if value == "true" {
-			value = planText
-		}
-		if !slices.Contains([]string{planText, planJSON, planExport}, value) {
-			return errors.New("use text, json or export")
-		}
-		o.plan = value
-		return nil
-	})
-}
-
-// checkConflicts rejects mutually exclusive flags.
-func (o *options) checkConflicts() error {
-	if err := o.checkSavepoint(); err != nil || o.isMaintenance() {
-		return err
-	}
-	if err := o.checkReplay(); err != nil || o.given["replay"] {
-		return err // the remaining checks only apply to a running app
-	}
-	if o.drain && (o.reset || o.untilEnd) {
-		return errors.New("--drain leaves the input unread: leave out --reset and --until-end")
-	}
-	if o.rescale > 0 && o.reset {
-		return errors.New("--rescale moves the state of the app: leave out --reset")
-	}
-	needsApp := o.reset || o.drain || o.untilEnd
-	if o.plan != "" && needsApp {
-		return errors.New("--plan does not start the app: leave out --reset, --drain and --until-end")
-	}
-	return nil
+	o.registerMaintenance(f)
 }
 
 // openDataDir returns the program's data directory. A batch run on an embedded broker defaults to a temporary

@@ -27,7 +27,8 @@
 // The --backup flag backs the embedded broker up continuously, and --restore also accepts such a backup. To use S3
 // instead of a directory, import package s3backup. See docs/operations/backup.md.
 //
-// If your service already has its own command line or connection handling, use package stream directly.
+// If your service already has its own command line and HTTP server, use the parts that this package is made of: packages
+// stream, admin, console and maintenance.
 //
 // # Production builds
 //
@@ -61,6 +62,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/maintenance"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -88,7 +90,7 @@ type Part struct {
 	tracer    stream.Tracer
 	// declare adds the part's topic to the topology, so that the topic is created.
 	declare func(*topology.Topology)
-	// start is called before the app starts.
+	// start is called before the app starts. It must not use Running.App.
 	start func(context.Context, *Running) error
 	// run is called alongside the app. It can return errProcessed to end the program once all input is processed.
 	run func(context.Context, *Running) error
@@ -190,13 +192,7 @@ func exit(err error) {
 		os.Exit(0)
 	}
 	fmt.Fprintln(os.Stderr, err)
-	switch {
-	case errors.Is(err, ErrIncompatiblePlan), errors.Is(err, ErrDifferent):
-		os.Exit(2)
-	case errors.Is(err, ErrInconclusive):
-		os.Exit(3)
-	}
-	os.Exit(1)
+	os.Exit(maintenance.ExitStatus(err))
 }
 
 // errProcessed stops the program once its finite input is fully processed.
@@ -319,71 +315,52 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 			part.configure(&c.config)
 		}
 	}
-	c.lasting = c.config
-	c.config.AcceptLostRecords = c.config.AcceptLostRecords || o.acceptLost
-	c.config.AcceptDuplicatesIn = slices.Concat(c.config.AcceptDuplicatesIn, o.acceptDuplicatesIn)
-	if o.given["replay"] {
-		return o.replay.run(ctx, built, c, p.Stdout, p.Stderr)
-	}
 	stdout := zerolog.SyncWriter(display.above(p.Stdout))
 	r := &Running{Config: c.config, DataDir: c.dir, Stdout: stdout, Mux: http.NewServeMux(), stdin: p.Stdin, stderr: stderr, screen: display,
 		batch: o.batch, pipe: o.pipe, plan: plan.Open(built).For(c.config.AppID), client: c.client, log: c.log}
-	if o.isMaintenance() {
-		return o.runMaintenance(ctx, c, r, p.Stdout)
-	}
 	r.watchState(c.config.OnState)
-	if o.plan == "" || c.broker != nil { // --plan must not modify a shared cluster
-		if err := r.prepareTopics(ctx, built, o.createTopics); err != nil {
-			return err
-		}
-	}
-	if err := c.endLastSession(ctx); err != nil {
+	if err := o.prepareCluster(ctx, built, r, c); err != nil {
 		return err
 	}
-	if o.plan != "" {
-		return showPlan(ctx, o.plan, built, r.Config, p.Stdout)
+	return p.start(ctx, o, version{p, built}, r, c, w)
+}
+
+// start carries out the maintenance flags, and then runs the app unless a flag ends the program.
+func (p *Program) start(ctx context.Context, o *options, first version, r *Running, c *cluster, w *web) error {
+	createApp := func() (done bool, err error) {
+		if done, err := o.maintain(ctx, first.built, r, c); done {
+			return true, err
+		}
+		r.App, err = stream.New(first.built, r.Config)
+		return err != nil, err
 	}
-	r.Config.Drain = r.Config.Drain || o.drain
-	if o.rescale > 0 {
-		if err := r.rescale(ctx, built, o.rescale, c.broker != nil); err != nil {
+	if !o.reset {
+		if done, err := createApp(); done {
 			return err
 		}
 	}
-	r.App, err = stream.New(built, r.Config)
-	if err != nil {
-		return err
-	}
-	return p.runParts(ctx, o, version{p, built}, r, c, w)
-}
-
-// prepare calls the parts' start hooks and performs --reset. The reset comes last, because it can't be undone if
-// another step fails.
-func (p *Program) prepare(ctx context.Context, o *options, built *topology.Plan, r *Running) error {
-	if o.reset {
-		if err := r.prepareReset(ctx, built, o.yes); err != nil {
-			return err
-		}
-	}
-	for _, part := range p.parts {
-		if part.start != nil {
-			if err := part.start(ctx, r); err != nil {
-				return err
-			}
-		}
-	}
-	if o.reset {
-		return r.reset(ctx, built)
-	}
-	return nil
-}
-
-// runParts runs the app, the servers and the parts until the program ends.
-func (p *Program) runParts(ctx context.Context, o *options, first version, r *Running, c *cluster, w *web) error {
 	stopConsole, err := o.serveConsole(ctx, first.built, r)
 	if err != nil {
 		return err
 	}
 	defer stopConsole()
+	for _, part := range p.parts {
+		if part.start != nil && !r.Config.Drain {
+			if err := part.start(ctx, r); err != nil {
+				return err
+			}
+		}
+	}
+	if o.reset { // the reset comes last, because it can't be undone if another step fails
+		if done, err := createApp(); done {
+			return err
+		}
+	}
+	return p.runParts(ctx, o, first, r, c, w)
+}
+
+// runParts runs the app, the servers and the parts until the program ends.
+func (p *Program) runParts(ctx context.Context, o *options, first version, r *Running, c *cluster, w *web) error {
 	w.addPages(r, c)
 	if r.Config.Drain { // skip the parts, which could add more input
 		draining, drained := context.WithCancel(ctx)
@@ -392,9 +369,6 @@ func (p *Program) runParts(ctx context.Context, o *options, first version, r *Ru
 		err := r.App.Run(ctx)
 		drained()
 		return errors.Join(err, serving.Wait())
-	}
-	if err := p.prepare(ctx, o, first.built, r); err != nil {
-		return err
 	}
 	r.pending.expect(p.parts)
 	serving, release := w.outlast(ctx, r.log)

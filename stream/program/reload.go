@@ -152,7 +152,7 @@ func (l *reloader) fail(err error) {
 func (r *Running) with(v version, c *cluster) *Running {
 	next := *r
 	next.App = nil
-	next.Config = c.lasting
+	next.Config = c.config
 	next.Mux = http.NewServeMux()
 	next.plan = plan.Open(v.built).For(next.Config.AppID)
 	next.watchState(c.config.OnState)

@@ -9,12 +9,11 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/terminal"
-	"github.com/leatlog/leat/stream/admin"
 )
 
 // settleSources makes the program exit at the end of its input, if all input comes from finite sources.
 func (o *options) settleSources(p *plan.Physical, stdin io.Reader) {
-	readsInput := !o.isMaintenance() && !o.given["replay"] && !o.drain && o.plan == ""
+	readsInput := o.finalCommand() == "" && !o.drain
 	if !readsInput || !hasFiniteInput(p) {
 		return
 	}
@@ -60,15 +59,4 @@ func hasFiniteInput(p *plan.Physical) bool {
 		}
 	}
 	return len(p.Feeds) > 0 && len(p.Entities) == 0 // an entity's input never ends, since commands can arrive at any time
-}
-
-// restartSources takes names that are separated by commas.
-func (r *Running) restartSources(ctx context.Context, names string) error {
-	for name := range strings.SplitSeq(names, ",") {
-		if err := admin.RestartSource(ctx, r.Config, name); err != nil {
-			return err
-		}
-		r.log.Info().Str("source", name).Msg("the source has forgotten its position, and will read its input from the beginning at the next start")
-	}
-	return nil
 }

@@ -64,7 +64,7 @@ const (
 func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer stream.Tracer) (*web, error) {
 	w := &web{failed: make(chan error, 1)}
 	batchWithoutServer := o.batch && !o.given["http"]
-	if batchWithoutServer || o.http == "" || o.plan != "" || o.given["replay"] {
+	if batchWithoutServer || o.http == "" || o.given["plan"] || o.given["replay"] {
 		return w, nil
 	}
 	l, err := listen(o.http, o.given["http"])

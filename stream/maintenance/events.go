@@ -1,4 +1,4 @@
-package program
+package maintenance
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/eventlog"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/rescue"
@@ -38,37 +39,42 @@ type transfer struct {
 }
 
 // transferOf returns the transfer for an entity's name, or for "vault:TOPIC".
-func (r *Running) transferOf(ctx context.Context, name string) (transfer, error) {
+func (j *job) transferOf(ctx context.Context, c *client.Client, name string) (transfer, error) {
 	if topic, isVault := strings.CutPrefix(name, catalog.VaultPrefix); isVault {
 		if rescue.ExportVault == nil {
 			return transfer{}, errors.New("the program has no vault: use the program that calls personal.OpenVault")
 		}
 		return transfer{
 			unit:       "records",
-			exportTo:   func(w io.Writer) (int64, error) { return rescue.ExportVault(ctx, r.Config, topic, w) },
-			importFrom: func(lines io.ReadSeeker) (int64, error) { return rescue.ImportVault(ctx, r.Config, topic, lines) },
+			exportTo:   func(w io.Writer) (int64, error) { return rescue.ExportVault(ctx, *j.config, topic, w) },
+			importFrom: func(lines io.ReadSeeker) (int64, error) { return rescue.ImportVault(ctx, *j.config, topic, lines) },
 		}, nil
 	}
-	i := slices.IndexFunc(r.plan.Entities, func(e entityinfo.Entity) bool { return e.Name == name })
+	i := slices.IndexFunc(j.plan.Entities, func(e entityinfo.Entity) bool { return e.Name == name })
 	if i < 0 {
 		return transfer{}, fmt.Errorf("the program has no entity %q: use the name that it passes to eventsource.New, or vault:TOPIC for a vault", name)
 	}
 	log := &eventlog.Log{
-		Client: r.client, Entity: &r.plan.Entities[i], App: r.Config.AppID, Partitions: r.plan.Declared[name+"-commands"].Partitions,
-		Replication: r.Config.ReplicationFactor, Logger: r.log, AcceptLoss: r.Config.AcceptLostRecords,
+		Client: c, Entity: &j.plan.Entities[i], App: j.config.AppID, Partitions: j.plan.Declared[name+"-commands"].Partitions,
+		Replication: j.config.ReplicationFactor, Logger: j.log, AcceptLoss: j.config.AcceptLostRecords,
 	}
 	return transfer{
 		unit: "events",
 		exportTo: func(w io.Writer) (int64, error) {
-			return rescue.ExportEvents(ctx, log, query.Port(r.Config.Query).Credentials(), r.Config.StateDir, w)
+			return rescue.ExportEvents(ctx, log, query.Port(j.config.Query).Credentials(), j.config.StateDir, w)
 		},
 		importFrom: func(lines io.ReadSeeker) (int64, error) { return log.Import(ctx, lines) },
 	}, nil
 }
 
 // copyEvents carries out --import-events or --export-events.
-func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) error {
-	t, err := r.transferOf(ctx, file.entity)
+func (j *job) copyEvents(ctx context.Context, file eventFile, imports bool) error {
+	c, err := j.connect()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	t, err := j.transferOf(ctx, c, file.entity)
 	if err != nil {
 		return err
 	}
@@ -80,7 +86,7 @@ func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) 
 		defer f.Close()
 		added, err := t.importFrom(f)
 		if err == nil {
-			_, err = fmt.Fprintf(r.Stdout, "imported %d new %s into %s\n", added, t.unit, file.entity)
+			_, err = fmt.Fprintf(j.stdout, "imported %d new %s into %s\n", added, t.unit, file.entity)
 		}
 		return err
 	}
@@ -102,7 +108,7 @@ func (r *Running) copyEvents(ctx context.Context, file eventFile, imports bool) 
 		return errors.Join(err, os.Remove(f.Name()))
 	}
 	if err = os.Rename(f.Name(), file.path); err == nil {
-		_, err = fmt.Fprintf(r.Stdout, "exported %d %s of %s to %s\n", count, t.unit, file.entity, file.path)
+		_, err = fmt.Fprintf(j.stdout, "exported %d %s of %s to %s\n", count, t.unit, file.entity, file.path)
 	}
 	return errors.Join(err, incomplete)
 }

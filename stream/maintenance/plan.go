@@ -1,15 +1,12 @@
-package program
+package maintenance
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 
-	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
-	"github.com/leatlog/leat/topology"
 )
 
 // The values of --plan.
@@ -22,9 +19,9 @@ const (
 // ErrIncompatiblePlan is returned when --plan finds that the topology can't use the deployed app's state.
 var ErrIncompatiblePlan = errors.New("the program would refuse to start: see the plan above")
 
-// showPlan compares the plan with the one that ran last, and writes the result to out.
-func showPlan(ctx context.Context, format string, plan *topology.Plan, config stream.Config, out io.Writer) error {
-	compared, err := admin.ComparePlan(ctx, plan, config)
+// showPlan compares the plan with the one that ran last, and prints the result.
+func (j *job) showPlan(ctx context.Context, format string) error {
+	compared, err := admin.ComparePlan(ctx, j.built, *j.config)
 	if err != nil {
 		return err
 	}
@@ -32,16 +29,16 @@ func showPlan(ctx context.Context, format string, plan *topology.Plan, config st
 	case planExport:
 		encoded, err := compared.Export()
 		if err == nil {
-			_, err = fmt.Fprintf(out, "%s\n", encoded)
+			_, err = fmt.Fprintf(j.stdout, "%s\n", encoded)
 		}
 		return err
 	case planJSON:
-		e := json.NewEncoder(out)
+		e := json.NewEncoder(j.stdout)
 		e.SetIndent("", "  ")
 		e.SetEscapeHTML(false)
 		err = e.Encode(compared)
 	default:
-		_, err = fmt.Fprint(out, compared)
+		_, err = fmt.Fprint(j.stdout, compared)
 	}
 	if err == nil && !compared.Compatible() {
 		err = ErrIncompatiblePlan

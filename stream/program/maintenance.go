@@ -1,0 +1,108 @@
+package program
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/stream/maintenance"
+	"github.com/leatlog/leat/topology"
+)
+
+// The errors for which [Main] has its own exit status.
+var (
+	// ErrIncompatiblePlan is returned when --plan finds that the topology can't use the deployed app's state.
+	ErrIncompatiblePlan = maintenance.ErrIncompatiblePlan
+	// ErrDifferent means that --replay with --diff has found results that differ from those of the deployed app.
+	ErrDifferent = maintenance.ErrDifferent
+	// ErrInconclusive means that the replay found no differences, but couldn't compare enough results to rule them out.
+	// It is also returned if the replay is interrupted.
+	ErrInconclusive = maintenance.ErrInconclusive
+)
+
+// registerMaintenance adds package maintenance's flags to f. The program has its own --restore, which also accepts a backup.
+func (o *options) registerMaintenance(f *flag.FlagSet) {
+	o.commands = flag.NewFlagSet("", flag.ContinueOnError)
+	o.maintenance = maintenance.AddFlags(o.commands)
+	o.commands.VisitAll(func(command *flag.Flag) {
+		if command.Name != "restore" {
+			f.Var(command.Value, command.Name, command.Usage)
+		}
+	})
+}
+
+// settleMaintenance completes the parsing of the maintenance flags.
+func (o *options) settleMaintenance() error {
+	o.reset = o.commands.Lookup("reset").Value.String() == "true"
+	o.drain = o.commands.Lookup("drain").Value.String() == "true"
+	if !o.given["restore"] {
+		return nil
+	}
+	return o.commands.Set("restore", o.restore)
+}
+
+// finalCommand returns the name of the flag that ends the program instead of starting the app, or "".
+func (o *options) finalCommand() string {
+	names := []string{"save", "restore", "export-events", "import-events", "restart-source", "replay", "plan"}
+	if i := slices.IndexFunc(names, func(name string) bool { return o.given[name] }); i >= 0 {
+		return names[i]
+	}
+	return ""
+}
+
+// checkConflicts rejects mutually exclusive flags.
+func (o *options) checkConflicts() error {
+	if err := o.maintenance.Check(); err != nil || !o.untilEnd {
+		return err
+	}
+	if command := o.finalCommand(); command != "" {
+		return fmt.Errorf("--%s does not start the app: leave out --until-end", command)
+	}
+	if o.drain {
+		return errors.New("--drain leaves the input unread: leave out --until-end")
+	}
+	return nil
+}
+
+// prepareCluster creates topics and ends the previous run's sessions, as far as the command line needs that.
+func (o *options) prepareCluster(ctx context.Context, built *topology.Plan, r *Running, c *cluster) error {
+	switch o.finalCommand() {
+	case "":
+	case "replay":
+		return nil
+	case "plan":
+		if c.broker == nil { // --plan must not modify a shared cluster
+			return nil
+		}
+	default:
+		err := c.endAllSessions(ctx)
+		if err != nil && ctx.Err() != nil { // don't let an interrupt pass for success
+			return errors.New("the program was interrupted: run it again with the same options")
+		}
+		return err
+	}
+	if err := r.prepareTopics(ctx, built, o.createTopics); err != nil {
+		return err
+	}
+	return c.endLastSession(ctx)
+}
+
+// maintain carries out the maintenance flags, and applies them to r.Config. It reports whether the program must end.
+func (o *options) maintain(ctx context.Context, built *topology.Plan, r *Running, c *cluster) (done bool, err error) {
+	if o.drain { // the program runs the drain itself, so that it can answer probes meanwhile
+		r.Config.Drain = true
+		if err := o.commands.Set("drain", "false"); err != nil {
+			return true, err
+		}
+	}
+	m := o.maintenance
+	m.Stdin = r.stdin
+	m.Stdout = r.Stdout
+	m.Stderr = r.stderr
+	m.Logger = &r.log
+	m.TempDir = r.DataDir
+	m.OwnsCluster = c.broker != nil
+	return m.Run(ctx, built, &r.Config)
+}
