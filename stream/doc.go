@@ -7,8 +7,8 @@
 //	...
 //	err = app.Run(ctx) // blocks until ctx is done
 //
-// Use this package to embed an app in an existing service. For a standalone program with flags, logging and health
-// endpoints, use [github.com/leatlog/leat/stream/program].
+// Use this package to embed an app in an existing service; see docs/guides/service.md. For a standalone program with flags,
+// logging and health endpoints, use [github.com/leatlog/leat/stream/program].
 //
 // An App changes no process-wide settings, unless you set [Config.TuneGC]. But two of its dependencies import package
 // expvar, which publishes the process's command line at /debug/vars on http.DefaultServeMux. Don't serve that mux to the

@@ -6,7 +6,7 @@
 //	mux.Handle("/admin/leat/", requireLogin(pages))
 //
 // Every visitor acts with the app's permissions. That covers all the topics and groups that the app may access, and includes
-// writing records and resetting offsets, so admit only administrators. See docs/operations/console.md.
+// writing records and resetting offsets, so admit only administrators. See docs/guides/service.md.
 package console
 
 import (

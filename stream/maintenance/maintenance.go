@@ -23,7 +23,7 @@
 //
 //	--rescale, --reset, --accept-lost-records, --accept-duplicates-in
 //
-// To maintain an app from Go code instead of a command line, use package admin.
+// To maintain an app from Go code instead of a command line, use package admin. See docs/guides/service.md.
 package maintenance
 
 import (

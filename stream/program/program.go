@@ -28,7 +28,7 @@
 // instead of a directory, import package s3backup. See docs/operations/backup.md.
 //
 // If your service already has its own command line and HTTP server, use the parts that this package is made of: packages
-// stream, admin, console and maintenance.
+// stream, admin, console and maintenance. See docs/guides/service.md.
 //
 // # Production builds
 //

@@ -1,13 +1,27 @@
-// Command routes is a web server that measures its own requests. See README.md.
+// Command routes is a web service that measures its own requests. It has its own flags, logger, HTTP server and shutdown,
+// so it doesn't use package program. See README.md.
 package main
 
 import (
 	"context"
+	"crypto/rand"
+	"flag"
 	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
-	"github.com/leatlog/leat/stream/program"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/console"
+	"github.com/leatlog/leat/stream/maintenance"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink/postgres"
@@ -38,20 +52,75 @@ func measure() (*topology.Topology, *topology.WindowedTable[string, Stats]) {
 }
 
 func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, flag.CommandLine, os.Args[1:])
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+	}
+	os.Exit(maintenance.ExitStatus(err))
+}
+
+func run(ctx context.Context, flags *flag.FlagSet, arguments []string) error {
+	address := flags.String("listen", "127.0.0.1:8080", "`HOST:PORT` of the HTTP server")
+	bootstrap := flags.String("bootstrap", "127.0.0.1:9092", "`HOST:PORT` of a Leat or Kafka broker")
+	stateDir := flags.String("state-dir", "", "`DIR` for the app's state (default: keep it in memory)")
+	commands := maintenance.AddFlags(flags)
+	if err := flags.Parse(arguments); err != nil {
+		return err
+	}
+
 	t, stats := measure()
 	if url := os.Getenv("DATABASE_URL"); url != "" {
 		stats.ToSink("database", postgres.Upsert(url, "route_stats", newRow, postgres.CreateTable()))
 	}
-	program.Main("routes", t, program.Serve(func(ctx context.Context, r *program.Running) error {
-		s := server{ctx, r, r.App.Writer(requests), r.App.WindowedTable(stats)}
-		s.handle("GET /{$}", s.page)
-		s.handle("GET /stats", s.json)
-		s.handle("GET /work", work)
-		go func() {
-			if r.AwaitReady(ctx) == nil {
-				fmt.Fprintln(r.Stdout, "Open", r.URL)
-			}
-		}()
-		return nil
-	}))
+	plan, err := t.Build()
+	if err != nil {
+		return err
+	}
+	metrics := prometheus.NewRegistry()
+	config := stream.Config{
+		AppID: "routes", Bootstrap: []string{*bootstrap}, StateDir: *stateDir, MemoryBytes: 128 << 20,
+		Query: stream.QueryPort{Token: os.Getenv("LEAT_QUERY_TOKEN")}, Logger: stream.Slog(slog.Default()), Metrics: metrics,
+	}
+	if done, err := commands.Run(ctx, plan, &config); done {
+		return err
+	}
+
+	if _, err := admin.CreateTopics(ctx, plan, config, admin.CreateTopicsOptions{}); err != nil {
+		return err
+	}
+
+	app, err := stream.New(plan, config)
+	if err != nil {
+		return err
+	}
+	login := login{password: os.Getenv("ADMIN_PASSWORD")}
+	if login.password == "" {
+		login.password = rand.Text()
+		fmt.Println("The password for /admin/ is", login.password)
+	}
+	pages, err := console.New(plan, config, console.Options{Prefix: "/admin/leat", User: login.userOf})
+	if err != nil {
+		return err
+	}
+
+	s := server{http.NewServeMux(), app.Writer(requests), app.WindowedTable(stats)}
+	s.handle("GET /{$}", s.page)
+	s.handle("GET /stats", s.json)
+	s.handle("GET /work", work)
+	s.mux.Handle("GET /livez", app.LiveHandler())
+	s.mux.Handle("GET /readyz", app.ReadyHandler())
+	s.mux.Handle("GET /admin/health", login.require(app.HealthHandler()))
+	s.mux.Handle("GET /admin/metrics", login.require(promhttp.HandlerFor(metrics, promhttp.HandlerOpts{})))
+	s.mux.Handle("/admin/leat/", login.require(pages))
+
+	l, err := net.Listen("tcp", *address)
+	if err != nil {
+		return err
+	}
+	fmt.Printf("Open http://%s\n", l.Addr())
+	web := newHTTPServer(s.mux, l.Addr())
+	web.RegisterOnShutdown(pages.Close)
+	return serve(ctx, web, l, app.Run)
 }

@@ -4,32 +4,31 @@ import (
 	"context"
 	"encoding/json"
 	"html/template"
+	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"time"
 
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/program"
 )
 
 // server is the web server whose requests are measured.
 type server struct {
-	ctx    context.Context // ends with the program
-	run    *program.Running
+	mux    *http.ServeMux
 	events *stream.Writer[string, Request]
 	stats  *stream.WindowView[string, Stats]
 }
 
 // handle adds a route whose requests are measured.
 func (s server) handle(route string, h http.HandlerFunc) {
-	s.run.Mux.HandleFunc(route, func(w http.ResponseWriter, r *http.Request) {
+	s.mux.HandleFunc(route, func(w http.ResponseWriter, r *http.Request) {
 		start := time.Now()
 		answer := &answer{w, http.StatusOK}
 		h(answer, r)
 		event := Request{answer.status, time.Since(start)}
 		go func() { // don't make the client wait for the write
-			if err := s.events.Write(s.ctx, route, event); err != nil && s.ctx.Err() == nil {
-				s.run.Config.Logger.Err(err).Str("route", route).Msg("could not record a request")
+			if err := s.events.Write(context.WithoutCancel(r.Context()), route, event); err != nil {
+				slog.Error("could not record a request", "route", route, "error", err)
 			}
 		}()
 	})
@@ -60,7 +59,7 @@ func (s server) rows(ctx context.Context) ([]row, error) {
 	now := time.Now()
 	for e, err := range s.stats.FetchAll(ctx, now.Add(-10*time.Minute), now, stream.Reverse()) {
 		if err != nil {
-			return nil, err // for example while the program starts
+			return nil, err // for example while the service starts
 		}
 		rows = append(rows, newRow(e.Key, e.Value))
 	}
@@ -81,7 +80,7 @@ var page = template.Must(template.New("").Parse(`<!doctype html><meta http-equiv
 <style>body { font: 16px sans-serif; margin: 2em } td, th { padding: .2em 1em; text-align: right }</style>
 <table><tr><th>minute<th>route<th>requests<th>errors<th>99% within</tr>
 {{range .}}<tr><td>{{.Minute.Local.Format "15:04"}}<td>{{.Route}}<td>{{.Requests}}<td>{{.Errors}}<td>{{.P99}} ms</tr>
-{{end}}</table><p><a href="/work">Do some work</a>, <a href="/stats">JSON</a>`))
+{{end}}</table><p><a href="/work">Do some work</a>, <a href="/stats">JSON</a>, <a href="/admin/leat/">console</a>`))
 
 func (s server) page(w http.ResponseWriter, r *http.Request) {
 	rows, err := s.rows(r.Context())
