@@ -112,6 +112,8 @@ type traits struct {
 	ready bool
 	// failsByOrder is set if the input order determines which record fails, as when an integer sum overflows.
 	failsByOrder bool
+	// fold distinguishes an aggregation that isn't ready, but whose rows no other kind of aggregation can take over.
+	fold string
 }
 
 //go:noinline
@@ -188,6 +190,7 @@ func (s flow) aggregation(name string, a traits, aggregates run.Format, o *optio
 			Holds: prop.HoldsNothing, Time: prop.Timeless, Clock: prop.NoClock, Calls: prop.NoCalls,
 		},
 	}, o, state.Spec{KeyFormat: rows.key.Name(), ValueFormat: rows.value.Name()})
+	op.node.Fold = a.fold
 	if a.ready {
 		op.node.Fold = string(kind)
 	}

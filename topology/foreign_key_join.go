@@ -13,8 +13,8 @@ import (
 
 // JoinForeign joins each row of t with the row that it refers to in the other table, such as an order with its
 // customer. foreignKey extracts the other table's key from a value. The result is keyed like t, and is updated when
-// either row changes. Rows with a null foreign key produce no result. The tables may have different numbers of
-// partitions.
+// either row changes. The tables may have different numbers of partitions. If some rows have no foreign key, use
+// [Table.JoinOptionalForeign].
 //
 //	named := orders.JoinForeign("order-names", customers, Order.CustomerID, Order.WithCustomer)
 //
@@ -23,16 +23,39 @@ import (
 // stores <name>-subscriptions, which holds a copy of t, and <name>-foreign-keys and <name>-origins, which track the
 // foreign keys.
 func (t *Table[K, V]) JoinForeign[FK, B, R any](name string, other *Table[FK, B], foreignKey func(V) FK, f func(V, B) R, opts ...StoreOption) *Table[K, R] {
-	return joinForeign[K](name, "join-foreign", t.table, other.table, foreignKey, f != nil, func(v V, b B, _ bool) R { return f(v, b) }, opts)
+	return joinForeign[K](name, "join-foreign", t.table, other.table, always(foreignKey), f != nil, func(v V, b B, _ bool) R { return f(v, b) }, opts)
 }
 
 // LeftJoinForeign is like [Table.JoinForeign], but produces a result for every row of t. found reports whether the
 // other table contains the foreign key.
 func (t *Table[K, V]) LeftJoinForeign[FK, B, R any](name string, other *Table[FK, B], foreignKey func(V) FK, f func(v V, b B, found bool) R, opts ...StoreOption) *Table[K, R] {
+	return joinForeign[K](name, "left-join-foreign", t.table, other.table, always(foreignKey), f != nil, f, opts)
+}
+
+// JoinOptionalForeign is like [Table.JoinForeign], but foreignKey also reports whether the row has a foreign key, as for a
+// column that may be NULL. A row without one has no result. Neither does a row whose foreign key is nil.
+func (t *Table[K, V]) JoinOptionalForeign[FK, B, R any](name string, other *Table[FK, B], foreignKey func(V) (key FK, ok bool), f func(V, B) R, opts ...StoreOption) *Table[K, R] {
+	return joinForeign[K](name, "join-foreign", t.table, other.table, foreignKey, f != nil, func(v V, b B, _ bool) R { return f(v, b) }, opts)
+}
+
+// LeftJoinOptionalForeign is like [Table.JoinOptionalForeign], but produces a result for every row of t. found is false
+// if the row has no foreign key, or if the other table doesn't contain that key.
+func (t *Table[K, V]) LeftJoinOptionalForeign[FK, B, R any](name string, other *Table[FK, B], foreignKey func(V) (key FK, ok bool), f func(v V, b B, found bool) R, opts ...StoreOption) *Table[K, R] {
 	return joinForeign[K](name, "left-join-foreign", t.table, other.table, foreignKey, f != nil, f, opts)
 }
 
-func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second table, foreignKey func(A) FK, given bool,
+// always adapts the function for a foreign key that every row has. If f is nil, it returns nil so that the operator can
+// report the mistake.
+//
+//go:noinline
+func always[V, FK any](f func(V) FK) func(V) (FK, bool) {
+	if f == nil {
+		return nil
+	}
+	return func(v V) (FK, bool) { return f(v), true }
+}
+
+func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second table, foreignKey func(A) (FK, bool), given bool,
 	f func(A, B, bool) R, opts []StoreOption) *Table[K, R] {
 	t := first.out.t
 	o := collect(opts)

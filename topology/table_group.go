@@ -13,9 +13,15 @@ import (
 
 // GroupedTable is a table whose rows are grouped by a new key, ready to be aggregated.
 type GroupedTable[K, V any] struct {
+	groupedFlow
+	value Serde[V]
+}
+
+// groupedFlow is a [GroupedTable] without its type parameters.
+type groupedFlow struct {
 	// changes carries values of type tables.Change[V].
-	changes flow
-	value   Serde[V]
+	changes    flow
+	dropsEmpty bool
 }
 
 // GroupBy groups the table's rows by the key that f returns for each value:
@@ -68,21 +74,58 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 	encodable[K, V](s)
 	op.node.Inputs = []int{s.t.add(rows, run.Code{Compile: spec.Compile})}
 	out.value = tables.ChangeSerde[V2]{Value: value}
-	return &GroupedTable[K2, V2]{addRegroup[K2, tables.Change[V2]](op, out, run.Forward[K2, tables.Change[V2]]()), value}
+	changes := addRegroup[K2, tables.Change[V2]](op, out, run.Forward[K2, tables.Change[V2]]())
+	return &GroupedTable[K2, V2]{groupedFlow{changes: changes}, value}
+}
+
+// DropEmpty returns the same groups, but their aggregations delete a group when it loses its last row:
+//
+//	residents := customers.GroupBy("by-city", Customer.City).DropEmpty().Count("residents")
+//
+// Outputs then receive a null value, and the group no longer takes up space. If it gets another row, its aggregate starts
+// over. Without DropEmpty, the group keeps what is left after all its rows have been subtracted, such as a count of 0.
+//
+// If you add or remove DropEmpty, the next deploy recomputes the aggregations.
+func (g *GroupedTable[K, V]) DropEmpty[_ onUse]() *GroupedTable[K, V] {
+	return &GroupedTable[K, V]{groupedFlow{g.changes, true}, g.value}
 }
 
 // Count counts the rows in each group, and keeps the counts in a store with the given name. A group that loses its
-// last row remains in the table with a count of 0.
+// last row remains in the table with a count of 0, unless you call [GroupedTable.DropEmpty].
 func (g *GroupedTable[K, V]) Count[_ onUse](name string, opts ...StoreOption) *Table[K, int64] {
-	return g.aggregate(name, "count-table", serde.Int64, true, func(n int64, _ bool, c *tables.Change[V]) int64 {
-		if c.HasOld && n > 0 {
-			n--
+	step := func(n int64, found bool, r *run.Record[K, tables.Change[V]]) (int64, error) {
+		if !found && !r.Value.HasNew {
+			return n, aggregate.ErrUnchanged
 		}
-		if c.HasNew {
-			n++
+		n = rowsAfter(n, r.Value.HasOld, r.Value.HasNew)
+		if n == 0 && g.dropsEmpty {
+			return n, aggregate.ErrDelete
 		}
-		return n
-	}, collect(opts))
+		return n, nil
+	}
+	counts := aggregator[K, tables.Change[V], int64]{traits: g.traits("count-table", true), serde: serde.Int64, step: step}
+	return newTable[K, int64](aggregateByKey(g.changes, name, counts, collect(opts)))
+}
+
+// rowsAfter returns the number of a group's rows after a change.
+func rowsAfter(rows int64, hasOld, hasNew bool) int64 {
+	if hasOld && rows > 0 {
+		rows--
+	}
+	if hasNew {
+		rows++
+	}
+	return rows
+}
+
+// traits describes an aggregation of the groups. One that drops empty groups has its own kind and fold, so that a deploy
+// doesn't give it a store that contains such groups.
+func (g *groupedFlow) traits(kind graph.Kind, given bool) traits {
+	if !g.dropsEmpty {
+		return traits{kind: kind, given: given}
+	}
+	kind += "-drop-empty"
+	return traits{kind: kind, given: given, fold: string(kind)}
 }
 
 // Reduce combines the values in each group, and keeps the results in a store with the given name. A group's first
@@ -121,11 +164,39 @@ func (g *GroupedTable[K, V]) Aggregate[A any](name string, add, subtract func(A,
 }
 
 func (g *GroupedTable[K, V]) aggregate[A any](name string, kind graph.Kind, value Serde[A], given bool, f func(A, bool, *tables.Change[V]) A, o *options) *Table[K, A] {
+	if g.dropsEmpty {
+		return newTable[K, A](aggregateAndCount[K](&g.groupedFlow, name, g.traits(kind, given), value, f, o))
+	}
 	step := func(a A, found bool, r *run.Record[K, tables.Change[V]]) (A, error) {
 		if !found && !r.Value.HasNew {
 			return a, aggregate.ErrUnchanged // the group has no aggregate to remove the old value from
 		}
 		return f(a, found, &r.Value), nil
 	}
-	return newTable[K, A](aggregateByKey(g.changes, name, aggregator[K, tables.Change[V], A]{traits: traits{kind: kind, given: given}, serde: value, step: step}, o))
+	return newTable[K, A](aggregateByKey(g.changes, name, aggregator[K, tables.Change[V], A]{traits: g.traits(kind, given), serde: value, step: step}, o))
+}
+
+// aggregateAndCount adds an aggregation that also counts each group's rows, so that it can delete the empty groups.
+//
+//go:noinline
+func aggregateAndCount[K, V, A any](g *groupedFlow, name string, t traits, value Serde[A], f func(A, bool, *tables.Change[V]) A, o *options) table {
+	value = flow{t: g.changes.t, key: g.changes.key, value: value}.stored(name, o).value.(Serde[A])
+	o.serdes = nil // these options are about the user's aggregates, and not about their wrappers
+	o.migrations = nil
+	null := run.NullCheck[A]()
+	step := func(a aggregate.Counted[A], found bool, r *run.Record[K, tables.Change[V]]) (aggregate.Counted[A], error) {
+		if !found && !r.Value.HasNew {
+			return a, aggregate.ErrUnchanged
+		}
+		a.Rows = rowsAfter(a.Rows, r.Value.HasOld, r.Value.HasNew)
+		if a.Rows == 0 {
+			return a, aggregate.ErrDelete
+		}
+		if hasValue := found && !run.IsNull(null, a.Value); hasValue || r.Value.HasNew {
+			a.Value = f(a.Value, hasValue, &r.Value)
+		}
+		return a, nil
+	}
+	counted := aggregator[K, tables.Change[V], aggregate.Counted[A]]{traits: t, serde: aggregate.NewCountedSerde(value), step: step}
+	return resultsOf[K](aggregateByKey(g.changes, name, counted, o), func(a aggregate.Counted[A]) A { return a.Value }, value)
 }

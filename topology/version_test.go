@@ -239,6 +239,31 @@ var obstacles = map[string]decisionCase{
 		past: func(m *deploy.Manifest) {
 			m.Entries = []deploy.Entry{{Place: "store n", MissedUntil: plan.NoTime, Ranges: []deploy.Range{{Topic: "gone", Until: deploy.UnknownCut}}}}
 		}},
+	"DropEmpty is added": {want: "refill groups, refill n, keep rows", program: func(r release) {
+		groups := r.read("truncated").ToTable("rows").GroupBy("groups", strings.ToUpper)
+		changed(r, groups, groups.DropEmpty()).Count("n")
+	}},
+	"a table is migrated before Sum and Max": {
+		want: "refill groups, refill n, refill n-values, migrate rows, refill sum",
+		program: func(r release) {
+			rows := r.read("truncated").ToTable("rows", changed[topology.TableOption](r, topology.Version(1), topology.Migrate(2, strings.ToUpper)))
+			groups := rows.GroupBy("groups", strings.ToUpper)
+			groups.Max("n", strings.ToLower)
+			groups.Sum("sum", parseFloat)
+		}},
+	"a Max of lost windows becomes a Count": {want: "start groups, keep hours, start n, drop n-values", program: func(r release) {
+		hours := r.read("truncated").GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours")
+		groups := hours.GroupRows("groups", func(k topology.WindowedKey[string], n int64) (string, int64) { return k.Key, n })
+		if r.isNext {
+			groups.Count("n", r.version.FromNow())
+		} else {
+			groups.Max("n", topology.Identity)
+		}
+	}},
+	"a table's Min becomes Max": {want: "refill groups, refill n, refill n-values, keep rows", program: func(r release) {
+		groups := r.read("truncated").ToTable("rows").GroupBy("groups", strings.ToUpper)
+		changed(r, groups.Min[string], groups.Max[string])("n", strings.ToLower)
+	}},
 	"a foreign-key join's sides are swapped": {
 		want: "keep a, keep b, rebuild n, rebuild n-foreign-keys, rebuild n-origins, rebuild n-subscriptions",
 		program: func(r release) {

@@ -188,6 +188,8 @@ const (
 	OldForeignKeyKept Name = "old-foreign-key-kept"
 	// RetractionLost: a row that moves to another group is not subtracted from the old one.
 	RetractionLost Name = "retraction-lost"
+	// TiedExtremeLost: Min and Max of a table's group forget their result when one of several rows with that value leaves.
+	TiedExtremeLost Name = "tied-extreme-lost"
 	// RankingTieReversed: of two entries with the same value, Top prefers the greater key.
 	RankingTieReversed Name = "ranking-tie-reversed"
 	// LastTieByArrival: First and Last break event time ties by arrival order.

@@ -75,6 +75,10 @@ var keepers = map[string]func(*payments, keeping) *payments{
 		groups := in.ToTable("last", k.option).GroupBy("all", oneGroup, k.option)
 		return groups.Reduce("sums", payment.plus, payment.minus, k.option).Stream()
 	},
+	"groups that can be dropped": func(in *payments, k keeping) *payments {
+		groups := in.ToTable("last", k.option).GroupBy("all", oneGroup, k.option).DropEmpty()
+		return groups.Reduce("sums", payment.plus, payment.minus, k.option).Stream()
+	},
 	"foreign-key join": func(in *payments, k keeping) *payments {
 		first := in.Filter(isFirst).ToTable("first", k.option)
 		return in.ToTable("last", k.option).JoinForeign("joined", first, func(payment) string { return "a" }, payment.plus, k.option).Stream()
@@ -104,7 +108,7 @@ var keepers = map[string]func(*payments, keeping) *payments{
 	"processor": processPayments,
 }
 
-var emittingAtDeploy = []string{"reduce", "partial aggregates", "first", "top", "grouped table", "foreign-key join"}
+var emittingAtDeploy = []string{"reduce", "partial aggregates", "first", "top", "grouped table", "groups that can be dropped", "foreign-key join"}
 
 func isFirst(p payment) bool { return p.Amount == 1 || p.Amount == 100 }
 

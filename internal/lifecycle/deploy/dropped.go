@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
@@ -55,6 +56,10 @@ func (c *comparison) whyIrreplaceable(o *ManifestOperator) string {
 	// An entity's stores come back with the entity, because nothing deletes their topics.
 	isEntity := slices.ContainsFunc(c.old.Entities, func(e entityinfo.Entity) bool { return c.old.isUsedBy(o, e.Name) })
 	if o.onlyHolds() || o.CopyOf != "" || c.old.canBeFilled(o) || isEntity || find(c.old.Stores, o.Store).Changelog == "" {
+		return ""
+	}
+	// Suppose that a table's Max becomes a Count. The decision about the store of results then covers its former helper, too.
+	if helper := find(c.old.Stores, o.Store); o.Emits == prop.Changes && helper.Suffix != "" && find(c.new.Stores, helper.durableName()) != nil {
 		return ""
 	}
 	previous := &comparison{old: c.old, new: c.old, history: c.history}

@@ -282,7 +282,12 @@ func (s *step) aggregateInWindows(more []any) {
 
 func (s *step) mapRow(k, v string) (string, bool) { return s.Value(k, v), s.Accepts(v) }
 
-func (s *step) regrouped(v string) (string, string) { return s.Key(v), model.Text(s.Number(v)) }
+func (s *step) regrouped(v string) (string, string) {
+	if s.Fold == model.Min || s.Fold == model.Max {
+		return s.Key(v), model.Text(s.Level(v))
+	}
+	return s.Key(v), model.Text(s.Number(v))
+}
 
 // suppression returns the step's Suppression. Its size limits are too high to reach, because they apply per task and
 // the model has no tasks.
@@ -299,9 +304,20 @@ func (s *step) suppression() topology.Suppression {
 
 func (s *step) regroup(g *topology.GroupedTable[string, string]) {
 	name, opts := s.name+"-groups", storeOptions[topology.StoreOption](s)
+	if s.DropsEmpty {
+		g = g.DropEmpty()
+	}
 	switch {
 	case s.Fold == model.Count:
 		s.numbers = numbersOf(g.Count(name, opts...))
+	case s.Fold == model.Sum && s.choose(2) == 0:
+		s.numbers = numbersOf(g.Sum(name, model.Parse, opts...))
+	case s.Fold == model.Sum:
+		s.numbers = numbersOf(g.Sum(name, func(v string) float64 { return float64(model.Parse(v)) }, opts...))
+	case s.Fold == model.Min:
+		s.numbers = numbersOf(g.Min(name, model.Parse, opts...))
+	case s.Fold == model.Max:
+		s.numbers = numbersOf(g.Max(name, model.Parse, opts...))
 	case s.choose(2) == 0:
 		s.rows = g.Reduce(name, plus, minus, opts...)
 	default:
@@ -337,6 +353,10 @@ func (s *step) onTable() {
 
 func (s *step) joinTables(in, other *table) *table {
 	switch foreign := s.Op == model.JoinForeign; {
+	case s.Optional && s.Left:
+		return in.LeftJoinOptionalForeign(s.name, other, s.ForeignKey, s.leftJoin, storeOptions[topology.StoreOption](s)...)
+	case s.Optional:
+		return in.JoinOptionalForeign(s.name, other, s.ForeignKey, s.join, storeOptions[topology.StoreOption](s)...)
 	case foreign && s.Left:
 		return in.LeftJoinForeign(s.name, other, s.key, s.leftJoin, storeOptions[topology.StoreOption](s)...)
 	case foreign:

@@ -33,7 +33,7 @@ func (c Case) inAnyOrder() []certainty {
 			all[id] = finalRows
 		case s.Op == model.ToTable && inputs(whole) && c.Program[s.In[0]].Op == model.From && shapes[s.In[0]].inOrder:
 			all[id] = finalRows
-		case s.Op == model.Regroup && inputs(finalRows):
+		case s.Op == model.Regroup && !s.DeletesEmptyGroups() && inputs(finalRows):
 			all[id] = finalGroups
 		case passesRowsOn && inputs(finalRows) && !s.Fails:
 			all[id] = finalRows

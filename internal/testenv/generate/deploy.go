@@ -122,6 +122,9 @@ func (c Case) certainties() []certainty {
 			all[id] = finalRows
 		case s.Op == model.Regroup && inputs(aTable, finalRows) && !s.Fails:
 			all[id] = finalGroups
+			if s.DeletesEmptyGroups() {
+				all[id] = finalRows
+			}
 		case ahead:
 		case s.Op == model.Aggregate && s.Windows.Kind != "" && inputs(aGroup, laterRecords):
 			all[id] = laterWindows

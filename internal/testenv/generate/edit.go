@@ -151,6 +151,12 @@ func StepOf(store string) (int, bool) {
 	return int(model.Parse(number)), true
 }
 
+// LacksHelper reports whether a store holds the sorted values of a step that is no longer a Min or a Max.
+func (c Case) LacksHelper(store string) bool {
+	id, ok := StepOf(store)
+	return ok && strings.HasSuffix(store, "-values") && c.Program[id].Fold != model.Min && c.Program[id].Fold != model.Max
+}
+
 // Apply makes an edit at a random place, and then removes the steps that lead to no output.
 func (e *Editor) Apply(edit Edit) {
 	if !e.isValid() {

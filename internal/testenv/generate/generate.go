@@ -340,7 +340,8 @@ func (g *generator) add(op model.Op) int {
 		s.Span = g.span(0, 1, 6, 20)
 	case model.Regroup:
 		s.In = []int{g.table(aTable, aTable, aWindowedTable)}
-		s.Fold = pick(g, model.Count, model.Total)
+		s.Fold = pick(g, model.Count, model.Count, model.Total, model.Total, model.Sum, model.Min, model.Max)
+		s.DropsEmpty = g.oneIn(3)
 		s.How.Partitions = pick[int32](g, 0, 0, 0, 2)
 	case model.DropWindow:
 		in(g.table(aWindowedTable))
@@ -367,6 +368,7 @@ func (g *generator) add(op model.Op) int {
 		s.In = []int{g.table(aTable), g.table(aTable)}
 		s.Left = g.oneIn(2)
 		s.Outer = s.Left && op == model.JoinTables && g.oneIn(2)
+		s.Optional = op == model.JoinForeign && g.oneIn(2)
 	}
 	return g.push(s)
 }

@@ -156,6 +156,9 @@ func (g graph) rows(id int) (text string) {
 			isConverted := slices.Contains([]model.Fold{model.Count, model.Sum, model.Min, model.Max, model.Mean}, s.Fold) // numeric results pass through an extra MapValues that formats them
 			isFloatSum := s.Fold == model.Sum && s.How.Form%2 == 1
 			storesMore := isFloatSum || slices.Contains([]model.Fold{model.Mean, model.First, model.Last}, s.Fold)
+			if s.Op == model.Regroup {
+				storesMore = s.Fold == model.Sum || (s.Fold == model.Total && s.DropsEmpty)
+			}
 			text += fmt.Sprint(in, isConverted, storesMore, " ")
 		case s.Op == model.Suppress:
 			text += g.rows(in)

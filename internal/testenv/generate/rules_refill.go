@@ -73,7 +73,9 @@ func (c Case) hasRefilled(id int) bool {
 // it has lost its last row, so the empty groups depend on the obsolete rows that were still in the changelog.
 func (c Case) mayHaveOtherEmptyGroups(output int) bool {
 	readsRefilled := func(p model.Program) bool {
-		return slices.ContainsFunc(p[output].In, func(in int) bool { return p[in].Op == model.Regroup && c.hasRefilled(in) })
+		return slices.ContainsFunc(p[output].In, func(in int) bool {
+			return p[in].Op == model.Regroup && !p[in].DeletesEmptyGroups() && c.hasRefilled(in)
+		})
 	}
 	return readsRefilled(c.Program) || slices.ContainsFunc(c.Deploys, func(d model.Deploy) bool { return readsRefilled(d.From) })
 }

@@ -284,7 +284,7 @@ func tableShape(s *model.Step, in []shape, out shape) (shape, bool) {
 		return plain, w.OnClose && w.Kind != model.Session && w.Kind != model.Sliding
 	case model.Regroup:
 		plain.kind = aTable
-		return plain.moved(s), s.Fold == model.Count || s.Fold == model.Total
+		return plain.moved(s), slices.Contains([]model.Fold{model.Count, model.Total, model.Sum, model.Min, model.Max}, s.Fold)
 	case model.JoinTables, model.JoinForeign:
 		plain.kind = aTable
 		joinable := all(in, aTable) && !in[0].suppressed && !in[1].suppressed

@@ -197,6 +197,8 @@ func (c Case) fewerOptions() iter.Seq[Case] {
 			s.How.Sink = false
 		},
 		func(s *model.Step) { s.Fails = false },
+		func(s *model.Step) { s.DropsEmpty = false },
+		func(s *model.Step) { s.Optional = false },
 		func(s *model.Step) { s.TTL = 0 },
 		func(s *model.Step) {
 			s.Left = s.Outer

@@ -44,6 +44,11 @@ func (s *Step) Key(args ...string) string {
 	return Keys[s.Pick(len(Keys)-s.Salt%4, args...)]
 }
 
+// ForeignKey returns the key that a row refers to. If ok is false, the row has no foreign key, and the join must ignore key.
+func (s *Step) ForeignKey(value string) (key string, ok bool) {
+	return s.Key(value), !s.Optional || s.Pick(3, value) > 0
+}
+
 // Value derives a new value from args. Short arguments are spelled out, which makes failures easier to read.
 func (s *Step) Value(args ...string) string {
 	if s.F != nil {
@@ -62,6 +67,9 @@ func (s *Step) Values(value string) []string {
 
 // Number maps a value to a small number for use in sums.
 func (s *Step) Number(value string) int64 { return int64(s.Pick(1000, value)) - 300 }
+
+// Level maps a value to one of a few numbers, so that several rows often share a group's minimum or maximum.
+func (s *Step) Level(value string) int64 { return s.Number(value)%3 - 1 }
 
 // Until returns the time for a timer or a delayed record. Some are in the past.
 func (s *Step) Until(value string, time int64) int64 {

@@ -145,11 +145,15 @@ func (n *node) joinForeign() func(int, Record) {
 		}
 		for _, key := range slices.Sorted(maps.Keys(rows)) {
 			value := rows[key]
-			foreign := n.Key(value)
+			foreign, hasForeign := n.ForeignKey(value)
+			partner := ""
+			if hasForeign {
+				partner = n.in[1].lookup(foreign, latest)
+			}
 			ownRowChanged := port == 0 && key == r.Key
-			foreignRowChanged := port == 1 && value != "" && foreign == r.Key
+			foreignRowChanged := port == 1 && value != "" && hasForeign && foreign == r.Key
 			if ownRowChanged || foreignRowChanged {
-				write(r.with(key, n.joined(value, n.in[1].lookup(foreign, latest))))
+				write(r.with(key, n.joined(value, partner)))
 			}
 		}
 	}

@@ -100,6 +100,10 @@ type Step struct {
 	Before, After, Grace int64
 	Fold                 Fold
 	Windows              Windows
+	// DropsEmpty makes a Regroup delete a group that loses its last row.
+	DropsEmpty bool
+	// Optional means that some rows of a JoinForeign have no foreign key.
+	Optional bool
 	// CompleteFrom is set after a FromNow deploy, or a reset over truncated input. Earlier windows produce no results,
 	// and neither do a join's earlier unmatched records.
 	CompleteFrom int64

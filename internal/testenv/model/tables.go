@@ -207,22 +207,47 @@ func (n *node) aggregate() func(int, Record) {
 	}
 }
 
-// regroup counts or sums the current rows in each group. When a row changes groups, the old group is updated first.
+// foldRows aggregates the values of a group's current rows. It returns "" if the group has no result.
+func (n *node) foldRows(values []string) string {
+	var total int64
+	var levels []int64
+	for _, value := range values {
+		total += n.Number(value)
+		levels = append(levels, n.Level(value))
+	}
+	switch {
+	case len(values) == 0 && n.DeletesEmptyGroups():
+		return ""
+	case n.Fold == Count:
+		return Text(int64(len(values)))
+	case n.Fold == Min:
+		return Text(slices.Min(levels))
+	case n.Fold == Max:
+		return Text(slices.Max(levels))
+	}
+	return Text(total)
+}
+
+// DeletesEmptyGroups reports whether a Regroup has no result for a group without rows.
+func (s *Step) DeletesEmptyGroups() bool { return s.DropsEmpty || s.Fold == Min || s.Fold == Max }
+
+// regroup aggregates the current rows in each group. When a row changes groups, the old group is updated first. Min and
+// Max emit only if their result changes, with the time of the record that has changed it.
 func (n *node) regroup() func(int, Record) {
 	write := n.store()
 	values := map[string]string{}
 	update := func(group string, r Record) {
-		var total int64
-		for _, value := range values {
-			switch {
-			case value == "" || n.Key(value) != group:
-			case n.Fold == Count:
-				total++
-			default:
-				total += n.Number(value)
-			}
+		isOutside := func(value string) bool { return value == "" || n.Key(value) != group }
+		members := slices.DeleteFunc(slices.Collect(maps.Values(values)), isOutside)
+		result := Record{Key: group, Value: n.foldRows(members), Time: r.Time, created: r.created}
+		before := n.rows[group]
+		isExtreme := n.Fold == Min || n.Fold == Max
+		if !isExtreme && before.Value != "" {
+			result.Time = max(r.Time, before.Time)
 		}
-		write(Record{Key: group, Value: Text(total), Time: max(r.Time, n.rows[group].Time), created: r.created})
+		if !isExtreme || result.Value != before.Value {
+			write(result)
+		}
 	}
 	return func(_ int, r Record) {
 		key := Name(r.Key, r.Window)

@@ -24,6 +24,7 @@ var programBugs = []mutant.Name{
 	mutant.PartnerNotStored,
 	mutant.OldForeignKeyKept,
 	mutant.RetractionLost,
+	mutant.TiedExtremeLost,
 	mutant.RankingTieReversed,
 	mutant.LastTieByArrival,
 	mutant.CombinerTakesLateRecord,

@@ -366,7 +366,7 @@ func checkActions(got *deploy.Comparison, want generate.Prediction) error {
 		}
 		action := deploy.Action(want.Actions[id])
 		switch {
-		case !want.Next.Has(id):
+		case !want.Next.Has(id), want.Next.LacksHelper(d.Store):
 			action = deploy.Drop
 		case slices.Contains(want.CaughtUp, id):
 			action = deploy.CatchUp

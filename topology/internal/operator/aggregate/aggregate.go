@@ -21,6 +21,9 @@ type Merger[A any] func(a, b A) (A, error)
 // ErrUnchanged is returned by a [Step] to leave the aggregate unchanged.
 var ErrUnchanged = errors.New("the aggregate stays as it is")
 
+// ErrDelete is returned by a [Step] to delete its key. It works only without windows.
+var ErrDelete = errors.New("the aggregate is deleted")
+
 // Aggregation describes an aggregation.
 type Aggregation[K, V, A any] struct {
 	run.Input[K, V]
@@ -103,6 +106,9 @@ func Keyed[K, V, A any](spec *Aggregation[K, V, A], i *run.Instance, n *graph.No
 		switch {
 		case err == ErrUnchanged:
 			return nil
+		case err == ErrDelete:
+			t.Cache.Remove(e, r.Time.UnixMilli())
+			return t.Cache.Relieve()
 		case err != nil:
 			return in.Handle(err, r)
 		}

@@ -31,7 +31,8 @@ type ForeignJoin[K, A, FK, B, R any] struct {
 	Foreign    run.Serde[FK]
 	Value      run.Serde[A]
 	Result     run.Serde[R]
-	ForeignKey func(A) FK
+	// ForeignKey returns false if a row has no foreign key.
+	ForeignKey func(A) (FK, bool)
 	// Left keeps rows of A that have no match in B.
 	Left bool
 	F    func(a A, b B, found bool) R
@@ -140,7 +141,7 @@ type encodedRow struct{ foreignKey, value []byte }
 // encode overwrites row, and reuses its memory.
 func (spec *ForeignJoin[K, A, FK, B, R]) encode(row *encodedRow, a A, null run.Nulls[FK]) (err error) {
 	row.foreignKey = row.foreignKey[:0]
-	if foreign := spec.ForeignKey(a); !run.IsNull(null, foreign) {
+	if foreign, ok := spec.ForeignKey(a); ok && !run.IsNull(null, foreign) {
 		row.foreignKey, err = stores.AppendSized(row.foreignKey, spec.Foreign, foreign)
 		if err != nil {
 			return run.Wrap("foreign key", err)
