@@ -179,7 +179,7 @@ func (s flow) aggregation(name string, a traits, aggregates run.Format, o *optio
 	rows := flow{t: s.t, key: s.key, value: aggregates}.stored(name, o)
 	mergeable := a.ready || o.merger != nil
 	order := prop.TimeOrder
-	if mergeable || kind == "count-table" || kind == "top" {
+	if mergeable || kind == "count-table" || kind == "top" || kind == "pair-windows" {
 		order = prop.AnyOrder
 	}
 	op := s.stateful(graph.Node{

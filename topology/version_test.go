@@ -264,6 +264,10 @@ var obstacles = map[string]decisionCase{
 		groups := r.read("truncated").ToTable("rows").GroupBy("groups", strings.ToUpper)
 		changed(r, groups.Min[string], groups.Max[string])("n", strings.ToLower)
 	}},
+	"one side of a window join": {want: "rebuild both, keep m, rebuild n", program: func(r release) {
+		hours := r.read("in").GroupByKey().Window(topology.Tumbling(time.Hour))
+		hours.Count("n", topology.OnWindowClose(), r.version).Join("both", hours.Count("m", topology.OnWindowClose()), plus)
+	}},
 	"a foreign-key join's sides are swapped": {
 		want: "keep a, keep b, rebuild n, rebuild n-foreign-keys, rebuild n-origins, rebuild n-subscriptions",
 		program: func(r release) {
@@ -325,6 +329,10 @@ var uncorrectableOutputs = map[string]decisionCase{
 	"other windows": {want: "rebuild n", why: "the window has changed", advice: "a new name", program: func(r release) {
 		r.read("in").GroupByKey().Window(topology.Tumbling(changed(r, time.Hour, time.Minute))).Count("n").
 			ToSink(r.output().Name, &sinktest.Target[topology.WindowedKey[string], int64]{})
+	}},
+	"a join of longer hopping windows": {want: "rebuild both, rebuild n", why: "earlier ones stay as they are", program: func(r release) {
+		n := r.read("in").GroupByKey().Window(topology.Hopping(changed(r, time.Hour, 2*time.Hour), time.Minute)).Count("n", topology.OnWindowClose())
+		n.Join("both", n, plus).ToSink(r.output().Name, &sinktest.Target[topology.WindowedKey[string], int64]{})
 	}},
 	"a target that only appends": {want: "rebuild n", why: "can't delete rows", advice: "a new name", program: func(r release) {
 		r.read("in").ToTable("n", r.version).ToSink(r.output().Name, &appendingTarget{})

@@ -190,6 +190,8 @@ const (
 	RetractionLost Name = "retraction-lost"
 	// TiedExtremeLost: Min and Max of a table's group forget their result when one of several rows with that value leaves.
 	TiedExtremeLost Name = "tied-extreme-lost"
+	// EarlierWindowResultLost: a join of windowed tables forgets the second table's result if it arrives first.
+	EarlierWindowResultLost Name = "earlier-window-result-lost"
 	// RankingTieReversed: of two entries with the same value, Top prefers the greater key.
 	RankingTieReversed Name = "ranking-tie-reversed"
 	// LastTieByArrival: First and Last break event time ties by arrival order.

@@ -86,6 +86,12 @@ var keepers = map[string]func(*payments, keeping) *payments{
 	"join of streams": func(in *payments, k keeping) *payments {
 		return in.Join("joined", in.Filter(isFirst), topology.Within(time.Hour), payment.plus, k.option)
 	},
+	"join of windows": func(in *payments, k keeping) *payments {
+		seconds := topology.Tumbling(time.Second)
+		early := in.GroupByKey().Window(seconds).Reduce("early", payment.plus, k.option, topology.OnWindowClose())
+		late := in.GroupByKey().Window(seconds.Grace(time.Minute)).Reduce("late", payment.plus, k.option, topology.OnWindowClose())
+		return early.Join("joined", late, payment.plus, k.option).Join("again", early, payment.plus, k.option).DropWindow()
+	},
 	"waiting join": func(in *payments, k keeping) *payments {
 		table := in.Filter(func(payment) bool { return k.deployed }).ToTable("last", k.option)
 		joined, _ := in.JoinTableWithin("waiting", table, time.Hour, payment.plus, k.option)

@@ -400,6 +400,8 @@ func (s *step) onWindowedTable() {
 		s.windowedRows = in.Suppress(s.name, s.suppression(), storeOptions[topology.StoreOption](s)...)
 	case model.Regroup:
 		s.regroup(in.GroupRows(s.name, func(_ windowedKey, v string) (string, string) { return s.regrouped(v) }, s.repartitionOptions()...))
+	case model.JoinWindows:
+		s.windowedRows = s.joinWindows(in, s.from(1).windowedTable())
 	case model.DropWindow:
 		s.stream = in.DropWindow()
 	case model.Top:

@@ -114,7 +114,7 @@ func TestEachOperatorHasResults(t *testing.T) {
 	slow.Test(t)
 	seen := map[string]bool{}
 	for seed := range uint64(1000) {
-		c := New(seed)
+		c := ForMemory(seed)
 		for id, records := range model.Run(c.Program, c.Events()) {
 			s := c.Program[id]
 			if len(records) > 0 {

@@ -40,15 +40,23 @@ func TestPrograms(t *testing.T) { checkSeeds(t, ForMemory, slow.Rounds[uint64](3
 func TestSourcePrograms(t *testing.T) { checkSeeds(t, WithSources, slow.Rounds[uint64](10, 100)) }
 
 func TestRollUpPrograms(t *testing.T) {
-	withRollUp := func(seed uint64) Case {
+	checkSeeds(t, casesWith(func(s model.Step) bool { return s.How.RollUp }), slow.Rounds[uint64](5, 30))
+}
+
+func TestWindowJoinPrograms(t *testing.T) {
+	checkSeeds(t, casesWith(func(s model.Step) bool { return s.Op == model.JoinWindows }), slow.Rounds[uint64](3, 15))
+}
+
+// casesWith returns a generator of cases that have a certain kind of step.
+func casesWith(isWanted func(model.Step) bool) func(seed uint64) Case {
+	return func(seed uint64) Case {
 		for random := rand.New(rand.NewPCG(seed, 71)); ; {
 			candidate := random.Uint64()
-			if slices.ContainsFunc(memoryGenerator(candidate).p, func(s model.Step) bool { return s.How.RollUp }) {
+			if slices.ContainsFunc(memoryGenerator(candidate).p, isWanted) {
 				return ForMemory(candidate)
 			}
 		}
 	}
-	checkSeeds(t, withRollUp, slow.Rounds[uint64](5, 30))
 }
 
 // checkSeeds checks the cases of the seeds from 0 up to a limit, unless -seeds names others.

@@ -84,12 +84,12 @@ func (g graph) isQueue(id int) bool {
 func (g graph) hasStore(id int) bool { return g.hasState(id) || g.isQueue(id) }
 
 func (g graph) isWindowed(id int) bool {
-	return g.steps[id].Windows.Kind != "" || g.is(id, model.JoinStreams, model.Top, model.TopBy)
+	return g.steps[id].Windows.Kind != "" || g.is(id, model.JoinStreams, model.JoinWindows, model.Top, model.TopBy)
 }
 
 // isFinal reports whether a step emits results when its windows close.
 func (g graph) isFinal(id int) bool {
-	return g.steps[id].Windows.OnClose || g.is(id, model.Top, model.TopBy) || (g.is(id, model.JoinStreams) && g.steps[id].Left)
+	return g.steps[id].Windows.OnClose || g.is(id, model.JoinWindows, model.Top, model.TopBy) || (g.is(id, model.JoinStreams) && g.steps[id].Left)
 }
 
 func (g graph) usesTimers(id int) bool {

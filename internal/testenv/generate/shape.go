@@ -281,7 +281,9 @@ func tableShape(s *model.Step, in []shape, out shape) (shape, bool) {
 		return plain, windowed
 	case model.Top, model.TopBy:
 		plain.placement = anywhere
-		return plain, w.OnClose && w.Kind != model.Session && w.Kind != model.Sliding
+		return plain, hasFinalSharedWindows(w)
+	case model.JoinWindows:
+		return out, all(in, aWindowedTable) && hasFinalSharedWindows(w) && in[1].windows == w && together(in, byKey)
 	case model.Regroup:
 		plain.kind = aTable
 		return plain.moved(s), slices.Contains([]model.Fold{model.Count, model.Total, model.Sum, model.Min, model.Max}, s.Fold)
@@ -291,6 +293,11 @@ func tableShape(s *model.Step, in []shape, out shape) (shape, bool) {
 		return plain, joinable && (s.Op == model.JoinForeign || together(in, byKey))
 	}
 	return out, false
+}
+
+// hasFinalSharedWindows reports whether a table emits only final results, in windows that are the same for all keys.
+func hasFinalSharedWindows(w model.Windows) bool {
+	return w.OnClose && w.Kind != model.Session && w.Kind != model.Sliding
 }
 
 func aggregateShape(s *model.Step, in []shape, from shape) (shape, bool) {

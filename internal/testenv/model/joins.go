@@ -158,3 +158,21 @@ func (n *node) joinForeign() func(int, Record) {
 		}
 	}
 }
+
+// joinWindows joins two tables' final results for a key and window, once that window has closed in both. No result is ever late.
+func (n *node) joinWindows() func(int, Record) {
+	results := map[string]*[2]string{}
+	return func(port int, r Record) {
+		name := Name(r.Key, r.Window)
+		if results[name] == nil {
+			results[name] = new([2]string)
+			nextStart := n.windows().containing(r.Window.Start)[0].End
+			n.set(timer{at: n.closing(nextStart), rank: [3]int64{nextStart, r.Window.Start}, key: r.Key, fire: func() {
+				if value := n.joined(results[name][0], results[name][1]); value != "" {
+					n.emit(Record{Key: r.Key, Window: r.Window, Value: value, Time: r.Window.Start, created: true})
+				}
+			}})
+		}
+		results[name][port] = r.Value
+	}
+}

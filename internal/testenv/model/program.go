@@ -74,6 +74,7 @@ const (
 	JoinStreams     Op = "JoinStreams"
 	JoinTables      Op = "JoinTables"
 	JoinForeign     Op = "JoinForeign"
+	JoinWindows     Op = "JoinWindows"
 )
 
 // Step is an operator with its parameters.

@@ -386,6 +386,8 @@ func (n *node) operator() func(port int, r Record) {
 		return n.joinTables()
 	case JoinForeign:
 		return n.joinForeign()
+	case JoinWindows:
+		return n.joinWindows()
 	}
 	return n.stateless
 }

@@ -40,17 +40,17 @@ func (w Windows) containing(at int64) (windows []Window) {
 // windowsOfKeys returns the window definition of the node's input table.
 func (n *node) windowsOfKeys() Windows {
 	switch in := n.in[0]; in.Op {
-	case FilterTable, MapTable, MapRows, Suppress:
+	case FilterTable, MapTable, MapRows, Suppress, JoinWindows:
 		return in.windowsOfKeys()
 	default:
 		return in.Windows
 	}
 }
 
-// windows returns the windows in which the node collects records. Top and TopBy group their input by its window's
-// start time, so they use tumbling windows that last from one start to the next.
+// windows returns the windows in which the node collects records. Top, TopBy and JoinWindows group their input by its
+// window's start time, so they use tumbling windows that last from one start to the next.
 func (n *node) windows() Windows {
-	if n.Op != Top && n.Op != TopBy {
+	if n.Op != Top && n.Op != TopBy && n.Op != JoinWindows {
 		return n.Windows
 	}
 	w := n.windowsOfKeys()

@@ -25,6 +25,7 @@ var programBugs = []mutant.Name{
 	mutant.OldForeignKeyKept,
 	mutant.RetractionLost,
 	mutant.TiedExtremeLost,
+	mutant.EarlierWindowResultLost,
 	mutant.RankingTieReversed,
 	mutant.LastTieByArrival,
 	mutant.CombinerTakesLateRecord,

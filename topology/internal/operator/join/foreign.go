@@ -26,11 +26,11 @@ import (
 // KIP-213 sends only the key, and joins once the response is back in A's task. That saves space, but A may have
 // changed in the meantime, so the sequence of updates depends on timing.
 type ForeignJoin[K, A, FK, B, R any] struct {
-	Policy     run.Policy
-	Key        run.Serde[K]
-	Foreign    run.Serde[FK]
-	Value      run.Serde[A]
-	Result     run.Serde[R]
+	Policy  run.Policy
+	Key     run.Serde[K]
+	Foreign run.Serde[FK]
+	Value   run.Serde[A]
+	Result  run.Serde[R]
 	// ForeignKey returns false if a row has no foreign key.
 	ForeignKey func(A) (FK, bool)
 	// Left keeps rows of A that have no match in B.

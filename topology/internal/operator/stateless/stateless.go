@@ -270,6 +270,21 @@ func ByWindow[K, V, G, E any](spec run.Input[serde.WindowedKey[K], V], f func(K,
 	}
 }
 
+// Resize gives the window in each key a new length, in milliseconds. Its start stays the same.
+//
+//go:noinline
+func Resize[K, V any](size int64) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		next := run.Next[serde.WindowedKey[K], V](i, n)
+		out := new(run.Record[serde.WindowedKey[K], V])
+		return run.Sink[serde.WindowedKey[K], V](func(r *run.Record[serde.WindowedKey[K], V]) error {
+			*out = *r
+			out.Key.End = r.Key.Start + size
+			return next.Send(out)
+		})
+	}
+}
+
 // Into replaces each value with a function that updates an aggregate. newUpdate is called once, with the address of
 // the variable that will point to the current record. Functions can't be encoded, so a dead letter contains the
 // original record instead.
