@@ -18,7 +18,8 @@ type (
 	// [WithoutTimeHeader].
 	TopicOption interface{ ofTopic() }
 	// SourceOption configures [Topology.From]. The options are [EventTime], [StartLatest], [MaxAhead], [MovesTime],
-	// [TimeGuards], [Disorder], [LoadFirst], [IdleTimeout], [PartitionedBy], [Feedback], [Named], [OnError] and [Version].
+	// [TimeGuards], [Disorder], [LoadFirst], [IdleTimeout], [PartitionedBy], [Feedback], [KeepOrigin], [Named], [OnError]
+	// and [Version].
 	SourceOption interface {
 		FromSourceOption
 		ofSource()
@@ -88,6 +89,7 @@ type options struct {
 	ahead       *aheadLimit
 	latest      bool
 	loadFirst   bool
+	keepsOrigin bool
 	feedback    bool
 	anyOrder    bool
 	idleTimeout time.Duration

@@ -65,6 +65,7 @@ func (t *Topology) from(topic *anyTopic, records *run.AnyInput, o *options) flow
 	code := run.NewTopic(records)
 	code.EventTime = run.FuncFor(o.eventTime, valueType)
 	code.MovesTime = run.FuncFor(o.movesTime, valueType)
+	code.KeepsOrigin = o.keepsOrigin
 	if o.ahead != nil {
 		code.Ahead = &run.Ahead{Limit: o.ahead.limit, Policy: o.ahead.policy.policy}
 	}

@@ -287,7 +287,24 @@ func (s *step) sourceOptions() []topology.SourceOption {
 	if s.How.Scattered {
 		list = append(list, topology.PartitionedBy(topology.OtherHash))
 	}
+	if keepsOrigin(s.Step) {
+		list = append(list, topology.KeepOrigin())
+	}
 	return list
+}
+
+func keepsOrigin(s *model.Step) bool { return s.Op == model.From && !s.How.Source && s.Salt%2 == 1 }
+
+// checkRecord is [step.check] for a function that takes the whole record. If the step reads a source, checkRecord also
+// fails unless the record has the right origin. The model has no offsets, so only the topic is compared.
+func (s *step) checkRecord(r *record) error {
+	if from := &s.Program[s.In[0]]; from.Op == model.From {
+		origin, ok := r.Origin()
+		if ok != keepsOrigin(from) || (ok && origin.Topic != s.prefix+s.Topic(s.In[0])) {
+			return fmt.Errorf("the record has the wrong origin %q", origin.String())
+		}
+	}
+	return s.check(r.Value)
 }
 
 // The callbacks passed to operators.
@@ -382,7 +399,7 @@ func (s *step) transform(in *stream) *stream {
 	case op == model.Filter && plain:
 		return in.Filter(s.accepts, opts...)
 	case op == model.Filter:
-		return in.FilterRecord(func(r *record) (bool, error) { return s.Accepts(r.Value), s.check(r.Value) }, opts...)
+		return in.FilterRecord(func(r *record) (bool, error) { return s.Accepts(r.Value), s.checkRecord(r) }, opts...)
 	case op == model.Peek && plain:
 		return in.Peek(func(string) {}, opts...)
 	case op == model.Peek:
@@ -390,7 +407,7 @@ func (s *step) transform(in *stream) *stream {
 	case op == model.MapValues && plain:
 		return in.MapValues(s.value, opts...)
 	case op == model.MapValues:
-		return in.MapValuesRecord(func(r *record) (string, error) { return s.Value(r.Value), s.check(r.Value) }, opts...)
+		return in.MapValuesRecord(func(r *record) (string, error) { return s.Value(r.Value), s.checkRecord(r) }, opts...)
 	case op == model.FlatMapValues && plain:
 		return in.FlatMapValues(func(v string) []string { return s.Values(s.must(v)) }, opts...)
 	case op == model.FlatMapValues:
@@ -401,7 +418,7 @@ func (s *step) transform(in *stream) *stream {
 		return in.Map(func(k, v string) (string, string) { return s.key(v), s.Value(k, v) }, opts...)
 	case op == model.Map:
 		return in.MapRecord(func(r *record) (string, string, error) {
-			return s.Key(r.Value), s.Value(r.Key, r.Value), s.check(r.Value)
+			return s.Key(r.Value), s.Value(r.Key, r.Value), s.checkRecord(r)
 		}, opts...)
 	case op == model.FlatMap:
 		return in.FlatMap(func(_, v string) (list []topology.KeyValue[string, string]) {

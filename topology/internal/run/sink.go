@@ -43,12 +43,16 @@ func encodeRecords(in *Inlet, appendValue func([]byte, AnyField) ([]byte, error)
 	out := new(plan.Record)
 	appendKey := in.key.append
 	ids := plan.SchemaIDsOf(in.key.format, in.value.format)
+	isOutput := in.I.Graph.Nodes[in.node].Role != prop.Repartition
 	return func(r AnyRecord) error {
 		var err error
 		envelope := t.Envelope(r)
 		*out = plan.Record{Timestamp: envelope.Time.UnixMilli(), Headers: envelope.Headers}
 		if ids != nil {
 			out.Headers = ids.Without(envelope.Headers)
+		}
+		if isOutput && len(out.Headers) > 0 {
+			out.Headers = withoutOrigin(out.Headers)
 		}
 		if in.I.Trace != nil {
 			out.Headers = in.I.Traced(out.Headers)

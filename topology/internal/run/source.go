@@ -23,6 +23,7 @@ type source struct {
 	internal  bool
 	isolating bool                // see plan.Context.Isolating
 	movesTime func(AnyField) bool // see Topic
+	origins   *originStamper      // nil unless the topic has KeepsOrigin
 	// allowed is the latest allowed event time when the current batch began.
 	allowed int64
 
@@ -65,6 +66,9 @@ func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
 	s.lags = false   // errors here can always name their record, even if the topic's writer lags
 	if !s.internal { // in a repartition topic, the timestamp is already the event time
 		s.useTimeOptions(n, t)
+	}
+	if t.KeepsOrigin && !s.internal {
+		s.origins = newOriginStamper(i.Ctx.TopicName(index), i.Ctx.Task().Partition)
 	}
 	s.prepareDecoder(n, t)
 	s.next = NextAny(i, n, t.input.Records)
@@ -153,9 +157,13 @@ func (s *source) tooFarAhead(timestamp int64) error {
 
 // read decodes a record into s.decodedRecord.
 func (s *source) read(record *plan.Record) error {
+	offset := record.Offset
 	record, s.combined = s.forSerdes(record)
 	if err := s.decoder.decode(record, s.record); err != nil {
 		return err
+	}
+	if s.origins != nil {
+		s.envelope.Headers = s.origins.add(s.envelope.Headers, offset)
 	}
 	s.advanceTo = s.envelope.Time.UnixMilli()
 	s.provisional = len(record.Headers) > 0 && plan.IsProvisional(record.Headers)

@@ -25,6 +25,8 @@ type Topic struct {
 	EventTime func(value AnyField) time.Time
 	// MovesTime, if not nil, reports whether a value may advance partition time.
 	MovesTime func(value AnyField) bool
+	// KeepsOrigin makes a source add a [HeaderOrigin] to each record.
+	KeepsOrigin bool
 	// RowKey and NoDeletes describe a sink's target, see sink.Table. If RowKey is nil, each key has its own row.
 	RowKey    func(AnyRecord) (string, error)
 	NoDeletes bool
