@@ -56,8 +56,8 @@ type (
 	// WindowOption configures a windowed aggregation. The options are [OnWindowClose], [OnWindowCloseOrIdle],
 	// [Retention], [Merger], [AnyOrder] and every [StoreOption].
 	WindowOption interface{ ofWindow() }
-	// AsyncOption configures [Stream.MapValuesAsync]. The options are [Concurrency], [CallTimeout] and every
-	// [StoreOption].
+	// AsyncOption configures [Stream.MapValuesAsync] and [Stream.MapValuesBatched]. The options are [Concurrency],
+	// [RateLimit], [CallTimeout] and every [StoreOption].
 	AsyncOption interface{ ofAsync() }
 )
 
@@ -98,6 +98,7 @@ type options struct {
 	partitioner Partitioner
 	partitions  int32
 	concurrency *int // nil without the option
+	rate        *callRate
 	callTimeout time.Duration
 	onClose     bool
 	idle        *time.Duration

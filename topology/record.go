@@ -5,6 +5,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/leatlog/leat/topology/internal/operator/deferred"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -94,6 +95,11 @@ func innerMap[K, V, K2, V2 any](f func(*Record[K, V]) (K2, V2, error)) func(*run
 
 func innerCall[C, K, V, R any](f func(C, *Record[K, V]) (R, error)) func(C, *run.Record[K, V]) (R, error) {
 	return *(*func(C, *run.Record[K, V]) (R, error))(unsafe.Pointer(&f))
+}
+
+func innerBatchCall[C, K, V, R any](f func(C, []*Record[K, V]) ([]CallResult[R], error)) func(C, []*run.Record[K, V]) ([]deferred.Result[R], error) {
+	_ = deferred.Result[R](CallResult[R]{}) // doesn't compile unless the two have the same layout
+	return *(*func(C, []*run.Record[K, V]) ([]deferred.Result[R], error))(unsafe.Pointer(&f))
 }
 
 func innerProcess[K, V any](f func(*ProcessorContext, *Record[K, V]) error) func(*ProcessorContext, *run.Record[K, V]) error {

@@ -2,6 +2,7 @@ package topology_test
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -267,6 +268,16 @@ var obstacles = map[string]decisionCase{
 	"one side of a window join": {want: "rebuild both, keep m, rebuild n", program: func(r release) {
 		hours := r.read("in").GroupByKey().Window(topology.Tumbling(time.Hour))
 		hours.Count("n", topology.OnWindowClose(), r.version).Join("both", hours.Count("m", topology.OnWindowClose()), plus)
+	}},
+	"calls become batches": {want: "keep call", program: func(r release) {
+		if r.isNext {
+			noAnswers := func(context.Context, []*topology.Record[string, string]) ([]topology.CallResult[string], error) {
+				return nil, nil
+			}
+			r.read("in").MapValuesBatched("call", 10, noAnswers, topology.RateLimit(1, time.Second)).To(r.output())
+		} else {
+			r.read("in").MapValuesAsync("call", echoCall).To(r.output())
+		}
 	}},
 	"a foreign-key join's sides are swapped": {
 		want: "keep a, keep b, rebuild n, rebuild n-foreign-keys, rebuild n-origins, rebuild n-subscriptions",

@@ -192,6 +192,8 @@ const (
 	TiedExtremeLost Name = "tied-extreme-lost"
 	// EarlierWindowResultLost: a join of windowed tables forgets the second table's result if it arrives first.
 	EarlierWindowResultLost Name = "earlier-window-result-lost"
+	// BatchResultsShifted: a null value in a batch takes the result of the next record.
+	BatchResultsShifted Name = "batch-results-shifted"
 	// RankingTieReversed: of two entries with the same value, Top prefers the greater key.
 	RankingTieReversed Name = "ranking-tie-reversed"
 	// LastTieByArrival: First and Last break event time ties by arrival order.

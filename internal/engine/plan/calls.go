@@ -33,11 +33,13 @@ type Call struct {
 	Slot *CallSlot
 }
 
-// CallLimit says how many calls may run at once in a process. Calls with equal limits share the slots.
+// CallLimit says how many calls may run at once in a process, and how often they may start. Calls with equal limits share the slots.
 type CallLimit struct {
 	// Type distinguishes the limits within an operator.
 	Operator, Type string
-	Calls          int
+	// Calls limits the calls in flight. Interval is the least time between two starts. Either is 0 if there is no such limit.
+	Calls    int
+	Interval time.Duration
 }
 
 // CallSlot is one call's request for a slot. The goroutine that runs the call reports the wait here, and the task reads it.

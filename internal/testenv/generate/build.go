@@ -337,8 +337,7 @@ func (s *step) onStream(in *stream) *stream {
 		}
 		return in.Merge(others...)
 	case model.Async:
-		call := func(_ context.Context, r *record) (string, error) { return s.Value(r.Value), s.check(r.Value) }
-		return in.MapValuesAsync(s.name, call, storeOptions[topology.AsyncOption](s, topology.Concurrency(1+3*s.choose(3)), topology.CallTimeout(time.Hour))...)
+		return s.call(in)
 	case model.Repartition:
 		if s.id == s.forgotten {
 			return in
@@ -385,6 +384,23 @@ func (s *step) onStream(in *stream) *stream {
 		return s.transform(in)
 	}
 	return nil
+}
+
+// call builds an Async step, with one record or several in each call.
+func (s *step) call(in *stream) *stream {
+	opts := storeOptions[topology.AsyncOption](s, topology.Concurrency(1+3*s.choose(3)), topology.CallTimeout(time.Hour))
+	if s.choose(3) == 1 {
+		opts = append(opts, topology.RateLimit(10_000, time.Second))
+	}
+	if s.choose(2) == 0 {
+		return in.MapValuesAsync(s.name, func(_ context.Context, r *record) (string, error) { return s.Value(r.Value), s.check(r.Value) }, opts...)
+	}
+	return in.MapValuesBatched(s.name, 2+s.choose(4), func(_ context.Context, batch []*record) (results []topology.CallResult[string], _ error) {
+		for _, r := range batch {
+			results = append(results, topology.CallResult[string]{Value: s.Value(r.Value), Err: s.check(r.Value)})
+		}
+		return results, nil
+	}, opts...)
 }
 
 // history is how long versioned stores keep old versions. It outlasts any input, because each task expires versions

@@ -43,3 +43,31 @@ func TestCallsRunInOrderWithTheirWholeTimeout(t *testing.T) {
 		calls.Wait()
 	})
 }
+
+func TestRateLimitSpacesCallsEvenly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const interval = 100 * time.Millisecond
+		var pool Pool
+		var calls sync.WaitGroup
+		run := func(ctx context.Context, want time.Duration) {
+			slot := &plan.CallSlot{Limit: plan.CallLimit{Operator: "a", Interval: interval}}
+			calls.Go(func() {
+				err := pool.Run(ctx, plan.Call{Work: secondOfWork{}, Timeout: time.Second + 1, Slot: slot})
+				if err != ctx.Err() || slot.Waited() != want {
+					t.Errorf("a call has waited for %v, want %v (%v)", slot.Waited(), want, err)
+				}
+			})
+			synctest.Wait()
+		}
+		for range 2 { // the pause between the rounds doesn't allow a burst
+			canceled, cancel := context.WithCancel(t.Context())
+			run(t.Context(), 0)
+			run(canceled, 0)
+			for i := range 5 {
+				run(t.Context(), time.Duration(i+1)*interval)
+			}
+			cancel()
+			calls.Wait()
+		}
+	})
+}

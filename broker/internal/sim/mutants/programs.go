@@ -26,6 +26,7 @@ var programBugs = []mutant.Name{
 	mutant.RetractionLost,
 	mutant.TiedExtremeLost,
 	mutant.EarlierWindowResultLost,
+	mutant.BatchResultsShifted,
 	mutant.RankingTieReversed,
 	mutant.LastTieByArrival,
 	mutant.CombinerTakesLateRecord,

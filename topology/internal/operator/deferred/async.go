@@ -16,24 +16,36 @@ import (
 // a time, so the operator has to read ahead to find enough different keys.
 const backlogPerCall = 16
 
-// Async describes an operator whose function runs outside of the task.
-type Async[K, V, R any] struct {
+// Calls has the settings of an operator whose function runs outside of the task.
+type Calls[K, V any] struct {
 	run.Input[K, V]
 	// Concurrency limits the number of calls in flight per task. If Shared is set, the limit also applies across all
 	// tasks in the process.
 	Concurrency int
 	Shared      bool
-	Timeout     time.Duration
-	F           func(context.Context, *run.Record[K, V]) (R, error)
+	// Interval is the least time between the starts of two calls in the process, or 0.
+	Interval time.Duration
+	Timeout  time.Duration
 }
 
-// caller runs an [Async] operator in one task. It keeps each record in its backlog until the result is emitted. A
-// commit therefore contains either the record or its result, and never has to wait for a call.
+// Async describes an operator that makes one call for each record.
+type Async[K, V, R any] struct {
+	Calls[K, V]
+	F func(context.Context, *run.Record[K, V]) (R, error)
+}
+
+// caller runs an [Async] or [Batched] operator in one task. It keeps each record in its backlog until the result is
+// emitted. A commit therefore contains either the record or its result, and never has to wait for a call.
 type caller[K, V, R any] struct {
 	*backlog.Backlog[K, V]
-	spec Async[K, V, R]
+	spec Calls[K, V]
 	ctx  plan.CallContext
 	next *run.Outlet[K, R]
+	// startNext starts a call for the first ready records, unless it prefers to wait for more. moreMayFollow is set while
+	// the task is processing input.
+	startNext func(moreMayFollow bool) (started bool, err error)
+	// perCall is how many records may wait for each concurrent call.
+	perCall int
 	// ready holds the records that are first in line for their key and whose call hasn't started.
 	ready   timers.MinHeap[*backlog.Waiter]
 	running int
@@ -43,11 +55,24 @@ type caller[K, V, R any] struct {
 
 // Compile creates the operator.
 func (spec Async[K, V, R]) Compile(i *run.Instance, n *graph.Node) any {
-	final := spec.Input
-	final.Policy.Attempts = 0 // the operator does its own retries, without restarting the task
-	c := &caller[K, V, R]{Backlog: backlog.New(i, n, final), spec: spec, ctx: i.Ctx.(plan.CallContext), next: run.Next[K, R](i, n)}
+	c := newCaller[K, V, R](spec.Calls, i, n)
+	c.perCall = backlogPerCall
+	c.startNext = func(bool) (bool, error) {
+		a := &asyncCall[K, V, R]{caller: c, f: spec.F, waiter: c.ready.Pop()}
+		if err := c.Read(a.waiter, &a.record); err != nil {
+			return false, err
+		}
+		a.start(0)
+		return true, nil
+	}
 	i.Register(c)
 	return run.Sink[K, V](c.process)
+}
+
+func newCaller[K, V, R any](spec Calls[K, V], i *run.Instance, n *graph.Node) *caller[K, V, R] {
+	final := spec.Input
+	final.Policy.Attempts = 0 // the operator does its own retries, without restarting the task
+	return &caller[K, V, R]{Backlog: backlog.New(i, n, final), spec: spec, ctx: i.Ctx.(plan.CallContext), next: run.Next[K, R](i, n)}
 }
 
 func (c *caller[K, V, R]) Open() error {
@@ -59,7 +84,7 @@ func (c *caller[K, V, R]) Open() error {
 			c.ready.Push(w)
 		}
 	}
-	return c.dispatch()
+	return c.dispatch(false)
 }
 
 func (c *caller[K, V, R]) Punctuate() error { return nil }
@@ -79,28 +104,84 @@ func (c *caller[K, V, R]) process(r *run.Record[K, V]) error {
 	if c.IsFirst(w) {
 		c.ready.Push(w)
 	}
-	return c.dispatch()
+	return c.dispatch(true)
 }
 
 // dispatch starts calls up to the concurrency limit, and blocks the input while the backlog is full.
-func (c *caller[K, V, R]) dispatch() error {
-	for ; len(c.ready) > 0 && c.running < c.spec.Concurrency; c.running++ {
-		a := &asyncCall[K, V, R]{caller: c, waiter: c.ready.Pop()}
-		if err := c.Read(a.waiter, &a.record); err != nil {
+func (c *caller[K, V, R]) dispatch(moreMayFollow bool) error {
+	for len(c.ready) > 0 && c.running < c.spec.Concurrency {
+		started, err := c.startNext(moreMayFollow)
+		if err != nil {
 			return err
 		}
-		a.start(0)
+		if !started {
+			break
+		}
+		c.running++
 	}
-	if full := c.All.Len()/backlogPerCall >= c.spec.Concurrency; full != c.blocks {
+	if full := c.All.Len()/c.perCall >= c.spec.Concurrency; full != c.blocks {
 		c.blocks = full
 		c.ctx.Block(full)
 	}
 	return nil
 }
 
+// start starts one attempt, and returns its slot, which may be nil. callsFunction is false if the work has only null
+// values, so that the process's limits don't apply.
+func (c *caller[K, V, R]) start(work plan.Work, delay time.Duration, callsFunction bool) *plan.CallSlot {
+	call := plan.Call{Work: work, Operator: c.In.Operator, Delay: delay, Timeout: c.spec.Timeout}
+	limit := plan.CallLimit{Operator: c.In.Operator, Interval: c.spec.Interval}
+	if c.spec.Shared {
+		limit.Calls = c.spec.Concurrency
+	}
+	if callsFunction && (limit.Calls > 0 || limit.Interval > 0) {
+		call.Slot = &plan.CallSlot{Limit: limit}
+	}
+	c.ctx.Start(call)
+	return call.Slot
+}
+
+// settle emits a record's result, or applies the error policy to its final error. The next record with its key then
+// becomes ready.
+func (c *caller[K, V, R]) settle(w *backlog.Waiter, r *run.Record[K, V], result R, err error) error {
+	c.In.I.Stamp = w.Stamp
+	defer func() { c.In.I.Stamp.Letter = nil }() // the next failure may be another record's
+	if err == nil {
+		c.In.I.CallingSince = w.WallTime
+		err = c.emit(r, result)
+		c.In.I.CallingSince = 0
+	} else {
+		c.In.I.Redrive = run.Redriven(w.Redrives) // the dead letter includes the redrive count
+		err = c.In.Handle(err, r)
+		c.In.I.Redrive = nil
+	}
+	if err != nil {
+		return err
+	}
+	if err := c.Remove(w); err != nil {
+		return err
+	}
+	if w.Behind != nil {
+		c.ready.Push(w.Behind)
+	}
+	return nil
+}
+
+func (c *caller[K, V, R]) emit(r *run.Record[K, V], result R) error {
+	c.out = *run.WithValue(r, result)
+	if r.NullValue {
+		c.out.NullValue = !run.NullCheck[R]().Possible
+	}
+	former := c.In.I.Resume(r.Headers)
+	err := c.next.Send(&c.out)
+	c.In.I.Trace = former
+	return err
+}
+
 // asyncCall is the call for one record, with all its attempts. It implements plan.Work.
 type asyncCall[K, V, R any] struct {
 	caller   *caller[K, V, R]
+	f        func(context.Context, *run.Record[K, V]) (R, error)
 	waiter   *backlog.Waiter
 	record   run.Record[K, V]
 	result   R
@@ -108,13 +189,8 @@ type asyncCall[K, V, R any] struct {
 }
 
 func (a *asyncCall[K, V, R]) start(delay time.Duration) {
-	c := a.caller
 	a.attempts++
-	call := plan.Call{Work: a, Operator: c.In.Operator, Delay: delay, Timeout: c.spec.Timeout}
-	if c.spec.Shared {
-		call.Slot = &plan.CallSlot{Limit: plan.CallLimit{Operator: c.In.Operator, Calls: c.spec.Concurrency}}
-	}
-	c.ctx.Start(call)
+	a.caller.start(a, delay, !a.record.NullValue)
 }
 
 // Run implements plan.Work.
@@ -130,49 +206,21 @@ func (a *asyncCall[K, V, R]) Run(ctx context.Context) (err error) {
 
 func (a *asyncCall[K, V, R]) call(ctx context.Context) (err error) {
 	defer run.RecoverTo(&err)
-	a.result, err = a.caller.spec.F(ctx, &a.record)
+	a.result, err = a.f(ctx, &a.record)
 	return err
 }
 
 // Finish implements plan.Work.
 func (a *asyncCall[K, V, R]) Finish(err error) error {
 	c := a.caller
-	c.In.I.Stamp = a.waiter.Stamp
-	defer func() { c.In.I.Stamp.Letter = nil }() // the next failure may be another record's
-	switch pause, retry := c.spec.Policy.Pause(a.attempts, err); {
-	case err == nil:
-		c.In.I.CallingSince = a.waiter.WallTime
-		err = c.emit(&a.record, a.result)
-		c.In.I.CallingSince = 0
-	case retry:
+	if pause, retry := c.spec.Policy.Pause(a.attempts, err); retry && err != nil {
 		c.ctx.Warn(c.In.Operator, fmt.Errorf("the call for key %s failed and will be retried in %v: %w", run.KeyText(a.record.Key), pause, err))
 		a.start(pause)
 		return nil
-	default:
-		c.In.I.Redrive = run.Redriven(a.waiter.Redrives) // the dead letter includes the redrive count
-		err = c.In.Handle(err, &a.record)
-		c.In.I.Redrive = nil
 	}
-	if err != nil {
+	if err := c.settle(a.waiter, &a.record, a.result, err); err != nil {
 		return err
-	}
-	if err := c.Remove(a.waiter); err != nil {
-		return err
-	}
-	if w := a.waiter.Behind; w != nil {
-		c.ready.Push(w)
 	}
 	c.running--
-	return c.dispatch()
-}
-
-func (c *caller[K, V, R]) emit(r *run.Record[K, V], result R) error {
-	c.out = *run.WithValue(r, result)
-	if r.NullValue {
-		c.out.NullValue = !run.NullCheck[R]().Possible
-	}
-	former := c.In.I.Resume(r.Headers)
-	err := c.next.Send(&c.out)
-	c.In.I.Trace = former
-	return err
+	return c.dispatch(false)
 }
