@@ -279,6 +279,9 @@ var obstacles = map[string]decisionCase{
 			r.read("in").MapValuesAsync("call", echoCall).To(r.output())
 		}
 	}},
+	"a further topic for ToTopics": {want: "keep n", program: func(r release) {
+		r.read("truncated").ToTable("n").Stream().ToTopics(changed(r, textTopics("b"), textTopics("a", "b")), keyAsTopic)
+	}},
 	"a foreign-key join's sides are swapped": {
 		want: "keep a, keep b, rebuild n, rebuild n-foreign-keys, rebuild n-origins, rebuild n-subscriptions",
 		program: func(r release) {

@@ -233,7 +233,11 @@ func (s *step) repartitionOptions() (list []topology.RepartitionOption) {
 }
 
 func (s *step) build() {
+	route, isRouted := routeOf(s.Program, s.id)
 	switch {
+	case isRouted && route == s.id:
+		s.route(s.from(0).stream)
+	case isRouted:
 	case s.Op == model.Absent:
 		for _, store := range s.Dropped[s.id] {
 			s.top.Dropped(store)

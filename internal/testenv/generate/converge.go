@@ -25,7 +25,7 @@ func (c Case) inAnyOrder() []certainty {
 		switch {
 		case s.Op == model.From && s.Disorder == 0:
 			all[id] = whole
-		case isOneOf(model.Filter, model.Peek, model.Branch, model.Merge, model.MapValues, model.Async, model.FlatMapValues, model.SelectKey,
+		case isOneOf(model.Filter, model.Peek, model.Branch, model.Route, model.Merge, model.MapValues, model.Async, model.FlatMapValues, model.SelectKey,
 			model.Map, model.FlatMap, model.Repartition, model.InOrder, model.Cut, model.GroupBy, model.GroupByKey) && inputs(whole):
 			all[id] = whole
 		case s.Op == model.Aggregate && s.Windows.Kind == "" && inputs(whole) &&

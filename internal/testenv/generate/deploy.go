@@ -47,7 +47,9 @@ func (c Case) added() []bool {
 			isRead := s.Op == model.To || s.Op == model.ToTable || s.Op == model.Aggregate || s.Op == model.JoinForeign
 			for other, o := range c.Program {
 				sharesStore := (o.Shares == id && id > 0) || (s.Shares == other && other > 0)
+				route, isRouted := routeOf(c.Program, other)
 				lacks = lacks || (added[other] && sharesStore)
+				lacks = lacks || (added[other] && isRouted && route == id) // a Route's steps are one call, so they are added together
 				isRead = isRead || (!added[other] && slices.Contains(o.In, id))
 			}
 			if !added[id] && (lacks || !isRead) {

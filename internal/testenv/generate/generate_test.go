@@ -47,6 +47,10 @@ func TestWindowJoinPrograms(t *testing.T) {
 	checkSeeds(t, casesWith(func(s model.Step) bool { return s.Op == model.JoinWindows }), slow.Rounds[uint64](3, 15))
 }
 
+func TestRoutePrograms(t *testing.T) {
+	checkSeeds(t, casesWith(func(s model.Step) bool { return s.Op == model.Route }), slow.Rounds[uint64](3, 10))
+}
+
 // casesWith returns a generator of cases that have a certain kind of step.
 func casesWith(isWanted func(model.Step) bool) func(seed uint64) Case {
 	return func(seed uint64) Case {

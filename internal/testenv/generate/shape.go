@@ -96,6 +96,9 @@ func shapes(p model.Program) []shape {
 		}
 		all = append(all, out)
 	}
+	if !hasWholeRoutes(p) {
+		return nil
+	}
 	return all
 }
 
@@ -177,7 +180,7 @@ func shapeOf(p model.Program, s *model.Step, in []shape) (out shape, ok bool) {
 		return out, ok
 	case s.Op == model.Side:
 		hasLateOutput := from.Op == model.Aggregate && from.Windows.Kind != "" && len(from.In) == 1
-		return out, from.Op == model.Branch || from.Op == model.Process || from.Op == model.JoinTableWithin || hasLateOutput
+		return out, slices.Contains([]model.Op{model.Branch, model.Route, model.Process, model.JoinTableWithin}, from.Op) || hasLateOutput
 	case s.Op == model.Aggregate:
 		return aggregateShape(s, in, out)
 	case out.kind == aStream:
@@ -212,7 +215,7 @@ func streamShape(s *model.Step, in []shape, out shape) (shape, bool) {
 	keyed.placement = byKey
 	keyed.inOrder = true
 	switch s.Op {
-	case model.Filter, model.Peek, model.Branch, model.MapValues, model.Async, model.FlatMapValues, model.Retime:
+	case model.Filter, model.Peek, model.Branch, model.Route, model.MapValues, model.Async, model.FlatMapValues, model.Retime:
 		return out, true
 	case model.Cut:
 		out.rekeyed = false

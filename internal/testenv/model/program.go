@@ -23,7 +23,7 @@ const (
 	Global Op = "Global"
 	// To writes a stream or a table to a topic.
 	To Op = "To"
-	// Side reads its input step's second output: the second stream of a Branch or Process, an Aggregate's late records,
+	// Side reads its input step's second output: the second stream of a Branch, Route or Process, an Aggregate's late records,
 	// or JoinTableWithin's unmatched records.
 	Side Op = "Side"
 
@@ -43,6 +43,8 @@ const (
 	Delay         Op = "Delay"
 	// Cut splits the program into two apps connected by a topic. Records pass through it unchanged.
 	Cut Op = "Cut"
+	// Route is the part of ToTopics that chooses between two outputs. If it Fails, it chooses an unknown topic.
+	Route Op = "Route"
 	// Retime is a processor without state that adds Span to the event time.
 	Retime Op = "Retime"
 	// Process is a processor with a store, for one stream or two. If Span is set, it also has timers.

@@ -20,6 +20,14 @@ func (n *node) stateless(_ int, r Record) {
 	case Retime:
 		r.Time = max(0, r.Time+n.Span)
 		n.emit(r)
+	case Route:
+		switch {
+		case n.rejects(r):
+		case n.Accepts(r.Value):
+			n.emit(r)
+		default:
+			n.emitSide(r)
+		}
 	case Filter, MapValues, Async:
 		if r.Value == "" {
 			n.emit(r) // the tombstone may delete a row downstream

@@ -1,6 +1,7 @@
 package stateless
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -185,6 +186,27 @@ func Split[K, V any](spec run.Input[K, V], predicates []func(V) bool) run.Compil
 				chosen = len(predicates)
 			}
 			return branches[chosen].Send(r)
+		})
+	}
+}
+
+// Route sends each record to the branch for the topic that choose returns. The node's readers must be the branches, in the
+// order of topics.
+//
+//go:noinline
+func Route[K, V any](spec run.Input[K, V], topics []string, choose func(*run.Record[K, V]) string) run.Compile {
+	return func(i *run.Instance, n *graph.Node) any {
+		in := run.NewInlet(i, n, run.Erase(spec))
+		branches := map[string]*run.Outlet[K, V]{}
+		for j, reader := range i.Graph.Readers(n.ID) {
+			branches[topics[j]] = run.Side[K, V](i, reader)
+		}
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			topic := choose(r)
+			if branch, found := branches[topic]; found {
+				return branch.Send(r)
+			}
+			return in.Handle(fmt.Errorf("the function chose topic %s, which is unknown: add it to the topics of ToTopics", run.KeyText(topic)), r)
 		})
 	}
 }
