@@ -28,6 +28,10 @@ theme:
     - search.highlight
 extra_css: [site.css]
 
+plugins:
+  - search:
+      separator: '[\s\-,:()\[\]"`/*]+|\.(?!\d)' # also splits code, so that "Slog" finds "stream.Slog(logger)"
+
 markdown_extensions:
   - pymdownx.highlight
   - pymdownx.superfences

@@ -65,17 +65,27 @@ func (o operatorRow) Noun() string {
 	return cmp.Or(map[prop.Role]string{prop.Source: "source", prop.Sink: "sink"}[o.Role], o.KindLabel)
 }
 
-// WatermarkAge describes the watermark relative to the wall clock, as in "5 s ago".
-func (o operatorRow) WatermarkAge() string {
-	switch age := time.Since(orZero(o.Watermark).Time); {
+// WatermarkText describes the operator's watermark, as in "idle, 5 s ago".
+func (o operatorRow) WatermarkText() string {
+	switch {
 	case o.Watermark == nil:
 		return unknown
 	case o.Watermark.Time.IsZero():
 		return "none yet"
+	case o.Watermark.Idle:
+		return "idle, " + watermarkText(o.Watermark.Time, time.Now())
+	}
+	return watermarkText(o.Watermark.Time, time.Now())
+}
+
+// watermarkText describes a watermark relative to the wall clock, as in "5 s ago". If it is days away, the app is probably
+// processing old records, so a date says more.
+func watermarkText(watermark, now time.Time) string {
+	switch age := now.Sub(watermark); {
+	case age.Abs() >= 48*time.Hour:
+		return watermark.UTC().Format("2006-01-02 15:04 UTC")
 	case age < 0:
 		return "in " + duration(-age)
-	case o.Watermark.Idle:
-		return "idle, " + duration(age) + " ago"
 	default:
 		return duration(age) + " ago"
 	}

@@ -120,6 +120,19 @@ func TestBrowserFindsEachProblemFromTheOverview(t *testing.T) {
 	}
 }
 
+func TestOldWatermarkIsShownAsADate(t *testing.T) {
+	now := time.Date(2027, 1, 3, 12, 0, 0, 0, time.UTC)
+	for want, watermark := range map[string]time.Time{
+		"in 5 s":               now.Add(5 * time.Second),
+		"47 h ago":             now.Add(-47 * time.Hour),
+		"2013-01-03 12:00 UTC": now.AddDate(-14, 0, 0).In(time.FixedZone("New York", -5*3600)),
+	} {
+		if got := watermarkText(watermark, now); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestAppNamesThePartitionThatHoldsBackAWatermark(t *testing.T) {
 	t.Parallel()
 	a := newFixture(t).newRevenue("out")

@@ -43,6 +43,15 @@ type appRow struct {
 	counts map[string]plan.Count
 }
 
+// WatermarkText describes the app's watermark, as in "5 s ago".
+func (r appRow) WatermarkText() string {
+	if r.WatermarkAge == nil {
+		return unknown
+	}
+	now := time.Now()
+	return watermarkText(now.Add(-time.Duration(*r.WatermarkAge)*time.Millisecond), now)
+}
+
 func (a *app) row() appRow {
 	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), CatchUp: a.catchUp(), Problems: a.listedProblems()}
 	if a.Access != seeTasks && a.facts != nil {
