@@ -35,6 +35,9 @@ type Options struct {
 	// User returns the name of the administrator who has sent a request, or "" to refuse the request with status 403. The
 	// console logs that name with each change. User is called concurrently, and several times per request, so it should
 	// only look up what your login has already verified.
+	//
+	// If the login rests on the network, as with a VPN, and not on a cookie or a password, User must also check the request's
+	// Host. Otherwise any web page that an administrator visits could reach the console through DNS rebinding.
 	User func(*http.Request) string
 	// NoLogin admits anyone on this machine instead. The console then answers only requests that arrive on a loopback
 	// address. Don't use it behind a proxy on the same machine, because all of the proxy's requests would look local.
@@ -85,7 +88,7 @@ func New(p *topology.Plan, cfg stream.Config, options Options) (*Console, error)
 	if options.NoLogin {
 		return &Console{pages: pages, guarded: httpguard.Protect(pages)}, nil
 	}
-	// The host name needs no check, because a browser doesn't send the login to an attacker's host name.
+	// The host name needs no check, because a browser doesn't send our cookies or passwords to an attacker's host name.
 	return &Console{pages: pages, guarded: http.NewCrossOriginProtection().Handler(requireUser(options.User, pages))}, nil
 }
 

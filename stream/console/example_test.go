@@ -11,7 +11,8 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// This service runs behind a proxy that logs administrators in, and passes on their names in a header.
+// This service runs behind a proxy that logs administrators in, and passes on their names in a header. Only the proxy
+// may be able to reach it.
 func Example() {
 	t := topology.New()
 	t.From(topology.NewTopic("orders", serde.String, serde.String)).GroupByKey().Count("counts")

@@ -27,11 +27,15 @@ type Flags struct {
 	// of its topics, and --rescale also adds partitions to the input topics.
 	OwnsCluster bool
 
+	// Reset and Drain hold the parsed values of --reset and --drain.
+	Reset, Drain bool
+
+	set   *flag.FlagSet
 	given map[string]bool // the flags with a value that were on the command line
 
 	planFormat         string
 	partitions         int32
-	reset, drain, yes  bool
+	yes                bool
 	acceptLost, retire bool
 	acceptDuplicatesIn []string
 	save, restore      string // savepoint directories
@@ -44,14 +48,14 @@ type Flags struct {
 // names, such as "yes" or "reset". In that case, pass a separate set that you parse for a subcommand. With cobra, pass a
 // separate set to the command's AddGoFlagSet.
 func AddFlags(set *flag.FlagSet) *Flags {
-	f := &Flags{given: map[string]bool{}}
+	f := &Flags{set: set, given: map[string]bool{}}
 	set.BoolFunc("plan", "compare the topology with the deployed one and exit, with status 2 if they are incompatible; "+
 		"--plan=json prints JSON, and --plan=export prints the plan for leat topology", f.setPlanFormat)
-	set.BoolVar(&f.drain, "drain", false, "finish the records in flight and exit, so that a changed topology can be deployed")
+	set.BoolVar(&f.Drain, "drain", false, "finish the records in flight and exit, so that a changed topology can be deployed")
 	f.define(set, "rescale", "spread the app's state over `N` partitions, a multiple of the current count; "+
 		"if the app is running, roll this out like a new version", f.setPartitions)
 
-	set.BoolVar(&f.reset, "reset", false, "delete the app's state and reprocess all input")
+	set.BoolVar(&f.Reset, "reset", false, "delete the app's state and reprocess all input")
 	set.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt for --reset and --restore; without a terminal, they never ask")
 	f.define(set, "restart-source", "discard the position of source `NAME`, or of several with commas, in the stopped app and exit; "+
 		"a table will be reloaded, and a stream may receive duplicates", storeIn(&f.restartSource))
@@ -121,13 +125,24 @@ var oneOffs = []string{"save", "restore", "export-events", "import-events", "res
 
 func (f *Flags) isOneOff() bool { return slices.ContainsFunc(oneOffs, f.has) }
 
+// Command returns the name of the parsed flag that ends the process instead of starting the app, such as "plan" or "save".
+// If the app will start, it returns "". Use it to skip work that only a start needs, such as creating topics.
+func (f *Flags) Command() string {
+	for _, name := range slices.Concat(oneOffs, []string{"replay", "plan", "drain"}) {
+		if f.has(name) {
+			return name
+		}
+	}
+	return ""
+}
+
 // has reports whether a flag is given, and isn't switched off as in --reset=false.
 func (f *Flags) has(name string) bool {
 	switch name {
 	case "reset":
-		return f.reset
+		return f.Reset
 	case "drain":
-		return f.drain
+		return f.Drain
 	case "diff":
 		return f.replay.diff
 	}
@@ -137,6 +152,9 @@ func (f *Flags) has(name string) bool {
 // Check returns an error if the parsed flags contradict each other. [Flags.Run] checks that too, so you only need Check to
 // report such a mistake before your service does anything else.
 func (f *Flags) Check() error {
+	if err := f.checkUnparsed(); err != nil {
+		return err
+	}
 	actions := slices.Concat(oneOffs, []string{"reset", "rescale", "drain", "plan", "replay"})
 	actions = slices.DeleteFunc(actions, func(name string) bool { return !f.has(name) })
 	switch {
@@ -149,12 +167,26 @@ func (f *Flags) Check() error {
 		return err
 	}
 	switch {
-	case f.drain && f.reset:
+	case f.Drain && f.Reset:
 		return errors.New("--drain leaves the input unread: leave out --reset")
-	case f.has("rescale") && f.reset:
+	case f.has("rescale") && f.Reset:
 		return errors.New("--rescale moves the state of the app: leave out --reset")
-	case f.has("plan") && (f.reset || f.drain):
+	case f.has("plan") && (f.Reset || f.Drain):
 		return errors.New("--plan does not start the app: leave out --reset and --drain")
+	}
+	return nil
+}
+
+// checkUnparsed refuses a flag that follows an argument, where package flag stops parsing. Otherwise "shop serve --plan" would
+// deploy the version that the user only wanted to compare.
+func (f *Flags) checkUnparsed() error {
+	own := flag.NewFlagSet("", flag.ContinueOnError)
+	AddFlags(own)
+	for _, argument := range f.set.Args() {
+		name, _, _ := strings.Cut(strings.TrimLeft(argument, "-"), "=")
+		if strings.HasPrefix(argument, "-") && own.Lookup(name) != nil {
+			return fmt.Errorf("--%s has no effect after the argument %q: put the flag first", name, f.set.Arg(0))
+		}
 	}
 	return nil
 }

@@ -38,6 +38,25 @@ func TestContradictoryFlags(t *testing.T) {
 	}
 }
 
+func TestFlagAfterAnArgumentIsRefused(t *testing.T) {
+	for arguments, want := range map[string]string{
+		"serve --plan=json": `--plan has no effect after the argument "serve"`,
+		"--plan serve":      "<nil>",
+		"serve --verbose":   "<nil>",
+		"serve reset":       "<nil>",
+	} {
+		set := flag.NewFlagSet("shop", flag.ContinueOnError)
+		set.Bool("verbose", false, "")
+		commands := maintenance.AddFlags(set)
+		if err := set.Parse(strings.Fields(arguments)); err != nil {
+			t.Fatal(err)
+		}
+		if err := commands.Check(); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: the error is %v, want %s", arguments, err, want)
+		}
+	}
+}
+
 func parseWithCobra(set *flag.FlagSet, arguments []string) error {
 	var command cobra.Command
 	command.Flags().AddGoFlagSet(set)

@@ -63,15 +63,18 @@ func (f *Flags) Run(ctx context.Context, p *topology.Plan, cfg *stream.Config) (
 	case f.given["replay"]:
 		return true, j.replay(ctx, f.replay)
 	case f.given["plan"]:
-		return true, j.showPlan(ctx, f.planFormat)
+		if f.given["rescale"] {
+			j.log.Warn().Msg("--plan compares only the topology, and doesn't check whether --rescale will succeed")
+		}
+		return true, explainInterrupt(ctx, j.showPlan(ctx, f.planFormat))
 	case f.isOneOff():
 		return true, explainInterrupt(ctx, f.runOneOff(ctx, j))
 	case f.given["rescale"]:
 		err = j.rescale(ctx, f.partitions)
-	case f.reset:
+	case f.Reset:
 		err = j.reset(ctx)
 	}
-	if err == nil && f.drain {
+	if err == nil && f.Drain {
 		return true, explainInterrupt(ctx, j.drain(ctx))
 	}
 	return err != nil, err

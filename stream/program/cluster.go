@@ -72,6 +72,22 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 	return c, nil
 }
 
+// configure applies the [Configure] parts. They can't replace an embedded broker with a shared cluster, because commands such as
+// --rescale would treat all of that cluster's topics as the program's own.
+func (c *cluster) configure(parts []Part) error {
+	connected := slices.Clone(c.config.Bootstrap)
+	for _, part := range parts {
+		if part.configure != nil {
+			part.configure(&c.config)
+		}
+	}
+	if c.broker != nil && !slices.Equal(c.config.Bootstrap, connected) {
+		return errors.New("program.Configure has changed Bootstrap, but the program has already started its own broker: " +
+			"name the cluster with --bootstrap or KAFKA_BOOTSTRAP_SERVERS instead")
+	}
+	return nil
+}
+
 // endLastSession removes the previous run's member from the consumer group on an embedded broker. Until its session
 // expired, that member would block a changed topology or a reset.
 func (c *cluster) endLastSession(ctx context.Context) error {

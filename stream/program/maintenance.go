@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"slices"
 
 	"github.com/leatlog/leat/stream/maintenance"
 	"github.com/leatlog/leat/topology"
@@ -35,21 +34,10 @@ func (o *options) registerMaintenance(f *flag.FlagSet) {
 
 // settleMaintenance completes the parsing of the maintenance flags.
 func (o *options) settleMaintenance() error {
-	o.reset = o.commands.Lookup("reset").Value.String() == "true"
-	o.drain = o.commands.Lookup("drain").Value.String() == "true"
 	if !o.given["restore"] {
 		return nil
 	}
 	return o.commands.Set("restore", o.restore)
-}
-
-// finalCommand returns the name of the flag that ends the program instead of starting the app, or "".
-func (o *options) finalCommand() string {
-	names := []string{"save", "restore", "export-events", "import-events", "restart-source", "replay", "plan"}
-	if i := slices.IndexFunc(names, func(name string) bool { return o.given[name] }); i >= 0 {
-		return names[i]
-	}
-	return ""
 }
 
 // checkConflicts rejects mutually exclusive flags.
@@ -57,19 +45,20 @@ func (o *options) checkConflicts() error {
 	if err := o.maintenance.Check(); err != nil || !o.untilEnd {
 		return err
 	}
-	if command := o.finalCommand(); command != "" {
+	switch command := o.maintenance.Command(); command {
+	case "":
+		return nil
+	case "drain":
+		return errors.New("--drain leaves the input unread: leave out --until-end")
+	default:
 		return fmt.Errorf("--%s does not start the app: leave out --until-end", command)
 	}
-	if o.drain {
-		return errors.New("--drain leaves the input unread: leave out --until-end")
-	}
-	return nil
 }
 
 // prepareCluster creates topics and ends the previous run's sessions, as far as the command line needs that.
 func (o *options) prepareCluster(ctx context.Context, built *topology.Plan, r *Running, c *cluster) error {
-	switch o.finalCommand() {
-	case "":
+	switch o.maintenance.Command() {
+	case "", "drain":
 	case "replay":
 		return nil
 	case "plan":
@@ -77,11 +66,7 @@ func (o *options) prepareCluster(ctx context.Context, built *topology.Plan, r *R
 			return nil
 		}
 	default:
-		err := c.endAllSessions(ctx)
-		if err != nil && ctx.Err() != nil { // don't let an interrupt pass for success
-			return errors.New("the program was interrupted: run it again with the same options")
-		}
-		return err
+		return c.endAllSessions(ctx)
 	}
 	if err := r.prepareTopics(ctx, built, o.createTopics); err != nil {
 		return err
@@ -91,13 +76,11 @@ func (o *options) prepareCluster(ctx context.Context, built *topology.Plan, r *R
 
 // maintain carries out the maintenance flags, and applies them to r.Config. It reports whether the program must end.
 func (o *options) maintain(ctx context.Context, built *topology.Plan, r *Running, c *cluster) (done bool, err error) {
-	if o.drain { // the program runs the drain itself, so that it can answer probes meanwhile
+	m := *o.maintenance
+	if m.Drain { // the program runs the drain itself, so that it can answer probes meanwhile
+		m.Drain = false
 		r.Config.Drain = true
-		if err := o.commands.Set("drain", "false"); err != nil {
-			return true, err
-		}
 	}
-	m := o.maintenance
 	m.Stdin = r.stdin
 	m.Stdout = r.Stdout
 	m.Stderr = r.stderr

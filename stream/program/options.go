@@ -22,14 +22,12 @@ type options struct {
 	console, consoleExclude           string
 	query                             stream.QueryPort
 	createTopics, untilEnd            bool
-	finished                          bool // the program has reached the end of its input
+	finished                          bool // the program has completed its command, or reached the end of its input
 	backup                            backupOptions
 	restore                           string // a savepoint's directory, see [options.classifyRestore]
 
-	// maintenance holds the flags that commands defines. reset and drain are copies of two of them.
-	maintenance  *maintenance.Flags
-	commands     *flag.FlagSet
-	reset, drain bool
+	maintenance *maintenance.Flags
+	commands    *flag.FlagSet // defines the flags in maintenance
 
 	given map[string]bool // the flags that were set explicitly
 	batch bool            // the input is finite, and the program exits after processing it

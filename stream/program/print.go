@@ -58,6 +58,7 @@ func (p *printer[K, V]) start(ctx context.Context, r *Running) error {
 	if topics[p.topic.Name] == nil {
 		return fmt.Errorf("topic %q, which the program prints, does not exist: create it with: %s", p.topic.Name, bridge.Open(&p.topic).CreateCommand(p.topic.Name, r.Config.Bootstrap...))
 	}
+	r.client.ExpectTopics() // the topic may be so new that its leader doesn't know it yet
 	p.next, err = r.client.ListOffsets(ctx, topics[p.topic.Name].All(), client.LatestOffset, false)
 	return err
 }

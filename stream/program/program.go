@@ -183,7 +183,7 @@ func Main(name string, t *topology.Topology, parts ...Part) {
 	}
 	ctx, _ := terminal.UntilStopped(context.Background()) // keep handling signals until the process exits
 	p := New(name, t, parts...)
-	exit(p.result(ctx, p.run(ctx, commandLine)))
+	exit(p.result(ctx, commandLine.unlessCutShort(ctx, p.run(ctx, commandLine))))
 }
 
 // exit prints err and exits with the corresponding status.
@@ -215,13 +215,24 @@ func (r *Running) finish(ctx context.Context) error {
 func (p *Program) Run(ctx context.Context) error {
 	o, err := p.parseArgs()
 	if err == nil {
-		err = p.run(ctx, o)
-		stoppedEarly := o.untilEnd && !o.typed && !o.finished && ctx.Err() != nil
-		if stoppedEarly && (err == nil || isInterruption(err)) {
-			err = errUnfinished
-		}
+		err = o.unlessCutShort(ctx, p.run(ctx, o))
 	}
 	return p.result(ctx, err)
+}
+
+// unlessCutShort returns the error for a run that ended with err. Stopping a running app is no error, but a script must not
+// mistake an interrupted command or batch for a completed one.
+func (o *options) unlessCutShort(ctx context.Context, err error) error {
+	interrupted := ctx.Err() != nil && (err == nil || isInterruption(err))
+	switch {
+	case !interrupted || o.finished:
+		return err
+	case o.maintenance.Command() != "":
+		return errors.New("the program was interrupted: run it again with the same options")
+	case o.untilEnd && !o.typed:
+		return errUnfinished
+	}
+	return err
 }
 
 // CheckArgs validates Args without starting anything. It reports unknown flags, invalid values and conflicting flags,
@@ -310,10 +321,8 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
 	c.config.Stdin = o.stdinForSources(p.Stdin)
-	for _, part := range p.parts {
-		if part.configure != nil {
-			part.configure(&c.config)
-		}
+	if err := c.configure(p.parts); err != nil {
+		return err
 	}
 	stdout := zerolog.SyncWriter(display.above(p.Stdout))
 	r := &Running{Config: c.config, DataDir: c.dir, Stdout: stdout, Mux: http.NewServeMux(), stdin: p.Stdin, stderr: stderr, screen: display,
@@ -329,12 +338,13 @@ func (p *Program) run(ctx context.Context, o *options) (err error) {
 func (p *Program) start(ctx context.Context, o *options, first version, r *Running, c *cluster, w *web) error {
 	createApp := func() (done bool, err error) {
 		if done, err := o.maintain(ctx, first.built, r, c); done {
+			o.finished = err == nil
 			return true, err
 		}
 		r.App, err = stream.New(first.built, r.Config)
 		return err != nil, err
 	}
-	if !o.reset {
+	if !o.maintenance.Reset {
 		if done, err := createApp(); done {
 			return err
 		}
@@ -351,7 +361,7 @@ func (p *Program) start(ctx context.Context, o *options, first version, r *Runni
 			}
 		}
 	}
-	if o.reset { // the reset comes last, because it can't be undone if another step fails
+	if o.maintenance.Reset { // the reset comes last, because it can't be undone if another step fails
 		if done, err := createApp(); done {
 			return err
 		}

@@ -105,6 +105,29 @@ func TestInterruptedInput(t *testing.T) {
 	}
 }
 
+// A deploy script must not conclude that the plan is compatible, or that the drain is complete.
+func TestInterruptedCommandFails(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"--plan", "--drain"} {
+		ctx, interrupt := context.WithCancel(t.Context())
+		p := program.New("words", countWords(), program.Configure(func(*stream.Config) { interrupt() }))
+		p.Args = []string{command, "--data-dir", t.TempDir(), "--listen=127.0.0.1:0", "--http="}
+		p.Stdout = io.Discard
+		p.Stderr = io.Discard
+		if err := p.Run(ctx); err == nil || !strings.Contains(err.Error(), "was interrupted") {
+			t.Errorf("%s: the error is %v", command, err)
+		}
+	}
+}
+
+func TestConfigureCannotReplaceTheEmbeddedBroker(t *testing.T) {
+	t.Parallel()
+	_, err := run(t, "", countStdin(), nil, program.Configure(func(c *stream.Config) { c.Bootstrap = []string{"kafka:9092"} }))
+	if err == nil || !strings.Contains(err.Error(), "name the cluster with --bootstrap") {
+		t.Errorf("the error is %v", err)
+	}
+}
+
 // With a data directory the program continues from its last state, and --reset computes the state again.
 func TestDataDir(t *testing.T) {
 	t.Parallel()

@@ -13,7 +13,7 @@ import (
 
 // settleSources makes the program exit at the end of its input, if all input comes from finite sources.
 func (o *options) settleSources(p *plan.Physical, stdin io.Reader) {
-	readsInput := o.finalCommand() == "" && !o.drain
+	readsInput := o.maintenance.Command() == ""
 	if !readsInput || !hasFiniteInput(p) {
 		return
 	}
@@ -27,7 +27,7 @@ func (o *options) settleSources(p *plan.Physical, stdin io.Reader) {
 
 func (o *options) stdinForSources(stdin io.Reader) io.Reader {
 	switch {
-	case o.drain: // leaves the input unread
+	case o.maintenance.Drain: // leaves the input unread
 		return strings.NewReader("")
 	case o.pipe != nil:
 		return o.pipe

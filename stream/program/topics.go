@@ -21,6 +21,5 @@ func (r *Running) prepareTopics(ctx context.Context, built *topology.Plan, creat
 	if !create && len(report.Commands) > 0 {
 		return fmt.Errorf("topics are missing: create them with:\n  %s", strings.Join(report.Commands, "\n  "))
 	}
-	r.client.ExpectTopics()
 	return nil
 }

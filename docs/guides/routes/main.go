@@ -83,11 +83,12 @@ func run(ctx context.Context, flags *flag.FlagSet, arguments []string) error {
 		AppID: "routes", Bootstrap: []string{*bootstrap}, StateDir: *stateDir, MemoryBytes: 128 << 20,
 		Query: stream.QueryPort{Token: os.Getenv("LEAT_QUERY_TOKEN")}, Logger: stream.Slog(slog.Default()), Metrics: metrics,
 	}
-	if done, err := commands.Run(ctx, plan, &config); done {
-		return err
+	if commands.Command() == "" { // commands such as --plan must leave the cluster alone
+		if _, err := admin.CreateTopics(ctx, plan, config, admin.CreateTopicsOptions{}); err != nil {
+			return err
+		}
 	}
-
-	if _, err := admin.CreateTopics(ctx, plan, config, admin.CreateTopicsOptions{}); err != nil {
+	if done, err := commands.Run(ctx, plan, &config); done {
 		return err
 	}
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -24,7 +25,7 @@ func checkPrefix(prefix string) error {
 func (c *Console) servePrefixed(w http.ResponseWriter, r *http.Request) {
 	rest, hasPrefix := strings.CutPrefix(r.URL.Path, c.cfg.Prefix)
 	switch {
-	case hasPrefix && (rest == "" || rest == "/api"): // the mux would also add a slash, but would drop the prefix
+	case hasPrefix && slices.Contains([]string{"", "/api", "/events"}, rest): // the mux would also add a slash, but would drop the prefix
 		http.Redirect(w, r, c.cfg.Prefix+rest+"/", http.StatusFound)
 	case hasPrefix && strings.HasPrefix(rest, "/"):
 		http.StripPrefix(c.cfg.Prefix, http.HandlerFunc(c.route)).ServeHTTP(w, r)

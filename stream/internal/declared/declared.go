@@ -64,7 +64,11 @@ func (t Topics) Find(ctx context.Context, names []string) (partitions map[string
 	maps.Copy(related, partitions)
 	for _, name := range absent {
 		settings := t.Plan.SettingsOf(name, related)
-		missing = append(missing, Missing{Name: name, Command: settings.CreateCommand(name, t.Bootstrap...), settings: settings})
+		command := settings.CreateCommand(name, t.Bootstrap...)
+		if replicas := t.replicasOf(name); replicas > 0 {
+			command += fmt.Sprintf(" --replication-factor %d", replicas)
+		}
+		missing = append(missing, Missing{Name: name, Command: command, settings: settings})
 	}
 	return partitions, missing, nil
 }

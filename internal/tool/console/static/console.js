@@ -79,7 +79,10 @@ document.addEventListener("submit", async event => {
   form.querySelector("[role=alert]")?.remove();
   try {
     const action = new URL(form.getAttribute("action") ?? "", location);
-    const response = await fetch(variantOf("/api", action), {method: "POST", body: new FormData(form, event.submitter)});
+    const response = await fetch(variantOf("/api", action), {method: "POST", body: new FormData(form, event.submitter), redirect: "manual"});
+    if (response.type === "opaqueredirect") { // the console doesn't redirect these requests, but a login in front of it may
+      throw new Error("your login has expired: log in again in another tab, and retry");
+    }
     if (!response.ok) {
       throw new Error(response.headers.get("Content-Type") === "application/json" ? (await response.json()).error : await response.text());
     }
