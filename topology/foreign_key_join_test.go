@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -232,4 +233,27 @@ func TestMistakesOfForeignKeyJoins(t *testing.T) {
 	orders.JoinForeign("afar", topology.New().From(people).ToTable("others"), customerOf, f)
 	_, err := top.Build()
 	golden(t, "mistakes-foreign-key-joins.txt", err.Error()+"\n")
+}
+
+// A row for which the function panics stays subscribed. It must not keep a customer's update from the rows after it.
+func TestForeignJoinContinuesAfterAPanickingRow(t *testing.T) {
+	top := topology.New()
+	customers := top.From(people).ToTable("customers")
+	top.From(left).ToTable("orders").JoinForeign("inner", customers, customerOf, func(order, customer string) string {
+		if order == "ann poison" {
+			panic("a bad order")
+		}
+		return order + " for " + customer
+	}, topology.OnError(topology.Skip())).To(joined)
+
+	d := streamtest.New(t, top)
+	results := d.Output(joined)
+	d.Input(left).Send("1", "ann poison", d.Now())
+	d.Input(left).Send("2", "ann tea", d.Now())
+	for _, customer := range []string{"Ann", "Ann Lee"} {
+		d.Input(people).Send([]byte("ann"), customer, d.Now())
+		if got := results.Read(); len(got) != 1 || got[0].Value != "ann tea for "+customer {
+			t.Errorf("after the update to %s: got %v", customer, got)
+		}
+	}
 }

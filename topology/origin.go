@@ -17,7 +17,8 @@ type Origin struct {
 func (o Origin) String() string { return fmt.Sprintf("%s/%d@%d", o.Topic, o.Partition, o.Offset) }
 
 // KeepOrigin makes a source note each record's topic, partition and offset, so that [Record.Origin] can return them. An
-// origin stays the same when the record is processed again, so it can identify the record in a log or a request:
+// origin stays the same when the record is processed again, so it can identify the input record in a log or a request.
+// If you split a record, as with [Stream.FlatMap], all its results share one origin:
 //
 //	payments := t.From(topic, topology.KeepOrigin())
 //

@@ -26,6 +26,8 @@ import (
 // error behind, even if its number was huge, infinite or NaN. Integers never wrap around: a sum that doesn't fit into N
 // is an error.
 //
+// Sum calls f again to subtract a row's old value. So if you change f, raise the [Version] to recompute the sums.
+//
 // If Sum skipped a change, its group would be wrong forever. So an error, or a panic in f, stops the task even if the
 // topology's default policy drops records, and [Topology.Build] rejects such a policy in opts.
 func (g *GroupedTable[K, V]) Sum[N Number](name string, f func(V) N, opts ...StoreOption) *Table[K, N] {
@@ -57,7 +59,7 @@ func (g *GroupedTable[K, V]) Sum[N Number](name string, f func(V) N, opts ...Sto
 		n, _ := exactSumOf[N](sum) // step has checked that it fits
 		return n
 	}
-	return newTable[K, N](resultsOf[K](aggregateByKey(g.changes, name, sums, g.withoutDrops(name, opts)), result, nil))
+	return newTable[K, N](resultsOf[K](aggregateByKey(g.changes, name, sums, g.withoutDrops(name, collect(opts))), result, nil))
 }
 
 // withNumber adds n to a sum if sign is 1, and removes n if sign is -1.
@@ -110,7 +112,7 @@ func (g *GroupedTable[K, V]) Max[N cmp.Ordered](name string, f func(V) N, opts .
 //
 //go:noinline
 func extremeOfGroups[K, V any, N cmp.Ordered](g *groupedFlow, name string, kind graph.Kind, f func(V) N, opts []StoreOption) table {
-	o := g.withoutDrops(name, opts)
+	o := g.withoutDrops(name, collect(opts))
 	values := g.sortedValues(name, kind, f != nil, serde.For[N](), o)
 	sorted := values.add(tables.Extremes(inputOf[K, tables.Change[V]](g.changes, values.policy), f, kind == "max"))
 	op, rows := flow{g.changes.t, sorted, g.changes.key, serde.For[N]()}.toTable(name, kind+"-table", state.Spec{}, o)
@@ -149,8 +151,8 @@ func (g *groupedFlow) sortedValues(name string, kind graph.Kind, given bool, val
 }
 
 // withoutDrops returns the options of an aggregation that must not skip any change.
-func (g *groupedFlow) withoutDrops(name string, opts []StoreOption) *options {
-	t, o := g.changes.t, collect(opts)
+func (g *groupedFlow) withoutDrops(name string, o *options) *options {
+	t := g.changes.t
 	switch {
 	case o.policy != nil && o.policy.policy.Skip:
 		t.mistake(name, "its error policy drops changes, which would leave groups wrong forever: remove OnError, and filter the table before you group it")

@@ -170,3 +170,23 @@ func TestMistakesOfBuiltInTableAggregates(t *testing.T) {
 	_, err := top.Build()
 	golden(t, "mistakes-table-aggregates.txt", err.Error()+"\n")
 }
+
+// The upstream aggregate is a map that changes in place, so the grouping must remember its old value in another form.
+func TestGroupsOfAggregatesThatChangeInPlace(t *testing.T) {
+	top := topology.New()
+	carts := top.From(in).GroupByKey().Aggregate("carts", func(items map[string]bool, item string) map[string]bool {
+		if items == nil {
+			items = map[string]bool{}
+		}
+		items[item] = true
+		return items
+	})
+	all := carts.GroupBy("all", func(map[string]bool) string { return "shop" })
+	writeAsText("items", all.Sum("item-counts", func(items map[string]bool) int { return len(items) }))
+	d := newDriver(t, top)
+	for n, item := range []string{"a", "b", "c"} {
+		d.send("in", rec("ann", item, 1))
+		d.commit()
+		d.expect(fmt.Sprintf("items: shop=%d @1", n+1))
+	}
+}

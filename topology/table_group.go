@@ -73,6 +73,10 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 	rows.Durable = false
 	encodable[K, V](s)
 	op.node.Inputs = []int{s.t.add(rows, run.Code{Compile: spec.Compile})}
+	if op.policy.Skip { // the store already counts the change as sent, so dropping it would leave its group wrong forever
+		op.policy = Fail().policy
+		op.node.DeadLetter = ""
+	}
 	out.value = tables.ChangeSerde[V2]{Value: value}
 	changes := addRegroup[K2, tables.Change[V2]](op, out, run.Forward[K2, tables.Change[V2]]())
 	return &GroupedTable[K2, V2]{groupedFlow{changes: changes}, value}
@@ -85,7 +89,8 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 // Outputs then receive a null value, and the group no longer takes up space. If it gets another row, its aggregate starts
 // over. Without DropEmpty, the group keeps what is left after all its rows have been subtracted, such as a count of 0.
 //
-// If you add or remove DropEmpty, the next deploy recomputes the aggregations.
+// With DropEmpty, an error in Reduce or Aggregate stops the task, as in [GroupedTable.Sum]. If you add or remove DropEmpty,
+// the next deploy recomputes the aggregations.
 func (g *GroupedTable[K, V]) DropEmpty[_ onUse]() *GroupedTable[K, V] {
 	return &GroupedTable[K, V]{groupedFlow{g.changes, true}, g.value}
 }
@@ -181,6 +186,7 @@ func (g *GroupedTable[K, V]) aggregate[A any](name string, kind graph.Kind, valu
 //go:noinline
 func aggregateAndCount[K, V, A any](g *groupedFlow, name string, t traits, value Serde[A], f func(A, bool, *tables.Change[V]) A, o *options) table {
 	value = flow{t: g.changes.t, key: g.changes.key, value: value}.stored(name, o).value.(Serde[A])
+	o = g.withoutDrops(name, o) // a skipped change would also falsify the count, and delete a group that still has rows
 	o.serdes = nil // these options are about the user's aggregates, and not about their wrappers
 	o.migrations = nil
 	null := run.NullCheck[A]()

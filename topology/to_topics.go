@@ -11,7 +11,7 @@ import (
 
 // ToTopics writes each record to one of several topics, as [Stream.To] does. choose returns that topic's name:
 //
-//	orders.ToTopics(tenantTopics, func(r *topology.Record[string, Order]) string { return "orders-" + r.Value.Tenant })
+//	orders.ToTopics(tenantTopics, func(r *topology.Record[OrderKey, Order]) string { return "orders-" + r.Key.Tenant })
 //
 // If the name isn't among the topics, the record fails and the [OnError] policy applies. So bad input can't create a topic, or
 // write to one that you didn't intend. With [DeadLetter], you can add the missing topic in a deploy, and redrive its records.

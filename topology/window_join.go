@@ -137,7 +137,9 @@ func (t table) windowsOfPairs(name string, other table, halves [2]flow, forward 
 	first, second := &t.windows.origin.options, &other.windows.origin.options
 	o.discardsClosed = first.discardsClosed || second.discardsClosed
 	if first.idle != nil && second.idle != nil {
-		o.idle = new(max(*first.idle, *second.idle))
+		// After one table's result has arrived, the table with the longer grace period may still accept its first record.
+		extraGrace := (t.windows.grace - other.windows.grace).Abs()
+		o.idle = new(max(*first.idle, *second.idle) + extraGrace)
 	}
 	w := t.windows.Windows
 	return &windowedFlow{out: merged, windows: Windows{size: w.advance, advance: w.advance, calendar: w.calendar}}, &o

@@ -74,6 +74,33 @@ func TestJoinOfIdleWindows(t *testing.T) {
 	}
 }
 
+// The first table has long emitted its window when the second one receives a record within its grace period.
+func TestJoinOfIdleWindowsWaitsForTheLongerGrace(t *testing.T) {
+	other := topology.NewTopic("other", serde.String, serde.String)
+	sums := topology.NewTopic("sums", serde.Windowed(serde.String, time.Minute), serde.Int64)
+	noon := time.Date(2026, time.March, 2, 12, 0, 0, 0, time.UTC)
+	minutes := topology.Tumbling(time.Minute)
+	idle := topology.OnWindowCloseOrIdle(30 * time.Second)
+	top := topology.New()
+	first := top.From(in).GroupByKey().Window(minutes).Count("first", idle)
+	second := top.From(other).GroupByKey().Window(minutes.Grace(10*time.Minute)).Count("second", idle)
+	first.LeftJoin("both", second, func(a, b int64, _ bool) int64 { return a + b }).To(sums)
+
+	d := streamtest.New(t, top, streamtest.StartAt(noon))
+	d.Input(in).Send("a", "", noon)
+	for minute := range 20 {
+		if minute == 10 {
+			d.Input(other).Send("a", "", noon)
+		}
+		for range 6 {
+			d.Advance(10 * time.Second)
+		}
+	}
+	if got := d.Output(sums).Read(); len(got) != 1 || got[0].Value != 2 {
+		t.Errorf("got %v, want one sum of 2", got)
+	}
+}
+
 func TestMistakesOfWindowJoins(t *testing.T) {
 	hour := topology.Tumbling(time.Hour)
 	join := func(top *topology.Topology, first, second topology.Windows, opts ...topology.WindowOption) *topology.WindowedTable[string, int64] {

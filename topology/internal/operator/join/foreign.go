@@ -199,10 +199,20 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 		}
 		return b, needsResponse, store.Put(rowKey, run.NotNil(r.Value.value), r.Time.UnixMilli())
 	}
-	respondToAll := func(b tableValue[B], timestamp int64) error {
-		return stores.EachRow(i, n.Name, store, prefix, statekey.PrefixEnd(prefix), func(key, value []byte) error {
+	// respondToAll joins a row of B with its subscribers. If F panics for one of them, the others are still updated, and then the
+	// error policy applies to cause, which is B's record or nil.
+	respondToAll := func(b tableValue[B], timestamp int64, cause any) error {
+		var panicked error
+		err := stores.EachRow(i, n.Name, store, prefix, statekey.PrefixEnd(prefix), func(key, value []byte) error {
+			if i.Ctx.Isolating() { // only then do downstream operators catch their own panics
+				defer run.RecoverTo(&panicked)
+			}
 			return respond(prefix, Subscription{rowSet, key[len(prefix):], value}, b, timestamp)
 		})
+		if err == nil && panicked != nil {
+			return changes.Handle(panicked, cause)
+		}
+		return err
 	}
 	stores.OnLateCopy(i, n, func(key FK, timestamp int64) error {
 		b, err := lookUp[FK, B](i, n.Tables[0], key)
@@ -212,7 +222,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 		if err != nil {
 			return run.Broken(i, n.Name, err)
 		}
-		return respondToAll(b, timestamp)
+		return respondToAll(b, timestamp, nil)
 	})
 	return run.Ports{
 		run.Sink[FK, Subscription](func(r *run.Record[FK, Subscription]) (err error) {
@@ -240,7 +250,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 			if prefix, err = stores.AppendSized(prefix[:0], spec.Foreign, r.Key); err != nil {
 				return changes.Handle(err, r)
 			}
-			return respondToAll(tableValue[B]{r.Value, !changes.NoValue(r)}, r.Time.UnixMilli())
+			return respondToAll(tableValue[B]{r.Value, !changes.NoValue(r)}, r.Time.UnixMilli(), r)
 		}),
 	}
 }

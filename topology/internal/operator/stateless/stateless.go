@@ -206,7 +206,11 @@ func Route[K, V any](spec run.Input[K, V], topics []string, choose func(*run.Rec
 			if branch, found := branches[topic]; found {
 				return branch.Send(r)
 			}
-			return in.Handle(fmt.Errorf("the function chose topic %s, which is unknown: add it to the topics of ToTopics", run.KeyText(topic)), r)
+			remedy := "add it to the topics of ToTopics"
+			if in.NoValue(r) {
+				remedy += ", or choose by key, because this record is a deletion and has no value"
+			}
+			return in.Handle(fmt.Errorf("the function chose topic %s, which is unknown: %s", run.KeyText(topic), remedy), r)
 		})
 	}
 }

@@ -68,17 +68,15 @@ func (s ChangeSerde[V]) Decode(src []byte) (c Change[V], err error) {
 	return c, err
 }
 
-// contribution is what a row of a table contributes to a group.
-type contribution[K, V any] struct {
-	key   K
-	value V
-	// encoded is the stored form:
-	//
-	//	| key length (4) | key (n) | value (n) |
-	encoded []byte
-}
+// contribution is what a row of a table contributes to a group:
+//
+//	| key length (4) | key (n) | value (n) |
+//
+// It stays encoded in the cache. A decoded value could share a map or a slice with an upstream aggregate that is later
+// modified in place, and the grouping would then subtract the new value instead of the old one.
+type contribution struct{ encoded []byte }
 
-func (c *contribution[K, V]) rawKey() []byte {
+func (c *contribution) rawKey() []byte {
 	key, _, _ := stores.CutSized(c.encoded)
 	return key
 }
@@ -88,17 +86,28 @@ type contributionSerde[K, V any] struct {
 	value run.Serde[V]
 }
 
-// encode computes c.encoded from c.key and c.value.
-func (s contributionSerde[K, V]) encode(c *contribution[K, V]) error {
-	encoded, err := stores.AppendSized(make([]byte, 0, 64), s.key, c.key)
+func (s contributionSerde[K, V]) join(key K, value V) (*contribution, error) {
+	encoded, err := stores.AppendSized(make([]byte, 0, 64), s.key, key)
 	if err != nil {
-		return fmt.Errorf("new key: %w", err)
+		return nil, fmt.Errorf("new key: %w", err)
 	}
-	c.encoded, err = s.value.Append(encoded, c.value)
+	encoded, err = s.value.Append(encoded, value)
 	if err != nil {
-		return fmt.Errorf("new value: %w", err)
+		return nil, fmt.Errorf("new value: %w", err)
 	}
-	return nil
+	return &contribution{encoded}, nil
+}
+
+func (s contributionSerde[K, V]) split(c *contribution) (key K, value V, err error) {
+	rawKey, rawValue, ok := stores.CutSized(c.encoded)
+	if !ok {
+		return key, value, fmt.Errorf("%w: the key of the group is truncated", errChange)
+	}
+	key, err = s.key.Decode(rawKey)
+	if err == nil {
+		value, err = s.value.Decode(rawValue)
+	}
+	return key, value, err
 }
 
 // Name implements Serde.
@@ -107,23 +116,13 @@ func (s contributionSerde[K, V]) Name() string {
 }
 
 // Append implements Serde.
-func (s contributionSerde[K, V]) Append(dst []byte, c *contribution[K, V]) ([]byte, error) {
+func (s contributionSerde[K, V]) Append(dst []byte, c *contribution) ([]byte, error) {
 	return append(dst, c.encoded...), nil
 }
 
 // Decode implements Serde.
-func (s contributionSerde[K, V]) Decode(src []byte) (*contribution[K, V], error) {
-	c := &contribution[K, V]{encoded: bytes.Clone(src)}
-	key, value, ok := stores.CutSized(c.encoded)
-	if !ok {
-		return nil, fmt.Errorf("%w: the key of the group is truncated", errChange)
-	}
-	var err error
-	c.key, err = s.key.Decode(key)
-	if err == nil {
-		c.value, err = s.value.Decode(value)
-	}
-	return c, err
+func (s contributionSerde[K, V]) Decode(src []byte) (*contribution, error) {
+	return &contribution{bytes.Clone(src)}, nil
 }
 
 // ContributionValues returns the [plan.Rewriter] for the store of a [Grouping].
@@ -159,7 +158,7 @@ func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any 
 	in := run.NewInlet(i, n, run.Erase(spec.Input))
 	out := new(run.Record[K2, Change[V2]])
 	serde := contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}
-	rows := stores.NewKeyedTable[K, *contribution[K2, V2]](i, n, spec.Key, serde, stores.Discard)
+	rows := stores.NewKeyedTable[K, *contribution](i, n, spec.Key, serde, stores.Discard)
 	nullKey := run.NullCheck[K2]()
 	nullValue := run.NullCheck[V2]()
 	emit := func(key K2, c Change[V2], r *run.Record[K, V]) error {
@@ -171,27 +170,35 @@ func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any 
 		if err != nil {
 			return in.Settle(err, r)
 		}
-		var now *contribution[K2, V2]
+		var oldKey, newKey K2
+		var change Change[V2]
+		var now *contribution
 		if !in.NoValue(r) {
-			key, value := spec.F(r.Key, r.Value)
-			if !run.IsNull(nullKey, key) && !run.IsNull(nullValue, value) {
-				now = &contribution[K2, V2]{key: key, value: value}
-				if err := serde.encode(now); err != nil {
-					return in.Handle(err, r)
-				}
+			newKey, change.New = spec.F(r.Key, r.Value)
+			change.HasNew = !run.IsNull(nullKey, newKey) && !run.IsNull(nullValue, change.New)
+		}
+		if change.HasNew {
+			if now, err = serde.join(newKey, change.New); err != nil {
+				return in.Handle(err, r)
 			}
 		}
 		before := rows.Cell(e).Value
-		rows.Set(e, now, r.Time.UnixMilli())
-		if before != nil && now != nil && bytes.Equal(before.rawKey(), now.rawKey()) {
-			// Send both values in one record, so that no commit can separate the removal from the addition (KIP-904).
-			err = emit(now.key, Change[V2]{before.value, now.value, true, true}, r)
-		} else {
-			if before != nil && (now == nil || !mutant.Is(mutant.RetractionLost)) {
-				err = emit(before.key, Change[V2]{Old: before.value, HasOld: true}, r)
+		change.HasOld = before != nil
+		if change.HasOld {
+			if oldKey, change.Old, err = serde.split(before); err != nil {
+				return run.Broken(i, n.Name, err)
 			}
-			if now != nil && err == nil {
-				err = emit(now.key, Change[V2]{New: now.value, HasNew: true}, r)
+		}
+		rows.Set(e, now, r.Time.UnixMilli())
+		if change.HasOld && change.HasNew && bytes.Equal(before.rawKey(), now.rawKey()) {
+			// Send both values in one record, so that no commit can separate the removal from the addition (KIP-904).
+			err = emit(newKey, change, r)
+		} else {
+			if change.HasOld && (!change.HasNew || !mutant.Is(mutant.RetractionLost)) {
+				err = emit(oldKey, Change[V2]{Old: change.Old, HasOld: true}, r)
+			}
+			if change.HasNew && err == nil {
+				err = emit(newKey, Change[V2]{New: change.New, HasNew: true}, r)
 			}
 		}
 		if err != nil {
