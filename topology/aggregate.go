@@ -112,6 +112,8 @@ type traits struct {
 	ready bool
 	// failsByOrder is set if the input order determines which record fails, as when an integer sum overflows.
 	failsByOrder bool
+	// inPlace is set if the user's function may modify an aggregate and return it.
+	inPlace bool
 	// fold distinguishes an aggregation that isn't ready, but whose rows no other kind of aggregation can take over.
 	fold string
 }
@@ -144,7 +146,7 @@ func aggregating[K, V, A any](s flow, f func(A, *Record[K, V]) (A, error)) aggre
 		}
 		return f(a, outerRecord(r))
 	}
-	return aggregator[K, V, A]{traits: traits{kind: "aggregate", given: f != nil}, serde: serdeOf[A](s.value), step: step}
+	return aggregator[K, V, A]{traits: traits{kind: "aggregate", given: f != nil, inPlace: true}, serde: serdeOf[A](s.value), step: step}
 }
 
 // aggregateByKey adds an aggregation without windows.
@@ -154,7 +156,7 @@ func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *
 	merge := mergerOf(s.t, name, a.traits, a.merge, Windows{}, o)
 	op, rows := s.aggregation(name, a.traits, a.serde, o)
 	spec := &aggregate.Aggregation[K, V, A]{
-		Input: inputOf[K, V](s, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.kind == "aggregate",
+		Input: inputOf[K, V](s, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.inPlace,
 		Merge: merge,
 	}
 	op.node.ReadsTurns = a.stepIn != nil
@@ -198,6 +200,7 @@ func (s flow) aggregation(name string, a traits, aggregates run.Format, o *optio
 		op.node.Order = prop.TimeOrder
 	}
 	s.t.setOrder(&op.node, o)
+	op.node.InPlace = a.inPlace && !o.onClose
 	op.node.Mergeable = mergeable
 	op.node.Drops = kind != graph.Count && op.policy.Skip
 	op.node.IgnoresValues = kind == graph.Count
@@ -220,7 +223,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 	merge := mergerOf(g.out.t, name, a.traits, a.merge, g.windows, o)
 	op, rows, timing := g.aggregation(name, a.traits, a.serde, o)
 	spec := &aggregate.Aggregation[K, V, A]{
-		Input: inputOf[K, V](g.out, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.kind == "aggregate",
+		Input: inputOf[K, V](g.out, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.inPlace,
 		Merge: merge, Windows: timing, OnClose: o.onClose,
 	}
 	rows.key = windowedSerde(spec.Key, g.windows)

@@ -171,17 +171,20 @@ func TestMistakesOfBuiltInTableAggregates(t *testing.T) {
 	golden(t, "mistakes-table-aggregates.txt", err.Error()+"\n")
 }
 
-// The upstream aggregate is a map that changes in place, so the grouping must remember its old value in another form.
-func TestGroupsOfAggregatesThatChangeInPlace(t *testing.T) {
-	top := topology.New()
-	carts := top.From(in).GroupByKey().Aggregate("carts", func(items map[string]bool, item string) map[string]bool {
+// cartsOfItems collects each key's values in a map, which it changes in place.
+func cartsOfItems(top *topology.Topology) *topology.Table[string, map[string]bool] {
+	return top.From(in).GroupByKey().Aggregate("carts", func(items map[string]bool, item string) map[string]bool {
 		if items == nil {
 			items = map[string]bool{}
 		}
 		items[item] = true
 		return items
 	})
-	all := carts.GroupBy("all", func(map[string]bool) string { return "shop" })
+}
+
+func TestGroupsOfAggregatesThatChangeInPlace(t *testing.T) {
+	top := topology.New()
+	all := cartsOfItems(top).GroupBy("all", func(map[string]bool) string { return "shop" })
 	writeAsText("items", all.Sum("item-counts", func(items map[string]bool) int { return len(items) }))
 	d := newDriver(t, top)
 	for n, item := range []string{"a", "b", "c"} {
@@ -189,4 +192,18 @@ func TestGroupsOfAggregatesThatChangeInPlace(t *testing.T) {
 		d.commit()
 		d.expect(fmt.Sprintf("items: shop=%d @1", n+1))
 	}
+}
+
+// An order holds its cart's map. A store of orders must not show an item that was added to the cart afterward.
+func TestStoresKeepValuesFromAggregatesThatChangeInPlace(t *testing.T) {
+	top := topology.New()
+	orders := top.From(left).JoinTable(cartsOfItems(top), func(_ string, items map[string]bool) map[string]bool { return items })
+	writeAsText("table", orders.ToTable("orders"))
+	writeAsText("last", orders.GroupByKey().Reduce("last-orders", func(_, b map[string]bool) map[string]bool { return b }))
+	d := newDriver(t, top)
+	d.send("in", rec("ann", "tea", 1))
+	d.send("left", rec("ann", "checkout", 2))
+	d.send("in", rec("ann", "cake", 3))
+	d.commit()
+	d.expect("table: ann=map[tea:true] @2", "last: ann=map[tea:true] @2")
 }

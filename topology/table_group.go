@@ -126,11 +126,12 @@ func rowsAfter(rows int64, hasOld, hasNew bool) int64 {
 // traits describes an aggregation of the groups. One that drops empty groups has its own kind and fold, so that a deploy
 // doesn't give it a store that contains such groups.
 func (g *groupedFlow) traits(kind graph.Kind, given bool) traits {
-	if !g.dropsEmpty {
-		return traits{kind: kind, given: given}
+	t := traits{kind: kind, given: given, inPlace: kind == "aggregate-table"}
+	if g.dropsEmpty {
+		t.kind += "-drop-empty"
+		t.fold = string(t.kind)
 	}
-	kind += "-drop-empty"
-	return traits{kind: kind, given: given, fold: string(kind)}
+	return t
 }
 
 // Reduce combines the values in each group, and keeps the results in a store with the given name. A group's first

@@ -67,6 +67,8 @@ type Node struct {
 	// set for a stream-table join, whose first input is the stream.
 	Tables   []int
 	Enriches bool
+	// InPlace is set for an aggregation whose function may modify a result that the node has already passed on.
+	InPlace bool
 	// Place determines the order in which sibling nodes receive each record from their shared input. It equals ID, except
 	// that a node inserted by a pass inherits the Place of its first reader.
 	Place int
@@ -455,6 +457,23 @@ func (g *Graph) SourcesOf(id int) []int {
 	}
 	visit(id)
 	return found
+}
+
+// BorrowsValues reports whether a node's input values may share memory with an aggregate that changes in place. For example, a
+// join can put a cart's map into its result. If the node caches such a value, it must copy it first. Otherwise the cached
+// value would change with the cart's next item.
+func (g *Graph) BorrowsValues(id int) bool {
+	seen := map[int]bool{}
+	var lends func(id int) bool
+	lends = func(id int) bool {
+		n := g.Nodes[id]
+		if seen[id] || n.Role == prop.Repartition {
+			return false
+		}
+		seen[id] = true
+		return n.InPlace || slices.ContainsFunc(n.Inputs, lends)
+	}
+	return slices.ContainsFunc(g.Nodes[id].Inputs, lends)
 }
 
 // Order returns all unmerged nodes in topological order, breaking ties by lowest ID. The graph has no cycles, because

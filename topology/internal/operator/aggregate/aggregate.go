@@ -130,10 +130,13 @@ func ForTask[K, V, A any](shared *Aggregation[K, V, A], i *run.Instance, n *grap
 	if n.Mergeable && i.Graph.Nodes[n.Inputs[0]].Aggregation != graph.None {
 		spec.Step = merging(i, spec.Aggregate, spec.Step, spec.Merge)
 	}
+	if n.Kind == "reduce" && i.Graph.BorrowsValues(n.ID) { // its result can be a record's value
+		spec.Step = copyingResults(spec.Step, stores.Copier(spec.Aggregate, true))
+	}
 	if !i.Ctx.Isolating() {
 		return spec
 	}
-	copyOf := Copier(spec.Aggregate, spec.Mutable)
+	copyOf := stores.Copier(spec.Aggregate, spec.Mutable)
 	check := stores.NewValueCheck(i, n, spec.Aggregate)
 	step := spec.Step
 	merge := spec.Merge
@@ -154,6 +157,16 @@ func ForTask[K, V, A any](shared *Aggregation[K, V, A], i *run.Instance, n *grap
 		}
 	}
 	return spec
+}
+
+func copyingResults[K, V, A any](step Step[K, V, A], copyOf func(A) (A, error)) Step[K, V, A] {
+	return func(a A, found bool, r *run.Record[K, V]) (A, error) {
+		result, err := step(a, found, r)
+		if err != nil {
+			return result, err
+		}
+		return copyOf(result)
+	}
 }
 
 // MergeEncoded adapts merge to work on encoded aggregates, for use as plan.RowFormat.Merge.

@@ -156,17 +156,12 @@ func (spec *ForeignJoin[K, A, FK, B, R]) encode(row *encodedRow, a A, null run.N
 	return nil
 }
 
-// Subscribers creates the operator that performs the join in B's task. Its store holds the rows of A:
-//
-//	| foreign key length (4) | foreign key (n) | row key (n) |  ->  | row value (n) |
-func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.Node) any {
+// responder returns the function that joins one subscriber with its partner b, and sends the result to the subscriber's task.
+func (spec *ForeignJoin[K, A, FK, B, R]) responder(i *run.Instance, n *graph.Node) func(foreignKey []byte, s Subscription, b tableValue[B], timestamp int64) error {
 	next := run.Next[K, Response[R]](i, n)
 	out := new(run.Record[K, Response[R]])
-	store := i.Ctx.Store(n.Store.Name)
 	null := run.NullCheck[R]()
-	subscriptions := run.NewInlet(i, n, run.Erase(run.Input[FK, Subscription]{Policy: spec.Policy, Key: spec.Foreign, Value: SubscriptionSerde{spec.Value}}))
-	changes := run.NewInlet(i, n, run.Erase(run.Input[FK, B]{Policy: spec.Policy, Key: spec.Foreign}))
-	respond := func(foreignKey []byte, s Subscription, b tableValue[B], timestamp int64) error {
+	return func(foreignKey []byte, s Subscription, b tableValue[B], timestamp int64) error {
 		key, err := spec.Key.Decode(s.key)
 		response := Response[R]{foreignKey: foreignKey}
 		hasResult := s.change == rowSet && (b.found || spec.Left)
@@ -183,6 +178,16 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 		*out = run.Record[K, Response[R]]{Key: key, Value: response, Time: run.At(timestamp)}
 		return next.Send(out)
 	}
+}
+
+// Subscribers creates the operator that performs the join in B's task. Its store holds the rows of A:
+//
+//	| foreign key length (4) | foreign key (n) | row key (n) |  ->  | row value (n) |
+func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.Node) any {
+	respond := spec.responder(i, n)
+	store := i.Ctx.Store(n.Store.Name)
+	subscriptions := run.NewInlet(i, n, run.Erase(run.Input[FK, Subscription]{Policy: spec.Policy, Key: spec.Foreign, Value: SubscriptionSerde{spec.Value}}))
+	changes := run.NewInlet(i, n, run.Erase(run.Input[FK, B]{Policy: spec.Policy, Key: spec.Foreign}))
 	var prefix, previous []byte
 	// subscribe stores a row of A under rowKey, and looks up its partner in B. It reports whether the row needs a response.
 	//

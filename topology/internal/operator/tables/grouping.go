@@ -185,7 +185,8 @@ func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any 
 		before := rows.Cell(e).Value
 		change.HasOld = before != nil
 		if change.HasOld {
-			if oldKey, change.Old, err = serde.split(before); err != nil {
+			oldKey, change.Old, err = serde.split(before)
+			if err != nil {
 				return run.Broken(i, n.Name, err)
 			}
 		}

@@ -18,14 +18,17 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 	early := i.EarlyLookups(n)
 	early.Watch()
 	in := run.NewInlet(i, n, run.Erase(spec))
+	own := valueOwner(spec, i, n, in)
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
 		}
-		if !in.NoValue(r) {
-			if err := t.Check(r.Value); err != nil {
-				return in.Handle(err, r)
-			}
+		value, err := own(r)
+		if err == nil && !in.NoValue(r) {
+			err = t.Check(value)
+		}
+		if err != nil {
+			return in.Handle(err, r)
 		}
 		e, err := stores.EntryToReplace(t, r.Key)
 		if err == nil && i.Redrive != nil && e.Timestamp > r.Time.UnixMilli() {
@@ -37,7 +40,7 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 		case in.NoValue(r):
 			t.Cache.Remove(e, r.Time.UnixMilli())
 		default:
-			t.Set(e, r.Value, r.Time.UnixMilli())
+			t.Set(e, value, r.Time.UnixMilli())
 			early.RowArrived(r.Time.UnixMilli(), false)
 		}
 		e.Timestamp = r.Time.UnixMilli() // the row takes this record's timestamp, even if that is earlier than before
@@ -46,6 +49,17 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 		}
 		return t.Cache.Relieve()
 	})
+}
+
+// valueOwner returns a function that returns a record's value in a form that a table can keep. See [graph.Graph.BorrowsValues].
+func valueOwner[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node, in *run.Inlet) func(*run.Record[K, V]) (V, error) {
+	copyOf := stores.Copier(spec.Value, i.Graph.BorrowsValues(n.ID))
+	return func(r *run.Record[K, V]) (V, error) {
+		if in.NoValue(r) {
+			return r.Value, nil
+		}
+		return copyOf(r.Value)
+	}
 }
 
 // isLookedUp reports whether any operator looks up a table's rows, directly or through a table that is computed from it.
@@ -63,11 +77,16 @@ func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) a
 	early := i.EarlyLookups(n)
 	early.Watch()
 	in := run.NewInlet(i, n, run.Erase(spec))
+	own := valueOwner(spec, i, n, in)
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
 		}
-		stored, err := v.Put(r.Key, r.Value, in.NoValue(r), r.Time.UnixMilli())
+		value, err := own(r)
+		if err != nil {
+			return in.Handle(err, r)
+		}
+		stored, err := v.Put(r.Key, value, in.NoValue(r), r.Time.UnixMilli())
 		switch {
 		case err != nil:
 			return in.Settle(err, r)

@@ -89,7 +89,7 @@ func Windowed[K, V, A any](spec *aggregate.Aggregation[K, V, A], i *run.Instance
 	late := run.TypedSink[K, V](run.LateSink(in))
 	step := spec.Step
 	merge := spec.Merge
-	copyOf := aggregate.Copier(spec.Aggregate, spec.Mutable)
+	copyOf := stores.Copier(spec.Aggregate, spec.Mutable)
 	null := run.NullCheck[A]()
 	var r *run.Record[K, V]
 	var key stores.Cell[K, A]
