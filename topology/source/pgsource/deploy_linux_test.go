@@ -2,7 +2,9 @@ package pgsource_test
 
 import (
 	"context"
+	"strconv"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -115,6 +117,40 @@ func TestRestartedOutboxEmitsRowsThatWereCleanedUpWhileItWasStopped(t *testing.T
 	must(t, run("--restart-source", "outbox"))
 	must(t, run("--until-end"))
 	db.Expect(t, `SELECT v FROM copies ORDER BY v`, "[[a] [cleaned up] [in the gap]]")
+}
+
+// This follows the guide: the Distinct is added only after the source has stopped.
+func TestDistinctKeepsARestartedOutboxExact(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	db := newDatabase(t)
+	broker := brokertest.Start(t, brokertest.InMemoryDisk())
+	type Event struct{ ID int }
+	idOf := func(e Event) string { return strconv.Itoa(e.ID) }
+	type total struct {
+		Name   string `db:",key"`
+		Events int64
+	}
+	run := func(deduplicates bool, flags ...string) error {
+		top := topology.New()
+		events := top.FromSource("outbox", pgsource.Inserts[Event](db.URL, "outbox"))
+		if deduplicates {
+			events = events.SelectKey(idOf).Repartition("by-event-id").Distinct("seen-events", 14*24*time.Hour)
+		}
+		events.GroupBy("all", func(Event) string { return "all" }).Count("events").
+			ToSink("totals", postgres.Upsert(db.URL, "totals", func(name string, n int64) total { return total{name, n} }, postgres.CreateTable()))
+		return runProgram(t, program.New(db.schema, top), broker, flags...)
+	}
+	db.Query(t, outbox)
+	must(t, run(false, "--until-end"))
+	db.await(t, "SELECT bool_or(active) IS NOT TRUE"+db.slot())
+	db.Query(t, "SELECT pg_drop_replication_slot(slot_name)"+db.slot())
+	db.Query(t, `INSERT INTO outbox VALUES (2, 'in the gap')`)
+	expectError(t, run(false, "--until-end"), "Distinct")
+	db.Query(t, `INSERT INTO outbox VALUES (3, 'in the table and in the slot')`)
+	must(t, run(true, "--restart-source", "outbox"))
+	must(t, run(true, "--until-end"))
+	db.Expect(t, `SELECT events FROM totals`, "[[3]]")
 }
 
 func TestBuildRefusesAStream(t *testing.T) {

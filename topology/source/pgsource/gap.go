@@ -24,6 +24,10 @@ import (
 // gapNote is the key of the note with the position at which a stream has stopped. Unlike a position, a note survives starting over.
 const gapNote = "position before the gap"
 
+// adviceOnRepeats belongs in every message that tells the operator to start a stream over.
+const adviceOnRepeats = "starting over emits all of the table's rows again, so unless your results ignore duplicates, add a Distinct by ID " +
+	"first (see \"Start an outbox over\" in docs/guides/postgres.md)"
+
 // noteGap stores the stream's position for the time when it starts over.
 func (r *reader) noteGap() error {
 	encoded, err := r.position.appendTo(nil)
@@ -42,7 +46,7 @@ func (r *reader) stopAtGap(reason error) error {
 		return err
 	}
 	return cannotResume("%v; stop deleting the table's rows now, because starting over can only recover the missed inserts "+
-		"from the rows that it has then, and not at all with pgsource.OnlyNewRows", reason)
+		"from the rows that it has then, and not at all with pgsource.OnlyNewRows; %s", reason, adviceOnRepeats)
 }
 
 // noteLostHistory notes a gap if the error that ends a Read asks the operator to start this stream over.
@@ -57,12 +61,16 @@ func (r *reader) noteLostHistory(ending error) error {
 // adviseOnLostHistory says what to do about a server that lacks the app's history. streams has the tables whose inserts are read.
 func adviseOnLostHistory(slot slotState, streams []string) string {
 	const checkURL = "check that the URL leads to the right database"
-	if len(streams) == 0 || slot.isUsable() {
+	tables := strings.Join(streams, " and ")
+	switch {
+	case len(streams) == 0:
 		return checkURL
+	case slot.isUsable():
+		return fmt.Sprintf("%s, and keep the rows of %s; %s", checkURL, tables, adviceOnRepeats)
 	}
 	return fmt.Sprintf("first stop deleting rows from %s until the app has caught up again, because no replication slot is keeping "+
 		"this server's inserts: starting over will lose each insert whose row has been deleted, and all of them with "+
-		"pgsource.OnlyNewRows; then %s", strings.Join(streams, " and "), checkURL)
+		"pgsource.OnlyNewRows; then %s; %s", tables, checkURL, adviceOnRepeats)
 }
 
 // positionBeforeGap returns the position at which a stream has stopped before it was started over. Otherwise it returns the
