@@ -21,7 +21,7 @@ with tempfile.TemporaryDirectory() as temporary:
                    cwd=here, env={**os.environ, "LEAT_TEST_FRAMES": str(shots)}, check=True)
     frames = []
     durations = []
-    for scene, milliseconds in [("page", 500), ("console", 1500)]:
+    for scene, milliseconds in [("console", 1500), ("page", 500)]:
         for shot in sorted(shots.glob(scene + "-*.png")):
             frames.append(Image.open(shot).convert("RGB"))
             durations.append(milliseconds)
