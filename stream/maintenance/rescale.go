@@ -14,7 +14,9 @@ import (
 // expands them too. If the app is running, rescale leaves the work to [stream.Config.Rescale].
 func (j *job) rescale(ctx context.Context, partitions int32) error {
 	config := *j.config
-	config.Logger = j.log // show the progress even if the app logs only problems
+	if config.Logger.GetLevel() > j.log.GetLevel() {
+		config.Logger = j.log // show the progress even if the app logs only problems
+	}
 	report, err := admin.Rescale(ctx, j.built, config, admin.RescaleOptions{Partitions: partitions, AddToInputs: j.ownsCluster})
 	hasOtherProcess := errors.Is(err, client.ErrGroupNotEmpty) || errors.Is(err, transition.ErrConflict)
 	if hasOtherProcess && !j.ownsCluster {

@@ -41,8 +41,6 @@ type Config struct {
 
 // DataDir is a node's data directory.
 type DataDir struct {
-	// ID is the ID with which the broker registers the directory. A copy of the directory has the same one.
-	ID   metadata.UUID
 	FS   vfs.FS
 	Path string
 }

@@ -125,16 +125,16 @@ func (c *coordinator) round(status *health.Backup) error {
 	if err := c.cfg.Cluster.Confirm(n.epoch); err != nil {
 		return err
 	}
+	if err := k.checkReceipt(n.state.Receipt); err != nil {
+		return err
+	}
 	if !k.collect(c.ask, c.cfg, n.epoch) {
 		return errStopped
-	}
-	if err := k.checkReceipts(); err != nil {
-		return err
 	}
 	chains := maps.Clone(n.state.chains)
 	behind := c.applyReports(k, chains)
 	h := c.nextHeader(k.time)
-	h.Receipts = k.receiptsAfter(n.state.Receipts)
+	h.Receipt = k.receiptAfter(n.state.Receipt)
 	obstacle := cmp.Or(k.check(), behind)
 	h.Restorable = obstacle == nil
 	if h.Restorable && c.mayExpire(k) { // no point expires while none is added
@@ -196,7 +196,7 @@ func (c *coordinator) plan(status health.Backup) (members []*member) {
 	plans := map[int32]*prepareRequest{}
 	for _, b := range image.Brokers() {
 		if image.Alive(b.ID) {
-			plans[b.ID] = &prepareRequest{Manifest: n.state.Number + 1, Witness: n.state.witness(), Receipts: n.state.Receipts,
+			plans[b.ID] = &prepareRequest{Manifest: n.state.Number + 1, Witness: n.state.witness(), Receipt: n.state.Receipt,
 				Rewrite: n.orders[b.ID], Status: status}
 			members = append(members, &member{id: b.ID, plan: plans[b.ID]})
 		}

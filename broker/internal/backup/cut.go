@@ -49,16 +49,16 @@ type member struct {
 	id   int32
 	plan *prepareRequest
 	// err is the first request's failure. The member gets no further requests.
-	err            error
-	hold, released response
-	report         report
+	err                      error
+	prepared, hold, released response
+	report                   report
 }
 
 // take prepares, holds and releases the members. It returns false if the node is stopping.
 func (k *cut) take(ask asker, cfg *Config) bool {
 	began := cfg.Now()
 	if !k.forEach(cfg, func(m *member) (err error) {
-		_, err = ask(m.id, &request{Round: k.round, Prepare: m.plan})
+		m.prepared, err = ask(m.id, &request{Round: k.round, Prepare: m.plan})
 		return err
 	}) {
 		return false

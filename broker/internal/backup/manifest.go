@@ -39,8 +39,8 @@ type header struct {
 	// Interval and Retention are the controller's settings of the same names.
 	Interval  time.Duration `cbor:"13,keyasint"`
 	Retention time.Duration `cbor:"14,keyasint"`
-	// Receipts tells the owner's data directories from copies of them. See receipts.go.
-	Receipts receipts `cbor:"15,keyasint,omitempty"`
+	// Receipt tells the owner from copies of it. See receipts.go.
+	Receipt uint64 `cbor:"15,keyasint,omitempty"`
 }
 
 // manifest lists the changes to the previous manifest's state. A complete manifest lists the changes to an empty state.

@@ -25,7 +25,7 @@ func goldenManifest() *manifest {
 	return &manifest{
 		header: header{Number: 12, Base: 10, Cluster: "cluster", Time: 1_700_000_000_000, Restorable: true, Oldest: 3, Floor: 9,
 			TopicDefaults: map[string]string{"retention.ms": "-1", "min.insync.replicas": "2"}, Interval: 10 * time.Second, Retention: time.Hour,
-			Receipts: receipts{{9}: 13, {10}: 14}},
+			Receipt: 13},
 		Image: []byte("image"),
 		Edits: []edit{{Partition: partitionID{Topic: metadata.UUID{1, 2}, Index: 4, Retired: 8}, Start: 5, First: 1, End: 2,
 			Vault: vault{Topic: "people", PurgeEvery: time.Minute, PurgedAt: 1_699_999_999_000, Unpurged: true},

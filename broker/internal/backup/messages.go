@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/health"
-	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // request is a message from the coordinator to a broker. Exactly one of its pointers is set. The requests of a round
@@ -24,8 +23,8 @@ type prepareRequest struct {
 	Manifest int64
 	// Witness identifies the backup. A broker uploads nothing until it has found this manifest in its own bucket.
 	Witness witness
-	// Receipts comes from the newest manifest. A broker uploads nothing if it lacks its receipt.
-	Receipts receipts
+	// Receipt is the one that the newest manifest lists.
+	Receipt uint64
 	// Chains lists the partitions that the broker leads and that are already in the backup.
 	Chains []chainEnd
 	// Rewrite is the background work that the broker should be doing, or nil.
@@ -57,6 +56,8 @@ type holdRequest struct {
 // response is a broker's answer to a request.
 type response struct {
 	Error string `cbor:",omitempty"`
+	// HasReceipt answers Prepare. See [cut.checkReceipt].
+	HasReceipt bool `cbor:",omitempty"`
 	// MetadataOffset answers Hold and Release. See [cut.check].
 	MetadataOffset int64 `cbor:",omitempty"`
 	// Held answers Release. It is false if the hold had already reached its limit.
@@ -66,12 +67,9 @@ type response struct {
 }
 
 type report struct {
-	// IsCopy means that the broker lacks its receipt, and so has uploaded nothing.
-	IsCopy bool
-	// ReceiptIn is the ID of the data directory that now has a receipt for this round. It is zero if the broker couldn't
-	// store one.
-	ReceiptIn  metadata.UUID
-	Partitions []progress
+	// StoredReceipt is false if the broker couldn't store this round's receipt.
+	StoredReceipt bool
+	Partitions    []progress
 	// Rewritten is set once the broker has finished its [rewriteOrder].
 	Rewritten *rewriteResult
 }

@@ -201,7 +201,7 @@ func (p *Point) TakeOver(cluster string) error {
 		}
 		h := newest.nextHeader()
 		h.Cluster = cluster
-		h.Receipts = nil
+		h.Receipt = noReceipt
 		chains := maps.Clone(newest.chains)
 		for id, c := range newest.chains {
 			switch {

@@ -1,32 +1,82 @@
 package backup
 
 import (
-	"errors"
+	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
+func newReceiptBook(t *testing.T) *receiptBook {
+	return &receiptBook{cfg: &Config{DataDir: DataDir{FS: vfs.OS{}, Path: t.TempDir()}}}
+}
+
 func TestBrokerKeepsTheReceiptsThatTheBackupCanList(t *testing.T) {
-	id := metadata.UUID{1}
-	book := &receiptBook{cfg: &Config{DataDir: DataDir{ID: id, FS: vfs.OS{}, Path: t.TempDir()}}}
-	expect := func(what string, listed receipts, round uint64, want error) {
-		t.Helper()
-		if stored, err := book.add(listed, round); !errors.Is(err, want) || stored != (want == nil) {
-			t.Fatalf("%s: got %v and %v, want %v", what, stored, err, want)
+	book := newReceiptBook(t)
+	const listed, last = 1, 3 * recentReceipts
+	for round := uint64(2); round <= last; round++ { // an idle cluster publishes none of them
+		book.add(listed, round)
+	}
+	if !book.has(listed) || !book.has(last-10) || len(book.read()) != recentReceipts+1 {
+		t.Errorf("the broker keeps the receipts %v", book.read())
+	}
+}
+
+// receiptWorld runs rounds of several clusters against one backup.
+type receiptWorld struct {
+	listed, rounds uint64
+}
+
+// round runs a round with the given brokers, and reports whether it has gone ahead.
+func (w *receiptWorld) round(brokers []*receiptBook, publishes bool) bool {
+	w.rounds++
+	k := &cut{round: w.rounds}
+	for _, b := range brokers {
+		k.members = append(k.members, &member{prepared: response{HasReceipt: b.has(w.listed)}})
+	}
+	if k.checkReceipt(w.listed) != nil {
+		return false
+	}
+	for i, b := range brokers {
+		k.members[i].report.StoredReceipt = b.add(w.listed, k.round)
+	}
+	if publishes {
+		w.listed = k.receiptAfter(w.listed)
+	}
+	return true
+}
+
+// A clone gets copies of some disks, and empty ones for the rest. Both clusters then replace disks and stop brokers at random.
+// The original must never be refused, and the clone always.
+func TestOutdatedCloneNeverContinuesTheBackup(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for copied := 1; copied <= 3; copied++ {
+		var w receiptWorld
+		original := []*receiptBook{newReceiptBook(t), newReceiptBook(t), newReceiptBook(t)}
+		clone := []*receiptBook{newReceiptBook(t), newReceiptBook(t), newReceiptBook(t)}
+		w.round(original, true)
+		for _, disk := range clone[:copied] {
+			disk.add(noReceipt, w.listed)
+		}
+		w.round(original, true)
+
+		// disturb either replaces a disk or stops a broker, and returns the running brokers.
+		disturb := func(cluster []*receiptBook) []*receiptBook {
+			victim := random.IntN(len(cluster))
+			if random.IntN(2) == 0 {
+				cluster[victim] = newReceiptBook(t)
+				return cluster
+			}
+			return slices.Delete(slices.Clone(cluster), victim, victim+1)
+		}
+		for step := range 20 {
+			if !w.round(disturb(original), random.IntN(2) == 0) {
+				t.Fatalf("%d copied disks, step %d: the original is refused", copied, step)
+			}
+			if w.round(disturb(clone), true) {
+				t.Fatalf("%d copied disks, step %d: the clone has continued the backup", copied, step)
+			}
 		}
 	}
-	expect("a snapshot from before the first round", receipts{id: 1}, 1, errCopy)
-	expect("a new directory", receipts{{2}: 7}, 1, nil)
-	const last = 3 * recentReceipts
-	for round := uint64(2); round <= last; round++ {
-		expect("an idle cluster, which publishes nothing", receipts{id: 1}, round, nil)
-	}
-	if rounds := must(book.read()); len(rounds) != recentReceipts+1 {
-		t.Errorf("the broker keeps %d receipts", len(rounds))
-	}
-	expect("a manifest that has arrived late", receipts{id: last - 10}, last+1, nil)
-	expect("a round of another copy", receipts{id: 1000}, last+2, errCopy)
-	expect("a round that was refused", receipts{id: last + 2}, last+3, errCopy)
 }

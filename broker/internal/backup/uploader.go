@@ -62,7 +62,9 @@ var errUnknownRound = errors.New("it has restarted, or another controller has be
 
 func (u *uploader) handle(q *request) (response, error) {
 	if q.Upload == nil {
-		return u.advance(q)
+		answer, err := u.advance(q)
+		answer.HasReceipt = q.Prepare != nil && u.receipts.has(q.Prepare.Receipt)
+		return answer, err
 	}
 	running, rewrite, err := u.startUpload(q.Round)
 	if err != nil {
@@ -153,21 +155,13 @@ func (u *uploader) startUpload(id uint64) (*job[report], *rewriting, error) {
 	return r.job, u.rewrite, nil
 }
 
-// runUpload makes sure that this broker may write to the backup, and then uploads its share of a round.
+// runUpload makes sure that this broker has the right bucket, and then uploads its share of a round.
 func (u *uploader) runUpload(s Store, r *round) (result report, err error) {
 	defer r.upload.release()
 	if err := u.checkBucket(s, r.plan.Witness); err != nil {
 		return report{}, err
 	}
-	stored, err := u.receipts.add(r.plan.Receipts, r.id)
-	switch {
-	case errors.Is(err, errCopy):
-		return report{IsCopy: true}, nil
-	case err != nil:
-		return report{}, err
-	case stored:
-		result.ReceiptIn = u.cfg.DataDir.ID
-	}
+	result.StoredReceipt = u.receipts.add(r.plan.Receipt, r.id)
 	result.Partitions, err = r.upload.run(s, u.isFlushing.Load)
 	return result, err
 }

@@ -23,7 +23,7 @@ func snapshotOf(t *testing.T, dir string) string {
 func awaitRefusalAsCopy(t *testing.T, client *kgo.Client) {
 	t.Helper()
 	await.True(t, "the copy to be refused", func() bool {
-		return strings.Contains(statusOf(t, client).Obstacle, "another copy of its data directory")
+		return strings.Contains(statusOf(t, client).Obstacle, "is a clone or an older snapshot")
 	})
 }
 

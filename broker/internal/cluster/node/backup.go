@@ -20,7 +20,7 @@ func (n *Node) newBackup() *backup.Service {
 	cfg.Runtime = n.cfg.Runtime
 	cfg.NodeID = n.ID
 	book := n.cfg.Membership.cfg.Book
-	cfg.DataDir = backup.DataDir{ID: n.cfg.Membership.Outcome().Directory.ID(), FS: book.disk, Path: book.dir}
+	cfg.DataDir = backup.DataDir{FS: book.disk, Path: book.dir}
 	cfg.Cluster = backupLink{n}
 	cfg.Hold = n.Replicas.Hold
 	cfg.TopicDefaults = n.cfg.Replicas.TopicDefaults
