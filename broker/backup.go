@@ -117,7 +117,8 @@ func (b *Broker) startBackup(context.Context) error {
 	b.tasks.run(b.node.Backup.Run)
 	b.started("backup", func(ctx context.Context) error {
 		// In a cluster, the other nodes continue the backup. A single broker may not run again for days.
-		if !b.cfg.clustered() && ctx.Err() == nil && !b.node.Backup.Flush(lastBackupTimeout) {
+		isAlone := len(b.node.Log.Image().Brokers()) == 1
+		if isAlone && ctx.Err() == nil && !b.node.Backup.Flush(lastBackupTimeout) {
 			b.logger.Warn().Str("backup", b.backupTo.url).Str("reason", b.node.Backup.Status().Obstacle).
 				Msg("the backup lacks the newest records. Remove the cause, and run this broker again")
 		}

@@ -22,7 +22,7 @@ func ExampleStream_ToTopics() {
 		tenantTopics = append(tenantTopics, topology.NewTopic("invoices-"+tenant, serde.String, serde.JSON[Invoice]()))
 	}
 	byTenant := func(r *topology.Record[string, Invoice]) string { return "invoices-" + r.Value.Tenant }
-	t.From(invoices).ToTopics(tenantTopics, byTenant, topology.OnError(topology.DeadLetter("unrouted")))
+	t.From(invoices).ToTopics(tenantTopics, byTenant, topology.Named("by-tenant"), topology.OnError(topology.DeadLetter("unrouted")))
 
 	d := streamtest.New(new(testing.T), t)
 	d.Input(invoices).Send("1", Invoice{"globex"}, d.Now())

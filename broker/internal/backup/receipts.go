@@ -39,7 +39,7 @@ const (
 // errCopy means that no broker in a round has the receipt that the backup lists.
 var errCopy = errors.New("no running broker has taken part in the backup's last round. If brokers are down, start them. " +
 	"Otherwise this cluster is a clone or an older snapshot, or a clone has continued its backup. " +
-	"If you want the backup's data, restore it into empty directories. If this cluster should keep running, give it an unused backup.url")
+	"To keep this cluster's data, give it an unused backup.url. To get the backup's data instead, restore it into empty directories")
 
 // checkReceipt returns an error unless the members have shown that this cluster may continue the backup.
 func (k *cut) checkReceipt(listed uint64) error {

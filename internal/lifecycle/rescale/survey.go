@@ -65,7 +65,7 @@ func (r *rescale) survey(ctx context.Context) error {
 		if slices.ContainsFunc(sources, func(s plan.Source) bool { return n.ran[s.FullName(r.App)] == 0 || n.now[s.FullName(r.App)] == 0 }) {
 			r.warn("operator %q is new, or its topics are missing, so it is left out", sources[0].Operator)
 		} else if worksByKey(sub) {
-			refusals = append(refusals, r.surveyTogether(sub, sources, n))
+			refusals = append(refusals, r.surveyTogether(ctx, sub, sources, n))
 		} else {
 			refusals = append(refusals, r.surveySingly(ctx, sub, sources, n))
 		}
@@ -85,7 +85,7 @@ func addCommand(topic string, total int32) string {
 }
 
 // surveyTogether adds a set of co-partitioned sources to the work, along with their sub-topology's stores.
-func (r *rescale) surveyTogether(sub *plan.SubTopology, sources []plan.Source, n sizes) error {
+func (r *rescale) surveyTogether(ctx context.Context, sub *plan.SubTopology, sources []plan.Source, n sizes) error {
 	to, from := r.Partitions, n.ran[sources[0].FullName(r.App)]
 	grown := slices.ContainsFunc(sources, func(s plan.Source) bool { return n.now[s.FullName(r.App)] != n.ran[s.FullName(r.App)] })
 	if !grown && !slices.ContainsFunc(sources, func(s plan.Source) bool { return n.ran[s.FullName(r.App)] != to }) {
@@ -94,8 +94,16 @@ func (r *rescale) surveyTogether(sub *plan.SubTopology, sources []plan.Source, n
 	immovable := immovableIn(sub)
 	for _, s := range sources {
 		why := r.keeps(s, n)
-		if why != "" && immovable != nil { // don't advise adding partitions, since the stores couldn't follow
-			why = immovable.Error()
+		if why != "" { // adding partitions can't be undone, so don't advise it if the stores couldn't follow
+			misplaced, err := r.usesOtherPartitioner(ctx, s, n.now[s.FullName(r.App)])
+			switch {
+			case err != nil:
+				return err
+			case immovable != nil:
+				why = immovable.Error()
+			case misplaced:
+				why = otherPartitioner(s.FullName(r.App)).Error()
+			}
 		}
 		switch {
 		case why != "" && !grown:
@@ -159,9 +167,13 @@ func (r *rescale) checkSource(s plan.Source, from int32, n sizes) error {
 	case to%from != 0:
 		return r.unevenSplit(from, "tasks that read topic "+name)
 	case !s.Internal && s.Partitioner != record.KafkaHash:
-		return fmt.Errorf("topic %s doesn't use Kafka's partitioner, so Leat can't tell which task will receive each key: put a Repartition after its source", name)
+		return otherPartitioner(name)
 	}
 	return nil
+}
+
+func otherPartitioner(topic string) error {
+	return fmt.Errorf("topic %s doesn't use Kafka's partitioner, so Leat can't tell which task will receive each key: put a Repartition after its source", topic)
 }
 
 // mismatchedTopic refuses to split tasks whose source or changelog doesn't have one partition for each of them.
@@ -183,7 +195,7 @@ func (r *rescale) surveySingly(ctx context.Context, sub *plan.SubTopology, sourc
 		name := s.FullName(r.App)
 		if s.Internal {
 			n.ran[name] = n.now[name] // these tasks pick up added partitions without a rescale
-			refusals = append(refusals, r.surveyTogether(sub, []plan.Source{s}, n))
+			refusals = append(refusals, r.surveyTogether(ctx, sub, []plan.Source{s}, n))
 		} else {
 			refusals = append(refusals, r.surveyInput(ctx, s, n))
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -85,6 +86,20 @@ func TestRefusalsChangeNothing(t *testing.T) {
 				t.Error("the rescale has changed topics or offsets")
 			}
 		})
+	}
+}
+
+// Once the input had more partitions, the app could neither run nor be rescaled.
+func TestNoAdviceToGrowAnInputWithAnotherPartitioner(t *testing.T) {
+	r := newRescaleRig(t)
+	r.build(table)
+	r.write(round("events", "a", 1, before)...)
+	r.runInput(0)
+	r.write(misplaced()...)
+	report, err := r.tryRescale(after)
+	r.must(err)
+	if advice := strings.Join(report.Warnings, "\n"); strings.Contains(advice, "add-partitions") || !strings.Contains(advice, "put a Repartition") {
+		t.Errorf("the advice is: %s", advice)
 	}
 }
 
