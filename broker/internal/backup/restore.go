@@ -126,8 +126,9 @@ func (p *Point) restoreVaultsFrom(newest *state, targets []Target) (others []Tar
 			continue
 		}
 		list := p.servingAndLater(vaults, t).chainsIn(newest.chains)
-		if len(list) == 0 {
-			return nil, fmt.Errorf("the keys of vault %s have expired from the backup: restore a later time", then.Vault.Topic)
+		// If the point has expired since it was opened, its retired chain may be gone, and a successor would be taken for it.
+		if len(list) == 0 || p.Manifest < newest.Oldest {
+			return nil, fmt.Errorf("the keys of vault %s have expired from the backup (%w): restore a later time", then.Vault.Topic, fs.ErrNotExist)
 		}
 		if err := t.Log.ResetTo(0); err != nil {
 			return nil, err
