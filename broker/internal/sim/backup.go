@@ -125,10 +125,17 @@ func (c *Cluster) operate(f func()) {
 func (c *Cluster) awaitCurrentBackup() {
 	began := c.s.time()
 	obstacle := "there is no controller"
+	hasMoved := false
 	for end := c.s.now + healTime; c.s.now < end; c.s.sleep(100 * time.Millisecond) {
 		if n := c.activeController(); n != nil {
 			status := n.Backup.Status()
 			obstacle = status.Obstacle
+			if c.recoveries() > 0 && !hasMoved && strings.Contains(obstacle, "give it an unused backup.url") {
+				// The quorum's survivor has missed a round, so it can't show that it is up to date. The operator follows the advice.
+				c.say("the backup moves to an empty bucket")
+				c.backup.objects = objects{}
+				hasMoved = true
+			}
 			if obstacle == "" && status.Checked.Round(0).Before(c.s.time()) && status.Newest.Round(0).After(began) {
 				return
 			}
