@@ -50,7 +50,8 @@ func (b *backupStore) publicationOf(point *backup.Point) publication {
 }
 
 // drawBackup decides whether the cluster is backed up. The limits are tiny, so that a short run sees many packs,
-// rewrites and sweeps, and rounds that can't upload everything.
+// rewrites and sweeps, and rounds that can't upload everything. The clients write about 10 kB/s to each broker, and a round
+// that purges a vault can take two seconds, so the backup could never catch up with less than 32 KiB per round.
 func (c *Cluster) drawBackup() {
 	if c.cfg.OnlyApp || (!c.cfg.Backup && c.cfg.Seed%5 != 0) {
 		return
@@ -61,7 +62,7 @@ func (c *Cluster) drawBackup() {
 		faults:   bucketFaults{down: true}, // until the topics exist, so that every point has them
 		interval: s.between(200*time.Millisecond, 700*time.Millisecond), retention: 3 * time.Second << s.random.IntN(4),
 		limits: backup.Limits{PackBytes: extentBytes << s.random.IntN(3), ExtentBytes: extentBytes,
-			RoundBytes: 8 << 10 << s.random.IntN(6), RoundFiles: 16 << s.random.IntN(4),
+			RoundBytes: 32 << 10 << s.random.IntN(4), RoundFiles: 16 << s.random.IntN(4),
 			SmallExtents: 4 + s.random.IntN(12), WastedBytes: 4 << 10, Deltas: 1 + s.random.Int64N(10)}}
 }
 
