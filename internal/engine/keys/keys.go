@@ -111,6 +111,9 @@ func (s *Sample) named() record.Partitioner {
 	return record.KafkaHash
 }
 
+// HasStrays reports whether any key is a stray. That is too little evidence to stop an app, but enough to advise caution.
+func (s *Sample) HasStrays() bool { return s.strays > 0 }
+
 // Partitioner returns the producers' partitioner, or record.OtherHash if it is unrecognized. If the sample is too small
 // to tell, it returns record.KafkaHash.
 func (s *Sample) Partitioner() record.Partitioner {

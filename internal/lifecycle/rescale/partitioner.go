@@ -3,6 +3,7 @@ package rescale
 import (
 	"context"
 
+	"github.com/leatlog/leat/internal/engine/keys"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -30,25 +31,15 @@ func (r *rescale) usesOtherPartitioner(ctx context.Context, s plan.Source, parti
 	if err != nil {
 		return false, err
 	}
-	misplaced := false
+	var sample keys.Sample
 	for _, p := range all {
-		err := offline.EachRecord(ctx, r.Client, p, max(starts[p], ends[p]-sampledRecords), ends[p], func(sample *plan.Record) error {
-			misplaced = misplaced || (sample.Key != nil && !wasPlacedByKafka(sample.Key, p.Partition, partitions))
+		err := offline.EachRecord(ctx, r.Client, p, max(starts[p], ends[p]-sampledRecords), ends[p], func(newest *plan.Record) error {
+			sample.Add(newest.Key, p.Partition, partitions)
 			return nil
 		})
 		if err != nil {
 			return false, err
 		}
 	}
-	return misplaced, nil
-}
-
-// wasPlacedByKafka reports whether Kafka's partitioner puts a key into a partition, now or before an earlier rescale.
-func wasPlacedByKafka(key []byte, partition, partitions int32) bool {
-	for count := partitions; count > partition; count-- {
-		if partitions%count == 0 && client.PartitionOf(key, count) == partition {
-			return true
-		}
-	}
-	return false
+	return sample.HasStrays(), nil
 }

@@ -93,9 +93,9 @@ func TestRefusalsChangeNothing(t *testing.T) {
 func TestNoAdviceToGrowAnInputWithAnotherPartitioner(t *testing.T) {
 	r := newRescaleRig(t)
 	r.build(table)
-	r.write(round("events", "a", 1, before)...)
 	r.runInput(0)
 	r.write(misplaced()...)
+	r.runInput(0)
 	report, err := r.tryRescale(after)
 	r.must(err)
 	if advice := strings.Join(report.Warnings, "\n"); strings.Contains(advice, "add-partitions") || !strings.Contains(advice, "put a Repartition") {
