@@ -195,7 +195,8 @@ func (r *restore) announce() {
 			r.report.Outputs = append(r.report.Outputs, outputs...)
 			if tables := slices.DeleteFunc(a.plan().TableOutputs(), func(o string) bool { return !slices.Contains(outputs, o) }); len(tables) > 0 {
 				r.warn("rows that the app has changed or deleted since the save are not rolled back in %s until their keys are updated again: "+
-					"if the changes were wrong, deploy the program with a new topic or sink for the table, "+
+					"even if the program is unchanged, a row that existed only briefly can remain; "+
+					"for an exact copy, deploy the program with a new topic or sink for the table, "+
 					"which will receive all of its rows", strings.Join(tables, ", "))
 			}
 		}
