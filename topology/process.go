@@ -109,6 +109,7 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 	for _, id := range parts.StoreNodes {
 		n.State = prop.FromInputs
 		n.Keys = prop.ByKey
+		n.InPlace = true
 		if store := s.t.graph.Nodes[id]; store.HasTimers() {
 			addTimers(&n, store.Clock == prop.WallTimers)
 		}

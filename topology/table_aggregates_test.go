@@ -8,7 +8,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -194,16 +196,67 @@ func TestGroupsOfAggregatesThatChangeInPlace(t *testing.T) {
 	}
 }
 
-// An order holds its cart's map. A store of orders must not show an item that was added to the cart afterward.
-func TestStoresKeepValuesFromAggregatesThatChangeInPlace(t *testing.T) {
-	top := topology.New()
-	orders := top.From(left).JoinTable(cartsOfItems(top), func(_ string, items map[string]bool) map[string]bool { return items })
-	writeAsText("table", orders.ToTable("orders"))
-	writeAsText("last", orders.GroupByKey().Reduce("last-orders", func(_, b map[string]bool) map[string]bool { return b }))
-	d := newDriver(t, top)
-	d.send("in", rec("ann", "tea", 1))
-	d.send("left", rec("ann", "checkout", 2))
-	d.send("in", rec("ann", "cake", 3))
-	d.commit()
-	d.expect("table: ann=map[tea:true] @2", "last: ann=map[tea:true] @2")
+type itemSet = map[string]bool
+
+// An order holds its cart's map. No operator that keeps orders may show an item that was added to the cart afterward.
+func TestOperatorsKeepValuesFromStateThatChangesInPlace(t *testing.T) {
+	type orders = *topology.Stream[string, itemSet]
+	type payments = *topology.Stream[string, string]
+	lenders := map[string]func(*topology.Topology) orders{
+		"aggregate": func(top *topology.Topology) orders {
+			return top.From(left).JoinTable(cartsOfItems(top), func(_ string, items itemSet) itemSet { return items })
+		},
+		"processor": ordersFromAProcessor,
+	}
+	last := func(_, b itemSet) itemSet { return b }
+	all := func(itemSet) string { return "ann" }
+	kept := func(_ string, items itemSet) itemSet { return items }
+	keepers := map[string]func(payments, orders) orders{
+		"ToTable": func(p payments, s orders) orders { return p.JoinTable(s.ToTable("kept"), kept) },
+		"Reduce":  func(p payments, s orders) orders { return p.JoinTable(s.GroupByKey().Reduce("kept", last), kept) },
+		"First":   func(p payments, s orders) orders { return p.JoinTable(s.GroupByKey().First("kept"), kept) },
+		"combiner": func(_ payments, s orders) orders {
+			return s.GroupBy("all", all).Window(topology.Tumbling(time.Minute)).Last("kept", topology.OnWindowClose()).DropWindow()
+		},
+		"Join": func(p payments, s orders) orders { return p.Join("kept", s, topology.Within(time.Minute), kept) },
+	}
+	for lender, lend := range lenders {
+		for keeper, keep := range keepers {
+			top := topology.New()
+			paid := top.From(right)
+			paid.To(topology.NewTopic("paid", serde.String, serde.String))
+			keep(paid, lend(top)).MapValues(func(items itemSet) string { return fmt.Sprint(items) }).To(joined)
+			d := streamtest.New(t, top, streamtest.ManualCommit())
+			d.Input(in).Send("ann", "tea", d.Now())
+			d.Input(left).Send("ann", "checkout", d.Now().Add(time.Second))
+			d.Input(in).Send("ann", "cake", d.Now().Add(2*time.Second))
+			d.Input(right).Send("ann", "payment", d.Now().Add(3*time.Second))
+			d.Commit()
+			d.EndInput()
+			if got := d.Output(joined).Read(); len(got) != 1 || got[0].Value != "map[tea:true]" {
+				t.Errorf("%s after %s: got %v", keeper, lender, got)
+			}
+		}
+	}
+}
+
+// ordersFromAProcessor keeps the carts in a store, and forwards a cart's map at a checkout.
+func ordersFromAProcessor(top *topology.Topology) *topology.Stream[string, itemSet] {
+	carts := topology.NewKeyValueStore("carts", serde.String, serde.JSON[itemSet]())
+	return top.From(in).Merge(top.From(left)).ProcessValues(topology.ValuesProcessor[string, string, itemSet]{
+		Stores: []topology.ProcessorStore{carts},
+		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string], forward func(itemSet) error) error {
+			items, found, err := carts.Get(c, r.Key)
+			switch {
+			case err != nil:
+				return err
+			case r.Value == "checkout":
+				return forward(items)
+			case !found:
+				items = itemSet{}
+			}
+			items[r.Value] = true
+			return carts.Put(c, r.Key, items)
+		},
+	})
 }

@@ -188,7 +188,7 @@ func (g *GroupedTable[K, V]) aggregate[A any](name string, kind graph.Kind, valu
 func aggregateAndCount[K, V, A any](g *groupedFlow, name string, t traits, value Serde[A], f func(A, bool, *tables.Change[V]) A, o *options) table {
 	value = flow{t: g.changes.t, key: g.changes.key, value: value}.stored(name, o).value.(Serde[A])
 	o = g.withoutDrops(name, o) // a skipped change would also falsify the count, and delete a group that still has rows
-	o.serdes = nil // these options are about the user's aggregates, and not about their wrappers
+	o.serdes = nil              // these options are about the user's aggregates, and not about their wrappers
 	o.migrations = nil
 	null := run.NullCheck[A]()
 	step := func(a aggregate.Counted[A], found bool, r *run.Record[K, tables.Change[V]]) (aggregate.Counted[A], error) {

@@ -67,7 +67,7 @@ type Node struct {
 	// set for a stream-table join, whose first input is the stream.
 	Tables   []int
 	Enriches bool
-	// InPlace is set for an aggregation whose function may modify a result that the node has already passed on.
+	// InPlace is set for an aggregation or a processor whose function may modify a value that the node has already passed on.
 	InPlace bool
 	// Place determines the order in which sibling nodes receive each record from their shared input. It equals ID, except
 	// that a node inserted by a pass inherits the Place of its first reader.
@@ -459,7 +459,7 @@ func (g *Graph) SourcesOf(id int) []int {
 	return found
 }
 
-// BorrowsValues reports whether a node's input values may share memory with an aggregate that changes in place. For example, a
+// BorrowsValues reports whether a node's input values may share memory with state that changes in place. For example, a
 // join can put a cart's map into its result. If the node caches such a value, it must copy it first. Otherwise the cached
 // value would change with the cart's next item.
 func (g *Graph) BorrowsValues(id int) bool {

@@ -36,7 +36,9 @@ type Aggregation[K, V, A any] struct {
 	OnClose bool
 	// Mutable is set if Step may change an aggregate in place.
 	Mutable bool
-	Windows Windows
+	// KeepsInput is set if Step's result can be, or contain, the record's value.
+	KeepsInput bool
+	Windows    Windows
 }
 
 // Windows describes the windows of an aggregation, in milliseconds.
@@ -124,14 +126,9 @@ func Keyed[K, V, A any](spec *Aggregation[K, V, A], i *run.Instance, n *graph.No
 // stricter: it fails if its result can't be stored, and a failure leaves the aggregate unchanged.
 func ForTask[K, V, A any](shared *Aggregation[K, V, A], i *run.Instance, n *graph.Node) *Aggregation[K, V, A] {
 	spec := new(*shared)
-	if spec.StepIn != nil {
-		spec.Step = spec.StepIn(i)
-	}
+	spec.Step = spec.stepAt(i, n)
 	if n.Mergeable && i.Graph.Nodes[n.Inputs[0]].Aggregation != graph.None {
 		spec.Step = merging(i, spec.Aggregate, spec.Step, spec.Merge)
-	}
-	if n.Kind == "reduce" && i.Graph.BorrowsValues(n.ID) { // its result can be a record's value
-		spec.Step = copyingResults(spec.Step, stores.Copier(spec.Aggregate, true))
 	}
 	if !i.Ctx.Isolating() {
 		return spec
@@ -159,7 +156,17 @@ func ForTask[K, V, A any](shared *Aggregation[K, V, A], i *run.Instance, n *grap
 	return spec
 }
 
-func copyingResults[K, V, A any](step Step[K, V, A], copyOf func(A) (A, error)) Step[K, V, A] {
+// stepAt returns the Step for the aggregation's node or its combiner's. Its results share no memory with a borrowed value, see
+// [graph.Graph.BorrowsValues].
+func (spec *Aggregation[K, V, A]) stepAt(i *run.Instance, n *graph.Node) Step[K, V, A] {
+	step := spec.Step
+	if spec.StepIn != nil {
+		step = spec.StepIn(i)
+	}
+	if !spec.KeepsInput || !i.Graph.BorrowsValues(n.ID) {
+		return step
+	}
+	copyOf := stores.Copier(spec.Aggregate, true)
 	return func(a A, found bool, r *run.Record[K, V]) (A, error) {
 		result, err := step(a, found, r)
 		if err != nil {

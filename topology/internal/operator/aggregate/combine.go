@@ -43,10 +43,7 @@ import (
 //go:noinline
 func Combine[K, V, A any](spec *Aggregation[K, V, A]) func(*run.Instance, *graph.Node, run.AnySink) any {
 	return func(i *run.Instance, n *graph.Node, write run.AnySink) any {
-		step := spec.Step
-		if spec.StepIn != nil {
-			step = spec.StepIn(i)
-		}
+		step := spec.stepAt(i, n)
 		single := run.TypedSink[K, V](write)
 		null := run.NullCheck[A]()
 		var aggregates []A // parallel to the combiner's entries

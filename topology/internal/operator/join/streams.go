@@ -68,6 +68,9 @@ type streamJoiner[K, A, B, R any] struct {
 	spare stores.Cell[K, *joinRows[A, B]]
 	spec  StreamJoin[K, A, B, R]
 	buckets
+	// borrowsValues is [graph.Graph.BorrowsValues]. If it is set, a waiting record is kept only in its encoded form.
+	borrowsValues bool
+
 	first  joinSide[K, A, B, A, B, R]
 	second joinSide[K, A, B, B, A, R]
 	// overflow locates the last row of each key that has several rows in a bucket, as an offset in milliseconds from the
@@ -114,7 +117,8 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 	cells := stores.NewCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B, i})
 	j := &streamJoiner[K, A, B, R]{
 		cache: stores.NewWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec, node: n,
-		buckets: buckets{bucket: spec.Bucket(), span: spec.span()}, next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
+		borrowsValues: i.Graph.BorrowsValues(n.ID),
+		buckets:       buckets{bucket: spec.Bucket(), span: spec.span()}, next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
 		pendingDrops: map[int64]int{},
 		first: joinSide[K, A, B, A, B, R]{
 			in:     run.NewInlet(i, n, run.Erase(run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A})),
@@ -200,7 +204,11 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	if err != nil {
 		return err
 	}
-	record := joinRecord[X]{timestamp: r.Time.UnixMilli(), value: r.Value, encoded: encoded, decoded: true, joined: joined}
+	record := joinRecord[X]{timestamp: r.Time.UnixMilli(), encoded: encoded, joined: joined}
+	if !j.borrowsValues {
+		record.value = r.Value
+		record.decoded = true
+	}
 	e, err := j.rowFor(r.Time.UnixMilli(), record.size())
 	if err != nil {
 		return err
