@@ -222,7 +222,7 @@ func (t *Task) run(s *source, limit int) (err error) {
 	t.markDirty()
 	t.running = s
 	prefetches := t.prefetcher.isWanted()
-	if prefetches {
+	if prefetches || t.records == 0 { // a window store asks for prefetching only after its first lookups
 		limit = min(limit, prefetchRecords)
 	}
 	for chosen := s; chosen == s; {
