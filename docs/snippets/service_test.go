@@ -156,3 +156,6 @@ func requireAdmin(next http.Handler) http.Handler {
 		next.ServeHTTP(w, r)
 	})
 }
+
+// The guide shows main, but the tests call run.
+var _ = main
