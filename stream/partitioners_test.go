@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -97,6 +98,40 @@ func TestJoinOfOtherPartitionersDoesNotBegin(t *testing.T) {
 		t.Errorf("the start returns %v", err)
 	}
 	c.start(ordersOf(t, topics["sarama"], topics["kafka"], out, topology.PartitionedBy(topology.SaramaHash)), nil).reach(stream.Running)
+}
+
+// The target of a foreign key is often too small to tell which partitioner has written it.
+func TestSmallTableOfAnotherPartitioner(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	orders := topology.NewTopic(c.topic("orders", 3), serde.String, serde.String)
+	couriers := topology.NewTopic(c.topic("couriers", 3), serde.String, serde.String)
+	out := topology.NewTopic(c.topic("out", 1), serde.String, serde.String)
+	join := func(opts ...topology.SourceOption) *topology.Plan {
+		top := topology.New()
+		top.From(orders).ToTable("orders").JoinForeign("named", top.From(couriers, opts...).ToTable("couriers"),
+			func(courier string) string { return courier }, func(_, name string) string { return name }).To(out)
+		p, err := top.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p
+	}
+	app := c.start(join(), nil)
+	app.reach(stream.Running)
+	saramaOrders(t, c.addr, couriers.Name, sarama.NewConsistentCRCHashPartitioner, 10)
+	await.True(t, "the problem is reported", func() bool {
+		return slices.ContainsFunc(app.Health().Problems, func(p report.Problem) bool { return p.Kind == "misplaced-keys" && p.Subject == couriers.Name })
+	})
+
+	config := c.appConfig()
+	config.AppID += "-new"
+	for p, wantsRefusal := range map[*topology.Plan]bool{join(): true, join(topology.PartitionedBy(topology.OtherHash)): false} {
+		compared, err := admin.ComparePlan(t.Context(), p, config)
+		if err != nil || compared.Compatible() == wantsRefusal || strings.Contains(compared.String(), "OtherHash") != wantsRefusal {
+			t.Errorf("a new app gets %v and %v", compared, err)
+		}
+	}
 }
 
 // If keys partitioned by sarama or librdkafka arrive after startup, the app reports them once and suggests a fix.

@@ -2,11 +2,11 @@
 //
 // A key is misplaced if Kafka's partitioner would choose a different partition for it. That alone proves nothing,
 // because the topic may have had fewer partitions when the record was written. But some misplaced keys don't fit any
-// smaller partition count either. These keys are called strays, and they show that a producer uses a different
-// partitioner.
+// smaller partition count either. These keys are called strays. A stray proves that a producer uses a different
+// partitioner, so even a table with a few rows is noticed.
 //
-// To identify that partitioner, the package applies Wald's sequential probability ratio test (1945). With n
-// partitions, a wrong candidate predicts a key's partition with probability 1/n. Each misplaced key gets a weight:
+// Naming that partitioner takes more keys. To do so, the package applies Wald's sequential probability ratio test (1945).
+// With n partitions, a wrong candidate predicts a key's partition with probability 1/n. Each misplaced key gets a weight:
 // the likelihood of its partition if the candidate was used, divided by the likelihood if it wasn't. A candidate is
 // named when the product of the weights reaches 1/falseName. The probability of that happening by chance is below
 // falseName, regardless of the sample size.
@@ -29,10 +29,9 @@ const (
 	// follows is the fraction of misplaced keys that the right partitioner is expected to predict. It is below 1 because
 	// producers may choose a few records' partitions explicitly.
 	follows = 0.98
-	// Naming a known partitioner takes at least fewStrays strays. Reporting an unknown partitioner takes manyStrays,
-	// which must also make up at least 1/strayShare of all keys.
-	fewStrays  = 8
-	manyStrays = 32
+	// fewStrays is the least number of strays that can name a partitioner.
+	fewStrays = 8
+	// If less than 1/strayShare of the keys are strays, they are taken for records that someone wrote by hand.
 	strayShare = 10
 	// maxKeys and maxRecords limit the size of a sample.
 	maxKeys    = 512
@@ -114,12 +113,15 @@ func (s *Sample) named() record.Partitioner {
 // HasStrays reports whether any key is a stray. That is too little evidence to stop an app, but enough to advise caution.
 func (s *Sample) HasStrays() bool { return s.strays > 0 }
 
-// Partitioner returns the producers' partitioner, or record.OtherHash if it is unrecognized. If the sample is too small
-// to tell, it returns record.KafkaHash.
+// Partitioner returns the producers' partitioner. It returns record.OtherHash if that isn't Kafka's but can't be named, either
+// because it is unknown or because the sample is small. If nothing speaks against Kafka's, it returns record.KafkaHash.
 func (s *Sample) Partitioner() record.Partitioner {
 	name := s.named()
-	if name == record.KafkaHash && s.strays >= manyStrays && s.strays*strayShare >= len(s.seen) {
+	if name == record.KafkaHash && s.isCommon(s.strays) {
 		return record.OtherHash
 	}
 	return name
 }
+
+// isCommon reports whether that many of the sample's keys are too many to have been written by hand.
+func (s *Sample) isCommon(keys int) bool { return keys > 0 && keys*strayShare >= len(s.seen) }

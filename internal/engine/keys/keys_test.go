@@ -178,8 +178,8 @@ func TestOwnPartitionersGetNoName(t *testing.T) {
 	}
 }
 
-// A few keys, keys that come again, and records without keys prove nothing.
-func TestFewKeysProveNothing(t *testing.T) {
+// A few keys show that the partitioner isn't Kafka's. But they don't name it, however often they come again.
+func TestFewKeysNameNoPartitioner(t *testing.T) {
 	var s Sample
 	key := []byte("k")
 	for range 1000 {
@@ -190,7 +190,7 @@ func TestFewKeysProveNothing(t *testing.T) {
 			s.Add([]byte{}, int32(i%2), 2)
 		}
 	}
-	if got := s.Partitioner(); got != record.KafkaHash {
+	if got := s.Partitioner(); got != record.OtherHash {
 		t.Errorf("got %q", got)
 	}
 	if !s.Add(key, 0, 2) {

@@ -65,6 +65,12 @@ func (o *Oldest) HasMisplaced() bool {
 	return moved+strays > 0
 }
 
+// IsOftenMisplaced is like HasMisplaced, but tolerates a few records that someone wrote by hand.
+func (o *Oldest) IsOftenMisplaced() bool {
+	moved, strays := o.misplaced()
+	return o.all.isCommon(moved + strays)
+}
+
 // MayBeResized reports whether some keys are misplaced, and added partitions would explain all of them.
 func (o *Oldest) MayBeResized() bool {
 	moved, strays := o.misplaced()

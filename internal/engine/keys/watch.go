@@ -14,15 +14,11 @@ import (
 // partitioner can start at any time.
 const sampleInterval = 10 * time.Minute
 
-// confirmAfter is the delay before resampling when a sample suggests an unknown partitioner. It gives the app time to
-// learn of added partitions.
-const confirmAfter = 30 * time.Second
-
 // Watch periodically samples a topic's keys, and reports producers that don't use Kafka's default partitioner. A
 // sample covers all partitions that this process reads. Watch is safe for concurrent use.
 type Watch struct {
 	topic string
-	// found is called once. by is record.OtherHash if the partitioner is not known.
+	// found is called whenever the sample suggests another partitioner than before. See [Sample.Partitioner].
 	found func(topic string, by record.Partitioner)
 	// split is called once if the same keys appear in several partitions.
 	split  func(topic string)
@@ -30,9 +26,9 @@ type Watch struct {
 
 	next atomic.Int64 // start of the next sample, in Unix nanoseconds
 
-	mu     sync.Mutex
-	sample Sample
-	others int // consecutive samples with record.OtherHash
+	mu       sync.Mutex
+	sample   Sample
+	reported record.Partitioner
 }
 
 // Sample adds records of a partition to the current sample, if there is one.
@@ -48,38 +44,34 @@ func (w *Watch) Sample(now time.Time, partition, partitions int32, records []pla
 	if now.UnixNano() < w.next.Load() {
 		return
 	}
-	for i := range records {
-		if w.sample.Add(records[i].Key, partition, partitions) {
-			w.conclude(now)
-			return
-		}
+	complete := false
+	for i := 0; i < len(records) && !complete; i++ {
+		complete = w.sample.Add(records[i].Key, partition, partitions)
+	}
+	// Don't wait for the sample to be complete, because a small table may never complete it.
+	if by := w.sample.Partitioner(); by != w.reported {
+		w.reported = by
+		w.found(w.topic, by)
+	}
+	if complete {
+		w.endSample(now)
 	}
 }
 
-// conclude ends a sample.
-func (w *Watch) conclude(now time.Time) {
-	by := w.sample.Partitioner()
+// endSample schedules the next sample, unless this one has found a different partitioner.
+func (w *Watch) endSample(now time.Time) {
 	w.sample = Sample{}
-	w.next.Store(now.Add(sampleInterval).UnixNano())
-	if by == record.OtherHash {
-		w.others++
-		w.next.Store(now.Add(confirmAfter).UnixNano())
+	if w.reported == record.KafkaHash {
+		w.next.Store(now.Add(sampleInterval).UnixNano())
 	} else {
-		w.others = 0
+		w.next.Store(math.MaxInt64)
 	}
-	// Report an unknown partitioner only after two samples in a row. A single sample can be wrong if producers start
-	// using added partitions before the app learns of them.
-	if by == record.KafkaHash || (by == record.OtherHash && w.others < 2) {
-		return
-	}
-	w.next.Store(math.MaxInt64)
-	w.found(w.topic, by)
 }
 
 // Watches returns a [Watch] for each source topic that must be partitioned by Kafka's default partitioner.
 //
-// found reports a different partitioner, or record.OtherHash for an unrecognized one. split reports keys that appear in
-// several partitions. Each is called at most once per topic.
+// found reports a different partitioner, or record.OtherHash for one that can't be named yet. If more keys show that the first
+// ones were exceptions, it reports record.KafkaHash. split reports keys that appear in several partitions, once per topic.
 func Watches(p *plan.Physical, found func(topic string, by record.Partitioner), split func(topic string)) map[string]*Watch {
 	watches := make(map[string]*Watch)
 	for _, sub := range p.SubTopologies {

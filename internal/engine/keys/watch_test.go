@@ -2,6 +2,7 @@ package keys
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -47,14 +48,17 @@ func TestKeyWatch(t *testing.T) {
 	}
 
 	w = watch()
-	w.Sample(now, 3, 4, records(own, 3)) // or the topic has just got more partitions
-	if len(found) != 0 {
-		t.Errorf("found %q", found)
-	}
 	for i := range 3 {
-		w.Sample(now.Add(sampleInterval*time.Duration(i+1)), 3, 4, records(own, 3))
+		w.Sample(now.Add(sampleInterval*time.Duration(i)), 3, 4, records(own, 3))
 	}
 	if len(found) != 1 || found[0] != record.OtherHash {
+		t.Errorf("found %q", found)
+	}
+
+	w = watch()
+	w.Sample(now, 3, 4, records(own, 3)[:3]) // a small table, or records that someone wrote by hand
+	w.Sample(now, 3, 4, records(kafka, 3))
+	if !slices.Equal(found, []record.Partitioner{record.OtherHash, record.KafkaHash}) {
 		t.Errorf("found %q", found)
 	}
 }

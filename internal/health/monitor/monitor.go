@@ -259,14 +259,12 @@ func (m *Monitor) FoundSplitKeys(topic string) {
 	m.split = append(m.split, status.Problem{Kind: status.MisplacedKeys, Subject: topic, Detail: detail})
 }
 
-// FoundPartitioner reports that a topic's producers don't use Kafka's default partitioner.
+// FoundPartitioner reports which partitioner a topic's producers use. Until then, the monitor assumes Kafka's default.
 func (m *Monitor) FoundPartitioner(topic string, by record.Partitioner) {
 	m.mu.Lock()
 	m.misplaced[topic] = by
 	m.mu.Unlock()
-	if by == record.OtherHash {
-		m.Log.Info().Str("topic", topic).Msg("this topic's producers don't use Kafka's default partitioner; " +
-			"if you join it with other producers' topics, add topology.PartitionedBy(topology.OtherHash) to its From")
+	if by == record.KafkaHash || by == record.OtherHash { // if the keys matter, Monitor.Watch will log a problem
 		return
 	}
 	err := &report.PartitionerError{Topic: topic, Partitioner: string(by)}

@@ -233,16 +233,15 @@ func (w *watch) misplacedKeys() (problems []status.Problem) {
 	problems = slices.Clone(w.split)
 	for _, sub := range w.cfg.Plan.SubTopologies {
 		for _, s := range sub.Sources {
-			by, found := w.misplaced[s.Name]
+			by := w.misplaced[s.Name]
 			differs := func(other plan.Source) bool {
-				its, known := w.misplaced[other.Name]
 				partitionedByKey := !other.Redrive && (other.Keyed || other.Internal)
-				return partitionedByKey && (!known || its != by)
+				return partitionedByKey && w.misplaced[other.Name] != by
 			}
-			if !found || s.Internal || !slices.ContainsFunc(sub.Sources, differs) {
+			if by == record.KafkaHash || s.Internal || !slices.ContainsFunc(sub.Sources, differs) {
 				continue
 			}
-			p := status.Problem{Kind: status.MisplacedKeys, Subject: s.Name, Detail: "the partitioner is not a known one: use topology.PartitionedBy(topology.OtherHash)"}
+			p := status.Problem{Kind: status.MisplacedKeys, Subject: s.Name, Detail: "use topology.PartitionedBy(topology.OtherHash)"}
 			if by != record.OtherHash {
 				p.Detail = (&report.PartitionerError{Topic: s.Name, Partitioner: string(by)}).Error()
 			}

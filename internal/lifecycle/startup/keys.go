@@ -86,10 +86,13 @@ func (k *keyCheck) misplacedKeysOf(ctx context.Context, p *plan.Physical, commit
 				if k.topics.Plan().FeedOf(s.Name) != nil { // only Leat writes this topic, so one misplaced key proves that partitions were added
 					isRescaled = next.MayBeResized()
 				}
-				if begins(s) && (isRescaled || next.IsResized()) {
+				switch by, known := next.Partitioner(); {
+				case begins(s) && (isRescaled || next.IsResized()):
 					found = append(found, resizedInput(s))
-				} else if by, known := next.Partitioner(); known {
+				case known:
 					partitioners[s.Name] = by
+				case begins(s) && next.IsOftenMisplaced(): // whatever the cause, these keys won't meet those that Kafka's hash has placed
+					partitioners[s.Name] = record.OtherHash
 				}
 			}
 			found = append(found, k.otherPartitioners(group, partitioners)...)
