@@ -257,3 +257,41 @@ func TestForeignJoinContinuesAfterAPanickingRow(t *testing.T) {
 		}
 	}
 }
+
+// The join fails for one update, which is redriven after the later ones.
+func TestRedriveJoinsTheCurrentRows(t *testing.T) {
+	type update struct{ topic, key, value string }
+	for want, updates := range map[string][]update{
+		"ann tea for Ann Ito": {{people.Name, "ann", "poison"}, {people.Name, "ann", "Ann Ito"}},
+		"ann cake for Ann":    {{"left", "1", "ann poison"}, {"left", "1", "ann cake"}},
+		"bob tea for Bob":     {{"left", "1", "ann poison"}, {"left", "1", "bob tea"}},
+		"ann poison for Ann":  {{"left", "1", "ann poison"}},
+	} {
+		isBroken := true
+		top := topology.New(topology.OnError(topology.DeadLetter("dead")))
+		customers := top.From(people).ToTable("customers")
+		top.From(left).ToTable("orders").JoinForeign("inner", customers, customerOf, func(order, customer string) string {
+			if isBroken && strings.Contains(order+customer, "poison") {
+				panic("a bug")
+			}
+			return order + " for " + customer
+		}).To(joined)
+
+		d := newDriver(t, top)
+		d.isolating = true
+		d.restart()
+		for n, u := range append([]update{{people.Name, "ann", "Ann"}, {people.Name, "bob", "Bob"}, {"left", "1", "ann tea"}}, updates...) {
+			d.send(u.topic, rec(u.key, u.value, int64(n)))
+			d.commit()
+		}
+		if len(d.letters) != 1 {
+			t.Fatalf("%s: got %d dead letters", want, len(d.letters))
+		}
+		isBroken = false
+		d.redriveIn(slices.IndexFunc(d.tasks, func(task *fakeTask) bool { return task.stores["customers"] != nil }))
+		d.commit()
+		if last := d.output[len(d.output)-1]; !strings.Contains(last, want+" @") {
+			t.Errorf("the results are %q, and should end with %q", d.output, want)
+		}
+	}
+}

@@ -13,11 +13,14 @@ import (
 )
 
 // redrive processes the dead letters of the first source of the first sub-topology again.
-func (d *driver) redrive() {
+func (d *driver) redrive() { d.redriveIn(0) }
+
+// redriveIn is like redrive, but for any sub-topology.
+func (d *driver) redriveIn(sub int) {
 	d.t.Helper()
 	letters := d.letters
 	d.letters = nil
-	if n, err := d.tasks[0].processor.Process(len(d.tasks[0].part.Sources), letters); err != nil || n != len(letters) {
+	if n, err := d.tasks[sub].processor.Process(len(d.tasks[sub].part.Sources), letters); err != nil || n != len(letters) {
 		d.t.Fatal(n, err)
 	}
 	if err := d.settle(); err != nil {

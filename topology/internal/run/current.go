@@ -100,6 +100,9 @@ func (r *Redrive) Skips(node, element int) bool {
 	return several && failed != element && failed != wholeRecord
 }
 
+// IsFor reports whether the current record is a dead letter that a node has written.
+func (r *Redrive) IsFor(node int) bool { return r != nil && r.operator == node }
+
 // Count returns the number of times the current record has been redriven.
 func (r *Redrive) Count() int {
 	if r == nil {

@@ -219,7 +219,8 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 		}
 		return err
 	}
-	stores.OnLateCopy(i, n, func(key FK, timestamp int64) error {
+	// respondWithCurrent is like respondToAll, but looks up B's row.
+	respondWithCurrent := func(key FK, timestamp int64, cause any) error {
 		b, err := lookUp[FK, B](i, n.Tables[0], key)
 		if err == nil {
 			prefix, err = stores.AppendSized(prefix[:0], spec.Foreign, key)
@@ -227,8 +228,9 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 		if err != nil {
 			return run.Broken(i, n.Name, err)
 		}
-		return respondToAll(b, timestamp, nil)
-	})
+		return respondToAll(b, timestamp, cause)
+	}
+	stores.OnLateCopy(i, n, func(key FK, timestamp int64) error { return respondWithCurrent(key, timestamp, nil) })
 	return run.Ports{
 		run.Sink[FK, Subscription](func(r *run.Record[FK, Subscription]) (err error) {
 			if subscriptions.NoKey(r) {
@@ -241,21 +243,38 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 			length := len(prefix)
 			prefix = append(prefix, r.Value.key...)
 			needsResponse := true
-			if r.Value.change == rowSet {
+			s := r.Value
+			switch {
+			case i.Redrive.IsFor(n.ID): // the store has this change already, and perhaps later ones
+				s, b, err = currentPair[FK, B](i, n, r.Key, prefix, s.key)
+			case s.change == rowSet:
 				b, needsResponse, err = subscribe(prefix, r)
-			} else {
+			default:
 				err = store.Delete(prefix, r.Time.UnixMilli())
 			}
 			if err != nil || !needsResponse {
 				return run.Broken(i, n.Name, err)
 			}
-			return respond(prefix[:length], r.Value, b, r.Time.UnixMilli())
+			return respond(prefix[:length], s, b, r.Time.UnixMilli())
 		}),
 		run.Sink[FK, B](func(r *run.Record[FK, B]) (err error) {
+			if i.Redrive.IsFor(n.ID) { // B's row may have changed since this update failed
+				return respondWithCurrent(r.Key, r.Time.UnixMilli(), r)
+			}
 			if prefix, err = stores.AppendSized(prefix[:0], spec.Foreign, r.Key); err != nil {
 				return changes.Handle(err, r)
 			}
 			return respondToAll(tableValue[B]{r.Value, !changes.NoValue(r)}, r.Time.UnixMilli(), r)
 		}),
 	}
+}
+
+// currentPair returns the present state of the subscriber that is stored under storeKey, and of its partner in B.
+func currentPair[FK, B any](i *run.Instance, n *graph.Node, foreignKey FK, storeKey, rowKey []byte) (Subscription, tableValue[B], error) {
+	value, found, err := i.Ctx.Store(n.Store.Name).Get(nil, storeKey)
+	if err != nil || !found {
+		return Subscription{change: rowRemoved, key: rowKey}, tableValue[B]{}, err
+	}
+	b, err := lookUp[FK, B](i, n.Tables[0], foreignKey)
+	return Subscription{rowSet, rowKey, run.NotNil(value)}, b, err
 }
