@@ -114,8 +114,6 @@ type traits struct {
 	failsByOrder bool
 	// inPlace is set if the user's function may modify an aggregate and return it.
 	inPlace bool
-	// keepsInput is set if an aggregate can be, or contain, a record's value.
-	keepsInput bool
 	// fold distinguishes an aggregation that isn't ready, but whose rows no other kind of aggregation can take over.
 	fold string
 }
@@ -138,7 +136,7 @@ func reducing[K, V any](s flow, f func(V, V) V) aggregator[K, V, V] {
 		return f(v, r.Value), nil
 	}
 	merge := func(a, b V) (V, error) { return f(a, b), nil }
-	return aggregator[K, V, V]{traits: traits{kind: "reduce", given: f != nil, keepsInput: true}, serde: s.value.(Serde[V]), step: step, merge: merge}
+	return aggregator[K, V, V]{traits: traits{kind: "reduce", given: f != nil}, serde: s.value.(Serde[V]), step: step, merge: merge}
 }
 
 func aggregating[K, V, A any](s flow, f func(A, *Record[K, V]) (A, error)) aggregator[K, V, A] {
@@ -158,7 +156,7 @@ func aggregateByKey[K, V, A any](s flow, name string, a aggregator[K, V, A], o *
 	merge := mergerOf(s.t, name, a.traits, a.merge, Windows{}, o)
 	op, rows := s.aggregation(name, a.traits, a.serde, o)
 	spec := &aggregate.Aggregation[K, V, A]{
-		Input: inputOf[K, V](s, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.inPlace, KeepsInput: a.keepsInput,
+		Input: inputOf[K, V](s, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.inPlace,
 		Merge: merge,
 	}
 	op.node.ReadsTurns = a.stepIn != nil
@@ -225,7 +223,7 @@ func aggregateByWindow[K, V, A any](g *windowedFlow, name string, a aggregator[K
 	merge := mergerOf(g.out.t, name, a.traits, a.merge, g.windows, o)
 	op, rows, timing := g.aggregation(name, a.traits, a.serde, o)
 	spec := &aggregate.Aggregation[K, V, A]{
-		Input: inputOf[K, V](g.out, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.inPlace, KeepsInput: a.keepsInput,
+		Input: inputOf[K, V](g.out, op.policy), Aggregate: rows.value.(Serde[A]), Step: a.step, StepIn: a.stepIn, Mutable: a.inPlace,
 		Merge: merge, Windows: timing, OnClose: o.onClose,
 	}
 	rows.key = windowedSerde(spec.Key, g.windows)

@@ -112,7 +112,8 @@ func (s *KeyValueStore[K, V]) Get(c *ProcessorContext, key K) (value V, found bo
 	return s.run.Get(&c.run, key)
 }
 
-// Put sets the value for a key. The store retains the value without copying it. A null value deletes the key.
+// Put sets the value for a key. A null value deletes the key. The store retains the value without copying it, so copy any
+// map, slice or pointer that an upstream aggregate or store will change.
 func (s *KeyValueStore[K, V]) Put(c *ProcessorContext, key K, value V) error {
 	if err := s.checkKey(c, key); err != nil {
 		return err

@@ -189,7 +189,7 @@ func picking[K, V any](s flow, name string, kind graph.Kind, o *options) aggrega
 	values := s.stored(name, o).value.(Serde[V])
 	o.serdes = nil
 	o.migrations = nil
-	a := aggregator[K, V, aggregate.Timed[V]]{traits: traits{kind: kind, given: true, ready: true, keepsInput: true}, serde: aggregate.TimedSerde[V]{Values: values}}
+	a := aggregator[K, V, aggregate.Timed[V]]{traits: traits{kind: kind, given: true, ready: true}, serde: aggregate.TimedSerde[V]{Values: values}}
 	a.stepIn, a.merge = aggregate.Pick[K, V](kind == "last")
 	return a
 }

@@ -27,9 +27,6 @@ import (
 // is an error.
 //
 // Sum calls f again to subtract a row's old value. So if you change f, raise the [Version] to recompute the sums.
-//
-// If Sum skipped a change, its group would be wrong forever. So an error, or a panic in f, stops the task even if the
-// topology's default policy drops records, and [Topology.Build] rejects such a policy in opts.
 func (g *GroupedTable[K, V]) Sum[N Number](name string, f func(V) N, opts ...StoreOption) *Table[K, N] {
 	step := func(sum aggregate.ExactSum, found bool, r *run.Record[K, tables.Change[V]]) (aggregate.ExactSum, error) {
 		c := &r.Value
@@ -94,8 +91,7 @@ func exactSumOf[N Number](sum aggregate.ExactSum) (N, error) {
 //
 //	cheapest := offers.GroupBy("by-product", Offer.Product).Min("cheapest", Offer.Cents)
 //
-// The table is updated only when a minimum changes. Like the built-in min, it yields NaN while any value is NaN. Errors
-// stop the task, as in [GroupedTable.Sum].
+// The table is updated only when a minimum changes. Like the built-in min, it yields NaN while any value is NaN.
 //
 // A second store, <name>-values, has a row for each distinct value in each group, so a group needn't fit into memory.
 // [Migrate] can't convert those rows. If you change f or its type, raise the [Version] instead.

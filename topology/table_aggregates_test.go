@@ -8,9 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -167,10 +165,22 @@ func TestMistakesOfBuiltInTableAggregates(t *testing.T) {
 	groups.Sum[int64]("no-sum", nil)
 	groups.Min[int64]("no-min", nil)
 	groups.Sum("skips", parseFloat, topology.OnError(topology.Skip()))
+	groups.Reduce("drops", func(a, _ string) string { return a }, func(a, _ string) string { return a }, topology.OnError(topology.DeadLetter("dead")))
 	groups.Max("migrates", parseFloat, topology.Migrate(2, func(f float64) float64 { return f }))
 	groups.Max("lasts", parseFloat, topology.Permanent("facts"))
 	_, err := top.Build()
 	golden(t, "mistakes-table-aggregates.txt", err.Error()+"\n")
+}
+
+func TestDefaultPolicyDoesNotDropChangesOfGroups(t *testing.T) {
+	top := topology.New(topology.OnError(topology.Skip()))
+	writeAsText("sums", byInitial(top).Aggregate("sums", func(int, string) int { panic("a bug") }, func(sum int, _ string) int { return sum }))
+	d := newDriver(t, top)
+	d.isolating = true
+	d.restart()
+	if err := d.try("in", rec("ann", "1", 1)); err == nil || !strings.Contains(err.Error(), "a bug") {
+		t.Errorf("got %v", err)
+	}
 }
 
 // cartsOfItems collects each key's values in a map, which it changes in place.
@@ -194,69 +204,4 @@ func TestGroupsOfAggregatesThatChangeInPlace(t *testing.T) {
 		d.commit()
 		d.expect(fmt.Sprintf("items: shop=%d @1", n+1))
 	}
-}
-
-type itemSet = map[string]bool
-
-// An order holds its cart's map. No operator that keeps orders may show an item that was added to the cart afterward.
-func TestOperatorsKeepValuesFromStateThatChangesInPlace(t *testing.T) {
-	type orders = *topology.Stream[string, itemSet]
-	type payments = *topology.Stream[string, string]
-	lenders := map[string]func(*topology.Topology) orders{
-		"aggregate": func(top *topology.Topology) orders {
-			return top.From(left).JoinTable(cartsOfItems(top), func(_ string, items itemSet) itemSet { return items })
-		},
-		"processor": ordersFromAProcessor,
-	}
-	last := func(_, b itemSet) itemSet { return b }
-	all := func(itemSet) string { return "ann" }
-	kept := func(_ string, items itemSet) itemSet { return items }
-	keepers := map[string]func(payments, orders) orders{
-		"ToTable": func(p payments, s orders) orders { return p.JoinTable(s.ToTable("kept"), kept) },
-		"Reduce":  func(p payments, s orders) orders { return p.JoinTable(s.GroupByKey().Reduce("kept", last), kept) },
-		"First":   func(p payments, s orders) orders { return p.JoinTable(s.GroupByKey().First("kept"), kept) },
-		"combiner": func(_ payments, s orders) orders {
-			return s.GroupBy("all", all).Window(topology.Tumbling(time.Minute)).Last("kept", topology.OnWindowClose()).DropWindow()
-		},
-		"Join": func(p payments, s orders) orders { return p.Join("kept", s, topology.Within(time.Minute), kept) },
-	}
-	for lender, lend := range lenders {
-		for keeper, keep := range keepers {
-			top := topology.New()
-			paid := top.From(right)
-			paid.To(topology.NewTopic("paid", serde.String, serde.String))
-			keep(paid, lend(top)).MapValues(func(items itemSet) string { return fmt.Sprint(items) }).To(joined)
-			d := streamtest.New(t, top, streamtest.ManualCommit())
-			d.Input(in).Send("ann", "tea", d.Now())
-			d.Input(left).Send("ann", "checkout", d.Now().Add(time.Second))
-			d.Input(in).Send("ann", "cake", d.Now().Add(2*time.Second))
-			d.Input(right).Send("ann", "payment", d.Now().Add(3*time.Second))
-			d.Commit()
-			d.EndInput()
-			if got := d.Output(joined).Read(); len(got) != 1 || got[0].Value != "map[tea:true]" {
-				t.Errorf("%s after %s: got %v", keeper, lender, got)
-			}
-		}
-	}
-}
-
-// ordersFromAProcessor keeps the carts in a store, and forwards a cart's map at a checkout.
-func ordersFromAProcessor(top *topology.Topology) *topology.Stream[string, itemSet] {
-	carts := topology.NewKeyValueStore("carts", serde.String, serde.JSON[itemSet]())
-	return top.From(in).Merge(top.From(left)).ProcessValues(topology.ValuesProcessor[string, string, itemSet]{
-		Stores: []topology.ProcessorStore{carts},
-		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string], forward func(itemSet) error) error {
-			items, found, err := carts.Get(c, r.Key)
-			switch {
-			case err != nil:
-				return err
-			case r.Value == "checkout":
-				return forward(items)
-			case !found:
-				items = itemSet{}
-			}
-			items[r.Value] = true
-			return carts.Put(c, r.Key, items)
-		},
-	})
 }

@@ -12,6 +12,9 @@ import (
 )
 
 // GroupedTable is a table whose rows are grouped by a new key, ready to be aggregated.
+//
+// If an aggregation skipped a change, its group would be wrong forever. So an error, or a panic in your function, stops the
+// task even if the topology's default policy drops records, and [Topology.Build] rejects such a policy in an aggregation's options.
 type GroupedTable[K, V any] struct {
 	groupedFlow
 	value Serde[V]
@@ -89,8 +92,7 @@ func groupTable[K, V, K2, V2 any](s flow, name string, f func(K, V) (K2, V2), o 
 // Outputs then receive a null value, and the group no longer takes up space. If it gets another row, its aggregate starts
 // over. Without DropEmpty, the group keeps what is left after all its rows have been subtracted, such as a count of 0.
 //
-// With DropEmpty, an error in Reduce or Aggregate stops the task, as in [GroupedTable.Sum]. If you add or remove DropEmpty,
-// the next deploy recomputes the aggregations.
+// If you add or remove DropEmpty, the next deploy recomputes the aggregations.
 func (g *GroupedTable[K, V]) DropEmpty[_ onUse]() *GroupedTable[K, V] {
 	return &GroupedTable[K, V]{groupedFlow{g.changes, true}, g.value}
 }
@@ -109,7 +111,7 @@ func (g *GroupedTable[K, V]) Count[_ onUse](name string, opts ...StoreOption) *T
 		return n, nil
 	}
 	counts := aggregator[K, tables.Change[V], int64]{traits: g.traits("count-table", true), serde: serde.Int64, step: step}
-	return newTable[K, int64](aggregateByKey(g.changes, name, counts, collect(opts)))
+	return newTable[K, int64](aggregateByKey(g.changes, name, counts, g.withoutDrops(name, collect(opts))))
 }
 
 // rowsAfter returns the number of a group's rows after a change.
@@ -170,6 +172,7 @@ func (g *GroupedTable[K, V]) Aggregate[A any](name string, add, subtract func(A,
 }
 
 func (g *GroupedTable[K, V]) aggregate[A any](name string, kind graph.Kind, value Serde[A], given bool, f func(A, bool, *tables.Change[V]) A, o *options) *Table[K, A] {
+	o = g.withoutDrops(name, o)
 	if g.dropsEmpty {
 		return newTable[K, A](aggregateAndCount[K](&g.groupedFlow, name, g.traits(kind, given), value, f, o))
 	}
@@ -187,8 +190,7 @@ func (g *GroupedTable[K, V]) aggregate[A any](name string, kind graph.Kind, valu
 //go:noinline
 func aggregateAndCount[K, V, A any](g *groupedFlow, name string, t traits, value Serde[A], f func(A, bool, *tables.Change[V]) A, o *options) table {
 	value = flow{t: g.changes.t, key: g.changes.key, value: value}.stored(name, o).value.(Serde[A])
-	o = g.withoutDrops(name, o) // a skipped change would also falsify the count, and delete a group that still has rows
-	o.serdes = nil              // these options are about the user's aggregates, and not about their wrappers
+	o.serdes = nil // these options are about the user's aggregates, and not about their wrappers
 	o.migrations = nil
 	null := run.NullCheck[A]()
 	step := func(a aggregate.Counted[A], found bool, r *run.Record[K, tables.Change[V]]) (aggregate.Counted[A], error) {

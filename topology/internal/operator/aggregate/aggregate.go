@@ -3,6 +3,7 @@ package aggregate
 import (
 	"cmp"
 	"errors"
+	"reflect"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -36,9 +37,7 @@ type Aggregation[K, V, A any] struct {
 	OnClose bool
 	// Mutable is set if Step may change an aggregate in place.
 	Mutable bool
-	// KeepsInput is set if Step's result can be, or contain, the record's value.
-	KeepsInput bool
-	Windows    Windows
+	Windows Windows
 }
 
 // Windows describes the windows of an aggregation, in milliseconds.
@@ -163,7 +162,7 @@ func (spec *Aggregation[K, V, A]) stepAt(i *run.Instance, n *graph.Node) Step[K,
 	if spec.StepIn != nil {
 		step = spec.StepIn(i)
 	}
-	if !spec.KeepsInput || !i.Graph.BorrowsValues(n.ID) {
+	if !i.Graph.BorrowsValues(n.ID) || !stores.MayShare(reflect.TypeFor[V](), reflect.TypeFor[A]()) {
 		return step
 	}
 	copyOf := stores.Copier(spec.Aggregate, true)

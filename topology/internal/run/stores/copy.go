@@ -2,6 +2,7 @@ package stores
 
 import (
 	"reflect"
+	"time"
 
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -44,5 +45,50 @@ func plain(t reflect.Type) bool {
 		return true
 	default:
 		return (kind >= reflect.Bool && kind <= reflect.Complex128) || kind == reflect.String
+	}
+}
+
+// MayShare reports whether a value of type a and a value of type b can point to the same mutable memory. For example, a list
+// of orders can share an order's map of items, but a set of strings can't.
+func MayShare(a, b reflect.Type) bool {
+	inA, inB := references{}, references{}
+	inA.add(a)
+	inB.add(b)
+	for r := range inA {
+		if inB[r] {
+			return true
+		}
+	}
+	anything := reference{kind: reflect.Interface}
+	return (inA[anything] && len(inB) > 0) || (inB[anything] && len(inA) > 0)
+}
+
+// reference is a kind of pointer, slice, map or interface. It omits the type's name, because a conversion doesn't copy.
+type reference struct {
+	kind reflect.Kind
+	to   reflect.Type
+}
+
+type references map[reference]bool
+
+// add adds all references that can be reached from a value of type t.
+func (found references) add(t reflect.Type) {
+	switch t.Kind() {
+	case reflect.Interface, reflect.Func: // these can hold any value
+		found[reference{kind: reflect.Interface}] = true
+	case reflect.Array:
+		found.add(t.Elem())
+	case reflect.Struct:
+		if t == reflect.TypeFor[time.Time]() { // its location never changes
+			return
+		}
+		for i := range t.NumField() {
+			found.add(t.Field(i).Type)
+		}
+	case reflect.Pointer, reflect.Slice, reflect.Map:
+		if r := (reference{t.Kind(), t.Elem()}); !found[r] {
+			found[r] = true
+			found.add(t.Elem())
+		}
 	}
 }
