@@ -232,6 +232,21 @@ func TestReplayComparesStreamsAsMultisets(t *testing.T) {
 	c.diff(copying(split), "..", program.ErrInconclusive, "1 perhaps not written yet", `group "app" has no offsets`)
 }
 
+func TestReplayOfARowWhoseDeletionIsUnprocessed(t *testing.T) {
+	without := func(value string) *topology.Topology {
+		t := topology.New()
+		t.From(text("in")).ToTable("rows").Filter(func(v string) bool { return v != value }).
+			GroupBy("by-value", func(v string) string { return v }).DropEmpty().Count("counts").To(numbers("out"))
+		return t
+	}
+	c := newRecorded(t)
+	c.write("in", true, "1 a x", "2 b y", "3 c z")
+	c.deploy(without("gone"))
+	c.write("in", true, "9 a gone")
+	c.diff(without("gone"), "..", nil, "out table 2 0 0 0 1", "1 not processed yet")
+	c.diff(without("y"), "..", program.ErrDifferent, "missing: y")
+}
+
 // The unprocessed record is from second 21, but its result is dated before that.
 func TestBackdatedResultOfUnprocessedInputIsNoDifference(t *testing.T) {
 	backdating := func() *topology.Topology {

@@ -67,46 +67,64 @@ func (e *engine) FetchSource(_ plan.Source, p client.Partition, _ [16]byte, from
 	if !recorded {
 		return e.scratch.log(p).feed(from)
 	}
-	f := &inputFeed{end: c.end, topic: p.Topic}
-	if from < c.end {
-		f.fetched = e.intake.Add(p, e.topics[p.Topic].ID, from, client.ResetFail)
-	}
+	f := &inputFeed{engine: e, partition: p, next: from, end: c.end}
 	e.feeds = append(e.feeds, f)
 	return f
 }
 
 // inputFeed reads a partition of the cluster up to an offset.
 type inputFeed struct {
-	topic   string
-	fetched *intake.Feed // nil at the end
-	end     int64
-	// ended is set once the last chunk has been delivered. waits is set if the last call to Next found no records.
-	ended, waits bool
+	engine    *engine
+	partition client.Partition
+	fetched   *intake.Feed // nil unless the feed is reading
+	next, end int64
+	// waits is set if the last call to Next found no records, although there are more to read.
+	waits bool
+}
+
+// limit returns the offset at which the feed stops in the current phase.
+func (f *inputFeed) limit() int64 {
+	if f.engine.phase == catchingUp {
+		return min(f.end, f.engine.deployed.committed[f.partition].Offset)
+	}
+	return f.end
 }
 
 func (f *inputFeed) Next() (*worker.Chunk, error) {
-	if f.ended || f.fetched == nil {
+	limit := f.limit()
+	switch {
+	case f.next >= f.end:
 		f.Close()
 		return &worker.Chunk{Next: f.end, LeaderEpoch: -1, CaughtUp: true}, nil
+	case f.next >= limit:
+		f.Close() // the last chunk may have been cut short, so the next phase needs a new fetch
+		return nil, nil
+	case f.fetched == nil:
+		f.fetched = f.engine.intake.Add(f.partition, f.engine.topics[f.partition.Topic].ID, f.next, client.ResetFail)
 	}
 	c, err := f.fetched.Next()
 	f.waits = c == nil
 	if errors.Is(err, client.ErrOffsetOutOfRange) {
 		return nil, fmt.Errorf("%w: retention has deleted input during the replay: choose a later FROM", err)
 	} else if c == nil {
-		return nil, explainAccess(f.topic, err)
+		return nil, explainAccess(f.partition.Topic, err)
 	}
-	for len(c.Records) > 0 && c.Records[len(c.Records)-1].Offset >= f.end {
+	for len(c.Records) > 0 && c.Records[len(c.Records)-1].Offset >= limit {
 		c.Records = c.Records[:len(c.Records)-1]
 	}
-	f.ended = c.Next >= f.end
-	c.Next = min(c.Next, f.end)
-	c.CaughtUp = f.ended
+	f.next = min(c.Next, limit)
+	c.Next = f.next
+	c.CaughtUp = f.next >= f.end
 	return c, nil
 }
 
 func (f *inputFeed) Large() bool { return f.fetched != nil && f.fetched.Large() }
-func (f *inputFeed) Release()    { f.fetched.Release() }
+
+func (f *inputFeed) Release() {
+	if f.fetched != nil {
+		f.fetched.Release()
+	}
+}
 
 func (f *inputFeed) Close() {
 	if f.fetched != nil {

@@ -38,9 +38,13 @@ const (
 type phase int
 
 const (
+	// In the catchingUp phase, the tasks read only as far as the deployed app has, and commit there. Suppose that a row exists
+	// in the deployed app's output, and that an unread record deletes it. Without this commit, the replay could create and delete
+	// the row in one transaction. It would then write no tombstone, whose time shows that the deployed app merely lags.
+	catchingUp phase = iota
 	// In the reading phase, an input partition becomes idle once its cut is processed, because no more records can
 	// arrive. Topics that the replay itself writes don't become idle yet.
-	reading phase = iota
+	reading
 	// In the ending phase, the topics that the replay writes become idle too.
 	ending
 	// In the draining phase, ordered tasks stop waiting for windows that only wall time would close. See
@@ -187,7 +191,7 @@ func newTrackers(p *plan.Physical, app string) map[int]*progress.Tracker {
 
 // run processes all records, and then emits the windows that are still open.
 func (e *engine) run(ctx context.Context) error {
-	for _, e.phase = range []phase{reading, ending, draining} {
+	for _, e.phase = range []phase{catchingUp, reading, ending, draining} {
 		if err := e.settle(ctx); err != nil {
 			return err
 		}
@@ -307,7 +311,7 @@ func (e *engine) poll() {
 			for i := range e.layout.Partitions[topic] {
 				p := client.Partition{Topic: topic, Partition: i}
 				end := e.end(p)
-				if e.own[topic] && e.phase == reading {
+				if e.own[topic] && e.phase <= reading {
 					end++ // pretend that another record is coming, so that the partition doesn't go idle
 				}
 				snapshot.Add(topic, e.committed[p].Offset, e.committed.Checkpoint(p), end)
