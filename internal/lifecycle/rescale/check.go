@@ -77,7 +77,7 @@ func (r *rescale) checkApp(ctx context.Context, committed plantopic.Offsets) err
 	if !r.isRunning {
 		found = append(found, r.checkInFlight(ctx, committed))
 	}
-	return errors.Join(append(found, r.checkDeadLetters(ctx))...)
+	return errors.Join(append(found, r.checkDeadLetters(ctx, r.work.Sources))...)
 }
 
 // checkInFlight returns an error if some records in flight are lost, or wait in a store whose rows can't be redistributed.
@@ -251,11 +251,12 @@ func (r *rescale) checkRows(ctx context.Context, s *store, partitions ...client.
 	return nil
 }
 
-// checkDeadLetters returns an error if a redrive would return a dead letter to a task that no longer has the state of its key.
-func (r *rescale) checkDeadLetters(ctx context.Context) error {
+// checkDeadLetters returns a [refusal] if splitting some sources would make a redrive return a dead letter to a task that no
+// longer has the state of its key.
+func (r *rescale) checkDeadLetters(ctx context.Context, split []*source) error {
 	var sources, letters []string
 	var redriven []deploy.Place
-	for _, s := range r.work.Sources {
+	for _, s := range split {
 		sub := r.reader(s.Topic)
 		if len(sub.Stores) == 0 {
 			continue
@@ -276,8 +277,10 @@ func (r *rescale) checkDeadLetters(ctx context.Context) error {
 			if source, _, _ := plan.RouteOf(about); incomplete || !slices.Contains(sources, source) {
 				return nil
 			}
-			return fmt.Errorf("dead letters wait in topic %s, and would return to tasks that no longer have the state of their keys: discard them, or %s",
-				topic, r.runFirst("redrive them"))
+			return refusal{
+				fmt.Sprintf("dead letters wait in topic %s, and would return to tasks that no longer have the state of their keys", topic),
+				"discard them, or " + r.runFirst("redrive them"),
+			}
 		}})
 		if err != nil {
 			return err
@@ -285,7 +288,7 @@ func (r *rescale) checkDeadLetters(ctx context.Context) error {
 	}
 	waiting, err := plantopic.Waiting(ctx, r.Client, r.App, redriven)
 	if len(waiting) > 0 {
-		return fmt.Errorf("redriven dead letters wait in %s: %s", waiting[0], r.runFirst("run the app until it has processed them"))
+		return refusal{fmt.Sprintf("redriven dead letters wait in %s", waiting[0]), r.runFirst("run the app until it has processed them")}
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package rescale
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -91,19 +92,14 @@ func (r *rescale) surveyTogether(ctx context.Context, sub *plan.SubTopology, sou
 	if !grown && !slices.ContainsFunc(sources, func(s plan.Source) bool { return n.ran[s.FullName(r.App)] != to }) {
 		return nil
 	}
-	immovable := immovableIn(sub)
 	for _, s := range sources {
 		why := r.keeps(s, n)
 		if why != "" { // adding partitions can't be undone, so don't advise it if the stores couldn't follow
-			misplaced, err := r.usesOtherPartitioner(ctx, s, n.now[s.FullName(r.App)])
-			switch {
-			case err != nil:
+			obstacle, err := r.obstacleToSplit(ctx, sub, sources, n)
+			if err != nil {
 				return err
-			case immovable != nil:
-				why = immovable.Error()
-			case misplaced:
-				why = otherPartitioner(s.FullName(r.App)).Error()
 			}
+			why = cmp.Or(obstacle, why)
 		}
 		switch {
 		case why != "" && !grown:
@@ -113,7 +109,7 @@ func (r *rescale) surveyTogether(ctx context.Context, sub *plan.SubTopology, sou
 			return errors.New(why)
 		}
 	}
-	refusals := []error{immovable}
+	refusals := []error{immovableIn(sub)}
 	for _, s := range sources {
 		refusals = append(refusals, r.checkSource(s, from, n))
 		r.work.Sources = append(r.work.Sources, &source{Topic: s.FullName(r.App), From: from})
@@ -126,6 +122,30 @@ func (r *rescale) surveyTogether(ctx context.Context, sub *plan.SubTopology, sou
 		r.work.Stores = append(r.work.Stores, &store{Topic: topic, From: from})
 	}
 	return errors.Join(refusals...)
+}
+
+// obstacleToSplit explains why some co-partitioned sources couldn't be split even if their topics had enough partitions, or
+// returns "".
+func (r *rescale) obstacleToSplit(ctx context.Context, sub *plan.SubTopology, sources []plan.Source, n sizes) (string, error) {
+	if immovable := immovableIn(sub); immovable != nil {
+		return immovable.Error(), nil
+	}
+	var split []*source
+	for _, s := range sources {
+		topic := s.FullName(r.App)
+		if misplaced, err := r.usesOtherPartitioner(ctx, s, n.now[topic]); err != nil || misplaced {
+			return otherPartitioner(topic).Error(), err
+		}
+		if from := n.ran[topic]; from < r.Partitions && r.Partitions%from != 0 {
+			return r.unevenSplit(from, "tasks that read topic "+topic).Error(), nil
+		}
+		split = append(split, &source{Topic: topic})
+	}
+	err := r.checkDeadLetters(ctx, split)
+	if refused, ok := errors.AsType[refusal](err); ok {
+		return refused.Error(), nil
+	}
+	return "", err
 }
 
 // immovableIn returns an error if a sub-topology has stores that cannot be redistributed.
@@ -163,7 +183,7 @@ func (r *rescale) checkSource(s plan.Source, from int32, n sizes) error {
 	case to%from != 0 && !s.Internal && n.now[name] == to:
 		return fmt.Errorf("the %d tasks that read topic %s can only be split evenly, but it already has %d partitions: "+
 			"put a Repartition after its source, start the app, and then rescale to a multiple of "+
-			"%[1]d, such as %[4]d", from, name, to, plan.RoundUpPartitions(from, to))
+			"%[1]d, such as %[4]d", from, name, to, r.nextEvenSplit(from))
 	case to%from != 0:
 		return r.unevenSplit(from, "tasks that read topic "+name)
 	case !s.Internal && s.Partitioner != record.KafkaHash:
@@ -184,7 +204,21 @@ func (r *rescale) mismatchedTopic(topic string, tasks int32) error {
 // unevenSplit refuses a partition count that isn't a multiple of from. what names the tasks or partitions to be split.
 func (r *rescale) unevenSplit(from int32, what string) error {
 	return fmt.Errorf("the %d %s can only be split evenly: rescale to a multiple of %[1]d, such as %[3]d",
-		from, what, plan.RoundUpPartitions(from, r.Partitions))
+		from, what, r.nextEvenSplit(from))
+}
+
+// nextEvenSplit returns the first count from the requested one on that is a multiple of from, and that also suits the app's
+// other stores. With 8 and 3 partitions, a request for 16 leads to 24, and not to 18.
+func (r *rescale) nextEvenSplit(from int32) int32 {
+	count := plan.RoundUpPartitions(from, r.Partitions)
+	isUneven := func(s deploy.ManifestStore) bool {
+		wouldGrow := s.Partitions > 0 && s.Partitions <= count
+		return wouldGrow && count%s.Partitions != 0
+	}
+	for slices.ContainsFunc(r.manifest.Stores, isUneven) {
+		count += from
+	}
+	return count
 }
 
 // surveySingly considers each of a sub-topology's sources separately. It is for sources that needn't be

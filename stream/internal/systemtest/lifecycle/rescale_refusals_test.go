@@ -51,14 +51,17 @@ var refusals = []struct {
 			})
 		}
 	}},
-	{want: "dead letters wait in topic", operators: func(r *rescaleRig) func(_, _ func() *text) *text {
-		return func(events, _ func() *text) *text {
-			letters := topology.OnError(topology.DeadLetter(r.prefix + "rows"))
-			return events().FilterRecord(func(r *record) (bool, error) {
-				return true, map[bool]error{true: errInterrupted}[r.Key == "k0"]
-			}, letters).ToTable("table").Stream()
-		}
-	}},
+	{want: "dead letters wait in topic", operators: tableWithLetters},
+}
+
+// tableWithLetters writes a dead letter for the key k0.
+func tableWithLetters(r *rescaleRig) func(_, _ func() *text) *text {
+	return func(events, _ func() *text) *text {
+		letters := topology.OnError(topology.DeadLetter(r.prefix + "rows"))
+		return events().FilterRecord(func(r *record) (bool, error) {
+			return true, map[bool]error{true: errInterrupted}[r.Key == "k0"]
+		}, letters).ToTable("table").Stream()
+	}
 }
 
 func TestRefusalsChangeNothing(t *testing.T) {
@@ -101,6 +104,34 @@ func TestNoAdviceToGrowAnInputWithAnotherPartitioner(t *testing.T) {
 	if advice := strings.Join(report.Warnings, "\n"); strings.Contains(advice, "add-partitions") || !strings.Contains(advice, "put a Repartition") {
 		t.Errorf("the advice is: %s", advice)
 	}
+}
+
+func TestNoAdviceToGrowAnInputThatCannotBeSplit(t *testing.T) {
+	r := newRescaleRig(t)
+	r.build(tableWithLetters(r))
+	r.write(round("events", "a", 1, before)...)
+	r.runInput(0)
+	for to, want := range map[int32]string{after: "redrive them", 5: "rescale to a multiple of 2, such as 6"} {
+		report, err := r.tryRescale(to)
+		r.must(err)
+		if advice := strings.Join(report.Warnings, "\n"); strings.Contains(advice, "add-partitions") || !strings.Contains(advice, want) {
+			t.Errorf("the advice for %d partitions is: %s", to, advice)
+		}
+	}
+}
+
+func TestSuggestedCountSuitsAllStores(t *testing.T) {
+	r := newRescaleRig(t)
+	r.grow(3, "rows")
+	r.build(func(events, rows func() *text) *text {
+		rows().ToTable("rows")
+		return table(events, rows)
+	})
+	r.write(round("events", "a", 1, before)...)
+	r.runInput(0)
+	r.grow(7, "events")
+	_, err := r.tryRescale(7)
+	r.wantError(err, "rescale to a multiple of 2, such as 12")
 }
 
 func TestOnlyOneAtATime(t *testing.T) {
