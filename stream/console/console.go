@@ -34,7 +34,8 @@ type Options struct {
 	Prefix string
 	// User returns the name of the administrator who has sent a request, or "" to refuse the request with status 403. The
 	// console logs that name with each change. User is called concurrently, and several times per request, so it should
-	// only look up what your login has already verified.
+	// only look up what your login has already verified. An open page keeps calling User with its original request. If User
+	// checks that the session still exists, the page stops updating after a logout.
 	//
 	// If the login rests on the network, as with a VPN, and not on a cookie or a password, User must also check the request's
 	// Host. Otherwise any web page that an administrator visits could reach the console through DNS rebinding.

@@ -6,8 +6,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/console"
 	"github.com/leatlog/leat/topology"
@@ -90,6 +92,26 @@ func TestWhoIsAdmitted(t *testing.T) {
 		if got := send(t, c.method, c.url, c.header); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s %s with %v: %s, want %s", c.method, c.url, c.header, got, c.want)
 		}
+	}
+}
+
+func TestUpdatesEndWithTheLogin(t *testing.T) {
+	var loggedOut atomic.Bool
+	url := serve(t, "", console.Options{User: func(*http.Request) string {
+		if loggedOut.Load() {
+			return ""
+		}
+		return "ada"
+	}})
+	client := http.Client{Timeout: await.Timeout}
+	response, err := client.Get(url + "/events/topics")
+	if err != nil || response.StatusCode != http.StatusOK {
+		t.Fatal(response, err)
+	}
+	defer response.Body.Close()
+	loggedOut.Store(true)
+	if _, err := io.Copy(io.Discard, response.Body); err != nil {
+		t.Errorf("the updates didn't end: %v", err)
 	}
 }
 

@@ -6,12 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream/console"
 	"github.com/leatlog/leat/topology"
 )
@@ -29,10 +29,6 @@ func (o *options) serveConsole(ctx context.Context, built *topology.Plan, r *Run
 		r.log.Info().Msg("the web console is off, because it would let any user on this machine use the app's credentials: to allow that, use --console " + o.console)
 		return func() {}, nil
 	}
-	if !httpguard.IsLoopback(o.console) {
-		return nil, fmt.Errorf("this console has no login, so it cannot listen on %q: "+
-			"use an address such as %s, and connect from other machines through a tunnel", o.console, defaultConsole)
-	}
 	config := r.Config
 	config.Logger = r.log // on a terminal, the app's logger shows only problems
 	excluded := strings.Fields(strings.ReplaceAll(o.consoleExclude, ",", " "))
@@ -44,9 +40,13 @@ func (o *options) serveConsole(ctx context.Context, built *topology.Plan, r *Run
 	if err != nil {
 		return nil, fmt.Errorf("--console %s: %w: choose another address, or \"\" for none", o.console, err)
 	}
+	if !l.Addr().(*net.TCPAddr).IP.IsLoopback() {
+		return nil, errors.Join(l.Close(), fmt.Errorf("this console has no login, so it cannot listen on %q: "+
+			"use an address such as %s, and connect from other machines through a tunnel", o.console, defaultConsole))
+	}
 	r.ConsoleURL = "http://" + l.Addr().String()
 	r.log.Info().Str("console", r.ConsoleURL).Msg("serving the web console")
-	server := &http.Server{Handler: httpguard.Protect(pages), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 128 << 10}
+	server := &http.Server{Handler: pages, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 128 << 10}
 	ctx, cancel := context.WithCancel(ctx)
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 	var serving sync.WaitGroup

@@ -27,7 +27,7 @@ func shareCounts(g *status.Graph) map[string]plan.Count {
 		case o.Joins:
 			missed := o.Dropped[string(plan.DropUnmatched)] + o.Dropped[string(plan.DropNullKey)] + sentAside(g, o.Name)
 			counts[o.Name] = plan.Count{Good: int64(o.Out - o.Unmatched), All: int64(o.Out + missed)}
-		case o.Role == prop.Step:
+		case o.Role == prop.Step && o.Calls == prop.NoCalls: // a call's result can come long after its input, even after a restart
 			counts[o.Name] = plan.Count{Good: int64(o.Out), All: int64(o.In)}
 		}
 	}

@@ -139,7 +139,7 @@ func serveEvents(w http.ResponseWriter, r *request, name string, load loader) {
 		}
 		return send("content", content)
 	}
-	for {
+	for r.console.cfg.Visitor(r.Request).User == r.User { // a login can end while the page is open
 		data, err := r.load(load)
 		if err == nil {
 			err = r.show(data)
