@@ -123,6 +123,7 @@ func (w weatherV1) current() Weather {
 // releases are the programs that the test runs as processes.
 var releases = map[string]func(topics) *topology.Topology{
 	"first":             firstRelease,
+	"further":           furtherRelease,
 	"without-migration": func(to topics) *topology.Topology { return flightsTopology(to) },
 	"current": func(to topics) *topology.Topology {
 		return flightsTopology(to, topology.Migrate(2, weatherV1.current))

@@ -66,19 +66,28 @@ func writeRows(name string, t *topology.Table[string, int64]) {
 	t.MapValues(func(n int64) string { return fmt.Sprint(n) }).To(rowsTopic(name))
 }
 
+var furtherTables = []string{"count", "sum", "min", "max", "neighbors"}
+
+func windowLine(r *topology.Record[string, string]) string { return r.Key + " " + r.Value }
+
+// rowLine returns a function that formats a table's rows. A deleted row has no line.
+func rowLine(table string) func(*topology.Record[string, string]) string {
+	return func(r *topology.Record[string, string]) string {
+		if !r.HasValue() {
+			return ""
+		}
+		return table + " " + r.Key + " " + r.Value
+	}
+}
+
 // furtherProgram prints a line for each window result and for each final row of a table.
 func furtherProgram(flightsFile string) *program.Program {
 	t := topology.New()
 	flights := file.CSV[Flight](flightsFile).KeyBy(func(f Flight) string { return f.Aircraft })
 	furtherOperators(t.FromSource("schedule", flights, topology.EventTime(Flight.eventTime), topology.Partitions(4)))
-	parts := []program.Part{program.PrintFunc(windowResults, func(r *topology.Record[string, string]) string { return r.Key + " " + r.Value })}
-	for _, name := range []string{"count", "sum", "min", "max", "neighbors"} {
-		parts = append(parts, program.PrintFunc(rowsTopic(name), func(r *topology.Record[string, string]) string {
-			if !r.HasValue() {
-				return ""
-			}
-			return name + " " + r.Key + " " + r.Value
-		}))
+	parts := []program.Part{program.PrintFunc(windowResults, windowLine)}
+	for _, name := range furtherTables {
+		parts = append(parts, program.PrintFunc(rowsTopic(name), rowLine(name)))
 	}
 	return program.New("further", t, parts...)
 }
