@@ -1,6 +1,7 @@
 package stream_test
 
 import (
+	"context"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -203,6 +204,36 @@ func TestRecordsInFlightBlockARebuildThatWouldLoseTheirResults(t *testing.T) {
 	a.refusal(a.program(rebuilt), "first deploy only the fixed function")
 	a.finish(release{letters: 1, emitsUpdates: true}, "axbz")
 	a.finish(rebuilt, "axbzz")
+}
+
+func TestWaitingCallsBlockAnAddedRepartition(t *testing.T) {
+	slow.Test(t)
+	a := newStuckApp(t)
+	program := func(before func(texts) texts, hangsFor string) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			before(from(a.in)).MapValuesAsync("calls", func(ctx context.Context, r *topology.Record[string, string]) (string, error) {
+				if r.Value == hangsFor {
+					<-ctx.Done()
+				}
+				return r.Value, ctx.Err()
+			}, topology.CallTimeout(time.Hour)).To(textTopic(a.letters))
+		})
+	}
+	unchanged := func(s texts) texts { return s }
+	repartitioned := program(func(s texts) texts { return s.Repartition("spread") }, "")
+	a.write("ax")
+	app := a.start(program(unchanged, "x"), nil)
+	a.awaitOffset(a.in, a.written)
+	app.stoppedWithoutDrain()
+	a.write("z")
+	a.refusal(repartitioned, "new records could overtake the waiting ones")
+
+	if err := a.start(program(unchanged, ""), func(cfg *stream.Config) { cfg.Drain = true }).wait(); err != nil {
+		t.Fatal(err)
+	}
+	a.expectLast(a.letters, "x")
+	a.runToEnd(repartitioned)
+	a.expectLast(a.letters, "z")
 }
 
 // countingBy counts a table's rows by their values. The rows have the type V in the repartition topic.

@@ -80,7 +80,7 @@ func (r route) judgeKept() {
 	isNeeded := r.isNeeded()
 	found := r.checkRebuild()
 	if isNeeded {
-		found = cmp.Or(found, r.checkReaders(), r.checkFunctions(), r.checkSkippable(), r.checkPartials(), r.checkUnconverted())
+		found = cmp.Or(found, r.checkReaders(), r.checkFunctions(), r.checkSkippable(), r.checkPartials(), r.checkUnconverted(), r.checkQueueStays())
 	}
 	if found.why != "" {
 		r.requireEmpty(found)
@@ -337,6 +337,26 @@ func (m *Manifest) placesOf(operators []*ManifestOperator) (places []string) {
 		places = append(places, m.place(o))
 	}
 	return places
+}
+
+// checkQueueStays checks that a key's new records will join the same queue of calls as its waiting ones. If a Repartition is
+// added or removed upstream, they may go to another task, and overtake the waiting ones.
+//
+// An input that has gained partitions is exempt. Its producers have moved the keys anyway, and the previous program can't run.
+func (r route) checkQueueStays() obstacle {
+	if r.place.Store == nil {
+		return obstacle{}
+	}
+	for _, input := range r.new.Topics {
+		was := r.old.topic(input)
+		if was == nil || was.Partitions != input.Partitions {
+			continue
+		}
+		if r.old.readsDirectly(r.place.Operator, input.Topic) != r.new.readsDirectly(r.now.operators[0].Name, input.Topic) {
+			return because("a repartition of topic %s was added or removed, so new records could overtake the waiting ones", input.Topic)
+		}
+	}
+	return obstacle{}
 }
 
 // checkFunctions checks the stateless operators on the way to the kept stores and outputs. Adding or removing some is fine,

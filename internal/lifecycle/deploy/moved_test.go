@@ -1,6 +1,8 @@
 package deploy_test
 
 import (
+	"context"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -35,6 +37,38 @@ func TestLookupAddedAfterADelayIsPointedOut(t *testing.T) {
 		got := deploy.NewComparison(program(lookups), program(lookups+1), &deploy.History{})
 		if got.Class == deploy.Incompatible || strings.Contains(got.String(), `newer rows of store "price"`) != want {
 			t.Errorf("adding lookup %d:\n%s", lookups+1, got)
+		}
+	}
+}
+
+func TestCallsMustFinishBeforeTheirKeysMove(t *testing.T) {
+	program := func(repartitions bool, partitions int32) *deploy.Manifest {
+		top := topology.New()
+		orders := top.From(topology.NewTopic("orders", serde.String, serde.String))
+		if repartitions {
+			orders = orders.Repartition("spread")
+		}
+		call := func(_ context.Context, r *topology.Record[string, string]) (string, error) { return r.Value, nil }
+		orders.MapValuesAsync("calls", call).To(topology.NewTopic("out", serde.String, serde.String))
+		built, err := top.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return deploy.NewManifest(plan.Open(built), "app", map[string]int32{"orders": partitions})
+	}
+	for _, test := range []struct {
+		name      string
+		old, new  *deploy.Manifest
+		mustDrain bool
+	}{
+		{"an added repartition", program(false, 2), program(true, 2), true},
+		{"a removed repartition", program(true, 2), program(false, 2), true},
+		{"a repartition for added partitions", program(false, 2), program(true, 3), false},
+	} {
+		differences := deploy.Compare(test.old, test.new)
+		drains := func(d deploy.Difference) bool { return strings.Contains(d.What, "could overtake the waiting ones") }
+		if slices.ContainsFunc(differences, drains) != test.mustDrain {
+			t.Errorf("%s: %v", test.name, differences)
 		}
 	}
 }

@@ -242,6 +242,10 @@ func (r *rescale) checkRows(ctx context.Context, s *store, partitions ...client.
 		if err != nil {
 			return err
 		}
+		if len(suspects) > 0 && r.holdsCalls(s) {
+			return fmt.Errorf("records wait in store %q, and some are not in the partitions of their keys: %s",
+				rows.store, r.runFirst("let the app process them, for example with --drain"))
+		}
 		if len(suspects) > 0 {
 			return fmt.Errorf("store %q cannot be redistributed, because it has rows that are not in the partitions of their keys, such as the one at %s@%d: "+
 				"its producers use another partitioner or encoding, or its processor has written other keys: correct that, and %s",
@@ -249,6 +253,11 @@ func (r *rescale) checkRows(ctx context.Context, s *store, partitions ...client.
 		}
 	}
 	return nil
+}
+
+// holdsCalls reports whether a store is a queue of calls, which a drain empties.
+func (r *rescale) holdsCalls(s *store) bool {
+	return slices.ContainsFunc(r.manifest.DrainablePlaces(), func(p deploy.Place) bool { return p.Topic == s.Topic })
 }
 
 // checkDeadLetters returns a [refusal] if splitting some sources would make a redrive return a dead letter to a task that no
