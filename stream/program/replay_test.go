@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -12,6 +13,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -230,6 +232,37 @@ func TestReplayComparesStreamsAsMultisets(t *testing.T) {
 	c.diff(copying(split), "..", nil, "1 not processed yet")
 	c.must(c.client.DeleteGroups(t.Context(), "app"))
 	c.diff(copying(split), "..", program.ErrInconclusive, "1 perhaps not written yet", `group "app" has no offsets`)
+}
+
+func TestReplayOfARecordThatWaitsForItsCall(t *testing.T) {
+	calling := func(hangsFor string) *topology.Topology {
+		t := topology.New()
+		t.From(text("in")).MapValuesAsync("calls", func(ctx context.Context, r *topology.Record[string, string]) (string, error) {
+			if r.Value == hangsFor {
+				<-ctx.Done()
+			}
+			return r.Value, ctx.Err()
+		}, topology.CallTimeout(time.Hour)).To(text("out"))
+		return t
+	}
+	c := newRecorded(t)
+	c.write("in", true, "1 a slow", "2 b x", "3 c x", "4 d x", "5 e x", "6 f x")
+	c.write("out", true)
+	running, stop := context.WithCancel(t.Context())
+	var app sync.WaitGroup
+	defer app.Wait()
+	defer stop()
+	app.Go(func() {
+		p := program.New("app", calling("slow"))
+		p.Args = []string{"--bootstrap", c.addr, "--data-dir", t.TempDir(), "--http", "", "--console", ""}
+		p.Stderr = io.Discard
+		_ = p.Run(running) // the comparison fails if the app doesn't run
+	})
+	await.True(t, "all other calls have returned", func() bool {
+		report, _, _ := c.run(t.Context(), calling(""), "--diff", "--replay", "..")
+		return strings.Contains(strings.Join(strings.Fields(report), " "), "out stream 5 ")
+	})
+	c.diff(calling(""), "..", program.ErrInconclusive, "1 perhaps not written yet")
 }
 
 func TestReplayOfARowWhoseDeletionIsUnprocessed(t *testing.T) {

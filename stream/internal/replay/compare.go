@@ -284,6 +284,8 @@ func (c *comparison) judge(old, replay *row) outcome {
 		return expired
 	case c.topics[c.topic] == nil:
 	case !later:
+	case c.deployed.calling && c.followsCalls():
+		return unwritten
 	case afterLastClosed && (c.unseen || e.closes > min(e.passed, c.deployed.watermark)):
 		return unwritten // a quiet partition may still be holding back the deployed app's watermark
 	case e.closes > max(0, e.passed, c.deployed.holding):

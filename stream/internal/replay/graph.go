@@ -235,6 +235,11 @@ func (o *output) mayBeBackdated() bool {
 	return slices.ContainsFunc(upstream(o.writers...), func(n *node) bool { return n.Role == prop.SideOutput })
 }
 
+// followsCalls reports whether the output's results can wait for a call.
+func (o *output) followsCalls() bool {
+	return slices.ContainsFunc(upstream(o.writers...), func(n *node) bool { return n.Holds == prop.HoldsCalls })
+}
+
 // hasOverlappingWindows reports whether a result's time can belong to several upstream windows.
 func (o *output) hasOverlappingWindows() bool {
 	return slices.ContainsFunc(upstream(o.writers...), func(n *node) bool {

@@ -28,6 +28,8 @@ type deployed struct {
 	holding int64
 	// unseen is set if there may be records in flight that horizon doesn't account for.
 	unseen bool
+	// calling is set if records are waiting for calls. They can be of any age, because a call's key doesn't hold up the others.
+	calling bool
 }
 
 // survey finds the offsets to process and the progress of the deployed app. The package comment explains the order.
@@ -174,6 +176,7 @@ func (r *replay) findDeployed(ctx context.Context) (err error) {
 			for i := range r.layout.Partitions[topic] {
 				o, known := d.committed[client.Partition{Topic: topic, Partition: i}]
 				d.unseen = d.unseen || !known || o.Checkpoint.UnfinishedSince(i) != 0
+				d.calling = d.calling || o.Checkpoint.Work.CallingSince != 0
 				if saved := &o.Checkpoint; len(saved.Work.Holding) > 0 && saved.Input.Reached > 0 {
 					d.holding = min(d.holding, saved.Input.Reached)
 				}
