@@ -19,15 +19,15 @@ func expectAdvice(t *testing.T, err error, advice string) {
 
 func TestRefillMustNotDropRows(t *testing.T) {
 	sumFrom := func(least int64, version topology.VersionOption) func(*topology.Topology, *totals) {
-		add := func(sum, n int64) int64 {
+		group := func(n int64) string {
 			if n < least {
 				panic("too small")
 			}
-			return sum + n
+			return "all"
 		}
 		return func(_ *topology.Topology, table *totals) {
-			table.GroupBy("all", func(int64) string { return "all" }).
-				Aggregate("sum", add, func(sum, n int64) int64 { return sum - n }, version, topology.OnError(topology.Skip())).To(reportTopic)
+			table.GroupBy("all", group, topology.OnError(topology.Skip()), version).
+				Aggregate("sum", func(sum, n int64) int64 { return sum + n }, func(sum, n int64) int64 { return sum - n }).To(reportTopic)
 		}
 	}
 	a := newAccounts(t, sumFrom(0, topology.Version(1)))
