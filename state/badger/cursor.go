@@ -63,19 +63,51 @@ func (c *cursor) seek(key []byte) (at int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	at, _ = c.search(key)
-	if at == len(c.rows) {
+	at, found := c.search(key)
+	switch {
+	case at == len(c.rows):
 		return 0, errMissingPage
+	case at == 0 && !found && c.number > 0:
+		return 0, c.checkPreviousPage(key)
 	}
 	return at, nil
 }
 
-// adjacentPage loads the next or the previous page, which must exist.
+// checkPreviousPage verifies that the previous page ends before key, and returns to the current page.
+//
+// If a stray write has replaced one of Badger's blocks with another one, all checksums still match. A seek for a key in the
+// lost block then arrives at the start of a later page, and would skip the rows in between.
+func (c *cursor) checkPreviousPage(key []byte) error {
+	if err := c.turnPage(-1); err != nil {
+		return err
+	}
+	if bytes.Compare(c.lastKey(), key) >= 0 {
+		return errMissingPage
+	}
+	return c.turnPage(1)
+}
+
+// adjacentPage loads the next or the previous page, which must exist, and reads ahead in that direction.
 func (c *cursor) adjacentPage(reverse bool) error {
 	step := 1
 	if reverse {
 		step = -1
 	}
+	if err := c.turnPage(step); err != nil {
+		return err
+	}
+	return readMapped(func() error {
+		offset, err := offsetIn(c.files.data, c.iterator.Value().Value)
+		if err != nil {
+			return err
+		}
+		c.ahead.advance(c.files.data, offset, len(c.encoded), reverse)
+		return nil
+	})
+}
+
+// turnPage loads the next page if step is 1, and the previous page if it is -1.
+func (c *cursor) turnPage(step int) error {
 	want := c.number + uint64(step)
 	return readMapped(func() error {
 		if err := c.moveIterator(step); err != nil {
@@ -87,11 +119,6 @@ func (c *cursor) adjacentPage(reverse bool) error {
 		if c.number != want {
 			return errMissingPage
 		}
-		offset, err := offsetIn(c.files.data, c.iterator.Value().Value)
-		if err != nil {
-			return err
-		}
-		c.ahead.advance(c.files.data, offset, len(c.encoded), reverse)
 		return nil
 	})
 }

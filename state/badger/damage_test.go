@@ -463,6 +463,24 @@ func TestDamageUnderAnOpenStoreNeverReachesAResult(t *testing.T) {
 	}
 }
 
+// A copied block is valid only if it happens to have the same length as the one that it replaces. That depends on the run's
+// random seed, and is true of about one run in twenty.
+func TestScanFindsABlockInTheWrongPlace(t *testing.T) {
+	t.Parallel()
+	b, _ := open(t, t.TempDir())
+	e := openStore(t, b)
+	for range 100 {
+		m, file := spillNumbers(t, e, 64, "b")
+		newest := e.snapshot.runs[len(e.snapshot.runs)-1:]
+		intact := bytes.Clone(newest[0].data)
+		blockLength := bytes.Index(intact, []byte("key-00032b")) - bytes.Index(intact, []byte("key-00016b"))
+		_, err := file.WriteAt(intact[blockLength:3*blockLength], 0)
+		must(t, err)
+		mustBeRightOrFail(t, "a copy of the next block", newest, m)
+		must(t, e.Clear())
+	}
+}
+
 func FuzzDecodeRunParts(f *testing.F) {
 	f.Add(appendRow(beginPage(nil, 1), row{key: []byte("key"), value: []byte("value")}))
 	f.Add((&contents{seed: 1, tables: []tableInfo{{0, 10, 74, []byte("last")}}}).encode())
