@@ -127,6 +127,38 @@ var basketSteps = map[string]func(p *basketProgram, s baskets) baskets{
 		matched, unmatched := s.JoinTableWithin(p.name(), p.ticks.ToTable(p.name()), 3*time.Second, func(b *basket, _ string) *basket { return b })
 		return matched.Merge(unmatched)
 	},
+	"KeyValueStore": func(p *basketProgram, s baskets) baskets {
+		store := topology.NewKeyValueStore(p.name(), serde.String, serde.JSON[*basket]())
+		return previousBaskets(s, store, store.Get, store.Put)
+	},
+	"VersionedStore": func(p *basketProgram, s baskets) baskets {
+		store := topology.NewVersionedStore(p.name(), serde.String, serde.JSON[*basket](), time.Hour)
+		get := func(c *topology.ProcessorContext, key string) (*basket, bool, error) {
+			version, found, err := store.Get(c, key)
+			return version.Value, found, err
+		}
+		put := func(c *topology.ProcessorContext, key string, b *basket) error {
+			_, err := store.Put(c, key, b, c.StreamTime())
+			return err
+		}
+		return previousBaskets(s, store, get, put)
+	},
+}
+
+// previousBaskets replaces each basket with the previous one for its key, which a processor keeps in a store.
+func previousBaskets(s baskets, store topology.ProcessorStore,
+	get func(*topology.ProcessorContext, string) (*basket, bool, error), put func(*topology.ProcessorContext, string, *basket) error,
+) baskets {
+	return s.ProcessValues(topology.ValuesProcessor[string, *basket, *basket]{
+		Stores: []topology.ProcessorStore{store},
+		Process: func(c *topology.ProcessorContext, r *topology.Record[string, *basket], forward func(*basket) error) error {
+			previous, found, err := get(c, r.Key)
+			if found {
+				err = forward(previous)
+			}
+			return cmp.Or(err, put(c, r.Key, r.Value))
+		},
+	})
 }
 
 // step adds a random step, and describes it.

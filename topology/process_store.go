@@ -112,8 +112,9 @@ func (s *KeyValueStore[K, V]) Get(c *ProcessorContext, key K) (value V, found bo
 	return s.run.Get(&c.run, key)
 }
 
-// Put sets the value for a key. A null value deletes the key. The store retains the value without copying it, so copy any
-// map, slice or pointer that an upstream aggregate or store will change.
+// Put sets the value for a key. A null value deletes the key. The store takes over the value, so don't put the same map, slice
+// or pointer under another key if you will modify it. You may store your input: if it can contain part of an upstream aggregate
+// or store, Put makes a copy.
 func (s *KeyValueStore[K, V]) Put(c *ProcessorContext, key K, value V) error {
 	if err := s.checkKey(c, key); err != nil {
 		return err

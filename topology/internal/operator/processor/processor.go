@@ -20,6 +20,10 @@ type Context struct {
 	tables      []any // parallel to stores
 	outputs     []any
 	outputNodes []int // parallel to outputs
+	// borrowed lists the types of the input values, if those may share memory with state that changes in place. See
+	// [graph.Graph.BorrowsValues]. sharing remembers whether each store's values can contain part of such a value.
+	borrowed []reflect.Type
+	sharing  map[Store]bool
 	// now and headers are the timestamp and headers for forwarded records.
 	now     time.Time
 	headers []plan.Header
@@ -133,7 +137,7 @@ func WithSecondInput[C, K, A, B any](spec Processor[C, K, A], second run.Input[K
 func start[C any](i *run.Instance, n *graph.Node, spec *Parts[C], input *run.AnyInput) *processing[C] {
 	p := &processing[C]{Parts: *spec, node: n, in: run.NewInlet(i, n, input), due: make([]int64, len(spec.Punctuations))}
 	p.context, p.c = spec.NewContext()
-	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys}
+	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys, sharing: map[Store]bool{}}
 	for j, t := range spec.Punctuations {
 		if t.Wall {
 			p.due[j] = i.Ctx.WallTime() + t.Interval.Milliseconds()
@@ -163,6 +167,9 @@ func start[C any](i *run.Instance, n *graph.Node, spec *Parts[C], input *run.Any
 
 // processorSink returns the sink for one input of a processor.
 func processorSink[C, K, V any](p *processing[C], in *run.Inlet, f func(*C, *run.Record[K, V]) error) run.Sink[K, V] {
+	if p.in.I.Graph.BorrowsValues(p.node.ID) {
+		p.c.borrowed = append(p.c.borrowed, reflect.TypeFor[V]())
+	}
 	key := new(K) // copied, because f could modify r.Key
 	return func(r *run.Record[K, V]) error {
 		*key = r.Key

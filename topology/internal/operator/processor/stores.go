@@ -2,6 +2,7 @@ package processor
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -25,6 +26,27 @@ func tableOf[T any](c *Context, s Store, name string) (table T, err error) {
 		return table, c.undeclared("store", name)
 	}
 	return c.tables[j].(T), nil
+}
+
+// owned returns a value that the store s can cache. That is a copy if the value may contain part of a borrowed input.
+func owned[V any](c *Context, s Store, values run.Serde[V], value V) (V, error) {
+	if !c.mayPutBorrowed(s, reflect.TypeFor[V]()) {
+		return value, nil
+	}
+	return stores.Copier(values, true)(value)
+}
+
+// mayPutBorrowed reports whether the values of store s, which have the given type, can share memory with a borrowed input.
+func (c *Context) mayPutBorrowed(s Store, values reflect.Type) bool {
+	if len(c.borrowed) == 0 {
+		return false
+	}
+	shares, known := c.sharing[s]
+	if !known {
+		shares = slices.ContainsFunc(c.borrowed, func(input reflect.Type) bool { return stores.MayShare(input, values) })
+		c.sharing[s] = shares
+	}
+	return shares
 }
 
 // KeyValueStore implements topology.KeyValueStore.
@@ -58,6 +80,11 @@ func (s *KeyValueStore[K, V]) Put(c *Context, key K, value V, remove bool) error
 	t, err := tableOf[*stores.KeyedTable[K, V]](c, s, s.Name)
 	if err != nil {
 		return err
+	}
+	if !remove {
+		if value, err = owned(c, s, s.Value, value); err != nil {
+			return fmt.Errorf("store %q, key %s: %w", s.Name, run.KeyText(key), err)
+		}
 	}
 	e, err := t.Entry(key)
 	if err != nil {
@@ -127,6 +154,11 @@ func (s *VersionedStore[K, V]) Put(c *Context, key K, value V, remove bool, at t
 	timestamp, err := run.TimestampOf(at)
 	if err != nil {
 		return false, fmt.Errorf("a version for store %q: %w", s.Name, err)
+	}
+	if !remove {
+		if value, err = owned(c, s, s.Value, value); err != nil {
+			return false, fmt.Errorf("store %q, key %s: %w", s.Name, run.KeyText(key), err)
+		}
 	}
 	if stored, err = v.Put(key, value, remove, timestamp); err == nil {
 		c.changed = c.changed || stored

@@ -7,8 +7,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// Copier returns a function that makes an independent copy of an aggregate. mutable indicates that user functions may
-// modify aggregates in place.
+// Copier returns a function that makes an independent copy of a value. mutable indicates that user functions may
+// modify the original in place.
 //
 //go:noinline
 func Copier[A any](values run.Serde[A], mutable bool) func(A) (A, error) {
@@ -23,7 +23,7 @@ func Copier[A any](values run.Serde[A], mutable bool) func(A) (A, error) {
 			v, err = values.Decode(buf)
 		}
 		if err != nil {
-			return v, run.Wrap("copy an aggregate", err)
+			return v, run.Wrap("copy a value", err)
 		}
 		return v, nil
 	}
