@@ -121,12 +121,16 @@ func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option),
 	case s.How.History:
 		to(topology.NewTopic(name, key, value), topology.WithHistory())
 	case s.isKeyed():
-		to(topology.NewTopic(name, key, value, topology.Compacted(), topology.Retention(topology.Unlimited)))
+		to(keyedTopic(name, key, value))
 	case s.choose(16)/4 == 1:
 		to(topology.NewTopic(name, key, value, topology.WithoutTimeHeader()))
 	default:
 		to(topology.NewTopic(name, key, value))
 	}
+}
+
+func keyedTopic[K, V any](name string, key topology.Serde[K], value topology.Serde[V]) topology.Topic[K, V] {
+	return topology.NewTopic(name, key, value, topology.Compacted(), topology.Retention(topology.Unlimited))
 }
 
 // isKeyed reports whether the output is updated by key. A life checks that no stream repeats a record, so it has a separate

@@ -53,7 +53,12 @@ func hasWholeRoutes(p model.Program) bool {
 func (s *step) route(in *stream) {
 	var topics []topology.Topic[string, string]
 	for _, to := range []int{s.id + 2, s.id + 3} {
-		topics = append(topics, topology.NewTopic(s.prefix+s.Topic(to), serde.String, serde.String))
+		output := &step{builder: s.builder, Step: &s.Program[to], id: to}
+		if output.isKeyed() {
+			topics = append(topics, keyedTopic(output.topic().Name, serde.String, serde.String))
+		} else {
+			topics = append(topics, output.topic())
+		}
 	}
 	in.ToTopics(topics, func(r *record) string {
 		switch {

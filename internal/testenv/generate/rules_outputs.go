@@ -15,9 +15,6 @@ func (g graph) isKeyed(id int) bool {
 	if !g.is(id, model.To) || how.History || slices.ContainsFunc(g.tables(id), g.isA(model.Top, model.TopBy)) {
 		return false
 	}
-	if _, isRouted := routeOf(g.steps, id); isRouted {
-		return false
-	}
 	if g.shapes[g.inputs(id)[0]].kind == aWindowedTable {
 		return how.Form%2 == 1
 	}
