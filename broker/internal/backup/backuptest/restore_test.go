@@ -192,7 +192,7 @@ func TestATakeoverStopsAnIdlePreviousCluster(t *testing.T) {
 
 func TestALeftoverRestoreTimeDoesNotDiscardNewerRecords(t *testing.T) {
 	t.Parallel()
-	dir, _ := backupOfOrders(t)
+	dir, _ := backupOfOrders(t, brokertest.Set("backup.interval.ms", "100")) // a takeover first waits for two intervals
 	at := time.Now()
 	dataDir := brokertest.Dir(t.TempDir())
 	brokertest.Start(t, backingUp(dir, append(restoring(dir, at), dataDir)...)...).Stop()
@@ -217,8 +217,8 @@ func TestALeftoverRestoreTimeDoesNotDiscardNewerRecords(t *testing.T) {
 func backupOfOrders(t *testing.T, options ...brokertest.Option) (dir, dataDir string) {
 	dir = t.TempDir()
 	dataDir = t.TempDir()
-	options = append(options, brokertest.Dir(dataDir), brokertest.Set("backup.url", dir), brokertest.Set("backup.interval.ms", "3600000"))
-	b := brokertest.Start(t, options...)
+	defaults := []brokertest.Option{brokertest.Dir(dataDir), brokertest.Set("backup.url", dir), brokertest.Set("backup.interval.ms", "3600000")}
+	b := brokertest.Start(t, append(defaults, options...)...)
 	client := connect(t, []string{b.Addr()})
 	createTopic(t, client, "orders", 1, nil)
 	produce(t, client, "orders", "a", "b")
