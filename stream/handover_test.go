@@ -90,6 +90,7 @@ func (r *running) explainsWait(words string) bool {
 }
 
 func TestOnlyAMajorityTakesOver(t *testing.T) {
+	slow.Test(t)
 	r := &rollout{rebuilding: newRebuilding(t)}
 	old := []*running{r.startVersion(1), r.startVersion(1)}
 	r.flowUntilReady(old...)
@@ -114,6 +115,7 @@ func TestOnlyAMajorityTakesOver(t *testing.T) {
 }
 
 func TestOldVersionContinuesIfItsSuccessorDies(t *testing.T) {
+	slow.Test(t)
 	r := &rollout{rebuilding: newRebuilding(t)}
 	old := r.startVersion(1)
 	r.flowUntilReady(old)
@@ -280,6 +282,7 @@ func TestHandoverIsNotACrash(t *testing.T) {
 
 // A StatefulSet replaces each static member by one with the same instance ID.
 func TestHandoverBetweenStaticMembers(t *testing.T) {
+	slow.Test(t)
 	r := &rollout{rebuilding: newRebuilding(t)}
 	start := func(id string, number int) *running {
 		return r.start(r.version(number), func(cfg *stream.Config) { cfg.InstanceID = id })

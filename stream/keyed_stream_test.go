@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -34,6 +35,7 @@ func converting[V any](r *rebuilding, convert func(string) V) *topology.Plan {
 }
 
 func TestNewFieldOfAStreamIsFilled(t *testing.T) {
+	slow.Test(t)
 	r := newKeyedStream(t)
 	before := converting(r, func(v string) onlyCount { return onlyCount{len(v)} })
 	after := converting(r, func(v string) countAndTop { return countAndTop{len(v), 7} })
@@ -76,6 +78,7 @@ func TestRecreatedTopicOfAStreamIsFilled(t *testing.T) {
 }
 
 func TestFixedFilterKeepsRowsThatMayStemFromExpiredRecords(t *testing.T) {
+	slow.Test(t)
 	r := newKeyedStream(t)
 	program := func(version topology.VersionOption) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -95,6 +98,7 @@ func TestFixedFilterKeepsRowsThatMayStemFromExpiredRecords(t *testing.T) {
 }
 
 func TestRowFromSeveralPartitionsNeedsARepartition(t *testing.T) {
+	slow.Test(t)
 	r := newKeyedStream(t)
 	program := func(version int) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {

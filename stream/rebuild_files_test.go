@@ -3,12 +3,14 @@ package stream_test
 import (
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/report"
 )
 
 // The rebuilt store comes from its changelog, but the store that it replaces is already on the disk.
 func TestCutoverReusesThePreviousStore(t *testing.T) {
+	slow.Test(t)
 	r := newRebuilding(t)
 	r.produce(r.in, keyed(0, 1000)...)
 	r.produce(r.in, row("k", "a", 2000), row("k", "x", 2001), row("k", "y", 2002))

@@ -137,6 +137,7 @@ func (r *rebuilding) withLateBacklog(isReleased *atomic.Bool, configureOld, conf
 }
 
 func TestPreviousVersionReadsExactlyUpToItsTargets(t *testing.T) {
+	slow.Test(t)
 	r := newRebuilding(t)
 	var isReleased atomic.Bool
 	old, _ := r.withLateBacklog(&isReleased, drainsPatiently, drainsPatiently)

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/report"
@@ -365,6 +366,7 @@ func TestFirstStoreOfAnAppIncludesThePast(t *testing.T) {
 }
 
 func TestRebuildIfTheInputsDoNotExplainAStore(t *testing.T) {
+	slow.Test(t)
 	t.Run("removed input", func(t *testing.T) {
 		r := newRebuilding(t)
 		former := r.topic("former", 2)

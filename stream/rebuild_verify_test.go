@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -74,6 +75,7 @@ func (r *rebuilding) expectFailure(app *running, words ...string) {
 }
 
 func TestRebuildMustNotDropRecordsThatTheAppHasCounted(t *testing.T) {
+	slow.Test(t)
 	r := newRebuilding(t)
 	v := topology.Version
 	r.produce(r.in, row("k", "old", 1), row("k", "garbage", 2), row("k", "old", 3))
@@ -96,6 +98,7 @@ func TestRebuildMustNotDropRecordsThatTheAppHasCounted(t *testing.T) {
 }
 
 func TestWindowsWithUnreadableRecordsKeepTheirResults(t *testing.T) {
+	slow.Test(t)
 	r := newRebuilding(t)
 	hourly := func(format string, version int) *topology.Plan {
 		top := topology.New()
@@ -140,6 +143,7 @@ func TestStricterCheckCorrectsOldWindowsWithConsent(t *testing.T) {
 
 // The only row changes all the time, so the stores can be compared only while the app is held.
 func TestAddedFieldIsVerifiedBeforeTheProcessIsReady(t *testing.T) {
+	slow.Test(t)
 	r := &rollout{rebuilding: newRebuilding(t)}
 	old := r.start(totaling[onlyCount](r.rebuilding, "v", 1, topology.Version(1)), nil)
 	r.flowUntilReady(old)

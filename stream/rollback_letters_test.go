@@ -65,6 +65,7 @@ func rollbackShapes(t *testing.T, test func(*redriving)) {
 
 // Only the second version accepts x, only the first accepts y, and neither accepts z.
 func TestRollbackKeepsALetterForEachMissingRecord(t *testing.T) {
+	slow.Test(t)
 	rollbackShapes(t, func(r *redriving) {
 		r.run(r.migrating(2, "yz"))
 		r.produce(r.in, row("k", "x", 2), row("k", "y", 3), row("k", "z", 4))
@@ -110,6 +111,7 @@ func TestRollbackRepeatsRedrives(t *testing.T) {
 
 // The app's Distinct has seen x under the second version. The total must still receive x, but neither of the duplicates.
 func TestRollbackLettersPassAKeptDistinctOnce(t *testing.T) {
+	slow.Test(t)
 	r := newRedriving(t)
 	r.after = func(s texts) texts { return s.Distinct("seen", time.Hour) }
 	r.produce(r.in, row("first", "a", 1))
@@ -201,6 +203,7 @@ func TestRollbackCountsARecordInFlightOnce(t *testing.T) {
 
 // The letter holds the input record, which now has to pass a repartition and a Distinct. The archive already has it.
 func TestLettersPassANewDistinct(t *testing.T) {
+	slow.Test(t)
 	for name, isRebuilt := range map[string]bool{"rebuilt": true, "started empty": false} {
 		t.Run(name, func(t *testing.T) {
 			r := newRedriving(t)

@@ -189,6 +189,7 @@ func TestPreviousProgramStarts(t *testing.T) {
 }
 
 func TestPreviousProgramStartsAfterACrash(t *testing.T) {
+	slow.Test(t)
 	t.Run("from now", func(t *testing.T) { undoCrashingVersion(t, topology.Version(2).FromNow()) })
 	t.Run("migration", func(t *testing.T) { undoCrashingVersion(t, toCents) })
 }
@@ -246,6 +247,7 @@ func TestRollbackNeedsTheInputSinceTheDeploy(t *testing.T) {
 
 // The second version can't read a record that the rollback then recovers. A later rebuild must not lose it again.
 func TestRecoveredRecordsCountAsHistory(t *testing.T) {
+	slow.Test(t)
 	r := newRebuilding(t)
 	first := totaling[onlyCount](r, "old", 1, topology.Version(1))
 	r.run(first)
@@ -344,6 +346,7 @@ func (a *crashingTable) replaceAfterCrash(stuck, next *topology.Plan) {
 }
 
 func TestDerivedTableChangesAfterACrash(t *testing.T) {
+	slow.Test(t)
 	a := &crashingTable{rebuilding: newRebuilding(t)}
 	first := a.program(topology.Version(1), topology.Version(1))
 	second := a.program(topology.Version(1), topology.Version(2))
@@ -432,6 +435,7 @@ func (a *joinedTotal) crashInJoin(stuck *topology.Plan, letter string) {
 }
 
 func TestRollbackSkipsTheRecordsInARemovedJoin(t *testing.T) {
+	slow.Test(t)
 	a := newJoinedTotal(t, false)
 	plain := a.program(false)
 	joined := a.program(true)
@@ -454,6 +458,7 @@ func TestRollbackSkipsTheRecordsInARemovedJoin(t *testing.T) {
 }
 
 func TestRollbackRefillsAJoinFromATotalThatCatchesUp(t *testing.T) {
+	slow.Test(t)
 	doubles := topology.Migrate(2, func(letters string) string { return letters + letters })
 	t.Run("without new input", func(t *testing.T) {
 		a := newJoinedTotal(t, true)

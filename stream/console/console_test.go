@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/console"
 	"github.com/leatlog/leat/topology"
@@ -96,6 +97,7 @@ func TestWhoIsAdmitted(t *testing.T) {
 }
 
 func TestUpdatesEndWithTheLogin(t *testing.T) {
+	slow.Test(t)
 	var loggedOut atomic.Bool
 	url := serve(t, "", console.Options{User: func(*http.Request) string {
 		if loggedOut.Load() {

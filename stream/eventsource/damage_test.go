@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/personal"
 )
@@ -23,6 +24,7 @@ func (c *cluster) alter(topic string, settings map[string]string) {
 }
 
 func TestLossySettingsAreReported(t *testing.T) {
+	slow.Test(t)
 	c := newCluster(t)
 	p := c.runProcess(c.prepare("bank", "", topologyOf(plainWallets())))
 	vault, err := personal.OpenVault(c.ctx, c.config, "people")

@@ -246,6 +246,7 @@ func TestDeletedEventsAreRecoveredFromRunningProcesses(t *testing.T) {
 }
 
 func TestEachKindOfLossIsRecovered(t *testing.T) {
+	slow.Test(t)
 	replace := func(c *cluster) {
 		c.deleteTopics("accounts-events")
 		c.must(c.admin.CreateTopics(c.ctx, client.NewTopic{Name: "accounts-events", Partitions: 1, Replication: 1}))
@@ -525,6 +526,7 @@ func TestRescaledEntityIsRecoveredWithItsTimeouts(t *testing.T) {
 
 // A part of the program fails on the loss and closes the vault, so the keys can only come from the query port.
 func TestDeletedVaultIsRecoveredFromARunningProgram(t *testing.T) {
+	slow.Test(t)
 	for name, port := range map[string]string{"loopback": "127.0.0.1:0", "open": "0.0.0.0:0"} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)

@@ -365,6 +365,7 @@ func TestReadersKeepEventsInOrderAcrossRescales(t *testing.T) {
 
 // Each key has one event per hour. Half of them are from before the rescale, and none may count as late.
 func TestWindowsAndReplaysCoverEventsFromBeforeARescale(t *testing.T) {
+	slow.Test(t)
 	c := newCluster(t)
 	entity := plainWallets()
 	importHours := func(first, last int) {

@@ -9,12 +9,14 @@ import (
 
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/backups"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/personal"
 )
 
 // The process holds newer events and vault keys than the backup. It must not wait for an export, as it would after a loss.
 func TestEntityContinuesOnARestoredCluster(t *testing.T) {
+	slow.Test(t)
 	backup := t.TempDir()
 	c := newCluster(t, backups.To(backup))
 	top := topologyOf(plainWallets())

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
@@ -134,6 +135,7 @@ func TestUpgradeComputesTheStatesAgain(t *testing.T) {
 }
 
 func TestResetDoesNotHideAddedPartitions(t *testing.T) {
+	slow.Test(t)
 	c := newCluster(t)
 	entity := newDiary(nil)
 	client, stop := c.start(entity)

@@ -235,6 +235,7 @@ func TestReplayComparesStreamsAsMultisets(t *testing.T) {
 }
 
 func TestReplayOfARecordThatWaitsForItsCall(t *testing.T) {
+	slow.Test(t)
 	calling := func(hangsFor string) *topology.Topology {
 		t := topology.New()
 		t.From(text("in")).MapValuesAsync("calls", func(ctx context.Context, r *topology.Record[string, string]) (string, error) {

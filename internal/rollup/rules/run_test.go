@@ -310,6 +310,7 @@ func TestWhatWouldGiveWrongResultsIsRefused(t *testing.T) {
 // The server keeps the samples that it has received. It would treat a lower total as a counter reset, and count the
 // whole value as growth.
 func TestRewoundTotalsInventNoGrowth(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name string

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/internal/testenv/schedule"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // These are faults that generated programs have found. A seed gives another program after each change of the generator, so they are
@@ -648,6 +649,7 @@ func TestTargetsWithAKeptDistinct(t *testing.T) {
 
 // Records in flight to a kept table, which the rebuild only looks up, used to count as out of order.
 func TestRecordsInFlightToATableThatTheRebuildLooksUp(t *testing.T) {
+	slow.Test(t)
 	check(t, Case{
 		Partitions: 2, Schedule: 468370, Stuck: true, Raises: 66,
 		Program: model.Program{

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // TestLinesBeforeAMalformedOneAreWritten checks that earlier lines are written and counted.
@@ -106,6 +107,7 @@ func TestProduceTakesTheOutputOfConsume(t *testing.T) {
 }
 
 func TestProduceNoticesAddedPartitions(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	l := newLeat(t)
 	topic := name("growing")

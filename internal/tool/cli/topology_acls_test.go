@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/rollup/rules"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -309,6 +310,7 @@ func TestTopologyACLsOfARollup(t *testing.T) {
 
 // An app's own permissions are enough to save it while it runs. Rescaling it needs those of --admin.
 func TestTopologyACLsOfChangesToARunningApp(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	l := &leat{t: t}
 	settings, _ := l.startSecured()

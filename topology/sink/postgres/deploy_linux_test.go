@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink/postgres"
@@ -99,6 +100,7 @@ func (w *world) awaitResult(query, want string) {
 }
 
 func TestTablesFollowTheProgram(t *testing.T) {
+	slow.Test(t)
 	const (
 		hours  = "SELECT hour, shop, cents FROM hours ORDER BY hour, shop"
 		latest = "SELECT shop, cents FROM latest ORDER BY shop"

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/backups"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -20,6 +21,7 @@ import (
 )
 
 func TestSinksConvergeAfterARestore(t *testing.T) {
+	slow.Test(t)
 	db := database(t)
 	backup := t.TempDir()
 	b := brokertest.Start(t, brokertest.InMemoryDisk(), backups.To(backup))

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/backups"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/source"
@@ -279,6 +280,7 @@ func TestForeignPositions(t *testing.T) {
 }
 
 func TestLeadersMove(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	nodes := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	u := cluster{address: strings.Join(nodes.Addrs(), ",")}.create(t, 3)
@@ -291,6 +293,7 @@ func TestLeadersMove(t *testing.T) {
 }
 
 func TestStreamKeepsReadingBesideALeaderlessPartition(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	nodes := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	u := cluster{address: nodes.Addrs()[0]}.create(t, 3) // one address, so each partition has one replica

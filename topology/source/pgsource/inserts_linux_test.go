@@ -119,6 +119,7 @@ func TestInsertsFromBeforeAMigration(t *testing.T) {
 }
 
 func TestInsertsStopAtAGap(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	for name, statement := range map[string]string{
 		"lost slot":      `SELECT pg_drop_replication_slot('SLOT')`,
@@ -178,6 +179,7 @@ func TestInsertsOfAReplacedTableAreReadBeforeTheSourceStops(t *testing.T) {
 }
 
 func TestInsertsThatStartOverReadWhatTheSlotHasKept(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	for name, c := range map[string]struct{ gap, want string }{
 		"lost slot":   {`SELECT pg_drop_replication_slot('SLOT')`, "[{after}]"},
@@ -243,6 +245,7 @@ func TestInsertsThatStartOverReadWhatARestoredSlotHasKept(t *testing.T) {
 }
 
 func TestInsertsOfARemovedSourceAreKeptUntilTheyAreGivenUp(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items+outbox)
 	_, position := readInserts[item](t, r.db, nil)

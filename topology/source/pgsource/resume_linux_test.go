@@ -203,6 +203,7 @@ func TestSlotIsGoneOrAhead(t *testing.T) {
 
 // While a deploy loads a new table, the previous version still reads the slot.
 func TestSecondProcessReadsACopyOfTheSlot(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items)
 	r.start()

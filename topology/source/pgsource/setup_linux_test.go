@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/source/pgsource"
 	"github.com/leatlog/leat/topology/source/sourcetest"
 )
@@ -90,6 +91,7 @@ func TestUnsuitableTablesAreRefused(t *testing.T) {
 }
 
 func TestPublishingDoesNotWaitForALock(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items)
 	maintenance, err := pgx.Connect(t.Context(), r.db.URL)
@@ -118,6 +120,7 @@ func TestMistakesNeedNoDatabase(t *testing.T) {
 }
 
 func TestForbiddenSchemaStopsOnlyItsOwnSource(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	s := newSharing(t)
 	user := s.db.schema

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/source"
 	"github.com/leatlog/leat/topology/source/pgsource"
 	"github.com/leatlog/leat/topology/source/sourcetest"
@@ -125,6 +126,7 @@ func TestFailedTableNeitherDelaysOthersNorMissesChanges(t *testing.T) {
 }
 
 func TestTableLoadsWhileOthersContinue(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	s := newSharing(t, "steady", "altered")
 	steady := s.start("steady", nil, accept)
@@ -167,6 +169,7 @@ func TestSlotThatKeepsGettingLostIsNotRecreatedAtOnce(t *testing.T) {
 }
 
 func TestRestoreStopsASourceThatCannotTell(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	s := newSharing(t, "ahead", "behind")
 	positions := map[string][]byte{}
@@ -180,6 +183,7 @@ func TestRestoreStopsASourceThatCannotTell(t *testing.T) {
 }
 
 func TestOneLostPositionStopsTheDatabaseBeforeAnythingChanges(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	s := newSharing(t, "busy", "quiet")
 	s.db.Query(t, outbox)
@@ -218,6 +222,7 @@ func pauseSnapshot(t *testing.T) (hook func(record) error, awaitPause, resume fu
 }
 
 func TestSnapshotSurvivesAFailureOfTheLead(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	s := newSharing(t, "steady", "loading")
 	s.db.Query(t, `INSERT INTO loading SELECT n, n FROM generate_series(1, 2999) n`)
@@ -250,6 +255,7 @@ func TestSnapshotGivesWayToAMigration(t *testing.T) {
 
 // While a deploy loads a new table, only that source's copy of the slot keeps the previous version from discarding its WAL.
 func TestFailedReadKeepsTheCopyOfTheSlot(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	s := newSharing(t, "added")
 	previous := newRig(t, s.db, items)

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 func TestObjectsFollowRoundsAndNotPartitions(t *testing.T) {
@@ -107,6 +108,7 @@ func TestBrokersMustShareTheirDirectory(t *testing.T) {
 }
 
 func TestTheBucketShrinksAfterCompactionAndDeletion(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	const valueBytes = 100 << 10
 	dir := t.TempDir()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // snapshotOf copies a directory that no broker is using.
@@ -28,6 +29,7 @@ func awaitRefusalAsCopy(t *testing.T, client *kgo.Client) {
 }
 
 func TestRevertedDisksLeaveTheBackupUnchanged(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	dir, data := t.TempDir(), t.TempDir()
 	cluster := brokertest.StartCluster(t, 3, backingUp(dir, brokertest.Dir(data))...)

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/backup"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 const paymentPartitions = 4
@@ -49,6 +50,7 @@ func pay(ctx context.Context, client *kgo.Client, commits *atomic.Int64) {
 }
 
 func TestFourBusyBrokersAreRestoredOntoThree(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	dir := t.TempDir()
 	old := brokertest.StartCluster(t, 4, backingUp(dir)...)
@@ -144,6 +146,7 @@ func TestAnEarlierTimeUndoesADeletion(t *testing.T) {
 }
 
 func TestMistakesInARehearsalAreRefused(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	dir, rehearsalDir := t.TempDir(), t.TempDir()
 	running := brokertest.Start(t, backingUp(dir, brokertest.Set("backup.interval.ms", "1000"))...)

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -55,6 +56,7 @@ func (c *cluster) expectBill(from string, version topology.VersionOption, want s
 }
 
 func TestResetSparesDownstreamApps(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t).create(1, "in", "clean", "relayed", "clean-2", "bills")
 	c.send("a")

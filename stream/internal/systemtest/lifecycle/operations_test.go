@@ -185,6 +185,7 @@ func TestResetDoesNotWaitForAKilledResetsTransaction(t *testing.T) {
 }
 
 func TestProcessWaitsForALiveCommand(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("a")
@@ -244,6 +245,7 @@ func TestWaysOutOfARestoreWithoutItsSavepoint(t *testing.T) {
 
 // The second app may start just before the restore ends. Whoever finishes the restore must then leave that app alone.
 func TestInterruptedRestoreOfTwoApps(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	as := func(c *cluster, app string) *cluster {
 		other := *c

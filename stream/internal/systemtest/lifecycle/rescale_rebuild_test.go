@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )
@@ -33,6 +34,7 @@ func (r *rescaleRig) expectRows(want string) {
 }
 
 func TestRebuildAfterTwoRescales(t *testing.T) {
+	slow.Test(t)
 	r := newRescaleRig(t)
 	use := func(version topology.VersionOption, separator string) {
 		top := topology.New()
@@ -74,6 +76,7 @@ func TestRebuildAfterTwoRescales(t *testing.T) {
 
 // Distinct makes a rollback read the older records too, although the retired store already includes them.
 func TestRollbackAfterRescaleSkipsInheritedRecords(t *testing.T) {
+	slow.Test(t)
 	r := newRescaleRig(t)
 	use := func(version int, separator string) {
 		top := topology.New()
@@ -97,6 +100,7 @@ func TestRollbackAfterRescaleSkipsInheritedRecords(t *testing.T) {
 
 // One producer already writes to the added partitions, while another writes later records to the previous ones.
 func TestRebuildAfterRescaleMakesNoRecordLate(t *testing.T) {
+	slow.Test(t)
 	r := newRescaleRig(t)
 	use := func(version int, separator string) {
 		top := topology.New()
@@ -120,6 +124,7 @@ func TestRebuildAfterRescaleMakesNoRecordLate(t *testing.T) {
 
 // Tasks can't share records that have to be sorted, so the rebuild needs one of two remedies.
 func TestRebuildAfterRescaleOfSortedInput(t *testing.T) {
+	slow.Test(t)
 	for _, remedy := range []string{"put a Repartition", "wait until retention"} {
 		t.Run(remedy, func(t *testing.T) {
 			r := newRescaleRig(t)

@@ -161,6 +161,7 @@ func TestAbandonedCopyIsResumed(t *testing.T) {
 
 // Either fault could leave a deleted or outdated row in the copy. The test follows the error's advice.
 func TestUnusableCopyStartsOver(t *testing.T) {
+	slow.Test(t)
 	faults := map[string]func(r *rescaleRig, group string){
 		"have expired or were deleted": func(r *rescaleRig, group string) { r.must(r.client.DeleteGroups(r.Context(), group)) },
 		"may have missed deletions": func(r *rescaleRig, group string) {

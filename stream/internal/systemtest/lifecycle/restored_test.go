@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/backups"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -84,6 +85,7 @@ func (s *counting) Read(_ context.Context, _ []byte, out source.Output[string, s
 }
 
 func TestRestoreIsConfirmedOnce(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newRestorable(t)
 	to, from := &target{}, &counting{}
@@ -142,6 +144,7 @@ func TestResetDoesNotConfirmARestore(t *testing.T) {
 }
 
 func TestSavepointFitsARestoredCluster(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newRestorable(t)
 	c.send("a")

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 )
 
 // "a" fails before a deploy, and "b" after it. The rollback reads only "b" again, so the redrive must add only "a".
 func TestRedriveAfterARollback(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	const noStore = 0
 	program := func(version int, failsAt string) *topology.Topology {

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -201,6 +202,7 @@ func TestSaveOfARunningApp(t *testing.T) {
 }
 
 func TestSaveOfARunningEntityAndItsReader(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	entity := func() *topology.Topology {
 		t := topology.New()
@@ -306,6 +308,7 @@ func TestSaveDoesNotMissADeletion(t *testing.T) {
 }
 
 func TestAppResumesIfTheSaveIsKilled(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newCluster(t).create(2, in.Name, out.Name)
 	p := c.start(numberedInput())
@@ -337,6 +340,7 @@ func TestAppResumesIfTheSaveIsKilled(t *testing.T) {
 }
 
 func TestSaveOutlastsOtherChanges(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	for name, test := range map[string]struct {
 		at     string
@@ -391,6 +395,7 @@ func TestPauseIsGivenUpIfNoProcessGrantsIt(t *testing.T) {
 }
 
 func TestSaveOfARunningSource(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	var isSlow atomic.Bool
 	isSlow.Store(true)

@@ -8,12 +8,14 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
 // A deploy adds a table from a new source, which the past orders must be joined with too. The source is down at first.
 func TestLookingUpAnAddedSource(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	var isUp atomic.Bool
@@ -54,6 +56,7 @@ func TestLookingUpAnAddedSource(t *testing.T) {
 
 // While the deploy is undone, a customer signs up and orders. The source is down when the deploy is repeated.
 func TestLookingUpASourceThatReturns(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	orders := newScript(emitEvent("ann", "a"))

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 )
 
@@ -34,6 +35,7 @@ func failsOnce(first ...step) step {
 }
 
 func TestTableSourceWritesOnlyRealChanges(t *testing.T) {
+	slow.Test(t)
 	rows := []step{emitRow("same", "1"), emitRow("changed", "2"), emitRow("missing", "3")}
 	for name, test := range map[string]struct {
 		steps []step
