@@ -14,7 +14,6 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // shop is a running process of the service.
@@ -122,15 +121,6 @@ func TestService(t *testing.T) {
 	maintain(t, "imported 2 new events", "--import-events", events)
 	s = startShop(t)
 	s.await("/items/tea/popularity", "200 2")
-}
-
-func TestServiceIsRescaled(t *testing.T) {
-	slow.Test(t)
-	t.Setenv("ADMIN_PASSWORD", "sesame")
-	useNewCluster(t)
-	s := startShop(t)
-	s.addTea("ann")
-	s.addTea("bob")
 	s.stop()
 	s = startShop(t, "--rescale", "16")
 	s.addTea("ann")
