@@ -179,7 +179,7 @@ func (s *VersionedStore[K, V]) runtime() processor.Store { return &s.run }
 
 // Put stores a version that is valid from the given time until the key's next version. It replaces any version with
 // the same timestamp. A null value acts as a Delete. If the time is older than the store's history, Put does nothing
-// and returns false.
+// and returns false. The store takes over the value, as in [KeyValueStore.Put].
 func (s *VersionedStore[K, V]) Put(c *ProcessorContext, key K, value V, at time.Time) (stored bool, err error) {
 	if err := s.checkKey(c, key); err != nil {
 		return false, err

@@ -28,7 +28,7 @@ func tableOf[T any](c *Context, s Store, name string) (table T, err error) {
 	return c.tables[j].(T), nil
 }
 
-// owned returns a value that the store s can cache. That is a copy if the value may contain part of a borrowed input.
+// owned returns the value for store s to cache. It makes a copy if the value may contain part of a borrowed input.
 func owned[V any](c *Context, s Store, values run.Serde[V], value V) (V, error) {
 	if !c.mayPutBorrowed(s, reflect.TypeFor[V]()) {
 		return value, nil
