@@ -1,19 +1,16 @@
 package topology_test
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"flag"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/bridge"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -61,82 +58,6 @@ func webTopology() *topology.Topology {
 	slow := requests.Filter(func(r request) bool { return r.Route == "/slow" }, topology.Named("slow"))
 	slow.GroupByKey().Count("slow-requests").To(counts)
 	return t
-}
-
-// The manifest must stay the same, byte for byte. If it changed, existing apps would refuse to start.
-func TestManifest(t *testing.T) {
-	m, err := deploy.NewManifest(content(t, webTopology()), "web", map[string]int32{"http-requests": 4, "web-by-route-repartition": 4, "counts": 1}).Encode()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var text bytes.Buffer
-	if err := json.Indent(&text, m, "", "  "); err != nil {
-		t.Fatal(err)
-	}
-	golden(t, "manifest.json", text.String()+"\n")
-}
-
-// Every operator with a store or an internal topic can be renamed and keeps its state.
-func TestFormerly(t *testing.T) {
-	type formerly = interface {
-		topology.RepartitionOption
-		topology.StoreOption
-	}
-	build := func(name func(string) string, former func(string) formerly) *deploy.Manifest {
-		top := topology.New()
-		a, b := top.From(in), top.From(topology.NewTopic("in-2", serde.String, serde.String))
-		n := func(s string) (string, formerly) { return name(s), former(s) }
-		by, was := n("by")
-		placed, placedWas := n("placed")
-		keyed, keyedWas := n("keyed")
-		grouped := a.GroupBy(by, func(v string) string { return v }, was)
-		count, countWas := n("count")
-		grouped.Window(topology.Tumbling(time.Minute)).Count(count, countWas, topology.OnWindowClose())
-		again := a.SelectKey(func(v string) string { return v })
-		reduce, reduceWas := n("reduce")
-		again.Repartition(keyed, keyedWas).GroupByKey().Reduce(reduce, func(a, _ string) string { return a }, reduceWas)
-		b = b.Repartition(placed, placedWas)
-		left, leftWas := n("left")
-		right, rightWas := n("right")
-		l, r := a.ToTable(left, leftWas), b.ToTable(right, rightWas)
-		foreign, foreignWas := n("foreign")
-		l.JoinForeign(foreign, r, func(v string) string { return v }, func(a, b string) string { return a + b }, foreignWas)
-		groups, groupsWas := n("groups")
-		counted, countedWas := n("counted")
-		l.GroupRows(groups,
-			func(k, v string) (string, string) { return v, k }, groupsWas).Count(counted, countedWas)
-		joined, joinedWas := n("joined")
-		a.Join(joined, b, topology.Within(time.Minute), func(a, b string) string { return a + b }, joinedWas)
-		versions, versionsWas := n("versions")
-		a.ToVersionedTable(versions, time.Minute, versionsWas)
-		memory, memoryWas := n("memory")
-		a.Process(topology.Processor[string, string]{
-			Stores:  []topology.ProcessorStore{topology.NewVersionedStore(memory, serde.String, serde.String, time.Minute, memoryWas)},
-			Process: func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil },
-		}, topology.Named("remembering"))
-		held, heldWas := n("held")
-		l.Suppress(held, topology.UntilTimeLimit(time.Minute), heldWas)
-		return deploy.NewManifest(content(t, top), "app", nil)
-	}
-	plain := func(s string) string { return s }
-	old := build(plain, func(s string) formerly { return topology.Formerly("before-" + s) })
-	now := build(func(s string) string { return "after-" + s }, func(s string) formerly { return topology.Formerly("before-" + s) })
-	if differences := deploy.Compare(old, now); deploy.ClassOf(differences) != deploy.New || len(differences) == 0 {
-		t.Errorf("%d differences", len(differences))
-		for _, d := range differences {
-			t.Log(d)
-		}
-	} else {
-		for _, d := range differences { // operators without a name of their own are named after the others
-			if d.Class == deploy.New && !strings.Contains(d.What, "no durable state") {
-				t.Error(d)
-			}
-		}
-	}
-	if topics := old.OwnTopics(); !slices.Equal(topics, now.OwnTopics()) || !slices.Contains(topics, "app-before-foreign-subscriptions-changelog") ||
-		!slices.Contains(topics, "app-before-by-repartition") {
-		t.Errorf("topics %q, and then %q", topics, now.OwnTopics())
-	}
 }
 
 func TestDescribe(t *testing.T) {

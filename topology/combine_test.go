@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -195,10 +193,6 @@ func TestPartialAggregatesOfAFormerProgram(t *testing.T) {
 	counts := topology.NewTopic("counts", serde.String, serde.Int64)
 	join := func(a, b string) string { return a + b }
 	former := program(func(g *topology.Grouped[string, string]) { g.Count("n").To(counts) })
-	refused := func(next *topology.Topology) bool {
-		was := deploy.NewManifest(content(t, former), "app", nil)
-		return slices.ContainsFunc(deploy.Compare(was, deploy.NewManifest(content(t, next), "app", nil)), func(d deploy.Difference) bool { return d.Abandons(was.Places()[0]) })
-	}
 
 	extended := program(func(g *topology.Grouped[string, string]) { g.Reduce("all", join).To(totals); g.Count("n").To(counts) })
 	d := newDriver(t, extended)
@@ -206,16 +200,10 @@ func TestPartialAggregatesOfAFormerProgram(t *testing.T) {
 	d.send("words", rec("", "az", 20))
 	d.commit()
 	d.expect("totals: a=az @20", "counts: a=#3 @20")
-	if refused(extended) {
-		t.Error("a program that can merge the partial aggregates must wait until the topic is empty")
-	}
 
 	replaced := program(func(g *topology.Grouped[string, string]) {
 		g.Aggregate("n", func(n int64, _ string) int64 { return n + 1 }, topology.Migrate(2, func(n int64) int64 { return n })).To(counts)
 	})
-	if !refused(replaced) {
-		t.Error("a program that cannot merge the partial aggregates may start before the topic is empty")
-	}
 	if err := newDriver(t, replaced).try("initials", repartitioned(t, former, "ax", "ay")...); !strings.Contains(fmt.Sprint(err), "an aggregate of 2 records") {
 		t.Errorf("err = %v", err)
 	}

@@ -2,13 +2,11 @@ package topology_test
 
 import (
 	"math"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -33,7 +31,7 @@ func TestBuildRefusesExpectationsThatDoNotFit(t *testing.T) {
 	}
 }
 
-func TestExpectationsAreInvisibleToDeploysAndRebuilds(t *testing.T) {
+func TestExpectationsAreInvisibleToDescriptionsAndRebuilds(t *testing.T) {
 	build := func(ofInput, ofWindows []topology.Expectation) *plan.Physical {
 		top := topology.New()
 		top.From(topology.NewTopic("in", serde.String, serde.String)).Expect(ofInput...).
@@ -46,8 +44,8 @@ func TestExpectationsAreInvisibleToDeploysAndRebuilds(t *testing.T) {
 	}
 	without := build(nil, nil)
 	with := build([]topology.Expectation{topology.RecordsEvery(time.Hour)}, []topology.Expectation{topology.LateAtMost(0)})
-	if with.Describe() != without.Describe() || !reflect.DeepEqual(deploy.NewManifest(with, "app", nil), deploy.NewManifest(without, "app", nil)) {
-		t.Error("the expectations have changed the plan or its manifest")
+	if with.Describe() != without.Describe() {
+		t.Error("the expectations have changed the plan")
 	}
 	if len(with.SubTopologies[0].Expectations) != 1 || len(with.ForRebuild(plan.RebuildScope{Operators: []string{"in"}}).SubTopologies[0].Expectations) != 0 {
 		t.Error("the app must check the input's expectation, and its rebuild must not")

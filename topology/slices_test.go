@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -152,23 +151,6 @@ func TestOneOfTheStoresOfSlicesIsDeleted(t *testing.T) {
 		task.stores[deleted] = newFakeStore()
 		if _, err := task.part.New(task); err == nil || !strings.Contains(err.Error(), "open windows would lack records") {
 			t.Errorf("got %v", err)
-		}
-	}
-}
-
-func TestDeployBetweenSlicesAndWindows(t *testing.T) {
-	for _, w := range []topology.Windows{topology.Hopping(30*ms, 10*ms), topology.Sliding(30 * ms)} {
-		manifest := func(sliced bool, opts ...topology.WindowOption) *deploy.Manifest {
-			return deploy.NewManifest(content(t, letters(w, sliced, opts...)), "app", nil)
-		}
-		for _, sliced := range []bool{false, true} {
-			found := deploy.Compare(manifest(sliced), manifest(!sliced))
-			if deploy.ClassOf(found) != deploy.Incompatible || !strings.Contains(found[0].What, "the layout changed") {
-				t.Errorf("%v, from slices %v: got %v", w, sliced, found)
-			}
-		}
-		if found := deploy.Compare(manifest(true), manifest(true, topology.OnError(topology.Skip()), topology.Retention(time.Hour))); deploy.ClassOf(found) != deploy.Safe {
-			t.Errorf("%v with another policy and retention: got %v", w, found)
 		}
 	}
 }

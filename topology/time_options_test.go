@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -73,34 +72,6 @@ func TestMistakesInTimeOptions(t *testing.T) {
 	} {
 		if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
-		}
-	}
-}
-
-func TestChangesOfTimeOptions(t *testing.T) {
-	days := topology.Days(time.UTC)
-	for _, c := range []struct {
-		old, new *topology.Topology
-		class    deploy.Class
-		what     string
-	}{
-		{countsIn(days), countsIn(topology.Days(time.FixedZone("JST", 9*3600))), deploy.Incompatible, "from days in UTC to days in JST"},
-		{countsIn(days), countsIn(topology.Tumbling(48 * time.Hour)), deploy.Incompatible, "to tumbling"},
-		{countsIn(topology.Weeks(time.UTC, time.Monday)), countsIn(topology.Weeks(time.UTC, time.Sunday)), deploy.Incompatible, "to weeks from Sunday"},
-		{countsIn(days, topology.OnWindowCloseOrIdle(time.Second)), countsIn(days, topology.OnWindowClose()), deploy.Safe, "idle time changed from 1s"},
-		{countTopology(), countTopology(topology.WallTTL(time.Second)), deploy.Safe, "from unlimited to 1s of wall time"},
-	} {
-		encoded, err := deploy.NewManifest(content(t, c.old), "app", nil).Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
-		old, err := deploy.DecodeManifest(encoded)
-		if err != nil {
-			t.Fatal(err)
-		}
-		got := deploy.Compare(old, deploy.NewManifest(content(t, c.new), "app", nil))
-		if len(got) != 1 || got[0].Class != c.class || !strings.Contains(got[0].What, c.what) {
-			t.Errorf("got %v, want %s: %s", got, c.class, c.what)
 		}
 	}
 }

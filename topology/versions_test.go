@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -300,14 +299,6 @@ func TestVersionedStoresInThePlan(t *testing.T) {
 	want := state.Spec{Name: "people", Kind: state.Versioned, Retention: time.Hour, InMemory: true, KeyFormat: "string", ValueFormat: "string"}
 	if stores := p.SubTopologies[0].Stores; len(stores) != 1 || stores[0] != want {
 		t.Errorf("stores %+v", stores)
-	}
-	m := deploy.NewManifest(p, "app", nil)
-	if s := m.Stores[0]; s.Kind != "versioned" || s.KindLabel != "to-versioned-table" || s.RetentionMS != time.Hour.Milliseconds() {
-		t.Errorf("manifest %+v", s)
-	}
-	q := content(t, versionedTopology(2*time.Hour, topology.InMemory(), topology.Formerly("people")))
-	if d := deploy.Compare(m, deploy.NewManifest(q, "app", nil)); len(d) != 1 || d[0].Class != deploy.Safe || !strings.Contains(d[0].What, "the history changed from 1h0m0s to 2h0m0s") {
-		t.Errorf("differences %v", d)
 	}
 }
 

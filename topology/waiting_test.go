@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/topology"
-	"github.com/leatlog/leat/topology/serde"
 )
 
 type textStream = topology.Stream[string, string]
@@ -94,44 +92,4 @@ func TestMistakesOfWaitingOperators(t *testing.T) {
 	s.SelectKey(strings.ToUpper).MapValuesAsync("any-partition", echoCall).Distinct("scattered", time.Hour)
 	_, err := top.Build()
 	golden(t, "mistakes-waiting.txt", err.Error()+"\n")
-}
-
-func TestChangesOfWaitingOperators(t *testing.T) {
-	other := serde.JSON[string]()
-	for name, c := range map[string]struct {
-		declare                func(s *textStream, rows *topology.Table[string, string], d time.Duration)
-		duration, keys, values deploy.Class
-	}{
-		"distinct": {func(s *textStream, _ *topology.Table[string, string], d time.Duration) {
-			s.Distinct("op", d)
-		}, deploy.Incompatible, deploy.Incompatible, deploy.Safe},
-		"join": {func(s *textStream, rows *topology.Table[string, string], d time.Duration) {
-			s.JoinTableWithin("op", rows, d, keepFirst)
-		}, deploy.Safe, deploy.Incompatible, deploy.Incompatible},
-		"async": {func(s *textStream, _ *topology.Table[string, string], d time.Duration) {
-			s.MapValuesAsync("op", echoCall, topology.CallTimeout(d))
-		}, deploy.Safe, deploy.Incompatible, deploy.Incompatible},
-	} {
-		manifest := func(d time.Duration, key, value topology.Serde[string]) *deploy.Manifest {
-			top := topology.New()
-			c.declare(top.From(topology.NewTopic("left", key, value)), top.From(topology.NewTopic("right", key, serde.String)).ToTable("rows"), d)
-			return deploy.NewManifest(content(t, top), "app", nil)
-		}
-		for changed, want := range map[*deploy.Manifest]deploy.Class{
-			manifest(time.Minute, serde.String, serde.String): c.duration,
-			manifest(time.Hour, other, serde.String):          c.keys,
-			manifest(time.Hour, serde.String, other):          c.values,
-		} {
-			found := deploy.Compare(manifest(time.Hour, serde.String, serde.String), changed)
-			found = slices.DeleteFunc(found, func(d deploy.Difference) bool { return d.Operator == "rows" }) // its keys change with those of the stream
-			for _, place := range changed.Places() {
-				if i := slices.IndexFunc(found, func(d deploy.Difference) bool { return d.Abandons(place) }); i >= 0 {
-					found[i].Loses(place, "records wait in it")
-				}
-			}
-			if deploy.ClassOf(found) != want {
-				t.Errorf("%s: differences %v, want %v", name, found, want)
-			}
-		}
-	}
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/backups"
 	"github.com/leatlog/leat/internal/testenv/pgtest"
@@ -136,10 +135,7 @@ func newDisaster(t *testing.T) *disaster {
 	d.database = pgtest.NewPublisher(t, brokertest.FreeAddress(t))
 	d.database.Query(t, `CREATE TABLE stock (id bigint PRIMARY KEY, amount bigint NOT NULL); CREATE TABLE stock_copy (LIKE stock INCLUDING ALL);
 		CREATE TABLE batches (name text PRIMARY KEY, records bigint)`)
-	d.leat = filepath.Join(d.dir, "leat")
-	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", d.leat, "../..").CombinedOutput(); err != nil {
-		t.Fatalf("build leat: %v\n%s", err, out)
-	}
+	d.leat = buildLeat(t)
 	d.backup = filepath.Join(d.dir, "backup")
 	if url := os.Getenv("LEAT_TEST_BACKUP_URL"); url != "" {
 		d.backup = strings.TrimSuffix(url, "/") + "/" + rand.Text()
@@ -149,6 +145,15 @@ func newDisaster(t *testing.T) *disaster {
 	}
 	d.cluster = strings.Join(d.addresses[:3], ",")
 	return d
+}
+
+// buildLeat builds the leat command, and returns its path.
+func buildLeat(t *testing.T) string {
+	leat := filepath.Join(t.TempDir(), "leat")
+	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", leat, "../..").CombinedOutput(); err != nil {
+		t.Fatalf("build leat: %v\n%s", err, out)
+	}
+	return leat
 }
 
 // spawn starts a program that serves HTTP at address, and prints its log if the test fails.
@@ -283,10 +288,10 @@ func (d *disaster) awaitNoProblems(p *process) {
 		_, answer = request(d.t.Context(), p.address, "GET /health", "", "")
 		isHealthy := json.Unmarshal([]byte(answer), &health) == nil && health.State == stream.Running
 		for _, problem := range health.Problems {
-			if problem.Kind == status.AppRestarts { // this problem would end by itself
+			if problem.Kind == "app-restarts" { // this problem would end by itself
 				d.t.Fatalf("%s has counted a refusal as a crash", p.Name)
 			}
-			isHealthy = isHealthy && problem.Kind == status.SetAsideEvents
+			isHealthy = isHealthy && problem.Kind == "set-aside-events"
 		}
 		return isHealthy
 	})

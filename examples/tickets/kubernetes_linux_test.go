@@ -18,8 +18,6 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/health/status"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/testenv/pgtest"
 )
@@ -82,6 +80,7 @@ func TestRolloutsOnKubernetes(t *testing.T) {
 type kubeShop struct {
 	changingShop
 	workload string
+	leat     string         // the command's path
 	pods     map[string]pod // guarded by life.mu
 }
 
@@ -122,6 +121,7 @@ func startKubeShop(t *testing.T, workload, node string) *kubeShop {
 	onNode := brokertest.Configure(func(c *broker.Config) { c.Listen = node + ":9092" })
 	l.connect(brokertest.Start(t, brokertest.InMemoryDisk(), onNode).Addr())
 	k := &kubeShop{changingShop: changingShop{life: l, release: release{Partitions: replicas}}, workload: workload, pods: map[string]pod{}}
+	k.leat = buildLeat(t)
 	k.watchPods()
 	k.kubectl("set", "env", workload, "DATABASE_URL="+k.startDatabase(node), "PAYMENTS_URL="+k.exposeLedger(node))
 	k.apply(k.release)
@@ -292,9 +292,15 @@ func (k *kubeShop) measureCapacity(ctx context.Context) map[int]time.Duration {
 }
 
 func (k *kubeShop) hasSuperseded() bool {
-	group, err := k.client.DescribeGroup(k.t.Context(), "tickets")
+	describe := exec.CommandContext(k.t.Context(), k.leat, "app", "describe", "tickets", "--json", "--bootstrap", k.cluster)
+	out, err := describe.Output()
 	k.must(err)
-	return slices.ContainsFunc(group.Members, func(m client.GroupMember) bool { return status.ProcessOf("tickets", m).Role == status.Superseded })
+	type process struct{ Role string }
+	var app struct {
+		Others []process `json:"other_processes"`
+	}
+	k.must(json.Unmarshal(out, &app))
+	return slices.Contains(app.Others, process{Role: "superseded"})
 }
 
 // countWorking returns the number of processes that have tasks.
@@ -304,7 +310,7 @@ func (k *kubeShop) countWorking(ctx context.Context) (n int, isKnown bool) {
 		return 0, false
 	}
 	for _, m := range group.Members {
-		if len(status.ProcessOf("tickets", m).Tasks) > 0 {
+		if len(m.Partitions) > 0 {
 			n++
 		}
 	}

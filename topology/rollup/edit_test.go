@@ -1,11 +1,8 @@
 package rollup_test
 
 import (
-	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/topology/rollup"
 )
 
@@ -27,25 +24,24 @@ func TestEdits(t *testing.T) {
 	)
 	for name, c := range map[string]struct {
 		edit func(*rollup.Rule)
-		plan string
 		want []string
 	}{
-		"a longer window": {func(r *rollup.Rule) { r.Every = seconds(60, 180) }, "adds increase3m (increase every 3m), total3m",
+		"a longer window": {func(r *rollup.Rule) { r.Every = seconds(60, 180) },
 			[]string{increase, `increase3m{env="p"} 360:180`, total, `total3m{env="p"} 180:170 360:350`}},
-		"only a longer window": {func(r *rollup.Rule) { r.Every = seconds(120) }, "no longer has increase1m",
+		"only a longer window": {func(r *rollup.Rule) { r.Every = seconds(120) },
 			[]string{endedIncrease, `increase2m{env="p"} 240:120 360:120`, endedTotal, `total2m{env="p"} 120:110 240:230 360:350`}},
 		"other outputs": {func(r *rollup.Rule) {
 			r.Outputs = []rollup.Output{rollup.Count, rollup.Total}
 			r.Quantiles = []float64{1}
-		}, "adds count1m",
+		},
 			[]string{`count1m{env="p"} 180:6 240:6 300:6 360:6`, endedIncrease, `quantile1m{env="p",quantile="1"} 240:242.289 300:301.913 360:361.458`, total}},
-		"other names": {func(r *rollup.Rule) { r.As = "{metric}_{output}" }, "adds x_increase",
+		"other names": {func(r *rollup.Rule) { r.As = "{metric}_{output}" },
 			[]string{endedIncrease, endedTotal, `x_increase{env="p"} 180:60 240:60 300:60 360:60`, `x_total{env="p"} 120:110 180:170 240:230 300:290 360:350`}},
-		"a new group": {func(r *rollup.Rule) { r.Match = `x{env=~"p|q",i!="3"}` }, `had x{job!="b"} by (env) and has`,
+		"a new group": {func(r *rollup.Rule) { r.Match = `x{env=~"p|q",i!="3"}` },
 			[]string{increase, `increase1m{env="q"} 240:60 300:60 360:60`, total, `total1m{env="q"} 120:0 180:30 240:90 300:150 360:210`}},
-		"more series in a group": {func(r *rollup.Rule) { r.Match = `x{env="p"}` }, "keeps its total",
+		"more series in a group": {func(r *rollup.Rule) { r.Match = `x{env="p"}` },
 			[]string{`increase1m{env="p"} 60:50 120:60 180:stale 240:120 300:120 360:120`, `total1m{env="p"} 0:0 60:50 120:110 180:200 240:320 300:440 360:560`}},
-		"another rule with the same results": {func(r *rollup.Rule) { r.Name = "renamed" }, "rule r was removed",
+		"another rule with the same results": {func(r *rollup.Rule) { r.Name = "renamed" },
 			[]string{endedIncrease + " 240:60 300:60 360:60", `total1m{env="p"} 0:0 60:50 120:110 125:140 125:stale 150:0 240:90 300:150 360:210`}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -59,17 +55,6 @@ func TestEdits(t *testing.T) {
 			r.Restart()
 			r.scrape(210, 400, series...)
 			r.want(t, c.want...)
-
-			manifest := func(rule rollup.Rule) *deploy.Manifest {
-				built, err := topologyOf(rollup.Config{Rules: []rollup.Rule{rule}}).Build()
-				if err != nil {
-					t.Fatal(err)
-				}
-				return deploy.NewManifest(plan.Open(built).Using(nil), "app", nil)
-			}
-			if got := deploy.NewComparison(manifest(before), manifest(after), nil).String(); !strings.Contains(got, c.plan) {
-				t.Errorf("the plan does not say %q:\n%s", c.plan, got)
-			}
 		})
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -17,19 +16,7 @@ func TestExportedProgramMergesWaitingPartials(t *testing.T) {
 		in := top.From(topology.NewTopic("in", serde.String, serde.String))
 		in.GroupBy("by-value", func(value string) string { return value }).Count("n")
 		in.To(topology.NewTopic(output, serde.String, serde.String))
-		built, err := top.Build()
-		if err != nil {
-			t.Fatal(err)
-		}
-		encoded, err := deploy.NewManifest(plan.Open(built), "app", nil).Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
-		m, err := deploy.DecodeManifest(encoded)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return m
+		return stored(t, manifestOf(t, top))
 	}
 	old := export("first")
 	if !old.Repartitions[0].Combined {

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -89,8 +88,8 @@ func TestAnOutageMakesEveryPolicyWait(t *testing.T) {
 	})
 	app := c.run(top)
 	await.True(t, "all tasks have failed several times, and the health says why", func() bool {
-		return failures.Load() >= 3*4 && slices.ContainsFunc(app.Health().Problems, func(p status.Problem) bool {
-			return p.Kind == status.FailingTasks && strings.Contains(p.Detail, "Schema Registry")
+		return failures.Load() >= 3*4 && slices.ContainsFunc(app.Health().Problems, func(p report.Problem) bool {
+			return p.Kind == "failing-tasks" && strings.Contains(p.Detail, "Schema Registry")
 		})
 	})
 	c.produce(rawRecord{Topic: "plain", Value: []byte("plain")})
@@ -205,7 +204,7 @@ func TestTablesOfWholeTopicsFindEveryVersionOfAKey(t *testing.T) {
 		t.Errorf("the output is %q", got)
 	}
 	await.True(t, "the invalid key is a problem", func() bool {
-		return slices.ContainsFunc(app.Health().Problems, func(p status.Problem) bool { return p.Kind == status.SkippedRecords && p.Subject == "homes" })
+		return slices.ContainsFunc(app.Health().Problems, func(p report.Problem) bool { return p.Kind == "skipped-records" && p.Subject == "homes" })
 	})
 
 	view, err := stream.OpenTopicView(t.Context(), c.config, homes)

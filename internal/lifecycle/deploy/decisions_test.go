@@ -1,4 +1,4 @@
-package topology_test
+package deploy_test
 
 import (
 	"cmp"
@@ -94,7 +94,7 @@ func (c decisionCase) compare(t *testing.T, next release) *deploy.Comparison {
 	manifest := func(r release) *deploy.Manifest {
 		r.Topology = topology.New()
 		c.program(r)
-		p := content(t, r.Topology)
+		p := planOf(t, r.Topology)
 		partitions := map[string]int32{}
 		read, _, _ := p.Topics("app")
 		for _, topic := range read {
@@ -250,7 +250,7 @@ var obstacles = map[string]decisionCase{
 			rows := r.read("truncated").ToTable("rows", changed[topology.TableOption](r, topology.Version(1), topology.Migrate(2, strings.ToUpper)))
 			groups := rows.GroupBy("groups", strings.ToUpper)
 			groups.Max("n", strings.ToLower)
-			groups.Sum("sum", parseFloat)
+			groups.Sum("sum", func(string) float64 { return 1 })
 		}},
 	"a Max of lost windows becomes a Count": {want: "start groups, keep hours, start n, drop n-values", program: func(r release) {
 		hours := r.read("truncated").GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours")
@@ -280,7 +280,9 @@ var obstacles = map[string]decisionCase{
 		}
 	}},
 	"a further topic for ToTopics": {want: "keep n", program: func(r release) {
-		r.read("truncated").ToTable("n").Stream().ToTopics(changed(r, textTopics("b"), textTopics("a", "b")), keyAsTopic)
+		topics := []topology.Topic[string, string]{topology.NewTopic("a", serde.String, serde.String), topology.NewTopic("b", serde.String, serde.String)}
+		keyAsTopic := func(r *topology.Record[string, string]) string { return r.Key }
+		r.read("truncated").ToTable("n").Stream().ToTopics(changed(r, topics[1:], topics), keyAsTopic)
 	}},
 	"a foreign-key join's sides are swapped": {
 		want: "keep a, keep b, rebuild n, rebuild n-foreign-keys, rebuild n-origins, rebuild n-subscriptions",

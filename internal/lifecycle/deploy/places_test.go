@@ -1,4 +1,4 @@
-package topology_test
+package deploy_test
 
 import (
 	"slices"
@@ -74,7 +74,7 @@ func chainOf(t *testing.T, steps string) *deploy.Manifest {
 			t.Fatalf("unknown step %s", step)
 		}
 	}
-	return deploy.NewManifest(content(t, top), "app", nil)
+	return manifestOf(t, top)
 }
 
 // placesToDrain returns the places of one plan that must be empty before another one starts.
