@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -89,7 +88,7 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 		return h.dismissMisplaced(p)
 	case h.message.Kind == kindRead:
 		return h.read()
-	case h.remember.expired(r.Time) && !mutant.Is(mutant.ExpiredCommandDecided):
+	case h.remember.expired(r.Time):
 		return h.expire()
 	case h.message.Kind == kindDiscard:
 		return h.discard()

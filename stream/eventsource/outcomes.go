@@ -8,7 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"
@@ -175,10 +174,9 @@ func outcomeKey(generation int64, key, id string) []byte {
 
 // find returns the outcome of a command, or nil. It looks in both generations.
 func (o *outcomes) find(key, id string) (*outcome, error) {
-	for i, window := range []int64{o.current, o.previous} {
+	for _, window := range []int64{o.current, o.previous} {
 		row, found, err := o.store.Get(nil, outcomeKey(window, key, id))
-		missing := !found || (i == 1 && mutant.Is(mutant.PreviousOutcomesIgnored))
-		if err == nil && missing {
+		if err == nil && !found {
 			continue
 		}
 		if err == nil && window != o.current {

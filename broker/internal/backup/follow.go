@@ -7,7 +7,6 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/storage"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // This file decides which part of a log a leader uploads. The rules are those for a follower, see package replica.
@@ -24,9 +23,6 @@ func (s *source) id() partitionID { return idOf(s.Topic, s.Partition) }
 // at or below shared. That offset is always below the chain's end, so truncating there drops at least one extent.
 func (s *source) continues(t tail) (shared int64, ok bool) {
 	epoch, end := s.Log.EndOffsetForEpoch(t.Epoch)
-	if mutant.Is(mutant.BackupIgnoresEpochs) {
-		epoch, end = t.Epoch, s.End
-	}
 	end = min(end, s.End)
 	return min(end, t.End-1), epoch == t.Epoch && end >= t.End
 }
@@ -53,7 +49,7 @@ func (s *source) nextStep(start int64, t tail) step {
 	}
 	shared, ok := s.continues(t)
 	switch {
-	case ok && (t.End >= s.completeFrom() || mutant.Is(mutant.BackupMissesTombstones)):
+	case ok && t.End >= s.completeFrom():
 		return step{keep: t.End, from: t.End, to: s.End}
 	case s.Log.MayHaveGaps():
 		// Either the chain has missed a tombstone, or it may have been compacted against records that are now lost.

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/broker/internal/bucket"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // A sweep deletes what no kept manifest needs, including the objects of failed rounds.
@@ -38,9 +37,6 @@ func (s Store) sweep(newest *state) (result swept, err error) {
 		return result, err
 	}
 	needed := oldest.objects()
-	if mutant.Is(mutant.SweepIgnoresOldPoints) {
-		needed = newest.objects()
-	}
 	isGarbage := map[string]func(name string, number int64) bool{
 		manifestFolder: func(_ string, number int64) bool { return number < newest.Oldest },
 		packFolder:     func(name string, number int64) bool { return number < oldest.Floor && !needed[name] },

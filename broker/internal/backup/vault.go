@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // A vault (see package personal) is a topic of encryption keys, and erasing a person must remove the person's key from
@@ -225,9 +224,6 @@ func appendFiltered(dst []byte, b record.Batch, keeps func(*record.Record) bool,
 
 // needsPurge reports whether a vault's chain should be purged at the given time.
 func (c chain) needsPurge(now time.Time, limits *Limits) bool {
-	if mutant.Is(mutant.VaultNeverPurged) {
-		return false
-	}
 	isDue := now.Sub(time.UnixMilli(c.Vault.PurgedAt)).Abs() >= c.Vault.PurgeEvery
 	return c.Vault.Unpurged && (isDue || len(c.Extents) > limits.SmallExtents)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 const (
@@ -201,10 +200,7 @@ func (r *Runtime) Do(partition int32, event func(shard Shard, now time.Time) Res
 // load replays every record that was in the log when this node became leader. The state must include all of them, so
 // load waits for any that aren't committed yet.
 func (h *host) load() {
-	var err error
-	if !mutant.Is(mutant.CoordinatorLoadsNothing) {
-		err = h.replayAll()
-	}
+	err := h.replayAll()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	cfg := &h.runtime.cfg
@@ -214,7 +210,7 @@ func (h *host) load() {
 		cfg.Logger.Error().Err(err).Int32("partition", h.partition).
 			Msg("cannot read a coordinator's partition, so its groups or transactions are unavailable. Check the partition's log and restart the node")
 		h.leave()
-	case h.next < h.end && !mutant.Is(mutant.CoordinatorLoadsNothing):
+	case h.next < h.end:
 		h.stop = cfg.AfterFunc(tailPoll, func() { cfg.Go(h.load) })
 	default:
 		h.loaded = true
@@ -383,9 +379,6 @@ func (h *host) cannotReplay(err error) error {
 // example, a nearly full disk might reject a large batch and accept the small batch after it. The response to the
 // small batch would then confirm state that never reached the log.
 func (h *host) refusal() error {
-	if mutant.Is(mutant.CoordinatorAppendsAfterFailure) {
-		return nil
-	}
 	h.outcomesMu.Lock()
 	defer h.outcomesMu.Unlock()
 	return h.refused

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // implicitAddVersion is the first Produce version in which the broker adds the partition to the transaction
@@ -125,7 +124,7 @@ func (a *transactionalAppend) try() bool {
 		if !a.verified {
 			state := a.partition.TransactionState(a.place.producerID, a.batch.ProducerEpoch())
 			a.ended = state.Ended
-			if !state.Open && !mutant.Is(mutant.LateBatchBeginsTransaction) {
+			if !state.Open {
 				return false
 			}
 		}

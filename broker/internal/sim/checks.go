@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/kafka/wire"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // checks stores the responses that clients got and the records that were committed, and compares
@@ -162,9 +161,6 @@ func (k *checks) committedBatch(node int32, tp topicPartition, batch record.Batc
 	base := batch.BaseOffset()
 	seen, ok := p.committed[base]
 	k.c.stats.ComparedBatches++
-	if mutant.Is(mutant.ComparisonDropped) && k.c.stats.ComparedBatches%10 == 0 {
-		return
-	}
 	if !ok {
 		if base < p.end {
 			k.c.fail("I2: node %d has a new batch at %v %d, but everything up to %d was committed before", node, tp, base, p.end)

@@ -7,7 +7,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Waiting filters places down to the topics and stores that hold unfinished records. If none of an app's places do,
@@ -66,7 +65,7 @@ func (s *Snapshot) Draining(p *plan.Physical, app string) (*Snapshot, Horizons) 
 	}
 	return s.Edit(slices.Collect(maps.Keys(byInput)), func(topic string, i int, p *Partition) {
 		horizon := byInput[topic]
-		postpones := horizon == 0 || p.Checkpoint.Input.Postponed >= horizon || mutant.Is(mutant.DrainSkipsInput)
+		postpones := horizon == 0 || p.Checkpoint.Input.Postponed >= horizon
 		if postpones && p.Checkpoint.Input.Split.Inherits(int32(i)) {
 			p.Calling = p.Checkpoint.Work.CallingSince
 			p.Unread = Postponed

@@ -5,7 +5,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // deploys tracks how far a task has caught up with its app's deploys.
@@ -140,7 +139,7 @@ func (t *Task) backfill(budget int) (rows int, err error) {
 	}
 	d.current.Next = string(next)
 	wasCopying := t.isCopying()
-	if next == nil || mutant.Is(mutant.BackfillEndsEarly) {
+	if next == nil {
 		d.backfills = d.backfills[1:]
 		d.beginNextBackfill(t.cfg.Deployment.Generation)
 	}

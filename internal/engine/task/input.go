@@ -4,7 +4,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/health/symptom"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // input offers the records of one partition to the merge, and tracks the partition's event time.
@@ -163,9 +162,6 @@ func (p *partition) save() checkpoint.Input {
 func (p *partition) mayPrecedeFrom(least int64, turn plan.Turn) bool {
 	if least != turn.Time {
 		return least < turn.Time
-	}
-	if mutant.Is(mutant.TieNotAwaited) {
-		return false
 	}
 	isBackfilledRow := turn.Rank <= 0 // such rows have no rank, and can arrive through any source
 	return isBackfilledRow || p.rank <= turn.Rank

@@ -4,7 +4,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/watermark"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // internalInput is an input that reads a repartition topic.
@@ -89,7 +88,7 @@ func (c *writersClock) followWriters(p *plan.InputProgress, notBefore int64) boo
 }
 
 func (c *writersClock) tryApply(update writersUpdate) bool {
-	if c.buffer.offset() < update.from && !mutant.Is(mutant.WatermarkBeforeRecords) {
+	if c.buffer.offset() < update.from {
 		return false
 	}
 	// Never move the watermark back. Another process or an earlier run may already have advanced it past idle writers.
@@ -197,7 +196,7 @@ func (in *sortingRepartitionInput) watermark(int64) plan.Watermark {
 	w := in.writersWatermark()
 	if in.isRecovering() {
 		w.Time = plan.NoTime // the saved watermark doesn't cover the records that are being read again
-	} else if !mutant.Is(mutant.WatermarkPassesSorter) {
+	} else {
 		w.Time = min(w.Time, in.waiting.earliestTime())
 	}
 	return w

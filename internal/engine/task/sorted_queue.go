@@ -4,7 +4,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/watermark"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // sortedQueue offers a partition's records in turn order, each exactly once even across restarts. It is the part that
@@ -56,9 +55,6 @@ func (q *sortedQueue) saveSorter() *checkpoint.Sorter {
 	saved := &checkpoint.Sorter{ReadUntil: q.readUntil()}
 	if q.hasReleased {
 		saved.Released = new(q.released)
-		if mutant.Is(mutant.ReleasedPathForgotten) {
-			saved.Released.Turn.Path = ""
-		}
 	}
 	return saved
 }
@@ -95,7 +91,7 @@ func (q *sortedQueue) sortNext(stamp plan.Stamp, before watermark.Input) error {
 	r := &q.unread.records[0]
 	key := checkpoint.SortKey{Turn: stamp.Turn, Offset: r.Offset}
 	switch {
-	case !q.hasReleased || compareKeys(&key, &q.released) > 0:
+	case !q.hasReleased || key.Compare(&q.released) > 0:
 		e := newEntry(r, key, stamp.Origin, restartPoint{offset: r.Offset, time: stamp.Time, before: before})
 		e.isAnnounced = r.Offset < q.unread.announcedUntil
 		q.unread.skip(1)

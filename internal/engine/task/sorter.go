@@ -7,7 +7,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/watermark"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // sorter is a priority queue of records. It knows its earliest record (by turn), which runs next, and its oldest record
@@ -78,15 +77,7 @@ func newEntry(r *plan.Record, key checkpoint.SortKey, origin plan.Origin, oldest
 
 // canFollow reports whether e can come after another entry in a chain.
 func (e *entry) canFollow(previous *entry) bool {
-	return e.oldest.offset > previous.oldest.offset && compareKeys(&e.key, &previous.key) > 0
-}
-
-func compareKeys(a, b *checkpoint.SortKey) int {
-	if mutant.Is(mutant.BranchesByArrival) {
-		a = new(*a)
-		a.Turn.Path = b.Turn.Path
-	}
-	return a.Compare(b)
+	return e.oldest.offset > previous.oldest.offset && e.key.Compare(&previous.key) > 0
 }
 
 func (s *sorter) isEmpty() bool { return len(s.byTurn) == 0 }
@@ -165,7 +156,7 @@ type (
 )
 
 func (h turnHeap) Len() int           { return len(h) }
-func (h turnHeap) Less(i, j int) bool { return compareKeys(&h[i].key, &h[j].key) < 0 }
+func (h turnHeap) Less(i, j int) bool { return h[i].key.Compare(&h[j].key) < 0 }
 func (h turnHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 func (h *turnHeap) Push(e any)        { *h = append(*h, e.(*entry)) }
 

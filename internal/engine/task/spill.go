@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // If one upstream task is far ahead of another, more records wait in a sorter than fit into memory.
@@ -125,7 +123,7 @@ func newBlockEntry(id int64, entries []*entry) *entry {
 		size:    len(first.key.Turn.Path) + entryOverhead,
 	}
 	for _, e := range entries {
-		if e.oldest.offset < block.oldest.offset && !mutant.Is(mutant.BlockHidesOldest) {
+		if e.oldest.offset < block.oldest.offset {
 			block.oldest = e.oldest
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Minimum combines the watermarks of several parts, such as an operator's inputs or a repartition topic's writers. It
@@ -64,9 +63,6 @@ func (m *Minimum) Set(part int, w plan.Watermark) {
 		busy = busy || p.Busy
 		expects = expects || p.Expects
 		due = plan.EarlierDue(due, p.Due)
-	}
-	if mutant.Is(mutant.GreatestWatermark) {
-		least = w.Time
 	}
 	m.value = plan.Watermark{Time: max(m.value.Time, least), Busy: busy, Expects: expects, Due: due}
 }

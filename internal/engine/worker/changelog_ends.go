@@ -7,7 +7,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/report"
@@ -83,9 +82,6 @@ func (t *Task) changelogEnds(endOf endFunc) (ends checkpoint.ChangelogEnds) {
 
 // committedEnds returns the changelog end offsets from a task's newest checkpoint.
 func committedEnds(sources []client.Partition, positions map[client.Partition]Position) (ends checkpoint.ChangelogEnds) {
-	if mutant.Is(mutant.RestoreTrustsEnd) {
-		return nil
-	}
 	newest := int64(-1)
 	for _, p := range sources {
 		if saved := positions[p].Checkpoint; saved.Changelogs != nil && saved.Task.Commits > newest {

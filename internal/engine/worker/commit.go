@@ -10,7 +10,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // commitDue commits, schedules the next commit, and finishes any recovery that was waiting for a commit.
@@ -71,11 +70,6 @@ func (w *Worker) commit(ctx context.Context) error {
 	for _, t := range dirty {
 		if err := w.flush(t); err != nil {
 			return t.blame(err)
-		}
-		if mutant.Is(mutant.StoresAppliedEarly) {
-			for _, s := range t.Stores {
-				_ = s.Commit()
-			}
 		}
 	}
 	flushed := w.cfg.Now()
@@ -153,9 +147,6 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 	}
 	if err != nil || !w.cfg.ExactlyOnce {
 		return offsets, err
-	}
-	if mutant.Is(mutant.ReplyBeforeCommit) {
-		w.eachRunning((*Task).sendReplies)
 	}
 	w.failpoint("after offsets")
 	if err := w.producer.CommitTransaction(ctx); err != nil {

@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/health/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
 )
@@ -292,10 +291,6 @@ func (t *Task) rewind() error {
 	case restoring:
 		t.Operators.WriteTo(t.connect())
 	case running:
-		if mutant.Is(mutant.NoRewindAfterAbort) && t.worker.recoveries[t.ID] == nil {
-			t.Operators.WriteTo(t.connect())
-			return nil
-		}
 		t.halt()
 		t.logged = false
 		if err := t.Operators.Rewind(t.connect(), t.worker.state >= Searching); err != nil {

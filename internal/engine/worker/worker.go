@@ -14,7 +14,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 const (
@@ -127,12 +126,10 @@ func (w *Worker) Open(ids []plan.TaskID) {
 func (w *Worker) Revoke(ctx context.Context, ids []plan.TaskID) {
 	leaves := func(t *Task) bool { return slices.Contains(ids, t.ID) }
 	var err error
-	if slices.ContainsFunc(w.tasks, func(t *Task) bool { return leaves(t) && t.Dirty() }) && !mutant.Is(mutant.LeftTaskNotAborted) {
+	if slices.ContainsFunc(w.tasks, func(t *Task) bool { return leaves(t) && t.Dirty() }) {
 		err = w.commit(ctx)
 	}
-	if !mutant.Is(mutant.RevokedTaskCommits) {
-		w.closeTasks(leaves, err == nil)
-	}
+	w.closeTasks(leaves, err == nil)
 	for _, id := range ids {
 		w.forget(id)
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -136,7 +135,7 @@ func (s *Stalls) Observe(now time.Time, p *Process) (stalls []Stall) {
 			h.trend.add(sample{q.backlog.End, q.backlog.Lag, [...]bool{q.excused || s.catchesUp[0], q.excused || s.catchesUp[1]}})
 		}
 		switch stuck := h.observe(&q, waited); {
-		case explained[q.Task], mutant.Is(mutant.StallNeedsAnError) && q.Place != InFailure:
+		case explained[q.Task]:
 		case stuck:
 			if q.task != nil && q.task.Trace != nil {
 				h.explainHang(&q, s.limits.Patience)

@@ -6,7 +6,6 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Record is the state of an app's lifecycle. The zero value describes an app that has never run. Treat it as immutable.
@@ -144,10 +143,6 @@ type Outcome struct {
 
 // commit begins the next generation.
 func commit(ctx context.Context, log Log, r Record, program string, outcome Outcome) (Record, error) {
-	if mutant.Is(mutant.UnfencedCommit) {
-		current, _ := log.Read(ctx)
-		r.Revision = current.Revision
-	}
 	r.Generation++
 	r.Program = program
 	r.Manifest = outcome.Manifest

@@ -9,7 +9,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/internal/state/rowtable"
 	"github.com/leatlog/leat/state"
 )
@@ -216,9 +215,7 @@ func (l *logged) Unlogged() { l.unlogged = true }
 // Abort drops the writes since the last Commit.
 func (l *logged) Abort() {
 	l.unlogged = false
-	if !mutant.Is(mutant.AbortedWritesKept) {
-		l.overlay.reset()
-	}
+	l.overlay.reset()
 	if l.expired != nil {
 		l.expired.aborted()
 	}

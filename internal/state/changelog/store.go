@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 )
 
@@ -197,9 +196,6 @@ func (s *Store) Commit() error {
 		if s.written != 0 {
 			s.position.Last = state.RecordID{Offset: s.position.Offset - 1, Fingerprint: s.written}
 			s.written = 0
-		}
-		if mutant.Is(mutant.StoreCheckpointAhead) {
-			s.position.Offset++
 		}
 		s.committedAt(s.position.Offset)
 	}

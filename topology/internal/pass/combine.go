@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -37,7 +36,7 @@ func combine(g *graph.Graph) []Problem {
 		n.Aggregation = aggregation.ID
 		needsSingleRecords := len(readers) != 1 || passesLate || aggregation.Drops || aggregation.Lossy
 		unordered := !n.Merged && !aggregation.Ordered && !aggregation.Eager
-		n.Combined = !needsSingleRecords && (unordered || mutant.Is(mutant.UpdatesCombined))
+		n.Combined = !needsSingleRecords && unordered
 	}
 	return nil
 }

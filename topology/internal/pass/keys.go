@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -108,9 +107,6 @@ func trackKeys(g *graph.Graph) []Problem {
 		for _, input := range n.Inputs {
 			if by := g.Nodes[input].KeyChangedBy; by != graph.None {
 				n.KeyChangedBy = by
-				break
-			}
-			if mutant.Is(mutant.MergeHidesNewKeys) {
 				break
 			}
 		}

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -181,8 +180,7 @@ func (s *stager) nextCut() (reader *graph.Node, input int) {
 
 // isOutOfStep reports whether n is an ordered node that would receive input's results out of order.
 func (s *stager) isOutOfStep(n *graph.Node, input int) bool {
-	skippedByMutant := mutant.Is(mutant.NoStageAfterCalls) && s.g.Nodes[input].Holds == prop.HoldsCalls
-	if !n.Ordered || s.paces[input] == merged || skippedByMutant {
+	if !n.Ordered || s.paces[input] == merged {
 		return false
 	}
 	// Timers and shared stores advance with the task's input, so a node that uses them can't accept delayed results.
@@ -341,9 +339,6 @@ func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 		name := table.Store.Name + "-for-" + reason
 		topic := s.topic(reader, id, name)
 		topic.Place = -1 // update the copy before the table's other readers see the update
-		if mutant.Is(mutant.CopyUpdatedLast) {
-			topic.Place = len(s.g.Nodes)
-		}
 		n = graph.Node{
 			Name: name, Kind: "copy", Inputs: []int{topic.ID}, Site: table.Site, Store: table.Store, Layout: table.Layout, Types: table.Types,
 			Routing: table.Routing, Rewrite: table.Rewrite, Detail: "copy of " + table.Name, Properties: graph.PlainTables,

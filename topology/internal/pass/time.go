@@ -7,7 +7,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -21,7 +20,7 @@ func rank(g *graph.Graph) []Problem {
 		n := g.Nodes[id]
 		for port, input := range n.Inputs {
 			depth[input] = max(depth[input], depth[id])
-			if n.Enriches && port > 0 && !mutant.Is(mutant.TableRankedAsStream) {
+			if n.Enriches && port > 0 {
 				depth[input] = max(depth[input], depth[id]+1)
 			}
 		}
@@ -68,7 +67,7 @@ func findOrdered(g *graph.Graph) {
 			sees = seen[id] // n only forwards updates, so they are observed only if n's own are
 		}
 		for _, input := range n.Flows() {
-			seen[input] = seen[input] || (sees && !(mutant.Is(mutant.ViewHidesUpdates) && n.Emits == prop.MappedRows))
+			seen[input] = seen[input] || sees
 			sorted[input] = sorted[input] || n.Ordered || sorted[id]
 		}
 		for _, table := range n.Tables {

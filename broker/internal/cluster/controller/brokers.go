@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // wake renews all broker sessions if the controller was suspended long enough to have missed heartbeats.
@@ -110,13 +109,12 @@ func (c *Controller) registerBroker(request *kmsg.BrokerRegistrationRequest, res
 	}
 	left := logsKept
 	switch {
-	case mutant.Is(mutant.LostLogKeptInSync):
 	case !known: // a new broker has no replicas to lose
 	case next.Directory != b.Directory:
 		left = logsLost
 	case request.PreviousBrokerEpoch < b.LogsEpoch || request.PreviousBrokerEpoch > b.Epoch || shutdownOf(request) == CrashWithoutSync:
 		left = logsDoubtful
-	case shutdownOf(request) == Crash && !mutant.Is(mutant.CrashedReplicaTrusted):
+	case shutdownOf(request) == Crash:
 		left = logsUnverified
 	}
 	// Propose the registration last, because this controller may fail between two proposals. By the time the broker sees

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Config configures a Controller. All fields except Replication, TopicDefaults, Groups, Imbalance, Spread and HealAfter are required.
@@ -245,7 +244,7 @@ func (c *Controller) afterCommit(f func(*metadata.Image)) { c.whenCommitted(wait
 
 func (c *Controller) whenCommitted(w waiting) {
 	w.proposal = c.proposed
-	if c.settled == c.proposed || mutant.Is(mutant.ControllerAnswersBeforeCommit) {
+	if c.settled == c.proposed {
 		c.finish(w, c.image)
 		return
 	}

@@ -5,7 +5,6 @@ import (
 	"strconv"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Every partition change is computed in this file, which maintains these invariants:
@@ -129,7 +128,7 @@ func (e *partitionEdit) finish() *metadata.PartitionChange {
 	n.ELR = within(n.Replicas, n.ELR)
 	n.LastKnownELR = within(n.Replicas, n.LastKnownELR)
 	n.Doubtful = within(n.LastKnownELR, n.Doubtful)
-	if (n.Leader != p.Leader || removesReplica(p.Replicas, n.Replicas)) && !mutant.Is(mutant.LeaderEpochStays) {
+	if n.Leader != p.Leader || removesReplica(p.Replicas, n.Replicas) {
 		n.LeaderEpoch++
 	}
 	if e.mayLose && n.Leader >= 0 {
@@ -257,7 +256,7 @@ func (e *partitionEdit) electLeader() {
 func (e *partitionEdit) mayLead(id int32) bool {
 	eligible := slices.Contains(e.next.ISR, id) ||
 		(e.rules.elr && len(e.next.ISR) == 0 && slices.Contains(e.next.ELR, id))
-	return (eligible || mutant.Is(mutant.OutOfSyncElected)) && e.rules.active(id) && id != e.resigned
+	return eligible && e.rules.active(id) && id != e.resigned
 }
 
 // lead makes the replica the leader. If it wasn't in the ISR, it becomes the ISR's only member.

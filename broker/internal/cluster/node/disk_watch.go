@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // A disk can hang without returning an error, for example when a network volume is detached. Heartbeats don't touch
@@ -51,7 +50,7 @@ func (w *DiskWatch) Hung() error {
 
 // HandsOver reports whether the disk is hung and there are other brokers to take over.
 func (w *DiskWatch) HandsOver() bool {
-	if w.Hung() == nil || mutant.Is(mutant.HungDiskKeepsLeading) {
+	if w.Hung() == nil {
 		return false
 	}
 	return slices.ContainsFunc(w.node.Log.Published().Brokers(), func(b metadata.Broker) bool { return b.ID != w.node.ID })

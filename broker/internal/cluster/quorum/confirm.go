@@ -5,8 +5,6 @@ import (
 	"fmt"
 
 	"go.etcd.io/raft/v3"
-
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // confirmation is a pending call to [Member.Confirm].
@@ -24,10 +22,6 @@ type confirmation struct {
 func (m *Member) Confirm(epoch int32, done func(error)) {
 	if !m.isLeader || epoch != m.epoch {
 		done(fmt.Errorf("%w in epoch %d", ErrNotLeader, epoch))
-		return
-	}
-	if mutant.Is(mutant.ControllerUnconfirmed) {
-		done(nil)
 		return
 	}
 	m.asked++

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // damageAdvice is the remedy for metadata that can't be read. Copying another node's files would also copy its identity.
@@ -134,7 +133,7 @@ func (d *disk) load(start *checkpoint, self Replica) error {
 	if err != nil {
 		return err
 	}
-	if have := uint64(max(first, d.log.EndOffset())); have < had && !mutant.Is(mutant.LostMetadataVotes) {
+	if have := uint64(max(first, d.log.EndOffset())); have < had {
 		return fmt.Errorf("%w: its metadata log has %d entries, but had %d before", ErrOutdated, have, had)
 	}
 	replaced, err := d.replaced(start)
@@ -282,9 +281,6 @@ func (d *disk) save(entries []*raftpb.Entry) error {
 	}
 	if err := d.log.AppendFollower(batches); err != nil {
 		return fmt.Errorf("quorum: append to metadata log: %w", err)
-	}
-	if mutant.Is(mutant.MetadataNotSynced) {
-		return d.MemoryStorage.Append(entries)
 	}
 	if err := d.log.Sync(); err != nil {
 		return fmt.Errorf("quorum: sync metadata log: %w", err)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 const (
@@ -60,9 +59,7 @@ func (p *Plan) startGeneration(now time.Time) error {
 
 	changes := []metadata.Change{
 		&metadata.ClusterChange{ID: p.image.ClusterID(), Generation: generation, NextBrokerEpoch: p.image.NextBrokerEpoch() + jump},
-	}
-	if !mutant.Is(mutant.RecoveryReusesProducerIDs) {
-		changes = append(changes, &metadata.ProducerIDsChange{Broker: -1, BrokerEpoch: -1, Next: generation.FirstProducerID})
+		&metadata.ProducerIDsChange{Broker: -1, BrokerEpoch: -1, Next: generation.FirstProducerID},
 	}
 	for _, b := range p.image.Brokers() {
 		changes = append(changes, &metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch, Fenced: true})

@@ -1,10 +1,6 @@
 package group
 
-import (
-	"github.com/twmb/franz-go/pkg/kerr"
-
-	"github.com/leatlog/leat/internal/mutant"
-)
+import "github.com/twmb/franz-go/pkg/kerr"
 
 // validateMember checks the epoch of a member.
 func (c *consumerGroup) validateMember(id string, epoch int32) *kerr.Error {
@@ -28,9 +24,6 @@ func (c *consumerGroup) validateCommit(r *CommitRequest) *kerr.Error {
 	}
 	if m := c.members[r.MemberID]; m != nil && m.classic == nil && r.Old && r.Transaction == nil {
 		return kerr.UnsupportedVersion
-	}
-	if mutant.Is(mutant.StaleMemberCommits) {
-		return nil
 	}
 	return c.validateMember(r.MemberID, r.Generation)
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // reconcile moves a member one step toward its target assignment (KIP-848). The member first revokes the partitions
@@ -39,7 +38,7 @@ func nextAssignment(m *consumerMember, epoch, targetEpoch int32, target assignme
 	unreleased := false
 	for _, topic := range missing.topics() {
 		for _, p := range missing[topic] {
-			if owner(partitionID{topic, p}) && !mutant.Is(mutant.PartitionAssignedTwice) {
+			if owner(partitionID{topic, p}) {
 				unreleased = true
 			} else {
 				adding[topic] = append(adding[topic], p)

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // ErrBadRecord means that a record in `__consumer_offsets` cannot be decoded.
@@ -82,7 +81,7 @@ func (g *group) note(value []byte) {
 // record doesn't list m's instance ID.
 func (g *group) withNewID(m *member) []coordinator.Record {
 	value := kmsg.NewGroupMetadataValue()
-	if g.recorded == nil || mutant.Is(mutant.ReplacementForgotten) || value.ReadFrom(g.recorded) != nil {
+	if g.recorded == nil || value.ReadFrom(g.recorded) != nil {
 		return nil
 	}
 	at := slices.IndexFunc(value.Members, func(one kmsg.GroupMetadataValueMember) bool {

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/broker/internal/log/replica"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // partitionLog adapts a partition of an internal topic to the coordinator.Log interface.
@@ -47,11 +46,7 @@ func (l partitionLog) TransactionState(producerID int64, epoch int16) (open bool
 // Read reads up to the high watermark. Records above it may be lost: a coordinator that used them
 // could acknowledge something that was never committed.
 func (l partitionLog) Read(dst []byte, offset int64, maxBytes int) ([]byte, error) {
-	end := l.replica.HighWatermark()
-	if mutant.Is(mutant.CoordinatorLoadsUncommitted) {
-		end = l.replica.Log().EndOffset()
-	}
-	return l.replica.Log().Read(dst, offset, end, maxBytes, true)
+	return l.replica.Log().Read(dst, offset, l.replica.HighWatermark(), maxBytes, true)
 }
 
 // Offsets returns the log's start and end offsets. It ignores the high watermark, which may lag on a new leader.

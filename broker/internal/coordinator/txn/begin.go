@@ -9,7 +9,6 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/wire"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Answer is the result of an InitProducerID or EndTxn request. If Err is set, ProducerID and Epoch are -1.
@@ -119,7 +118,7 @@ func (s *Shard) owner(id string, producerID int64, epoch int16) (*transaction, *
 		return nil, kerr.ConcurrentTransactions
 	case t == nil || t.producerID != producerID:
 		return nil, kerr.InvalidProducerIDMapping
-	case t.epoch != epoch && !mutant.Is(mutant.ZombieProducerAccepted):
+	case t.epoch != epoch:
 		return nil, kerr.ProducerFenced
 	case t.inFencingEpoch():
 		return nil, kerr.ProducerFenced

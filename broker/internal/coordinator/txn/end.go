@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // endV2Since is the first EndTxn version that uses protocol V2.
@@ -59,7 +58,7 @@ func (s *Shard) checkEndV1(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool,
 	switch {
 	case t == nil || t.producerID != r.ProducerID:
 		return false, kerr.InvalidProducerIDMapping
-	case t.epoch != r.ProducerEpoch && !mutant.Is(mutant.ZombieProducerAccepted):
+	case t.epoch != r.ProducerEpoch:
 		return false, kerr.ProducerFenced
 	case t.state.preparing():
 		return false, kerr.ConcurrentTransactions
@@ -109,7 +108,7 @@ func (s *Shard) checkEndV2(t *transaction, r *kmsg.EndTxnRequest) (endsNow bool,
 		return false, kerr.ProducerFenced
 	case hasEnded:
 		return false, t.repeated(r.Commit)
-	case t.epoch != r.ProducerEpoch && !mutant.Is(mutant.ZombieProducerAccepted):
+	case t.epoch != r.ProducerEpoch:
 		return false, kerr.ProducerFenced
 	case t.state == Ongoing, !r.Commit:
 		return true, nil

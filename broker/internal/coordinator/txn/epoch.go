@@ -1,10 +1,6 @@
 package txn
 
-import (
-	"math"
-
-	"github.com/leatlog/leat/internal/mutant"
-)
+import "math"
 
 // This file keeps producer epochs from overflowing. An epoch has 15 bits, and protocol V2 uses up one epoch per
 // transaction, so a producer that commits every 100 ms runs out within an hour.
@@ -20,9 +16,7 @@ func (t *transaction) nextEpochNeedsNewID() bool { return t.epoch >= LastUsableE
 
 // inFencingEpoch reports whether the producer id has reached fencingEpoch. No transaction may begin in that epoch, so a producer
 // that wants to continue needs a new producer id.
-func (t *transaction) inFencingEpoch() bool {
-	return t.epoch == fencingEpoch && !mutant.Is(mutant.EpochOverflows)
-}
+func (t *transaction) inFencingEpoch() bool { return t.epoch == fencingEpoch }
 
 // raiseEpoch increments the epoch, unless it is already at the maximum.
 func (t *transaction) raiseEpoch() {
@@ -55,7 +49,7 @@ func (t *transaction) follows(producerID int64, epoch int16) bool {
 // storedEpoch repairs an epoch read from the log. Pre-release versions of Leat could store an epoch that had
 // overflowed. Partitions reject markers with a negative epoch, so fencingEpoch is used instead.
 func storedEpoch(epoch int16) int16 {
-	if epoch < 0 && !mutant.Is(mutant.EpochOverflows) {
+	if epoch < 0 {
 		return fencingEpoch
 	}
 	return epoch

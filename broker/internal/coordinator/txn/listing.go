@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // This file decides which partitions are listed in an open transaction's record.
@@ -85,8 +84,6 @@ func (t *transaction) join(r *Partitions) (unlisted partitionSet) {
 	case t.state != Ongoing:
 		t.joined = partitionSet{}
 		t.entries = 0
-	case t.joined == nil && mutant.Is(mutant.EarlierJoinsForgotten):
-		t.joined = partitionSet{}
 	case t.joined == nil:
 		t.joined = maps.Clone(t.partitions)
 	}
@@ -96,8 +93,6 @@ func (t *transaction) join(r *Partitions) (unlisted partitionSet) {
 			p := metadata.TopicPartition{Topic: topic.Topic, Partition: n}
 			if !t.lists(p) {
 				unlisted[p] = struct{}{}
-			} else if mutant.Is(mutant.ListedPartitionNotJoined) {
-				continue
 			}
 			t.joined[p] = struct{}{}
 		}

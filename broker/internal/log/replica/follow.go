@@ -11,7 +11,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // FetchPoint is the position from which a follower fetches next.
@@ -93,7 +92,7 @@ func (r *Replica) leaves() bool {
 
 // durable reports whether the log is synced, if the flush mode requires that.
 func (r *Replica) durable() bool {
-	return r.manager.cfg.Flush != FlushSync || mutant.Is(mutant.FollowerAckBeforeSync) || r.log == nil || r.Failure() != nil || r.log.SyncedOffset() >= r.log.EndOffset()
+	return r.manager.cfg.Flush != FlushSync || r.log == nil || r.Failure() != nil || r.log.SyncedOffset() >= r.log.EndOffset()
 }
 
 // Follow handles the leader's response to a fetch. It appends the leader's bytes unchanged, or truncates the log
@@ -293,10 +292,6 @@ func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult 
 
 // syncFollowed syncs the log, reports the synced offset to the [Partition], and then calls done.
 func (r *Replica) syncFollowed(done func()) {
-	if mutant.Is(mutant.FollowerAckBeforeSync) {
-		done()
-		done = func() {}
-	}
 	if r.manager.cfg.Flush != FlushSync {
 		done()
 		return

@@ -5,7 +5,6 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // A backup needs the log ends of all brokers at one instant (see package backup). So each broker notes its log ends,
@@ -16,7 +15,7 @@ import (
 
 // Hold holds back the records that are appended from now on. It returns the offset of the first one.
 func (p *Partition) Hold() (end int64) {
-	p.holding = !mutant.Is(mutant.CutWithoutHold)
+	p.holding = true
 	p.heldAt = p.end
 	return p.end
 }
@@ -76,7 +75,7 @@ func (h *Hold) Release() (wasHolding bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.released {
-		return mutant.Is(mutant.CutWithoutHold)
+		return false
 	}
 	h.released = true
 	for _, p := range h.Partitions {

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // DefaultLag is Kafka's default of replica.lag.time.max.ms.
@@ -92,7 +90,7 @@ func (p *Partition) lead(newEpoch bool, fx *Effects) {
 // unconfirmed reports whether the leader must confirm its ISR before committing more records. That is the case if the
 // ISR is large enough, but the controller still considers other replicas eligible to lead.
 func (p *Partition) unconfirmed() bool {
-	return len(p.elr) > 0 && !p.underMin() && !mutant.Is(mutant.UnconfirmedISRCommits)
+	return len(p.elr) > 0 && !p.underMin()
 }
 
 // Confirm proposes the current ISR unchanged, if the leader has to confirm it before committing records.
@@ -133,12 +131,6 @@ func (p *Partition) settled(fx *Effects) {
 
 // maybeInSync reports whether a replica is in the committed or in the proposed ISR.
 func (p *Partition) maybeInSync(id int32) bool {
-	if mutant.Is(mutant.ProposedReplicaIgnored) {
-		return slices.Contains(p.isr, id)
-	}
-	if mutant.Is(mutant.ProposalTakenForCommitted) && p.proposal != nil {
-		return slices.ContainsFunc(p.proposal.ISR, func(m Member) bool { return m.ID == id })
-	}
 	return slices.Contains(p.isr, id) ||
 		(p.proposal != nil && slices.ContainsFunc(p.proposal.ISR, func(m Member) bool { return m.ID == id }))
 }
@@ -196,7 +188,7 @@ func (p *Partition) Near(ids []int32, offset int64) int32 {
 // eligible reports whether a follower with the given synced offset has all committed records. It must have reached
 // both the high watermark and the start of the current leader epoch.
 func (p *Partition) eligible(synced int64) bool {
-	return synced >= p.high && (synced >= p.epochStart || mutant.Is(mutant.JoinsBelowEpochStart))
+	return synced >= p.high && synced >= p.epochStart
 }
 
 // canJoin reports whether a follower outside the ISR should be proposed for it.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Role is the role of this broker for a partition.
@@ -227,7 +226,7 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 	default:
 		p.role = Offline
 	}
-	if was == Leader && p.role != Leader && !mutant.Is(mutant.OldLeaderAcknowledges) {
+	if was == Leader && p.role != Leader {
 		p.failParked(kerr.NotLeaderForPartition, fx)
 	}
 	if was != p.role || wasEpoch != p.leaderEpoch {
@@ -315,17 +314,10 @@ func (p *Partition) answerSynced(beyond int64, fx *Effects) {
 // advance moves the leader's high watermark to the lowest synced offset in the ISR. It does nothing while the ISR is
 // unconfirmed or smaller than min.insync.replicas (KIP-966), so every committed record is on at least that many disks.
 func (p *Partition) advance(fx *Effects) {
-	if p.role != Leader {
-		return
-	}
-	tooFewInSync := p.underMin() && !mutant.Is(mutant.CommitsBelowMinISR)
-	if tooFewInSync || p.unconfirmed() {
+	if p.role != Leader || p.underMin() || p.unconfirmed() {
 		return
 	}
 	high := min(p.acknowledgeable(), p.end)
-	if mutant.Is(mutant.AckBeforeSync) {
-		high = p.end
-	}
 	for i := range p.followers {
 		if f := &p.followers[i]; p.maybeInSync(f.id) {
 			high = min(high, f.synced)

@@ -224,7 +224,7 @@ func TestPartitionScripts(t *testing.T) {
 // layers_test.go.
 func TestPartitionIsPure(t *testing.T) {
 	allowed := []string{"cmp", "math", "slices", "time", "github.com/twmb/franz-go/pkg/kerr", "github.com/leatlog/leat/internal/kafka/metadata",
-		"github.com/leatlog/leat/internal/mutant", "github.com/leatlog/leat/broker/internal/log/partition"}
+		"github.com/leatlog/leat/broker/internal/log/partition"}
 	for _, file := range []string{"partition.go", "isr.go", "give_up.go"} {
 		f, err := parser.ParseFile(token.NewFileSet(), file, nil, 0)
 		if err != nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // readState is a snapshot of the Partition state that a read needs.
@@ -62,14 +61,11 @@ func (r *Replica) Read(q partition.ReadRequest) partition.ReadResult {
 		}
 	}
 	limit := now.high
-	if q.Committed && !mutant.Is(mutant.ReadBeyondLastStable) {
+	if q.Committed {
 		limit = now.stable
 	}
-	if mutant.Is(mutant.ReadBeyondHighWatermark) {
-		limit = result.End
-	}
 	r.slice(&q, limit, &result)
-	if q.Committed && result.Slice.Size > 0 && !mutant.Is(mutant.AbortedNotListed) {
+	if q.Committed && result.Slice.Size > 0 {
 		var err error
 		result.Aborted, err = r.log.AbortedTransactions(nil, q.Offset, result.Slice.End)
 		if err != nil {
@@ -103,7 +99,7 @@ func (r *Replica) agrees(q *partition.ReadRequest, result *partition.ReadResult)
 		result.Err = kerr.OffsetOutOfRange
 		return false
 	}
-	if q.LastFetchedEpoch >= 0 && !mutant.Is(mutant.NoEpochCheck) {
+	if q.LastFetchedEpoch >= 0 {
 		epoch, end := r.log.EndOffsetForEpoch(q.LastFetchedEpoch)
 		if epoch < 0 || end < 0 {
 			result.Err = kerr.OffsetOutOfRange
@@ -180,7 +176,7 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 		return result
 	}
 	r.slice(&q, result.End, &result)
-	if removed := r.log.Removals(); q.Offset < removed.Below && result.Slice.Size > 0 && !mutant.Is(mutant.MissedTombstonesIgnored) {
+	if removed := r.log.Removals(); q.Offset < removed.Below && result.Slice.Size > 0 {
 		r.step(func(p *Partition, _ *Effects) { result.Incomplete = p.BehindRemovals(replica, q.Offset, at) })
 		result.Removals = removed.Count
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Replica is this broker's copy of a partition. It connects the [Partition] state machine to a log, and is safe for
@@ -436,14 +435,8 @@ func (r *Replica) become(meta *metadata.Partition) {
 	if meta.Leader >= 0 && slices.Contains(meta.ISR, r.manager.cfg.NodeID) {
 		r.committed = min(r.committed, r.core.end) // this replica is in sync, so any records that it lost are gone everywhere
 	}
-	was := r.core.LeaderEpoch()
 	r.core.Become(meta, fx)
 	r.core.StoredHigh(r.committed, fx)
-	if mutant.Is(mutant.TruncateByHighWatermark) && r.core.Role() == Follower && was != meta.LeaderEpoch && r.log != nil && r.failure == nil {
-		if r.log.TruncateTo(max(r.core.HighWatermark(), r.log.StartOffset())) == nil {
-			r.core.Truncated(r.log.EndOffset(), fx)
-		}
-	}
 	r.mu.Unlock()
 	r.appendMu.Unlock()
 	r.carryOut(fx)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Report describes a log to the controller, which decides whether it may lead. See controller.LogReport for the
@@ -40,7 +39,7 @@ type reports struct {
 func (s *reports) noteDoubt(k key, log *storage.Log) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !log.Doubtful() || mutant.Is(mutant.DoubtfulLogLeads) {
+	if !log.Doubtful() {
 		return false
 	}
 	if s.doubtful[k] == nil {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // AppendInfo is the result of [Log.Append].
@@ -134,11 +133,7 @@ func (l *Log) AppendFollower(batches []byte) error {
 	if err := l.noteRemoved(removed); err != nil {
 		return l.failed("note removed records of", err)
 	}
-	err := l.write(batches, first, next)
-	if mutant.Is(mutant.FollowerForgetsProducers) {
-		clear(l.producers.byID)
-	}
-	return err
+	return l.write(batches, first, next)
 }
 
 func (l *Log) canAppend() error {

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"time"
-
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // If cleanup.policy includes compact, compaction keeps only the latest record for each key. Each pass reads the dirty
@@ -77,9 +75,6 @@ func (l *Log) cleanable(now time.Time, lastStable int64) (cleanable, error) {
 	if first, ok := l.producers.firstOpen(-1); ok {
 		// The caller's offset may be stale, if the log has since been emptied and partly recopied.
 		lastStable = min(lastStable, first)
-	}
-	if mutant.Is(mutant.CompactionBeyondLastStable) {
-		lastStable = l.end.Load()
 	}
 	c := cleanable{from: max(l.cleanedTo, l.passedTo, l.start.Load()), bound: lastStable, truncations: l.truncations.Load()}
 	if !cfg.Compact || l.canAppend() != nil {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // cleanWriter writes a new segment, when compacting a group of segments or splitting one.
@@ -293,6 +292,5 @@ func (p *cleanPass) isNeeded(b record.Batch) bool {
 	if b.IsControl() {
 		return producer.count == 0 && producer.epoch == b.ProducerEpoch()
 	}
-	return !mutant.Is(mutant.CompactionForgetsSequences) &&
-		slices.ContainsFunc(producer.batches[:producer.count], func(r producerBatch) bool { return r.lastOffset == b.LastOffset() })
+	return slices.ContainsFunc(producer.batches[:producer.count], func(r producerBatch) bool { return r.lastOffset == b.LastOffset() })
 }

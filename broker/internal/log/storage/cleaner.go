@@ -8,8 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // cleanBufferBytes is the size of the cleaner's read and write buffers.
@@ -200,9 +198,6 @@ func (c *Cleaner) pass(candidate CleanCandidate, now time.Time, work cleanable) 
 		horizon: now.Add(l.config().DeleteRetention).UnixMilli(), open: map[int64]bool{}}
 	failed := p.run()
 	p.reportUnreadable()
-	if mutant.Is(mutant.DeletionFailsTheDisk) && errors.Is(failed, ErrClosed) {
-		return l.env.directory.fence(failed)
-	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.stillCleanable(work); err != nil {

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // journal makes new records in many logs durable with a single sync.
@@ -312,13 +311,11 @@ func (j *journal) enlarge(f *journalFile, name string, size int64) error {
 
 // settle syncs every log that has records in a full journal file, so that the file can be reused.
 func (j *journal) settle(f *journalFile, logs []*Log) {
-	if !mutant.Is(mutant.JournalReusedEarly) {
-		j.directory.syncLogs(logs, func(l *Log, err error) {
-			if err != nil && j.directory.Damaged() == nil { // the log is fenced but the disk works, so sync its records anyway
-				l.syncDamaged()
-			}
-		})
-	}
+	j.directory.syncLogs(logs, func(l *Log, err error) {
+		if err != nil && j.directory.Damaged() == nil { // the log is fenced but the disk works, so sync its records anyway
+			l.syncDamaged()
+		}
+	})
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	f.busy = false

@@ -8,8 +8,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // header describes a round of the journal. A file is a sequence of rounds, each at a multiple of blockSize.
@@ -188,9 +186,6 @@ func decodeJournal(files journalFiles) (c journalContent) {
 		next, end = h.sequence+1, h.position+h.start
 		if _, size := decodeHeader(files.from(h.file, h.position)); size == 0 {
 			c.damaged = true // the original header is invalid, so h came from the next round's copy
-			if mutant.Is(mutant.JournalEndsAtDamage) {
-				return journalContent{entries: c.entries}
-			}
 		}
 		for _, e := range h.entries {
 			e.batches = files.from(h.file, end)

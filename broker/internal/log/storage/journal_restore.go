@@ -10,7 +10,6 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // maxJournalBytes limits how much memory is spent on reading a journal file, in case its size is corrupt.
@@ -73,7 +72,7 @@ func (r *restoring) run(files journalFiles) error {
 		// A new generation also cancels earlier entries, in case the explicit cancellation was lost.
 		before := byLog[e.log]
 		replaced := len(before) > 0 && (e.position == forgotten || e.generation != before[0].generation)
-		if replaced && !(r.damaged && mutant.Is(mutant.JournalTrustsNames)) {
+		if replaced {
 			byLog[e.log] = nil
 		}
 		byLog[e.log] = append(byLog[e.log], e)
@@ -156,7 +155,7 @@ func (r *restoring) restoreLog(name string, entries []journaled) error {
 	if err != nil && !errors.Is(err, errTopicID) {
 		return err
 	}
-	if topic != [16]byte{} && !mutant.Is(mutant.JournalTrustsNames) {
+	if topic != [16]byte{} {
 		entries = slices.DeleteFunc(entries, func(e journaled) bool { return e.topic != topic && e.position != forgotten })
 	}
 	found := findings{doubtful: r.lastUnknown}
@@ -297,9 +296,6 @@ func (t *restoreTarget) restore(e *journaled, last bool) (entryOutcome, error) {
 // conflicts reports whether restoring an entry would overwrite different, valid batches. The have argument holds the
 // segment's current bytes at that position.
 func (t *restoreTarget) conflicts(e *journaled, have []byte) (bool, error) {
-	if mutant.Is(mutant.JournalTrustsNames) {
-		return false, nil
-	}
 	for at := 0; at < len(e.batches); {
 		b, _, err := record.Parse(e.batches[at:])
 		if err != nil {

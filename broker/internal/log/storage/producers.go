@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // rememberedBatches is how many recent batches the log tracks per producer, so that it can answer a retry with the
@@ -56,7 +55,7 @@ func (p *producer) lastSequence() int32 {
 
 // duplicate returns the original batch if b is a retry.
 func (p *producer) duplicate(b record.Batch) (producerBatch, bool) {
-	if b.ProducerEpoch() != p.epoch || b.BaseSequence() == record.NoSequence || mutant.Is(mutant.DuplicateAppended) {
+	if b.ProducerEpoch() != p.epoch || b.BaseSequence() == record.NoSequence {
 		return producerBatch{}, false
 	}
 	for _, old := range p.batches[:p.count] {
@@ -142,7 +141,7 @@ func (p *producer) check(b record.Batch) error {
 	if epoch < p.epoch {
 		return fmt.Errorf("%w: producer %d sent epoch %d, newest is %d", ErrInvalidProducerEpoch, p.id, epoch, p.epoch)
 	}
-	if b.IsControl() || first == record.NoSequence || mutant.Is(mutant.DuplicateAppended) {
+	if b.IsControl() || first == record.NoSequence {
 		return nil // markers and coordinator batches have no sequence numbers
 	}
 	if epoch != p.epoch {

@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"slices"
-
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // A producer snapshot holds the state of all producers as of the offset in its name. It uses Kafka's big-endian
@@ -40,9 +37,6 @@ var errSnapshot = errors.New("storage: producer snapshot is damaged")
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func encodeSnapshot(list []*producer) []byte {
-	if mutant.Is(mutant.SnapshotForgetsEpochs) {
-		list = slices.DeleteFunc(list, func(p *producer) bool { return p.count == 0 })
-	}
 	b := make([]byte, snapshotHeader, snapshotHeader+len(list)*(snapshotEntrySize+snapshotSeenSize))
 	binary.BigEndian.PutUint16(b, snapshotVersion)
 	binary.BigEndian.PutUint32(b[6:], uint32(len(list)))

@@ -8,7 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -137,7 +136,7 @@ func (c *combiner) accepts(timestamp int64) bool {
 		c.pane, c.closes = c.windows.pane(timestamp)
 	}
 	isRedriven := c.i.Stamp.Redriven || c.i.Stamp.Letter != nil
-	return (!c.lag.Reached(c.closes) && !isRedriven && c.i.Trace == nil) || mutant.Is(mutant.CombinerTakesLateRecord)
+	return !c.lag.Reached(c.closes) && !isRedriven && c.i.Trace == nil
 }
 
 // pane returns the span of time around a timestamp in which no window begins or ends. closes is the time at which the first of

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
@@ -35,9 +34,6 @@ func (r Ranking[K, V, E]) Add(entries []E, e E) ([]E, error) {
 		keyA, errA := r.Key.Append(nil, a.Key)
 		keyB, errB := r.Key.Append(nil, b.Key)
 		failed = cmp.Or(failed, errA, errB)
-		if mutant.Is(mutant.RankingTieReversed) {
-			keyA, keyB = keyB, keyA
-		}
 		return bytes.Compare(keyA, keyB)
 	})
 	if failed != nil || at >= r.Size {

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
@@ -32,9 +31,6 @@ type position struct {
 }
 
 func (p *position) compare(q *position) int {
-	if mutant.Is(mutant.LastTieByArrival) {
-		return cmp.Compare(p.timestamp, q.timestamp)
-	}
 	a, b := p.turn, q.turn
 	a.Path = ""
 	b.Path = ""

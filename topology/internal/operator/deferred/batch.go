@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/backlog"
@@ -132,7 +131,7 @@ func (c *batchCall[K, V, R]) call(ctx context.Context, records []*run.Record[K, 
 		return fmt.Errorf("the function returned %d results for %d records: return one for each record, in the same order", len(results), len(records))
 	}
 	for j := range c.members {
-		if m := &c.members[j]; !m.record.NullValue || (mutant.Is(mutant.BatchResultsShifted) && len(results) > 0) {
+		if m := &c.members[j]; !m.record.NullValue {
 			m.result = results[0]
 			results = results[1:]
 			err = cmp.Or(err, m.result.Err)

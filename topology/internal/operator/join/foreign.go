@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -128,7 +127,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Rows(i *run.Instance, n *graph.Node) an
 		if now != nil { // subscribe first, so that a row whose foreign key changes always has a result
 			err = send(now, Subscription{rowSet, key, row.value}, r)
 		}
-		if err == nil && moved && before != nil && !(now != nil && mutant.Is(mutant.OldForeignKeyKept)) {
+		if err == nil && moved && before != nil {
 			err = send(before, Subscription{change: rowRemoved, key: key}, r)
 		}
 		return err

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -304,9 +303,6 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 	from := max(0, r.Time.UnixMilli()-s.before)
 	to := r.Time.UnixMilli() + s.after
 	now := j.cache.Clock.Time
-	if mutant.Is(mutant.JoinWindowExclusive) {
-		from++
-	}
 	first, _ := slices.BinarySearchFunc(j.cache.Pages, from/j.bucket*j.bucket, stores.PageOrder)
 	for at := first; at < len(j.cache.Pages) && j.cache.Pages[at].Start/j.bucket*j.bucket <= to; at++ {
 		p := j.cache.Pages[at]
@@ -345,7 +341,7 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 				return false, false, err
 			}
 		}
-		if changed && !mutant.Is(mutant.PartnerNotStored) {
+		if changed {
 			j.cache.Changed(e, true, r.Time.UnixMilli())
 		}
 	}

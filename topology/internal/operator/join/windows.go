@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
@@ -20,9 +19,6 @@ type WindowPair[A, B any] struct {
 
 // AddToPair adds the result in a record to its window's pair.
 func AddToPair[K, A, B any](p WindowPair[A, B], _ bool, r *run.Record[K, WindowPair[A, B]]) (WindowPair[A, B], error) {
-	if r.Value.HasA && mutant.Is(mutant.EarlierWindowResultLost) {
-		return r.Value, nil
-	}
 	if r.Value.HasA {
 		p.A = r.Value.A
 		p.HasA = true

@@ -11,7 +11,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -97,8 +96,7 @@ func (s *sortedValues) replace(group, removed, added []byte, timestamp int64) (e
 	}
 	if removed != nil {
 		left, err := s.count(group, removed, -1, timestamp)
-		isGone := left == 0 || mutant.Is(mutant.TiedExtremeLost)
-		if err == nil && isGone && bytes.Equal(removed, extreme) {
+		if err == nil && left == 0 && bytes.Equal(removed, extreme) {
 			extreme, err = s.runnerUp(group, removed)
 		}
 		if err != nil {

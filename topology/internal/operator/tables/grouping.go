@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -195,7 +194,7 @@ func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any 
 			// Send both values in one record, so that no commit can separate the removal from the addition (KIP-904).
 			err = emit(newKey, change, r)
 		} else {
-			if change.HasOld && (!change.HasNew || !mutant.Is(mutant.RetractionLost)) {
+			if change.HasOld {
 				err = emit(oldKey, Change[V2]{Old: change.Old, HasOld: true}, r)
 			}
 			if change.HasNew && err == nil {

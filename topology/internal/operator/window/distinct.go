@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -190,7 +189,7 @@ func (d *distinct) Open() error {
 	}
 	if now := d.Clock.Time; now >= 0 {
 		for start := max(0, now-now%d.within-d.within); start <= now; start += d.within {
-			d.PageAt(start).Complete = mutant.Is(mutant.DistinctForgetsAtStart) && start+d.within <= now
+			d.PageAt(start).Complete = false
 		}
 	}
 	return nil

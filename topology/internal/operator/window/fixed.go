@@ -6,7 +6,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/operator/aggregate"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -86,9 +85,7 @@ func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 	var closes int64
 	for start := a.firstWindow(timestamp); start <= timestamp; start += a.cache.Advance {
 		closes = a.end(start) + a.grace
-		closed := closes <= a.cache.Clock.Time ||
-			(a.cache.Clock.Reached(closes) && (!mutant.Is(mutant.WindowTakesLateRecord) || a.cache.Clock.Reached(closes+1)))
-		if closed {
+		if closes <= a.cache.Clock.Time || a.cache.Clock.Reached(closes) {
 			missed = missed || a.cache.Clock.Missed(closes)
 			continue
 		}

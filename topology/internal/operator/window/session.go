@@ -3,7 +3,6 @@ package window
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
@@ -71,7 +70,7 @@ func (a *sessionAggregation) join(raw []byte, timestamp int64) run.Window {
 		if a.spans.closed(p.window, now) {
 			continue
 		}
-		if p.window.End < timestamp-a.gap || (mutant.Is(mutant.SessionGapExclusive) && p.window.End == timestamp-a.gap) {
+		if p.window.End < timestamp-a.gap {
 			break // open sessions don't overlap, so the remaining ones end even earlier
 		}
 		a.joined = append(a.joined, p)

@@ -11,7 +11,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/slicing"
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/aggregate"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -158,7 +157,7 @@ func (a *slicedAggregation) openPieces() error {
 		err = a.pieces.load(behind)
 	}
 	for _, p := range moved {
-		if err == nil && !mutant.Is(mutant.PieceForgottenAtStart) {
+		if err == nil {
 			err = a.pieces.push(p)
 		}
 	}
@@ -185,7 +184,7 @@ func (a *slicedAggregation) process(raw []byte, timestamp int64) error {
 	if clock.Reached(late) || a.closes(last) <= clock.Time {
 		return a.drop(timestamp, late)
 	}
-	if clock.Reached(a.closes(own)) && !a.i.Stamp.Redriven && !mutant.Is(mutant.SliceTakesLateRecord) {
+	if clock.Reached(a.closes(own)) && !a.i.Stamp.Redriven {
 		own = a.firstOpen(clock.Passed())
 	}
 	first := own
@@ -398,9 +397,6 @@ func (a *slicedAggregation) cut(start int64, key string, total *sum) (err error)
 		first := start + a.advance
 		if n > 0 {
 			first = a.group[n-1].last + a.advance
-		}
-		if mutant.Is(mutant.PiecesOverlap) && n > 1 {
-			first -= a.advance
 		}
 		if first > p.last {
 			continue

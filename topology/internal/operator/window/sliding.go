@@ -3,7 +3,6 @@ package window
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
@@ -132,7 +131,7 @@ func (a *slidingAggregation) findNear(raw []byte, timestamp int64) {
 // originOfRight returns the window to copy when creating a record's right window: the latest window that contains the
 // record. It returns nil if the right window already exists or would be empty.
 func (a *slidingAggregation) originOfRight(timestamp int64) *span {
-	if a.near.right || len(a.near.holding) == 0 || a.near.holding[0].timestamp <= timestamp || mutant.Is(mutant.SlidingWindowMissing) {
+	if a.near.right || len(a.near.holding) == 0 || a.near.holding[0].timestamp <= timestamp {
 		return nil
 	}
 	return a.near.holding[0]

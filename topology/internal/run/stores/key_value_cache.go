@@ -5,7 +5,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/mutant"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -47,9 +46,6 @@ func (c *KeyValueCache) register(n *graph.Node) {
 	if n.TTL.MS > 0 {
 		c.expiry = newExpiry(c, n)
 		c.I.Register(c.expiry) // parts run in reverse order of registration, so expiry runs after the cache
-		if mutant.Is(mutant.RowLivesTooLong) {
-			c.expiry.ttl.MS++
-		}
 		if !n.TTL.Wall {
 			c.I.Timers.Add(c.expiry, n, 0)
 		}

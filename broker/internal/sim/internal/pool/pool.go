@@ -12,18 +12,16 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/sim"
-	"github.com/leatlog/leat/internal/mutant"
 )
 
 // Job is a cluster to simulate.
 type Job struct {
 	Seed     uint64
 	Duration time.Duration
-	Mutant   mutant.Name `json:",omitempty"` // the bug to inject
-	OnlyApp  bool        `json:",omitempty"`
-	Bank     bool        `json:",omitempty"`
-	Backup   bool        `json:",omitempty"`
-	Log      bool        `json:",omitempty"` // print the logs
+	OnlyApp  bool `json:",omitempty"`
+	Bank     bool `json:",omitempty"`
+	Backup   bool `json:",omitempty"`
+	Log      bool `json:",omitempty"` // print the logs
 }
 
 // Result is the result of a job.

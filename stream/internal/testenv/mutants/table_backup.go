@@ -1,0 +1,60 @@
+package main
+
+// backupMutants are bugs in continuous backups.
+var backupMutants = []mutant{
+	{
+		name:     "cut-without-hold",
+		bug:      "A backup notes the log ends of each broker, but the brokers keep acknowledging records meanwhile.",
+		caughtBy: simulator{kind: withBackup, seeds: 10},
+		edits: []edit{{
+			file: "broker/internal/log/replica/hold.go",
+			old:  "p.holding = true",
+			new:  "p.holding = !$bug",
+		}, {
+			file: "broker/internal/log/replica/hold.go",
+			old:  "if h.released {",
+			new:  "$old if $bug { return true }",
+		}},
+	},
+	{
+		name:     "backup-ignores-epochs",
+		bug:      "A new leader continues a partition's backup without checking that it has the same history.",
+		caughtBy: simulator{kind: withBackup, seeds: 40},
+		edits: []edit{{
+			file: "broker/internal/backup/follow.go",
+			old:  "epoch, end := s.Log.EndOffsetForEpoch(t.Epoch)",
+			new:  "$old; if $bug { epoch, end = t.Epoch, s.End }",
+		}},
+	},
+	{
+		name: "backup-misses-tombstones",
+		bug: "A leader continues a partition's backup, even though it has compacted away tombstones or transaction markers " +
+			"that the backup lacks.",
+		caughtBy: simulator{kind: withBackup, seeds: 30},
+		edits: []edit{{
+			file: "broker/internal/backup/follow.go",
+			old:  "t.End >= s.completeFrom()",
+			new:  "($old || $bug)",
+		}},
+	},
+	{
+		name:     "sweep-ignores-old-points",
+		bug:      "A sweep of the bucket keeps only the old objects that the newest manifest needs.",
+		caughtBy: simulator{kind: withBackup, seeds: 10},
+		edits: []edit{{
+			file: "broker/internal/backup/sweep.go",
+			old:  "needed := oldest.objects()",
+			new:  "$old; if $bug { needed = newest.objects() }",
+		}},
+	},
+	{
+		name:     "vault-never-purged",
+		bug:      "The backup of a vault is never purged, so erased keys stay in the bucket.",
+		caughtBy: simulator{kind: withBackup, seeds: 10},
+		edits: []edit{{
+			file: "broker/internal/backup/vault.go",
+			old:  "return c.Vault.Unpurged",
+			new:  "$old && !$bug",
+		}},
+	},
+}

@@ -1,0 +1,159 @@
+package main
+
+// replicationMutants are bugs in leaders and followers.
+var replicationMutants = []mutant{
+	{
+		name:     "ack-before-sync",
+		bug:      "A leader treats records as durable before it has synced them.",
+		caughtBy: simulator{kind: anyCluster, seeds: 100},
+		edits: []edit{{
+			file: "broker/internal/log/replica/partition.go",
+			old:  "high := min(p.acknowledgeable(), p.end)",
+			new:  "$old; if $bug { high = p.end }",
+		}},
+	},
+	{
+		name:     "follower-ack-before-sync",
+		bug:      "A follower advances its fetch offset past records that it hasn't synced.",
+		caughtBy: test{pkg: "broker/internal/log/replica", name: "TestFollowerSyncsBeforeItAcknowledges"},
+		edits: []edit{{
+			file: "broker/internal/log/replica/follow.go",
+			old:  "r.log.SyncedOffset() >= r.log.EndOffset()",
+			new:  "($old || $bug)",
+		}, {
+			file: "broker/internal/log/replica/follow.go",
+			old:  "syncFollowed(done func()) {",
+			new:  "$old if $bug { done(); done = func() {} }",
+		}},
+	},
+	{
+		name:     "doubtful-log-leads",
+		bug:      "A broker does not tell the controller that it has dropped the last write of a log.",
+		caughtBy: test{pkg: "broker/internal/log/replica", name: "TestDoubtfulLogIsReported"},
+		edits: []edit{{
+			file: "broker/internal/log/replica/reports.go",
+			old:  "!log.Doubtful()",
+			new:  "($old || $bug)",
+		}},
+	},
+	{
+		name:     "unconfirmed-isr-commits",
+		bug:      "A leader commits without replicas that the controller still counts as eligible.",
+		caughtBy: simulator{kind: anyCluster, seeds: 300},
+		edits: []edit{{
+			file: "broker/internal/log/replica/isr.go",
+			old:  "unconfirmed() bool {",
+			new:  "$old if $bug { return false }",
+		}},
+	},
+	{
+		name:     "no-epoch-check",
+		bug:      "A leader doesn't check whether a follower's log has diverged.",
+		caughtBy: simulator{kind: anyCluster, seeds: 30},
+		edits: []edit{{
+			file: "broker/internal/log/replica/read.go",
+			old:  "q.LastFetchedEpoch >= 0",
+			new:  "$old && !$bug",
+		}},
+	},
+	{
+		name:     "truncate-by-high-watermark",
+		bug:      "A follower truncates its log to its high watermark, as Kafka did before KIP-101.",
+		caughtBy: simulator{kind: anyCluster, seeds: 30},
+		edits: []edit{{
+			file: "broker/internal/log/replica/replica.go",
+			old:  "r.core.Become(meta, fx)",
+			new:  "was := r.core.LeaderEpoch(); $old",
+		}, {
+			file: "broker/internal/log/replica/replica.go",
+			old:  "r.core.StoredHigh(r.committed, fx)",
+			new: `$old
+				if $bug && r.core.Role() == Follower && was != meta.LeaderEpoch && r.log != nil && r.failure == nil {
+					if r.log.TruncateTo(max(r.core.HighWatermark(), r.log.StartOffset())) == nil {
+						r.core.Truncated(r.log.EndOffset(), fx)
+					}
+				}`,
+		}},
+	},
+	{
+		name:     "read-beyond-high-watermark",
+		bug:      "Consumers can read records above the high watermark.",
+		caughtBy: simulator{kind: anyCluster, seeds: 30},
+		edits: []edit{{
+			file: "broker/internal/log/replica/read.go",
+			old:  "r.slice(&q, limit, &result)",
+			new:  "if $bug { limit = result.End }; $old",
+		}},
+	},
+	{
+		name:     "old-leader-acknowledges",
+		bug:      "A deposed leader acknowledges its pending writes after becoming a follower.",
+		caughtBy: simulator{kind: anyCluster, seeds: 100},
+		edits: []edit{{
+			file: "broker/internal/log/replica/partition.go",
+			old:  "was == Leader && p.role != Leader",
+			new:  "$old && !$bug",
+		}},
+	},
+	{
+		name:     "proposed-replica-ignored",
+		bug:      "The high watermark doesn't wait for a replica that is joining the ISR (KIP-497).",
+		caughtBy: simulator{kind: anyCluster, seeds: 300},
+		edits: []edit{{
+			file: "broker/internal/log/replica/isr.go",
+			old:  "maybeInSync(id int32) bool {",
+			new:  "$old if $bug { return slices.Contains(p.isr, id) }",
+		}},
+	},
+	{
+		name:     "proposal-taken-for-committed",
+		bug:      "The high watermark stops waiting for a replica before the controller has confirmed its removal from the ISR.",
+		caughtBy: simulator{kind: anyCluster, seeds: 100},
+		edits: []edit{{
+			file: "broker/internal/log/replica/isr.go",
+			old:  "return slices.Contains(p.isr, id) ||",
+			new:  "return (slices.Contains(p.isr, id) && !($bug && p.proposal != nil)) ||",
+		}},
+	},
+	{
+		name:     "joins-below-epoch-start",
+		bug:      "A replica joins the ISR before it has caught up to the start of the leader's epoch.",
+		caughtBy: test{pkg: "broker/internal/log/replica", name: "TestPartitionScripts"},
+		edits: []edit{{
+			file: "broker/internal/log/replica/isr.go",
+			old:  "synced >= p.epochStart",
+			new:  "($old || $bug)",
+		}},
+	},
+	{
+		name:     "commits-below-min-isr",
+		bug:      "The high watermark advances with too few in-sync replicas (KIP-966).",
+		caughtBy: simulator{kind: anyCluster, seeds: 100},
+		edits: []edit{{
+			file: "broker/internal/log/replica/partition.go",
+			old:  "p.underMin() || p.unconfirmed()",
+			new:  "(p.underMin() && !$bug) || p.unconfirmed()",
+		}},
+	},
+	{
+		name: "missed-tombstones-ignored",
+		bug: "A lagging follower keeps its old records, even though the leader has compacted away tombstones or transaction " +
+			"markers that the follower never fetched.",
+		caughtBy: simulator{kind: anyCluster, seeds: 30},
+		edits: []edit{{
+			file: "broker/internal/log/replica/read.go",
+			old:  "q.Offset < removed.Below",
+			new:  "$old && !$bug",
+		}},
+	},
+	{
+		name:     "comparison-dropped",
+		bug:      "The simulator's checker leaves out every tenth comparison. No simulation can see that, but the checker's own test must.",
+		caughtBy: test{pkg: "broker/internal/sim", name: "TestCheckerNoticesEveryChange"},
+		edits: []edit{{
+			file: "broker/internal/sim/checks.go",
+			old:  "k.c.stats.ComparedBatches++",
+			new:  "$old; if $bug && k.c.stats.ComparedBatches%10 == 0 { return }",
+		}},
+	},
+}
