@@ -13,10 +13,10 @@ const movedTopic = "moved"
 
 // admin creates and deletes topics, and moves replicas.
 type admin struct {
-	client     *client
+	client     *Client
 	made       int
-	asker      *client  // asks whether topics exist
-	writer     *client  // writes to the topics
+	asker      *Client  // asks whether topics exist
+	writer     *Client  // writes to the topics
 	last       string   // the topic that was created or deleted last
 	steps      int      // incremented when a creation or deletion starts or finishes
 	recoveries int      // number of quorum recoveries when the last change started
@@ -29,15 +29,15 @@ func (x *admin) run() {
 	c.outside.Go(x.look)
 	c.outside.Go(x.scribble)
 	for {
-		pause := c.s.between(100*time.Millisecond, 3*time.Second)
-		if c.s.random.IntN(3) > 0 {
+		pause := c.s.Between(100*time.Millisecond, 3*time.Second)
+		if c.s.Random.IntN(3) > 0 {
 			pause /= 10
 		}
-		c.s.sleep(pause)
+		c.s.Sleep(pause)
 		if c.healed {
 			continue
 		}
-		switch n := c.s.random.IntN(4); {
+		switch n := c.s.Random.IntN(4); {
 		case n == 0:
 			x.create()
 		case n == 1:
@@ -54,7 +54,7 @@ func (x *admin) create() {
 	c := x.client.c
 	x.made++
 	name := fmt.Sprint(scratchPrefix, x.made)
-	if len(x.gone) > 0 && c.s.random.IntN(2) == 0 {
+	if len(x.gone) > 0 && c.s.Random.IntN(2) == 0 {
 		name = x.gone[0]
 		x.gone = x.gone[1:]
 	}
@@ -76,7 +76,7 @@ func (x *admin) remove() {
 	if len(x.exists) == 0 {
 		return
 	}
-	n := c.s.random.IntN(len(x.exists))
+	n := c.s.Random.IntN(len(x.exists))
 	name := x.exists[n]
 	c.awaitCompaction(name)
 	x.exists = append(x.exists[:n], x.exists[n+1:]...)
@@ -137,7 +137,7 @@ func creation(name string, partitions int32, minISR int, configs ...[2]string) *
 func (x *admin) look() {
 	c := x.client.c
 	for {
-		c.s.sleep(c.s.between(50*time.Millisecond, 300*time.Millisecond))
+		c.s.Sleep(c.s.Between(50*time.Millisecond, 300*time.Millisecond))
 		steps := x.steps
 		exists, known := c.checks.topics[x.last]
 		if !known {
@@ -154,7 +154,7 @@ func (x *admin) look() {
 		}
 		switch code := response.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode; {
 		case code == 0 && exists, code == kerr.TopicAlreadyExists.Code && !exists:
-			c.fail("I8: an active controller reports the wrong state of topic %s: exists %v, acknowledged %v", x.last, !exists, exists)
+			c.Fail("I8: an active controller reports the wrong state of topic %s: exists %v, acknowledged %v", x.last, !exists, exists)
 		case code == 0 || code == kerr.TopicAlreadyExists.Code:
 			c.stats.TopicsLookedFor++
 		}
@@ -181,15 +181,15 @@ func (x *admin) move() {
 	t := kmsg.NewAlterPartitionAssignmentsRequestTopic()
 	t.Topic = movedTopic
 	p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
-	p.Partition = c.s.random.Int32N(2)
+	p.Partition = c.s.Random.Int32N(2)
 	nodes := nodeCount
-	if len(x.exists) > 0 && c.s.random.IntN(4) == 0 {
-		t.Topic = x.exists[c.s.random.IntN(len(x.exists))]
+	if len(x.exists) > 0 && c.s.Random.IntN(4) == 0 {
+		t.Topic = x.exists[c.s.Random.IntN(len(x.exists))]
 		p.Partition = 0
 	} else if c.guest.usable() {
 		nodes = guestID
 	}
-	for _, n := range c.s.random.Perm(nodes)[:1+c.s.random.IntN(nodeCount)] {
+	for _, n := range c.s.Random.Perm(nodes)[:1+c.s.Random.IntN(nodeCount)] {
 		p.Replicas = append(p.Replicas, int32(n)+1)
 	}
 	t.Partitions = append(t.Partitions, p)
@@ -206,7 +206,7 @@ func (k *checks) topicsAreAs() {
 		image := k.c.nodes[id].Log.Published()
 		for name, there := range k.topics {
 			if _, ok := image.Topic(name); ok != there {
-				k.c.fail("I8: node %d: wrong state of topic %s: exists %v, acknowledged %v", id, name, ok, there)
+				k.c.Fail("I8: node %d: wrong state of topic %s: exists %v, acknowledged %v", id, name, ok, there)
 			}
 		}
 	}

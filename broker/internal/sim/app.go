@@ -14,12 +14,12 @@ import (
 
 const (
 	appName       = "app"
-	appPartitions = 2 // partitions per topic
+	AppPartitions = 2 // partitions per topic
 )
 
 // streamApp is a simulated stream app. It holds the state that all of the app's processes share.
 type streamApp struct {
-	*watchedGroup
+	*Group
 	c       *Cluster
 	program program
 	plan    *plan.Physical
@@ -60,7 +60,7 @@ type program interface {
 
 // newStreamApp returns an app without processes.
 func newStreamApp(c *Cluster) (*streamApp, error) {
-	a := &streamApp{c: c, clock: func() func() time.Time { return c.s.time }, reportedEnds: map[kafka.Partition]int64{}}
+	a := &streamApp{c: c, clock: func() func() time.Time { return c.s.Time }, reportedEnds: map[kafka.Partition]int64{}}
 	switch {
 	case c.cfg.Bank:
 		a.program = newBank(a)
@@ -76,7 +76,7 @@ func newStreamApp(c *Cluster) (*streamApp, error) {
 	a.plan = plan.Open(compiled)
 	existing := map[string]int32{}
 	for _, name := range a.plan.ExternalTopics() {
-		existing[name] = appPartitions
+		existing[name] = AppPartitions
 	}
 	a.layout, err = assign.NewLayout(a.plan, appName, existing)
 	return a, err
@@ -103,7 +103,7 @@ func (c *Cluster) appTopics() []string {
 	}
 	app, err := newStreamApp(c)
 	if err != nil {
-		c.fail("I7: %v", err)
+		c.Fail("I7: %v", err)
 		return nil
 	}
 	c.app = app
@@ -116,15 +116,15 @@ func (c *Cluster) startApp() {
 	if a == nil {
 		return
 	}
-	a.commitInterval = s.between(300*time.Millisecond, 1500*time.Millisecond)
-	if s.chance(250) {
+	a.commitInterval = s.Between(300*time.Millisecond, 1500*time.Millisecond)
+	if s.Chance(250) {
 		a.commitInterval /= 10 // short enough that a backlog makes the worker postpone commits
 	}
-	a.goal = assign.Goal{Tasks: a.layout.Tasks, Standbys: s.random.IntN(2), WarmUps: 2, AcceptableLag: 20 << s.random.IntN(8)}
-	a.watchedGroup = c.watchGroup(appName, 0, a.sources()...)
+	a.goal = assign.Goal{Tasks: a.layout.Tasks, Standbys: s.Random.IntN(2), WarmUps: 2, AcceptableLag: 20 << s.Random.IntN(8)}
+	a.Group = c.watchGroup(appName, 0, a.sources()...)
 	a.classic = true
-	if s.chance(500) {
-		x := c.newClient()
+	if s.Chance(500) {
+		x := c.NewClient()
 		c.outside.Go(func() { a.abandonTransactions(x) })
 	}
 	a.program.start()
@@ -134,15 +134,15 @@ func (c *Cluster) startApp() {
 func (a *streamApp) startHosts(count int) {
 	c := a.c
 	for n := range count {
-		h := &appHost{app: a, client: c.newClient(), name: fmt.Sprintf("%s-%d", appName, n), static: c.s.chance(500), spare: n == 2}
+		h := &appHost{app: a, client: c.NewClient(), name: fmt.Sprintf("%s-%d", appName, n), static: c.s.Chance(500), spare: n == 2}
 		a.hosts = append(a.hosts, h)
 		c.outside.Go(h.live)
 	}
 }
 
 // deliverAll sends input batches, retrying until all are acknowledged.
-func (x *client) deliverAll(batches ...*outgoing) {
-	for s := x.c.s; len(batches) > 0; s.sleep(s.between(time.Millisecond, 50*time.Millisecond)) {
-		batches, _ = x.deliver(nil, batches)
+func (x *Client) deliverAll(batches ...*Batch) {
+	for s := x.c.s; len(batches) > 0; s.Sleep(s.Between(time.Millisecond, 50*time.Millisecond)) {
+		batches, _ = x.Deliver(nil, batches)
 	}
 }

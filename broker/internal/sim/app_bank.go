@@ -42,13 +42,13 @@ type bankReply struct {
 	Error   struct{ Code, Reason string }
 	// committed holds the app's committed offsets when a direct reply was sent, to check that the commit came first. It
 	// is nil for a reply from the topic.
-	committed map[topicPartition]int64
+	committed map[TopicPartition]int64
 }
 
 func newBank(a *streamApp) *bank {
 	s := a.c.s
-	b := &bank{streamApp: a, remember: s.between(10*time.Minute, time.Hour), replies: map[string]*bankReply{}}
-	b.entities = bankcase.New(s.between(time.Second, 10*time.Second), eventsource.Remember(b.remember))
+	b := &bank{streamApp: a, remember: s.Between(10*time.Minute, time.Hour), replies: map[string]*bankReply{}}
+	b.entities = bankcase.New(s.Between(time.Second, 10*time.Second), eventsource.Remember(b.remember))
 	a.clock = b.newClock
 	a.listeners = bankListeners{b}
 	return b
@@ -62,11 +62,11 @@ func (a *bank) start() {
 	a.startHosts(3)
 	for n := range 4 {
 		x := a.newCaller()
-		caller := bankcase.NewCaller(fmt.Sprint("caller", n), rand.New(rand.NewPCG(s.random.Uint64(), 0)))
+		caller := bankcase.NewCaller(fmt.Sprint("caller", n), rand.New(rand.NewPCG(s.Random.Uint64(), 0)))
 		c.outside.Go(func() { x.run(caller) })
 	}
-	for _, tp := range partitionsOf([]string{bankcase.Accounts + "-replies", bankcase.Transfers + "-replies"}) {
-		x := c.newClient()
+	for _, tp := range PartitionsOf([]string{bankcase.Accounts + "-replies", bankcase.Transfers + "-replies"}) {
+		x := c.NewClient()
 		c.outside.Go(func() { a.readReplies(x, tp) })
 	}
 	c.outside.Go(a.newCaller().repeatOldRecords)
@@ -116,12 +116,12 @@ func (a *bank) events() bankcase.Events {
 	all := bankcase.Events{}
 	for _, name := range bankcase.Names {
 		topic := a.entities[name].Events()
-		for _, tp := range partitionsOf([]string{topic.Name}) {
+		for _, tp := range PartitionsOf([]string{topic.Name}) {
 			records, _ := a.c.checks.committedSoFar(tp) // ignore open transactions, which waitsFor checks
 			for _, r := range records {
 				e, err := topic.Value.Decode(r.Value)
 				if err != nil {
-					a.c.fail("I13: %v at offset %d: %v", tp, r.Offset, err)
+					a.c.Fail("I13: %v at offset %d: %v", tp, r.Offset, err)
 					return nil
 				}
 				all[name] = append(all[name], e)
@@ -133,38 +133,38 @@ func (a *bank) events() bankcase.Events {
 
 func (a *bank) checkOutput() {
 	for _, violation := range bankcase.Check(a.calls, a.final, a.events()) {
-		a.c.fail("I13: %s", violation)
+		a.c.Fail("I13: %s", violation)
 	}
 	a.c.stats.CallsChecked += len(a.calls)
 }
 
 // readReplies passes the replies in a partition to the calls that wait for them.
-func (a *bank) readReplies(x *client, tp topicPartition) {
+func (a *bank) readReplies(x *Client, tp TopicPartition) {
 	for s, next := a.c.s, int64(0); ; {
 		got := x.read(tp, next, readCommitted, time.Second)
 		if got == nil {
-			s.sleep(s.between(20*time.Millisecond, 500*time.Millisecond))
+			s.Sleep(s.Between(20*time.Millisecond, 500*time.Millisecond))
 		}
-		if got == nil || len(got.batches) == 0 {
+		if got == nil || len(got.Batches) == 0 {
 			continue
 		}
-		for _, r := range got.committed() {
+		for _, r := range got.Committed() {
 			if len(r.Headers) > 0 {
 				a.takeReply(string(r.Headers[0].Value), r.Value, nil)
 			}
 		}
-		next = got.next()
+		next = got.Next()
 	}
 }
 
 // takeReply delivers a reply, if its call is still waiting.
-func (a *bank) takeReply(call string, value []byte, committed map[topicPartition]int64) {
+func (a *bank) takeReply(call string, value []byte, committed map[TopicPartition]int64) {
 	if earlier, waits := a.replies[call]; !waits || earlier != nil {
 		return
 	}
 	reply := &bankReply{committed: committed}
 	if err := json.Unmarshal(value, reply); err != nil {
-		a.c.fail("I13: the reply to call %s: %v", call, err)
+		a.c.Fail("I13: the reply to call %s: %v", call, err)
 	}
 	a.replies[call] = reply
 }
@@ -172,13 +172,13 @@ func (a *bank) takeReply(call string, value []byte, committed map[topicPartition
 // headersOf returns a call's headers. Each attempt picks its reply path at random, so a retry may use a different
 // path.
 func (a *bank) headersOf(call string) []record.Header {
-	random := a.c.s.random
+	random := a.c.s.Random
 	headers := []record.Header{{Key: worker.CallHeader, Value: []byte(call)}}
 	if random.IntN(3) > 0 {
 		headers = append(headers, record.Header{Key: worker.ListenerHeader, Value: []byte(call)})
 	}
 	if random.IntN(2) > 0 {
-		headers = append(headers, record.Header{Key: worker.PartitionHeader, Value: fmt.Append(nil, random.Int32N(appPartitions+1))})
+		headers = append(headers, record.Header{Key: worker.PartitionHeader, Value: fmt.Append(nil, random.Int32N(AppPartitions+1))})
 	}
 	return headers
 }
@@ -196,7 +196,7 @@ func (l bankListeners) Find(id string) (worker.Listener, bool) {
 
 // Send delivers a direct reply, but drops one in 20 until the cluster heals.
 func (l bankListeners) Send(r worker.Reply) {
-	if c := l.bank.c; c.healed || c.s.random.IntN(20) > 0 {
+	if c := l.bank.c; c.healed || c.s.Random.IntN(20) > 0 {
 		c.stats.DirectReplies++
 		l.bank.takeReply(r.Call, r.Value, l.bank.checks.promised())
 	}
@@ -217,13 +217,13 @@ type bankCaller struct {
 }
 
 func (a *bank) newCaller() *bankCaller {
-	return &bankCaller{producer: &producer{client: a.c.newClient(), sequences: map[topicPartition]int32{}}, bank: a}
+	return &bankCaller{producer: &producer{client: a.c.NewClient(), sequences: map[TopicPartition]int32{}}, bank: a}
 }
 
 func (x *bankCaller) run(caller *bankcase.Caller) {
 	a := x.bank
 	s := x.bank.c.s
-	for x.begin(); !a.c.healed; s.sleep(s.between(time.Millisecond, 500*time.Millisecond)) {
+	for x.begin(); !a.c.healed; s.Sleep(s.Between(time.Millisecond, 500*time.Millisecond)) {
 		a.busy++
 		call := x.call(caller.Next())
 		caller.Saw(call)
@@ -258,7 +258,7 @@ func (x *bankCaller) call(c bankcase.Call) bankcase.Call {
 		c.Result = bankcase.Result(reply.Error.Code)
 	case "expired":
 	default:
-		a.c.fail("I13: %+v got the error %+v", c, reply.Error)
+		a.c.Fail("I13: %+v got the error %+v", c, reply.Error)
 	}
 	return c
 }
@@ -272,10 +272,10 @@ func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 	if c.Command != nil {
 		var err error
 		if value, err = a.entities[c.Entity].Commands().Value.Append(nil, eventsource.Command{ID: c.ID, Expect: c.Expect, Data: c.Command}); err != nil {
-			a.c.fail("I13: %v", err)
+			a.c.Fail("I13: %v", err)
 		}
 	}
-	patience := s.between(10*time.Millisecond, 4*time.Second)
+	patience := s.Between(10*time.Millisecond, 4*time.Second)
 	x.tries++
 	name := fmt.Sprint(x.client.address, "-", x.tries)
 	a.replies[name] = nil
@@ -290,7 +290,7 @@ func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 		a.holds--
 	}
 	for end := s.now + patience; a.replies[name] == nil && s.now < end; {
-		s.sleep(10 * time.Millisecond)
+		s.Sleep(10 * time.Millisecond)
 	}
 	a.checkCommitted(stored, a.replies[name])
 	return a.replies[name]
@@ -298,23 +298,23 @@ func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 
 // checkCommitted checks that a direct reply was sent only after its command was committed. The linearizability check
 // would rarely catch an early reply, because after an abort the next owner usually makes the same decision.
-func (a *bank) checkCommitted(command *outgoing, reply *bankReply) {
+func (a *bank) checkCommitted(command *Batch, reply *bankReply) {
 	if reply == nil || reply.committed == nil {
 		return
 	}
-	if next := reply.committed[command.topicPartition]; next <= command.offset {
-		a.c.fail("I13: offset %d of %v was answered while the committed offset was %d", command.offset, command.topicPartition, next)
+	if next := reply.committed[command.TopicPartition]; next <= command.Offset {
+		a.c.Fail("I13: offset %d of %v was answered while the committed offset was %d", command.Offset, command.TopicPartition, next)
 	}
 }
 
 // write produces a record, retrying until it is acknowledged.
-func (x *bankCaller) write(topic string, r record.Record) *outgoing {
-	tp := topicPartition{topic, kafka.PartitionOf(r.Key, appPartitions)}
+func (x *bankCaller) write(topic string, r record.Record) *Batch {
+	tp := TopicPartition{topic, kafka.PartitionOf(r.Key, AppPartitions)}
 	b := record.NewBuilder(record.CodecNone)
 	b.SetProducer(x.id, 0, x.sequences[tp])
 	b.Append(r.Timestamp, r.Key, r.Value, slices.Clone(r.Headers))
 	x.sequences[tp]++
-	batch := &outgoing{topicPartition: tp, batch: b.Build(nil)}
+	batch := &Batch{TopicPartition: tp, Data: b.Build(nil)}
 	x.client.deliverAll(batch)
 	return batch
 }

@@ -21,7 +21,7 @@ const (
 )
 
 // now returns the current calendar time.
-func (a *bank) now() time.Time { return a.c.s.time().Add(a.skipped) }
+func (a *bank) now() time.Time { return a.c.s.Time().Add(a.skipped) }
 
 // newClock returns a clock that jumps back and forth around the calendar time until the cluster heals. Like time.Now,
 // it provides both a wall and a monotonic reading.
@@ -33,10 +33,10 @@ func (a *bank) newClock() func() time.Time {
 		if c.healed {
 			wrong = clockError // run ahead, so that pending timeouts fire soon
 		} else if c.wrongClocks && s.now >= nextJump {
-			wrong = s.between(-clockError, clockError)
-			nextJump = s.now + s.between(time.Second, time.Minute)
+			wrong = s.Between(-clockError, clockError)
+			nextJump = s.now + s.Between(time.Second, time.Minute)
 		}
-		return withMonotonic(a.now().Add(wrong), s.now+time.Second)
+		return WithMonotonic(a.now().Add(wrong), s.now+time.Second)
 	}
 }
 
@@ -45,12 +45,12 @@ func (a *bank) newClock() func() time.Time {
 func (a *bank) passTime() {
 	c := a.c
 	s := a.c.s
-	for ; !c.healed; s.sleep(s.between(time.Second, 15*time.Second)) {
+	for ; !c.healed; s.Sleep(s.Between(time.Second, 15*time.Second)) {
 		for a.holds > 0 || slices.ContainsFunc(a.processes, (*appProcess).mayHaveOutput) {
-			s.sleep(20 * time.Millisecond)
+			s.Sleep(20 * time.Millisecond)
 		}
-		skip := s.between(0, a.remember/2) << s.random.IntN(4)
-		c.say("the calendar skips %v", skip)
+		skip := s.Between(0, a.remember/2) << s.Random.IntN(4)
+		c.Say("the calendar skips %v", skip)
 		c.stats.CalendarSkips++
 		a.skipped += skip
 	}
@@ -68,15 +68,15 @@ func (p *appProcess) mayHaveOutput() bool {
 func (a *bank) stayAway() {
 	c := a.c
 	s := a.c.s
-	for s.sleep(s.between(10*time.Second, 2*time.Minute)); !c.healed; s.sleep(s.between(30*time.Second, 2*time.Minute)) {
-		c.say("the app is stopped")
+	for s.Sleep(s.Between(10*time.Second, 2*time.Minute)); !c.healed; s.Sleep(s.Between(30*time.Second, 2*time.Minute)) {
+		c.Say("the app is stopped")
 		a.away = true
 		for _, p := range a.processes {
 			p.stopping = true
 		}
 		before := a.skipped
-		for end := s.now + s.between(10*time.Second, 25*time.Second); s.now < end && !c.healed; {
-			s.sleep(100 * time.Millisecond)
+		for end := s.now + s.Between(10*time.Second, 25*time.Second); s.now < end && !c.healed; {
+			s.Sleep(100 * time.Millisecond)
 		}
 		a.away = false
 		if a.skipped-before > a.remember {
@@ -90,13 +90,13 @@ func (a *bank) stayAway() {
 func (x *bankCaller) repeatOldRecords() {
 	c := x.bank.c
 	s := x.bank.c.s
-	for x.begin(); !c.healed; s.sleep(s.between(time.Second, 6*time.Second)) {
-		tp := topicPartition{bankcase.Names[s.random.IntN(len(bankcase.Names))] + "-commands", s.random.Int32N(appPartitions)}
+	for x.begin(); !c.healed; s.Sleep(s.Between(time.Second, 6*time.Second)) {
+		tp := TopicPartition{bankcase.Names[s.Random.IntN(len(bankcase.Names))] + "-commands", s.Random.Int32N(AppPartitions)}
 		old, _ := c.checks.committedSoFar(tp)
 		x.bank.busy++
 		for range min(len(old), 10) {
-			r := old[len(old)-1-s.random.IntN(1+s.random.IntN(len(old)))]
-			x.write(tp.topic, record.Record{Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: r.Headers})
+			r := old[len(old)-1-s.Random.IntN(1+s.Random.IntN(len(old)))]
+			x.write(tp.Topic, record.Record{Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: r.Headers})
 			c.stats.RecordsRepeated++
 		}
 		x.bank.busy--

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// waitsFor explains why the app may still produce output, or returns "" if it is idle. [watchedGroup.settled]
+// waitsFor explains why the app may still produce output, or returns "" if it is idle. [Group.settled]
 // separately checks that all input has been read.
 func (a *streamApp) waitsFor() string {
 	if a == nil {
@@ -41,7 +41,7 @@ func (a *streamApp) waitsFor() string {
 	if tasks != len(a.layout.Tasks) {
 		return fmt.Sprintf("%d of %d tasks run", tasks, len(a.layout.Tasks))
 	}
-	for _, tp := range a.partitions() {
+	for _, tp := range a.Partitions() {
 		saved, err := checkpoint.Decode(a.seen[tp].Metadata)
 		if err != nil {
 			return fmt.Sprintf("%v: %v", tp, err)
@@ -50,8 +50,8 @@ func (a *streamApp) waitsFor() string {
 			return fmt.Sprintf("records of %v wait for their calls", tp)
 		}
 	}
-	for _, tp := range partitionsOf(a.written()) {
-		if a.c.hasOpenTransaction(tp) {
+	for _, tp := range PartitionsOf(a.written()) {
+		if a.c.HasOpenTransaction(tp) {
 			return fmt.Sprintf("a transaction is open in %v", tp)
 		}
 	}
@@ -68,18 +68,18 @@ func (a *streamApp) workers() (list []*appWorker) {
 	return list
 }
 
-// hasOpenTransaction reports whether node 1's replica of a partition has an open transaction. It also returns true if
+// HasOpenTransaction reports whether node 1's replica of a partition has an open transaction. It also returns true if
 // that replica is unavailable.
-func (c *Cluster) hasOpenTransaction(tp topicPartition) bool {
+func (c *Cluster) HasOpenTransaction(tp TopicPartition) bool {
 	n := c.nodes[1]
 	if n.process == nil {
 		return true
 	}
-	t, ok := n.Log.Published().Topic(tp.topic)
+	t, ok := n.Log.Published().Topic(tp.Topic)
 	if !ok {
 		return true
 	}
-	r, err := n.Replicas.Replica(t.ID, tp.partition)
+	r, err := n.Replicas.Replica(t.ID, tp.Partition)
 	if err != nil || r.Log() == nil {
 		return true
 	}
@@ -103,7 +103,7 @@ func (a *streamApp) check() {
 
 // committed returns the committed records of a topic, partition by partition.
 func (a *streamApp) committed(topic string) (all []record.Record) {
-	for _, tp := range partitionsOf([]string{topic}) {
+	for _, tp := range PartitionsOf([]string{topic}) {
 		all = append(all, a.c.checks.committedRecords(tp)...)
 	}
 	return all
@@ -136,7 +136,7 @@ func (a *streamApp) compare(what string, got, want results) {
 		for same < min(len(has), len(wants)) && has[same] == wants[same] {
 			same++
 		}
-		a.c.fail("I7: %s has %d results for key %q, expected %d: after %d equal ones it has %q, expected %q",
+		a.c.Fail("I7: %s has %d results for key %q, expected %d: after %d equal ones it has %q, expected %q",
 			what, len(has), key, len(wants), same, has[same:min(same+2, len(has))], wants[same:min(same+2, len(wants))])
 		return
 	}
@@ -159,7 +159,7 @@ func (a *streamApp) checkStores(t *worker.Task) {
 // without a tombstone in the changelog.
 func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.TaskID, sliding bool) {
 	got, want := results{}, results{}
-	for _, r := range a.c.checks.committedRecords(topicPartition{plan.ChangelogTopic(appName, spec), id.Partition}) {
+	for _, r := range a.c.checks.committedRecords(TopicPartition{plan.ChangelogTopic(appName, spec), id.Partition}) {
 		key, _ := statekey.StoreKey(nil, spec.Kind, r.Key)
 		if spec.Kind == state.Events {
 			version, _ := statekey.EventVersion(r.Value)
@@ -174,7 +174,7 @@ func (a *streamApp) checkStore(store state.Reader, spec state.Spec, id plan.Task
 		got[string(key)] = []string{string(value)}
 		return true
 	}); err != nil {
-		a.c.fail("I7: store %s of task %v: %v", spec.Name, id, err)
+		a.c.Fail("I7: store %s of task %v: %v", spec.Name, id, err)
 	}
 	if spec.Kind.Expires() {
 		oldest := string(statekey.WindowKey(nil, firstLive(want, spec, sliding), nil))

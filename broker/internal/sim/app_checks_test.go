@@ -18,17 +18,17 @@ import (
 // history writes what was committed of an app's topics.
 type history struct {
 	c    *Cluster
-	ends map[topicPartition]int64
+	ends map[TopicPartition]int64
 }
 
 func newHistory() *history {
 	c := &Cluster{}
-	c.s = newScheduler(1, c.fail)
+	c.s = newScheduler(1, c.Fail)
 	c.checks = newChecks(c)
-	return &history{c, map[topicPartition]int64{}}
+	return &history{c, map[TopicPartition]int64{}}
 }
 
-func (h *history) commit(tp topicPartition, batch record.Batch) {
+func (h *history) commit(tp TopicPartition, batch record.Batch) {
 	batch.SetBaseOffset(h.ends[tp])
 	h.ends[tp] = batch.NextOffset()
 	h.c.checks.committedBatch(1, tp, batch)
@@ -42,11 +42,11 @@ func (h *history) write(topic string, producer int64, key string, value []byte) 
 		b.SetTransactional()
 	}
 	b.Append(1, []byte(key), value, nil)
-	h.commit(topicPartition{topic, 0}, b.Build(nil))
+	h.commit(TopicPartition{topic, 0}, b.Build(nil))
 }
 
 func (h *history) end(topic string, producer int64, commit bool) {
-	h.commit(topicPartition{topic, 0}, storage.AppendMarker(nil, producer, 0, commit, 0, 1))
+	h.commit(TopicPartition{topic, 0}, storage.AppendMarker(nil, producer, 0, commit, 0, 1))
 }
 
 func number(n int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(n)) }

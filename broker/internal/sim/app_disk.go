@@ -56,8 +56,8 @@ func (b *diskBackend) Open(ctx context.Context, task string, spec state.Spec) (s
 	}
 	f := b.file(task, spec.Name)
 	s := b.c.s
-	if s.chance(500) {
-		f.writes = f.writes[:f.durable+s.random.IntN(len(f.writes)-f.durable+1)]
+	if s.Chance(500) {
+		f.writes = f.writes[:f.durable+s.Random.IntN(len(f.writes)-f.durable+1)]
 	}
 	for _, batch := range f.writes {
 		if err := engine.Apply(batch); err != nil {
@@ -79,7 +79,7 @@ type diskEngine struct {
 
 // Apply writes a batch, but occasionally simulates corruption instead. A corrupted store is empty when reopened.
 func (e diskEngine) Apply(b *state.Batch) error {
-	if !e.c.healed && e.c.s.chance(5) {
+	if !e.c.healed && e.c.s.Chance(5) {
 		e.c.stats.StoresDamaged++
 		*e.file = storeFile{}
 		return state.ErrDamaged

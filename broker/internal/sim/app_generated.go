@@ -22,7 +22,7 @@ type generated struct {
 }
 
 func newGenerated(a *streamApp) *generated {
-	c := generate.ForCluster(a.c.s.random.Uint64(), canSimulate)
+	c := generate.ForCluster(a.c.s.Random.Uint64(), canSimulate)
 	for id := range c.Program {
 		c.Program[id].How.Topic = fmt.Sprint("step", id) // the default names would collide with other clients' topics
 	}
@@ -33,7 +33,7 @@ func newGenerated(a *streamApp) *generated {
 // partitions. Global tables are unsupported, because they are read by package stream, which the simulator replaces.
 func canSimulate(c generate.Case) bool {
 	for id, s := range c.Program {
-		if s.Op == model.Global || c.PartitionsOf(id) != appPartitions {
+		if s.Op == model.Global || c.PartitionsOf(id) != AppPartitions {
 			return false
 		}
 	}
@@ -45,12 +45,12 @@ func (a *generated) topology() *topology.Topology { return a.Build("") }
 func (a *generated) start() {
 	c := a.c
 	s := a.c.s
-	hosts, backlog := []int{1, 3, 3}[s.random.IntN(3)], len(a.unsent)
-	if s.chance(500) {
+	hosts, backlog := []int{1, 3, 3}[s.Random.IntN(3)], len(a.unsent)
+	if s.Chance(500) {
 		backlog = slices.IndexFunc(append(a.unsent, generate.Write{}), func(w generate.Write) bool { return !w.AtStart })
 	}
-	c.say("the app runs on %d hosts, and finds %d of %d records at its start:\n%s", hosts, backlog, len(a.unsent), a.GoTest("InMemory"))
-	a.producer = &producer{client: c.newClient(), sequences: map[topicPartition]int32{}}
+	c.Say("the app runs on %d hosts, and finds %d of %d records at its start:\n%s", hosts, backlog, len(a.unsent), a.GoTest("InMemory"))
+	a.producer = &producer{client: c.NewClient(), sequences: map[TopicPartition]int32{}}
 	c.outside.Go(func() {
 		a.producer.begin()
 		for range backlog {
@@ -60,7 +60,7 @@ func (a *generated) start() {
 		for live := len(a.unsent); len(a.unsent) > 0; {
 			a.writeNext()
 			if !c.healed {
-				s.sleep(s.between(0, c.cfg.Duration/time.Duration(live)))
+				s.Sleep(s.Between(0, c.cfg.Duration/time.Duration(live)))
 			}
 		}
 	})
@@ -70,12 +70,12 @@ func (a *generated) start() {
 func (a *generated) writeNext() {
 	w := a.unsent[0]
 	p := a.producer
-	tp := topicPartition{a.Topic(w.Step), w.Partition}
+	tp := TopicPartition{a.Topic(w.Step), w.Partition}
 	b := record.NewBuilder(record.CodecNone)
 	b.SetProducer(p.id, 0, p.sequences[tp])
 	b.Append(w.Timestamp, w.Key, w.Value, w.Headers)
 	p.sequences[tp]++
-	p.client.deliverAll(&outgoing{topicPartition: tp, batch: b.Build(nil)})
+	p.client.deliverAll(&Batch{TopicPartition: tp, Data: b.Build(nil)})
 	a.unsent = a.unsent[1:]
 }
 
@@ -103,7 +103,7 @@ func (a *generated) lacks() string {
 
 func (a *generated) compareWithModel() (results int, err error) {
 	err = a.Compare(func(step int) (all []plan.Record) {
-		for _, tp := range partitionsOf([]string{a.Topic(step)}) {
+		for _, tp := range PartitionsOf([]string{a.Topic(step)}) {
 			records, _ := a.c.checks.committedSoFar(tp) // ignore open transactions, which waitsFor checks
 			all = append(all, records...)
 		}
@@ -116,7 +116,7 @@ func (a *generated) compareWithModel() (results int, err error) {
 func (a *generated) checkOutput() {
 	results, err := a.compareWithModel()
 	if err != nil {
-		a.c.fail("I7: the results differ from the model in %v", err)
+		a.c.Fail("I7: the results differ from the model in %v", err)
 	}
 	a.c.stats.ResultsCompared += results
 }

@@ -11,7 +11,7 @@ import (
 // has healed, the process is left alone.
 type appHost struct {
 	app    *streamApp
-	client *client
+	client *Client
 	name   string
 	static bool // its processes are static members, with the name as their instance id
 	spare  bool // the host repeatedly joins and leaves the app
@@ -26,19 +26,19 @@ func (h *appHost) live() {
 	s := h.app.c.s
 	h.replaceDisk()
 	for {
-		if h.spare && s.chance(600) {
+		if h.spare && s.Chance(600) {
 			h.process = nil
-			for s.sleep(s.between(time.Second, 30*time.Second)); c.healed; {
-				s.sleep(time.Hour)
+			for s.Sleep(s.Between(time.Second, 30*time.Second)); c.healed; {
+				s.Sleep(time.Hour)
 			}
 			c.stats.ProcessesAdded++
 		}
-		if s.chance(150) {
+		if s.Chance(150) {
 			c.stats.StateWiped++
 			h.replaceDisk()
 		}
 		for h.app.away {
-			s.sleep(100 * time.Millisecond)
+			s.Sleep(100 * time.Millisecond)
 		}
 		h.app.members++
 		h.process = h.start()
@@ -63,43 +63,43 @@ func (h *appHost) replaceDisk() {
 func (h *appHost) disturb(p *appProcess) (ended bool) {
 	c := h.app.c
 	s := h.app.c.s
-	for end := s.now + s.between(time.Second, 25*time.Second); (s.now < end || c.healed) && !p.gone; {
-		s.sleep(200 * time.Millisecond)
+	for end := s.now + s.Between(time.Second, 25*time.Second); (s.now < end || c.healed) && !p.gone; {
+		s.Sleep(200 * time.Millisecond)
 	}
 	if p.gone {
 		c.end(p.life)
 		return true
 	}
-	if s.random.IntN(3) > 0 {
+	if s.Random.IntN(3) > 0 {
 		p.catchInCommit()
 	}
-	switch s.random.IntN(5) {
+	switch s.Random.IntN(5) {
 	case 0, 1:
-		c.say("process %s dies", p.name)
+		c.Say("process %s dies", p.name)
 		c.stats.ProcessesKilled++
 		c.end(p.life)
-		s.sleep(s.between(0, 3*time.Second))
+		s.Sleep(s.Between(0, 3*time.Second))
 	case 2, 3:
-		c.say("process %s is paused", p.name)
+		c.Say("process %s is paused", p.name)
 		c.stats.ProcessesPaused++
-		p.life.pause()
-		s.sleep(s.between(100*time.Millisecond, 2*memberSession))
-		if s.random.IntN(3) > 0 {
-			p.life.resume()
+		p.life.Pause()
+		s.Sleep(s.Between(100*time.Millisecond, 2*SessionTimeout))
+		if s.Random.IntN(3) > 0 {
+			p.life.Resume()
 			return false
 		}
 		// The process will have been replaced when it resumes. It still holds the disk's lock, so the replacement needs a new
 		// disk.
-		c.outside.after(s.between(0, 3*time.Second), p.life.resume)
-		c.outside.after(6*time.Second, p.life.kill)
+		c.outside.After(s.Between(0, 3*time.Second), p.life.Resume)
+		c.outside.After(6*time.Second, p.life.Kill)
 		h.replaceDisk()
 	default:
-		c.say("process %s is stopped", p.name)
+		c.Say("process %s is stopped", p.name)
 		c.stats.ProcessesStopped++
-		p.life.resume()
+		p.life.Resume()
 		p.stopping = true
 		for end := s.now + 2*stopTimeout; !p.gone && s.now < end; {
-			s.sleep(50 * time.Millisecond)
+			s.Sleep(50 * time.Millisecond)
 		}
 		c.end(p.life)
 	}
@@ -110,10 +110,10 @@ func (h *appHost) disturb(p *appProcess) (ended bool) {
 // with requests in flight. It gives up if no commit starts soon.
 func (p *appProcess) catchInCommit() {
 	s := p.life.s
-	steps := s.random.IntN(7)
-	exactly := s.chance(600)
-	s.park(func(wake func()) {
-		s.after(3*time.Second, wake)
+	steps := s.Random.IntN(7)
+	exactly := s.Chance(600)
+	s.Park(func(wake func()) {
+		s.After(3*time.Second, wake)
 		p.atFailpoint = func(step string) {
 			steps--
 			if steps >= 0 {
@@ -122,39 +122,39 @@ func (p *appProcess) catchInCommit() {
 			p.atFailpoint = nil
 			wake()
 			if exactly {
-				p.app.c.say("process %s is at the failpoint %q", p.name, step)
+				p.app.c.Say("process %s is at the failpoint %q", p.name, step)
 				p.app.c.stats.FailpointsHit++
-				p.life.pause()
-				s.sleep(0)
+				p.life.Pause()
+				s.Sleep(0)
 			}
 		}
 	})
 	p.atFailpoint = nil
 	if !exactly {
-		s.sleep(s.between(0, 10*time.Millisecond))
+		s.Sleep(s.Between(0, 10*time.Millisecond))
 	}
 }
 
 // abandonTransactions imitates a task's previous owner that wakes up, writes to a changelog, and dies before the
 // group rejects its offsets. The transaction stays open until it times out, which holds the last stable offset below
 // records that the current owner has committed. Ordinary process faults can cause this too, but only rarely.
-func (a *streamApp) abandonTransactions(x *client) {
+func (a *streamApp) abandonTransactions(x *Client) {
 	c := a.c
 	s := a.c.s
 	_, _, changelogs := a.plan.Topics(appName)
-	for id := appName + "-zombie"; !c.healed; s.sleep(s.between(2*time.Second, 15*time.Second)) {
+	for id := appName + "-zombie"; !c.healed; s.Sleep(s.Between(2*time.Second, 15*time.Second)) {
 		producerID, epoch := x.initTransactions(id, func(string) {})
-		var batches []*outgoing
-		for _, tp := range partitionsOf(changelogs) {
-			if s.chance(500) && !c.healed {
+		var batches []*Batch
+		for _, tp := range PartitionsOf(changelogs) {
+			if s.Chance(500) && !c.healed {
 				b := record.NewBuilder(record.CodecNone)
 				b.SetProducer(producerID, epoch, 0)
 				b.SetTransactional()
-				b.Append(s.time().UnixMilli(), []byte("a row that is never committed"), []byte("?"), nil)
-				batches = append(batches, &outgoing{topicPartition: tp, batch: b.Build(nil)})
+				b.Append(s.Time().UnixMilli(), []byte("a row that is never committed"), []byte("?"), nil)
+				batches = append(batches, &Batch{TopicPartition: tp, Data: b.Build(nil)})
 			}
 		}
-		left, _ := x.deliver(&id, batches)
+		left, _ := x.Deliver(&id, batches)
 		c.stats.ChangelogsBlocked += len(batches) - len(left)
 	}
 }

@@ -27,8 +27,8 @@ const stopTimeout = 4 * time.Second
 // hands tasks to its workers. The assignment itself is computed by the real package assign.
 type appProcess struct {
 	app    *streamApp
-	client *client
-	life   *life
+	client *Client
+	life   *Life
 	name   string // for the log
 	stores *diskBackend
 	cfg    *worker.Config
@@ -54,7 +54,7 @@ func (h *appHost) start() *appProcess {
 	a := h.app
 	s := h.app.c.s
 	p := &appProcess{
-		app: a, client: h.client, life: s.newLife(), name: h.disk.process,
+		app: a, client: h.client, life: s.NewLife(), name: h.disk.process,
 		standbys: map[plan.TaskID]*appStandby{}, watch: stallWatch{}, progress: map[int]plan.Progress{},
 	}
 	p.stores = h.disk.mount(a.c)
@@ -67,19 +67,19 @@ func (h *appHost) start() *appProcess {
 	p.cfg = &worker.Config{
 		App: appName, Plan: a.plan, ExactlyOnce: true, Now: a.clock(), Topics: appTopics{p}, Observer: appObserver{p: p},
 		Pause: func(ctx context.Context, d time.Duration) bool {
-			s.sleep(d)
+			s.Sleep(d)
 			return ctx.Err() == nil
 		},
-		CommitInterval: a.commitInterval, TransactionTimeout: transactionTimeout,
-		CheckpointInterval: s.between(time.Second, 20*time.Second),
-		UncommittedBytes:   1024 << s.random.IntN(10),
+		CommitInterval: a.commitInterval, TransactionTimeout: TransactionTimeout,
+		CheckpointInterval: s.Between(time.Second, 20*time.Second),
+		UncommittedBytes:   1024 << s.Random.IntN(10),
 		RestartTask:        func(report.TaskFailure) bool { return true },
 		Backend:            func(state.Spec) state.Backend { return p.stores },
-		CacheBytes:         func() int { return 256 << s.random.IntN(8) },  // sometimes small enough to overflow
-		SortBytes:          func() int { return 2048 << s.random.IntN(8) }, // sometimes small enough to overflow
+		CacheBytes:         func() int { return 256 << s.Random.IntN(8) },  // sometimes small enough to overflow
+		SortBytes:          func() int { return 2048 << s.Random.IntN(8) }, // sometimes small enough to overflow
 		Spill:              func() apptask.Spill { return &faultySpill{p: p} },
-		Sparing:            apptask.Sparing{PausePerTask: apptask.DefaultSparing.PausePerTask, RecordsPerWatermark: 1 << s.random.IntN(8)},
-		Alignment:          &worker.Alignment{Lead: 16 << s.random.IntN(8)},
+		Sparing:            apptask.Sparing{PausePerTask: apptask.DefaultSparing.PausePerTask, RecordsPerWatermark: 1 << s.Random.IntN(8)},
+		Alignment:          &worker.Alignment{Lead: 16 << s.Random.IntN(8)},
 		Standby:            p.promote,
 		Listeners:          a.listeners,
 		OverlapOffsets:     a.c.cfg.Seed%4 != 0,
@@ -89,10 +89,10 @@ func (h *appHost) start() *appProcess {
 			}
 		},
 	}
-	for n := range 1 + s.random.IntN(2) {
+	for n := range 1 + s.Random.IntN(2) {
 		p.workers = append(p.workers, p.newWorker(fmt.Sprintf("%s-%d", h.disk.process, n)))
 	}
-	a.c.say("process %s starts with %d workers", p.name, len(p.workers))
+	a.c.Say("process %s starts with %d workers", p.name, len(p.workers))
 	a.processes = append(a.processes, p)
 	p.life.Go(p.run)
 	p.life.Go(p.watchStalls)
@@ -108,7 +108,7 @@ func (h *appHost) start() *appProcess {
 func (p *appProcess) run() {
 	s := p.life.s
 	m := p.member
-	for m.begin(); p.applying || (!p.stopping && !m.replaced); s.sleep(s.between(10*time.Millisecond, 150*time.Millisecond)) {
+	for m.begin(); p.applying || (!p.stopping && !m.replaced); s.Sleep(s.Between(10*time.Millisecond, 150*time.Millisecond)) {
 		if !p.applying && (p.fenced || p.rejoin) {
 			if p.fenced {
 				m.drop()
@@ -126,7 +126,7 @@ func (p *appProcess) run() {
 		ctx, cancel := p.timeout(w.ctx, stopTimeout)
 		defer cancel()
 		if err := w.Stop(ctx); err != nil {
-			p.app.c.say("the last commit of worker %s failed: %v", w.name, err)
+			p.app.c.Say("the last commit of worker %s failed: %v", w.name, err)
 		}
 		w.stopped = true
 	})
@@ -140,7 +140,7 @@ func (p *appProcess) run() {
 // timeout is [context.WithTimeout] in virtual time.
 func (p *appProcess) timeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	p.life.after(d, cancel)
+	p.life.After(d, cancel)
 	return ctx, cancel
 }
 
@@ -148,7 +148,7 @@ func (p *appProcess) timeout(ctx context.Context, d time.Duration) (context.Cont
 // take longer than stopTimeout are interrupted.
 func (p *appProcess) onWorkers(f func(w *appWorker, index int)) {
 	left := len(p.workers)
-	done := &bell{s: p.life.s}
+	done := &Bell{s: p.life.s}
 	for i, w := range p.workers {
 		inTime := func() bool { return false }
 		if p.stopping {
@@ -171,18 +171,18 @@ func (p *appProcess) onWorkers(f func(w *appWorker, index int)) {
 func (p *appProcess) fail(w *appWorker, err error) {
 	c := p.app.c
 	if !errors.Is(err, kafka.ErrProducerFailed) && !errors.Is(err, state.ErrDamaged) {
-		c.fail("I7: worker %s has failed: %v", w.name, err)
+		c.Fail("I7: worker %s has failed: %v", w.name, err)
 	} else if !p.stopping {
-		c.say("worker %s gives up: %v", w.name, err)
+		c.Say("worker %s gives up: %v", w.name, err)
 		c.stats.ProcessesGivenUp++
 	}
 	p.stopping = true
 }
 
 // lost closes all tasks without a commit, because other processes may have them.
-func (p *appProcess) lost([]topicPartition) {
+func (p *appProcess) lost([]TopicPartition) {
 	for p.applying {
-		p.life.s.sleep(10 * time.Millisecond)
+		p.life.s.Sleep(10 * time.Millisecond)
 	}
 	for _, w := range p.workers {
 		w.interrupt()
@@ -196,9 +196,9 @@ func (p *appProcess) lost([]topicPartition) {
 	p.placement = nil
 }
 
-// joining implements assignor. It describes the process's tasks and local state to the group leader. The tasks keep
+// Joining implements Assignor. It describes the process's tasks and local state to the group leader. The tasks keep
 // running during the rebalance.
-func (p *appProcess) joining() (userData []byte, ok bool) {
+func (p *appProcess) Joining() (userData []byte, ok bool) {
 	m := assign.Member{Capacity: len(p.workers), Asked: p.asked, Owned: p.placement.Tasks()}
 	for _, id := range p.app.layout.Tasks {
 		held := p.stores.checkpoints(id, p.app.plan.Of(id).Logged())
@@ -222,8 +222,8 @@ func (p *appProcess) runs(id plan.TaskID) bool {
 	return ok && slices.ContainsFunc(p.workers[w].tasks(), func(t *worker.Task) bool { return t.ID == id && t.Running() })
 }
 
-// assign implements assignor.
-func (p *appProcess) assign(joined []kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment {
+// Assign implements Assignor.
+func (p *appProcess) Assign(joined []kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment {
 	a := p.app
 	members := make([]assign.Member, len(joined))
 	for i := range joined {
@@ -233,7 +233,7 @@ func (p *appProcess) assign(joined []kmsg.JoinGroupResponseMember) []kmsg.Consum
 			members[i], err = assign.DecodeMember(metadata.UserData)
 		}
 		if err != nil {
-			a.c.fail("I7: process %s cannot read the metadata of member %s: %v", p.name, joined[i].MemberID, err)
+			a.c.Fail("I7: process %s cannot read the metadata of member %s: %v", p.name, joined[i].MemberID, err)
 		}
 		members[i].ID = joined[i].MemberID
 	}
@@ -265,14 +265,14 @@ func (p *appProcess) changelogEnds() map[plan.TaskID]uint64 {
 	return ends
 }
 
-// assigned implements assignor. It applies the assignment in the background.
-func (p *appProcess) assigned(userData []byte) {
+// Assigned implements Assignor. It applies the assignment in the background.
+func (p *appProcess) Assigned(userData []byte) {
 	told, err := assign.DecodeTold(userData)
 	if err != nil {
-		p.app.c.fail("I7: process %s cannot read its assignment: %v", p.name, err)
+		p.app.c.Fail("I7: process %s cannot read its assignment: %v", p.name, err)
 		return
 	}
-	p.app.c.say("process %s gets the tasks %v and the standbys %v", p.name, told.Tasks, told.Standbys)
+	p.app.c.Say("process %s gets the tasks %v and the standbys %v", p.name, told.Tasks, told.Standbys)
 	p.applying = true
 	p.life.Go(func() {
 		change := p.placement.Place(told.Tasks, len(p.workers), func(plan.TaskID) bool { return false })
@@ -302,8 +302,8 @@ type faultySpill struct {
 }
 
 func (f *faultySpill) Take(at int64) ([]byte, error) {
-	if c := f.p.app.c; !c.healed && f.p.life.s.chance(5) {
-		c.say("process %s finds a damaged block of waiting records", f.p.name)
+	if c := f.p.app.c; !c.healed && f.p.life.s.Chance(5) {
+		c.Say("process %s finds a damaged block of waiting records", f.p.name)
 		return nil, state.ErrDamaged
 	}
 	return f.MemorySpill.Take(at)

@@ -32,19 +32,19 @@ type appProducer struct {
 	id    int64
 	epoch int16
 
-	sequences map[topicPartition]int32
-	open      map[topicPartition]*record.Builder
-	next      map[topicPartition]int64 // the offsets after the acknowledged records
+	sequences map[TopicPartition]int32
+	open      map[TopicPartition]*record.Builder
+	next      map[TopicPartition]int64 // the offsets after the acknowledged records
 	refusal   error                    // the error that the open batches will be rejected with, or nil
 	deferring bool
 	sending   bool
-	changed   bell  // rings when a delivery has ended
+	changed   Bell  // rings when a delivery has ended
 	err       error // why the producer has failed
 
 	// offsets holds the open transaction's offsets. promised holds the group's committed offsets from just before those
 	// were sent, to check that offsets never move backward.
 	offsets  map[kafka.Partition]kafka.Offset
-	promised map[topicPartition]int64
+	promised map[TopicPartition]int64
 }
 
 // ReplaceProducer implements worker.Cluster.
@@ -54,14 +54,14 @@ func (w *appWorker) ReplaceProducer(ctx context.Context) (worker.Producer, error
 		w.p.app.c.stats.ProducersReplaced++
 	}
 	p := &appProducer{
-		w: w, changed: bell{s: w.p.life.s},
-		sequences: map[topicPartition]int32{}, open: map[topicPartition]*record.Builder{}, next: map[topicPartition]int64{},
+		w: w, changed: Bell{s: w.p.life.s},
+		sequences: map[TopicPartition]int32{}, open: map[TopicPartition]*record.Builder{}, next: map[TopicPartition]int64{},
 	}
 	w.producer = p
 	r := kmsg.NewPtrInitProducerIDRequest()
 	r.SetVersion(5)
 	r.TransactionalID = &w.name
-	r.TransactionTimeoutMillis = int32(transactionTimeout.Milliseconds())
+	r.TransactionTimeoutMillis = int32(TransactionTimeout.Milliseconds())
 	return p, p.askCoordinator(ctx, r, func(response kmsg.Response) int16 {
 		answer := response.(*kmsg.InitProducerIDResponse)
 		p.id = answer.ProducerID
@@ -75,7 +75,7 @@ func (w *appWorker) ReplaceProducer(ctx context.Context) (worker.Producer, error
 func (p *appProducer) askCoordinator(ctx context.Context, r kmsg.Request, read func(kmsg.Response) int16) error {
 	x := p.w.p.client
 	key := coordinated{transactionKey, p.w.name}
-	return x.insist(ctx, func() error {
+	return x.Insist(ctx, func() error {
 		response, err := x.askCoordinator(key, r)
 		if err != nil {
 			return err
@@ -102,7 +102,7 @@ func (p *appProducer) Defer(on bool)                     { p.deferring = on }
 // Send sends the open batches on only one call in ten, as if a request were usually still in flight. This greatly
 // reduces the number of requests to simulate.
 func (p *appProducer) Send() {
-	if !p.deferring && len(p.open) > 0 && p.w.p.life.s.chance(100) {
+	if !p.deferring && len(p.open) > 0 && p.w.p.life.s.Chance(100) {
 		p.send()
 	}
 }
@@ -112,13 +112,13 @@ func (p *appProducer) send() {
 	if p.sending || p.err != nil {
 		return
 	}
-	var batches []*outgoing
-	for _, tp := range slices.SortedFunc(maps.Keys(p.open), topicPartition.compare) {
+	var batches []*Batch
+	for _, tp := range slices.SortedFunc(maps.Keys(p.open), TopicPartition.Compare) {
 		b := p.open[tp]
 		b.SetProducer(p.id, p.epoch, p.sequences[tp])
 		b.SetTransactional()
 		p.sequences[tp] += int32(b.Count())
-		batches = append(batches, &outgoing{topicPartition: tp, batch: b.Build(nil), records: b.Count()})
+		batches = append(batches, &Batch{TopicPartition: tp, Data: b.Build(nil), records: b.Count()})
 	}
 	clear(p.open)
 	refusal := p.refusal
@@ -134,14 +134,14 @@ func (p *appProducer) send() {
 	})
 }
 
-func (p *appProducer) deliver(batches []*outgoing) {
+func (p *appProducer) deliver(batches []*Batch) {
 	x := p.w.p.client
 	left := batches
 	ctx, cancel := p.w.p.timeout(context.Background(), deliveryTimeout)
 	defer cancel()
-	err := x.insist(ctx, func() (err error) {
+	err := x.Insist(ctx, func() (err error) {
 		if p.err == nil {
-			left, err = x.deliver(&p.w.name, left)
+			left, err = x.Deliver(&p.w.name, left)
 		}
 		return err
 	})
@@ -152,7 +152,7 @@ func (p *appProducer) deliver(batches []*outgoing) {
 		_ = p.fail(err)
 	default:
 		for _, b := range batches {
-			p.next[b.topicPartition] = b.offset + int64(b.records)
+			p.next[b.TopicPartition] = b.Offset + int64(b.records)
 		}
 	}
 }
@@ -178,7 +178,7 @@ func (p *appProducer) CommitOffsets(ctx context.Context, offsets map[kafka.Parti
 	p.offsets = offsets
 	p.promised = m.checks.promised()
 	refusals := 0
-	err := process.client.insist(ctx, func() error {
+	err := process.client.Insist(ctx, func() error {
 		if m.id == "" {
 			return kerr.UnknownMemberID
 		}
@@ -189,7 +189,7 @@ func (p *appProducer) CommitOffsets(ctx context.Context, offsets map[kafka.Parti
 			refusals++ // no rebalance explains this error, so retry only a few times
 		}
 		if err == kerr.RebalanceInProgress || (err == kerr.IllegalGeneration && refusals <= 3) {
-			return errUnreachable
+			return ErrUnreachable
 		}
 		return err
 	})
@@ -243,7 +243,7 @@ func (p *appProducer) sendOffsets() error {
 
 // committing returns the sorted list of partitions whose offsets are being committed.
 func (p *appProducer) committing() []kafka.Partition {
-	return slices.SortedFunc(maps.Keys(p.offsets), func(a, b kafka.Partition) int { return fromKafka(a).compare(fromKafka(b)) })
+	return slices.SortedFunc(maps.Keys(p.offsets), func(a, b kafka.Partition) int { return fromKafka(a).Compare(fromKafka(b)) })
 }
 
 func (p *appProducer) CommitTransaction(ctx context.Context) error {
@@ -269,7 +269,7 @@ func (p *appProducer) CommitTransaction(ctx context.Context) error {
 	m := p.w.p.member
 	c.stats.StreamCommits++
 	for _, at := range p.committing() {
-		c.say("worker %s has committed offset %d of %v", p.w.name, p.offsets[at].Offset, at)
+		c.Say("worker %s has committed offset %d of %v", p.w.name, p.offsets[at].Offset, at)
 		m.checks.acknowledged(m.id, fromKafka(at), p.offsets[at].Offset, p.promised)
 	}
 	return nil
@@ -281,11 +281,11 @@ type appOutput struct {
 	topic string
 }
 
-func (o appOutput) Partitions() int32                      { return appPartitions }
+func (o appOutput) Partitions() int32                      { return AppPartitions }
 func (o appOutput) RowSize(value []byte) (size, limit int) { return len(value), 0 }
 
 func (o appOutput) NextOffset(partition int32) int64 {
-	if next, ok := o.next[topicPartition{o.topic, partition}]; ok {
+	if next, ok := o.next[TopicPartition{o.topic, partition}]; ok {
 		return next
 	}
 	return -1
@@ -298,7 +298,7 @@ func (o appOutput) Append(partition int32, timestamp int64, key, value []byte, h
 	if o.refuses(value) {
 		o.refusal = &kafka.RefusedError{Topic: o.topic, Partition: partition, Err: kerr.PolicyViolation}
 	}
-	tp := topicPartition{o.topic, partition}
+	tp := TopicPartition{o.topic, partition}
 	if o.open[tp] == nil {
 		o.open[tp] = record.NewBuilder(record.CodecNone)
 	}

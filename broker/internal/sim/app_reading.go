@@ -19,16 +19,16 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-func fromKafka(p kafka.Partition) topicPartition { return topicPartition{p.Topic, p.Partition} }
+func fromKafka(p kafka.Partition) TopicPartition { return TopicPartition{p.Topic, p.Partition} }
 
-// insist repeats a request while its errors are temporary, until ctx ends.
-func (x *client) insist(ctx context.Context, try func() error) error {
+// Insist repeats a request while its errors are temporary, until ctx ends.
+func (x *Client) Insist(ctx context.Context, try func() error) error {
 	s := x.c.s
 	for pause := 10 * time.Millisecond; ctx.Err() == nil; pause = min(2*pause, 500*time.Millisecond) {
 		if err := try(); err == nil || !again(err) {
 			return err
 		}
-		s.sleep(s.between(pause/2, pause))
+		s.Sleep(s.Between(pause/2, pause))
 	}
 	return ctx.Err()
 }
@@ -44,15 +44,15 @@ func (t appTopics) Processed(kafka.Partition, int64) {}
 func (t appTopics) Expired(kafka.Partition, int64)   {}
 
 func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []kafka.Partition) (map[kafka.Partition]worker.Position, error) {
-	var list []topicPartition
+	var list []TopicPartition
 	for _, p := range partitions {
 		list = append(list, fromKafka(p))
 	}
 	at := map[kafka.Partition]worker.Position{}
-	return at, t.client.insist(ctx, func() error {
+	return at, t.client.Insist(ctx, func() error {
 		offsets := t.member.committedOffsets(list)
 		if offsets == nil {
-			return errUnreachable
+			return ErrUnreachable
 		}
 		for _, p := range partitions {
 			o := offsets[fromKafka(p)]
@@ -69,10 +69,10 @@ func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []ka
 // Bounds returns a changelog's end offset. It sometimes returns a stale value, like a broker that hasn't noticed
 // losing leadership. Cluster faults can cause this too, but only once in hundreds of runs.
 func (t appTopics) Bounds(ctx context.Context, p kafka.Partition) (bounds changelog.Bounds, err error) {
-	if earlier, ok := t.app.reportedEnds[p]; ok && !t.app.c.healed && t.life.s.chance(100) {
+	if earlier, ok := t.app.reportedEnds[p]; ok && !t.app.c.healed && t.life.s.Chance(100) {
 		return changelog.Bounds{End: earlier}, nil
 	}
-	err = t.client.insist(ctx, func() (err error) {
+	err = t.client.Insist(ctx, func() (err error) {
 		bounds.End, err = t.client.end(fromKafka(p), readAll)
 		return err
 	})
@@ -85,8 +85,8 @@ func (t appTopics) Bounds(ctx context.Context, p kafka.Partition) (bounds change
 // track measures the progress of a sub-topology until the process ends.
 func (p *appProcess) track(sub int) {
 	s, tracker := p.life.s, progress.NewTracker(p.app.plan, appName, sub, progress.DefaultLimits)
-	for ; !p.gone; s.sleep(s.between(200*time.Millisecond, time.Second)) {
-		snapshot, err := p.readSnapshot(partitionsOf(tracker.Topics()))
+	for ; !p.gone; s.Sleep(s.Between(200*time.Millisecond, time.Second)) {
+		snapshot, err := p.readSnapshot(PartitionsOf(tracker.Topics()))
 		if err != nil {
 			tracker.Fail()
 			continue
@@ -99,15 +99,15 @@ func (p *appProcess) track(sub int) {
 }
 
 // readSnapshot reads the partitions' committed offsets and then their end offsets, as kafka.Client.Standing does.
-func (p *appProcess) readSnapshot(partitions []topicPartition) (*progress.Snapshot, error) {
+func (p *appProcess) readSnapshot(partitions []TopicPartition) (*progress.Snapshot, error) {
 	ctx, cancel := p.timeout(context.Background(), 5*time.Second)
 	defer cancel()
 	snapshot := progress.NewSnapshot(p.cfg.Now().UnixMilli())
-	return snapshot, p.client.insist(ctx, func() error {
+	return snapshot, p.client.Insist(ctx, func() error {
 		committed := p.client.fetchOffsets(p.member.checks, kmsg.NewOffsetFetchRequestGroup(), partitions)
 		coordinator, known := p.client.coordinators[coordinated{groupKey, p.member.checks.group}]
 		if committed == nil || !known || !p.client.refreshFrom(coordinator) {
-			return errUnreachable
+			return ErrUnreachable
 		}
 		clear(snapshot.Topics)
 		for _, tp := range partitions {
@@ -119,7 +119,7 @@ func (p *appProcess) readSnapshot(partitions []topicPartition) (*progress.Snapsh
 			if err != nil {
 				return err
 			}
-			snapshot.Add(tp.topic, max(0, committed[tp].Offset), saved, end)
+			snapshot.Add(tp.Topic, max(0, committed[tp].Offset), saved, end)
 		}
 		snapshot.Ended = p.cfg.Now().UnixMilli()
 		return nil
@@ -127,19 +127,19 @@ func (p *appProcess) readSnapshot(partitions []topicPartition) (*progress.Snapsh
 }
 
 // end returns the high watermark of a partition, or its last stable offset.
-func (x *client) end(tp topicPartition, isolation int8) (int64, error) {
+func (x *Client) end(tp TopicPartition, isolation int8) (int64, error) {
 	leader, ok := x.leader(tp)
 	if !ok {
-		return 0, errUnreachable
+		return 0, ErrUnreachable
 	}
 	q := kmsg.NewListOffsetsRequestTopicPartition()
-	q.Partition = tp.partition
+	q.Partition = tp.Partition
 	q.Timestamp = -1
 	q.CurrentLeaderEpoch = x.epochs[tp]
 	r := kmsg.NewPtrListOffsetsRequest()
 	r.SetVersion(7)
 	r.IsolationLevel = isolation
-	r.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tp.topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{q}}}
+	r.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tp.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{q}}}
 	response, err := x.ask(leader, r)
 	if err == nil {
 		answer := &response.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
@@ -148,7 +148,7 @@ func (x *client) end(tp topicPartition, isolation int8) (int64, error) {
 		}
 	}
 	delete(x.leaders, tp)
-	return 0, errors.Join(errUnreachable, err)
+	return 0, errors.Join(ErrUnreachable, err)
 }
 
 // FetchSource implements worker.Cluster.
@@ -170,7 +170,7 @@ func (w *appWorker) FetchChangelog(p kafka.Partition, _ [16]byte, from int64) wo
 // appFeed implements [worker.Feed]. It fetches the next chunk once the previous chunk has been consumed.
 type appFeed struct {
 	ready    *worker.Chunk // fetched and not taken, or nil
-	taken    bell
+	taken    Bell
 	next     int64 // the offset to fetch
 	epoch    int32 // leader epoch of the last batch
 	caughtUp bool
@@ -178,20 +178,20 @@ type appFeed struct {
 }
 
 // fetch starts reading a partition's committed records in the background. It rings the given bell after each fetch.
-func (p *appProcess) fetch(tp topicPartition, from int64, arrived *bell) *appFeed {
+func (p *appProcess) fetch(tp TopicPartition, from int64, arrived *Bell) *appFeed {
 	s := p.life.s
-	f := &appFeed{taken: bell{s: s}, next: from, epoch: -1}
-	slow := s.chance(200) // a slow feed delivers a backlog in small pieces, which makes the worker postpone commits
+	f := &appFeed{taken: Bell{s: s}, next: from, epoch: -1}
+	slow := s.Chance(200) // a slow feed delivers a backlog in small pieces, which makes the worker postpone commits
 	p.life.Go(func() {
 		for wait := time.Duration(0); !f.closed; {
 			got := p.client.read(tp, f.next, readCommitted, wait)
 			if got == nil {
-				s.sleep(s.between(20*time.Millisecond, time.Second))
+				s.Sleep(s.Between(20*time.Millisecond, time.Second))
 				continue
 			}
-			if slow && len(got.batches) > 1 && !p.app.c.healed {
-				got.batches = got.batches[:1]
-				s.sleep(s.between(time.Millisecond, 20*time.Millisecond))
+			if slow && len(got.Batches) > 1 && !p.app.c.healed {
+				got.Batches = got.Batches[:1]
+				s.Sleep(s.Between(time.Millisecond, 20*time.Millisecond))
 			}
 			f.add(got)
 			arrived.Ring()
@@ -203,15 +203,15 @@ func (p *appProcess) fetch(tp topicPartition, from int64, arrived *bell) *appFee
 	return f
 }
 
-func (f *appFeed) add(got *portion) {
-	if len(got.batches) == 0 {
-		f.caughtUp = f.next >= got.stable
+func (f *appFeed) add(got *Portion) {
+	if len(got.Batches) == 0 {
+		f.caughtUp = f.next >= got.Stable
 		return
 	}
-	records := slices.DeleteFunc(got.committed(), func(r plan.Record) bool { return r.Offset < f.next })
-	f.next = got.next()
-	f.epoch = got.batches[len(got.batches)-1].LeaderEpoch()
-	f.caughtUp = f.next >= got.stable
+	records := slices.DeleteFunc(got.Committed(), func(r plan.Record) bool { return r.Offset < f.next })
+	f.next = got.Next()
+	f.epoch = got.Batches[len(got.Batches)-1].LeaderEpoch()
+	f.caughtUp = f.next >= got.Stable
 	f.ready = &worker.Chunk{Records: records, Next: f.next, LeaderEpoch: f.epoch, CaughtUp: f.caughtUp}
 }
 

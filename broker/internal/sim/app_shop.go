@@ -74,7 +74,7 @@ func (a *shop) topology() *topology.Topology {
 	}, topology.Named("price"), retry)
 
 	shipped := priced.MapValuesAsync("ship", func(ctx context.Context, r *topology.Record[string, string]) (string, error) {
-		c.s.sleep(c.s.between(0, 50*time.Millisecond))
+		c.s.Sleep(c.s.Between(0, 50*time.Millisecond))
 		return r.Value, errors.Join(a.callService(), ctx.Err())
 	}, topology.Concurrency(4), topology.CallTimeout(2*time.Second), retry)
 	shipped.To(text(shippedTopic))
@@ -122,17 +122,17 @@ func (a *shop) callService() error {
 	s := a.c.s
 	switch {
 	case c.healed:
-	case s.chance(a.failures):
+	case s.Chance(a.failures):
 		c.stats.FunctionsFailed++
 		return errors.New("the service is unavailable")
-	case s.chance(a.panics):
+	case s.Chance(a.panics):
 		c.stats.FunctionsPanicked++
 		panic("the client of the service has a bug")
-	case s.chance(a.stalls):
+	case s.Chance(a.stalls):
 		c.stats.FunctionsStalled++
-		s.sleep(s.between(transactionTimeout/2, 3*transactionTimeout/2))
-	case s.chance(20):
-		s.sleep(s.between(0, 200*time.Millisecond))
+		s.Sleep(s.Between(TransactionTimeout/2, 3*TransactionTimeout/2))
+	case s.Chance(20):
+		s.Sleep(s.Between(0, 200*time.Millisecond))
 	}
 	return nil
 }
@@ -140,13 +140,13 @@ func (a *shop) callService() error {
 func (a *shop) start() {
 	c := a.c
 	s := a.c.s
-	sometimes := func(most int) int { return min(1, s.random.IntN(3)) * (1 + s.random.IntN(most)) }
+	sometimes := func(most int) int { return min(1, s.Random.IntN(3)) * (1 + s.Random.IntN(most)) }
 	a.failures = sometimes(40)
 	a.panics = sometimes(10)
 	a.stalls = sometimes(4)
-	a.refusals = s.chance(250)
+	a.refusals = s.Chance(250)
 	a.startHosts(3)
-	c.outside.Go((&customer{client: c.newClient()}).run)
+	c.outside.Go((&customer{client: c.NewClient()}).run)
 }
 
 func (a *shop) mayDrop(operator string, reason plan.DropReason, err error) bool {
@@ -214,7 +214,7 @@ func (a *shop) checkCounts(orders []record.Record) {
 		count, err := serde.Int64.Decode(r.Value)
 		key := name(window.Key, window.Start)
 		if keyErr != nil || err != nil || count <= counted[key] {
-			a.c.fail("I7: %s has %d for %q at offset %d, after %d (%v, %v)", countTopic, count, key, r.Offset, counted[key], keyErr, err)
+			a.c.Fail("I7: %s has %d for %q at offset %d, after %d (%v, %v)", countTopic, count, key, r.Offset, counted[key], keyErr, err)
 			return
 		}
 		counted[key] = count
@@ -231,33 +231,33 @@ func (a *shop) checkCounts(orders []record.Record) {
 
 // customer writes each order and payment once: it repeats a batch until it is acknowledged.
 type customer struct {
-	client  *client
+	client  *Client
 	written int
 }
 
 func (x *customer) run() {
 	c := x.client.c
 	s := x.client.c.s
-	p := &producer{client: x.client, sequences: map[topicPartition]int32{}}
+	p := &producer{client: x.client, sequences: map[TopicPartition]int32{}}
 	p.begin()
-	for ; ; s.sleep(s.between(20*time.Millisecond, 600*time.Millisecond)) {
+	for ; ; s.Sleep(s.Between(20*time.Millisecond, 600*time.Millisecond)) {
 		if c.healed {
 			continue
 		}
-		key := fmt.Appendf(nil, "customer %d", s.random.IntN(6))
-		tp := topicPartition{orderTopic, kafka.PartitionOf(key, appPartitions)}
-		if s.chance(250) {
-			tp.topic = paymentTopic
+		key := fmt.Appendf(nil, "customer %d", s.Random.IntN(6))
+		tp := TopicPartition{orderTopic, kafka.PartitionOf(key, AppPartitions)}
+		if s.Chance(250) {
+			tp.Topic = paymentTopic
 		}
 		b := record.NewBuilder(record.CodecNone)
 		b.SetProducer(p.id, 0, p.sequences[tp])
-		for range 1 + s.random.IntN(4) {
+		for range 1 + s.Random.IntN(4) {
 			x.written++
-			colour := []string{"red", "green", "blue", "black", "white"}[s.random.IntN(5)]
-			at := s.time().Add(-s.between(0, 3*time.Second)) // makes timestamps arrive out of order
+			colour := []string{"red", "green", "blue", "black", "white"}[s.Random.IntN(5)]
+			at := s.Time().Add(-s.Between(0, 3*time.Second)) // makes timestamps arrive out of order
 			b.Append(at.UnixMilli(), key, fmt.Appendf(nil, "%s %d", colour, x.written), nil)
 		}
 		p.sequences[tp] += int32(b.Count())
-		x.client.deliverAll(&outgoing{topicPartition: tp, batch: b.Build(nil)})
+		x.client.deliverAll(&Batch{TopicPartition: tp, Data: b.Build(nil)})
 	}
 }

@@ -47,8 +47,8 @@ func (w stallWatch) of(id plan.TaskID) *watchedTask {
 // watchStalls runs the stall detector periodically until the process exits.
 func (p *appProcess) watchStalls() {
 	a := p.app
-	finder := symptom.NewStalls(a.plan, symptom.Limits{Patience: patience, Commit: a.commitInterval, Session: memberSession, Idle: progress.DefaultLimits.Idle})
-	for ; !p.gone; p.life.s.sleep(watchEvery) {
+	finder := symptom.NewStalls(a.plan, symptom.Limits{Patience: patience, Commit: a.commitInterval, Session: SessionTimeout, Idle: progress.DefaultLimits.Idle})
+	for ; !p.gone; p.life.s.Sleep(watchEvery) {
 		work := &symptom.Process{Joining: !p.member.joined, Offsets: a.offsets(p.cfg.Now())}
 		for _, id := range a.layout.Tasks {
 			t := p.watch.of(id)
@@ -62,7 +62,7 @@ func (p *appProcess) watchStalls() {
 		}
 		stalls := finder.Observe(p.cfg.Now(), work)
 		if len(stalls) > 0 && len(p.stalls) == 0 {
-			a.c.say("process %s reports a stall: %s", p.name, stalls[0].Why)
+			a.c.Say("process %s reports a stall: %s", p.name, stalls[0].Why)
 		}
 		p.stalls = stalls
 		for _, t := range work.Tasks {
@@ -74,10 +74,10 @@ func (p *appProcess) watchStalls() {
 // offsets returns the checker's view of the offsets. It sends no requests, so stall detection doesn't affect the run.
 func (a *streamApp) offsets(now time.Time) symptom.Offsets {
 	o := symptom.Offsets{At: now, Topics: map[string][]symptom.Partition{}}
-	for _, tp := range a.partitions() {
+	for _, tp := range a.Partitions() {
 		committed := max(0, a.seen[tp].Offset)
 		end := max(committed, a.c.checks.partition(tp).end)
-		o.Topics[tp.topic] = append(o.Topics[tp.topic], symptom.Partition{End: end, Stable: end, Lag: end - committed})
+		o.Topics[tp.Topic] = append(o.Topics[tp.Topic], symptom.Partition{End: end, Stable: end, Lag: end - committed})
 	}
 	return o
 }
@@ -122,7 +122,7 @@ func (p *appProcess) checkStall(t *watchedTask, topics map[string][]symptom.Part
 	}
 	t.still = 0
 	if !t.reported {
-		a.c.fail("I9: task %v of process %s has committed none of %d waiting offsets for %v, and the process reports no stall: %+v", t.ID, p.name, lag, limit, t.Standing)
+		a.c.Fail("I9: task %v of process %s has committed none of %d waiting offsets for %v, and the process reports no stall: %+v", t.ID, p.name, lag, limit, t.Standing)
 	}
 	t.reported = false
 	a.c.stats.StallsReported++

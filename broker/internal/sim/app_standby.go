@@ -20,7 +20,7 @@ type appStandby struct {
 
 	job    *job
 	cancel context.CancelFunc
-	wake   bell
+	wake   Bell
 }
 
 // keepStandbys starts and stops standbys to match wanted. If a standby's task has been assigned to this process, its
@@ -41,7 +41,7 @@ func (p *appProcess) keepStandbys(wanted []assign.Standby, placed assign.Placeme
 		}
 		if p.standbys[id] == nil {
 			ctx, cancel := context.WithCancel(context.Background())
-			b := &appStandby{p: p, id: id, cancel: cancel, wake: bell{s: p.life.s}}
+			b := &appStandby{p: p, id: id, cancel: cancel, wake: Bell{s: p.life.s}}
 			b.job = p.startJob(func() { b.must(b.follow(ctx)) })
 			p.standbys[id] = b
 		}
@@ -82,7 +82,7 @@ func (b *appStandby) follow(ctx context.Context) error {
 			if chunk != nil {
 				err = b.stores[i].Follow(chunk.Records, chunk.Next, chunk.LeaderEpoch)
 			}
-			if err == nil && s.chance(100) {
+			if err == nil && s.Chance(100) {
 				err = b.stores[i].Keep(context.Background())
 			}
 			if err != nil {
@@ -115,6 +115,6 @@ func (b *appStandby) close() {
 
 func (b *appStandby) must(err error) {
 	if err != nil && !errors.Is(err, context.Canceled) {
-		b.p.app.c.fail("I7: the standby of task %v in process %s has failed: %v", b.id, b.p.name, err)
+		b.p.app.c.Fail("I7: the standby of task %v in process %s has failed: %v", b.id, b.p.name, err)
 	}
 }

@@ -18,7 +18,7 @@ type appWorker struct {
 	p    *appProcess
 	name string // its transactional id
 
-	wake     bell
+	wake     Bell
 	posted   []func() // functions to run before the next step
 	ctx      context.Context
 	cancel   context.CancelFunc
@@ -28,9 +28,9 @@ type appWorker struct {
 }
 
 func (p *appProcess) newWorker(name string) *appWorker {
-	w := &appWorker{p: p, name: name, wake: bell{s: p.life.s}}
+	w := &appWorker{p: p, name: name, wake: Bell{s: p.life.s}}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
-	w.Worker = worker.New(p.cfg, w, w, p.app.c.loggerOf(name))
+	w.Worker = worker.New(p.cfg, w, w, p.app.c.Logger(name))
 	p.life.Go(w.run)
 	return w
 }
@@ -53,7 +53,7 @@ func (w *appWorker) run() {
 		}
 		if at := w.NextCommit(); !at.Equal(yieldAt) {
 			yieldAt = at
-			l.after(at.Sub(w.p.cfg.Now()), w.Yield)
+			l.After(at.Sub(w.p.cfg.Now()), w.Yield)
 		}
 		worked, err := w.Step(w.ctx)
 		switch {
@@ -61,7 +61,7 @@ func (w *appWorker) run() {
 			w.p.fail(w, err)
 			w.wake.Wait()
 		case worked:
-			s.sleep(s.between(10*time.Microsecond, time.Millisecond)) // a step takes time
+			s.Sleep(s.Between(10*time.Microsecond, time.Millisecond)) // a step takes time
 		default:
 			stop := l.AfterFunc(max(time.Millisecond, w.Idle().Sub(w.p.cfg.Now())), w.wake.Ring)
 			w.busy = false
@@ -109,7 +109,7 @@ func (w *appWorker) Call(ctx context.Context, call plan.Call, done func(error)) 
 	if call.Slot != nil { // concurrency limits across tasks aren't simulated, so always grant the slot
 		call.Slot.Grant(0)
 	}
-	w.p.life.goAfter(call.Delay, func() {
+	w.p.life.GoAfter(call.Delay, func() {
 		if ctx.Err() != nil {
 			return
 		}
@@ -122,7 +122,7 @@ func (w *appWorker) Call(ctx context.Context, call plan.Call, done func(error)) 
 }
 
 // Jitter implements worker.Host.
-func (w *appWorker) Jitter() float64 { return w.p.life.s.random.Float64() }
+func (w *appWorker) Jitter() float64 { return w.p.life.s.Random.Float64() }
 
 // Fenced implements worker.Host.
 func (w *appWorker) Fenced() {
@@ -133,11 +133,11 @@ func (w *appWorker) Fenced() {
 // job implements worker.Job.
 type job struct {
 	done  bool
-	ended bell
+	ended Bell
 }
 
 func (p *appProcess) startJob(work func()) *job {
-	j := &job{ended: bell{s: p.life.s}}
+	j := &job{ended: Bell{s: p.life.s}}
 	p.life.Go(func() {
 		work()
 		j.done = true
@@ -196,20 +196,20 @@ func (o appObserver) Recovered(id plan.TaskID) { o.p.watch.of(id).Failure = nil 
 
 func (o appObserver) Dropped(operator string, reason plan.DropReason, err error) {
 	if !o.p.app.program.mayDrop(operator, reason, err) {
-		o.p.app.c.fail("I7: operator %s has dropped a record: %s, %v", operator, reason, err)
+		o.p.app.c.Fail("I7: operator %s has dropped a record: %s, %v", operator, reason, err)
 	}
 }
 
 func (o appObserver) OutOfOrder(topic string) {
 	if o.p.app.program.needsOrder() {
-		o.p.app.c.fail("I7: a record of %s has come after its turn", topic)
+		o.p.app.c.Fail("I7: a record of %s has come after its turn", topic)
 	}
 }
 
 func (o appObserver) Lost(p kafka.Partition, from, to int64) {
-	o.p.app.c.fail("I7: the app has skipped the offsets %d to %d of %v", from, to, p)
+	o.p.app.c.Fail("I7: the app has skipped the offsets %d to %d of %v", from, to, p)
 }
 
 func (o appObserver) Reset(topic string, err error) {
-	o.p.app.c.fail("I7: the app has reset topic %s: %v", topic, err)
+	o.p.app.c.Fail("I7: the app has reset topic %s: %v", topic, err)
 }

@@ -9,7 +9,7 @@ import (
 
 // append sends a batch to the partition's leader, and returns its offset when all replicas in sync
 // have it. After an error the client looks for the leader again.
-func (x *client) append(tp topicPartition, version int16, transactionalID *string, batch []byte) (offset int64, err error) {
+func (x *Client) append(tp TopicPartition, version int16, transactionalID *string, batch []byte) (offset int64, err error) {
 	leader, ok := x.leader(tp)
 	if !ok {
 		return -1, fmt.Errorf("%v has no known leader", tp)
@@ -28,10 +28,10 @@ func (x *client) append(tp topicPartition, version int16, transactionalID *strin
 	r.TimeoutMillis = 1000
 	r.TransactionID = transactionalID
 	p := kmsg.NewProduceRequestTopicPartition()
-	p.Partition = tp.partition
+	p.Partition = tp.Partition
 	p.Records = append([]byte(nil), batch...)
 	t := kmsg.NewProduceRequestTopic()
-	t.Topic = tp.topic
+	t.Topic = tp.Topic
 	t.Partitions = append(t.Partitions, p)
 	r.Topics = append(r.Topics, t)
 	response, err := x.ask(leader, r)

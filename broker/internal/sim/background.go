@@ -41,27 +41,27 @@ func (x *admin) scribble() {
 	writer := x.writer
 	c := x.writer.c
 	for {
-		c.s.sleep(c.s.between(10*time.Millisecond, 150*time.Millisecond))
+		c.s.Sleep(c.s.Between(10*time.Millisecond, 150*time.Millisecond))
 		if c.healed || len(x.exists) == 0 {
 			continue
 		}
 		b := record.NewBuilder(record.CodecNone)
-		for range 1 + c.s.random.IntN(4) {
+		for range 1 + c.s.Random.IntN(4) {
 			var value []byte
-			if c.s.random.IntN(4) > 0 {
-				value = make([]byte, c.s.random.IntN(400))
+			if c.s.Random.IntN(4) > 0 {
+				value = make([]byte, c.s.Random.IntN(400))
 			}
-			b.Append(c.s.time().UnixMilli(), fmt.Append(nil, c.s.random.IntN(30)), value, nil)
+			b.Append(c.s.Time().UnixMilli(), fmt.Append(nil, c.s.Random.IntN(30)), value, nil)
 		}
 		clear(writer.epochs) // a topic that is created again begins with epoch 0
-		_, _ = writer.append(topicPartition{x.exists[c.s.random.IntN(len(x.exists))], 0}, 11, nil, b.Build(nil))
+		_, _ = writer.append(TopicPartition{x.exists[c.s.Random.IntN(len(x.exists))], 0}, 11, nil, b.Build(nil))
 	}
 }
 
 // awaitCompaction waits until a node is writing a compacted segment of a scratch topic, but at most
 // for two seconds.
 func (c *Cluster) awaitCompaction(topic string) {
-	for end := c.s.now + 2*time.Second; c.s.now < end; c.s.sleep(10 * time.Millisecond) {
+	for end := c.s.now + 2*time.Second; c.s.now < end; c.s.Sleep(10 * time.Millisecond) {
 		names, _ := c.anyNode().disk.List("data/" + topic + "-0") // the node may have no replica
 		if slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".cleaned") }) {
 			return
@@ -87,19 +87,19 @@ func (c *Cluster) checkBackground(n *machine) {
 		return
 	}
 	if err := n.process.directory.Damaged(); err != nil {
-		c.fail("I11: node %d fenced its directory, but its disk has not failed: %v", n.id, err)
+		c.Fail("I11: node %d fenced its directory, but its disk has not failed: %v", n.id, err)
 	}
 	if c.losesDisks {
 		return // skip the other checks, because a fault may have damaged the node's files
 	}
 	if compaction.Failures > 0 {
-		c.fail("I11: compaction failed on node %d, but its disk has not", n.id)
+		c.Fail("I11: compaction failed on node %d, but its disk has not", n.id)
 	}
 	n.Replicas.Each(func(r *replica.Replica) {
 		// Tolerate a log that has lost its list of segments. A crash during compaction or on a full disk can cause that, and
 		// the node then copies the log again.
 		if r.Log() != nil && !c.keepsAllRecords(r.Topic()) && r.Log().Damaged() != nil && !r.Log().Unlisted() {
-			c.fail("I11: node %d fenced %s-%d, but its disk has not failed: %v", n.id, r.Topic(), r.Index(), r.Log().Damaged())
+			c.Fail("I11: node %d fenced %s-%d, but its disk has not failed: %v", n.id, r.Topic(), r.Index(), r.Log().Damaged())
 		}
 	})
 }

@@ -57,13 +57,13 @@ func (c *Cluster) drawBackup() {
 		return
 	}
 	s := c.s
-	extentBytes := int64(2 << 10 << s.random.IntN(4))
+	extentBytes := int64(2 << 10 << s.Random.IntN(4))
 	c.backup = &backupStore{objects: objects{}, publications: map[string]publication{},
 		faults:   bucketFaults{down: true}, // until the topics exist, so that every point has them
-		interval: s.between(200*time.Millisecond, 700*time.Millisecond), retention: 3 * time.Second << s.random.IntN(4),
-		limits: backup.Limits{PackBytes: extentBytes << s.random.IntN(3), ExtentBytes: extentBytes,
-			RoundBytes: 32 << 10 << s.random.IntN(4), RoundFiles: 16 << s.random.IntN(4),
-			SmallExtents: 4 + s.random.IntN(12), WastedBytes: 4 << 10, Deltas: 1 + s.random.Int64N(10)}}
+		interval: s.Between(200*time.Millisecond, 700*time.Millisecond), retention: 3 * time.Second << s.Random.IntN(4),
+		limits: backup.Limits{PackBytes: extentBytes << s.Random.IntN(3), ExtentBytes: extentBytes,
+			RoundBytes: 32 << 10 << s.Random.IntN(4), RoundFiles: 16 << s.Random.IntN(4),
+			SmallExtents: 4 + s.Random.IntN(12), WastedBytes: 4 << 10, Deltas: 1 + s.Random.Int64N(10)}}
 }
 
 // backupConfig returns the settings of a process's backup service.
@@ -88,9 +88,9 @@ func (c *Cluster) publishing() {
 	case n != nil:
 		c.withholding = nil
 		c.stats.hit(struckAfterCut)
-		c.outside.after(0, func() {
+		c.outside.After(0, func() {
 			c.stop(n, false)
-			if c.s.chance(700) { // let the new leader's log outgrow the backup, so that only the epochs tell them apart
+			if c.s.Chance(700) { // let the new leader's log outgrow the backup, so that only the epochs tell them apart
 				c.disturbBucket(bucketFaults{down: true})
 			}
 		})
@@ -98,15 +98,15 @@ func (c *Cluster) publishing() {
 		c.strikesAfterCut = false
 		relay, exists := c.newest.Topic(relayTopic)
 		if exists {
-			c.withholding = c.nodes[relay.Partitions[c.s.random.IntN(relayPartitions)].Leader]
-			c.outside.after(replicaLag*3/4, func() { c.withholding = nil }) // the followers stay in sync
+			c.withholding = c.nodes[relay.Partitions[c.s.Random.IntN(relayPartitions)].Leader]
+			c.outside.After(replicaLag*3/4, func() { c.withholding = nil }) // the followers stay in sync
 		}
 	}
 }
 
 // storeOf returns a store for the operator's tasks.
 func (c *Cluster) storeOf(b bucket.Bucket) backup.Store {
-	runtime := scheduling.Runtime{Now: c.s.time, AfterFunc: c.outside.AfterFunc, Go: c.outside.Go, Wait: c.s.wait}
+	runtime := scheduling.Runtime{Now: c.s.Time, AfterFunc: c.outside.AfterFunc, Go: c.outside.Go, Wait: c.s.wait}
 	return backup.Store{Bucket: b, Context: context.Background(), Runtime: runtime}
 }
 
@@ -118,57 +118,57 @@ func (c *Cluster) operate(f func()) {
 		done = true
 	})
 	if !c.s.run(c.s.now+10*healTime, func() bool { return done || c.wrong() }) {
-		c.fail("I15: reading the backup takes forever")
+		c.Fail("I15: reading the backup takes forever")
 	}
 }
 
 // awaitCurrentBackup waits until the controller reports that the backup has everything that happened so far.
 func (c *Cluster) awaitCurrentBackup() {
-	began := c.s.time()
+	began := c.s.Time()
 	obstacle := "there is no controller"
 	hasMoved := false
-	for end := c.s.now + healTime; c.s.now < end; c.s.sleep(100 * time.Millisecond) {
+	for end := c.s.now + healTime; c.s.now < end; c.s.Sleep(100 * time.Millisecond) {
 		if n := c.activeController(); n != nil {
 			status := n.Backup.Status()
 			obstacle = status.Obstacle
 			if c.recoveries() > 0 && !hasMoved && strings.Contains(obstacle, "give it an unused backup.url") {
 				// The quorum's survivor has missed a round, so it can't show that it is up to date. The operator follows the advice.
-				c.say("the backup moves to an empty bucket")
+				c.Say("the backup moves to an empty bucket")
 				c.backup.objects = objects{}
 				hasMoved = true
 			}
-			if obstacle == "" && status.Checked.Round(0).Before(c.s.time()) && status.Newest.Round(0).After(began) {
+			if obstacle == "" && status.Checked.Round(0).Before(c.s.Time()) && status.Newest.Round(0).After(began) {
 				return
 			}
 		}
 	}
-	c.fail("I15: the backup hasn't become current in %v without faults: %s%s", healTime, obstacle, c.describe())
+	c.Fail("I15: the backup hasn't become current in %v without faults: %s%s", healTime, obstacle, c.describe())
 }
 
 // rehearse keeps restoring random points while the cluster runs. Half of the restores read a snapshot, from which every
 // listed point must be restorable. The others read the faulty bucket, and race with its sweeps.
 func (c *Cluster) rehearse() {
-	for c.s.sleep(c.s.between(0, 4*time.Second)); !c.healed; c.s.sleep(c.s.between(0, 4*time.Second)) {
-		if c.s.chance(500) {
+	for c.s.Sleep(c.s.Between(0, 4*time.Second)); !c.healed; c.s.Sleep(c.s.Between(0, 4*time.Second)) {
+		if c.s.Chance(500) {
 			c.restoreSnapshot(c.backup.snapshot(), c.anyTime)
 		} else {
 			c.restoreLive()
 		}
 		if n := c.activeController(); n != nil && n.Backup.Status().MissingObjects > 0 {
-			c.fail("I15: node %d reports that objects have vanished from the bucket", n.id)
+			c.Fail("I15: node %d reports that objects have vanished from the bucket", n.id)
 		}
 	}
 }
 
 // anyTime chooses a time to restore. It favors the newest point, and the oldest one, which is the next to expire.
 func (c *Cluster) anyTime(times []time.Time) time.Time {
-	switch c.s.random.IntN(3) {
+	switch c.s.Random.IntN(3) {
 	case 0:
 		return newestTime(times)
 	case 1:
 		return times[0]
 	}
-	return times[c.s.random.IntN(len(times))]
+	return times[c.s.Random.IntN(len(times))]
 }
 
 // newestTime selects the newest point, even if a wrong clock has given another point a later time.
@@ -181,7 +181,7 @@ func (c *Cluster) restoreSnapshot(from *snapshot, choose func([]time.Time) time.
 		err = r.restore()
 	}
 	if err != nil {
-		c.fail("I15: a listed point can't be restored: %v", err)
+		c.Fail("I15: a listed point can't be restored: %v", err)
 		return nil
 	}
 	return r
@@ -196,7 +196,7 @@ func (c *Cluster) restoreLive() {
 	// A slow restore can lose every race against the purges of a vault, because they are only seconds apart here.
 	raceIsLost := errors.Is(err, fs.ErrNotExist) && (r == nil || client.delayed || !c.isListed(r.point))
 	if err != nil && !raceIsLost && !errors.Is(err, errBucket) {
-		c.fail("I15: a listed point can't be restored while the cluster runs: %v", err)
+		c.Fail("I15: a listed point can't be restored while the cluster runs: %v", err)
 	}
 }
 
@@ -210,7 +210,7 @@ func (c *Cluster) checkBackupSettles() {
 	c.awaitCurrentBackup()
 	before := c.backup.snapshot()
 	excess := ""
-	for end := c.s.now + 2*healTime; c.s.now < end && !c.wrong(); c.s.sleep(c.backup.retention / 2) {
+	for end := c.s.now + 2*healTime; c.s.now < end && !c.wrong(); c.s.Sleep(c.backup.retention / 2) {
 		now := c.backup.snapshot()
 		r := c.restoreSnapshot(now, newestTime)
 		if r == nil {
@@ -221,7 +221,7 @@ func (c *Cluster) checkBackupSettles() {
 		}
 	}
 	if !c.wrong() {
-		c.fail("I15: %v after healing, the bucket still has %s", 2*healTime, excess)
+		c.Fail("I15: %v after healing, the bucket still has %s", 2*healTime, excess)
 	}
 }
 

@@ -33,7 +33,7 @@ type restored struct {
 	// erased lists the people whose erasure had reached the bucket when the restore began.
 	erased []string
 
-	logs map[topicPartition]*restoredLog
+	logs map[TopicPartition]*restoredLog
 	// rows holds the committed content of the table, and people lists the owners of the vault's keys.
 	rows   map[string]string
 	people []string
@@ -71,7 +71,7 @@ func (c *Cluster) choosePoint(store backup.Store, choose func([]time.Time) time.
 	last := c.backup.publicationOf(newest)
 	last.cluster.timeline.backedUp = max(last.cluster.timeline.backedUp, last.cutAt(newest.Time))
 
-	r := &restored{c: c, logs: map[topicPartition]*restoredLog{}}
+	r := &restored{c: c, logs: map[TopicPartition]*restoredLog{}}
 	for _, e := range c.backup.erasures {
 		if e.isBackedUp() {
 			r.erased = append(r.erased, e.person)
@@ -86,12 +86,12 @@ func (c *Cluster) choosePoint(store backup.Store, choose func([]time.Time) time.
 	r.source = p.cluster
 	r.cut = p.cutAt(r.point.Time)
 	r.published = p.sent
-	r.origin, err = recovery.NewOrigin(catalog, r.point, requested, c.s.time())
+	r.origin, err = recovery.NewOrigin(catalog, r.point, requested, c.s.Time())
 	return r, err
 }
 
 func (r *restored) fail(format string, args ...any) {
-	r.c.fail("I15: point %d, cut at %v: %s", r.point.Manifest, r.cut, fmt.Sprintf(format, args...))
+	r.c.Fail("I15: point %d, cut at %v: %s", r.point.Manifest, r.cut, fmt.Sprintf(format, args...))
 }
 
 // restore downloads and checks the point. It returns an error if the point can't be read.
@@ -100,7 +100,7 @@ func (r *restored) restore() error {
 		return err
 	}
 	for t, p := range r.point.Image.Partitions() {
-		tp := topicPartition{t.Name, p.ID}
+		tp := TopicPartition{t.Name, p.ID}
 		if r.source.keepsAllRecords(t.Name) {
 			r.checkHistory(tp)
 		}
@@ -120,7 +120,7 @@ func (r *restored) restore() error {
 }
 
 func (r *restored) download() error {
-	env := storage.Env{FS: vfs.NewMem(), Now: r.c.s.time, Go: r.c.outside.Go}
+	env := storage.Env{FS: vfs.NewMem(), Now: r.c.s.Time, Go: r.c.outside.Go}
 	var targets []backup.Target
 	for t, p := range r.point.Image.Partitions() {
 		log, err := storage.Open(env, fmt.Sprintf("%s-%d", t.Name, p.ID), storage.DefaultConfig())
@@ -134,7 +134,7 @@ func (r *restored) download() error {
 	}
 	for _, t := range targets {
 		l := &restoredLog{start: t.Log.StartOffset(), end: t.Log.EndOffset()}
-		r.logs[topicPartition{t.Log.Topic(), t.Partition}] = l
+		r.logs[TopicPartition{t.Log.Topic(), t.Partition}] = l
 		for offset := l.start; offset < l.end; {
 			data, err := t.Log.Read(nil, offset, l.end, 1<<20, true)
 			if err != nil || len(data) == 0 {
@@ -155,7 +155,7 @@ func (r *restored) download() error {
 
 // checkHistory checks a log that keeps all its records. It must have every batch that was committed before the cut.
 // After those, it may have batches that a later leader replaced, as the disks could after a power failure.
-func (r *restored) checkHistory(tp topicPartition) {
+func (r *restored) checkHistory(tp TopicPartition) {
 	seen := r.source.checks.partition(tp)
 	next := int64(0)
 	diverged := false
@@ -187,7 +187,7 @@ func (r *restored) checkHistory(tp topicPartition) {
 
 // checkAcknowledged checks that a log reaches every batch that was acknowledged before the cut.
 func (r *restored) checkAcknowledged(t *metadata.Topic, p *metadata.Partition) {
-	tp := topicPartition{t.Name, p.ID}
+	tp := TopicPartition{t.Name, p.ID}
 	for _, a := range r.source.timeline.acknowledgements[partitionID{t.ID, p.ID}] {
 		isExcused := a.mayBeLost && a.epoch != p.LeaderEpoch
 		if a.at < r.cut && !isExcused && a.offset >= r.logs[tp].end {
@@ -201,15 +201,15 @@ func (r *restored) checkAcknowledged(t *metadata.Topic, p *metadata.Partition) {
 func (r *restored) checkRelay() {
 	topic, _ := r.point.Image.Topic(relayTopic)
 	for partition := range int32(relayPartitions) {
-		r.logs[topicPartition{relayTopic, partition}].each(func(effect *record.Record) {
-			var cause topicPartition
+		r.logs[TopicPartition{relayTopic, partition}].each(func(effect *record.Record) {
+			var cause TopicPartition
 			var offset int64
 			var leaderEpoch int32
-			_, err := fmt.Sscanf(string(effect.Value), relayFormat, &cause.partition, &offset, &leaderEpoch)
-			if err != nil || topic.Partitions[cause.partition].LeaderEpoch != leaderEpoch { // the first record has no cause
+			_, err := fmt.Sscanf(string(effect.Value), relayFormat, &cause.Partition, &offset, &leaderEpoch)
+			if err != nil || topic.Partitions[cause.Partition].LeaderEpoch != leaderEpoch { // the first record has no cause
 				return
 			}
-			cause.topic = relayTopic
+			cause.Topic = relayTopic
 			r.c.stats.CausesChecked++
 			if offset >= r.logs[cause].end {
 				r.fail("%s-%d has an effect at %d, but %v lacks its cause at %d", relayTopic, partition, effect.Offset, cause, offset)
@@ -268,7 +268,7 @@ func (r *restored) checkVault() {
 func (r *restored) checkGroupOffsets() (err error) {
 	type groupPartition struct {
 		group string
-		topicPartition
+		TopicPartition
 	}
 	highest := map[groupPartition]int64{}
 	note := func(x *record.Record) {
@@ -278,21 +278,21 @@ func (r *restored) checkGroupOffsets() (err error) {
 			return
 		}
 		err = errors.Join(err, key.ReadFrom(x.Key), value.ReadFrom(x.Value))
-		of := groupPartition{key.Group, topicPartition{key.Topic, key.Partition}}
+		of := groupPartition{key.Group, TopicPartition{key.Topic, key.Partition}}
 		highest[of] = max(highest[of], value.Offset)
-		if input := r.logs[of.topicPartition]; input != nil && value.Offset > input.end {
-			r.fail("group %s has committed %d for %v, which ends at %d", of.group, value.Offset, of.topicPartition, input.end)
+		if input := r.logs[of.TopicPartition]; input != nil && value.Offset > input.end {
+			r.fail("group %s has committed %d for %v, which ends at %d", of.group, value.Offset, of.TopicPartition, input.end)
 		}
 	}
 	if topic, exists := r.point.Image.Topic(metadata.OffsetsTopic); exists {
 		for _, p := range topic.Partitions {
-			r.logs[topicPartition{topic.Name, p.ID}].each(note)
+			r.logs[TopicPartition{topic.Name, p.ID}].each(note)
 		}
 	}
 	for _, g := range r.source.groups {
 		for _, commit := range g.checks.commits {
-			if has := highest[groupPartition{g.checks.group, commit.topicPartition}]; commit.at < r.cut && has < commit.offset {
-				r.fail("group %s has committed %d for %v, but %d was acknowledged at %v", g.checks.group, has, commit.topicPartition, commit.offset, commit.at)
+			if has := highest[groupPartition{g.checks.group, commit.TopicPartition}]; commit.at < r.cut && has < commit.offset {
+				r.fail("group %s has committed %d for %v, but %d was acknowledged at %v", g.checks.group, has, commit.TopicPartition, commit.offset, commit.at)
 				return err
 			}
 		}

@@ -23,8 +23,8 @@ const (
 )
 
 var (
-	trimmedPartition = topicPartition{trimmedTopic, 0}
-	vaultPartition   = topicPartition{vaultTopic, 0}
+	trimmedPartition = TopicPartition{trimmedTopic, 0}
+	vaultPartition   = TopicPartition{vaultTopic, 0}
 )
 
 // timeline records when things happened in a cluster, so that the checks can tell what belongs in a cut.
@@ -37,7 +37,7 @@ type timeline struct {
 	// backedUp is the time of the newest cut that the operator has seen in the bucket.
 	backedUp time.Duration
 	// cutting rings shortly before a cut.
-	cutting *bell
+	cutting *Bell
 }
 
 // partitionID tells a partition from that of a deleted topic with the same name.
@@ -82,7 +82,7 @@ type erasure struct {
 
 func (e *erasure) isBackedUp() bool { return e.ackedBefore(e.in.backedUp) }
 
-func (x *client) makeBackupTopics() {
+func (x *Client) makeBackupTopics() {
 	minISR := x.c.minISR
 	x.makeTopic(relayTopic, relayPartitions, minISR, "LogAppendTime")
 	x.create(creation(trimmedTopic, 1, minISR, [][2]string{{"message.timestamp.type", "LogAppendTime"}, {"segment.bytes", "1024"},
@@ -94,14 +94,14 @@ func (x *client) makeBackupTopics() {
 // startBackupClients starts the writers of this file's topics, and the rehearsals.
 func (c *Cluster) startBackupClients() {
 	for _, write := range []func(*orderedWriter){c.fillTrimmed, c.useVault} {
-		w := &orderedWriter{producer: &producer{client: c.newClient(), moved: true}}
+		w := &orderedWriter{producer: &producer{client: c.NewClient(), moved: true}}
 		c.producers = append(c.producers, w.producer)
 		c.outside.Go(func() {
 			w.begin()
 			write(w)
 		})
 	}
-	c.outside.Go(c.newClient().relay)
+	c.outside.Go(c.NewClient().relay)
 	c.outside.Go(c.rehearse)
 }
 
@@ -110,17 +110,17 @@ const relayFormat = "%d %d %d"
 
 // relay writes a record as soon as the previous one has been acknowledged, to another partition, and mostly with
 // acks=1. That is the fastest way for an effect to follow its cause. To save time, it only writes around cuts.
-func (x *client) relay() {
+func (x *Client) relay() {
 	c := x.c
 	cause := ""
 	for partition := int32(0); !c.healed; {
 		c.timeline.cutting.Wait()
 		for end := c.s.now + 20*time.Millisecond; c.s.now < end && !c.healed; {
-			partition = (partition + 1 + c.s.random.Int32N(relayPartitions-1)) % relayPartitions
-			tp := topicPartition{relayTopic, partition}
+			partition = (partition + 1 + c.s.Random.Int32N(relayPartitions-1)) % relayPartitions
+			tp := TopicPartition{relayTopic, partition}
 			b := record.NewBuilder(record.CodecNone)
-			b.Append(c.s.time().UnixMilli(), nil, []byte(cause), nil)
-			x.leaderOnly = c.s.chance(800)
+			b.Append(c.s.Time().UnixMilli(), nil, []byte(cause), nil)
+			x.leaderOnly = c.s.Chance(800)
 			offset, err := x.append(tp, 11, nil, b.Build(nil))
 			if err != nil {
 				break
@@ -144,13 +144,13 @@ type orderedWriter struct {
 func (w *orderedWriter) rest() { w.client.c.table.rest(&w.busy) }
 
 // write repeats a record until it is acknowledged.
-func (w *orderedWriter) write(tp topicPartition, key, value []byte, headers ...record.Header) {
+func (w *orderedWriter) write(tp TopicPartition, key, value []byte, headers ...record.Header) {
 	s := w.client.c.s
 	b := record.NewBuilder(record.CodecNone)
 	b.SetProducer(w.id, 0, w.sequence)
-	b.Append(s.time().UnixMilli(), key, value, headers)
+	b.Append(s.Time().UnixMilli(), key, value, headers)
 	w.sequence++
-	for batch := b.Build(nil); ; s.sleep(20 * time.Millisecond) {
+	for batch := b.Build(nil); ; s.Sleep(20 * time.Millisecond) {
 		_, err := w.client.append(tp, 11, nil, batch)
 		if err == nil {
 			return
@@ -162,7 +162,7 @@ func (w *orderedWriter) write(tp topicPartition, key, value []byte, headers ...r
 func (c *Cluster) fillTrimmed(w *orderedWriter) {
 	for {
 		w.rest()
-		value := fmt.Sprint(c.s.now, strings.Repeat(" ", c.s.random.IntN(200)))
+		value := fmt.Sprint(c.s.now, strings.Repeat(" ", c.s.Random.IntN(200)))
 		c.timeline.trimmed = append(c.timeline.trimmed, value)
 		w.write(trimmedPartition, nil, []byte(value))
 	}
@@ -180,7 +180,7 @@ func (c *Cluster) useVault(w *orderedWriter) {
 	for {
 		w.rest()
 		w.rest()
-		if len(people) == 0 || c.s.chance(600) {
+		if len(people) == 0 || c.s.Chance(600) {
 			person := fmt.Sprint("person ", c.s.now)
 			key := &write{sent: c.s.now}
 			h.keys[person] = key
@@ -189,7 +189,7 @@ func (c *Cluster) useVault(w *orderedWriter) {
 			people = append(people, person)
 			continue
 		}
-		n := c.s.random.IntN(len(people))
+		n := c.s.Random.IntN(len(people))
 		e := &erasure{write: write{sent: c.s.now}, person: people[n], in: h}
 		people = slices.Delete(people, n, n+1)
 		c.backup.erasures = append(c.backup.erasures, e)

@@ -112,7 +112,7 @@ func hasBackup(c *Cluster, _ *machine) bool { return c.backup != nil }
 func (c *Cluster) disturbBucket(f bucketFaults) {
 	b := c.backup
 	b.faults = f
-	c.outside.after(c.s.between(200*time.Millisecond, 6*time.Second), func() {
+	c.outside.After(c.s.Between(200*time.Millisecond, 6*time.Second), func() {
 		if b.faults == f {
 			b.faults = bucketFaults{}
 		}
@@ -133,7 +133,7 @@ var _ bucket.Bucket = (*bucketClient)(nil)
 func (x *bucketClient) latency() time.Duration {
 	slow := x.c.backup.faults.slow
 	x.delayed = x.delayed || slow > 0
-	return x.c.s.between(500*time.Microsecond, 8*time.Millisecond+slow)
+	return x.c.s.Between(500*time.Microsecond, 8*time.Millisecond+slow)
 }
 
 // request sends a request, which calls effect when it arrives. It may still arrive after the sender has died.
@@ -145,18 +145,18 @@ func (x *bucketClient) request(ctx context.Context, writes bool, effect func() e
 	}
 	arrives := x.latency()
 	returns := arrives + x.latency()
-	failed := f.down || s.chance(f.unsure)
-	lost := failed && (f.down || s.chance(500))
-	if writes && s.chance(f.late) {
+	failed := f.down || s.Chance(f.unsure)
+	lost := failed && (f.down || s.Chance(500))
+	if writes && s.Chance(f.late) {
 		x.c.stats.LateWrites++
 		failed = true
-		arrives += s.between(100*time.Millisecond, 10*time.Second)
+		arrives += s.Between(100*time.Millisecond, 10*time.Second)
 	}
 	var err error
 	if !lost {
-		s.after(arrives, func() { err = effect() })
+		s.After(arrives, func() { err = effect() })
 	}
-	s.sleep(returns)
+	s.Sleep(returns)
 	if failed {
 		x.c.stats.BucketErrors++
 		return errBucket
@@ -171,13 +171,13 @@ func (x *bucketClient) Create(ctx context.Context, name string, content *io.Sect
 	if x.node != nil {
 		published.clock = x.node.wall
 	}
-	c.s.sleep(x.latency()) // the log may change before its files are read
+	c.s.Sleep(x.latency()) // the log may change before its files are read
 	data, err := io.ReadAll(content)
 	if err != nil {
 		return err
 	}
 	if !strings.HasPrefix(name, vaultFolder) && bytes.Contains(data, []byte(secretPrefix)) {
-		c.fail("I15: a vault's key was uploaded to %s", name)
+		c.Fail("I15: a vault's key was uploaded to %s", name)
 	}
 	if strings.HasPrefix(name, manifestFolder) {
 		c.publishing()
@@ -190,7 +190,7 @@ func (x *bucketClient) Create(ctx context.Context, name string, content *io.Sect
 			return err
 		}
 		c.s.note("object", int64(digestOf([]byte(name))), int64(digestOf(data)))
-		c.say("the bucket stores %s with %d bytes", name, len(data))
+		c.Say("the bucket stores %s with %d bytes", name, len(data))
 		c.stats.ObjectsStored++
 		if strings.HasPrefix(name, manifestFolder) {
 			b.publications[name] = published
@@ -228,11 +228,11 @@ func (x *bucketClient) Delete(ctx context.Context, names []string) error {
 	c := x.c
 	return x.request(ctx, true, func() (err error) {
 		for _, name := range names {
-			if c.s.chance(c.backup.faults.unsure) {
+			if c.s.Chance(c.backup.faults.unsure) {
 				err = errBucket
 				continue
 			}
-			c.say("the bucket deletes %s", name)
+			c.Say("the bucket deletes %s", name)
 			c.stats.ObjectsSwept++
 			delete(c.backup.objects, name)
 		}

@@ -24,7 +24,7 @@ type checks struct {
 	entries     map[int64]entrySeen
 	controllers map[int32]int32 // the active controller in each metadata epoch
 	leaders     map[leadership]int32
-	partitions  map[topicPartition]*partitionSeen
+	partitions  map[TopicPartition]*partitionSeen
 	ids         map[int64]address // the client that received each producer ID
 	topics      map[string]bool   // whether each topic should exist, according to the last acknowledged change
 
@@ -39,7 +39,7 @@ type entrySeen struct {
 
 // leadership identifies one leader epoch of a partition.
 type leadership struct {
-	topicPartition
+	TopicPartition
 	epoch int32
 }
 
@@ -59,11 +59,11 @@ type batchSeen struct {
 }
 
 func newChecks(c *Cluster) *checks {
-	return &checks{c: c, transactions: &transactions{c: c, read: map[topicPartition]map[int64]bool{}}, entries: map[int64]entrySeen{}, controllers: map[int32]int32{}, leaders: map[leadership]int32{},
-		partitions: map[topicPartition]*partitionSeen{}, ids: map[int64]address{}, topics: map[string]bool{}}
+	return &checks{c: c, transactions: &transactions{c: c, read: map[TopicPartition]map[int64]bool{}}, entries: map[int64]entrySeen{}, controllers: map[int32]int32{}, leaders: map[leadership]int32{},
+		partitions: map[TopicPartition]*partitionSeen{}, ids: map[int64]address{}, topics: map[string]bool{}}
 }
 
-func (k *checks) partition(tp topicPartition) *partitionSeen {
+func (k *checks) partition(tp TopicPartition) *partitionSeen {
 	p := k.partitions[tp]
 	if p == nil {
 		p = &partitionSeen{firstSequences: map[int64]int32{}, acked: map[int64]string{}, committed: map[int64]batchSeen{}}
@@ -79,14 +79,14 @@ func (k *checks) entry(node int32, offset int64, epoch int32, hash uint64) {
 		k.c.stats.MetadataEntries++
 		k.entries[offset] = entrySeen{epoch, hash}
 	} else if seen != (entrySeen{epoch, hash}) {
-		k.c.fail("I8: node %d applied different metadata at offset %d: in epoch %d instead of %d", node, offset, epoch, seen.epoch)
+		k.c.Fail("I8: node %d applied different metadata at offset %d: in epoch %d instead of %d", node, offset, epoch, seen.epoch)
 	}
 }
 
 // controller checks that an epoch of the metadata log has one leader (I8).
 func (k *checks) controller(node, epoch int32) {
 	if was, ok := k.controllers[epoch]; ok && was != node {
-		k.c.fail("I8: nodes %d and %d lead the metadata log in epoch %d", was, node, epoch)
+		k.c.Fail("I8: nodes %d and %d lead the metadata log in epoch %d", was, node, epoch)
 	}
 	k.controllers[epoch] = node
 }
@@ -94,18 +94,18 @@ func (k *checks) controller(node, epoch int32) {
 // producerID checks that no two producers get the same id.
 func (k *checks) producerID(id int64, x address) {
 	if was, ok := k.ids[id]; ok {
-		k.c.fail("I3: clients %d and %d got the producer id %d", was, x, id)
+		k.c.Fail("I3: clients %d and %d got the producer id %d", was, x, id)
 	}
 	k.ids[id] = x
 }
 
 // acknowledged stores an acknowledged batch.
-func (k *checks) acknowledged(tp topicPartition, base int64, values []string) {
+func (k *checks) acknowledged(tp TopicPartition, base int64, values []string) {
 	p := k.partition(tp)
 	for n, value := range values {
 		offset := base + int64(n)
 		if was, ok := p.acked[offset]; ok && was != value {
-			k.c.fail("I2: %.30q and %.30q were acknowledged at %v %d", was, value, tp, offset)
+			k.c.Fail("I2: %.30q and %.30q were acknowledged at %v %d", was, value, tp, offset)
 		}
 		p.acked[offset] = value
 	}
@@ -137,7 +137,7 @@ func (c *Cluster) answered(n *machine, request *wire.Request, r *wire.Response) 
 			if isScratch { // scratch topics are recreated, which reuses their epochs
 				continue
 			}
-			c.checks.leads(n.id, leadership{topicPartition{t.Topic, p.Partition}, epoch})
+			c.checks.leads(n.id, leadership{TopicPartition{t.Topic, p.Partition}, epoch})
 			c.struck(n)
 		}
 	}
@@ -149,37 +149,37 @@ func (k *checks) leads(node int32, l leadership) {
 	if !ok {
 		k.c.stats.LeaderChanges++
 	} else if was != node {
-		k.c.fail("I8: nodes %d and %d acknowledge in epoch %d of %v", was, node, l.epoch, l.topicPartition)
+		k.c.Fail("I8: nodes %d and %d acknowledge in epoch %d of %v", was, node, l.epoch, l.TopicPartition)
 	}
 	k.leaders[l] = node
 }
 
 // committedBatch checks that a batch that is committed, or that a consumer has read, does not
 // change (I2), and that acknowledged records are at their offsets (I1).
-func (k *checks) committedBatch(node int32, tp topicPartition, batch record.Batch) {
+func (k *checks) committedBatch(node int32, tp TopicPartition, batch record.Batch) {
 	p := k.partition(tp)
 	base := batch.BaseOffset()
 	seen, ok := p.committed[base]
 	k.c.stats.ComparedBatches++
 	if !ok {
 		if base < p.end {
-			k.c.fail("I2: node %d has a new batch at %v %d, but everything up to %d was committed before", node, tp, base, p.end)
+			k.c.Fail("I2: node %d has a new batch at %v %d, but everything up to %d was committed before", node, tp, base, p.end)
 		}
 		p.committed[base] = batchSeen{bytes.Clone(batch), node, k.c.s.now}
 		p.end = max(p.end, batch.NextOffset())
 		k.matches(node, tp, batch)
 	} else if !bytes.Equal(seen.Batch, batch) {
-		k.c.fail("I2: node %d has %s at %v %d, which was %s on node %d at %v", node, show(batch), tp, base, show(seen.Batch), seen.node, seen.at)
+		k.c.Fail("I2: node %d has %s at %v %d, which was %s on node %d at %v", node, show(batch), tp, base, show(seen.Batch), seen.node, seen.at)
 	}
 }
 
 // matches compares a batch with the acknowledged records (I1).
-func (k *checks) matches(node int32, tp topicPartition, batch record.Batch) {
+func (k *checks) matches(node int32, tp TopicPartition, batch record.Batch) {
 	p := k.partition(tp)
 	offset := batch.BaseOffset()
 	_ = batch.Iterate(func(r *record.Record) error {
 		if want, ok := p.acked[offset]; ok && want != string(r.Value) {
-			k.c.fail("I1: %.30q was acknowledged at %v %d, node %d has %.30q", want, tp, offset, node, r.Value)
+			k.c.Fail("I1: %.30q was acknowledged at %v %d, node %d has %.30q", want, tp, offset, node, r.Value)
 		}
 		offset++
 		return nil
@@ -212,22 +212,22 @@ func (c *Cluster) compareSome() {
 			if r.Log() == nil || r.Failure() != nil || r.Role() == replica.Offline || strings.HasPrefix(r.Topic(), "__") || !c.keepsAllRecords(r.Topic()) {
 				return
 			}
-			key := topicPartition{r.Topic(), r.Index()}
+			key := TopicPartition{r.Topic(), r.Index()}
 			from, known := n.checked[key]
 			high := min(r.HighWatermark(), r.Log().EndOffset())
 			if !known { // after a start, compare only what is new
-				from = max(r.Log().StartOffset(), min(high, c.checks.partition(key).end)-int64(c.s.random.IntN(200)))
+				from = max(r.Log().StartOffset(), min(high, c.checks.partition(key).end)-int64(c.s.Random.IntN(200)))
 			}
 			n.checked[key] = max(from, c.checks.compare(n.id, r, from, high))
 		})
 	}
-	c.outside.after(compareEvery, c.compareSome)
+	c.outside.After(compareEvery, c.compareSome)
 }
 
 // compare checks a replica's batches in the offset range [from, high) against the known committed batches. It returns
 // the offset that it reached.
 func (k *checks) compare(node int32, r *replica.Replica, from, high int64) int64 {
-	tp := topicPartition{r.Topic(), r.Index()}
+	tp := TopicPartition{r.Topic(), r.Index()}
 	if k.c.suspect(node, tp) {
 		return from // the replica may be damaged, so compare it after its repair
 	}
@@ -238,7 +238,7 @@ func (k *checks) compare(node int32, r *replica.Replica, from, high int64) int64
 			return from // a later call will compare the rest
 		}
 		if err != nil {
-			k.c.fail("I1: node %d cannot read %v at %d: %v", node, tp, from, err)
+			k.c.Fail("I1: node %d cannot read %v at %d: %v", node, tp, from, err)
 			return high
 		}
 		if len(data) == 0 {
@@ -247,7 +247,7 @@ func (k *checks) compare(node int32, r *replica.Replica, from, high int64) int64
 		for len(data) > 0 {
 			batch, rest, err := record.Parse(data)
 			if err != nil {
-				k.c.fail("I2: node %d has no batch at %v %d: %v", node, tp, from, err)
+				k.c.Fail("I2: node %d has no batch at %v %d: %v", node, tp, from, err)
 				return high
 			}
 			k.committedBatch(node, tp, batch)
@@ -286,11 +286,11 @@ func (k *checks) compareAll() {
 	for _, t := range c.nodes[1].Log.Published().Topics() {
 		for i := range t.Partitions {
 			m := &t.Partitions[i]
-			tp := topicPartition{t.Name, m.ID}
+			tp := TopicPartition{t.Name, m.ID}
 			for _, id := range m.Replicas {
 				r, err := c.nodes[id].Replicas.Replica(t.ID, m.ID)
 				if err != nil {
-					c.fail("I1: node %d has no replica of %v: %v", id, tp, err)
+					c.Fail("I1: node %d has no replica of %v: %v", id, tp, err)
 					continue
 				}
 				if tp == tablePartition {
@@ -309,15 +309,15 @@ func (k *checks) compareAll() {
 }
 
 // acked checks that a replica has all acknowledged records (I1).
-func (k *checks) acked(node int32, tp topicPartition, r *replica.Replica) {
+func (k *checks) acked(node int32, tp TopicPartition, r *replica.Replica) {
 	p := k.partition(tp)
 	end := r.Log().EndOffset()
 	if start := r.Log().StartOffset(); start > 0 {
-		k.c.fail("I1: node %d has no records of %v below %d, but no client deleted them", node, tp, start)
+		k.c.Fail("I1: node %d has no records of %v below %d, but no client deleted them", node, tp, start)
 	}
 	for offset, value := range p.acked {
 		if offset >= end {
-			k.c.fail("I1: %.30q was acknowledged at %v %d, node %d ends at %d", value, tp, offset, node, end)
+			k.c.Fail("I1: %.30q was acknowledged at %v %d, node %d ends at %d", value, tp, offset, node, end)
 			return
 		}
 	}
@@ -325,20 +325,20 @@ func (k *checks) acked(node int32, tp topicPartition, r *replica.Replica) {
 
 // sequences checks that each producer's records are in the log once and in order (I3), and that
 // acknowledged ones are at their offsets (I1).
-func (k *checks) sequences(tp topicPartition) {
+func (k *checks) sequences(tp TopicPartition) {
 	p := k.partition(tp)
 	next := maps.Clone(p.firstSequences)
 	for offset := int64(0); offset < p.end; {
 		batch := p.committed[offset].Batch
 		if batch == nil {
-			k.c.fail("I2: no committed batch of %v is known at %d", tp, offset)
+			k.c.Fail("I2: no committed batch of %v is known at %d", tp, offset)
 			return
 		}
 		k.matches(0, tp, batch)
 		_ = batch.Iterate(func(r *record.Record) error {
 			want := fmt.Sprintf("%d:%d:", batch.ProducerID(), next[batch.ProducerID()])
 			if !strings.HasPrefix(string(r.Value), want) {
-				k.c.fail("I3: %v has %.30q at %d, the producer's next is %q", tp, r.Value, offset, want)
+				k.c.Fail("I3: %v has %.30q at %d, the producer's next is %q", tp, r.Value, offset, want)
 			}
 			next[batch.ProducerID()] = record.AddSequence(next[batch.ProducerID()], 1)
 			offset++

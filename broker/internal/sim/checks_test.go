@@ -18,9 +18,9 @@ func TestCheckerNoticesEveryChange(t *testing.T) {
 func missedChanges() (missed int) {
 	for changed := range 100 {
 		c := &Cluster{}
-		c.s = newScheduler(1, c.fail)
+		c.s = newScheduler(1, c.Fail)
 		c.checks = newChecks(c)
-		tp := topicPartition{"t", 0}
+		tp := TopicPartition{"t", 0}
 		for n := range 100 {
 			c.checks.committedBatch(1, tp, historyBatch(n, "as it was"))
 		}
@@ -49,54 +49,54 @@ func historyBatch(offset int, value string) record.Batch {
 
 // TestCheckerNoticesLostRecords acknowledges records of which a replica has others, or none.
 func TestCheckerNoticesLostRecords(t *testing.T) {
-	for name, show := range map[string]func(c *Cluster, tp topicPartition){
-		"other bytes where something was acknowledged": func(c *Cluster, tp topicPartition) {
+	for name, show := range map[string]func(c *Cluster, tp TopicPartition){
+		"other bytes where something was acknowledged": func(c *Cluster, tp TopicPartition) {
 			c.checks.acknowledged(tp, 0, []string{"7:0:acknowledged"})
 			c.checks.committedBatch(1, tp, historyBatch(0, "other"))
 		},
-		"acknowledged twice at one offset": func(c *Cluster, tp topicPartition) {
+		"acknowledged twice at one offset": func(c *Cluster, tp TopicPartition) {
 			c.checks.acknowledged(tp, 0, []string{"7:0:a"})
 			c.checks.acknowledged(tp, 0, []string{"8:0:b"})
 		},
-		"a record twice": func(c *Cluster, tp topicPartition) {
+		"a record twice": func(c *Cluster, tp TopicPartition) {
 			again := historyBatch(0, "a")
 			c.checks.committedBatch(1, tp, historyBatch(0, "a"))
 			again.SetBaseOffset(1)
 			c.checks.committedBatch(1, tp, again)
 			c.checks.sequences(tp)
 		},
-		"a record missing": func(c *Cluster, tp topicPartition) {
+		"a record missing": func(c *Cluster, tp TopicPartition) {
 			next := historyBatch(2, "c")
 			c.checks.committedBatch(1, tp, historyBatch(0, "a"))
 			next.SetBaseOffset(1)
 			c.checks.committedBatch(1, tp, next)
 			c.checks.sequences(tp)
 		},
-		"something where nothing was committed": func(c *Cluster, tp topicPartition) {
+		"something where nothing was committed": func(c *Cluster, tp TopicPartition) {
 			c.checks.committedBatch(1, tp, historyBatch(5, "a"))
 			c.checks.committedBatch(2, tp, historyBatch(3, "b"))
 		},
-		"two leaders of an epoch": func(c *Cluster, tp topicPartition) {
+		"two leaders of an epoch": func(c *Cluster, tp TopicPartition) {
 			c.checks.leads(1, leadership{tp, 4})
 			c.checks.leads(2, leadership{tp, 4})
 		},
-		"two controllers of an epoch": func(c *Cluster, _ topicPartition) {
+		"two controllers of an epoch": func(c *Cluster, _ TopicPartition) {
 			c.checks.controller(1, 4)
 			c.checks.controller(2, 4)
 		},
-		"other metadata": func(c *Cluster, _ topicPartition) {
+		"other metadata": func(c *Cluster, _ TopicPartition) {
 			c.checks.entry(1, 9, 2, 0xaa)
 			c.checks.entry(2, 9, 2, 0xbb)
 		},
-		"a producer id given twice": func(c *Cluster, _ topicPartition) {
+		"a producer id given twice": func(c *Cluster, _ TopicPartition) {
 			c.checks.producerID(3, 1000)
 			c.checks.producerID(3, 1001)
 		},
 	} {
 		c := &Cluster{}
-		c.s = newScheduler(1, c.fail)
+		c.s = newScheduler(1, c.Fail)
 		c.checks = newChecks(c)
-		show(c, topicPartition{"t", 0})
+		show(c, TopicPartition{"t", 0})
 		if len(c.errs) == 0 {
 			t.Errorf("%s: not noticed", name)
 		}

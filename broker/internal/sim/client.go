@@ -11,22 +11,22 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// topicPartition names a partition.
-type topicPartition struct {
-	topic     string
-	partition int32
+// TopicPartition names a partition.
+type TopicPartition struct {
+	Topic     string
+	Partition int32
 }
 
-func (tp topicPartition) compare(other topicPartition) int {
-	return cmp.Or(strings.Compare(tp.topic, other.topic), cmp.Compare(tp.partition, other.partition))
+func (tp TopicPartition) Compare(other TopicPartition) int {
+	return cmp.Or(strings.Compare(tp.Topic, other.Topic), cmp.Compare(tp.Partition, other.Partition))
 }
 
-// client is a Kafka client.
-type client struct {
+// Client is a Kafka client.
+type Client struct {
 	c       *Cluster
 	address address
-	leaders map[topicPartition]int32
-	epochs  map[topicPartition]int32 // the newest leader epochs that it knows
+	leaders map[TopicPartition]int32
+	epochs  map[TopicPartition]int32 // the newest leader epochs that it knows
 	ids     map[string]metadata.UUID
 
 	coordinators map[coordinated]int32 // cached coordinator node IDs
@@ -37,8 +37,8 @@ type client struct {
 // so they have new transactional IDs.
 const mostClients = 100
 
-func (c *Cluster) newClient() *client {
-	x := &client{c: c, address: firstClient + address(c.losses*mostClients+len(c.clients)), leaders: map[topicPartition]int32{}, epochs: map[topicPartition]int32{}, ids: map[string]metadata.UUID{}, coordinators: map[coordinated]int32{}}
+func (c *Cluster) NewClient() *Client {
+	x := &Client{c: c, address: firstClient + address(c.losses*mostClients+len(c.clients)), leaders: map[TopicPartition]int32{}, epochs: map[TopicPartition]int32{}, ids: map[string]metadata.UUID{}, coordinators: map[coordinated]int32{}}
 	c.clients = append(c.clients, x)
 	return x
 }
@@ -49,7 +49,7 @@ const (
 )
 
 // ask sends a request to a node and waits for the answer.
-func (x *client) ask(node int32, request kmsg.Request) (kmsg.Response, error) {
+func (x *Client) ask(node int32, request kmsg.Request) (kmsg.Response, error) {
 	timeout := requestTimeout
 	switch request.(type) {
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
@@ -61,7 +61,7 @@ func (x *client) ask(node int32, request kmsg.Request) (kmsg.Response, error) {
 // clientSide is the listener for clients. It opens when the broker is unfenced.
 type clientSide struct{ *machine }
 
-func (n clientSide) alive() *life {
+func (n clientSide) alive() *Life {
 	if n.process == nil || !n.listens {
 		return nil
 	}
@@ -69,13 +69,13 @@ func (n clientSide) alive() *life {
 }
 
 // anyNode returns a random node's ID.
-func (x *client) anyNode() int32 { return x.c.anyNode().id }
+func (x *Client) anyNode() int32 { return x.c.anyNode().id }
 
 // refresh asks a node for the leaders of all partitions.
-func (x *client) refresh() { x.refreshFrom(x.anyNode()) }
+func (x *Client) refresh() { x.refreshFrom(x.anyNode()) }
 
 // refreshFrom asks the given node for all partition leaders, and reports whether the node responded.
-func (x *client) refreshFrom(node int32) bool {
+func (x *Client) refreshFrom(node int32) bool {
 	r := kmsg.NewPtrMetadataRequest()
 	r.SetVersion(12)
 	response, err := x.ask(node, r)
@@ -89,7 +89,7 @@ func (x *client) refreshFrom(node int32) bool {
 		}
 		x.ids[*t.Topic] = t.TopicID
 		for _, p := range t.Partitions {
-			tp := topicPartition{*t.Topic, p.Partition}
+			tp := TopicPartition{*t.Topic, p.Partition}
 			// Clients do not go back to a leader of an earlier epoch.
 			if p.ErrorCode == 0 && p.Leader > 0 && p.LeaderEpoch >= x.epochs[tp] {
 				x.leaders[tp] = p.Leader
@@ -101,7 +101,7 @@ func (x *client) refreshFrom(node int32) bool {
 }
 
 // leader returns the leader of a partition as far as the client knows.
-func (x *client) leader(tp topicPartition) (int32, bool) {
+func (x *Client) leader(tp TopicPartition) (int32, bool) {
 	if _, ok := x.leaders[tp]; !ok {
 		x.refresh()
 	}
@@ -111,10 +111,10 @@ func (x *client) leader(tp topicPartition) (int32, bool) {
 
 // makeTopics creates the topics of the workload.
 func (c *Cluster) makeTopics() {
-	x := c.newClient()
+	x := c.NewClient()
 	for _, name := range c.appTopics() {
 		// Accept any future timestamp. Otherwise a broker whose clock has jumped back would reject the app's results.
-		x.create(creation(name, appPartitions, c.minISR, [][2]string{
+		x.create(creation(name, AppPartitions, c.minISR, [][2]string{
 			{"segment.bytes", "16384"}, {"retention.ms", "-1"}, {"message.timestamp.after.max.ms", "9223372036854775807"},
 		}...))
 	}
@@ -137,31 +137,31 @@ func (c *Cluster) makeTopics() {
 }
 
 // makeTopic creates a topic with a replica on each node, which keeps all its records.
-func (x *client) makeTopic(name string, partitions int32, minISR int, timestamps string) {
+func (x *Client) makeTopic(name string, partitions int32, minISR int, timestamps string) {
 	x.create(creation(name, partitions, minISR, [][2]string{{"segment.bytes", "16384"}, {"message.timestamp.type", timestamps}, {"retention.ms", "-1"}}...))
 }
 
 // create retries a CreateTopics request until the topic exists.
-func (x *client) create(r *kmsg.CreateTopicsRequest) {
+func (x *Client) create(r *kmsg.CreateTopicsRequest) {
 	for code := int16(-1); code != 0 && code != kerr.TopicAlreadyExists.Code; {
 		code = -1
 		if response, err := x.ask(x.anyNode(), r); err == nil && len(response.(*kmsg.CreateTopicsResponse).Topics) == 1 {
 			code = response.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode
 		}
-		x.c.s.sleep(100 * time.Millisecond)
+		x.c.s.Sleep(100 * time.Millisecond)
 	}
 }
 
 // work starts the clients.
 func (c *Cluster) work() {
-	c.guest.client = c.newClient()
+	c.guest.client = c.NewClient()
 	c.outside.Go(c.guest.run)
 	c.startApp()
 	if c.cfg.OnlyApp {
 		return
 	}
 	for n := range 5 {
-		p := &producer{client: c.newClient(), topics: c.topics, sequences: map[topicPartition]int32{}}
+		p := &producer{client: c.NewClient(), topics: c.topics, sequences: map[TopicPartition]int32{}}
 		p.moved = n == 4
 		if p.moved {
 			p.topics = []string{movedTopic}
@@ -169,14 +169,14 @@ func (c *Cluster) work() {
 		c.producers = append(c.producers, p)
 		c.outside.Go(p.run)
 	}
-	c.outside.Go((&admin{client: c.newClient(), asker: c.newClient(), writer: c.newClient()}).run)
+	c.outside.Go((&admin{client: c.NewClient(), asker: c.NewClient(), writer: c.NewClient()}).run)
 	for n := range 2 {
-		x := &consumer{client: c.newClient(), committed: n == 1}
+		x := &consumer{client: c.NewClient(), committed: n == 1}
 		c.outside.Go(x.run)
 	}
-	c.zombieHunter = c.newClient()
+	c.zombieHunter = c.NewClient()
 	for n := range 2 {
-		t := &transactor{client: c.newClient(), second: n == 1}
+		t := &transactor{client: c.NewClient(), second: n == 1}
 		c.transactors = append(c.transactors, t)
 		c.outside.Go(t.run)
 	}

@@ -21,13 +21,13 @@ func (w *wallClock) ahead(now time.Duration) time.Duration {
 // broker is exposed to clock jumps in exactly the places where a real process would be.
 func (n *machine) time() time.Time {
 	s := n.c.s
-	return withMonotonic(epoch.Add(s.now+n.wall.ahead(s.now)), s.now+time.Second)
+	return WithMonotonic(epoch.Add(s.now+n.wall.ahead(s.now)), s.now+time.Second)
 }
 
-// withMonotonic returns t with the given monotonic reading. Package time has no API for this, so we rely on its
+// WithMonotonic returns t with the given monotonic reading. Package time has no API for this, so we rely on its
 // internal representation. The first word holds a flag bit, 33 bits of seconds since 1885 and 30 bits of nanoseconds.
 // The second word holds the monotonic reading. TestTimesHaveTwoReadings guards this assumption.
-func withMonotonic(t time.Time, reading time.Duration) time.Time {
+func WithMonotonic(t time.Time, reading time.Duration) time.Time {
 	const from1885 = 2_682_288_000 // seconds from 1885 to 1970
 	words := (*[2]uint64)(unsafe.Pointer(&t))
 	words[0] = 1<<63 | uint64(t.Unix()+from1885)<<30 | uint64(t.Nanosecond())
@@ -41,10 +41,10 @@ func (c *Cluster) setClock(n *machine, jump time.Duration, drift int) {
 	if most := 4 * time.Hour; n.wall.offset > most || n.wall.offset < -most {
 		n.wall.offset = jump // as if the clock had been corrected before this jump
 	}
-	c.say("the clock of node %d is ahead by %v", n.id, n.wall.offset)
+	c.Say("the clock of node %d is ahead by %v", n.id, n.wall.offset)
 }
 
 // jump returns a random size for a clock jump, from a second to a couple of hours.
 func (c *Cluster) jump() time.Duration {
-	return c.s.between(time.Second, 2*time.Second) << c.s.random.IntN(13)
+	return c.s.Between(time.Second, 2*time.Second) << c.s.Random.IntN(13)
 }

@@ -9,7 +9,7 @@ import (
 // clock is set while it runs.
 func TestTimesHaveTwoReadings(t *testing.T) {
 	c := &Cluster{}
-	c.s = newScheduler(1, c.fail)
+	c.s = newScheduler(1, c.Fail)
 	n := &machine{c: c, id: 1}
 	before := n.time()
 	if !before.Round(0).Equal(epoch) {

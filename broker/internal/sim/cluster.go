@@ -52,12 +52,12 @@ type Result struct {
 // Cluster is a simulated cluster.
 type Cluster struct {
 	cfg     Config
-	s       *scheduler
+	s       *Scheduler
 	net     *network
 	nodes   map[int32]*machine
 	checks  *checks
 	stats   Stats
-	outside *life // runs the clients and the fault injector
+	outside *Life // runs the clients and the fault injector
 	errs    []string
 
 	settings
@@ -70,15 +70,15 @@ type Cluster struct {
 	diskSlow  time.Duration // maximum duration of a sync
 	healed    bool
 	oneAway   bool // set while the minority check keeps one node down
-	clients   []*client
+	clients   []*Client
 	producers []*producer
 
 	transactors  []*transactor
-	zombieHunter *client // takes over transactional ids
+	zombieHunter *Client // takes over transactional ids
 
 	guest  *guest
 	table  *table
-	groups []*watchedGroup
+	groups []*Group
 	unsure map[string]bool // members whose last heartbeat was answered by a coordinator that did not know the group yet
 	app    *streamApp      // nil on a cluster without an app
 
@@ -137,28 +137,28 @@ func Run(cfg Config) Result {
 }
 
 // newCluster returns a cluster without nodes. From now on, the scheduler reports panics to it.
-func newCluster(cfg Config, s *scheduler) *Cluster {
+func newCluster(cfg Config, s *Scheduler) *Cluster {
 	c := &Cluster{cfg: cfg, s: s, newest: metadata.Empty(), unsure: map[string]bool{}, nodes: map[int32]*machine{}, diskSlow: 2 * time.Millisecond}
-	s.failed = c.fail
+	s.failed = c.Fail
 	c.net = newNetwork(c)
 	c.checks = newChecks(c)
-	c.timeline = &timeline{acknowledgements: map[partitionID][]acknowledgement{}, keys: map[string]*write{}, cutting: &bell{s: s}}
-	c.outside = s.newLife()
+	c.timeline = &timeline{acknowledgements: map[partitionID][]acknowledgement{}, keys: map[string]*write{}, cutting: &Bell{s: s}}
+	c.outside = s.NewLife()
 	return c
 }
 
 func (c *Cluster) drawSettings() {
-	c.minISR = 1 + min(c.s.random.IntN(4), 1)
-	c.wrongClocks = c.s.random.IntN(2) == 0
-	c.tightDisks = c.s.random.IntN(2) == 0
-	c.compactsAll = c.s.random.IntN(3) == 0
-	if c.s.random.IntN(3) == 0 {
+	c.minISR = 1 + min(c.s.Random.IntN(4), 1)
+	c.wrongClocks = c.s.Random.IntN(2) == 0
+	c.tightDisks = c.s.Random.IntN(2) == 0
+	c.compactsAll = c.s.Random.IntN(3) == 0
+	if c.s.Random.IntN(3) == 0 {
 		c.bulkBytes = 200 // simulated writes are small, and would otherwise all go through the journal
 	}
-	if c.s.random.IntN(4) == 0 {
+	if c.s.Random.IntN(4) == 0 {
 		c.journalLogs = 3 // simulate a low limit on open files
 	}
-	c.losesDisks = c.s.random.IntN(2) == 0
+	c.losesDisks = c.s.Random.IntN(2) == 0
 	c.healAfter = c.drawHealAfter()
 }
 
@@ -175,9 +175,9 @@ func (c *Cluster) start() {
 
 // anyNode returns a random node.
 func (c *Cluster) anyNode() *machine {
-	id := 1 + c.s.random.Int32N(guestID)
+	id := 1 + c.s.Random.Int32N(guestID)
 	if id == guestID && !c.guest.stays {
-		id = 1 + c.s.random.Int32N(nodeCount)
+		id = 1 + c.s.Random.Int32N(nodeCount)
 	}
 	return c.nodes[id]
 }
@@ -196,7 +196,7 @@ func (c *Cluster) prepare() {
 		made = true
 	})
 	if !c.s.run(c.s.now+time.Minute, func() bool { return made || c.wrong() }) {
-		c.fail("I9: cannot create a topic on a cluster without faults%s", c.describe())
+		c.Fail("I9: cannot create a topic on a cluster without faults%s", c.describe())
 	}
 	if !c.wrong() && c.backup != nil && c.restored == nil {
 		c.backup.faults = bucketFaults{}
@@ -212,8 +212,8 @@ func (c *Cluster) endure(d time.Duration) {
 	if c.wrong() {
 		return
 	}
-	c.outside.after(c.s.between(0, time.Second), c.disturb)
-	c.outside.after(compareEvery, c.compareSome)
+	c.outside.After(c.s.Between(0, time.Second), c.disturb)
+	c.outside.After(compareEvery, c.compareSome)
 	c.s.run(c.s.now+d, c.wrong)
 }
 
@@ -229,7 +229,7 @@ func (c *Cluster) finish() {
 	if !wrong() {
 		c.healAll(wrong)
 	}
-	if !wrong() && c.s.random.IntN(2) == 0 {
+	if !wrong() && c.s.Random.IntN(2) == 0 {
 		c.hangAlone(wrong)
 		c.healAll(wrong)
 	}
@@ -256,7 +256,7 @@ func (c *Cluster) boot(id int32) {
 	}
 	damaged := n.lostFile || (c.flipped != nil && c.flipped.node == n)
 	if err != nil && damaged {
-		c.say("node %d refuses to start: %v", id, err)
+		c.Say("node %d refuses to start: %v", id, err)
 		c.flipped = nil
 		c.stats.RefusedStarts++
 		c.wipe(n)
@@ -264,29 +264,29 @@ func (c *Cluster) boot(id int32) {
 	}
 	n.lostFile = false
 	if err != nil {
-		c.fail("I11: node %d does not start: %v", id, err)
+		c.Fail("I11: node %d does not start: %v", id, err)
 	}
 }
 
-// fail notes a violation.
-func (c *Cluster) fail(format string, args ...any) {
+// Fail notes a violation.
+func (c *Cluster) Fail(format string, args ...any) {
 	text := fmt.Sprintf("seed %d at %v: ", c.cfg.Seed, c.s.now) + fmt.Sprintf(format, args...)
 	c.errs = append(c.errs, text)
-	c.say("VIOLATION %s", text)
+	c.Say("VIOLATION %s", text)
 }
 
-// say writes to the log.
-func (c *Cluster) say(format string, args ...any) {
+// Say writes to the log.
+func (c *Cluster) Say(format string, args ...any) {
 	if c.cfg.Log != nil {
 		fmt.Fprintf(c.cfg.Log, "%12.6f      %s\n", c.s.now.Seconds(), fmt.Sprintf(format, args...))
 	}
 }
 
 // logger returns the logger of a node.
-func (c *Cluster) logger(id int32) zerolog.Logger { return c.loggerOf(fmt.Sprintf("node%d", id)) }
+func (c *Cluster) logger(id int32) zerolog.Logger { return c.Logger(fmt.Sprintf("node%d", id)) }
 
-// loggerOf returns a logger whose lines begin with the virtual time and a name.
-func (c *Cluster) loggerOf(name string) zerolog.Logger {
+// Logger returns a logger whose lines begin with the virtual time and a name.
+func (c *Cluster) Logger(name string) zerolog.Logger {
 	if c.cfg.Log == nil {
 		return zerolog.Nop()
 	}
@@ -308,7 +308,7 @@ func (w lineWriter) Write(p []byte) (int, error) {
 }
 
 // syncTime returns a random duration for a sync.
-func (c *Cluster) syncTime() time.Duration { return c.s.between(100*time.Microsecond, c.diskSlow) }
+func (c *Cluster) syncTime() time.Duration { return c.s.Between(100*time.Microsecond, c.diskSlow) }
 
 // describe describes the state of the cluster.
 func (c *Cluster) describe() string {

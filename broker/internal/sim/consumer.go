@@ -13,34 +13,34 @@ import (
 
 // consumer reads partitions and checks that records do not change.
 type consumer struct {
-	client    *client
+	client    *Client
 	committed bool // it reads committed records only
-	at        map[topicPartition]int64
+	at        map[TopicPartition]int64
 }
 
 func (x *consumer) run() {
 	c := x.client.c
-	x.at = map[topicPartition]int64{}
+	x.at = map[TopicPartition]int64{}
 	for {
-		c.s.sleep(c.s.between(time.Millisecond, 300*time.Millisecond))
-		tp := topicPartition{movedTopic, c.s.random.Int32N(2)}
-		if n := c.s.random.IntN(len(c.topics) + 2); n < len(c.topics) {
-			tp.topic = c.topics[n]
+		c.s.Sleep(c.s.Between(time.Millisecond, 300*time.Millisecond))
+		tp := TopicPartition{movedTopic, c.s.Random.Int32N(2)}
+		if n := c.s.Random.IntN(len(c.topics) + 2); n < len(c.topics) {
+			tp.Topic = c.topics[n]
 		} else if n == len(c.topics) {
-			tp = topicPartition{transactedTopic, c.s.random.Int32N(transactedPartitions)}
+			tp = TopicPartition{transactedTopic, c.s.Random.Int32N(transactedPartitions)}
 		}
 		leader, ok := x.client.leader(tp)
 		if !ok {
 			continue
 		}
-		if c.s.chance(200) {
+		if c.s.Chance(200) {
 			leader = x.client.anyNode() // followers serve consumers, too (KIP-392)
 		}
 		x.fetch(leader, tp)
 	}
 }
 
-func (x *consumer) fetch(leader int32, tp topicPartition) {
+func (x *consumer) fetch(leader int32, tp TopicPartition) {
 	r := kmsg.NewPtrFetchRequest()
 	r.SetVersion(12)
 	r.MaxWaitMillis = 300
@@ -50,12 +50,12 @@ func (x *consumer) fetch(leader int32, tp topicPartition) {
 		r.IsolationLevel = 1
 	}
 	q := kmsg.NewFetchRequestTopicPartition()
-	q.Partition = tp.partition
+	q.Partition = tp.Partition
 	q.FetchOffset = x.at[tp]
 	q.PartitionMaxBytes = 1 << 14
 	q.CurrentLeaderEpoch = -1
 	t := kmsg.NewFetchRequestTopic()
-	t.Topic = tp.topic
+	t.Topic = tp.Topic
 	t.Partitions = append(t.Partitions, q)
 	r.Topics = append(r.Topics, t)
 	response, err := x.client.ask(leader, r)
@@ -79,7 +79,7 @@ func (x *consumer) fetch(leader int32, tp topicPartition) {
 }
 
 // take checks the batches of a response.
-func (x *consumer) take(leader int32, tp topicPartition, p *kmsg.FetchResponseTopicPartition) {
+func (x *consumer) take(leader int32, tp TopicPartition, p *kmsg.FetchResponseTopicPartition) {
 	c := x.client.c
 	filter := newCommittedFilter(p.AbortedTransactions)
 	for data := p.RecordBatches; len(data) > 0; {

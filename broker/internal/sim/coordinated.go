@@ -19,7 +19,7 @@ type coordinated struct {
 
 // askCoordinator sends a request to the last known coordinator and waits for the response. If the response shows that
 // the coordinator has moved, the caller must call forget.
-func (x *client) askCoordinator(of coordinated, request kmsg.Request) (kmsg.Response, error) {
+func (x *Client) askCoordinator(of coordinated, request kmsg.Request) (kmsg.Response, error) {
 	node, err := x.findCoordinator(of)
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func (x *client) askCoordinator(of coordinated, request kmsg.Request) (kmsg.Resp
 }
 
 // findCoordinator returns the coordinator that the client knows, or asks for it.
-func (x *client) findCoordinator(of coordinated) (int32, error) {
+func (x *Client) findCoordinator(of coordinated) (int32, error) {
 	if node, known := x.coordinators[of]; known {
 		return node, nil
 	}
@@ -46,14 +46,14 @@ func (x *client) findCoordinator(of coordinated) (int32, error) {
 	}
 	found := response.(*kmsg.FindCoordinatorResponse).Coordinators
 	if len(found) != 1 || found[0].ErrorCode != 0 {
-		return 0, errUnreachable
+		return 0, ErrUnreachable
 	}
 	x.coordinators[of] = found[0].NodeID
 	return found[0].NodeID, nil
 }
 
 // forget makes the client look for the coordinator again.
-func (x *client) forget(of coordinated) { delete(x.coordinators, of) }
+func (x *Client) forget(of coordinated) { delete(x.coordinators, of) }
 
 // moved reports whether a request failed only because the coordinator has moved or is not ready.
 func moved(err error) bool {

@@ -13,9 +13,9 @@ import (
 
 // Coordinator timeouts. They are shorter than the broker's defaults, so that sessions and transactions often expire.
 const (
-	memberSession      = 6 * time.Second
+	SessionTimeout     = 6 * time.Second
 	memberHeartbeat    = 500 * time.Millisecond
-	transactionTimeout = 5 * time.Second
+	TransactionTimeout = 5 * time.Second
 )
 
 // topicDefaults returns the default topic settings. They make the coordinators' internal topics as durable as the
@@ -35,7 +35,7 @@ func groupConfig() group.Config {
 	g.InitialRebalanceDelay = 0
 	g.Room = &group.Room{Bytes: func() int { return 512 << 20 }, Replicas: func() (int, int) { return 1, 1 },
 		Refused: func(_, _ wire.Client) {}}
-	g.ConsumerSessionTimeout = memberSession
+	g.ConsumerSessionTimeout = SessionTimeout
 	g.ConsumerHeartbeatInterval = memberHeartbeat
 	return g
 }

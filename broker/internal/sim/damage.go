@@ -22,12 +22,12 @@ var (
 // damaged is a replica with a damaged log that has not been repaired yet.
 type damaged struct {
 	node int32
-	log  topicPartition
+	log  TopicPartition
 }
 
 // suspect reports whether a replica may serve damaged records. The checks skip such a replica, because a real
 // consumer would detect the damage by the checksums.
-func (c *Cluster) suspect(node int32, tp topicPartition) bool {
+func (c *Cluster) suspect(node int32, tp TopicPartition) bool {
 	return slices.Contains(c.damaged, damaged{node, tp})
 }
 
@@ -52,11 +52,11 @@ func (c *Cluster) flipEnd(n *machine) {
 		return
 	}
 	end := len(data)
-	if c.s.random.IntN(4) > 0 {
+	if c.s.Random.IntN(4) > 0 {
 		end = max(len(bytes.TrimRight(data[:end-syncPointSize], "\x00")), syncPointSize)
 	}
 	c.damaged = append(c.damaged, damaged{n.id, tp})
-	c.flipAt(n, file, int64(end-1-c.s.random.IntN(syncPointSize)))
+	c.flipAt(n, file, int64(end-1-c.s.Random.IntN(syncPointSize)))
 }
 
 // syncPointSize is the size of the sync point at the end of a segment.
@@ -72,21 +72,21 @@ func (c *Cluster) flipAddressBook(n *machine) {
 }
 
 // anyFile picks a random file with one of the given suffixes from a node's partition directories.
-func (c *Cluster) anyFile(n *machine, kinds []string) (file string, tp topicPartition) {
+func (c *Cluster) anyFile(n *machine, kinds []string) (file string, tp TopicPartition) {
 	names, err := n.disk.List("data")
 	if err != nil {
-		c.fail("I11: %v", err)
+		c.Fail("I11: %v", err)
 	}
 	var files []string
 	for _, name := range names {
 		// Spare the segments of compacted logs. Offset gaps are normal there, so the broker couldn't detect a wrong base
 		// offset or a missing batch.
-		if tp, ok := partitionOf(name); !ok || (!c.keepsAllRecords(tp.topic) && slices.Equal(kinds, segmentFiles)) {
+		if tp, ok := partitionOf(name); !ok || (!c.keepsAllRecords(tp.Topic) && slices.Equal(kinds, segmentFiles)) {
 			continue
 		}
 		inside, err := n.disk.List("data/" + name)
 		if err != nil {
-			c.fail("I11: %v", err)
+			c.Fail("I11: %v", err)
 		}
 		for _, f := range inside {
 			if slices.ContainsFunc(kinds, func(kind string) bool { return strings.HasSuffix(f, kind) }) {
@@ -97,18 +97,18 @@ func (c *Cluster) anyFile(n *machine, kinds []string) (file string, tp topicPart
 	if len(files) == 0 {
 		return "", tp
 	}
-	file = files[c.s.random.IntN(len(files))]
+	file = files[c.s.Random.IntN(len(files))]
 	tp, _ = partitionOf(file[:strings.IndexByte(file, '/')])
 	return "data/" + file, tp
 }
 
 // partitionOf returns the partition of a directory.
-func partitionOf(directory string) (topicPartition, bool) {
+func partitionOf(directory string) (TopicPartition, bool) {
 	dash := strings.LastIndexByte(directory, '-')
 	if dash < 0 || len(directory) != dash+2 {
-		return topicPartition{}, false
+		return TopicPartition{}, false
 	}
-	return topicPartition{directory[:dash], int32(directory[dash+1] - '0')}, true
+	return TopicPartition{directory[:dash], int32(directory[dash+1] - '0')}, true
 }
 
 // flipBit flips a bit of a file, preferably not in the zeros after its content. It returns the
@@ -116,7 +116,7 @@ func partitionOf(directory string) (topicPartition, bool) {
 func (c *Cluster) flipBit(n *machine, file string) (at int64, was byte) {
 	f, err := n.disk.OpenReadWrite(file)
 	if err != nil {
-		c.fail("I11: %v", err)
+		c.Fail("I11: %v", err)
 		return -1, 0
 	}
 	defer f.Close()
@@ -126,9 +126,9 @@ func (c *Cluster) flipBit(n *machine, file string) (at int64, was byte) {
 	}
 	var b [1]byte
 	for range 10 {
-		at = c.s.random.Int64N(size)
+		at = c.s.Random.Int64N(size)
 		if _, err := f.ReadAt(b[:], at); err != nil {
-			c.fail("I11: %v", err)
+			c.Fail("I11: %v", err)
 		}
 		if b[0] != 0 {
 			break
@@ -140,8 +140,8 @@ func (c *Cluster) flipBit(n *machine, file string) (at int64, was byte) {
 
 // flipAt flips a bit in one byte of a file.
 func (c *Cluster) flipAt(n *machine, file string, at int64) {
-	bit := c.s.random.IntN(8)
-	c.say("bit %d of byte %d of %s on node %d flips", bit, at, file, n.id)
+	bit := c.s.Random.IntN(8)
+	c.Say("bit %d of byte %d of %s on node %d flips", bit, at, file, n.id)
 	c.overwrite(n, file, at, func(b []byte) { b[0] ^= 1 << bit })
 }
 
@@ -149,7 +149,7 @@ func (c *Cluster) flipAt(n *machine, file string, at int64) {
 func (c *Cluster) overwrite(n *machine, file string, at int64, change func([]byte)) {
 	f, err := n.disk.OpenReadWrite(file)
 	if err != nil {
-		c.fail("I11: %v", err)
+		c.Fail("I11: %v", err)
 		return
 	}
 	defer f.Close()
@@ -163,7 +163,7 @@ func (c *Cluster) overwrite(n *machine, file string, at int64, change func([]byt
 		err = f.Sync()
 	}
 	if err != nil {
-		c.fail("I11: %v", err)
+		c.Fail("I11: %v", err)
 	}
 }
 
@@ -187,19 +187,19 @@ func (c *Cluster) tear(n *machine) {
 
 // enoughWithout reports whether a partition no longer depends on a node: the node is neither in sync nor eligible to
 // lead, and at least two other replicas are in sync.
-func (c *Cluster) enoughWithout(node int32, tp topicPartition) bool {
-	t, ok := c.newest.Topic(tp.topic)
-	if !ok || int(tp.partition) >= len(t.Partitions) {
+func (c *Cluster) enoughWithout(node int32, tp TopicPartition) bool {
+	t, ok := c.newest.Topic(tp.Topic)
+	if !ok || int(tp.Partition) >= len(t.Partitions) {
 		return false
 	}
-	m := &t.Partitions[tp.partition]
+	m := &t.Partitions[tp.Partition]
 	return m.Leader > 0 && len(m.ISR) >= 2 && !slices.Contains(slices.Concat(m.ISR, m.ELR, m.LastKnownELR), node)
 }
 
 func (c *Cluster) cutOff(n *machine, file string) {
 	f, err := n.disk.OpenReadWrite(file)
 	if err != nil {
-		c.fail("I11: %v", err)
+		c.Fail("I11: %v", err)
 		return
 	}
 	defer f.Close()
@@ -207,13 +207,13 @@ func (c *Cluster) cutOff(n *machine, file string) {
 	if err != nil || size == 0 {
 		return
 	}
-	end := c.s.random.Int64N(size)
-	c.say("%s on node %d is cut from %d to %d bytes", file, n.id, size, end)
+	end := c.s.Random.Int64N(size)
+	c.Say("%s on node %d is cut from %d to %d bytes", file, n.id, size, end)
 	if err := f.Truncate(end); err != nil {
-		c.fail("I11: %v", err)
+		c.Fail("I11: %v", err)
 	}
 	if err := f.Sync(); err != nil {
-		c.fail("I11: %v", err)
+		c.Fail("I11: %v", err)
 	}
 }
 
@@ -226,7 +226,7 @@ func (c *Cluster) repaired() bool {
 		}
 		there, good := false, false
 		p.Replicas.Each(func(r *replica.Replica) {
-			if r.Topic() == d.log.topic && r.Index() == d.log.partition {
+			if r.Topic() == d.log.Topic && r.Index() == d.log.Partition {
 				there, good = true, r.Log() != nil && r.Failure() == nil && intact(r)
 			}
 		})

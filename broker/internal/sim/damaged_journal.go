@@ -44,7 +44,7 @@ func (n *machine) rounds() (all []round) {
 // journal with the only copy of those records. Most of the time it does so on every node, because only then can the
 // damaged node be elected leader.
 func (c *Cluster) crashForDamage(n *machine) {
-	switch c.s.random.IntN(6) {
+	switch c.s.Random.IntN(6) {
 	case 0:
 		c.stop(n, false)
 	case 1:
@@ -57,16 +57,16 @@ func (c *Cluster) crashForDamage(n *machine) {
 
 // flipInRound flips a bit in one of the parts of a round.
 func (c *Cluster) flipInRound(n *machine, r round) {
-	part := c.s.random.IntN(len(r.parts) - 1)
+	part := c.s.Random.IntN(len(r.parts) - 1)
 	from, to := r.parts[part], r.parts[part+1]
-	c.flipAt(n, r.file, r.position+from+c.s.random.Int64N(max(to-from, 1)))
+	c.flipAt(n, r.file, r.position+from+c.s.Random.Int64N(max(to-from, 1)))
 }
 
 // flipJournal flips a bit in one of the newest rounds of a node.
 func (c *Cluster) flipJournal(n *machine) {
 	c.crashForDamage(n)
 	if all := n.rounds(); len(all) > 0 {
-		c.flipInRound(n, all[len(all)-1-c.s.random.IntN(min(len(all), 20))])
+		c.flipInRound(n, all[len(all)-1-c.s.Random.IntN(min(len(all), 20))])
 	}
 }
 
@@ -82,8 +82,8 @@ func (c *Cluster) flipHeaders(*machine) {
 			continue
 		}
 		if all := n.rounds(); len(all) > 1 {
-			r := all[len(all)-2-c.s.random.IntN(min(len(all)-1, 20))]
-			c.flipAt(n, r.file, r.position+c.s.random.Int64N(r.parts[2]))
+			r := all[len(all)-2-c.s.Random.IntN(min(len(all)-1, 20))]
+			c.flipAt(n, r.file, r.position+c.s.Random.Int64N(r.parts[2]))
 		}
 	}
 }
@@ -107,9 +107,9 @@ func (c *Cluster) loseRounds(n *machine) {
 	if len(all) < 2 {
 		return
 	}
-	end := len(all) - 1 - c.s.random.IntN(min(len(all)-1, 20))
-	for _, r := range all[max(0, end-1-c.s.random.IntN(3)):end] {
-		c.say("round %d of the journal of node %d is lost", r.sequence, n.id)
+	end := len(all) - 1 - c.s.Random.IntN(min(len(all)-1, 20))
+	for _, r := range all[max(0, end-1-c.s.Random.IntN(3)):end] {
+		c.Say("round %d of the journal of node %d is lost", r.sequence, n.id)
 		c.overwrite(n, r.file, r.position, func(b []byte) { clear(b) })
 	}
 }

@@ -25,10 +25,10 @@ func (c *Cluster) flipQuorum(n *machine) {
 	n.kill(false)
 	files := filesIn(n.disk, "data/quorum")
 	if len(files) == 0 {
-		c.fail("I11: node %d has no metadata log", n.id)
+		c.Fail("I11: node %d has no metadata log", n.id)
 		return
 	}
-	file := files[c.s.random.IntN(len(files))]
+	file := files[c.s.Random.IntN(len(files))]
 	at, was := c.flipBit(n, file)
 	if at < 0 {
 		c.boot(n.id)
@@ -37,7 +37,7 @@ func (c *Cluster) flipQuorum(n *machine) {
 	c.flipped = &flippedVote{node: n, file: file, at: at, was: was, around: around(n.disk, file, at)}
 	c.boot(n.id)
 	mine := c.flipped
-	c.outside.after(c.s.between(100*time.Millisecond, 2*time.Second), func() {
+	c.outside.After(c.s.Between(100*time.Millisecond, 2*time.Second), func() {
 		if mine != nil && c.flipped == mine {
 			n.kill(false)
 			c.flipBack()

@@ -18,10 +18,10 @@ var controllerMoves = controller.Moves{AtOnce: 6, Rate: 512 << 10}
 
 // drawHealAfter returns how long a node may be away before its replicas are recreated, or 0 for no limit.
 func (c *Cluster) drawHealAfter() time.Duration {
-	if c.s.random.IntN(3) == 0 {
+	if c.s.Random.IntN(3) == 0 {
 		return 0
 	}
-	return c.s.between(100*time.Millisecond, 3*time.Second)
+	return c.s.Between(100*time.Millisecond, 3*time.Second)
 }
 
 // checkMoves checks a new metadata image for throttles that have outlived their replica move (I14). It also counts
@@ -29,7 +29,7 @@ func (c *Cluster) drawHealAfter() time.Duration {
 func (c *Cluster) checkMoves(next *metadata.Image) {
 	for t, p := range next.Partitions() {
 		if p.MoveRate > 0 && !p.Moving() {
-			c.fail("I14: %s-%d is throttled, but isn't moving", t.Name, p.ID)
+			c.Fail("I14: %s-%d is throttled, but isn't moving", t.Name, p.ID)
 		}
 		before, known := c.newest.TopicByID(t.ID)
 		if !known || int(p.ID) >= len(before.Partitions) {
@@ -56,7 +56,7 @@ func (c *Cluster) awaitRecreated(dead int32, wrong func() bool) {
 		return true
 	}
 	if !c.s.run(c.s.now+healTime, func() bool { return wrong() || recreated() }) {
-		c.fail("I14: node %d has been away for %v, and its replicas were not recreated%s", dead, healTime, c.describe())
+		c.Fail("I14: node %d has been away for %v, and its replicas were not recreated%s", dead, healTime, c.describe())
 		return
 	}
 	c.stats.DeadNodesHealed++

@@ -5,23 +5,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// outgoing is a batch on its way to a partition.
-type outgoing struct {
-	topicPartition
-	batch   []byte
+// Batch is a batch on its way to a partition.
+type Batch struct {
+	TopicPartition
+	Data    []byte
 	records int
-	offset  int64 // base offset, set once the batch is accepted
+	Offset  int64 // base offset, set once the batch is accepted
 }
 
-// deliver sends batches to the leaders of their partitions, once. It returns those that were not
+// Deliver sends batches to the leaders of their partitions, once. It returns those that were not
 // accepted, and one of the errors.
-func (x *client) deliver(transactionalID *string, batches []*outgoing) (left []*outgoing, failure error) {
-	byNode := map[int32][]*outgoing{}
+func (x *Client) Deliver(transactionalID *string, batches []*Batch) (left []*Batch, failure error) {
+	byNode := map[int32][]*Batch{}
 	for _, b := range batches {
-		leader, ok := x.leader(b.topicPartition)
+		leader, ok := x.leader(b.TopicPartition)
 		if !ok {
 			left = append(left, b)
-			failure = errUnreachable
+			failure = ErrUnreachable
 			continue
 		}
 		byNode[leader] = append(byNode[leader], b)
@@ -32,8 +32,8 @@ func (x *client) deliver(transactionalID *string, batches []*outgoing) (left []*
 		}
 		refused := x.deliverTo(node, transactionalID, byNode[node])
 		for _, b := range byNode[node] {
-			if err := refused[b.topicPartition]; err != nil {
-				delete(x.leaders, b.topicPartition)
+			if err := refused[b.TopicPartition]; err != nil {
+				delete(x.leaders, b.TopicPartition)
 				left = append(left, b)
 				if failure == nil || !kerr.IsRetriable(err) {
 					failure = err
@@ -45,7 +45,7 @@ func (x *client) deliver(transactionalID *string, batches []*outgoing) (left []*
 }
 
 // deliverTo sends batches to one node and returns the errors.
-func (x *client) deliverTo(node int32, transactionalID *string, batches []*outgoing) map[topicPartition]error {
+func (x *Client) deliverTo(node int32, transactionalID *string, batches []*Batch) map[TopicPartition]error {
 	r := kmsg.NewPtrProduceRequest()
 	r.SetVersion(12)
 	r.TransactionID = transactionalID
@@ -53,29 +53,29 @@ func (x *client) deliverTo(node int32, transactionalID *string, batches []*outgo
 	r.TimeoutMillis = 1000
 	for _, b := range batches {
 		q := kmsg.NewProduceRequestTopicPartition()
-		q.Partition = b.partition
-		q.Records = append([]byte(nil), b.batch...)
+		q.Partition = b.Partition
+		q.Records = append([]byte(nil), b.Data...)
 		t := kmsg.NewProduceRequestTopic()
-		t.Topic = b.topic
+		t.Topic = b.Topic
 		t.Partitions = append(t.Partitions, q)
 		r.Topics = append(r.Topics, t)
 	}
-	refused := map[topicPartition]error{}
+	refused := map[TopicPartition]error{}
 	response, err := x.ask(node, r)
 	if err != nil {
 		for _, b := range batches {
-			refused[b.topicPartition] = err
+			refused[b.TopicPartition] = err
 		}
 		return refused
 	}
 	for _, t := range response.(*kmsg.ProduceResponse).Topics {
 		for _, q := range t.Partitions {
 			if err := kerr.ErrorForCode(q.ErrorCode); err != nil {
-				refused[topicPartition{t.Topic, q.Partition}] = err
+				refused[TopicPartition{t.Topic, q.Partition}] = err
 			}
 			for _, b := range batches {
-				if b.topicPartition == (topicPartition{t.Topic, q.Partition}) {
-					b.offset = q.BaseOffset
+				if b.TopicPartition == (TopicPartition{t.Topic, q.Partition}) {
+					b.Offset = q.BaseOffset
 				}
 			}
 		}

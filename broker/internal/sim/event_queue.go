@@ -6,7 +6,7 @@ import "time"
 type event struct {
 	at    time.Duration
 	order int
-	life  *life
+	life  *Life
 	run   func()
 }
 
@@ -25,7 +25,7 @@ type queued struct {
 }
 
 type happening struct {
-	life *life
+	life *Life
 	run  func()
 }
 

@@ -42,24 +42,24 @@ var faults = []fault{
 		c.cut(other, n.id)
 	}},
 	{name: "client cut from a node", weight: 4, inject: func(c *Cluster, n *machine) {
-		x := c.clients[c.s.random.IntN(len(c.clients))]
+		x := c.clients[c.s.Random.IntN(len(c.clients))]
 		c.cut(x.address, n.id)
-		if c.s.random.IntN(2) == 0 {
+		if c.s.Random.IntN(2) == 0 {
 			c.cut(n.id, x.address)
 		}
 	}},
-	{name: "messages lost", weight: 4, inject: func(c *Cluster, _ *machine) { c.net.loss = 1 + c.s.random.IntN(60) }},
+	{name: "messages lost", weight: 4, inject: func(c *Cluster, _ *machine) { c.net.loss = 1 + c.s.Random.IntN(60) }},
 	{name: "messages late", weight: 4, inject: func(c *Cluster, _ *machine) {
-		c.net.slow = 1 + c.s.random.IntN(200)
-		c.net.late = c.s.between(10*time.Millisecond, 2*time.Second)
+		c.net.slow = 1 + c.s.Random.IntN(200)
+		c.net.late = c.s.Between(10*time.Millisecond, 2*time.Second)
 	}},
-	{name: "messages repeated", weight: 4, inject: func(c *Cluster, _ *machine) { c.net.repeat = 1 + c.s.random.IntN(100) }},
-	{name: "slow disks", weight: 4, inject: func(c *Cluster, _ *machine) { c.diskSlow = c.s.between(3*time.Millisecond, 200*time.Millisecond) }},
+	{name: "messages repeated", weight: 4, inject: func(c *Cluster, _ *machine) { c.net.repeat = 1 + c.s.Random.IntN(100) }},
+	{name: "slow disks", weight: 4, inject: func(c *Cluster, _ *machine) { c.diskSlow = c.s.Between(3*time.Millisecond, 200*time.Millisecond) }},
 	{name: "clock jumps forward", weight: 6, may: maySetClocks, inject: func(c *Cluster, n *machine) { c.setClock(n, c.jump(), 0) }},
 	{name: "clock jumps back", weight: 6, may: maySetClocks, inject: func(c *Cluster, n *machine) { c.setClock(n, -c.jump(), 0) }},
-	{name: "clock drifts", weight: 4, may: maySetClocks, inject: func(c *Cluster, n *machine) { c.setClock(n, 0, c.s.random.IntN(400)-200) }},
+	{name: "clock drifts", weight: 4, may: maySetClocks, inject: func(c *Cluster, n *machine) { c.setClock(n, 0, c.s.Random.IntN(400)-200) }},
 	{name: "full disk", weight: 2, may: hasRoom, inject: func(c *Cluster, n *machine) { c.fill(n, 0) }},
-	{name: "almost full disk", weight: 2, may: hasRoom, inject: func(c *Cluster, n *machine) { c.fill(n, 1+c.s.random.Int64N(8<<10)) }},
+	{name: "almost full disk", weight: 2, may: hasRoom, inject: func(c *Cluster, n *machine) { c.fill(n, 1+c.s.Random.Int64N(8<<10)) }},
 	{name: "disk with room for short batches", weight: 3, may: hasRoom, inject: (*Cluster).refuseLongBatches},
 	{name: "disk fails to sync", weight: 6, may: maySicken, inject: func(c *Cluster, n *machine) { c.sicken(n, failsToSync) }},
 	{name: "disk fails to write", weight: 6, may: maySicken, inject: func(c *Cluster, n *machine) { c.sicken(n, failsToWrite) }},
@@ -84,15 +84,15 @@ var faults = []fault{
 	{name: tornTail, weight: 30, may: mayLose, inject: (*Cluster).tear, armed: true},
 	{name: struckAfterCut, weight: 15, may: hasBackup, inject: func(c *Cluster, _ *machine) { c.strikesAfterCut = true }, armed: true},
 	{name: "bucket slow", weight: 5, may: hasBackup, inject: func(c *Cluster, _ *machine) {
-		c.disturbBucket(bucketFaults{slow: 20 * time.Millisecond << c.s.random.IntN(8)})
+		c.disturbBucket(bucketFaults{slow: 20 * time.Millisecond << c.s.Random.IntN(8)})
 	}},
 	{name: "bucket down", weight: 3, may: hasBackup, inject: func(c *Cluster, _ *machine) { c.disturbBucket(bucketFaults{down: true}) }},
 	{name: "bucket full", weight: 3, may: hasBackup, inject: func(c *Cluster, _ *machine) { c.disturbBucket(bucketFaults{full: true}) }},
 	{name: "bucket fails at random", weight: 5, may: hasBackup, inject: func(c *Cluster, _ *machine) {
-		c.disturbBucket(bucketFaults{unsure: 1 + c.s.random.IntN(400)})
+		c.disturbBucket(bucketFaults{unsure: 1 + c.s.Random.IntN(400)})
 	}},
 	{name: "bucket writes late", weight: 5, may: hasBackup, inject: func(c *Cluster, _ *machine) {
-		c.disturbBucket(bucketFaults{late: 1 + c.s.random.IntN(400)})
+		c.disturbBucket(bucketFaults{late: 1 + c.s.Random.IntN(400)})
 	}},
 }
 
@@ -102,7 +102,7 @@ func FaultKinds() []string {
 	for i := range faults {
 		names = append(names, faults[i].name)
 	}
-	return append(names, leftAlone, nodeAdded, nodeRemoved, clusterRestored)
+	return append(names, leftAlone, nodeAdded, nodeRemoved, ClusterRestored)
 }
 
 func isUp(_ *Cluster, n *machine) bool      { return n.process != nil }
@@ -131,8 +131,8 @@ func (c *Cluster) disturb() {
 	if c.healed {
 		return
 	}
-	if c.s.random.IntN(7) == 0 {
-		c.say("the network is whole again")
+	if c.s.Random.IntN(7) == 0 {
+		c.Say("the network is whole again")
 		clear(c.net.cut)
 		c.net.loss = 0
 		c.net.slow = 0
@@ -140,26 +140,26 @@ func (c *Cluster) disturb() {
 	} else {
 		n := c.anyNode()
 		f := c.draw(n)
-		c.say("FAULT %s, node %d", f.name, n.id)
+		c.Say("FAULT %s, node %d", f.name, n.id)
 		if !f.armed {
 			c.stats.hit(f.name)
 		}
 		f.inject(c, n)
 	}
-	pause := c.s.between(50*time.Millisecond, 1500*time.Millisecond)
-	if c.losesDisks && c.s.random.IntN(6) == 0 {
+	pause := c.s.Between(50*time.Millisecond, 1500*time.Millisecond)
+	if c.losesDisks && c.s.Random.IntN(6) == 0 {
 		c.calmDown() // let replicas catch up, because disk loss is injected only when all are in sync
-		pause = c.s.between(3*time.Second, 8*time.Second)
+		pause = c.s.Between(3*time.Second, 8*time.Second)
 	}
-	if c.cfg.OnlyApp && c.s.chance(250) {
+	if c.cfg.OnlyApp && c.s.Chance(250) {
 		c.calmDown() // let the cluster recover, because a blocked app can't expose its own races
-		pause = c.s.between(3*time.Second, 12*time.Second)
+		pause = c.s.Between(3*time.Second, 12*time.Second)
 	}
-	if c.backup != nil && c.s.chance(150) {
+	if c.backup != nil && c.s.Chance(150) {
 		c.calmDown() // a cut needs a leader for every partition, and an answer from every live broker
-		pause = c.s.between(2*time.Second, 5*time.Second)
+		pause = c.s.Between(2*time.Second, 5*time.Second)
 	}
-	c.outside.after(pause, c.disturb)
+	c.outside.After(pause, c.disturb)
 }
 
 // draw chooses one of the faults that may happen to a node now.
@@ -172,7 +172,7 @@ func (c *Cluster) draw(n *machine) *fault {
 			total += f.weight
 		}
 	}
-	at := c.s.random.IntN(total)
+	at := c.s.Random.IntN(total)
 	for _, f := range possible {
 		at -= f.weight
 		if at < 0 {
@@ -194,7 +194,7 @@ func (c *Cluster) isolate(n *machine) {
 		c.cut(n.id, other)
 		c.cut(other, n.id)
 	}
-	if c.s.random.IntN(2) == 0 {
+	if c.s.Random.IntN(2) == 0 {
 		for _, x := range c.clients {
 			c.cut(n.id, x.address)
 			c.cut(x.address, n.id)
@@ -205,7 +205,7 @@ func (c *Cluster) isolate(n *machine) {
 // isolateOneWay drops all messages from a node to the others, or all messages from the others to
 // the node.
 func (c *Cluster) isolateOneWay(n *machine) {
-	inward := c.s.random.IntN(2) == 0
+	inward := c.s.Random.IntN(2) == 0
 	for other := int32(1); other <= guestID; other++ {
 		if inward {
 			c.cut(other, n.id)

@@ -15,7 +15,7 @@ import (
 func (c *Cluster) fill(n *machine, left int64) {
 	n.full = true
 	n.quota.Set(left)
-	c.outside.after(c.s.between(100*time.Millisecond, 8*time.Second), n.empty)
+	c.outside.After(c.s.Between(100*time.Millisecond, 8*time.Second), n.empty)
 }
 
 // refuseLongBatches temporarily makes a node's disk reject segment writes above a certain size. A real disk behaves
@@ -23,7 +23,7 @@ func (c *Cluster) fill(n *machine, left int64) {
 // previous append failed.
 func (c *Cluster) refuseLongBatches(n *machine) {
 	c.fill(n, math.MaxInt64)
-	n.longestWrite = 80 + c.s.random.Int64N(80)
+	n.longestWrite = 80 + c.s.Random.Int64N(80)
 }
 
 // empty ends a full-disk fault.

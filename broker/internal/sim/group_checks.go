@@ -17,15 +17,15 @@ import (
 type groupChecks struct {
 	c         *Cluster
 	group     string
-	committed map[topicPartition]int64 // the highest acknowledged offset
-	leases    map[topicPartition]lease
+	committed map[TopicPartition]int64 // the highest acknowledged offset
+	leases    map[TopicPartition]lease
 	claimed   map[string][]*claim // by instance id
 	commits   []groupCommit
 }
 
 // groupCommit is an acknowledged offset commit.
 type groupCommit struct {
-	topicPartition
+	TopicPartition
 	offset int64
 	at     time.Duration
 }
@@ -39,38 +39,38 @@ type lease struct {
 }
 
 func newGroupChecks(c *Cluster, group string) *groupChecks {
-	return &groupChecks{c: c, group: group, committed: map[topicPartition]int64{}, leases: map[topicPartition]lease{}, claimed: map[string][]*claim{}}
+	return &groupChecks{c: c, group: group, committed: map[TopicPartition]int64{}, leases: map[TopicPartition]lease{}, claimed: map[string][]*claim{}}
 }
 
 // holds records that a member owns the given partitions, and checks that no other member does.
-func (k *groupChecks) holds(member string, partitions []topicPartition, until time.Duration) {
+func (k *groupChecks) holds(member string, partitions []TopicPartition, until time.Duration) {
 	if until <= k.c.s.now {
 		return // the lease expired before the response arrived
 	}
 	for _, tp := range partitions {
 		if was, ok := k.leases[tp]; ok && was.member != member && was.until > k.c.s.now {
-			k.c.fail("I6: members %s and %s of group %s both have %v, the first one until %v", was.member, member, k.group, tp, was.until)
+			k.c.Fail("I6: members %s and %s of group %s both have %v, the first one until %v", was.member, member, k.group, tp, was.until)
 		}
 		k.leases[tp] = lease{member, until}
 	}
 }
 
 // released records that a member has given up a partition.
-func (k *groupChecks) released(member string, tp topicPartition) {
+func (k *groupChecks) released(member string, tp TopicPartition) {
 	if k.leases[tp].member == member {
 		delete(k.leases, tp)
 	}
 }
 
 // promised returns a snapshot of the acknowledged offsets. No request sent from now on may observe lower offsets.
-func (k *groupChecks) promised() map[topicPartition]int64 { return maps.Clone(k.committed) }
+func (k *groupChecks) promised() map[TopicPartition]int64 { return maps.Clone(k.committed) }
 
 // acknowledged records and checks an acknowledged commit. promised holds the offsets that had been acknowledged
 // before the request was sent.
-func (k *groupChecks) acknowledged(member string, tp topicPartition, offset int64, promised map[topicPartition]int64) {
+func (k *groupChecks) acknowledged(member string, tp TopicPartition, offset int64, promised map[TopicPartition]int64) {
 	k.c.stats.OffsetsCommitted++
 	if offset < promised[tp] {
-		k.c.fail("I6: member %s of group %s was allowed to commit %d for %v after %d was committed", member, k.group, offset, tp, promised[tp])
+		k.c.Fail("I6: member %s of group %s was allowed to commit %d for %v after %d was committed", member, k.group, offset, tp, promised[tp])
 	}
 	k.committed[tp] = max(k.committed[tp], offset)
 	k.commits = append(k.commits, groupCommit{tp, offset, k.c.s.now})
@@ -78,13 +78,13 @@ func (k *groupChecks) acknowledged(member string, tp topicPartition, offset int6
 
 // fetched checks an offset returned by OffsetFetch, where -1 means no offset. promised holds the offsets that had
 // been acknowledged before the request was sent.
-func (k *groupChecks) fetched(who address, tp topicPartition, offset int64, promised map[topicPartition]int64) {
+func (k *groupChecks) fetched(who address, tp TopicPartition, offset int64, promised map[TopicPartition]int64) {
 	k.c.stats.OffsetsFetched++
 	if least, ok := promised[tp]; ok && offset < least {
-		k.c.fail("I6: client %d got the committed offset of group %s: %d for %v, although %d was acknowledged", who, k.group, offset, tp, least)
+		k.c.Fail("I6: client %d got the committed offset of group %s: %d for %v, although %d was acknowledged", who, k.group, offset, tp, least)
 	}
 	if end := k.c.checks.partition(tp).end; offset > end {
-		k.c.fail("I6: client %d got the committed offset of group %s: %d for %v, which ends at %d", who, k.group, offset, tp, end)
+		k.c.Fail("I6: client %d got the committed offset of group %s: %d for %v, which ends at %d", who, k.group, offset, tp, end)
 	}
 }
 
@@ -100,7 +100,7 @@ const underWay = 10 * time.Second
 // claims records that a new member is about to join with an instance ID. The predecessor's leases end now, because
 // its partitions may be reassigned as soon as the request arrives.
 func (k *groupChecks) claims(instance string) *claim {
-	maps.DeleteFunc(k.leases, func(_ topicPartition, l lease) bool { return l.member == instance })
+	maps.DeleteFunc(k.leases, func(_ TopicPartition, l lease) bool { return l.member == instance })
 	one := &claim{sent: k.c.s.now, over: k.c.s.now + underWay}
 	k.claimed[instance] = append(k.claimed[instance], one)
 	return one
@@ -115,7 +115,7 @@ func (k *groupChecks) contested(instance string, by *claim, since time.Duration)
 // instance ID.
 func (k *groupChecks) replaced(instance string, by *claim) {
 	if !k.contested(instance, by, by.sent) {
-		k.c.fail("I6: member %s of group %s was fenced, but no other member joined with its instance id", instance, k.group)
+		k.c.Fail("I6: member %s of group %s was fenced, but no other member joined with its instance id", instance, k.group)
 	}
 }
 

@@ -7,8 +7,8 @@ import (
 
 // TestCheckerNoticesBrokenGroups gives the group checker both illegal and legal coordinator behavior.
 func TestCheckerNoticesBrokenGroups(t *testing.T) {
-	tp := topicPartition{"t", 0}
-	here := []topicPartition{tp}
+	tp := TopicPartition{"t", 0}
+	here := []TopicPartition{tp}
 	for name, test := range map[string]struct {
 		fault bool
 		show  func(k *groupChecks)
@@ -33,21 +33,21 @@ func TestCheckerNoticesBrokenGroups(t *testing.T) {
 			k.acknowledged("b", tp, 3, k.promised())
 		}},
 		"two members have a partition": {true, func(k *groupChecks) {
-			k.holds("a", here, memberSession)
-			k.holds("b", here, memberSession)
+			k.holds("a", here, SessionTimeout)
+			k.holds("b", here, SessionTimeout)
 		}},
 		"a partition goes from one member to another": {false, func(k *groupChecks) {
-			k.holds("a", here, memberSession)
+			k.holds("a", here, SessionTimeout)
 			k.released("a", tp)
-			k.holds("b", here, memberSession)
+			k.holds("b", here, SessionTimeout)
 			k.released("a", tp)
-			k.c.s.now += memberSession + time.Second
-			k.holds("c", here, k.c.s.now+memberSession)
+			k.c.s.now += SessionTimeout + time.Second
+			k.holds("c", here, k.c.s.now+SessionTimeout)
 			k.holds("a", here, k.c.s.now)
 		}},
 	} {
 		c := &Cluster{}
-		c.s = newScheduler(1, c.fail)
+		c.s = newScheduler(1, c.Fail)
 		c.checks = newChecks(c)
 		c.checks.partition(tp).end = 10
 		test.show(newGroupChecks(c, "g"))

@@ -13,21 +13,21 @@ import (
 // partitions.
 type classicProtocol struct {
 	*membership
-	assignor assignor
+	assignor Assignor
 	joined   bool   // the member has joined and received its assignment
 	claim    *claim // the join that gave a static member its ID
 }
 
-// assignor is the part of the classic protocol that the members agree on among themselves.
-type assignor interface {
-	// joining is called before each join. It returns the user data for the leader, or false to
+// Assignor is the part of the classic protocol that the members agree on among themselves.
+type Assignor interface {
+	// Joining is called before each join. It returns the user data for the leader, or false to
 	// begin the join again.
-	joining() (userData []byte, ok bool)
-	// assign is called on the leader. It returns an assignment for each of the members, which are
+	Joining() (userData []byte, ok bool)
+	// Assign is called on the leader. It returns an assignment for each of the members, which are
 	// ordered by id.
-	assign([]kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment
-	// assigned is called with the user data of each assignment that the member receives.
-	assigned(userData []byte)
+	Assign([]kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment
+	// Assigned is called with the user data of each assignment that the member receives.
+	Assigned(userData []byte)
 }
 
 func (m *classicProtocol) begin() {
@@ -97,20 +97,20 @@ func (m *classicProtocol) refused(code int16) bool {
 			m.id = ""
 		}
 	case failure == kerr.FencedInstanceID:
-		c.say("member %s of group %s is replaced", m.id, m.checks.group)
+		c.Say("member %s of group %s is replaced", m.id, m.checks.group)
 		c.stats.MembersReplaced++
 		m.checks.replaced(*m.instance, m.claim)
 		m.drop()
 		m.replaced = true
 	default:
-		c.fail("I6: member %s of group %s got the error %v", m.id, m.checks.group, failure)
+		c.Fail("I6: member %s of group %s got the error %v", m.id, m.checks.group, failure)
 	}
 	return true
 }
 
 // join takes part in a rebalance.
 func (m *classicProtocol) join() {
-	userData, ok := m.assignor.joining()
+	userData, ok := m.assignor.Joining()
 	if !ok {
 		return
 	}
@@ -126,8 +126,8 @@ func (m *classicProtocol) join() {
 	r.MemberID = m.id
 	r.InstanceID = m.instance
 	r.ProtocolType = "consumer"
-	r.SessionTimeoutMillis = int32(memberSession / time.Millisecond)
-	r.RebalanceTimeoutMillis = int32(2 * memberSession / time.Millisecond)
+	r.SessionTimeoutMillis = int32(SessionTimeout / time.Millisecond)
+	r.RebalanceTimeoutMillis = int32(2 * SessionTimeout / time.Millisecond)
 	r.Protocols = append(r.Protocols, protocol)
 	// Find the coordinator before recording the claim. Otherwise a pause during the lookup could make the claim expire
 	// before the join is sent.
@@ -183,27 +183,27 @@ func (m *classicProtocol) sync(join *kmsg.JoinGroupResponse) {
 	assignment := kmsg.NewConsumerMemberAssignment()
 	if data := response.(*kmsg.SyncGroupResponse).MemberAssignment; len(data) > 0 {
 		if err := assignment.ReadFrom(data); err != nil {
-			x.c.fail("I6: member %s of group %s cannot read its assignment: %v", m.id, m.checks.group, err)
+			x.c.Fail("I6: member %s of group %s cannot read its assignment: %v", m.id, m.checks.group, err)
 		}
 	}
 	m.release()
 	for _, t := range assignment.Topics {
 		for _, p := range t.Partitions {
-			m.owned = append(m.owned, topicPartition{t.Topic, p})
+			m.owned = append(m.owned, TopicPartition{t.Topic, p})
 		}
 	}
-	slices.SortFunc(m.owned, topicPartition.compare)
+	slices.SortFunc(m.owned, TopicPartition.Compare)
 	m.joined = true
 	m.due = s.now + memberHeartbeat
-	x.c.say("member %s of group %s has %v in generation %d", m.id, m.checks.group, m.owned, m.epoch)
+	x.c.Say("member %s of group %s has %v in generation %d", m.id, m.checks.group, m.owned, m.epoch)
 	m.hold(asked, authority)
-	m.assignor.assigned(assignment.UserData)
+	m.assignor.Assigned(assignment.UserData)
 }
 
 // assign returns the assignments of all members.
 func (m *classicProtocol) assign(members []kmsg.JoinGroupResponseMember) (list []kmsg.SyncGroupRequestGroupAssignment) {
 	slices.SortFunc(members, func(a, b kmsg.JoinGroupResponseMember) int { return strings.Compare(a.MemberID, b.MemberID) })
-	for n, assignment := range m.assignor.assign(members) {
+	for n, assignment := range m.assignor.Assign(members) {
 		one := kmsg.NewSyncGroupRequestGroupAssignment()
 		one.MemberID = members[n].MemberID
 		one.MemberAssignment = assignment.AppendTo(nil)
@@ -229,7 +229,7 @@ func (m *classicProtocol) leave() {
 // eagerAssignor is the assignor of members that give up all partitions before each rebalance.
 type eagerAssignor struct{ *membership }
 
-func (m eagerAssignor) joining() (userData []byte, ok bool) {
+func (m eagerAssignor) Joining() (userData []byte, ok bool) {
 	id := m.id
 	if len(m.owned) > 0 {
 		m.losing(m.owned)
@@ -241,16 +241,16 @@ func (m eagerAssignor) joining() (userData []byte, ok bool) {
 	return nil, true
 }
 
-// assign gives each member a contiguous range of the partitions.
-func (m eagerAssignor) assign(members []kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment {
+// Assign gives each member a contiguous range of the partitions.
+func (m eagerAssignor) Assign(members []kmsg.JoinGroupResponseMember) []kmsg.ConsumerMemberAssignment {
 	list := make([]kmsg.ConsumerMemberAssignment, len(members))
-	partitions := partitionsOf(m.topics)
+	partitions := PartitionsOf(m.topics)
 	for n := range members {
 		for _, tp := range partitions[len(partitions)*n/len(members) : len(partitions)*(n+1)/len(members)] {
-			list[n].Topics = append(list[n].Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: tp.topic, Partitions: []int32{tp.partition}})
+			list[n].Topics = append(list[n].Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: tp.Topic, Partitions: []int32{tp.Partition}})
 		}
 	}
 	return list
 }
 
-func (eagerAssignor) assigned([]byte) {}
+func (eagerAssignor) Assigned([]byte) {}

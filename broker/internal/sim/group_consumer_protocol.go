@@ -61,7 +61,7 @@ func (m *consumerProtocol) beat() {
 		m.fenced()
 		return
 	case failure != nil:
-		x.c.fail("I6: member %s of group %s got the error %v", m.id, m.checks.group, failure)
+		x.c.Fail("I6: member %s of group %s got the error %v", m.id, m.checks.group, failure)
 		return
 	}
 	assigned, ok := m.assigned(answer.Assignment)
@@ -85,30 +85,30 @@ func (m *consumerProtocol) heartbeat() *kmsg.ConsumerGroupHeartbeatRequest {
 	r.MemberEpoch = m.epoch
 	r.RebalanceTimeoutMillis = -1
 	if !m.told {
-		r.RebalanceTimeoutMillis = int32(2 * memberSession / time.Millisecond)
+		r.RebalanceTimeoutMillis = int32(2 * SessionTimeout / time.Millisecond)
 		r.SubscribedTopicNames = m.topics
 	} else if !m.changed {
 		return r
 	}
 	r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	for _, tp := range m.owned {
-		id := m.client.ids[tp.topic]
+		id := m.client.ids[tp.Topic]
 		if n := len(r.Topics); n == 0 || r.Topics[n-1].TopicID != id {
 			r.Topics = append(r.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: id})
 		}
 		t := &r.Topics[len(r.Topics)-1]
-		t.Partitions = append(t.Partitions, tp.partition)
+		t.Partitions = append(t.Partitions, tp.Partition)
 	}
 	return r
 }
 
 // assigned returns the partitions that the member is assigned, false if it does not know a topic
 // yet.
-func (m *consumerProtocol) assigned(a *kmsg.ConsumerGroupHeartbeatResponseAssignment) ([]topicPartition, bool) {
+func (m *consumerProtocol) assigned(a *kmsg.ConsumerGroupHeartbeatResponseAssignment) ([]TopicPartition, bool) {
 	if a == nil {
 		return m.owned, true
 	}
-	var list []topicPartition
+	var list []TopicPartition
 	for _, t := range a.Topics {
 		n := slices.IndexFunc(m.topics, func(name string) bool { return m.client.ids[name] == t.TopicID })
 		if n < 0 {
@@ -116,20 +116,20 @@ func (m *consumerProtocol) assigned(a *kmsg.ConsumerGroupHeartbeatResponseAssign
 			return nil, false
 		}
 		for _, p := range t.Partitions {
-			list = append(list, topicPartition{m.topics[n], p})
+			list = append(list, TopicPartition{m.topics[n], p})
 		}
 	}
-	slices.SortFunc(list, topicPartition.compare)
+	slices.SortFunc(list, TopicPartition.Compare)
 	return list, true
 }
 
 // take applies an assignment and the new epoch.
-func (m *consumerProtocol) take(assigned []topicPartition, epoch int32) {
+func (m *consumerProtocol) take(assigned []TopicPartition, epoch int32) {
 	m.epoch = epoch
 	if slices.Equal(assigned, m.owned) {
 		return
 	}
-	var less []topicPartition
+	var less []TopicPartition
 	for _, tp := range m.owned {
 		if !slices.Contains(assigned, tp) {
 			less = append(less, tp)
@@ -148,7 +148,7 @@ func (m *consumerProtocol) take(assigned []topicPartition, epoch int32) {
 	m.owned = assigned
 	m.changed = true
 	m.due = 0
-	m.client.c.say("member %s of group %s has %v in epoch %d", m.id, m.checks.group, m.owned, epoch)
+	m.client.c.Say("member %s of group %s has %v in epoch %d", m.id, m.checks.group, m.owned, epoch)
 }
 
 // fenced makes the member rejoin after its session has expired. If the rejoin is fenced too, the member must have
@@ -156,7 +156,7 @@ func (m *consumerProtocol) take(assigned []topicPartition, epoch int32) {
 // the session timeout.
 func (m *consumerProtocol) fenced() {
 	m.client.c.stats.MembersFenced++
-	m.client.c.say("member %s of group %s is fenced", m.id, m.checks.group)
+	m.client.c.Say("member %s of group %s is fenced", m.id, m.checks.group)
 	m.drop()
 	if m.epoch == 0 {
 		m.begin()

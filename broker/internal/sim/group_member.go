@@ -12,18 +12,18 @@ import (
 // membership is a member of a group with either protocol. Only one task at a time calls its
 // methods.
 type membership struct {
-	client *client
+	client *Client
 	checks *groupChecks
 	topics []string
 	// losing is called before partitions are given up. lost is called when other members may
 	// already have them.
-	losing, lost func([]topicPartition)
+	losing, lost func([]TopicPartition)
 	protocol     groupProtocol
 
 	id       string
 	instance *string          // instance ID of a static member (KIP-345), or nil
 	epoch    int32            // member epoch, or generation in the classic protocol
-	owned    []topicPartition // sorted
+	owned    []TopicPartition // sorted
 	due      time.Duration    // when the next heartbeat is due
 	replaced bool             // another member took over the instance ID, so this member must exit
 }
@@ -44,7 +44,7 @@ type groupProtocol interface {
 
 // newMember returns a member of a group. It is static if the group has the classic protocol and
 // instance is not empty. The caller must call begin.
-func (g *watchedGroup) newMember(x *client, instance string, losing, lost func([]topicPartition)) *membership {
+func (g *Group) newMember(x *Client, instance string, losing, lost func([]TopicPartition)) *membership {
 	m := &membership{client: x, checks: g.checks, topics: g.topics, losing: losing, lost: lost}
 	m.protocol = &consumerProtocol{membership: m}
 	if g.classic {
@@ -86,28 +86,28 @@ func (m *membership) release() {
 // the coordinator at that time.
 func (m *membership) hold(asked time.Duration, authority coordinatorship) {
 	if authority.node == m.client.coordinators[m.key()] && authority == m.client.c.groupCoordinator(m.checks.group) {
-		m.checks.holds(m.holder(), m.owned, asked+memberSession)
+		m.checks.holds(m.holder(), m.owned, asked+SessionTimeout)
 	}
 }
 
 // committedOffsets returns the committed offsets of partitions that the member owns. It returns nil
 // if there is no answer, or one that the member must not use.
-func (m *membership) committedOffsets(partitions []topicPartition) map[topicPartition]kafka.Offset {
+func (m *membership) committedOffsets(partitions []TopicPartition) map[TopicPartition]kafka.Offset {
 	r := kmsg.NewOffsetFetchRequestGroup()
 	m.protocol.asker(&r)
 	return m.client.fetchOffsets(m.checks, r, partitions)
 }
 
 // fetchOffsets returns the committed offsets of a group.
-func (x *client) fetchOffsets(k *groupChecks, group kmsg.OffsetFetchRequestGroup, partitions []topicPartition) map[topicPartition]kafka.Offset {
+func (x *Client) fetchOffsets(k *groupChecks, group kmsg.OffsetFetchRequestGroup, partitions []TopicPartition) map[TopicPartition]kafka.Offset {
 	key := coordinated{groupKey, k.group}
 	group.Group = k.group
 	for _, tp := range partitions {
-		if n := len(group.Topics); n == 0 || group.Topics[n-1].Topic != tp.topic {
-			group.Topics = append(group.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: tp.topic})
+		if n := len(group.Topics); n == 0 || group.Topics[n-1].Topic != tp.Topic {
+			group.Topics = append(group.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: tp.Topic})
 		}
 		t := &group.Topics[len(group.Topics)-1]
-		t.Partitions = append(t.Partitions, tp.partition)
+		t.Partitions = append(t.Partitions, tp.Partition)
 	}
 	r := kmsg.NewPtrOffsetFetchRequest()
 	r.SetVersion(9)
@@ -123,13 +123,13 @@ func (x *client) fetchOffsets(k *groupChecks, group kmsg.OffsetFetchRequestGroup
 		x.forget(key)
 		return nil
 	}
-	offsets := map[topicPartition]kafka.Offset{}
+	offsets := map[TopicPartition]kafka.Offset{}
 	for _, t := range answer.Topics {
 		for _, p := range t.Partitions {
 			if p.ErrorCode != 0 {
 				return nil // an open transaction may still change the offset
 			}
-			tp := topicPartition{t.Topic, p.Partition}
+			tp := TopicPartition{t.Topic, p.Partition}
 			k.fetched(x.address, tp, p.Offset, promised)
 			offsets[tp] = kafka.Offset{Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: *cmp.Or(p.Metadata, new(""))}
 		}

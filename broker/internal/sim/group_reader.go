@@ -14,14 +14,14 @@ const (
 
 // readers holds the state shared by the members of readersGroup.
 type readers struct {
-	*watchedGroup
+	*Group
 	storm time.Duration // when the current rebalance storm ends
 }
 
 func (c *Cluster) startReaders() {
-	g := &readers{watchedGroup: c.watchGroup(readersGroup, readerCount, c.topics...)}
+	g := &readers{Group: c.watchGroup(readersGroup, readerCount, c.topics...)}
 	for _, instance := range []string{"reader-1", "reader-2", ""} {
-		c.outside.Go((&groupReader{group: g, client: c.newClient(), instance: instance}).live)
+		c.outside.Go((&groupReader{group: g, client: c.NewClient(), instance: instance}).live)
 	}
 	c.outside.Go(g.storms)
 }
@@ -30,11 +30,11 @@ func (c *Cluster) startReaders() {
 func (g *readers) storms() {
 	c := g.checks.c
 	for {
-		c.s.sleep(c.s.between(10*time.Second, 90*time.Second))
+		c.s.Sleep(c.s.Between(10*time.Second, 90*time.Second))
 		if !c.healed {
-			c.say("members of group %s join and leave repeatedly", readersGroup)
+			c.Say("members of group %s join and leave repeatedly", readersGroup)
 			c.stats.RebalanceStorms++
-			g.storm = c.s.now + c.s.between(time.Second, 5*time.Second)
+			g.storm = c.s.now + c.s.Between(time.Second, 5*time.Second)
 		}
 	}
 }
@@ -44,7 +44,7 @@ func (g *readers) stormy() bool { return g.checks.c.s.now < g.storm && !g.checks
 // groupReader runs one member of readersGroup, restarting its process after each fault.
 type groupReader struct {
 	group    *readers
-	client   *client
+	client   *Client
 	instance string // instance ID of a static member; only used with the classic protocol
 }
 
@@ -54,34 +54,34 @@ func (m *groupReader) live() {
 	s := m.client.c.s
 	for {
 		r := m.start()
-		for end := s.now + s.between(time.Second, 40*time.Second); (s.now < end || c.healed) && !r.gone; s.sleep(200 * time.Millisecond) {
+		for end := s.now + s.Between(time.Second, 40*time.Second); (s.now < end || c.healed) && !r.gone; s.Sleep(200 * time.Millisecond) {
 			if m.group.stormy() {
-				s.sleep(s.between(0, 300*time.Millisecond))
+				s.Sleep(s.Between(0, 300*time.Millisecond))
 				break
 			}
 		}
-		switch n := s.random.IntN(4); {
+		switch n := s.Random.IntN(4); {
 		case r.gone:
 			c.end(r.life)
 		case n == 0:
 			c.stats.MembersKilled++
-			c.say("member %s dies", r.id)
+			c.Say("member %s dies", r.id)
 			c.end(r.life)
 		case n == 1:
 			c.stats.MembersPaused++
-			c.say("member %s is paused", r.id)
+			c.Say("member %s is paused", r.id)
 			r.pause()
 		default:
 			c.stats.MembersLeft++
-			c.say("member %s leaves", r.id)
+			c.Say("member %s leaves", r.id)
 			r.leaving = true
 			for end := s.now + 5*time.Second; !r.gone && s.now < end; {
-				s.sleep(20 * time.Millisecond)
+				s.Sleep(20 * time.Millisecond)
 			}
 			c.end(r.life)
 		}
 		if !m.group.stormy() {
-			s.sleep(s.between(0, 5*time.Second))
+			s.Sleep(s.Between(0, 5*time.Second))
 		}
 	}
 }
@@ -91,28 +91,28 @@ func (m *groupReader) live() {
 func (p *readingProcess) pause() {
 	c := p.client.c
 	s := p.client.c.s
-	p.life.pause()
-	s.sleep(s.between(100*time.Millisecond, 2*memberSession))
+	p.life.Pause()
+	s.Sleep(s.Between(100*time.Millisecond, 2*SessionTimeout))
 	wake := func() {
 		p.woken = true
-		p.life.resume()
+		p.life.Resume()
 	}
-	if p.instance != nil && s.random.IntN(2) == 0 {
-		c.outside.after(s.between(0, 3*time.Second), wake)
-		c.outside.after(6*time.Second, p.life.kill)
+	if p.instance != nil && s.Random.IntN(2) == 0 {
+		c.outside.After(s.Between(0, 3*time.Second), wake)
+		c.outside.After(6*time.Second, p.life.Kill)
 		return
 	}
 	wake()
-	s.sleep(s.between(0, 2*time.Second))
+	s.Sleep(s.Between(0, 2*time.Second))
 	c.end(p.life)
 }
 
 // end schedules a client process to be killed. Killing unwinds the process's waiting tasks, so it has to happen in a
 // scheduler event and not in the calling task.
-func (c *Cluster) end(l *life) { c.s.after(0, l.kill) }
+func (c *Cluster) end(l *Life) { c.s.After(0, l.Kill) }
 
 func (m *groupReader) start() *readingProcess {
-	p := &readingProcess{life: m.client.c.s.newLife(), client: m.client}
+	p := &readingProcess{life: m.client.c.s.NewLife(), client: m.client}
 	p.membership = m.group.newMember(m.client, m.instance, p.losing, p.lost)
 	p.life.Go(p.run)
 	return p
@@ -121,10 +121,10 @@ func (m *groupReader) start() *readingProcess {
 // readingProcess consumes its assigned partitions, starting at their committed offsets.
 type readingProcess struct {
 	*membership
-	life      *life
-	client    *client
-	at        map[topicPartition]int64 // what to read next
-	committed map[topicPartition]int64 // the last known committed offsets
+	life      *Life
+	client    *Client
+	at        map[TopicPartition]int64 // what to read next
+	committed map[TopicPartition]int64 // the last known committed offsets
 	// doubt is the node that may still receive an abandoned commit request, or 0.
 	doubt         int32
 	leaving, gone bool
@@ -141,12 +141,12 @@ func (p *readingProcess) run() {
 		}
 		p.protocol.beat()
 		if len(p.owned) > 0 {
-			p.read(p.owned[s.random.IntN(len(p.owned))])
+			p.read(p.owned[s.Random.IntN(len(p.owned))])
 		}
-		if s.chance(300) {
+		if s.Chance(300) {
 			p.commit()
 		}
-		s.sleep(s.between(10*time.Millisecond, 250*time.Millisecond))
+		s.Sleep(s.Between(10*time.Millisecond, 250*time.Millisecond))
 	}
 	if !p.replaced {
 		p.commit()
@@ -157,17 +157,17 @@ func (p *readingProcess) run() {
 
 func (p *readingProcess) join() {
 	p.protocol.begin()
-	p.at = map[topicPartition]int64{}
-	p.committed = map[topicPartition]int64{}
+	p.at = map[TopicPartition]int64{}
+	p.committed = map[TopicPartition]int64{}
 	p.doubt = 0
 }
 
-func (p *readingProcess) losing(partitions []topicPartition) {
+func (p *readingProcess) losing(partitions []TopicPartition) {
 	p.commit()
 	p.lost(partitions)
 }
 
-func (p *readingProcess) lost(partitions []topicPartition) {
+func (p *readingProcess) lost(partitions []TopicPartition) {
 	for _, tp := range partitions {
 		delete(p.at, tp)
 		delete(p.committed, tp)
@@ -175,9 +175,9 @@ func (p *readingProcess) lost(partitions []topicPartition) {
 }
 
 // read fetches a partition's next records. The first read starts at the committed offset.
-func (p *readingProcess) read(tp topicPartition) {
+func (p *readingProcess) read(tp TopicPartition) {
 	if _, known := p.at[tp]; !known {
-		offsets := p.committedOffsets([]topicPartition{tp})
+		offsets := p.committedOffsets([]TopicPartition{tp})
 		if offsets == nil {
 			p.due = 0 // send a heartbeat now, in case the partition was reassigned
 			return
@@ -185,8 +185,8 @@ func (p *readingProcess) read(tp topicPartition) {
 		p.committed[tp] = offsets[tp].Offset
 		p.at[tp] = max(offsets[tp].Offset, 0)
 	}
-	if got := p.client.read(tp, p.at[tp], readAll, 100*time.Millisecond); got != nil && len(got.batches) > 0 {
-		p.at[tp] = got.batches[len(got.batches)-1].NextOffset()
+	if got := p.client.read(tp, p.at[tp], readAll, 100*time.Millisecond); got != nil && len(got.Batches) > 0 {
+		p.at[tp] = got.Batches[len(got.Batches)-1].NextOffset()
 	}
 }
 
@@ -202,11 +202,11 @@ func (p *readingProcess) commit() {
 	r.Generation = p.epoch
 	for _, tp := range p.owned {
 		if at, known := p.at[tp]; known && at > p.committed[tp] {
-			if n := len(r.Topics); n == 0 || r.Topics[n-1].Topic != tp.topic {
-				r.Topics = append(r.Topics, kmsg.OffsetCommitRequestTopic{Topic: tp.topic})
+			if n := len(r.Topics); n == 0 || r.Topics[n-1].Topic != tp.Topic {
+				r.Topics = append(r.Topics, kmsg.OffsetCommitRequestTopic{Topic: tp.Topic})
 			}
 			q := kmsg.NewOffsetCommitRequestTopicPartition()
-			q.Partition = tp.partition
+			q.Partition = tp.Partition
 			q.Offset = at
 			t := &r.Topics[len(r.Topics)-1]
 			t.Partitions = append(t.Partitions, q)
@@ -233,7 +233,7 @@ func (p *readingProcess) commit() {
 				p.protocol.doubt()
 				return
 			}
-			tp := topicPartition{t.Topic, q.Partition}
+			tp := TopicPartition{t.Topic, q.Partition}
 			p.committed[tp] = p.at[tp]
 			p.checks.acknowledged(p.id, tp, p.at[tp], promised)
 		}

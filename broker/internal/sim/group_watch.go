@@ -10,39 +10,39 @@ import (
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 )
 
-// watchedGroup is a group whose committed offsets a client checks again and again.
-type watchedGroup struct {
+// Group is a group whose committed offsets a client checks again and again.
+type Group struct {
 	checks  *groupChecks
 	topics  []string
 	classic bool // the group uses the classic protocol
 	members int  // expected number of members when there are no faults
-	watcher *client
-	seen    map[topicPartition]kafka.Offset // the last known committed offsets
+	watcher *Client
+	seen    map[TopicPartition]kafka.Offset // the last known committed offsets
 	state   string                          // the group's state, polled after healing
 }
 
-func (c *Cluster) watchGroup(name string, members int, topics ...string) *watchedGroup {
-	g := &watchedGroup{checks: newGroupChecks(c, name), topics: topics, classic: c.s.random.IntN(2) == 0, members: members, watcher: c.newClient()}
+func (c *Cluster) watchGroup(name string, members int, topics ...string) *Group {
+	g := &Group{checks: newGroupChecks(c, name), topics: topics, classic: c.s.Random.IntN(2) == 0, members: members, watcher: c.NewClient()}
 	c.groups = append(c.groups, g)
 	c.outside.Go(g.watch)
 	return g
 }
 
-// partitions returns the partitions that the group reads.
-func (g *watchedGroup) partitions() []topicPartition { return partitionsOf(g.topics) }
+// Partitions returns the partitions that the group reads.
+func (g *Group) Partitions() []TopicPartition { return PartitionsOf(g.topics) }
 
-func partitionsOf(topics []string) (list []topicPartition) {
+func PartitionsOf(topics []string) (list []TopicPartition) {
 	for _, topic := range topics {
-		list = append(list, topicPartition{topic, 0}, topicPartition{topic, 1})
+		list = append(list, TopicPartition{topic, 0}, TopicPartition{topic, 1})
 	}
 	return list
 }
 
-func (g *watchedGroup) watch() {
+func (g *Group) watch() {
 	c := g.checks.c
 	for {
-		c.s.sleep(c.s.between(200*time.Millisecond, 1500*time.Millisecond))
-		if offsets := g.watcher.fetchOffsets(g.checks, kmsg.NewOffsetFetchRequestGroup(), g.partitions()); offsets != nil {
+		c.s.Sleep(c.s.Between(200*time.Millisecond, 1500*time.Millisecond))
+		if offsets := g.watcher.fetchOffsets(g.checks, kmsg.NewOffsetFetchRequestGroup(), g.Partitions()); offsets != nil {
 			g.seen = offsets
 		}
 		if c.healed {
@@ -52,7 +52,7 @@ func (g *watchedGroup) watch() {
 }
 
 // ask returns the group's state. If the group has the wrong number of members, the result includes that number.
-func (g *watchedGroup) ask() string {
+func (g *Group) ask() string {
 	key := coordinated{groupKey, g.checks.group}
 	response, err := g.watcher.askCoordinator(key, g.description())
 	if err != nil {
@@ -82,7 +82,7 @@ func (g *watchedGroup) ask() string {
 }
 
 // description returns the request for the state of the group.
-func (g *watchedGroup) description() kmsg.Request {
+func (g *Group) description() kmsg.Request {
 	if g.classic {
 		r := kmsg.NewPtrDescribeGroupsRequest()
 		r.SetVersion(5)
@@ -97,11 +97,11 @@ func (g *watchedGroup) description() kmsg.Request {
 
 // settled reports whether the group is stable, each partition has a member, and all records are
 // consumed.
-func (g *watchedGroup) settled() bool {
+func (g *Group) settled() bool {
 	if g.state != "Stable" {
 		return false
 	}
-	for _, tp := range g.partitions() {
+	for _, tp := range g.Partitions() {
 		if g.checks.leases[tp].until <= g.checks.c.s.now || g.seen[tp].Offset != g.checks.c.endOf(tp) {
 			return false
 		}
@@ -110,21 +110,21 @@ func (g *watchedGroup) settled() bool {
 }
 
 // describe says what the group is waiting for.
-func (g *watchedGroup) describe() string {
+func (g *Group) describe() string {
 	text := fmt.Sprintf("\n  group %s: %s", g.checks.group, g.state)
-	for _, tp := range g.partitions() {
+	for _, tp := range g.Partitions() {
 		text += fmt.Sprintf("\n    %v: held by %s until %v, committed %d of %d", tp, g.checks.leases[tp].member, g.checks.leases[tp].until, g.seen[tp].Offset, g.checks.c.checks.partition(tp).end)
 	}
 	return text
 }
 
 // endOf returns a partition's end offset on node 1. Call it only once all replicas have caught up.
-func (c *Cluster) endOf(tp topicPartition) int64 {
-	t, ok := c.nodes[1].Log.Published().Topic(tp.topic)
+func (c *Cluster) endOf(tp TopicPartition) int64 {
+	t, ok := c.nodes[1].Log.Published().Topic(tp.Topic)
 	if !ok {
 		return -1
 	}
-	r, err := c.nodes[1].Replicas.Replica(t.ID, tp.partition)
+	r, err := c.nodes[1].Replicas.Replica(t.ID, tp.Partition)
 	if err != nil || r.Log() == nil {
 		return -1
 	}

@@ -24,7 +24,7 @@ const (
 // guest adds the fourth node to the cluster, where it gets a vote and replicas. Then it removes the
 // node as docs/operations/brokers.md describes: drain, stop, remove the voter, unregister.
 type guest struct {
-	client *client
+	client *Client
 	node   *machine
 	stays  bool // the node is a cluster member, though it may be down
 	drains bool // the node is being removed, and must not receive new replicas
@@ -42,13 +42,13 @@ func (g *guest) run() {
 	c := g.node.c
 	s := c.s
 	for !c.losesDisks {
-		s.sleep(s.between(time.Second, 20*time.Second))
+		s.Sleep(s.Between(time.Second, 20*time.Second))
 		if c.healed {
 			continue
 		}
 		g.arrive()
-		for end := s.now + s.between(2*time.Second, 30*time.Second); (s.now < end && !c.healed) || c.oneAway; {
-			s.sleep(200 * time.Millisecond)
+		for end := s.now + s.Between(2*time.Second, 30*time.Second); (s.now < end && !c.healed) || c.oneAway; {
+			s.Sleep(200 * time.Millisecond)
 		}
 		g.leave()
 	}
@@ -57,13 +57,13 @@ func (g *guest) run() {
 func (g *guest) arrive() {
 	c := g.node.c
 	n := g.node
-	c.say("node %d joins", n.id)
+	c.Say("node %d joins", n.id)
 	c.stats.hit(nodeAdded)
 	n.disk = vfs.NewMem()
 	n.directory, _ = metadata.NewUUID(reader{c.s})
 	g.stays = true
 	g.drains = false
-	c.outside.after(0, func() { c.bootAgain(n) })
+	c.outside.After(0, func() { c.bootAgain(n) })
 }
 
 // usable reports whether replicas may be moved to the node.
@@ -73,17 +73,17 @@ func (g *guest) usable() bool { return g.stays && !g.drains && g.node.c.newest.A
 func (g *guest) leave() {
 	c := g.node.c
 	s := g.node.c.s
-	c.say("node %d is drained", guestID)
+	c.Say("node %d is drained", guestID)
 	g.drains = true
 	g.until(g.cordon)
 	for g.drain() {
-		s.sleep(s.between(200*time.Millisecond, time.Second))
+		s.Sleep(s.Between(200*time.Millisecond, time.Second))
 	}
 	g.stays = false
-	c.outside.after(0, func() { g.node.kill(s.random.IntN(2) == 0) })
-	s.sleep(s.between(3*time.Second, 6*time.Second)) // wait, in case the node's promotion to voter is still in flight
+	c.outside.After(0, func() { g.node.kill(s.Random.IntN(2) == 0) })
+	s.Sleep(s.Between(3*time.Second, 6*time.Second)) // wait, in case the node's promotion to voter is still in flight
 	for g.removeVote() {
-		s.sleep(s.between(100*time.Millisecond, 500*time.Millisecond))
+		s.Sleep(s.Between(100*time.Millisecond, 500*time.Millisecond))
 	}
 	g.until(func() int16 {
 		r := kmsg.NewPtrUnregisterBrokerRequest()
@@ -98,7 +98,7 @@ func (g *guest) leave() {
 		return 0 // an earlier attempt has succeeded
 	})
 	g.drains = false
-	c.say("node %d was removed", guestID)
+	c.Say("node %d was removed", guestID)
 	c.stats.hit(nodeRemoved)
 }
 
@@ -106,7 +106,7 @@ func (g *guest) leave() {
 func (g *guest) until(ask func() int16) {
 	s := g.node.c.s
 	for ask() != 0 {
-		s.sleep(s.between(50*time.Millisecond, 300*time.Millisecond))
+		s.Sleep(s.Between(50*time.Millisecond, 300*time.Millisecond))
 	}
 }
 

@@ -16,13 +16,13 @@ func (c *Cluster) healAll(wrong func() bool) {
 		next = c.s.now + checkEvery
 		return wrong() || c.whole()
 	}) {
-		c.fail("I9: the cluster has not recovered %v after healing%s", healTime, c.describe())
+		c.Fail("I9: the cluster has not recovered %v after healing%s", healTime, c.describe())
 	}
 }
 
 // heal ends all faults.
 func (c *Cluster) heal() {
-	c.say("healing")
+	c.Say("healing")
 	c.healed = true
 	c.calmDown()
 	if c.backup != nil {
@@ -54,7 +54,7 @@ func (c *Cluster) revive(id int32) {
 	if p := n.running(); p == nil {
 		c.boot(id)
 	} else if p.life.paused {
-		p.life.resume()
+		p.life.Resume()
 	}
 }
 
@@ -73,8 +73,8 @@ func (c *Cluster) minority(wrong func() bool) {
 	c.oneAway = true
 	defer func() { c.oneAway = false }()
 	c.stats.hit(leftAlone)
-	id := 1 + c.s.random.Int32N(nodeCount)
-	c.say("only node %d stays away", id)
+	id := 1 + c.s.Random.Int32N(nodeCount)
+	c.Say("only node %d stays away", id)
 	c.healed = true // stop injecting faults
 	c.calmDown()
 	for other := int32(1); other <= nodeCount; other++ {
@@ -83,10 +83,10 @@ func (c *Cluster) minority(wrong func() bool) {
 		}
 	}
 	c.reviveGuest()
-	if c.backup != nil && c.s.chance(500) {
+	if c.backup != nil && c.s.Chance(500) {
 		c.backup.faults = bucketFaults{down: true} // no producer may depend on the bucket
 	}
-	switch n, how := c.nodes[id], c.s.random.IntN(3); {
+	switch n, how := c.nodes[id], c.s.Random.IntN(3); {
 	case how == 0:
 		n.kill(true)
 	case how == 1 && n.process != nil:
@@ -114,7 +114,7 @@ func (c *Cluster) minority(wrong func() bool) {
 		}
 		return true
 	}) {
-		c.fail("I9: while node %d was away, some producers made no progress for %v%s", id, healTime, c.describe())
+		c.Fail("I9: while node %d was away, some producers made no progress for %v%s", id, healTime, c.describe())
 	}
 	c.awaitRecreated(id, wrong)
 	for _, p := range c.producers {
@@ -168,5 +168,5 @@ func (c *Cluster) whole() bool {
 			}
 		}
 	}
-	return c.flipped == nil && c.quorumWhole() && c.repaired() && !slices.ContainsFunc(c.groups, func(g *watchedGroup) bool { return !g.settled() }) && c.app.waitsFor() == ""
+	return c.flipped == nil && c.quorumWhole() && c.repaired() && !slices.ContainsFunc(c.groups, func(g *Group) bool { return !g.settled() }) && c.app.waitsFor() == ""
 }

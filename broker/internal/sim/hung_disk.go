@@ -22,20 +22,20 @@ func mayHang(_ *Cluster, n *machine) bool { return n.process != nil && n.hang ==
 // hangDisk makes the disk of a node hang until thaw is called or the node restarts. If the disk
 // hangs already, the new hang replaces the old one, and the work that waits keeps waiting.
 func (c *Cluster) hangDisk(n *machine) {
-	h := &hang{quorum: c.s.random.IntN(2) == 0}
+	h := &hang{quorum: c.s.Random.IntN(2) == 0}
 	if old := n.hang; old != nil {
 		h.quorum = h.quorum || old.quorum
 		h.held = old.held
 	}
 	n.hang = h
-	c.say("the disk of node %d hangs, with the metadata log: %v", n.id, n.hang.quorum)
+	c.Say("the disk of node %d hangs, with the metadata log: %v", n.id, n.hang.quorum)
 }
 
 // hangForAWhile hangs a node's disk for a random time, which may or may not exceed diskTimeout.
 func (c *Cluster) hangForAWhile(n *machine) {
 	c.hangDisk(n)
 	h := n.hang
-	c.outside.after(c.s.between(100*time.Millisecond, 4*diskTimeout), func() {
+	c.outside.After(c.s.Between(100*time.Millisecond, 4*diskTimeout), func() {
 		if n.hang == h {
 			n.thaw()
 		}
@@ -49,10 +49,10 @@ const handOverTime = 2*diskTimeout + 2*time.Second + session
 // hangAlone makes a disk hang in a cluster that has no other faults and is idle. The node must be
 // fenced in time (I9).
 func (c *Cluster) hangAlone(wrong func() bool) {
-	n := c.nodes[1+c.s.random.Int32N(nodeCount)]
+	n := c.nodes[1+c.s.Random.Int32N(nodeCount)]
 	c.hangDisk(n)
 	if !c.s.run(c.s.now+handOverTime, func() bool { return wrong() || !c.newest.Active(n.id) }) {
-		c.fail("I9: node %d keeps its partitions %v after its disk began to hang%s", n.id, handOverTime, c.describe())
+		c.Fail("I9: node %d keeps its partitions %v after its disk began to hang%s", n.id, handOverTime, c.describe())
 	}
 }
 
@@ -60,7 +60,7 @@ func (c *Cluster) hangAlone(wrong func() bool) {
 func (n *machine) thaw() {
 	if h := n.hang; h != nil {
 		n.hang = nil
-		n.c.say("the disk of node %d answers again", n.id)
+		n.c.Say("the disk of node %d answers again", n.id)
 		for _, f := range h.held {
 			f()
 		}
@@ -69,9 +69,9 @@ func (n *machine) thaw() {
 
 // onDisk runs sync work after d, or later if the disk is hung. quorum is set if the work is for the metadata log.
 func (p *process) onDisk(quorum bool, d time.Duration, work func()) {
-	p.life.after(d, func() {
+	p.life.After(d, func() {
 		if h := p.node.hang; h != nil && (h.quorum || !quorum) {
-			h.held = append(h.held, func() { p.life.after(0, work) })
+			h.held = append(h.held, func() { p.life.After(0, work) })
 			return
 		}
 		work()
@@ -81,6 +81,6 @@ func (p *process) onDisk(quorum bool, d time.Duration, work func()) {
 // awaitDisk blocks the node's disk probe while the disk is hung.
 func (n *machine) awaitDisk(o vfs.Operation) {
 	if h := n.hang; h != nil && o.Kind == vfs.KindSync && strings.Contains(o.Path, ".probe") {
-		n.c.s.park(func(wake func()) { h.held = append(h.held, wake) })
+		n.c.s.Park(func(wake func()) { h.held = append(h.held, wake) })
 	}
 }

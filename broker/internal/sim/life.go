@@ -6,26 +6,26 @@ import (
 	"time"
 )
 
-// life is the lifetime of one simulated process. It owns the process's events and tasks, none of which run after it
+// Life is the lifetime of one simulated process. It owns the process's events and tasks, none of which run after it
 // is killed.
-type life struct {
-	s      *scheduler
+type Life struct {
+	s      *Scheduler
 	dead   bool
 	paused bool
 	held   []func() // events that it missed while it was suspended
 	tasks  []*task  // waiting tasks, in the order they were started
 }
 
-func (s *scheduler) newLife() *life {
-	l := &life{s: s}
+func (s *Scheduler) NewLife() *Life {
+	l := &Life{s: s}
 	s.lives = append(s.lives, l)
 	return l
 }
 
-// after calls run after d, unless the life has ended.
-func (l *life) after(d time.Duration, run func()) { l.s.push(d, l, run) }
+// After calls run after d, unless the life has ended.
+func (l *Life) After(d time.Duration, run func()) { l.s.push(d, l, run) }
 
-func (l *life) do(run func()) {
+func (l *Life) do(run func()) {
 	switch {
 	case l.dead:
 	case l.paused:
@@ -35,20 +35,20 @@ func (l *life) do(run func()) {
 	}
 }
 
-// pause suspends the process. resume continues it with the events that it missed.
-func (l *life) pause() { l.paused = true }
+// Pause suspends the process. resume continues it with the events that it missed.
+func (l *Life) Pause() { l.paused = true }
 
-func (l *life) resume() {
+func (l *Life) Resume() {
 	l.paused = false
 	held := l.held
 	l.held = nil
 	for _, run := range held {
-		l.after(0, run)
+		l.After(0, run)
 	}
 }
 
-// kill ends the life and its tasks.
-func (l *life) kill() {
+// Kill ends the life and its tasks.
+func (l *Life) Kill() {
 	l.dead = true
 	l.held = nil
 	if n := slices.Index(l.s.lives, l); n >= 0 {
@@ -61,14 +61,14 @@ func (l *life) kill() {
 	}
 }
 
-// Sleep blocks the current task for d. It ignores the context, which is never canceled while the simulated process is
+// sleep blocks the current task for d. It ignores the context, which is never canceled while the simulated process is
 // alive.
-func (l *life) Sleep(_ context.Context, d time.Duration) { l.s.sleep(d) }
+func (l *Life) sleep(_ context.Context, d time.Duration) { l.s.Sleep(d) }
 
 // AfterFunc calls f after d unless it is stopped before.
-func (l *life) AfterFunc(d time.Duration, f func()) (stop func() bool) {
+func (l *Life) AfterFunc(d time.Duration, f func()) (stop func() bool) {
 	over := false
-	l.after(d, func() {
+	l.After(d, func() {
 		if !over {
 			over = true
 			f()

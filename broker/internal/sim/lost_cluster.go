@@ -18,8 +18,8 @@ import (
 // restored logs. So all invariants must hold across the restore: open transactions end atomically, groups continue at
 // their offsets, and the app processes its input exactly once.
 
-// clusterRestored is the name of this file's fault.
-const clusterRestored = "cluster lost and restored"
+// ClusterRestored is the name of this file's fault.
+const ClusterRestored = "cluster lost and restored"
 
 // plannedLosses returns how often the cluster will be lost. Generated programs can't resume their input, so they are spared.
 func (c *Cluster) plannedLosses() int {
@@ -39,8 +39,8 @@ func (c *Cluster) loseCluster() *Cluster {
 	if c.wrong() {
 		return c
 	}
-	c.say("FAULT %s", clusterRestored)
-	c.stats.hit(clusterRestored)
+	c.Say("FAULT %s", ClusterRestored)
+	c.stats.hit(ClusterRestored)
 	c.s.end()
 	next := newCluster(c.cfg, c.s)
 	next.stats = c.stats
@@ -53,7 +53,7 @@ func (c *Cluster) loseCluster() *Cluster {
 	if next.wrong() {
 		return next
 	}
-	next.say("point %d is restored", next.restored.point.Manifest)
+	next.Say("point %d is restored", next.restored.point.Manifest)
 	next.inheritRecords()
 	next.start()
 	next.awaitRestore()
@@ -73,7 +73,7 @@ func (c *Cluster) loseCluster() *Cluster {
 func (c *Cluster) inheritRecords() {
 	r := c.restored
 	for t, p := range r.point.Image.Partitions() {
-		tp := topicPartition{t.Name, p.ID}
+		tp := TopicPartition{t.Name, p.ID}
 		if !c.keepsAllRecords(t.Name) {
 			continue
 		}
@@ -108,15 +108,15 @@ func (c *Cluster) inheritClients() {
 // lose its power. One node may also be so late that its point would have expired.
 func (c *Cluster) awaitRestore() {
 	late := c.anyNode()
-	if c.s.chance(300) {
+	if c.s.Chance(300) {
 		late.downloadsAfter = c.s.now + 3*time.Second + c.backup.retention
 	}
-	if c.s.chance(500) {
+	if c.s.Chance(500) {
 		c.disturbBucket(bucketFaults{slow: 100 * time.Millisecond, unsure: 100})
 	}
 	serving := func() bool { return c.nodes[1].serves() && c.nodes[2].serves() && c.nodes[3].serves() }
 	if !c.s.run(c.s.now+healTime, func() bool { return c.wrong() || serving() }) {
-		c.fail("I15: the restored cluster hasn't started in %v%s", healTime, c.describe())
+		c.Fail("I15: the restored cluster hasn't started in %v%s", healTime, c.describe())
 	}
 }
 
@@ -170,12 +170,12 @@ func (p *process) restoreReplicas() error {
 	if !n.needsReplicas || !p.CatchUp() || !p.AwaitsRestore() {
 		return nil
 	}
-	c.s.sleep(n.downloadsAfter - c.s.now)
-	if c.s.chance(300) {
-		c.outside.after(c.s.between(0, 300*time.Millisecond), func() {
+	c.s.Sleep(n.downloadsAfter - c.s.now)
+	if c.s.Chance(300) {
+		c.outside.After(c.s.Between(0, 300*time.Millisecond), func() {
 			if n.process == p && p.downloading {
 				c.stats.RestoresInterrupted++
-				c.stop(n, c.s.chance(500))
+				c.stop(n, c.s.Chance(500))
 			}
 		})
 	}
@@ -190,8 +190,8 @@ func (p *process) restoreReplicas() error {
 func (p *process) restoreFailed(err error) {
 	c := p.node.c
 	if !errors.Is(err, errBucket) {
-		c.fail("I15: node %d can't restore point %d: %v", p.node.id, c.restored.point.Manifest, err)
+		c.Fail("I15: node %d can't restore point %d: %v", p.node.id, c.restored.point.Manifest, err)
 		return
 	}
-	c.outside.after(0, func() { c.stop(p.node, false) })
+	c.outside.After(0, func() { c.stop(p.node, false) })
 }

@@ -8,18 +8,18 @@ func (c *Cluster) loseDisk(n *machine) {
 	c.stop(n, true)
 	names, err := n.disk.List("data")
 	if err != nil {
-		c.fail("I11: %v", err)
+		c.Fail("I11: %v", err)
 	}
 	for _, name := range names {
 		if name == "quorum" {
 			continue
 		}
 		if err := n.disk.RemoveAll("data/" + name); err != nil {
-			c.fail("I11: %v", err)
+			c.Fail("I11: %v", err)
 		}
 	}
 	n.directory, _ = metadata.NewUUID(reader{c.s})
-	if c.s.random.IntN(2) == 0 { // also cut all power, to check that the other nodes had synced their copies
+	if c.s.Random.IntN(2) == 0 { // also cut all power, to check that the other nodes had synced their copies
 		c.stopAll(true)
 	}
 }

@@ -24,7 +24,7 @@ func (c *Cluster) recoveryTimeout() time.Duration {
 // loseFile crashes all nodes, and then damages a random file on one node, as a file system repair might. That node
 // may refuse to start, but the others must lose nothing.
 func (c *Cluster) loseFile(n *machine) {
-	c.stopAll(c.s.random.IntN(2) == 0)
+	c.stopAll(c.s.Random.IntN(2) == 0)
 	// Pick the kind of file first. Otherwise we would almost always hit a segment or an index.
 	kinds := map[string][]string{}
 	for _, file := range filesIn(n.disk, "data") {
@@ -35,14 +35,14 @@ func (c *Cluster) loseFile(n *machine) {
 		kinds[kind] = append(kinds[kind], file)
 	}
 	names := append(slices.Sorted(maps.Keys(kinds)), ".log", ".log", ".log", "quorum/.log", "quorum/.log")
-	if files := kinds[names[c.s.random.IntN(len(names))]]; len(files) > 0 {
-		c.spoil(n, files[c.s.random.IntN(len(files))])
+	if files := kinds[names[c.s.Random.IntN(len(names))]]; len(files) > 0 {
+		c.spoil(n, files[c.s.Random.IntN(len(files))])
 	}
 }
 
 // loseLastSegments crashes all nodes, and then damages the last segment of every log on one node.
 func (c *Cluster) loseLastSegments(n *machine) {
-	c.stopAll(c.s.random.IntN(2) == 0)
+	c.stopAll(c.s.Random.IntN(2) == 0)
 	last := map[string]string{}
 	for _, file := range filesIn(n.disk, "data") {
 		if path.Ext(file) == ".log" && !strings.HasPrefix(file, "data/quorum") {
@@ -63,27 +63,27 @@ func (c *Cluster) spoil(n *machine, file string) {
 	}
 	data, err := vfs.ReadFile(n.disk, file)
 	if err != nil {
-		c.fail("I11: %v", err)
+		c.Fail("I11: %v", err)
 	}
 	// Most of an active segment is preallocated zeros, so aim at the part that holds data.
-	at := c.s.random.IntN(1 + len(bytes.TrimRight(data[:max(0, len(data)-syncPointSize)], "\x00")))
-	switch c.s.random.IntN(4) {
+	at := c.s.Random.IntN(1 + len(bytes.TrimRight(data[:max(0, len(data)-syncPointSize)], "\x00")))
+	switch c.s.Random.IntN(4) {
 	case 0:
-		c.say("%s on node %d is missing", file, n.id)
+		c.Say("%s on node %d is missing", file, n.id)
 		if err = n.disk.Remove(file); err == nil {
 			err = n.disk.SyncDir(path.Dir(file))
 		}
 	case 1:
-		c.say("the block with byte %d of %s on node %d is lost", at, file, n.id)
+		c.Say("the block with byte %d of %s on node %d is lost", at, file, n.id)
 		c.overwrite(n, file, int64(at-at%vfs.BlockSize), func(b []byte) { clear(b) })
 	case 2:
 		at = 0
 		fallthrough
 	default:
-		c.say("%s on node %d is cut from %d to %d bytes", file, n.id, len(data), at)
+		c.Say("%s on node %d is cut from %d to %d bytes", file, n.id, len(data), at)
 		err = vfs.ReplaceFile(n.disk, path.Dir(file), path.Base(file), data[:at])
 	}
 	if err != nil {
-		c.fail("I11: %v", err)
+		c.Fail("I11: %v", err)
 	}
 }

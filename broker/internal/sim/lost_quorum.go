@@ -22,7 +22,7 @@ func mayLoseQuorum(c *Cluster, n *machine) bool { return mayWipe(c, n) && !c.gue
 func (c *Cluster) loseQuorum(survivor *machine) {
 	p := survivor.process
 	p.missesMetadata = true
-	c.outside.after(c.s.between(0, 1500*time.Millisecond), func() {
+	c.outside.After(c.s.Between(0, 1500*time.Millisecond), func() {
 		p.missesMetadata = false
 		if !c.healed && survivor.process == p && c.hasEveryRecord(survivor) {
 			c.recoverQuorum(survivor)
@@ -51,7 +51,7 @@ func (c *Cluster) hasEveryRecord(n *machine) bool {
 // recoverQuorum stops all nodes and acts as the operator. One of the other nodes loses its disk. The third node loses
 // its disk too, or is named as a survivor, or is believed lost but returns with its old state.
 func (c *Cluster) recoverQuorum(survivor *machine) {
-	c.say("the quorum is lost, and node %d survives with %d of %d metadata entries", survivor.id, survivor.Log.Image().Offset(), c.newest.Offset())
+	c.Say("the quorum is lost, and node %d survives with %d of %d metadata entries", survivor.id, survivor.Log.Image().Offset(), c.newest.Offset())
 	c.stats.hit(quorumRecovered)
 	if survivor.Log.Image().Offset() < c.newest.Offset() {
 		c.stats.StaleRecoveries++
@@ -59,17 +59,17 @@ func (c *Cluster) recoverQuorum(survivor *machine) {
 	second := c.nodes[1+survivor.id%nodeCount]
 	third := c.nodes[1+second.id%nodeCount]
 	thirdIsIntact := third.process != nil
-	c.stopAll(c.s.chance(500))
+	c.stopAll(c.s.Chance(500))
 	c.wipe(second)
 	survivors := []*machine{survivor}
-	switch fate := c.s.random.IntN(3); {
+	switch fate := c.s.Random.IntN(3); {
 	case fate == 0 || !thirdIsIntact:
 		c.wipe(third)
 	case fate == 1:
 		survivors = append(survivors, third)
 	}
 	if err := c.formNewQuorum(survivors); err != nil {
-		c.fail("I11: the quorum can't be recovered: %v", err)
+		c.Fail("I11: the quorum can't be recovered: %v", err)
 	}
 	clear(c.checks.topics) // recovery may undo recent topic creations and deletions, so stop checking them
 }
@@ -87,7 +87,7 @@ func (c *Cluster) formNewQuorum(machines []*machine) error {
 	if err != nil {
 		return err
 	}
-	c.say("%s", plan.Report())
+	c.Say("%s", plan.Report())
 	return plan.Apply()
 }
 
@@ -113,11 +113,11 @@ func (c *Cluster) rejoin(p *process) {
 	if n.running() != p {
 		return
 	}
-	c.say("node %d is outdated and rejoins", n.id)
+	c.Say("node %d is outdated and rejoins", n.id)
 	c.stats.Rejoins++
 	n.kill(false)
 	if err := errors.Join(n.disk.RemoveAll("data/quorum"), n.disk.SyncDir("data")); err != nil {
-		c.fail("I11: %v", err)
+		c.Fail("I11: %v", err)
 	}
 	n.directory, _ = metadata.NewUUID(reader{c.s})
 	c.boot(n.id)

@@ -66,7 +66,7 @@ type machine struct {
 // process is one run of a broker, from startup until it stops or is killed.
 type process struct {
 	node *machine
-	life *life
+	life *Life
 	*node.Node
 	membership *node.Membership
 	gossip     *gossipView
@@ -82,7 +82,7 @@ type process struct {
 	directory *storage.Directory
 	syncs     []storage.CommitRequest
 	syncing   bool
-	checked   map[topicPartition]int64 // records below these offsets were compared
+	checked   map[TopicPartition]int64 // records below these offsets were compared
 
 	compactions, recopies int64 // already added to Stats
 }
@@ -94,7 +94,7 @@ type endpoint struct {
 	conn   map[address]*wire.Conn
 }
 
-func (n *machine) alive() *life {
+func (n *machine) alive() *Life {
 	if n.process == nil {
 		return nil
 	}
@@ -125,14 +125,14 @@ func (n *machine) boot() error {
 	n.failed = false
 	n.refused = false
 	n.hang = nil
-	p := &process{node: n, life: c.s.newLife(), checked: map[topicPartition]int64{}}
+	p := &process{node: n, life: c.s.NewLife(), checked: map[TopicPartition]int64{}}
 	p.gossip = &gossipView{p: p, seen: map[int32]sighting{}}
 	n.starting = p
 	opening, known := true, false
 	beginSoon := func() {
-		p.life.after(0, func() {
+		p.life.After(0, func() {
 			if err := p.begin(); err != nil {
-				c.fail("I11: node %d does not start: %v", n.id, err)
+				c.Fail("I11: node %d does not start: %v", n.id, err)
 			}
 		})
 	}
@@ -162,7 +162,7 @@ func (n *machine) boot() error {
 	}
 	if err != nil {
 		n.starting = nil
-		p.life.kill()
+		p.life.Kill()
 	}
 	return err
 }
@@ -218,7 +218,7 @@ func (p *process) start() error {
 		disk.FS = tightDisk{disk.FS}
 	}
 	directory, err := storage.OpenDirectory(storage.Env{FS: disk, Now: n.time, Logger: logger, Go: p.life.Go,
-		Sleep: func(d time.Duration, _ <-chan struct{}) { c.s.sleep(d) }, JournalBytes: 16 << 10, BulkBytes: c.bulkBytes,
+		Sleep: func(d time.Duration, _ <-chan struct{}) { c.s.Sleep(d) }, JournalBytes: 16 << 10, BulkBytes: c.bulkBytes,
 		JournalLogs: c.journalLogs}, "data")
 	if err != nil {
 		return err
@@ -231,10 +231,10 @@ func (p *process) start() error {
 		Controller: controller.Config{Partitions: 1, Replication: 3, Session: session, RecoveryTimeout: c.recoveryTimeout(), TopicDefaults: c.topicDefaults(),
 			FirstProducerID: c.firstProducerID(), Imbalance: controller.Imbalance{Check: 20 * time.Second, Percent: 0},
 			HealAfter: c.healAfter, Moves: controllerMoves},
-		Replicas: replica.Config{Clock: replica.Clock{Now: n.time, AfterFunc: p.life.AfterFunc, Sleep: p.life.Sleep}, TopicDefaults: c.topicDefaults(),
+		Replicas: replica.Config{Clock: replica.Clock{Now: n.time, AfterFunc: p.life.AfterFunc, Sleep: p.life.sleep}, TopicDefaults: c.topicDefaults(),
 			RetentionInterval: retentionInterval, CleanerInterval: cleanerInterval, Cleaner: storage.CleanerConfig{BytesPerSecond: cleanerBytesPerSecond},
 			Verify: replica.VerifyConfig{Interval: verifyInterval}, Lag: replicaLag, CheckpointInterval: checkpointInterval, Go: p.life.Go,
-			NewBell: func() replica.Bell { return &bell{s: c.s} }, Committer: p},
+			NewBell: func() replica.Bell { return &Bell{s: c.s} }, Committer: p},
 		Groups: groupConfig(), Transactions: c.transactionConfig(),
 		Handlers: handler.Config{FetchSessions: 1000, DeleteTopics: true, OffsetsPartitions: 2, OffsetsReplication: 3, TransactionsPartitions: 2, TransactionsReplication: 3, TransactionsMinISR: 2,
 			TopicDefaults: c.topicDefaults()},
@@ -266,14 +266,14 @@ func (p *process) registration() *kmsg.BrokerRegistrationRequest {
 func (p *process) fatal(err error) {
 	c := p.node.c
 	if errors.Is(err, node.ErrOldGeneration) {
-		c.outside.after(0, func() { c.rejoin(p) })
+		c.outside.After(0, func() { c.rejoin(p) })
 		return
 	}
 	if !errors.Is(err, errSick) {
-		c.fail("I11: node %d fails: %v", p.node.id, err)
+		c.Fail("I11: node %d fails: %v", p.node.id, err)
 		return
 	}
-	c.outside.after(0, func() {
+	c.outside.After(0, func() {
 		if p.node.running() == p {
 			c.stop(p.node, false)
 		}
@@ -290,7 +290,7 @@ func (n *machine) serve(from address, frame []byte, internal bool, reply func([]
 	}
 	request, err := e.table.Decode(frame)
 	if err != nil {
-		n.c.fail("I10: node %d cannot read a request: %v", n.id, err)
+		n.c.Fail("I10: node %d cannot read a request: %v", n.id, err)
 		return
 	}
 	if e.conn[from] == nil {
@@ -322,12 +322,12 @@ func (n *machine) serve(from address, frame []byte, internal bool, reply func([]
 		n.c.answered(n, request, &r)
 		data, err := encodeResponse(request, &r)
 		if err != nil {
-			n.c.fail("I10: node %d cannot answer %s: %v", n.id, kmsg.NameForKey(request.Key), err)
+			n.c.Fail("I10: node %d cannot answer %s: %v", n.id, kmsg.NameForKey(request.Key), err)
 			return
 		}
 		n.c.s.note("answer", int64(n.id), int64(request.Key), int64(digestOf(data)))
 		// The response has left the process, so it arrives even if the process is killed.
-		n.c.s.after(0, func() { reply(data) })
+		n.c.s.After(0, func() { reply(data) })
 	})
 }
 
@@ -339,11 +339,11 @@ func (n *machine) kill(power bool) {
 	}
 	n.process = nil
 	n.starting = nil
-	p.life.kill()
-	n.c.outside.after(n.c.s.between(0, 500*time.Millisecond), func() { n.c.miss(n) })
+	p.life.Kill()
+	n.c.outside.After(n.c.s.Between(0, 500*time.Millisecond), func() { n.c.miss(n) })
 	n.needsSpace = n.needsSpace || power
 	if power {
-		n.disk = n.disk.Crash(n.c.s.random)
+		n.disk = n.disk.Crash(n.c.s.Random)
 	} else {
 		n.disk = n.disk.Kill()
 	}

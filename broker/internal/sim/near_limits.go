@@ -14,7 +14,7 @@ func (c *Cluster) nearLimits() bool { return c.cfg.Seed%3 == 0 }
 func (c *Cluster) transactionConfig() txn.Config {
 	cfg := txn.DefaultConfig()
 	if c.nearLimits() {
-		cfg.FirstEpoch = txn.LastUsableEpoch - int16(c.s.random.IntN(4))
+		cfg.FirstEpoch = txn.LastUsableEpoch - int16(c.s.Random.IntN(4))
 	}
 	return cfg
 }
@@ -30,12 +30,12 @@ func (c *Cluster) firstProducerID() int64 {
 // firstSequence chooses the sequence number of an idempotent producer's first record in a partition. In a nearLimits
 // run, it is close to wrapping around. The broker accepts that as coming from a producer whose state has expired, but
 // requires 0 if the partition has never had a record.
-func (c *Cluster) firstSequence(producerID int64, tp topicPartition) int32 {
+func (c *Cluster) firstSequence(producerID int64, tp TopicPartition) int32 {
 	seen := c.checks.partition(tp)
 	if !c.nearLimits() || len(seen.acked) == 0 {
 		return 0
 	}
-	first := math.MaxInt32 - c.s.random.Int32N(20)
+	first := math.MaxInt32 - c.s.Random.Int32N(20)
 	seen.firstSequences[producerID] = first
 	return first
 }

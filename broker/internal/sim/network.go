@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// errUnreachable means that the request or its response was lost.
-var errUnreachable = errors.New("sim: no answer")
+// ErrUnreachable means that the request or its response was lost.
+var ErrUnreachable = errors.New("sim: no answer")
 
 // address identifies a node or a client. Nodes use their node ID, and clients are numbered from firstClient.
 type address = int32
@@ -56,14 +56,14 @@ func (n *network) reaches(from, to address) (time.Duration, bool) {
 		stats.CutMessages++
 		return 0, false
 	}
-	if s.chance(n.loss) {
+	if s.Chance(n.loss) {
 		stats.LostMessages++
 		return 0, false
 	}
-	delay := s.between(50*time.Microsecond, 1500*time.Microsecond)
-	if s.chance(n.slow) {
+	delay := s.Between(50*time.Microsecond, 1500*time.Microsecond)
+	if s.Chance(n.slow) {
 		stats.LateMessages++
-		delay = s.between(delay, n.late)
+		delay = s.Between(delay, n.late)
 	}
 	return delay, true
 }
@@ -72,13 +72,13 @@ func (n *network) reaches(from, to address) (time.Duration, bool) {
 // twice.
 func (n *network) send(from, to address, deliver func(message []byte), message []byte) {
 	times := 1
-	if n.c.s.chance(n.repeat) {
+	if n.c.s.Chance(n.repeat) {
 		n.c.stats.RepeatedMessages++
 		times = 2
 	}
 	for range times {
 		if delay, ok := n.reaches(from, to); ok {
-			n.c.s.after(delay, func() { deliver(message) })
+			n.c.s.After(delay, func() { deliver(message) })
 		}
 	}
 }
@@ -102,7 +102,7 @@ func (n *network) inOrder(last *time.Duration, delay time.Duration) time.Duratio
 // server serves requests. reply sends the encoded response.
 type server interface {
 	serve(from address, frame []byte, internal bool, reply func(answer []byte))
-	alive() *life // nil without a running process
+	alive() *Life // nil without a running process
 	ended(stream) // called when a connection has ended
 }
 
@@ -129,14 +129,14 @@ func (n *network) call(k stream, to server, internal bool, request kmsg.Request,
 	conn := n.on(k)
 	x := &exchange{n: n, stream: k, to: to, internal: internal, request: request, conn: conn, generation: conn.generation, done: done,
 		frame: formatter.AppendRequest(make([]byte, 0, 512), request, 7)[4:]}
-	n.c.s.after(timeout, x.lost)
+	n.c.s.After(timeout, x.lost)
 	delay, ok := n.reaches(k.from, k.to)
 	if !ok {
 		x.broken()
 		return
 	}
-	n.c.s.after(n.inOrder(&conn.requests, delay), x.arrive)
-	if !internal && n.c.s.chance(n.repeat) && repeatable(request) {
+	n.c.s.After(n.inOrder(&conn.requests, delay), x.arrive)
+	if !internal && n.c.s.Chance(n.repeat) && repeatable(request) {
 		x.repeat()
 	}
 }
@@ -148,7 +148,7 @@ func (x *exchange) finish(r kmsg.Response, err error) {
 	}
 }
 
-func (x *exchange) lost() { x.finish(nil, errUnreachable) }
+func (x *exchange) lost() { x.finish(nil, ErrUnreachable) }
 
 // broken breaks the connection: after a lost message it delivers nothing more.
 func (x *exchange) broken() {
@@ -156,7 +156,7 @@ func (x *exchange) broken() {
 		x.conn.generation++
 		x.to.ended(x.stream)
 	}
-	x.n.c.s.after(x.n.c.s.between(0, 50*time.Millisecond), x.lost)
+	x.n.c.s.After(x.n.c.s.Between(0, 50*time.Millisecond), x.lost)
 }
 
 // arrive passes the request to the server.
@@ -176,13 +176,13 @@ func (x *exchange) answer(data []byte) {
 		x.broken()
 		return
 	}
-	x.n.c.s.after(x.n.inOrder(&x.conn.answers, delay), func() {
+	x.n.c.s.After(x.n.inOrder(&x.conn.answers, delay), func() {
 		if x.over {
 			return
 		}
 		response, err := decodeResponse(x.request, data)
 		if err != nil {
-			x.n.c.fail("I10: answer to %s: %v", kmsg.NameForKey(x.request.Key()), err)
+			x.n.c.Fail("I10: answer to %s: %v", kmsg.NameForKey(x.request.Key()), err)
 		}
 		x.finish(response, err)
 	})
@@ -192,7 +192,7 @@ func (x *exchange) answer(data []byte) {
 func (x *exchange) repeat() {
 	x.n.c.stats.RepeatedRequests++
 	copied := append([]byte(nil), x.frame...)
-	x.n.c.s.after(x.n.c.s.between(0, 20*time.Millisecond), func() {
+	x.n.c.s.After(x.n.c.s.Between(0, 20*time.Millisecond), func() {
 		if l := x.to.alive(); l != nil && !x.n.cut[[2]address{x.stream.from, x.stream.to}] {
 			l.do(func() { x.to.serve(x.stream.from, copied, x.internal, func([]byte) {}) })
 		}
@@ -207,7 +207,7 @@ func repeatable(request kmsg.Request) bool {
 
 // wait sends a request, and blocks the current task until the response arrives or the timeout expires.
 func (n *network) wait(k stream, to server, internal bool, request kmsg.Request, timeout time.Duration) (response kmsg.Response, err error) {
-	n.c.s.park(func(wake func()) {
+	n.c.s.Park(func(wake func()) {
 		n.call(k, to, internal, request, timeout, func(r kmsg.Response, e error) {
 			response, err = r, e
 			wake()

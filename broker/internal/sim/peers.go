@@ -23,8 +23,8 @@ func (p *process) Ask(to int32, request kmsg.Request, timeout time.Duration) (km
 // Fetch implements node.Network.
 func (p *process) Fetch(_ context.Context, from int32, lane string, request kmsg.Request) (kmsg.Response, error) {
 	if c := p.node.c; c.withholding == c.nodes[from] {
-		c.s.sleep(100 * time.Millisecond)
-		return nil, errUnreachable
+		c.s.Sleep(100 * time.Millisecond)
+		return nil, ErrUnreachable
 	}
 	return p.request(from, lane, request, fetchTimeout)
 }
@@ -57,10 +57,10 @@ const probeTimeout = 500 * time.Millisecond
 // Probe implements node.Network.
 func (p *process) Probe(to int32) error {
 	c := p.node.c
-	err := errUnreachable
+	err := ErrUnreachable
 	c.stats.BrokersProbed++
-	c.s.park(func(wake func()) {
-		c.outside.after(probeTimeout, wake)
+	c.s.Park(func(wake func()) {
+		c.outside.After(probeTimeout, wake)
 		c.net.send(p.node.id, to, func([]byte) {
 			answer := func(result error) {
 				c.net.send(to, p.node.id, func([]byte) {

@@ -14,11 +14,11 @@ import (
 // producer is an idempotent producer. It sends one batch at a time with acks=all, until it is
 // acknowledged.
 type producer struct {
-	client    *client
+	client    *Client
 	topics    []string
 	moved     bool // exempt from the check that producers make progress while a node is down
 	id        int64
-	sequences map[topicPartition]int32
+	sequences map[TopicPartition]int32
 	acked     int
 	busy      bool   // it is sending a batch
 	goOn      bool   // keep producing even though faults have ended
@@ -31,15 +31,15 @@ func (p *producer) run() {
 	p.begin()
 	for {
 		p.busy = false
-		s.sleep(s.between(time.Millisecond, 200*time.Millisecond))
+		s.Sleep(s.Between(time.Millisecond, 200*time.Millisecond))
 		if x.c.healed && !p.goOn {
 			continue
 		}
-		if s.chance(5) {
+		if s.Chance(5) {
 			p.begin() // as if restarted
 		}
 		p.busy = true
-		p.produce(topicPartition{p.topics[s.random.IntN(len(p.topics))], s.random.Int32N(2)})
+		p.produce(TopicPartition{p.topics[s.Random.IntN(len(p.topics))], s.Random.Int32N(2)})
 	}
 }
 
@@ -50,7 +50,7 @@ func (p *producer) begin() {
 	p.busy = true
 	p.state = "a producer id"
 	clear(p.sequences)
-	for p.id = -1; p.id < 0; s.sleep(20 * time.Millisecond) {
+	for p.id = -1; p.id < 0; s.Sleep(20 * time.Millisecond) {
 		r := kmsg.NewPtrInitProducerIDRequest()
 		r.SetVersion(4)
 		if response, err := x.ask(x.anyNode(), r); err == nil && response.(*kmsg.InitProducerIDResponse).ErrorCode == 0 {
@@ -61,7 +61,7 @@ func (p *producer) begin() {
 }
 
 // produce sends a batch until it is acknowledged.
-func (p *producer) produce(tp topicPartition) {
+func (p *producer) produce(tp TopicPartition) {
 	x := p.client
 	c := x.c
 	if _, started := p.sequences[tp]; !started {
@@ -69,19 +69,19 @@ func (p *producer) produce(tp topicPartition) {
 	}
 	b := record.NewBuilder(record.CodecNone)
 	b.SetProducer(p.id, 0, p.sequences[tp])
-	count := 1 + c.s.random.IntN(3)
+	count := 1 + c.s.Random.IntN(3)
 	var values []string
 	for n := range count {
-		value := fmt.Sprintf("%d:%d:%s", p.id, record.AddSequence(p.sequences[tp], int32(n)), strings.Repeat("x", c.s.random.IntN(300)))
+		value := fmt.Sprintf("%d:%d:%s", p.id, record.AddSequence(p.sequences[tp], int32(n)), strings.Repeat("x", c.s.Random.IntN(300)))
 		values = append(values, value)
-		b.Append(c.s.time().UnixMilli(), nil, []byte(value), nil)
+		b.Append(c.s.Time().UnixMilli(), nil, []byte(value), nil)
 	}
 	batch := b.Build(nil)
 	c.stats.Produced++
 	for try := 0; ; try++ {
 		if try > 0 {
 			c.stats.ProduceRetries++
-			c.s.sleep(c.s.between(time.Millisecond, 50*time.Millisecond))
+			c.s.Sleep(c.s.Between(time.Millisecond, 50*time.Millisecond))
 		}
 		p.state = fmt.Sprintf("node %d to take %v", x.leaders[tp], tp)
 		offset, err := x.append(tp, 11, nil, batch)
@@ -99,7 +99,7 @@ func (p *producer) produce(tp topicPartition) {
 		p.state += ": " + err.Error()
 		switch err {
 		case kerr.OutOfOrderSequenceNumber, kerr.UnknownProducerID, kerr.InvalidProducerEpoch, kerr.CorruptMessage, kerr.InvalidRecord:
-			c.fail("I3: producer %d got the error %v for sequence %d of %v, but all earlier ones were acknowledged", p.id, err, p.sequences[tp], tp)
+			c.Fail("I3: producer %d got the error %v for sequence %d of %v, but all earlier ones were acknowledged", p.id, err, p.sequences[tp], tp)
 			return
 		}
 	}

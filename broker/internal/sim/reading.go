@@ -17,16 +17,16 @@ const (
 	readCommitted int8 = 1 // up to the last stable offset, with the transactions that were aborted
 )
 
-// portion is the result of a fetch from a partition.
-type portion struct {
-	batches []record.Batch
+// Portion is the result of a fetch from a partition.
+type Portion struct {
+	Batches []record.Batch
 	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
-	stable  int64 // the last stable offset
+	Stable  int64 // the last stable offset
 }
 
 // read fetches from a partition's leader, which may wait for records. The request includes the leader epoch, so a
 // previous leader will reject it. On failure, read returns nil, and the next call looks up the leader again.
-func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time.Duration) *portion {
+func (x *Client) read(tp TopicPartition, offset int64, isolation int8, wait time.Duration) *Portion {
 	leader, ok := x.leader(tp)
 	if !ok {
 		return nil
@@ -38,12 +38,12 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 	r.MaxBytes = 1 << 18
 	r.IsolationLevel = isolation
 	q := kmsg.NewFetchRequestTopicPartition()
-	q.Partition = tp.partition
+	q.Partition = tp.Partition
 	q.FetchOffset = offset
 	q.PartitionMaxBytes = 1 << 17
 	q.CurrentLeaderEpoch = x.epochs[tp]
 	t := kmsg.NewFetchRequestTopic()
-	t.Topic = tp.topic
+	t.Topic = tp.Topic
 	t.Partitions = append(t.Partitions, q)
 	r.Topics = append(r.Topics, t)
 	response, err := x.ask(leader, r)
@@ -54,12 +54,12 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 	answer := &response.(*kmsg.FetchResponse).Topics[0].Partitions[0]
 	if answer.ErrorCode != 0 {
 		if kerr.ErrorForCode(answer.ErrorCode) == kerr.OffsetOutOfRange {
-			x.c.fail("I6: client %d got the error of node %d that offset %d is out of range in %v", x.address, leader, offset, tp)
+			x.c.Fail("I6: client %d got the error of node %d that offset %d is out of range in %v", x.address, leader, offset, tp)
 		}
 		delete(x.leaders, tp)
 		return nil
 	}
-	p := &portion{aborted: answer.AbortedTransactions, stable: answer.LastStableOffset}
+	p := &Portion{aborted: answer.AbortedTransactions, Stable: answer.LastStableOffset}
 	for data := answer.RecordBatches; len(data) > 0; {
 		batch, rest, err := record.Parse(data)
 		if err != nil {
@@ -76,25 +76,25 @@ func (x *client) read(tp topicPartition, offset int64, isolation int8, wait time
 		if seen, ok := x.c.checks.partition(tp).committed[batch.BaseOffset()]; ok && x.c.suspect(leader, tp) {
 			batch.SetLeaderEpoch(seen.LeaderEpoch()) // ignore a damaged epoch, which no checksum covers and the broker may not have found yet
 		}
-		if batch.BaseOffset() > offset && len(p.batches) == 0 {
-			x.c.fail("I1: client %d asked node %d for %v at %d and got a batch at %d", x.address, leader, tp, offset, batch.BaseOffset())
+		if batch.BaseOffset() > offset && len(p.Batches) == 0 {
+			x.c.Fail("I1: client %d asked node %d for %v at %d and got a batch at %d", x.address, leader, tp, offset, batch.BaseOffset())
 		}
 		if batch.BaseOffset() <= x.c.checks.partition(tp).end { // skip batches that would leave a gap in the checker's copy of the log
 			x.c.checks.committedBatch(leader, tp, batch)
 		}
-		p.batches = append(p.batches, batch)
+		p.Batches = append(p.Batches, batch)
 	}
-	x.c.stats.Consumed += len(p.batches)
+	x.c.stats.Consumed += len(p.Batches)
 	return p
 }
 
-// next returns the offset after the records.
-func (p *portion) next() int64 { return p.batches[len(p.batches)-1].NextOffset() }
+// Next returns the offset after the records.
+func (p *Portion) Next() int64 { return p.Batches[len(p.Batches)-1].NextOffset() }
 
-// committed returns the fetched records, leaving out aborted transactions.
-func (p *portion) committed() (records []plan.Record) {
+// Committed returns the fetched records, leaving out aborted transactions.
+func (p *Portion) Committed() (records []plan.Record) {
 	filter := newCommittedFilter(p.aborted)
-	for _, b := range p.batches {
+	for _, b := range p.Batches {
 		if !filter.passes(b) {
 			continue
 		}

@@ -23,7 +23,7 @@ func (c *Cluster) until(done func() bool, limit time.Duration, then func()) {
 			then()
 			return
 		}
-		c.outside.after(checkEvery, again)
+		c.outside.After(checkEvery, again)
 	}
 	again()
 }
@@ -37,7 +37,7 @@ func (c *Cluster) leave(n *machine, then func()) {
 		then()
 		return
 	}
-	c.say("node %d begins to stop", n.id)
+	c.Say("node %d begins to stop", n.id)
 	p.leaving = true
 	left, over := false, false
 	p.life.Go(func() {
@@ -47,7 +47,7 @@ func (c *Cluster) leave(n *machine, then func()) {
 	})
 	c.until(func() bool { return over || n.process != p }, leaveTimeout, func() {
 		if n.process == p && !c.healed {
-			c.say("node %d stops, others lead: %v", n.id, left)
+			c.Say("node %d stops, others lead: %v", n.id, left)
 			c.s.note("leave", int64(n.id))
 			if !p.life.paused {
 				p.close()
@@ -60,7 +60,7 @@ func (c *Cluster) leave(n *machine, then func()) {
 
 // close ends the process and closes its logs.
 func (p *process) close() {
-	p.life.kill()
+	p.life.Kill()
 	p.Replicas.Each(func(r *replica.Replica) {
 		if l := r.Log(); l != nil {
 			_ = l.Close() // a failed close is no worse than a kill
@@ -73,19 +73,19 @@ func (p *process) close() {
 		_ = p.directory.Close()
 	}
 	if err := p.Quorum.Member().Close(); err != nil {
-		p.node.c.fail("I11: the metadata log of node %d cannot be closed: %v", p.node.id, err)
+		p.node.c.Fail("I11: the metadata log of node %d cannot be closed: %v", p.node.id, err)
 	}
 }
 
 // leaveAndReturn stops a node cleanly and starts it again.
 func (c *Cluster) leaveAndReturn(n *machine) {
-	c.leave(n, func() { c.outside.after(c.s.between(20*time.Millisecond, 2*time.Second), func() { c.bootAgain(n) }) })
+	c.leave(n, func() { c.outside.After(c.s.Between(20*time.Millisecond, 2*time.Second), func() { c.bootAgain(n) }) })
 }
 
 // roll restarts all nodes one after the other. Each must serve clients before the next one stops.
 func (c *Cluster) roll(cleanly bool) {
 	c.rolling = true
-	order := c.s.random.Perm(nodeCount)
+	order := c.s.Random.Perm(nodeCount)
 	var next func()
 	next = func() {
 		if len(order) == 0 || c.healed {
@@ -95,7 +95,7 @@ func (c *Cluster) roll(cleanly bool) {
 		n := c.nodes[int32(order[0])+1]
 		order = order[1:]
 		back := func() {
-			c.outside.after(c.s.between(10*time.Millisecond, 500*time.Millisecond), func() {
+			c.outside.After(c.s.Between(10*time.Millisecond, 500*time.Millisecond), func() {
 				c.bootAgain(n)
 				c.until(n.serves, backTimeout, next)
 			})

@@ -15,11 +15,11 @@ func (p *process) runtime() scheduling.Runtime {
 		Now:       p.node.time,
 		AfterFunc: p.life.AfterFunc,
 		Go: func(f func()) {
-			pause := s.between(0, 50*time.Microsecond)
-			if s.chance(200) {
-				pause = s.between(0, 4*time.Millisecond)
+			pause := s.Between(0, 50*time.Microsecond)
+			if s.Chance(200) {
+				pause = s.Between(0, 4*time.Millisecond)
 			}
-			p.life.goAfter(pause, f)
+			p.life.GoAfter(pause, f)
 		},
 		Wait: s.wait,
 	}

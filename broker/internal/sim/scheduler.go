@@ -9,15 +9,15 @@ import (
 // epoch is the wall time at the start of the simulation.
 var epoch = time.Unix(1_700_000_000, 0)
 
-// scheduler runs events in virtual time, one at a time. An event may run a task, which may block.
-type scheduler struct {
-	random  *rand.Rand
+// Scheduler runs events in virtual time, one at a time. An event may run a task, which may block.
+type Scheduler struct {
+	Random  *rand.Rand
 	now     time.Duration
 	order   int
 	events  eventQueue
 	current *task
 	idle    []*task
-	lives   []*life // processes that are still alive
+	lives   []*Life // processes that are still alive
 	trace   digest  // hash of all events
 	steps   int
 	failed  func(format string, args ...any)
@@ -25,31 +25,31 @@ type scheduler struct {
 	progress func() // see Config.Progress
 }
 
-func newScheduler(seed uint64, failed func(string, ...any)) *scheduler {
-	return &scheduler{random: rand.New(rand.NewPCG(seed, 6)), failed: failed}
+func newScheduler(seed uint64, failed func(string, ...any)) *Scheduler {
+	return &Scheduler{Random: rand.New(rand.NewPCG(seed, 6)), failed: failed}
 }
 
-// time returns the wall time.
-func (s *scheduler) time() time.Time { return epoch.Add(s.now) }
+// Time returns the wall time.
+func (s *Scheduler) Time() time.Time { return epoch.Add(s.now) }
 
-// between returns a random duration in [low, high).
-func (s *scheduler) between(low, high time.Duration) time.Duration {
-	return low + time.Duration(s.random.Int64N(int64(high-low)))
+// Between returns a random duration in [low, high).
+func (s *Scheduler) Between(low, high time.Duration) time.Duration {
+	return low + time.Duration(s.Random.Int64N(int64(high-low)))
 }
 
-// chance returns true with probability n/1000.
-func (s *scheduler) chance(n int) bool { return s.random.IntN(1000) < n }
+// Chance returns true with probability n/1000.
+func (s *Scheduler) Chance(n int) bool { return s.Random.IntN(1000) < n }
 
-// after calls run after d.
-func (s *scheduler) after(d time.Duration, run func()) { s.push(d, nil, run) }
+// After calls run after d.
+func (s *Scheduler) After(d time.Duration, run func()) { s.push(d, nil, run) }
 
-func (s *scheduler) push(d time.Duration, l *life, run func()) {
+func (s *Scheduler) push(d time.Duration, l *Life, run func()) {
 	s.order++
 	s.events.push(event{s.now + max(d, 0), s.order, l, run})
 }
 
 // note adds an event to the trace.
-func (s *scheduler) note(kind string, values ...int64) {
+func (s *Scheduler) note(kind string, values ...int64) {
 	s.trace.word(uint64(s.now))
 	s.trace.bytes([]byte(kind))
 	for _, v := range values {
@@ -59,7 +59,7 @@ func (s *scheduler) note(kind string, values ...int64) {
 
 // run processes events until the end time, until the queue is empty, or until done returns true. It reports whether
 // done returned true.
-func (s *scheduler) run(end time.Duration, done func() bool) bool {
+func (s *Scheduler) run(end time.Duration, done func() bool) bool {
 	for at, ok := s.events.next(); ok && at <= end; at, ok = s.events.next() {
 		if s.progress != nil && at/time.Second != s.now/time.Second {
 			s.progress()
@@ -75,7 +75,7 @@ func (s *scheduler) run(end time.Duration, done func() bool) bool {
 	return false
 }
 
-func (s *scheduler) happen(e event) {
+func (s *Scheduler) happen(e event) {
 	defer s.guard()
 	if e.life == nil {
 		e.run()
@@ -85,18 +85,18 @@ func (s *scheduler) happen(e event) {
 }
 
 // guard turns a panic of the tested code into a violation. It must be deferred.
-func (s *scheduler) guard() {
+func (s *Scheduler) guard() {
 	if v := recover(); v != nil {
 		s.failed("I10: panic: %v\n%s", v, debug.Stack())
 	}
 }
 
 // reader is a source of random bytes that depends on the seed.
-type reader struct{ s *scheduler }
+type reader struct{ s *Scheduler }
 
 func (r reader) Read(p []byte) (int, error) {
 	for i := range p {
-		p[i] = byte(r.s.random.Uint32())
+		p[i] = byte(r.s.Random.Uint32())
 	}
 	return len(p), nil
 }

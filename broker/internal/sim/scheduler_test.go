@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func newTestScheduler(t *testing.T) *scheduler {
+func newTestScheduler(t *testing.T) *Scheduler {
 	return newScheduler(1, func(format string, args ...any) { t.Errorf(format, args...) })
 }
 
@@ -31,7 +31,7 @@ func TestEventsComeByTimeAndThenInOrder(t *testing.T) {
 				model = model[1:]
 				continue
 			}
-			e := event{at: time.Duration(rapid.IntRange(0, 9).Draw(rt, "at")), order: order, life: &life{}}
+			e := event{at: time.Duration(rapid.IntRange(0, 9).Draw(rt, "at")), order: order, life: &Life{}}
 			q.push(e)
 			n, _ := slices.BinarySearchFunc(model, e, func(a, b event) int {
 				if a.at <= b.at {
@@ -52,7 +52,7 @@ func TestEventsComeByTimeAndThenInOrder(t *testing.T) {
 func TestKilledTasksEndWhereTheyWait(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	s := newTestScheduler(t)
-	l, other := s.newLife(), s.newLife()
+	l, other := s.NewLife(), s.NewLife()
 	var did []string
 	say := func(format string, args ...any) { did = append(did, fmt.Sprintf(format, args...)) }
 	l.Go(func() { say("short") })
@@ -60,24 +60,24 @@ func TestKilledTasksEndWhereTheyWait(t *testing.T) {
 		defer say("ended")
 		defer func() {
 			say("ending")
-			s.sleep(time.Second)
+			s.Sleep(time.Second)
 			say("never")
 		}()
-		s.sleep(time.Second)
+		s.Sleep(time.Second)
 		say("never")
 	})
 	s.run(time.Millisecond, toTheEnd)
 	l.Go(func() { say("never") })
-	l.kill()
+	l.Kill()
 	// A later task does not continue when those of a killed process are woken.
 	for range 2 {
 		other.Go(func() {
-			s.sleep(time.Minute)
+			s.Sleep(time.Minute)
 			say("other after %v", s.now.Round(time.Second))
 		})
 	}
 	s.run(time.Hour, toTheEnd)
-	other.kill()
+	other.Kill()
 	s.end()
 	if got, want := strings.Join(did, ", "), "short, ending, ended, other after 1m0s, other after 1m0s"; got != want {
 		t.Errorf("tasks did: %s; want: %s", got, want)

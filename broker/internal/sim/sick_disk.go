@@ -31,10 +31,10 @@ func maySicken(c *Cluster, n *machine) bool {
 func (c *Cluster) sicken(n *machine, fails []vfs.Kind) {
 	n.sick = true
 	n.fails = fails
-	n.failsOften = 1 + c.s.random.IntN(4)
-	c.outside.after(c.s.between(100*time.Millisecond, 8*time.Second), func() {
+	n.failsOften = 1 + c.s.Random.IntN(4)
+	c.outside.After(c.s.Between(100*time.Millisecond, 8*time.Second), func() {
 		if n.sick && !c.healed {
-			c.stop(n, c.s.random.IntN(2) == 0)
+			c.stop(n, c.s.Random.IntN(2) == 0)
 		}
 	})
 }
@@ -46,7 +46,7 @@ func (n *machine) operate(o vfs.Operation) error {
 		n.refused = true
 		return err
 	}
-	if !n.sick || !slices.Contains(n.fails, o.Kind) || strings.Contains(o.Path, "quorum") || n.c.s.random.IntN(n.failsOften) > 0 {
+	if !n.sick || !slices.Contains(n.fails, o.Kind) || strings.Contains(o.Path, "quorum") || n.c.s.Random.IntN(n.failsOften) > 0 {
 		return nil
 	}
 	n.c.stats.FailedOperations++
@@ -59,6 +59,6 @@ func (n *machine) operate(o vfs.Operation) error {
 func (n *machine) cure() {
 	n.sick = false
 	if n.process != nil && n.failed {
-		n.kill(n.c.s.random.IntN(2) == 0)
+		n.kill(n.c.s.Random.IntN(2) == 0)
 	}
 }

@@ -9,20 +9,20 @@ func (c *Cluster) stop(n *machine, power bool) {
 	if n.running() == nil {
 		return
 	}
-	c.say("node %d stops, power lost: %v", n.id, power)
+	c.Say("node %d stops, power lost: %v", n.id, power)
 	c.s.note("stop", int64(n.id))
 	n.kill(power)
-	back := c.s.between(20*time.Millisecond, time.Second)
-	if c.s.random.IntN(3) == 0 {
-		back = c.s.between(time.Second, 8*time.Second)
+	back := c.s.Between(20*time.Millisecond, time.Second)
+	if c.s.Random.IntN(3) == 0 {
+		back = c.s.Between(time.Second, 8*time.Second)
 	}
-	c.outside.after(back, func() { c.bootAgain(n) })
+	c.outside.After(back, func() { c.bootAgain(n) })
 }
 
 // stopForLong kills a node and keeps it down for 8 to 15 seconds, far longer than the simulation retains tombstones.
 func (c *Cluster) stopForLong(n *machine) {
-	n.kill(c.s.random.IntN(2) == 0)
-	c.outside.after(c.s.between(8*time.Second, 15*time.Second), func() { c.bootAgain(n) })
+	n.kill(c.s.Random.IntN(2) == 0)
+	c.outside.After(c.s.Between(8*time.Second, 15*time.Second), func() { c.bootAgain(n) })
 }
 
 // bootAgain starts a node unless it is already running.
@@ -31,7 +31,7 @@ func (c *Cluster) bootAgain(n *machine) {
 		return
 	}
 	if n.id != guestID || c.guest.stays {
-		c.say("node %d starts", n.id)
+		c.Say("node %d starts", n.id)
 		c.boot(n.id)
 	}
 }
@@ -51,7 +51,7 @@ func (c *Cluster) struck(n *machine) {
 		return
 	}
 	c.stats.hit(strike)
-	c.outside.after(c.s.between(0, 200*time.Microsecond), func() {
+	c.outside.After(c.s.Between(0, 200*time.Microsecond), func() {
 		for id := int32(1); id <= guestID; id++ {
 			if strike == struckAll || id == n.id {
 				c.stop(c.nodes[id], true)
@@ -63,11 +63,11 @@ func (c *Cluster) struck(n *machine) {
 // freeze suspends a process like SIGSTOP, and resumes it later.
 func (c *Cluster) freeze(n *machine) {
 	l := n.life
-	l.pause()
-	c.outside.after(c.s.between(20*time.Millisecond, 5*time.Second), func() {
+	l.Pause()
+	c.outside.After(c.s.Between(20*time.Millisecond, 5*time.Second), func() {
 		if l.paused && !l.dead {
-			c.say("node %d resumes", n.id)
-			l.resume()
+			c.Say("node %d resumes", n.id)
+			l.Resume()
 		}
 	})
 }

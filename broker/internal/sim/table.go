@@ -18,7 +18,7 @@ import (
 const tableTopic = "table"
 
 var (
-	tablePartition = topicPartition{tableTopic, 0}
+	tablePartition = TopicPartition{tableTopic, 0}
 	tableConfig    = [][2]string{{"cleanup.policy", "compact"}, {"segment.bytes", "1024"}, {"delete.retention.ms", "200"}, {"min.cleanable.dirty.ratio", "0.01"}}
 )
 
@@ -73,10 +73,10 @@ type tableKeys struct {
 // draw returns a random change. It either deletes the oldest key, indicated by an empty value, or updates a live key.
 func (k *tableKeys) draw() (key, value string) {
 	s := k.table.c.s
-	if s.random.IntN(3) == 0 {
+	if s.Random.IntN(3) == 0 {
 		return fmt.Sprint(k.prefix, k.oldest), ""
 	}
-	return fmt.Sprint(k.prefix, k.oldest+s.random.IntN(8)), fmt.Sprint(s.now, strings.Repeat(" ", s.random.IntN(400)))
+	return fmt.Sprint(k.prefix, k.oldest+s.Random.IntN(8)), fmt.Sprint(s.now, strings.Repeat(" ", s.Random.IntN(400)))
 }
 
 // changed notes a committed change.
@@ -107,15 +107,15 @@ func (t *table) batch(b *record.Builder, key, value string) []byte {
 	if value != "" {
 		bytes = []byte(value)
 	}
-	b.Append(t.c.s.time().UnixMilli(), []byte(key), bytes, nil)
+	b.Append(t.c.s.Time().UnixMilli(), []byte(key), bytes, nil)
 	return b.Build(nil)
 }
 
 // startTable starts an idempotent and a transactional writer.
 func (c *Cluster) startTable() {
 	c.table = &table{c: c, possible: map[string][]string{}}
-	p := &producer{client: c.newClient(), moved: true} // moved exempts it from the progress check, since it stops when the faults end
-	t := &transactor{client: c.newClient(), second: true}
+	p := &producer{client: c.NewClient(), moved: true} // moved exempts it from the progress check, since it stops when the faults end
+	t := &transactor{client: c.NewClient(), second: true}
 	c.producers = append(c.producers, p)
 	c.transactors = append(c.transactors, t)
 	c.outside.Go(func() { c.table.write(p) })
@@ -125,8 +125,8 @@ func (c *Cluster) startTable() {
 // rest pauses between changes. Once the faults have ended, it blocks forever.
 func (t *table) rest(busy *bool) {
 	*busy = false
-	for t.c.s.sleep(t.c.s.between(time.Millisecond, 200*time.Millisecond)); t.c.healed; {
-		t.c.s.sleep(time.Minute)
+	for t.c.s.Sleep(t.c.s.Between(time.Millisecond, 200*time.Millisecond)); t.c.healed; {
+		t.c.s.Sleep(time.Minute)
 	}
 	*busy = true
 }
@@ -141,14 +141,14 @@ func (t *table) write(p *producer) {
 		b := record.NewBuilder(record.CodecNone)
 		b.SetProducer(p.id, 0, sequence)
 		change := t.trying(key, value)
-		for batch := t.batch(b, key, value); ; t.c.s.sleep(20 * time.Millisecond) {
+		for batch := t.batch(b, key, value); ; t.c.s.Sleep(20 * time.Millisecond) {
 			_, err := p.client.append(tablePartition, 11, nil, batch)
 			if err == nil {
 				break
 			}
 			p.state = "the table: " + err.Error()
 			if err == kerr.OutOfOrderSequenceNumber {
-				t.c.fail("I3: producer %d got the error %v for sequence %d of the table, but all earlier ones were acknowledged", p.id, err, sequence)
+				t.c.Fail("I3: producer %d got the error %v for sequence %d of the table, but all earlier ones were acknowledged", p.id, err, sequence)
 			}
 		}
 		change.acknowledge(t.c.s.now)
@@ -165,7 +165,7 @@ func (t *table) transact(x *transactor) {
 		x.current = &transaction{}
 		x.began = t.c.s.now
 		key, value := keys.draw()
-		commit := !t.c.s.chance(300)
+		commit := !t.c.s.Chance(300)
 		if !commit {
 			key, value = fmt.Sprint("aborted at ", t.c.s.now), "aborted"
 		}
@@ -178,7 +178,7 @@ func (t *table) transact(x *transactor) {
 			return err
 		})
 		if err == nil {
-			t.c.s.sleep(t.c.s.between(0, 100*time.Millisecond)) // pause, so that a fault can make a follower miss only the marker
+			t.c.s.Sleep(t.c.s.Between(0, 100*time.Millisecond)) // pause, so that a fault can make a follower miss only the marker
 			if commit {
 				err = keys.commit(x, key, value)
 			} else {
@@ -207,12 +207,12 @@ func (k *tableKeys) commit(x *transactor, key, value string) error {
 func (t *table) check(node int32, log *storage.Log) {
 	rows, err := committedRows(log)
 	if err != nil {
-		t.c.fail("I12: node %d cannot read the table: %v", node, err)
+		t.c.Fail("I12: node %d cannot read the table: %v", node, err)
 		return
 	}
 	for _, key := range slices.Concat(slices.Sorted(maps.Keys(rows)), slices.Sorted(maps.Keys(t.possible))) {
 		if !slices.Contains(t.values(key), rows[key]) {
-			t.c.fail("I12: key %q of the table is %.12q on node %d, but was committed as %.12q", key, rows[key], node, t.values(key))
+			t.c.Fail("I12: key %q of the table is %.12q on node %d, but was committed as %.12q", key, rows[key], node, t.values(key))
 			return
 		}
 	}

@@ -11,8 +11,8 @@ import (
 // deterministic. Tasks are coroutines built on iter.Pull, which switches much faster than a channel. Finished tasks
 // are reused, so that their stacks don't have to grow again.
 type task struct {
-	s     *scheduler
-	life  *life
+	s     *Scheduler
+	life  *Life
 	run   func()
 	waits int // changes whenever the task blocks or resumes, so that stale wake-ups can be ignored
 	goOn  func()
@@ -23,10 +23,10 @@ type task struct {
 }
 
 // Go starts f as a task after a short random delay.
-func (l *life) Go(f func()) { l.goAfter(l.s.between(0, 20*time.Microsecond), f) }
+func (l *Life) Go(f func()) { l.GoAfter(l.s.Between(0, 20*time.Microsecond), f) }
 
-func (l *life) goAfter(d time.Duration, f func()) {
-	l.after(d, func() {
+func (l *Life) GoAfter(d time.Duration, f func()) {
+	l.After(d, func() {
 		t := l.s.newTask()
 		t.life = l
 		t.run = f
@@ -36,7 +36,7 @@ func (l *life) goAfter(d time.Duration, f func()) {
 }
 
 // newTask returns an idle task.
-func (s *scheduler) newTask() *task {
+func (s *Scheduler) newTask() *task {
 	if last := len(s.idle) - 1; last >= 0 {
 		t := s.idle[last]
 		s.idle = s.idle[:last]
@@ -87,8 +87,8 @@ func (t *task) resume() {
 	t.s.current = before
 }
 
-// park passes a wake function to arm, and blocks the current task until wake is called.
-func (s *scheduler) park(arm func(wake func())) {
+// Park passes a wake function to arm, and blocks the current task until wake is called.
+func (s *Scheduler) Park(arm func(wake func())) {
 	t := s.current
 	if t == nil {
 		panic("sim: blocking call outside of a task")
@@ -101,7 +101,7 @@ func (s *scheduler) park(arm func(wake func())) {
 	arm(func() {
 		if t.waits == now {
 			t.waits++
-			t.life.after(0, t.goOn)
+			t.life.After(0, t.goOn)
 		}
 	})
 	t.yield(struct{}{})
@@ -111,20 +111,20 @@ func (s *scheduler) park(arm func(wake func())) {
 }
 
 // wait implements scheduling.Runtime.Wait. A task never sees its node stop, because it is killed first.
-func (s *scheduler) wait(start func(wake func())) bool {
-	s.park(start)
+func (s *Scheduler) wait(start func(wake func())) bool {
+	s.Park(start)
 	return true
 }
 
-// sleep blocks the current task.
-func (s *scheduler) sleep(d time.Duration) {
-	s.park(func(wake func()) { s.after(d, wake) })
+// Sleep blocks the current task.
+func (s *Scheduler) Sleep(d time.Duration) {
+	s.Park(func(wake func()) { s.After(d, wake) })
 }
 
 // end kills all processes and tasks, whose goroutines would otherwise keep the cluster in memory.
-func (s *scheduler) end() {
+func (s *Scheduler) end() {
 	for len(s.lives) > 0 {
-		s.lives[0].kill()
+		s.lives[0].Kill()
 	}
 	for _, t := range s.idle {
 		t.stop()
@@ -132,14 +132,14 @@ func (s *scheduler) end() {
 	s.idle = nil
 }
 
-// bell implements replica.Bell for tasks.
-type bell struct {
-	s    *scheduler
+// Bell implements replica.Bell for tasks.
+type Bell struct {
+	s    *Scheduler
 	rung bool
 	wake func()
 }
 
-func (b *bell) Ring() {
+func (b *Bell) Ring() {
 	b.rung = true
 	if wake := b.wake; wake != nil {
 		b.wake = nil
@@ -147,9 +147,9 @@ func (b *bell) Ring() {
 	}
 }
 
-func (b *bell) Wait() {
+func (b *Bell) Wait() {
 	if !b.rung {
-		b.s.park(func(wake func()) { b.wake = wake })
+		b.s.Park(func(wake func()) { b.wake = wake })
 	}
 	b.rung = false
 }

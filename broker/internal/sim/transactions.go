@@ -27,14 +27,14 @@ type transaction struct {
 	id      string
 	number  int
 	outcome outcome
-	values  map[topicPartition][]string
+	values  map[TopicPartition][]string
 	// commit is nil unless the producer has asked to commit.
 	commit *write
 }
 
 // value returns the value of the next record of a batch.
-func (t *transaction) value(tp topicPartition, inBatch int) string {
-	return fmt.Sprintf("%s/%d/%d/%d", t.id, t.number, tp.partition, len(t.values[tp])+inBatch)
+func (t *transaction) value(tp TopicPartition, inBatch int) string {
+	return fmt.Sprintf("%s/%d/%d/%d", t.id, t.number, tp.Partition, len(t.values[tp])+inBatch)
 }
 
 // transactions checks I4: read-committed consumers see every committed transaction in full and exactly once, and
@@ -42,25 +42,25 @@ func (t *transaction) value(tp topicPartition, inBatch int) string {
 type transactions struct {
 	c    *Cluster
 	all  []*transaction
-	read map[topicPartition]map[int64]bool // by offset: whether readers were told that the record is committed
+	read map[TopicPartition]map[int64]bool // by offset: whether readers were told that the record is committed
 }
 
 func (k *transactions) begin(id string, number int) *transaction {
-	t := &transaction{id: id, number: number, values: map[topicPartition][]string{}}
+	t := &transaction{id: id, number: number, values: map[TopicPartition][]string{}}
 	k.all = append(k.all, t)
 	return t
 }
 
 // seen notes whether a reader of committed records was told that the record at an offset is
 // committed.
-func (k *transactions) seen(tp topicPartition, offset int64, isCommitted bool) {
+func (k *transactions) seen(tp TopicPartition, offset int64, isCommitted bool) {
 	told := k.read[tp]
 	if told == nil {
 		told = map[int64]bool{}
 		k.read[tp] = told
 	}
 	if was, ok := told[offset]; ok && was != isCommitted {
-		k.c.fail("I4: readers disagree about the record at %v %d: committed %v, then %v", tp, offset, was, isCommitted)
+		k.c.Fail("I4: readers disagree about the record at %v %d: committed %v, then %v", tp, offset, was, isCommitted)
 	}
 	told[offset] = isCommitted
 }
@@ -69,9 +69,9 @@ func (k *transactions) seen(tp topicPartition, offset int64, isCommitted bool) {
 func (k *transactions) check() {
 	found := map[string][]int64{} // the offsets of committed values
 	for partition := range int32(transactedPartitions) {
-		k.replay(topicPartition{transactedTopic, partition}, found)
+		k.replay(TopicPartition{transactedTopic, partition}, found)
 	}
-	checkOutcomes(k.all, found, func(format string, args ...any) { k.c.fail("I4: "+format, args...) })
+	checkOutcomes(k.all, found, func(format string, args ...any) { k.c.Fail("I4: "+format, args...) })
 }
 
 // asOf returns the transactions with the outcomes that they have in a cut. A commit that wasn't acknowledged by then may
@@ -122,7 +122,7 @@ func checkOutcomes(all []*transaction, found map[string][]int64, fail func(forma
 
 // replay finds the committed records of a partition by its markers, and compares them with what
 // readers were told.
-func (k *transactions) replay(tp topicPartition, found map[string][]int64) {
+func (k *transactions) replay(tp TopicPartition, found map[string][]int64) {
 	isCommitted := map[int64]bool{}
 	for _, r := range k.c.checks.committedRecords(tp) {
 		isCommitted[r.Offset] = true
@@ -130,30 +130,30 @@ func (k *transactions) replay(tp topicPartition, found map[string][]int64) {
 	}
 	for offset, was := range k.read[tp] {
 		if was != isCommitted[offset] {
-			k.c.fail("I4: a reader got the wrong state of the record at %v %d: committed %v", tp, offset, was)
+			k.c.Fail("I4: a reader got the wrong state of the record at %v %d: committed %v", tp, offset, was)
 		}
 	}
 }
 
 // committedRecords returns a partition's committed records at the end of a run. Any transaction that is still open is
 // a violation.
-func (k *checks) committedRecords(tp topicPartition) []record.Record {
+func (k *checks) committedRecords(tp TopicPartition) []record.Record {
 	all, open := k.committedSoFar(tp)
 	if open > 0 {
-		k.c.fail("I5: %d transactions are open in %v at the end", open, tp)
+		k.c.Fail("I5: %d transactions are open in %v at the end", open, tp)
 	}
 	return all
 }
 
 // committedSoFar returns the records committed to a partition so far, and the number of transactions still open.
-func (k *checks) committedSoFar(tp topicPartition) ([]record.Record, int) {
+func (k *checks) committedSoFar(tp TopicPartition) ([]record.Record, int) {
 	p := k.partition(tp)
 	var all []record.Record
 	open := map[int64][]record.Record{} // by producer
 	for offset := int64(0); offset < p.end; {
 		batch := p.committed[offset].Batch
 		if batch == nil {
-			k.c.fail("I2: no committed batch of %v is known at %d", tp, offset)
+			k.c.Fail("I2: no committed batch of %v is known at %d", tp, offset)
 			return nil, 0
 		}
 		var records []record.Record

@@ -16,14 +16,14 @@ type transactionHistory struct {
 
 func newTransactionHistory() transactionHistory {
 	c := &Cluster{}
-	c.s = newScheduler(1, c.fail)
+	c.s = newScheduler(1, c.Fail)
 	c.checks = newChecks(c)
 	return transactionHistory{c, c.checks.transactions.begin("id", 1)}
 }
 
 // write appends a record in the transaction.
 func (h transactionHistory) write(partition int32, offset int64) {
-	tp := topicPartition{transactedTopic, partition}
+	tp := TopicPartition{transactedTopic, partition}
 	b := record.NewBuilder(record.CodecNone)
 	b.SetProducer(7, 0, int32(offset))
 	b.SetTransactional()
@@ -35,10 +35,10 @@ func (h transactionHistory) write(partition int32, offset int64) {
 
 // end appends a marker.
 func (h transactionHistory) end(partition int32, offset int64, commit bool) {
-	h.put(topicPartition{transactedTopic, partition}, offset, storage.AppendMarker(nil, 7, 0, commit, 0, 1))
+	h.put(TopicPartition{transactedTopic, partition}, offset, storage.AppendMarker(nil, 7, 0, commit, 0, 1))
 }
 
-func (h transactionHistory) put(tp topicPartition, offset int64, data []byte) {
+func (h transactionHistory) put(tp TopicPartition, offset int64, data []byte) {
 	batch := record.Batch(data)
 	batch.SetBaseOffset(offset)
 	h.c.checks.committedBatch(1, tp, batch)
@@ -71,7 +71,7 @@ func TestCheckerNoticesBrokenTransactions(t *testing.T) {
 		"a reader was told otherwise": func(h transactionHistory) {
 			h.end(0, 1, false)
 			h.end(1, 1, false)
-			h.c.checks.transactions.seen(topicPartition{transactedTopic, 1}, 0, true)
+			h.c.checks.transactions.seen(TopicPartition{transactedTopic, 1}, 0, true)
 		},
 	} {
 		h := newTransactionHistory()

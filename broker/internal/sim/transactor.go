@@ -18,14 +18,14 @@ const transactedTopic = "transacted"
 // transactor is a transactional producer. It writes a few batches, ends the transaction and begins
 // the next one. Sometimes it dies in the middle, or another client takes over its transactional id.
 type transactor struct {
-	client *client
+	client *Client
 	second bool // use protocol V2 (KIP-890), in which brokers add partitions
 	starts int  // number of transactional IDs used so far
 
 	id         string
 	producerID int64
 	epoch      int16
-	sequences  map[topicPartition]int32
+	sequences  map[TopicPartition]int32
 	number     int // number of the latest transaction under this ID
 
 	current *transaction
@@ -39,8 +39,8 @@ func (t *transactor) run() {
 	t.begin()
 	for {
 		t.busy = false
-		if t.client.c.healed || s.chance(500) { // without a pause, the next transaction races with the previous transaction's markers
-			s.sleep(s.between(time.Millisecond, 600*time.Millisecond))
+		if t.client.c.healed || s.Chance(500) { // without a pause, the next transaction races with the previous transaction's markers
+			s.Sleep(s.Between(time.Millisecond, 600*time.Millisecond))
 		}
 		if t.client.c.healed {
 			continue
@@ -66,18 +66,18 @@ func (t *transactor) begin() {
 	}
 	t.producerID, t.epoch = t.client.initTransactions(t.id, func(state string) { t.state = state })
 	c.stats.TransactionalStarts++
-	t.sequences = map[topicPartition]int32{}
+	t.sequences = map[TopicPartition]int32{}
 }
 
 // initTransactions gets the producer id and the epoch of a transactional id, however long that
 // takes.
-func (x *client) initTransactions(id string, tell func(state string)) (producerID int64, epoch int16) {
+func (x *Client) initTransactions(id string, tell func(state string)) (producerID int64, epoch int16) {
 	s := x.c.s
 	for {
 		r := kmsg.NewPtrInitProducerIDRequest()
 		r.SetVersion(5)
 		r.TransactionalID = &id
-		r.TransactionTimeoutMillis = int32(transactionTimeout.Milliseconds())
+		r.TransactionTimeoutMillis = int32(TransactionTimeout.Milliseconds())
 		response, err := x.askCoordinator(coordinated{transactionKey, id}, r)
 		if err == nil {
 			answer := response.(*kmsg.InitProducerIDResponse)
@@ -87,7 +87,7 @@ func (x *client) initTransactions(id string, tell func(state string)) (producerI
 			x.forget(coordinated{transactionKey, id})
 		}
 		tell(fmt.Sprintf("the producer id of %s: %v", id, err))
-		s.sleep(s.between(5*time.Millisecond, 50*time.Millisecond))
+		s.Sleep(s.Between(5*time.Millisecond, 50*time.Millisecond))
 	}
 }
 
@@ -97,27 +97,27 @@ func (t *transactor) transact() {
 	t.number++
 	t.current = c.checks.transactions.begin(t.id, t.number)
 	t.began = c.s.now
-	for range 1 + c.s.random.IntN(2) {
-		if err := t.produceAtOnce(c.s.random.Perm(transactedPartitions)[:1+c.s.random.IntN(transactedPartitions)]); err != nil {
+	for range 1 + c.s.Random.IntN(2) {
+		if err := t.produceAtOnce(c.s.Random.Perm(transactedPartitions)[:1+c.s.Random.IntN(transactedPartitions)]); err != nil {
 			t.over(err)
 			return
 		}
 	}
 	switch {
-	case c.s.chance(30):
+	case c.s.Chance(30):
 		t.begin() // simulate a restart, which aborts the open transaction
 		return
-	case c.s.chance(30):
+	case c.s.Chance(30):
 		t.id = "" // abandon the ID, so that the open transaction times out
 		t.begin()
 		return
-	case c.s.chance(30):
+	case c.s.Chance(30):
 		t.takenOver()
 		return
-	case t.epoch == txn.LastUsableEpoch && c.s.chance(500):
-		c.s.sleep(transactionTimeout + time.Second)
+	case t.epoch == txn.LastUsableEpoch && c.s.Chance(500):
+		c.s.Sleep(TransactionTimeout + time.Second)
 	}
-	commit := !c.s.chance(200)
+	commit := !c.s.Chance(200)
 	if err := t.end(commit); err != nil {
 		t.over(err)
 		return
@@ -135,11 +135,11 @@ func (t *transactor) transact() {
 func (t *transactor) over(err error) {
 	c := t.client.c
 	fencedByRecovery := t.producerID < c.newest.Generation().FirstProducerID
-	if lasted := c.s.now - t.began; lasted < transactionTimeout && !c.wrongClocks && !fencedByRecovery {
-		c.fail("I4: producer %d of %s in epoch %d got the error %v after %v, but no other client ended its transaction %d", t.producerID, t.id, t.epoch, err, lasted, t.number)
+	if lasted := c.s.now - t.began; lasted < TransactionTimeout && !c.wrongClocks && !fencedByRecovery {
+		c.Fail("I4: producer %d of %s in epoch %d got the error %v after %v, but no other client ended its transaction %d", t.producerID, t.id, t.epoch, err, lasted, t.number)
 	}
 	c.stats.TimedOut++
-	if t.second && c.s.chance(700) {
+	if t.second && c.s.Chance(700) {
 		// Like the Java client, abort and continue with the epoch in the answer.
 		if err := t.end(false); err == nil {
 			t.current.outcome = aborted
@@ -157,13 +157,13 @@ func (t *transactor) takenOver() {
 	other.initTransactions(t.id, func(state string) { t.state = "somebody else waits for " + state })
 	c.stats.Takeovers++
 	var err error
-	if c.s.chance(500) {
+	if c.s.Chance(500) {
 		err = t.end(true)
 	} else {
-		err = t.produce(topicPartition{transactedTopic, c.s.random.Int32N(transactedPartitions)})
+		err = t.produce(TopicPartition{transactedTopic, c.s.Random.Int32N(transactedPartitions)})
 	}
 	if err == nil {
-		c.fail("I4: producer %d of %s continued in epoch %d after another client got its transactional id", t.producerID, t.id, t.epoch)
+		c.Fail("I4: producer %d of %s continued in epoch %d after another client got its transactional id", t.producerID, t.id, t.epoch)
 	}
 	t.current.outcome = aborted
 	t.begin()
@@ -185,18 +185,18 @@ func (t *transactor) until(what string, try func() error) error {
 			return err
 		}
 		t.state = what + ": " + err.Error()
-		s.sleep(s.between(time.Millisecond, 50*time.Millisecond))
+		s.Sleep(s.Between(time.Millisecond, 50*time.Millisecond))
 	}
 }
 
 // produceAtOnce writes a batch to each of the partitions at the same time, as real clients do. It returns one of the errors.
 func (t *transactor) produceAtOnce(partitions []int) (err error) {
 	c := t.client.c
-	finished := &bell{s: c.s}
+	finished := &Bell{s: c.s}
 	left := len(partitions)
 	for _, p := range partitions {
 		c.outside.Go(func() {
-			failure := t.produce(topicPartition{transactedTopic, int32(p)})
+			failure := t.produce(TopicPartition{transactedTopic, int32(p)})
 			err = cmp.Or(err, failure)
 			left--
 			if left == 0 {
@@ -209,7 +209,7 @@ func (t *transactor) produceAtOnce(partitions []int) (err error) {
 }
 
 // produce writes a batch. In protocol V1, it first adds the partition to the transaction.
-func (t *transactor) produce(tp topicPartition) error {
+func (t *transactor) produce(tp TopicPartition) error {
 	if _, added := t.current.values[tp]; !added && !t.second {
 		if err := t.until("to add a partition", func() error { return t.add(tp) }); err != nil {
 			return err
@@ -220,9 +220,9 @@ func (t *transactor) produce(tp topicPartition) error {
 	b.SetProducer(t.producerID, t.epoch, t.sequences[tp])
 	b.SetTransactional()
 	var values []string
-	for range 1 + c.s.random.IntN(3) {
+	for range 1 + c.s.Random.IntN(3) {
 		values = append(values, t.current.value(tp, len(values)))
-		b.Append(c.s.time().UnixMilli(), nil, []byte(values[len(values)-1]), nil)
+		b.Append(c.s.Time().UnixMilli(), nil, []byte(values[len(values)-1]), nil)
 	}
 	batch := b.Build(nil)
 	version := int16(11)
@@ -242,13 +242,13 @@ func (t *transactor) produce(tp topicPartition) error {
 }
 
 // add adds a partition to the transaction.
-func (t *transactor) add(tp topicPartition) error {
+func (t *transactor) add(tp TopicPartition) error {
 	r := kmsg.NewPtrAddPartitionsToTxnRequest()
 	r.SetVersion(3)
 	r.TransactionalID = t.id
 	r.ProducerID = t.producerID
 	r.ProducerEpoch = t.epoch
-	r.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: tp.topic, Partitions: []int32{tp.partition}}}
+	r.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: tp.Topic, Partitions: []int32{tp.Partition}}}
 	response, err := t.client.askCoordinator(coordinated{transactionKey, t.id}, r)
 	if err != nil {
 		return err
@@ -291,7 +291,7 @@ func (t *transactor) end(commit bool) error {
 
 // coordinatorError returns the error of a code. If the coordinator has moved, the client looks for
 // it again.
-func (x *client) coordinatorError(of coordinated, code int16) error {
+func (x *Client) coordinatorError(of coordinated, code int16) error {
 	err := kerr.ErrorForCode(code)
 	if moved(err) {
 		x.forget(of)

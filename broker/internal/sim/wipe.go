@@ -12,7 +12,7 @@ import (
 // wipe gives a node an empty disk, including the quorum's files. The node returns as another
 // replica. It has no vote until the quorum has accepted it in place of the old one.
 func (c *Cluster) wipe(n *machine) {
-	c.say("node %d is wiped", n.id)
+	c.Say("node %d is wiped", n.id)
 	n.kill(true)
 	n.disk = vfs.NewMem()
 	n.directory, _ = metadata.NewUUID(reader{c.s})
@@ -21,7 +21,7 @@ func (c *Cluster) wipe(n *machine) {
 // wipeAndReturn wipes a node and starts it again after a while.
 func (c *Cluster) wipeAndReturn(n *machine) {
 	c.wipe(n)
-	c.outside.after(c.s.between(10*time.Millisecond, 5*time.Second), func() { c.bootAgain(n) })
+	c.outside.After(c.s.Between(10*time.Millisecond, 5*time.Second), func() { c.bootAgain(n) })
 }
 
 // quorumWhole reports whether every node is a voter with its current disk, and all nodes know it. A wiped node
