@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/bridge"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -61,7 +62,7 @@ func newOperator(d *definition, all []*definition) *operator {
 		def: d, outcomes: outcomesStore(d.name), decided: decidedStore(d.name), replies: topology.NewOutput[string, reply]("replies", nil, nil),
 		snapshotSerde: newSnapshotSerde(d),
 	}
-	op.snapshots = topology.NewKeyValueStore[string, *snapshot](d.name+"-states", serde.String, op.snapshotSerde).SameKeys()
+	op.snapshots = topology.NewKeyValueStore[string, *snapshot](entityinfo.States.Of(d.name), serde.String, op.snapshotSerde).SameKeys()
 	op.pending = op.pendingStore()
 	op.routeRows()
 	for _, other := range all {

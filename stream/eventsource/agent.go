@@ -90,11 +90,9 @@ type pendingRow struct {
 	Error    string    `json:"error,omitempty"`
 }
 
-func pendingTopic(entity string) string { return entity + "-pending" }
-
 // pendingStore declares the store for timeouts, calls and parked messages.
 func (op *operator) pendingStore() *encoded.Store {
-	name := pendingTopic(op.def.name)
+	name := entityinfo.Pending.Of(op.def.name)
 	waits := false
 	for r := range op.def.handlers {
 		waits = waits || r.kind == kindTimeout || r.kind == kindResult
@@ -135,7 +133,7 @@ func (a *agent) get(key string) (*pendingRow, error) {
 
 func (a *agent) decodeRow(key string, encoded []byte, row any) error {
 	if err := json.Unmarshal(encoded, row); err != nil {
-		return a.c.Fail(fmt.Errorf("the row %q of topic %s is damaged: restore the topic from a backup: %w", key, pendingTopic(a.def.name), err))
+		return a.c.Fail(fmt.Errorf("the row %q of topic %s is damaged: restore the topic from a backup: %w", key, entityinfo.Pending.Of(a.def.name), err))
 	}
 	return nil
 }

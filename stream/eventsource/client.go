@@ -9,6 +9,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -107,7 +108,7 @@ func (c *connection) send(ctx context.Context, key string, data any, options []S
 	if a.Error != nil {
 		return result, a.Error.err()
 	}
-	result.Position = stream.Position{Topic: c.def.name + "-events", Partition: a.Partition, Offset: a.end}
+	result.Position = stream.Position{Topic: entityinfo.Events.Of(c.def.name), Partition: a.Partition, Offset: a.end}
 	if a.EventsError != "" {
 		result.EventsErr = fmt.Errorf("the key's owner can't repeat the events: %s", a.EventsError)
 		return result, nil

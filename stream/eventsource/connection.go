@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/bridge"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/coalesce"
@@ -87,7 +88,7 @@ func newConnection(d *definition, config stream.Config, app *stream.App) *connec
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.replies = newHub[answer](c, d.repliesTopic().Name, 1, c.takeReplies)
 	c.replies.choose = c.chooseReplyPartitions
-	c.live = newHub[[]byte](c, d.name+"-events", followBuffer, c.takeEvents)
+	c.live = newHub[[]byte](c, entityinfo.Events.Of(d.name), followBuffer, c.takeEvents)
 	c.live.stopsIdle = true
 	c.lossChecks = coalesce.New(lossInterval, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, c.checkLoss(ctx, config.AppID)

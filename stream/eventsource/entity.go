@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/shape"
-	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -143,9 +143,7 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 		name: name, state: stateType, version: 1, remember: 24 * time.Hour, partitions: 8, maxParked: 100_000,
 		events: map[string]*eventType{}, handlers: map[route]*handler{}, targets: map[reflect.Type]*definition{},
 		upgradedFrom: map[string][]string{},
-		history: encoded.NewStore(state.Spec{
-			Name: name + "-history", Kind: state.Events, Topic: name + "-events", KeyFormat: "string", ValueFormat: eventFormat,
-		}).RoutedBy(serde.String.Name(), ownerOfEvent),
+		history:      encoded.NewStore(catalog.HistoryStore(name)).RoutedBy(serde.String.Name(), ownerOfEvent),
 	}
 	d.stateShape = shapeOf(stateType)
 	for _, option := range options {

@@ -5,8 +5,6 @@ import (
 	jsonv2 "encoding/json/v2"
 	"fmt"
 	"time"
-
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // Event records something that happened to one key of an entity. In the events topic, the record key is the entity
@@ -53,9 +51,6 @@ func (e Event) MarshalJSON() ([]byte, error) {
 	e.Data = json.RawMessage(data)
 	return json.Marshal((*eventFields)(&e))
 }
-
-// eventFormat is the event serde's name.
-const eventFormat = entityinfo.EventFormat
 
 func appendJSON(dst []byte, value any) ([]byte, error) {
 	encoded, err := json.Marshal(value)

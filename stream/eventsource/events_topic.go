@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -48,7 +49,7 @@ func (e *Entity[S]) EventsOf(event any, more ...any) topology.Topic[string, Even
 }
 
 func (d *definition) eventsTopic(r *eventReader) topology.Topic[string, Event] {
-	return topology.NewTopic[string, Event](d.name+"-events", serde.String, r, topology.Partitions(d.partitions), topology.Retention(topology.Unlimited))
+	return topology.NewTopic[string, Event](entityinfo.Events.Of(d.name), serde.String, r, topology.Partitions(d.partitions), topology.Retention(topology.Unlimited))
 }
 
 // eventReader is the serde for the events topic.
@@ -67,7 +68,7 @@ func (d *definition) reader() *eventReader {
 	return &eventReader{def: d, mistakes: d.checkUpgrades()}
 }
 
-func (*eventReader) Name() string { return eventFormat }
+func (*eventReader) Name() string { return entityinfo.EventFormat }
 
 func (*eventReader) Append(dst []byte, e Event) ([]byte, error) { return appendJSON(dst, &e) }
 
@@ -83,7 +84,7 @@ func (r *eventReader) Check() error {
 // so it becomes unreadable if a new upgrade splits its type. The serde's name therefore lists the split types. When
 // the name changes, a deploy drains the internal topics and rebuilds the stores.
 func (r *eventReader) Unpacked() serde.Serde[Event] {
-	name := eventFormat
+	name := entityinfo.EventFormat
 	if split := r.def.splitTypes(); len(split) > 0 {
 		name = "events with split " + strings.Join(split, ", ")
 	}

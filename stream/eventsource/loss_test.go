@@ -17,7 +17,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/entity/catalog"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/pause"
@@ -406,7 +405,7 @@ func TestDamagedStoreStillYieldsItsEvents(t *testing.T) {
 	c.use(plainWallets(), 1, Paid{1})
 	c.config.StateDir = damaged
 	c.use(plainWallets(), 3, Paid{2})
-	checkpoints, err := filepath.Glob(filepath.Join(damaged, "*", "accounts"+status.HistorySuffix, "checkpoint"))
+	checkpoints, err := filepath.Glob(filepath.Join(damaged, "*", "accounts-history", "checkpoint"))
 	if len(checkpoints) == 0 {
 		t.Fatal("found no event stores:", err)
 	}

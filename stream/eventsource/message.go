@@ -113,7 +113,7 @@ type reply struct {
 }
 
 func (d *definition) messagesTopic() topology.Topic[string, message] {
-	return topology.NewTopic(d.name+"-commands", serde.String, topology.Serde[message](messageSerde{serde.WithName(commandFormat, serde.JSON[message]())}),
+	return topology.NewTopic(entityinfo.Commands.Of(d.name), serde.String, topology.Serde[message](messageSerde{serde.WithName(commandFormat, serde.JSON[message]())}),
 		d.commandsOptions()...)
 }
 
@@ -122,7 +122,7 @@ func (d *definition) commandsOptions() []topology.TopicOption {
 }
 
 func (d *definition) repliesTopic() topology.Topic[string, reply] {
-	return topology.NewTopic(d.name+"-replies", serde.String, serde.WithName("json(reply)", serde.JSON[reply]()),
+	return topology.NewTopic(entityinfo.Replies.Of(d.name), serde.String, serde.WithName("json(reply)", serde.JSON[reply]()),
 		topology.Partitions(d.partitions), topology.Retention(entityinfo.ReplyRetention), topology.WithoutTimeHeader())
 }
 
@@ -206,7 +206,7 @@ type Command struct {
 // error, the command appears in [Client.Refused]. If the entity can't process it, for example because the handler
 // panics, the key is parked; see [ErrParked]. When you read the topic, Data is nil for records that aren't commands.
 func (e *Entity[S]) Commands() topology.Topic[string, Command] {
-	return topology.NewTopic[string, Command](e.def.name+"-commands", serde.String, commandSerde{e.def}, e.def.commandsOptions()...)
+	return topology.NewTopic[string, Command](entityinfo.Commands.Of(e.def.name), serde.String, commandSerde{e.def}, e.def.commandsOptions()...)
 }
 
 type commandSerde struct{ def *definition }

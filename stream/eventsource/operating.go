@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/tail"
 )
@@ -69,7 +70,7 @@ func (c *connection) pending(ctx context.Context, prefix string) (list []StoredM
 	// A rescale writes a tombstone for each moved row in the row's previous partition. readAll delivers that tombstone
 	// before the copy in the new partition, so the moved row isn't lost here.
 	rows := map[string]StoredMessage{}
-	err = c.readAll(ctx, pendingTopic(c.def.name), func(r *plan.Record) error {
+	err = c.readAll(ctx, entityinfo.Pending.Of(c.def.name), func(r *plan.Record) error {
 		parts := strings.Split(string(r.Key), "\t")
 		delete(rows, string(r.Key))
 		if parts[0] != prefix || len(parts) != 3 || r.Value == nil {
@@ -88,7 +89,7 @@ func (c *connection) pending(ctx context.Context, prefix string) (list []StoredM
 
 func (c *connection) refused(ctx context.Context) (list []StoredMessage, err error) {
 	seen := map[string]bool{} // removes duplicates, since each retry rewrites the row
-	err = c.readAll(ctx, c.def.name+"-outcomes", func(r *plan.Record) error {
+	err = c.readAll(ctx, entityinfo.Outcomes.Of(c.def.name), func(r *plan.Record) error {
 		var row outcome
 		if !bytes.Contains(r.Value, []byte(`"refused":`)) || json.Unmarshal(r.Value, &row) != nil || row.Refused == nil || row.Error == nil {
 			return nil

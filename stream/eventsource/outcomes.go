@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"
@@ -67,7 +68,7 @@ type refusedCommand struct {
 // outcomesStore declares the store for recent outcomes. Its window size and retention are fixed placeholders, so that
 // changing the Remember period doesn't change the store's declaration. [outcomes.advance] expires the rows instead.
 func outcomesStore(entity string) *encoded.Store {
-	name := entity + "-outcomes"
+	name := entityinfo.Outcomes.Of(entity)
 	return encoded.NewStore(state.Spec{
 		Name: name, Topic: name, Kind: state.Window, WindowSize: time.Millisecond, Retention: time.Millisecond, KeyFormat: "string", ValueFormat: "json(outcome)",
 	})
@@ -77,7 +78,7 @@ func outcomesStore(entity string) *encoded.Store {
 // is reset or renamed, possibly years later, so their outcomes are stored here as well as in the outcomes store. An
 // import also adds the command ID of every imported event.
 func decidedStore(entity string) *encoded.Store {
-	name := entity + "-decided"
+	name := entityinfo.Decided.Of(entity)
 	return encoded.NewStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(outcome)"})
 }
 

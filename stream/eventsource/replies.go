@@ -189,7 +189,7 @@ func (x *exchange) askAgain(ctx context.Context) (answer, error) {
 // partition, so one worker's open transaction delays the other workers' replies. The feature is therefore opt-in: it
 // applies only if the replies topic has more partitions than the commands topic.
 func (c *connection) chooseReplyPartitions(ctx context.Context) ([]int32, error) {
-	name := c.def.name + entityinfo.CommandsSuffix
+	name := entityinfo.Commands.Of(c.def.name)
 	topics, err := c.kafka.Topics(ctx, name, c.replies.topic)
 	if err != nil {
 		return nil, err

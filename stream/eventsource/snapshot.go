@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/entity/deep"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/state"
 )
 
@@ -218,8 +219,8 @@ func (s *snapshot) applyData(d *definition, envelope Event, data json.RawMessage
 }
 
 func (d *definition) missing(key string, version int64) error {
-	return fmt.Errorf("event %d of key %q is missing in topic %s-events: import it as described in docs/operations/lost-topics.md, "+
-		"or reset the app if you have accepted its loss", version, key, d.name)
+	return fmt.Errorf("event %d of key %q is missing in topic %s: import it as described in docs/operations/lost-topics.md, "+
+		"or reset the app if you have accepted its loss", version, key, entityinfo.Events.Of(d.name))
 }
 
 // catchUp applies the events that the snapshot lacks. After an error, the snapshot must not be used.

@@ -70,8 +70,8 @@ func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (s
 	case e.Key != r.Key:
 		return row, fmt.Errorf("an event of key %q has the key %q here: pass the events to States as they are", e.Key, r.Key)
 	case after == reached && last != row.Last:
-		return row, fmt.Errorf("topic %s-events has two events with version %d of key %q, and only the entity knows which is its own: "+
-			"export the events, which leaves out the stray one, and import them under a new entity name", d.name, e.Version, e.Key)
+		return row, fmt.Errorf("topic %s has two events with version %d of key %q, and only the entity knows which is its own: "+
+			"export the events, which leaves out the stray one, and import them under a new entity name", entityinfo.Events.Of(d.name), e.Version, e.Key)
 	case !after.isAfter(reached):
 		return row, nil
 	case placeBefore(e) != reached:

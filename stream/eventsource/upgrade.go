@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // upgrade is a conversion registered with [Entity.Upgrade].
@@ -109,7 +111,7 @@ func (d *definition) upgrade(e Event) (_ []Event, err error) {
 	case len(parts) == 0: // dropping the event would leave a gap in the key's versions
 		return nil, unclear("the upgrades of %s return no event: add an Upgrade to an event that leaves the state as it is", e.Type)
 	case len(parts) > 1 && e.Parts > 0:
-		return nil, unclear("it is a copy of one part of an event, and can't be split again: read topic %s-events instead", d.name)
+		return nil, unclear("it is a copy of one part of an event, and can't be split again: read topic %s instead", entityinfo.Events.Of(d.name))
 	case len(parts) > 1:
 		for i := range parts {
 			parts[i].Part = i + 1

@@ -55,7 +55,7 @@ func (j *job) transferOf(ctx context.Context, c *client.Client, name string) (tr
 		return transfer{}, fmt.Errorf("the program has no entity %q: use the name that it passes to eventsource.New, or vault:TOPIC for a vault", name)
 	}
 	log := &eventlog.Log{
-		Client: c, Entity: &j.plan.Entities[i], App: j.config.AppID, Partitions: j.plan.Declared[name+"-commands"].Partitions,
+		Client: c, Entity: &j.plan.Entities[i], App: j.config.AppID, Partitions: j.plan.Declared[entityinfo.Commands.Of(name)].Partitions,
 		Replication: j.config.ReplicationFactor, Logger: j.log, AcceptLoss: j.config.AcceptLostRecords,
 	}
 	return transfer{

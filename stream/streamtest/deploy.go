@@ -101,7 +101,7 @@ func (d *Driver) reachCut() error {
 // misreadEvents returns an incompatibility for each entity whose recorded events the next version would misread.
 func (d *Driver) misreadEvents(next *plan.Physical) (found []deploy.Difference) {
 	for _, e := range next.Entities {
-		for _, r := range slices.Concat(d.cluster.Log[e.Name+entityinfo.EventsSuffix]...) {
+		for _, r := range slices.Concat(d.cluster.Log[entityinfo.Events.Of(e.Name)]...) {
 			if err := e.Code.CheckEvent(r.Value); err != nil {
 				found = append(found, deploy.Difference{Class: deploy.Incompatible, Operator: e.Name, What: err.Error(), Do: "use Upgrade, StoredName or Removed"})
 				break

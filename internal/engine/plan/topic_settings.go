@@ -95,7 +95,7 @@ func (p *Physical) ExternalTopics() []string {
 func (p *Physical) MessageTopics() []string {
 	var names []string
 	for _, e := range p.Entities {
-		names = append(names, e.Name+entityinfo.CommandsSuffix, e.Name+entityinfo.RepliesSuffix)
+		names = append(names, entityinfo.Commands.Of(e.Name), entityinfo.Replies.Of(e.Name))
 	}
 	return names
 }
@@ -106,7 +106,7 @@ func (p *Physical) MessageTopics() []string {
 func (p *Physical) SettingsOf(topic string, existing map[string]int32) TopicSettings {
 	settings := p.Declared[topic]
 	for _, e := range p.Entities {
-		if imported := existing[e.Name+entityinfo.EventsSuffix]; imported > 0 && e.IsPartitionedLike(topic) {
+		if imported := existing[entityinfo.Events.Of(e.Name)]; imported > 0 && e.IsPartitionedLike(topic) {
 			settings.Partitions = imported // commands must be co-partitioned with the events
 		}
 	}

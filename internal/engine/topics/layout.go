@@ -90,8 +90,8 @@ func (set *Set) missingTopics(found map[string]*client.Topic, assumed []string) 
 // will give them.
 func (set *Set) assumeOwnEvents(counts map[string]int32) {
 	for _, e := range set.plan.Entities {
-		events := e.Name + entityinfo.EventsSuffix
-		if commands, exist := counts[e.Name+"-commands"]; exist && counts[events] == 0 {
+		events := entityinfo.Events.Of(e.Name)
+		if commands, exist := counts[entityinfo.Commands.Of(e.Name)]; exist && counts[events] == 0 {
 			counts[events] = commands
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 
 	"github.com/rs/zerolog"
@@ -70,8 +69,8 @@ func (l *Lineages) Of(ctx context.Context, events string, partitions int32) (che
 
 // EachInherited implements worker.Config.EachInherited.
 func (l *Lineages) EachInherited(ctx context.Context, p client.Partition, each func(*plan.Record) error) error {
-	commands := strings.TrimSuffix(p.Topic, entityinfo.EventsSuffix) + entityinfo.CommandsSuffix
-	lineage, err := l.Of(ctx, p.Topic, l.topics.Layout().Partitions[commands])
+	entity, _ := entityinfo.Events.Entity(p.Topic)
+	lineage, err := l.Of(ctx, p.Topic, l.topics.Layout().Partitions[entityinfo.Commands.Of(entity)])
 	if err != nil {
 		return err
 	}

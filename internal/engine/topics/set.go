@@ -140,7 +140,7 @@ func (set *Set) PartitionsOf(topics ...string) (partitions []client.Partition) {
 // IsOwnEvents reports whether a topic has the events of one of the app's entities. A start creates such a topic along
 // with the changelogs, so it can be missing before that even if it is an input.
 func (set *Set) IsOwnEvents(topic string) bool {
-	return slices.ContainsFunc(set.plan.Entities, func(e entityinfo.Entity) bool { return topic == e.Name+entityinfo.EventsSuffix })
+	return entityinfo.Events.IsOfAny(set.plan.Entities, topic)
 }
 
 // IgnoresAddedPartitions reports whether the app keeps using only a topic's previous partitions. A drain does that for

@@ -106,7 +106,7 @@ func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 func (c *Creator) protectEntities(ctx context.Context, topics []string) {
 	var protected []string
 	for _, topic := range topics {
-		if slices.ContainsFunc(c.topics.Plan().Entities, func(e entityinfo.Entity) bool { return e.Protects(topic) }) {
+		if entityinfo.IsProtected(c.topics.Plan().Entities, topic) {
 			protected = append(protected, topic)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
@@ -107,9 +106,9 @@ func (t *Task) abandonReplies() {
 
 // routeReplies wraps the output for an entity's replies topic, and returns any other output unchanged.
 func (t *Task) routeReplies(topic string, out Output) Output {
-	entity, isReplies := strings.CutSuffix(topic, "-replies")
+	entity, isReplies := entityinfo.Replies.Entity(topic)
 	events := slices.IndexFunc(t.Sub.Stores, func(spec state.Spec) bool {
-		return spec.Kind == state.Events && spec.Topic == entity+entityinfo.EventsSuffix
+		return spec.Kind == state.Events && spec.Topic == entityinfo.Events.Of(entity)
 	})
 	if !isReplies || events < 0 {
 		return out

@@ -82,7 +82,7 @@ type Program struct {
 
 // Read returns the entry that is in effect.
 func Read(ctx context.Context, c *client.Client, entity string) (Entry, error) {
-	name := entity + entityinfo.CatalogSuffix
+	name := entityinfo.Catalog.Of(entity)
 	topics, err := c.Topics(ctx, name)
 	if err != nil || topics[name] == nil {
 		return Entry{}, err
@@ -95,7 +95,7 @@ func Read(ctx context.Context, c *client.Client, entity string) (Entry, error) {
 
 // read returns the entry in effect, and calls each for every valid entry on the way. The catalog topic must exist.
 func read(ctx context.Context, c *client.Client, entity string, each func(Entry)) (last Entry, err error) {
-	_, err = c.ReadToEnd(ctx, client.Partition{Topic: entity + entityinfo.CatalogSuffix}, 0, func(r *plan.Record) error {
+	_, err = c.ReadToEnd(ctx, client.Partition{Topic: entityinfo.Catalog.Of(entity)}, 0, func(r *plan.Record) error {
 		var e Entry
 		if json.Unmarshal(r.Value, &e) == nil && e.Number > last.Number {
 			if e.Program == nil {
@@ -116,7 +116,7 @@ var ErrChanged = errors.New("another process has just begun to use the entity")
 // Topic returns the settings for a catalog topic. The topic must not be compacted: if two entries have the same
 // number, compaction would remove the winner and keep the loser.
 func Topic(entity string, replication int16) client.NewTopic {
-	return client.NewTopic{Name: entity + entityinfo.CatalogSuffix, Partitions: 1, Replication: replication, Config: plantopic.Config("delete")}
+	return client.NewTopic{Name: entityinfo.Catalog.Of(entity), Partitions: 1, Replication: replication, Config: plantopic.Config("delete")}
 }
 
 // Replace appends next as the successor of last, and returns it with its number set. It returns [ErrChanged] if last
@@ -132,7 +132,7 @@ func Replace(ctx context.Context, c *client.Client, entity string, last, next En
 	if err != nil {
 		return next, err
 	}
-	w, err := c.NewWriter(entity+entityinfo.CatalogSuffix, record.CodecLZ4)
+	w, err := c.NewWriter(entityinfo.Catalog.Of(entity), record.CodecLZ4)
 	if err != nil {
 		return next, err
 	}

@@ -151,7 +151,7 @@ func (g *Guard) checkWriter(ctx context.Context, last Entry) error {
 	case takesOver || (err != nil && !errors.Is(err, client.ErrNotAuthorized)):
 		return err
 	case members == 0 && err == nil: // if the entity's topics are gone, the previous owner can't resume anyway
-		if topics, err := g.Client.Topics(ctx, name+"-outcomes"); err != nil || len(topics) == 0 {
+		if topics, err := g.Client.Topics(ctx, entityinfo.Outcomes.Of(name)); err != nil || len(topics) == 0 {
 			return err
 		}
 	}
@@ -215,7 +215,7 @@ type head struct{ Type string }
 // type with an event that the program would misread, along with the topic's ID and end offsets. The scan resumes at
 // since.Checked.
 func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since *Program) (id string, ends []int64, found []deploy.Difference, err error) {
-	name := g.Entity.Name + entityinfo.EventsSuffix
+	name := entityinfo.Events.Of(g.Entity.Name)
 	topics, err := g.Client.Topics(ctx, name)
 	if err != nil || topics[name] == nil {
 		return "", nil, nil, err
@@ -290,7 +290,7 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 	if len(types) == 0 {
 		return nil, nil
 	}
-	commands, pending := g.Entity.Name+"-commands", g.Entity.Name+"-pending"
+	commands, pending := entityinfo.Commands.Of(g.Entity.Name), entityinfo.Pending.Of(g.Entity.Name)
 	topics, err := g.Client.Topics(ctx, commands, pending)
 	if err != nil {
 		return nil, err

@@ -27,15 +27,21 @@ type Original struct {
 
 // EventsOf describes an entity's events topic.
 func EventsOf(entity string) Original {
-	return Original{Topic: entity + entityinfo.EventsSuffix, Name: entity, Owner: entity}
+	return Original{Topic: entityinfo.Events.Of(entity), Name: entity, Owner: entity}
+}
+
+// EventsIn is like [EventsOf], but takes the name of the events topic.
+func EventsIn(topic string) Original {
+	entity, _ := entityinfo.Events.Entity(topic)
+	return EventsOf(entity)
 }
 
 // VaultPrefix begins a vault's [Original.Name].
 const VaultPrefix = "vault:"
 
-// VaultIn describes a vault's topic. The suffix keeps its catalog apart from that of an entity with the same name.
+// VaultIn describes a vault's topic.
 func VaultIn(topic string) Original {
-	return Original{Topic: topic, Name: VaultPrefix + topic, Owner: topic + "-vault"}
+	return Original{Topic: topic, Name: VaultPrefix + topic, Owner: entityinfo.VaultOwner(topic)}
 }
 
 // Damage says how a topic was lost.
@@ -113,7 +119,7 @@ const NoTopic = "none"
 
 // Identify returns the identity of the topics that exist now. The ID of a missing topic is "".
 func (o Original) Identify(ctx context.Context, c *client.Client) (now Identity, err error) {
-	catalog := o.Owner + entityinfo.CatalogSuffix
+	catalog := entityinfo.Catalog.Of(o.Owner)
 	topics, err := c.Topics(ctx, o.Topic, catalog)
 	if t := topics[o.Topic]; t != nil {
 		now.TopicID = plantopic.TopicID(t.ID)

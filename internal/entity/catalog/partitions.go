@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -35,7 +34,7 @@ func ReadLineage(ctx context.Context, c *client.Client, events string) (checkpoi
 	if err != nil || topics[events] == nil || len(topics[events].Partitions) == 1 {
 		return nil, err
 	}
-	entity := strings.TrimSuffix(events, entityinfo.EventsSuffix)
+	entity, _ := entityinfo.Events.Entity(events)
 	last, err := Read(ctx, c, entity)
 	if errors.Is(err, client.ErrNotAuthorized) {
 		return nil, fmt.Errorf("a reader of topic %s needs the entity's catalog to keep events in order: allow it to read topic %s: %w",
@@ -58,9 +57,9 @@ func currentSplits(ctx context.Context, c *client.Client, entity string, program
 	}
 	recorded := program.Splits
 	if !recorded.Lineage.IsValid() {
-		return Splits{}, fmt.Errorf("the split offsets in topic %s%s are damaged: restore the topic from a backup", entity, entityinfo.CatalogSuffix)
+		return Splits{}, fmt.Errorf("the split offsets in topic %s are damaged: restore the topic from a backup", entityinfo.Catalog.Of(entity))
 	}
-	name := entity + entityinfo.EventsSuffix
+	name := entityinfo.Events.Of(entity)
 	topics, err := c.Topics(ctx, name)
 	events := topics[name]
 	if err != nil || events == nil {
@@ -113,12 +112,12 @@ func RecordSplit(ctx context.Context, c *client.Client, entity string, from, to 
 		return err
 	}
 	if last.Program == nil {
-		return fmt.Errorf("the catalog of entity %s is missing: restore topic %[1]s%s from a backup", entity, entityinfo.CatalogSuffix)
+		return fmt.Errorf("the catalog of entity %s is missing: restore topic %s from a backup", entity, entityinfo.Catalog.Of(entity))
 	}
 	if last.Program.Splits.Lineage.Partitions() >= to { // the caller may have been frozen during a further rescale
 		return nil
 	}
-	name := entity + entityinfo.EventsSuffix
+	name := entityinfo.Events.Of(entity)
 	topics, err := c.Topics(ctx, name)
 	if err != nil || topics[name] == nil {
 		return errors.Join(err, client.ErrUnknownTopic)
@@ -165,7 +164,7 @@ func EachInherited(ctx context.Context, c *client.Client, lineage checkpoint.Lin
 // checkPartitions returns a [refusal] if partitions were added to the command topic without a rescale. Otherwise it
 // stores the partition count in next. last may be nil.
 func (g *Guard) checkPartitions(ctx context.Context, last, next *Program) error {
-	name := g.Entity.Name + entityinfo.CommandsSuffix
+	name := entityinfo.Commands.Of(g.Entity.Name)
 	topics, err := g.Client.Topics(ctx, name)
 	if err != nil || topics[name] == nil {
 		return err
@@ -198,7 +197,7 @@ func (g *Guard) checkWantedPartitions(has int32) error {
 // checkPlacement returns a [refusal] if another program has written events to partitions in which their keys' tasks
 // won't look. It reads only the partitions in which the entity has never handled a message.
 func (g *Guard) checkPlacement(ctx context.Context, lineage checkpoint.Lineage) error {
-	events, outcomes := g.Entity.Name+entityinfo.EventsSuffix, g.Entity.Name+"-outcomes"
+	events, outcomes := entityinfo.Events.Of(g.Entity.Name), entityinfo.Outcomes.Of(g.Entity.Name)
 	topics, err := g.Client.Topics(ctx, events, outcomes)
 	if err != nil || topics[events] == nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
@@ -19,14 +20,14 @@ type StoreIDs struct {
 }
 
 func currentStores(ctx context.Context, c *client.Client, entity string) (StoreIDs, error) {
-	topics, err := c.NeededTopics(ctx, entity+"-outcomes", entity+"-decided", entity+"-pending")
-	idOf := func(suffix string) string {
-		if t := topics[entity+suffix]; t != nil {
+	topics, err := c.NeededTopics(ctx, entityinfo.Outcomes.Of(entity), entityinfo.Decided.Of(entity), entityinfo.Pending.Of(entity))
+	idOf := func(p entityinfo.Part) string {
+		if t := topics[p.Of(entity)]; t != nil {
 			return plantopic.TopicID(t.ID)
 		}
 		return ""
 	}
-	return StoreIDs{Outcomes: idOf("-outcomes"), Decided: idOf("-decided"), Pending: idOf("-pending")}, err
+	return StoreIDs{Outcomes: idOf(entityinfo.Outcomes), Decided: idOf(entityinfo.Decided), Pending: idOf(entityinfo.Pending)}, err
 }
 
 // RecordStores adds the current [StoreIDs] to an entity's catalog.
@@ -60,16 +61,16 @@ func LostStores(ctx context.Context, c *client.Client, entity string) (string, e
 		return "", err
 	}
 	var lost []string
-	compare := func(before, now, suffix, effect string) {
+	compare := func(before, now string, p entityinfo.Part, effect string) {
 		hasChanged := before != "" && before != now
 		wentWithCatalog := lostCatalog && now == ""
 		if hasChanged || wentWithCatalog {
-			lost = append(lost, fmt.Sprintf("topic %s%s was deleted or replaced, so %s", entity, suffix, effect))
+			lost = append(lost, fmt.Sprintf("topic %s was deleted or replaced, so %s", p.Of(entity), effect))
 		}
 	}
-	compare(recorded.Outcomes, now.Outcomes, "-outcomes", "a retried command may be applied twice")
-	compare(recorded.Decided, now.Decided, "-decided", "a command that a stream sends again may be applied twice")
-	compare(recorded.Pending, now.Pending, "-pending", "pending timeouts, calls and parked messages are lost")
+	compare(recorded.Outcomes, now.Outcomes, entityinfo.Outcomes, "a retried command may be applied twice")
+	compare(recorded.Decided, now.Decided, entityinfo.Decided, "a command that a stream sends again may be applied twice")
+	compare(recorded.Pending, now.Pending, entityinfo.Pending, "pending timeouts, calls and parked messages are lost")
 	return strings.Join(lost, "; "), nil
 }
 

@@ -9,20 +9,29 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/state"
 )
 
+// HistoryStore describes the store that holds an entity's events.
+func HistoryStore(entity string) state.Spec {
+	return state.Spec{
+		Name: entityinfo.History.Of(entity), Kind: state.Events, Topic: entityinfo.Events.Of(entity),
+		KeyFormat: "string", ValueFormat: entityinfo.EventFormat,
+	}
+}
+
 // StatesTopic returns the changelog in which an app keeps an entity's snapshots.
 func StatesTopic(entity, app string) string {
-	return plan.ChangelogTopic(app, state.Spec{Name: entity + "-states"})
+	return plan.ChangelogTopic(app, state.Spec{Name: entityinfo.States.Of(entity)})
 }
 
 // KnownVersions returns the highest version that each key is known to have reached, without reading any event. It uses
 // the snapshots and the recent commands' outcomes, which are committed together with the events. app may be "".
 func KnownVersions(ctx context.Context, c *client.Client, entity, app string) (map[string]int64, error) {
-	outcomes := entity + "-outcomes"
+	outcomes := entityinfo.Outcomes.Of(entity)
 	names := []string{outcomes}
 	if app != "" {
 		names = append(names, StatesTopic(entity, app))

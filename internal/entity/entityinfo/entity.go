@@ -71,30 +71,6 @@ type EncodedEvent struct {
 	Command string
 }
 
-// Suffixes of an entity's topic names.
-const (
-	CommandsSuffix = "-commands"
-	RepliesSuffix  = "-replies"
-	EventsSuffix   = "-events"
-	CatalogSuffix  = "-catalog"
-)
-
-// MemorySuffixes lists the suffixes of the entity's other topics whose contents can't be recomputed.
-var MemorySuffixes = []string{"-outcomes", "-decided", "-pending"}
-
-// Protects reports whether a topic belongs to the entity and must never lose records. The outcomes don't count, because
-// the app deletes them when they expire.
-func (e *Entity) Protects(topic string) bool {
-	suffix, hasName := strings.CutPrefix(topic, e.Name)
-	return hasName && slices.Contains([]string{EventsSuffix, CatalogSuffix, "-decided", "-pending"}, suffix)
-}
-
-// IsPartitionedLike reports whether a topic belongs to the entity, and has one partition for each of its tasks.
-func (e *Entity) IsPartitionedLike(topic string) bool {
-	suffix, hasName := strings.CutPrefix(topic, e.Name)
-	return hasName && (suffix == CommandsSuffix || suffix == EventsSuffix || slices.Contains(MemorySuffixes, suffix))
-}
-
 // ReplyRetention is the retention time of an entity's reply topic.
 const ReplyRetention = time.Hour
 

@@ -29,11 +29,3 @@ type Epoch struct {
 // EpochKey is the store key of the current [Epoch]. It belongs to none of the entity's keys, so a rescale copies its
 // row to all new partitions.
 const EpochKey = "epoch"
-
-// IsEventTopic reports whether a topic with a value format holds the events of an entity.
-func IsEventTopic(topic, valueFormat string) bool {
-	return valueFormat == EventFormat && strings.HasSuffix(topic, EventsSuffix)
-}
-
-// CatalogOf returns the name of the catalog that describes a topic of events.
-func CatalogOf(events string) string { return strings.TrimSuffix(events, EventsSuffix) + CatalogSuffix }

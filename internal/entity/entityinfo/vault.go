@@ -23,6 +23,10 @@ func OwnerOfSecret(recordKey string) (person string) {
 	return person
 }
 
+// VaultOwner returns the name under which a vault has a [Catalog]. It differs from the vault's topic, because an entity
+// may have the same name as that topic.
+func VaultOwner(topic string) string { return topic + "-vault" }
+
 // ErrErased means that a person's data has been erased. Package personal exports it. It is defined here so that
 // entities' HTTP handlers can recognize it without importing that package.
 var ErrErased = errors.New("personal: the person has been erased")

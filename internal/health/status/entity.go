@@ -16,18 +16,6 @@ import (
 // The console shows event-sourced entities without the Go types of their program. This file reads their JSON, which
 // docs/reference/event-sourcing.md describes. Anyone who may write to a topic can choose that JSON, so all texts are cut to a limit.
 
-// An entity's stores and topics are named by appending these suffixes to its name.
-const (
-	HistorySuffix  = "-history"
-	StatesSuffix   = "-states"
-	OutcomesSuffix = "-outcomes"
-	DecidedSuffix  = "-decided"
-	PendingSuffix  = "-pending"
-	CommandsSuffix = "-commands"
-	EventsSuffix   = "-events"
-	RepliesSuffix  = "-replies"
-)
-
 // Size limits for responses from [EntityPath].
 const (
 	EventsPerPage  = 50

@@ -18,13 +18,13 @@ type entity struct {
 	From int32
 }
 
-func (e entity) events() string { return e.Name + entityinfo.EventsSuffix }
+func (e entity) events() string { return entityinfo.Events.Of(e.Name) }
 
 // entities returns the entities whose commands are being split, in the order of r.work.Sources.
 func (r *rescale) entities() (entities []entity) {
 	for _, s := range r.work.Sources {
 		for _, e := range r.Plan.Entities {
-			if s.Topic == e.Name+entityinfo.CommandsSuffix {
+			if s.Topic == entityinfo.Commands.Of(e.Name) {
 				entities = append(entities, entity{Name: e.Name, From: s.From})
 			}
 		}
@@ -34,7 +34,7 @@ func (r *rescale) entities() (entities []entity) {
 
 // surveyEntity adds an entity's topics to the work, and notes in n that its events will have the new partition count.
 func (r *rescale) surveyEntity(e *entityinfo.Entity, n sizes) error {
-	commands := e.Name + entityinfo.CommandsSuffix
+	commands := entityinfo.Commands.Of(e.Name)
 	from, to := n.ran[commands], r.Partitions
 	if from == 0 || n.now[commands] == 0 {
 		r.warn("entity %s is new, or its topics are missing, so it is left out", e.Name)
@@ -72,7 +72,7 @@ func (r *rescale) surveyEntity(e *entityinfo.Entity, n sizes) error {
 		}
 	}
 	r.work.Sources = append(r.work.Sources, &source{Topic: commands, From: from})
-	n.now[e.Name+entityinfo.EventsSuffix] = to
+	n.now[entityinfo.Events.Of(e.Name)] = to
 	return immovableIn(sub)
 }
 
@@ -118,5 +118,5 @@ func (r *rescale) awaitSenders(ctx context.Context) error {
 
 // splitsEntity reports whether a topic has the commands of an entity that is being rescaled.
 func (r *rescale) splitsEntity(topic string) bool {
-	return slices.ContainsFunc(r.entities(), func(e entity) bool { return topic == e.Name+entityinfo.CommandsSuffix })
+	return slices.ContainsFunc(r.entities(), func(e entity) bool { return topic == entityinfo.Commands.Of(e.Name) })
 }

@@ -221,5 +221,5 @@ func (r *reset) unfinished(ctx context.Context, fetched map[client.Partition]cli
 
 // hasCommands reports whether topic is an entity's command topic. Commands are never sorted.
 func (r *reset) hasCommands(topic string) bool {
-	return slices.ContainsFunc(r.manifest.Entities, func(e entityinfo.Entity) bool { return e.Name+"-commands" == topic })
+	return entityinfo.Commands.IsOfAny(r.manifest.Entities, topic)
 }

@@ -210,8 +210,7 @@ func (r *restore) protect(ctx context.Context) {
 	}
 	var protected []string
 	for _, t := range r.filled {
-		isOfEntity := slices.ContainsFunc(entities, func(e entityinfo.Entity) bool { return e.Protects(t.Name) })
-		if isOfEntity || t.Kind == vault || t.Settings[plantopic.ProtectedSetting] == "true" {
+		if entityinfo.IsProtected(entities, t.Name) || t.Kind == vault || t.Settings[plantopic.ProtectedSetting] == "true" {
 			protected = append(protected, t.Name)
 		}
 	}

@@ -224,7 +224,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 		} else if store.Permanent {
 			s.add(store.Changelog, permanent, id, true)
 			if store.Kind == state.Events.String() {
-				s.add(strings.TrimSuffix(store.Changelog, entityinfo.EventsSuffix)+entityinfo.CatalogSuffix, permanent, id, true)
+				s.add(entityinfo.CatalogOf(store.Changelog), permanent, id, true)
 				s.events[store.Changelog] = true
 			}
 		} else {

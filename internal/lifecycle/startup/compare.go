@@ -103,7 +103,7 @@ func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
 func (c *Checker) missingOutputs(ctx context.Context) ([]string, error) {
 	read, written, _ := c.topics.Plan().Topics(c.app)
 	outputs := slices.DeleteFunc(c.topics.Plan().ExternalTopics(), func(name string) bool {
-		if slices.ContainsFunc(c.topics.Plan().Entities, func(e entityinfo.Entity) bool { return name == e.Name+"-commands" }) {
+		if entityinfo.Commands.IsOfAny(c.topics.Plan().Entities, name) {
 			return false
 		}
 		return slices.Contains(read, name) || (!slices.Contains(written, name) && !slices.Contains(c.topics.Plan().Globals, name))

@@ -48,7 +48,7 @@ func (eg *entityGuards) recheckEntities(ctx context.Context) error {
 // warnOfFewerPartitions warns if an entity's Partitions option is below its actual partition count, in which case the
 // option has no effect. The catalog guard refuses a value that is too high.
 func (eg *entityGuards) warnOfFewerPartitions(e *entityinfo.Entity) {
-	has := eg.topics.Layout().Partitions[e.Name+entityinfo.CommandsSuffix]
+	has := eg.topics.Layout().Partitions[entityinfo.Commands.Of(e.Name)]
 	if e.Partitions != 0 && e.Partitions < has {
 		eg.log.Warn().Str("entity", e.Name).Msgf("the program asks for Partitions(%d), but partitions can't be removed: "+
 			"the entity keeps its %d, so change the option to Partitions(%[2]d)", e.Partitions, has)
@@ -71,7 +71,7 @@ func (eg *entityGuards) claimEntities(ctx context.Context) error {
 		} else if len(found) > 0 {
 			return refusal(found)
 		}
-		eg.creator.ExpireReplies(ctx, g.Entity.Name+"-replies")
+		eg.creator.ExpireReplies(ctx, entityinfo.Replies.Of(g.Entity.Name))
 	}
 	return nil
 }

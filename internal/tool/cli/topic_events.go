@@ -72,23 +72,20 @@ func (s *session) findDatabases(ctx context.Context, names ...string) (found []d
 		}
 	}
 	for _, name := range names {
-		entity, suffix := name, ""
-		if at := strings.LastIndex(name, "-"); at > 0 {
-			entity, suffix = name[:at], name[at:]
-		}
+		entity, part := entityinfo.Split(name)
 		isEntity := func() bool { // check the topics themselves, because a reset deletes the app's plan
-			if topics[entity+entityinfo.EventsSuffix] == nil || topics[entity+entityinfo.CatalogSuffix] == nil {
+			if topics[entityinfo.Events.Of(entity)] == nil || topics[entityinfo.Catalog.Of(entity)] == nil {
 				return false
 			}
-			return s.hasRecord(ctx, entity+entityinfo.CatalogSuffix, func(key string) bool { return key == entity })
+			return s.hasRecord(ctx, entityinfo.Catalog.Of(entity), func(key string) bool { return key == entity })
 		}
 		switch {
 		case topics[name] == nil:
 		case owners[name] != "":
 			found = append(found, database{name, "the events of app " + owners[name], keepingEvents})
-		case slices.Contains(entityinfo.MemorySuffixes, suffix) && isEntity():
+		case slices.Contains(entityinfo.Memory, part) && isEntity():
 			found = append(found, database{name, "timeouts, calls or command IDs of the entity " + entity, nil})
-		case (suffix == entityinfo.EventsSuffix || suffix == entityinfo.CatalogSuffix) && isEntity():
+		case (part == entityinfo.Events || part == entityinfo.Catalog) && isEntity():
 			found = append(found, database{name, "the events of the entity " + entity + " or their catalog", keepingEvents})
 		case s.isVault(ctx, name):
 			found = append(found, database{name, "the keys of a vault for personal data", keepingVault})

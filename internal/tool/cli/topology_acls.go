@@ -138,10 +138,10 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 	}
 	var formerApps, imports, commands, replies []string
 	for _, e := range m.Entities {
-		commands, replies = append(commands, e.Name+"-commands"), append(replies, e.Name+"-replies")
-		permanent, formerApps = append(permanent, e.Name+entityinfo.CatalogSuffix), append(formerApps, e.FormerApp)
+		commands, replies = append(commands, entityinfo.Commands.Of(e.Name)), append(replies, entityinfo.Replies.Of(e.Name))
+		permanent, formerApps = append(permanent, entityinfo.Catalog.Of(e.Name)), append(formerApps, e.FormerApp)
 		if also.admin {
-			imports = append(imports, e.Name+"-import")
+			imports = append(imports, entityinfo.Import.Of(e.Name))
 		}
 	}
 	retired := (&deploy.Manifest{RetiredStores: m.RetiredStores, RetiredRepartitions: m.RetiredRepartitions}).OwnTopics()

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/health/status"
@@ -36,7 +35,7 @@ type entityRow struct {
 // findEntities returns the sorted names of the app's entities, from both the live graph and the plan.
 func (a *app) findEntities() (names []string) {
 	add := func(store, kind string) {
-		if name, ok := strings.CutSuffix(store, status.HistorySuffix); ok && kind == state.Events.String() && len(name) <= maxStoreName {
+		if name, ok := entityinfo.History.Entity(store); ok && kind == state.Events.String() && len(name) <= maxStoreName {
 			names = append(names, name)
 		}
 	}
@@ -53,10 +52,8 @@ func (a *app) findEntities() (names []string) {
 
 // entityOfStore returns the entity to which a store belongs, or "".
 func entityOfStore(entities []string, store string) string {
-	for _, suffix := range []string{status.HistorySuffix, status.StatesSuffix, status.OutcomesSuffix, status.DecidedSuffix, status.PendingSuffix} {
-		if name, ok := strings.CutSuffix(store, suffix); ok && slices.Contains(entities, name) {
-			return name
-		}
+	if name, part := entityinfo.Split(store); slices.Contains(entityinfo.Stores, part) && slices.Contains(entities, name) {
+		return name
 	}
 	return ""
 }
@@ -198,7 +195,7 @@ func byType(decisions []status.DecisionRate) (types []typeRow, refusals []status
 // latestEvents returns an entity's newest events across all keys. It may return partial results along with an error.
 func (r *request) latestEvents(ctx context.Context, entity string) ([]status.Event, error) {
 	events := []status.Event{}
-	t, ranges, err := r.rangesOf(ctx, entity+status.EventsSuffix)
+	t, ranges, err := r.rangesOf(ctx, entityinfo.Events.Of(entity))
 	for _, p := range ranges {
 		p.From = max(p.From, p.To-latestOffsets)
 		for p.From < p.To && err == nil {
@@ -218,7 +215,7 @@ func (r *request) latestEvents(ctx context.Context, entity string) ([]status.Eve
 
 // askEntity sends an entity query to one process, which forwards it to the others as needed.
 func (r *request) askEntity(ctx context.Context, a *app, name string, parameters url.Values) (answer status.EntityKey, err error) {
-	at := slices.IndexFunc(a.processes, func(p processRow) bool { return p.status != nil && p.status.Store(name+status.HistorySuffix) != nil })
+	at := slices.IndexFunc(a.processes, func(p processRow) bool { return p.status != nil && p.status.Store(entityinfo.History.Of(name)) != nil })
 	if at < 0 {
 		return answer, errNoProcess
 	}

@@ -49,11 +49,11 @@ func discard(ctx context.Context, r *request) (result any, next string, err erro
 	if err != nil {
 		return nil, "", err
 	}
-	commands, err := r.topic(ctx, d.Entity+status.CommandsSuffix)
+	commands, err := r.topic(ctx, entityinfo.Commands.Of(d.Entity))
 	if err != nil {
 		return nil, "", err
 	}
-	_, replies, err := r.rangesOf(ctx, d.Entity+status.RepliesSuffix)
+	_, replies, err := r.rangesOf(ctx, entityinfo.Replies.Of(d.Entity))
 	if err != nil {
 		return nil, "", err
 	}
@@ -80,7 +80,7 @@ func (r *request) awaitReply(ctx context.Context, entity string, before []client
 		read[p.Partition] = p.To
 	}
 	for reply == nil && sleep(ctx, 50*time.Millisecond) {
-		_, ranges, err := r.rangesOf(ctx, entity+status.RepliesSuffix)
+		_, ranges, err := r.rangesOf(ctx, entityinfo.Replies.Of(entity))
 		for _, p := range ranges {
 			for p.From = max(p.From, read[p.Partition]); p.From < p.To && err == nil && reply == nil; read[p.Partition] = p.From {
 				p.From, err = r.peek(ctx, p, func(found *record.Record) bool {

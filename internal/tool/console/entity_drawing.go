@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/health/status"
 )
 
@@ -43,8 +43,8 @@ func (d topologyData) joinEntities(byName map[string]operatorRow, arrows []arrow
 	if len(parts) == 0 {
 		return d.Operators, arrows
 	}
-	entityWith := func(topic, suffix string) string {
-		if name, ok := strings.CutSuffix(topic, suffix); ok && parts[name] == name {
+	entityWith := func(topic string, part entityinfo.Part) string {
+		if name, ok := part.Entity(topic); ok && parts[name] == name {
 			return name
 		}
 		return ""
@@ -53,9 +53,9 @@ func (d topologyData) joinEntities(byName map[string]operatorRow, arrows []arrow
 	rates := map[[2]string]float64{}
 	for _, o := range d.Operators {
 		entity := parts[o.Name]
-		if to := entityWith(o.Topic, status.CommandsSuffix); to != "" && o.Role == prop.Sink && to != entity {
+		if to := entityWith(o.Topic, entityinfo.Commands); to != "" && o.Role == prop.Sink && to != entity {
 			rates[[2]string{cmp.Or(entity, o.Name), to}] += o.OutRate
-		} else if from := entityWith(o.Topic, status.EventsSuffix); from != "" && o.Role == prop.Source && entity == "" {
+		} else if from := entityWith(o.Topic, entityinfo.Events); from != "" && o.Role == prop.Source && entity == "" {
 			rates[[2]string{from, o.Name}] += o.OutRate
 		}
 		if entity == "" {

@@ -117,7 +117,7 @@ func (r *request) searchSaga(ctx context.Context, a *app, correlation, around st
 		s.around = at.N
 	}
 	for _, entity := range a.EntityNames {
-		if err := cmp.Or(s.open(ctx, entity, status.CommandsSuffix), s.open(ctx, entity, status.EventsSuffix)); err != nil {
+		if err := cmp.Or(s.open(ctx, entity, entityinfo.Commands), s.open(ctx, entity, entityinfo.Events)); err != nil {
 			return nil, err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -81,8 +82,8 @@ func (s *session) rangesOf(ctx context.Context, name string) (t *client.Topic, r
 }
 
 // open adds a forward and a backward front for each partition of one of an entity's topics.
-func (s *sagaSearch) open(ctx context.Context, entity, suffix string) error {
-	t, ranges, err := s.rangesOf(ctx, entity+suffix)
+func (s *sagaSearch) open(ctx context.Context, entity string, part entityinfo.Part) error {
+	t, ranges, err := s.rangesOf(ctx, part.Of(entity))
 	if err != nil {
 		return err
 	}
@@ -95,7 +96,7 @@ func (s *sagaSearch) open(ctx context.Context, entity, suffix string) error {
 		if !found || middle < 0 { // all records precede the starting time, so start at the end
 			middle = p.To
 		}
-		earlier := front{Peek: p, entity: entity, events: suffix == status.EventsSuffix, step: firstStep, distance: -1}
+		earlier := front{Peek: p, entity: entity, events: part == entityinfo.Events, step: firstStep, distance: -1}
 		later := earlier
 		earlier.To = min(max(middle, p.From), p.To)
 		later.From = earlier.To

@@ -78,7 +78,7 @@ func (t Topics) Find(ctx context.Context, names []string) (partitions map[string
 func (t Topics) relatedPartitions(ctx context.Context) (map[string]int32, error) {
 	names := Names(t.Plan)
 	for _, e := range t.Plan.Entities {
-		names = append(names, e.Name+entityinfo.EventsSuffix)
+		names = append(names, entityinfo.Events.Of(e.Name))
 	}
 	slices.Sort(names)
 	found, err := t.Client.Topics(ctx, slices.Compact(names)...)
@@ -123,7 +123,7 @@ func (t Topics) Create(ctx context.Context, missing []Missing) error {
 
 // replicasOf returns a new topic's replication factor, or -1 for the cluster's default.
 func (t Topics) replicasOf(topic string) int16 {
-	isEvents := slices.ContainsFunc(t.Plan.Entities, func(e entityinfo.Entity) bool { return topic == e.Name+entityinfo.EventsSuffix })
+	isEvents := entityinfo.Events.IsOfAny(t.Plan.Entities, topic)
 	if isEvents || slices.Contains(t.Plan.MessageTopics(), topic) {
 		return cmp.Or(t.ReplicationFactor, -1)
 	}

@@ -38,7 +38,7 @@ type Log struct {
 	AcceptLoss bool
 }
 
-func (l *Log) topic() string { return l.Entity.Name + entityinfo.EventsSuffix }
+func (l *Log) topic() string { return entityinfo.Events.Of(l.Entity.Name) }
 
 // Each calls each for every event in a partition. It skips duplicates and records that aren't events.
 func (l *Log) Each(ctx context.Context, p client.Partition, each func(*plan.Record) error) error {
@@ -166,7 +166,7 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 		}
 	}
 	// Creating the writer fences any earlier import, so the topic won't change while it is read.
-	w, err := offline.NewWriter(ctx, l.Client, offline.WriterConfig{Codec: record.CodecSnappy, TransactionalID: name + "-import"})
+	w, err := offline.NewWriter(ctx, l.Client, offline.WriterConfig{Codec: record.CodecSnappy, TransactionalID: entityinfo.Import.Of(name)})
 	if err != nil {
 		return 0, err
 	}
@@ -213,7 +213,7 @@ func (l *Log) Import(ctx context.Context, lines io.ReadSeeker) (added int64, err
 	if err != nil {
 		return 0, fmt.Errorf("the import is not complete, and the app won't start until it is: run it again: %w", err)
 	}
-	plantopic.Protect(ctx, l.Client, l.Logger, l.topic(), l.decidedTopic(), name+entityinfo.CatalogSuffix)
+	plantopic.Protect(ctx, l.Client, l.Logger, l.topic(), l.decidedTopic(), entityinfo.Catalog.Of(name))
 	if isLost {
 		l.Logger.Info().Str("topic", l.topic()).Msg("the topic is back: run `leat app reset` for each app whose topology reads it, and start the apps")
 	} else if added > 0 {

@@ -59,7 +59,7 @@ func (p pendingWork) String() string {
 
 const useSavepoint = "to keep that work, move the app with a savepoint (--save and --restore)"
 
-func (l *Log) pendingTopic() string { return l.Entity.Name + "-pending" }
+func (l *Log) pendingTopic() string { return entityinfo.Pending.Of(l.Entity.Name) }
 
 // exportNotes writes the outcomes of commands without events, and a count of the pending work.
 //

@@ -22,7 +22,7 @@ import (
 // rejected command has left no event, but might be accepted if it were decided against the imported state. So an export
 // adds a note for each stream command without events.
 
-func (l *Log) decidedTopic() string { return l.Entity.Name + "-decided" }
+func (l *Log) decidedTopic() string { return entityinfo.Decided.Of(l.Entity.Name) }
 
 // outcome is the part of a row in the decided topic that can be derived from events.
 type outcome struct {

@@ -103,9 +103,9 @@ func (l *Log) Owner(ctx context.Context) (string, error) {
 
 // partitionCount returns the partition count for a new events topic. After a rescale, it may differ from the program's.
 func (l *Log) partitionCount(ctx context.Context) (int32, error) {
-	names := []string{l.Entity.Name + entityinfo.CommandsSuffix}
-	for _, suffix := range entityinfo.MemorySuffixes {
-		names = append(names, l.Entity.Name+suffix)
+	names := []string{entityinfo.Commands.Of(l.Entity.Name)}
+	for _, part := range entityinfo.Memory {
+		names = append(names, part.Of(l.Entity.Name))
 	}
 	if l.App != "" {
 		names = append(names, catalog.StatesTopic(l.Entity.Name, l.App))
@@ -205,7 +205,7 @@ func (l *Log) checkPendingTopic(ctx context.Context) error {
 	return errPendingLost
 }
 
-var errPendingLost = errors.New("the entity's -pending topic is gone too, so any pending timeouts, calls and parked messages are lost")
+var errPendingLost = fmt.Errorf("the entity's %s topic is gone too, so any pending timeouts, calls and parked messages are lost", entityinfo.Pending)
 
 // EachRemaining calls each for every event in the topic, which need not exist.
 func (l *Log) EachRemaining(ctx context.Context, each func(*plan.Record) error) error {

@@ -87,7 +87,7 @@ func (t *Topic) recordID(ctx context.Context) error {
 
 func (t *Topic) warnOfCatalog(err error) {
 	t.log.Warn().Err(err).Msgf("if the topic is deleted, a new process will mistake it for a new one: "+
-		"give the program the same permissions for topic %s%s", t.original.Owner, entityinfo.CatalogSuffix)
+		"give the program the same permissions for topic %s", entityinfo.Catalog.Of(t.original.Owner))
 }
 
 func (t *Topic) watch(ctx context.Context) {

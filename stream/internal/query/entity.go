@@ -42,7 +42,7 @@ func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out st
 	key := parameters.Get("key")
 	for i := range q.cfg.Plan.SubTopologies {
 		sub := &q.cfg.Plan.SubTopologies[i]
-		if slices.ContainsFunc(sub.Stores, func(s state.Spec) bool { return s.Name == e.name+status.HistorySuffix && s.Kind == state.Events }) {
+		if slices.ContainsFunc(sub.Stores, func(s state.Spec) bool { return s.Name == entityinfo.History.Of(e.name) && s.Kind == state.Events }) {
 			e.sub = sub
 		}
 	}
@@ -70,9 +70,9 @@ func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out st
 	)
 }
 
-// rows returns up to req.Limit rows from the entity's store with the given name suffix.
-func (e entityReader) rows(ctx context.Context, suffix string, partition int32, req Request) (rows []Row, err error) {
-	req.Store = e.name + suffix
+// rows returns up to req.Limit rows from one of the entity's stores.
+func (e entityReader) rows(ctx context.Context, store entityinfo.Part, partition int32, req Request) (rows []Row, err error) {
+	req.Store = store.Of(e.name)
 	req.Task = plan.TaskID{SubTopology: e.sub.ID, Partition: partition}
 	for readers := []*Reader{e.Reader(req)}; len(rows) < req.Limit; {
 		row, found, err := NextRow(ctx, readers, req.Reverse)
@@ -88,7 +88,7 @@ func (e entityReader) readEvents(ctx context.Context, partition int32, key strin
 	read := func(before int64, limit int) (events []status.Event, err error) {
 		from := statekey.VersionKey(nil, []byte(key), 0)
 		to := statekey.VersionKey(nil, []byte(key), before)
-		rows, err := e.rows(ctx, status.HistorySuffix, partition, Request{From: from, To: to, Reverse: true, Limit: limit})
+		rows, err := e.rows(ctx, entityinfo.History, partition, Request{From: from, To: to, Reverse: true, Limit: limit})
 		for _, row := range rows {
 			event := status.ParseEvent(key, row.Value)
 			_, event.Version, _ = statekey.SplitVersionKey(nil, row.Key)
@@ -105,7 +105,7 @@ func (e entityReader) readEvents(ctx context.Context, partition int32, key strin
 }
 
 func (e entityReader) readState(ctx context.Context, partition int32, key string, out *status.EntityKey) error {
-	rows, err := e.rows(ctx, status.StatesSuffix, partition, Request{From: []byte(key), To: []byte(key + "\x00"), Limit: 1})
+	rows, err := e.rows(ctx, entityinfo.States, partition, Request{From: []byte(key), To: []byte(key + "\x00"), Limit: 1})
 	if len(rows) == 0 || len(rows[0].Value) < statekey.TimestampSize {
 		return err
 	}
@@ -113,7 +113,7 @@ func (e entityReader) readState(ctx context.Context, partition int32, key string
 	if isCurrent, err := e.isFromCurrentEpoch(ctx, partition, value); !isCurrent || err != nil {
 		return err
 	}
-	format := e.sub.RowFormat(e.name + status.StatesSuffix)
+	format := e.sub.RowFormat(entityinfo.States.Of(e.name))
 	// Show the state only if the current code computed it. The serde decodes any other snapshot as empty, so look for the
 	// stored model in the decoded text.
 	if text, version, model := status.ParseState(value); format.Value != nil && strings.Contains(format.Value(value), strconv.Quote(model)) {
@@ -126,7 +126,7 @@ func (e entityReader) readState(ctx context.Context, partition int32, key string
 // isFromCurrentEpoch reports whether the entity would use a stored state, see [entityinfo.Epoch].
 func (e entityReader) isFromCurrentEpoch(ctx context.Context, partition int32, encoded []byte) (bool, error) {
 	key := entityinfo.EpochKey
-	rows, err := e.rows(ctx, status.PendingSuffix, partition, Request{From: []byte(key), To: []byte(key + "\x00"), Limit: 1})
+	rows, err := e.rows(ctx, entityinfo.Pending, partition, Request{From: []byte(key), To: []byte(key + "\x00"), Limit: 1})
 	if err != nil || len(rows) == 0 {
 		return false, err
 	}
@@ -141,7 +141,7 @@ func (e entityReader) isFromCurrentEpoch(ctx context.Context, partition int32, e
 func (e entityReader) readPending(ctx context.Context, partition int32, key string, out *status.EntityKey) error {
 	for kind, list := range map[string]*status.PendingList{"timeout": &out.Timeouts, "call": &out.Calls, "parked": &out.Parked} {
 		prefix := kind + "\t" + key
-		rows, err := e.rows(ctx, status.PendingSuffix, partition, Request{From: []byte(prefix + "\t"), To: []byte(prefix + "\n"), Limit: status.ListedPending + 1})
+		rows, err := e.rows(ctx, entityinfo.Pending, partition, Request{From: []byte(prefix + "\t"), To: []byte(prefix + "\n"), Limit: status.ListedPending + 1})
 		if err != nil {
 			return err
 		}
@@ -156,7 +156,7 @@ func (e entityReader) readPending(ctx context.Context, partition int32, key stri
 func (e entityReader) readOutcomes(ctx context.Context, partition int32, key string, ids []string, out *status.EntityKey) error {
 	out.Outcomes = map[string]status.Outcome{}
 	for _, id := range ids {
-		rows, err := e.rows(ctx, status.OutcomesSuffix, partition, Request{
+		rows, err := e.rows(ctx, entityinfo.Outcomes, partition, Request{
 			From: statekey.WindowKey(nil, 0, nil), To: statekey.WindowKey(nil, math.MaxInt64, nil), Reverse: true, OneKey: true, Key: []byte(key + "\t" + id), Limit: 1,
 		})
 		if err != nil {
@@ -176,7 +176,7 @@ func (e entityReader) readOutcomes(ctx context.Context, partition int32, key str
 func (e entityReader) keysWith(ctx context.Context, kind string) (list status.PendingList, err error) {
 	for partition := range e.counts[e.sub.ID] {
 		for from := kind + "\t"; ; {
-			rows, err := e.rows(ctx, status.PendingSuffix, partition, Request{From: []byte(from), To: []byte(kind + "\n"), Limit: 1})
+			rows, err := e.rows(ctx, entityinfo.Pending, partition, Request{From: []byte(from), To: []byte(kind + "\n"), Limit: 1})
 			list.More = len(rows) > 0 && len(list.First) == status.ListedPending
 			if err != nil || list.More {
 				return list, err

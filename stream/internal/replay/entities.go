@@ -2,6 +2,7 @@ package replay
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,7 +17,6 @@ import (
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/security/printable"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/eventlog"
 )
 
@@ -25,7 +25,7 @@ import (
 // applies all of a key's events, up to the deployed state's version.
 
 // statesOf returns the name of an entity's state store. The report lists the entity under that name.
-func statesOf(e *entityinfo.Entity) string { return e.Name + "-states" }
+func statesOf(e *entityinfo.Entity) string { return entityinfo.States.Of(e.Name) }
 
 // chooseEntities splits Config.Topics into the entities whose states will be compared and the remaining names. It
 // also removes the outputs that entities write from the graph.
@@ -48,7 +48,7 @@ func (r *replay) chooseEntities() (entities []*entityinfo.Entity, others []strin
 
 // takesCommands reports whether an input has the commands of an entity.
 func (r *replay) takesCommands(in *input) bool {
-	return slices.ContainsFunc(r.Plan.Entities, func(e entityinfo.Entity) bool { return in.Name == e.Name+"-commands" })
+	return entityinfo.Commands.IsOfAny(r.Plan.Entities, in.Name)
 }
 
 // folding recomputes one key's state from its events, for comparison with the deployed state.
@@ -75,11 +75,8 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 	if err != nil {
 		return err
 	}
-	events := e.Name + entityinfo.EventsSuffix
-	states := plan.ChangelogTopic(r.App, state.Spec{Name: s.name})
-	if deployed.App != "" {
-		states = plan.ChangelogTopic(deployed.App, state.Spec{Name: s.name})
-	}
+	events := entityinfo.Events.Of(e.Name)
+	states := catalog.StatesTopic(e.Name, cmp.Or(deployed.App, r.App))
 	topics, err := r.Client.Topics(ctx, events, states)
 	if err != nil || topics[events] == nil || deployed.Program == nil {
 		s.obstacle = "no app has run the entity on this cluster"
@@ -121,7 +118,7 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 // deployedStates returns the states in a changelog partition that the deployed app would use, by key.
 func (r *replay) deployedStates(ctx context.Context, e *entityinfo.Entity, p client.Partition) (map[string]*folding, error) {
 	var epoch entityinfo.Epoch
-	pending := client.Partition{Topic: e.Name + "-pending", Partition: p.Partition}
+	pending := client.Partition{Topic: entityinfo.Pending.Of(e.Name), Partition: p.Partition}
 	_, err := catalog.ReadCommitted(ctx, r.Client, pending, 0, func(row *plan.Record) error {
 		if string(row.Key) != entityinfo.EpochKey {
 			return nil

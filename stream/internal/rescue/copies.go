@@ -18,7 +18,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/entity/catalog"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/state"
@@ -36,21 +35,13 @@ const (
 	keepInMemory = time.Minute
 )
 
-// storeOf describes the store that holds an entity's events.
-func storeOf(entity string) state.Spec {
-	return state.Spec{
-		Name: entity + status.HistorySuffix, Kind: state.Events, Topic: entity + entityinfo.EventsSuffix,
-		KeyFormat: "string", ValueFormat: entityinfo.EventFormat,
-	}
-}
-
 // tasksIn returns the tasks for which a state directory has an entity's events, following the layout that package
 // badger documents. dir may be "".
 func tasksIn(dir, entity string) (tasks []string, err error) {
 	if dir == "" {
 		return nil, nil
 	}
-	stores, err := fs.Glob(os.DirFS(dir), "*/"+storeOf(entity).Name)
+	stores, err := fs.Glob(os.DirFS(dir), "*/"+catalog.HistoryStore(entity).Name)
 	for _, store := range stores {
 		tasks = append(tasks, path.Dir(store))
 	}
@@ -140,7 +131,7 @@ func (c *Copies) Close() error {
 // eachEvent calls each for all local events of an entity, including those of tasks that have moved away. If a store
 // fails, it continues with the others. It may repeat some of a damaged store's events.
 func (c *Copies) eachEvent(ctx context.Context, entity string, each func(event []byte) error) error {
-	spec := storeOf(entity)
+	spec := catalog.HistoryStore(entity)
 	tasks, err := tasksIn(c.program.StateDir, entity)
 	failed := []error{err}
 	c.mu.Lock()
@@ -180,10 +171,10 @@ func (c *Copies) ClearOutdated(ctx context.Context, ids *topics.IDs) error {
 			return err
 		}
 		for _, task := range tasks {
-			if at, isHeld := disk.Held(task, storeOf(o.Name).Name); !isHeld || at.Log.Matches(ids.LastID(o.Topic)) {
+			if at, isHeld := disk.Held(task, catalog.HistoryStore(o.Name).Name); !isHeld || at.Log.Matches(ids.LastID(o.Topic)) {
 				continue
 			}
-			store, err := c.Open(ctx, task, storeOf(o.Name))
+			store, err := c.Open(ctx, task, catalog.HistoryStore(o.Name))
 			if err != nil {
 				return err
 			}

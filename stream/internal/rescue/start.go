@@ -7,7 +7,6 @@ import (
 	"math"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -39,7 +38,7 @@ func (p Program) used() []catalog.Original {
 	used := p.own()
 	for _, sub := range p.Plan.SubTopologies {
 		for _, s := range sub.Sources {
-			o := catalog.EventsOf(strings.TrimSuffix(s.Name, entityinfo.EventsSuffix))
+			o := catalog.EventsIn(s.Name)
 			if s.ReadsEvents() && !slices.Contains(used, o) {
 				used = append(used, o)
 			}
@@ -87,7 +86,7 @@ func (p Program) checkStores(ctx context.Context, entity string) error {
 func (p Program) checkCluster(ctx context.Context) error {
 	topics := p.used()
 	for _, name := range p.Plan.ExternalTopics() { // includes topics that the program only declares or prints
-		entity, mayBeEvents := strings.CutSuffix(name, entityinfo.EventsSuffix)
+		entity, mayBeEvents := entityinfo.Events.Entity(name)
 		if mayBeEvents && p.Plan.Declared[name].Retention == math.MaxInt64 && !slices.Contains(topics, catalog.EventsOf(entity)) {
 			topics = append(topics, catalog.EventsOf(entity))
 		}
@@ -161,7 +160,7 @@ func checkDirectory(ctx context.Context, c *client.Client, dir string, o catalog
 	}
 	defer func() { err = errors.Join(err, disk.Close()) }()
 	for _, task := range tasks {
-		if at, isHeld := disk.Held(task, storeOf(o.Name).Name); isHeld && at.Offset > 0 {
+		if at, isHeld := disk.Held(task, catalog.HistoryStore(o.Name).Name); isHeld && at.Offset > 0 {
 			if _, err := o.Find(ctx, c, plantopic.TopicID(at.Log.Topic)); err != nil {
 				return fmt.Errorf("the state directory %s holds events: %w", dir, err)
 			}

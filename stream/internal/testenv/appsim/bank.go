@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/broker/brokersim"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/worker"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/bankcase"
@@ -65,7 +66,7 @@ func (a *bank) start() {
 		caller := bankcase.NewCaller(fmt.Sprint("caller", n), rand.New(rand.NewPCG(s.Random.Uint64(), 0)))
 		c.Go(func() { x.run(caller) })
 	}
-	for _, tp := range brokersim.PartitionsOf([]string{bankcase.Accounts + "-replies", bankcase.Transfers + "-replies"}) {
+	for _, tp := range brokersim.PartitionsOf([]string{entityinfo.Replies.Of(bankcase.Accounts), entityinfo.Replies.Of(bankcase.Transfers)}) {
 		x := c.NewClient()
 		c.Go(func() { a.readReplies(x, tp) })
 	}
@@ -285,7 +286,7 @@ func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 		a.holds++
 	}
 	command := record.Record{Timestamp: at.UnixMilli(), Key: []byte(c.Key), Value: value, Headers: a.headersOf(name)}
-	stored := x.write(c.Entity+"-commands", command)
+	stored := x.write(entityinfo.Commands.Of(c.Entity), command)
 	if retry {
 		a.holds--
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokersim"
 	"github.com/leatlog/leat/internal/engine/worker"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/bankcase"
 )
@@ -92,7 +93,8 @@ func (x *bankCaller) repeatOldRecords() {
 	c := x.bank.c
 	s := x.bank.c.s
 	for x.begin(); !c.Healed(); s.Sleep(s.Between(time.Second, 6*time.Second)) {
-		tp := brokersim.TopicPartition{Topic: bankcase.Names[s.Random.IntN(len(bankcase.Names))] + "-commands", Partition: s.Random.Int32N(brokersim.AppPartitions)}
+		entity := bankcase.Names[s.Random.IntN(len(bankcase.Names))]
+		tp := brokersim.TopicPartition{Topic: entityinfo.Commands.Of(entity), Partition: s.Random.Int32N(brokersim.AppPartitions)}
 		old := c.CommittedSoFar(tp)
 		x.bank.busy++
 		for range min(len(old), 10) {
