@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/engine/worker"
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/drain"
 	"github.com/leatlog/leat/internal/lifecycle/startup"
@@ -26,7 +27,7 @@ import (
 type topicParts struct {
 	topics   *topics.Set
 	topicIDs *topics.IDs
-	lineages *topics.Lineages
+	lineages *catalog.Lineages
 	creator  *topics.Creator
 
 	deployer *startup.Deployer
@@ -49,7 +50,7 @@ func (a *App) newStartupConfig(c *client.Client) startup.Config {
 	ids := topics.NewIDs(c)
 	set := topics.NewSet(topics.Config{App: cfg.AppID, Plan: a.plan, Client: c, IDs: ids, Drain: cfg.Drain})
 	return startup.Config{
-		App: cfg.AppID, Client: c, Log: a.monitor.Log, Topics: set, IDs: ids, Lineages: topics.NewLineages(set, a.monitor.Log),
+		App: cfg.AppID, Client: c, Log: a.monitor.Log, Topics: set, IDs: ids, Lineages: catalog.NewLineages(c, set, ids, a.monitor.Log),
 		Follower: a.follower, Now: cfg.tuning.Now, ReplicationFactor: cfg.ReplicationFactor, CommitInterval: cfg.CommitInterval,
 		StateDir: cfg.StateDir, AcceptLostRecords: cfg.AcceptLostRecords, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
 		SampleBytes: int(cfg.MemoryBytes / 8), AtLeastOnce: cfg.Guarantee == AtLeastOnce, Rescale: cfg.Rescale,

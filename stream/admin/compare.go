@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/redrive"
 	"github.com/leatlog/leat/internal/engine/topics"
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/startup"
@@ -45,7 +46,7 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 		ids := topics.NewIDs(c)
 		set := topics.NewSet(topics.Config{App: cfg.AppID, Plan: redrive.WithSources(physical, cfg.AppID), Client: c, IDs: ids})
 		compared, err = startup.NewChecker(startup.Config{
-			App: cfg.AppID, Client: c, Log: log, Topics: set, IDs: ids, Lineages: topics.NewLineages(set, log), Now: time.Now,
+			App: cfg.AppID, Client: c, Log: log, Topics: set, IDs: ids, Lineages: catalog.NewLineages(c, set, ids, log), Now: time.Now,
 			ReplicationFactor:  cmp.Or(cfg.ReplicationFactor, -1),
 			AtLeastOnce:        cfg.Guarantee == stream.AtLeastOnce,
 			CommitInterval:     cfg.CommitInterval,

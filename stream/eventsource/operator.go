@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/topology"
@@ -24,7 +23,7 @@ type handling struct {
 	*agent
 	key     string
 	message *message
-	// call is the message's [worker.CallHeader] value, or nil. replyTo holds the other headers to echo in the reply.
+	// call is the message's [plan.HeaderCall] value, or nil. replyTo holds the other headers to echo in the reply.
 	call    []byte
 	replyTo []topology.Header
 	// resent is set if the caller sent this command again because the reply was lost. See resentHeader.
@@ -113,15 +112,15 @@ func (h *handling) dismissMisplaced(want int32) error {
 
 // noteCaller saves the headers that route the reply to the waiting caller.
 func (h *handling) noteCaller(r *topology.Record[string, message]) {
-	if call := r.Header(worker.CallHeader); len(call) <= maxNameBytes {
+	if call := r.Header(plan.HeaderCall); len(call) <= maxNameBytes {
 		h.call = call
 	}
-	for _, key := range []string{worker.ListenerHeader, worker.PartitionHeader} {
-		if value, found := worker.FindHeader(r.Headers, key); found && len(value) <= maxNameBytes {
+	for _, key := range []string{plan.HeaderListener, plan.HeaderReplyPartition} {
+		if value, found := plan.FindHeader(r.Headers, key); found && len(value) <= maxNameBytes {
 			h.replyTo = append(h.replyTo, topology.Header{Key: key, Value: value})
 		}
 	}
-	_, resent := worker.FindHeader(r.Headers, resentHeader)
+	_, resent := plan.FindHeader(r.Headers, resentHeader)
 	h.resent = resent && h.retriedByCaller()
 }
 
@@ -186,7 +185,7 @@ func (h *handling) answerCaller(r reply) error {
 	r.Partition = h.c.Task().Partition
 	record := &topology.Record[string, reply]{Key: shorten(h.key), Value: r, Time: h.c.WallTime()}
 	if h.call != nil {
-		record.Headers = append([]topology.Header{{Key: worker.CallHeader, Value: h.call}}, h.replyTo...)
+		record.Headers = append([]topology.Header{{Key: plan.HeaderCall, Value: h.call}}, h.replyTo...)
 	}
 	return h.replies.ForwardRecord(h.c, record)
 }

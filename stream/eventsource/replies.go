@@ -61,7 +61,7 @@ func (c *connection) call(ctx context.Context, key string, m message, decided bo
 		headers = append(headers, topology.Header{Key: resentHeader})
 	} else if c.listens && m.Kind != kindDiscard { // a discard can't be resent, so it mustn't risk a lost direct reply
 		direct = c.owners.StreamFor(key)
-		headers = append(headers, topology.Header{Key: worker.ListenerHeader, Value: []byte(direct.ID)})
+		headers = append(headers, topology.Header{Key: plan.HeaderListener, Value: []byte(direct.ID)})
 	}
 	original := &exchange{conn: c, key: key, message: m}
 	defer original.close()
@@ -109,9 +109,9 @@ func (x *exchange) run(ctx context.Context, more []topology.Header, streamEnded 
 	if err != nil {
 		return answer{}, err
 	}
-	headers := append([]topology.Header{{Key: worker.CallHeader, Value: []byte(call)}}, more...)
+	headers := append([]topology.Header{{Key: plan.HeaderCall, Value: []byte(call)}}, more...)
 	if only := x.replies.run.partitions; only != nil {
-		headers = append(headers, topology.Header{Key: worker.PartitionHeader, Value: strconv.AppendInt(nil, int64(only[0]), 10)})
+		headers = append(headers, topology.Header{Key: plan.HeaderReplyPartition, Value: strconv.AppendInt(nil, int64(only[0]), 10)})
 	}
 	err = c.writer.WriteRecords(ctx, &topology.Record[string, message]{Key: x.key, Value: x.message, Headers: headers})
 	x.sent = err == nil || errors.Is(err, stream.ErrUnacknowledged)
@@ -183,7 +183,7 @@ func (x *exchange) askAgain(ctx context.Context) (answer, error) {
 }
 
 // chooseReplyPartitions returns the partition in which the client wants its replies, followed by the fallback
-// partition (see [worker.PartitionHeader]). It returns nil if the client should read all partitions.
+// partition (see [plan.HeaderReplyPartition]). It returns nil if the client should read all partitions.
 //
 // With its own partition, a client needn't read every other client's replies. But all workers then write to that
 // partition, so one worker's open transaction delays the other workers' replies. The feature is therefore opt-in: it
@@ -221,11 +221,11 @@ func (c *connection) takeReplies(records []plan.Record) {
 	partitions := map[client.Partition]bool{}
 	for i := range records {
 		r := &records[i]
-		id, _ := worker.FindHeader(r.Headers, worker.CallHeader)
+		id, _ := plan.FindHeader(r.Headers, plan.HeaderCall)
 		if !c.replies.has(id) {
 			continue
 		}
-		if owner, found := worker.FindHeader(r.Headers, worker.OwnerHeader); found && c.listens {
+		if owner, found := plan.FindHeader(r.Headers, plan.HeaderOwner); found && c.listens {
 			c.owners.Learn(owner)
 		}
 		call := string(id)

@@ -100,6 +100,24 @@ func (p *Physical) MessageTopics() []string {
 	return names
 }
 
+// OwnEvents maps each topic in which the app records events to the input whose partition count it takes. A start
+// creates these topics along with the changelogs, so they can be missing before that even if they are inputs too.
+func (p *Physical) OwnEvents() map[string]string {
+	inputs := map[string]string{}
+	for _, e := range p.Entities {
+		inputs[entityinfo.Events.Of(e.Name)] = entityinfo.Commands.Of(e.Name)
+	}
+	return inputs
+}
+
+// IsOwnEvents reports whether a topic is in [Physical.OwnEvents].
+func (p *Physical) IsOwnEvents(topic string) bool {
+	return entityinfo.Events.IsOfAny(p.Entities, topic)
+}
+
+// IsProtected reports whether one of the app's own topics must never lose records.
+func (p *Physical) IsProtected(topic string) bool { return entityinfo.IsProtected(p.Entities, topic) }
+
 // SettingsOf returns the settings for creating a missing topic. If the program declares no partition count, the topic
 // takes the count of the topics it is joined with, because the cluster's default might not match. existing holds the
 // partition counts of the topics that exist.

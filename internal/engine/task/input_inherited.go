@@ -78,7 +78,7 @@ func (in *inheritedInput) postponeHead(time int64) bool {
 // ancestorInput reads a task's older events from a partition that held its keys before a rescale. Each such offset
 // range is a leg of the [checkpoint.Lineage]. A rebuild also uses it for the records that the app processed before a rescale.
 //
-// An entity's events have a single producer, which is stopped for the rescale, so each leg is later than the previous
+// A topic of events has a single producer, which is stopped for the rescale, so each leg is later than the previous
 // one. Unlike an [inheritedInput], the task can therefore keep one time for all legs. It closes windows while it
 // reads years of inherited events, and a drain can postpone them like any other input.
 type ancestorInput struct{ *topicInput }

@@ -169,9 +169,9 @@ func (c *Creator) CreateInternal(ctx context.Context, wanted []client.NewTopic) 
 	}
 }
 
-// CreateIfOwnEvents creates topic and looks up its ID, if it is the event topic of one of the app's own entities.
+// CreateIfOwnEvents creates topic and looks up its ID, if the app records events in it.
 func (c *Creator) CreateIfOwnEvents(ctx context.Context, topic string) error {
-	if !c.topics.IsOwnEvents(topic) {
+	if !c.topics.Plan().IsOwnEvents(topic) {
 		return nil
 	}
 	wanted := slices.DeleteFunc(c.InternalTopics(), func(t client.NewTopic) bool { return t.Name != topic })

@@ -9,7 +9,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
@@ -66,7 +65,7 @@ func (set *Set) LayOut(ctx context.Context, assumed ...string) (ran bool, err er
 // missingTopics returns the inputs and outputs that the app cannot start without, and that are neither found nor assumed.
 func (set *Set) missingTopics(found map[string]*client.Topic, assumed []string) (missing []string) {
 	need := func(t plan.Topic) {
-		if set.IsOwnEvents(t.Name) || set.plan.FeedOf(t.Name) != nil {
+		if set.plan.IsOwnEvents(t.Name) || set.plan.FeedOf(t.Name) != nil {
 			return
 		}
 		if !t.Internal && found[t.Name] == nil && !slices.Contains(assumed, t.Name) && !slices.Contains(missing, t.Name) {
@@ -89,10 +88,9 @@ func (set *Set) missingTopics(found map[string]*client.Topic, assumed []string) 
 // assumeOwnEvents fills in counts for the event topics that don't exist yet, using the partition counts that the Creator
 // will give them.
 func (set *Set) assumeOwnEvents(counts map[string]int32) {
-	for _, e := range set.plan.Entities {
-		events := entityinfo.Events.Of(e.Name)
-		if commands, exist := counts[entityinfo.Commands.Of(e.Name)]; exist && counts[events] == 0 {
-			counts[events] = commands
+	for events, input := range set.plan.OwnEvents() {
+		if count, exists := counts[input]; exists && counts[events] == 0 {
+			counts[events] = count
 		}
 	}
 }

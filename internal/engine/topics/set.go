@@ -1,6 +1,6 @@
 // Package topics describes and creates the topics of an app. A [Set] knows their names, partition counts and tasks,
-// [IDs] tells a recreated topic from its predecessor, and [Lineages] knows how event topics were rescaled. A [Creator]
-// creates the internal topics and corrects their settings.
+// and [IDs] tells a recreated topic from its predecessor. A [Creator] creates the internal topics and corrects their
+// settings.
 package topics
 
 import (
@@ -10,7 +10,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 )
@@ -135,12 +134,6 @@ func (set *Set) PartitionsOf(topics ...string) (partitions []client.Partition) {
 		}
 	}
 	return partitions
-}
-
-// IsOwnEvents reports whether a topic has the events of one of the app's entities. A start creates such a topic along
-// with the changelogs, so it can be missing before that even if it is an input.
-func (set *Set) IsOwnEvents(topic string) bool {
-	return entityinfo.Events.IsOfAny(set.plan.Entities, topic)
 }
 
 // IgnoresAddedPartitions reports whether the app keeps using only a topic's previous partitions. A drain does that for

@@ -7,11 +7,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/state"
@@ -54,7 +54,7 @@ func RefuseDeletion(topic string, found map[string]client.ConfigEntry) error {
 		topic, valuesOf(found, deleting), alterCommand(topic, deleting))
 }
 
-// settleConfigs corrects the settings of internal topics, and then protects the entities' topics. It returns an error
+// settleConfigs corrects the settings of internal topics, and then protects the irreplaceable ones. It returns an error
 // if records are at risk and the app may not change the setting.
 func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) error {
 	names := make([]string, len(wanted))
@@ -98,19 +98,9 @@ func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 		// Use the previous value even if it was just raised, because compaction may already have removed tombstones.
 		c.noteTombstoneRetention(t.Name, found[t.Name])
 	}
-	c.protectEntities(ctx, names)
-	return nil
-}
-
-// protectEntities protects each given topic that an entity can't recompute.
-func (c *Creator) protectEntities(ctx context.Context, topics []string) {
-	var protected []string
-	for _, topic := range topics {
-		if entityinfo.IsProtected(c.topics.Plan().Entities, topic) {
-			protected = append(protected, topic)
-		}
-	}
+	protected := slices.DeleteFunc(names, func(topic string) bool { return !c.topics.Plan().IsProtected(topic) })
 	plantopic.Protect(ctx, c.client, c.log, protected...)
+	return nil
 }
 
 func valuesOf(found map[string]client.ConfigEntry, of map[string]string) map[string]string {
@@ -131,12 +121,12 @@ func alterCommand(topic string, config map[string]string) string {
 
 // ExpireReplies shortens segment.ms on a reply topic that was created with only a retention time. Replies contain
 // copies of events and states, and the default segment length would keep them for a week.
-func (c *Creator) ExpireReplies(ctx context.Context, topic string) {
+func (c *Creator) ExpireReplies(ctx context.Context, topic string, retention time.Duration) {
 	found, err := c.client.TopicConfigs(ctx, topic)
 	if segment := found[topic]["segment.ms"]; err != nil || !segment.Default {
 		return
 	}
-	set := map[string]string{"segment.ms": plan.TopicSettings{Retention: entityinfo.ReplyRetention}.Config()["segment.ms"]}
+	set := map[string]string{"segment.ms": plan.TopicSettings{Retention: retention}.Config()["segment.ms"]}
 	if err := c.client.AlterConfigs(ctx, client.TopicResource(topic), set); err != nil {
 		c.log.Warn().Err(err).Str("topic", topic).Str("do", alterCommand(topic, set)).
 			Msg("replies can stay much longer than the retention time of their topic, because the cluster deletes only whole segments")

@@ -85,7 +85,7 @@ type Config struct {
 	Hurry func()
 	// OverlapOffsets lets a commit send its offsets concurrently with its records when clients are waiting for replies.
 	OverlapOffsets bool
-	// Listeners receive the replies of entities directly, see replies.go.
+	// Listeners receive replies directly, see replies.go.
 	Listeners Listeners
 	// Announce, unless it is nil, is called for each offset that the worker has committed.
 	Announce func(client.Partition, checkpoint.Commit)

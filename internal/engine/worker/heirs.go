@@ -29,7 +29,7 @@ func (t *Task) forgetHeirs() {
 	}
 }
 
-// FollowRescales reopens the worker's tasks if one of them reads the events of an entity that was rescaled.
+// FollowRescales reopens the worker's tasks if one of them reads a topic of events that was rescaled.
 // The tasks of the added partitions can't start until that task has committed their positions.
 func (w *Worker) FollowRescales() {
 	now := w.cfg.Topics.Layout().Partitions

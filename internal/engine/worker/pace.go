@@ -23,7 +23,7 @@ import (
 //   - Half a millisecond per partition written in the previous commit. At the default interval, a worker that writes
 //     to 200 partitions therefore never commits early.
 //
-// These limits don't apply to an event-sourced entity's commands, because their senders are waiting for the commit.
+// These limits don't apply to a task that answers commands, because their senders are waiting for the commit.
 // Commands batch naturally: those that arrive during one commit share the next.
 //
 // A backlog calls for fewer commits instead. A worker processes nothing while it waits for the cluster, and with
@@ -110,7 +110,7 @@ func (w *Worker) idleCommit() time.Time {
 	return w.nextCommit
 }
 
-// hasUncommittedDecisions reports whether the task runs an entity and has uncommitted changes, which callers may be
+// hasUncommittedDecisions reports whether the task answers commands and has uncommitted changes, which callers may be
 // waiting for.
 func (t *Task) hasUncommittedDecisions() bool { return t.Dirty() && t.Sub.Answers() }
 

@@ -7,37 +7,21 @@ import (
 	"strconv"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
-	"github.com/leatlog/leat/state"
 )
 
-// This file routes the replies of event-sourced entities.
+// This file routes replies to the callers that wait for them. See [plan.SubTopology.RepliesAbout].
 //
-// An entity writes every reply to its replies topic. If the caller has a connection to this process, the worker takes the
+// An operator writes every reply to a topic. If the caller has a connection to this process, the worker takes the
 // reply out of the transaction, and sends it over that connection after the commit. Two invariants hold:
 //
 //   - A reply is sent only after its transaction has committed, so a fenced worker confirms nothing.
 //   - If a reply was taken and won't be sent, its connection is cut. The transaction may have committed after all, in
 //     which case nobody will process the command again, and the caller has to ask.
 
-// These headers are copied from a command to its reply.
-const (
-	// CallHeader identifies the call that waits for the reply.
-	CallHeader = "leat.call"
-	// ListenerHeader has the ID of the caller's [Listener]. It is empty if the caller would like to open one.
-	ListenerHeader = "leat.listener"
-	// PartitionHeader holds the partition to reply to, in decimal. The caller also reads partition 0 as a fallback.
-	PartitionHeader = "leat.reply-partition"
-)
-
-// OwnerHeader holds an [Owner] as JSON. The worker adds it to a reply if the caller's listener isn't connected to
-// this process.
-const OwnerHeader = "leat.owner"
-
-// Owner tells a caller where to listen for a partition's replies.
+// Owner tells a caller where to listen for a partition's replies. It is sent as JSON in [plan.HeaderOwner].
 type Owner struct {
 	Port
-	// Partition is the task's partition, and Partitions is the entity's partition count.
+	// Partition is the task's partition, and Partitions is the sub-topology's number of tasks.
 	Partition  int32 `json:"partition"`
 	Partitions int32 `json:"partitions"`
 }
@@ -83,14 +67,14 @@ type heldReplies struct {
 type heldReply struct {
 	Reply
 	to Listener
-	// events is the index of the entity's event store.
-	events int
+	// store is the index of the store whose end becomes Reply.End.
+	store int
 }
 
 // sendReplies sends the held replies. Call it directly after a commit.
 func (t *Task) sendReplies() {
 	for _, r := range t.held.list {
-		r.End = t.Stores[r.events].End()
+		r.End = t.Stores[r.store].End()
 		r.to.Send(r.Reply)
 	}
 	t.held = heldReplies{}
@@ -104,29 +88,17 @@ func (t *Task) abandonReplies() {
 	t.held = heldReplies{}
 }
 
-// routeReplies wraps the output for an entity's replies topic, and returns any other output unchanged.
-func (t *Task) routeReplies(topic string, out Output) Output {
-	entity, isReplies := entityinfo.Replies.Entity(topic)
-	events := slices.IndexFunc(t.Sub.Stores, func(spec state.Spec) bool {
-		return spec.Kind == state.Events && spec.Topic == entityinfo.Events.Of(entity)
-	})
-	if !isReplies || events < 0 {
-		return out
-	}
-	return replyOutput{Output: out, task: t, events: events}
-}
-
 // replyOutput routes each reply to the listener or partition named in its headers.
 type replyOutput struct {
 	Output
-	task   *Task
-	events int
+	task  *Task
+	store int
 }
 
 // Append implements task.Output.
 func (o replyOutput) Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error {
 	listeners := o.task.worker.cfg.Listeners
-	if id, listens := FindHeader(headers, ListenerHeader); listens && listeners != nil {
+	if id, listens := plan.FindHeader(headers, plan.HeaderListener); listens && listeners != nil {
 		if to, found := listeners.Find(string(id)); found && o.task.held.bytes < maxHeldBytes {
 			o.hold(to, value, headers)
 			return nil
@@ -135,18 +107,18 @@ func (o replyOutput) Append(partition int32, timestamp int64, key, value []byte,
 		if err != nil {
 			return err
 		}
-		headers = append(slices.Clip(headers), plan.Header{Key: OwnerHeader, Value: owner})
+		headers = append(slices.Clip(headers), plan.Header{Key: plan.HeaderOwner, Value: owner})
 	}
-	if wanted, chooses := FindHeader(headers, PartitionHeader); chooses {
+	if wanted, chooses := plan.FindHeader(headers, plan.HeaderReplyPartition); chooses {
 		partition = o.partitionFor(wanted)
 	}
 	return o.Output.Append(partition, timestamp, key, value, headers)
 }
 
 func (o replyOutput) hold(to Listener, value []byte, headers []plan.Header) {
-	call, _ := FindHeader(headers, CallHeader)
+	call, _ := plan.FindHeader(headers, plan.HeaderCall)
 	held := &o.task.held
-	held.list = append(held.list, heldReply{Reply: Reply{Call: string(call), Value: bytes.Clone(value)}, to: to, events: o.events})
+	held.list = append(held.list, heldReply{Reply: Reply{Call: string(call), Value: bytes.Clone(value)}, to: to, store: o.store})
 	held.bytes += len(call) + len(value)
 }
 
@@ -158,14 +130,4 @@ func (o replyOutput) partitionFor(wanted []byte) int32 {
 		return 0
 	}
 	return int32(n)
-}
-
-// FindHeader returns the value of the first header with a key.
-func FindHeader(headers []plan.Header, key string) (value []byte, found bool) {
-	for _, h := range headers {
-		if h.Key == key {
-			return h.Value, true
-		}
-	}
-	return nil, false
 }

@@ -318,7 +318,10 @@ func (t *Task) connect() []task.Output {
 		if w.singly[name] {
 			out = singleOutput{out, w}
 		}
-		outputs = append(outputs, t.routeReplies(name, out))
+		if store, ok := t.Sub.RepliesAbout(name); ok {
+			out = replyOutput{Output: out, task: t, store: store}
+		}
+		outputs = append(outputs, out)
 	}
 	return outputs
 }

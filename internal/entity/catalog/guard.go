@@ -322,8 +322,9 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 		for _, p := range t.All() {
 			if _, err := ReadCommitted(ctx, g.Client, p, offsets.Processed(p), func(r *plan.Record) error {
 				var row struct{ Message json.RawMessage }
+				_, hasCaller := plan.FindHeader(r.Headers, plan.HeaderCall)
 				switch key := string(r.Key); {
-				case p.Topic == commands && !slices.ContainsFunc(r.Headers, func(h plan.Header) bool { return h.Key == "leat.call" }):
+				case p.Topic == commands && !hasCaller:
 					check(fmt.Sprintf("%v at offset %d", p, r.Offset), r.Value)
 				case p.Topic == pending && !strings.HasPrefix(key, "parked\t"): // parked messages are already waiting for a fix
 					_ = json.Unmarshal(r.Value, &row) // a tombstone has no message

@@ -71,7 +71,7 @@ func (eg *entityGuards) claimEntities(ctx context.Context) error {
 		} else if len(found) > 0 {
 			return refusal(found)
 		}
-		eg.creator.ExpireReplies(ctx, entityinfo.Replies.Of(g.Entity.Name))
+		eg.creator.ExpireReplies(ctx, entityinfo.Replies.Of(g.Entity.Name), entityinfo.ReplyRetention)
 	}
 	return nil
 }

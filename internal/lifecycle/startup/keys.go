@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/keys"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/topics"
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
@@ -30,7 +31,7 @@ const sampleTimeout = 15 * time.Second
 // keyCheck samples the keys of new inputs. It keeps no state.
 type keyCheck struct {
 	*env
-	lineages *topics.Lineages
+	lineages *catalog.Lineages
 }
 
 // misplacedKeys checks the inputs that the app is about to read for the first time, and reports those whose keys are
@@ -125,7 +126,7 @@ func (k *keyCheck) nextKeys(ctx context.Context, s plan.Source, partitions int32
 	if partitions < 2 || (s.Start == plan.Latest && commits == nil) {
 		return keys.NewOldest(partitions)
 	}
-	if k.topics.IsOwnEvents(s.Name) || k.topics.Plan().FeedOf(s.Name) != nil { // reading a missing topic would wait for it to appear
+	if k.topics.Plan().IsOwnEvents(s.Name) || k.topics.Plan().FeedOf(s.Name) != nil { // reading a missing topic would wait for it to appear
 		if found, err := k.client.Topics(ctx, s.Name); err == nil && found[s.Name] == nil {
 			return keys.NewOldest(partitions)
 		}

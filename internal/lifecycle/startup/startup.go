@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/topics"
+	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
@@ -24,7 +25,7 @@ type Config struct {
 	Log      zerolog.Logger
 	Topics   *topics.Set
 	IDs      *topics.IDs
-	Lineages *topics.Lineages
+	Lineages *catalog.Lineages
 	// Follower is nil unless the app is a rebuild.
 	Follower *rebuild.Follower
 	// SampleBytes is the memory for comparing rebuilt stores with their predecessors.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -58,7 +59,7 @@ func discard(ctx context.Context, r *request) (result any, next string, err erro
 		return nil, "", err
 	}
 	value, _ := json.Marshal(map[string]string{"kind": "discard", "id": d.Message.ID}) // encoding strings can't fail
-	request := record.Record{Key: []byte(d.Key), Value: value, Headers: []record.Header{{Key: "leat.call", Value: []byte(rand.Text())}}}
+	request := record.Record{Key: []byte(d.Key), Value: value, Headers: []record.Header{{Key: plan.HeaderCall, Value: []byte(rand.Text())}}}
 	if _, err := r.write(ctx, commands, client.PartitionOf(request.Key, int32(len(commands.Partitions))), request); err != nil {
 		return nil, "", err
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
@@ -76,10 +75,7 @@ func (t Topics) Find(ctx context.Context, names []string) (partitions map[string
 // relatedPartitions returns the partition counts that a new topic may have to match: those of the plan's other topics, and
 // those of events topics, which an import may have created before the first start.
 func (t Topics) relatedPartitions(ctx context.Context) (map[string]int32, error) {
-	names := Names(t.Plan)
-	for _, e := range t.Plan.Entities {
-		names = append(names, entityinfo.Events.Of(e.Name))
-	}
+	names := slices.AppendSeq(Names(t.Plan), maps.Keys(t.Plan.OwnEvents()))
 	slices.Sort(names)
 	found, err := t.Client.Topics(ctx, slices.Compact(names)...)
 	return partitionsOf(found), err
@@ -123,8 +119,7 @@ func (t Topics) Create(ctx context.Context, missing []Missing) error {
 
 // replicasOf returns a new topic's replication factor, or -1 for the cluster's default.
 func (t Topics) replicasOf(topic string) int16 {
-	isEvents := entityinfo.Events.IsOfAny(t.Plan.Entities, topic)
-	if isEvents || slices.Contains(t.Plan.MessageTopics(), topic) {
+	if t.Plan.IsOwnEvents(topic) || slices.Contains(t.Plan.MessageTopics(), topic) {
 		return cmp.Or(t.ReplicationFactor, -1)
 	}
 	return -1

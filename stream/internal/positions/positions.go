@@ -35,7 +35,7 @@ type Config struct {
 	Monitor  *monitor.Monitor
 	Topics   *topics.Set
 	IDs      *topics.IDs
-	Lineages *topics.Lineages
+	Lineages *catalog.Lineages
 	Startup  *startup.Result
 	// CheckOffsets is [startup.History.CheckOffsets], and TombstoneRetention is [topics.Creator.TombstoneRetention].
 	CheckOffsets       func(context.Context) error

@@ -62,7 +62,7 @@ type Client struct {
 
 // Stream is an open reply stream. The zero value means that there is no stream; its nil Ended channel blocks forever.
 type Stream struct {
-	// ID is the value for [worker.ListenerHeader].
+	// ID is the value for [plan.HeaderListener].
 	ID string
 	// Ended is closed after Config.Take has received the stream's last reply.
 	Ended <-chan struct{}
@@ -96,7 +96,7 @@ func (c *Client) StreamFor(key string) Stream {
 	return c.streams[c.owners[client.PartitionOf([]byte(key), c.partitions)]]
 }
 
-// Learn takes the value of a [worker.OwnerHeader], and connects to that owner in the background.
+// Learn takes the value of a [plan.HeaderOwner], and connects to that owner in the background.
 func (c *Client) Learn(header []byte) {
 	var owner worker.Owner
 	err := json.Unmarshal(header, &owner)

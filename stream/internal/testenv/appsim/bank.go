@@ -174,12 +174,12 @@ func (a *bank) takeReply(call string, value []byte, committed map[brokersim.Topi
 // path.
 func (a *bank) headersOf(call string) []record.Header {
 	random := a.c.s.Random
-	headers := []record.Header{{Key: worker.CallHeader, Value: []byte(call)}}
+	headers := []record.Header{{Key: plan.HeaderCall, Value: []byte(call)}}
 	if random.IntN(3) > 0 {
-		headers = append(headers, record.Header{Key: worker.ListenerHeader, Value: []byte(call)})
+		headers = append(headers, record.Header{Key: plan.HeaderListener, Value: []byte(call)})
 	}
 	if random.IntN(2) > 0 {
-		headers = append(headers, record.Header{Key: worker.PartitionHeader, Value: fmt.Append(nil, random.Int32N(brokersim.AppPartitions+1))})
+		headers = append(headers, record.Header{Key: plan.HeaderReplyPartition, Value: fmt.Append(nil, random.Int32N(brokersim.AppPartitions+1))})
 	}
 	return headers
 }

@@ -1,4 +1,4 @@
-package topics
+package catalog
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/catalog"
+	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
@@ -20,8 +20,8 @@ import (
 // changes only if the topic's ID or partition count does. Lineages is safe for concurrent use.
 type Lineages struct {
 	client *client.Client
-	topics *Set
-	ids    *IDs
+	topics *topics.Set
+	ids    *topics.IDs
 	log    zerolog.Logger
 
 	mu sync.Mutex
@@ -29,8 +29,8 @@ type Lineages struct {
 }
 
 // NewLineages returns an empty cache.
-func NewLineages(set *Set, log zerolog.Logger) *Lineages {
-	return &Lineages{client: set.client, topics: set, ids: set.ids, log: log}
+func NewLineages(c *client.Client, set *topics.Set, ids *topics.IDs, log zerolog.Logger) *Lineages {
+	return &Lineages{client: c, topics: set, ids: ids, log: log}
 }
 
 type topicVersion struct {
@@ -40,7 +40,7 @@ type topicVersion struct {
 }
 
 // Of returns an event topic's rescale history. partitions is the partition count that this process knows. If the
-// catalog disagrees, Of returns [catalog.ErrRescaling].
+// catalog disagrees, Of returns [ErrRescaling].
 func (l *Lineages) Of(ctx context.Context, events string, partitions int32) (checkpoint.Lineage, error) {
 	version := topicVersion{events, l.ids.LastID(events), partitions}
 	l.mu.Lock()
@@ -50,13 +50,13 @@ func (l *Lineages) Of(ctx context.Context, events string, partitions int32) (che
 		return cached, nil
 	}
 
-	lineage, err := catalog.ReadLineage(ctx, l.client, events)
+	lineage, err := ReadLineage(ctx, l.client, events)
 	if err != nil {
 		return nil, err
 	}
 	if len(lineage) > 0 && lineage.Partitions() != partitions {
 		return nil, fmt.Errorf("this process sees %d partitions of topic %s instead of %d, so %w",
-			partitions, events, lineage.Partitions(), catalog.ErrRescaling)
+			partitions, events, lineage.Partitions(), ErrRescaling)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,11 +81,11 @@ func (l *Lineages) EachInherited(ctx context.Context, p client.Partition, each f
 	if offsets > 0 {
 		l.log.Info().Stringer("partition", p).Int64("offsets", offsets).Msg("restoring the events from before a rescale")
 	}
-	return catalog.EachInherited(ctx, l.client, lineage, p, each)
+	return EachInherited(ctx, l.client, lineage, p, each)
 }
 
 // IsRescaledEntity reports whether a topic of events is known to have been rescaled.
 func (l *Lineages) IsRescaledEntity(ctx context.Context, events string) bool {
 	lineage, err := l.Of(ctx, events, l.topics.Layout().Partitions[events])
-	return len(lineage) > 0 || errors.Is(err, catalog.ErrRescaling) // the tasks will report any other error
+	return len(lineage) > 0 || errors.Is(err, ErrRescaling) // the tasks will report any other error
 }
