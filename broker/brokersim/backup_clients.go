@@ -184,7 +184,7 @@ func (c *Cluster) useVault(w *orderedWriter) {
 			person := fmt.Sprint("person ", c.s.now)
 			key := &write{sent: c.s.now}
 			h.keys[person] = key
-			w.write(vaultPartition, []byte("key/0/"+person), secretOf(person), record.Header{Key: entityinfo.HeaderSecret})
+			w.write(vaultPartition, []byte(entityinfo.KeyOfSecret(entityinfo.VaultKey, "0", person)), secretOf(person), record.Header{Key: entityinfo.HeaderSecret})
 			key.acknowledge(c.s.now)
 			people = append(people, person)
 			continue
@@ -196,6 +196,6 @@ func (c *Cluster) useVault(w *orderedWriter) {
 		w.write(vaultPartition, []byte(entityinfo.VaultErased+e.person), []byte("true"))
 		e.acknowledge(c.s.now)
 		c.stats.PeopleErased++
-		w.write(vaultPartition, []byte("key/0/"+e.person), nil)
+		w.write(vaultPartition, []byte(entityinfo.KeyOfSecret(entityinfo.VaultKey, "0", e.person)), nil)
 	}
 }

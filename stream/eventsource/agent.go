@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -18,8 +17,7 @@ import (
 // agent does a task's background work: it fires timeouts, retries parked messages and makes calls. It implements
 // [plan.Agent].
 //
-// All pending work is kept in one permanent store. The store's keys are tab-separated strings (names can't contain
-// tabs):
+// All pending work is kept in one permanent store. Its keys have these parts (see [entityinfo.RowKey]):
 //
 //	timeout  key   name             a pendingRow
 //	parked   key   number           a pendingRow
@@ -68,27 +66,7 @@ type agent struct {
 }
 
 // pendingRow is a timeout, a parked message or a call.
-type pendingRow struct {
-	Message message `json:"message"`
-	// Due is when the timeout will fire, or when the call will next be attempted.
-	Due time.Time `json:"due,omitzero"`
-	// Deadline preserves a timeout's original Due if the timeout was postponed to give a saga's commands and calls time
-	// to run. See steps.go.
-	Deadline time.Time `json:"deadline,omitzero"`
-	// Steps lists the commands, events and calls that must run before this timeout may fire. The timeout will fire no
-	// sooner than AtLeastMS after the last of them.
-	Steps     []step `json:"steps,omitempty"`
-	AtLeastMS int64  `json:"at_least_ms,omitempty"`
-	// Ticks holds the messages that tell waiting timeouts that this call has run (see steps.go). They are sent when the
-	// first attempt ends or has run for TickAfterMS. Ticked records that they were sent.
-	Ticks       []message `json:"ticks,omitempty"`
-	TickAfterMS int64     `json:"tick_after_ms,omitempty"`
-	Ticked      bool      `json:"ticked,omitempty"`
-	// Since is when the parked message arrived, or when the call's first failed attempt began.
-	Since    time.Time `json:"since,omitzero"`
-	Attempts int       `json:"attempts,omitempty"`
-	Error    string    `json:"error,omitempty"`
-}
+type pendingRow entityinfo.PendingRow[message]
 
 // pendingStore declares the store for timeouts, calls and parked messages.
 func (op *operator) pendingStore() *encoded.Store {
@@ -115,8 +93,6 @@ func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.AgentContext
 	}
 	return a, a.openCalls()
 }
-
-func rowKey(parts ...string) string { return strings.Join(parts, "\t") }
 
 // sortable pads n with zeros, so that string order matches numeric order.
 func sortable(n int64) string { return fmt.Sprintf("%016d", n) }
@@ -148,13 +124,14 @@ func (a *agent) put(key string, row any) error {
 
 func (a *agent) delete(key string) error { return a.store.Delete([]byte(key), a.ctx.WallTime()) }
 
-// each calls f, in key order, for every row under prefix. f receives the row key split at its tabs, and must not
-// modify the store.
-func (a *agent) each(prefix string, f func(parts []string, row *pendingRow)) (err error) {
-	scanErr := a.store.Scan([]byte(prefix+"\t"), []byte(prefix+"\n"), false, func(key, encoded []byte) bool {
+// each calls f, in key order, for every row under prefix. f must not modify the store.
+func (a *agent) each(prefix string, f func(key, name string, row *pendingRow)) (err error) {
+	from, to := entityinfo.RowsUnder(prefix)
+	scanErr := a.store.Scan(from, to, false, func(rowKey, encoded []byte) bool {
 		row := &pendingRow{}
-		if err = a.decodeRow(string(key), encoded, row); err == nil {
-			f(strings.Split(string(key), "\t"), row)
+		if err = a.decodeRow(string(rowKey), encoded, row); err == nil {
+			_, key, name := entityinfo.SplitPendingKey(rowKey)
+			f(key, name, row)
 		}
 		return err == nil
 	})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // calling is the part of an [agent] that calls external systems.
@@ -57,10 +58,10 @@ const (
 	maxAbandoned = 1000
 )
 
-func callKey(key, id string) string { return rowKey("call", key, id) }
+func callKey(key, id string) string { return entityinfo.RowKey(entityinfo.CallRow, key, id) }
 
 func (a *agent) openCalls() error {
-	return a.each("call", func(_ []string, row *pendingRow) {
+	return a.each(entityinfo.CallRow, func(_, _ string, row *pendingRow) {
 		a.lane(row.Message.Type)
 		a.countCall(row, 1)
 	})
@@ -70,7 +71,7 @@ func (a *agent) lane(name string) *lane {
 	at := slices.IndexFunc(a.lanes, func(l *lane) bool { return l.name == name })
 	if at < 0 {
 		at = len(a.lanes)
-		a.lanes = append(a.lanes, &lane{index: newIndex(rowKey("attempt", name)), name: name, handler: a.def.handlers[route{kind: kindResult, name: name}]})
+		a.lanes = append(a.lanes, &lane{index: newIndex(entityinfo.RowKey("attempt", name)), name: name, handler: a.def.handlers[route{kind: kindResult, name: name}]})
 	}
 	return a.lanes[at]
 }

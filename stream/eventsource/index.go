@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // never is the due time reported for an empty index.
@@ -30,17 +32,20 @@ type entry struct {
 const headEntries = 256
 
 func newIndex(prefix string) index {
-	return index{prefix: prefix, bound: prefix + "\t", hidden: map[string]bool{}}
+	return index{prefix: prefix, bound: prefix + entityinfo.KeySeparator, hidden: map[string]bool{}}
 }
 
-func (x *index) keyOf(e entry) string { return rowKey(x.prefix, sortable(e.due), e.key, e.name) }
+func (x *index) keyOf(e entry) string {
+	return entityinfo.RowKey(x.prefix, sortable(e.due), e.key, e.name)
+}
 
 // first returns the earliest entry that is not hidden. Its time is [never] if there is none.
 func (x *index) first(a *agent) (entry, error) {
 	if len(x.head) == 0 && x.bound != "" {
 		from := x.bound
+		_, to := entityinfo.RowsUnder(x.prefix)
 		x.bound = "" // an empty bound means that head covers all rows
-		err := a.store.Scan([]byte(from), []byte(x.prefix+"\n"), false, func(key, _ []byte) bool {
+		err := a.store.Scan([]byte(from), to, false, func(key, _ []byte) bool {
 			if len(x.head) == headEntries {
 				x.bound = string(key)
 			} else if !x.hidden[string(key)] {
@@ -55,8 +60,8 @@ func (x *index) first(a *agent) (entry, error) {
 	if len(x.head) == 0 {
 		return entry{due: never}, nil
 	}
-	due, rest, _ := strings.Cut(x.head[0][len(x.prefix)+1:], "\t")
-	key, name, _ := strings.Cut(rest, "\t")
+	due, rest, _ := strings.Cut(x.head[0][len(x.prefix)+1:], entityinfo.KeySeparator)
+	key, name, _ := strings.Cut(rest, entityinfo.KeySeparator)
 	ms, err := strconv.ParseInt(due, 10, 64)
 	return entry{ms, key, name}, err
 }

@@ -143,8 +143,8 @@ func (m *message) check(key string) error {
 		return fmt.Errorf("a caller cannot send a message of the kind %.100q", m.Kind)
 	case len(m.Data) > maxCommandBytes && m.Kind == kindCommand:
 		return fmt.Errorf("the command has %d bytes: use at most %d", len(m.Data), maxCommandBytes)
-	case m.Entity == "" && strings.HasPrefix(m.ID, ownIDPrefix):
-		return fmt.Errorf("the id begins with %q, which is reserved for sagas: use another one", ownIDPrefix)
+	case m.Entity == "" && strings.HasPrefix(m.ID, entityinfo.OwnIDPrefix):
+		return fmt.Errorf("the id begins with %q, which is reserved for sagas: use another one", entityinfo.OwnIDPrefix)
 	case m.Key != "" && m.Kind != kindOutcome: // outcomes are exempt, because they may be reporting an invalid key
 		if err := checkName("sender", m.Key); err != nil {
 			return err
@@ -162,11 +162,7 @@ func (m *message) route() route {
 	return r
 }
 
-// ownIDPrefix is reserved for the IDs of timeouts and of messages between entities. Those IDs are predictable. If a
-// caller could use one first, the entity would mistake the real message for a duplicate.
-const ownIDPrefix = "leat:"
-
-func ownID(parts ...string) string { return ownIDPrefix + digest(parts...) }
+func ownID(parts ...string) string { return entityinfo.OwnIDPrefix + digest(parts...) }
 
 // fingerprint hashes the message's kind, type, expected version and raw data.
 func (m *message) fingerprint() string {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -39,13 +38,13 @@ func storedMessage(key string, m *message, since time.Time, reason string) Store
 // Parked returns all parked messages, ordered by key and then by arrival. See [ErrParked]. It reads the
 // <entity>-pending topic, so it works even while the app is stopped.
 func (c *Client[S]) Parked(ctx context.Context) ([]StoredMessage, error) {
-	return c.conn.pending(ctx, "parked")
+	return c.conn.pending(ctx, entityinfo.ParkedRow)
 }
 
 // FailingCalls returns the calls that have failed at least once and will be retried. It works even while the app is
 // stopped.
 func (c *Client[S]) FailingCalls(ctx context.Context) ([]StoredMessage, error) {
-	calls, err := c.conn.pending(ctx, "call")
+	calls, err := c.conn.pending(ctx, entityinfo.CallRow)
 	return slices.DeleteFunc(calls, func(m StoredMessage) bool { return m.Error == "" }), err
 }
 
@@ -66,19 +65,19 @@ func (c *Client[S]) Discard(ctx context.Context, key, id string) error {
 	return cmp.Or(err, a.Error.err())
 }
 
-func (c *connection) pending(ctx context.Context, prefix string) (list []StoredMessage, err error) {
+func (c *connection) pending(ctx context.Context, wanted string) (list []StoredMessage, err error) {
 	// A rescale writes a tombstone for each moved row in the row's previous partition. readAll delivers that tombstone
 	// before the copy in the new partition, so the moved row isn't lost here.
 	rows := map[string]StoredMessage{}
 	err = c.readAll(ctx, entityinfo.Pending.Of(c.def.name), func(r *plan.Record) error {
-		parts := strings.Split(string(r.Key), "\t")
+		kind, key, _ := entityinfo.SplitPendingKey(r.Key)
 		delete(rows, string(r.Key))
-		if parts[0] != prefix || len(parts) != 3 || r.Value == nil {
+		if kind != wanted || r.Value == nil {
 			return nil
 		}
 		var row pendingRow
 		err := json.Unmarshal(r.Value, &row)
-		rows[string(r.Key)] = storedMessage(parts[1], &row.Message, row.Since, row.Error)
+		rows[string(r.Key)] = storedMessage(key, &row.Message, row.Since, row.Error)
 		return err
 	})
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
@@ -94,7 +93,7 @@ func (c *connection) refused(ctx context.Context) (list []StoredMessage, err err
 		if !bytes.Contains(r.Value, []byte(`"refused":`)) || json.Unmarshal(r.Value, &row) != nil || row.Refused == nil || row.Error == nil {
 			return nil
 		}
-		if id := rowKey(row.Refused.Key, row.Refused.Message.ID, row.Fingerprint); !seen[id] {
+		if id := entityinfo.RowKey(row.Refused.Key, row.Refused.Message.ID, row.Fingerprint); !seen[id] {
 			seen[id] = true
 			list = append(list, storedMessage(row.Refused.Key, &row.Refused.Message, row.Refused.Since, row.Error.err().Error()))
 		}

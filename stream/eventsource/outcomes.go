@@ -46,12 +46,9 @@ type outcomes struct {
 
 // outcome is a command's stored result. It only counts the events, which can be read from the history store.
 type outcome struct {
-	Fingerprint string   `json:"command"`
-	Version     int64    `json:"version"`
-	Events      int64    `json:"events,omitempty"`
-	Error       *refusal `json:"error,omitempty"`
-	// Imported is set if an import has derived the row from events. Events don't hold their command, so there is no fingerprint.
-	Imported bool `json:"imported,omitempty"`
+	Fingerprint string `json:"command"`
+	entityinfo.Outcome
+	Error *refusal `json:"error,omitempty"`
 	// Unclear marks a command that was only refused temporarily and may be retried. If it is set, the other fields are
 	// empty.
 	Unclear *unclearRecord `json:"unclear,omitempty"`
@@ -93,7 +90,7 @@ func (h *handling) findOutcome() (*outcome, error) {
 	if err != nil {
 		return nil, err
 	}
-	row, found, err := store.Get(nil, []byte(rowKey(h.key, h.message.ID)))
+	row, found, err := store.Get(nil, entityinfo.AppendOutcomeKey(nil, h.key, h.message.ID))
 	if err != nil || !found {
 		return first, err
 	}
@@ -114,7 +111,7 @@ func (h *handling) keepOutcome(first outcome) error {
 		return err
 	}
 	row, err := json.Marshal(&first)
-	return cmp.Or(err, store.Put([]byte(rowKey(h.key, h.message.ID)), row, h.remember.now))
+	return cmp.Or(err, store.Put(entityinfo.AppendOutcomeKey(nil, h.key, h.message.ID), row, h.remember.now))
 }
 
 // metadataKey identifies the row that holds the two generations' start times, 8 bytes each.
@@ -170,7 +167,7 @@ func (o *outcomes) advance(sent time.Time, remember time.Duration) error {
 }
 
 func outcomeKey(generation int64, key, id string) []byte {
-	return append(append(append(statekey.WindowKey(make([]byte, 0, 9+len(key)+len(id)), generation, nil), key...), '\t'), id...)
+	return entityinfo.AppendOutcomeKey(statekey.WindowKey(make([]byte, 0, 9+len(key)+len(id)), generation, nil), key, id)
 }
 
 // find returns the outcome of a command, or nil. It looks in both generations.

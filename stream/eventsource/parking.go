@@ -56,14 +56,15 @@ type parkedKey struct {
 
 const firstParkedPause, longestParkedPause = time.Second, time.Minute
 
-func parkedRowKey(key string, number int64) string { return rowKey("parked", key, sortable(number)) }
+func parkedRowKey(key string, number int64) string {
+	return entityinfo.RowKey(entityinfo.ParkedRow, key, sortable(number))
+}
 
 func (a *agent) openParking() error {
 	a.parked = map[string]*parkedKey{}
 	a.retryAt = never
-	return a.each("parked", func(parts []string, row *pendingRow) {
-		key := parts[1]
-		number, _ := strconv.ParseInt(parts[2], 10, 64)
+	return a.each(entityinfo.ParkedRow, func(key, name string, row *pendingRow) {
+		number, _ := strconv.ParseInt(name, 10, 64)
 		if a.parked[key] == nil {
 			a.parked[key] = &parkedKey{first: number, reason: row.Error}
 			a.retryBy(key, 0)
@@ -187,8 +188,8 @@ func (h *handling) resume(k *parkedKey, row *pendingRow) error {
 func (h *handling) discard() error {
 	found, err := h.discardCall()
 	rows := map[int64]*pendingRow{} // a stream may have sent the same ID more than once
-	err = cmp.Or(err, h.each(rowKey("parked", h.key), func(parts []string, row *pendingRow) {
-		number, _ := strconv.ParseInt(parts[2], 10, 64)
+	err = cmp.Or(err, h.each(entityinfo.RowKey(entityinfo.ParkedRow, h.key), func(_, name string, row *pendingRow) {
+		number, _ := strconv.ParseInt(name, 10, 64)
 		if row.Message.ID == h.message.ID {
 			rows[number] = row
 		}

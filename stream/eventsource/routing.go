@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -16,9 +17,9 @@ func (op *operator) routeRows() {
 	op.pending.RoutedBy(keyFormat, ownerOfPending)
 }
 
-// rowKeyPart returns one of the parts that [rowKey] has joined, or nil if that part is empty or missing.
+// rowKeyPart returns one of the parts that [entityinfo.RowKey] has joined, or nil if that part is empty or missing.
 func rowKeyPart(row []byte, index int) []byte {
-	parts := bytes.Split(row, []byte("\t"))
+	parts := bytes.Split(row, []byte(entityinfo.KeySeparator))
 	if index >= len(parts) || len(parts[index]) == 0 {
 		return nil
 	}

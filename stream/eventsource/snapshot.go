@@ -25,6 +25,9 @@ import (
 //     again, starting from the backup. See [snapshot.lend].
 //
 // Nothing can keep an impure event handler from drifting, but the [audit] detects it.
+//
+// A snapshot is stored as an [entityinfo.Snapshot]. But the manifest describes the store by the exported fields below, so
+// the deploy check would refuse a new one.
 type snapshot struct {
 	// Model identifies the code that computed the state. It combines the entity's Version option, the state type's fields
 	// and the event upgrades.
@@ -48,16 +51,6 @@ type backup struct {
 	version int64
 	time    time.Time
 	state   json.RawMessage
-}
-
-// storedSnapshot is a snapshot's JSON. It is a separate type because the deploy check would refuse a new exported
-// field in snapshot.
-type storedSnapshot struct {
-	snapshot
-	Epoch int64 `json:"epoch"`
-	// Exact is set if the state survives JSON. Otherwise the state is stored only for the console. Leat 0.1 didn't check
-	// its states, so they are all folded again on first use.
-	Exact bool `json:"exact,omitzero"`
 }
 
 // snapshotSerde encodes snapshots. A snapshot with a different Model decodes as empty, which causes the state to be
@@ -89,21 +82,18 @@ func (s snapshotSerde) Append(dst []byte, v *snapshot) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	fields := snapshot{Model: s.model, Version: v.Version, Time: v.Time, State: encoded.json}
-	return appendJSON(dst, &storedSnapshot{snapshot: fields, Epoch: v.epoch, Exact: encoded.loss == ""})
+	return appendJSON(dst, &entityinfo.Snapshot{Model: s.model, Version: v.Version, Time: v.Time, State: encoded.json, Epoch: v.epoch, Exact: encoded.loss == ""})
 }
 
 func (s snapshotSerde) Decode(src []byte) (*snapshot, error) {
-	data := json.RawMessage("null") // the decoder leaves data alone if the state is null
-	stored := &storedSnapshot{snapshot: snapshot{State: &data}}
-	if err := json.Unmarshal(src, stored); err != nil || stored.Model != s.model {
+	stored := entityinfo.Snapshot{State: json.RawMessage("null")}
+	if err := json.Unmarshal(src, &stored); err != nil || stored.Model != s.model {
 		return &snapshot{stale: true}, nil
 	}
-	v := &stored.snapshot
-	v.epoch = stored.Epoch
-	v.stale = true
+	// The pointer to the JSON tells [handling.auditRefold] that the state comes from the store.
+	v := &snapshot{Model: stored.Model, Version: stored.Version, Time: stored.Time, State: &stored.State, epoch: stored.Epoch, stale: true}
 	if stored.Exact {
-		v.backup = backup{v.Version, v.Time, data}
+		v.backup = backup{v.Version, v.Time, stored.State}
 	}
 	return v, nil
 }

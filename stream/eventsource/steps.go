@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"slices"
 	"time"
+
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // A saga usually takes a step, such as sending a command, and sets a timeout in case nothing comes of it. Suppose
@@ -28,21 +30,13 @@ import (
 //   - For a call, the saga sends itself the tick when the first attempt ends. A hanging call must not disable the
 //     timeout, so the tick is sent anyway once the attempt has run for wait/4.
 
-// step is an action that must run before a timeout may fire: either a message to an entity key, or a call.
-type step struct {
-	Entity string `json:"entity,omitempty"`
-	Key    string `json:"key,omitempty"`
-	// Call is the call's ID.
-	Call string `json:"call,omitempty"`
-}
-
-func (s step) id() string { return digest(s.Entity, s.Key, s.Call) }
+func stepID(s entityinfo.Step) string { return digest(s.Entity, s.Key, s.Call) }
 
 // maxSteps limits the steps that a timeout waits for, because each one costs two ticks per timeout.
 const maxSteps = 8
 
 // stepsOf returns up to maxSteps distinct steps from a decision's effects.
-func (h *handling) stepsOf(effects []effect) (steps []step) {
+func (h *handling) stepsOf(effects []effect) (steps []entityinfo.Step) {
 	for _, e := range effects {
 		if s, ok := h.asStep(e); ok && len(steps) < maxSteps && !slices.Contains(steps, s) {
 			steps = append(steps, s)
@@ -51,19 +45,19 @@ func (h *handling) stepsOf(effects []effect) (steps []step) {
 	return steps
 }
 
-func (h *handling) asStep(e effect) (step, bool) {
+func (h *handling) asStep(e effect) (entityinfo.Step, bool) {
 	switch v := e.value.(type) {
 	case Sent:
 		if e.message.Kind == kindOutcome { // the command was invalid, so the step is the error outcome that the saga sends itself
-			return step{Entity: h.def.name, Key: h.key}, true
+			return entityinfo.Step{Entity: h.def.name, Key: h.key}, true
 		}
-		return step{Entity: h.def.targets[reflect.TypeOf(v.Command)].name, Key: v.Key}, true
+		return entityinfo.Step{Entity: h.def.targets[reflect.TypeOf(v.Command)].name, Key: v.Key}, true
 	case delivery: // an entity that only listens, such as an audit log, is not worth waiting for
-		return step{Entity: v.entity, Key: v.key}, h.exchangesWith(v.entity)
+		return entityinfo.Step{Entity: v.entity, Key: v.key}, h.exchangesWith(v.entity)
 	case Called:
-		return step{Call: e.message.ID}, true
+		return entityinfo.Step{Call: e.message.ID}, true
 	}
-	return step{}, false
+	return entityinfo.Step{}, false
 }
 
 // exchangesWith reports whether this entity and another one can send messages to each other.
@@ -111,7 +105,7 @@ func (a *agent) requestTicks(key string, timeout *pendingRow) (err error) {
 		return a.send(a.def.name, key, message{Kind: kindTick, ID: timeout.Message.ID, Name: timeout.Message.Name})
 	}
 	for _, s := range timeout.Steps {
-		tick := message{Kind: kindTick, ID: timeout.Message.ID, Name: timeout.Message.Name, Cause: s.id()}
+		tick := message{Kind: kindTick, ID: timeout.Message.ID, Name: timeout.Message.Name, Cause: stepID(s)}
 		switch {
 		case s.Call != "":
 			err = a.attachTick(key, s.Call, tick, max(1, timeout.AtLeastMS/2))
@@ -213,7 +207,7 @@ func (a *agent) confirmStep(key string, tick *message, appended time.Time) error
 	if err != nil || row == nil || row.Message.ID != tick.ID || !row.awaitsSteps() {
 		return err
 	}
-	row.Steps = slices.DeleteFunc(row.Steps, func(s step) bool { return s.id() == tick.Cause })
+	row.Steps = slices.DeleteFunc(row.Steps, func(s entityinfo.Step) bool { return stepID(s) == tick.Cause })
 	if len(row.Steps) > 0 {
 		return a.put(timeoutKey(key, tick.Name), row)
 	}

@@ -21,7 +21,7 @@ func (d *Decision) CancelNamed(name string) {
 	d.add(effect{value: Cancelled{Name: name}, message: message{Name: name}}, checkName("name of the timeout", name))
 }
 
-func timeoutKey(key, name string) string { return rowKey("timeout", key, name) }
+func timeoutKey(key, name string) string { return entityinfo.RowKey(entityinfo.TimeoutRow, key, name) }
 
 // setTimeout sets or replaces a timeout of the key.
 func (h *handling) setTimeout(wait time.Duration, m message) error {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // exportLine is a line in a vault's export. A line with a Vault field begins a copy, and the following lines hold that
@@ -34,7 +35,7 @@ func (k *keys) records() []plan.Record {
 	var erasures, secrets, uses []plan.Record
 	for id, p := range k.people {
 		if p.erased {
-			erasures = append(erasures, flagRecord(erasedPrefix+id))
+			erasures = append(erasures, flagRecord(entityinfo.VaultErased+id))
 		} else {
 			secrets = append(secrets, keyRecord(p.records[0], p.secret))
 		}
@@ -119,7 +120,7 @@ func (c *copies) header(id string) exportLine {
 func merge(records ...[]plan.Record) (merged *keys, conflicts []string, err error) {
 	merged = newKeys()
 	all := slices.Concat(records...)
-	erasures := slices.DeleteFunc(slices.Clone(all), func(r plan.Record) bool { return !bytes.HasPrefix(r.Key, []byte(erasedPrefix)) })
+	erasures := slices.DeleteFunc(slices.Clone(all), func(r plan.Record) bool { return !bytes.HasPrefix(r.Key, []byte(entityinfo.VaultErased)) })
 	for _, r := range slices.Concat(erasures, all) {
 		if err := merged.apply(&r); err != nil {
 			return nil, nil, errNoExport

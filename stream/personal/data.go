@@ -12,6 +12,8 @@ import (
 	"fmt"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 )
 
 // Data is an encrypted value of type T that belongs to a person. Use it for fields in commands, events and states.
@@ -48,7 +50,7 @@ func (d *Data[T]) UnmarshalText(text []byte) error {
 }
 
 const (
-	prefix = "sealed1."
+	prefix = entityinfo.SealedPrefix
 	// secretSize is the size of a person's secret in bytes.
 	secretSize = 32
 	// The standard AES-GCM nonce and tag sizes.

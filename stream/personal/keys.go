@@ -29,15 +29,11 @@ import (
 //
 // A single record per person, deleted by a tombstone, wouldn't be enough. An erased person would look like a person
 // whose key was lost, and a late retry would create a new key and store the data again.
-const (
-	keyPrefix    = "key/"
-	erasedPrefix = entityinfo.VaultErased
-)
 
 func newKeyRecord(person string) plan.Record {
 	var s secret
 	rand.Read(s[:])
-	return keyRecord(keyPrefix+rand.Text()+"/"+person, s)
+	return keyRecord(entityinfo.KeyOfSecret(entityinfo.VaultKey, rand.Text(), person), s)
 }
 
 func keyRecord(name string, s secret) plan.Record {
@@ -81,7 +77,7 @@ func (k *keys) apply(r *plan.Record) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	name := string(r.Key)
-	if id, ok := strings.CutPrefix(name, erasedPrefix); ok && r.Value != nil {
+	if id, ok := strings.CutPrefix(name, entityinfo.VaultErased); ok && r.Value != nil {
 		p := k.person(id)
 		k.discard(p.records...)
 		k.eraseUses(id)
@@ -95,12 +91,11 @@ func (k *keys) apply(r *plan.Record) error {
 	if strings.HasPrefix(name, entityinfo.VaultHeartbeat) {
 		return nil
 	}
-	if strings.HasPrefix(name, uniquePrefix) {
+	if strings.HasPrefix(name, entityinfo.VaultUnique) {
 		return k.applyUse(name, r.Value)
 	}
-	rest, isKey := strings.CutPrefix(name, keyPrefix)
-	_, id, _ := strings.Cut(rest, "/")
-	if !isKey || id == "" || len(r.Value) != secretSize {
+	id := entityinfo.OwnerOfSecret(name)
+	if !strings.HasPrefix(name, entityinfo.VaultKey) || id == "" || len(r.Value) != secretSize {
 		return errForeign
 	}
 	switch p := k.person(id); {

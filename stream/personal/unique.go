@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
@@ -61,10 +60,7 @@ func (v *Vault) KeyOf[T any](ctx context.Context, value T) (string, error) {
 //
 // A writer that loses the race retries. It first voids all records that disagree with the winner, since their writers
 // may have crashed. Tombstones wouldn't work here, because a vault that is disconnected for a long time can miss them.
-const (
-	uniquePrefix = "unique/"
-	voidValue    = "void"
-)
+const voidValue = "void"
 
 type valueHash [sha256.Size]byte
 
@@ -108,7 +104,7 @@ func (v *Vault) useKey(ctx context.Context, person string, value any) (string, e
 		if key == "" {
 			key = rand.Text()
 		}
-		name = uniquePrefix + rand.Text() + "/" + person
+		name = entityinfo.KeyOfSecret(entityinfo.VaultUnique, rand.Text(), person)
 		if err := v.topic.Append(ctx, append(records, newUseRecord(name, hash, key))...); err != nil {
 			return "", fmt.Errorf("personal: store the key of a value: %w", err)
 		}
@@ -151,7 +147,7 @@ func (k *keys) handOut(person string, hash valueHash, name string) string {
 
 // applyUse applies a record for a unique value. The caller holds the lock.
 func (k *keys) applyUse(name string, value []byte) error {
-	_, id, _ := strings.Cut(strings.TrimPrefix(name, uniquePrefix), "/")
+	id := entityinfo.OwnerOfSecret(name)
 	void := string(value) == voidValue
 	if id == "" || (!void && len(value) <= sha256.Size) {
 		return errForeign

@@ -51,7 +51,7 @@ func TestKeyOfUniqueValueIsErased(t *testing.T) {
 		return nil
 	}))
 	for name, stays := range left {
-		if stays && strings.HasPrefix(name, uniquePrefix) {
+		if stays && strings.HasPrefix(name, "unique/") {
 			t.Errorf("compaction will keep %s", name)
 		}
 	}
@@ -65,7 +65,7 @@ func TestKeyThatHasLostStaysOut(t *testing.T) {
 	config := inMemory(t)
 	v := open(t, config)
 	key := uniqueKey(t, v, "first", "a")
-	must(t, v.topic.Append(t.Context(), newUseRecord(uniquePrefix+"1/second", sha256.Sum256([]byte(`"a"`)), "another")))
+	must(t, v.topic.Append(t.Context(), newUseRecord("unique/1/second", sha256.Sum256([]byte(`"a"`)), "another")))
 	if got := uniqueKey(t, v, "third", "a"); got != key {
 		t.Fatalf("the third person gets %q, want %q", got, key)
 	}

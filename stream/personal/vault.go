@@ -214,7 +214,7 @@ func (v *Vault) Erase(ctx context.Context, person string) error {
 	if err := checkPerson(person); err != nil {
 		return err
 	}
-	err := v.topic.Append(ctx, flagRecord(erasedPrefix+person))
+	err := v.topic.Append(ctx, flagRecord(entityinfo.VaultErased+person))
 	if _, seen := v.keys.of(person); err == nil && !errors.Is(seen, ErrErased) {
 		err = &catalog.Loss{Original: catalog.VaultIn(v.name), Damage: catalog.Replaced}
 	}

@@ -308,7 +308,7 @@ func eraseFromDisk(t *testing.T, address, topicDir string, within time.Duration,
 	}
 	began := time.Now()
 	must(t, v.Erase(t.Context(), "ada"))
-	must(t, v.topic.Append(t.Context(), flagRecord(erasedPrefix+"bob")))
+	must(t, v.topic.Append(t.Context(), flagRecord("erased/bob")))
 	await.True(t, "the keys have left the files of the topic", func() bool {
 		time.Sleep(100 * time.Millisecond) // the files are large
 		return len(filesWith(t, topicDir, secrets[0])) == 0 && len(filesWith(t, topicDir, secrets[1])) == 0

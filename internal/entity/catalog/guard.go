@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
@@ -321,14 +320,14 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 	for _, t := range topics {
 		for _, p := range t.All() {
 			if _, err := ReadCommitted(ctx, g.Client, p, offsets.Processed(p), func(r *plan.Record) error {
-				var row struct{ Message json.RawMessage }
 				_, hasCaller := plan.FindHeader(r.Headers, plan.HeaderCall)
-				switch key := string(r.Key); {
+				switch kind, _, _ := entityinfo.SplitPendingKey(r.Key); {
 				case p.Topic == commands && !hasCaller:
 					check(fmt.Sprintf("%v at offset %d", p, r.Offset), r.Value)
-				case p.Topic == pending && !strings.HasPrefix(key, "parked\t"): // parked messages are already waiting for a fix
+				case p.Topic == pending && kind != entityinfo.ParkedRow: // parked messages are already waiting for a fix
+					var row entityinfo.PendingRow[json.RawMessage]
 					_ = json.Unmarshal(r.Value, &row) // a tombstone has no message
-					check(fmt.Sprintf("%v with the key %q", p, key), row.Message)
+					check(fmt.Sprintf("%v with the key %q", p, r.Key), row.Message)
 				}
 				return nil
 			}); err != nil {

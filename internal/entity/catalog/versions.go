@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"strings"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
@@ -42,22 +41,18 @@ func KnownVersions(ctx context.Context, c *client.Client, entity, app string) (m
 	}
 	known := map[string]int64{}
 	for name, t := range topics {
-		split := splitSnapshot
+		versionIn := snapshotVersion
 		if name == outcomes {
-			split = splitOutcome
+			versionIn = outcomeVersion
 		}
 		for _, p := range t.All() {
 			_, err := ReadCommitted(ctx, c, p, 0, func(r *plan.Record) error {
-				key, value := split(r)
-				if key == "" || len(value) == 0 {
-					return nil
-				}
-				var row struct{ Version int64 }
-				if err := json.Unmarshal(value, &row); err != nil {
+				key, version, err := versionIn(r)
+				if err != nil {
 					return fmt.Errorf("offset %d: %w", r.Offset, err)
 				}
-				if row.Version > known[key] {
-					known[key] = row.Version
+				if version > known[key] {
+					known[key] = version
 				}
 				return nil
 			})
@@ -97,18 +92,24 @@ func WrittenPartitions(ctx context.Context, c *client.Client, entity, app string
 	return written, err
 }
 
-// splitSnapshot returns a snapshot's entity key and JSON.
-func splitSnapshot(r *plan.Record) (key string, value []byte) {
-	return string(r.Key), r.Value[min(len(r.Value), statekey.TimestampSize):]
+// snapshotVersion returns the entity key and the version in a snapshot's record. The version is 0 for a tombstone.
+func snapshotVersion(r *plan.Record) (key string, version int64, err error) {
+	var row entityinfo.Snapshot
+	if len(r.Key) > 0 && len(r.Value) > statekey.TimestampSize {
+		err = json.Unmarshal(r.Value[statekey.TimestampSize:], &row)
+	}
+	return string(r.Key), row.Version, err
 }
 
-// splitOutcome returns an outcome's entity key and JSON. The key is "" for rows that belong to no key.
-func splitOutcome(r *plan.Record) (key string, value []byte) {
-	row, isRow := statekey.StoreKey(nil, state.Window, r.Key)
-	if !isRow {
-		return "", nil
+// outcomeVersion returns the entity key and the version in an outcome's record. The version is 0 for a tombstone, and
+// for rows that belong to no key.
+func outcomeVersion(r *plan.Record) (key string, version int64, err error) {
+	storeKey, _ := statekey.StoreKey(nil, state.Window, r.Key)
+	_, keyAndID, _ := statekey.SplitWindowKey(storeKey)
+	key, _, _ = entityinfo.SplitOutcomeKey(keyAndID)
+	var row entityinfo.Outcome
+	if key != "" && len(r.Value) > 0 {
+		err = json.Unmarshal(r.Value, &row)
 	}
-	_, keyAndID, _ := statekey.SplitWindowKey(row)
-	key, _, _ = strings.Cut(string(keyAndID), "\t")
-	return key, r.Value
+	return key, row.Version, err
 }

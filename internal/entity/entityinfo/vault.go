@@ -15,8 +15,19 @@ const VaultHeartbeat = "heartbeat/"
 // VaultErased is the key prefix of the record that marks a person as erased. The rest of the key is the person's ID.
 const VaultErased = "erased/"
 
-// OwnerOfSecret returns the person to whom a vault record with [HeaderSecret] belongs. The keys of these records have
-// the form <kind>/<random ID>/<person>.
+// These are the key prefixes of the records with [HeaderSecret]: a person's key, and a unique value that a person uses.
+const (
+	VaultKey    = "key/"
+	VaultUnique = "unique/"
+)
+
+// SealedPrefix begins the text of a value that a vault has encrypted.
+const SealedPrefix = "sealed1."
+
+// KeyOfSecret returns the key for a vault record with [HeaderSecret]. id is random, and contains no slash.
+func KeyOfSecret(prefix, id, person string) string { return prefix + id + "/" + person }
+
+// OwnerOfSecret returns the person in a result of [KeyOfSecret].
 func OwnerOfSecret(recordKey string) (person string) {
 	_, rest, _ := strings.Cut(recordKey, "/")
 	_, person, _ = strings.Cut(rest, "/")

@@ -115,7 +115,7 @@ type Outcome struct {
 }
 
 // sealed matches the ciphertext of a value from package personal, but not the person's ID that follows it.
-var sealed = regexp.MustCompile(`sealed1\.[\w-]+\.?`)
+var sealed = regexp.MustCompile(regexp.QuoteMeta(entityinfo.SealedPrefix) + `[\w-]+\.?`)
 
 // shown prepares text for display. It removes encrypted personal data and truncates the rest to about limit bytes.
 func shown(text string, limit int) string {
@@ -221,12 +221,7 @@ func ParseMessage(entity, key string, value []byte, correlation string) (Message
 
 // ParsePending reads a row of the store of timeouts, calls and parked messages.
 func ParsePending(key string, value []byte) Pending {
-	var row struct {
-		Message    storedMessage
-		Due, Since time.Time
-		Attempts   int
-		Error      string
-	}
+	var row entityinfo.PendingRow[storedMessage]
 	if err := json.Unmarshal(value, &row); err != nil {
 		row.Error = "its row is damaged: " + err.Error()
 	}
@@ -236,15 +231,5 @@ func ParsePending(key string, value []byte) Pending {
 	return Pending{identifier(key), row.Message.shown(), milliseconds(row.Due), milliseconds(row.Since), row.Attempts, shown(row.Error, dataBytes)}
 }
 
-// ParseState decodes a row from an entity's state store. model identifies the program that computed the state.
-func ParseState(value []byte) (state string, version int64, model string) {
-	var row struct {
-		Model   string
-		Version int64
-		State   json.RawMessage
-	}
-	if json.Unmarshal(value, &row) != nil {
-		return "", 0, ""
-	}
-	return shown(string(row.State), stateBytes), row.Version, row.Model
-}
+// ShownState prepares the JSON of a state for [EntityKey].
+func ShownState(state []byte) string { return shown(string(state), stateBytes) }

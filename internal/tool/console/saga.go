@@ -152,7 +152,7 @@ func stepsOf(messages []foundMessage, events []foundEvent, allMessages bool) []s
 	slices.SortStableFunc(events, func(a, b foundEvent) int { return cmp.Compare(a.Version, b.Version) })
 	for _, e := range events {
 		m := status.Message{ID: e.Command, Cause: e.Cause}
-		if allMessages && strings.HasPrefix(m.ID, "leat:") {
+		if allMessages && strings.HasPrefix(m.ID, entityinfo.OwnIDPrefix) {
 			m.Kind = "timeout"
 		}
 		s := step(e.place, e.Time, m)
@@ -194,7 +194,7 @@ func (d *sagaData) askKeys(ctx context.Context, r *request, a *app) (err error) 
 				}
 			}
 		}
-		if at.key == "" || strings.Contains(at.key, "\t") { // entities refuse such keys, so there is nothing to look up
+		if at.key == "" || strings.Contains(at.key, entityinfo.KeySeparator) { // entities refuse such keys, so there is nothing to look up
 			continue
 		}
 		key, failure := r.askEntity(ctx, a, at.entity, parameters)

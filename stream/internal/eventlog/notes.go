@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/rs/zerolog"
 
@@ -114,11 +113,11 @@ func (l *Log) countPending(ctx context.Context) (pendingWork, error) {
 			return pendingWork{}, fmt.Errorf("read %v: %w", p, err)
 		}
 		for key := range rows {
-			kind, _, _ := strings.Cut(key, "\t")
+			kind, _, _ := entityinfo.SplitPendingKey([]byte(key))
 			counts[kind]++
 		}
 	}
-	return pendingWork{Timeouts: counts["timeout"], Calls: counts["call"], Parked: counts["parked"], TopicID: plantopic.TopicID(topic.ID)}, nil
+	return pendingWork{Timeouts: counts[entityinfo.TimeoutRow], Calls: counts[entityinfo.CallRow], Parked: counts[entityinfo.ParkedRow], TopicID: plantopic.TopicID(topic.ID)}, nil
 }
 
 // checkNote returns an error if a note is damaged, or if it shows that the import would lose pending work. It

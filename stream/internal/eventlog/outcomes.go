@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
@@ -24,14 +23,6 @@ import (
 
 func (l *Log) decidedTopic() string { return entityinfo.Decided.Of(l.Entity.Name) }
 
-// outcome is the part of a row in the decided topic that can be derived from events.
-type outcome struct {
-	// Version is the key's version after the command, and Events is the number of events that the command recorded.
-	Version  int64 `json:"version"`
-	Events   int64 `json:"events,omitempty"`
-	Imported bool  `json:"imported,omitempty"`
-}
-
 // decidedCommand is a row in the decided topic.
 type decidedCommand struct {
 	Key     string          `json:"key"`
@@ -39,9 +30,9 @@ type decidedCommand struct {
 	Outcome json.RawMessage `json:"outcome"`
 }
 
-func (c decidedCommand) rowKey() string { return c.Key + "\t" + c.ID }
+func (c decidedCommand) rowKey() []byte { return entityinfo.AppendOutcomeKey(nil, c.Key, c.ID) }
 
-func (c decidedCommand) decode() (o outcome, err error) {
+func (c decidedCommand) decode() (o entityinfo.Outcome, err error) {
 	if err := json.Unmarshal(c.Outcome, &o); err != nil {
 		return o, fmt.Errorf("the outcome of command %.100q for key %.100q is damaged: %w", c.ID, c.Key, err)
 	}
@@ -49,7 +40,7 @@ func (c decidedCommand) decode() (o outcome, err error) {
 }
 
 // eachDecided passes the rows in the decided topic to a function. The topic need not exist.
-func (l *Log) eachDecided(ctx context.Context, each func(decidedCommand, outcome) error) error {
+func (l *Log) eachDecided(ctx context.Context, each func(decidedCommand, entityinfo.Outcome) error) error {
 	topics, err := l.Client.Topics(ctx, l.decidedTopic())
 	if err != nil || topics[l.decidedTopic()] == nil {
 		return err
@@ -57,7 +48,7 @@ func (l *Log) eachDecided(ctx context.Context, each func(decidedCommand, outcome
 	partitions := topics[l.decidedTopic()].All()
 	for _, p := range partitions {
 		if err := offline.EachRecord(ctx, l.Client, p, 0, offline.ToEnd, func(r *plan.Record) error {
-			key, id, isRow := strings.Cut(string(r.Key), "\t")
+			key, id, isRow := entityinfo.SplitOutcomeKey(r.Key)
 			if !isRow || r.Value == nil {
 				return nil
 			}
@@ -76,7 +67,7 @@ func (l *Log) eachDecided(ctx context.Context, each func(decidedCommand, outcome
 
 // exportOutcomes writes a note for each stream command that recorded no event.
 func (l *Log) exportOutcomes(ctx context.Context, to io.Writer) error {
-	return l.eachDecided(ctx, func(command decidedCommand, o outcome) error {
+	return l.eachDecided(ctx, func(command decidedCommand, o entityinfo.Outcome) error {
 		if o.Events > 0 {
 			return nil
 		}
@@ -90,18 +81,18 @@ type outcomeWriter struct {
 	to         *offline.Writer
 	partitions int32
 	// known holds the rows that are already in the topic, keyed by a hash of the row key.
-	known map[uint64]outcome
+	known map[uint64]entityinfo.Outcome
 }
 
 func (im *importing) newOutcomeWriter(ctx context.Context, to *offline.Writer, partitions int32) (*outcomeWriter, error) {
-	w := &outcomeWriter{importing: im, to: to, partitions: partitions, known: map[uint64]outcome{}}
-	return w, im.eachDecided(ctx, func(command decidedCommand, o outcome) error {
+	w := &outcomeWriter{importing: im, to: to, partitions: partitions, known: map[uint64]entityinfo.Outcome{}}
+	return w, im.eachDecided(ctx, func(command decidedCommand, o entityinfo.Outcome) error {
 		w.known[w.hash(command)] = o
 		return nil
 	})
 }
 
-func (w *outcomeWriter) hash(c decidedCommand) uint64 { return maphash.String(w.seed, c.rowKey()) }
+func (w *outcomeWriter) hash(c decidedCommand) uint64 { return maphash.Bytes(w.seed, c.rowKey()) }
 
 // addEvent makes an event part of its command's outcome. isNew is false if the event was stored before this import.
 func (w *outcomeWriter) addEvent(ctx context.Context, e entityinfo.EncodedEvent, isNew bool) (err error) {
@@ -111,7 +102,7 @@ func (w *outcomeWriter) addEvent(ctx context.Context, e entityinfo.EncodedEvent,
 	if e.Command == "" || isCovered {
 		return nil
 	}
-	next := outcome{Version: e.Version, Events: 1, Imported: true}
+	next := entityinfo.Outcome{Version: e.Version, Events: 1, Imported: true}
 	if previous.Version == e.Version-1 {
 		next.Events += previous.Events
 	}
@@ -133,7 +124,7 @@ func (w *outcomeWriter) addNoted(ctx context.Context, command decidedCommand) er
 
 // put writes a row, and ends the transaction if it is full.
 func (w *outcomeWriter) put(ctx context.Context, command decidedCommand) error {
-	r := &plan.Record{Key: []byte(command.rowKey()), Value: command.Outcome, Timestamp: time.Now().UnixMilli()}
+	r := &plan.Record{Key: command.rowKey(), Value: command.Outcome, Timestamp: time.Now().UnixMilli()}
 	partition := client.PartitionOf([]byte(command.Key), w.partitions)
 	if err := w.to.Write(ctx, w.decidedTopic(), r, r.Value, partition); err != nil || !w.to.IsFullAfter(r) {
 		return err

@@ -52,14 +52,14 @@ func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out st
 		return out, fmt.Errorf("%w: the app has no entity %q", ErrNoStore, e.name)
 	case err != nil || before < 1:
 		return out, fmt.Errorf("%w: before is %q: use a version", errParameter, parameters.Get("before"))
-	case strings.Contains(key, "\t"): // row keys use tabs as separators
+	case strings.Contains(key, entityinfo.KeySeparator):
 		return out, fmt.Errorf("%w: the key of an entity cannot contain a tab", errParameter)
 	case len(parameters["id"]) > status.ListedOutcomes:
 		return out, fmt.Errorf("%w: ask for at most %d ids", errParameter, status.ListedOutcomes)
 	case key == "":
-		out.Parked, err = e.keysWith(ctx, "parked")
+		out.Parked, err = e.keysWith(ctx, entityinfo.ParkedRow)
 		if err == nil {
-			out.Calls, err = e.keysWith(ctx, "call")
+			out.Calls, err = e.keysWith(ctx, entityinfo.CallRow)
 		}
 		return out, err
 	}
@@ -105,43 +105,38 @@ func (e entityReader) readEvents(ctx context.Context, partition int32, key strin
 }
 
 func (e entityReader) readState(ctx context.Context, partition int32, key string, out *status.EntityKey) error {
-	rows, err := e.rows(ctx, entityinfo.States, partition, Request{From: []byte(key), To: []byte(key + "\x00"), Limit: 1})
+	rows, err := e.rows(ctx, entityinfo.States, partition, onlyRow(key))
 	if len(rows) == 0 || len(rows[0].Value) < statekey.TimestampSize {
 		return err
 	}
 	value := rows[0].Value[statekey.TimestampSize:]
-	if isCurrent, err := e.isFromCurrentEpoch(ctx, partition, value); !isCurrent || err != nil {
+	rows, err = e.rows(ctx, entityinfo.Pending, partition, onlyRow(entityinfo.EpochKey))
+	if err != nil || len(rows) == 0 {
+		return err
+	}
+	var current entityinfo.Epoch
+	var stored entityinfo.Snapshot
+	if err := cmp.Or(json.Unmarshal(rows[0].Value, &current), json.Unmarshal(value, &stored)); err != nil {
 		return err
 	}
 	format := e.sub.RowFormat(entityinfo.States.Of(e.name))
-	// Show the state only if the current code computed it. The serde decodes any other snapshot as empty, so look for the
-	// stored model in the decoded text.
-	if text, version, model := status.ParseState(value); format.Value != nil && strings.Contains(format.Value(value), strconv.Quote(model)) {
-		out.State = text
-		out.StateVersion = version
+	// Show the state only if the entity would use it: it must be from the current epoch, and the current code must have
+	// computed it. The serde decodes any other code's snapshot as empty, so look for the stored model in the decoded text.
+	if stored.Epoch == current.Number && format.Value != nil && strings.Contains(format.Value(value), strconv.Quote(stored.Model)) {
+		out.State = status.ShownState(stored.State)
+		out.StateVersion = stored.Version
 	}
 	return nil
 }
 
-// isFromCurrentEpoch reports whether the entity would use a stored state, see [entityinfo.Epoch].
-func (e entityReader) isFromCurrentEpoch(ctx context.Context, partition int32, encoded []byte) (bool, error) {
-	key := entityinfo.EpochKey
-	rows, err := e.rows(ctx, entityinfo.Pending, partition, Request{From: []byte(key), To: []byte(key + "\x00"), Limit: 1})
-	if err != nil || len(rows) == 0 {
-		return false, err
-	}
-	var current entityinfo.Epoch
-	var stored struct{ Epoch int64 }
-	if err := cmp.Or(json.Unmarshal(rows[0].Value, &current), json.Unmarshal(encoded, &stored)); err != nil {
-		return false, err
-	}
-	return stored.Epoch == current.Number, nil
+func onlyRow(key string) Request {
+	return Request{From: []byte(key), To: []byte(key + "\x00"), Limit: 1}
 }
 
 func (e entityReader) readPending(ctx context.Context, partition int32, key string, out *status.EntityKey) error {
-	for kind, list := range map[string]*status.PendingList{"timeout": &out.Timeouts, "call": &out.Calls, "parked": &out.Parked} {
-		prefix := kind + "\t" + key
-		rows, err := e.rows(ctx, entityinfo.Pending, partition, Request{From: []byte(prefix + "\t"), To: []byte(prefix + "\n"), Limit: status.ListedPending + 1})
+	for kind, list := range map[string]*status.PendingList{entityinfo.TimeoutRow: &out.Timeouts, entityinfo.CallRow: &out.Calls, entityinfo.ParkedRow: &out.Parked} {
+		from, to := entityinfo.RowsUnder(kind, key)
+		rows, err := e.rows(ctx, entityinfo.Pending, partition, Request{From: from, To: to, Limit: status.ListedPending + 1})
 		if err != nil {
 			return err
 		}
@@ -157,7 +152,8 @@ func (e entityReader) readOutcomes(ctx context.Context, partition int32, key str
 	out.Outcomes = map[string]status.Outcome{}
 	for _, id := range ids {
 		rows, err := e.rows(ctx, entityinfo.Outcomes, partition, Request{
-			From: statekey.WindowKey(nil, 0, nil), To: statekey.WindowKey(nil, math.MaxInt64, nil), Reverse: true, OneKey: true, Key: []byte(key + "\t" + id), Limit: 1,
+			From: statekey.WindowKey(nil, 0, nil), To: statekey.WindowKey(nil, math.MaxInt64, nil), Reverse: true,
+			OneKey: true, Key: entityinfo.AppendOutcomeKey(nil, key, id), Limit: 1,
 		})
 		if err != nil {
 			return err
@@ -175,17 +171,17 @@ func (e entityReader) readOutcomes(ctx context.Context, partition int32, key str
 // first row, because one key can have thousands.
 func (e entityReader) keysWith(ctx context.Context, kind string) (list status.PendingList, err error) {
 	for partition := range e.counts[e.sub.ID] {
-		for from := kind + "\t"; ; {
-			rows, err := e.rows(ctx, entityinfo.Pending, partition, Request{From: []byte(from), To: []byte(kind + "\n"), Limit: 1})
+		for from, to := entityinfo.RowsUnder(kind); ; {
+			rows, err := e.rows(ctx, entityinfo.Pending, partition, Request{From: from, To: to, Limit: 1})
 			list.More = len(rows) > 0 && len(list.First) == status.ListedPending
 			if err != nil || list.More {
 				return list, err
 			} else if len(rows) == 0 {
 				break
 			}
-			key, _, _ := strings.Cut(strings.TrimPrefix(string(rows[0].Key), kind+"\t"), "\t")
+			_, key, _ := entityinfo.SplitPendingKey(rows[0].Key)
 			list.First = append(list.First, status.ParsePending(key, rows[0].Value))
-			from = max(kind+"\t"+key+"\n", string(rows[0].Key)+"\x00")
+			_, from = entityinfo.RowsUnder(kind, key)
 		}
 	}
 	return list, nil

@@ -53,10 +53,8 @@ func (r *replay) takesCommands(in *input) bool {
 
 // folding recomputes one key's state from its events, for comparison with the deployed state.
 type folding struct {
-	// These are the fields of the deployed state, if there is one.
-	Epoch   int64
-	Version int64
-	State   json.RawMessage
+	// Snapshot is the deployed state, if there is one.
+	entityinfo.Snapshot
 
 	// state is the state so far, and folded is the number of events applied. replayed is the state's JSON as of Version.
 	state    any
@@ -133,7 +131,7 @@ func (r *replay) deployedStates(ctx context.Context, e *entityinfo.Entity, p cli
 	_, err = catalog.ReadCommitted(ctx, r.Client, p, 0, func(row *plan.Record) error {
 		f := &folding{}
 		delete(states, string(row.Key))
-		if json.Unmarshal(row.Value[min(len(row.Value), statekey.TimestampSize):], f) == nil && f.Epoch == epoch.Number {
+		if json.Unmarshal(row.Value[min(len(row.Value), statekey.TimestampSize):], &f.Snapshot) == nil && f.Epoch == epoch.Number {
 			states[string(row.Key)] = f
 		}
 		return nil
