@@ -50,14 +50,11 @@ func (c code) CheckEvent(event []byte) error {
 }
 
 func (c code) CheckValues(event []byte) error {
-	var e struct {
-		Type string
-		Data json.RawMessage
-	}
-	if err := json.Unmarshal(event, &e); err != nil {
+	e, data, err := decodeEnvelope(event)
+	if err != nil {
 		return err
 	}
-	value, err := c.def.events[e.Type].decode(e.Data)
+	value, err := c.def.events[e.Type].decode(data)
 	if err != nil {
 		return err
 	}
@@ -65,7 +62,7 @@ func (c code) CheckValues(event []byte) error {
 	if err != nil {
 		return err
 	}
-	return compareValues(parse(e.Data), parse(again), "")
+	return compareValues(parse(data), parse(again), "")
 }
 
 // compareValues returns an error if decoding and re-encoding changed any value in the stored JSON. A field that is

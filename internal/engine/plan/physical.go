@@ -100,6 +100,16 @@ func (s *SubTopology) Answers() bool {
 	return slices.ContainsFunc(s.Stores, func(spec state.Spec) bool { return spec.Kind == state.Events })
 }
 
+// RepliesAbout reports whether the records that the sub-topology writes to a topic are replies to callers. If so, store
+// is the index of the store that holds the results of their commands.
+func (s *SubTopology) RepliesAbout(topic string) (store int, ok bool) {
+	entity, isReplies := entityinfo.Replies.Entity(topic)
+	store = slices.IndexFunc(s.Stores, func(spec state.Spec) bool {
+		return spec.Kind == state.Events && spec.Topic == entityinfo.Events.Of(entity)
+	})
+	return store, isReplies && store >= 0
+}
+
 // Of returns the sub-topology of a task.
 func (p *Physical) Of(id TaskID) *SubTopology { return &p.SubTopologies[id.SubTopology] }
 

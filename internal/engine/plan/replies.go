@@ -1,12 +1,5 @@
 package plan
 
-import (
-	"slices"
-
-	"github.com/leatlog/leat/internal/entity/entityinfo"
-	"github.com/leatlog/leat/state"
-)
-
 // These headers are copied from a command to its reply.
 const (
 	// HeaderCall identifies the call that waits for the reply.
@@ -20,16 +13,6 @@ const (
 // HeaderOwner tells a caller where to open a direct connection. The worker adds it to a reply if the caller's listener
 // isn't connected to this process.
 const HeaderOwner = "leat.owner"
-
-// RepliesAbout reports whether the records that the sub-topology writes to a topic are replies to callers. If so, store
-// is the index of the store that holds the results of their commands.
-func (s *SubTopology) RepliesAbout(topic string) (store int, ok bool) {
-	entity, isReplies := entityinfo.Replies.Entity(topic)
-	store = slices.IndexFunc(s.Stores, func(spec state.Spec) bool {
-		return spec.Kind == state.Events && spec.Topic == entityinfo.Events.Of(entity)
-	})
-	return store, isReplies && store >= 0
-}
 
 // FindHeader returns the value of the first header with a key.
 func FindHeader(headers []Header, key string) (value []byte, found bool) {

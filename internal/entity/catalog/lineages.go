@@ -69,8 +69,8 @@ func (l *Lineages) Of(ctx context.Context, events string, partitions int32) (che
 
 // EachInherited implements worker.Config.EachInherited.
 func (l *Lineages) EachInherited(ctx context.Context, p client.Partition, each func(*plan.Record) error) error {
-	entity, _ := entityinfo.Events.Entity(p.Topic)
-	lineage, err := l.Of(ctx, p.Topic, l.topics.Layout().Partitions[entityinfo.Commands.Of(entity)])
+	commands := entityinfo.Commands.Of(entityinfo.EntityOf(p.Topic))
+	lineage, err := l.Of(ctx, p.Topic, l.topics.Layout().Partitions[commands])
 	if err != nil {
 		return err
 	}

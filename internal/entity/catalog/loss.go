@@ -30,12 +30,6 @@ func EventsOf(entity string) Original {
 	return Original{Topic: entityinfo.Events.Of(entity), Name: entity, Owner: entity}
 }
 
-// EventsIn is like [EventsOf], but takes the name of the events topic.
-func EventsIn(topic string) Original {
-	entity, _ := entityinfo.Events.Entity(topic)
-	return EventsOf(entity)
-}
-
 // VaultPrefix begins a vault's [Original.Name].
 const VaultPrefix = "vault:"
 

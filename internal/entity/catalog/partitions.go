@@ -34,7 +34,7 @@ func ReadLineage(ctx context.Context, c *client.Client, events string) (checkpoi
 	if err != nil || topics[events] == nil || len(topics[events].Partitions) == 1 {
 		return nil, err
 	}
-	entity, _ := entityinfo.Events.Entity(events)
+	entity := entityinfo.EntityOf(events)
 	last, err := Read(ctx, c, entity)
 	if errors.Is(err, client.ErrNotAuthorized) {
 		return nil, fmt.Errorf("a reader of topic %s needs the entity's catalog to keep events in order: allow it to read topic %s: %w",

@@ -8,7 +8,8 @@ import (
 // A Part is something that is named after an entity, such as a topic or a store. Its value is the suffix of that name.
 type Part string
 
-// An entity's topics. Outcomes, Decided and Pending are also the names of the stores that are logged to those topics.
+// The parts of an entity. Commands through Pending are topics. Outcomes, Decided and Pending are also the names of the
+// stores that are logged to those topics.
 const (
 	Commands Part = "-commands"
 	Replies  Part = "-replies"
@@ -19,31 +20,27 @@ const (
 	Decided  Part = "-decided"
 	// Pending holds timeouts, calls and parked messages.
 	Pending Part = "-pending"
-)
 
-// An entity's other stores.
-const (
-	// History is logged to the Events topic.
+	// History is the store that is logged to the Events topic.
 	History Part = "-history"
-	// States holds the snapshots. They can be recomputed, so this store has an ordinary changelog.
+	// States is the store of snapshots. They can be recomputed, so it has an ordinary changelog.
 	States Part = "-states"
+
+	// Import is the transactional ID with which events are imported.
+	Import Part = "-import"
 )
 
-// Import is the transactional ID with which events are imported.
-const Import Part = "-import"
+// Stores lists all of an entity's stores.
+var Stores = []Part{History, States, Outcomes, Decided, Pending}
 
-var (
-	// Stores lists all of an entity's stores.
-	Stores = []Part{History, States, Outcomes, Decided, Pending}
-	// Memory lists the topics in which an entity remembers its commands and its pending work. They can't be recomputed
-	// from the events.
-	Memory = []Part{Outcomes, Decided, Pending}
-)
+// Memory lists the topics in which an entity remembers its commands and its pending work. They can't be recomputed from
+// the events.
+var Memory = []Part{Outcomes, Decided, Pending}
 
 // Of returns the part's name in an entity. For example, Events.Of("accounts") is "accounts-events".
 func (p Part) Of(entity string) string { return entity + string(p) }
 
-// Entity is the inverse of [Part.Of]. If name lacks the part's suffix, Entity returns name and false.
+// Entity is the inverse of [Part.Of]. ok is false if name lacks the part's suffix.
 func (p Part) Entity(name string) (entity string, ok bool) { return strings.CutSuffix(name, string(p)) }
 
 // IsOfAny reports whether name is the part's name in one of the entities.
@@ -54,24 +51,20 @@ func (p Part) IsOfAny(entities []Entity, name string) bool {
 // Split is the inverse of [Part.Of] for a name that could belong to any part. It judges only by the last hyphen, so
 // compare the returned part with those that you are looking for.
 func Split(name string) (entity string, p Part) {
-	at := strings.LastIndex(name, "-")
-	if at <= 0 {
-		return name, ""
-	}
-	return name[:at], Part(name[at:])
+	entity, _, _ = strings.CutLast(name, "-")
+	return entity, Part(name[len(entity):])
 }
 
 // IsEventTopic reports whether a topic with a value format holds the events of an entity.
 func IsEventTopic(topic, valueFormat string) bool {
-	_, hasSuffix := Events.Entity(topic)
-	return valueFormat == EventFormat && hasSuffix
+	return valueFormat == EventFormat && strings.HasSuffix(topic, string(Events))
 }
 
+// EntityOf returns the entity that writes a topic of events.
+func EntityOf(events string) string { return strings.TrimSuffix(events, string(Events)) }
+
 // CatalogOf returns the name of the catalog that describes a topic of events.
-func CatalogOf(events string) string {
-	entity, _ := Events.Entity(events)
-	return Catalog.Of(entity)
-}
+func CatalogOf(events string) string { return Catalog.Of(EntityOf(events)) }
 
 // IsProtected reports whether a topic belongs to one of the entities and must never lose records. The outcomes don't
 // count, because the app deletes them when they expire.

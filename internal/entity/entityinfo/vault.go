@@ -15,11 +15,11 @@ const VaultHeartbeat = "heartbeat/"
 // VaultErased is the key prefix of the record that marks a person as erased. The rest of the key is the person's ID.
 const VaultErased = "erased/"
 
-// These are the key prefixes of the records with [HeaderSecret]: a person's key, and a unique value that a person uses.
-const (
-	VaultKey    = "key/"
-	VaultUnique = "unique/"
-)
+// VaultKey is the key prefix of the record that holds a person's secret. See [KeyOfSecret].
+const VaultKey = "key/"
+
+// VaultUnique is the key prefix of the record that holds a person's use of a unique value. See [KeyOfSecret].
+const VaultUnique = "unique/"
 
 // SealedPrefix begins the text of a value that a vault has encrypted.
 const SealedPrefix = "sealed1."

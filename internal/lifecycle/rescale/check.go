@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/redrive"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
@@ -180,7 +181,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 		case o.Offset < saved.Input.LoadedUntil():
 			return r.stillLoading(p)
 		}
-		if r.splitsEntity(s.Topic) { // no check needed: entities don't sort commands, and refuse misplaced ones
+		if entityinfo.Commands.IsOfAny(r.Plan.Entities, s.Topic) { // no check needed: entities don't sort commands, and refuse misplaced ones
 			continue
 		}
 		sorted := o.Checkpoint.Input.ReadUntil()

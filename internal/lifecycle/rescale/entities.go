@@ -3,7 +3,6 @@ package rescale
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/catalog"
@@ -114,9 +113,4 @@ func (r *rescale) awaitSenders(ctx context.Context) error {
 		return ctx.Err()
 	}
 	return nil
-}
-
-// splitsEntity reports whether a topic has the commands of an entity that is being rescaled.
-func (r *rescale) splitsEntity(topic string) bool {
-	return slices.ContainsFunc(r.entities(), func(e entity) bool { return topic == entityinfo.Commands.Of(e.Name) })
 }

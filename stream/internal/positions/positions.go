@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/entity/catalog"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
@@ -208,7 +209,7 @@ func (f *Finder) Bounds(ctx context.Context, p client.Partition) (b changelog.Bo
 // checkPinned keeps a task or a standby from opening with an events topic that was replaced or truncated.
 func (f *Finder) checkPinned(topic string, id state.LogID, start int64) error {
 	pinned, isPinned := f.cfg.IDs.Pinned(topic)
-	events := catalog.EventsIn(topic)
+	events := catalog.EventsOf(entityinfo.EntityOf(topic))
 	switch {
 	case isPinned && !id.Matches(state.LogID{Topic: pinned}):
 		return &catalog.Loss{Original: events, Damage: catalog.Replaced}

@@ -46,11 +46,6 @@ func (r *replay) chooseEntities() (entities []*entityinfo.Entity, others []strin
 	return entities, others
 }
 
-// takesCommands reports whether an input has the commands of an entity.
-func (r *replay) takesCommands(in *input) bool {
-	return entityinfo.Commands.IsOfAny(r.Plan.Entities, in.Name)
-}
-
 // folding recomputes one key's state from its events, for comparison with the deployed state.
 type folding struct {
 	// Snapshot is the deployed state, if there is one.

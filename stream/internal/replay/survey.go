@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
@@ -93,7 +94,7 @@ func (r *replay) findTopics(ctx context.Context) (err error) {
 		}
 	}
 	for _, in := range slices.Clone(r.graph.inputs) {
-		if r.Diff && r.takesCommands(in) { // a comparison never reruns commands; see entities.go
+		if r.Diff && entityinfo.Commands.IsOfAny(r.Plan.Entities, in.Name) { // a comparison never reruns commands; see entities.go
 			r.own[in.Name] = true
 			r.graph.feed(in)
 		} else if slices.Contains(written, in.Name) || (slices.Contains(changelogs, in.Name) && r.topics[in.Name] != nil) {

@@ -38,7 +38,7 @@ func (p Program) used() []catalog.Original {
 	used := p.own()
 	for _, sub := range p.Plan.SubTopologies {
 		for _, s := range sub.Sources {
-			o := catalog.EventsIn(s.Name)
+			o := catalog.EventsOf(entityinfo.EntityOf(s.Name))
 			if s.ReadsEvents() && !slices.Contains(used, o) {
 				used = append(used, o)
 			}
