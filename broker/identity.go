@@ -29,6 +29,9 @@ type identity struct {
 
 // readIdentity returns the node that a data directory belongs to, the zero value for a new one.
 func readIdentity(files vfs.FS, dir string) (identity, error) {
+	if _, err := files.Stat(path.Join(dir, "backup.begin")); err == nil { // Leat 0.2 checks that the archive is complete, and removes this file
+		return identity{}, fmt.Errorf("data directory %s is an extracted archive of Leat 0.1: restore it with Leat 0.2 first", dir)
+	}
 	content, err := vfs.ReadFile(files, path.Join(dir, identityFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return identity{}, nil

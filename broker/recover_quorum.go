@@ -57,8 +57,7 @@ func (r *quorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 	if _, err := readIdentity(disk, dir); err != nil { // checks the format of the files
 		return recovery.Survivor{}, err
 	}
-	// Lock the directory only if a broker has used it. Locking an extracted backup would create a lock file, and
-	// acceptArchive would then reject the backup.
+	// Locking creates a file, so don't lock a directory that no broker has used.
 	if storage.WasOpened(disk, dir) {
 		lock, err := storage.Lock(disk, dir)
 		if errors.Is(err, vfs.ErrLocked) {

@@ -57,9 +57,6 @@ func (b *Broker) start(ctx context.Context) error {
 }
 
 func (b *Broker) openDirectory(context.Context) error {
-	if err := b.acceptArchive(); err != nil {
-		return err
-	}
 	// Opening the directory changes files, so their format must be checked first.
 	if _, err := readIdentity(b.env.FS, b.cfg.DataDir); err != nil {
 		return err

@@ -100,16 +100,8 @@ empty data directories and the same --restore. See docs/operations/backup.md.`,
 		},
 	}
 	f.register(c)
-	c.AddCommand(brokerReady(), removedBackupCommand())
+	c.AddCommand(brokerReady())
 	return c
-}
-
-// removedBackupCommand tells the scripts that were written for version 0.1 what to do instead.
-func removedBackupCommand() *cobra.Command {
-	return &cobra.Command{Use: "backup", Hidden: true, DisableFlagParsing: true, RunE: func(*cobra.Command, []string) error {
-		return errors.New("`leat broker backup` was removed, so nothing was backed up: start every node with --backup s3://BUCKET/PREFIX " +
-			"or --backup DIRECTORY, and the cluster will back itself up continuously. See docs/operations/backup.md")
-	}}
 }
 
 func (f *flags) register(c *cobra.Command) {
