@@ -48,8 +48,6 @@ type tracker struct {
 	findings map[stamp]*findings
 	// patternChanged is set while the cursors come from a run with a different pattern.
 	patternChanged bool
-	// upgraded is set while the cursors come from Leat 0.1.
-	upgraded bool
 	// unreadable is the last logged error about a directory.
 	unreadable string
 	// lossWarnings counts the events that have lost lines, or may have.
@@ -59,7 +57,7 @@ type tracker struct {
 func newTracker(o options, from position, host source.Host) *tracker {
 	t := &tracker{
 		options: o, log: host.Logger, table: host.Table, cursors: from.Files, copies: from.Copies,
-		patternChanged: from.Pattern != o.pattern, upgraded: from.upgraded,
+		patternChanged: from.Pattern != o.pattern,
 	}
 	for _, c := range t.cursors {
 		if c.Absence == excluded && t.coversCursor(c) {
@@ -103,9 +101,6 @@ func (t *tracker) scan() ([]*diskFile, error) {
 	fresh, copies := t.separateCopies(files, hasMoved)
 	noteRewritten(fresh, slices.Concat(missing, empty))
 	stillAbsent := match(absent, fresh, t.table)
-	if t.upgraded && t.follow && !t.table && !t.patternChanged {
-		t.skipHistory(fresh, files)
-	}
 	var shortened []*cursor
 	if !t.table {
 		missing, shortened = findRemains(missing, fresh, files)
@@ -308,7 +303,6 @@ func (f *diskFile) wasRefilled() bool {
 func (t *tracker) adopt(files []*diskFile, absent []*cursor) {
 	t.scanned = true
 	t.patternChanged = false
-	t.upgraded = false
 	t.cursors = nil
 	for _, f := range files {
 		c := f.cursor
