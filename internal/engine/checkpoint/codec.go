@@ -72,13 +72,6 @@ func Decode(metadata string) (Checkpoint, error) {
 	return c.addToTimes(c.Task.StreamTime), nil
 }
 
-// MayHaveSorter reports whether an input topic's unreadable checkpoint could contain a [Sorter]. Without a sorter,
-// the offset alone tells which records have been processed. Format 2 was plain text and can be searched for a sorter;
-// for any other format, the result is true.
-func MayHaveSorter(unreadable string) bool {
-	return !strings.HasPrefix(unreadable, "leat2:") || strings.Contains(unreadable, ":read=")
-}
-
 // addToTimes shifts the two times that usually equal the stream time. They are stored relative to the stream time, so
 // they usually take no space. This only saves bytes, and new fields don't have to take part.
 func (c Checkpoint) addToTimes(delta int64) Checkpoint {

@@ -28,7 +28,8 @@ func expiryOf(task checkpoint.Task, store string) expiry {
 		passed++
 	}
 	switch isUnreported := e.reached == plan.NoTime && task.Commits > 0; {
-	case isUnreported: // as in Leat 0.1, so assume that another row is about to expire
+	case isUnreported:
+		// An idle task can still have its checkpoint from Leat 0.1. Assume that another row is about to expire.
 		e.next = passed + 1
 	case e.next == plan.NoTime: // the table is empty
 		e.next = math.MaxInt64

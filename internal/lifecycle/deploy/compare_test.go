@@ -287,7 +287,8 @@ func TestManifestEncoding(t *testing.T) {
 		t.Errorf("got %+v, %v", back, err)
 	}
 	for name, data := range map[string]string{
-		"no JSON": "x", "no manifest": "{}", "later format": `{"format":4,"app":"shop"}`, "no app": `{"format":2}`, "null": "null",
+		"no JSON": "x", "no manifest": "{}", "later format": `{"format":4,"app":"shop"}`, "no app": `{"format":3}`, "null": "null",
+		"format of 0.1": `{"format":2,"app":"shop"}`,
 	} {
 		if _, err := deploy.DecodeManifest([]byte(data)); !errors.Is(err, deploy.ErrManifest) {
 			t.Errorf("%s: error %v", name, err)
@@ -301,7 +302,7 @@ func FuzzDecodeManifest(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(encoded)
-	f.Add([]byte(`{"format":2,"app":"a","stores":[{"name":"x"},{"name":"x"}],"repartitions":[{}]}`))
+	f.Add([]byte(`{"format":3,"app":"a","stores":[{"name":"x"},{"name":"x"}],"repartitions":[{}]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m, err := deploy.DecodeManifest(data)
 		if err != nil {

@@ -59,7 +59,6 @@ func NewComparison(running, program *Manifest, history *History) *Comparison {
 	result.inFlight = c.inFlight
 	result.Differences = append(result.Differences, c.differences()...)
 	result.Outputs = c.outputs
-	result.Differences = append(result.Differences, c.unconvertedStores()...)
 	for _, store := range slices.Sorted(maps.Keys(c.decisions)) {
 		result.Decisions = append(result.Decisions, *c.decisions[store])
 	}

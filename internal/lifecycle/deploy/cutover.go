@@ -73,7 +73,7 @@ func (m *Manifest) partitionsOf(topic string) int32 {
 func (m *Manifest) IsCuttingOver(commits Commits) bool {
 	isPending := func(c Correction) bool { return c.isPending(m, commits) }
 	hasEarlierRecords := func(t ManifestTopic) bool { return len(t.stillInFlight(commits)) > 0 }
-	isBehind := m.CheckConverted(commits) != nil || slices.ContainsFunc(m.Repartitions, hasEarlierRecords)
+	isBehind := slices.ContainsFunc(m.Repartitions, hasEarlierRecords)
 	return isBehind || m.awaitsFirstCommit(commits) || slices.ContainsFunc(m.Corrections, isPending)
 }
 

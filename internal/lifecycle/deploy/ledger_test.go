@@ -1,7 +1,6 @@
 package deploy_test
 
 import (
-	"encoding/json"
 	"reflect"
 	"slices"
 	"strings"
@@ -198,39 +197,6 @@ func TestKeptStoreBringsItsCuts(t *testing.T) {
 		if got := m.Cuts[entryOf(t, m, place).End]["in"]; !slices.Equal(got, []int64{want}) {
 			t.Errorf("%s ends at %v", place, got)
 		}
-	}
-}
-
-func TestOldFormatIsConverted(t *testing.T) {
-	const old = `{"manifest": {"format": 2, "app": "app", "generation": 3, "backfilled": 2, "renewed": [7],
-		"topics": [{"topic": "in", "role": "source", "id": "x", "ever_compacted": true}],
-		"operators": [{"name": "in", "topic": "in", "properties": {"role": "source"}}, {"name": "n", "store": "n", "inputs": ["in"]}],
-		"stores": [{"name": "n", "operator": "n", "changelog": "app-rebuild-0123abcd-n-changelog", "rebuild": "0123abcd", "former_inputs": ["gone"]}],
-		"retired_stores": [{"name": "m", "changelog": "app-m-changelog", "retired": {"topics": ["in"], "sum": 99, "held": true}}],
-		"retired_outputs": [{"place": "topic out", "table": true, "store": "m", "topics": ["in"], "sum": 99}],
-		"window_sizes": {"hours": "1h0m0s"},
-		"starts": [{"place": "store m", "generation": 2, "time": 4}, {"place": "store n", "generation": 3, "time": 5}]}}`
-	var savepoint struct{ Manifest *deploy.Manifest }
-	if err := json.Unmarshal([]byte(old), &savepoint); err != nil {
-		t.Fatal(err)
-	}
-	m := savepoint.Manifest
-	const unknown = deploy.UnknownCut
-	want := deploy.Ledger{
-		Generation: 3, Renewed: checkpoint.NameSet{7}, Compacted: map[string]string{"in": "x"}, Cuts: map[deploy.CutID]deploy.Cut{1: {}},
-		RetiredStores: []deploy.ManifestStore{{Name: "m", Changelog: "app-m-changelog"}},
-		Entries: []deploy.Entry{
-			{Place: "store m", MissedUntil: 4, End: 1, Held: true, Ranges: []deploy.Range{{Topic: "in", From: unknown}}},
-			{Place: "store n", MissedUntil: 5, Generation: 3, Ranges: []deploy.Range{{Topic: "gone", TopicID: "unknown", From: unknown, Until: unknown}}},
-			{Place: "topic hours", MissedUntil: plan.NoTime, End: unknown, Window: "1h0m0s"},
-			{Place: "topic out", MissedUntil: plan.NoTime, End: 1, Table: "m"},
-		},
-	}
-	if !reflect.DeepEqual(m.Ledger, want) {
-		t.Errorf("got  %+v\nwant %+v", m.Ledger, want)
-	}
-	if m.Format != deploy.ManifestFormat || m.Rebuilds()["n"] != "0123abcd" || !slices.Equal(m.LastInputs("n"), []string{"in"}) {
-		t.Errorf("got %+v", m)
 	}
 }
 

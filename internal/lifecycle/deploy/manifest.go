@@ -23,6 +23,9 @@ const ManifestFormat = 3
 // ErrManifest means that a manifest is malformed, or has an unsupported format version.
 var ErrManifest = errors.New("plan: this program cannot read the manifest")
 
+// ErrOldManifest is the [ErrManifest] of an app that was last run by Leat 0.1. The app's first start with 0.2 converts it.
+var ErrOldManifest = fmt.Errorf("%w, because Leat 0.1 wrote it: run the app with Leat 0.2 first", ErrManifest)
+
 // Manifest describes the durable state of an app. [Compare] uses it to decide whether another plan of
 // the app can continue with this state. It is stored in the app's transition.Record, as JSON:
 //
@@ -68,8 +71,6 @@ type Manifest struct {
 	LeftInFlight []string `json:"-"`
 	// RestoredTo tells [Manifest.Succeed] that this is the app's first start on a restored cluster. It is that cluster's ID, or "".
 	RestoredTo string `json:"-"`
-	// unconverted is an unfinished rebuild by Leat 0.1, which the current format can't express. See [Manifest.CheckConverted].
-	unconverted oldHeadStart
 }
 
 // ManifestTopic is a topic with the format of its records.
@@ -493,6 +494,9 @@ func DecodeManifest(data []byte) (*Manifest, error) {
 	if err := json.Unmarshal(data, m); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrManifest, err)
 	}
+	if m.Format == 2 {
+		return nil, ErrOldManifest
+	}
 	if m.Format != ManifestFormat {
 		return nil, fmt.Errorf("%w: it has format %d, but this program knows format %d: use the version of Leat that wrote it", ErrManifest, m.Format, ManifestFormat)
 	}
@@ -502,19 +506,14 @@ func DecodeManifest(data []byte) (*Manifest, error) {
 	return m, nil
 }
 
-// UnmarshalJSON derives the fields that aren't stored, and converts a manifest from the previous release. Unlike
-// [DecodeManifest], it also runs if the manifest is part of another document, such as a savepoint's index.
+// UnmarshalJSON derives the fields that aren't stored. Unlike [DecodeManifest], it also runs if the manifest is part of
+// another document, such as a savepoint's index.
 func (m *Manifest) UnmarshalJSON(data []byte) error {
 	type withoutMethods Manifest
 	if err := json.Unmarshal(data, (*withoutMethods)(m)); err != nil {
 		return err
 	}
 	m.linkOperators()
-	if m.Format == oldFormat {
-		if err := m.convertOldFormat(data); err != nil {
-			return err
-		}
-	}
 	for _, stores := range [][]ManifestStore{m.Stores, m.RetiredStores} {
 		for i := range stores {
 			stores[i].Rebuild = stores[i].rebuildInChangelog(m.App)

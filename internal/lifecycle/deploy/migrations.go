@@ -136,7 +136,8 @@ func (c *comparison) migrates(was, now *ManifestStore) bool {
 }
 
 // rewrites reports whether a store that the deploy keeps needs a new changelog for its migrations. Leat 0.1 converted values
-// as it read them, so its stores need that once even without a new migration.
+// as it read them, so its stores need that once even without a new migration. Leat 0.2 has rewritten only the stores that
+// it has run, so a retired store can still mix versions.
 func (c *comparison) rewrites(was, now *ManifestStore) bool {
 	isUniform := func(t plan.StoredType) bool { return t.Uniform }
 	if was == nil || !now.isReplaceable() || !slices.ContainsFunc(now.Types, isUniform) {

@@ -136,7 +136,7 @@ func NeedsHistory(running, program *Manifest) bool {
 	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" || c.rewrites(c.definitions(o)) }
 	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
 	regainsInput := func(s ManifestStore) bool { return len(c.returningInputs(s)) > 0 }
-	return running.needsConversionCheck() || len(program.addedHistoryOutputs(running)) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
+	return len(program.addedHistoryOutputs(running)) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
 		slices.ContainsFunc(c.new.storeOperators(), isOutdated) || slices.ContainsFunc(running.Stores, isRemoved) ||
 		slices.ContainsFunc(running.Stores, regainsInput)
 }

@@ -133,7 +133,7 @@ func (b *Basis) Commit(ctx context.Context, change Change) (_ *Operation, err er
 	if err := a.announce(ctx, change.Kind, "all checks have passed"); err != nil {
 		return nil, err
 	}
-	if hasNoRecord := b.Record.Revision == 0 && b.Record.Manifest == nil; hasNoRecord {
+	if hasNoRecord := b.Record.Revision == 0; hasNoRecord {
 		if _, err := CreateTopic(ctx, a.Client, plantopic.Describe(a.ID, cmp.Or(a.Replication, -1))); err != nil {
 			return nil, err
 		}

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -46,7 +47,8 @@ type logContents struct {
 	value    []byte
 	// attempts has the revision of each key that has no tombstone yet.
 	attempts map[string]int64
-	old      oldFormat
+	// hasOldRecord is set if Leat 0.1 has written to the topic.
+	hasOldRecord bool
 }
 
 // maxAttempts bounds a reader's memory. The console reads plan topics inside a broker, and any client can write them.
@@ -60,9 +62,17 @@ func NewLog(c *client.Client, app string) *Log {
 func lifecyclePrefix(app string) string { return app + "/lifecycle/" }
 
 // IsLifecycleKey reports whether a key in an app's plan topic belongs to its [Log].
-func IsLifecycleKey(app, key string) bool {
-	return key == app || strings.HasPrefix(key, lifecyclePrefix(app))
+func IsLifecycleKey(app, key string) bool { return strings.HasPrefix(key, lifecyclePrefix(app)) }
+
+// IsOldKey reports whether Leat 0.1 kept an app's manifest or one of its markers under a key. Leat 0.2 converts those
+// records with its first commit, but doesn't delete them.
+func IsOldKey(app, key string) bool {
+	suffix, hasPrefix := strings.CutPrefix(key, app)
+	return hasPrefix && slices.Contains([]string{"", "/formats", "/savepoint", "/rescale", "/pruning"}, suffix)
 }
+
+// lockout is what Leat 0.2 writes in place of 0.1's manifest, even for an app that 0.1 has never run.
+const lockout = `{"format":3}`
 
 func (l *Log) lock(ctx context.Context) error {
 	select {
@@ -90,8 +100,11 @@ func (l *Log) Read(ctx context.Context) (r transition.Record, err error) {
 			return r, fmt.Errorf("%w: the record %q in topic %s is invalid: %w", deploy.ErrManifest, l.seen.key, plan.ManifestTopicName(l.app), err)
 		}
 	}
+	if r.Generation == 0 && l.seen.hasOldRecord { // otherwise the app would look as if it had never run
+		return r, deploy.ErrOldManifest
+	}
 	r.Revision = l.seen.revision
-	return l.seen.old.convert(r)
+	return r, nil
 }
 
 // Swap implements [transition.Log]. The plan topic must exist.
@@ -122,10 +135,7 @@ func (l *Log) Swap(ctx context.Context, next transition.Record) error {
 	if l.seen.key != key {
 		return transition.ErrConflict
 	}
-	if next.Generation == 0 { // until the first commit, 0.1 must be able to continue
-		return nil
-	}
-	return l.lockOutOldRelease(ctx)
+	return nil
 }
 
 // catchUp reads until the topic's end stands still. A single pass could miss the current record, if that were replaced and
@@ -165,11 +175,13 @@ func (l *Log) catchUp(ctx context.Context) error {
 
 func (c *logContents) add(app string, r *plan.Record) {
 	key := string(r.Key)
+	if IsOldKey(app, key) && r.Value != nil && string(r.Value) != lockout {
+		c.hasOldRecord = true
+	}
 	suffix, hasPrefix := strings.CutPrefix(key, lifecyclePrefix(app))
 	number, _, _ := strings.Cut(suffix, "/")
 	revision, err := strconv.ParseInt(number, 10, 64)
 	if isAttempt := hasPrefix && err == nil; !isAttempt {
-		c.old.add(app, r)
 		return
 	}
 	if r.Value == nil {

@@ -130,7 +130,7 @@ func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 		manifest, err = ManifestOf(r)
 	}
 	if errors.Is(err, deploy.ErrManifest) {
-		return true, nil // the app belongs to a later release
+		return true, nil // the app belongs to another release
 	}
 	return manifest != nil || r.Operation.Phase == transition.Finish, err
 }

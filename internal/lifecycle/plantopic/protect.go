@@ -35,7 +35,7 @@ func Protect(ctx context.Context, c *client.Client, log zerolog.Logger, topics .
 			return
 		case errors.Is(err, client.ErrInvalidConfig):
 			log.Info().Strs("topics", topics).AnErr("reason", err).
-				Msg("only Leat brokers from version 0.2 can protect topics against deletion: on this cluster, restrict them with ACLs")
+				Msg("only Leat brokers can protect topics against deletion: on this cluster, restrict them with ACLs")
 			return
 		case err != nil:
 			log.Warn().Err(err).Str("topic", topic).Str("do", ProtectCommand(topic, true)).

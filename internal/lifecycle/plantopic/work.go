@@ -77,7 +77,7 @@ func RestoreCommand(dir string) string { return "`leat app restore " + dir + "`"
 func HeartbeatKey(app string) string { return lifecyclePrefix(app) + "heartbeat" }
 
 // ClearNotes calls write with the records that leave only the [Log] in an app's plan topic. Afterwards, a topic that a
-// mirror has filled no longer counts as [History.Copied]. The app must have had a commit.
+// mirror has filled no longer counts as [History.Copied].
 func ClearNotes(ctx context.Context, c *client.Client, app string, write func(key string, value []byte) error) error {
 	keys := map[string]bool{}
 	_, err := c.ReadToEnd(ctx, client.Partition{Topic: plan.ManifestTopicName(app)}, 0, func(r *plan.Record) error {
@@ -95,5 +95,5 @@ func ClearNotes(ctx context.Context, c *client.Client, app string, write func(ke
 			return err
 		}
 	}
-	return write(app, []byte(lockout))
+	return nil
 }

@@ -79,9 +79,6 @@ func (p prune) begin(ctx context.Context, basis *offline.Basis, topics []string)
 	if basis.Unfinished.Kind == transition.Prune {
 		return basis.TakeOver(ctx)
 	}
-	if basis.Record.Generation == 0 { // a commit would keep Leat 0.1 from running the app
-		return nil, errors.New("nothing was changed, because the app hasn't run with this version of Leat: start it first, or prune it with the version that it uses")
-	}
 	work := plantopic.Work{Command: fmt.Sprintf("`leat app prune %s`", p.cfg.App), Obsolete: topics}
 	return basis.Commit(ctx, offline.Change{Kind: transition.Prune, Manifest: basis.Record.Manifest, Work: work})
 }

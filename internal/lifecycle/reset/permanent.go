@@ -56,7 +56,7 @@ func (r *reset) emptiedStores(topic string) (names []string) {
 
 // checkRisks refuses a reset if missing history or kept offsets could leave a store wrong. A single option accepts all
 // of the risks, so the error lists them all.
-func (r *reset) checkRisks(ctx context.Context, fetched map[client.Partition]client.Offset, committed plantopic.Offsets) error {
+func (r *reset) checkRisks(ctx context.Context, committed plantopic.Offsets) error {
 	if u := r.basis.Unfinished; len(u.Filled) > 0 && !r.cfg.AcceptLostRecords {
 		return fmt.Errorf("an unfinished %s may have written only a part of the topics %s, which a reset keeps: run %s again; or, %s",
 			u.Kind, strings.Join(u.Filled, ", "), u.Command, remedy(false, committed))
@@ -83,7 +83,7 @@ func (r *reset) checkRisks(ctx context.Context, fetched map[client.Partition]cli
 				"so a Permanent store could count records twice or not at all", t.Topic))
 		}
 	}
-	unfinished, err := r.unfinished(ctx, fetched, committed)
+	unfinished, err := r.unfinished(ctx, committed)
 	if err != nil {
 		return err
 	}
@@ -205,14 +205,13 @@ func remedy(unfinished bool, committed plantopic.Offsets) string {
 //
 //   - An internal topic or a store that still holds records for the Permanent store. The reset would delete those
 //     records, and the input that they came from won't be reread.
-//   - An input that the app sorts by event time, if its checkpoint is unreadable. The app may have processed records
+//   - An input whose checkpoint is unreadable. If the app sorts that input by event time, it may have processed records
 //     beyond the committed offset, and only the checkpoint says which ones. The Place for an input has no Operator.
-func (r *reset) unfinished(ctx context.Context, fetched map[client.Partition]client.Offset, committed plantopic.Offsets) ([]deploy.Place, error) {
+func (r *reset) unfinished(ctx context.Context, committed plantopic.Offsets) ([]deploy.Place, error) {
 	places := r.manifest.PlacesBeforePermanent()
 	for p, o := range committed {
-		lostSorter := o.Unreadable != nil && checkpoint.MayHaveSorter(fetched[p].Metadata)
 		listed := slices.ContainsFunc(places, func(place deploy.Place) bool { return place.Topic == p.Topic })
-		if lostSorter && r.manifest.Continues(p.Topic) && !r.hasCommands(p.Topic) && !listed {
+		if o.Unreadable != nil && r.manifest.Continues(p.Topic) && !r.hasCommands(p.Topic) && !listed {
 			places = append(places, deploy.Place{Topic: p.Topic})
 		}
 	}

@@ -151,7 +151,7 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 	if err := r.findInexact(ctx, topics, committed); err != nil {
 		return err
 	}
-	return errors.Join(r.checkRisks(ctx, fetched, committed), r.checkDownstream(ctx))
+	return errors.Join(r.checkRisks(ctx, committed), r.checkDownstream(ctx))
 }
 
 // currentOffsets returns the app's offsets. If an earlier reset is unfinished, the ones that it has chosen count.

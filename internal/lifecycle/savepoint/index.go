@@ -1,7 +1,6 @@
 package savepoint
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -14,15 +13,13 @@ import (
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 const (
 	// format rises with deploy.ManifestFormat, so that an earlier release won't restore a manifest that it would misread.
-	format       = 2
-	oldestFormat = 1
-	indexFile    = "savepoint.json"
-	partSuffix   = ".records"
+	format     = 2
+	indexFile  = "savepoint.json"
+	partSuffix = ".records"
 )
 
 // index describes a savepoint.
@@ -128,8 +125,6 @@ type topic struct {
 	App      string            `json:"app,omitempty"`
 	Settings map[string]string `json:"settings"`
 	Parts    []*part           `json:"partitions"`
-	// File is only set by Leat 0.1, which wrote all of a topic's partitions to one file.
-	File string `json:"file,omitempty"`
 
 	// tombstoneMillis is the topic's delete.retention.ms, which only a save needs.
 	tombstoneMillis int64
@@ -147,10 +142,9 @@ type part struct {
 	// Since is the first such record's timestamp.
 	Before []byte `json:"before,omitempty"`
 	Since  int64  `json:"since,omitempty"`
-	// Records is the number of saved records. At, Bytes and Sum are their position, length and SHA-256 in File.
+	// Records is the number of saved records. Bytes and Sum are the length and SHA-256 of their File.
 	Records int64  `json:"records"`
 	File    string `json:"file,omitempty"`
-	At      int64  `json:"at,omitempty"`
 	Bytes   int64  `json:"bytes,omitempty"`
 	Sum     []byte `json:"sha256,omitempty"`
 }
@@ -236,26 +230,16 @@ func readIndex(dir string) (*index, error) {
 	if json.Unmarshal(content, &e) != nil || e.Sum != fmt.Sprintf("%x", sha256.Sum256(e.Index)) || json.Unmarshal(e.Index, x) != nil {
 		return nil, errDamaged(indexFile)
 	}
-	if x.Format < oldestFormat || x.Format > format || len(x.Apps) == 0 {
-		return nil, fmt.Errorf("the savepoint has format %d, but this program knows format %d: use the version of Leat that wrote it", x.Format, format)
+	if x.Format == 1 {
+		return nil, errors.New("the savepoint was written by Leat 0.1: restore it with Leat 0.2, and run the app with 0.2 first")
 	}
-	for _, t := range x.Topics {
-		for _, p := range t.Parts {
-			p.File = cmp.Or(p.File, t.File)
-		}
+	if x.Format != format || len(x.Apps) == 0 {
+		return nil, fmt.Errorf("the savepoint has format %d, but this program knows format %d: use the version of Leat that wrote it", x.Format, format)
 	}
 	for _, a := range x.Apps {
 		for i := range a.Offsets {
 			a.Offsets[i].decode()
 		}
-		if err := a.plan().CheckConverted(a.commits()); err != nil {
-			return nil, fmt.Errorf("only Leat 0.1 can restore the savepoint, because %w", err)
-		}
-		lasting, err := plantopic.TakeOldMarkers(a.ID, a.Notes)
-		if err != nil {
-			return nil, err
-		}
-		a.Lasting = cmp.Or(a.Lasting, lasting)
 	}
 	return x, nil
 }

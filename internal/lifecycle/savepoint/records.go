@@ -168,7 +168,7 @@ func (p *part) verify(dir string) error {
 		return fmt.Errorf("the savepoint is not complete: copy it again: %w", err)
 	}
 	sum := sha256.New()
-	if _, err = io.Copy(sum, io.NewSectionReader(file, p.At, p.Bytes)); err == nil && !bytes.Equal(sum.Sum(nil), p.Sum) {
+	if _, err = io.Copy(sum, io.NewSectionReader(file, 0, p.Bytes)); err == nil && !bytes.Equal(sum.Sum(nil), p.Sum) {
 		err = errDamaged(p.File)
 	}
 	return errors.Join(err, file.Close())
@@ -193,7 +193,7 @@ func openPart(dir string, p *part) (r *partReader, err error) {
 	if err != nil {
 		return nil, err
 	}
-	r.decoder, err = zstd.NewReader(io.NewSectionReader(r.file, p.At, p.Bytes), zstd.WithDecoderConcurrency(1))
+	r.decoder, err = zstd.NewReader(io.NewSectionReader(r.file, 0, p.Bytes), zstd.WithDecoderConcurrency(1))
 	if err != nil {
 		return nil, errors.Join(err, r.file.Close())
 	}

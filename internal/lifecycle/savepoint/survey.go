@@ -92,7 +92,8 @@ func (s *save) findApps(ctx context.Context) ([]string, error) {
 		}
 		for name := range s.found { // also look for plan topics, because a stopped app's group expires
 			if id, ok := strings.CutSuffix(name, plan.ManifestTopicName("")); ok {
-				if m, _ := plantopic.ReadManifest(ctx, s.Client, id); m != nil { // without a manifest, the name only looks like a plan topic's
+				// Without a manifest, the name only looks like a plan topic's.
+				if m, err := plantopic.ReadManifest(ctx, s.Client, id); m != nil || errors.Is(err, deploy.ErrOldManifest) {
 					more = append(more, id)
 				}
 			}
@@ -180,7 +181,8 @@ func readNotes(ctx context.Context, c *client.Client, id string) (map[string]str
 	err := offline.EachRecord(ctx, c, client.Partition{Topic: plan.ManifestTopicName(id)}, 0, offline.ToEnd, func(r *plan.Record) error {
 		name, ok := strings.CutPrefix(string(r.Key), id+"/")
 		switch name, _, _ = strings.Cut(name, "/"); {
-		case !ok, plantopic.IsLifecycleKey(id, string(r.Key)), name == "stalls", name == "intent", name == "skip", name == "consumed":
+		case !ok, plantopic.IsLifecycleKey(id, string(r.Key)), plantopic.IsOldKey(id, string(r.Key)):
+		case name == "stalls", name == "intent", name == "skip", name == "consumed":
 		case r.Value == nil:
 			delete(notes, string(r.Key))
 		default:
@@ -188,15 +190,15 @@ func readNotes(ctx context.Context, c *client.Client, id string) (map[string]str
 		}
 		return nil
 	})
-	if err == nil {
-		_, err = plantopic.TakeOldMarkers(id, notes)
-	}
 	return notes, err
 }
 
 // addApp adds an app and its topics.
 func (s *save) addApp(ctx context.Context, id string) error {
 	a, basis, err := s.readApp(ctx, id)
+	if _, isRebuild := plan.RebuildOwner(id); isRebuild && errors.Is(err, deploy.ErrOldManifest) {
+		return nil // Leat 0.1 has abandoned the rebuild, and the app's next rebuild will remove it
+	}
 	if err != nil {
 		return err
 	}
@@ -210,9 +212,6 @@ func (s *save) addApp(ctx context.Context, id string) error {
 		return nil
 	}
 	if err := basis.CheckOriginal(ctx, s.Client, m); err != nil {
-		return err
-	}
-	if err := m.CheckConverted(a.commits()); err != nil {
 		return err
 	}
 	skips, err := plantopic.ReadSkips(ctx, s.Client, id)

@@ -43,7 +43,7 @@ func (d *Deployer) amendPlan(ctx context.Context, hasTasks bool) (verdict, error
 		}
 		canWait := !hasTasks && !v.restructures
 		if !r.IsVacant() && (canWait || bytes.Equal(v.encoded, r.Manifest)) {
-			return v, d.lifecycle.LockOutOldRelease(ctx)
+			return v, nil
 		}
 		if err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest()); err != nil {
 			return v, err

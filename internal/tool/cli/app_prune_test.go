@@ -27,7 +27,8 @@ func TestAppPrune(t *testing.T) {
 	for _, topic := range []string{plan.ManifestTopicName(id), unused, events, input} {
 		l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
 	}
-	l.run(id+"="+string(encoded)+"\n", "produce", plan.ManifestTopicName(id), "--key-separator", "=")
+	started := `{"generation":1,"program":"p","manifest":` + string(encoded) + "}"
+	l.run(id+"/lifecycle/1/a="+started+"\n", "produce", plan.ManifestTopicName(id), "--key-separator", "=")
 
 	if text := l.run("", "app", "describe", id); !strings.Contains(text, unused) || strings.Contains(text, events) {
 		t.Errorf("describe prints:\n%s", text)
@@ -35,9 +36,6 @@ func TestAppPrune(t *testing.T) {
 	if text := l.run("", "app", "prune", id, "--dry-run"); text != "would delete topic "+unused+"\n" {
 		t.Errorf("the dry run prints:\n%s", text)
 	}
-	l.refused("start it first", "app", "prune", id)
-	started := `{"generation":1,"program":"p","manifest":` + string(encoded) + "}"
-	l.run(id+"/lifecycle/1/a="+started+"\n", "produce", plan.ManifestTopicName(id), "--key-separator", "=")
 	if text := l.run("", "app", "prune", id); text != "deleted topic "+unused+"\n" {
 		t.Errorf("the prune prints:\n%s", text)
 	}

@@ -109,7 +109,8 @@ func (l *leat) writePlan(app string, m *deploy.Manifest) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	if err := errors.Join(to.Append(0, 1, []byte(app), data, nil), p.Flush(l.t.Context())); err != nil {
+	started := `{"generation":1,"program":"p","manifest":` + string(data) + "}"
+	if err := errors.Join(to.Append(0, 1, []byte(app+"/lifecycle/1/a"), []byte(started), nil), p.Flush(l.t.Context())); err != nil {
 		l.t.Fatal(err)
 	}
 }

@@ -279,7 +279,7 @@ func TestAppWithoutAGroupIsListed(t *testing.T) {
 	must(t, plantopic.Write(t.Context(), f.client, "meal", "monday", []byte("soup"), time.Now()))
 	manifest, err := (&deploy.Manifest{Format: deploy.ManifestFormat, App: "shop"}).Encode()
 	must(t, err)
-	must(t, plantopic.Write(t.Context(), f.client, "shop", "shop", manifest, time.Now()))
+	must(t, plantopic.Write(t.Context(), f.client, "shop", "shop/lifecycle/1/a", []byte(`{"generation":1,"manifest":`+string(manifest)+"}"), time.Now()))
 	must(t, plantopic.WriteIntent(t.Context(), f.client, "shop", plantopic.Running, time.Now()))
 	await.True(t, "the only app is down", func() bool {
 		apps := get[appsData](f, "/apps").Apps

@@ -86,7 +86,7 @@ func TestResetCommitsOnlyItsPreview(t *testing.T) {
 	}
 
 	f.topic("app-plan", 1)
-	must(t, plantopic.Write(t.Context(), f.client, "app", "app", []byte(`{"format":2,"app":"app"}`), time.Now()))
+	must(t, plantopic.Write(t.Context(), f.client, "app", "app/lifecycle/1/a", []byte(`{"generation":1,"manifest":{"format":3,"app":"app"}}`), time.Now()))
 	f.commit("app", "t", 1)
 	f.reset("app", "end", http.StatusConflict, func() {})
 }

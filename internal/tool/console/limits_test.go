@@ -142,7 +142,8 @@ func TestStoredPlanIsLimited(t *testing.T) {
 	f.topic("huge-plan", 1)
 	f.commit("huge", "huge-plan", 0)
 	f.produce("huge-plan", 1, func(int) (int, record.Record) {
-		return 0, record.Record{Key: []byte("huge"), Value: []byte(`{"format":2,"app":"huge","operators":[{}` + strings.Repeat(",{}", 140_000) + "]}")}
+		manifest := `{"format":3,"app":"huge","operators":[{}` + strings.Repeat(",{}", 140_000) + "]}"
+		return 0, record.Record{Key: []byte("huge/lifecycle/1/a"), Value: []byte(`{"generation":1,"manifest":` + manifest + "}")}
 	})
 	if page := f.text("/api/apps/huge/plan"); !strings.Contains(page, `"running": null`) {
 		t.Errorf("the page has %d bytes", len(page))

@@ -109,7 +109,7 @@ func fetchCopy(ctx context.Context, ports *status.Client, p status.Process, topi
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.Header.Get(status.PortHeader) == "" {
-		return errors.New("its address doesn't answer like the query port of Leat 0.2 or later")
+		return errors.New("its address doesn't answer like a Leat process's query port")
 	}
 	for _, name := range resp.Header.Values(LostHeader) {
 		lost[name] = true

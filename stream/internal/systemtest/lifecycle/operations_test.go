@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -277,25 +280,50 @@ func TestInterruptedRestoreOfTwoApps(t *testing.T) {
 	c.expect(c.values(out.Name), "ab ab abc")
 }
 
-func TestMarkersOfTheOldRelease(t *testing.T) {
+// Leat 0.2 converts the records of 0.1 with its first commit, and leaves them in the plan topic.
+func TestRecordsOfVersion01NeedACommit(t *testing.T) {
 	t.Parallel()
-	for _, test := range []struct{ key, value, refusal string }{
-		{"shop", `{"format":2,"app":"shop","resetting":true}`, "finish it with 0.1"},
-		{"shop", `{"format":2,"app":"shop","rescaling":4}`, "finish it with 0.1"},
-		{"shop/savepoint", `{"state":"restoring","dir":"d"}`, "finish it with 0.1"},
-		{"shop/savepoint", `{"state":"retired","dir":"d"}`, "undo the move with `leat app restore d`"},
-		{"shop/savepoint", `{"state":"restored","restore":[1,2,3,4,5,6,7,8,9,0,1,2,3,4,5,6]}`, ""},
-		{"shop/formats", `{"format":2,"app":"shop"}`, ""},
-	} {
+	records := map[string]string{
+		"shop":           `{"format":2,"app":"shop","resetting":true}`,
+		"shop/savepoint": `{"state":"retired","dir":"d"}`,
+		"shop/formats":   `{"format":2,"app":"shop"}`,
+	}
+	for key, value := range records {
 		c := newCluster(t).create(1, in.Name, out.Name)
 		get(offline.CreateTopic(t.Context(), c.client, plantopic.Describe("shop", -1)))(t)
-		c.must(plantopic.Write(t.Context(), c.client, "shop", test.key, []byte(test.value), time.Now()))
+		c.must(plantopic.Write(t.Context(), c.client, "shop", key, []byte(value), time.Now()))
 		c.send("a")
-		if test.refusal != "" {
-			c.wantError(c.try(joined()), test.refusal)
-			continue
+		c.wantError(c.try(joined()), "run the app with Leat 0.2 first")
+		if written := c.read(client.Partition{Topic: "shop-plan"}); len(written) != 1 {
+			t.Errorf("after the refusal of %s, the plan topic has %d records", key, len(written))
 		}
-		c.run(joined())
-		c.expect(c.values(out.Name), "a")
 	}
+
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("a")
+	c.run(joined())
+	for key, value := range records {
+		c.must(plantopic.Write(t.Context(), c.client, "shop", key, []byte(value), time.Now()))
+	}
+	c.send("b")
+	c.run(joined())
+	c.expect(c.values(out.Name), "a ab")
+	if index := get(os.ReadFile(filepath.Join(c.save(admin.SaveOptions{}), "savepoint.json")))(t); strings.Contains(string(index), "shop/formats") {
+		t.Errorf("the savepoint has a marker of 0.1:\n%s", index)
+	}
+}
+
+func TestAbandonedRebuildOfVersion01IsRemoved(t *testing.T) {
+	t.Parallel()
+	const id = "0123abcd"
+	abandoned := plan.RebuildApp("shop", id)
+	c := newCluster(t).create(1, in.Name, out.Name, abandoned+"-plan", abandoned+"-joined-changelog")
+	c.must(plantopic.Write(t.Context(), c.client, abandoned, abandoned, []byte(`{"format":2}`), time.Now()))
+	c.send("a")
+	c.run(joined())
+	c.must(rebuild.Remove(t.Context(), c.client, "shop", id))
+	await.True(t, "only the app's topics are left", func() bool {
+		names := get(c.client.TopicNames(t.Context()))(t)
+		return !strings.Contains(fmt.Sprint(names), id) && slices.Contains(names, "shop-joined-changelog")
+	})
 }

@@ -17,9 +17,8 @@ import (
 )
 
 const (
-	olderCheckpoint       = "leat2:98:1:"
-	olderSortedCheckpoint = "leat2:98:1::read=9"
-	damagedCheckpoint     = "leat3:damaged"
+	olderCheckpoint   = "leat2:98:1:"
+	damagedCheckpoint = "leat3:damaged"
 )
 
 // replaceMetadata overwrites the metadata of all committed offsets.
@@ -72,11 +71,13 @@ func TestResetFeedsPermanentStoreEachRecordOnce(t *testing.T) {
 			c.replaceMetadata(olderCheckpoint)
 			c.refuses(permanent(repartition), "earlier version of Leat", "`leat app reset shop`")
 
+			c.config.AcceptLostRecords = true // the checkpoints don't say any longer that the input is unsorted
 			steps := 1
 			for errors.Is(c.tryReset(steps), context.Canceled) {
 				steps++
 			}
 			c.reset() // once more, now without a manifest
+			c.config.AcceptLostRecords = false
 			c.run(permanent(repartition))
 			c.expect(c.values(out.Name), "a ab abc")
 		})
@@ -109,7 +110,7 @@ func TestResetRefusesUnfinishedRecordsForPermanentStore(t *testing.T) {
 	c.run(permanent(true))
 
 	c.send("c")
-	for _, metadata := range []string{olderSortedCheckpoint, damagedCheckpoint} {
+	for _, metadata := range []string{olderCheckpoint, damagedCheckpoint} {
 		c.replaceMetadata(metadata)
 		c.wantError(c.tryReset(0), "topic in may have unfinished records")
 	}

@@ -16,7 +16,7 @@
 // # Upgrades and load
 //
 // Both tests run a broker with a stream job, an event-sourced service and a metrics rollup. The upgrade test opens
-// the data written by each release (see docs/reference/versions.md). The load test checks that nothing grows without
+// the data written by the previous release (see docs/reference/versions.md). The load test checks that nothing grows without
 // bound.
 //
 // The recorded data contains type names such as "longevity.Order", so don't rename this package or those types.

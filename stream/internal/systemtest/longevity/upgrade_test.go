@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/rollup/rules"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
@@ -27,15 +26,18 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-var release = flag.String("release", "", "write the data of this version, such as 0.2, to testdata")
+var release = flag.String("release", "", "write the data of this version, such as 0.3, to testdata")
 
 // The data must not expire, however late it is opened.
 const forever = 100 * 365 * 24 * time.Hour
 
 var noon = time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
 
-// TestUpgrade continues with the data of each release. It has the data directories of the broker and the apps, and a savepoint of each app. The apps
-// were stopped in the middle of their input, with something in each store.
+// TestUpgrade continues with the data of the previous release. Each archive has the data directories of the broker and the
+// apps, and a savepoint of each app. The apps were stopped in the middle of their input, with something in each store.
+//
+// 0.2-after-0.1.zip has the data of 0.1 after 0.2 has run each app for a few seconds without new input, and has then saved
+// it. So it contains what 0.2 leaves unconverted, such as the rollup's cells.
 func TestUpgrade(t *testing.T) {
 	if *release != "" {
 		writeData(t, filepath.Join("testdata", *release+".zip"))
@@ -107,6 +109,12 @@ func newSite(t *testing.T, dir string) *site {
 	b := brokertest.Start(t, brokertest.Dir(filepath.Join(dir, "broker")), brokertest.Set("log.retention.ms", "-1"),
 		brokertest.Set("offsets.retention.minutes", fmt.Sprint(int(forever.Minutes()))),
 		brokertest.Set("offsets.topic.num.partitions", "2"), brokertest.Set("transaction.state.log.num.partitions", "2"))
+	// A program names its state directory after the broker's address, which was different when the data was written.
+	recorded, err := filepath.Glob(filepath.Join(dir, "apps", "*", "cluster-*"))
+	must(t, err)
+	for _, path := range recorded {
+		must(t, os.Rename(path, filepath.Join(filepath.Dir(path), "cluster-"+strings.ReplaceAll(b.Addr(), ":", "_"))))
+	}
 	return &site{t, dir, brokertest.FreeAddress(t), b, stream.Config{Bootstrap: []string{b.Addr()}}}
 }
 
@@ -180,10 +188,7 @@ func (s *site) finish() {
 }
 
 func (s *site) expectProtectedEvents() {
-	c, err := client.New(client.Config{Bootstrap: s.config.Bootstrap})
-	must(s.t, err)
-	defer c.Close()
-	if err := c.DeleteTopics(s.t.Context(), "accounts-events"); !strings.Contains(fmt.Sprint(err), "is protected") {
+	if err := s.client().DeleteTopics(s.t.Context(), "accounts-events"); !strings.Contains(fmt.Sprint(err), "is protected") {
 		s.t.Fatalf("delete the events: got %v", err)
 	}
 }

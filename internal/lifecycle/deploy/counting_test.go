@@ -1,9 +1,7 @@
 package deploy_test
 
 import (
-	"encoding/json"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/checkpoint"
@@ -49,26 +47,11 @@ func rebuilds(c *deploy.Comparison, store string) bool {
 	return c.Rebuild != nil && slices.Contains(c.Rebuild.Stores, store)
 }
 
-func TestUnfinishedHeadStartOfTheOldRelease(t *testing.T) {
+// If Leat 0.1 has rebuilt a store, 0.2 gives the store's entry no generation.
+func TestRebuildThatPredatesTheLedger(t *testing.T) {
 	stores := []string{"n"}
-	written := counting(t, stores)
-	written.Format = 2
-	encoded, err := json.Marshal(written)
-	if err != nil {
-		t.Fatal(err)
-	}
-	old, err := deploy.DecodeManifest(append([]byte(`{"head_start": {"stores": ["n"], "offsets": {"in": [100]}},`), encoded[1:]...))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	refused := deploy.NewComparison(old, counting(t, stores), &deploy.History{Commits: committedAt(99)})
-	if refused.Class != deploy.Incompatible || !strings.Contains(refused.String(), "Leat 0.1") || !old.IsCuttingOver(committedAt(99)) {
-		t.Errorf("the store would receive record 99 again:\n%s", refused)
-	}
-	if got := deployAt(t, 99, old, counting(t, stores, topology.Version(2))); !rebuilds(got, "n") {
-		t.Errorf("a higher version doesn't rebuild the store:\n%s", got)
-	}
+	old := counting(t, stores)
+	old.Entries = []deploy.Entry{{Place: "store n", MissedUntil: plan.NoTime, Rebuilt: deploy.SomeRecords}}
 	caughtUp := deployAt(t, 100, old, counting(t, stores))
 	marked := &plan.Record{Headers: []plan.Header{{Key: plan.HeaderTime, Value: []byte{16, 0, 0, 0, 0}}}}
 	if got := caughtUp.Program.Deployment().RebuiltIn["n"]; rebuilds(caughtUp, "n") || got == 0 || got != plan.StampOf(marked).RebuiltIn {
