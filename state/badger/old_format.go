@@ -15,6 +15,9 @@ import (
 
 // In Leat 0.1, each run was a whole Badger database. This file converts such runs when their store is opened. Restoring the
 // store instead would take much longer, and the store may hold the last copy of an entity's events.
+//
+// Leat 0.2 converts only the stores that it opens. If a task had moved to another process, its event stores and its stores
+// without a changelog stay behind unconverted (see [Backend.RemoveUnused]), and are opened when the task returns.
 
 func (m *runInfo) isDatabase() bool {
 	return slices.ContainsFunc(m.files, func(f fileSum) bool { return f.name == badger.ManifestFilename })

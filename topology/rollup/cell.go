@@ -157,6 +157,7 @@ func readCell(d *metric.Decoder) cell {
 }
 
 // readOldCell reads the rest of a cell from version 0.1, which didn't add up the samples when it merged cells.
+// Version 0.2 rewrites a stored cell only when its series or group changes, so such cells can outlast the upgrade.
 func readOldCell(d *metric.Decoder, end int64) cell {
 	c := readAggregates(d, end)
 	c.samples = max(c.samples, c.count, flag(c.histogram != nil && c.histogram.Count > 0))

@@ -126,7 +126,8 @@ type Reset struct {
 	FedState bool `cbor:"1,keyasint,omitzero"`
 	// Continues means that this input feeds an entity or a Permanent store, so its offset must stay where it is.
 	Continues bool `cbor:"2,keyasint,omitzero"`
-	// Renewed lists the sink topics that Leat 0.1 deleted on purpose. The next start moves them to the ledger.
+	// Renewed lists the sink topics that Leat 0.1 deleted on purpose. The next start moves them to the ledger. But
+	// a reset or a rescale by Leat 0.2 converts the app without starting it, and leaves them here.
 	Renewed NameSet `cbor:"3,keyasint,omitzero"`
 }
 

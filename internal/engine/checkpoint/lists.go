@@ -121,7 +121,8 @@ func (e ChangelogEnds) With(topic string, partition int32, id state.LogID, end i
 // Of returns the end of a changelog partition, or 0 if it is unknown.
 func (e ChangelogEnds) Of(topic string, partition int32, id state.LogID) int64 {
 	sum := changelogSum(topic, partition, lastingPart(id))
-	olderSum := changelogSum(topic, partition, id) // Leat 0.1 always included the cluster
+	// Leat 0.1 always included the cluster. Leat 0.2 leaves such a sum in place for as long as the task commits nothing.
+	olderSum := changelogSum(topic, partition, id)
 	for _, entry := range e {
 		if entry.Log == sum || entry.Log == olderSum {
 			return entry.End

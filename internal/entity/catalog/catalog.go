@@ -59,7 +59,7 @@ type Entry struct {
 	Importing bool `json:"importing,omitempty"`
 	// Program is left out of the record if it has not changed.
 	Program *Program `json:"program,omitempty"`
-	// Identity stays in effect until a later entry has another one. Leat 0.1 writes entries without it.
+	// Identity stays in effect until a later entry has another one. It is zero until an app has recorded one.
 	Identity Identity `json:"identity,omitzero"`
 }
 

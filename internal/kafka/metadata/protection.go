@@ -10,10 +10,9 @@ func IsProtected(config map[string]string) bool { return config[ProtectedKey] ==
 
 // TopicConfigChange returns the change that sets one of a topic's settings, or removes it if value is nil.
 //
-// [ProtectedKey] is stored as if it belonged to a group that is named after the topic's ID. If a 0.1 broker finds an
-// unknown topic setting, it ignores all of the topic's settings and applies the default retention. During an upgrade
-// or after a rollback, it would delete the very records that were to be protected. An unknown group setting has no
-// effect on a 0.1 broker, and survives in its snapshots.
+// [ProtectedKey] is stored as if it belonged to a group that is named after the topic's ID. That form was chosen
+// for clusters with 0.1 brokers, which ignored all of a topic's settings if one was unknown. It has to stay, because existing
+// metadata logs and snapshots contain it.
 func TopicConfigChange(name string, id UUID, key string, value *string) *ConfigChange {
 	if key == ProtectedKey {
 		return &ConfigChange{Resource: GroupResource, Name: id.String(), Key: key, Value: value}
@@ -22,7 +21,7 @@ func TopicConfigChange(name string, id UUID, key string, value *string) *ConfigC
 }
 
 // applyProtections applies the stored form of [ProtectedKey] to the topics' settings. It runs after all other changes,
-// because a 0.1 snapshot lists group settings before topics.
+// because a snapshot from 0.1 lists group settings before topics. A quiet cluster can keep that snapshot indefinitely.
 func (a *applier) applyProtections() error {
 	for _, stored := range a.protections {
 		id, err := ParseUUID(stored.Name)
@@ -30,7 +29,7 @@ func (a *applier) applyProtections() error {
 			return fmt.Errorf("%w: %s: %w", ErrInconsistent, ProtectedKey, err)
 		}
 		t, exists := a.lookup(id)
-		if !exists { // a 0.1 broker keeps the setting when its topic is deleted
+		if !exists { // a 0.1 broker kept the setting when its topic was deleted
 			continue
 		}
 		change := ConfigChange{Resource: TopicResource, Name: t.Name, Key: stored.Key, Value: stored.Value}

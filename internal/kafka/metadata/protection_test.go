@@ -18,7 +18,7 @@ func TestProtectionSurvivesARollback(t *testing.T) {
 	}
 	for _, change := range image.Changes() {
 		if config, ok := change.(*ConfigChange); ok && config.Resource == TopicResource {
-			t.Errorf("a 0.1 broker would ignore the topic's retention because of %+v", config)
+			t.Errorf("the protection's stored form has changed to %+v", config)
 		}
 	}
 	image, err = DecodeImage(image.Encode())

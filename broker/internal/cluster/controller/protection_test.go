@@ -30,7 +30,7 @@ func oneBrokerAfter(t *testing.T, lines ...string) *world {
 	w := newWorld(t)
 	for _, line := range append([]string{"lead", "register", "heartbeat"}, lines...) {
 		if out := w.commitLine(line); strings.Contains(out, "key:leat.protected") && !strings.Contains(out, "resource:group") {
-			t.Errorf("the protection is stored in a form that harms 0.1 brokers: %s", out)
+			t.Errorf("the protection is stored in another form than in earlier releases: %s", out)
 		}
 	}
 	return w
