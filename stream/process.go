@@ -547,7 +547,7 @@ func (p *process) wakeWorkers() {
 func (p *process) tidy(ctx context.Context) {
 	for pause.For(ctx, tidyInterval) {
 		if p.isAdmitted() {
-			p.purger.Purge(ctx)
+			p.purger.purge(ctx)
 		}
 	}
 }

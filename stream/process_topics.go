@@ -18,7 +18,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/poller"
 	"github.com/leatlog/leat/stream/internal/positions"
 	"github.com/leatlog/leat/stream/internal/progressmeter"
-	"github.com/leatlog/leat/stream/internal/purge"
 	"github.com/leatlog/leat/stream/internal/topicwatch"
 )
 
@@ -41,7 +40,7 @@ type topicParts struct {
 
 	watcher *topicwatch.Watcher
 	meter   *progressmeter.Meter
-	purger  *purge.Purger
+	purger  *purger
 }
 
 // newStartupConfig describes the program and its topics for package startup.
@@ -85,7 +84,7 @@ func (a *App) newTopicParts(c *client.Client, snapshots *poller.Poller) topicPar
 		Follower: a.follower, Now: cfg.tuning.Now, ReplicationFactor: cfg.ReplicationFactor, Drain: cfg.Drain,
 	})
 	t.watcher.SumChanged = t.meter.TopicsChanged
-	t.purger = purge.New(c, t.topics, m.Log)
+	t.purger = newPurger(c, t.topics, m.Log)
 
 	t.deployer = startup.NewDeployer(program, t.creator, t.watcher.StartFrom)
 	t.startup = t.deployer.Result()
@@ -129,9 +128,9 @@ func (w workerTopics) Processed(p client.Partition, before int64) {
 	if _, isKept := kept[p.Topic]; isKept {
 		before = min(before, kept.At(p.Topic, p.Partition))
 	}
-	w.parts.purger.Processed(p, before)
+	w.parts.purger.processed(p, before)
 }
 
 func (w workerTopics) Expired(p client.Partition, before int64) {
-	w.parts.purger.Expired(p, before)
+	w.parts.purger.expired(p, before)
 }

@@ -30,7 +30,7 @@ func (c testControls) SetQueryListener(l net.Listener)  { c.app.cfg.tuning.Query
 func (c testControls) SetPatience(d time.Duration)      { c.app.cfg.tuning.Patience = d }
 func (c testControls) Failpoint(at func(step string))   { c.app.failpoint = at }
 func (c testControls) Kill(cut func())                  { c.app.kill(cut) }
-func (c testControls) Purge(ctx context.Context)        { c.app.process.Load().purger.Purge(ctx) }
+func (c testControls) Purge(ctx context.Context)        { c.app.process.Load().purger.purge(ctx) }
 
 func (c testControls) RefusePeers() {
 	if p := c.app.process.Load(); p != nil && p.member.Liveness != nil {

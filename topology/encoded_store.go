@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// encodedStore is a processor store that holds raw bytes and has no cache. Package stream/internal/encoded exposes it to the
-// rest of Leat.
+// encodedStore is a processor store that holds raw bytes and has no cache. Package eventsource uses it through
+// [bridge.EncodedStore].
 type encodedStore struct {
 	spec    state.Spec
 	run     processor.EncodedStore

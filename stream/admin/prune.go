@@ -2,9 +2,15 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"time"
 
-	"github.com/leatlog/leat/internal/lifecycle/prune"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/member"
 )
@@ -44,9 +50,106 @@ func Prune(ctx context.Context, cfg stream.Config, options PruneOptions) (*Prune
 		return nil, err
 	}
 	defer c.Close()
-	report, err := prune.Run(ctx, prune.Config{App: cfg.AppID, Client: c, Log: cfg.Logger, DryRun: options.DryRun, IncludeRecent: options.IncludeRecent})
+	p := pruner{app: offline.App{ID: cfg.AppID, Client: c, Log: cfg.Logger}, options: options}
+	report, err := p.run(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("stream: prune app %q: %w", cfg.AppID, err)
 	}
-	return (*PruneReport)(report), nil
+	return report, nil
+}
+
+// pruner carries out a [Prune].
+type pruner struct {
+	app     offline.App
+	options PruneOptions
+}
+
+func (p pruner) run(ctx context.Context) (*PruneReport, error) {
+	isApp, err := plantopic.IsApp(ctx, p.app.Client, p.app.ID)
+	if err != nil {
+		return nil, err
+	}
+	if !isApp {
+		return nil, plantopic.ErrNoApp
+	}
+	for {
+		basis, err := p.app.Read(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if basis.Unfinished.HoldsApp() {
+			return nil, basis.Unfinished.Refusal()
+		}
+		report, err := p.survey(ctx, basis.Manifest)
+		isDone := err == nil && len(report.Deleted) == 0 && basis.Unfinished.Kind == ""
+		if err != nil || p.options.DryRun || isDone {
+			return report, err
+		}
+		op, err := p.begin(ctx, basis, report.Deleted)
+		if errors.Is(err, transition.ErrConflict) { // a rollback may have started using one of the topics
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		report.Deleted = op.Obsolete
+		return report, op.Finish(ctx, offline.CleanUp)
+	}
+}
+
+// begin commits a prune of some topics, or takes over the prune that is unfinished. No deploy can begin until it ends.
+func (p pruner) begin(ctx context.Context, basis *offline.Basis, topics []string) (*offline.Operation, error) {
+	if basis.Unfinished.Kind == transition.Prune {
+		return basis.TakeOver(ctx)
+	}
+	work := plantopic.Work{Command: fmt.Sprintf("`leat app prune %s`", p.app.ID), Obsolete: topics}
+	return basis.Commit(ctx, offline.Change{Kind: transition.Prune, Manifest: basis.Record.Manifest, Work: work})
+}
+
+// survey decides which of the unused topics can be deleted. It changes nothing.
+func (p pruner) survey(ctx context.Context, manifest *deploy.Manifest) (*PruneReport, error) {
+	report := &PruneReport{Deleted: []string{}, Kept: map[string]string{}}
+	unused, err := plantopic.UnusedTopics(ctx, p.app.Client, manifest)
+	if err != nil {
+		return nil, err
+	}
+	for _, topic := range unused {
+		reason, err := p.reasonToKeep(ctx, manifest, topic)
+		if err != nil {
+			return nil, err
+		}
+		if reason == "" {
+			report.Deleted = append(report.Deleted, topic)
+		} else {
+			report.Kept[topic] = reason
+		}
+	}
+	return report, nil
+}
+
+// reasonToKeep returns why an unused topic must stay, or "" if it can be deleted.
+func (p pruner) reasonToKeep(ctx context.Context, manifest *deploy.Manifest, topic string) (string, error) {
+	if until, isKept := manifest.KeepsForRollback(topic); isKept && time.Now().Before(until) && !p.options.IncludeRecent {
+		return fmt.Sprintf("a rollback would need it: prune again after %s, or add --include-recent", until.Format(time.RFC3339)), nil
+	}
+	if manifest.CorrectsWith(topic) {
+		commits, err := plantopic.ReadCommits(ctx, p.app.Client, p.app.ID, false)
+		if err != nil || manifest.IsCuttingOver(commits) {
+			return "the app is still comparing it with a rebuilt store: run the app, and prune again later", err
+		}
+	}
+	if !slices.Contains(manifest.SinkTopics(), topic) {
+		return "", nil
+	}
+	waiting, err := plantopic.Waiting(ctx, p.app.Client, p.app.ID, []deploy.Place{{Topic: topic}})
+	switch {
+	case err != nil:
+		return "", err
+	case len(waiting) > 0:
+		return "it has records that its sink has not written: add the sink again to write them", nil
+	case manifest.LeftRowsInTarget(topic):
+		return fmt.Sprintf("its sink wrote a table, and a re-added sink could otherwise keep stale rows unnoticed: "+
+			"once the target is empty or gone, run `leat topic delete %s`", topic), nil
+	}
+	return "", nil
 }

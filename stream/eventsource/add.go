@@ -6,7 +6,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
-	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -41,11 +40,11 @@ func Add(t *topology.Topology, entities ...AnyEntity) {
 type operator struct {
 	def       *definition
 	snapshots *topology.KeyValueStore[string, *snapshot]
-	outcomes  *encoded.Store
+	outcomes  *rawStore
 	// decided permanently stores the outcomes of commands that streams have sent.
-	decided *encoded.Store
+	decided *rawStore
 	// pending stores timeouts, calls and parked messages. See [agent].
-	pending       *encoded.Store
+	pending       *rawStore
 	snapshotSerde snapshotSerde
 	replies       *topology.Output[string, reply]
 	// peers are the entities to which this one sends messages.

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -69,13 +68,15 @@ type agent struct {
 type pendingRow entityinfo.PendingRow[message]
 
 // pendingStore declares the store for timeouts, calls and parked messages.
-func (op *operator) pendingStore() *encoded.Store {
+func (op *operator) pendingStore() *rawStore {
 	name := entityinfo.Pending.Of(op.def.name)
 	waits := false
 	for r := range op.def.handlers {
 		waits = waits || r.kind == kindTimeout || r.kind == kindResult
 	}
-	return encoded.NewStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(pending)"}).WithAgent(waits, op.newAgent)
+	store := newRawStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(pending)"})
+	store.SetAgent(waits, op.newAgent)
+	return store
 }
 
 func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.AgentContext) (_ plan.Agent, err error) {

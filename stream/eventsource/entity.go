@@ -8,7 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/shape"
 	"github.com/leatlog/leat/internal/entity/catalog"
-	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -53,7 +52,7 @@ type definition struct {
 	// targets maps each command type that Decision.Send accepts to the receiving entity.
 	targets   map[reflect.Type]*definition
 	reactions []reaction
-	history   *encoded.Store
+	history   *rawStore
 	mistakes  []string
 	// expected holds the expectations passed to Entity.Expect, keyed by stored type name.
 	expected map[string][]topology.Expectation
@@ -143,8 +142,9 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 		name: name, state: stateType, version: 1, remember: 24 * time.Hour, partitions: 8, maxParked: 100_000,
 		events: map[string]*eventType{}, handlers: map[route]*handler{}, targets: map[reflect.Type]*definition{},
 		upgradedFrom: map[string][]string{},
-		history:      encoded.NewStore(catalog.HistoryStore(name)).RoutedBy(serde.String.Name(), ownerOfEvent),
+		history:      newRawStore(catalog.HistoryStore(name)),
 	}
+	d.history.SetRouting(serde.String.Name(), ownerOfEvent)
 	d.stateShape = shapeOf(stateType)
 	for _, option := range options {
 		option(d)

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -64,9 +63,9 @@ type refusedCommand struct {
 
 // outcomesStore declares the store for recent outcomes. Its window size and retention are fixed placeholders, so that
 // changing the Remember period doesn't change the store's declaration. [outcomes.advance] expires the rows instead.
-func outcomesStore(entity string) *encoded.Store {
+func outcomesStore(entity string) *rawStore {
 	name := entityinfo.Outcomes.Of(entity)
-	return encoded.NewStore(state.Spec{
+	return newRawStore(state.Spec{
 		Name: name, Topic: name, Kind: state.Window, WindowSize: time.Millisecond, Retention: time.Millisecond, KeyFormat: "string", ValueFormat: "json(outcome)",
 	})
 }
@@ -74,9 +73,9 @@ func outcomesStore(entity string) *encoded.Store {
 // decidedStore declares the store for outcomes that never expire. A stream resends all of its commands when its app
 // is reset or renamed, possibly years later, so their outcomes are stored here as well as in the outcomes store. An
 // import also adds the command ID of every imported event.
-func decidedStore(entity string) *encoded.Store {
+func decidedStore(entity string) *rawStore {
 	name := entityinfo.Decided.Of(entity)
-	return encoded.NewStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(outcome)"})
+	return newRawStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(outcome)"})
 }
 
 // findOutcome returns the outcome stored for the message's ID, or nil.

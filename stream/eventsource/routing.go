@@ -12,9 +12,9 @@ import (
 // partition.
 func (op *operator) routeRows() {
 	keyFormat := serde.String.Name()
-	op.outcomes.RoutedBy(keyFormat, ownerOfOutcome)
-	op.decided.RoutedBy(keyFormat, func(row []byte) []byte { return rowKeyPart(row, 0) })
-	op.pending.RoutedBy(keyFormat, ownerOfPending)
+	op.outcomes.SetRouting(keyFormat, ownerOfOutcome)
+	op.decided.SetRouting(keyFormat, func(row []byte) []byte { return rowKeyPart(row, 0) })
+	op.pending.SetRouting(keyFormat, ownerOfPending)
 }
 
 // rowKeyPart returns one of the parts that [entityinfo.RowKey] has joined, or nil if that part is empty or missing.

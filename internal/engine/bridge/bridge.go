@@ -46,13 +46,21 @@ type Builder[Expectation, Store, Context any] interface {
 	NewEncodedStore(state.Spec) (Store, EncodedStore[Context])
 }
 
-// EncodedStore is a processor store that holds raw bytes. Package stream/internal/encoded wraps it, and documents its
-// methods. Context stands for topology.ProcessorContext.
+// EncodedStore is a processor store that holds raw bytes. Context stands for topology.ProcessorContext.
 type EncodedStore[Context any] interface {
 	Holder[Rows[[]byte, []byte]]
+	// In returns the current task's part of the store. The result is valid for as long as the context is.
 	In(*Context) (plan.Store, error)
+	// Agent returns the current task's agent.
 	Agent(*Context) plan.Agent
+	// SetAgent makes each task call start to create an agent, which can act even when no records arrive. Set waits if the
+	// store holds pending work during normal operation.
 	SetAgent(waits bool, start func(*Context, plan.AgentContext) (plan.Agent, error))
+	// SetRouting declares which record key each row belongs to, so that a rescale can move the row to the right task.
+	// Without it, a rescale is refused. Call SetRouting before adding the store to a topology.
+	//
+	// keyOf maps a row key to the record key, as encoded by the serde named keyFormat. If keyOf returns nil, the row
+	// describes the whole task and is copied to each new task.
 	SetRouting(keyFormat string, keyOf func(rowKey []byte) []byte)
 }
 

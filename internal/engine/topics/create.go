@@ -84,7 +84,8 @@ func (c *Creator) InternalTopics() []client.NewTopic {
 	repartition := func(t plan.Topic) {
 		name := t.FullName(c.app)
 		if t.Internal {
-			// Records are never deleted by age, because a late reader needs all of them. See package purge.
+			// Records are never deleted by age, because a late reader needs all of them. The app deletes them
+			// once it has processed them.
 			add(name, c.topics.Layout().Partitions[name], plantopic.Config("delete"))
 		}
 	}

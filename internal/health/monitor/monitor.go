@@ -13,7 +13,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/health/appmetrics"
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/health/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -42,7 +41,7 @@ type Config struct {
 // Monitor collects what a process reports about itself. It is safe for concurrent use.
 type Monitor struct {
 	Log     zerolog.Logger
-	Metrics *appmetrics.Metrics
+	Metrics *Metrics
 	// Seen returns the end offset that the tasks' fetcher last saw in a partition, and when. Set it before the first task
 	// starts.
 	Seen func(client.Partition) (end int64, at time.Time, known bool)

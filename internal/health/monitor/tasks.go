@@ -196,7 +196,7 @@ func (m *Monitor) Closed(id plan.TaskID) {
 		delete(m.running, id)
 		delete(m.restores, id)
 	})
-	m.Metrics.Forget(id)
+	m.Metrics.forget(id)
 	m.flow.forget(id)
 	m.SetStreaks(id.String())
 	m.noteAgents(id.String(), nil)

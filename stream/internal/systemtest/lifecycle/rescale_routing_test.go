@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/encoded"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
@@ -22,21 +22,22 @@ func using(s *text, store topology.ProcessorStore) {
 }
 
 func TestWhatStoresDeclare(t *testing.T) {
-	rawStore := func() *encoded.Store { return encoded.NewStore(state.Spec{Name: "s"}) }
+	builder := bridge.Open(topology.New())
+	unrouted, _ := builder.NewEncodedStore(state.Spec{Name: "s"})
+	routed, rows := builder.NewEncodedStore(state.Spec{Name: "s"})
+	rows.SetRouting(serde.String.Name(), func(k []byte) []byte { return k[1:] })
 	for _, test := range []struct {
 		add func(*text)
 		// want is a part of the refusal, or the owner of the row.
 		row, want string
 	}{
 		{func(s *text) { s.ToTable("s", topology.Permanent("facts")) }, "", "it is permanent"},
-		{func(s *text) { using(s, rawStore()) }, "", "its operator does not declare"},
+		{func(s *text) { using(s, unrouted) }, "", "its operator does not declare"},
 		{func(s *text) {
 			rule := rollup.Rule{Name: "r", Match: "x", By: []string{}, Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Sum}}
 			rollup.Aggregate(s.MapValues(func(string) rollup.Batch { return rollup.Batch{} }), "s", rollup.Config{Rules: []rollup.Rule{rule}})
 		}, "", "the topic's only reader"},
-		{func(s *text) {
-			using(s, rawStore().RoutedBy(serde.String.Name(), func(k []byte) []byte { return k[1:] }))
-		}, "xann", "owner ann."},
+		{func(s *text) { using(s, routed) }, "xann", "owner ann."},
 		{func(s *text) { using(s, topology.NewKeyValueStore("s", serde.Int64, serde.Int64).SameKeys()) }, "", "its keys are encoded as int64"},
 		{func(s *text) {
 			s.SelectKey(strings.ToUpper).Delay("s", func(r *record) time.Time { return r.Time })

@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// EncodedStore is the runtime of a processor store that holds raw bytes. See package stream/internal/encoded.
+// EncodedStore is the runtime of a processor store that holds raw bytes. Package eventsource uses such stores.
 type EncodedStore struct {
 	Name string
 	// Start creates the agent of a task, or is nil. Its first argument is a *topology.ProcessorContext.

@@ -1,0 +1,23 @@
+package eventsource
+
+import (
+	"github.com/leatlog/leat/internal/engine/bridge"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/topology"
+)
+
+// rawStore is a processor store that holds raw bytes. It has no cache, so every write becomes a changelog record. If a read or
+// write fails, the task stops, even if the processor ignores the error.
+//
+// A query must specify its partition, because the row keys differ from the input's keys.
+type rawStore struct {
+	topology.ProcessorStore
+	bridge.EncodedStore[topology.ProcessorContext]
+}
+
+// newRawStore returns a store. Its row keys must follow the layout that spec.Kind requires.
+func newRawStore(spec state.Spec) *rawStore {
+	// Entities declare their stores before there is a topology. Any builder will do, because a store isn't tied to it.
+	declared, encoded := bridge.Open(topology.New()).NewEncodedStore(spec)
+	return &rawStore{ProcessorStore: declared, EncodedStore: encoded}
+}
