@@ -187,7 +187,7 @@ func (c *recordCheck) checkFields(ctx context.Context, topic string, ends []int6
 		if i < mostSampled && records < expect.RecentValues && bytes < sampleBytes {
 			at := client.Partition{Topic: topic, Partition: int32(partition)}
 			from := max(s.ends[partition], ends[partition]-perPartition)
-			if err := readRetained(limited, c.process.client, at, from, ends[partition], add); err != nil {
+			if err := c.process.client.ReadCommitted(limited, at, from, ends[partition], add); err != nil {
 				c.logFailure(ctx, err)
 				continue
 			}
@@ -242,15 +242,6 @@ func (c *recordCheck) lookBack(ctx context.Context, topic string, ends []int64, 
 		}
 		return nil
 	}
-}
-
-// readRetained reads the committed records in a range of offsets. It doesn't wait for records that retention has deleted.
-func readRetained(ctx context.Context, c *client.Client, p client.Partition, from, to int64, each func(*plan.Record) error) error {
-	starts, err := c.ListOffsets(ctx, []client.Partition{p}, client.EarliestOffset, false)
-	if err != nil {
-		return err
-	}
-	return c.ReadRange(ctx, p, max(from, starts[p]), to, true, each)
 }
 
 // logFailure logs at the debug level, because the tasks make the same requests and report their failures as problems.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
@@ -67,7 +66,7 @@ func (r *rebuilding) run(p *topology.Plan) {
 
 // written returns the final records that an output has received since the last call, sorted and in the form key=value.
 func (r *rebuilding) written(topic string) (records []string) {
-	err := offline.EachRecord(r.t.Context(), r.client, client.Partition{Topic: topic}, r.next[topic], offline.ToEnd, func(record *plan.Record) error {
+	err := r.client.ReadCommitted(r.t.Context(), client.Partition{Topic: topic}, r.next[topic], client.LatestOffset, func(record *plan.Record) error {
 		r.next[topic] = record.Offset + 1
 		if !slices.ContainsFunc(record.Headers, func(h plan.Header) bool { return h.Key == plan.HeaderProvisional }) {
 			records = append(records, fmt.Sprintf("%s=%s", record.Key, record.Value))

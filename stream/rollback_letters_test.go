@@ -11,7 +11,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -311,7 +310,7 @@ func TestLettersInRandomHistories(t *testing.T) {
 }
 
 func (r *redriving) lastValue(topic string) (value string) {
-	err := offline.EachRecord(r.t.Context(), r.client, client.Partition{Topic: topic}, 0, offline.ToEnd, func(record *plan.Record) error {
+	err := r.client.ReadCommitted(r.t.Context(), client.Partition{Topic: topic}, 0, client.LatestOffset, func(record *plan.Record) error {
 		value = string(record.Value)
 		return nil
 	})

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -115,7 +114,7 @@ func (a *revenueApp) expectFirstVersion() {
 	a.t.Helper()
 	got := map[string]int64{}
 	for _, topic := range []string{a.rows, a.hours} {
-		err := offline.EachRecord(a.t.Context(), a.client, client.Partition{Topic: topic}, 0, offline.ToEnd, func(r *plan.Record) error {
+		err := a.client.ReadCommitted(a.t.Context(), client.Partition{Topic: topic}, 0, client.LatestOffset, func(r *plan.Record) error {
 			key := string(r.Key)
 			if topic == a.hours {
 				key = fmt.Sprint(must(revenueHours.Decode(r.Key))(a.t).Start / time.Hour.Milliseconds())

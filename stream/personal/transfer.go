@@ -109,7 +109,7 @@ func (t *transfer) readCluster(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	return offline.EachRecord(ctx, t.client, client.Partition{Topic: t.Topic}, 0, offline.ToEnd, func(r *plan.Record) error {
+	return t.client.ReadCommitted(ctx, client.Partition{Topic: t.Topic}, 0, client.LatestOffset, func(r *plan.Record) error {
 		err := t.stored.apply(r)
 		if err != nil && t.lostID != "" {
 			t.config.Logger.Warn().Str("topic", t.Topic).Int64("offset", r.Offset).Msg("leaving out a record that no vault has written")

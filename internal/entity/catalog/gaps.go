@@ -25,7 +25,7 @@ func FindGaps(ctx context.Context, c *client.Client, entity string) error {
 	for _, p := range topics[o.Topic].All() { // a rescale moves keys only to higher partitions
 		var next int64
 		var mayFollowMarker, lacksOffsets bool
-		if _, err := ReadCommitted(ctx, c, p, 0, func(r *plan.Record) error {
+		if err := c.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
 			if r.Offset > next && !mayFollowMarker && !r.Transactional {
 				lacksOffsets = true
 			}

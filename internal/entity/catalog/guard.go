@@ -231,7 +231,11 @@ func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since 
 		if i < len(from) {
 			begin = from[i]
 		}
-		end, err := ReadCommitted(ctx, g.Client, p, begin, func(r *plan.Record) error {
+		end, err := g.Client.ListOffset(ctx, p, client.LatestOffset)
+		if err != nil {
+			return "", nil, nil, err
+		}
+		err = g.Client.ReadCommitted(ctx, p, begin, end, func(r *plan.Record) error {
 			var h head
 			_ = json.Unmarshal(r.Value, &h) // invalid JSON counts as an unknown type
 			i := slices.IndexFunc(types, func(t entityinfo.Type) bool { return t.Name == h.Type })
@@ -319,7 +323,7 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 	}
 	for _, t := range topics {
 		for _, p := range t.All() {
-			if _, err := ReadCommitted(ctx, g.Client, p, offsets.Processed(p), func(r *plan.Record) error {
+			if err := g.Client.ReadCommitted(ctx, p, offsets.Processed(p), client.LatestOffset, func(r *plan.Record) error {
 				_, hasCaller := plan.FindHeader(r.Headers, plan.HeaderCall)
 				switch kind, _, _ := entityinfo.SplitPendingKey(r.Key); {
 				case p.Topic == commands && !hasCaller:
@@ -341,17 +345,4 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 		}
 	}
 	return found, nil
-}
-
-// ReadCommitted calls each for a partition's committed records, starting at offset from, and returns the end offset.
-// It waits for open transactions.
-func ReadCommitted(ctx context.Context, c *client.Client, p client.Partition, from int64, each func(*plan.Record) error) (end int64, err error) {
-	if end, err = c.ListOffset(ctx, p, client.LatestOffset); err != nil || from >= end {
-		return end, err
-	}
-	start, err := c.ListOffset(ctx, p, client.EarliestOffset)
-	if err == nil {
-		err = c.ReadRange(ctx, p, max(from, start), end, true, each)
-	}
-	return end, err
 }

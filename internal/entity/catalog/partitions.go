@@ -87,7 +87,7 @@ func currentSplits(ctx context.Context, c *client.Client, entity string, program
 func findSplits(ctx context.Context, c *client.Client, events string, from, to int32) (checkpoint.Growth, error) {
 	growth := checkpoint.Growth{From: from, To: to, Ends: make([]int64, from)}
 	for n := range from {
-		_, err := ReadCommitted(ctx, c, client.Partition{Topic: events, Partition: n}, 0, func(r *plan.Record) error {
+		err := c.ReadCommitted(ctx, client.Partition{Topic: events, Partition: n}, 0, client.LatestOffset, func(r *plan.Record) error {
 			if isEvent(r) && client.PartitionOf(r.Key, to) != n {
 				growth.Ends[n] = r.Offset + 1
 			}
@@ -214,7 +214,7 @@ func (g *Guard) checkPlacement(ctx context.Context, lineage checkpoint.Lineage) 
 		if handled[client.Partition{Topic: outcomes, Partition: p.Partition}] > 0 {
 			continue
 		}
-		_, err := ReadCommitted(ctx, g.Client, p, 0, func(r *plan.Record) error {
+		err := g.Client.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
 			if !isEvent(r) || lineage.Holds(p.Partition, r.Offset, client.PartitionOf(r.Key, count)) {
 				return nil
 			}

@@ -84,7 +84,7 @@ func hasRecordedEvents(ctx context.Context, c *client.Client, entity string) (fo
 	}
 	errEnough := errors.New("one record is enough")
 	for _, p := range topics[name].All() {
-		_, err := ReadCommitted(ctx, c, p, 0, func(r *plan.Record) error {
+		err := c.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
 			found = found || r.Transactional
 			return errEnough
 		})

@@ -46,7 +46,7 @@ func KnownVersions(ctx context.Context, c *client.Client, entity, app string) (m
 			versionIn = outcomeVersion
 		}
 		for _, p := range t.All() {
-			_, err := ReadCommitted(ctx, c, p, 0, func(r *plan.Record) error {
+			err := c.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
 				key, version, err := versionIn(r)
 				if err != nil {
 					return fmt.Errorf("offset %d: %w", r.Offset, err)

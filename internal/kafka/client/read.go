@@ -13,14 +13,33 @@ import (
 // ReadToEnd reads a partition from the given offset to its current end offset, which it returns. It includes records
 // from open and aborted transactions. See [Client.ReadRange].
 func (c *Client) ReadToEnd(ctx context.Context, p Partition, from int64, each func(*record.Record) error) (end int64, err error) {
-	start, err := c.ListOffset(ctx, p, EarliestOffset)
-	if err != nil {
-		return 0, err
-	}
 	if end, err = c.ListOffset(ctx, p, LatestOffset); err != nil {
 		return 0, err
 	}
-	return end, c.ReadRange(ctx, p, max(from, start), end, false, each)
+	return end, c.readRetained(ctx, p, from, end, false, each)
+}
+
+// ReadCommitted reads a partition's committed records in the offset range [from, to). If to is [LatestOffset], it reads
+// to the partition's current end. It waits for open transactions. See [Client.ReadRange].
+func (c *Client) ReadCommitted(ctx context.Context, p Partition, from, to int64, each func(*record.Record) error) (err error) {
+	if to == LatestOffset {
+		if to, err = c.ListOffset(ctx, p, LatestOffset); err != nil {
+			return err
+		}
+	}
+	return c.readRetained(ctx, p, from, to, true, each)
+}
+
+// readRetained reads the part of a range that retention hasn't deleted yet.
+func (c *Client) readRetained(ctx context.Context, p Partition, from, to int64, committed bool, each func(*record.Record) error) error {
+	if from >= to {
+		return nil
+	}
+	start, err := c.ListOffset(ctx, p, EarliestOffset)
+	if err != nil {
+		return err
+	}
+	return c.ReadRange(ctx, p, max(from, start), to, committed, each)
 }
 
 // ReadRange passes a partition's records in the offset range [from, to) to the callback, in order, and stops at the

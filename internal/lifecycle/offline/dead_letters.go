@@ -85,7 +85,7 @@ func (op *Operation) discardRepeatedLetters(ctx context.Context, rewind Rewind) 
 // readRedriven returns the app's redrive progress, by dead-letter topic.
 func (op *Operation) readRedriven(ctx context.Context) (map[string]string, error) {
 	notes := map[string]string{}
-	err := EachRecord(ctx, op.app.Client, client.Partition{Topic: plan.ManifestTopicName(op.app.ID)}, 0, ToEnd, func(r *plan.Record) error {
+	err := op.app.Client.ReadCommitted(ctx, client.Partition{Topic: plan.ManifestTopicName(op.app.ID)}, 0, client.LatestOffset, func(r *plan.Record) error {
 		if topic, ok := strings.CutPrefix(string(r.Key), plantopic.RedrivenKey(op.app.ID, "")); ok {
 			notes[topic] = string(r.Value)
 		}
@@ -101,7 +101,7 @@ func (op *Operation) siftLetters(ctx context.Context, rewind Rewind, p client.Pa
 		return 0, err
 	}
 	eachWaiting := func(each func(*plan.Record, Fate) error) error {
-		return EachRecord(ctx, op.app.Client, p, firstWaiting, end, func(letter *plan.Record) error {
+		return op.app.Client.ReadCommitted(ctx, p, firstWaiting, end, func(letter *plan.Record) error {
 			_, about := plan.SplitDeadLetter(letter.Headers)
 			if string(about[plan.HeaderApp]) != op.app.ID {
 				return nil

@@ -123,23 +123,3 @@ func CreateTopic(ctx context.Context, c *client.Client, t client.NewTopic) (*cli
 		}
 	}
 }
-
-// ToEnd makes [EachRecord] read up to the present end.
-const ToEnd = -1
-
-// EachRecord calls each with the committed records of a partition between two offsets. It waits for open transactions.
-func EachRecord(ctx context.Context, c *client.Client, p client.Partition, from, to int64, each func(*plan.Record) error) (err error) {
-	if to == ToEnd {
-		if to, err = c.ListOffset(ctx, p, client.LatestOffset); err != nil {
-			return err
-		}
-	}
-	if from >= to {
-		return nil
-	}
-	start, err := c.ListOffset(ctx, p, client.EarliestOffset)
-	if err != nil {
-		return err
-	}
-	return c.ReadRange(ctx, p, max(from, start), to, true, each)
-}

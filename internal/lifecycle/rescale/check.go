@@ -185,7 +185,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 			continue
 		}
 		sorted := o.Checkpoint.Input.ReadUntil()
-		err := r.eachRecord(ctx, p, o.Offset, offline.ToEnd, func(record *plan.Record) error {
+		err := r.eachRecord(ctx, p, o.Offset, client.LatestOffset, func(record *plan.Record) error {
 			if source.HasSnapshot && plan.IsSnapshot(record.Headers) {
 				return r.stillLoading(p)
 			}
@@ -231,7 +231,7 @@ func (r *rescale) checkRows(ctx context.Context, s *store, partitions ...client.
 	}
 	for _, p := range partitions {
 		suspects := map[string]int64{}
-		err := r.eachRecord(ctx, p, 0, offline.ToEnd, func(record *plan.Record) error {
+		err := r.eachRecord(ctx, p, 0, client.LatestOffset, func(record *plan.Record) error {
 			owner, err := rows.ownerOf(p, record)
 			if record.Value == nil {
 				delete(suspects, string(record.Key))

@@ -27,7 +27,7 @@ func (r *rescale) ends(ctx context.Context, partitions []client.Partition) (ends
 
 // eachRecord reads the committed records between two offsets, and commits the output transaction whenever it fills up.
 func (r *rescale) eachRecord(ctx context.Context, p client.Partition, from, to int64, each func(*plan.Record) error) error {
-	return offline.EachRecord(ctx, r.Client, p, from, to, func(record *plan.Record) error {
+	return r.Client.ReadCommitted(ctx, p, from, to, func(record *plan.Record) error {
 		if err := each(record); err != nil || r.out == nil || !r.out.IsFullAfter(record) {
 			return err
 		}

@@ -7,7 +7,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 )
 
 // sampledRecords is how many of each partition's newest records usesOtherPartitioner reads.
@@ -33,7 +32,7 @@ func (r *rescale) usesOtherPartitioner(ctx context.Context, s plan.Source, parti
 	}
 	var sample keys.Sample
 	for _, p := range all {
-		err := offline.EachRecord(ctx, r.Client, p, max(starts[p], ends[p]-sampledRecords), ends[p], func(newest *plan.Record) error {
+		err := r.Client.ReadCommitted(ctx, p, max(starts[p], ends[p]-sampledRecords), ends[p], func(newest *plan.Record) error {
 			sample.Add(newest.Key, p.Partition, partitions)
 			return nil
 		})

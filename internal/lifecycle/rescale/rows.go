@@ -8,7 +8,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/state"
 )
 
@@ -60,7 +59,7 @@ func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32,
 	}
 	for ; next.Partition < s.From; *next = (cursor{Partition: next.Partition + 1}) {
 		p := client.Partition{Topic: s.Topic, Partition: next.Partition}
-		err := r.eachRecord(ctx, p, next.Offset, offline.ToEnd, func(record *plan.Record) error {
+		err := r.eachRecord(ctx, p, next.Offset, client.LatestOffset, func(record *plan.Record) error {
 			owner, err := rows.ownerOf(p, record)
 			if err != nil {
 				return err
@@ -103,7 +102,7 @@ func (r *rescale) copyRows(ctx context.Context, s *store) error {
 // deleteCopies writes a tombstone for each row of the new partitions.
 func (r *rescale) deleteCopies(ctx context.Context, s *store) error {
 	for _, p := range partitionsOf(s.Topic, s.From, r.work.To) {
-		err := r.eachRecord(ctx, p, 0, offline.ToEnd, func(record *plan.Record) error {
+		err := r.eachRecord(ctx, p, 0, client.LatestOffset, func(record *plan.Record) error {
 			if record.Value == nil {
 				return nil
 			}

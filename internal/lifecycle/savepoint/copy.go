@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
@@ -65,7 +64,7 @@ var errEnough = errors.New("enough records")
 // runs out, and returns the offset after the last match.
 func (r *restore) follow(ctx context.Context, p client.Partition, from int64, saved *partReader) (next int64, err error) {
 	next = from
-	err = offline.EachRecord(ctx, r.Client, p, from, offline.ToEnd, func(found *plan.Record) error {
+	err = r.Client.ReadCommitted(ctx, p, from, client.LatestOffset, func(found *plan.Record) error {
 		record, err := saved.next()
 		switch {
 		case err != nil:
@@ -214,7 +213,7 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 		if at.Start == 0 { // the partition had never held a record
 			return nil
 		}
-		return offline.EachRecord(ctx, r.Client, p, start, offline.ToEnd, func(*plan.Record) error {
+		return r.Client.ReadCommitted(ctx, p, start, client.LatestOffset, func(*plan.Record) error {
 			return errors.New("it had no records left at the save, so it is unknown whether the app has processed those that it has here")
 		})
 	}
@@ -225,7 +224,7 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 	var found search
 	if from >= 0 {
 		found = search{tail: tail, partial: from == start && start > 0}
-		if err := offline.EachRecord(ctx, r.Client, p, from, offline.ToEnd, func(record *plan.Record) error {
+		if err := r.Client.ReadCommitted(ctx, p, from, client.LatestOffset, func(record *plan.Record) error {
 			found.add(record.Fingerprint())
 			return nil
 		}); err != nil {
@@ -241,7 +240,7 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 		return errors.New("it lacks records that the app has not read")
 	}
 	next := from
-	if err := offline.EachRecord(ctx, r.Client, p, from, offline.ToEnd, func(record *plan.Record) error {
+	if err := r.Client.ReadCommitted(ctx, p, from, client.LatestOffset, func(record *plan.Record) error {
 		skip--
 		if skip < 0 {
 			return errEnough
@@ -316,7 +315,7 @@ func (r *restore) missingKeys(ctx context.Context, t *topic) (map[string]bool, e
 	}); err != nil || r.found[t.Name] == nil {
 		return missing, err
 	}
-	err := offline.EachRecord(ctx, r.Client, t.partition(0), 0, offline.ToEnd, func(record *plan.Record) error {
+	err := r.Client.ReadCommitted(ctx, t.partition(0), 0, client.LatestOffset, func(record *plan.Record) error {
 		_, saved := missing[string(record.Key)]
 		foreign = foreign || (!saved && slices.ContainsFunc(record.Headers, func(h plan.Header) bool { return h.Key == entityinfo.HeaderSecret }))
 		missing[string(record.Key)] = false
@@ -392,7 +391,7 @@ func (r *restore) rewindLetters(ctx context.Context, t *topic) error {
 				err = eachSaved(r.Dir, t.Parts[i], appendIf(false, before[i]))
 			}
 			if err == nil && len(r.kept) > 0 {
-				err = offline.EachRecord(ctx, r.Client, p, now[i], ends[p], appendIf(true, 0))
+				err = r.Client.ReadCommitted(ctx, p, now[i], ends[p], appendIf(true, 0))
 			}
 			if err != nil {
 				return err

@@ -208,7 +208,7 @@ func (a *app) taskOffsets() []offset {
 // read reads the records of a partition, without the damaged batches that an app may skip.
 func (s *save) read(ctx context.Context, t *topic, partition int, from, to int64, each func(*plan.Record) error) error {
 	for {
-		err := offline.EachRecord(ctx, s.Client, t.partition(partition), from, to, each)
+		err := s.Client.ReadCommitted(ctx, t.partition(partition), from, to, each)
 		damage, damaged := errors.AsType[*client.UnreadableError](err)
 		if !damaged {
 			return err

@@ -178,7 +178,7 @@ func (a *app) needsOffsets(name string) bool {
 // readNotes returns the plan topic records that remain valid in a copy of the app.
 func readNotes(ctx context.Context, c *client.Client, id string) (map[string]string, error) {
 	notes := map[string]string{}
-	err := offline.EachRecord(ctx, c, client.Partition{Topic: plan.ManifestTopicName(id)}, 0, offline.ToEnd, func(r *plan.Record) error {
+	err := c.ReadCommitted(ctx, client.Partition{Topic: plan.ManifestTopicName(id)}, 0, client.LatestOffset, func(r *plan.Record) error {
 		name, ok := strings.CutPrefix(string(r.Key), id+"/")
 		switch name, _, _ = strings.Cut(name, "/"); {
 		case !ok, plantopic.IsLifecycleKey(id, string(r.Key)), plantopic.IsOldKey(id, string(r.Key)):
@@ -361,7 +361,7 @@ func (s *save) vaultUsers(ctx context.Context, t *client.Topic) ([]string, error
 	if !scan.hasSettings {
 		return nil, nil
 	}
-	err := offline.EachRecord(ctx, s.Client, client.Partition{Topic: t.Name}, scan.next, offline.ToEnd, func(r *plan.Record) error {
+	err := s.Client.ReadCommitted(ctx, client.Partition{Topic: t.Name}, scan.next, client.LatestOffset, func(r *plan.Record) error {
 		if user := strings.TrimPrefix(string(r.Key), entityinfo.VaultHeartbeat); isHeartbeat(r) && !slices.Contains(scan.users, user) {
 			scan.users = append(scan.users, user)
 		}

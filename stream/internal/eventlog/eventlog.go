@@ -42,15 +42,19 @@ func (l *Log) topic() string { return entityinfo.Events.Of(l.Entity.Name) }
 
 // Each calls each for every event in a partition. It skips duplicates and records that aren't events.
 func (l *Log) Each(ctx context.Context, p client.Partition, each func(*plan.Record) error) error {
+	end, err := l.Client.ListOffset(ctx, p, client.LatestOffset)
+	if err != nil {
+		return err
+	}
 	var index catalog.Index
-	end, err := catalog.ReadCommitted(ctx, l.Client, p, 0, func(r *plan.Record) error { index.Add(r); return nil })
+	err = l.Client.ReadCommitted(ctx, p, 0, end, func(r *plan.Record) error { index.Add(r); return nil })
 	if err != nil {
 		return err
 	}
 	if n := index.Records - index.Events; n > 0 {
 		l.Logger.Warn().Stringer("partition", p).Int64("records", n).Msg("leaving out records that are not events, or that repeat an event's version")
 	}
-	return offline.EachRecord(ctx, l.Client, p, 0, end, func(r *plan.Record) error {
+	return l.Client.ReadCommitted(ctx, p, 0, end, func(r *plan.Record) error {
 		if !index.Counts(r) {
 			return nil
 		}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
@@ -102,7 +102,7 @@ func (l *Log) countPending(ctx context.Context) (pendingWork, error) {
 	counts := map[string]int{}
 	for _, p := range topic.All() {
 		rows := map[string]bool{}
-		if err := offline.EachRecord(ctx, l.Client, p, 0, offline.ToEnd, func(r *plan.Record) error {
+		if err := l.Client.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
 			if r.Value == nil {
 				delete(rows, string(r.Key))
 			} else {

@@ -47,7 +47,7 @@ func (l *Log) eachDecided(ctx context.Context, each func(decidedCommand, entityi
 	}
 	partitions := topics[l.decidedTopic()].All()
 	for _, p := range partitions {
-		if err := offline.EachRecord(ctx, l.Client, p, 0, offline.ToEnd, func(r *plan.Record) error {
+		if err := l.Client.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
 			key, id, isRow := entityinfo.SplitOutcomeKey(r.Key)
 			if !isRow || r.Value == nil {
 				return nil

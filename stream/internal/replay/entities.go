@@ -112,7 +112,7 @@ func (r *replay) compareStates(ctx context.Context, e *entityinfo.Entity) error 
 func (r *replay) deployedStates(ctx context.Context, e *entityinfo.Entity, p client.Partition) (map[string]*folding, error) {
 	var epoch entityinfo.Epoch
 	pending := client.Partition{Topic: entityinfo.Pending.Of(e.Name), Partition: p.Partition}
-	_, err := catalog.ReadCommitted(ctx, r.Client, pending, 0, func(row *plan.Record) error {
+	err := r.Client.ReadCommitted(ctx, pending, 0, client.LatestOffset, func(row *plan.Record) error {
 		if string(row.Key) != entityinfo.EpochKey {
 			return nil
 		}
@@ -123,7 +123,7 @@ func (r *replay) deployedStates(ctx context.Context, e *entityinfo.Entity, p cli
 	}
 
 	states := map[string]*folding{}
-	_, err = catalog.ReadCommitted(ctx, r.Client, p, 0, func(row *plan.Record) error {
+	err = r.Client.ReadCommitted(ctx, p, 0, client.LatestOffset, func(row *plan.Record) error {
 		f := &folding{}
 		delete(states, string(row.Key))
 		if json.Unmarshal(row.Value[min(len(row.Value), statekey.TimestampSize):], &f.Snapshot) == nil && f.Epoch == epoch.Number {

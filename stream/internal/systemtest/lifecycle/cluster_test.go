@@ -17,7 +17,6 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -90,7 +89,7 @@ func (c *cluster) send(letters string) {
 }
 
 func (c *cluster) read(p client.Partition) (records []plan.Record) {
-	c.must(offline.EachRecord(c.Context(), c.client, p, 0, offline.ToEnd, func(r *plan.Record) error {
+	c.must(c.client.ReadCommitted(c.Context(), p, 0, client.LatestOffset, func(r *plan.Record) error {
 		records = append(records, plan.Record{Timestamp: r.Timestamp, Key: slices.Clone(r.Key), Value: slices.Clone(r.Value), Headers: plan.CloneHeaders(r.Headers)})
 		return nil
 	}))

@@ -15,7 +15,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
@@ -155,7 +154,7 @@ func (p process) hasProblem(kind string) bool {
 }
 
 func (c *cluster) each(topic string, f func(*plan.Record)) {
-	c.must(offline.EachRecord(c.Context(), c.client, client.Partition{Topic: topic}, 0, offline.ToEnd, func(r *plan.Record) error {
+	c.must(c.client.ReadCommitted(c.Context(), client.Partition{Topic: topic}, 0, client.LatestOffset, func(r *plan.Record) error {
 		f(r)
 		return nil
 	}))
