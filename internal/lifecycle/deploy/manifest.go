@@ -118,6 +118,9 @@ type ManifestTopic struct {
 	Formats []FeedFormat `json:"-"`
 }
 
+// HoldsDeadLetters reports whether the app writes dead letters to the topic. All other outputs have a serde.
+func (t ManifestTopic) HoldsDeadLetters() bool { return t.Role == "sink" && t.Value == "" }
+
 // ManifestOperator is the stored description of an operator.
 type ManifestOperator struct {
 	Name            string `json:"name"`
@@ -407,7 +410,7 @@ func (m *Manifest) OwnTopics() []string {
 
 // RedriveTopics returns the topics to which the dead letters of the app can be redriven. They exist only after a redrive.
 func (m *Manifest) RedriveTopics() (topics []string) {
-	hasLetters := slices.ContainsFunc(m.Topics, func(t ManifestTopic) bool { return t.Role != "source" && t.Value == "" })
+	hasLetters := slices.ContainsFunc(m.Topics, ManifestTopic.HoldsDeadLetters)
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
 		if t.Role != "sink" && hasLetters {
 			topics = append(topics, plan.RedriveTopic(m.App, t.Topic))

@@ -108,7 +108,7 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 		}
 		for _, t := range r.manifest.Topics {
 			inputs[t.Topic] = inputs[t.Topic] || t.Role == "source"
-			if t.Role == "sink" && t.Value == "" { // an output without a serde is a dead-letter topic
+			if t.HoldsDeadLetters() {
 				r.report.DeadLetters = append(r.report.DeadLetters, t.Topic)
 			}
 			if t.Feed != "" {

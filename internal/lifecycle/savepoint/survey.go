@@ -247,7 +247,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 		err = errors.Join(err, s.addPosition(ctx, id, name))
 	}
 	for _, t := range m.Topics {
-		if t.Role == "sink" && t.Value == "" { // an output without a serde is a dead-letter topic
+		if t.HoldsDeadLetters() {
 			s.add(t.Topic, letters, id, s.WholeTopics)
 		} else if t.Role == "sink" {
 			s.add(t.Topic, other, id, s.WholeTopics)
@@ -496,7 +496,7 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 		}
 	}
 	for _, t := range s.index.Topics {
-		if t.Kind == letters || slices.ContainsFunc(m.Topics, func(mt deploy.ManifestTopic) bool { return mt.Topic == t.Name && mt.Role == "sink" && mt.Value == "" }) {
+		if t.Kind == letters || slices.ContainsFunc(m.Topics, func(mt deploy.ManifestTopic) bool { return mt.Topic == t.Name && mt.HoldsDeadLetters() }) {
 			offsets, err := plantopic.DecodeRedriven(a.Notes[plantopic.RedrivenKey(a.ID, t.Name)], t.Name, t.id(), len(t.Parts))
 			if err != nil {
 				return err

@@ -115,7 +115,7 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 			if entityinfo.IsEventTopic(t.Topic, t.Value) {
 				inputs = append(inputs, entityinfo.CatalogOf(t.Topic))
 			}
-		case t.Value == "": // an output without a serde is a dead-letter topic
+		case t.HoldsDeadLetters():
 			letters = append(letters, t.Topic)
 		default:
 			outputs = append(outputs, t.Topic)

@@ -340,7 +340,7 @@ func topicsOf(m *deploy.Manifest) *status.Graph {
 	}
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
 		g.Topics = append(g.Topics, t.Topic)
-		if t.Role == "sink" && t.Value == "" { // a sink without a serde is a dead-letter topic
+		if t.HoldsDeadLetters() {
 			g.DeadLetters = append(g.DeadLetters, t.Topic)
 		}
 	}
