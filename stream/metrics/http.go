@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"crypto/subtle"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -123,9 +121,7 @@ func (l serverLog) Write(line []byte) (int, error) {
 }
 
 func (r *Receiver) authorize(w http.ResponseWriter, request *http.Request) error {
-	scheme, token, _ := strings.Cut(request.Header.Get("Authorization"), " ")
-	got, want := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(r.config.Token))
-	if r.config.Token == "" || (strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare(got[:], want[:]) == 1) {
+	if r.config.Token == "" || httpguard.HasToken(request, r.config.Token) {
 		return nil
 	}
 	w.Header().Set("WWW-Authenticate", "Bearer")

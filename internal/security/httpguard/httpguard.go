@@ -1,5 +1,5 @@
-// Package httpguard protects HTTP servers against cross-site requests and DNS rebinding. It also carries a request's
-// authenticated [Caller] from the broker to the console.
+// Package httpguard protects HTTP servers against cross-site requests and DNS rebinding. It also checks bearer tokens,
+// and carries a request's authenticated [Caller] from the broker to the console.
 package httpguard
 
 import (

@@ -3,8 +3,6 @@ package httpsource
 import (
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
-	"crypto/subtle"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
@@ -222,13 +220,11 @@ func (s *server[V]) unreadable(err error, fallback answer) answer {
 }
 
 func (s *server[V]) authorized(r *http.Request) bool {
-	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	expected := s.token
 	if r.Header.Get(readerHeader) == s.id {
 		expected = forwardingToken(s.token, s.proof)
 	}
-	got, want := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(expected))
-	return !s.needsToken || (strings.EqualFold(scheme, "Bearer") && subtle.ConstantTimeCompare(got[:], want[:]) == 1)
+	return !s.needsToken || httpguard.HasToken(r, expected)
 }
 
 // submit decodes a request, passes it to Source.Read, and waits for the commit. It is the only way to Source.Read, so
