@@ -115,11 +115,7 @@ func eachDeadLetter(ctx context.Context, c *client.Client, topic string, from []
 	if err != nil {
 		return nil, err
 	}
-	starts, err := c.ListOffsets(ctx, partitions, client.EarliestOffset, false)
-	if err != nil {
-		return nil, err
-	}
-	ends, err := c.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	starts, ends, err := c.Bounds(ctx, partitions, true)
 	if err != nil {
 		return nil, err
 	}

@@ -37,6 +37,14 @@ func (c *Client) ListOffsets(ctx context.Context, partitions []Partition, at int
 	return offsets, nil
 }
 
+// Bounds returns the partitions' start and end offsets. If committed is true, the end is the last stable offset.
+func (c *Client) Bounds(ctx context.Context, partitions []Partition, committed bool) (starts, ends map[Partition]int64, err error) {
+	if starts, err = c.ListOffsets(ctx, partitions, EarliestOffset, false); err == nil {
+		ends, err = c.ListOffsets(ctx, partitions, LatestOffset, committed)
+	}
+	return starts, ends, err
+}
+
 // listOffsetsOnce sends one request and stores the results in offsets. It returns the partitions that failed and the
 // first error.
 func (c *Client) listOffsetsOnce(ctx context.Context, partitions []Partition, at int64, committed bool, offsets map[Partition]int64) ([]Partition, error) {

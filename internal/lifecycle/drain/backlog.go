@@ -29,11 +29,7 @@ func NewBacklog(c *client.Client, app string, set *topics.Set) *Backlog {
 // StableEnds returns the last stable offsets of some topics. It omits empty partitions, in which the app may never commit.
 func (b *Backlog) StableEnds(ctx context.Context, topics ...string) (rebuild.Offsets, error) {
 	partitions := b.topics.PartitionsOf(topics...)
-	starts, err := b.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
-	if err != nil {
-		return nil, err
-	}
-	ends, err := b.client.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	starts, ends, err := b.client.Bounds(ctx, partitions, true)
 	maps.DeleteFunc(ends, func(p client.Partition, end int64) bool { return end <= starts[p] })
 	return ends, err
 }

@@ -5,7 +5,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/keys"
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
@@ -22,11 +21,7 @@ func (r *rescale) usesOtherPartitioner(ctx context.Context, s plan.Source, parti
 		return true, nil
 	}
 	all := partitionsOf(s.FullName(r.App), 0, partitions)
-	starts, err := r.Client.ListOffsets(ctx, all, client.EarliestOffset, false)
-	if err != nil {
-		return false, err
-	}
-	ends, err := r.Client.ListOffsets(ctx, all, client.LatestOffset, true)
+	starts, ends, err := r.Client.Bounds(ctx, all, true)
 	if err != nil {
 		return false, err
 	}

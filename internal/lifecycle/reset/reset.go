@@ -306,11 +306,7 @@ func (r *reset) targets(ctx context.Context, partitions []client.Partition, stat
 	if len(partitions) == 0 {
 		return nil, nil
 	}
-	starts, err := r.cfg.Client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
-	if err != nil {
-		return nil, err
-	}
-	ends, err := r.cfg.Client.ListOffsets(ctx, partitions, client.LatestOffset, false)
+	starts, ends, err := r.cfg.Client.Bounds(ctx, partitions, false)
 	if err != nil {
 		return nil, err
 	}

@@ -295,11 +295,7 @@ func (r *restore) prepareTopic(ctx context.Context, t *topic) error {
 // checkInput returns an error unless the apps can read an input again from their saved offsets.
 func (r *restore) checkInput(ctx context.Context, t *topic, now *client.Topic) error {
 	app := r.apps[0].ID
-	starts, err := r.Client.ListOffsets(ctx, now.All(), client.EarliestOffset, false)
-	if err != nil {
-		return err
-	}
-	ends, err := r.Client.ListOffsets(ctx, now.All(), client.LatestOffset, false)
+	starts, ends, err := r.Client.Bounds(ctx, now.All(), false)
 	if err != nil {
 		return err
 	}

@@ -408,11 +408,7 @@ func (s *save) noteRanges(ctx context.Context) error {
 	if len(all) == 0 {
 		return nil
 	}
-	starts, err := s.Client.ListOffsets(ctx, all, client.EarliestOffset, false)
-	if err != nil {
-		return err
-	}
-	ends, err := s.Client.ListOffsets(ctx, all, client.LatestOffset, false)
+	starts, ends, err := s.Client.Bounds(ctx, all, false)
 	if err != nil {
 		return err
 	}

@@ -61,11 +61,7 @@ func (it *inputTimes) inputStarts(ctx context.Context, storesByInput map[string]
 // firstTimes returns the event times of the oldest records in some of an input's truncated partitions.
 func (it *inputTimes) firstTimes(ctx context.Context, source *plan.Source) (times []int64, err error) {
 	partitions := it.topics.PartitionsOf(source.Name)
-	starts, err := it.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
-	if err != nil {
-		return nil, err
-	}
-	ends, err := it.client.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	starts, ends, err := it.client.Bounds(ctx, partitions, true)
 	if err != nil {
 		return nil, err
 	}

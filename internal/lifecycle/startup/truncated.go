@@ -122,11 +122,7 @@ func (it *inputTimes) truncationsOf(ctx context.Context, topic string, commits [
 // truncations describes the partitions of an input that have lost their beginning.
 func (it *inputTimes) truncations(ctx context.Context, source *plan.Source, commits []checkpoint.Commit) (found []deploy.Truncation, err error) {
 	partitions := it.topics.PartitionsOf(source.Name)
-	starts, err := it.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
-	if err != nil {
-		return nil, err
-	}
-	ends, err := it.client.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	starts, ends, err := it.client.Bounds(ctx, partitions, true)
 	if err != nil {
 		return nil, err
 	}

@@ -74,7 +74,7 @@ func (s *session) rangesOf(ctx context.Context, name string) (t *client.Topic, r
 		return nil, nil, err
 	}
 	led := inspect.Available(s.client, t)
-	starts, ends, err := inspect.Bounds(ctx, s.client, led, true)
+	starts, ends, err := s.client.Bounds(ctx, led, true)
 	for _, p := range led {
 		ranges = append(ranges, client.Peek{Topic: t, Partition: p.Partition, From: starts[p], To: max(starts[p], ends[p])})
 	}
