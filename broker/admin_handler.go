@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/access/login"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/security/httpguard"
 )
 
@@ -36,12 +37,7 @@ func (b *Broker) serveAdminHandler(w http.ResponseWriter, r *http.Request) {
 
 func recheckLogin(r *http.Request, end func()) {
 	defer end()
-	for {
-		select {
-		case <-r.Context().Done():
-			return
-		case <-time.After(loginRecheck):
-		}
+	for pause.For(r.Context(), loginRecheck) {
 		if _, err := login.ConnOf(r).Principal(r); err != nil {
 			return
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -153,7 +154,7 @@ func newAppShowcase(t *testing.T) (*fixture, []showcase) {
 	t.Cleanup(func() { selling.Wait(); w.Close() })
 	selling.Go(func() {
 		countries := strings.Fields("DE DE DE DE US US US SE SE FR BR IN JP")
-		for i := 0; sleep(t.Context(), 500*time.Millisecond); {
+		for i := 0; pause.For(t.Context(), 500*time.Millisecond); {
 			var batch []*topology.Record[string, sale]
 			for range 150 + i%61 {
 				i++

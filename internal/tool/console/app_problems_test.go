@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
@@ -74,7 +75,7 @@ func plantProblems(f *fixture) {
 	var selling sync.WaitGroup
 	f.t.Cleanup(func() { selling.Wait(); w.Close() })
 	selling.Go(func() {
-		for sleep(f.t.Context(), 250*time.Millisecond) {
+		for pause.For(f.t.Context(), 250*time.Millisecond) {
 			batch := make([]*topology.Record[string, sale], 400)
 			for i := range batch {
 				country := "DE"

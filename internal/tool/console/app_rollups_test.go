@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/rollup/metric"
 	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -232,7 +233,7 @@ func newRollupShowcase(t *testing.T) (*fixture, []showcase) {
 	var sending sync.WaitGroup
 	t.Cleanup(sending.Wait)
 	sending.Go(func() {
-		for sleep(t.Context(), time.Second) {
+		for pause.For(t.Context(), time.Second) {
 			_ = receiver.Write(t.Context(), scrape(time.Now().Add(-400*time.Millisecond), 40, 10)...) // the end of the test interrupts it
 		}
 	})

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/rollup/rollupinfo"
 )
 
@@ -107,7 +108,7 @@ func (r *request) survey(ctx context.Context, a *app, operator string) (sum *rol
 			err = errors.New(sum.Error)
 		}
 		complete = sum.Tasks >= max(1, sum.Partitions)
-		if complete || err != nil || r.show != nil || attempt == 3 || !sleep(ctx, 250*time.Millisecond) {
+		if complete || err != nil || r.show != nil || attempt == 3 || !pause.For(ctx, 250*time.Millisecond) {
 			return sum, complete, err
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // showcase is a page with typical data.
@@ -74,7 +75,7 @@ func (f *fixture) trade(billing, shipping *kgo.Client) {
 	f.t.Cleanup(running.Wait)
 	ctx := f.t.Context()
 	running.Go(func() {
-		for step, i := 0.0, 48_000; sleep(ctx, 500*time.Millisecond); step++ {
+		for step, i := 0.0, 48_000; pause.For(ctx, 500*time.Millisecond); step++ {
 			for range int(90 + 60*math.Sin(step/4)) {
 				_, r := sampleOrder(i)
 				shipping.Produce(ctx, &kgo.Record{Topic: "orders", Key: r.Key, Value: r.Value}, nil)

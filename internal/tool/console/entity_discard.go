@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 type discardData struct {
@@ -80,7 +81,7 @@ func (r *request) awaitReply(ctx context.Context, entity string, before []client
 	for _, p := range before {
 		read[p.Partition] = p.To
 	}
-	for reply == nil && sleep(ctx, 50*time.Millisecond) {
+	for reply == nil && pause.For(ctx, 50*time.Millisecond) {
 		_, ranges, err := r.rangesOf(ctx, entityinfo.Replies.Of(entity))
 		for _, p := range ranges {
 			for p.From = max(p.From, read[p.Partition]); p.From < p.To && err == nil && reply == nil; read[p.Partition] = p.From {

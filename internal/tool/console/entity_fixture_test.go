@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/topology"
@@ -176,7 +177,7 @@ func newEntityShowcase(t *testing.T) (*fixture, []showcase) {
 	var ordering sync.WaitGroup
 	t.Cleanup(ordering.Wait)
 	ordering.Go(func() {
-		for i := 0; sleep(t.Context(), 200*time.Millisecond); i++ { // the end of the test interrupts it
+		for i := 0; pause.For(t.Context(), 200*time.Millisecond); i++ { // the end of the test interrupts it
 			_, _ = s.orders.Send(t.Context(), fmt.Sprint("order-", 2000+i), Place{fmt.Sprint("B-", i-i%4/3), sealedEmail, []string{"good", "good", "declined"}[i%3], 4500})
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 const (
@@ -109,7 +110,7 @@ func (d *recordsData) follow(r *request, s *selection) error {
 		if err := r.show(d); err != nil {
 			return err
 		}
-		sleep(r.Context(), r.console.refresh/4)
+		pause.For(r.Context(), r.console.refresh/4)
 		t, err := r.topic(r.Context(), d.Topic)
 		if err != nil {
 			return err

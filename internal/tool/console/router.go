@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 const (
@@ -152,7 +154,7 @@ func serveEvents(w http.ResponseWriter, r *request, name string, load loader) {
 			_ = send("done", "") // the response ends anyway
 			return
 		}
-		if !sleep(r.Context(), r.console.refresh) {
+		if !pause.For(r.Context(), r.console.refresh) {
 			return
 		}
 	}
@@ -171,13 +173,3 @@ func write(w http.ResponseWriter, b []byte) error {
 }
 
 func wantsJSON(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/api/") }
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

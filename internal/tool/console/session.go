@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 const (
@@ -120,7 +121,7 @@ func (c *Console) endIdleLocked(idle time.Duration) {
 // open.
 func (s *session) run() {
 	defer s.client.Close()
-	for c := s.console; sleep(s.ctx, 5*c.refresh); {
+	for c := s.console; pause.For(s.ctx, 5*c.refresh); {
 		_ = c.contain(func() error { // if the error persists, the next page load will show it
 			now, err := s.snapshot()
 			if err == nil && s.history.hasApps() {

@@ -7,6 +7,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // This file lets a process find out that another one has ended, without a timeout.
@@ -59,7 +61,7 @@ func (l *LivenessListener) accept(ctx context.Context) {
 	for ctx.Err() == nil {
 		conn, err := l.listener.Accept()
 		if err != nil {
-			sleep(ctx, acceptPause)
+			pause.For(ctx, acceptPause)
 			continue
 		}
 		select {
@@ -80,11 +82,4 @@ func hold(ctx context.Context, conn net.Conn) {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	_, _ = conn.Read(make([]byte, 1))
 	_ = conn.Close()
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

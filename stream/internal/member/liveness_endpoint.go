@@ -8,6 +8,8 @@ import (
 	"net"
 	"syscall"
 	"time"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 const (
@@ -40,19 +42,19 @@ func (e livenessEndpoint) Answers(ctx context.Context) bool {
 // on this host, like a loopback address, or a firewall may reject it.
 func (e livenessEndpoint) Watch(ctx context.Context, tried func(error)) (ended bool) {
 	answered := false
-	for pause := minReconnectPause; ctx.Err() == nil; pause = min(2*pause, maxReconnectPause) {
+	for delay := minReconnectPause; ctx.Err() == nil; delay = min(2*delay, maxReconnectPause) {
 		conn, err := e.connect(ctx)
 		if !answered && ctx.Err() == nil {
 			tried(err)
 		}
 		switch {
 		case err == nil:
-			answered, pause = true, minReconnectPause
+			answered, delay = true, minReconnectPause
 			hold(ctx, conn)
 		case answered && errors.Is(err, syscall.ECONNREFUSED):
 			return true
 		}
-		sleep(ctx, pause)
+		pause.For(ctx, delay)
 	}
 	return false
 }

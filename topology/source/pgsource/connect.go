@@ -1,7 +1,6 @@
 package pgsource
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"strings"
@@ -66,14 +65,4 @@ const (
 func hasCode(err error, code string) bool {
 	e, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && e.Code == code
-}
-
-// pause waits for a duration. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/topology/source"
 )
 
@@ -148,7 +149,7 @@ func (m *member) warnOfOpenTransactions(ctx context.Context, host source.Host) (
 	ctx, cancel := context.WithCancel(ctx)
 	var warning sync.WaitGroup
 	warning.Go(func() {
-		if !pause(ctx, answerTimeout) {
+		if !pause.For(ctx, answerTimeout) {
 			return
 		}
 		m.warnOfReload(host, errors.New("the table can't be loaded until the server's open transactions have ended: find them with "+

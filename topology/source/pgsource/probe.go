@@ -10,6 +10,8 @@ import (
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 const (
@@ -129,7 +131,7 @@ func (l *lead) sendProbes(ctx context.Context) error {
 
 // awaitNextProbe returns false if ctx ends first.
 func (l *lead) awaitNextProbe(ctx context.Context) bool {
-	if !pause(ctx, probeInterval) {
+	if !pause.For(ctx, probeInterval) {
 		return false
 	}
 	select {

@@ -11,6 +11,8 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // event is either a change, or a report of progress. Events may be shared between sources, which must not modify them.
@@ -86,7 +88,7 @@ func (r *replication) sendStatus(ctx context.Context, confirmed pglogrepl.LSN) e
 
 // keepAlive sends statuses that confirm nothing, until ctx ends.
 func (r *replication) keepAlive(ctx context.Context) error {
-	for running := true; running; running = pause(ctx, probeInterval) {
+	for running := true; running; running = pause.For(ctx, probeInterval) {
 		if err := r.sendStatus(ctx, 0); err != nil {
 			return err
 		}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/jackc/pglogrepl"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 const (
@@ -53,7 +55,7 @@ func (s *session) awaitRelease(ctx context.Context, name string) (slotState, err
 		if err != nil || !slot.isActive || time.Now().After(deadline) {
 			return slot, err
 		}
-		if !pause(ctx, releasePoll) {
+		if !pause.For(ctx, releasePoll) {
 			return slot, context.Cause(ctx)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/topology/source"
 )
 
@@ -40,7 +41,7 @@ const selectSlotSizes = `SELECT slot_name, greatest(wal - restart_lsn, 0)::bigin
 //
 // It doesn't need a session, because a slot grows fastest while its sources are failing or have stopped.
 func (db *database) watchSlots(ctx context.Context, m *member, host source.Host) {
-	for running := true; running; running = pause(ctx, watchInterval) {
+	for running := true; running; running = pause.For(ctx, watchInterval) {
 		err := db.watchOverOneConnection(ctx, m, host)
 		host.Logger.Debug("can't measure the replication slots", "error", err) // the sources report the same failure
 	}
@@ -53,7 +54,7 @@ func (db *database) watchOverOneConnection(ctx context.Context, m *member, host 
 		return err
 	}
 	defer conn.Close(ctx)
-	for running := true; running; running = pause(ctx, watchInterval) {
+	for running := true; running; running = pause.For(ctx, watchInterval) {
 		limited, cancel := context.WithTimeout(ctx, answerTimeout)
 		rows, _ := conn.Query(limited, selectSlotSizes, db.names.slot, db.names.ownSlotPrefix()) // CollectRows returns the error
 		slots, err := pgx.CollectRows(rows, pgx.RowToStructByPos[slotSize])

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // yieldInterval is how often a snapshot checks whether it blocks another session.
@@ -43,7 +45,7 @@ func (r *reader) runYielding(ctx context.Context, tx pgx.Tx, work func() error) 
 	defer cancel()
 	var hasYielded atomic.Bool
 	watching.Go(func() {
-		for delay := yieldInterval; pause(ctx, delay); delay = watchInterval {
+		for delay := yieldInterval; pause.For(ctx, delay); delay = watchInterval {
 			err := r.db.endOnceBlocking(ctx, own, &hasYielded)
 			if err == nil || ctx.Err() != nil {
 				return
@@ -65,7 +67,7 @@ func (db *database) endOnceBlocking(ctx context.Context, b backend, isEnding *at
 		return err
 	}
 	defer conn.Close(ctx)
-	for running := true; running; running = pause(ctx, yieldInterval) {
+	for running := true; running; running = pause.For(ctx, yieldInterval) {
 		var isBlocking bool
 		if err := conn.QueryRow(ctx, selectIsBlocking, b.pid).Scan(&isBlocking); err != nil {
 			return err

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // Errors returned when a gate aborts a login.
@@ -264,10 +266,7 @@ func (t *Ticket) Leave() {
 // Sleep waits for d. If ctx ends first, it returns the cause.
 func Sleep(ctx context.Context, d time.Duration) error {
 	if d > 0 {
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
+		pause.For(ctx, d)
 	}
 	return context.Cause(ctx)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/timerqueue"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // Clock provides the time. Nil fields default to the system clock.
@@ -25,16 +26,7 @@ func (c *Clock) fill() {
 		c.AfterFunc = func(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop }
 	}
 	if c.Sleep == nil {
-		c.Sleep = sleep
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
+		c.Sleep = func(ctx context.Context, d time.Duration) { pause.For(ctx, d) }
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/go-sockaddr"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // We don't use memberlist.NetTransport, because it allocates 64 KiB per packet. Even a trickle of forged packets
@@ -86,9 +88,4 @@ func (t *transport) pause(err error) {
 }
 
 // sleep waits for socketPause, or until the transport shuts down.
-func (t *transport) sleep() {
-	select {
-	case <-time.After(socketPause):
-	case <-t.ctx.Done():
-	}
-}
+func (t *transport) sleep() { pause.For(t.ctx, socketPause) }
