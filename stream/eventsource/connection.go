@@ -55,6 +55,13 @@ type connection struct {
 	}
 }
 
+func (d *definition) newKafkaClient(config stream.Config) (*client.Client, error) {
+	return client.New(client.Config{
+		Bootstrap: config.Bootstrap, Dialer: config.Dialer, TLS: config.TLS, SASL: config.SASL,
+		ClientID: cmp.Or(config.AppID, d.name), Logger: config.Logger, RetryTimeout: cmp.Or(config.StartTimeout, time.Minute),
+	})
+}
+
 func newConnection(d *definition, config stream.Config, app *stream.App) *connection {
 	c := &connection{def: d, app: app, log: config.Logger}
 	if mistakes := d.check(); len(mistakes) > 0 {
@@ -67,10 +74,7 @@ func newConnection(d *definition, config stream.Config, app *stream.App) *connec
 	if c.err != nil {
 		return c
 	}
-	c.kafka, c.err = client.New(client.Config{
-		Bootstrap: config.Bootstrap, Dialer: config.Dialer, TLS: config.TLS, SASL: config.SASL,
-		ClientID: cmp.Or(config.AppID, d.name), Logger: config.Logger, RetryTimeout: cmp.Or(config.StartTimeout, time.Minute),
-	})
+	c.kafka, c.err = d.newKafkaClient(config)
 	if c.err != nil {
 		c.writer.Close()
 		return c

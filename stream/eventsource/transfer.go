@@ -1,14 +1,11 @@
 package eventsource
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/leatlog/leat/internal/engine/bridge"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/eventlog"
 	"github.com/leatlog/leat/stream/internal/query"
@@ -64,10 +61,7 @@ func (d *definition) withLog(config stream.Config, f func(*eventlog.Log) (int64,
 	if mistakes := d.check(); len(mistakes) > 0 {
 		return 0, &bridge.BuildError{Mistakes: mistakes}
 	}
-	c, err := client.New(client.Config{
-		Bootstrap: config.Bootstrap, Dialer: config.Dialer, TLS: config.TLS, SASL: config.SASL,
-		ClientID: cmp.Or(config.AppID, d.name), Logger: config.Logger, RetryTimeout: cmp.Or(config.StartTimeout, time.Minute),
-	})
+	c, err := d.newKafkaClient(config)
 	if err != nil {
 		return 0, err
 	}

@@ -158,13 +158,8 @@ func Members(ctx context.Context, c *client.Client, app string) (int, error) {
 	if app == "" {
 		return 0, nil
 	}
-	if _, err := c.CommittedSoFar(ctx, app, nil); err != nil { // waits for the coordinator, which a new Kafka cluster creates on demand
-		return 0, err
-	}
-	group, err := c.DescribeGroup(ctx, app)
-	if errors.Is(err, client.ErrUnknownGroup) {
-		return 0, nil
-	} else if err != nil {
+	group, err := plantopic.DescribeGroup(ctx, c, app)
+	if err != nil {
 		return 0, err
 	}
 	return len(group.Members), nil
