@@ -47,13 +47,7 @@ func (p *Partition) stepAside(meta *metadata.Partition, fx *Effects) {
 	if p.leader == p.self && meta.Leader != p.self {
 		p.resigned = p.brokers + 1
 	}
-	p.leader = meta.Leader
-	p.leaderEpoch = meta.LeaderEpoch
-	p.partitionEpoch = meta.PartitionEpoch
-	p.replicas = append(p.replicas[:0], meta.Replicas...)
-	p.factor = meta.OriginalFactor()
-	p.isr = append(p.isr[:0], meta.ISR...)
-	p.elr = append(append(p.elr[:0], meta.ELR...), meta.LastKnownELR...)
+	p.adopt(meta)
 	if slices.Contains(p.replicas, p.self) {
 		p.GiveUp(fx)
 	}

@@ -211,13 +211,7 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 	if meta.PartitionEpoch > p.partitionEpoch || meta.LeaderEpoch != wasEpoch {
 		p.proposal = nil // this metadata has either applied the proposal or made it obsolete
 	}
-	p.leader = meta.Leader
-	p.leaderEpoch = meta.LeaderEpoch
-	p.partitionEpoch = meta.PartitionEpoch
-	p.replicas = append(p.replicas[:0], meta.Replicas...)
-	p.factor = meta.OriginalFactor()
-	p.isr = append(p.isr[:0], meta.ISR...)
-	p.elr = append(append(p.elr[:0], meta.ELR...), meta.LastKnownELR...)
+	p.adopt(meta)
 	switch {
 	case meta.Leader == p.self:
 		p.role = Leader
@@ -235,6 +229,17 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 	if p.role == Leader {
 		p.lead(was != Leader || wasEpoch != p.leaderEpoch, fx)
 	}
+}
+
+// adopt copies the partition's leader, epochs and replica sets from the metadata.
+func (p *Partition) adopt(meta *metadata.Partition) {
+	p.leader = meta.Leader
+	p.leaderEpoch = meta.LeaderEpoch
+	p.partitionEpoch = meta.PartitionEpoch
+	p.replicas = append(p.replicas[:0], meta.Replicas...)
+	p.factor = meta.OriginalFactor()
+	p.isr = append(p.isr[:0], meta.ISR...)
+	p.elr = append(append(p.elr[:0], meta.ELR...), meta.LastKnownELR...)
 }
 
 // Fault takes the replica offline because its disk failed (KAFKA_STORAGE_ERROR) or its topic was
