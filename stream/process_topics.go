@@ -32,7 +32,6 @@ type topicParts struct {
 	deployer *startup.Deployer
 	startup  *startup.Result
 	drain    *drain.Drain
-	backlog  *drain.Backlog
 
 	positions    *positions.Finder
 	fingerprints *positions.Fingerprints
@@ -89,7 +88,6 @@ func (a *App) newTopicParts(c *client.Client, snapshots *poller.Poller) topicPar
 	t.deployer = startup.NewDeployer(program, t.creator, t.watcher.StartFrom)
 	t.startup = t.deployer.Result()
 	t.drain = drain.New(drain.Config{App: cfg.AppID, Client: c, Topics: t.topics, Poller: snapshots, Monitor: m})
-	t.backlog = drain.NewBacklog(c, cfg.AppID, t.topics)
 
 	resuming := positions.Config{
 		App: cfg.AppID, Client: c, Monitor: m, Topics: t.topics, IDs: t.topicIDs, Lineages: t.lineages, Startup: t.startup,

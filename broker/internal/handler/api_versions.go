@@ -33,7 +33,6 @@ func apiVersions(h *Handler, _ context.Context, request *wire.Request, respond w
 		// The client expected a different node at this address. This can happen when pods swap addresses.
 		response.ErrorCode = kerr.RebootstrapRequired.Code
 	default:
-		request.Conn.SetSoftware(wire.Software{Name: body.ClientSoftwareName, Version: body.ClientSoftwareVersion})
 		rows := h.table.Rows()
 		for i := range rows {
 			response.ApiKeys = append(response.ApiKeys, versionRange(&rows[i]))

@@ -34,9 +34,6 @@ func TestAPIVersionsTellsTheTable(t *testing.T) {
 			}
 		}
 	}
-	if got := c.conn.Software(); got != (wire.Software{Name: "me", Version: "1.0"}) {
-		t.Errorf("the client is %+v", got)
-	}
 }
 
 func TestAPIVersionsOfUnknownVersion(t *testing.T) {

@@ -43,9 +43,6 @@ func (m *Minimum) Skipping() plan.Watermark {
 	return w
 }
 
-// Parts returns the watermarks of the parts. The caller must not change them.
-func (m *Minimum) Parts() []plan.Watermark { return m.parts }
-
 // Set updates a part's watermark. It ignores a decrease in time, because a restarted task can repeat old watermarks.
 func (m *Minimum) Set(part int, w plan.Watermark) {
 	w.Time = max(w.Time, m.parts[part].Time)

@@ -57,9 +57,8 @@ type GroupConfig struct {
 
 // Member is a member as the leader sees it.
 type Member struct {
-	ID, InstanceID string
-	Topics         []string
-	UserData       []byte
+	ID       string
+	UserData []byte
 }
 
 // Assignment is the assignment of one member.
@@ -374,17 +373,11 @@ func (g *Group) sync(ctx context.Context, join *kmsg.JoinGroupResponse) ([]byte,
 func (g *Group) lead(ctx context.Context, joined []kmsg.JoinGroupResponseMember) ([]kmsg.SyncGroupRequestGroupAssignment, error) {
 	members := make([]Member, 0, len(joined))
 	for i := range joined {
-		m := Member{ID: joined[i].MemberID}
-		if joined[i].InstanceID != nil {
-			m.InstanceID = *joined[i].InstanceID
-		}
 		metadata := kmsg.NewConsumerMemberMetadata()
 		if err := metadata.ReadFrom(joined[i].ProtocolMetadata); err != nil {
-			return nil, fmt.Errorf("metadata of member %q: %w", m.ID, err)
+			return nil, fmt.Errorf("metadata of member %q: %w", joined[i].MemberID, err)
 		}
-		m.Topics = metadata.Topics
-		m.UserData = metadata.UserData
-		members = append(members, m)
+		members = append(members, Member{ID: joined[i].MemberID, UserData: metadata.UserData})
 	}
 	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
 	assignments, err := g.assign(ctx, members)

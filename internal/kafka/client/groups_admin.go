@@ -23,7 +23,7 @@ func (c *Client) Groups(ctx context.Context) ([]kadm.ListedGroup, error) {
 
 // GroupDescription describes a consumer group.
 type GroupDescription struct {
-	Group, State, ProtocolType string
+	Group, State string
 	// Protocol is the assignor.
 	Protocol    string
 	Coordinator int32
@@ -60,7 +60,7 @@ func (c *Client) DescribeGroup(ctx context.Context, group string) (*GroupDescrip
 	case g.Err != nil:
 		return nil, fmt.Errorf("client: describe group %q: %w", group, known(g.Err))
 	}
-	d := &GroupDescription{Group: group, State: g.State, ProtocolType: g.ProtocolType, Protocol: g.Protocol, Coordinator: g.Coordinator.NodeID}
+	d := &GroupDescription{Group: group, State: g.State, Protocol: g.Protocol, Coordinator: g.Coordinator.NodeID}
 	for i := range g.Members {
 		m := &g.Members[i]
 		partitions := make(kadm.TopicsSet)
@@ -95,7 +95,7 @@ func (c *Client) describeConsumerGroup(ctx context.Context, group string) (*Grou
 	case err != nil:
 		return nil, fmt.Errorf("client: describe group %q: %w", group, c.closedOr(known(err)))
 	}
-	d := &GroupDescription{Group: group, State: g.State, ProtocolType: "consumer", Protocol: g.AssignorName, Coordinator: g.Coordinator.NodeID}
+	d := &GroupDescription{Group: group, State: g.State, Protocol: g.AssignorName, Coordinator: g.Coordinator.NodeID}
 	for i := range g.Members {
 		m := &g.Members[i]
 		d.Members = append(d.Members, newGroupMember(m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, m.Assignment))
@@ -132,21 +132,6 @@ func (c *Client) CommitOffsets(ctx context.Context, group string, offsets map[Pa
 	}
 	if err != nil {
 		return fmt.Errorf("client: commit offsets of group %q: %w", group, err)
-	}
-	return nil
-}
-
-// DeleteOffsets deletes an empty group's committed offsets for the given partitions.
-func (c *Client) DeleteOffsets(ctx context.Context, group string, partitions []Partition) error {
-	if len(partitions) == 0 {
-		return nil
-	}
-	responses, err := Admin(c).DeleteOffsets(ctx, group, byTopic(slices.Values(partitions)).IntoSet())
-	if err == nil {
-		err = responses.Error()
-	}
-	if err != nil {
-		return fmt.Errorf("client: delete offsets of group %q: %w", group, known(c.closedOr(err)))
 	}
 	return nil
 }

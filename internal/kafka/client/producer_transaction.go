@@ -19,7 +19,6 @@ const concurrentWait = 5 * time.Millisecond
 type transaction struct {
 	begun  bool // records or offsets were sent
 	groups bool // the group was added to the transaction (protocol version 1 only)
-	ending bool // EndTransaction waits for a response
 }
 
 // InTransaction reports whether records were appended or offsets were sent since the last transaction ended.
@@ -162,7 +161,6 @@ func (p *Producer) EndTransaction(ctx context.Context, commit bool) error {
 		p.mu.Unlock()
 		return nil
 	}
-	p.txn.ending = true
 	id := p.id
 	epoch := p.epoch
 	p.mu.Unlock()

@@ -61,7 +61,6 @@ func newApplier(i *Image, offset int64, epoch int32) *applier {
 func (c *ControllerChange) apply(a *applier) error {
 	a.next.controllerID = c.ID
 	a.next.controllerEpoch = c.Epoch
-	a.delta.ControllerChanged = true
 	return nil
 }
 
@@ -80,7 +79,6 @@ func (c *ClusterChange) apply(a *applier) error {
 	a.next.clusterID = c.ID
 	a.next.generation = c.Generation
 	a.next.nextBrokerEpoch = max(a.next.nextBrokerEpoch, c.NextBrokerEpoch)
-	a.delta.ClusterChanged = true
 	return nil
 }
 
@@ -145,7 +143,6 @@ func (c *FeatureChange) apply(a *applier) error {
 		features[c.Name] = c.Level
 	}
 	a.next.features = features
-	a.delta.FeaturesChanged = true
 	return nil
 }
 

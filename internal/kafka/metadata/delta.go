@@ -18,9 +18,6 @@ type Delta struct {
 	// BrokerConfigsChanged are the ids of brokers whose dynamic configuration changed; -1 stands
 	// for the default of all brokers.
 	BrokerConfigsChanged []int32
-	ClusterChanged       bool // the cluster ID was assigned
-	ControllerChanged    bool
-	FeaturesChanged      bool
 }
 
 // PartitionDelta is a partition that is new or changed.
@@ -69,12 +66,7 @@ func (p *Partition) Equal(q *Partition) bool {
 
 // Diff compares any two images, for example after a snapshot was restored.
 func Diff(before, after *Image) *Delta {
-	d := &Delta{
-		Offset:            after.offset,
-		ClusterChanged:    before.clusterID != after.clusterID,
-		ControllerChanged: before.controllerID != after.controllerID || before.controllerEpoch != after.controllerEpoch,
-		FeaturesChanged:   !maps.Equal(before.features, after.features),
-	}
+	d := &Delta{Offset: after.offset}
 	for _, t := range before.Topics() {
 		if _, ok := after.TopicByID(t.ID); !ok {
 			d.topic(t, nil)

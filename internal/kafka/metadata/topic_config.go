@@ -186,7 +186,6 @@ type TopicConfig struct {
 	MinCleanableRatio     float64
 	MinCompactionLagMs    int64
 	MaxCompactionLagMs    int64
-	FileDeleteDelayMs     int64
 	UncleanLeaderElection bool
 	LeaderThrottled       ThrottledReplicas
 	FollowerThrottled     ThrottledReplicas
@@ -216,7 +215,6 @@ func ParseTopicConfig(layers ...map[string]string) (TopicConfig, error) {
 		TimestampAfterMaxMs:  v.number("message.timestamp.after.max.ms"),
 		DeleteRetentionMs:    v.number("delete.retention.ms"),
 		MinCompactionLagMs:   v.number("min.compaction.lag.ms"), MaxCompactionLagMs: v.number("max.compaction.lag.ms"),
-		FileDeleteDelayMs:     v.number("file.delete.delay.ms"),
 		UncleanLeaderElection: v.text("unclean.leader.election.enable") == "true",
 	}
 	if _, set := v[MinInSyncKey]; set {

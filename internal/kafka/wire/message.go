@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -116,8 +115,6 @@ type Conn struct {
 	// all clients compete for. This gives each client a single place in the queue, no matter how many connections it
 	// opens.
 	Line *sync.Mutex
-
-	software atomic.Pointer[Software]
 }
 
 // IP returns the client's address without its zone. For an in-memory connection, it returns the zero Addr.
@@ -129,17 +126,4 @@ func (c *Conn) IP() netip.Addr {
 		address, _ = netip.ParseAddrPort(c.RemoteAddr.String())
 	}
 	return address.Addr().Unmap().WithZone("")
-}
-
-// Software is the name and the version that a client reports (KIP-511).
-type Software struct{ Name, Version string }
-
-func (c *Conn) SetSoftware(s Software) { c.software.Store(&s) }
-
-// Software returns the name and version that the client reported, if any.
-func (c *Conn) Software() Software {
-	if s := c.software.Load(); s != nil {
-		return *s
-	}
-	return Software{}
 }

@@ -54,9 +54,6 @@ type Alteration struct {
 // SetLag sets replica.lag.time.max.ms: how long an in-sync replica may be behind.
 func (p *Partition) SetLag(d time.Duration) { p.lag = d }
 
-// ISR returns the committed in-sync replicas. The slice is valid until the next step.
-func (p *Partition) ISR() []int32 { return p.isr }
-
 // EpochStart returns the end of the log when the leader's epoch began. Everything that earlier
 // leaders committed is below it.
 func (p *Partition) EpochStart() int64 { return p.epochStart }

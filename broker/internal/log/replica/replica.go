@@ -87,10 +87,9 @@ func (r *Replica) logStart() int64 {
 // effectsPool holds unused Effects.
 var effectsPool = sync.Pool{New: func() any { return new(Effects) }}
 
-// TopicID, Topic and Index identify the partition.
-func (r *Replica) TopicID() metadata.UUID { return r.topic }
-func (r *Replica) Topic() string          { return r.name }
-func (r *Replica) Index() int32           { return r.partition }
+// Topic and Index identify the partition.
+func (r *Replica) Topic() string { return r.name }
+func (r *Replica) Index() int32  { return r.partition }
 
 // Log returns the log, or nil if it could not be opened. Do not append to it directly.
 func (r *Replica) Log() *storage.Log { return r.log }

@@ -175,10 +175,9 @@ func (l *Log) logger() *zerolog.Logger {
 	return &logger
 }
 
-// Topic, Partition and Dir identify the log.
-func (l *Log) Topic() string    { return l.topic }
-func (l *Log) Partition() int32 { return l.partition }
-func (l *Log) Dir() string      { return l.dir }
+// Topic and Dir identify the log.
+func (l *Log) Topic() string { return l.topic }
+func (l *Log) Dir() string   { return l.dir }
 
 // StartOffset returns the first offset that can be read.
 func (l *Log) StartOffset() int64 { return l.start.Load() }

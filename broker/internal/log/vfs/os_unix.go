@@ -26,10 +26,3 @@ func space(dir string) (free, total uint64, err error) {
 	}
 	return uint64(s.Bavail) * uint64(s.Bsize), uint64(s.Blocks) * uint64(s.Bsize), nil
 }
-
-// OpenFileLimit returns how many files and sockets this process can have open, or 0 if that is unknown.
-func OpenFileLimit() uint64 {
-	var limit unix.Rlimit
-	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit)
-	return uint64(limit.Cur)
-}

@@ -142,7 +142,6 @@ func (c *conn) answerBeforeLogin(frame []byte, ticket *login.Ticket) (request *w
 		answered := make(chan wire.Response, 1)
 		c.server.cfg.Handle(ticket.Context, request, func(r wire.Response) { answered <- r })
 		response = <-answered
-		c.info.SetSoftware(request.Conn.Software())
 	}
 	return request, response, nil
 }

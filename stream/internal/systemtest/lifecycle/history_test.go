@@ -349,5 +349,7 @@ func TestGroupKeepsThePositionOfASink(t *testing.T) {
 	c.send("a")
 	c.start(copied(to))
 	await.True(t, "the target has the record", func() bool { return len(to.Records()) > 0 })
-	c.wantError(c.client.DeleteOffsets(t.Context(), "shop", []client.Partition{{Topic: "shop-rows-sink"}}), "GROUP_SUBSCRIBED_TO_TOPIC")
+	deleted, err := client.Admin(c.client).DeleteOffsets(t.Context(), "shop", map[string]map[int32]struct{}{"shop-rows-sink": {0: {}}})
+	c.must(err)
+	c.wantError(deleted.Error(), "GROUP_SUBSCRIBED_TO_TOPIC")
 }
