@@ -16,16 +16,24 @@ import (
 const switchVariable = "LEAT_MUTANT"
 
 // switchSource is the file that the overlay adds to each edited package. It reads the environment on every call, so a
-// process can switch mutants while it runs. It avoids os.Getenv, because "go test" logs each call of that function.
+// process can switch mutants while it runs.
 const switchSource = `package %s
 
-import "syscall"
+import "os"
 
-func isMutant(name string) bool {
-	on, _ := syscall.Getenv(%q)
-	return on == name
-}
+func isMutant(name string) bool { return os.Getenv(%q) == name }
 `
+
+// switchOn switches a mutant on, in this process and in those that it starts, until the returned function is called.
+func switchOn(mutant string) (switchOff func()) {
+	set := func(value string) {
+		if err := os.Setenv(switchVariable, value); err != nil {
+			panic(err)
+		}
+	}
+	set(mutant)
+	return func() { set("") }
+}
 
 // repositoryRoot returns the directory of the module that contains the working directory.
 func repositoryRoot() (string, error) {

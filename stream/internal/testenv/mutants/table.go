@@ -25,35 +25,10 @@ type edit struct {
 	new  string
 }
 
-// A hunter is a check that must catch a mutant.
-type hunter any
-
-// simulator hunts a mutant in simulated clusters.
-//
-// Any change to the code changes what a seed does, so make seeds about ten times the average number that is needed. Use
-// --count to measure that average.
-type simulator struct {
-	kind  clusterKind
-	seeds int
-}
-
-// clusterKind narrows the simulation to the clusters in which a mutant can have an effect.
-type clusterKind int
-
-const (
-	anyCluster clusterKind = iota
-	onlyApp                // the only client is an app
-	withBank               // the app has event-sourced entities
-	withBackup             // the cluster is backed up
-)
-
-// programs hunts a mutant with generated programs, which run in memory.
-type programs struct{}
-
-// test hunts a mutant with a package's test. Use it if the simulator misses the mutant or needs many seeds, for example
-// because its producers are seldom idle.
-type test struct {
-	pkg  string // relative to the repository's root
-	name string
-	flag string // optional
+// A hunter is a check that must catch a mutant: [simulator], [programs] or [test].
+type hunter interface {
+	// hunt runs the check until it catches the mutant, and describes how it did so. Otherwise it returns an error.
+	hunt(r *runner, mutant string) (string, error)
+	// measure runs exactly count seeds, and describes how many of them catch the mutant.
+	measure(r *runner, mutant string, count int) string
 }

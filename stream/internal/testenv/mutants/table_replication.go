@@ -149,9 +149,9 @@ var replicationMutants = []mutant{
 	{
 		name:     "comparison-dropped",
 		bug:      "The simulator's checker leaves out every tenth comparison. No simulation can see that, but the checker's own test must.",
-		caughtBy: test{pkg: "broker/internal/sim", name: "TestCheckerNoticesEveryChange"},
+		caughtBy: test{pkg: "broker/brokersim", name: "TestCheckerNoticesEveryChange"},
 		edits: []edit{{
-			file: "broker/internal/sim/checks.go",
+			file: "broker/brokersim/checks.go",
 			old:  "k.c.stats.ComparedBatches++",
 			new:  "$old; if $bug && k.c.stats.ComparedBatches%10 == 0 { return }",
 		}},
