@@ -13,7 +13,7 @@ const AppPartitions = 2
 //
 // To keep the run deterministic, the app must take its time and randomness from the cluster's [Scheduler], start its
 // goroutines with [Cluster.Go] or [Life.Go], and reach the brokers through a [Client]. It reports violations with
-// [Cluster.Fail]. None of the methods below may block.
+// [Cluster.Fail]. None of the App's own methods may block.
 type App interface {
 	// Topics returns the topics to create for the app. They keep all records, and are never deleted or resized.
 	Topics() []string
@@ -78,7 +78,7 @@ func (c *Cluster) CommittedSoFar(tp TopicPartition) []record.Record {
 	return records
 }
 
-// CommittedEnd returns the highest high watermark that the checker has seen for a partition.
+// CommittedEnd returns the offset after the last batch that the checker has seen below a partition's high watermark.
 func (c *Cluster) CommittedEnd(tp TopicPartition) int64 { return c.checks.partition(tp).end }
 
 // HasOpenTransaction reports whether node 1's replica of a partition has an open transaction. It also returns true if

@@ -14,7 +14,7 @@ func (c *Cluster) NewGroup(name string, topics []string) *Group {
 	return g
 }
 
-// ExpectMembers changes the number of members that the group must have after healing by delta. It starts at 0.
+// ExpectMembers adds delta to the number of members that the group must have after healing. That number starts at 0.
 func (g *Group) ExpectMembers(delta int) { g.members += delta }
 
 // LastSeen returns the committed offset that the simulator last fetched for a partition. It may be stale.

@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// Batch is a batch on its way to a partition.
+// Batch is a record batch on its way to a partition.
 type Batch struct {
 	TopicPartition
 	Data   record.Batch

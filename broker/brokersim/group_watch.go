@@ -10,7 +10,7 @@ import (
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 )
 
-// Group is a group whose committed offsets a client checks again and again.
+// Group is a consumer group whose committed offsets the simulator keeps fetching and checking.
 type Group struct {
 	checks  *groupChecks
 	topics  []string

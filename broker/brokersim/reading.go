@@ -19,8 +19,8 @@ const (
 // Portion is the result of a fetch from a partition.
 type Portion struct {
 	Batches []record.Batch
-	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
 	Stable  int64 // the last stable offset
+	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
 }
 
 // read fetches from a partition's leader, which may wait for records. The request includes the leader epoch, so a

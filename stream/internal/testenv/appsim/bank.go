@@ -20,7 +20,7 @@ import (
 
 // bank is the program that tests event sourcing, using the entities and checks from package bankcase. Its callers
 // write commands and read replies in the raw topic format, as a program in another language would. Faults specific to
-// the bank are in app_bank_time.go.
+// the bank are in bank_time.go.
 type bank struct {
 	*streamApp
 	entities bankcase.Bank

@@ -1,9 +1,9 @@
 // Package appsim runs a stream app in the simulated clusters of package brokersim, which also lists the invariants that
 // the checks refer to. To simulate many clusters, use the command in ../simulate.
 //
-// Half of the clusters run the app, in up to three processes, each with one or two workers.
-// Workers, tasks, operators, changelogs and task assignment are production code. Package stream and the Kafka client
-// use real goroutines and sockets, so the simulator replaces them:
+// Half of the clusters run the app, in up to three processes, each with one or two workers. Workers, tasks, operators,
+// changelogs and task assignment are production code. Package stream and the Kafka client use real goroutines and
+// sockets, so the simulator replaces them:
 //
 //	process.go   group membership, and applying an assignment to the workers
 //	worker.go    the loop that drives a worker, its jobs and its calls

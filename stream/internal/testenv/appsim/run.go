@@ -38,13 +38,19 @@ func Run(cfg Config) Result {
 	cfg.Duration = cmp.Or(cfg.Duration, brokersim.DefaultDuration)
 	cfg.OnlyApp = cfg.OnlyApp || cfg.Bank
 	r := &run{cfg: cfg}
-	simulation := brokersim.Config{Seed: cfg.Seed, Duration: cfg.Duration, OnlyApp: cfg.OnlyApp, Backup: cfg.Backup, Log: cfg.Log, Progress: cfg.Progress}
+	simulation := brokersim.Config{
+		Seed: cfg.Seed, Duration: cfg.Duration, OnlyApp: cfg.OnlyApp, Backup: cfg.Backup,
+		Log: cfg.Log, Progress: cfg.Progress,
+	}
 	if cfg.OnlyApp || cfg.Seed%2 == 1 {
 		simulation.NewApp = r.newApp
 	}
 	result := brokersim.Run(simulation)
 	r.stats.Stats = result.Stats
-	return Result{Seed: result.Seed, Simulated: result.Simulated, Events: result.Events, Trace: result.Trace, Stats: r.stats, Violations: result.Violations}
+	return Result{
+		Seed: result.Seed, Simulated: result.Simulated, Events: result.Events, Trace: result.Trace,
+		Stats: r.stats, Violations: result.Violations,
+	}
 }
 
 // run holds the state that outlives a cluster. If a cluster is lost and restored, the run continues with a new app.
@@ -55,7 +61,7 @@ type run struct {
 	firstShop *shop
 }
 
-// cluster is the cluster that an app runs in.
+// cluster is the simulated cluster that an app runs in, together with the run that it belongs to.
 type cluster struct {
 	*brokersim.Cluster
 	*run

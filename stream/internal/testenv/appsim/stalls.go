@@ -48,7 +48,8 @@ func (w stallWatch) of(id plan.TaskID) *watchedTask {
 // watchStalls runs the stall detector periodically until the process exits.
 func (p *appProcess) watchStalls() {
 	a := p.app
-	finder := symptom.NewStalls(a.plan, symptom.Limits{Patience: patience, Commit: a.commitInterval, Session: brokersim.SessionTimeout, Idle: progress.DefaultLimits.Idle})
+	limits := symptom.Limits{Patience: patience, Commit: a.commitInterval, Session: brokersim.SessionTimeout, Idle: progress.DefaultLimits.Idle}
+	finder := symptom.NewStalls(a.plan, limits)
 	for ; !p.gone; p.s.Sleep(watchEvery) {
 		work := &symptom.Process{Joining: !p.member.Joined(), Offsets: a.offsets(p.cfg.Now())}
 		for _, id := range a.layout.Tasks {
