@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/stream/internal/outage"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -256,7 +256,7 @@ func adviceIfMissing[K, V any](topic topology.Topic[K, V], bootstrap []string) s
 	if entityinfo.IsEventTopic(topic.Name, topic.Value.Name()) {
 		return "if its entity is new, start the entity's app; otherwise recover the events as docs/operations/lost-topics.md describes"
 	}
-	return "create it with: " + bridge.Open(&topic).CreateCommand(topic.Name, bootstrap...)
+	return "create it with: " + sealed.Open(&topic).CreateCommand(topic.Name, bootstrap...)
 }
 
 // Close closes the connections, and pending writes return [ErrUnacknowledged]. It does nothing for a Writer obtained

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -16,10 +17,10 @@ import (
 
 // Public types embed these aliases, whose names keep the fields unexported. See package bridge.
 type (
-	sealedBuilder        = bridge.Sealed[bridgeBuilder]
-	sealedSettings       = bridge.Sealed[plan.TopicSettings]
-	sealedRows[K, V any] = bridge.Sealed[bridge.Rows[K, V]]
-	rowsHolder[K, V any] = bridge.Holder[bridge.Rows[K, V]]
+	sealedBuilder        = sealed.Value[bridgeBuilder]
+	sealedSettings       = sealed.Value[plan.TopicSettings]
+	sealedRows[K, V any] = sealed.Value[bridge.Rows[K, V]]
+	rowsHolder[K, V any] = sealed.Holder[bridge.Rows[K, V]]
 )
 
 type bridgeBuilder = bridge.Builder[Expectation, ProcessorStore, ProcessorContext]

@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/processor"
@@ -26,7 +27,7 @@ type encodedStore struct {
 func newEncodedStore(spec state.Spec) *encodedStore {
 	var rows bridge.Rows[[]byte, []byte] = func() (statekey.Rows[[]byte, []byte], error) { return statekey.EncodedRows(spec.Name), nil }
 	return &encodedStore{
-		spec: spec, run: processor.EncodedStore{Name: spec.Name}, routing: graph.Routing{Refusal: plan.NoOwner}, sealedRows: bridge.Seal(rows),
+		spec: spec, run: processor.EncodedStore{Name: spec.Name}, routing: graph.Routing{Refusal: plan.NoOwner}, sealedRows: sealed.New(rows),
 	}
 }
 

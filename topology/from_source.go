@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -56,7 +56,7 @@ func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], 
 	}
 	stored := flow{t: t, key: serdeOf[K](key), value: serdeOf[V](value)}.stored(feed.Name, o)
 	topic := NewTopic(feed.Name+plan.FeedSuffix, serdeOf[K](stored.key), serdeOf[V](stored.value))
-	topic.sealedSettings = bridge.Seal(plan.TopicSettings{Partitions: o.partitions, Compacted: feed.Table})
+	topic.sealedSettings = sealed.New(plan.TopicSettings{Partitions: o.partitions, Compacted: feed.Table})
 
 	feed.Topic = topic.Name
 	feed.Source = src

@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/processor"
@@ -36,7 +37,7 @@ func newProcessorStore[K, V any](spec state.Spec, key Serde[K], value Serde[V], 
 		queried.Name = *o.formerly
 	}
 	var rows bridge.Rows[K, V] = func() (statekey.Rows[K, V], error) { return statekey.NewRows(queried, key, value), nil }
-	return processorStore[K, V]{spec, key, value, *o, bridge.Seal(rows)}
+	return processorStore[K, V]{spec, key, value, *o, sealed.New(rows)}
 }
 
 // declareStore adds a store to a topology unless it was added before.

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/tables"
@@ -24,7 +25,7 @@ type Table[K, V any] struct {
 }
 
 //go:noinline
-func newTable[K, V any](t table) *Table[K, V] { return &Table[K, V]{t, bridge.Seal(rowsOf[K, V](&t))} }
+func newTable[K, V any](t table) *Table[K, V] { return &Table[K, V]{t, sealed.New(rowsOf[K, V](&t))} }
 
 // table is a [Table] or a [WindowedTable] without its type parameters.
 type table struct {

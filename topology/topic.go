@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
@@ -35,7 +35,7 @@ func NewTopic[K, V any](name string, key Serde[K], value Serde[V], opts ...Topic
 
 func topicSettings(opts []TopicOption) sealedSettings {
 	o := collect(opts)
-	return bridge.Seal(plan.TopicSettings{Partitions: o.partitions, Retention: o.retention, Compacted: o.compacted, AppendTime: o.appendTime})
+	return sealed.New(plan.TopicSettings{Partitions: o.partitions, Retention: o.retention, Compacted: o.compacted, AppendTime: o.appendTime})
 }
 
 // Declare registers a topic and its settings, so that package program will create it. Use it for a [DeadLetter]
@@ -55,7 +55,7 @@ type anyTopic struct {
 //go:noinline
 func eraseTopic[K, V any](topic *Topic[K, V]) *anyTopic {
 	records := run.Erase(run.Input[K, V]{Key: topic.Key, Value: topic.Value})
-	return &anyTopic{topic.Name, bridge.Open(&topic.sealedSettings), topic.noHandover, records}
+	return &anyTopic{topic.Name, sealed.Open(&topic.sealedSettings), topic.noHandover, records}
 }
 
 // declare adds a topic to t, and reports mistakes in its declaration.

@@ -3,8 +3,8 @@ package topology
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology/internal/operator/stateless"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -18,7 +18,7 @@ type WindowedTable[K, V any] struct {
 
 //go:noinline
 func newWindowedTable[K, V any](t table) *WindowedTable[K, V] {
-	return &WindowedTable[K, V]{t, bridge.Seal(rowsOf[WindowedKey[K], V](&t))}
+	return &WindowedTable[K, V]{t, sealed.New(rowsOf[WindowedKey[K], V](&t))}
 }
 
 // tableWindows describes the keys of a [WindowedTable].

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -29,10 +29,10 @@ func Add(t *topology.Topology, entities ...AnyEntity) {
 		}
 		slices.Sort(mistakes)
 		for _, mistake := range slices.Compact(mistakes) {
-			bridge.Open(t).AddMistake(d.name, mistake)
+			sealed.Open(t).AddMistake(d.name, mistake)
 		}
 		newOperator(d, all).addTo(t)
-		bridge.Open(t).DeclareEntity(d.planned(), d.expected)
+		sealed.Open(t).DeclareEntity(d.planned(), d.expected)
 	}
 }
 

@@ -2,6 +2,7 @@ package eventsource
 
 import (
 	"github.com/leatlog/leat/internal/engine/bridge"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 )
@@ -18,6 +19,6 @@ type rawStore struct {
 // newRawStore returns a store. Its row keys must follow the layout that spec.Kind requires.
 func newRawStore(spec state.Spec) *rawStore {
 	// Entities declare their stores before there is a topology. Any builder will do, because a store isn't tied to it.
-	declared, encoded := bridge.Open(topology.New()).NewEncodedStore(spec)
+	declared, encoded := sealed.Open(topology.New()).NewEncodedStore(spec)
 	return &rawStore{ProcessorStore: declared, EncodedStore: encoded}
 }

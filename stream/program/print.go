@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/stream/internal/outage"
 	"github.com/leatlog/leat/topology"
 )
@@ -56,7 +56,7 @@ func (p *printer[K, V]) start(ctx context.Context, r *Running) error {
 		return err
 	}
 	if topics[p.topic.Name] == nil {
-		return fmt.Errorf("topic %q, which the program prints, does not exist: create it with: %s", p.topic.Name, bridge.Open(&p.topic).CreateCommand(p.topic.Name, r.Config.Bootstrap...))
+		return fmt.Errorf("topic %q, which the program prints, does not exist: create it with: %s", p.topic.Name, sealed.Open(&p.topic).CreateCommand(p.topic.Name, r.Config.Bootstrap...))
 	}
 	r.client.ExpectTopics() // the topic may be so new that its leader doesn't know it yet
 	p.next, err = r.client.ListOffsets(ctx, topics[p.topic.Name].All(), client.LatestOffset, false)

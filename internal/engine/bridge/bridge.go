@@ -1,7 +1,6 @@
 // Package bridge lets Leat's own packages use parts of package topology that aren't in the public API.
 //
-// A public type embeds a [Sealed] value under an unexported name. Sealed has no exported fields or methods, so users
-// don't see it, and only [Open] reaches its content:
+// These public types embed a [sealed.Value], whose content [sealed.Open] returns:
 //
 //	*topology.Topology         a [Builder]
 //	*topology.Topic[K, V]      the plan.TopicSettings with which the topic was declared
@@ -17,22 +16,9 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/state"
 )
-
-// Sealed hides a value inside a public type.
-type Sealed[T any] struct{ content T }
-
-func (s *Sealed[T]) open() T { return s.content }
-
-// Holder is a pointer to a struct that embeds a Sealed[T].
-type Holder[T any] interface{ open() T }
-
-// Seal wraps a value for embedding in a public type.
-func Seal[T any](content T) Sealed[T] { return Sealed[T]{content} }
-
-// Open returns the value that is sealed in h.
-func Open[T any](h Holder[T]) T { return h.open() }
 
 // Builder adds to a topology what only package eventsource needs. The type parameters stand for topology.Expectation,
 // topology.ProcessorStore and topology.ProcessorContext.
@@ -48,7 +34,7 @@ type Builder[Expectation, Store, Context any] interface {
 
 // EncodedStore is a processor store that holds raw bytes. Context stands for topology.ProcessorContext.
 type EncodedStore[Context any] interface {
-	Holder[Rows[[]byte, []byte]]
+	sealed.Holder[Rows[[]byte, []byte]]
 	// In returns the current task's part of the store. The result is valid for as long as the context is.
 	In(*Context) (plan.Store, error)
 	// Agent returns the current task's agent.
@@ -68,8 +54,8 @@ type EncodedStore[Context any] interface {
 type Rows[K, V any] func() (statekey.Rows[K, V], error)
 
 // ReaderOf returns a decoder for the rows of a topology.Queryable[K, V], or an error if there is no store to query.
-func ReaderOf[K, V any](queryable Holder[Rows[K, V]]) (statekey.Reader[K, V], error) {
-	describe := queryable.open()
+func ReaderOf[K, V any](queryable sealed.Holder[Rows[K, V]]) (statekey.Reader[K, V], error) {
+	describe := sealed.Open(queryable)
 	rows, err := describe()
 	return statekey.ReaderOf(rows), err
 }

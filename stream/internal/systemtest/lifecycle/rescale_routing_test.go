@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -22,7 +22,7 @@ func using(s *text, store topology.ProcessorStore) {
 }
 
 func TestWhatStoresDeclare(t *testing.T) {
-	builder := bridge.Open(topology.New())
+	builder := sealed.Open(topology.New())
 	unrouted, _ := builder.NewEncodedStore(state.Spec{Name: "s"})
 	routed, rows := builder.NewEncodedStore(state.Spec{Name: "s"})
 	rows.SetRouting(serde.String.Name(), func(k []byte) []byte { return k[1:] })
