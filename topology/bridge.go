@@ -2,7 +2,6 @@ package topology
 
 import (
 	"maps"
-	"reflect"
 	"slices"
 
 	"github.com/leatlog/leat/internal/engine/bridge"
@@ -21,6 +20,7 @@ type (
 	sealedSettings       = sealed.Value[plan.TopicSettings]
 	sealedRows[K, V any] = sealed.Value[bridge.Rows[K, V]]
 	rowsHolder[K, V any] = sealed.Holder[bridge.Rows[K, V]]
+	extensionHolder      = sealed.Holder[run.Extension]
 )
 
 type bridgeBuilder = bridge.Builder[Expectation, ProcessorStore, ProcessorContext]
@@ -47,19 +47,16 @@ func (builder) NewEncodedStore(spec state.Spec) (ProcessorStore, bridge.EncodedS
 	return s, s
 }
 
-func init() {
-	run.Extend = func(input, results any, e run.Extension) { *flowOf(results) = extend(*flowOf(input), e) }
+// Extension describes an operator that another of Leat's packages implements. Programs can't create one.
+type Extension interface{ extensionHolder }
+
+// Extend adds an [Extension] that reads input, and returns its results. It exists for Leat's own packages, such as rollup.
+// To write an operator of your own, use [Stream.Process].
+func Extend[R, K, V any](input *Stream[K, V], e Extension) *Stream[K, R] {
+	return &Stream[K, R]{extend(input.out, sealed.Open(e), run.Forward[K, R]())}
 }
 
-// flowOf returns the flow inside a *Stream[K, V]. It uses reflection because a method would be compiled for every stream type
-// in every program.
-func flowOf(stream any) *flow {
-	type untyped struct{ out flow }
-	return &reflect.ValueOf(stream).Convert(reflect.TypeFor[*untyped]()).Interface().(*untyped).out
-}
-
-// extend adds an operator that another package implements, such as rollup, and returns its output.
-func extend(in flow, e run.Extension) flow {
+func extend(in flow, e run.Extension, forward run.Compile) flow {
 	for _, mistake := range e.Mistakes {
 		in.t.mistake(e.Name, "%v", mistake)
 	}
@@ -68,7 +65,7 @@ func extend(in flow, e run.Extension) flow {
 	id := op.add(e.Compile)
 	// The compiler assumes that a keyed operator's results are still partitioned by key. An extension emits new keys, so add a
 	// node that declares this.
-	out := in.t.forward(id, "results", pureStep("results", prop.NewKeys, prop.Records), e.Forward)
+	out := in.t.forward(id, "results", pureStep("results", prop.NewKeys, prop.Records), forward)
 	in.t.graph.Nodes[out].Optional = true // a stateful operator's results may go unused
 	return flow{in.t, out, e.Key, e.Value}
 }

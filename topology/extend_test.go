@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
@@ -16,7 +17,7 @@ func TestBuildRejectsUndeclaredProperties(t *testing.T) {
 	e.Properties.Holds = ""
 	e.Properties.Clock = ""
 	top := topology.New()
-	run.Extend(top.From(topology.NewTopic("in", serde.String, serde.String)), new(topology.Stream[string, string]), e)
+	topology.Extend[string](top.From(topology.NewTopic("in", serde.String, serde.String)), new(sealed.New(e)))
 	const want = "this gadget does not declare its Holds, Clock, Routing"
 	if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)

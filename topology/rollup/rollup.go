@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/rollup/metric"
 	"github.com/leatlog/leat/internal/rollup/rollupinfo"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -64,10 +65,7 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 
 // extend adds a stage of the rollup to the topology, and returns its results, which have values of type R.
 func extend[R, V any](input *topology.Stream[string, V], e run.Extension) *topology.Stream[string, R] {
-	e.Forward = run.Forward[string, R]()
-	results := new(topology.Stream[string, R])
-	run.Extend(input, results, e)
-	return results
+	return topology.Extend[R](input, new(sealed.New(e)))
 }
 
 // Sample is a series' value at one point in time. In JSON it looks like this:

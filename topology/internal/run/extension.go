@@ -6,12 +6,8 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// Extend adds an operator that reads the *topology.Stream input, and initializes the *topology.Stream results as its output.
-// Package topology sets Extend when it is initialized, which keeps the function out of the public API.
-var Extend func(input, results any, e Extension)
-
 // Extension describes an operator that is implemented outside of package topology, such as a stage of a metrics rollup. The
-// operator emits records with new keys, and owns one store, which is named after it.
+// operator emits records with new keys, and owns one store, which is named after it. topology.Extend adds it to a topology.
 type Extension struct {
 	Name, Detail string
 	// Kind, Properties and Routing are copied to the operator's graph.Node.
@@ -25,8 +21,6 @@ type Extension struct {
 	// Compile creates the operator. It must register a [Stateful] that also implements [Timed], to set the output
 	// watermark.
 	Compile Compile
-	// Forward passes the results on. Create it by calling [Forward] with their key and value types.
-	Forward Compile
 	// Rules lists the rules of a metrics rollup.
 	Rules []rollupinfo.Rule
 	// Mistakes make Build fail.
