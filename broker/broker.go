@@ -36,6 +36,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/broker/internal/net/peer"
 	"github.com/leatlog/leat/internal/kafka/wire"
+	"github.com/leatlog/leat/internal/sealed"
 )
 
 // Broker is a running broker. All methods are safe for concurrent use.
@@ -124,7 +125,7 @@ func startOnce(ctx context.Context, cfg Config) (*Broker, error) {
 	}
 	b := &Broker{cfg: cfg, failed: make(chan struct{}), closed: make(chan struct{}), unfenced: make(chan struct{})}
 	b.stopped, b.stop = context.WithCancel(context.Background())
-	b.disk = vfs.NewWatched(cmp.Or[vfs.FS](cfg.disk, vfs.OS{}))
+	b.disk = vfs.NewWatched(cmp.Or[vfs.FS](sealed.Open(&cfg).Disk, vfs.OS{}))
 	b.env = environment{FS: b.disk, Now: time.Now, Random: rand.Reader}
 	b.setLogger(cfg.Logger)
 	b.limits.Store(&b.cfg.tuning.Limits)

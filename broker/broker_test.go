@@ -15,12 +15,15 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/wire"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 // testConfig is a broker on a free port with a disk in memory.
 func testConfig() Config {
-	return Config{DataDir: "data", Listen: "127.0.0.1:0", disk: vfs.NewMem()}
+	c := Config{DataDir: "data", Listen: "127.0.0.1:0"}
+	sealed.Edit(&c).Disk = vfs.NewMem()
+	return c
 }
 
 func get(t *testing.T, url string) (int, string) {
@@ -84,7 +87,7 @@ func TestLifecycle(t *testing.T) {
 
 func TestDirectoryOfAnotherFormatIsRefused(t *testing.T) {
 	c := testConfig()
-	disk := c.disk
+	disk := sealed.Open(&c).Disk
 	if err := errors.Join(disk.MkdirAll("data"), vfs.ReplaceFile(disk, "data", identityFile, []byte("version=1\nnode.id=1\n"))); err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +118,7 @@ func TestStartFails(t *testing.T) {
 		"admin port":    {context.Background(), func(c *Config) { c.Admin = taken.Addr().String() }, "in use"},
 		"cancelled":     {cancelled, func(*Config) {}, "canceled"},
 		"disk": {context.Background(), func(c *Config) {
-			c.disk = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
+			sealed.Edit(c).Disk = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
 				if o.Mutates() {
 					return vfs.ErrNoSpace
 				}
@@ -141,7 +144,7 @@ func TestFailedDisk(t *testing.T) {
 	c := testConfig()
 	c.Admin = "127.0.0.1:0"
 	broken := make(chan struct{})
-	c.disk = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
+	sealed.Edit(&c).Disk = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
 		select {
 		case <-broken:
 			if o.Mutates() {

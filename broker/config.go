@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/properties"
+	"github.com/leatlog/leat/internal/sealed"
 )
 
 // ErrConfig is wrapped by errors that report invalid settings. The error message has one line per setting, giving its
@@ -109,7 +110,7 @@ type Config struct {
 	// clients can change the log level at run time.
 	Logger zerolog.Logger
 
-	disk                vfs.FS // nil except in tests
+	sealedTestSettings
 	tuning              tuning
 	controllerListeners []string                // controller.listener.names
 	ignored             map[string]ignoredValue // Kafka's settings that were given but have no effect
@@ -117,6 +118,14 @@ type Config struct {
 	defaultRanks        map[string]int          // precedence of the synonym that set each entry in Topics.Defaults
 	emptyRack           bool                    // broker.rack was given without a value
 }
+
+// testSettings is the part of a Config that only package brokertest and our own tests set, with [sealed.Edit].
+type testSettings struct {
+	// Disk replaces the operating system's file system, unless it is nil.
+	Disk vfs.FS
+}
+
+type sealedTestSettings = sealed.Value[testSettings]
 
 // tuning holds the less common settings, which can only be changed through [Config.Set].
 type tuning struct {

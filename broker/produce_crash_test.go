@@ -16,14 +16,14 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/broker/internal/testdisk"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
 func onDisk(fs vfs.FS) brokertest.Option {
 	return brokertest.Configure(func(c *broker.Config) {
-		testdisk.Set(c, fs)
+		sealed.Edit(c).Disk = fs
 		c.DataDir = "data"
 	})
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/broker/internal/testdisk"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/tool/cli"
 )
@@ -61,7 +61,7 @@ func (m *monitor) startCluster(nodes int, opts ...brokertest.Option) *monitoredC
 	monitored := brokertest.Configure(func(config *broker.Config) {
 		disk := newAdjustableDisk()
 		c.disks = append(c.disks, disk)
-		testdisk.Set(config, disk)
+		sealed.Edit(config).Disk = disk
 		config.NodeID = int32(len(c.disks))
 		config.Admin = brokertest.FreeAddress(m.t)
 		m.targets = append(m.targets, config.Admin)

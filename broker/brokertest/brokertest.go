@@ -36,7 +36,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/broker/internal/testdisk"
+	"github.com/leatlog/leat/internal/sealed"
 )
 
 // Option configures a test broker.
@@ -55,7 +55,7 @@ func InMemoryNetwork() Option { return func(o *options) { o.memoryNetwork = true
 // InMemoryDisk stores all data in memory. [Broker.PowerCut] requires it.
 func InMemoryDisk() Option {
 	return Configure(func(c *broker.Config) {
-		testdisk.Set(c, vfs.NewMem())
+		sealed.Edit(c).Disk = vfs.NewMem()
 		c.DataDir = "data"
 	})
 }
@@ -177,8 +177,8 @@ func newBroker(t testing.TB, opts []Option) *Broker {
 	if !o.memoryNetwork && firstAddress(c.Listen) == anyPort { // the port must stay the same after a restart
 		c.Listen = strings.Replace(c.Listen, anyPort, FreeAddress(t), 1)
 	}
-	if testdisk.Of(&c) == nil {
-		testdisk.Set(&c, vfs.OS{})
+	if sealed.Open(&c).Disk == nil {
+		sealed.Edit(&c).Disk = vfs.OS{}
 	}
 	return &Broker{t: t, config: c, memory: o.memoryNetwork}
 }
@@ -265,12 +265,12 @@ func (b *Broker) PowerCut(seed uint64) {
 		b.all.cutAll(seed)
 		return
 	}
-	disk, ok := testdisk.Of(&b.config).(*vfs.Mem)
+	disk, ok := sealed.Open(&b.config).Disk.(*vfs.Mem)
 	if !ok {
 		b.t.Fatal("brokertest: PowerCut needs a broker with InMemoryDisk")
 	}
 	b.Kill()
-	testdisk.Set(&b.config, disk.Crash(rand.New(rand.NewPCG(seed, 0))))
+	sealed.Edit(&b.config).Disk = disk.Crash(rand.New(rand.NewPCG(seed, 0)))
 }
 
 // Restart starts the broker again with the same data and address. If the broker is running, it is stopped first.
@@ -304,7 +304,7 @@ func (b *Broker) start() error {
 func (b *Broker) startOnce() error {
 	c := b.config
 	killed := new(atomic.Bool)
-	disk := vfs.NewFaulty(testdisk.Of(&c), func(vfs.Operation) error {
+	disk := vfs.NewFaulty(sealed.Open(&c).Disk, func(vfs.Operation) error {
 		if killed.Load() {
 			return errKilled
 		}
@@ -312,7 +312,7 @@ func (b *Broker) startOnce() error {
 	})
 	disk.Sendfile = true
 	b.killed = killed
-	testdisk.Set(&c, disk)
+	sealed.Edit(&c).Disk = disk
 	if b.memory {
 		l := broker.NewMemoryListener(memoryAddress)
 		b.listener.Store(l)

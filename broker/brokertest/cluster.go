@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/broker/internal/testdisk"
+	"github.com/leatlog/leat/internal/sealed"
 )
 
 // Cluster is a cluster of brokers that runs in a test. It is not safe for concurrent use.
@@ -40,9 +40,9 @@ func StartCluster(t testing.TB, n int, opts ...Option) *Cluster {
 		if b.memory {
 			t.Fatal("brokertest: a cluster needs a real network: remove InMemoryNetwork")
 		}
-		switch testdisk.Of(&b.config).(type) {
+		switch sealed.Open(&b.config).Disk.(type) {
 		case *vfs.Mem:
-			testdisk.Set(&b.config, vfs.NewMem())
+			sealed.Edit(&b.config).Disk = vfs.NewMem()
 		default:
 			b.config.DataDir = filepath.Join(b.config.DataDir, fmt.Sprint("node-", i))
 		}
@@ -89,8 +89,8 @@ func (c *Cluster) Wipe(i int) {
 	}
 	b.Kill()
 	b.config.Join = []string{c.nodes[(i+1)%len(c.nodes)].config.Gossip} // it has lost the addresses of the others
-	if _, memory := testdisk.Of(&b.config).(*vfs.Mem); memory {
-		testdisk.Set(&b.config, vfs.NewMem())
+	if _, memory := sealed.Open(&b.config).Disk.(*vfs.Mem); memory {
+		sealed.Edit(&b.config).Disk = vfs.NewMem()
 		return
 	}
 	b.config.DataDir += "-wiped"

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/broker/internal/testdisk"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
@@ -85,7 +85,7 @@ func failedSyncHandsOver(t *testing.T, fails func(string) bool, lives bool) {
 		n.mount(vfs.NewMem())
 		nodes = append(nodes, n)
 		logger := zerolog.New(n).Level(zerolog.WarnLevel)
-		testdisk.Set(c, n)
+		sealed.Edit(c).Disk = n
 		c.DataDir = "data"
 		c.Logger = logger
 		c.Admin = "127.0.0.1:0"

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/broker/internal/testdisk"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
@@ -37,7 +37,7 @@ func TestFullDiskHandsOver(t *testing.T) {
 	c := brokertest.StartCluster(t, 3, brokertest.Configure(func(c *broker.Config) {
 		disks = append(disks, &fillable{FS: vfs.NewMem()})
 		disks[len(disks)-1].free.Store(1 << 40)
-		testdisk.Set(c, disks[len(disks)-1])
+		sealed.Edit(c).Disk = disks[len(disks)-1]
 		c.DataDir = "data"
 	}))
 	newTopic(t, "orders", 1, 3, minInSync(2), c.Addrs()...)

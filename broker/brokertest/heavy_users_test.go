@@ -20,8 +20,8 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/broker/internal/testdisk"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
@@ -338,12 +338,12 @@ func TestSlowReplicaHoldsNoMemory(t *testing.T) {
 		brokertest.Set("broker.session.timeout.ms", "60000"), brokertest.Configure(func(c *broker.Config) {
 			follower := started.Add(1) == 2
 			c.DataDir = "logs"
-			testdisk.Set(c, vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
+			sealed.Edit(c).Disk = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
 				if follower && o.Kind == vfs.KindWrite && o.Size > 100_000 && strings.Contains(o.Path, "data-0") {
 					<-resume
 				}
 				return nil
-			}))
+			})
 		}))
 	resumeOnce := sync.OnceFunc(func() { close(resume) })
 	defer resumeOnce()

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/broker/internal/testdisk"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
@@ -63,12 +63,12 @@ func hungDiskHandsOver(t *testing.T, controller bool) {
 		if err := errors.Join(c.Set("replica.lag.time.max.ms", "3600000"), c.Set("broker.session.timeout.ms", "9000")); err != nil {
 			t.Fatal(err)
 		}
-		testdisk.Set(c, vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
+		sealed.Edit(c).Disk = vfs.NewFaulty(vfs.NewMem(), func(o vfs.Operation) error {
 			if o.Mutates() && frozen.Load() == number {
 				<-thawed
 			}
 			return nil
-		}))
+		})
 	}))
 	thaw := sync.OnceFunc(func() { close(thawed) })
 	defer thaw()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/broker/internal/testdisk"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
@@ -66,7 +66,7 @@ func killAll(c *brokertest.Cluster) {
 // the first file and the positions of its rounds.
 func flipInJournal(t *testing.T, b *brokertest.Broker, place func(journal []byte, rounds []int) int) {
 	t.Helper()
-	disk := testdisk.Of(b.Config())
+	disk := sealed.Open(b.Config()).Disk
 	journal, err := vfs.ReadFile(disk, "data/journal.0")
 	if err != nil {
 		t.Fatal(err)
@@ -110,7 +110,7 @@ func TestDamagedJournalLosesNoReplicatedRecords(t *testing.T) {
 			killAll(c)
 			for n, place := range test.places {
 				config := c.Node(n).Config()
-				testdisk.Set(config, testdisk.Of(config).(*vfs.Mem).Crash(nil))
+				sealed.Edit(config).Disk = sealed.Open(config).Disk.(*vfs.Mem).Crash(nil)
 				flipInJournal(t, c.Node(n), place)
 			}
 			c.Restart(0, 1)
@@ -135,7 +135,7 @@ func TestMostCompleteReplicaLeadsWithoutSyncs(t *testing.T) {
 	produceThroughJournal(t, c.Addrs(), "orders", "order", 3)
 	killAll(c)
 	config := c.Node(0).Config()
-	testdisk.Set(config, testdisk.Of(config).(*vfs.Mem).Crash(nil))
+	sealed.Edit(config).Disk = sealed.Open(config).Disk.(*vfs.Mem).Crash(nil)
 	c.Restart()
 	expectRecords(t, c.Addrs(), "orders", "order", 3)
 }
