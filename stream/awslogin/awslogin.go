@@ -20,7 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/properties"
 )
 
-func init() { properties.AWSLogin = Mechanism }
+func init() { properties.RegisterAWSLogin(Mechanism) }
 
 // Mechanism returns the AWS_MSK_IAM SASL mechanism, using the same credentials as the AWS CLI. An empty profile
 // selects the default profile. Credentials are retrieved at each login, so Mechanism itself fails only if the AWS

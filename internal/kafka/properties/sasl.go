@@ -147,9 +147,14 @@ func tokensOf(endpoint *url.URL, s, jaas *settings) (func() (string, error), err
 	}, nil
 }
 
-// AWSLogin returns the Amazon MSK login mechanism for a profile. Importing package stream/awslogin sets it, so that
+// AWSLogin returns the Amazon MSK login mechanism for a profile.
+type AWSLogin func(ctx context.Context, profile string) (sasl.Mechanism, error)
+
+var awsLogin AWSLogin
+
+// RegisterAWSLogin makes [Load] support AWS_MSK_IAM. Package stream/awslogin calls it from an init function, so that
 // other programs don't have to link the AWS SDK.
-var AWSLogin func(ctx context.Context, profile string) (sasl.Mechanism, error)
+func RegisterAWSLogin(login AWSLogin) { awsLogin = login }
 
 // withAWS returns the AWS_MSK_IAM mechanism.
 func withAWS(s, jaas *settings) (sasl.Mechanism, error) {
@@ -158,8 +163,8 @@ func withAWS(s, jaas *settings) (sasl.Mechanism, error) {
 	if err != nil {
 		return nil, err
 	}
-	if AWSLogin == nil {
+	if awsLogin == nil {
 		return nil, errors.New(`sasl.mechanism is AWS_MSK_IAM, but the program was built without that login: add import _ "github.com/leatlog/leat/stream/awslogin"`)
 	}
-	return AWSLogin(context.Background(), jaas.get("awsProfileName"))
+	return awsLogin(context.Background(), jaas.get("awsProfileName"))
 }
