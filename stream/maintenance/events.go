@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/eventlog"
+	"github.com/leatlog/leat/stream/internal/follow"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/rescue"
 )
@@ -41,13 +42,14 @@ type transfer struct {
 // transferOf returns the transfer for an entity's name, or for "vault:TOPIC".
 func (j *job) transferOf(ctx context.Context, c *client.Client, name string) (transfer, error) {
 	if topic, isVault := strings.CutPrefix(name, catalog.VaultPrefix); isVault {
-		if rescue.ExportVault == nil {
+		vault := follow.RegisteredTransfer()
+		if vault == nil {
 			return transfer{}, errors.New("the program has no vault: use the program that calls personal.OpenVault")
 		}
 		return transfer{
 			unit:       "records",
-			exportTo:   func(w io.Writer) (int64, error) { return rescue.ExportVault(ctx, *j.config, topic, w) },
-			importFrom: func(lines io.ReadSeeker) (int64, error) { return rescue.ImportVault(ctx, *j.config, topic, lines) },
+			exportTo:   func(w io.Writer) (int64, error) { return vault.Export(ctx, *j.config, topic, w) },
+			importFrom: func(lines io.ReadSeeker) (int64, error) { return vault.Import(ctx, *j.config, topic, lines) },
 		}, nil
 	}
 	i := slices.IndexFunc(j.plan.Entities, func(e entityinfo.Entity) bool { return e.Name == name })

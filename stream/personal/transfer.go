@@ -23,14 +23,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
-func init() {
-	rescue.ExportVault = func(ctx context.Context, config any, topic string, to io.Writer) (int64, error) {
-		return Export(ctx, config.(stream.Config), topic, to)
-	}
-	rescue.ImportVault = func(ctx context.Context, config any, topic string, lines io.Reader) (int64, error) {
-		return Import(ctx, config.(stream.Config), topic, lines)
-	}
-}
+func init() { follow.RegisterTransfer(follow.Transfer{Export: Export, Import: Import}) }
 
 // Export writes a vault's keys and erasures as JSON lines, and returns the number of records. Package program offers the
 // same function as --export-events. Erasure can't reach the result, so protect it, and delete it after the [Import].

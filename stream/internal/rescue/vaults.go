@@ -48,13 +48,6 @@ type Vault struct {
 	closedAt time.Time // guarded by vaults.mu
 }
 
-// ExportVault and ImportVault are personal.Export and personal.Import, and config is a stream.Config. Package personal
-// sets these variables, so that a program without a vault needn't link it.
-var (
-	ExportVault func(ctx context.Context, config any, topic string, to io.Writer) (int64, error)
-	ImportVault func(ctx context.Context, config any, topic string, lines io.Reader) (int64, error)
-)
-
 var vaults struct {
 	mu  sync.Mutex
 	all []*Vault
