@@ -26,7 +26,7 @@ var (
 	ErrTopicDeleted = topicwatch.ErrTopicDeleted
 	// ErrTopicLost means that an entity's events topic or a vault's topic was deleted, replaced or truncated. A new App
 	// refuses to start, and a running App stops processing. Don't exit on this error, because the process may hold the
-	// topic's last copy. See docs/operations/lost-topics.md.
+	// topic's last copy. See [App.OutlastLoss] and docs/operations/lost-topics.md.
 	ErrTopicLost = catalog.ErrLost
 	// ErrIncompleteExport means that the export of a lost topic has written all that it could find, but not everything.
 	// Keep the output, and join it with exports from other machines.

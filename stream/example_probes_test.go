@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -34,4 +35,27 @@ func ExampleApp_ReadyHandler() {
 	// Output:
 	// 200 ok
 	// 503 stream: the app is not ready: its state is created
+}
+
+// A service can report its own problems together with the app's.
+func ExampleApp_AddCheck() {
+	t := topology.New()
+	t.From(topology.NewTopic("orders", serde.String, serde.String)).GroupByKey().Count("orders-of")
+	plan, err := t.Build()
+	if err != nil {
+		panic(err)
+	}
+	app, err := stream.New(plan, stream.Config{AppID: "shop", Bootstrap: []string{"localhost:9092"}})
+	if err != nil {
+		panic(err)
+	}
+	app.AddCheck(func() []report.Problem {
+		// A real check would return nil while all is well.
+		return []report.Problem{{Kind: "out-of-space", Subject: "invoices", Detail: "the spool directory is 95% full"}}
+	})
+
+	for _, p := range app.Health().Problems {
+		fmt.Println(p.Kind, p.Subject, p.Detail)
+	}
+	// Output: out-of-space invoices the spool directory is 95% full
 }

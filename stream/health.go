@@ -84,6 +84,14 @@ func (a *App) Health() Health {
 	return h
 }
 
+// AddCheck lets the code around an App report problems of its own, such as a spool directory that is nearly full. They
+// appear in [App.Health], the console and the leat command, like the App's own problems. You can add a check at any time.
+// The App calls it whenever it is asked for its health, so check must be quick and safe for concurrent use.
+//
+// Set each problem's Kind to one of those in docs/operations/problems.md, and describe it in Subject, Count and Detail.
+// The App derives Severity, Title and Next from the kind. It reports a kind that it doesn't know as a warning.
+func (a *App) AddCheck(check func() []report.Problem) { a.monitor.AddCheck(check) }
+
 // Live returns an error if Run has failed, so that only a restart can help. Use it for a liveness probe. It ignores
 // lag, reported problems and cluster outages, because restarting the process wouldn't fix them and would cost a
 // restore.

@@ -9,13 +9,17 @@ import (
 
 // This file connects a process to package rescue.
 
-func init() {
-	rescue.Outlast = func(ctx context.Context, app any, fatal error) error {
-		if p := app.(*App).process.Load(); p != nil {
-			return p.guard.Outlast(ctx, fatal)
-		}
-		return fatal
+// OutlastLoss postpones an error that would end your program, for as long as an events topic or a vault is lost. The
+// process may hold that topic's last copy, so it must stay alive until you have exported it. Run and package program do
+// this by themselves. Call OutlastLoss if other code in the process fails, before you cancel Run's context or exit.
+//
+// It returns fatal as soon as no topic is lost, or at once if the App isn't running. It returns nil if ctx ends while a
+// topic is lost. See [ErrTopicLost].
+func (a *App) OutlastLoss(ctx context.Context, fatal error) error {
+	if p := a.process.Load(); p != nil {
+		return p.guard.Outlast(ctx, fatal)
 	}
+	return fatal
 }
 
 func (a *App) rescueProgram(c *client.Client) rescue.Program {

@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
-
-	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
 // Serve calls f once to register HTTP handlers on Running.Mux. f may take its time, for example to connect to a database,
@@ -87,7 +85,7 @@ func (r *Running) runPart(ctx context.Context, part Part) error {
 // waits, because the process may hold that topic's last copy.
 func (r *Running) partFailed(ctx context.Context, err error) error {
 	if ctx.Err() == nil && !errors.Is(err, errProcessed) {
-		err = rescue.Outlast(ctx, r.App, err)
+		err = r.App.OutlastLoss(ctx, err)
 	}
 	return unlessInterrupted(ctx, err)
 }

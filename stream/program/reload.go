@@ -75,7 +75,7 @@ func (l *reloader) run(ctx context.Context, o *options, current version, r *Runn
 			err = r.newApp(ctx, current, c, w)
 		}
 		if err == nil {
-			status.AddCheck(r.App, l.problems)
+			r.App.AddCheck(l.problems)
 			next, err = l.runUntilReload(ctx, o, current, r, c, former != nil)
 		}
 		_, refused := errors.AsType[*report.PlanError](err)

@@ -245,7 +245,7 @@ func (m *Monitor) PartitionsAdded(topic string) {
 	m.incidents.grownAt = time.Now()
 }
 
-// AddCheck implements [status.AddCheck].
+// AddCheck adds a source of problems. The monitor calls check whenever it is asked for its health, without holding a lock.
 func (m *Monitor) AddCheck(check func() []status.Problem) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

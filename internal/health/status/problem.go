@@ -274,10 +274,6 @@ func SortBySeverity(problems []Problem) {
 	slices.SortStableFunc(problems, func(p, q Problem) int { return slices.Index(order, p.Severity) - slices.Index(order, q.Severity) })
 }
 
-// AddCheck lets the program around a *stream.App report its own problems as the app's. The app calls check whenever it is asked
-// for its health, so check must be quick and safe for concurrent use. Package stream sets this variable.
-var AddCheck func(app any, check func() []Problem)
-
 // IsKind reports whether there is such a kind of problem.
 func IsKind(kind string) bool { return rankOf(kind) < len(ProblemKinds) }
 

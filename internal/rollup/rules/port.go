@@ -42,7 +42,7 @@ func newPort() *port { return &port{changes: make(chan *setup), retire: func() {
 // changeWhenReady switches the port to a new rules file once the rules are running. If the deploy is refused, the
 // port keeps the previous file and senders are unaffected.
 func (p *port) changeWhenReady(ctx context.Context, r *program.Running, s *setup) error {
-	status.AddCheck(r.App, p.problems)
+	r.App.AddCheck(p.problems)
 	if err := r.AwaitReady(ctx); err != nil {
 		return err
 	}

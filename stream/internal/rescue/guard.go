@@ -24,9 +24,6 @@ import (
 // checkTimeout limits the check of one topic. A check that gets no answer changes nothing.
 const checkTimeout = 5 * time.Second
 
-// Outlast calls [Guard.Outlast] for a *stream.App. Package stream sets this variable.
-var Outlast func(ctx context.Context, app any, fatal error) error
-
 // Config configures a [Guard].
 type Config struct {
 	Program
