@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/runner"
@@ -27,6 +28,8 @@ import (
 
 // App runs a topology. Create it with [New] and call Run once. The other methods are safe for concurrent use.
 type App struct {
+	sealedControls
+
 	plan    *plan.Physical
 	cfg     Config
 	monitor *monitor.Monitor
@@ -94,6 +97,7 @@ func newApp(p *plan.Physical, cfg Config) (*App, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.sealedControls = sealed.New(controls{a})
 	a.monitor = m
 	a.rebalanced = make(chan struct{}, 1)
 	return a, nil
@@ -171,7 +175,7 @@ func (a *App) wasRefused(err error) bool {
 func (a *App) run(ctx context.Context) (err error) {
 	a.monitor.SetState(Rebalancing)
 	defer start(func(ctx context.Context) {
-		a.monitor.Watch(ctx, symptom.Limits{Patience: a.cfg.tuning.Patience, Commit: a.cfg.CommitInterval, Session: a.cfg.SessionTimeout, Idle: a.cfg.IdleTimeout})
+		a.monitor.Watch(ctx, symptom.Limits{Patience: a.cfg.tuning().Patience, Commit: a.cfg.CommitInterval, Session: a.cfg.SessionTimeout, Idle: a.cfg.IdleTimeout})
 	})()
 	p := &process{}
 	defer func() { err = a.closeAfter(p, err) }()

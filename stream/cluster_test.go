@@ -17,9 +17,9 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -165,7 +165,6 @@ func (r *reader) until(what string, see func(plan.Record) bool) {
 // running is an App that runs in a test.
 type running struct {
 	*stream.App
-	testhook.Controls
 	t      *testing.T
 	stop   context.CancelFunc
 	done   chan error
@@ -198,12 +197,12 @@ func (c *cluster) start(p *topology.Plan, change func(*stream.Config)) *running 
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	r.Controls = testhook.Of(r.App)
-	r.SetFormerTimeout(10 * time.Second)
+	controls := sealed.Open(r.App)
+	controls.SetFormerTimeout(10 * time.Second)
 	if c.watched {
-		r.SetWatchInterval(250 * time.Millisecond)
+		controls.SetWatchInterval(250 * time.Millisecond)
 	}
-	r.Failpoint(func(step string) {
+	controls.SetFailpoint(func(step string) {
 		if at := r.atStep.Load(); at != nil {
 			(*at)(step)
 		}
@@ -263,7 +262,7 @@ func (r *running) wait() error {
 }
 
 // kill ends the app without a commit.
-func (r *running) kill() { r.Kill(r.cutOff) }
+func (r *running) kill() { sealed.Open(r.App).Kill(r.cutOff) }
 
 // cutOff ends the app's connections and allows no more.
 func (r *running) cutOff() {

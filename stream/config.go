@@ -19,7 +19,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/health/status"
-	"github.com/leatlog/leat/internal/health/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -27,7 +26,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/budget"
 	"github.com/leatlog/leat/stream/internal/member"
 	"github.com/leatlog/leat/stream/internal/query"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -226,7 +224,7 @@ type Config struct {
 	// Default: none.
 	ExpectedProblems []string
 
-	tuning testhook.Tuning
+	sealedTuning
 }
 
 // QueryPort configures a process's query port. Other processes discover the address through the consumer group.
@@ -253,11 +251,6 @@ type QueryPort struct {
 	// TrustStore names a PEM file with the CA certificates used to verify other processes and callers. It is required
 	// with KeyStore.
 	TrustStore string
-}
-
-var defaultTuning = testhook.Tuning{
-	Now: time.Now, DiskTimeout: 10 * time.Minute, StopTimeout: 30 * time.Second, AcceptableLag: 10_000, WarmUps: 2, Patience: symptom.DefaultPatience,
-	DrainPatience: 3 * time.Second, KeepUnusedStores: keepUnusedStores,
 }
 
 // LoadProperties reads connection settings from a Kafka client.properties file. It sets Bootstrap, TLS, SASL and
@@ -294,9 +287,7 @@ func (c *Config) completeOthers() error {
 	if _, ok := record.ParseCodec(c.Compression); !ok {
 		wrong.add("Compression is %q: use none, gzip, snappy, lz4 or zstd", c.Compression)
 	}
-	if c.tuning.Now == nil {
-		c.tuning = defaultTuning
-	}
+	c.tuning().complete()
 	if strings.ContainsFunc(c.InstanceID, member.NotInName) || len(c.InstanceID) > 64 {
 		wrong.add("InstanceID is %q: use at most 64 letters, digits, '.', '_' and '-'", c.InstanceID)
 	}

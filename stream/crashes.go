@@ -101,7 +101,7 @@ func (a *App) countCrashesInCluster(ctx context.Context, p *process) error {
 	if err != nil {
 		return err
 	}
-	now := a.cfg.tuning.Now()
+	now := a.cfg.tuning().Now()
 	crashes := 0
 	if life.Intent == plantopic.Running {
 		// We don't know when the previous process died, so its uptime includes the downtime before this restart.
@@ -131,7 +131,7 @@ func (a *App) writeIntent(ctx context.Context, p *process, intent plantopic.Inte
 	defer cancel()
 	found, err := p.client.Topics(ctx, plan.ManifestTopicName(a.cfg.AppID))
 	if err == nil && len(found) > 0 {
-		err = plantopic.WriteIntent(ctx, p.client, a.cfg.AppID, intent, a.cfg.tuning.Now())
+		err = plantopic.WriteIntent(ctx, p.client, a.cfg.AppID, intent, a.cfg.tuning().Now())
 	}
 	if err != nil {
 		a.monitor.Log.Info().Err(err).Str("intent", string(intent)).Msg("writing to the plan topic failed, so the console may confuse a stop with a crash")

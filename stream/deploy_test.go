@@ -12,10 +12,10 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
@@ -106,13 +106,13 @@ func TestDeployKeepsUnfinishedRecords(t *testing.T) {
 	after := planOf(t, func(from func(string) texts) { from(in).To(textTopic(out)) })
 	all := []string{"call", "db", "spread"}
 
-	app := c.start(before, func(cfg *stream.Config) { testhook.Tune(cfg).DrainPatience = 200 * time.Millisecond })
+	app := c.start(before, func(cfg *stream.Config) { sealed.Edit(cfg).DrainPatience = 200 * time.Millisecond })
 	app.reach(stream.Running)
 	compared := must(admin.ComparePlan(t.Context(), after, c.appConfig()))(t)
 	if !compared.Compatible() || strings.Count(compared.String(), "have drained") != len(all) {
 		t.Errorf("while the app runs, the comparison is:\n%s", compared)
 	}
-	successor := c.start(after, func(cfg *stream.Config) { testhook.Tune(cfg).StopTimeout = time.Second })
+	successor := c.start(after, func(cfg *stream.Config) { sealed.Edit(cfg).StopTimeout = time.Second })
 	await.True(t, "the successor is ready", func() bool { return successor.Ready() == nil })
 	c.produce(in, keyed(0, 10)...)
 	c.awaitOffset(in, 10)

@@ -26,7 +26,7 @@ func (a *App) removeUnusedStores(ctx context.Context, p *process) {
 	disk, canRemove := p.disk.(interface {
 		RemoveUnused(time.Duration, func(task, store string) bool) ([]string, error)
 	})
-	period := a.cfg.tuning.KeepUnusedStores
+	period := a.cfg.tuning().KeepUnusedStores
 	for canRemove && pause.For(ctx, period/10) {
 		if view, _ := p.member.View(); a.State() != Running || !view.Census.Admits(p.deployer.Program()) {
 			continue // the process doesn't know yet which tasks it will get
@@ -54,7 +54,7 @@ func (a *App) watchDiskReads(ctx context.Context, p *process) {
 	var problems atomic.Pointer[[]status.Problem]
 	problems.Store(new([]status.Problem))
 	a.monitor.AddCheck(func() []status.Problem { return slices.Clone(*problems.Load()) })
-	interval := a.cfg.tuning.Patience
+	interval := a.cfg.tuning().Patience
 	for before := disk.ReadWait(); pause.For(ctx, interval); {
 		waited := disk.ReadWait() - before
 		before += waited

@@ -84,7 +84,7 @@ func (a *App) endInput(ctx context.Context, p *process) error {
 
 // awaitSources waits until the sources have written all currently available input to their topics.
 func (a *App) awaitSources(ctx context.Context, p *process) error {
-	began := a.cfg.tuning.Now()
+	began := a.cfg.tuning().Now()
 	for {
 		if finished, err := p.sources.Finished(began); finished || err != nil {
 			return err

@@ -44,7 +44,7 @@ func (a *App) watchRecords(ctx context.Context, p *process) {
 	if len(c.judge.Topics()) == 0 && len(c.samples) == 0 {
 		return
 	}
-	tick, interval := a.cfg.tuning.Patience/30, a.cfg.tuning.Patience/6
+	tick, interval := a.cfg.tuning().Patience/30, a.cfg.tuning().Patience/6
 	var judgedAt time.Time
 	var firstTask plan.TaskID
 	for pause.For(ctx, tick) {

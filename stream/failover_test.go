@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -173,7 +174,7 @@ func TestRemovedProcessWasAlive(t *testing.T) {
 			defer resume()
 			suspect.atStep.Store(new(func(at string) {
 				if at == step {
-					suspect.RefusePeers()
+					sealed.Open(suspect).RefusePeers()
 					<-moved
 				}
 			}))

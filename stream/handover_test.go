@@ -16,10 +16,10 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
@@ -131,7 +131,7 @@ func TestOldVersionContinuesIfItsSuccessorDies(t *testing.T) {
 	r.flowUntil("a new process is about to commit", isAboutToCommit.Load)
 	for _, app := range next {
 		app.cutOff()
-		app.RefusePeers()
+		sealed.Open(app).RefusePeers()
 	}
 	r.expectServing(1)
 
@@ -167,7 +167,7 @@ func TestOldVersionContinuesAfterALateRefusal(t *testing.T) {
 	r.awaitOffset(r.in, 1)
 
 	withoutCall := planOf(t, func(from func(string) texts) { from(r.in).To(textTopic(r.rows)) })
-	impatient := func(cfg *stream.Config) { testhook.Tune(cfg).StopTimeout = time.Second }
+	impatient := func(cfg *stream.Config) { sealed.Edit(cfg).StopTimeout = time.Second }
 	next := []*running{r.start(withoutCall, impatient), r.start(withoutCall, impatient)}
 	hasFailed := func(app *running) bool { return app.State() == stream.Failed }
 	await.True(t, "the deploy is refused", func() bool { return slices.ContainsFunc(next, hasFailed) })
@@ -258,7 +258,7 @@ func TestCanaryLetsCrashedProcessesRestart(t *testing.T) {
 	before := r.lifecycle()
 	for _, app := range old {
 		app.cutOff()
-		app.RefusePeers()
+		sealed.Open(app).RefusePeers()
 	}
 	await.True(t, "only the canary is left", func() bool { return must(plantopic.CountServing(t.Context(), r.client, r.prefix+"app"))(t) == 0 })
 	r.flowUntilReady(r.startVersion(1))

@@ -13,11 +13,11 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -209,7 +209,7 @@ func TestStoresOfMovedTasksAreDeleted(t *testing.T) {
 	dir := t.TempDir()
 	inDir := func(cfg *stream.Config) {
 		cfg.StateDir = dir
-		testhook.Tune(cfg).KeepUnusedStores = 200 * time.Millisecond
+		sealed.Edit(cfg).KeepUnusedStores = 200 * time.Millisecond
 	}
 	checkpoints := func() int { return len(must(filepath.Glob(filepath.Join(dir, "*", "*", "checkpoint")))(t)) }
 	r := c.reader(job.out)
@@ -242,7 +242,7 @@ func TestSlowDiskReadsAreReported(t *testing.T) {
 	job := counting{in: c.topic("words", 1), out: c.topic("out", 1)}
 	app := c.start(job.plan(t), func(cfg *stream.Config) {
 		cfg.Stores = waitingStores{memory.New(), time.Now()}
-		testhook.Tune(cfg).Patience = time.Second
+		sealed.Edit(cfg).Patience = time.Second
 	})
 	await.True(t, "the app reports the hint", func() bool {
 		return slices.ContainsFunc(app.Health().Problems, func(p status.Problem) bool { return p.Kind == status.SlowDiskReads })

@@ -18,10 +18,10 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -362,7 +362,7 @@ func TestPlanThatWasFaster(t *testing.T) {
 				app.reach(stream.Running)
 				app.stopped()
 			}
-			app := c.start(mine.plan(t), func(cfg *stream.Config) { testhook.Tune(cfg).Now = meddling{new(sync.Once), faster}.Now })
+			app := c.start(mine.plan(t), func(cfg *stream.Config) { sealed.Edit(cfg).Now = meddling{new(sync.Once), faster}.Now })
 			if compatible {
 				app.reach(stream.Running)
 				app.stopped()
@@ -456,7 +456,7 @@ func TestAppsCannotShareAnInternalTopic(t *testing.T) {
 			}
 			const refusal = `app-eu-counts-changelog": rename the operator`
 			for range 2 { // the first attempt must leave nothing that lets the second one pass
-				err := c.start(mine.plan(t), func(cfg *stream.Config) { testhook.Tune(cfg).Now = neighbour.Now }).wait()
+				err := c.start(mine.plan(t), func(cfg *stream.Config) { sealed.Edit(cfg).Now = neighbour.Now }).wait()
 				if err == nil || !strings.Contains(err.Error(), refusal) {
 					t.Fatalf("Run returned %v", err)
 				}

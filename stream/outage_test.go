@@ -15,10 +15,10 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 )
 
 // Requests of a start, by their keys in the protocol.
@@ -215,7 +215,7 @@ func TestStopEndsTheWaitForBrokers(t *testing.T) {
 	app := c.start(wordCount(t, c.topic("lines", 1), c.topic("counts", 1)), func(cfg *stream.Config) {
 		cfg.Dialer = second.at(initRequest, first.at(syncRequest, b.Dial))
 		cfg.Logger = zerolog.New(first).Level(zerolog.InfoLevel)
-		testhook.Tune(cfg).StopTimeout = 300 * time.Millisecond
+		sealed.Edit(cfg).StopTimeout = 300 * time.Millisecond
 	})
 	<-first.began
 	second.started.Store(true)

@@ -163,7 +163,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 		return err
 	}
 	p.atEnd(p.client.Close)
-	p.poller = poller.New(p.client, a.cfg.AppID, a.cfg.tuning.Now)
+	p.poller = poller.New(p.client, a.cfg.AppID, a.cfg.tuning().Now)
 	p.atEnd(p.poller.Close)
 	p.topicParts = a.newTopicParts(p.client, p.poller)
 	p.atEnd(p.positions.Close)
@@ -219,7 +219,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 
 // handoverPatience returns how long one phase of a handover may take.
 func (a *App) handoverPatience() time.Duration {
-	return a.cfg.tuning.StopTimeout + commitsPerCutover*a.cfg.CommitInterval
+	return a.cfg.tuning().StopTimeout + commitsPerCutover*a.cfg.CommitInterval
 }
 
 func (a *App) handoverConfig(p *process) handover.Config {
@@ -228,11 +228,11 @@ func (a *App) handoverConfig(p *process) handover.Config {
 		AreWarm: p.standbys.AreWarm, CheckpointStandbys: p.standbys.Checkpoint,
 		Finish:           func(ctx context.Context) error { return a.finishOperation(ctx, p.client) },
 		IsRebuildFailing: a.isRebuildFailing, SetTargets: p.setTargets, OrderDelay: a.cfg.OrderDelay, CommitInterval: a.cfg.CommitInterval,
-		DrainTimeout: a.cfg.tuning.StopTimeout / 2, DrainPatience: a.cfg.tuning.DrainPatience, SessionTimeout: a.cfg.SessionTimeout,
+		DrainTimeout: a.cfg.tuning().StopTimeout / 2, DrainPatience: a.cfg.tuning().DrainPatience, SessionTimeout: a.cfg.SessionTimeout,
 		Patience: a.handoverPatience(), Rescale: p.rescale,
 	}
 	if a.entrance != nil { // the process serves HTTP requests
-		cfg.Notice = a.cfg.tuning.StopTimeout / 2
+		cfg.Notice = a.cfg.tuning().StopTimeout / 2
 	}
 	if p.rebuild != nil {
 		cfg.Rebuild = p.rebuild.supervisor
@@ -246,7 +246,7 @@ func (a *App) openSources(ctx context.Context, p *process) (err error) {
 		App: cfg.AppID, Feeds: a.plan.Feeds, Client: p.client, Topics: p.topics, Hurry: p.meter.Hurry, Poller: p.poller, Monitor: a.monitor,
 		CheckTopics: p.watcher.CheckNow, Registry: cfg.SchemaRegistry, Stores: p.disk,
 		BufferBytes: p.budget.Produce(cfg.Workers + len(a.plan.Feeds)),
-		Codec:       cfg.codec(), CommitInterval: cfg.CommitInterval, Now: cfg.tuning.Now, Stdin: cmp.Or[io.Reader](cfg.Stdin, os.Stdin),
+		Codec:       cfg.codec(), CommitInterval: cfg.CommitInterval, Now: cfg.tuning().Now, Stdin: cmp.Or[io.Reader](cfg.Stdin, os.Stdin),
 	})
 	p.closers = append(p.closers, p.sources.Close)
 	p.meter.Fed = p.sources.Fed
@@ -316,7 +316,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	// Never read records from aborted transactions.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
 	engine := a.workerConfig(ctx, p)
-	damages, stopWatching := unreadable.Watch(unreadable.Config{App: cfg.AppID, Client: p.client, Monitor: m, Creator: p.creator, Now: cfg.tuning.Now})
+	damages, stopWatching := unreadable.Watch(unreadable.Config{App: cfg.AppID, Client: p.client, Monitor: m, Creator: p.creator, Now: cfg.tuning().Now})
 	p.atEnd(stopWatching)
 	globals, err := openGlobalTables(ctx, globalConfig{
 		Topics: a.plan.Globals, Declared: a.plan.Declared, Recoder: a.plan.Recoder, Backend: p.memory, Client: p.client,
@@ -334,7 +334,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.member.Close)
 	p.standbys = standby.New(standby.Config{
 		Worker: engine, Client: p.client, Fetcher: p.client.NewFetcher(committed), Damages: damages, Monitor: m,
-		Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning.AcceptableLag, IsHalted: p.guard.IsHalted,
+		Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning().AcceptableLag, IsHalted: p.guard.IsHalted,
 	})
 	p.atEnd(p.standbys.Close)
 	engine.Globals = globals.Readers()
@@ -350,7 +350,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
 		TopicIDs: p.topicIDs, IsRenewed: p.startup.IsRenewed, Restore: p.startup.Restore,
 		Tracer: plan.OpenTracer(cfg.Tracer), Snapshot: p.poller.Try, Drain: cfg.Drain,
-		Codec: cfg.codec(), Now: cfg.tuning.Now, StopTimeout: cfg.tuning.StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
+		Codec: cfg.codec(), Now: cfg.tuning().Now, StopTimeout: cfg.tuning().StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
 	})
 	p.closers = append(p.closers, p.sinks.Close)
 	if err != nil {
@@ -362,7 +362,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.includedBySuccessor.Close)
 	p.queries, err = query.Start(query.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
-		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Rebuild: a.rebuildQueries, Process: p.member.Process, Listener: cfg.tuning.QueryListener,
+		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Rebuild: a.rebuildQueries, Process: p.member.Process, Listener: cfg.tuning().QueryListener,
 		Startup: p.startup, Health: func() monitor.Health { return monitor.Health(a.Health()) }, CopyOf: p.guard.CopyOf,
 		Lifecycle: p.deployer.Lifecycle(), Program: p.deployer.Program(), Entrance: a.entrance,
 	})
@@ -375,7 +375,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	shared := &runner.Config{
 		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,
 		Startup: p.startup, Fingerprints: p.fingerprints, IDs: p.topicIDs,
-		Codec: cfg.codec(), StopTimeout: cfg.tuning.StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
+		Codec: cfg.codec(), StopTimeout: cfg.tuning().StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
 		Keys: keys.Watches(a.plan, m.FoundPartitioner, m.FoundSplitKeys), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
 	}
 	if a.follower != nil {
@@ -423,10 +423,10 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 	return &worker.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
-		Now: cfg.tuning.Now, Pause: pause.For, Topics: workerTopics{&p.topicParts}, Observer: m, Failpoint: a.failpoint,
+		Now: cfg.tuning().Now, Pause: pause.For, Topics: workerTopics{&p.topicParts}, Observer: m, Failpoint: a.failpoint,
 		Hurry: p.meter.Hurry, FromReset: p.startup.FromReset, Announce: p.announce,
 		Drain: cfg.Drain, Targets: p.currentTargets, Cut: cut, Deployment: p.startup.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
-		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning.DiskTimeout},
+		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning().DiskTimeout},
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),
 		CacheBytes:       func() int { return p.budget.Cache(a.plan, m.Owned()) },
 		SortBytes:        func() int { return p.budget.Sorter(a.plan, m.Owned()) },
@@ -454,7 +454,7 @@ func (a *App) memberConfig(p *process) member.Config {
 	return member.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: a.monitor, Disk: p.disk, FormerTimeout: a.formerTimeout,
 		TopicIDs: p.topicIDs, Watcher: p.watcher, Settle: p.guard.Settle,
-		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(cfg.tuning.AcceptableLag), WarmUps: cfg.tuning.WarmUps},
+		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(cfg.tuning().AcceptableLag), WarmUps: cfg.tuning().WarmUps},
 		InstanceID: cfg.InstanceID, StateDir: cfg.StateDir, LivenessListen: cfg.LivenessListen, Workers: cfg.Workers,
 		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout, ExactlyOnce: cfg.Guarantee == ExactlyOnce,
 		Lifecycle: p.deployer.Lifecycle(), Program: p.deployer.Program(), NeedsHandover: p.deployer.NeedsHandover,

@@ -49,7 +49,7 @@ func (a *App) newStartupConfig(c *client.Client) startup.Config {
 	set := topics.NewSet(topics.Config{App: cfg.AppID, Plan: a.plan, Client: c, IDs: ids, Drain: cfg.Drain})
 	return startup.Config{
 		App: cfg.AppID, Client: c, Log: a.monitor.Log, Topics: set, IDs: ids, Lineages: catalog.NewLineages(c, set, ids, a.monitor.Log),
-		Follower: a.follower, Now: cfg.tuning.Now, ReplicationFactor: cfg.ReplicationFactor, CommitInterval: cfg.CommitInterval,
+		Follower: a.follower, Now: cfg.tuning().Now, ReplicationFactor: cfg.ReplicationFactor, CommitInterval: cfg.CommitInterval,
 		StateDir: cfg.StateDir, AcceptLostRecords: cfg.AcceptLostRecords, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
 		SampleBytes: int(cfg.MemoryBytes / 8), AtLeastOnce: cfg.Guarantee == AtLeastOnce, Rescale: cfg.Rescale,
 	}
@@ -80,7 +80,7 @@ func (a *App) newTopicParts(c *client.Client, snapshots *poller.Poller) topicPar
 	t.watcher = topicwatch.New(topicwatch.Config{App: cfg.AppID, Client: c, Monitor: m, Topics: t.topics, IDs: t.topicIDs})
 	t.meter = progressmeter.New(progressmeter.Config{
 		App: cfg.AppID, Client: c, Monitor: m, Poller: snapshots, Topics: t.topics, Watcher: t.watcher,
-		Follower: a.follower, Now: cfg.tuning.Now, ReplicationFactor: cfg.ReplicationFactor, Drain: cfg.Drain,
+		Follower: a.follower, Now: cfg.tuning().Now, ReplicationFactor: cfg.ReplicationFactor, Drain: cfg.Drain,
 	})
 	t.watcher.SumChanged = t.meter.TopicsChanged
 	t.purger = newPurger(c, t.topics, m.Log)
@@ -92,7 +92,7 @@ func (a *App) newTopicParts(c *client.Client, snapshots *poller.Poller) topicPar
 	resuming := positions.Config{
 		App: cfg.AppID, Client: c, Monitor: m, Topics: t.topics, IDs: t.topicIDs, Lineages: t.lineages, Startup: t.startup,
 		CheckOffsets: t.deployer.History().CheckOffsets, TombstoneRetention: t.creator.TombstoneRetention,
-		Follower: a.follower, Now: cfg.tuning.Now, AcceptLostRecords: cfg.AcceptLostRecords,
+		Follower: a.follower, Now: cfg.tuning().Now, AcceptLostRecords: cfg.AcceptLostRecords,
 	}
 	t.fingerprints = positions.NewFingerprints(resuming)
 	t.positions = positions.NewFinder(resuming, t.fingerprints)

@@ -38,11 +38,6 @@ var (
 	ErrStale error = query.ErrStale
 )
 
-func init() {
-	query.Of = func(app any) *query.Service { return app.(*App).queries() }
-	query.SetEntrance = func(app any, entrance func() (query.Entrance, error)) { app.(*App).entrance = entrance }
-}
-
 // Entry is a key-value pair read from a store.
 type Entry[K, V any] struct {
 	Key   K

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -41,8 +41,8 @@ func TestWaitingIsNoProblemInARebuild(t *testing.T) {
 
 	var overdue time.Time
 	app := r.start(program(2), func(cfg *stream.Config) {
-		testhook.Tune(cfg).Patience = 3 * time.Second
-		overdue = time.Now().Add(2*testhook.Tune(cfg).Patience + cfg.SessionTimeout)
+		sealed.Edit(cfg).Patience = 3 * time.Second
+		overdue = time.Now().Add(2*sealed.Open(cfg).Patience + cfg.SessionTimeout)
 	})
 	var kinds []string
 	await.True(t, "there is an estimate, and any wait would have become a problem", func() bool {

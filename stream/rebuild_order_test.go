@@ -14,10 +14,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -153,7 +153,7 @@ func TestPreviousVersionReadsExactlyUpToItsTargets(t *testing.T) {
 func TestMissedTargetsAreRefusedAtTheCutover(t *testing.T) {
 	slow.Test(t)
 	r := newRebuilding(t)
-	givesUpSoon := func(cfg *stream.Config) { testhook.Tune(cfg).StopTimeout = 3 * time.Second }
+	givesUpSoon := func(cfg *stream.Config) { sealed.Edit(cfg).StopTimeout = 3 * time.Second }
 	old, next := r.withLateBacklog(new(atomic.Bool), nil, givesUpSoon)
 	old.stop()
 	if err := next.wait(); !strings.Contains(fmt.Sprint(err), "let it catch up") {

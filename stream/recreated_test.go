@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
@@ -315,7 +316,7 @@ func TestChangelogIsRecreatedWhileTheAppRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	app.Reopen(topics[changelog])
+	sealed.Open(app).Reopen(topics[changelog])
 	eventually(t, func() error {
 		if !reported.Load() {
 			return errors.New("nothing was reported")

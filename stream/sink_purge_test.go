@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink/sinktest"
@@ -29,7 +29,7 @@ func TestSinkDeletesWrittenRecords(t *testing.T) {
 	}
 	var ahead atomic.Int64
 	app := c.start(p, func(cfg *stream.Config) {
-		testhook.Tune(cfg).Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		sealed.Edit(cfg).Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	})
 	c.produce(in, lines("a", 1)...)
 	await.True(t, "the target has the record", func() bool { return len(to.Records()) == 1 })

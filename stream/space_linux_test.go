@@ -12,10 +12,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 )
 
 // smallDisk returns a directory with a file system of its own, which is full soon.
@@ -132,7 +132,7 @@ func TestAppEndsWhenTheDiskStaysFull(t *testing.T) {
 	}
 	app := d.start(d.plan, func(cfg *stream.Config) {
 		cfg.StateDir = filepath.Join(disk, "state")
-		testhook.Tune(cfg).DiskTimeout = 300 * time.Millisecond
+		sealed.Edit(cfg).DiskTimeout = 300 * time.Millisecond
 	})
 	if err := app.wait(); !errors.Is(err, state.ErrNoSpace) || !strings.Contains(err.Error(), "the disk was full for 300ms") {
 		t.Fatalf("the app ended with %v", err)

@@ -10,9 +10,9 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
@@ -100,7 +100,7 @@ func TestStandbysTakeOver(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 4), c.topic("counts", 4)
-	p := newPair(t, c, wordCount(t, in, out), func(cfg *stream.Config) { testhook.Tune(cfg).AcceptableLag = 100 })
+	p := newPair(t, c, wordCount(t, in, out), func(cfg *stream.Config) { sealed.Edit(cfg).AcceptableLag = 100 })
 	changelog := c.prefix + "app-word-counts-changelog"
 	p.start(0)
 	p.start(1)
@@ -145,8 +145,8 @@ func TestTasksMoveWhenTheirCopiesAreWarm(t *testing.T) {
 	in, out := c.topic("lines", 4), c.topic("counts", 4)
 	p := newPair(t, c, wordCount(t, in, out), func(cfg *stream.Config) {
 		cfg.StandbyReplicas = 0
-		testhook.Tune(cfg).AcceptableLag = 100
-		testhook.Tune(cfg).WarmUps = 1
+		sealed.Edit(cfg).AcceptableLag = 100
+		sealed.Edit(cfg).WarmUps = 1
 	})
 	p.start(0)
 	r := c.reader(out)

@@ -27,7 +27,7 @@ func (a *App) drainAtStop(p *process) error {
 	if !p.startup.IsSettled() || a.cfg.Drain || p.guard.IsHalted() {
 		return nil
 	}
-	ctx, giveUp := context.WithTimeout(context.Background(), a.cfg.tuning.StopTimeout)
+	ctx, giveUp := context.WithTimeout(context.Background(), a.cfg.tuning().StopTimeout)
 	defer giveUp()
 	d := &stopDrain{app: a, process: p}
 	ended := make(chan error)
@@ -65,11 +65,11 @@ func (d *stopDrain) run(ctx context.Context) error {
 	if !p.handover.BeforeStop(ctx) || len(p.topics.Manifest().DrainablePlaces()) == 0 {
 		return nil
 	}
-	ctx, giveUp := context.WithTimeout(ctx, d.app.cfg.tuning.StopTimeout/2)
+	ctx, giveUp := context.WithTimeout(ctx, d.app.cfg.tuning().StopTimeout/2)
 	defer giveUp()
-	d.stalled = time.AfterFunc(d.app.cfg.tuning.DrainPatience, giveUp)
+	d.stalled = time.AfterFunc(d.app.cfg.tuning().DrainPatience, giveUp)
 	defer d.stalled.Stop()
-	isLast, err := p.member.AwaitLast(ctx, d.app.cfg.tuning.Now())
+	isLast, err := p.member.AwaitLast(ctx, d.app.cfg.tuning().Now())
 	if err != nil || !isLast {
 		return err
 	}
@@ -108,7 +108,7 @@ func (d *stopDrain) measure(ctx context.Context) error {
 	restored := d.app.monitor.RestoredOffsets()
 	hasProgressed := inFlight.Progress != d.inFlight.Progress || restored != d.restored
 	if hasProgressed {
-		d.stalled.Reset(d.app.cfg.tuning.DrainPatience)
+		d.stalled.Reset(d.app.cfg.tuning().DrainPatience)
 	}
 	d.inFlight = inFlight
 	d.restored = restored

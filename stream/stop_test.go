@@ -9,9 +9,9 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -24,8 +24,8 @@ func (r *running) stoppedWithoutDrain() {
 
 // drainsPatiently keeps a slow machine from ending the drain at a stop.
 func drainsPatiently(cfg *stream.Config) {
-	testhook.Tune(cfg).DrainPatience = await.Timeout
-	testhook.Tune(cfg).StopTimeout = 2 * await.Timeout
+	sealed.Edit(cfg).DrainPatience = await.Timeout
+	sealed.Edit(cfg).StopTimeout = 2 * await.Timeout
 }
 
 func awaitSharing(t *testing.T, apps ...*running) {

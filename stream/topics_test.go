@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
@@ -142,7 +143,7 @@ func TestExpiredWindowsLeaveTheChangelog(t *testing.T) {
 	}
 	changelog := client.Partition{Topic: c.prefix + "app-n-changelog"}
 	for begin := time.Now(); ; {
-		app.Purge(t.Context())
+		sealed.Open(app).Purge(t.Context())
 		start, err := c.client.ListOffset(t.Context(), changelog, client.EarliestOffset)
 		if err != nil {
 			t.Fatal(err)

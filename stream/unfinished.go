@@ -37,7 +37,7 @@ func (a *App) finishOperation(ctx context.Context, c *client.Client) error {
 	app := offline.App{ID: a.cfg.AppID, Client: c, Log: a.monitor.Log, Writer: offline.WriterConfig{Codec: a.cfg.codec()}}
 	app.Log.Info().Msg("a change to the app has work left, which this process will do unless another one is doing it")
 	for {
-		basis, err := app.AwaitOwner(ctx, cmp.Or(a.cfg.tuning.OwnerTimeout, offline.OwnerTimeout))
+		basis, err := app.AwaitOwner(ctx, cmp.Or(a.cfg.tuning().OwnerTimeout, offline.OwnerTimeout))
 		if err != nil || basis.Unfinished.Kind == "" {
 			return err
 		}

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -42,7 +42,7 @@ func (c *cluster) startTopology(top *topology.Topology) (*stream.App, func()) {
 	config.RestartTask = func(report.TaskFailure) bool { return false }
 	app, err := stream.New(built, config)
 	c.must(err)
-	testhook.Of(app).SetPatience(3 * time.Second)
+	sealed.Open(app).Tuning().Patience = 3 * time.Second
 	_, stop := c.startApp(plainWallets(), app)
 	return app, stop
 }

@@ -20,13 +20,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/internal/rescue"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/stream/personal"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/report"
@@ -51,7 +51,7 @@ func (c *cluster) prepare(id, dir string, top *topology.Topology) *process {
 	p.config.CheckpointInterval = time.Hour
 	p.App, err = stream.New(plan, p.config)
 	c.must(err)
-	testhook.Of(p.App).SetWatchInterval(100 * time.Millisecond)
+	sealed.Open(p.App).SetWatchInterval(100 * time.Millisecond)
 	return p
 }
 
@@ -292,7 +292,7 @@ func TestEachKindOfLossIsRecovered(t *testing.T) {
 func TestNothingIsDecidedOnAReplacedTopic(t *testing.T) {
 	c := newCluster(t)
 	p := c.prepare("bank", c.config.StateDir, topologyOf(plainWallets()))
-	testhook.Of(p.App).SetWatchInterval(time.Hour)
+	sealed.Open(p.App).SetWatchInterval(time.Hour)
 	c.runProcess(p)
 	wallets := c.client(plainWallets(), nil)
 	c.pay(wallets, 1, Paid{1})

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/stream/internal/query"
 )
 
@@ -39,7 +40,7 @@ func (w *web) offerEntrance(r *Running) {
 	if w.server == nil {
 		return
 	}
-	query.SetEntrance(r.App, func() (query.Entrance, error) {
+	sealed.Open(r.App).SetEntrance(func() (query.Entrance, error) {
 		if w.isLeaving.Load() || r.Config.Drain {
 			return query.Entrance{}, errors.New("the program is stopping")
 		}
@@ -53,7 +54,7 @@ func (w *web) offerEntrance(r *Running) {
 
 // dispatch passes a request to this process's handlers, or to the version that has superseded it.
 func (w *web) dispatch(out *watchedResponse, request *http.Request, r *Running) {
-	queries := query.Of(r.App)
+	queries := sealed.Open(r.App).Queries()
 	switch {
 	case request.Header.Get(forwardedHeader) != "":
 		w.serveForwarded(out, request, r)

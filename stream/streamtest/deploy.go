@@ -10,13 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/testenv/memcluster"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )
-
-func init() {
-	testhook.ClusterOf = func(driver any) any { return driver.(*Driver).cluster }
-}
 
 // Deploy switches to another version of the topology. As in a real app, each store is kept, migrated or rebuilt from
 // the records sent so far, and table outputs receive corrections. If a real app would refuse the new version, or if

@@ -43,6 +43,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/worker"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/memcluster"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
@@ -90,6 +91,8 @@ func SchemaRegistry(registry *serde.Registry) Option {
 // Driver runs a topology in memory. It isn't safe for concurrent use. Methods that don't return an error fail the
 // test if something goes wrong.
 type Driver struct {
+	sealedControls
+
 	t          testing.TB
 	plan       *plan.Physical
 	registry   *serde.Registry
@@ -108,6 +111,14 @@ type Driver struct {
 	err         error // the topology's failure; cleared on restart
 	globals     *memcluster.Globals
 }
+
+// controls are a Driver's methods for our own tests, which call sealed.Open(driver).
+type controls struct{ driver *Driver }
+
+type sealedControls = sealed.Value[controls]
+
+// Cluster returns the driver's topics and manifest. A deploy may replace them.
+func (c controls) Cluster() *memcluster.Cluster { return c.driver.cluster }
 
 // observer collects the dropped records and errors that workers report.
 type observer struct {
@@ -145,6 +156,7 @@ func New(t testing.TB, top *topology.Topology, options ...Option) *Driver {
 		observer: newObserver(),
 		now:      time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), partitions: 1, cacheBytes: 1 << 20,
 	}
+	d.sealedControls = sealed.New(controls{d})
 	for _, o := range options {
 		o(d)
 	}

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/memcluster"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -89,7 +89,7 @@ func (a reportingApp) sell(hour int64, shop string, items ...string) {
 }
 
 func (a reportingApp) cluster() *memcluster.Cluster {
-	return testhook.ClusterOf(a.Driver).(*memcluster.Cluster)
+	return sealed.Open(a.Driver).Cluster()
 }
 
 // deploy deploys a topology whose plan must contain some text, and returns the plan.

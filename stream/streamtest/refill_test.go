@@ -9,8 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/testenv/memcluster"
-	"github.com/leatlog/leat/stream/internal/testhook"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -173,7 +172,7 @@ func TestJoiningATableFromANewTopic(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a := newAccounts(t, test.report)
 			original := a.currentRows()
-			testhook.ClusterOf(a.Driver).(*memcluster.Cluster).Log[ratesTopic.Name] = make([][]plan.Record, 2)
+			sealed.Open(a.Driver).Cluster().Log[ratesTopic.Name] = make([][]plan.Record, 2)
 			a.Input(ratesTopic).Send("ann", 2, time.Unix(9, 0))
 			a.Input(ratesTopic).Send("bob", 3, time.Unix(9, 0))
 			reads := 0
@@ -201,7 +200,7 @@ func TestJoiningATableFromANewTopic(t *testing.T) {
 // Leat 0.1 converted values as it read them, so a store can have any mix of versions.
 func TestLazyMigrationIsCompletedOnce(t *testing.T) {
 	a := newAccounts(t, reportRows, inCents)
-	cluster := testhook.ClusterOf(a.Driver).(*memcluster.Cluster)
+	cluster := sealed.Open(a.Driver).Cluster()
 	store := &cluster.Manifest.Stores[0]
 	store.Value = plan.MigratedFormat(store.Value)
 	store.Types[1].Uniform = false

@@ -22,14 +22,6 @@ const (
 	noEntrance = "no-entrance"
 )
 
-// Package stream sets these variables. app is a *stream.App.
-var (
-	// Of returns an app's service, or nil if the app isn't running.
-	Of func(app any) *Service
-	// SetEntrance sets [Config.Entrance]. Call it before the app runs.
-	SetEntrance func(app any, entrance func() (Entrance, error))
-)
-
 // Entrance is where a process accepts forwarded HTTP requests.
 type Entrance struct {
 	// Port is on the same host as the query port.

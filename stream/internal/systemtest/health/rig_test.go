@@ -20,9 +20,9 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -119,8 +119,8 @@ func (r *rig) start() *stream.App {
 	r.must(err)
 	r.apps = append(r.apps, app)
 	port := broker.NewMemoryListener(fmt.Sprint("127.0.0.2:", len(r.apps)))
-	testhook.Of(app).SetQueryListener(port)
-	testhook.Of(app).Failpoint(func(step string) {
+	sealed.Open(app).Tuning().QueryListener = port
+	sealed.Open(app).SetFailpoint(func(step string) {
 		if strings.HasPrefix(step, "after produce") {
 			time.Sleep(r.commitTime)
 		}

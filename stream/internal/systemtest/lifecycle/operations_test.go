@@ -20,11 +20,11 @@ import (
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/internal/lifecycle/transition"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -120,7 +120,7 @@ func TestCommandsFreezeAtEveryStep(t *testing.T) {
 			t.Parallel()
 			for step := slow.Size(test.riskiest, 1); step <= slow.Size(test.riskiest, 100); step++ {
 				c := newCluster(t).create(1, in.Name, out.Name)
-				testhook.Tune(&c.config).OwnerTimeout = time.Millisecond
+				sealed.Edit(&c.config).OwnerTimeout = time.Millisecond
 				c.send("a")
 				c.run(program())
 				dir := c.save(admin.SaveOptions{})
@@ -193,7 +193,7 @@ func TestProcessWaitsForALiveCommand(t *testing.T) {
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("a")
 	c.run(joined())
-	testhook.Tune(&c.config).OwnerTimeout = time.Hour
+	sealed.Edit(&c.config).OwnerTimeout = time.Hour
 	var p *process
 	_, err := c.freeze(resetting, stepsBeforeCommit+2, func(func()) {
 		p = c.start(joined())

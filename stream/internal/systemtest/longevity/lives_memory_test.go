@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/internal/testenv/memcluster"
 	"github.com/leatlog/leat/internal/testenv/slow"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/stream/streamtest"
 )
 
@@ -69,7 +69,7 @@ type memoryLife struct {
 }
 
 func (m memoryLife) memory() *memcluster.Cluster {
-	return testhook.ClusterOf(m.driver).(*memcluster.Cluster)
+	return sealed.Open(m.driver).Cluster()
 }
 
 func (m memoryLife) append(writes []generate.Write) {

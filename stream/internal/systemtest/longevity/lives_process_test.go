@@ -9,9 +9,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/testhook"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -90,8 +90,8 @@ func (l *life) launch(c generate.Case, dir string, fuse int, changes ...func(*st
 	var err error
 	p.App, err = stream.New(l.build(c), cfg)
 	l.must(err)
-	testhook.Of(p.App).SetWatchInterval(250 * time.Millisecond)
-	testhook.Of(p.App).SetPatience(patience)
+	sealed.Open(p.App).SetWatchInterval(250 * time.Millisecond)
+	sealed.Open(p.App).Tuning().Patience = patience
 	ctx, stop := context.WithCancel(p.dead)
 	go func() {
 		defer close(p.done)
@@ -99,7 +99,7 @@ func (l *life) launch(c generate.Case, dir string, fuse int, changes ...func(*st
 	}()
 	context.AfterFunc(p.dead, func() {
 		for !p.ended() { // a process that is still connecting has not got all parts that must be killed
-			testhook.Of(p.App).Kill(func() {})
+			sealed.Open(p.App).Kill(func() {})
 			select {
 			case <-p.done:
 			case <-time.After(50 * time.Millisecond):
