@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/processor"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -183,7 +183,17 @@ func (t *Topology) checkProcessor(operator string, stores []ProcessorStore, outp
 type ProcessorContext struct{ run processor.Context }
 
 // Task returns the ID of the current task, which consists of a sub-topology and a partition.
-func (c *ProcessorContext) Task() report.TaskID { return c.run.Task() }
+func (c *ProcessorContext) Task() TaskID { return c.run.Task() }
+
+// TaskID identifies a task: one partition of one sub-topology.
+//
+//	struct {
+//		SubTopology int
+//		Partition   int32
+//	}
+//
+// Its String method formats it as "<sub-topology>_<partition>", as in Kafka Streams.
+type TaskID = plan.TaskID
 
 // Tasks returns the number of tasks that run the processor, which equals its input's partition count.
 func (c *ProcessorContext) Tasks() int32 { return c.run.Tasks() }

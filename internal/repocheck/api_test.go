@@ -4,15 +4,18 @@ import (
 	"bytes"
 	"fmt"
 	"go/ast"
+	"go/parser"
 	"go/printer"
 	"go/token"
 	"maps"
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"unicode"
 )
 
 // TestExportedAPI compares what the public packages export with docs/api, so that nobody changes it
@@ -51,8 +54,9 @@ func difference(a, b string) []string {
 	return slices.DeleteFunc(strings.Split(a, "\n"), func(line string) bool { return slices.Contains(other, line) })
 }
 
-// TestUsersCanNameExportedTypes fails when an exported declaration uses a type that is internal or unexported. That includes an
-// alias of an internal type, because go doc does not show its fields and methods.
+// TestUsersCanNameExportedTypes fails when an exported declaration uses a type that is internal or unexported. A public
+// package may declare an alias of an internal type. But go doc does not show that type's fields and methods, so the alias's
+// comment must mention each of them.
 func TestUsersCanNameExportedTypes(t *testing.T) {
 	t.Chdir(repositoryRoot)
 	a := newAPI(sourceFiles(t))
@@ -188,6 +192,9 @@ func (a *api) general(f sourceFile, d *ast.GenDecl) (lines []string) {
 func (a *api) typeLines(f sourceFile, s *ast.TypeSpec) []string {
 	name := "type " + s.Name.Name + a.parameters(f, s.TypeParams)
 	if s.Assign.IsValid() {
+		if original, ours := a.types[qualified(f, s.Type)]; ours && !slices.Contains(public, original.file.pkg) {
+			return a.aliasLines(f, s, original)
+		}
 		name += " ="
 	}
 	switch s.Type.(type) {
@@ -202,6 +209,39 @@ func (a *api) typeLines(f sourceFile, s *ast.TypeSpec) []string {
 	}
 	return append([]string{name}, a.members(s.Name.Name, declaredType{s, f})...)
 }
+
+// aliasLines describe an alias of an internal type as if the public package had declared the type, and check the alias's
+// comment.
+func (a *api) aliasLines(f sourceFile, alias *ast.TypeSpec, original declaredType) []string {
+	lines := a.typeLines(original.file, original.spec)
+	if alias.Name.Name != original.spec.Name.Name {
+		a.hidden[fmt.Sprintf("%s: users cannot name %s", f.set.Position(alias.Pos()), qualified(f, alias.Type))] = true
+	}
+	words := strings.FieldsFunc(commentOf(f, alias.Name.Name), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+	for _, line := range lines[1:] {
+		if member := memberName.FindStringSubmatch(line)[1]; !slices.Contains(words, member) {
+			a.hidden[fmt.Sprintf("%s: go doc does not show %s: describe it in the comment", f.set.Position(alias.Pos()), line)] = true
+		}
+	}
+	return lines
+}
+
+// commentOf returns the comment of a type that is declared on its own. It parses the file again, because f has no comments.
+func commentOf(f sourceFile, name string) string {
+	file, err := parser.ParseFile(token.NewFileSet(), f.name, nil, parser.ParseComments)
+	if err != nil {
+		panic(err)
+	}
+	for _, d := range file.Decls {
+		if d, ok := d.(*ast.GenDecl); ok && d.Tok == token.TYPE && d.Specs[0].(*ast.TypeSpec).Name.Name == name {
+			return d.Doc.Text()
+		}
+	}
+	return ""
+}
+
+// memberName finds the name in a line that members returns.
+var memberName = regexp.MustCompile(`(?:\.|\) )(\w+)`)
 
 // members returns a type's exported fields and methods, including those promoted from unexported embedded types.
 func (a *api) members(name string, of declaredType) (lines []string) {

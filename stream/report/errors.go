@@ -5,16 +5,20 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/kafka/client"
 )
 
-// TaskID identifies a task: one partition of one sub-topology.
-type TaskID struct {
-	SubTopology int
-	Partition   int32
-}
-
-// String formats the ID as "<sub-topology>_<partition>", as in Kafka Streams.
-func (t TaskID) String() string { return fmt.Sprintf("%d_%d", t.SubTopology, t.Partition) }
+// TaskID identifies a task: one partition of one sub-topology. It is the same type as topology.TaskID:
+//
+//	struct {
+//		SubTopology int
+//		Partition   int32
+//	}
+//
+// Its String method formats it as "<sub-topology>_<partition>", as in Kafka Streams.
+type TaskID = plan.TaskID
 
 // TaskFailure describes a failed task for Config.RestartTask.
 type TaskFailure struct {
@@ -27,66 +31,31 @@ type TaskFailure struct {
 	For time.Duration
 }
 
-// OperatorError identifies the operator that failed and the record that it failed on. You can find it with
-// [errors.As] in TaskFailure.Err and in the errors passed to Config.OnError.
-type OperatorError struct {
-	// Operator is the name of the operator.
-	Operator string
-	// Key is the key of the record or aggregate as text, or "" if there is none.
-	Key string
-	// Topic, Partition and Offset identify the source record. If there was none, as when a window closes,
-	// Offset is -1.
-	Topic     string
-	Partition int32
-	Offset    int64
-	// RetryAfter is the pause before the record is processed again, or 0 if the error policy does not
-	// retry.
-	RetryAfter time.Duration
-	// Err is the error returned by the function, serde or store.
-	Err error
-}
-
-// Error implements error.
-func (e *OperatorError) Error() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "topology: operator %q failed", e.Operator)
-	if e.Offset >= 0 {
-		fmt.Fprintf(&b, " on the record at %s-%d@%d", e.Topic, e.Partition, e.Offset)
-	} else {
-		fmt.Fprintf(&b, " in partition %d", e.Partition)
-	}
-	if e.Key != "" {
-		fmt.Fprintf(&b, ", key %s", e.Key)
-	}
-	fmt.Fprintf(&b, ": %v", e.Err)
-	return b.String()
-}
-
-// Unwrap returns the cause.
-func (e *OperatorError) Unwrap() error { return e.Err }
+// OperatorError identifies the operator that failed and the record that it failed on. You can find a *OperatorError with
+// [errors.As] in TaskFailure.Err and in the errors passed to Config.OnError. It has the methods Error and Unwrap, and
+// these fields:
+//
+//	Operator   string        // the name of the operator
+//	Key        string        // the key of the record or aggregate as text, or "" if there is none
+//	Topic      string        // the source record's topic
+//	Partition  int32         // its partition
+//	Offset     int64         // its offset, or -1 if there was no such record, as when a window closes
+//	RetryAfter time.Duration // the pause before the next attempt, or 0 if the error policy does not retry
+//	Err        error         // the error returned by the function, serde or store
+type OperatorError = plan.OperatorError
 
 // UnreadableError reports a damaged record batch. Later records in the partition are still readable.
 //
 // Regardless of its error policies, an app waits at the batch until you repair it or run `leat app skip`.
 // Config.OnError receives the error while the app is waiting, and again if the batch is skipped.
-type UnreadableError struct {
-	Topic     string
-	Partition int32
-	// First and Last are the offsets of the first and the last record in the batch.
-	First, Last int64
-	// Err is the reason.
-	Err error
-}
-
-// Error implements error.
-func (e *UnreadableError) Error() string {
-	// Another replica may have an intact copy, so suggest a repair first. Callers may append advice on skipping the batch.
-	return fmt.Sprintf("client: partition %s-%d: cannot read offsets %d to %d: %v: "+
-		"first run `leat partition verify %[1]s %[2]d`, which repairs a damaged replica from the others", e.Topic, e.Partition, e.First, e.Last, e.Err)
-}
-
-// Unwrap returns the reason.
-func (e *UnreadableError) Unwrap() error { return e.Err }
+//
+// A *UnreadableError has the methods Error and Unwrap, and these fields:
+//
+//	Topic       string
+//	Partition   int32
+//	First, Last int64 // the offsets of the first and the last record in the batch
+//	Err         error // the reason
+type UnreadableError = client.UnreadableError
 
 // LostRecordsError means that the cluster has lost records that the app needed.
 //

@@ -1,7 +1,10 @@
 package report
 
+import "github.com/leatlog/leat/internal/engine/plan"
+
 // TraceContext identifies a span in W3C Trace Context format. The zero value means no span.
-type TraceContext struct {
-	// Parent and State are the values of the traceparent and tracestate headers.
-	Parent, State string
-}
+//
+//	struct {
+//		Parent, State string // the values of the traceparent and tracestate headers
+//	}
+type TraceContext = plan.TraceContext

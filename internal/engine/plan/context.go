@@ -1,11 +1,11 @@
 package plan
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/report"
 )
 
 // Header is the header of a record.
@@ -14,8 +14,14 @@ type Header = record.Header
 // Record is an encoded record. Its memory is reused after the call that receives it returns.
 type Record = record.Record
 
-// TaskID identifies a task by sub-topology and partition. It is declared in a public package because users see it.
-type TaskID = report.TaskID
+// TaskID identifies a task: one partition of one sub-topology. Users see it as topology.TaskID and report.TaskID.
+type TaskID struct {
+	SubTopology int
+	Partition   int32
+}
+
+// String formats the ID as "<sub-topology>_<partition>", as in Kafka Streams.
+func (t TaskID) String() string { return fmt.Sprintf("%d_%d", t.SubTopology, t.Partition) }
 
 // Context is what a task provides to its operators. Operators may use it only on the task's goroutine, during
 // SubTopology.New and the [Processor] methods.

@@ -7,12 +7,45 @@ import (
 	"runtime"
 	"strings"
 	"time"
-
-	"github.com/leatlog/leat/stream/report"
 )
 
-// OperatorError is an operator's failure on a record. It is declared in a public package because users see it.
-type OperatorError = report.OperatorError
+// OperatorError identifies the operator that failed and the record that it failed on. Users see it as
+// report.OperatorError.
+type OperatorError struct {
+	// Operator is the name of the operator.
+	Operator string
+	// Key is the key of the record or aggregate as text, or "" if there is none.
+	Key string
+	// Topic, Partition and Offset identify the source record. If there was none, as when a window closes,
+	// Offset is -1.
+	Topic     string
+	Partition int32
+	Offset    int64
+	// RetryAfter is the pause before the record is processed again, or 0 if the error policy does not
+	// retry.
+	RetryAfter time.Duration
+	// Err is the error returned by the function, serde or store.
+	Err error
+}
+
+// Error implements error.
+func (e *OperatorError) Error() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "topology: operator %q failed", e.Operator)
+	if e.Offset >= 0 {
+		fmt.Fprintf(&b, " on the record at %s-%d@%d", e.Topic, e.Partition, e.Offset)
+	} else {
+		fmt.Fprintf(&b, " in partition %d", e.Partition)
+	}
+	if e.Key != "" {
+		fmt.Fprintf(&b, ", key %s", e.Key)
+	}
+	fmt.Fprintf(&b, ": %v", e.Err)
+	return b.String()
+}
+
+// Unwrap returns the cause.
+func (e *OperatorError) Unwrap() error { return e.Err }
 
 // ErrTemporary marks a failure that isn't the record's fault, such as an outage. Users see it as topology.ErrTemporary.
 var ErrTemporary = errors.New("temporary failure")

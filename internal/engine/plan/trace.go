@@ -1,10 +1,6 @@
 package plan
 
-import (
-	"strings"
-
-	"github.com/leatlog/leat/stream/report"
-)
+import "strings"
 
 // A trace travels with its record in the W3C Trace Context headers, as with other Kafka clients. Headers pass through
 // operators, repartition topics and stores of waiting records, so even an app without a tracer propagates traces. An
@@ -17,6 +13,13 @@ const (
 // maxTraceState is the longest tracestate header that is propagated. The W3C standard recommends at least this length.
 const maxTraceState = 512
 
+// TraceContext identifies a span in W3C Trace Context format. The zero value means no span. Users see it as
+// report.TraceContext.
+type TraceContext struct {
+	// Parent and State are the values of the traceparent and tracestate headers.
+	Parent, State string
+}
+
 // TracerOf returns the app's tracer, or nil. task is a [Context] or one of its extensions.
 func TracerOf(task any) Tracer {
 	if t, ok := task.(interface{ Tracer() Tracer }); ok {
@@ -28,7 +31,7 @@ func TracerOf(task any) Tracer {
 // TraceCarrier is a value that embeds its own trace context. An entity's event does so, because store rows have no
 // headers.
 type TraceCarrier interface {
-	Trace() report.TraceContext
+	Trace() TraceContext
 }
 
 // IsSampled reports whether a traceparent header value has the sampled flag set.
@@ -43,7 +46,7 @@ const lastFlagDigit = 54
 func isOdd(digit byte) bool { return strings.IndexByte("13579bdf", digit) >= 0 }
 
 // TraceOf returns the trace context in headers, or the zero value.
-func TraceOf(headers []Header) (t report.TraceContext) {
+func TraceOf(headers []Header) (t TraceContext) {
 	for _, h := range headers {
 		switch {
 		case h.Key == HeaderTraceParent:
@@ -56,7 +59,7 @@ func TraceOf(headers []Header) (t report.TraceContext) {
 }
 
 // SampledTraceOf returns the trace context in headers if the trace is sampled. It allocates nothing for other records.
-func SampledTraceOf(headers []Header) (t report.TraceContext, sampled bool) {
+func SampledTraceOf(headers []Header) (t TraceContext, sampled bool) {
 	for i := len(headers) - 1; i >= 0; i-- {
 		if h := &headers[i]; h.Key == HeaderTraceParent {
 			if len(h.Value) <= lastFlagDigit || !isOdd(h.Value[lastFlagDigit]) {
@@ -69,7 +72,7 @@ func SampledTraceOf(headers []Header) (t report.TraceContext, sampled bool) {
 }
 
 // WithTrace returns a copy of headers with their trace context replaced by t.
-func WithTrace(headers []Header, t report.TraceContext) []Header {
+func WithTrace(headers []Header, t TraceContext) []Header {
 	result := make([]Header, 0, len(headers)+2)
 	own, redrives := CutRedrives(headers) // the redrive count must remain the last header
 	for _, h := range own {
@@ -85,7 +88,7 @@ func WithTrace(headers []Header, t report.TraceContext) []Header {
 }
 
 // WithDefaultTrace adds the trace context t to a copy of headers. If they already have one, it returns them unchanged.
-func WithDefaultTrace(headers []Header, t report.TraceContext) []Header {
+func WithDefaultTrace(headers []Header, t TraceContext) []Header {
 	for _, h := range headers {
 		if h.Key == HeaderTraceParent {
 			return headers

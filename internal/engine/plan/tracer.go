@@ -1,10 +1,6 @@
 package plan
 
-import (
-	"context"
-
-	"github.com/leatlog/leat/stream/report"
-)
+import "context"
 
 // Tracer records an app's processing steps as spans. Package tracing implements it with OpenTelemetry.
 type Tracer interface {
@@ -12,7 +8,7 @@ type Tracer interface {
 	//
 	// The span is a child of step.Parent if that is valid, and otherwise of the span in ctx. If neither exists, Start records
 	// nothing and returns the zero TraceContext. Start must not block, and must be safe for concurrent use.
-	Start(ctx context.Context, step Step) (_ context.Context, _ report.TraceContext, end func(error))
+	Start(ctx context.Context, step Step) (_ context.Context, _ TraceContext, end func(error))
 }
 
 // SealedTracer carries a Tracer through the public API without exposing its methods. Only [OpenTracer] can unwrap it.
@@ -50,8 +46,8 @@ const (
 type Step struct {
 	Kind StepKind
 	// Parent is the parent span. Links are other spans that contributed to the step.
-	Parent report.TraceContext
-	Links  []report.TraceContext
+	Parent TraceContext
+	Links  []TraceContext
 	// App is the app ID. Operator names the operator, entity or sink.
 	App, Operator string
 	// Type is the stored type name of an entity's message or call.

@@ -3,16 +3,34 @@ package client
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/stream/report"
 )
 
 // maxDecompressBytes limits the decompressed size of a batch.
 const maxDecompressBytes = record.MaxRecordsBytes
 
-// UnreadableError reports a damaged batch. It is defined in package report so that users can refer to it.
-type UnreadableError = report.UnreadableError
+// UnreadableError reports a damaged record batch. Later records in the partition are still readable. Users see it as
+// report.UnreadableError.
+type UnreadableError struct {
+	Topic     string
+	Partition int32
+	// First and Last are the offsets of the first and the last record in the batch.
+	First, Last int64
+	// Err is the reason.
+	Err error
+}
+
+// Error implements error.
+func (e *UnreadableError) Error() string {
+	// Another replica may have an intact copy, so suggest a repair first. Callers may append advice on skipping the batch.
+	return fmt.Sprintf("client: partition %s-%d: cannot read offsets %d to %d: %v: "+
+		"first run `leat partition verify %[1]s %[2]d`, which repairs a damaged replica from the others", e.Topic, e.Partition, e.First, e.Last, e.Err)
+}
+
+// Unwrap returns the reason.
+func (e *UnreadableError) Unwrap() error { return e.Err }
 
 // errMisplaced describes a batch whose base offset is damaged. The checksum does not cover that field.
 var errMisplaced = errors.New("the batch's offsets are inconsistent with its neighbors")

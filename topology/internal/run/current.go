@@ -1,9 +1,6 @@
 package run
 
-import (
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/stream/report"
-)
+import "github.com/leatlog/leat/internal/engine/plan"
 
 // current describes the record that the operators of a task are processing.
 type current struct {
@@ -26,7 +23,7 @@ type current struct {
 	Partial Partial
 	// Trace is the current record's span, if the record belongs to a sampled trace (see trace.go). dropped is the error
 	// that made an operator drop the record.
-	Trace   *report.TraceContext
+	Trace   *plan.TraceContext
 	dropped error
 	// provisional is set while the source record is a provisional result, see provisional.go.
 	provisional bool

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/stream/report"
 )
 
 // This file propagates traces through a task's operators.
@@ -68,7 +67,7 @@ func (s *source) refuse(f *failure) error {
 
 // Resume makes a queued record's trace the current trace. It returns the previous trace, which the caller must
 // restore.
-func (i *Instance) Resume(headers []plan.Header) (former *report.TraceContext) {
+func (i *Instance) Resume(headers []plan.Header) (former *plan.TraceContext) {
 	if i.Tracer == nil {
 		return nil
 	}

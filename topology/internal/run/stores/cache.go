@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/leatlog/leat/stream/report"
+	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -74,7 +74,7 @@ type cache struct {
 	// writing rows.
 	load func(*Entry) error
 	// traces lists the sampled traces that contributed to each dirty entry. See traces.go.
-	traces map[*Entry][]report.TraceContext
+	traces map[*Entry][]plan.TraceContext
 }
 
 func newCache(i *run.Instance, n *graph.Node, cells *CellType, windowed bool) cache {

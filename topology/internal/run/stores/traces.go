@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/stream/report"
 )
 
 // A cache emits a single update for all the records that changed an entry since the last flush. The update continues
@@ -17,7 +16,7 @@ const maxLinks = 16
 // noteTrace records that the current record has changed an entry.
 func (c *cache) noteTrace(e *Entry) {
 	if c.traces == nil {
-		c.traces = map[*Entry][]report.TraceContext{}
+		c.traces = map[*Entry][]plan.TraceContext{}
 	}
 	traces := c.traces[e]
 	if n := len(traces); n > maxLinks || (n > 0 && traces[n-1] == *c.I.Trace) {
@@ -31,7 +30,7 @@ func (c *cache) noteTrace(e *Entry) {
 func (c *cache) emitTraced(e *Entry, emit func(*Entry) error) (err error) {
 	i := c.I
 	traces := c.traces[e]
-	defer func(former *report.TraceContext) { i.Trace = former }(i.Trace)
+	defer func(former *plan.TraceContext) { i.Trace = former }(i.Trace)
 	switch last := len(traces) - 1; last {
 	case -1:
 		i.Trace = nil
