@@ -235,15 +235,10 @@ func TestKilledAtEveryStepOfACommit(t *testing.T) {
 // newKilling makes the topics and the victims, which do not run yet.
 func newKilling(t *testing.T, c *cluster, seed uint64) *killing {
 	t.Helper()
-	log, err := os.Create(filepath.Join(t.TempDir(), "victims.log"))
+	log, err := os.Create(filepath.Join(t.ArtifactDir(), "victims.log")) // "go test -artifacts" keeps it
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		if keep := os.Getenv("LEAT_KEEP"); t.Failed() && keep != "" {
-			_ = os.Rename(log.Name(), keep)
-		}
-	})
 	k := &killing{
 		cluster: c, random: rand.New(rand.NewPCG(seed, 5)), ledger: &ledger{ran: make(map[string]bool), log: log},
 		want: make(map[string]int64),

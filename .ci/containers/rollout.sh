@@ -3,7 +3,7 @@
 source .ci/containers/kubernetes.sh
 
 # The table has a row for each of the past accounts. The load goes to a few live accounts, which cover all partitions.
-past_accounts=${LEAT_TEST_ROWS:-200000}
+past_accounts=200000
 live_accounts=20
 # A rebuild may pause the output for this much longer than a rolling restart does.
 allowed_pause_ms=10000

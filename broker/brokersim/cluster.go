@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -292,11 +291,7 @@ func (c *Cluster) Logger(name string) zerolog.Logger {
 	if c.cfg.Log == nil {
 		return zerolog.Nop()
 	}
-	level := zerolog.InfoLevel
-	if os.Getenv("LEAT_SIM_DEBUG") != "" {
-		level = zerolog.DebugLevel
-	}
-	return zerolog.New(lineWriter{c, name}).Level(level)
+	return zerolog.New(lineWriter{c, name}).Level(zerolog.InfoLevel)
 }
 
 type lineWriter struct {

@@ -47,19 +47,13 @@ func TestDeadLeaderIsReplacedBeforeItsSessionEnds(t *testing.T) {
 }
 
 // A node that is paused for half a second, on a machine without CPU to spare, is not
-// taken for dead: no leader moves. LEAT_PAUSES=N does it more often.
+// taken for dead: no leader moves.
 func TestPausedNodesKeepWhatTheyLead(t *testing.T) {
-	pauses := 3
-	if s := os.Getenv("LEAT_PAUSES"); s != "" {
-		var err error
-		if pauses, err = strconv.Atoi(s); err != nil {
-			t.Fatal(err)
-		}
-	} else if testing.Short() {
+	if testing.Short() {
 		t.Skip("starts processes")
-	} else {
-		slow.Test(t)
 	}
+	slow.Test(t)
+	const pauses = 3
 	// Longer than any machine is slow: a session that ends is not what this is about.
 	c := startProcesses(t, "broker.session.timeout.ms=60000", "auto.leader.rebalance.enable=false")
 	c.dumpOnFailure()

@@ -31,8 +31,7 @@ const (
 // leader of a partition again and again, then all at once.
 //
 // It kills two leaders and the active controller; with LEAT_SOAK=5m the leader of a
-// partition every ten seconds for five minutes, or what LEAT_SOAK_VICTIM says: leader,
-// controller, or all.
+// partition every ten seconds for five minutes.
 func TestSoak(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -47,19 +46,6 @@ func TestSoak(t *testing.T) {
 	} else {
 		slow.Test(t)
 	}
-	victims := map[string]func(*soak, int){
-		"leader":     func(s *soak, n int) { s.killLeader(int32(n % soakPartitions)) },
-		"controller": func(s *soak, _ int) { s.killController() },
-		"all":        func(s *soak, _ int) { s.killAll() },
-	}
-	victim := os.Getenv("LEAT_SOAK_VICTIM")
-	if victim == "" {
-		victim = "leader"
-	}
-	kill, ok := victims[victim]
-	if !ok {
-		t.Fatalf("LEAT_SOAK_VICTIM=%s: must be leader, controller or all", victim)
-	}
 	s := newSoak(t)
 	end := time.Now().Add(long)
 	kills := 0
@@ -67,7 +53,7 @@ func TestSoak(t *testing.T) {
 		next := time.After(pause)
 		s.inSync()
 		s.progress()
-		kill(s, kills)
+		s.killLeader(int32(kills % soakPartitions))
 		<-next
 	}
 	s.inSync()
@@ -77,7 +63,7 @@ func TestSoak(t *testing.T) {
 	s.progress()
 	s.killAll()
 	s.progress()
-	t.Logf("killed %d times (%s), the active controller and all nodes once more", kills, victim)
+	t.Logf("killed %d leaders, then the active controller, then all nodes", kills)
 	s.stop()
 	s.inSync()
 	s.verify()

@@ -2,7 +2,6 @@ package badger
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -15,7 +14,6 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -254,12 +252,10 @@ func TestCrashIsNoDamage(t *testing.T) {
 
 // The simulator has no real files, so it cannot run this package. This test takes its place for all of its file formats. A
 // store gets random writes, spills, merges, checkpoints and restarts. From time to time, a copy of it must open with exactly
-// the rows of the checkpoint, and a copy with one damaged file must be rebuilt. LEAT_SEEDS sets the number of stores.
+// the rows of the checkpoint, and a copy with one damaged file must be rebuilt.
 func TestRandomCrashesAndDamage(t *testing.T) {
 	t.Parallel()
-	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("LEAT_SEEDS"), slow.Size("1", "3")))
-	must(t, err)
-	for seed := range uint64(seeds) {
+	for seed := range slow.Size[uint64](1, 3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { crashAndDamage(t, rand.New(rand.NewPCG(seed, 9))) })
 	}
 }

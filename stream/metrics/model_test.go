@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -224,14 +222,10 @@ func (m *model) compare() {
 }
 
 // TestReceiversAndRollupAgree tests the contract between the two: labels come before the samples that lack them, and the records tell
-// a rollup for how long its windows must wait. LEAT_SEEDS sets the number of scenarios.
+// a rollup for how long its windows must wait.
 func TestReceiversAndRollupAgree(t *testing.T) {
-	seeds, err := strconv.Atoi(os.Getenv("LEAT_SEEDS"))
-	if err != nil {
-		slow.Test(t)
-		seeds = slow.Rounds(1, 3)
-	}
-	for seed := range seeds {
+	slow.Test(t)
+	for seed := range slow.Rounds(1, 3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(uint64(seed), 38))
 			m := &model{rig: newRig(t, random, 1+random.IntN(4), 1+random.IntN(3), modelRules), want: map[string]float64{}}

@@ -3,10 +3,8 @@ package streamtest_test
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"reflect"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -52,10 +50,9 @@ func (s *scenario) expect(want ...string) {
 }
 
 // compareWithBatch runs a topology with random commits, crashes and restarts. play sends the input, calls
-// disturb between records, and returns the expected values of each key. LEAT_SEEDS is the number of seeds.
+// disturb between records, and returns the expected values of each key.
 func compareWithBatch(t *testing.T, build func() *topology.Topology, play func(s *scenario, random *rand.Rand, disturb func()) map[string][]string) {
-	seeds, _ := strconv.Atoi(os.Getenv("LEAT_SEEDS"))
-	for seed := range max(seeds, 12) {
+	for seed := range 12 {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(uint64(seed), 0))
 			s := newScenario(t, build(), streamtest.ManualCommit(), streamtest.CacheBytes([]int{0, 600, 1 << 20}[seed%3]))

@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -309,11 +307,8 @@ func compareWithModel(t *testing.T, seed uint64, r *rig, want, allowed map[model
 	}
 }
 
-// seeds returns the number of scenarios, which LEAT_SEEDS can set.
+// seeds marks the test as parallel, and returns its number of scenarios.
 func seeds(t *testing.T, ifSlow int) int {
 	t.Parallel()
-	if n, err := strconv.Atoi(os.Getenv("LEAT_SEEDS")); err == nil {
-		return n
-	}
 	return slow.Rounds(1, ifSlow)
 }

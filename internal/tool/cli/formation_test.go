@@ -3,10 +3,8 @@ package cli
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -16,31 +14,19 @@ import (
 )
 
 // TestThreeCommandsFormACluster starts the three commands of docs/operations/brokers.md on empty directories, in random
-// order and with random pauses. Each time they must form one cluster with three voters. LEAT_FORMATIONS is the
-// number of repetitions (3), and LEAT_SEED the first seed. The test logs the time from the last start until all
-// three are ready.
+// order and with random pauses. Each time they must form one cluster with three voters. The test logs the time from the
+// last start until all three are ready.
 func TestThreeCommandsFormACluster(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("builds the program and runs it")
 	}
-	if os.Getenv("LEAT_FORMATIONS") == "" && os.Getenv("LEAT_SEED") == "" {
-		slow.Test(t)
-	}
-	rounds, seed := 3, 1
-	for name, number := range map[string]*int{"LEAT_FORMATIONS": &rounds, "LEAT_SEED": &seed} {
-		if text := os.Getenv(name); text != "" {
-			n, err := strconv.Atoi(text)
-			if err != nil {
-				t.Fatalf("%s=%s: %v", name, text, err)
-			}
-			*number = n
-		}
-	}
+	slow.Test(t)
+	const rounds = 3
 	w := newWalk(t)
 	var took []time.Duration
-	for round := range rounds {
-		random := rand.New(rand.NewPCG(uint64(seed+round), 0))
+	for seed := uint64(1); seed <= rounds; seed++ {
+		random := rand.New(rand.NewPCG(seed, 0))
 		w.again()
 		var last time.Time
 		order := random.Perm(len(clusterCommands))
@@ -52,7 +38,7 @@ func TestThreeCommandsFormACluster(t *testing.T) {
 		w.ready("a", "b", "c")
 		took = append(took, time.Since(last))
 		if err := w.oneQuorum(); err != nil {
-			t.Fatalf("seed %d, order %v: %v", seed+round, order, err)
+			t.Fatalf("seed %d, order %v: %v", seed, order, err)
 		}
 	}
 	slices.Sort(took)

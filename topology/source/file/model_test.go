@@ -1,13 +1,11 @@
 package file
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -266,8 +264,7 @@ func TestFilesThatReturnAreNotReadAgain(t *testing.T) {
 }
 
 func forEachWorld(t *testing.T, test func(w *world, s scheme, seed int)) {
-	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("LEAT_SEEDS"), "15"))
-	must(t, err)
+	const seeds = 15
 	for name, scheme := range schemes {
 		for seed := range seeds {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {

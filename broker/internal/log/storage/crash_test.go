@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"testing"
@@ -355,16 +354,13 @@ func (r *crashRun) run(steps int) {
 
 // TestCrashAtEveryOperation takes, before each operation of a workload that
 // changes the disk, clones of what a crash then would leave: everything unsynced
-// lost, nothing lost, and random subsets. LEAT_CRASH_SEEDS runs more workloads.
+// lost, nothing lost, and random subsets.
 func TestCrashAtEveryOperation(t *testing.T) {
 	seeds := slow.Rounds[uint64](1, 3)
 	steps := slow.Size(80, 150)
 	if testing.Short() {
 		seeds = min(seeds, 2)
 		steps = 80
-	}
-	if more, err := strconv.ParseUint(os.Getenv("LEAT_CRASH_SEEDS"), 10, 32); err == nil {
-		seeds = more
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
