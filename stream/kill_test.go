@@ -47,7 +47,7 @@ type victim struct {
 	Stops bool // suspend the process instead of killing it
 }
 
-const victimVariable = "LEAT_TEST_VICTIM"
+const victimVariable = "LEAT_CHILD_VICTIM"
 
 // copyAndCount copies every line, and counts words through a repartition topic.
 func copyAndCount(t *testing.T, in, copied, counts string) *topology.Plan {

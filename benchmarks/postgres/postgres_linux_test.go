@@ -41,7 +41,7 @@ var (
 const (
 	budgetMiB   = 256
 	accounts    = 100_000 // at pgbench's scale 1
-	appVariable = "LEAT_BENCHMARK_APP"
+	appVariable = "LEAT_CHILD_APP"
 )
 
 func TestMain(m *testing.M) {

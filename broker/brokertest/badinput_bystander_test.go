@@ -15,7 +15,7 @@ import (
 )
 
 // bystanderEnv makes the test binary run as the bystander of an attack. Its value is a client.properties file.
-const bystanderEnv = "LEAT_TEST_BYSTANDER"
+const bystanderEnv = "LEAT_CHILD_BYSTANDER"
 
 // newHonestClient returns a client for a client.properties file.
 func newHonestClient(file string) (*kgo.Client, error) {

@@ -22,7 +22,7 @@ import (
 )
 
 // nodeEnv makes the test binary run as a node. Its value holds the settings, one per line.
-const nodeEnv = "LEAT_TEST_NODE"
+const nodeEnv = "LEAT_CHILD_BROKER"
 
 func TestMain(m *testing.M) {
 	if settings := os.Getenv(nodeEnv); settings != "" {

@@ -26,7 +26,7 @@ import (
 )
 
 // settingsVariable makes the test binary run a broker with these settings, so that its memory can be measured.
-const settingsVariable = "LEAT_TEST_BROKER_SETTINGS"
+const settingsVariable = "LEAT_CHILD_BROKER"
 
 func TestMain(m *testing.M) {
 	settings := os.Getenv(settingsVariable)

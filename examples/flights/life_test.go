@@ -163,7 +163,7 @@ func firstRelease(to topics) *topology.Topology {
 }
 
 // releaseVariable makes the test binary run one of the releases instead of the tests.
-const releaseVariable = "LEAT_TEST_FLIGHTS_RELEASE"
+const releaseVariable = "LEAT_CHILD_RELEASE"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(releaseVariable) == "killed-in-rescale" {

@@ -87,7 +87,7 @@ func TestRestoreAfterAllDisksAreLost(t *testing.T) {
 var transfers = topology.NewTopic("transfers", serde.String, serde.String)
 
 // jobVariable names the environment variable that makes the test binary run the job. Its value is the database's URL.
-const jobVariable = "LEAT_TEST_JOB"
+const jobVariable = "LEAT_CHILD_JOB"
 
 // The job copies a table, and counts the records of each of kcat's transactions.
 func init() {

@@ -91,7 +91,7 @@ func runLives(t *testing.T, length int, onKafka bool) {
 
 // buildVariable names the environment variable that makes the test binary run a numbered build of the shop. Each
 // build adds a different store, so that switching builds is a real topology change.
-const buildVariable = "LEAT_TEST_BUILD"
+const buildVariable = "LEAT_CHILD_BUILD"
 
 func init() {
 	if build := os.Getenv(buildVariable); build != "" {

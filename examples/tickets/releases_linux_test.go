@@ -44,7 +44,7 @@ func (r release) revenueOf(cents int64) int64 {
 
 // releaseVariable names the environment variable that makes the test binary run the shop. Its value is a release, as
 // JSON.
-const releaseVariable = "LEAT_TEST_RELEASE"
+const releaseVariable = "LEAT_CHILD_RELEASE"
 
 func init() {
 	encoded := os.Getenv(releaseVariable)

@@ -19,7 +19,7 @@ import (
 // The kill test runs this test binary as a child that applies a fixed changelog,
 // and kills it at seeded moments.
 const (
-	childDir     = "LEAT_BADGERSTORE_CHILD"
+	childDir     = "LEAT_CHILD_STORE_DIR"
 	killBatch    = 25
 	killKeys     = 300
 	killEnd      = 1 << 40 // the child never gets there

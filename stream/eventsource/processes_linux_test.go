@@ -22,7 +22,7 @@ import (
 )
 
 // childEnv makes the test binary run one of the programs of runChild.
-const childEnv = "LEAT_TEST_CHILD"
+const childEnv = "LEAT_CHILD_PROGRAM"
 
 func init() {
 	if program := os.Getenv(childEnv); program != "" {

@@ -18,7 +18,7 @@ import (
 )
 
 func init() {
-	switch os.Getenv("PROGRAM_TEST_CHILD") {
+	switch os.Getenv("LEAT_CHILD_EXIT") {
 	case "":
 		return
 	case "takes a name":
@@ -26,7 +26,7 @@ func init() {
 	}
 	child = func() {
 		name := flag.String("operator", "default", "")
-		if os.Getenv("PROGRAM_TEST_CHILD") != "forgets" {
+		if os.Getenv("LEAT_CHILD_EXIT") != "forgets" {
 			program.ParseFlags()
 		}
 		t := topology.New()
@@ -50,7 +50,7 @@ func TestMainParsesOwnFlagsAndExits(t *testing.T) {
 	t.Parallel()
 	for how, want := range map[string]string{"parses": "built with given\n", "forgets": "call program.ParseFlags()", "takes a name": "--http, which package program has too"} {
 		c := exec.CommandContext(t.Context(), os.Args[0], "--operator=given", "--data-dir", t.TempDir(), "--listen=127.0.0.1:0", "--http=", "--console=")
-		c.Env = append(os.Environ(), "PROGRAM_TEST_CHILD="+how)
+		c.Env = append(os.Environ(), "LEAT_CHILD_EXIT="+how)
 		out, err := c.CombinedOutput()
 		if !strings.Contains(string(out), want) || strings.Contains(string(out), "has returned") || (err == nil) != (how == "parses") {
 			t.Errorf("a program that %s: %v, and its output should have %q:\n%s", how, err, want, out)

@@ -433,7 +433,7 @@ func TestReplayThatFails(t *testing.T) {
 }
 
 func init() {
-	if suffix, isChild := os.LookupEnv("REPLAY_TEST_SUFFIX"); isChild {
+	if suffix, isChild := os.LookupEnv("LEAT_CHILD_SUFFIX"); isChild {
 		child = func() { program.Main("app", copying(func(v string) []string { return []string{v + suffix} })) }
 	}
 }
@@ -444,7 +444,7 @@ func TestReplayExitStatus(t *testing.T) {
 	c.deploy(copying(strings.Fields))
 	for want, run := range map[int][2]string{0: {"", ".."}, 1: {"", "never.."}, 2: {"!", ".."}, 3: {"", "1h.."}} {
 		command := exec.CommandContext(t.Context(), os.Args[0], "--bootstrap", c.addr, "--data-dir", c.dir, "--diff", "--replay", run[1])
-		command.Env = append(os.Environ(), "REPLAY_TEST_SUFFIX="+run[0])
+		command.Env = append(os.Environ(), "LEAT_CHILD_SUFFIX="+run[0])
 		out, _ := command.CombinedOutput()
 		if command.ProcessState.ExitCode() != want {
 			t.Errorf("%q: %v, want the status %d:\n%s", run, command.ProcessState, want, out)

@@ -180,7 +180,7 @@ func TestMechanisms(t *testing.T) {
 		{"providers", providers + "sasl.jaas.config=M required username=\"${env:AWS_REGION}${other:x}\" password=\"${file:" + secrets + ":pw}\";",
 			"\x00eu-west-1${other:x}\x00from-secrets"},
 		{"directory", providers + "sasl.jaas.config=M required username=\"${dir:" + filepath.Dir(secrets) + ":secrets}\" password=x;", "\x00pw=from-secrets\x00x"},
-		{"missing variable", providers + "sasl.jaas.config=M required username=\"${env:LEAT_NONE}\" password=x;", "${env:LEAT_NONE}: the environment variable is not set"},
+		{"missing variable", providers + "sasl.jaas.config=M required username=\"${env:NO_SUCH_VARIABLE}\" password=x;", "${env:NO_SUCH_VARIABLE}: the environment variable is not set"},
 		{"unknown provider", "config.providers=vault", "config.providers.vault.class"},
 		{"kerberos", "sasl.kerberos.service.name=kafka", "SCRAM-SHA-512"},
 		{"no password", "sasl.mechanism=PLAIN", "username or password is missing"},

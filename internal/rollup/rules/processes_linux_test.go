@@ -18,7 +18,7 @@ import (
 
 // TestMain lets the test binary act as `leat rollup`.
 func TestMain(m *testing.M) {
-	path := os.Getenv("LEAT_TEST_RULES")
+	path := os.Getenv("LEAT_CHILD_RULES")
 	if path == "" {
 		os.Exit(m.Run())
 	}
@@ -76,7 +76,7 @@ func startRollup(t *testing.T, name, bootstrap, rules string) *server {
 	s.ready = [2]string{"/", "/api/v1/write"}
 	s.Command = func() *exec.Cmd {
 		cmd := exec.Command(os.Args[0], "--bootstrap", bootstrap, "--data-dir", s.dir, "--http=", "--console=")
-		cmd.Env = append(os.Environ(), "LEAT_TEST_RULES="+path)
+		cmd.Env = append(os.Environ(), "LEAT_CHILD_RULES="+path)
 		return cmd
 	}
 	return s.start()

@@ -94,7 +94,7 @@ func newWorld(t *testing.T, partitions int32) *world {
 func (w *world) start(name string) *procs.Process {
 	p := &procs.Process{Name: name, Log: filepath.Join(w.t.TempDir(), "log"), Command: func() *exec.Cmd {
 		cmd := exec.Command(os.Args[0], w.broker.Addr(), w.db.URL)
-		cmd.Env = append(os.Environ(), "LEAT_TEST_WRITER="+name)
+		cmd.Env = append(os.Environ(), "LEAT_CHILD_WRITER="+name)
 		return cmd
 	}}
 	must(w.t, p.Start())

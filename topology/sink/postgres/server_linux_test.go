@@ -14,7 +14,7 @@ type server = pgtest.Server
 var shared server
 
 func TestMain(m *testing.M) {
-	if name := os.Getenv("LEAT_TEST_WRITER"); name != "" {
+	if name := os.Getenv("LEAT_CHILD_WRITER"); name != "" {
 		fmt.Println(runApp(name, os.Args[1], os.Args[2]))
 		os.Exit(1)
 	}

@@ -30,7 +30,7 @@ var copied = topology.NewTopic("copied", serde.String, serde.String)
 // TestMain turns the test binary into an app if newApp has started it.
 func TestMain(m *testing.M) {
 	t := topology.New()
-	switch pattern := os.Getenv("LEAT_TEST_PATTERN"); filepath.Ext(pattern) {
+	switch pattern := os.Getenv("LEAT_CHILD_PATTERN"); filepath.Ext(pattern) {
 	case ".log", ".log*":
 		t.FromSource("lines", Lines(pattern, Follow())).To(copied)
 		program.Main("copy", t, program.Print(copied))
@@ -53,7 +53,7 @@ func newApp(t testing.TB, pattern, broker string) *procs.Process {
 	data := t.TempDir()
 	app := &procs.Process{Name: "app", Log: filepath.Join(t.TempDir(), "output"), Command: func() *exec.Cmd {
 		cmd := exec.Command(os.Args[0], "--data-dir", data, "--listen", broker, "--http", "", "--console", "")
-		cmd.Env = append(os.Environ(), "LEAT_TEST_PATTERN="+pattern, "KAFKA_BOOTSTRAP_SERVERS=")
+		cmd.Env = append(os.Environ(), "LEAT_CHILD_PATTERN="+pattern, "KAFKA_BOOTSTRAP_SERVERS=")
 		return cmd
 	}}
 	t.Cleanup(app.Kill)

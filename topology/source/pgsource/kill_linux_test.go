@@ -95,7 +95,7 @@ var expected = map[string]string{
 }
 
 // appVariable makes the test binary run one of the apps.
-const appVariable = "LEAT_TEST_APP"
+const appVariable = "LEAT_CHILD_APP"
 
 var apps = map[string]func(url string) *topology.Topology{
 	"pgbench":       killedTopology,

@@ -12,7 +12,7 @@ import (
 
 // TestMain lets the test binary act as the job or the service of TestSteadyLoad.
 func TestMain(m *testing.M) {
-	switch os.Getenv("LEAT_TEST_APP") {
+	switch os.Getenv("LEAT_CHILD_APP") {
 	case "job":
 		program.Main("job", job())
 	case "service":

@@ -132,7 +132,7 @@ func startSteady(t *testing.T) *steady {
 				limit = budgetOfService
 				s.service = cmd
 			}
-			cmd.Env = append(os.Environ(), "LEAT_TEST_APP="+name, fmt.Sprintf("GOMEMLIMIT=%dMiB", limit))
+			cmd.Env = append(os.Environ(), "LEAT_CHILD_APP="+name, fmt.Sprintf("GOMEMLIMIT=%dMiB", limit))
 			return cmd
 		}}
 		must(t, p.Start())

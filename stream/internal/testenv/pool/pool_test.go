@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 // fake simulates a cluster for small seeds. For other seeds, the result holds the worker's process ID.
 func fake(j Job, progress func()) appsim.Result {
 	r := appsim.Result{Seed: j.Seed, Events: os.Getpid()}
-	done := func(seed uint64) string { return filepath.Join(os.Getenv("LEAT_POOL_TEST"), fmt.Sprint(seed)) }
+	done := func(seed uint64) string { return filepath.Join(os.Getenv("LEAT_CHILD_DIR"), fmt.Sprint(seed)) }
 	switch {
 	case j.Seed < quiet:
 		return appsim.Run(appsim.Config{Seed: j.Seed, Duration: j.Duration})
@@ -79,7 +79,7 @@ func each(seeds ...uint64) iter.Seq[[]Job] {
 }
 
 func TestResultsComeInOrder(t *testing.T) {
-	t.Setenv("LEAT_POOL_TEST", t.TempDir())
+	t.Setenv("LEAT_CHILD_DIR", t.TempDir())
 	want := []uint64{101, waiting, waiting + 1, 102, 103}
 	var got []uint64
 	processes := map[int]bool{}

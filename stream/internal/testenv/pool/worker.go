@@ -15,7 +15,7 @@ import (
 )
 
 // role is an environment variable that is set in workers.
-const role = "LEAT_SIM_WORKER"
+const role = "LEAT_CHILD_WORKER"
 
 // serveIfWorker runs jobs and ends the process if this is a worker.
 func serveIfWorker(run RunFunc) {
