@@ -208,9 +208,9 @@ func TestStaticMemberDiesAsItGivesUpTasks(t *testing.T) {
 	newCounts().reach(c.reader(out), 10, tenWords...)
 }
 
-// stormTime is LEAT_STORM, by default 8 s.
+// stormTime is LEAT_DURATION, by default 8 s.
 func stormTime() time.Duration {
-	if d, err := time.ParseDuration(os.Getenv("LEAT_STORM")); err == nil {
+	if d, err := time.ParseDuration(os.Getenv("LEAT_DURATION")); err == nil {
 		return d
 	}
 	return 8 * time.Second
@@ -219,7 +219,7 @@ func stormTime() time.Duration {
 // Members join and leave ten times a second. Each input must still be processed exactly once.
 func TestRebalanceStorm(t *testing.T) {
 	t.Parallel()
-	if os.Getenv("LEAT_STORM") == "" {
+	if os.Getenv("LEAT_DURATION") == "" {
 		slow.Test(t)
 	}
 	c := newCluster(t)

@@ -2,7 +2,6 @@ package stream_test
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/engine/progress"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -25,9 +25,6 @@ type textStream = topology.Stream[string, string]
 // quietApp starts an app that reads the topic "in" through a repartition, and writes the topic "out". The topic "rows"
 // stays empty. send writes a record to the first partition.
 func quietApp(t *testing.T, partitions int32, build func(in *textStream, rows func() *textStream) *textStream) (c *cluster, send func(at time.Time), out *reader) {
-	if os.Getenv("LEAT_TEST_FULL_SIZE") == "" {
-		t.Skip("this test measures time: set LEAT_TEST_FULL_SIZE=1 on an idle machine")
-	}
 	c, top := newCluster(t), topology.New()
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(c.topic(name, partitions), serde.String, serde.String)
@@ -53,6 +50,7 @@ func quietApp(t *testing.T, partitions int32, build func(in *textStream, rows fu
 }
 
 func TestLatencyOfAJoinWithQuietPartitions(t *testing.T) {
+	slow.FullSizeTest(t)
 	measure := func(build func(*textStream, func() *textStream) *textStream) (median, worst time.Duration) {
 		_, send, out := quietApp(t, 4, build)
 		var all []time.Duration
@@ -77,6 +75,7 @@ func TestLatencyOfAJoinWithQuietPartitions(t *testing.T) {
 }
 
 func TestLatencyOfAWindowWithQuietPartitions(t *testing.T) {
+	slow.FullSizeTest(t)
 	c, send, out := quietApp(t, 64, func(in *textStream, _ func() *textStream) *textStream {
 		counts := in.GroupByKey().Window(topology.Tumbling(time.Second)).Count("counts", topology.OnWindowClose())
 		return counts.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) { return k.Key, fmt.Sprint(n) })

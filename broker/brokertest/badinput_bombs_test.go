@@ -15,7 +15,7 @@ import (
 // sendDecompressionBombs sends batches that are small and grow a thousandfold, from
 // several clients at the same time, to a topic for which the broker opens them.
 func sendDecompressionBombs(i *badInput) {
-	if !fullSize {
+	if !slow.FullSize() {
 		slow.Test(i.t)
 	}
 	snappy := "snappy"

@@ -27,9 +27,6 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// fullSize runs the classes of bad input at full size, one after the other.
-var fullSize = os.Getenv("LEAT_TEST_FULL_SIZE") != ""
-
 // attackClass is a class of bad input that TestBadInput sends to a broker of its own.
 type attackClass struct {
 	name string
@@ -91,11 +88,11 @@ type child struct {
 	kill   func()
 }
 
-// runAttacks runs the classes of badInputClass as subtests.
+// runAttacks runs the classes of badInputClass as subtests. At full size, they run one after the other.
 func runAttacks(t *testing.T) {
 	for _, class := range attackClasses {
 		t.Run(class.name, func(t *testing.T) {
-			if !fullSize {
+			if !slow.FullSize() {
 				if !slices.Contains(quickClasses, class.name) {
 					slow.Test(t)
 				}
@@ -169,7 +166,7 @@ func (o *origin) dialNext(address string) (net.Conn, error) {
 
 // sized returns small, or full with LEAT_TEST_FULL_SIZE.
 func sized[T any](small, full T) T {
-	if fullSize {
+	if slow.FullSize() {
 		return full
 	}
 	return small

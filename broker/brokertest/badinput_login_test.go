@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 func init() {
@@ -81,7 +82,7 @@ func floodBeforeLogin(a *attack) {
 			c := a.dial()
 			_, _ = c.Write(record)
 			time.Sleep(500 * time.Microsecond)
-			if !fullSize {
+			if !slow.FullSize() {
 				open.Add(1)
 				go func() { // ends with the connection
 					_, _ = io.Copy(io.Discard, c)
@@ -104,7 +105,7 @@ func (a *attack) awaitLog(text string) {
 // floodRefused sends a login that must fail, and whose secret must not reach the log.
 func (a *attack) floodRefused(s *secured, mechanism, message, secret string) {
 	a.floodLogins(s, func(c *tls.Conn) {
-		if _, err := logInOn(c, mechanism, message); err == nil || (!fullSize && !errors.Is(err, kerr.SaslAuthenticationFailed)) {
+		if _, err := logInOn(c, mechanism, message); err == nil || (!slow.FullSize() && !errors.Is(err, kerr.SaslAuthenticationFailed)) {
 			a.t.Errorf("got %v, want a failed login", err)
 		}
 	})

@@ -504,7 +504,7 @@ func sendClaims(i *badInput) {
 
 // sendElements sends frames of 1 MiB with the most elements that they may have.
 func sendElements(i *badInput) {
-	if !fullSize {
+	if !slow.FullSize() {
 		slow.Test(i.t)
 	}
 	many := make([]byte, 1<<20) // empty names and arrays, tags that are none

@@ -3,9 +3,7 @@ package brokertest_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -100,13 +98,11 @@ func leaderEpochs(t *testing.T, a *kadm.Client, topic string) (epochs []int32) {
 }
 
 // TestFailoverTime prints how long a partition has no leader after kill -9 of the node
-// that leads it, with default settings: LEAT_FAILOVERS=N does it N times. A record is
-// acknowledged by both others before the kill and after it.
+// that leads it, with default settings. A record is acknowledged by both others before the
+// kill and after it.
 func TestFailoverTime(t *testing.T) {
-	times, _ := strconv.Atoi(os.Getenv("LEAT_FAILOVERS"))
-	if times == 0 {
-		t.Skip("LEAT_FAILOVERS is not set")
-	}
+	slow.FullSizeTest(t)
+	const times = 20
 	c := startProcesses(t)
 	c.dumpOnFailure()
 	a := admin(t, c.addrs()...)

@@ -2,7 +2,6 @@ package brokertest_test
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"syscall"
 	"testing"
@@ -12,14 +11,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
-// TestClusterFigures prints what docs/operations/brokers.md tells of clusters: it runs with
-// LEAT_FIGURES=1 only, on three processes of this machine with default settings.
+// TestClusterFigures prints what docs/operations/brokers.md tells of clusters. It runs
+// three processes on this machine with default settings.
 func TestClusterFigures(t *testing.T) {
-	if os.Getenv("LEAT_FIGURES") == "" {
-		t.Skip("LEAT_FIGURES is not set")
-	}
+	slow.FullSizeTest(t)
 	for name, print := range map[string]func(*testing.T, *processes, *kadm.Client){
 		"produce": produceFigures, "create": createFigures, "restart": restartFigures, "delete": deleteFigures,
 	} {

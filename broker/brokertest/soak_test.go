@@ -30,14 +30,14 @@ const (
 // and all replicas are alike. The nodes are processes that are killed as by kill -9: the
 // leader of a partition again and again, then all at once.
 //
-// It kills two leaders and the active controller; with LEAT_SOAK=5m the leader of a
+// It kills two leaders and the active controller; with LEAT_DURATION=5m the leader of a
 // partition every ten seconds for five minutes.
 func TestSoak(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
 	long, pause := time.Duration(0), time.Duration(0)
-	if s := os.Getenv("LEAT_SOAK"); s != "" {
+	if s := os.Getenv("LEAT_DURATION"); s != "" {
 		var err error
 		if long, err = time.ParseDuration(s); err != nil {
 			t.Fatal(err)

@@ -25,13 +25,13 @@ import (
 const recordsPerSegment = 3
 
 // TestStartWithManySegments starts a broker on logs of many segments, after a clean stop
-// and after a kill, and reads all of them. With LEAT_FIGURES=1 there are 10,000 logs and
+// and after a kill, and reads all of them. With LEAT_TEST_FULL_SIZE=1 there are 10,000 logs and
 // 100,000 segments, and it prints what docs/contributing/measurements.md tells.
 func TestStartWithManySegments(t *testing.T) {
 	topics := 2
 	partitions := 10
 	segments := 10
-	if os.Getenv("LEAT_FIGURES") != "" {
+	if slow.FullSize() {
 		topics, partitions = 100, 100
 	} else {
 		slow.Test(t)
@@ -214,12 +214,9 @@ func readEverything(t *testing.T, addrs, topics []string, want int) {
 	}
 }
 
-// TestIdlePartitionFigures prints the memory that a partition takes that nobody uses: it
-// runs with LEAT_FIGURES=1 only.
+// TestIdlePartitionFigures prints the memory that a partition takes that nobody uses.
 func TestIdlePartitionFigures(t *testing.T) {
-	if os.Getenv("LEAT_FIGURES") == "" {
-		t.Skip("LEAT_FIGURES is not set")
-	}
+	slow.FullSizeTest(t)
 	oneNodeOnly(t, "the memory of one process is measured")
 	b := brokertest.Start(t)
 	a := admin(t, b.Addr())

@@ -30,11 +30,11 @@ const (
 // committed and of all records read, while the broker is killed or loses power at
 // random moments and starts again. Then: no record of an aborted transaction was read
 // as committed, no acknowledged record is lost, no transaction is torn, nothing is there
-// twice, and nothing stays open (invariants I1 to I5). LEAT_TXN_ROUNDS is how often the
-// broker dies, LEAT_TXN_SEED chooses the moments.
+// twice, and nothing stays open (invariants I1 to I5). LEAT_KILLS is how often the
+// broker dies, LEAT_SEED chooses the moments.
 func TestTransactionChecker(t *testing.T) {
-	rounds := envNumber(t, "LEAT_TXN_ROUNDS", 6)
-	seed := uint64(envNumber(t, "LEAT_TXN_SEED", 1))
+	rounds := envNumber(t, "LEAT_KILLS", 6)
+	seed := uint64(envNumber(t, "LEAT_SEED", 1))
 	c := newTransactionChecker(t, seed)
 	for i, id := range []string{"V1", "V2-a", "V2-b"} {
 		var opts []kgo.Opt
@@ -120,7 +120,7 @@ func newTransactionChecker(t *testing.T, seed uint64) *transactionChecker {
 		}
 		return client
 	}
-	t.Logf("LEAT_TXN_SEED=%d", seed)
+	t.Logf("LEAT_SEED=%d", seed)
 	return c
 }
 

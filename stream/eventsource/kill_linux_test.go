@@ -25,7 +25,7 @@ import (
 )
 
 // TestBankSurvivesKills runs a bank on three processes and three brokers, and kills and pauses them under load. The
-// checks are in package bankcase. LEAT_FAULTS sets how long to inject faults, and LEAT_SEED selects them. By default,
+// checks are in package bankcase. LEAT_DURATION sets how long to inject faults, and LEAT_SEED selects them. By default,
 // only two faults are injected.
 func TestBankSurvivesKills(t *testing.T) {
 	slow.Test(t)
@@ -54,7 +54,7 @@ type trial struct {
 }
 
 func survive(t *testing.T, startBrokers func(*testing.T) ([]*procs.Process, []string), duration time.Duration) {
-	duration, err := time.ParseDuration(cmp.Or(os.Getenv("LEAT_FAULTS"), duration.String()))
+	duration, err := time.ParseDuration(cmp.Or(os.Getenv("LEAT_DURATION"), duration.String()))
 	seed, seedErr := strconv.ParseUint(cmp.Or(os.Getenv("LEAT_SEED"), "1"), 10, 64)
 	if err = errors.Join(err, seedErr); err != nil {
 		t.Fatal(err)

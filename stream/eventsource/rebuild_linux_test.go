@@ -53,7 +53,7 @@ func TestRebuildSurvivesKills(t *testing.T) {
 	keys := 100
 	short := 1000
 	long := 4000
-	if os.Getenv("LEAT_TEST_FULL_SIZE") != "" {
+	if slow.FullSize() {
 		keys = 10_000
 		short = 200_000
 		long = 1_000_000

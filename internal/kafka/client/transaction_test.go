@@ -3,12 +3,12 @@ package client_test
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // transactional skips a test if the cluster does not support transactions.
@@ -167,9 +167,7 @@ func TestTransactionHoldsOffsets(t *testing.T) {
 // The epoch of a producer grows with each transaction, and has 15 bits. An app that commits early uses it up within minutes, and
 // then continues with a new producer id.
 func TestTransactionsBeyondTheLastEpoch(t *testing.T) {
-	if os.Getenv("LEAT_TEST_FULL_SIZE") == "" {
-		t.Skip("this test makes 33,000 commits: set LEAT_TEST_FULL_SIZE=1")
-	}
+	slow.FullSizeTest(t)
 	const commits = 33_000
 	c := connect(t, nil)
 	transactional(t, c)

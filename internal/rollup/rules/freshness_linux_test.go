@@ -5,12 +5,12 @@ import (
 	"math"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/rollup"
 )
 
@@ -20,9 +20,7 @@ import (
 // It measures real time for six minutes, so only the proof runs it. Package rollup checks the same bound with a fake clock.
 func TestFreshnessInPrometheus(t *testing.T) {
 	needPrometheus(t)
-	if os.Getenv("LEAT_TEST_FULL_SIZE") == "" {
-		t.Skip("LEAT_TEST_FULL_SIZE is not set")
-	}
+	slow.FullSizeTest(t)
 	t.Parallel()
 	const window, scrape = 30 * time.Second, 15 * time.Second
 	const lag = 20 * time.Minute

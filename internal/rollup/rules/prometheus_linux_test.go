@@ -13,7 +13,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -75,7 +74,7 @@ var isPrometheus2 = sync.OnceValue(func() bool {
 // checkOutages is the body of [TestWithPrometheus]. startSender returns a Prometheus that has the samples which the sender has scraped.
 func checkOutages(t *testing.T, startSender func(t *testing.T, number int, to *server, p pace) *server) {
 	p := shortPace
-	if os.Getenv("LEAT_TEST_FULL_SIZE") != "" {
+	if slow.FullSize() {
 		p = fullPace
 	}
 	b := brokertest.Start(t)

@@ -89,8 +89,8 @@ func jobsOf(log string, transactions bool) []job {
 
 // TestRecord records the corpus again. See the documentation of the package.
 func TestRecord(t *testing.T) {
-	if os.Getenv("LEAT_RECORD_CORPUS") == "" {
-		t.Skip("set LEAT_RECORD_CORPUS=1 to replace the files in testdata")
+	if os.Getenv("LEAT_UPDATE_DOCS") == "" {
+		t.Skip("set LEAT_UPDATE_DOCS=1 to replace the files in testdata")
 	}
 	address, data := brokertest.FreeAddress(t), t.TempDir()
 	thirdparty.StartKafka(t, address, brokertest.FreeAddress(t), "log.dirs="+data, "log.retention.ms=-1", "log.roll.ms=600000",

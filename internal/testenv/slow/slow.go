@@ -3,6 +3,8 @@
 //	unset     the quick tests
 //	1         all tests, as in .ci/run
 //	nightly   all tests, and all rounds of the expensive ones, as in .ci/proof
+//
+// Some tests need minutes or an idle machine. They run only with LEAT_TEST_FULL_SIZE=1, and scripts select them by name.
 package slow
 
 import (
@@ -26,6 +28,18 @@ func Test(t testing.TB) {
 	t.Helper()
 	if !Enabled() {
 		t.Skip("this test is slow: set LEAT_TEST_SLOW=1 to run it")
+	}
+}
+
+// FullSize reports whether LEAT_TEST_FULL_SIZE is set. Use it in a test that has both an ordinary size and a size that
+// needs minutes or an idle machine.
+func FullSize() bool { return os.Getenv("LEAT_TEST_FULL_SIZE") != "" }
+
+// FullSizeTest skips a test unless [FullSize] is true. Add the test to a step of .ci/proof, or it will never run.
+func FullSizeTest(t testing.TB) {
+	t.Helper()
+	if !FullSize() {
+		t.Skip("this test needs minutes or an idle machine: set LEAT_TEST_FULL_SIZE=1 to run it")
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // TestAllPages runs on the cluster of LEAT_TEST_KAFKA=HOST:PORT if that is set.
@@ -219,12 +220,10 @@ func TestWorksOnlyForVisitors(t *testing.T) {
 	}
 }
 
-// TestOverviewOfALargeCluster needs LEAT_TEST_FULL_SIZE=1 and an idle machine. Each load is the first one of a new console.
+// TestOverviewOfALargeCluster needs an idle machine. Each load is the first one of a new console.
 // Each group has offsets in ten partitions.
 func TestOverviewOfALargeCluster(t *testing.T) {
-	if os.Getenv("LEAT_TEST_FULL_SIZE") == "" {
-		t.Skip("set LEAT_TEST_FULL_SIZE=1")
-	}
+	slow.FullSizeTest(t)
 	f := fixtureOn(t, brokertest.Start(t, brokertest.Configure(func(c *broker.Config) { c.Flush = broker.FlushOS })).Addr())
 	for i := range 100 {
 		name := fmt.Sprint("large-", i)

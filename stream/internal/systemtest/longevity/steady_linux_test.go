@@ -33,12 +33,12 @@ import (
 	"github.com/leatlog/leat/topology/sink"
 )
 
-// TestSteadyLoad runs the broker and the apps as processes for the time in LEAT_TEST_STEADY, which should be an hour or more. Keys, series and
+// TestSteadyLoad runs the broker and the apps as processes for the time in LEAT_DURATION, which should be an hour or more. Keys, series and
 // clients come and go all the time, and topics keep two minutes. So all that the processes use must level off, apart from the events.
 func TestSteadyLoad(t *testing.T) {
-	duration, err := time.ParseDuration(os.Getenv("LEAT_TEST_STEADY"))
+	duration, err := time.ParseDuration(os.Getenv("LEAT_DURATION"))
 	if err != nil || duration < time.Minute {
-		t.Skip("this test is very slow: set LEAT_TEST_STEADY=1h to run it")
+		t.Skip("this test is very slow: set LEAT_DURATION=1h to run it")
 	}
 	s := startSteady(t)
 	ctx, cancel := context.WithTimeout(t.Context(), duration)
