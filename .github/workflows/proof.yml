@@ -19,6 +19,6 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version-file: .go-version
-      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat postgresql pgbouncer
+      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat postgresql pgbouncer prometheus nats-server
       # Root can run brokers in network namespaces of their own.
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" .ci/proof

@@ -2,7 +2,6 @@ package brokertest_test
 
 import (
 	"net"
-	"os"
 	"slices"
 	"testing"
 
@@ -10,7 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
 // lie is a record batch that must be refused.
@@ -111,13 +112,10 @@ func produceOf(topic string, batch []byte) kmsg.Request {
 	return r
 }
 
-// TestLiesAsKafka sends the invalid batches to the Apache Kafka at LEAT_TEST_ORACLE=HOST:PORT, using the topic
-// as-kafka-lies.
+// TestLiesAsKafka checks that Apache Kafka answers the invalid batches as [lies] says.
 func TestLiesAsKafka(t *testing.T) {
-	address := os.Getenv("LEAT_TEST_ORACLE")
-	if address == "" {
-		t.Skip("LEAT_TEST_ORACLE is not set")
-	}
+	address := brokertest.FreeAddress(t)
+	thirdparty.StartKafka(t, address, brokertest.FreeAddress(t))
 	client, err := kgo.NewClient(kgo.AlwaysRetryEOF(), kgo.SeedBrokers(address))
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // showcase is a page with typical data.
@@ -92,8 +93,8 @@ func (f *fixture) trade(billing, shipping *kgo.Client) {
 	}
 }
 
-// TestDesign opens every page at three widths in both color schemes, and checks that it fits. It needs one of these
-// variables:
+// TestDesign opens every page at three widths in both color schemes, and checks that it fits. It needs
+// LEAT_TEST_FULL_SIZE=1, or one of these variables:
 //
 //	LEAT_TEST_AXE=FILE          check accessibility with this axe.min.js of the npm package axe-core
 //	LEAT_TEST_SCREENSHOTS=DIR   write all screenshots there
@@ -103,7 +104,7 @@ func TestDesign(t *testing.T) {
 	all := os.Getenv("LEAT_TEST_SCREENSHOTS")
 	docs := os.Getenv("LEAT_UPDATE_DOCS")
 	if axe+all+docs == "" {
-		t.Skip("set LEAT_TEST_AXE, LEAT_TEST_SCREENSHOTS or LEAT_UPDATE_DOCS")
+		slow.FullSizeTest(t)
 	}
 	t.Run("cluster", func(t *testing.T) { checkDesign(t, newShowcase, axe, all, docs) })
 	t.Run("apps", func(t *testing.T) { checkDesign(t, newAppShowcase, axe, all, docs) })
