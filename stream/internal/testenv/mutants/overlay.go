@@ -13,7 +13,7 @@ import (
 )
 
 // switchVariable is the environment variable that names the mutant that is switched on.
-const switchVariable = "LEAT_MUTANT"
+const switchVariable = "LEAT_CHILD_MUTANT"
 
 // switchSource is the file that the overlay adds to each edited package. It reads the environment on every call, so a
 // process can switch mutants while it runs.
