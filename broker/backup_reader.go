@@ -10,16 +10,50 @@ import (
 	"github.com/leatlog/leat/broker/internal/bucket"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
-// backupReader implements [brokerops.Backup].
-type backupReader struct {
-	*backup.Catalog
-	url string
+// Backup reads a cluster's backup, as `leat backup` does. It needs no running cluster, and never changes the backup.
+type Backup struct {
+	catalog *backup.Catalog
+	url     string
 }
 
-func openBackup(ctx context.Context, location string) (brokerops.Backup, error) {
+// BackupPoint is a restorable instant.
+type BackupPoint struct {
+	Time   time.Time
+	Topics map[string]BackupTopic
+	// TopicDefaults holds the default topic settings that the cluster had changed.
+	TopicDefaults map[string]string
+}
+
+// BackupTopic is a topic at a restorable instant.
+type BackupTopic struct {
+	Partitions int32
+	// Offsets is the distance from the start to the end of the log, summed over the partitions. Bytes is how much a
+	// restore downloads for one replica.
+	Offsets, Bytes int64
+	// Settings holds the topic's own settings. The caller must not change it.
+	Settings map[string]string
+	// ReadCommitted passes each partition's committed records to visit, in order. Before the first call, it verifies
+	// all of the topic's data. It refuses a vault, because erasures wouldn't reach a copy of the keys.
+	ReadCommitted func(visit func(BackupRecord) error) error
+}
+
+// BackupRecord is a record in a backup. Its slices are valid only during the call that receives it.
+type BackupRecord struct {
+	Partition int32
+	// Timestamp is in milliseconds since the Unix epoch.
+	Timestamp  int64
+	Key, Value []byte
+	Headers    []struct {
+		Key   string
+		Value []byte
+	}
+}
+
+// OpenBackup opens the backup at location, which is s3://BUCKET/PREFIX or a directory. For S3, the program must import
+// package s3backup. All later requests to the backup end with ctx.
+func OpenBackup(ctx context.Context, location string) (*Backup, error) {
 	if location == "" {
 		return nil, errors.New("the backup's URL is empty: use s3://BUCKET/PREFIX or a directory")
 	}
@@ -28,33 +62,37 @@ func openBackup(ctx context.Context, location string) (brokerops.Backup, error) 
 		return nil, err
 	}
 	from := target{url: url}
-	r := backupReader{url: url}
+	b := &Backup{url: url}
 	from.bucket, err = bucket.Open(ctx, url)
 	if err == nil {
 		// Only the requests end with ctx. A read still waits for its goroutines, so no callback outlives it.
 		store := from.store(context.WithoutCancel(ctx))
 		store.Context = ctx
-		r.Catalog, err = backup.OpenCatalog(store)
+		b.catalog, err = backup.OpenCatalog(store)
 	}
-	return r, r.named(err)
+	if err != nil {
+		return nil, b.named(err)
+	}
+	return b, nil
 }
 
 // named adds the backup's URL to an error.
-func (r backupReader) named(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("%s: %w", r.url, err)
-}
+func (b *Backup) named(err error) error { return fmt.Errorf("%s: %w", b.url, err) }
 
-// At implements [brokerops.Backup].
-func (r backupReader) At(at time.Time) (brokerops.BackupPoint, error) {
-	point, err := r.Catalog.At(at)
+// Cluster returns the ID of the cluster that writes the backup.
+func (b *Backup) Cluster() string { return b.catalog.Cluster() }
+
+// Times returns the restorable instants, oldest first.
+func (b *Backup) Times() []time.Time { return b.catalog.Times() }
+
+// At returns the last point at or before a time. The zero time selects the newest point.
+func (b *Backup) At(at time.Time) (BackupPoint, error) {
+	point, err := b.catalog.At(at)
 	if err != nil {
-		return brokerops.BackupPoint{}, r.named(err)
+		return BackupPoint{}, b.named(err)
 	}
-	described := brokerops.BackupPoint{Time: point.Time, TopicDefaults: point.Image.TopicConfigDefaults(-1, point.TopicDefaults),
-		Topics: map[string]brokerops.BackupTopic{}}
+	described := BackupPoint{Time: point.Time, TopicDefaults: point.Image.TopicConfigDefaults(-1, point.TopicDefaults),
+		Topics: map[string]BackupTopic{}}
 	for topic, p := range point.Image.Partitions() {
 		t, seen := described.Topics[topic.Name]
 		if !seen {
@@ -68,7 +106,11 @@ func (r backupReader) At(at time.Time) (brokerops.BackupPoint, error) {
 	return described, nil
 }
 
-func describeTopic(point *backup.Point, topic *metadata.Topic) brokerops.BackupTopic {
-	return brokerops.BackupTopic{Partitions: int32(len(topic.Partitions)), Settings: topic.Config,
-		ReadCommitted: func(visit func(int32, *record.Record) error) error { return point.ReadCommitted(topic, visit) }}
+func describeTopic(point *backup.Point, topic *metadata.Topic) BackupTopic {
+	read := func(visit func(BackupRecord) error) error {
+		return point.ReadCommitted(topic, func(partition int32, r *record.Record) error {
+			return visit(BackupRecord{Partition: partition, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: r.Headers})
+		})
+	}
+	return BackupTopic{Partitions: int32(len(topic.Partitions)), Settings: topic.Config, ReadCommitted: read}
 }

@@ -50,7 +50,7 @@ You can change some settings at run time: see [run brokers](../operations/broker
 | name | default | allowed | description |
 |---|---|---|---|
 `)
-	for _, s := range listSettings() {
+	for _, s := range Settings() {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Name, cell(s.Default), s.Allowed, s.Description)
 	}
 	b.WriteString(`

@@ -2,8 +2,11 @@ package broker
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// backupMetrics exports the backup's part of the health report. It is separate from [healthMetrics], because a program
-// exports it for its embedded broker.
+// BackupMetrics returns a collector of the leat_backup_* metrics, which the admin port also serves. Register it if your
+// program embeds a broker without an admin port, so that you can still alert on a late backup.
+func (b *Broker) BackupMetrics() prometheus.Collector { return backupMetrics{b} }
+
+// backupMetrics exports the backup's part of the health report.
 type backupMetrics struct{ broker *Broker }
 
 // Describe implements prometheus.Collector. It announces nothing, because the metrics depend on what the node knows.

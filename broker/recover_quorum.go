@@ -18,24 +18,23 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
-// quorumRecovery is a plan to form a new metadata quorum after a majority of the voters has been lost for good. It is
+// QuorumRecovery is a plan to form a new metadata quorum after a majority of the voters has been lost for good. It is
 // what `leat cluster quorum recover` runs. It is not safe for concurrent use.
-type quorumRecovery struct {
+type QuorumRecovery struct {
 	plan  *recovery.Plan
 	locks []io.Closer
 }
 
-// planQuorumRecovery reads the data directories of all surviving nodes, and picks the most complete metadata. It needs
+// PlanQuorumRecovery reads the data directories of all surviving nodes, and picks the most complete metadata. It needs
 // only the subdirectory "quorum" of each. For a node on another machine, pass a directory with a copy of that
-// subdirectory, and copy it back after [quorumRecovery.Apply].
+// subdirectory, and copy it back after [QuorumRecovery.Apply].
 //
 // It fails if a broker is using one of the directories, or if they aren't different nodes of one cluster. No broker can
-// start in them until you call [quorumRecovery.Close].
-func planQuorumRecovery(dataDirs ...string) (brokerops.QuorumRecovery, error) {
-	r := &quorumRecovery{}
+// start in them until you call [QuorumRecovery.Close].
+func PlanQuorumRecovery(dataDirs ...string) (*QuorumRecovery, error) {
+	r := &QuorumRecovery{}
 	var survivors []recovery.Survivor
 	for _, dir := range dataDirs {
 		survivor, err := r.lockAndRead(filepath.Clean(dir))
@@ -52,7 +51,7 @@ func planQuorumRecovery(dataDirs ...string) (brokerops.QuorumRecovery, error) {
 	return r, nil
 }
 
-func (r *quorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
+func (r *QuorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 	disk := vfs.OS{}
 	if _, err := readIdentity(disk, dir); err != nil { // checks the format of the files
 		return recovery.Survivor{}, err
@@ -84,11 +83,11 @@ func (r *quorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 }
 
 // Report describes the survivors, the new quorum and what may have been lost, as text for the operator.
-func (r *quorumRecovery) Report() string { return r.plan.Report() }
+func (r *QuorumRecovery) Report() string { return r.plan.Report() }
 
 // Check returns an error if the old quorum may not be lost after all: a majority of its voters is among the survivors,
 // or something accepts connections at a broker's last known address. It takes up to two seconds.
-func (r *quorumRecovery) Check() error {
+func (r *QuorumRecovery) Check() error {
 	if r.plan.MajoritySurvives() {
 		return errors.New("a majority of the voters is intact, so the quorum isn't lost: start these nodes instead. If they run but elect no controller, use --force")
 	}
@@ -119,10 +118,10 @@ func checkStopped(b *metadata.Broker) error {
 
 // Apply writes the new quorum to all the directories. Once a survivor has started, the cluster refuses the metadata of
 // every node that wasn't named. If Apply fails, plan and apply the recovery again with the same directories.
-func (r *quorumRecovery) Apply() error { return r.plan.Apply() }
+func (r *QuorumRecovery) Apply() error { return r.plan.Apply() }
 
 // Close unlocks the directories.
-func (r *quorumRecovery) Close() error {
+func (r *QuorumRecovery) Close() error {
 	var err error
 	for _, lock := range r.locks {
 		err = errors.Join(err, lock.Close())

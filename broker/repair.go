@@ -11,17 +11,28 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
-// repairLog rebuilds the damaged partition in dir, such as data/orders-0, from its valid records, preserving their
+// RepairOptions are the options of [RepairLog]. The zero value repairs a partition that has no other replica.
+type RepairOptions struct {
+	// From names directories with other copies of the partition, such as those of other brokers or of a backup. Missing
+	// records are taken from them. They may be damaged too, and no broker may be using them.
+	From []string
+	// AcceptLoss lets the repair proceed even if it gives up records that other replicas may still have.
+	AcceptLoss bool
+	// DryRun reports what would be repaired, without changing any files.
+	DryRun bool
+}
+
+// RepairLog rebuilds the damaged partition in dir, such as data/orders-0, from its valid records, preserving their
 // offsets. It keeps the original files, and lists the missing offsets in report.
 //
 // It fails if a broker is using the data directory. Unless AcceptLoss is set, it also fails if records are missing
 // that another replica might have.
 //
 // Use it only if there is no intact in-sync replica. Otherwise the cluster repairs the partition by itself.
-func repairLog(dir string, options brokerops.RepairOptions, report io.Writer) error {
+// `leat log repair` calls this function.
+func RepairLog(dir string, options RepairOptions, report io.Writer) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator/group"
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
 const (
@@ -187,11 +186,19 @@ func migrationPolicies() []string {
 	return names
 }
 
-// listSettings describes the settings of the broker, without the defaults of topic configurations.
-func listSettings() []brokerops.Setting {
-	var list []brokerops.Setting
+// Setting describes a setting that [Config.Set] accepts.
+type Setting struct {
+	Name        string
+	Description string
+	Default     string // "" if there is none
+	Allowed     string // describes the allowed values; "" if there is no restriction
+}
+
+// Settings describes the broker's settings, except for the topic defaults.
+func Settings() []Setting {
+	var list []Setting
 	for _, s := range new(Config).settings() {
-		list = append(list, brokerops.Setting{Name: s.name, Description: s.doc, Default: s.defaultText(), Allowed: s.allowed()})
+		list = append(list, Setting{Name: s.name, Description: s.doc, Default: s.defaultText(), Allowed: s.allowed()})
 	}
 	return list
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
 func TestRepairedLogServesClients(t *testing.T) {
@@ -39,13 +38,13 @@ func TestRepairedLogServesClients(t *testing.T) {
 		logged, err := os.ReadFile(log.Name())
 		return err == nil && strings.Contains(string(logged), "`leat log repair "+partition+"`")
 	})
-	if err := brokerops.RepairLog(partition, brokerops.RepairOptions{}, io.Discard); err == nil || !strings.Contains(err.Error(), "stop the broker") {
+	if err := broker.RepairLog(partition, broker.RepairOptions{}, io.Discard); err == nil || !strings.Contains(err.Error(), "stop the broker") {
 		t.Fatalf("repair while the broker runs: %v", err)
 	}
 	b.Kill()
 	for _, dryRun := range []bool{true, false} {
 		var report strings.Builder
-		noError(t, brokerops.RepairLog(partition, brokerops.RepairOptions{DryRun: dryRun}, &report))
+		noError(t, broker.RepairLog(partition, broker.RepairOptions{DryRun: dryRun}, &report))
 		if !strings.HasPrefix(report.String(), "missing: offsets 2 to 2:") {
 			t.Errorf("report: %s", &report)
 		}

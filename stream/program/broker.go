@@ -12,7 +12,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker"
-	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
 // brokerDir is the subdirectory of a program's data directory that holds its embedded broker's data.
@@ -45,7 +44,7 @@ func (c *cluster) startBroker(ctx context.Context, o *options) error {
 		return fmt.Errorf("start the broker in %s: %w", config.DataDir, err)
 	}
 	c.broker = b
-	c.metrics.MustRegister(brokerops.BackupMetrics(b))
+	c.metrics.MustRegister(b.BackupMetrics())
 	c.config.Bootstrap = []string{b.Addr()}
 	// Static membership lets the program resume immediately after a crash, without waiting for the old session to expire.
 	c.config.InstanceID = c.config.AppID

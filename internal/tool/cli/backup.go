@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/tool/brokerops"
+	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -53,7 +53,7 @@ markers, and aborted or compacted records. SIZE is what a restore downloads for 
 		Example: "  leat backup list s3://backups/shop\n  leat backup list s3://backups/shop --time 2027-01-31T14:05:00Z",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			backup, err := brokerops.OpenBackup(cmd.Context(), args[0])
+			backup, err := broker.OpenBackup(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
@@ -82,7 +82,7 @@ func addTimeFlag(cmd *cobra.Command, at *time.Time, usage string) {
 	})
 }
 
-func (s *session) printBackupTimes(backup brokerops.Backup) error {
+func (s *session) printBackupTimes(backup *broker.Backup) error {
 	view := backupJSON{Cluster: backup.Cluster(), Ranges: timeRanges(backup.Times())}
 	return s.print(view, func(w io.Writer) {
 		fmt.Fprintf(w, "backup of cluster %s\n\n", view.Cluster)
@@ -120,7 +120,7 @@ func timeRanges(times []time.Time) (ranges []timeRangeJSON) {
 	return ranges
 }
 
-func (s *session) printBackupPoint(point brokerops.BackupPoint) error {
+func (s *session) printBackupPoint(point broker.BackupPoint) error {
 	view := backupPointJSON{Time: point.Time.UTC(), Topics: []backupTopicJSON{}}
 	for _, name := range slices.Sorted(maps.Keys(point.Topics)) {
 		t := point.Topics[name]

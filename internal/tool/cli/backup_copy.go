@@ -10,9 +10,9 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/tool/brokerops"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -56,7 +56,7 @@ const (
 type topicCopy struct {
 	*session
 	name, mark string
-	from       brokerops.BackupTopic
+	from       broker.BackupTopic
 	settings   copySettings
 
 	// marked is true once the mark may belong to a topic that this command has created.
@@ -78,7 +78,7 @@ type copiedPartition struct {
 }
 
 func (s *session) copyFromBackup(ctx context.Context, url, topic, name string, at time.Time) error {
-	backup, err := brokerops.OpenBackup(ctx, url)
+	backup, err := broker.OpenBackup(ctx, url)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (s *session) copyFromBackup(ctx context.Context, url, topic, name string, a
 	return s.copyTopic(ctx, point, topic, name)
 }
 
-func (s *session) copyTopic(ctx context.Context, point brokerops.BackupPoint, topic, name string) error {
+func (s *session) copyTopic(ctx context.Context, point broker.BackupPoint, topic, name string) error {
 	instant := inspect.BackupTime(point.Time)
 	from, exists := point.Topics[topic]
 	if !exists {
@@ -139,11 +139,11 @@ func (c *topicCopy) run(ctx context.Context) error {
 			c.producer.Close()
 		}
 	}()
-	if err := c.from.ReadCommitted(func(partition int32, r *record.Record) error {
+	if err := c.from.ReadCommitted(func(r broker.BackupRecord) error {
 		if err := c.open(ctx); err != nil {
 			return err
 		}
-		return c.append(partition, r)
+		return c.append(r)
 	}); err != nil {
 		return err
 	}
@@ -194,8 +194,8 @@ func (c *topicCopy) create(ctx context.Context) error {
 	return errors.Join(err, c.DeleteTopics(ctx, c.mark))
 }
 
-func (c *topicCopy) append(partition int32, r *record.Record) error {
-	p := &c.partitions[partition]
+func (c *topicCopy) append(r broker.BackupRecord) error {
+	p := &c.partitions[r.Partition]
 	if p.records == 0 || r.Timestamp < p.oldest {
 		p.oldest = r.Timestamp
 	}
@@ -206,11 +206,11 @@ func (c *topicCopy) append(partition int32, r *record.Record) error {
 		c.reported = time.Now()
 		fmt.Fprintf(c.cmd.ErrOrStderr(), "copied %d of at most %d records\n", c.records, c.from.Offsets)
 	}
-	return c.to.Append(partition, r.Timestamp, r.Key, r.Value, r.Headers)
+	return c.to.Append(r.Partition, r.Timestamp, r.Key, r.Value, r.Headers)
 }
 
 // storedSizeBound returns the most space that a record can take in a log, which is in a batch of its own.
-func storedSizeBound(r *record.Record) int64 {
+func storedSizeBound(r broker.BackupRecord) int64 {
 	const recordOverhead, headerOverhead = 40, 10
 	size := record.HeaderSize + recordOverhead + len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {

@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
 func TestTheOldBackupCommandNamesItsReplacement(t *testing.T) {
@@ -229,13 +229,13 @@ func TestAnIncompleteCopyIsMarked(t *testing.T) {
 	b.broker.Restart()
 
 	// The download breaks off after the first record.
-	backup, err := brokerops.OpenBackup(t.Context(), b.dir)
+	backup, err := broker.OpenBackup(t.Context(), b.dir)
 	b.must(err)
 	point, err := backup.At(time.Time{})
 	b.must(err)
 	orders := point.Topics["orders"]
 	readAll := orders.ReadCommitted
-	orders.ReadCommitted = func(visit func(int32, *record.Record) error) error {
+	orders.ReadCommitted = func(visit func(broker.BackupRecord) error) error {
 		b.must(readAll(visit))
 		return context.DeadlineExceeded
 	}

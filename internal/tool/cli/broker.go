@@ -17,7 +17,6 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/kafka/properties"
-	"github.com/leatlog/leat/internal/tool/brokerops"
 	"github.com/leatlog/leat/internal/tool/console"
 )
 
@@ -106,8 +105,8 @@ empty data directories and the same --restore. See docs/operations/backup.md.`,
 
 func (f *flags) register(c *cobra.Command) {
 	p := c.Flags()
-	settings := map[string]brokerops.Setting{}
-	for _, s := range brokerops.Settings() {
+	settings := map[string]broker.Setting{}
+	for _, s := range broker.Settings() {
 		settings[s.Name] = s
 	}
 	for _, flag := range settingFlags {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/terminal"
-	"github.com/leatlog/leat/internal/tool/brokerops"
 )
 
 // recoverOptions are the flags of `leat cluster quorum recover`.
@@ -48,7 +48,7 @@ const stepsAfterRecovery = `The new quorum is written. Next:
 5. Start the clients.`
 
 func (o *recoverOptions) run(cmd *cobra.Command, dataDirs []string) error {
-	recovery, err := brokerops.PlanQuorumRecovery(dataDirs...)
+	recovery, err := broker.PlanQuorumRecovery(dataDirs...)
 	if err != nil {
 		return err
 	}

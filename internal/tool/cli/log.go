@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/tool/brokerops"
+	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/tool/dump"
 )
 
@@ -57,7 +57,7 @@ It is safe to run while the broker is running.`,
 
 func logRepair() *cobra.Command {
 	var c connection
-	var options brokerops.RepairOptions
+	var options broker.RepairOptions
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "repair DIRECTORY",
@@ -85,7 +85,7 @@ skipped, so it is safe to run the command on every affected broker, or again aft
 			case err != nil:
 				return err
 			case truncated == nil:
-				return brokerops.RepairLog(args[0], options, cmd.OutOrStdout())
+				return broker.RepairLog(args[0], options, cmd.OutOrStdout())
 			}
 			truncated.describe(cmd.OutOrStdout())
 			if options.DryRun {
