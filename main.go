@@ -16,6 +16,8 @@ import (
 	_ "github.com/leatlog/leat/broker/s3backup"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/cli"
+	_ "github.com/leatlog/leat/stream/awslogin" // supports client.properties files for Amazon MSK
+	streamcli "github.com/leatlog/leat/stream/cli"
 )
 
 func main() {
@@ -41,7 +43,8 @@ func rootCommand() *cobra.Command {
 		root.Version = version(info)
 		root.SetVersionTemplate("leat {{.Version}}\n")
 	}
-	root.AddCommand(cli.Commands()...)
+	root.AddCommand(cli.Commands(streamcli.Apps{})...)
+	root.AddCommand(streamcli.Commands()...)
 	root.AddCommand(&cobra.Command{Use: "version", Short: "Print the version of this program", Args: cobra.NoArgs,
 		Run: func(c *cobra.Command, _ []string) { fmt.Fprintln(c.OutOrStdout(), "leat", root.Version) }})
 	root.InitDefaultHelpCmd() // so that checkArguments also covers cobra's commands

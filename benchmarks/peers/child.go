@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/tool/cli"
 	"github.com/leatlog/leat/stream"
+	streamcli "github.com/leatlog/leat/stream/cli"
 )
 
 // childArgument turns this program into a measured process.
@@ -25,7 +26,8 @@ func runChild(args []string) error {
 		return serveCommands()
 	}
 	leat := &cobra.Command{SilenceUsage: true}
-	leat.AddCommand(cli.Commands()...)
+	leat.AddCommand(cli.Commands(streamcli.Apps{})...)
+	leat.AddCommand(streamcli.Commands()...)
 	leat.SetArgs(args)
 	done := make(chan error, 2)
 	go func() { done <- leat.Execute() }()

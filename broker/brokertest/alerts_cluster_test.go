@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/tool/cli"
+	streamcli "github.com/leatlog/leat/stream/cli"
 )
 
 // adjustableDisk is a real directory whose free space and failures the test controls.
@@ -73,7 +74,7 @@ func (m *monitor) startCluster(nodes int, opts ...brokertest.Option) *monitoredC
 // try runs the leat command, and returns its output and its warnings.
 func (c *monitoredCluster) try(line string) (string, error) {
 	root := &cobra.Command{Use: "leat", SilenceErrors: true, SilenceUsage: true}
-	root.AddCommand(cli.Commands()...)
+	root.AddCommand(cli.Commands(streamcli.Apps{})...)
 	var out bytes.Buffer
 	root.SetOut(&out)
 	root.SetErr(&out)

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 // maxProcesses caps the number of processes queried per app, because any client can join the app's group.
@@ -98,7 +97,7 @@ func (g *Gatherer) readGroup(ctx context.Context, f *Facts) error {
 }
 
 func (g *Gatherer) backlog(ctx context.Context, app string, manifest *deploy.Manifest) (sum int64, err error) {
-	group, err := inspect.DescribeGroup(ctx, g.Client, app)
+	group, err := DescribeGroup(ctx, g.Client, app)
 	if errors.Is(err, client.ErrUnknownGroup) {
 		return 0, nil
 	}

@@ -135,6 +135,16 @@ func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 	return manifest != nil || r.Operation.Phase == transition.Finish, err
 }
 
+// RefuseMove returns an error if a group belongs to a stream app. Moving an app's offsets would make it skip records
+// or count them twice.
+func RefuseMove(ctx context.Context, c *client.Client, group string) error {
+	is, err := IsApp(ctx, c, group)
+	if err == nil && is {
+		err = fmt.Errorf("group %q belongs to a stream app, whose state depends on its offsets: use `leat app reset %s` to reset both", group, group)
+	}
+	return err
+}
+
 // HasCheckpoint reports whether a stream app has committed some of the offsets. It decodes nothing, so it also
 // recognizes an app whose checkpoints are unreadable.
 func HasCheckpoint(committed map[client.Partition]client.Offset) bool {

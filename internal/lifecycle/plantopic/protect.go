@@ -14,9 +14,6 @@ import (
 // Brokers report it only if it has been set.
 const ProtectedSetting = "leat.protected"
 
-// IsProtection reports whether a setting protects its topic.
-func IsProtection(e client.ConfigEntry) bool { return e.Name == ProtectedSetting && e.Value == "true" }
-
 // ProtectCommand returns the command that protects a topic or lifts its protection.
 func ProtectCommand(topic string, protected bool) string {
 	return fmt.Sprintf("leat topic alter %s --config %s=%t", topic, ProtectedSetting, protected)

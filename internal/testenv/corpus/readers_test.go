@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/internal/tool/console"
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
+	streamcli "github.com/leatlog/leat/stream/cli"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -36,7 +37,7 @@ import (
 func leat(t *testing.T, input string, args ...string) string {
 	t.Helper()
 	root := &cobra.Command{Use: "leat"}
-	root.AddCommand(cli.Commands()...)
+	root.AddCommand(cli.Commands(streamcli.Apps{})...)
 	var out strings.Builder
 	root.SetOut(&out)
 	root.SetIn(strings.NewReader(input))

@@ -6,13 +6,14 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/clitest"
 )
 
 func TestACLAndQuotaCommands(t *testing.T) {
 	t.Parallel()
-	l := &leat{t: t, addr: brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Configure(func(c *broker.Config) {
+	l := leatAt(t, brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Configure(func(c *broker.Config) {
 		c.NodeID = 1
-	}), enableACLs, brokertest.Set("super.users", "User:other; User:ANONYMOUS")).Addr()}
+	}), clitest.EnableACLs, brokertest.Set("super.users", "User:other; User:ANONYMOUS")).Addr())
 	for _, step := range [][2]string{ // a command, and the end of its output or of its error
 		{"acl add --principal User:CN=a,O=b --operation read,describe-configs --topic orders",
 			"HOST User:CN=a,O=b allow read topic literal orders * User:CN=a,O=b allow describe-configs topic literal orders *"},
@@ -37,7 +38,7 @@ func TestACLAndQuotaCommands(t *testing.T) {
 		{"quota set --user a controller_mutation_rate=NaN", "use a number above 0"},
 		{"quota set producer_byte_rate=5", "--default-user"},
 	} {
-		out, err := l.try(t.Context(), "", strings.Fields(step[0])...)
+		out, err := l.Try(t.Context(), "", strings.Fields(step[0])...)
 		if err != nil {
 			out = err.Error()
 		}
@@ -46,5 +47,3 @@ func TestACLAndQuotaCommands(t *testing.T) {
 		}
 	}
 }
-
-var enableACLs = brokertest.Set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -37,7 +38,7 @@ type backupTopicJSON struct {
 	Size       int64  `json:"size_bytes"`
 }
 
-func backupList(c *connection) *cobra.Command {
+func backupList(c *command.Connection) *cobra.Command {
 	var at time.Time
 	cmd := &cobra.Command{
 		Use:   "list URL",
@@ -57,15 +58,15 @@ markers, and aborted or compacted records. SIZE is what a restore downloads for 
 			if err != nil {
 				return err
 			}
-			s := &session{connection: c, cmd: cmd, out: cmd.OutOrStdout()}
+			s := c.Offline(cmd)
 			if at.IsZero() && len(backup.Times()) > 0 {
-				return s.printBackupTimes(backup)
+				return printBackupTimes(s, backup)
 			}
 			point, err := backup.At(at) // this also explains a backup without any instants
 			if err != nil {
 				return err
 			}
-			return s.printBackupPoint(point)
+			return printBackupPoint(s, point)
 		},
 	}
 	addTimeFlag(cmd, &at, "list the topics as of `TIME`, such as 2027-01-31T14:05:00Z")
@@ -82,17 +83,17 @@ func addTimeFlag(cmd *cobra.Command, at *time.Time, usage string) {
 	})
 }
 
-func (s *session) printBackupTimes(backup *broker.Backup) error {
+func printBackupTimes(s *command.Session, backup *broker.Backup) error {
 	view := backupJSON{Cluster: backup.Cluster(), Ranges: timeRanges(backup.Times())}
-	return s.print(view, func(w io.Writer) {
+	return s.Print(view, func(w io.Writer) {
 		fmt.Fprintf(w, "backup of cluster %s\n\n", view.Cluster)
-		row(w, "FROM", "TO", "INSTANTS", "GAP BEFORE")
+		command.Row(w, "FROM", "TO", "INSTANTS", "GAP BEFORE")
 		for i, r := range view.Ranges {
 			gap := "-"
 			if i > 0 {
 				gap = r.From.Sub(view.Ranges[i-1].To).Round(time.Second).String()
 			}
-			row(w, inspect.BackupTime(r.From), inspect.BackupTime(r.To), r.Instants, gap)
+			command.Row(w, inspect.BackupTime(r.From), inspect.BackupTime(r.To), r.Instants, gap)
 		}
 	})
 }
@@ -120,17 +121,17 @@ func timeRanges(times []time.Time) (ranges []timeRangeJSON) {
 	return ranges
 }
 
-func (s *session) printBackupPoint(point broker.BackupPoint) error {
+func printBackupPoint(s *command.Session, point broker.BackupPoint) error {
 	view := backupPointJSON{Time: point.Time.UTC(), Topics: []backupTopicJSON{}}
 	for _, name := range slices.Sorted(maps.Keys(point.Topics)) {
 		t := point.Topics[name]
 		view.Topics = append(view.Topics, backupTopicJSON{Name: name, Partitions: t.Partitions, Offsets: t.Offsets, Size: t.Bytes})
 	}
-	return s.print(view, func(w io.Writer) {
+	return s.Print(view, func(w io.Writer) {
 		fmt.Fprintf(w, "topics at %s\n\n", inspect.BackupTime(view.Time))
-		row(w, "TOPIC", "PARTITIONS", "OFFSETS", "SIZE")
+		command.Row(w, "TOPIC", "PARTITIONS", "OFFSETS", "SIZE")
 		for _, t := range view.Topics {
-			row(w, t.Name, t.Partitions, t.Offsets, sizeText(&t.Size))
+			command.Row(w, t.Name, t.Partitions, t.Offsets, sizeText(&t.Size))
 		}
 	})
 }

@@ -13,10 +13,11 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-func backupCopy(c *connection) *cobra.Command {
+func backupCopy(c *command.Connection) *cobra.Command {
 	var at time.Time
 	cmd := &cobra.Command{
 		Use:   "copy URL TOPIC NEW",
@@ -32,8 +33,8 @@ Until the copy is complete, there is also an empty topic named NEW` + incomplete
 fails or is killed, that topic stays. Delete both topics, and copy again.`,
 		Example: "  leat backup copy s3://backups/shop orders orders-before --time 2027-01-31T14:05:00Z",
 		Args:    cobra.ExactArgs(3),
-		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
-			err := s.copyFromBackup(ctx, args[0], args[1], args[2], at)
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
+			err := copyFromBackup(ctx, s, args[0], args[1], args[2], at)
 			if err != nil && ctx.Err() != nil { // hide the cause, or the interruption would pass for a success
 				return errors.New("interrupted: " + err.Error())
 			}
@@ -54,7 +55,7 @@ const (
 
 // topicCopy copies a topic from a backup.
 type topicCopy struct {
-	*session
+	*command.Session
 	name, mark string
 	from       broker.BackupTopic
 	settings   copySettings
@@ -77,7 +78,7 @@ type copiedPartition struct {
 	oldest  int64 // the lowest timestamp, if there are records
 }
 
-func (s *session) copyFromBackup(ctx context.Context, url, topic, name string, at time.Time) error {
+func copyFromBackup(ctx context.Context, s *command.Session, url, topic, name string, at time.Time) error {
 	backup, err := broker.OpenBackup(ctx, url)
 	if err != nil {
 		return err
@@ -86,21 +87,21 @@ func (s *session) copyFromBackup(ctx context.Context, url, topic, name string, a
 	if err != nil {
 		return err
 	}
-	return s.copyTopic(ctx, point, topic, name)
+	return copyTopic(ctx, s, point, topic, name)
 }
 
-func (s *session) copyTopic(ctx context.Context, point broker.BackupPoint, topic, name string) error {
+func copyTopic(ctx context.Context, s *command.Session, point broker.BackupPoint, topic, name string) error {
 	instant := inspect.BackupTime(point.Time)
 	from, exists := point.Topics[topic]
 	if !exists {
 		return fmt.Errorf("the backup has no topic %q at %s: choose another --time; `leat backup list URL --time TIME` shows the topics", topic, instant)
 	}
-	c := &topicCopy{session: s, name: name, mark: name + incompleteSuffix, from: from, partitions: make([]copiedPartition, from.Partitions),
+	c := &topicCopy{Session: s, name: name, mark: name + incompleteSuffix, from: from, partitions: make([]copiedPartition, from.Partitions),
 		settings: copySettings{own: from.Settings, defaults: point.TopicDefaults}}
 	if err := c.checkUnused(ctx); err != nil {
 		return err
 	}
-	fmt.Fprintf(s.cmd.ErrOrStderr(), "verifying %s of topic %s at %s\n", sizeText(&from.Bytes), topic, instant)
+	fmt.Fprintf(s.Cmd.ErrOrStderr(), "verifying %s of topic %s at %s\n", sizeText(&from.Bytes), topic, instant)
 	switch err := c.run(ctx); {
 	case err != nil && c.marked:
 		return fmt.Errorf("%w; topic %s is incomplete: %s", err, name, c.startOver())
@@ -110,7 +111,7 @@ func (s *session) copyTopic(ctx context.Context, point broker.BackupPoint, topic
 	if err := c.DeleteTopics(ctx, c.mark); err != nil {
 		return fmt.Errorf("%w; topic %s is complete, so run `leat topic delete %s`", err, name, c.mark)
 	}
-	return s.report(map[string]any{"topic": name, "records": c.records, "time": point.Time.UTC()},
+	return s.Report(map[string]any{"topic": name, "records": c.records, "time": point.Time.UTC()},
 		"copied %s of topic %s at %s to topic %s", english.Plural(int(c.records), "record", ""), topic, instant, name)
 }
 
@@ -204,7 +205,7 @@ func (c *topicCopy) append(r broker.BackupRecord) error {
 	c.records++
 	if time.Since(c.reported) >= copyProgressInterval {
 		c.reported = time.Now()
-		fmt.Fprintf(c.cmd.ErrOrStderr(), "copied %d of at most %d records\n", c.records, c.from.Offsets)
+		fmt.Fprintf(c.Cmd.ErrOrStderr(), "copied %d of at most %d records\n", c.records, c.from.Offsets)
 	}
 	return c.to.Append(r.Partition, r.Timestamp, r.Key, r.Value, r.Headers)
 }
@@ -238,12 +239,12 @@ func (c *topicCopy) finish(ctx context.Context) error {
 		return err
 	}
 	for _, name := range exceeded {
-		c.warn("topic %s has %s=-1, because the original value could delete copied records at once. To apply it anyway, run `leat topic alter %[1]s --config %[2]s=%s`",
+		c.Warn("topic %s has %s=-1, because the original value could delete copied records at once. To apply it anyway, run `leat topic alter %[1]s --config %[2]s=%s`",
 			c.name, name, c.settings.original(name))
 	}
 	for i, p := range c.partitions {
 		if c.to.NextOffset(int32(i)) > p.records {
-			c.warn("another producer wrote to topic %s during the copy, so its records are mixed with the copied ones", c.name)
+			c.Warn("another producer wrote to topic %s during the copy, so its records are mixed with the copied ones", c.name)
 			break
 		}
 	}

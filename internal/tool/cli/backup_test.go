@@ -13,15 +13,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/tool/command"
+	streamcli "github.com/leatlog/leat/stream/cli"
 )
 
 func TestTheOldBackupCommandNamesItsReplacement(t *testing.T) {
-	runLocally(t, brokerCommand(), "start every node with --backup", "backup", "--data-dir", t.TempDir(), "backup.tar")
+	clitest.RunLocally(t, brokerCommand(streamcli.Apps{}), "start every node with --backup", "backup", "--data-dir", t.TempDir(), "backup.tar")
 }
 
 func TestTimeRanges(t *testing.T) {
@@ -56,43 +61,43 @@ func newBackedUpBroker(t *testing.T, options ...brokertest.Option) *backedUpBrok
 	dir := t.TempDir()
 	// Naming the node keeps it a single broker, whose shutdown completes the backup.
 	b := brokertest.Start(t, append(options, brokertest.InMemoryDisk(), brokertest.Set("node.id", "1"), brokertest.Set("backup.url", dir))...)
-	return &backedUpBroker{leat: &leat{t: t, addr: b.Addr()}, broker: b, dir: dir}
+	return &backedUpBroker{leat: leatAt(t, b.Addr()), broker: b, dir: dir}
 }
 
 func (l *leat) must(err error) {
-	l.t.Helper()
+	l.T.Helper()
 	if err != nil {
-		l.t.Fatal(err)
+		l.T.Fatal(err)
 	}
 }
 
 // do runs a command whose arguments contain no spaces.
 func (l *leat) do(format string, args ...any) string {
-	l.t.Helper()
-	return l.run("", strings.Fields(fmt.Sprintf(format, args...))...)
+	l.T.Helper()
+	return l.Run("", strings.Fields(fmt.Sprintf(format, args...))...)
 }
 
 func (l *leat) refuses(want, format string, args ...any) {
-	l.t.Helper()
-	if out, err := l.try(l.t.Context(), "", strings.Fields(fmt.Sprintf(format, args...))...); err == nil || !strings.Contains(err.Error(), want) {
-		l.t.Fatalf("got %v, want %q in it; output %q", err, want, out)
+	l.T.Helper()
+	if out, err := l.Try(l.T.Context(), "", strings.Fields(fmt.Sprintf(format, args...))...); err == nil || !strings.Contains(err.Error(), want) {
+		l.T.Fatalf("got %v, want %q in it; output %q", err, want, out)
 	}
 }
 
 func (l *leat) write(topic string, partition int32, records ...record.Record) {
-	l.t.Helper()
-	c, err := client.New(client.Config{Bootstrap: []string{l.addr}})
+	l.T.Helper()
+	c, err := client.New(client.Config{Bootstrap: []string{l.Addr}})
 	l.must(err)
 	defer c.Close()
-	p, err := c.NewProducer(l.t.Context(), client.ProducerConfig{})
+	p, err := c.NewProducer(l.T.Context(), client.ProducerConfig{})
 	l.must(err)
 	defer p.Close()
-	to, err := p.Topic(l.t.Context(), topic)
+	to, err := p.Topic(l.T.Context(), topic)
 	l.must(err)
 	for _, r := range records {
 		l.must(to.Append(partition, r.Timestamp, r.Key, r.Value, r.Headers))
 	}
-	l.must(p.Flush(l.t.Context()))
+	l.must(p.Flush(l.T.Context()))
 }
 
 // content returns the committed records of a topic's first two partitions, without their offsets.
@@ -159,7 +164,7 @@ func TestACopyHasTheOriginalsRecordsAndSettings(t *testing.T) {
 	from.broker.Stop()
 	before := filesOf(t, from.dir)
 
-	to := &leat{t: t, addr: brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}
+	to := leatAt(t, brokertest.Start(t, brokertest.InMemoryDisk()).Addr())
 	for name := range topics {
 		if out := to.do("backup copy %s %s copy-of-%[2]s", from.dir, name); strings.Contains(out, "warning") {
 			t.Errorf("%s: %s", name, out)
@@ -240,12 +245,15 @@ func TestAnIncompleteCopyIsMarked(t *testing.T) {
 		return context.DeadlineExceeded
 	}
 	point.Topics["orders"] = orders
-	cmd := backupCopy(&connection{})
-	cmd.SetContext(t.Context())
-	cmd.SetErr(t.Output())
-	err = (&connection{bootstrap: []string{b.addr}, timeout: await.Timeout}).run(cmd, func(ctx context.Context, s *session) error {
-		return s.copyTopic(ctx, point, "orders", "copy")
+	var c command.Connection
+	cmd := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
+	cmd.RunE = c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
+		return copyTopic(ctx, s, point, "orders", "copy")
 	})
+	c.AddFlags(cmd)
+	cmd.SetArgs([]string{"--bootstrap", b.Addr, "--timeout", await.Timeout.String()})
+	cmd.SetErr(t.Output())
+	err = cmd.ExecuteContext(t.Context())
 	const remedy = "topic delete copy copy-incomplete-copy"
 	if err == nil || !strings.Contains(err.Error(), remedy) {
 		t.Fatalf("the copy returns %v", err)
@@ -258,7 +266,7 @@ func TestAnIncompleteCopyIsMarked(t *testing.T) {
 	// Damage is found before anything is created.
 	b.broker.Stop()
 	b.must(os.RemoveAll(filepath.Join(b.dir, "packs")))
-	to := &leat{t: t, addr: brokertest.Start(t, brokertest.InMemoryDisk()).Addr()}
+	to := leatAt(t, brokertest.Start(t, brokertest.InMemoryDisk()).Addr())
 	to.refuses("is missing; nothing was copied", "backup copy %s orders copy", b.dir)
 	if out := to.do("topic list"); strings.Contains(out, "copy") {
 		t.Errorf("the failed copy has left topics:\n%s", out)

@@ -12,12 +12,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/broker"
-	"github.com/leatlog/leat/internal/kafka/properties"
-	"github.com/leatlog/leat/internal/tool/console"
+	"github.com/leatlog/leat/internal/tool/command"
 )
 
 // shutdownTimeout bounds a clean shutdown.
@@ -52,7 +50,7 @@ var settingFlags = []struct {
 	{name: "admin", setting: "admin.listener", value: "127.0.0.1:9644"},
 }
 
-func brokerCommand() *cobra.Command {
+func brokerCommand(apps Apps) *cobra.Command {
 	var f flags
 	c := &cobra.Command{
 		Use:   "broker",
@@ -75,7 +73,7 @@ empty data directories and the same --restore. See docs/operations/backup.md.`,
 			if err != nil {
 				return err
 			}
-			logger, err := newLogger(c.ErrOrStderr(), f.logLevel)
+			logger, err := command.NewLogger(c.ErrOrStderr(), f.logLevel)
 			if err != nil {
 				return err
 			}
@@ -83,16 +81,15 @@ empty data directories and the same --restore. See docs/operations/backup.md.`,
 			ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
 			if f.console && config.Admin != "" {
-				pages, err := console.New(console.Config{Visitor: console.AdminCaller, Open: f.consoleOpen, ExcludeTopics: f.consoleExclude, Logger: logger,
-					Schemas: schemaConverter(properties.RegistryFrom(os.Getenv))})
+				pages, closePages, err := apps.AdminConsole(f.consoleOpen, f.consoleExclude, logger)
 				if err != nil {
 					return err
 				}
 				if f.consoleOpen {
 					logger.Warn().Str("admin", config.Admin).Msg("--console-open: unless this port requires a login, anyone who can reach it can read and change the cluster")
 				}
-				defer pages.Close()
-				context.AfterFunc(ctx, pages.Close) // end the console's open streams, which would delay the shutdown
+				defer closePages()
+				context.AfterFunc(ctx, closePages) // end the console's open streams, which would delay the shutdown
 				config.AdminHandler = pages
 			}
 			return run(ctx, c.OutOrStdout(), config)
@@ -175,15 +172,6 @@ func applyFlags(config *broker.Config, c *cobra.Command, given bool) error {
 	return nil
 }
 
-func newLogger(w io.Writer, level string) (zerolog.Logger, error) {
-	l, err := zerolog.ParseLevel(level)
-	if err != nil || level == "" {
-		return zerolog.Nop(), fmt.Errorf("invalid --log-level %.40q: use debug, info, warn or error", level)
-	}
-	out := zerolog.ConsoleWriter{Out: w, TimeFormat: time.RFC3339, NoColor: true}
-	return zerolog.New(out).Level(l).With().Timestamp().Logger(), nil
-}
-
 // run runs a broker until ctx is done or the broker stops on its own.
 func run(ctx context.Context, out io.Writer, config broker.Config) error {
 	b, err := broker.Start(ctx, config)
@@ -214,4 +202,9 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 		return fmt.Errorf("the broker stopped: %w", failed)
 	}
 	return err
+}
+
+// consoleURL returns the URL of a broker's console, for use in a browser on the same machine.
+func consoleURL(b *broker.Broker) string {
+	return strings.NewReplacer("//0.0.0.0:", "//localhost:", "//[::]:", "//localhost:").Replace(b.AdminURL())
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/testenv/clitest"
+	streamcli "github.com/leatlog/leat/stream/cli"
 )
 
 func TestBrokerReady(t *testing.T) {
@@ -17,13 +19,13 @@ func TestBrokerReady(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	runLocally(t, brokerCommand(), "", "ready", "--admin", b.AdminAddr())
-	runLocally(t, brokerCommand(), "no broker answers", "ready", "--admin", "127.0.0.1:1")
+	clitest.RunLocally(t, brokerCommand(streamcli.Apps{}), "", "ready", "--admin", b.AdminAddr())
+	clitest.RunLocally(t, brokerCommand(streamcli.Apps{}), "no broker answers", "ready", "--admin", "127.0.0.1:1")
 	starting := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "it has no quorum", http.StatusServiceUnavailable)
 	}))
 	defer starting.Close()
-	runLocally(t, brokerCommand(), "not ready: it has no quorum", "ready", "--admin", starting.Listener.Addr().String())
+	clitest.RunLocally(t, brokerCommand(streamcli.Apps{}), "not ready: it has no quorum", "ready", "--admin", starting.Listener.Addr().String())
 }
 
 func TestCreateGossipKeyIfMissing(t *testing.T) {
@@ -31,7 +33,7 @@ func TestCreateGossipKeyIfMissing(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "key")
 	var keys [2][]byte
 	for i := range keys {
-		runLocally(t, gossipKeyCommand(), "", "create", "--if-missing", file)
+		clitest.RunLocally(t, gossipKeyCommand(), "", "create", "--if-missing", file)
 		keys[i], _ = os.ReadFile(file)
 	}
 	if len(keys[0]) == 0 || string(keys[0]) != string(keys[1]) {

@@ -12,12 +12,13 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/testenv/await"
+	streamcli "github.com/leatlog/leat/stream/cli"
 )
 
 func resolve(t *testing.T, args ...string) (broker.Config, error) {
 	t.Helper()
 	var f flags
-	c := brokerCommand()
+	c := brokerCommand(streamcli.Apps{})
 	c.ResetFlags()
 	f.register(c)
 	if err := c.ParseFlags(args); err != nil {
@@ -70,7 +71,7 @@ func (o *output) Write(p []byte) (int, error) {
 func TestRunUntilStopped(t *testing.T) {
 	ctx, stop := context.WithCancel(context.Background())
 	out := &output{line: make(chan string, 10)}
-	c := brokerCommand()
+	c := brokerCommand(streamcli.Apps{})
 	c.SetOut(out)
 	c.SetErr(&bytes.Buffer{})
 	c.SetArgs([]string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--admin", "", "--log-level", "error"})

@@ -9,10 +9,12 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-func clusterBrokers(c *connection) *cobra.Command {
+func clusterBrokers(c *command.Connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "brokers",
 		Short: "List the brokers, with their address, rack, state, partitions and disk",
@@ -29,7 +31,7 @@ doesn't report are left blank.
 After the table, the command prints the state of the backup, if there is one. It also prints any cluster
 problems, and how to fix them. Both go to standard error.`,
 		Args: cobra.NoArgs,
-		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
 			topics, err := s.Topics(ctx)
 			if err != nil {
 				return err
@@ -38,15 +40,15 @@ problems, and how to fix them. Both go to standard error.`,
 			if err != nil {
 				return err
 			}
-			if !s.json {
-				defer s.printProblems(cluster.Problems()...)
-				defer s.printBackup(cluster.Backup())
+			if !s.JSON {
+				defer printProblems(s, cluster.Problems()...)
+				defer printBackup(s, cluster.Backup())
 			}
-			return s.print(cluster.Brokers, func(w io.Writer) {
-				row(w, "BROKER", "ADDRESS", "RACK", "STATE", "PARTITIONS", "LEADS", "DATA", "FREE", "DISK")
+			return s.Print(cluster.Brokers, func(w io.Writer) {
+				command.Row(w, "BROKER", "ADDRESS", "RACK", "STATE", "PARTITIONS", "LEADS", "DATA", "FREE", "DISK")
 				for _, v := range cluster.Brokers {
 					data, free, disk := v.Sizes()
-					row(w, v.ID, v.Address, v.Rack, v.State, v.Partitions, v.Leads, sizeText(data), sizeText(free), sizeText(disk))
+					command.Row(w, v.ID, v.Address, v.Rack, v.State, v.Partitions, v.Leads, sizeText(data), sizeText(free), sizeText(disk))
 				}
 			})
 		}),
@@ -54,7 +56,7 @@ problems, and how to fix them. Both go to standard error.`,
 }
 
 // printBackup writes a summary of the backup to standard error. b may be nil.
-func (s *session) printBackup(b *inspect.Backup) {
+func printBackup(s *command.Session, b *inspect.Backup) {
 	if b == nil {
 		return
 	}
@@ -62,7 +64,7 @@ func (s *session) printBackup(b *inspect.Backup) {
 	if age, ok := b.Age(); ok {
 		summary = fmt.Sprintf("%v old, %s, restorable from %s", age.Round(time.Second), sizeText(&b.Bytes), inspect.BackupTime(b.Oldest))
 	}
-	fmt.Fprintf(s.cmd.ErrOrStderr(), "\nbackup %s: %s\n", b.URL, summary)
+	fmt.Fprintf(s.Cmd.ErrOrStderr(), "\nbackup %s: %s\n", b.URL, summary)
 }
 
 // sizeText formats a byte count, as in "1.5 GiB". It returns "" if bytes is nil.
@@ -71,4 +73,16 @@ func sizeText(bytes *int64) string {
 		return ""
 	}
 	return humanize.IBytes(uint64(*bytes))
+}
+
+// printProblems writes problems to standard error, so that scripts can still parse standard output.
+func printProblems(s *command.Session, problems ...inspect.Problem) {
+	out := s.Cmd.ErrOrStderr()
+	for _, p := range problems {
+		fmt.Fprintf(out, "\n%s: %s\n", p.Severity, printable.String(p.Title))
+		if p.Detail != "" {
+			fmt.Fprintln(out, " ", printable.String(p.Detail))
+		}
+		fmt.Fprintln(out, " ", printable.String(p.Action))
+	}
 }

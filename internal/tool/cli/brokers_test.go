@@ -16,33 +16,33 @@ import (
 )
 
 func TestBrokersAndSizes(t *testing.T) {
-	l := &leat{t: t, addr: brokertest.Start(t, brokertest.Set("broker.rack", "cellar")).Addr()}
-	l.run("", "topic", "create", "full", "--partitions", "2")
-	l.run("", "topic", "create", "empty", "--partitions", "1")
-	l.run(strings.Repeat("x", 5000), "produce", "full", "--partition", "1")
+	l := leatAt(t, brokertest.Start(t, brokertest.Set("broker.rack", "cellar")).Addr())
+	l.Run("", "topic", "create", "full", "--partitions", "2")
+	l.Run("", "topic", "create", "empty", "--partitions", "1")
+	l.Run(strings.Repeat("x", 5000), "produce", "full", "--partition", "1")
 	var brokers []inspect.Broker
-	if err := json.Unmarshal([]byte(l.run("", "cluster", "brokers", "--json")), &brokers); err != nil {
+	if err := json.Unmarshal([]byte(l.Run("", "cluster", "brokers", "--json")), &brokers); err != nil {
 		t.Fatal(err)
 	}
-	if len(brokers) != 1 || brokers[0].Address != l.addr || brokers[0].Rack != "cellar" || brokers[0].State != "up" ||
+	if len(brokers) != 1 || brokers[0].Address != l.Addr || brokers[0].Rack != "cellar" || brokers[0].State != "up" ||
 		brokers[0].Partitions != 3 || brokers[0].Leads != 3 || len(brokers[0].Directories) != 1 || *brokers[0].Directories[0].Data < 5000 {
 		t.Errorf("%+v", brokers)
 	}
-	if out := l.run("", "cluster", "brokers"); !strings.Contains(out, "cellar") || !strings.Contains(out, "KiB") {
+	if out := l.Run("", "cluster", "brokers"); !strings.Contains(out, "cellar") || !strings.Contains(out, "KiB") {
 		t.Errorf("%s", out)
 	}
-	l.run("", "config", "set", "broker", fmt.Sprint(brokers[0].ID), "cordoned.log.dirs=*")
-	if out := l.run("", "cluster", "brokers"); !strings.Contains(out, "up, cordoned ") {
+	l.Run("", "config", "set", "broker", fmt.Sprint(brokers[0].ID), "cordoned.log.dirs=*")
+	if out := l.Run("", "cluster", "brokers"); !strings.Contains(out, "up, cordoned ") {
 		t.Errorf("it is cordoned: %s", out)
 	}
 	var topics []topicJSON
-	if err := json.Unmarshal([]byte(l.run("", "topic", "list", "--json")), &topics); err != nil {
+	if err := json.Unmarshal([]byte(l.Run("", "topic", "list", "--json")), &topics); err != nil {
 		t.Fatal(err)
 	}
 	if len(topics) != 2 || *topics[0].Size != 0 || *topics[1].Size < 5000 || *topics[1].Size > 6000 {
 		t.Errorf("%+v", topics)
 	}
-	if out := l.run("", "topic", "describe", "full"); strings.Count(out, "4.9 KiB")+strings.Count(out, "5.0 KiB") != 2 || !strings.Contains(out, "0 B") {
+	if out := l.Run("", "topic", "describe", "full"); strings.Count(out, "4.9 KiB")+strings.Count(out, "5.0 KiB") != 2 || !strings.Contains(out, "0 B") {
 		t.Errorf("want the size of the topic and of each partition: %s", out)
 	}
 }

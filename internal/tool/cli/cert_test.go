@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -9,28 +8,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
-
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/testenv/clitest"
 )
-
-// runLocally runs a command that needs no cluster. refusal is a part of the expected error, or "".
-func runLocally(t *testing.T, c *cobra.Command, refusal string, args ...string) {
-	t.Helper()
-	c.SetArgs(args)
-	c.SetOut(io.Discard)
-	c.SetErr(io.Discard)
-	if err := c.ExecuteContext(t.Context()); (err != nil) != (refusal != "") || (err != nil && !strings.Contains(err.Error(), refusal)) {
-		t.Fatalf("%v: %v, want %q", args, err, refusal)
-	}
-}
 
 func TestCertCommands(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "certs")
 	cert := func(refusal, line string) {
-		runLocally(t, certCommand(), refusal, append(strings.Fields(line), "--dir", dir)...)
+		clitest.RunLocally(t, certCommand(), refusal, append(strings.Fields(line), "--dir", dir)...)
 	}
 	cert("leat cert init", "user alice")
 	cert("", "init a.example 10.0.0.1 a.example")
@@ -66,7 +53,7 @@ func TestGossipKeyCommands(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "key")
 	step := func(refusal, name string) string {
-		runLocally(t, gossipKeyCommand(), refusal, name, file)
+		clitest.RunLocally(t, gossipKeyCommand(), refusal, name, file)
 		text, _ := os.ReadFile(file)
 		return string(text)
 	}

@@ -8,19 +8,20 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/clitest"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 func TestChangeTopics(t *testing.T) {
 	l := newLeat(t)
-	topic := name("orders")
-	l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1", "--config", "max.message.bytes=5000")
-	if out := l.run("", "topic", "alter", topic, "--config", "retention.ms=123456", "--unset", "max.message.bytes"); !strings.Contains(out, "changed topic") {
+	topic := clitest.Name("orders")
+	l.Run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1", "--config", "max.message.bytes=5000")
+	if out := l.Run("", "topic", "alter", topic, "--config", "retention.ms=123456", "--unset", "max.message.bytes"); !strings.Contains(out, "changed topic") {
 		t.Errorf("alter says %q", out)
 	}
 	settings := func(args ...string) map[string]settingJSON {
 		var list []settingJSON
-		if err := json.Unmarshal([]byte(l.run("", append(args, "--json")...)), &list); err != nil {
+		if err := json.Unmarshal([]byte(l.Run("", append(args, "--json")...)), &list); err != nil {
 			t.Fatal(err)
 		}
 		byName := make(map[string]settingJSON)
@@ -36,18 +37,18 @@ func TestChangeTopics(t *testing.T) {
 	if s := got["max.message.bytes"]; !s.Default || s.Source != "default" {
 		t.Errorf("max.message.bytes: %+v", s)
 	}
-	l.run("", "config", "set", "topic", topic, "cleanup.policy=compact", "--unset", "retention.ms")
+	l.Run("", "config", "set", "topic", topic, "cleanup.policy=compact", "--unset", "retention.ms")
 	if got := settings("config", "get", "topic", topic, "--changed"); len(got) != 1 || got["cleanup.policy"].Value != "compact" {
 		t.Errorf("changed: %v", got)
 	}
-	if out := l.run("", "config", "get", "topic", topic, "cleanup.policy"); !strings.Contains(out, "compact") || strings.Count(out, "\n") != 2 {
+	if out := l.Run("", "config", "get", "topic", topic, "cleanup.policy"); !strings.Contains(out, "compact") || strings.Count(out, "\n") != 2 {
 		t.Errorf("get: %q", out)
 	}
-	if out := l.run("", "topic", "add-partitions", topic, "--total", "3"); out != "topic "+topic+" has 3 partitions\n" {
+	if out := l.Run("", "topic", "add-partitions", topic, "--total", "3"); out != "topic "+topic+" has 3 partitions\n" {
 		t.Errorf("add-partitions says %q", out)
 	}
 	var view topicJSON
-	if err := json.Unmarshal([]byte(l.run("", "topic", "describe", topic, "--json")), &view); err != nil || len(view.Partitions) != 3 {
+	if err := json.Unmarshal([]byte(l.Run("", "topic", "describe", topic, "--json")), &view); err != nil || len(view.Partitions) != 3 {
 		t.Errorf("describe: %+v, %v", view, err)
 	}
 	for _, c := range []struct {
@@ -64,7 +65,7 @@ func TestChangeTopics(t *testing.T) {
 		{"--total 0", []string{"topic", "add-partitions", topic}},
 		{"INVALID_PARTITIONS", []string{"topic", "add-partitions", topic, "--total", "2"}},
 	} {
-		if out, err := l.try(t.Context(), "", c.args...); err == nil || !strings.Contains(err.Error(), c.want) {
+		if out, err := l.Try(t.Context(), "", c.args...); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("leat %s: %v, want %q in it; output %q", strings.Join(c.args, " "), err, c.want, out)
 		}
 	}
@@ -72,7 +73,7 @@ func TestChangeTopics(t *testing.T) {
 
 func TestBrokerConfig(t *testing.T) {
 	l := newLeat(t)
-	out := l.run("", "config", "get", "broker", "1")
+	out := l.Run("", "config", "get", "broker", "1")
 	if !strings.Contains(out, "num.partitions") || !strings.Contains(out, "FROM") {
 		t.Errorf("broker: %s", out)
 	}
@@ -80,13 +81,13 @@ func TestBrokerConfig(t *testing.T) {
 
 func TestMoveGroups(t *testing.T) {
 	l := newLeat(t)
-	topic, group := name("in"), name("group")
-	l.run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
-	l.run("a\nb\nc\n", "produce", topic, "--partition", "0")
+	topic, group := clitest.Name("in"), clitest.Name("group")
+	l.Run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
+	l.Run("a\nb\nc\n", "produce", topic, "--partition", "0")
 	moves := func(args ...string) []inspect.Move {
 		t.Helper()
 		var list []inspect.Move
-		out := l.run("", append([]string{"group", "reset-offsets", group, "--json"}, args...)...)
+		out := l.Run("", append([]string{"group", "reset-offsets", group, "--json"}, args...)...)
 		if err := json.Unmarshal([]byte(out), &list); err != nil {
 			t.Fatal(err)
 		}
@@ -96,7 +97,7 @@ func TestMoveGroups(t *testing.T) {
 	if list := moves("--topic", topic, "--to", "end", "--dry-run"); len(list) != 2 || list[0] != (inspect.Move{Topic: topic, Partition: 0, From: -1, To: 3}) || list[1] != (inspect.Move{Topic: topic, Partition: 1, From: -1, To: 0}) {
 		t.Errorf("end: %v", list)
 	}
-	if _, err := l.try(t.Context(), "", "group", "reset-offsets", group, "--to", "start"); err == nil || !strings.Contains(err.Error(), "--topic") {
+	if _, err := l.Try(t.Context(), "", "group", "reset-offsets", group, "--to", "start"); err == nil || !strings.Contains(err.Error(), "--topic") {
 		t.Errorf("a dry run has left offsets: %v", err)
 	}
 	moves("--topic", topic+":0", "--to", "2")
@@ -115,7 +116,7 @@ func TestMoveGroups(t *testing.T) {
 	if _, to := first(moves("--to", "2999-01-01")); to != 3 {
 		t.Errorf("in the future: %d", to)
 	}
-	if out := l.run("", "group", "reset-offsets", group, "--to", "start"); !strings.Contains(out, "FROM") {
+	if out := l.Run("", "group", "reset-offsets", group, "--to", "start"); !strings.Contains(out, "FROM") {
 		t.Errorf("says %q", out)
 	}
 	for _, wrong := range []string{"", "yesterday", "-1h", "2026-13-01"} {
@@ -123,13 +124,13 @@ func TestMoveGroups(t *testing.T) {
 			t.Errorf("accepted --to %q", wrong)
 		}
 	}
-	if _, err := l.try(t.Context(), "", "group", "reset-offsets", group, "--topic", topic+":7", "--to", "start"); err == nil || !strings.Contains(err.Error(), "0 to 1") {
+	if _, err := l.Try(t.Context(), "", "group", "reset-offsets", group, "--topic", topic+":7", "--to", "start"); err == nil || !strings.Contains(err.Error(), "0 to 1") {
 		t.Errorf("partition 7: %v", err)
 	}
-	if out := l.run("", "group", "delete", group); out != "deleted group "+group+"\n" {
+	if out := l.Run("", "group", "delete", group); out != "deleted group "+group+"\n" {
 		t.Errorf("delete says %q", out)
 	}
-	if _, err := l.try(t.Context(), "", "group", "delete", group); err == nil || !strings.Contains(err.Error(), "`leat group list`") {
+	if _, err := l.Try(t.Context(), "", "group", "delete", group); err == nil || !strings.Contains(err.Error(), "`leat group list`") {
 		t.Errorf("a second delete: %v", err)
 	}
 }
@@ -137,11 +138,11 @@ func TestMoveGroups(t *testing.T) {
 // TestMoveLiveGroup checks that only members change the offsets of their group.
 func TestMoveLiveGroup(t *testing.T) {
 	l := newLeat(t)
-	topic, group := name("in"), name("group")
-	l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	topic, group := clitest.Name("in"), clitest.Name("group")
+	l.Run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
 	l.join(topic, group)
 	for _, args := range [][]string{{"group", "reset-offsets", group, "--topic", topic, "--to", "start"}, {"group", "delete", group}} {
-		if _, err := l.try(t.Context(), "", args...); !errors.Is(err, client.ErrGroupNotEmpty) {
+		if _, err := l.Try(t.Context(), "", args...); !errors.Is(err, client.ErrGroupNotEmpty) {
 			t.Errorf("leat %s: %v", strings.Join(args, " "), err)
 		}
 	}

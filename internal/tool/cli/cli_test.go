@@ -1,110 +1,35 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-// leat runs commands against a cluster.
-type leat struct {
-	t    *testing.T
-	addr string
-}
-
-func newLeat(t *testing.T) *leat {
-	t.Helper()
-	l := &leat{t: t, addr: os.Getenv("LEAT_TEST_KAFKA")}
-	if l.addr == "" {
-		l.addr = brokertest.Start(t, brokertest.InMemoryDisk()).Addr()
-	}
-	return l
-}
-
-// try runs one command line and returns its output.
-func (l *leat) try(ctx context.Context, stdin string, args ...string) (string, error) {
-	return l.tryReading(ctx, strings.NewReader(stdin), args...)
-}
-
-func (l *leat) tryReading(ctx context.Context, stdin io.Reader, args ...string) (string, error) {
-	root := &cobra.Command{Use: "leat", SilenceErrors: true, SilenceUsage: true}
-	root.AddCommand(Commands()...)
-	var out bytes.Buffer
-	root.SetOut(&out)
-	root.SetErr(&out)
-	root.SetIn(stdin)
-	root.SetArgs(append(args, "--bootstrap", l.addr))
-	err := root.ExecuteContext(ctx)
-	return out.String(), err
-}
-
-func (l *leat) run(stdin string, args ...string) string {
-	l.t.Helper()
-	out, err := l.try(l.t.Context(), stdin, args...)
-	if err != nil {
-		l.t.Fatalf("leat %s: %v", strings.Join(args, " "), err)
-	}
-	return out
-}
-
 // join adds a member that has partition 0 of a topic until the test ends.
 func (l *leat) join(topic, group string) *client.Group {
-	l.t.Helper()
-	return l.joinWith(topic, group, "test", 0)
+	l.T.Helper()
+	return l.JoinWith(topic, group, "test", 0)
 }
-
-// joinWith adds a member that has some partitions of a topic until the test ends.
-func (l *leat) joinWith(topic, group, protocol string, partitions ...int32) *client.Group {
-	l.t.Helper()
-	c, err := client.New(client.Config{Bootstrap: []string{l.addr}})
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	assigned := make(chan struct{}, 10)
-	g := c.NewGroup(client.GroupConfig{
-		Group: group, Protocol: protocol, Topics: []string{topic}, UserData: func() []byte { return nil },
-		Assign: func(_ context.Context, members []client.Member) ([]client.Assignment, error) {
-			return []client.Assignment{{Member: members[0].ID, Partitions: map[string][]int32{topic: partitions}}}, nil
-		},
-		Assigned: func([]byte) (bool, error) { assigned <- struct{}{}; return false, nil },
-		Lost:     func(error) {},
-	})
-	ctx, stop := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- g.Run(ctx) }()
-	l.t.Cleanup(func() {
-		stop()
-		<-ended
-		c.Close()
-	})
-	<-assigned
-	return g
-}
-
-func name(s string) string { return fmt.Sprintf("cli-%d-%s", time.Now().UnixNano(), s) }
 
 func TestProduceAndConsume(t *testing.T) {
 	l := newLeat(t)
-	topic := name("greetings")
-	if out := l.run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1", "--config", "retention.ms=86400000"); out != "created topic "+topic+"\n" {
+	topic := clitest.Name("greetings")
+	if out := l.Run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1", "--config", "retention.ms=86400000"); out != "created topic "+topic+"\n" {
 		t.Errorf("create says %q", out)
 	}
-	l.run("alice:hello\nbob:hi\nalice:how are you\nbob:\n", "produce", topic, "--key-separator", ":", "--compression", "zstd", "--header", "from=cli", "--null-value")
-	out := l.run("", "consume", topic, "--from", "start", "--until-end", "--format", `%t %k: %s (%K %S) %h\n`)
+	l.Run("alice:hello\nbob:hi\nalice:how are you\nbob:\n", "produce", topic, "--key-separator", ":", "--compression", "zstd", "--header", "from=cli", "--null-value")
+	out := l.Run("", "consume", topic, "--from", "start", "--until-end", "--format", `%t %k: %s (%K %S) %h\n`)
 	got := strings.Split(strings.TrimSpace(out), "\n")
 	slices.Sort(got)
 	want := []string{
@@ -114,73 +39,73 @@ func TestProduceAndConsume(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	if out := l.run("", "consume", topic, "--count", "3"); strings.Count(out, "\n") != 3 {
+	if out := l.Run("", "consume", topic, "--count", "3"); strings.Count(out, "\n") != 3 {
 		t.Errorf("--count 3 gave %q", out)
 	}
-	if out := l.run(`{"value": "one"}`, "produce", topic, "--json", "--partition", "1"); !strings.Contains(out, `"records": 1`) {
+	if out := l.Run(`{"value": "one"}`, "produce", topic, "--json", "--partition", "1"); !strings.Contains(out, `"records": 1`) {
 		t.Errorf("produce says %q", out)
 	}
 	var record inspect.Record
-	out = l.run("", "consume", topic, "--partition", "1", "--from", "-1", "--until-end", "--json")
+	out = l.Run("", "consume", topic, "--partition", "1", "--from", "-1", "--until-end", "--json")
 	if err := json.Unmarshal([]byte(out), &record); err != nil || *record.Value != "one" || record.Key != nil || record.Partition != 1 {
 		t.Errorf("json %q, %v", out, err)
 	}
-	if out := l.run("", "consume", topic, "--from", "end", "--until-end"); out != "" {
+	if out := l.Run("", "consume", topic, "--from", "end", "--until-end"); out != "" {
 		t.Errorf("from the end came %q", out)
 	}
 	ctx, stop := context.WithTimeout(t.Context(), 300*time.Millisecond) // like Ctrl-C
 	defer stop()
-	if _, err := l.try(ctx, "", "consume", topic, "--from", "end"); err != nil {
+	if _, err := l.Try(ctx, "", "consume", topic, "--from", "end"); err != nil {
 		t.Errorf("an interrupted consume says %v", err)
 	}
 }
 
 func TestTopicCommands(t *testing.T) {
 	l := newLeat(t)
-	topic := name("orders")
-	l.run("", "topic", "create", topic, "--partitions", "3", "--replication-factor", "1", "--config", "cleanup.policy=compact")
+	topic := clitest.Name("orders")
+	l.Run("", "topic", "create", topic, "--partitions", "3", "--replication-factor", "1", "--config", "cleanup.policy=compact")
 	var topics []topicJSON
-	if err := json.Unmarshal([]byte(l.run("", "topic", "list", "--json")), &topics); err != nil {
+	if err := json.Unmarshal([]byte(l.Run("", "topic", "list", "--json")), &topics); err != nil {
 		t.Fatal(err)
 	}
 	if !slices.ContainsFunc(topics, func(v topicJSON) bool { return v.Name == topic && len(v.Partitions) == 3 }) {
 		t.Errorf("missing %s in %v", topic, topics)
 	}
-	if out := l.run("", "topic", "list"); !strings.Contains(out, topic+" ") {
+	if out := l.Run("", "topic", "list"); !strings.Contains(out, topic+" ") {
 		t.Errorf("list: %s", out)
 	}
-	if out := l.run("", "topic", "describe", topic); !strings.Contains(out, "cleanup.policy") || !strings.Contains(out, "PARTITION") {
+	if out := l.Run("", "topic", "describe", topic); !strings.Contains(out, "cleanup.policy") || !strings.Contains(out, "PARTITION") {
 		t.Errorf("describe: %s", out)
 	}
 	var view topicJSON
-	if err := json.Unmarshal([]byte(l.run("", "topic", "describe", topic, "--json")), &view); err != nil || len(view.Partitions) != 3 || *view.Partitions[2].End != 0 {
+	if err := json.Unmarshal([]byte(l.Run("", "topic", "describe", topic, "--json")), &view); err != nil || len(view.Partitions) != 3 || *view.Partitions[2].End != 0 {
 		t.Errorf("describe --json: %+v, %v", view, err)
 	}
-	if out := l.run("", "topic", "delete", topic); out != "deleted topic "+topic+"\n" {
+	if out := l.Run("", "topic", "delete", topic); out != "deleted topic "+topic+"\n" {
 		t.Errorf("delete says %q", out)
 	}
 }
 
 func TestGroupCommands(t *testing.T) {
 	l := newLeat(t)
-	topic, group := name("in"), name("group")
-	l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
-	l.run("a\nb\nc\n", "produce", topic)
+	topic, group := clitest.Name("in"), clitest.Name("group")
+	l.Run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	l.Run("a\nb\nc\n", "produce", topic)
 	g := l.join(topic, group)
 	if err := g.Commit(t.Context(), map[client.Partition]client.Offset{{Topic: topic}: {Offset: 1, LeaderEpoch: -1}}); err != nil {
 		t.Fatal(err)
 	}
-	if out := l.run("", "group", "list"); !strings.Contains(out, group) {
+	if out := l.Run("", "group", "list"); !strings.Contains(out, group) {
 		t.Errorf("list: %s", out)
 	}
 	var view inspect.Group
-	if err := json.Unmarshal([]byte(l.run("", "group", "describe", group, "--json")), &view); err != nil {
+	if err := json.Unmarshal([]byte(l.Run("", "group", "describe", group, "--json")), &view); err != nil {
 		t.Fatal(err)
 	}
 	if len(view.Members) != 1 || len(view.Offsets) != 1 || *view.Offsets[0].Lag != 2 || view.Offsets[0].Member != view.Members[0].ID {
 		t.Errorf("describe: %+v", view)
 	}
-	if out := l.run("", "group", "describe", group); !strings.Contains(out, "LAG") || !strings.Contains(out, topic) {
+	if out := l.Run("", "group", "describe", group); !strings.Contains(out, "LAG") || !strings.Contains(out, topic) {
 		t.Errorf("describe: %s", out)
 	}
 }
@@ -189,27 +114,29 @@ func TestGroupCommands(t *testing.T) {
 // committed.
 func TestGroupDescribeShowsAllAssignedPartitions(t *testing.T) {
 	l := newLeat(t)
-	topic := name("in")
-	l.run("", "topic", "create", topic, "--partitions", "4", "--replication-factor", "1")
+	topic := clitest.Name("in")
+	l.Run("", "topic", "create", topic, "--partitions", "4", "--replication-factor", "1")
 	for _, p := range []string{"0", "1", "3"} {
-		l.run("a\nb\nc\n", "produce", topic, "--partition", p)
+		l.Run("a\nb\nc\n", "produce", topic, "--partition", p)
 	}
 	for _, c := range []struct{ protocol, want string }{
 		{"range", "0 1 3 2, 1 - 3 -, 2 - 0 0"}, // the consumers decide where they begin
 		{"leat-sticky-x", "0 1 3 2, 1 - 3 3, 2 - 0 0"},
 	} {
-		group := name(c.protocol)
-		g := l.joinWith(topic, group, c.protocol, 0, 1, 2)
+		group := clitest.Name(c.protocol)
+		g := l.JoinWith(topic, group, c.protocol, 0, 1, 2)
 		if err := g.Commit(t.Context(), map[client.Partition]client.Offset{{Topic: topic}: {Offset: 1, LeaderEpoch: -1}}); err != nil {
 			t.Fatal(err)
 		}
 		var view inspect.Group
-		if err := json.Unmarshal([]byte(l.run("", "group", "describe", group, "--json")), &view); err != nil {
+		if err := json.Unmarshal([]byte(l.Run("", "group", "describe", group, "--json")), &view); err != nil {
 			t.Fatal(err)
 		}
 		var rows []string
 		for _, o := range view.Offsets {
-			rows = append(rows, fmt.Sprintf("%d %s %s %s", o.Partition, orDash(o.Committed), orDash(o.End), orDash(o.Lag)))
+			var row strings.Builder
+			command.Row(&row, o.Partition, o.Committed, o.End, o.Lag)
+			rows = append(rows, strings.Join(strings.Fields(row.String()), " "))
 			if o.Member != view.Members[0].ID {
 				t.Errorf("%s: partition %d is of member %q, want %q", c.protocol, o.Partition, o.Member, view.Members[0].ID)
 			}
@@ -217,14 +144,14 @@ func TestGroupDescribeShowsAllAssignedPartitions(t *testing.T) {
 		if got := strings.Join(rows, ", "); got != c.want {
 			t.Errorf("%s: partitions with committed offset, end and lag are %s, want %s", c.protocol, got, c.want)
 		}
-		if out := l.run("", "group", "describe", group); strings.Count(out, topic+" ") != 3 {
+		if out := l.Run("", "group", "describe", group); strings.Count(out, topic+" ") != 3 {
 			t.Errorf("%s: want a line for each of 3 partitions: %s", c.protocol, out)
 		}
 	}
 }
 
 func TestMistakesAreExplained(t *testing.T) {
-	l := &leat{t: t, addr: brokertest.Start(t, brokertest.Set("auto.create.topics.enable", "false")).Addr()}
+	l := leatAt(t, brokertest.Start(t, brokertest.Set("auto.create.topics.enable", "false")).Addr())
 	for _, c := range []struct {
 		want string
 		args []string
@@ -239,12 +166,12 @@ func TestMistakesAreExplained(t *testing.T) {
 		{"use none, gzip", []string{"produce", "t", "--compression", "rar"}},
 		{"or 0 for no limit", []string{"consume", "t", "--count", "-3"}},
 	} {
-		if out, err := l.try(t.Context(), "", c.args...); err == nil || !strings.Contains(err.Error(), c.want) {
+		if out, err := l.Try(t.Context(), "", c.args...); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("leat %s: %v, want %q in it; output %q", strings.Join(c.args, " "), err, c.want, out)
 		}
 	}
-	nobody := &leat{t: t, addr: "127.0.0.1:1"}
-	if _, err := nobody.try(t.Context(), "", "topic", "list", "--timeout", "300ms"); err == nil || !strings.Contains(err.Error(), "leat broker") {
+	nobody := leatAt(t, "127.0.0.1:1")
+	if _, err := nobody.Try(t.Context(), "", "topic", "list", "--timeout", "300ms"); err == nil || !strings.Contains(err.Error(), "leat broker") {
 		t.Errorf("no broker: %v", err)
 	}
 }
@@ -253,12 +180,12 @@ func TestMistakesAreExplained(t *testing.T) {
 func TestProduceCreatesTheTopic(t *testing.T) {
 	l := newLeat(t)
 	const topic = "made-by-produce"
-	l.run("one\ntwo\n", "produce", topic)
-	if out := l.run("", "consume", topic, "--until-end"); !strings.Contains(out, "one") || !strings.Contains(out, "two") {
+	l.Run("one\ntwo\n", "produce", topic)
+	if out := l.Run("", "consume", topic, "--until-end"); !strings.Contains(out, "one") || !strings.Contains(out, "two") {
 		t.Errorf("%q", out)
 	}
-	l.run("", "topic", "delete", topic)
-	if _, err := l.try(t.Context(), "", "produce", "no/name"); err == nil || !strings.Contains(err.Error(), "INVALID_TOPIC") {
+	l.Run("", "topic", "delete", topic)
+	if _, err := l.Try(t.Context(), "", "produce", "no/name"); err == nil || !strings.Contains(err.Error(), "INVALID_TOPIC") {
 		t.Errorf("%v", err)
 	}
 }

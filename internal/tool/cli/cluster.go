@@ -13,15 +13,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 func clusterCommand() *cobra.Command {
-	return group("cluster", "List brokers, move replicas, remove brokers, change the quorum and features, watch metadata",
+	return command.Group("cluster", "List brokers, move replicas, remove brokers, change the quorum and features, watch metadata",
 		clusterBrokers, clusterRebalance, clusterMoves, clusterDrain, clusterUndrain, clusterUnregister, clusterQuorum, clusterFeatures, clusterWatch)
 }
 
-func clusterRebalance(c *connection) *cobra.Command {
+func clusterRebalance(c *command.Connection) *cobra.Command {
 	var f moveFlags
 	var run bool
 	cmd := f.addTo(&cobra.Command{
@@ -33,7 +34,7 @@ also evens out the total number of replicas and bytes on each broker. Use --plan
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.plan = !run
-			return c.move(cmd, f, moveGoal{plan: (*placement).planRebalance})
+			return moveReplicas(c, cmd, f, moveGoal{plan: (*placement).planRebalance})
 		},
 	})
 	cmd.Flags().BoolVar(&run, "run", false, "move the replicas")
@@ -42,7 +43,7 @@ also evens out the total number of replicas and bytes on each broker. Use --plan
 	return cmd
 }
 
-func clusterDrain(c *connection) *cobra.Command {
+func clusterDrain(c *command.Connection) *cobra.Command {
 	var f moveFlags
 	return f.addTo(&cobra.Command{
 		Use:   "drain BROKER",
@@ -56,50 +57,50 @@ data. The command first cordons the broker (cordoned.log.dirs=*), so that no new
 			if err != nil {
 				return err
 			}
-			return c.move(cmd, f, moveGoal{
+			return moveReplicas(c, cmd, f, moveGoal{
 				plan:    func(p *placement) (movePlan, error) { return p.planDrain(id) },
-				prepare: func(ctx context.Context, s *session) error { return s.cordon(ctx, id, true) },
+				prepare: func(ctx context.Context, s *command.Session) error { return cordon(ctx, s, id, true) },
 			})
 		},
 	})
 }
 
-func clusterUndrain(c *connection) *cobra.Command {
+func clusterUndrain(c *command.Connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "undrain BROKER",
 		Short: "Allow new replicas on a drained broker again",
 		Args:  cobra.ExactArgs(1),
-		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
 			id, err := parseID(args[0])
 			if err != nil {
 				return err
 			}
-			if err := s.cordon(ctx, id, false); err != nil {
+			if err := cordon(ctx, s, id, false); err != nil {
 				return err
 			}
-			return s.report(map[string]int32{"undrained": id}, "broker %d accepts new replicas again", id)
+			return s.Report(map[string]int32{"undrained": id}, "broker %d accepts new replicas again", id)
 		}),
 	}
 }
 
-func clusterUnregister(c *connection) *cobra.Command {
+func clusterUnregister(c *command.Connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "unregister BROKER",
 		Short: "Remove a drained, stopped broker from the cluster and the quorum",
 		Args:  cobra.ExactArgs(1),
-		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
 			id, err := parseID(args[0])
 			if err != nil {
 				return err
 			}
-			p, err := s.placement(ctx)
+			p, err := readPlacement(ctx, s)
 			if err != nil {
 				return err
 			}
 			if err := p.checkDrained(id); err != nil {
 				return err
 			}
-			if err := s.removeVoteOfStopped(ctx, id); err != nil {
+			if err := removeVoteOfStopped(ctx, s, id); err != nil {
 				return err
 			}
 			request := kmsg.NewPtrUnregisterBrokerRequest()
@@ -111,7 +112,7 @@ func clusterUnregister(c *connection) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return s.report(map[string]int32{"unregistered": id}, "broker %d is unregistered", id)
+			return s.Report(map[string]int32{"unregistered": id}, "broker %d is unregistered", id)
 		}),
 	}
 }
@@ -120,7 +121,7 @@ func clusterUnregister(c *connection) *cobra.Command {
 const cordonSetting = "cordoned.log.dirs"
 
 // cordon cordons or uncordons a broker. If the broker is up, cordon waits for it to apply the change.
-func (s *session) cordon(ctx context.Context, id int32, on bool) error {
+func cordon(ctx context.Context, s *command.Session, id int32, on bool) error {
 	brokers, err := s.Brokers(ctx)
 	if err != nil {
 		return err
@@ -158,10 +159,10 @@ func (s *session) cordon(ctx context.Context, id int32, on bool) error {
 	if !slices.ContainsFunc(up, func(b client.BrokerInfo) bool { return b.ID == id }) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	for {
-		if cordoned, err := s.cordoned(ctx); err != nil || cordoned[id] == on {
+		if cordoned, err := cordonedBrokers(ctx, s); err != nil || cordoned[id] == on {
 			return err
 		}
 		select {
@@ -172,8 +173,8 @@ func (s *session) cordon(ctx context.Context, id int32, on bool) error {
 	}
 }
 
-// cordoned returns the brokers that are up and cordoned.
-func (s *session) cordoned(ctx context.Context) (map[int32]bool, error) {
+// cordonedBrokers returns the brokers that are up and cordoned.
+func cordonedBrokers(ctx context.Context, s *command.Session) (map[int32]bool, error) {
 	dirs, err := client.Admin(s.Client).DescribeAllLogDirs(ctx, nil)
 	if err != nil {
 		return nil, fmt.Errorf("ask for cordoned brokers: %w", err)

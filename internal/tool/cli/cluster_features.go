@@ -14,25 +14,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 // clusterFeatures returns `leat cluster features`, which manages feature levels (KIP-584).
-func clusterFeatures(c *connection) *cobra.Command {
+func clusterFeatures(c *command.Connection) *cobra.Command {
 	cmd := &cobra.Command{Use: "features", Short: "Show and change the cluster's feature levels, such as metadata.version"}
 	cmd.AddCommand(&cobra.Command{
 		Use:   "describe",
 		Short: "Show the level of each feature, and the levels that the brokers support",
 		Args:  cobra.NoArgs,
-		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
-			list, err := s.features(ctx)
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
+			list, err := readFeatures(ctx, s)
 			if err != nil {
 				return err
 			}
-			return s.print(list, func(w io.Writer) {
-				row(w, "FEATURE", "LEVEL", "LOWEST", "HIGHEST")
+			return s.Print(list, func(w io.Writer) {
+				command.Row(w, "FEATURE", "LEVEL", "LOWEST", "HIGHEST")
 				for _, f := range list {
-					row(w, f.Name, f.Level, f.Lowest, f.Highest)
+					command.Row(w, f.Name, f.Level, f.Lowest, f.Highest)
 				}
 			})
 		}),
@@ -42,7 +43,7 @@ func clusterFeatures(c *connection) *cobra.Command {
 		Long: `Change feature levels. Raise a level only after you have upgraded every node. Lower it before you
 downgrade to an older release.`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: c.connected(func(ctx context.Context, s *session, args []string) error { return s.setFeatures(ctx, args) }),
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error { return setFeatures(ctx, s, args) }),
 	})
 	return cmd
 }
@@ -55,8 +56,8 @@ type feature struct {
 	Highest int16  `json:"highest"`
 }
 
-// features returns the features that the most up-to-date broker reports.
-func (s *session) features(ctx context.Context) ([]feature, error) {
+// readFeatures returns the features that the most up-to-date broker reports.
+func readFeatures(ctx context.Context, s *command.Session) ([]feature, error) {
 	brokers, err := client.Admin(s.Client).ApiVersions(ctx)
 	if err != nil {
 		return nil, err
@@ -86,13 +87,13 @@ func (s *session) features(ctx context.Context) ([]feature, error) {
 	return list, nil
 }
 
-func (s *session) setFeatures(ctx context.Context, args []string) error {
-	list, err := s.features(ctx)
+func setFeatures(ctx context.Context, s *command.Session, args []string) error {
+	list, err := readFeatures(ctx, s)
 	if err != nil {
 		return err
 	}
 	request := kmsg.NewPtrUpdateFeaturesRequest()
-	request.TimeoutMillis = int32(s.timeout.Milliseconds())
+	request.TimeoutMillis = int32(s.Timeout.Milliseconds())
 	for _, arg := range args {
 		name, text, _ := strings.Cut(arg, "=")
 		level, err := strconv.ParseInt(text, 10, 16)
@@ -123,5 +124,5 @@ func (s *session) setFeatures(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.report(map[string][]string{"set": args}, "the cluster now uses %s", strings.Join(args, ", "))
+	return s.Report(map[string][]string{"set": args}, "the cluster now uses %s", strings.Join(args, ", "))
 }

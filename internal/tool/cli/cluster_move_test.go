@@ -14,7 +14,7 @@ import (
 func TestDrainAndRebalance(t *testing.T) {
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
-	(&leat{t: t, addr: c.Addrs()[0]}).run("", "topic", "create", "orders", "--partitions", "6", "--replication-factor", "2")
+	leatAt(t, c.Addrs()[0]).Run("", "topic", "create", "orders", "--partitions", "6", "--replication-factor", "2")
 	cl, err := client.New(client.Config{Bootstrap: c.Addrs()[:1]})
 	if err != nil {
 		t.Fatal(err)

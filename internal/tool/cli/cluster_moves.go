@@ -8,9 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/kafka/balance"
+	"github.com/leatlog/leat/internal/tool/command"
 )
 
-func clusterMoves(c *connection) *cobra.Command {
+func clusterMoves(c *command.Connection) *cobra.Command {
 	var (
 		cancel   bool
 		throttle byteRate
@@ -26,18 +27,18 @@ If the controller is replacing a dead broker's replicas, it will restart those m
 makes a new plan at its next check.`,
 		Args: cobra.NoArgs,
 	}
-	cmd.RunE = c.connected(func(ctx context.Context, s *session, _ []string) error {
-		p, err := s.placement(ctx)
+	cmd.RunE = c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
+		p, err := readPlacement(ctx, s)
 		if err != nil {
 			return err
 		}
 		switch {
 		case cancel:
-			return s.cancelMoves(ctx, p.inProgress())
+			return cancelMoves(ctx, s, p.inProgress())
 		case cmd.Flags().Changed("throttle"):
-			return s.throttleMoves(ctx, p.inProgress(), throttle)
+			return throttleMoves(ctx, s, p.inProgress(), throttle)
 		}
-		return s.showMoves(ctx, p)
+		return showMoves(ctx, s, p)
 	})
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the moves in progress")
 	cmd.Flags().Var(&throttle, "throttle", "change how many bytes per second each broker copies for the moves in progress; 0 for no limit")
@@ -45,21 +46,21 @@ makes a new plan at its next check.`,
 	return cmd
 }
 
-func (s *session) cancelMoves(ctx context.Context, moves []balance.Move) error {
+func cancelMoves(ctx context.Context, s *command.Session, moves []balance.Move) error {
 	for n := range moves {
 		moves[n].To = nil
 	}
-	if err := s.reassign(ctx, moves, 0); err != nil {
+	if err := reassign(ctx, s, moves, 0); err != nil {
 		return err
 	}
-	return s.report(map[string]int{"cancelled": len(moves)}, "cancelled the moves of %d partitions", len(moves))
+	return s.Report(map[string]int{"cancelled": len(moves)}, "cancelled the moves of %d partitions", len(moves))
 }
 
-func (s *session) throttleMoves(ctx context.Context, moves []balance.Move, throttle byteRate) error {
-	if err := s.reassign(ctx, moves, throttle); err != nil {
+func throttleMoves(ctx context.Context, s *command.Session, moves []balance.Move, throttle byteRate) error {
+	if err := reassign(ctx, s, moves, throttle); err != nil {
 		return err
 	}
-	return s.report(map[string]int{"throttled": len(moves)}, "changed the throttle of %d partitions", len(moves))
+	return s.Report(map[string]int{"throttled": len(moves)}, "changed the throttle of %d partitions", len(moves))
 }
 
 // moveJSON is a move in progress in JSON output.
@@ -70,16 +71,16 @@ type moveJSON struct {
 	Obstacle string `json:"obstacle,omitempty"`
 }
 
-func (s *session) showMoves(ctx context.Context, p *placement) error {
-	p.dirs = s.logDirsOf(ctx, p.inProgress())
+func showMoves(ctx context.Context, s *command.Session, p *placement) error {
+	p.dirs = logDirsOf(ctx, s, p.inProgress())
 	views := []moveJSON{}
 	for _, m := range p.inProgress() {
 		views = append(views, moveJSON{Move: m, Copied: p.copied(m), Total: m.Bytes * int64(m.Copies()), Obstacle: p.obstacle(m)})
 	}
-	return s.print(views, func(w io.Writer) {
-		row(w, "TOPIC", "PARTITION", "FROM", "TO", "COPIED", "TOTAL", "STATE")
+	return s.Print(views, func(w io.Writer) {
+		command.Row(w, "TOPIC", "PARTITION", "FROM", "TO", "COPIED", "TOTAL", "STATE")
 		for _, v := range views {
-			row(w, v.Topic, v.Partition, v.From, v.To, sizeText(&v.Copied), sizeText(&v.Total), cmp.Or(v.Obstacle, "copying"))
+			command.Row(w, v.Topic, v.Partition, v.From, v.To, sizeText(&v.Copied), sizeText(&v.Total), cmp.Or(v.Obstacle, "copying"))
 		}
 	})
 }

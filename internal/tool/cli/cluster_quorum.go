@@ -11,17 +11,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 // clusterQuorum returns `leat cluster quorum`.
-func clusterQuorum(c *connection) *cobra.Command {
+func clusterQuorum(c *command.Connection) *cobra.Command {
 	cmd := &cobra.Command{Use: "quorum", Short: "Show and change the voters in the metadata quorum"}
 	cmd.AddCommand(&cobra.Command{
 		Use:   "describe",
 		Short: "Show the voters and observers, and how far they are behind the leader",
 		Args:  cobra.NoArgs,
-		RunE:  c.connected(func(ctx context.Context, s *session, _ []string) error { return s.describeQuorum(ctx) }),
+		RunE:  c.Connected(func(ctx context.Context, s *command.Session, _ []string) error { return describeQuorum(ctx, s) }),
 	}, &cobra.Command{
 		Use:   "add NODE",
 		Short: "Promote an observer to voter",
@@ -29,11 +30,11 @@ func clusterQuorum(c *connection) *cobra.Command {
 node to catch up. You don't need this command after replacing a voter's disk: the node regains its vote
 automatically.`,
 		Args: cobra.ExactArgs(1),
-		RunE: c.changeVoter("observer", "now a voter", func(s *session, m inspect.QuorumMember) kmsg.Request {
+		RunE: changeVoter(c, "observer", "now a voter", func(s *command.Session, m inspect.QuorumMember) kmsg.Request {
 			request := kmsg.NewPtrAddRaftVoterRequest()
 			request.VoterID = m.Node
 			request.VoterDirectoryID = m.DirectoryID
-			request.TimeoutMillis = int32(s.timeout.Milliseconds())
+			request.TimeoutMillis = int32(s.Timeout.Milliseconds())
 			return request
 		}),
 	}, &cobra.Command{
@@ -42,7 +43,7 @@ automatically.`,
 		Long: `Remove a voter from the quorum. If the node is running, it becomes an observer until you add it again.
 Keep an odd number of voters, and remove a lost voter before you lose another one.`,
 		Args: cobra.ExactArgs(1),
-		RunE: c.changeVoter("voter", "no longer a voter", func(_ *session, m inspect.QuorumMember) kmsg.Request {
+		RunE: changeVoter(c, "voter", "no longer a voter", func(_ *command.Session, m inspect.QuorumMember) kmsg.Request {
 			return &kmsg.RemoveRaftVoterRequest{VoterID: m.Node, VoterDirectoryID: m.DirectoryID}
 		}),
 	}, clusterQuorumRecover())
@@ -51,8 +52,8 @@ Keep an odd number of voters, and remove a lost voter before you lose another on
 
 // changeVoter returns a cobra.Command.RunE that changes a node's quorum membership. role is the role that the node
 // must currently have. result completes the success message, "node N is ...".
-func (c *connection) changeVoter(role, result string, request func(*session, inspect.QuorumMember) kmsg.Request) func(*cobra.Command, []string) error {
-	return c.connected(func(ctx context.Context, s *session, args []string) error {
+func changeVoter(c *command.Connection, role, result string, request func(*command.Session, inspect.QuorumMember) kmsg.Request) func(*cobra.Command, []string) error {
+	return c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
 		id, err := parseID(args[0])
 		if err != nil {
 			return err
@@ -69,7 +70,7 @@ func (c *connection) changeVoter(role, result string, request func(*session, ins
 		})
 		isMember := slices.ContainsFunc(d.Members, func(m inspect.QuorumMember) bool { return m.Node == id })
 		if i < 0 && isMember && role == "observer" {
-			return s.report(map[string]any{"node": id, "done": true}, "node %d is already a voter", id)
+			return s.Report(map[string]any{"node": id, "done": true}, "node %d is already a voter", id)
 		}
 		if i < 0 {
 			return fmt.Errorf("node %d is not a member with the role %s: `leat cluster quorum describe` shows the members", id, role)
@@ -84,12 +85,12 @@ func (c *connection) changeVoter(role, result string, request func(*session, ins
 		if err != nil {
 			return err
 		}
-		return s.report(map[string]any{"node": id, "done": true}, "node %d is %s", id, result)
+		return s.Report(map[string]any{"node": id, "done": true}, "node %d is %s", id, result)
 	})
 }
 
 // removeVoteOfStopped removes a stopped broker from the voters. A running broker keeps its vote, because it will register again.
-func (s *session) removeVoteOfStopped(ctx context.Context, id int32) error {
+func removeVoteOfStopped(ctx context.Context, s *command.Session, id int32) error {
 	brokers, err := s.Brokers(ctx)
 	if err != nil {
 		return err
@@ -114,12 +115,12 @@ func (s *session) removeVoteOfStopped(ctx context.Context, id int32) error {
 		if err != nil {
 			return err
 		}
-		s.cmd.PrintErrf("node %d is no longer a voter. To let an observer take its place, run `leat cluster quorum add NODE`\n", id)
+		s.Cmd.PrintErrf("node %d is no longer a voter. To let an observer take its place, run `leat cluster quorum add NODE`\n", id)
 	}
 	return nil
 }
 
-func (s *session) describeQuorum(ctx context.Context) error {
+func describeQuorum(ctx context.Context, s *command.Session) error {
 	d, err := inspect.DescribeQuorum(ctx, s.Client)
 	if err != nil {
 		return err
@@ -133,13 +134,13 @@ func (s *session) describeQuorum(ctx context.Context) error {
 	leader := fmt.Sprint("leader ", d.Leader)
 	if !d.HasLeader() {
 		leader = "no leader"
-		defer s.printProblems(inspect.NoController)
+		defer printProblems(s, inspect.NoController)
 	}
-	return s.print(d, func(w io.Writer) {
+	return s.Print(d, func(w io.Writer) {
 		fmt.Fprintf(w, "%s, epoch %d, high watermark %d\n", leader, d.Epoch, d.HighWatermark)
-		row(w, "NODE", "ROLE", "DIRECTORY", "LOG END", "LAG", "LAST HEARD", "CAUGHT UP")
+		command.Row(w, "NODE", "ROLE", "DIRECTORY", "LOG END", "LAG", "LAST HEARD", "CAUGHT UP")
 		for _, m := range d.Members {
-			row(w, m.Node, m.Role, m.Directory, known(m.End), known(m.Lag), ago(m.SinceLastHeard), ago(m.SinceLastCaughtUp))
+			command.Row(w, m.Node, m.Role, m.Directory, command.Known(m.End), command.Known(m.Lag), ago(m.SinceLastHeard), ago(m.SinceLastCaughtUp))
 		}
 	})
 }

@@ -49,7 +49,7 @@ func runCluster(args ...string) (string, error) {
 // TestClusterCommands runs the commands on a single broker.
 func TestClusterCommands(t *testing.T) {
 	address := startBroker(t)
-	(&leat{t: t, addr: address}).run("", "topic", "create", "orders", "--partitions", "3")
+	leatAt(t, address).Run("", "topic", "create", "orders", "--partitions", "3")
 	out, err := runCluster("rebalance", "--run", "--json", "--bootstrap", address)
 	var got outcome
 	if err != nil || json.Unmarshal([]byte(out), &got) != nil || got.Moves == nil || len(got.Moves) != 0 || !got.Done {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/tool/command"
 )
 
 // watchedChange is a change in JSON output.
@@ -22,7 +23,7 @@ type watchedChange struct {
 	Change json.RawMessage `json:"change"`
 }
 
-func clusterWatch(c *connection) *cobra.Command {
+func clusterWatch(c *command.Connection) *cobra.Command {
 	from := "end"
 	limit := 0
 	cmd := &cobra.Command{
@@ -38,8 +39,8 @@ The metadata log starts at the last checkpoint, so older changes aren't availabl
 			if limit < 0 {
 				return fmt.Errorf("invalid --count %d: use a positive number, or 0 for no limit", limit)
 			}
-			return c.run(cmd, func(ctx context.Context, s *session) error {
-				begin, _, err := s.positions(ctx, []client.Partition{{Topic: metadata.ClusterTopic}}, from, false)
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
+				begin, _, err := findPositions(ctx, s, []client.Partition{{Topic: metadata.ClusterTopic}}, from, false)
 				if err != nil {
 					return err
 				}
@@ -51,7 +52,7 @@ The metadata log starts at the last checkpoint, so older changes aren't availabl
 							return err
 						}
 						for _, change := range changes {
-							if err := s.printChange(change); err != nil {
+							if err := printChange(s, change); err != nil {
 								return err
 							}
 							left--
@@ -85,11 +86,11 @@ func changesOf(records *client.Records, i int) (changes []watchedChange, err err
 	return changes, nil
 }
 
-func (s *session) printChange(c watchedChange) error {
-	if s.json {
-		return json.NewEncoder(s.out).Encode(c)
+func printChange(s *command.Session, c watchedChange) error {
+	if s.JSON {
+		return json.NewEncoder(s.Out).Encode(c)
 	}
-	_, err := fmt.Fprintf(s.out, "%d  %s  %s\n", c.Offset, c.Time.Format(time.RFC3339Nano), sentence(c.Change))
+	_, err := fmt.Fprintf(s.Out, "%d  %s  %s\n", c.Offset, c.Time.Format(time.RFC3339Nano), sentence(c.Change))
 	return err
 }
 

@@ -74,14 +74,14 @@ func TestWatchGoesOnWithAnotherBroker(t *testing.T) {
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	lines, ended := watchCluster(t, "--json", "--from", "start", "--bootstrap", strings.Join(c.Addrs(), ","))
 	awaitLine(t, lines, `"type":"broker"`, `"id":1`)
-	(&leat{t: t, addr: c.Addrs()[1]}).run("", "topic", "create", "first")
+	leatAt(t, c.Addrs()[1]).Run("", "topic", "create", "first")
 	var change watchedChange
 	if err := json.Unmarshal([]byte(awaitLine(t, lines, `"type":"topic"`, `"name":"first"`)), &change); err != nil || change.Offset <= 0 || change.Time.IsZero() {
 		t.Errorf("%+v, %v", change, err)
 	}
 	c.Node(0).Kill() // it reads from the first that answers
 	awaitLine(t, lines, `"type":"broker-fence"`, `"fenced":true`)
-	(&leat{t: t, addr: c.Addrs()[2]}).run("", "topic", "create", "second", "--timeout", "40s")
+	leatAt(t, c.Addrs()[2]).Run("", "topic", "create", "second", "--timeout", "40s")
 	awaitLine(t, lines, `"name":"second"`)
 	select {
 	case err := <-ended:

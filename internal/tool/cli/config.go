@@ -11,7 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/tool/command"
 )
 
 // settingJSON is a setting in JSON output.
@@ -27,7 +28,7 @@ type settingJSON struct {
 func settingViews(entries []client.ConfigEntry) []settingJSON {
 	views := []settingJSON{}
 	for _, e := range entries {
-		readOnly := e.ReadOnly && e.Name != plantopic.ProtectedSetting
+		readOnly := e.ReadOnly && e.Name != metadata.ProtectedKey
 		views = append(views, settingJSON{e.Name, e.Value, e.Default, e.Source, readOnly, e.Sensitive})
 	}
 	return views
@@ -51,7 +52,7 @@ func parseResource(args []string) (client.Resource, []string, error) {
 	return client.Resource{}, nil, fmt.Errorf(`unknown resource %q: use "topic NAME", "group ID", "broker ID" or "brokers"`, args[0])
 }
 
-func configGet(c *connection) *cobra.Command {
+func configGet(c *command.Connection) *cobra.Command {
 	var changed bool
 	cmd := &cobra.Command{
 		Use:     "get topic NAME | group ID | broker ID | brokers [SETTING...]",
@@ -62,7 +63,7 @@ func configGet(c *connection) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.run(cmd, func(ctx context.Context, s *session) error {
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
 				entries, err := s.Configs(ctx, resource)
 				if err != nil {
 					return err
@@ -75,8 +76,8 @@ func configGet(c *connection) *cobra.Command {
 				views := settingViews(slices.DeleteFunc(entries, func(e client.ConfigEntry) bool {
 					return (changed && e.Default) || (len(names) > 0 && !slices.Contains(names, e.Name))
 				}))
-				return s.print(views, func(w io.Writer) {
-					row(w, "SETTING", "VALUE", "FROM")
+				return s.Print(views, func(w io.Writer) {
+					command.Row(w, "SETTING", "VALUE", "FROM")
 					for _, v := range views {
 						if v.Sensitive {
 							v.Value = "(hidden)"
@@ -84,7 +85,7 @@ func configGet(c *connection) *cobra.Command {
 						if v.ReadOnly {
 							v.Source += ", needs a restart to change"
 						}
-						row(w, v.Name, v.Value, v.Source)
+						command.Row(w, v.Name, v.Value, v.Source)
 					}
 				})
 			})
@@ -94,7 +95,7 @@ func configGet(c *connection) *cobra.Command {
 	return cmd
 }
 
-func configSet(c *connection) *cobra.Command {
+func configSet(c *command.Connection, apps Apps) *cobra.Command {
 	var remove []string
 	cmd := &cobra.Command{
 		Use:     "set topic NAME | group ID | broker ID | brokers SETTING=VALUE...",
@@ -105,7 +106,7 @@ func configSet(c *connection) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.alter(cmd, resource, pairs, remove)
+			return alterSettings(c, cmd, apps, resource, pairs, remove)
 		},
 	}
 	cmd.Flags().StringArrayVar(&remove, "unset", nil, "reset `SETTING` to its default; may be repeated")
@@ -125,8 +126,8 @@ func parseSettings(pairs []string) (map[string]string, error) {
 	return set, nil
 }
 
-// alter applies the name=value settings in pairs, and resets the settings in remove to their defaults.
-func (c *connection) alter(cmd *cobra.Command, resource client.Resource, pairs, remove []string) error {
+// alterSettings applies the name=value settings in pairs, and resets the settings in remove to their defaults.
+func alterSettings(c *command.Connection, cmd *cobra.Command, apps Apps, resource client.Resource, pairs, remove []string) error {
 	set, err := parseSettings(pairs)
 	if err != nil {
 		return err
@@ -134,20 +135,15 @@ func (c *connection) alter(cmd *cobra.Command, resource client.Resource, pairs, 
 	if len(set)+len(remove) == 0 {
 		return fmt.Errorf("%s: nothing to change: give name=value or --unset name", resource)
 	}
-	return c.run(cmd, func(ctx context.Context, s *session) error {
+	return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
 		if topic := resource.Topic(); topic != "" {
-			for _, d := range s.findDatabases(ctx, topic) {
-				if !d.isEndangeredBy(set, remove) {
-					continue
-				}
-				if err := s.guard(ctx, d, "leave its retention, cleanup policy and timestamp type unchanged"); err != nil {
-					return err
-				}
+			if err := apps.CheckAlterTopic(ctx, s, topic, set, remove); err != nil {
+				return err
 			}
 		}
 		if err := s.AlterConfigs(ctx, resource, set, remove...); err != nil {
 			return err
 		}
-		return s.report(map[string]any{"resource": resource.String(), "set": set, "unset": append([]string{}, remove...)}, "changed %s", resource)
+		return s.Report(map[string]any{"resource": resource.String(), "set": set, "unset": append([]string{}, remove...)}, "changed %s", resource)
 	})
 }

@@ -6,13 +6,12 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/spf13/cobra"
 )
 
 func TestCommandsPrintTheAddressOfTheirConsole(t *testing.T) {
 	t.Parallel()
-	start := func(c *cobra.Command, args ...string) (line string) {
+	start := func(args ...string) (line string) {
+		c := leatAt(t, "").Root()
 		out := &output{line: make(chan string, 10)}
 		done := make(chan error, 1)
 		c.SetOut(out)
@@ -35,6 +34,6 @@ func TestCommandsPrintTheAddressOfTheirConsole(t *testing.T) {
 		}
 		return line
 	}
-	line := start(brokerCommand(), "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
-	start(consoleCommand(), "--listen", "127.0.0.1:0", "--bootstrap", regexp.MustCompile(`127[\d.:]+`).FindString(line))
+	line := start("broker", "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
+	start("console", "--listen", "127.0.0.1:0", "--bootstrap", regexp.MustCompile(`127[\d.:]+`).FindString(line))
 }

@@ -13,12 +13,13 @@ import (
 
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 // consumeFlags are the flags of `leat consume`.
 type consumeFlags struct {
-	connection
+	command.Connection
 	from      string
 	count     int64
 	format    string
@@ -57,9 +58,9 @@ are decoded to JSON. --json keeps the original bytes, and adds the fields decode
 				return fmt.Errorf("invalid --count %d: use a positive number, or 0 for no limit", f.count)
 			}
 			if f.skip {
-				f.unreadable = func(err *client.UnreadableError) { cmd.PrintErrln("skipped:", plainError{err}) }
+				f.Unreadable = func(err *client.UnreadableError) { cmd.PrintErrln("skipped:", command.Plain(err)) }
 			}
-			err = f.run(cmd, func(ctx context.Context, s *session) error {
+			err = f.Run(cmd, func(ctx context.Context, s *command.Session) error {
 				return f.consume(ctx, s, args[0], parsed, cmd.ErrOrStderr())
 			})
 			if _, ok := errors.AsType[*client.UnreadableError](err); ok {
@@ -68,7 +69,7 @@ are decoded to JSON. --json keeps the original bytes, and adds the fields decode
 			return err
 		},
 	}
-	f.addFlags(cmd)
+	f.AddFlags(cmd)
 	cmd.Flags().StringVar(&f.from, "from", "start", "start, end, an `OFFSET`, or -N for the last N records of each partition")
 	cmd.Flags().Int64Var(&f.count, "count", 0, "exit after this many records; 0 means no limit")
 	cmd.Flags().StringVar(&f.format, "format", `%s\n`, formatHelp)
@@ -81,28 +82,28 @@ are decoded to JSON. --json keeps the original bytes, and adds the fields decode
 }
 
 // consume prints records until --count or --until-end is reached, or ctx is done.
-func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, layout *format, notes io.Writer) error {
+func (f *consumeFlags) consume(ctx context.Context, s *command.Session, topic string, layout *format, notes io.Writer) error {
 	value := topic
 	if f.partition >= 0 {
 		value = fmt.Sprintf("%s:%d", topic, f.partition)
 	}
-	partitions, err := s.partitions(ctx, value)
+	partitions, err := resolvePartitions(ctx, s, value)
 	if err != nil {
 		return err
 	}
-	begin, ends, err := s.positions(ctx, partitions, f.from, f.committed)
+	begin, ends, err := findPositions(ctx, s, partitions, f.from, f.committed)
 	if err != nil {
 		return err
 	}
 	if f.committed && f.untilEnd {
-		if err := s.noteOpenTransactions(ctx, partitions, ends, notes); err != nil {
+		if err := noteOpenTransactions(ctx, s, partitions, ends, notes); err != nil {
 			return err
 		}
 	}
-	c := consumer{flags: f, topic: topic, format: layout, out: bufio.NewWriterSize(exact(s.out), 64<<10), ends: ends}
+	c := consumer{flags: f, topic: topic, format: layout, out: bufio.NewWriterSize(command.Exact(s.Out), 64<<10), ends: ends}
 	defer c.out.Flush()
-	if decode := schemaConverter(s.cluster.Registry).Decode; decode != nil && !f.raw {
-		c.schemas = &recordDecoder{ctx: ctx, decode: decode, timeout: f.timeout, notes: notes, ids: plan.SchemaIDs{Key: true, Value: true}}
+	if decode := command.SchemaConverter(s.Cluster.Registry).Decode; decode != nil && !f.raw {
+		c.schemas = &recordDecoder{ctx: ctx, decode: decode, timeout: f.Timeout, notes: notes, ids: plan.SchemaIDs{Key: true, Value: true}}
 	}
 	if f.untilEnd {
 		maps.DeleteFunc(begin, func(p client.Partition, offset int64) bool { return offset >= ends[p] })
@@ -111,12 +112,12 @@ func (f *consumeFlags) consume(ctx context.Context, s *session, topic string, la
 			return nil
 		}
 	}
-	refused := func(err error) { fmt.Fprintln(notes, "waiting:", plainError{err}) }
+	refused := func(err error) { fmt.Fprintln(notes, "waiting:", command.Plain(err)) }
 	return s.Read(ctx, client.FetcherConfig{ReadCommitted: f.committed, Refused: refused}, client.ResetFail, begin, c.write)
 }
 
 // noteOpenTransactions tells the user which partitions end early, because an open transaction hides the rest.
-func (s *session) noteOpenTransactions(ctx context.Context, partitions []client.Partition, stable map[client.Partition]int64, notes io.Writer) error {
+func noteOpenTransactions(ctx context.Context, s *command.Session, partitions []client.Partition, stable map[client.Partition]int64, notes io.Writer) error {
 	ends, err := s.ListOffsets(ctx, partitions, client.LatestOffset, false)
 	if err != nil {
 		return err
@@ -135,9 +136,9 @@ func (s *session) noteOpenTransactions(ctx context.Context, partitions []client.
 	return nil
 }
 
-// positions resolves the --from value to a starting offset in each partition. It also returns the partitions' end
+// findPositions resolves the --from value to a starting offset in each partition. It also returns the partitions' end
 // offsets.
-func (s *session) positions(ctx context.Context, partitions []client.Partition, from string, committed bool) (begin, ends map[client.Partition]int64, err error) {
+func findPositions(ctx context.Context, s *command.Session, partitions []client.Partition, from string, committed bool) (begin, ends map[client.Partition]int64, err error) {
 	starts, ends, err := inspect.Bounds(ctx, s.Client, partitions, committed)
 	if err != nil || from == "start" {
 		return starts, ends, err
@@ -178,7 +179,7 @@ func (c *consumer) setLine(partition int32, r *plan.Record) error {
 	if err != nil {
 		return err
 	}
-	if c.flags.json {
+	if c.flags.JSON {
 		c.line, err = inspect.AppendDecodedJSON(c.line[:0], c.topic, partition, r, key, value)
 		return err
 	}

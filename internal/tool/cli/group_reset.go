@@ -10,10 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-func groupResetOffsets(c *connection) *cobra.Command {
+func groupResetOffsets(c *command.Connection, apps Apps) *cobra.Command {
 	var (
 		topics []string
 		to     string
@@ -41,21 +42,21 @@ Offsets that are out of range are clamped to the start or end of the partition.`
 			if err != nil {
 				return err
 			}
-			return c.run(cmd, func(ctx context.Context, s *session) error {
-				if err := inspect.RefuseMove(ctx, s.Client, args[0]); err != nil {
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
+				if err := apps.CheckResetOffsets(ctx, s, args[0]); err != nil {
 					return err
 				}
-				moves, err := s.planOffsets(ctx, args[0], topics, target)
+				moves, err := planOffsets(ctx, s, args[0], topics, target)
 				if err == nil && !dryRun {
 					err = inspect.Reset(ctx, s.Client, args[0], moves)
 				}
 				if err != nil {
 					return err
 				}
-				return s.print(moves, func(w io.Writer) {
-					row(w, "TOPIC", "PARTITION", "FROM", "TO")
+				return s.Print(moves, func(w io.Writer) {
+					command.Row(w, "TOPIC", "PARTITION", "FROM", "TO")
 					for _, m := range moves {
-						row(w, m.Topic, m.Partition, known(m.From), m.To)
+						command.Row(w, m.Topic, m.Partition, command.Known(m.From), m.To)
 					}
 				})
 			})
@@ -70,7 +71,7 @@ Offsets that are out of range are clamped to the start or end of the partition.`
 
 // planOffsets returns the offset changes that a reset would make, sorted by partition. topics holds the --topic
 // values.
-func (s *session) planOffsets(ctx context.Context, group string, topics []string, to inspect.Target) ([]inspect.Move, error) {
+func planOffsets(ctx context.Context, s *command.Session, group string, topics []string, to inspect.Target) ([]inspect.Move, error) {
 	committed, err := s.CommittedOffsets(ctx, group, nil)
 	if err != nil {
 		return nil, err
@@ -80,7 +81,7 @@ func (s *session) planOffsets(ctx context.Context, group string, topics []string
 		partitions = nil
 	}
 	for _, value := range topics {
-		named, err := s.partitions(ctx, value)
+		named, err := resolvePartitions(ctx, s, value)
 		if err != nil {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/dump"
 )
 
@@ -56,7 +57,7 @@ It is safe to run while the broker is running.`,
 }
 
 func logRepair() *cobra.Command {
-	var c connection
+	var c command.Connection
 	var options broker.RepairOptions
 	var yes bool
 	cmd := &cobra.Command{
@@ -91,10 +92,10 @@ skipped, so it is safe to run the command on every affected broker, or again aft
 			if options.DryRun {
 				return nil
 			}
-			return c.run(cmd, func(ctx context.Context, s *session) error { return truncated.restore(ctx, s, yes) })
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error { return truncated.restore(ctx, s, yes) })
 		},
 	}
-	c.addFlags(cmd)
+	c.AddFlags(cmd)
 	_ = cmd.PersistentFlags().MarkHidden("json") // can't fail: addFlags defines the flag
 	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only print what is damaged or truncated")
 	cmd.Flags().StringArrayVar(&options.From, "from", nil, "take missing records from this copy of the partition's `directory`; can be repeated")

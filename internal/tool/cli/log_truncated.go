@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/terminal"
+	"github.com/leatlog/leat/internal/tool/command"
 )
 
 // truncatedLog represents a DATA-DIR/truncated/TIME/TOPIC-PARTITION directory, where a replica saved the batches that
@@ -162,8 +163,8 @@ func (t *truncatedLog) eachRecord(visit func(*record.Record) error) error {
 
 // endTransactions rewrites the truncated markers of transactions whose records are still in the log. No coordinator
 // will end these transactions, so they would block read_committed consumers forever.
-func (t *truncatedLog) endTransactions(ctx context.Context, s *session) error {
-	producers, err := s.producers(ctx, []client.Partition{t.partition})
+func (t *truncatedLog) endTransactions(ctx context.Context, s *command.Session) error {
+	producers, err := readProducers(ctx, s, []client.Partition{t.partition})
 	if err != nil {
 		return err
 	}
@@ -171,7 +172,7 @@ func (t *truncatedLog) endTransactions(ctx context.Context, s *session) error {
 		if p.Start == nil || *p.Start >= t.first {
 			continue
 		}
-		owner, err := s.ownerOf(ctx, p)
+		owner, err := ownerOf(ctx, s, p)
 		switch commit, known := t.firstOutcome[p.ProducerID]; {
 		case err != nil:
 			return err
@@ -180,10 +181,10 @@ func (t *truncatedLog) endTransactions(ctx context.Context, s *session) error {
 			return fmt.Errorf("the transaction at offset %d of %v hangs, and this directory does not contain its marker: first run the command on the other "+
 				"brokers that have truncated records, or run `leat txn abort --topic %s --partition %d --start-offset %[1]d`", *p.Start, t.partition, p.Topic, p.Partition)
 		default:
-			if err := s.endTransaction(ctx, p, commit); err != nil {
+			if err := endTransaction(ctx, s, p, commit); err != nil {
 				return err
 			}
-			fmt.Fprintf(s.out, "ended the transaction at offset %d according to its truncated marker\n", *p.Start)
+			fmt.Fprintf(s.Out, "ended the transaction at offset %d according to its truncated marker\n", *p.Start)
 		}
 	}
 	return nil
@@ -202,7 +203,7 @@ func fingerprintOf(r *record.Record) fingerprint {
 
 // present counts how many copies of each truncated record the partition already contains. They may have been appended
 // by an earlier run, on this broker or another one.
-func (t *truncatedLog) present(ctx context.Context, s *session) (map[fingerprint]int, error) {
+func (t *truncatedLog) present(ctx context.Context, s *command.Session) (map[fingerprint]int, error) {
 	counts := map[fingerprint]int{}
 	if err := t.eachRecord(func(r *record.Record) error { counts[fingerprintOf(r)] = 0; return nil }); err != nil {
 		return nil, err
@@ -229,7 +230,7 @@ func (t *truncatedLog) present(ctx context.Context, s *session) (map[fingerprint
 
 // checkPartitionExists returns an error with instructions if the partition no longer exists. A quorum recovery can
 // lose a partition's metadata.
-func (t *truncatedLog) checkPartitionExists(ctx context.Context, s *session) error {
+func (t *truncatedLog) checkPartitionExists(ctx context.Context, s *command.Session) error {
 	partitions, err := s.Partitions(ctx, t.partition.Topic)
 	switch {
 	case errors.Is(err, client.ErrUnknownTopic):
@@ -241,7 +242,7 @@ func (t *truncatedLog) checkPartitionExists(ctx context.Context, s *session) err
 }
 
 // restore appends the records to their partition, and then moves the directory to "restored", which clears the alert.
-func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error {
+func (t *truncatedLog) restore(ctx context.Context, s *command.Session, yes bool) error {
 	if metadata.IsInternal(t.partition.Topic) {
 		return fmt.Errorf("only the cluster can write to %s: read the records with `leat log dump`, check the groups or transactions that they name, and move the directory to a safe place", t.partition.Topic)
 	}
@@ -249,7 +250,7 @@ func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error 
 		return err
 	}
 	const consequence = "Consumers will receive these records after newer ones, and in a compacted topic they will replace newer values"
-	if !yes && !terminal.Confirm(ctx, s.cmd.InOrStdin(), s.out, consequence+". Append them?") {
+	if !yes && !terminal.Confirm(ctx, s.Cmd.InOrStdin(), s.Out, consequence+". Append them?") {
 		return errors.New("nothing was changed: use --yes to append the records. " + consequence)
 	}
 	if err := t.endTransactions(ctx, s); err != nil {
@@ -259,7 +260,7 @@ func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error 
 	if err != nil {
 		return err
 	}
-	p, err := s.NewProducer(ctx, client.ProducerConfig{DeliveryTimeout: 3 * s.timeout})
+	p, err := s.NewProducer(ctx, client.ProducerConfig{DeliveryTimeout: 3 * s.Timeout})
 	if err != nil {
 		return err
 	}
@@ -279,7 +280,7 @@ func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error 
 		return fmt.Errorf("%w: run the command again to append the remaining records", err)
 	}
 	if n := t.records + t.headRecords - p.Acknowledged(); n > 0 {
-		fmt.Fprintf(s.out, "left out: %d records that the partition already has\n", n)
+		fmt.Fprintf(s.Out, "left out: %d records that the partition already has\n", n)
 	}
 	at := filepath.Dir(t.dir)
 	restored := filepath.Join(filepath.Dir(filepath.Dir(at)), "restored", filepath.Base(at))
@@ -289,6 +290,6 @@ func (t *truncatedLog) restore(ctx context.Context, s *session, yes bool) error 
 	if err != nil {
 		return fmt.Errorf("all records were appended, so delete %s: %w", at, err)
 	}
-	_, err = fmt.Fprintf(s.out, "appended %d records to %v; the files are in %s\n", p.Acknowledged(), t.partition, restored)
+	_, err = fmt.Fprintf(s.Out, "appended %d records to %v; the files are in %s\n", p.Acknowledged(), t.partition, restored)
 	return err
 }

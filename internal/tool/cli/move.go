@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/balance"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -61,7 +62,7 @@ func (r *byteRate) Set(text string) error {
 type moveGoal struct {
 	plan func(*placement) (movePlan, error)
 	// prepare, if set, runs before the first move, once a plan has shown that the goal can be reached.
-	prepare func(context.Context, *session) error
+	prepare func(context.Context, *command.Session) error
 }
 
 // outcome is the JSON output of commands that move replicas.
@@ -83,7 +84,7 @@ func outcomeOf(moves []balance.Move) outcome {
 
 // mover runs one command that moves replicas.
 type mover struct {
-	s     *session
+	s     *command.Session
 	flags moveFlags
 	goal  moveGoal
 	text  io.Writer      // where the plan and progress are printed
@@ -94,14 +95,14 @@ type mover struct {
 // moved it off a dead broker.
 var errOutdatedPlan = errors.New("the plan is outdated")
 
-// move plans the moves that reach a goal, and carries them out unless f.plan is set.
-func (c *connection) move(cmd *cobra.Command, f moveFlags, goal moveGoal) error {
+// moveReplicas plans the moves that reach a goal, and carries them out unless f.plan is set.
+func moveReplicas(c *command.Connection, cmd *cobra.Command, f moveFlags, goal moveGoal) error {
 	if f.atOnce < 1 {
 		return fmt.Errorf("invalid --at-once %d: use 1 or more", f.atOnce)
 	}
-	return c.run(cmd, func(ctx context.Context, s *session) error {
-		m := &mover{s: s, flags: f, goal: goal, text: s.out}
-		if s.json {
+	return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
+		m := &mover{s: s, flags: f, goal: goal, text: s.Out}
+		if s.JSON {
 			m.text = io.Discard
 		}
 		_, plan, err := m.plan(ctx)
@@ -110,7 +111,7 @@ func (c *connection) move(cmd *cobra.Command, f moveFlags, goal moveGoal) error 
 		}
 		if f.plan {
 			m.show(plan)
-			return errors.Join(s.print(outcomeOf(plan.moves), func(io.Writer) {}), plan.incomplete)
+			return errors.Join(s.Print(outcomeOf(plan.moves), func(io.Writer) {}), plan.incomplete)
 		}
 		err = m.run(ctx)
 		if err != nil && ctx.Err() != nil {
@@ -121,7 +122,7 @@ func (c *connection) move(cmd *cobra.Command, f moveFlags, goal moveGoal) error 
 }
 
 func (m *mover) plan(ctx context.Context) (*placement, movePlan, error) {
-	p, err := m.s.placement(ctx)
+	p, err := readPlacement(ctx, m.s)
 	if err != nil {
 		return nil, movePlan{}, err
 	}
@@ -152,7 +153,7 @@ func (m *mover) show(plan movePlan) {
 }
 
 func (m *mover) run(ctx context.Context) error {
-	if err := m.s.checkThrottle(ctx, m.flags.throttle); err != nil {
+	if err := checkThrottle(ctx, m.s, m.flags.throttle); err != nil {
 		return err
 	}
 	if m.goal.prepare != nil {
@@ -169,7 +170,7 @@ func (m *mover) run(ctx context.Context) error {
 	}
 	o := outcomeOf(m.made)
 	o.Done = true
-	return m.s.print(o, func(w io.Writer) {
+	return m.s.Print(o, func(w io.Writer) {
 		if len(m.made) > 0 {
 			fmt.Fprintln(w, "done")
 		}
@@ -218,7 +219,7 @@ func (m *mover) attempt(ctx context.Context) error {
 }
 
 func (m *mover) start(ctx context.Context, moves []balance.Move) error {
-	p, err := m.s.placement(ctx)
+	p, err := readPlacement(ctx, m.s)
 	if err != nil {
 		return err
 	}
@@ -228,7 +229,7 @@ func (m *mover) start(ctx context.Context, moves []balance.Move) error {
 			return errOutdatedPlan
 		}
 	}
-	return m.s.reassign(ctx, moves, m.flags.throttle)
+	return reassign(ctx, m.s, moves, m.flags.throttle)
 }
 
 const (
@@ -249,7 +250,7 @@ func (m *mover) finish(ctx context.Context, moves []balance.Move, progress *move
 			return ctx.Err()
 		}
 		asked := time.Now()
-		p, err := m.s.placement(ctx)
+		p, err := readPlacement(ctx, m.s)
 		if err != nil {
 			return fmt.Errorf("the moves will continue, but their progress is unknown: %w", err)
 		}
@@ -326,7 +327,7 @@ func (m *mover) report(ctx context.Context, p *placement, pending []balance.Move
 		return
 	}
 	progress.shown = time.Now()
-	p.dirs = m.s.logDirsOf(ctx, pending)
+	p.dirs = logDirsOf(ctx, m.s, pending)
 	copied := outcomeOf(progress.complete).Bytes
 	note := ""
 	for _, move := range pending {
@@ -340,7 +341,7 @@ func (m *mover) report(ctx context.Context, p *placement, pending []balance.Move
 }
 
 // logDirsOf returns the replica sizes of the partitions being moved. Brokers that don't respond are omitted.
-func (s *session) logDirsOf(ctx context.Context, moves []balance.Move) []kadm.DescribedLogDir {
+func logDirsOf(ctx context.Context, s *command.Session, moves []balance.Move) []kadm.DescribedLogDir {
 	if len(moves) == 0 {
 		return nil
 	}
@@ -352,17 +353,17 @@ func (s *session) logDirsOf(ctx context.Context, moves []balance.Move) []kadm.De
 }
 
 // checkThrottle fails if the cluster would ignore a throttle. It sends a request without any moves to find out.
-func (s *session) checkThrottle(ctx context.Context, throttle byteRate) error {
+func checkThrottle(ctx context.Context, s *command.Session, throttle byteRate) error {
 	if throttle == 0 {
 		return nil
 	}
-	return s.reassign(ctx, nil, throttle)
+	return reassign(ctx, s, nil, throttle)
 }
 
 // reassign starts moves, which must be sorted by topic. A move without a target cancels the partition's current move.
-func (s *session) reassign(ctx context.Context, moves []balance.Move, throttle byteRate) error {
+func reassign(ctx context.Context, s *command.Session, moves []balance.Move, throttle byteRate) error {
 	request := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	request.TimeoutMillis = int32(min(s.timeout.Milliseconds(), math.MaxInt32))
+	request.TimeoutMillis = int32(min(s.Timeout.Milliseconds(), math.MaxInt32))
 	balance.SetThrottle(&request.UnknownTags, int64(throttle))
 	for n, m := range moves {
 		if n == 0 || m.Topic != moves[n-1].Topic {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/balance"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -27,7 +28,7 @@ type placement struct {
 	dirs    []kadm.DescribedLogDir        // filled in by callers that need sizes
 }
 
-func (s *session) placement(ctx context.Context) (*placement, error) {
+func readPlacement(ctx context.Context, s *command.Session) (*placement, error) {
 	brokers, err := s.Brokers(ctx)
 	if err != nil {
 		return nil, err

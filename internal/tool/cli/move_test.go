@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/internal/tool/command"
 )
 
 // movingCluster is a cluster with the topic "orders".
@@ -31,12 +32,12 @@ func startMovingCluster(t *testing.T, nodes int, options ...brokertest.Option) *
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { cl.Close() })
-	return &movingCluster{Cluster: cluster, leat: &leat{t: t, addr: cluster.Addrs()[0]}, client: cl}
+	return &movingCluster{Cluster: cluster, leat: leatAt(t, cluster.Addrs()[0]), client: cl}
 }
 
 func (c *movingCluster) do(line string) string {
-	c.leat.t.Helper()
-	return c.run("", strings.Fields(line)...)
+	c.leat.T.Helper()
+	return c.Run("", strings.Fields(line)...)
 }
 
 // produce writes records with 16 random bytes each, which no compression can shrink.
@@ -44,21 +45,21 @@ func (c *movingCluster) produce(count int) {
 	for range count {
 		c.records = append(c.records, rand.Text())
 	}
-	c.run(strings.Join(c.records[len(c.records)-count:], "\n")+"\n", "produce", "orders")
+	c.Run(strings.Join(c.records[len(c.records)-count:], "\n")+"\n", "produce", "orders")
 }
 
 func (c *movingCluster) checkRecords() {
-	c.leat.t.Helper()
+	c.leat.T.Helper()
 	got := strings.Fields(c.do("consume orders --until-end"))
 	slices.Sort(got)
 	if !slices.Equal(got, slices.Sorted(slices.Values(c.records))) {
-		c.leat.t.Errorf("the %d records that were read differ from the %d that were written", len(got), len(c.records))
+		c.leat.T.Errorf("the %d records that were read differ from the %d that were written", len(got), len(c.records))
 	}
 }
 
 // awaitReplicas waits until each partition has factor replicas that are in sync, and none on the excluded brokers.
 func (c *movingCluster) awaitReplicas(factor int, excluded ...int32) {
-	t := c.leat.t
+	t := c.leat.T
 	t.Helper()
 	await.True(t, fmt.Sprintf("%d replicas in sync, none on %v", factor, excluded), func() bool {
 		topics, err := c.client.Topics(t.Context(), "orders")
@@ -100,7 +101,7 @@ func TestThrottleAndCancelMoves(t *testing.T) {
 	ended := make(chan error, 1)
 	drainSlowly := func(throttle string) {
 		go func() {
-			_, err := runCluster("drain", fmt.Sprint(drained), "--throttle", throttle, "--bootstrap", c.addr)
+			_, err := runCluster("drain", fmt.Sprint(drained), "--throttle", throttle, "--bootstrap", c.Addr)
 			ended <- err
 		}()
 		await.True(t, "a move that has copied something", func() bool {
@@ -147,11 +148,11 @@ func TestDeadBrokerIsReplaced(t *testing.T) {
 			c.produce(1000)
 			victim := c.Controller()
 			dead := c.Node(victim).Running().NodeID()
-			c.addr = c.Addrs()[(victim+1)%c.Size()]
+			c.Addr = c.Addrs()[(victim+1)%c.Size()]
 			c.Node(victim).Kill()
 			if !heals {
 				await.True(t, "a drain, once the cluster has noticed the death", func() bool {
-					_, err := runCluster("drain", fmt.Sprint(dead), "--bootstrap", c.addr, "--timeout", "3s")
+					_, err := runCluster("drain", fmt.Sprint(dead), "--bootstrap", c.Addr, "--timeout", "3s")
 					return err == nil
 				})
 			}
@@ -170,17 +171,17 @@ func TestChangedThrottleAppliesToLaterBatches(t *testing.T) {
 	for _, topic := range []string{"a", "b", "c"} { // two of them have a replica on broker 1
 		c.do("topic create " + topic + " --partitions 1 --replication-factor 2")
 		for range 3 {
-			c.run(rand.Text()+"\n", "produce", topic)
+			c.Run(rand.Text()+"\n", "produce", topic)
 		}
 	}
 	ended := make(chan error, 1)
 	go func() {
-		_, err := runCluster("drain", "1", "--at-once", "1", "--throttle", "1", "--bootstrap", c.addr)
+		_, err := runCluster("drain", "1", "--at-once", "1", "--throttle", "1", "--bootstrap", c.Addr)
 		ended <- err
 	}()
 	awaitMove := func(other balance.Move, rate byteRate) (move balance.Move) {
 		await.True(t, fmt.Sprint("a move at the rate ", rate), func() bool {
-			p, err := (&session{Client: c.client}).placement(t.Context())
+			p, err := readPlacement(t.Context(), &command.Session{Client: c.client})
 			if err != nil || len(p.moving) != 1 {
 				return false
 			}

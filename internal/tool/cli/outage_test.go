@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -16,7 +14,7 @@ import (
 // newOutageCluster returns a cluster in which every broker leads a partition of the topic single and coordinates a group.
 func newOutageCluster(t *testing.T, offsetReplicas int) (r *replicated, groupOn map[int32]string) {
 	r = newReplicated(t, 3, brokertest.Set("offsets.topic.replication.factor", fmt.Sprint(offsetReplicas)))
-	r.run("", "topic", "create", "single", "--partitions", "3", "--replication-factor", "1")
+	r.Run("", "topic", "create", "single", "--partitions", "3", "--replication-factor", "1")
 	c, err := client.New(client.Config{Bootstrap: r.cluster.Addrs()})
 	noError(t, err)
 	defer c.Close()
@@ -35,28 +33,12 @@ func newOutageCluster(t *testing.T, offsetReplicas int) (r *replicated, groupOn 
 	return r, groupOn
 }
 
-// wantOutputs runs commands at the same time. Each must succeed, print its text, and end before its timeout.
-func (l *leat) wantOutputs(outputs map[string]string) {
-	const timeout = 20 * time.Second
-	var commands sync.WaitGroup
-	for line, want := range outputs {
-		commands.Go(func() {
-			began := time.Now()
-			out, err := l.try(l.t.Context(), "", append(strings.Fields(line), "--timeout", timeout.String())...)
-			if took := time.Since(began); err != nil || !strings.Contains(out, want) || took > timeout {
-				l.t.Errorf("leat %s took %v and returned %v; want %q in\n%s", line, took, err, want, out)
-			}
-		})
-	}
-	commands.Wait()
-}
-
 func TestInspectionWithOfflinePartitions(t *testing.T) {
 	t.Parallel()
 	r, groupOn := newOutageCluster(t, 1)
 	r.cluster.Node(0).Stop()
-	waitUntil(t, "the broker is down", func() bool { return strings.Contains(r.run("", "cluster", "brokers"), "is down") })
-	r.wantOutputs(map[string]string{
+	waitUntil(t, "the broker is down", func() bool { return strings.Contains(r.Run("", "cluster", "brokers"), "is down") })
+	r.WantOutputs(map[string]string{
 		"cluster brokers":                     "Topics: __consumer_offsets, single",
 		"topic describe single":               "1 of 3 partitions are unavailable",
 		"group list":                          "groups may be missing",
@@ -64,7 +46,7 @@ func TestInspectionWithOfflinePartitions(t *testing.T) {
 		"txn describe --topic single":         "some partitions are unknown",
 		"app list":                            "apps may be missing",
 	})
-	r.refused("is unavailable", "group", "describe", groupOn[r.ids[0]])
+	r.Refused("is unavailable", "group", "describe", groupOn[r.ids[0]])
 }
 
 // Without a controller the metadata still lists the dead brokers. One of them refuses connections, and the other hangs.
@@ -79,7 +61,7 @@ func TestInspectionWithoutAController(t *testing.T) {
 	hung, err := net.Listen("tcp", r.cluster.Node(controller).Addr())
 	noError(t, err)
 	defer hung.Close()
-	r.wantOutputs(map[string]string{
+	r.WantOutputs(map[string]string{
 		"cluster brokers":                          "The cluster has no controller",
 		"cluster brokers --json":                   `"state": "unreachable"`,
 		"cluster quorum describe":                  "no leader, epoch",
@@ -102,30 +84,5 @@ func TestInspectionWithoutAController(t *testing.T) {
 
 	// No transaction has run, so the coordinators' topic is missing. The broker says so, and doesn't let the request time out.
 	noError(t, hung.Close())
-	r.refused("coordinator is not available", "txn", "describe", "billing")
-}
-
-// Only the coordinator of the app's group survives.
-func TestAppInspectionWithoutAController(t *testing.T) {
-	slow.Test(t)
-	t.Parallel()
-	r := newReplicated(t, 3)
-	r.run("a\nb\n", "produce", "orders")
-	stop := r.runApp("shop", "orders")
-	waitUntil(t, "the app has caught up", func() bool {
-		app := r.describeApp("shop")
-		return len(app.Sources) > 0 && app.Lag == 0
-	})
-	stop()
-	c, err := client.New(client.Config{Bootstrap: r.cluster.Addrs()})
-	noError(t, err)
-	defer c.Close()
-	group, err := c.DescribeGroup(t.Context(), "shop")
-	noError(t, err)
-	for i, id := range r.ids {
-		if id != group.Coordinator {
-			r.cluster.Node(i).Kill()
-		}
-	}
-	r.wantOutputs(map[string]string{"app list": "\nshop ", "app describe shop": "app shop, stopped"})
+	r.Refused("coordinator is not available", "txn", "describe", "billing")
 }

@@ -16,25 +16,26 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
+	"github.com/leatlog/leat/internal/tool/command"
 )
 
 // partitionArgument resolves the arguments TOPIC PARTITION to a partition and its current state.
-func (s *session) partitionArgument(ctx context.Context, args []string) (client.Partition, client.PartitionState, error) {
-	partitions, err := s.partitions(ctx, args[0]+":"+args[1])
+func partitionArgument(ctx context.Context, s *command.Session, args []string) (client.Partition, client.PartitionState, error) {
+	partitions, err := resolvePartitions(ctx, s, args[0]+":"+args[1])
 	if err != nil {
 		return client.Partition{}, client.PartitionState{}, err
 	}
 	if len(partitions) > 1 {
 		return client.Partition{}, client.PartitionState{}, fmt.Errorf("invalid partition %q: name one partition", args[1])
 	}
-	t, err := s.topic(ctx, args[0])
+	t, err := lookUpTopic(ctx, s, args[0])
 	if err != nil {
 		return client.Partition{}, client.PartitionState{}, err
 	}
 	return partitions[0], t.Partitions[partitions[0].Partition], nil
 }
 
-func partitionElect(c *connection) *cobra.Command {
+func partitionElect(c *command.Connection) *cobra.Command {
 	var unclean bool
 	cmd := &cobra.Command{
 		Use:   "elect TOPIC PARTITION",
@@ -46,8 +47,8 @@ that exist only on offline replicas will be missing. When such a replica returns
 and you can recover them with "leat log repair".`,
 		Example: "  leat partition elect --unclean orders 3",
 		Args:    cobra.ExactArgs(2),
-		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
-			p, _, err := s.partitionArgument(ctx, args)
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
+			p, _, err := partitionArgument(ctx, s, args)
 			if err != nil {
 				return err
 			}
@@ -61,7 +62,7 @@ and you can recover them with "leat log repair".`,
 			}
 			switch {
 			case errors.Is(err, kerr.ElectionNotNeeded):
-				return s.report(map[string]any{"elected": false}, "%v needs no election", p)
+				return s.Report(map[string]any{"elected": false}, "%v needs no election", p)
 			case errors.Is(err, kerr.PreferredLeaderNotAvailable):
 				return fmt.Errorf("the first replica of %v is not in sync: start its broker. If the partition has no leader and you accept a loss of records, add --unclean", p)
 			case errors.Is(err, kerr.EligibleLeadersNotAvailable):
@@ -69,14 +70,14 @@ and you can recover them with "leat log repair".`,
 			case err != nil:
 				return err
 			}
-			return s.report(map[string]any{"elected": true}, "elected a leader of %v", p)
+			return s.Report(map[string]any{"elected": true}, "elected a leader of %v", p)
 		}),
 	}
 	cmd.Flags().BoolVar(&unclean, "unclean", false, "elect a replica that may lack committed records")
 	return cmd
 }
 
-func partitionVerify(c *connection) *cobra.Command {
+func partitionVerify(c *command.Connection) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "verify TOPIC PARTITION",
@@ -89,12 +90,12 @@ Brokers run the same check in the background once a week. Use this command when 
 checksum. It works only on Leat clusters, and requires permission to alter the cluster.`,
 		Example: "  leat partition verify orders 3",
 		Args:    cobra.ExactArgs(2),
-		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
-			p, state, err := s.partitionArgument(ctx, args)
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
+			p, state, err := partitionArgument(ctx, s, args)
 			if err != nil {
 				return err
 			}
-			v := verification{session: s, partition: p}
+			v := verification{Session: s, partition: p}
 			for _, id := range state.Replicas {
 				v.replicas = append(v.replicas, &verifiedReplica{Broker: id})
 			}
@@ -102,10 +103,10 @@ checksum. It works only on Leat clusters, and requires permission to alter the c
 			if errors.Is(err, logcheck.ErrUnsupported) || errors.Is(err, client.ErrNotAuthorized) || ctx.Err() != nil {
 				return err
 			}
-			return errors.Join(err, s.print(map[string]any{"topic": p.Topic, "partition": p.Partition, "replicas": v.replicas}, func(w io.Writer) {
-				row(w, "BROKER", "STATE", "VERIFIED", "PROBLEM")
+			return errors.Join(err, s.Print(map[string]any{"topic": p.Topic, "partition": p.Partition, "replicas": v.replicas}, func(w io.Writer) {
+				command.Row(w, "BROKER", "STATE", "VERIFIED", "PROBLEM")
 				for _, r := range v.replicas {
-					row(w, r.Broker, r.State, humanize.IBytes(uint64(r.Bytes)), r.Problem)
+					command.Row(w, r.Broker, r.State, humanize.IBytes(uint64(r.Bytes)), r.Problem)
 				}
 			}))
 		}),
@@ -116,7 +117,7 @@ checksum. It works only on Leat clusters, and requires permission to alter the c
 
 // verification is a run of `leat partition verify`.
 type verification struct {
-	*session
+	*command.Session
 	partition client.Partition
 	replicas  []*verifiedReplica
 }
@@ -139,7 +140,7 @@ func (v *verification) run(ctx context.Context, args []string, dryRun bool) erro
 		return err
 	}
 	if damaged := v.in(logcheck.Damaged); len(damaged) > 0 {
-		_, state, err := v.partitionArgument(ctx, args)
+		_, state, err := partitionArgument(ctx, v.Session, args)
 		if err != nil {
 			return err
 		}
@@ -149,7 +150,7 @@ func (v *verification) run(ctx context.Context, args []string, dryRun bool) erro
 		case dryRun:
 			return fmt.Errorf("%v is damaged: run the command without --dry-run to repair it", v.partition)
 		}
-		fmt.Fprintf(v.cmd.ErrOrStderr(), "copying %v from an intact replica. The brokers continue if you interrupt this command\n", v.partition)
+		fmt.Fprintf(v.Cmd.ErrOrStderr(), "copying %v from an intact replica. The brokers continue if you interrupt this command\n", v.partition)
 		if err := v.apply(ctx, logcheck.Repair, damaged, logcheck.Copying); err != nil {
 			return err
 		}
@@ -211,7 +212,7 @@ func (v *verification) apply(ctx context.Context, action logcheck.Action, replic
 // ask sends an action to r's broker and stores the outcome in r. It returns only errors that would affect every
 // broker, such as a missing permission.
 func (v *verification) ask(ctx context.Context, action logcheck.Action, r *verifiedReplica) error {
-	ctx, cancel := context.WithTimeout(ctx, v.timeout)
+	ctx, cancel := context.WithTimeout(ctx, v.Timeout)
 	defer cancel()
 	report, err := logcheck.Ask(ctx, v.Broker(r.Broker), action, kmsg.DescribeLogDirsRequestTopic{Topic: v.partition.Topic, Partitions: []int32{v.partition.Partition}})
 	switch {

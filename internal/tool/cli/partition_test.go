@@ -35,12 +35,12 @@ func newReplicated(t *testing.T, replicas int, opts ...brokertest.Option) *repli
 	r.cluster = brokertest.StartCluster(t, 3, append([]brokertest.Option{brokertest.Dir(r.dir), brokertest.Set("log.verify.enable", "false"),
 		brokertest.Set("broker.heartbeat.interval.ms", "250"),
 		brokertest.Configure(func(c *broker.Config) { c.Admin = "127.0.0.1:0" })}, opts...)...)
-	r.leat = &leat{t: t, addr: strings.Join(r.cluster.Addrs(), ",")}
+	r.leat = leatAt(t, strings.Join(r.cluster.Addrs(), ","))
 	for i := range r.cluster.Size() {
 		r.ids = append(r.ids, r.cluster.Node(i).Running().NodeID())
 	}
 	waitUntil(t, "all brokers", func() bool {
-		_, err := r.try(t.Context(), "", "topic", "create", "orders", "--partitions", "1", "--replication-factor", fmt.Sprint(replicas), "--config", "min.insync.replicas=1")
+		_, err := r.Try(t.Context(), "", "topic", "create", "orders", "--partitions", "1", "--replication-factor", fmt.Sprint(replicas), "--config", "min.insync.replicas=1")
 		return err == nil
 	})
 	return r
@@ -48,14 +48,14 @@ func newReplicated(t *testing.T, replicas int, opts ...brokertest.Option) *repli
 
 // await waits until the partition is in a state, and returns that.
 func (r *replicated) await(what string, holds func(client.PartitionState) bool) (state client.PartitionState) {
-	r.t.Helper()
-	waitUntil(r.t, what, func() bool {
+	r.T.Helper()
+	waitUntil(r.T, what, func() bool {
 		c, err := client.New(client.Config{Bootstrap: r.cluster.Addrs()})
 		if err != nil {
-			r.t.Fatal(err)
+			r.T.Fatal(err)
 		}
 		defer c.Close()
-		topics, err := c.Topics(r.t.Context(), "orders")
+		topics, err := c.Topics(r.T.Context(), "orders")
 		if err != nil || topics["orders"] == nil {
 			return false
 		}
@@ -66,7 +66,7 @@ func (r *replicated) await(what string, holds func(client.PartitionState) bool) 
 }
 
 func (r *replicated) inSync(n int) client.PartitionState {
-	r.t.Helper()
+	r.T.Helper()
 	return r.await(fmt.Sprint(n, " replicas in sync"), func(p client.PartitionState) bool { return p.Leader >= 0 && len(p.ISR) == n })
 }
 
@@ -78,7 +78,7 @@ func (r *replicated) path(id int32, name string) string {
 
 // flipBit damages a value in the log of a replica.
 func (r *replicated) flipBit(id int32, value string) {
-	r.t.Helper()
+	r.T.Helper()
 	f, err := os.OpenFile(r.path(id, "orders-0/00000000000000000000.log"), os.O_RDWR, 0)
 	if err == nil {
 		data, _ := io.ReadAll(io.LimitReader(f, 4096))
@@ -86,15 +86,15 @@ func (r *replicated) flipBit(id int32, value string) {
 		f.Close()
 	}
 	if err != nil {
-		r.t.Fatal(err)
+		r.T.Fatal(err)
 	}
 }
 
 func (r *replicated) hasMetric(id int32, line string) bool {
-	r.t.Helper()
+	r.T.Helper()
 	response, err := http.Get("http://" + r.cluster.Node(r.node(id)).Running().AdminAddr() + "/metrics")
 	if err != nil {
-		r.t.Fatal(err)
+		r.T.Fatal(err)
 	}
 	defer response.Body.Close()
 	text, _ := io.ReadAll(response.Body)
@@ -102,9 +102,9 @@ func (r *replicated) hasMetric(id int32, line string) bool {
 }
 
 func (r *replicated) wantRecords(want string) {
-	r.t.Helper()
-	if got := r.run("", "consume", "orders", "--from", "start", "--until-end", "--format", `%s\n`); got != want {
-		r.t.Errorf("the topic has\n%swant\n%s", got, want)
+	r.T.Helper()
+	if got := r.Run("", "consume", "orders", "--from", "start", "--until-end", "--format", `%s\n`); got != want {
+		r.T.Errorf("the topic has\n%swant\n%s", got, want)
 	}
 }
 
@@ -113,17 +113,17 @@ func TestPartitionVerifyRepairsTheLeader(t *testing.T) {
 	r := newReplicated(t, 3)
 	const records = "the first order\nthe second order\n"
 	leader := r.inSync(3).Leader
-	r.run(records, "produce", "orders")
-	if out := r.run("", "partition", "verify", "orders", "0"); strings.Count(out, " intact ") != 3 {
+	r.Run(records, "produce", "orders")
+	if out := r.Run("", "partition", "verify", "orders", "0"); strings.Count(out, " intact ") != 3 {
 		t.Errorf("before the damage:\n%s", out)
 	}
 	r.flipBit(leader, "first")
-	r.refused("without --dry-run", "partition", "verify", "orders", "0", "--dry-run")
-	if out := r.run("", "partition", "verify", "orders", "0"); !strings.Contains(out, " repaired ") || !strings.Contains(out, ".log at offset 0: ") {
+	r.Refused("without --dry-run", "partition", "verify", "orders", "0", "--dry-run")
+	if out := r.Run("", "partition", "verify", "orders", "0"); !strings.Contains(out, " repaired ") || !strings.Contains(out, ".log at offset 0: ") {
 		t.Errorf("after the damage:\n%s", out)
 	}
 	r.inSync(3)
-	r.run("", "partition", "elect", "orders", "0")
+	r.Run("", "partition", "elect", "orders", "0")
 	r.await("the repaired leader", func(p client.PartitionState) bool { return p.Leader == leader })
 	r.wantRecords(records)
 
@@ -131,9 +131,9 @@ func TestPartitionVerifyRepairsTheLeader(t *testing.T) {
 	for _, id := range r.ids {
 		r.flipBit(id, "first")
 	}
-	r.refused("no intact replica", "partition", "verify", "orders", "0")
+	r.Refused("no intact replica", "partition", "verify", "orders", "0")
 	r.inSync(3)
-	r.refused("partition", "partition", "verify", "orders", "7")
+	r.Refused("partition", "partition", "verify", "orders", "7")
 }
 
 // Background verification used to empty each damaged replica, and recopy it from a replica that was damaged elsewhere.
@@ -145,7 +145,7 @@ func TestReplicasThatAreAllDamagedKeepTheirRecords(t *testing.T) {
 	r.inSync(3)
 	values := []string{"first", "second", "third"}
 	for _, value := range values {
-		r.run(value+"\n", "produce", "orders")
+		r.Run(value+"\n", "produce", "orders")
 	}
 	for i, id := range r.ids {
 		r.cluster.Node(i).Stop()
@@ -158,7 +158,7 @@ func TestReplicasThatAreAllDamagedKeepTheirRecords(t *testing.T) {
 
 	// The replicas find their damage at the same time, so the leader can change while the advice is followed.
 	waitUntil(t, "three intact replicas", func() bool {
-		out, err := r.try(t.Context(), "", "partition", "verify", "orders", "0")
+		out, err := r.Try(t.Context(), "", "partition", "verify", "orders", "0")
 		for _, id := range r.ids {
 			if err != nil && strings.Contains(err.Error(), fmt.Sprintf("in sync: stop broker %d, copy", id)) {
 				r.combine(id)
@@ -171,14 +171,14 @@ func TestReplicasThatAreAllDamagedKeepTheirRecords(t *testing.T) {
 
 // combine repairs the replica of a broker with the records of another one.
 func (r *replicated) combine(id int32) {
-	r.t.Helper()
+	r.T.Helper()
 	node := r.node(id)
 	r.cluster.Node(node).Kill() // a clean stop would report the damage as an error of the test
-	r.refused("--accept-loss", "log", "repair", r.path(id, "orders-0"))
-	other := filepath.Join(r.t.TempDir(), "orders-0")
-	noError(r.t, os.CopyFS(other, os.DirFS(r.path(r.ids[(node+1)%3], "orders-0"))))
-	if out := r.run("", "log", "repair", "--from", other, r.path(id, "orders-0")); strings.Contains(out, "missing") {
-		r.t.Errorf("the repair says\n%s", out)
+	r.Refused("--accept-loss", "log", "repair", r.path(id, "orders-0"))
+	other := filepath.Join(r.T.TempDir(), "orders-0")
+	noError(r.T, os.CopyFS(other, os.DirFS(r.path(r.ids[(node+1)%3], "orders-0"))))
+	if out := r.Run("", "log", "repair", "--from", other, r.path(id, "orders-0")); strings.Contains(out, "missing") {
+		r.T.Errorf("the repair says\n%s", out)
 	}
 	r.cluster.Restart(node)
 }
@@ -188,7 +188,7 @@ func TestConsumeSaysWhyItWaits(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	r := newReplicated(t, 1)
-	r.run("first\n", "produce", "orders")
+	r.Run("first\n", "produce", "orders")
 	leader := r.inSync(1).Leader
 	defer r.cluster.Node(r.node(leader)).Kill() // a clean stop would report the damage
 	noError(t, os.Truncate(r.path(leader, "orders-0/00000000000000000000.log"), 0))
@@ -197,7 +197,7 @@ func TestConsumeSaysWhyItWaits(t *testing.T) {
 	cmd := consumeCommand()
 	done := make(chan error)
 	cmd.SetErr(&notes)
-	cmd.SetArgs([]string{"orders", "--bootstrap", r.addr})
+	cmd.SetArgs([]string{"orders", "--bootstrap", r.Addr})
 	go func() { done <- cmd.ExecuteContext(ctx) }()
 	select {
 	case line := <-notes.line:
@@ -220,7 +220,7 @@ func TestFollowerThatGetsADamagedBatchHasTheLeaderVerified(t *testing.T) {
 	absent := r.node(state.Replicas[2])
 	r.cluster.Node(absent).Stop()
 	r.inSync(2)
-	r.run("first\n", "produce", "orders")
+	r.Run("first\n", "produce", "orders")
 	r.flipBit(state.Leader, "first")
 	r.cluster.Restart(absent)
 	r.inSync(3)
@@ -236,7 +236,7 @@ func TestRecordsThatAnUncleanElectionLostCanBeAppendedAgain(t *testing.T) {
 	})
 	t.Run("the transaction was aborted", func(t *testing.T) {
 		abort := func(r *replicated) {
-			r.run("", "txn", "abort", "--topic", "orders", "--partition", "0", "--start-offset", "1")
+			r.Run("", "txn", "abort", "--topic", "orders", "--partition", "0", "--start-offset", "1")
 		}
 		appendTruncatedRecords(t, abort, "a\nd\nbegun\nb\nc\n")
 	})
@@ -247,7 +247,7 @@ func appendTruncatedRecords(t *testing.T, beforeRepair func(*replicated), want s
 	r := newReplicated(t, 2, brokertest.Set("replica.high.watermark.checkpoint.interval.ms", "3600000"))
 	replicas := r.inSync(2).Replicas
 	complete, behind := replicas[0], replicas[1]
-	r.run("a\n", "produce", "orders")
+	r.Run("a\n", "produce", "orders")
 
 	// The replica that falls behind gets the start of a transaction, but not its end.
 	producer, err := kgo.NewClient(kgo.SeedBrokers(r.cluster.Addrs()...), kgo.TransactionalID("shop"), kgo.DefaultProduceTopic("orders"))
@@ -258,14 +258,14 @@ func appendTruncatedRecords(t *testing.T, beforeRepair func(*replicated), want s
 	r.cluster.Node(r.node(behind)).Stop()
 	r.inSync(1)
 	noError(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
-	waitUntil(t, "the marker", func() bool { return strings.Contains(r.run("", "txn", "list"), "CompleteCommit") })
-	r.run("b\nc\n", "produce", "orders")
+	waitUntil(t, "the marker", func() bool { return strings.Contains(r.Run("", "txn", "list"), "CompleteCommit") })
+	r.Run("b\nc\n", "produce", "orders")
 	r.cluster.Node(r.node(complete)).Kill()
 	r.cluster.Restart(r.node(behind))
 	r.await("no leader", func(p client.PartitionState) bool { return p.Leader < 0 })
-	r.refused("add --unclean", "partition", "elect", "orders", "0")
-	r.run("", "partition", "elect", "orders", "0", "--unclean")
-	r.run("d\n", "produce", "orders")
+	r.Refused("add --unclean", "partition", "elect", "orders", "0")
+	r.Run("", "partition", "elect", "orders", "0", "--unclean")
+	r.Run("d\n", "produce", "orders")
 
 	r.cluster.Restart(r.node(complete))
 	r.inSync(2)
@@ -273,15 +273,15 @@ func appendTruncatedRecords(t *testing.T, beforeRepair func(*replicated), want s
 	if len(kept) != 1 || !r.hasMetric(complete, "leat_truncated_logs 1") {
 		t.Fatalf("kept %q, or the metric does not show it", kept)
 	}
-	if out := r.run("", "log", "repair", "--dry-run", kept[0]); !strings.Contains(out, "2 records of orders-0, originally at offsets 2 to 4") {
+	if out := r.Run("", "log", "repair", "--dry-run", kept[0]); !strings.Contains(out, "2 records of orders-0, originally at offsets 2 to 4") {
 		t.Errorf("the dry run says %q", out)
 	}
 	beforeRepair(r)
-	r.refused("--yes", "log", "repair", kept[0])
+	r.Refused("--yes", "log", "repair", kept[0])
 	second := filepath.Join(t.TempDir(), "truncated", "time", "orders-0") // as another replica would have kept it
 	noError(t, os.CopyFS(second, os.DirFS(kept[0])))
-	r.run("", "log", "repair", "--yes", kept[0])
-	r.run("", "log", "repair", "--yes", second)
+	r.Run("", "log", "repair", "--yes", kept[0])
+	r.Run("", "log", "repair", "--yes", second)
 	r.wantRecords(want)
 	if !r.hasMetric(complete, "leat_truncated_logs 0") {
 		t.Error("the alert continues after the repair")

@@ -17,12 +17,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 // produceFlags are the flags of `leat produce`.
 type produceFlags struct {
-	connection
+	command.Connection
 	separator    string
 	codec        string
 	partition    int32
@@ -69,19 +70,19 @@ written, and the error message says how many there were.`,
 			if err != nil {
 				return err
 			}
-			if f.json && (f.separator != "" || f.null) {
+			if f.JSON && (f.separator != "" || f.null) {
 				return errors.New("--json records contain their keys and null values: omit --key-separator and --null-value")
 			}
-			return f.run(cmd, func(ctx context.Context, s *session) error {
+			return f.Run(cmd, func(ctx context.Context, s *command.Session) error {
 				n, err := f.produce(ctx, s, args[0], codec, headers)
-				if err != nil || !f.json {
+				if err != nil || !f.JSON {
 					return err
 				}
-				return writeJSON(s.out, map[string]any{"topic": args[0], "records": n})
+				return command.WriteJSON(s.Out, map[string]any{"topic": args[0], "records": n})
 			})
 		},
 	}
-	f.addFlags(cmd)
+	f.AddFlags(cmd)
 	cmd.PersistentFlags().Lookup("json").Usage = `read records as "leat consume --json" writes them, and write the result as JSON`
 	cmd.Flags().StringVar(&f.separator, "key-separator", "", "text that separates the key from the value; without it, records have no key")
 	cmd.Flags().StringVar(&f.codec, "compression", "none", "none, gzip, snappy, lz4 or zstd")
@@ -107,16 +108,16 @@ func (f *produceFlags) parseHeaders() ([]plan.Header, error) {
 
 // produce writes the input lines as records and returns how many it sent. If the error is nil, all of them were
 // acknowledged.
-func (f *produceFlags) produce(ctx context.Context, s *session, topic string, codec record.Codec, headers []plan.Header) (int, error) {
+func (f *produceFlags) produce(ctx context.Context, s *command.Session, topic string, codec record.Codec, headers []plan.Header) (int, error) {
 	if err := errors.Join(f.keys.load(ctx, s), f.values.load(ctx, s)); err != nil {
 		return 0, err
 	}
-	p, err := s.NewProducer(ctx, client.ProducerConfig{Codec: codec, DeliveryTimeout: 3 * f.timeout})
+	p, err := s.NewProducer(ctx, client.ProducerConfig{Codec: codec, DeliveryTimeout: 3 * f.Timeout})
 	if err != nil {
 		return 0, err
 	}
 	defer p.Close()
-	create, cancel := context.WithTimeout(ctx, f.timeout)
+	create, cancel := context.WithTimeout(ctx, f.Timeout)
 	_, err = s.AutoCreateTopic(create, topic)
 	cancel()
 	if err != nil {
@@ -129,10 +130,10 @@ func (f *produceFlags) produce(ctx context.Context, s *session, topic string, co
 	if f.partition >= to.Partitions() {
 		return 0, fmt.Errorf("invalid --partition %d: topic %q has partitions 0 to %d", f.partition, topic, to.Partitions()-1)
 	}
-	l := lineWriter{flags: f, client: s.Client, topic: topic, producer: p, to: to, headers: headers, notes: s.cmd.ErrOrStderr()}
-	wrong, err := l.writeAll(ctx, s.cmd.InOrStdin())
+	l := lineWriter{flags: f, client: s.Client, topic: topic, producer: p, to: to, headers: headers, notes: s.Cmd.ErrOrStderr()}
+	wrong, err := l.writeAll(ctx, s.Cmd.InOrStdin())
 	if err == nil {
-		flush, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*f.timeout)
+		flush, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*f.Timeout)
 		defer cancel()
 		err = p.Flush(flush)
 	}
@@ -221,7 +222,7 @@ func (l *lineWriter) watchTopic(ctx context.Context, metadata chan<- map[string]
 func (l *lineWriter) parse(line []byte) (r plan.Record, partition int32, err error) {
 	now := time.Now().UnixMilli()
 	partition = int32(l.count/1000) % l.to.Partitions() // round-robin, 1000 records at a time
-	if l.flags.json {
+	if l.flags.JSON {
 		var before int32
 		if r, before, err = inspect.ParseJSON(line, now); err != nil {
 			return r, 0, fmt.Errorf(`not a record in the format of "leat consume --json": %w`, err)

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/clitest"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
@@ -35,10 +36,10 @@ func TestLinesBeforeAMalformedOneAreWritten(t *testing.T) {
 		{`{"value":"a"}` + "\n" + `{"value":"b","timestamp":99999999999999}`, "line 2: ", []string{"--json"}, 1},
 		{strings.Repeat("x\n", 3000) + strings.Repeat("x", maxLine+1), "the line is longer than 64 MiB", nil, 3000},
 	} {
-		topic := name("malformed")
-		l.run("", "topic", "create", topic, "--partitions", "3", "--replication-factor", "1")
-		_, err := l.try(t.Context(), c.input, append([]string{"produce", topic}, c.flags...)...)
-		written := strings.Count(l.run("", "consume", topic, "--until-end"), "\n")
+		topic := clitest.Name("malformed")
+		l.Run("", "topic", "create", topic, "--partitions", "3", "--replication-factor", "1")
+		_, err := l.Try(t.Context(), c.input, append([]string{"produce", topic}, c.flags...)...)
+		written := strings.Count(l.Run("", "consume", topic, "--until-end"), "\n")
 		if err == nil || !strings.Contains(err.Error(), c.want) || written != c.written {
 			t.Errorf("%.60q: %d records are written and the error is %v, want %d and %q", c.input, written, err, c.written, c.want)
 			continue
@@ -51,9 +52,9 @@ func TestLinesBeforeAMalformedOneAreWritten(t *testing.T) {
 
 func TestProduceTakesTheOutputOfConsume(t *testing.T) {
 	l := newLeat(t)
-	from, to := name("from"), name("to")
-	l.run("", "topic", "create", from, to, "--partitions", "3", "--replication-factor", "1")
-	c, err := client.New(client.Config{Bootstrap: []string{l.addr}})
+	from, to := clitest.Name("from"), clitest.Name("to")
+	l.Run("", "topic", "create", from, to, "--partitions", "3", "--replication-factor", "1")
+	c, err := client.New(client.Config{Bootstrap: []string{l.Addr}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +101,7 @@ func TestProduceTakesTheOutputOfConsume(t *testing.T) {
 		}
 		return records
 	}
-	l.run(l.run("", "consume", from, "--until-end", "--json"), "produce", to, "--json")
+	l.Run(l.Run("", "consume", from, "--until-end", "--json"), "produce", to, "--json")
 	if got, want := read(to), read(from); !reflect.DeepEqual(got, want) {
 		t.Errorf("got\n%+v\nwant\n%+v", got, want)
 	}
@@ -110,26 +111,26 @@ func TestProduceNoticesAddedPartitions(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	l := newLeat(t)
-	topic := name("growing")
-	l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	topic := clitest.Name("growing")
+	l.Run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
 	stdin, typing := io.Pipe()
 	var producing sync.WaitGroup
 	defer producing.Wait()
 	defer typing.Close()
 	producing.Go(func() {
 		defer stdin.Close()
-		if _, err := l.tryReading(t.Context(), stdin, "produce", topic, "--key-separator", ":"); err != nil {
+		if _, err := l.TryReading(t.Context(), stdin, "produce", topic, "--key-separator", ":"); err != nil {
 			t.Error(err)
 		}
 	})
 	awaitRecordIn := func(partition string) {
 		await.True(t, "a record reaches partition "+partition, func() bool {
 			fmt.Fprint(typing, "a:v\nb:v\nc:v\nd:v\ne:v\n")
-			out, err := l.try(t.Context(), "", "consume", topic, "--until-end", "--partition", partition)
+			out, err := l.Try(t.Context(), "", "consume", topic, "--until-end", "--partition", partition)
 			return err == nil && strings.Contains(out, "v\n")
 		})
 	}
 	awaitRecordIn("0")
-	l.run("", "topic", "add-partitions", topic, "--total", "2")
+	l.Run("", "topic", "add-partitions", topic, "--total", "2")
 	awaitRecordIn("1")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -30,7 +31,7 @@ func withEntityFlags(cmd *cobra.Command, e *metadata.QuotaEntity) *cobra.Command
 	return cmd
 }
 
-func quotaSet(c *connection) *cobra.Command {
+func quotaSet(c *command.Connection) *cobra.Command {
 	var entity metadata.QuotaEntity
 	return withEntityFlags(&cobra.Command{
 		Use:   "set QUOTA=RATE...",
@@ -46,7 +47,7 @@ func quotaSet(c *connection) *cobra.Command {
   leat quota set --default-user consumer_byte_rate=50MiB controller_mutation_rate=10
   leat quota set --default-ip connection_creation_rate=100`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
 			var ops []kmsg.AlterClientQuotasRequestEntryOp
 			for _, arg := range args {
 				key, text, _ := strings.Cut(arg, "=")
@@ -60,29 +61,29 @@ func quotaSet(c *connection) *cobra.Command {
 				}
 				ops = append(ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Value: rate})
 			}
-			return s.alterQuotas(ctx, entity, ops, "set", args)
+			return alterQuotas(ctx, s, entity, ops, "set", args)
 		}),
 	}, &entity)
 }
 
-func quotaRemove(c *connection) *cobra.Command {
+func quotaRemove(c *command.Connection) *cobra.Command {
 	var entity metadata.QuotaEntity
 	return withEntityFlags(&cobra.Command{
 		Use:     "remove QUOTA...",
 		Short:   "Remove quotas",
 		Example: "  leat quota remove --user shop producer_byte_rate",
 		Args:    cobra.MinimumNArgs(1),
-		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
 			var ops []kmsg.AlterClientQuotasRequestEntryOp
 			for _, key := range args {
 				ops = append(ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Remove: true})
 			}
-			return s.alterQuotas(ctx, entity, ops, "removed", args)
+			return alterQuotas(ctx, s, entity, ops, "removed", args)
 		}),
 	}, &entity)
 }
 
-func (s *session) alterQuotas(ctx context.Context, entity metadata.QuotaEntity, ops []kmsg.AlterClientQuotasRequestEntryOp, did string, args []string) error {
+func alterQuotas(ctx context.Context, s *command.Session, entity metadata.QuotaEntity, ops []kmsg.AlterClientQuotasRequestEntryOp, did string, args []string) error {
 	entry := kmsg.AlterClientQuotasRequestEntry{Ops: ops}
 	for kind, name := range entity.Parts {
 		entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: kind, Name: name})
@@ -100,7 +101,7 @@ func (s *session) alterQuotas(ctx context.Context, entity metadata.QuotaEntity, 
 			return err
 		}
 	}
-	return s.report(map[string]any{"entity": entity, did: args}, "%s %s for %s", did, strings.Join(args, ", "), entity)
+	return s.Report(map[string]any{"entity": entity, did: args}, "%s %s for %s", did, strings.Join(args, ", "), entity)
 }
 
 // quotaJSON is a quota in JSON output.
@@ -112,13 +113,13 @@ type quotaJSON struct {
 	clients string // Entity as text
 }
 
-func quotaList(c *connection) *cobra.Command {
+func quotaList(c *command.Connection) *cobra.Command {
 	var wanted metadata.QuotaEntity
 	return withEntityFlags(&cobra.Command{
 		Use:   "list",
 		Short: "List all quotas, or those that match the flags",
 		Args:  cobra.NoArgs,
-		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
 			var request kmsg.DescribeClientQuotasRequest
 			for kind, name := range wanted.Parts {
 				component := kmsg.DescribeClientQuotasRequestComponent{EntityType: kind, Match: name}
@@ -149,10 +150,10 @@ func quotaList(c *connection) *cobra.Command {
 			slices.SortFunc(views, func(a, b quotaJSON) int {
 				return cmp.Or(cmp.Compare(a.clients, b.clients), cmp.Compare(a.Quota, b.Quota))
 			})
-			return s.print(views, func(w io.Writer) {
-				row(w, "CLIENTS", "QUOTA", "PER SECOND")
+			return s.Print(views, func(w io.Writer) {
+				command.Row(w, "CLIENTS", "QUOTA", "PER SECOND")
 				for _, v := range views {
-					row(w, v.clients, v.Quota, strconv.FormatFloat(v.Rate, 'f', -1, 64))
+					command.Row(w, v.clients, v.Quota, strconv.FormatFloat(v.Rate, 'f', -1, 64))
 				}
 			})
 		}),

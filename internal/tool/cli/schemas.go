@@ -12,18 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/topology/serde"
 )
-
-// schemaConverter returns the converter for registry r, or a zero converter if r is nil.
-func schemaConverter(r *properties.Registry) plan.SchemaConverter {
-	if r == nil {
-		return plan.SchemaConverter{}
-	}
-	return schemas.Of((*serde.Registry)(r)).Converter()
-}
 
 // recordDecoder decodes records for `leat consume`.
 type recordDecoder struct {
@@ -79,7 +71,7 @@ func (f *schemaFlags) addFlags(cmd *cobra.Command, part string) {
 }
 
 // load gets the schema from the registry.
-func (f *schemaFlags) load(ctx context.Context, s *session) (err error) {
+func (f *schemaFlags) load(ctx context.Context, s *command.Session) (err error) {
 	if f.subject == "" {
 		if f.name != "" {
 			return fmt.Errorf("--%s-type selects a type of a schema: add --%[1]s-schema", f.part)
@@ -93,9 +85,9 @@ func (f *schemaFlags) load(ctx context.Context, s *session) (err error) {
 			subject, version = subject[:i], n
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	f.encode, err = schemas.Of((*serde.Registry)(s.cluster.Registry)).Encoder(ctx, subject, version, f.name)
+	f.encode, err = schemas.Of((*serde.Registry)(s.Cluster.Registry)).Encoder(ctx, subject, version, f.name)
 	if err != nil {
 		return fmt.Errorf("--%s-schema %s: %w", f.part, f.subject, err)
 	}

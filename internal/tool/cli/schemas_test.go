@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sr/srfake"
 
 	"github.com/leatlog/leat/internal/kafka/properties"
+	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/tool/command"
 )
 
 func TestProduceAndConsumeWithSchemas(t *testing.T) {
@@ -24,20 +26,20 @@ func TestProduceAndConsumeWithSchemas(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := newLeat(t)
-	topic := name("schemas")
+	topic := clitest.Name("schemas")
 	config := "--command-config=" + file
-	l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	l.Run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
 	produce := []string{"produce", topic, "--key-separator", "|", "--key-schema", "k", "--value-schema", "v:1", "--value-type", "B", "--null-value"}
-	if _, err := l.try(t.Context(), "", produce...); err == nil || !strings.Contains(err.Error(), "set schema.registry.url") {
+	if _, err := l.Try(t.Context(), "", produce...); err == nil || !strings.Contains(err.Error(), "set schema.registry.url") {
 		t.Errorf("without a registry: %v", err)
 	}
-	_, err := l.try(t.Context(), `"a"|{"n":7}`+"\n"+`"b"|`+"\n"+`"c"|{"m":7}`, append(produce, config)...)
+	_, err := l.Try(t.Context(), `"a"|{"n":7}`+"\n"+`"b"|`+"\n"+`"c"|{"m":7}`, append(produce, config)...)
 	if err == nil || !strings.Contains(err.Error(), "line 3: the value does not fit the schema") {
 		t.Errorf("with an unknown field: %v", err)
 	}
-	l.run("plain", "produce", topic)
+	l.Run("plain", "produce", topic)
 	consume := func(flags ...string) string {
-		return l.run("", append([]string{"consume", topic, "--until-end", config}, flags...)...)
+		return l.Run("", append([]string{"consume", topic, "--until-end", config}, flags...)...)
 	}
 	if got := consume("--format", `%k|%s;`); got != `"a"|{"n":7};"b"|NULL;NULL|plain;` {
 		t.Errorf("got %q", got)
@@ -47,13 +49,13 @@ func TestProduceAndConsumeWithSchemas(t *testing.T) {
 		t.Errorf("with --raw: %q", raw)
 	}
 	lines := consume("--json")
-	l.run(lines, "produce", topic, "--json")
+	l.Run(lines, "produce", topic, "--json")
 	if !strings.Contains(lines, `"decoded_key":"a","decoded_value":{"n":7}`) || consume("--raw") != raw+raw {
 		t.Errorf("the output of --json is not decoded, or does not copy the bytes: %s", lines)
 	}
 
 	registry.Intercept(func(w http.ResponseWriter, _ *http.Request) bool { w.WriteHeader(http.StatusBadGateway); return true })
-	d := recordDecoder{ctx: t.Context(), decode: schemaConverter(registryOf(t, file)).Decode}
+	d := recordDecoder{ctx: t.Context(), decode: command.SchemaConverter(registryOf(t, file)).Decode}
 	if _, err := d.part("key", 0, 0, []byte(raw)); err == nil || !strings.Contains(err.Error(), "--raw shows") {
 		t.Errorf("in an outage: %v", err)
 	}

@@ -12,42 +12,43 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/clitest"
 )
 
 // transactions writes one transaction per value, with a record for each word. It waits until the last transaction has
 // ended in the partition.
 func (l *leat) transactions(topic string, partition int32, values ...string) {
-	l.t.Helper()
-	c, err := client.New(client.Config{Bootstrap: []string{l.addr}})
+	l.T.Helper()
+	c, err := client.New(client.Config{Bootstrap: []string{l.Addr}})
 	if err != nil {
-		l.t.Fatal(err)
+		l.T.Fatal(err)
 	}
 	defer c.Close()
 	newProducer := func() *client.Producer {
-		p, err := c.NewProducer(l.t.Context(), client.ProducerConfig{TransactionalID: topic})
+		p, err := c.NewProducer(l.T.Context(), client.ProducerConfig{TransactionalID: topic})
 		if err != nil {
-			l.t.Fatal(err)
+			l.T.Fatal(err)
 		}
 		return p
 	}
 	p := newProducer()
 	defer p.Close()
-	to, err := p.Topic(l.t.Context(), topic)
+	to, err := p.Topic(l.T.Context(), topic)
 	if err != nil {
-		l.t.Fatal(err)
+		l.T.Fatal(err)
 	}
 	for _, records := range values {
 		records, aborted := strings.CutSuffix(records, " aborted")
 		for value := range strings.FieldsSeq(records) {
 			if err := to.Append(partition, 1, nil, []byte(value), nil); err != nil {
-				l.t.Fatal(err)
+				l.T.Fatal(err)
 			}
 		}
-		if err := p.Flush(l.t.Context()); err != nil {
-			l.t.Fatal(err)
+		if err := p.Flush(l.T.Context()); err != nil {
+			l.T.Fatal(err)
 		}
-		if err := p.EndTransaction(l.t.Context(), !aborted); err != nil {
-			l.t.Fatal(err)
+		if err := p.EndTransaction(l.T.Context(), !aborted); err != nil {
+			l.T.Fatal(err)
 		}
 	}
 	newProducer().Close() // initializing the ID waits for its last transaction to end
@@ -55,8 +56,8 @@ func (l *leat) transactions(topic string, partition int32, values ...string) {
 
 func TestLastRecordsOfTransactions(t *testing.T) {
 	l := newLeat(t)
-	topic := name("transactions")
-	l.run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
+	topic := clitest.Name("transactions")
+	l.Run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
 	l.transactions(topic, 0, "a b", "c", "x y z aborted")
 	l.transactions(topic, 1, "d")
 	for _, c := range []struct{ from, flag, want string }{
@@ -68,7 +69,7 @@ func TestLastRecordsOfTransactions(t *testing.T) {
 		{"-1", "--read-committed=false", "d z"},
 		{"-4", "--read-committed=false", "c d x y z"},
 	} {
-		got := strings.Fields(l.run("", "consume", topic, "--from", c.from, c.flag, "--until-end"))
+		got := strings.Fields(l.Run("", "consume", topic, "--from", c.from, c.flag, "--until-end"))
 		slices.Sort(got)
 		if strings.Join(got, " ") != c.want {
 			t.Errorf("--from %s %s shows %v, want %s", c.from, c.flag, got, c.want)
@@ -78,13 +79,13 @@ func TestLastRecordsOfTransactions(t *testing.T) {
 
 func TestConsumeShowsCommittedRecords(t *testing.T) {
 	l := newLeat(t)
-	topic := name("committed")
-	l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	topic := clitest.Name("committed")
+	l.Run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
 	l.transactions(topic, 0, "a aborted", "a")
-	if got := l.run("", "consume", topic, "--until-end"); got != "a\n" {
+	if got := l.Run("", "consume", topic, "--until-end"); got != "a\n" {
 		t.Errorf("got %q, want the record once", got)
 	}
-	open, err := kgo.NewClient(kgo.SeedBrokers(l.addr), kgo.TransactionalID(topic), kgo.TransactionTimeout(10*time.Minute))
+	open, err := kgo.NewClient(kgo.SeedBrokers(l.Addr), kgo.TransactionalID(topic), kgo.TransactionTimeout(10*time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +93,7 @@ func TestConsumeShowsCommittedRecords(t *testing.T) {
 	if err := errors.Join(open.BeginTransaction(), open.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte("b")}).FirstErr()); err != nil {
 		t.Fatal(err)
 	}
-	if got := l.run("", "consume", topic, "--until-end"); !strings.HasSuffix(got, "rest\na\n") || !strings.Contains(got, "hides partition 0 from offset 4 on") {
+	if got := l.Run("", "consume", topic, "--until-end"); !strings.HasSuffix(got, "rest\na\n") || !strings.Contains(got, "hides partition 0 from offset 4 on") {
 		t.Errorf("got %q, want a note about the open transaction, and the committed record", got)
 	}
 }

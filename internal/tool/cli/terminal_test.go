@@ -15,26 +15,26 @@ import (
 func TestNamesAreEscaped(t *testing.T) {
 	t.Parallel()
 	const bad = "evil\x1b[2J\xff\u009b\nforged"
-	l := &leat{t: t, addr: brokertest.Start(t).Addr()}
-	l.run("", "topic", "create", "t")
-	l.joinWith("t", bad, bad, 0)
+	l := leatAt(t, brokertest.Start(t).Addr())
+	l.Run("", "topic", "create", "t")
+	l.JoinWith("t", bad, bad, 0)
 	for _, args := range [][]string{{"group", "list"}, {"group", "list", "--json"}, {"group", "describe", bad}, {"group", "describe", bad, "--json"}} {
-		out := l.run("", args...)
+		out := l.Run("", args...)
 		if !strings.Contains(out, `evil\u001b`) || !utf8.ValidString(out) || strings.ContainsAny(out, "\x1b\u009b") || strings.Contains(out, "\nforged") {
 			t.Errorf("%q prints %q", args, out)
 		}
 	}
-	l.run(bad+"\n", "produce", "t")
-	if out := l.run("", "consume", "t", "--until-end"); out != bad+"\n" {
+	l.Run(bad+"\n", "produce", "t")
+	if out := l.Run("", "consume", "t", "--until-end"); out != bad+"\n" {
 		t.Errorf("a pipe gets the records as %q", out)
 	}
 }
 
 func TestConsumeSkipsUnreadable(t *testing.T) {
 	t.Parallel()
-	l := &leat{t: t, addr: brokertest.Start(t, brokertest.Set("batch.validation.enable", "false")).Addr()}
-	l.run("", "topic", "create", "t")
-	raw, err := kgo.NewClient(kgo.SeedBrokers(l.addr))
+	l := leatAt(t, brokertest.Start(t, brokertest.Set("batch.validation.enable", "false")).Addr())
+	l.Run("", "topic", "create", "t")
+	raw, err := kgo.NewClient(kgo.SeedBrokers(l.Addr))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestConsumeSkipsUnreadable(t *testing.T) {
 	corrupt.Records()[0] = 0x7e
 	corrupt.SetCRC()
 	for _, value := range []string{"first\n", "second\n"} {
-		l.run(value, "produce", "t")
+		l.Run(value, "produce", "t")
 		metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), raw)
 		if err != nil {
 			t.Fatal(err)
@@ -60,11 +60,11 @@ func TestConsumeSkipsUnreadable(t *testing.T) {
 			}
 		}
 	}
-	if _, err := l.try(t.Context(), "", "consume", "t", "--until-end"); err == nil || !strings.Contains(err.Error(), "--skip-unreadable") {
+	if _, err := l.Try(t.Context(), "", "consume", "t", "--until-end"); err == nil || !strings.Contains(err.Error(), "--skip-unreadable") {
 		t.Errorf("without the flag: %v", err)
 	}
 	for _, from := range []string{"start", "-2"} {
-		out := l.run("", "consume", "t", "--until-end", "--skip-unreadable", "--from", from)
+		out := l.Run("", "consume", "t", "--until-end", "--skip-unreadable", "--from", from)
 		for _, want := range []string{"first\n", "offsets 1 to 1", "second\n", "offsets 3 to 3"} {
 			if !strings.Contains(out, want) {
 				t.Errorf("from %s: %q is not in %q", from, want, out)

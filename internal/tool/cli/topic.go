@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-func topicCreate(c *connection) *cobra.Command {
+func topicCreate(c *command.Connection) *cobra.Command {
 	var (
 		t        client.NewTopic
 		settings []string
@@ -31,7 +31,7 @@ func topicCreate(c *connection) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.run(cmd, func(ctx context.Context, s *session) error {
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
 				var topics []client.NewTopic
 				for _, name := range names {
 					t.Name = name
@@ -45,9 +45,9 @@ func topicCreate(c *connection) *cobra.Command {
 					for _, name := range names {
 						factors[name] = int(t.Replication)
 					}
-					defer s.warnAboutFewReplicas(ctx, factors)
+					defer warnAboutFewReplicas(ctx, s, factors)
 				}
-				return s.reportEach("created", "topic", names)
+				return s.ReportEach("created", "topic", names)
 			})
 		},
 	}
@@ -98,14 +98,14 @@ func topicView(t *client.Topic, sizes map[client.Partition]int64) topicJSON {
 	return v
 }
 
-func topicList(c *connection) *cobra.Command {
+func topicList(c *command.Connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
 		Short: "List topics and the size of their data",
 		Long: `List topics. SIZE counts one replica of each partition. It is blank if the brokers do not
 report it.`,
 		Args: cobra.NoArgs,
-		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
 			topics, err := s.Topics(ctx)
 			if err != nil {
 				return err
@@ -115,39 +115,39 @@ report it.`,
 			for _, name := range slices.Sorted(maps.Keys(topics)) {
 				views = append(views, topicView(topics[name], sizes))
 			}
-			defer s.warnAboutFewReplicas(ctx, replicationFactors(views...))
-			return s.print(views, func(w io.Writer) {
-				row(w, "TOPIC", "PARTITIONS", "REPLICAS", "SIZE")
+			defer warnAboutFewReplicas(ctx, s, replicationFactors(views...))
+			return s.Print(views, func(w io.Writer) {
+				command.Row(w, "TOPIC", "PARTITIONS", "REPLICAS", "SIZE")
 				for _, t := range views {
 					replicas := 0
 					if len(t.Partitions) > 0 {
 						replicas = len(t.Partitions[0].Replicas)
 					}
-					row(w, t.Name, len(t.Partitions), replicas, sizeText(t.Size))
+					command.Row(w, t.Name, len(t.Partitions), replicas, sizeText(t.Size))
 				}
 			})
 		}),
 	}
 }
 
-func topicDescribe(c *connection) *cobra.Command {
+func topicDescribe(c *command.Connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe TOPIC",
 		Short: "Show a topic's partitions, offsets, sizes and settings",
 		Args:  cobra.ExactArgs(1),
-		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
-			view, err := s.describeTopic(ctx, args[0])
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
+			view, err := describeTopic(ctx, s, args[0])
 			if err != nil {
 				return err
 			}
-			defer s.warnAboutFewReplicas(ctx, replicationFactors(*view))
-			return s.print(view, func(w io.Writer) { printTopic(w, view) })
+			defer warnAboutFewReplicas(ctx, s, replicationFactors(*view))
+			return s.Print(view, func(w io.Writer) { printTopic(w, view) })
 		}),
 	}
 }
 
-func (s *session) describeTopic(ctx context.Context, name string) (*topicJSON, error) {
-	t, err := s.topic(ctx, name)
+func describeTopic(ctx context.Context, s *command.Session, name string) (*topicJSON, error) {
+	t, err := lookUpTopic(ctx, s, name)
 	if err != nil {
 		return nil, err
 	}
@@ -162,11 +162,11 @@ func (s *session) describeTopic(ctx context.Context, name string) (*topicJSON, e
 		view.Partitions[p.Partition].End = new(end)
 	}
 	if unknown := len(partitions) - len(ends); unknown > 0 {
-		s.warn("%d of %d partitions are unavailable, so their offsets are unknown: `leat cluster brokers` shows why", unknown, len(partitions))
+		s.Warn("%d of %d partitions are unavailable, so their offsets are unknown: `leat cluster brokers` shows why", unknown, len(partitions))
 	}
 	config, err := s.TopicConfig(ctx, name)
 	view.Config = settingViews(config)
-	view.Protected = slices.ContainsFunc(config, plantopic.IsProtection)
+	view.Protected = inspect.IsProtected(config)
 	return &view, err
 }
 
@@ -182,22 +182,22 @@ func printTopic(w io.Writer, view *topicJSON) {
 		fmt.Fprint(w, ", protected")
 	}
 	fmt.Fprint(w, "\n\n")
-	row(w, "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END", "SIZE")
+	command.Row(w, "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END", "SIZE")
 	for _, p := range view.Partitions {
-		row(w, p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, p.Start, p.End, sizeText(p.Size))
+		command.Row(w, p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, p.Start, p.End, sizeText(p.Size))
 	}
 	fmt.Fprintln(w)
-	row(w, "SETTING", "VALUE")
+	command.Row(w, "SETTING", "VALUE")
 	for _, s := range view.Config {
 		note := ""
 		if s.Default {
 			note = "(default)"
 		}
-		row(w, s.Name, s.Value, note)
+		command.Row(w, s.Name, s.Value, note)
 	}
 }
 
-func topicAlter(c *connection) *cobra.Command {
+func topicAlter(c *command.Connection, apps Apps) *cobra.Command {
 	var (
 		settings, remove []string
 		factor           int
@@ -217,12 +217,12 @@ With --replication-factor, add or remove replicas of one or more topics instead.
 				if len(names) > 1 {
 					return errors.New("settings can only be changed for one topic at a time: run the command for each topic")
 				}
-				return c.alter(cmd, client.TopicResource(names[0]), settings, remove)
+				return alterSettings(c, cmd, apps, client.TopicResource(names[0]), settings, remove)
 			}
 			if factor < 1 {
 				return fmt.Errorf("invalid --replication-factor %d: use 1 or more", factor)
 			}
-			return c.move(cmd, f, moveGoal{plan: func(p *placement) (movePlan, error) { return p.planFactor(names, factor) }})
+			return moveReplicas(c, cmd, f, moveGoal{plan: func(p *placement) (movePlan, error) { return p.planFactor(names, factor) }})
 		},
 	})
 	cmd.Flags().StringArrayVar(&settings, "config", nil, "topic setting as `name=value`; may be repeated")
@@ -235,26 +235,64 @@ With --replication-factor, add or remove replicas of one or more topics instead.
 	return cmd
 }
 
-func topicDelete(c *connection) *cobra.Command {
+func topicDelete(c *command.Connection, apps Apps) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "delete TOPIC...",
 		Short: "Delete topics and all their records",
 		Args:  cobra.MinimumNArgs(1),
-		RunE: c.connected(func(ctx context.Context, s *session, names []string) error {
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, names []string) error {
 			if !yes {
-				for _, d := range s.findDatabases(ctx, names...) {
-					if err := s.guard(ctx, d, "use --yes to delete it anyway"); err != nil {
-						return err
-					}
+				if err := apps.CheckDeleteTopics(ctx, s, names); err != nil {
+					return err
 				}
 			}
 			if err := s.DeleteTopics(ctx, names...); err != nil {
 				return err
 			}
-			return s.reportEach("deleted", "topic", names)
+			return s.ReportEach("deleted", "topic", names)
 		}),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "delete unprotected topics even if they hold an app's events or a vault's keys")
+	return cmd
+}
+
+func topicAddPartitions(c *command.Connection, apps Apps) *cobra.Command {
+	var (
+		total int
+		yes   bool
+	)
+	cmd := &cobra.Command{
+		Use:   "add-partitions TOPIC...",
+		Short: "Add partitions to topics",
+		Long: `Add partitions to topics. Existing records stay where they are, but new records with the same key may go
+to a different partition.
+
+Stream apps pick up new input partitions automatically. However, an app whose state is partitioned by the
+topic will stop until you run its program with --rescale to move the state. The command warns about such
+apps and asks for confirmation first.`,
+		Example: "  leat topic add-partitions orders --total 12",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, names []string) error {
+			if total < 1 {
+				return fmt.Errorf("invalid --total %d: give the number of partitions that the topic will have", total)
+			}
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
+				if err := apps.CheckAddPartitions(ctx, s, names, total, yes); err != nil {
+					return err
+				}
+				if err := s.AddPartitions(ctx, total, names...); err != nil {
+					return err
+				}
+				return s.Print(map[string]any{"topics": names, "partitions": total}, func(w io.Writer) {
+					for _, name := range names {
+						fmt.Fprintf(w, "topic %s has %d partitions\n", name, total)
+					}
+				})
+			})
+		},
+	}
+	cmd.Flags().IntVar(&total, "total", 0, "number of partitions that the topic will have")
+	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if an app's state is partitioned by one of the topics")
 	return cmd
 }

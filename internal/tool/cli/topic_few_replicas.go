@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -25,7 +26,7 @@ func replicationFactors(topics ...topicJSON) map[string]int {
 
 // warnAboutFewReplicas warns about each topic whose replication factor is below the cluster's default.
 // It writes to the standard error, so that scripts can still parse the output.
-func (s *session) warnAboutFewReplicas(ctx context.Context, factors map[string]int) {
+func warnAboutFewReplicas(ctx context.Context, s *command.Session, factors map[string]int) {
 	if len(factors) == 0 {
 		return
 	}
@@ -37,7 +38,7 @@ func (s *session) warnAboutFewReplicas(ctx context.Context, factors map[string]i
 		if factors[name] >= standard {
 			continue
 		}
-		fmt.Fprintf(s.cmd.ErrOrStderr(), "warning: topic %[1]s has fewer replicas (%[2]d) than the cluster's default (%[3]d). "+
+		fmt.Fprintf(s.Cmd.ErrOrStderr(), "warning: topic %[1]s has fewer replicas (%[2]d) than the cluster's default (%[3]d). "+
 			"Add replicas with `leat topic alter %[1]s --replication-factor %[3]d`\n", printable.String(name), factors[name], standard)
 	}
 }

@@ -10,18 +10,18 @@ import (
 func TestTopicCommandsWarnAboutFewReplicas(t *testing.T) {
 	t.Parallel()
 	cluster := brokertest.StartCluster(t, 3)
-	l := &leat{t: t, addr: strings.Join(cluster.Addrs(), ",")}
+	l := leatAt(t, strings.Join(cluster.Addrs(), ","))
 	for _, command := range []string{"topic create safe", "topic describe safe", "topic list"} {
-		if out := l.run("", strings.Fields(command)...); strings.Contains(out, "warning") {
+		if out := l.Run("", strings.Fields(command)...); strings.Contains(out, "warning") {
 			t.Errorf("leat %s warns:\n%s", command, out)
 		}
 	}
 	const remedy = "leat topic alter single --replication-factor 3"
 	for _, command := range []string{"topic create single --replication-factor 1", "topic describe single", "topic list"} {
-		if out := l.run("", strings.Fields(command)...); !strings.Contains(out, remedy) {
+		if out := l.Run("", strings.Fields(command)...); !strings.Contains(out, remedy) {
 			t.Errorf("leat %s does not show the remedy:\n%s", command, out)
 		}
 	}
-	l.run("", strings.Fields(remedy)[1:]...)
-	waitUntil(t, "the warning to end", func() bool { return !strings.Contains(l.run("", "topic", "list"), "warning") })
+	l.Run("", strings.Fields(remedy)[1:]...)
+	waitUntil(t, "the warning to end", func() bool { return !strings.Contains(l.Run("", "topic", "list"), "warning") })
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -34,7 +35,7 @@ type txnJSON struct {
 	Coordinator int32  `json:"coordinator"`
 }
 
-func txnList(c *connection) *cobra.Command {
+func txnList(c *command.Connection) *cobra.Command {
 	var (
 		states    []string
 		producers []int64
@@ -51,12 +52,12 @@ func txnList(c *connection) *cobra.Command {
 					return fmt.Errorf("unknown --state %q: use %s", state, strings.Join(txnStates, ", "))
 				}
 			}
-			return c.run(cmd, func(ctx context.Context, s *session) error {
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
 				listed, err := client.Admin(s.Client).ListTransactions(ctx, producers, states)
-				err = s.checkListing(ctx, err, "transactional ids", metadata.TransactionsTopic)
+				err = s.CheckListing(ctx, err, "transactional ids", metadata.TransactionsTopic)
 				if err == nil && openFor > 0 && len(listed) > 0 {
 					var described kadm.DescribedTransactions
-					described, err = s.describeTransactions(ctx, listed.TransactionalIDs()...)
+					described, err = describeTransactions(ctx, s, listed.TransactionalIDs()...)
 					for id := range listed {
 						if started := startOf(described[id]); started.IsZero() || time.Since(started) <= openFor {
 							delete(listed, id)
@@ -66,21 +67,21 @@ func txnList(c *connection) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if !s.json { // a hanging transaction has no ID, so the list can't show it
+				if !s.JSON { // a hanging transaction has no ID, so the list can't show it
 					problems, err := inspect.TransactionProblems(ctx, s.Client)
-					if err := s.tolerateOutage(err, "stuck transactions may be missing"); err != nil {
+					if err := s.TolerateOutage(err, "stuck transactions may be missing"); err != nil {
 						return err
 					}
-					defer s.printProblems(problems...)
+					defer printProblems(s, problems...)
 				}
 				views := []txnJSON{}
 				for _, t := range listed.Sorted() {
 					views = append(views, txnJSON{t.TxnID, t.State, t.ProducerID, t.Coordinator})
 				}
-				return s.print(views, func(w io.Writer) {
-					row(w, "TRANSACTIONAL ID", "STATE", "PRODUCER", "COORDINATOR")
+				return s.Print(views, func(w io.Writer) {
+					command.Row(w, "TRANSACTIONAL ID", "STATE", "PRODUCER", "COORDINATOR")
 					for _, v := range views {
-						row(w, v.ID, v.State, v.ProducerID, v.Coordinator)
+						command.Row(w, v.ID, v.State, v.ProducerID, v.Coordinator)
 					}
 				})
 			})
@@ -110,7 +111,7 @@ type txnDescriptionJSON struct {
 	Partitions []string `json:"partitions"`
 }
 
-func txnDescribe(c *connection) *cobra.Command {
+func txnDescribe(c *command.Connection) *cobra.Command {
 	var topic string
 	cmd := &cobra.Command{
 		Use:   "describe TRANSACTIONAL-ID | --topic TOPIC",
@@ -126,15 +127,15 @@ transactions start. You need these values for "leat txn abort --topic".`,
 			if (len(args) == 1) == (topic != "") {
 				return errors.New("give either a transactional id or --topic, not both")
 			}
-			return c.run(cmd, func(ctx context.Context, s *session) error {
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
 				if topic != "" {
-					return s.describeProducers(ctx, topic)
+					return describeProducers(ctx, s, topic)
 				}
-				d, err := s.transaction(ctx, args[0])
+				d, err := findTransaction(ctx, s, args[0])
 				if err != nil {
 					return err
 				}
-				return s.printTransaction(d)
+				return printTransaction(s, d)
 			})
 		},
 	}
@@ -142,15 +143,15 @@ transactions start. You need these values for "leat txn abort --topic".`,
 	return cmd
 }
 
-func (s *session) describeTransactions(ctx context.Context, ids ...string) (kadm.DescribedTransactions, error) {
+func describeTransactions(ctx context.Context, s *command.Session, ids ...string) (kadm.DescribedTransactions, error) {
 	return client.PastAbsent(func() (kadm.DescribedTransactions, error) {
 		return client.Admin(s.Client).DescribeTransactions(ctx, ids...)
 	})
 }
 
-// transaction describes a transactional ID.
-func (s *session) transaction(ctx context.Context, id string) (kadm.DescribedTransaction, error) {
-	described, err := s.describeTransactions(ctx, id)
+// findTransaction describes a transactional ID.
+func findTransaction(ctx context.Context, s *command.Session, id string) (kadm.DescribedTransaction, error) {
+	described, err := describeTransactions(ctx, s, id)
 	d := described[id]
 	if err = cmp.Or(err, d.Err); err != nil {
 		err = fmt.Errorf("describe transactional id %q: %w", id, err)
@@ -158,7 +159,7 @@ func (s *session) transaction(ctx context.Context, id string) (kadm.DescribedTra
 	return d, err
 }
 
-func (s *session) printTransaction(d kadm.DescribedTransaction) error {
+func printTransaction(s *command.Session, d kadm.DescribedTransaction) error {
 	view := txnDescriptionJSON{txnJSON{d.TxnID, d.State, d.ProducerID, d.Coordinator}, d.ProducerEpoch, int64(d.TimeoutMillis), nil, nil, []string{}}
 	for _, t := range d.Topics.Sorted() {
 		for _, p := range t.Partitions {
@@ -172,15 +173,15 @@ func (s *session) printTransaction(d kadm.DescribedTransaction) error {
 		view.OpenFor = new(open.Milliseconds())
 		started, openFor = at.Format(time.RFC3339), open.Round(time.Millisecond).String()
 	}
-	return s.print(view, func(w io.Writer) {
-		row(w, "transactional id", view.ID)
-		row(w, "state", view.State)
-		row(w, "producer", fmt.Sprintf("%d, epoch %d", view.ProducerID, view.Epoch))
-		row(w, "coordinator", view.Coordinator)
-		row(w, "timeout", time.Duration(view.Timeout)*time.Millisecond)
-		row(w, "started", started)
-		row(w, "open for", openFor)
-		row(w, "partitions", strings.Join(view.Partitions, " "))
+	return s.Print(view, func(w io.Writer) {
+		command.Row(w, "transactional id", view.ID)
+		command.Row(w, "state", view.State)
+		command.Row(w, "producer", fmt.Sprintf("%d, epoch %d", view.ProducerID, view.Epoch))
+		command.Row(w, "coordinator", view.Coordinator)
+		command.Row(w, "timeout", time.Duration(view.Timeout)*time.Millisecond)
+		command.Row(w, "started", started)
+		command.Row(w, "open for", openFor)
+		command.Row(w, "partitions", strings.Join(view.Partitions, " "))
 	})
 }
 
@@ -196,8 +197,8 @@ type producerJSON struct {
 	Start            *int64 `json:"start_offset"` // first offset of the open transaction, or null
 }
 
-// producers asks the partitions' leaders for their active producers.
-func (s *session) producers(ctx context.Context, partitions []client.Partition) ([]producerJSON, error) {
+// readProducers asks the partitions' leaders for their active producers.
+func readProducers(ctx context.Context, s *command.Session, partitions []client.Partition) ([]producerJSON, error) {
 	var wanted kadm.TopicsSet
 	for _, p := range partitions {
 		wanted.Add(p.Topic, p.Partition)
@@ -210,29 +211,29 @@ func (s *session) producers(ctx context.Context, partitions []client.Partition) 
 		}
 		for _, a := range p.ActiveProducers.Sorted() {
 			views = append(views, producerJSON{a.Topic, a.Partition, a.ProducerID, a.ProducerEpoch, a.CoordinatorEpoch, a.LastSequence,
-				a.LastTimestamp, known(a.CurrentTxnStartOffset)})
+				a.LastTimestamp, command.Known(a.CurrentTxnStartOffset)})
 		}
 	}
 	return views, err
 }
 
-func (s *session) describeProducers(ctx context.Context, topic string) error {
-	partitions, err := s.partitions(ctx, topic)
+func describeProducers(ctx context.Context, s *command.Session, topic string) error {
+	partitions, err := resolvePartitions(ctx, s, topic)
 	if err != nil {
 		return err
 	}
-	views, err := s.producers(ctx, partitions)
-	if err := s.tolerateOutage(err, "the producers of some partitions are unknown"); err != nil {
+	views, err := readProducers(ctx, s, partitions)
+	if err := s.TolerateOutage(err, "the producers of some partitions are unknown"); err != nil {
 		return err
 	}
-	return s.print(views, func(w io.Writer) {
-		row(w, "TOPIC", "PARTITION", "PRODUCER", "EPOCH", "LAST WRITTEN", "OPEN TRANSACTION FROM")
+	return s.Print(views, func(w io.Writer) {
+		command.Row(w, "TOPIC", "PARTITION", "PRODUCER", "EPOCH", "LAST WRITTEN", "OPEN TRANSACTION FROM")
 		for _, p := range views {
 			from := "-"
 			if p.Start != nil {
 				from = fmt.Sprintf("offset %d", *p.Start)
 			}
-			row(w, p.Topic, p.Partition, p.ProducerID, p.Epoch, time.UnixMilli(p.LastTimestamp).Format(time.RFC3339), from)
+			command.Row(w, p.Topic, p.Partition, p.ProducerID, p.Epoch, time.UnixMilli(p.LastTimestamp).Format(time.RFC3339), from)
 		}
 	})
 }
@@ -246,7 +247,7 @@ type hangingFlags struct {
 	force      bool
 }
 
-func txnAbort(c *connection) *cobra.Command {
+func txnAbort(c *command.Connection) *cobra.Command {
 	var a hangingFlags
 	cmd := &cobra.Command{
 		Use:   "abort TRANSACTIONAL-ID | --topic TOPIC --partition N (--start-offset N | --producer-id N)",
@@ -265,14 +266,14 @@ unless you add --force.`,
 			if err := a.check(cmd, args); err != nil {
 				return err
 			}
-			return c.run(cmd, func(ctx context.Context, s *session) error {
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
 				if len(args) == 0 {
-					return s.abortInPartition(ctx, &a)
+					return abortInPartition(ctx, s, &a)
 				}
-				if err := s.fence(ctx, args[0]); err != nil {
+				if err := fence(ctx, s, args[0]); err != nil {
 					return err
 				}
-				return s.report(map[string]any{"aborted": args[0]}, "transactional id %s has no open transaction, and its producer is fenced", args[0])
+				return s.Report(map[string]any{"aborted": args[0]}, "transactional id %s has no open transaction, and its producer is fenced", args[0])
 			})
 		},
 	}
@@ -280,7 +281,7 @@ unless you add --force.`,
 	return cmd
 }
 
-func txnCommit(c *connection) *cobra.Command {
+func txnCommit(c *command.Connection) *cobra.Command {
 	var a hangingFlags
 	cmd := &cobra.Command{
 		Use:   "commit --topic TOPIC --partition N (--start-offset N | --producer-id N)",
@@ -299,7 +300,7 @@ of it would be committed, so the command refuses unless you add --force.`,
 			if err := a.check(cmd, nil); err != nil {
 				return err
 			}
-			return c.run(cmd, func(ctx context.Context, s *session) error { return s.commitInPartition(ctx, &a) })
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error { return commitInPartition(ctx, s, &a) })
 		},
 	}
 	a.register(cmd)
@@ -334,12 +335,12 @@ func (a *hangingFlags) check(cmd *cobra.Command, args []string) error {
 
 // fence aborts the open transaction of a transactional id and fences its producer, as a new producer with
 // that id would. It returns when the abort is complete.
-func (s *session) fence(ctx context.Context, id string) error {
-	d, err := s.transaction(ctx, id)
+func fence(ctx context.Context, s *command.Session, id string) error {
+	d, err := findTransaction(ctx, s, id)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID = &id
@@ -364,39 +365,39 @@ func (s *session) fence(ctx context.Context, id string) error {
 }
 
 // abortInPartition aborts a transaction in one partition (KIP-664).
-func (s *session) abortInPartition(ctx context.Context, a *hangingFlags) error {
-	if err := s.checkCoordinators(ctx, a); err != nil {
+func abortInPartition(ctx context.Context, s *command.Session, a *hangingFlags) error {
+	if err := checkCoordinators(ctx, s, a); err != nil {
 		return err
 	}
-	p, err := s.findProducer(ctx, a)
+	p, err := findProducer(ctx, s, a)
 	if err != nil {
 		return err
 	}
 	at := client.Partition{Topic: p.Topic, Partition: p.Partition}
-	if owner, err := s.ownerOf(ctx, p); err != nil {
+	if owner, err := ownerOf(ctx, s, p); err != nil {
 		return err
 	} else if owner != nil && !a.force {
 		return fmt.Errorf("the transaction does not hang: it belongs to transactional id %q, whose coordinator aborts it after %v; "+
 			"`leat txn abort %s` aborts it now in all partitions, and --force only in this one",
 			owner.TxnID, time.Duration(owner.TimeoutMillis)*time.Millisecond, owner.TxnID)
 	}
-	if err := s.endTransaction(ctx, p, false); err != nil {
+	if err := endTransaction(ctx, s, p, false); err != nil {
 		return err
 	}
-	return s.report(map[string]any{"aborted": p}, "aborted the transaction of producer %d, epoch %d, that started at offset %d of %s",
+	return s.Report(map[string]any{"aborted": p}, "aborted the transaction of producer %d, epoch %d, that started at offset %d of %s",
 		p.ProducerID, p.Epoch, *p.Start, at)
 }
 
 // commitInPartition commits a transaction in one partition.
-func (s *session) commitInPartition(ctx context.Context, a *hangingFlags) error {
-	if err := s.checkCoordinators(ctx, a); err != nil {
+func commitInPartition(ctx context.Context, s *command.Session, a *hangingFlags) error {
+	if err := checkCoordinators(ctx, s, a); err != nil {
 		return err
 	}
-	p, err := s.findProducer(ctx, a)
+	p, err := findProducer(ctx, s, a)
 	if err != nil {
 		return err
 	}
-	owner, err := s.ownerOf(ctx, p)
+	owner, err := ownerOf(ctx, s, p)
 	if err != nil {
 		return err
 	}
@@ -404,16 +405,16 @@ func (s *session) commitInPartition(ctx context.Context, a *hangingFlags) error 
 		return fmt.Errorf("the transaction belongs to transactional id %q, which is in the state %s: wait for its coordinator to end it. "+
 			"Add --force only if the state stays PrepareCommit", owner.TxnID, owner.State)
 	}
-	if err := s.endTransaction(ctx, p, true); err != nil {
+	if err := endTransaction(ctx, s, p, true); err != nil {
 		return err
 	}
-	return s.report(map[string]any{"committed": p}, "committed the transaction of producer %d, epoch %d, that started at offset %d of %s-%d",
+	return s.Report(map[string]any{"committed": p}, "committed the transaction of producer %d, epoch %d, that started at offset %d of %s-%d",
 		p.ProducerID, p.Epoch, *p.Start, p.Topic, p.Partition)
 }
 
 // checkCoordinators returns an error if a coordinator is offline. Its transactions would look as if they were hanging.
-func (s *session) checkCoordinators(ctx context.Context, a *hangingFlags) error {
-	offline, err := s.hasOfflinePartitions(ctx, metadata.TransactionsTopic)
+func checkCoordinators(ctx context.Context, s *command.Session, a *hangingFlags) error {
+	offline, err := s.HasOfflinePartitions(ctx, metadata.TransactionsTopic)
 	if offline && !a.force {
 		return fmt.Errorf("partitions of %s are offline, so a coordinator may still know the transaction: "+
 			"resolve the problems that `leat cluster brokers` shows, or add --force to end it in only this partition", metadata.TransactionsTopic)
@@ -422,7 +423,7 @@ func (s *session) checkCoordinators(ctx context.Context, a *hangingFlags) error 
 }
 
 // endTransaction writes the marker that commits or aborts the open transaction of a producer in one partition.
-func (s *session) endTransaction(ctx context.Context, p producerJSON, commit bool) error {
+func endTransaction(ctx context.Context, s *command.Session, p producerJSON, commit bool) error {
 	var topics kadm.TopicsSet
 	topics.Add(p.Topic, p.Partition)
 	written, err := client.Admin(s.Client).WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ProducerID, ProducerEpoch: p.Epoch, Commit: commit,
@@ -441,12 +442,12 @@ func (s *session) endTransaction(ctx context.Context, p producerJSON, commit boo
 }
 
 // findProducer returns the producer of the open transaction that the flags select.
-func (s *session) findProducer(ctx context.Context, a *hangingFlags) (p producerJSON, err error) {
-	partitions, err := s.partitions(ctx, fmt.Sprintf("%s:%d", a.topic, a.partition))
+func findProducer(ctx context.Context, s *command.Session, a *hangingFlags) (p producerJSON, err error) {
+	partitions, err := resolvePartitions(ctx, s, fmt.Sprintf("%s:%d", a.topic, a.partition))
 	if err != nil {
 		return p, err
 	}
-	producers, err := s.producers(ctx, partitions)
+	producers, err := readProducers(ctx, s, partitions)
 	if err != nil {
 		return p, err
 	}
@@ -464,7 +465,7 @@ func (s *session) findProducer(ctx context.Context, a *hangingFlags) (p producer
 
 // ownerOf returns the coordinator's description of p's open transaction. It returns nil if no coordinator knows about
 // the transaction in p's partition, which means that the transaction is hanging.
-func (s *session) ownerOf(ctx context.Context, p producerJSON) (*kadm.DescribedTransaction, error) {
+func ownerOf(ctx context.Context, s *command.Session, p producerJSON) (*kadm.DescribedTransaction, error) {
 	listed, err := client.Admin(s.Client).ListTransactions(ctx, []int64{p.ProducerID}, nil)
 	if err != nil || len(listed) == 0 {
 		return nil, err

@@ -11,53 +11,54 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/clitest"
 )
 
 // openTransaction begins a transaction with a record in some partitions.
 func (l *leat) openTransaction(id, topic string, partitions ...int32) *client.Producer {
-	l.t.Helper()
-	c, err := client.New(client.Config{Bootstrap: []string{l.addr}})
+	l.T.Helper()
+	c, err := client.New(client.Config{Bootstrap: []string{l.Addr}})
 	if err != nil {
-		l.t.Fatal(err)
+		l.T.Fatal(err)
 	}
-	l.t.Cleanup(c.Close)
-	p, err := c.NewProducer(l.t.Context(), client.ProducerConfig{TransactionalID: id, TransactionTimeout: 10 * time.Minute})
+	l.T.Cleanup(c.Close)
+	p, err := c.NewProducer(l.T.Context(), client.ProducerConfig{TransactionalID: id, TransactionTimeout: 10 * time.Minute})
 	if err != nil {
-		l.t.Fatal(err)
+		l.T.Fatal(err)
 	}
-	l.t.Cleanup(p.Close)
-	to, err := p.Topic(l.t.Context(), topic)
+	l.T.Cleanup(p.Close)
+	to, err := p.Topic(l.T.Context(), topic)
 	if err != nil {
-		l.t.Fatal(err)
+		l.T.Fatal(err)
 	}
 	for _, partition := range partitions {
 		if err := to.Append(partition, 1, nil, []byte("open"), nil); err != nil {
-			l.t.Fatal(err)
+			l.T.Fatal(err)
 		}
 	}
-	if err := p.Flush(l.t.Context()); err != nil {
-		l.t.Fatal(err)
+	if err := p.Flush(l.T.Context()); err != nil {
+		l.T.Fatal(err)
 	}
 	return p
 }
 
 // read runs a command with --json and decodes its output.
 func read[T any](l *leat, args ...string) T {
-	l.t.Helper()
+	l.T.Helper()
 	var v T
-	out := l.run("", append(args, "--json")...)
+	out := l.Run("", append(args, "--json")...)
 	if err := json.Unmarshal([]byte(out), &v); err != nil {
-		l.t.Fatalf("leat %s: %v in %s", strings.Join(args, " "), err, out)
+		l.T.Fatalf("leat %s: %v in %s", strings.Join(args, " "), err, out)
 	}
 	return v
 }
 
 func TestShowTransactions(t *testing.T) {
 	l := newLeat(t)
-	topic := name("t")
-	open := name("open")
-	ended := name("ended")
-	l.run("", "topic", "create", topic, "--partitions", "3", "--replication-factor", "1")
+	topic := clitest.Name("t")
+	open := clitest.Name("open")
+	ended := clitest.Name("ended")
+	l.Run("", "topic", "create", topic, "--partitions", "3", "--replication-factor", "1")
 	if err := l.openTransaction(ended, topic, 1).EndTransaction(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +109,7 @@ func TestShowTransactions(t *testing.T) {
 		{open + ` +Ongoing`, "txn list"}, {`state +Ongoing`, "txn describe " + open},
 		{`open for +-`, "txn describe " + ended}, {`offset 0`, "txn describe --topic " + topic},
 	} {
-		if out := l.run("", strings.Fields(c.args)...); !regexp.MustCompile(c.want).MatchString(out) {
+		if out := l.Run("", strings.Fields(c.args)...); !regexp.MustCompile(c.want).MatchString(out) {
 			t.Errorf("leat %s: want %q in\n%s", c.args, c.want, out)
 		}
 	}
@@ -116,33 +117,33 @@ func TestShowTransactions(t *testing.T) {
 
 func TestCommitTransactionInAPartition(t *testing.T) {
 	l := newLeat(t)
-	topic := name("t")
-	l.run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
-	l.openTransaction(name("open"), topic, 0)
+	topic := clitest.Name("t")
+	l.Run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	l.openTransaction(clitest.Name("open"), topic, 0)
 	commit := []string{"txn", "commit", "--topic", topic, "--partition", "0", "--start-offset", "0"}
-	if _, err := l.try(t.Context(), "", commit...); err == nil || !strings.Contains(err.Error(), "Ongoing") {
+	if _, err := l.Try(t.Context(), "", commit...); err == nil || !strings.Contains(err.Error(), "Ongoing") {
 		t.Errorf("a transaction that does not hang: %v", err)
 	}
-	l.run("", append(commit, "--force")...)
-	if out := l.run("", "consume", topic, "--from", "start", "--until-end", "--format", `%o\n`); out != "0\n" {
+	l.Run("", append(commit, "--force")...)
+	if out := l.Run("", "consume", topic, "--from", "start", "--until-end", "--format", `%o\n`); out != "0\n" {
 		t.Errorf("offsets of the committed records: %q", out)
 	}
 }
 
 func TestAbortTransactions(t *testing.T) {
 	l := newLeat(t)
-	topic, id := name("t"), name("open")
-	l.run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
-	l.run("first\n", "produce", topic, "--partition", "0")
+	topic, id := clitest.Name("t"), clitest.Name("open")
+	l.Run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
+	l.Run("first\n", "produce", topic, "--partition", "0")
 	l.openTransaction(id, topic, 0, 1)
 	d := read[txnDescriptionJSON](l, "txn", "describe", id)
 	producer := strconv.FormatInt(d.ProducerID, 10)
 	hangs := []string{"txn", "abort", "--topic", topic, "--partition"}
 
-	if _, err := l.try(t.Context(), "", append(hangs, "0", "--start-offset", "1")...); err == nil || !strings.Contains(err.Error(), "leat txn abort "+id) {
+	if _, err := l.Try(t.Context(), "", append(hangs, "0", "--start-offset", "1")...); err == nil || !strings.Contains(err.Error(), "leat txn abort "+id) {
 		t.Errorf("a transaction that does not hang: %v", err)
 	}
-	if out := l.run("", append(hangs, "0", "--start-offset", "1", "--force")...); !strings.Contains(out, "aborted the transaction of producer "+producer) {
+	if out := l.Run("", append(hangs, "0", "--start-offset", "1", "--force")...); !strings.Contains(out, "aborted the transaction of producer "+producer) {
 		t.Errorf("says %q", out)
 	}
 	for _, v := range read[[]producerJSON](l, "txn", "describe", "--topic", topic) {
@@ -153,7 +154,7 @@ func TestAbortTransactions(t *testing.T) {
 	read[map[string]producerJSON](l, append(hangs, "1", "--producer-id", producer, "--force")...)
 
 	p := l.openTransaction(id, topic, 0, 1) // this aborts the open transaction
-	if out := l.run("", "txn", "abort", id); !strings.Contains(out, "fenced") {
+	if out := l.Run("", "txn", "abort", id); !strings.Contains(out, "fenced") {
 		t.Errorf("says %q", out)
 	}
 	if d := read[txnDescriptionJSON](l, "txn", "describe", id); d.State != "Empty" || len(d.Partitions) != 0 || d.Timeout != 600_000 {
@@ -163,7 +164,7 @@ func TestAbortTransactions(t *testing.T) {
 		t.Errorf("the fenced producer commits: %v", err)
 	}
 	read[map[string]string](l, "txn", "abort", id)
-	out := l.run("", "consume", topic, "--partition", "0", "--from", "start", "--until-end", "--format", `%s\n`)
+	out := l.Run("", "consume", topic, "--partition", "0", "--from", "start", "--until-end", "--format", `%s\n`)
 	if out != "first\n" {
 		t.Errorf("committed records: %q", out)
 	}
@@ -171,8 +172,8 @@ func TestAbortTransactions(t *testing.T) {
 
 func TestMistakesWithTransactionsAreExplained(t *testing.T) {
 	l := newLeat(t)
-	topic := name("t")
-	l.run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
+	topic := clitest.Name("t")
+	l.Run("", "topic", "create", topic, "--partitions", "2", "--replication-factor", "1")
 	for _, c := range []struct{ want, args string }{
 		{"`leat txn list` shows", "txn describe nothing-here"},
 		{"`leat txn list` shows", "txn abort nothing-here"},
@@ -189,7 +190,7 @@ func TestMistakesWithTransactionsAreExplained(t *testing.T) {
 		{"starts at offset 7", "txn abort --partition 1 --start-offset 7 --topic " + topic},
 		{"belongs to producer 7", "txn abort --partition 1 --producer-id 7 --topic " + topic},
 	} {
-		if out, err := l.try(t.Context(), "", strings.Fields(c.args)...); err == nil || !strings.Contains(err.Error(), c.want) {
+		if out, err := l.Try(t.Context(), "", strings.Fields(c.args)...); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("leat %s: %v, want %q in it; output %q", c.args, err, c.want, out)
 		}
 	}

@@ -18,7 +18,7 @@ func TestUnregisterSaysHowToShrinkAClusterOfThree(t *testing.T) {
 	c.produce(100)
 	leaving := c.Node(2).Running().NodeID()
 	unregister := func() error {
-		_, err := runCluster("unregister", fmt.Sprint(leaving), "--bootstrap", c.addr, "--timeout", "3s")
+		_, err := runCluster("unregister", fmt.Sprint(leaving), "--bootstrap", c.Addr, "--timeout", "3s")
 		return err
 	}
 	refusal := unregister()

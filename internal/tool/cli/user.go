@@ -13,10 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/scram"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-func userSet(c *connection) *cobra.Command {
+func userSet(c *command.Connection) *cobra.Command {
 	var stdin bool
 	var mechanism string
 	var iterations int32
@@ -27,7 +28,7 @@ func userSet(c *connection) *cobra.Command {
 with --password-stdin. Only a hash of it reaches the cluster. Open connections stay logged in.`,
 		Example: "  leat user set orders\n  leat user set orders --password-stdin < password.txt",
 		Args:    cobra.ExactArgs(1),
-		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
 			mechanisms, err := chooseMechanisms(mechanism)
 			if err != nil {
 				return err
@@ -37,23 +38,23 @@ with --password-stdin. Only a hash of it reaches the cluster. Open connections s
 			}
 			user, password := args[0], rand.Text()
 			if stdin {
-				if password, err = readPassword(s.cmd.InOrStdin()); err != nil {
+				if password, err = readPassword(s.Cmd.InOrStdin()); err != nil {
 					return err
 				}
 			}
 			for _, m := range mechanisms { // a request can change only one credential per user
 				u, err := m.Salt(user, password, []byte(rand.Text()), iterations)
 				if err == nil {
-					err = s.alterCredential(ctx, fmt.Sprintf("set the password of %q for %s", user, m), &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []scram.Upsertion{u}})
+					err = alterCredential(ctx, s, fmt.Sprintf("set the password of %q for %s", user, m), &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []scram.Upsertion{u}})
 				}
 				if err != nil {
 					return err
 				}
 			}
 			if stdin {
-				return s.report(map[string]string{"user": user}, "set the password of user %s", user)
+				return s.Report(map[string]string{"user": user}, "set the password of user %s", user)
 			}
-			return s.report(map[string]string{"user": user, "password": password}, "user %s has the password %s", user, password)
+			return s.Report(map[string]string{"user": user, "password": password}, "user %s has the password %s", user, password)
 		}),
 	}
 	cmd.Flags().BoolVar(&stdin, "password-stdin", false, "read the password from the standard input")
@@ -73,7 +74,7 @@ func readPassword(r io.Reader) (string, error) {
 	return password, err
 }
 
-func userDelete(c *connection) *cobra.Command {
+func userDelete(c *command.Connection) *cobra.Command {
 	var mechanism string
 	cmd := &cobra.Command{
 		Use:   "delete NAME",
@@ -81,14 +82,14 @@ func userDelete(c *connection) *cobra.Command {
 		Long: `Delete a user's passwords. Open connections stay logged in until connections.max.reauth.ms has passed.
 To revoke access immediately, remove the user's ACLs too.`,
 		Args: cobra.ExactArgs(1),
-		RunE: c.connected(func(ctx context.Context, s *session, args []string) error {
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
 			mechanisms, err := chooseMechanisms(mechanism)
 			if err != nil {
 				return err
 			}
 			var deleted []string
 			for _, m := range mechanisms {
-				err := s.alterCredential(ctx, fmt.Sprintf("delete user %q", args[0]), &kmsg.AlterUserSCRAMCredentialsRequest{
+				err := alterCredential(ctx, s, fmt.Sprintf("delete user %q", args[0]), &kmsg.AlterUserSCRAMCredentialsRequest{
 					Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: args[0], Mechanism: int8(m)}}})
 				if err == nil {
 					deleted = append(deleted, m.String())
@@ -99,14 +100,14 @@ To revoke access immediately, remove the user's ACLs too.`,
 			if deleted == nil {
 				return fmt.Errorf("user %q has no such password: `leat user list` shows all users", args[0])
 			}
-			return s.report(map[string]any{"user": args[0], "deleted": deleted}, "deleted the password of user %s for %s", args[0], strings.Join(deleted, " and "))
+			return s.Report(map[string]any{"user": args[0], "deleted": deleted}, "deleted the password of user %s for %s", args[0], strings.Join(deleted, " and "))
 		}),
 	}
 	cmd.Flags().StringVar(&mechanism, "mechanism", "", "delete only the password for this `MECHANISM`")
 	return cmd
 }
 
-func userList(c *connection) *cobra.Command {
+func userList(c *command.Connection) *cobra.Command {
 	type credential struct {
 		User       string `json:"user"`
 		Mechanism  string `json:"mechanism"`
@@ -116,7 +117,7 @@ func userList(c *connection) *cobra.Command {
 		Use:   "list",
 		Short: "List the users that have a password",
 		Args:  cobra.NoArgs,
-		RunE: c.connected(func(ctx context.Context, s *session, _ []string) error {
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
 			response, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, s)
 			if err == nil {
 				err = inspect.AnswerError("list users", response.ErrorCode, response.ErrorMessage)
@@ -130,10 +131,10 @@ func userList(c *connection) *cobra.Command {
 					list = append(list, credential{r.User, scram.Mechanism(info.Mechanism).String(), info.Iterations})
 				}
 			}
-			return s.print(list, func(w io.Writer) {
-				row(w, "USER", "MECHANISM", "ITERATIONS")
+			return s.Print(list, func(w io.Writer) {
+				command.Row(w, "USER", "MECHANISM", "ITERATIONS")
 				for _, x := range list {
-					row(w, x.User, x.Mechanism, x.Iterations)
+					command.Row(w, x.User, x.Mechanism, x.Iterations)
 				}
 			})
 		}),
@@ -152,7 +153,7 @@ func chooseMechanisms(name string) ([]scram.Mechanism, error) {
 	return []scram.Mechanism{m}, nil
 }
 
-func (s *session) alterCredential(ctx context.Context, action string, request *kmsg.AlterUserSCRAMCredentialsRequest) error {
+func alterCredential(ctx context.Context, s *command.Session, action string, request *kmsg.AlterUserSCRAMCredentialsRequest) error {
 	response, err := request.RequestWith(ctx, s)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/health/apphealth"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -71,7 +72,7 @@ func (o offsetRow) Next() string {
 }
 
 func groupPage(ctx context.Context, r *request) (any, error) {
-	g, err := inspect.DescribeGroup(ctx, r.client, r.name("group"))
+	g, err := apphealth.DescribeGroup(ctx, r.client, r.name("group"))
 	if client.IsOutage(err) {
 		return nil, fmt.Errorf("the group's members and offsets are unknown, because its coordinator is unavailable. The overview shows what is wrong: %w", err)
 	}

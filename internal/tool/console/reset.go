@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -46,7 +47,7 @@ func resetPage(ctx context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := inspect.RefuseMove(ctx, r.client, d.Group); err != nil {
+	if err := plantopic.RefuseMove(ctx, r.client, d.Group); err != nil {
 		d.Refusal = errorText(err)
 	} else if len(g.Members) > 0 {
 		d.Refusal = "the group has " + count(len(g.Members), "member") + ": stop its consumers before you reset the offsets"
@@ -113,7 +114,7 @@ func reset(ctx context.Context, r *request) (result any, next string, err error)
 	if err != nil {
 		return nil, "", err
 	}
-	if err := inspect.RefuseMove(ctx, r.client, group); err != nil {
+	if err := plantopic.RefuseMove(ctx, r.client, group); err != nil {
 		return nil, "", statusError{http.StatusConflict, errorText(err)}
 	}
 	for _, m := range moves {

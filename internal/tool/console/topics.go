@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -178,7 +177,7 @@ func configPage(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	entries, err := r.client.TopicConfig(ctx, t.Name)
-	d := configData{Topic: t.Name, Protected: slices.ContainsFunc(entries, plantopic.IsProtection)}
+	d := configData{Topic: t.Name, Protected: inspect.IsProtected(entries)}
 	for _, changed := range []bool{true, false} {
 		for _, e := range entries {
 			if e.Default != changed {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/health"
 )
 
@@ -48,16 +47,16 @@ func (c *Cluster) backupProblems() (problems []Problem) {
 		problems = append(problems, b.lateProblem())
 	}
 	if b.MissingObjects > 0 {
-		problems = append(problems, Problem{Severity: status.Warning, Title: "The backup has lost at least " + english.Plural(b.MissingObjects, "object", ""),
+		problems = append(problems, Problem{Severity: Warning, Title: "The backup has lost at least " + english.Plural(b.MissingObjects, "object", ""),
 			Detail: "The brokers upload the records again, but earlier times may no longer be restorable.",
 			Action: "Remove any lifecycle rule or job that deletes objects in " + b.URL + ". Leat deletes expired objects itself."})
 	}
 	if b.IsErasureOverdue(b.Now) {
-		problems = append(problems, Problem{Severity: status.Warning, Title: "The backup may hold erased keys past their deadline", Detail: b.Obstacle,
+		problems = append(problems, Problem{Severity: Warning, Title: "The backup may hold erased keys past their deadline", Detail: b.Obstacle,
 			Action: "Make sure that the brokers can read, write and delete objects in " + b.URL + ". They will then remove the keys."})
 	}
 	if b.KeepsErasedKeys {
-		problems = append(problems, Problem{Severity: status.Warning, Title: "The backup's bucket keeps erased keys",
+		problems = append(problems, Problem{Severity: Warning, Title: "The backup's bucket keeps erased keys",
 			Detail: "The bucket of " + b.URL + " has versioning, so it keeps the objects that Leat deletes.",
 			Action: "Restart the nodes with a `--backup` in a bucket that has never had versioning. Once that backup is up to date, delete all versions of the old one."})
 	}
@@ -65,7 +64,7 @@ func (c *Cluster) backupProblems() (problems []Problem) {
 }
 
 func (b *Backup) lateProblem() Problem {
-	p := Problem{Severity: status.Warning, Title: "The backup is late", Detail: b.Obstacle,
+	p := Problem{Severity: Warning, Title: "The backup is late", Detail: b.Obstacle,
 		Action: "Clients are not affected. Remove the cause, and the backup will catch up by itself. " +
 			"If none is named, check that all nodes run with the same `--backup`, and can write to " + b.URL + "."}
 	if age, ok := b.Age(); ok {

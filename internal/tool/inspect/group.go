@@ -4,11 +4,8 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 
-	"github.com/leatlog/leat/internal/engine/assign"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 // Group describes a consumer group's members and offsets.
@@ -40,7 +37,8 @@ type GroupOffset struct {
 	Member    string `json:"member,omitempty"`
 }
 
-// DescribeGroup returns the members and the lag of a group.
+// DescribeGroup returns the members and the lag of a group. Unless a partition is empty, its lag is unknown until the
+// group has committed an offset there.
 func DescribeGroup(ctx context.Context, c *client.Client, name string) (*Group, error) {
 	d, err := c.DescribeGroup(ctx, name)
 	if err != nil {
@@ -56,14 +54,14 @@ func DescribeGroup(ctx context.Context, c *client.Client, name string) (*Group, 
 		}
 		view.Members = append(view.Members, v)
 	}
-	view.Offsets, err = groupOffsets(ctx, c, d, reader)
+	view.Offsets, err = groupOffsets(ctx, c, d.Group, reader)
 	return view, err
 }
 
 // groupOffsets returns a group's position in every partition that has a committed offset or is assigned to a member.
-func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDescription, reader map[client.Partition]string) ([]GroupOffset, error) {
+func groupOffsets(ctx context.Context, c *client.Client, group string, reader map[client.Partition]string) ([]GroupOffset, error) {
 	rows := []GroupOffset{}
-	committed, err := c.CommittedSoFar(ctx, group.Group, nil)
+	committed, err := c.CommittedSoFar(ctx, group, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -92,16 +90,6 @@ func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDesc
 	if err != nil {
 		return nil, err
 	}
-	startsKnown := false // whether we know where reading starts without a commit; true only for apps
-	if strings.HasPrefix(group.Protocol, assign.ProtocolPrefix) {
-		begins, err := plantopic.BeginsAt(ctx, c, group.Group, slices.Collect(maps.Keys(ends)))
-		if err == nil {
-			starts = begins
-			startsKnown = true
-		} else if !client.IsOutage(err) {
-			return nil, err
-		}
-	}
 	for _, p := range slices.SortedFunc(maps.Keys(all), client.Partition.Compare) {
 		r := GroupOffset{Topic: p.Topic, Partition: p.Partition, Member: all[p]}
 		start := starts[p]
@@ -112,7 +100,7 @@ func groupOffsets(ctx context.Context, c *client.Client, group *client.GroupDesc
 		}
 		if end, ok := ends[p]; ok {
 			r.End = &end
-			if isCommitted || startsKnown || start == end {
+			if isCommitted || start == end {
 				r.Lag = new(max(0, end-start))
 			}
 		}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/health"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
@@ -18,13 +17,19 @@ import (
 
 // Problem is something that is wrong with a cluster, and what to do about it.
 type Problem struct {
-	Severity string // status.Critical or status.Warning
+	Severity string // Critical or Warning
 	Title    string
 	Detail   string // may be empty
 	Action   string // may contain commands in backticks
 	// Cause classifies the problem, so that the console can link to a relevant page.
 	Cause Cause
 }
+
+// The severities of a [Problem]. The console ranks a cluster's problems among those of its apps, which use the same words.
+const (
+	Critical = "critical"
+	Warning  = "warning"
+)
 
 // Cause classifies problems.
 type Cause int
@@ -57,7 +62,7 @@ func (c *Cluster) Problems() []Problem {
 func (c *Cluster) quorumProblems() (problems []Problem) {
 	switch {
 	case c.QuorumErr != nil:
-		return []Problem{{Severity: status.Warning, Title: "The state of the quorum is unknown", Detail: c.QuorumErr.Error(),
+		return []Problem{{Severity: Warning, Title: "The state of the quorum is unknown", Detail: c.QuorumErr.Error(),
 			Action: "Check that a majority of the voters is running and can be reached."}}
 	case c.Quorum == nil:
 		return nil
@@ -67,7 +72,7 @@ func (c *Cluster) quorumProblems() (problems []Problem) {
 	for _, m := range c.Quorum.Members {
 		silent := m.SinceLastHeard < 0 || m.SinceLastHeard > silentVoter.Milliseconds()
 		if m.Role == "voter" && silent {
-			problems = append(problems, Problem{Severity: status.Warning, Title: fmt.Sprintf("Voter %d does not answer", m.Node),
+			problems = append(problems, Problem{Severity: Warning, Title: fmt.Sprintf("Voter %d does not answer", m.Node),
 				Action: fmt.Sprintf("Start it before another voter fails. After a disk replacement it will regain its vote by itself. "+
 					"If it is gone for good, drain it and run `leat cluster unregister %[1]d`, which also removes its vote. "+
 					"For a node that isn't a broker, run `leat cluster quorum remove %[1]d`.", m.Node)})
@@ -77,7 +82,7 @@ func (c *Cluster) quorumProblems() (problems []Problem) {
 }
 
 // NoController is the problem reported when the quorum has no leader.
-var NoController = Problem{Severity: status.Critical, Title: "The cluster has no controller",
+var NoController = Problem{Severity: Critical, Title: "The cluster has no controller",
 	Action: "Failed leaders aren't replaced, and the leaders and replicas shown are the last known ones. Start a majority of the voters. " +
 		"Use `leat cluster quorum recover` only if their disks are lost for good."}
 
@@ -87,27 +92,27 @@ func (v *Broker) problems() (problems []Problem) {
 	}
 	switch {
 	case strings.HasPrefix(v.State, stateDown) && v.Partitions == 0:
-		report(status.Warning, "is down", fmt.Sprintf("Start it again. If it is gone for good, run `leat cluster unregister %d`.", v.ID))
+		report(Warning, "is down", fmt.Sprintf("Start it again. If it is gone for good, run `leat cluster unregister %d`.", v.ID))
 	case strings.HasPrefix(v.State, stateDown):
-		report(status.Critical, "is down", fmt.Sprintf("Start it again. If its disk is lost, start it with an empty directory and `--node-id %d`.", v.ID))
+		report(Critical, "is down", fmt.Sprintf("Start it again. If its disk is lost, start it with an empty directory and `--node-id %d`.", v.ID))
 	case v.State == stateUnreachable:
-		report(status.Critical, "does not answer", "Its disk, offsets and groups are unknown. Start it, or check its log and the network to "+v.Address+".")
+		report(Critical, "does not answer", "Its disk, offsets and groups are unknown. Start it, or check its log and the network to "+v.Address+".")
 	case v.reportErr != nil:
-		report(status.Warning, "did not report its health", "Problems may be missing. Try again, and read its log: "+v.reportErr.Error())
+		report(Warning, "did not report its health", "Problems may be missing. Try again, and read its log: "+v.reportErr.Error())
 	}
 	for _, d := range v.Directories {
 		if d.Error != "" {
-			report(status.Critical, "cannot use "+d.Path, "Read the broker's log, and repair the disk. "+d.Error)
+			report(Critical, "cannot use "+d.Path, "Read the broker's log, and repair the disk. "+d.Error)
 		}
 	}
 	used := v.UsedPercent()
 	if used == nil || *used < diskWarning {
 		return problems
 	}
-	disk := Problem{Severity: status.Warning, Title: fmt.Sprintf("The disk of broker %d is %d%% full", v.ID, *used), Cause: DiskSpace,
+	disk := Problem{Severity: Warning, Title: fmt.Sprintf("The disk of broker %d is %d%% full", v.ID, *used), Cause: DiskSpace,
 		Action: "Enlarge the disk, or add a node and run `leat cluster rebalance --run`."}
 	if *used >= diskCritical {
-		disk.Severity = status.Critical
+		disk.Severity = Critical
 	}
 	if v.diskFull() {
 		disk.Title = fmt.Sprintf("Broker %d refuses writes, because its disk is full", v.ID)
@@ -123,7 +128,7 @@ func (c *Cluster) truncationProblems(b *Broker) []Problem {
 	if len(b.truncated) == 0 {
 		return nil
 	}
-	p := Problem{Severity: status.Critical,
+	p := Problem{Severity: Critical,
 		Title:  fmt.Sprintf("Broker %d has set aside records of %s", b.ID, english.Plural(len(b.truncated), "partition", "")),
 		Detail: "These records may have been committed, but are missing from the cluster."}
 	dir := "DIR/truncated/TIME/TOPIC-PARTITION"
@@ -161,12 +166,12 @@ func (c *Cluster) replicationProblems() []Problem {
 		}
 	}
 	return slices.Concat(
-		c.ifAny(offline, Problem{Severity: status.Critical, Title: "%d %s without a leader", Cause: Replication,
+		c.ifAny(offline, Problem{Severity: Critical, Title: "%d %s without a leader", Cause: Replication,
 			Action: "Clients can neither read nor write them. Start the brokers that store them, with their disks. " +
 				`If the disks are lost, see "Partitions without a leader" in brokers.md.`}),
-		c.ifAny(cutOff, Problem{Severity: status.Critical, Title: "%d %s whose leader does not answer", Cause: Replication,
+		c.ifAny(cutOff, Problem{Severity: Critical, Title: "%d %s whose leader does not answer", Cause: Replication,
 			Action: "Clients can neither read nor write them until that broker returns or a controller elects another leader."}),
-		c.ifAny(under, Problem{Severity: status.Warning, Title: "%d under-replicated %s", Cause: Replication,
+		c.ifAny(under, Problem{Severity: Warning, Title: "%d under-replicated %s", Cause: Replication,
 			Action: "Check the process, the disk and the network of broker " + strings.Join(slices.Sorted(maps.Keys(behind)), ", ") +
 				". Don't stop any other broker until the replicas are in sync."}))
 }
@@ -193,18 +198,18 @@ func (c *Cluster) reportedProblems() (problems []Problem) {
 		if b.health.Cluster != nil {
 			cluster = *b.health.Cluster
 		}
-		problems = append(problems, c.ifAny(b.health.Failed, Problem{Severity: status.Critical, Title: "%d damaged %s on broker " + fmt.Sprint(b.ID),
+		problems = append(problems, c.ifAny(b.health.Failed, Problem{Severity: Critical, Title: "%d damaged %s on broker " + fmt.Sprint(b.ID),
 			Action: "Start the brokers with the other replicas. If there are none, stop this broker and run `leat log repair`."})...)
 		if q := b.health.Quorum; q != nil && q.VotersNeeded() > 0 {
-			problems = append(problems, Problem{Severity: status.Warning, Title: "The quorum has fewer than three voters",
+			problems = append(problems, Problem{Severity: Warning, Title: "The quorum has fewer than three voters",
 				Action: fmt.Sprintf("Losing one voter would stop the cluster. Run `leat cluster quorum add %d`.", q.Candidates[0])})
 		}
 	}
 	return slices.Concat(problems,
-		c.ifAny(underMinISR, Problem{Severity: status.Critical, Title: "%d %s with too few replicas in sync", Cause: Replication,
+		c.ifAny(underMinISR, Problem{Severity: Critical, Title: "%d %s with too few replicas in sync", Cause: Replication,
 			Action: "Writes with `acks=all` are refused. Start the brokers that are down, and add space where a disk is full."}),
 		c.transactionProblems(),
-		c.ifAny(cluster.FewReplicas, Problem{Severity: status.Warning, Title: "%d %s with fewer replicas than the default",
+		c.ifAny(cluster.FewReplicas, Problem{Severity: Warning, Title: "%d %s with fewer replicas than the default",
 			Action: fmt.Sprintf("Add replicas with `leat topic alter TOPIC --replication-factor %d`.", cluster.DefaultReplicas)}))
 }
 
@@ -215,7 +220,7 @@ func (c *Cluster) transactionProblems() []Problem {
 			stuck.Add(b.health.Stuck)
 		}
 	}
-	return c.ifAny(stuck, Problem{Severity: status.Critical, Title: "%d %s with a stuck transaction",
+	return c.ifAny(stuck, Problem{Severity: Critical, Title: "%d %s with a stuck transaction",
 		Action: "Consumers of committed records cannot advance. Resolve the other problems first, so that the coordinator can finish " +
 			"the transaction. If it stays open, find its offset with `leat txn describe --topic TOPIC`. Then end it with " +
 			"`leat txn abort --topic TOPIC --partition N --start-offset OFFSET`, or with `leat txn commit` if its producer's commit was confirmed."})

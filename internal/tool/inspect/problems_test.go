@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/health"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
@@ -15,7 +14,7 @@ func TestFullDisksOfKafkaBrokers(t *testing.T) {
 	for _, used := range []int64{89, 90, 97} {
 		c.Brokers = append(c.Brokers, &Broker{State: "up", Directories: []LogDir{{Free: new(100 - used), Disk: new(int64(100))}}})
 	}
-	if got := c.Problems(); len(got) != 2 || !strings.HasSuffix(got[0].Title, "90% full") || got[1].Severity != status.Critical {
+	if got := c.Problems(); len(got) != 2 || !strings.HasSuffix(got[0].Title, "90% full") || got[1].Severity != Critical {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -29,7 +28,7 @@ func TestProblemsNameOnlyVisibleTopics(t *testing.T) {
 	if len(got) != 2 {
 		t.Fatalf("got %+v", got)
 	}
-	if got[0].Severity != status.Critical || !strings.Contains(got[0].Action, "leat log repair /d/truncated/1/orders-0") {
+	if got[0].Severity != Critical || !strings.Contains(got[0].Action, "leat log repair /d/truncated/1/orders-0") {
 		t.Errorf("truncated records: %+v", got[0])
 	}
 	if got[1].Title != "1 partition with a stuck transaction" || got[1].Detail != "Topics: orders" {

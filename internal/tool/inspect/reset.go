@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 )
 
 // Target is the position that a reset moves to. N is an offset for ToOffset, a ListOffsets timestamp for ToTime, or a
@@ -107,14 +106,4 @@ func Reset(ctx context.Context, c *client.Client, group string, moves []Move) er
 		offsets[client.Partition{Topic: m.Topic, Partition: m.Partition}] = client.Offset{Offset: m.To, LeaderEpoch: -1}
 	}
 	return c.CommitOffsets(ctx, group, offsets)
-}
-
-// RefuseMove returns an error if a group belongs to a stream app. Moving an app's offsets would make it skip records
-// or count them twice.
-func RefuseMove(ctx context.Context, c *client.Client, group string) error {
-	is, err := plantopic.IsApp(ctx, c, group)
-	if err == nil && is {
-		err = fmt.Errorf("group %q belongs to a stream app, whose state depends on its offsets: use `leat app reset %s` to reset both", group, group)
-	}
-	return err
 }

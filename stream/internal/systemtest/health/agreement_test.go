@@ -20,8 +20,9 @@ import (
 	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
-	"github.com/leatlog/leat/internal/tool/cli"
+	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/console"
+	"github.com/leatlog/leat/stream/cli"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -86,7 +87,7 @@ func (r *rig) leat(token string, args ...string) string {
 	root.SetOut(&out)
 	root.SetErr(io.Discard)
 	getenv := func(name string) string { return map[string]string{"LEAT_QUERY_TOKEN": token}[name] }
-	r.must(root.ExecuteContext(cli.WithEnvironment(r.ctx, cli.Environment{Dial: r.dialAsTool, Getenv: getenv})))
+	r.must(root.ExecuteContext(command.WithEnvironment(r.ctx, command.Environment{Dial: r.dialAsTool, Getenv: getenv})))
 	return out.String()
 }
 

@@ -1,0 +1,238 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/terminal"
+	"github.com/leatlog/leat/internal/tool/command"
+	"github.com/leatlog/leat/internal/tool/inspect"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+)
+
+// appConfig returns the configuration for running admin operations on the given app.
+func appConfig(s *command.Session, id string) stream.Config {
+	return stream.Config{AppID: id, Bootstrap: s.Cluster.Bootstrap, TLS: s.Cluster.TLS, SASL: s.Cluster.SASL, StartTimeout: s.Timeout}
+}
+
+func appReset(c *command.Connection) *cobra.Command {
+	var (
+		to                      string
+		dryRun, yes, acceptLost bool
+		acceptDuplicatesIn      []string
+	)
+	cmd := &cobra.Command{
+		Use:   "reset APP",
+		Short: "Restart a stopped app with empty state",
+		Long: `Delete a stopped app's state, so that it reprocesses its inputs from --to the next time it starts.
+Records already written to output topics are not deleted, so results may appear twice. The command lists
+the affected outputs and asks for confirmation first.
+
+--to accepts "start", an offset, a date or time (2026-01-31T15:04:05Z), or a duration (1h30m means 90
+minutes ago). A time selects the first record at or after that time, or the end of the partition if there
+is no such record.
+
+--to doesn't apply to inputs that feed state, such as a table or a count. They are always read from the
+start, so that the state is recomputed in full.
+
+If an input has lost its oldest records, the app will skip the windows that may be incomplete. If any other
+results depend on records that retention or compaction has removed, the reset is refused.
+
+If a reset is interrupted, run the command again. If it has already changed anything, the app's next start
+will also finish it.
+
+To remove an app for good, reset it, and then delete its group and the topic APP-plan.`,
+		Example: "  leat app reset orders --dry-run\n  leat app reset orders --to 2026-01-31",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			options, err := resetOptions(to, time.Now())
+			if err != nil {
+				return err
+			}
+			options.DryRun = dryRun
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
+				cfg := appConfig(s, args[0])
+				cfg.AcceptLostRecords = acceptLost
+				cfg.AcceptDuplicatesIn = acceptDuplicatesIn
+				return resetApp(ctx, s, cfg, options, yes)
+			})
+		},
+	}
+	cmd.Flags().StringVar(&to, "to", "start", "where to read the inputs from: start, an offset, a time, or a duration before now")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
+	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil, "go ahead even if this downstream `APP` will count results twice")
+	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "reset the app even if its state can't be recomputed exactly")
+	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
+	return cmd
+}
+
+// resetApp resets an app. Unless yes is set, it first does a dry run, and asks the user to confirm any warnings.
+func resetApp(ctx context.Context, s *command.Session, cfg stream.Config, options admin.ResetOptions, yes bool) error {
+	asked := false
+	if !options.DryRun && !yes {
+		dry := options
+		dry.DryRun = true
+		report, err := admin.Reset(ctx, cfg, dry)
+		if err != nil {
+			return err
+		}
+		out := s.Cmd.ErrOrStderr()
+		if len(report.Warnings()) > 0 {
+			printResetNotes(out, report)
+			if !terminal.Confirm(ctx, s.Cmd.InOrStdin(), out, "Reset the app?") {
+				return fmt.Errorf("nothing was changed, because %s: use --yes to reset the app anyway", report.Warnings()[0])
+			}
+			asked = true
+		}
+	}
+	report, err := admin.Reset(ctx, cfg, options)
+	if err != nil && ctx.Err() != nil { // Ctrl-C normally isn't an error, but the reset may have work left
+		return errors.New("the reset was interrupted: run it again")
+	} else if err != nil {
+		return err
+	}
+	return s.Print(report, func(w io.Writer) { printReset(w, report, options.DryRun, !asked) })
+}
+
+// printResetNotes prints a note for each input that ignores --to, followed by the reset's warnings.
+func printResetNotes(w io.Writer, report *admin.ResetReport) {
+	for _, in := range report.Inputs {
+		if in.Partition == 0 && len(in.Feeds) > 0 {
+			fmt.Fprintf(w, "note: topic %s feeds the state of %s, so --to doesn't apply to it\n", in.Topic, strings.Join(in.Feeds, ", "))
+		}
+	}
+	printWarnings(w, report.Warnings())
+}
+
+// resetOptions parses the value of --to.
+func resetOptions(to string, now time.Time) (options admin.ResetOptions, err error) {
+	t, err := inspect.ParseTarget(to, now)
+	switch {
+	case err == nil && t.Kind == inspect.ToOffset:
+		options.Offset = t.N
+	case err == nil && t.Kind == inspect.ToTime && t.N >= 0:
+		options.Time = time.UnixMilli(t.N)
+	case to != "start":
+		err = fmt.Errorf("invalid --to %q: use start, an offset, a time such as 2026-01-31T15:04:05Z, or a duration such as 1h30m for 90 minutes ago", to)
+	}
+	return options, err
+}
+
+func printReset(w io.Writer, report *admin.ResetReport, dryRun, withNotes bool) {
+	command.Row(w, "INPUT", "PARTITION", "FROM", "TO")
+	for _, in := range report.Inputs {
+		command.Row(w, in.Topic, in.Partition, command.Known(in.From), in.To)
+	}
+	deleted := "DELETED TOPIC"
+	result := "app " + report.App + " is reset and starts with empty state"
+	if dryRun {
+		deleted, result = "TOPIC TO DELETE", "nothing was changed"
+	}
+	if len(report.Deleted) > 0 {
+		fmt.Fprintf(w, "\n%s\n", deleted)
+	}
+	for _, name := range report.Deleted {
+		command.Row(w, name)
+	}
+	fmt.Fprintln(w)
+	if withNotes {
+		printResetNotes(w, report)
+	}
+	fmt.Fprintln(w, result)
+}
+
+func appRedrive(c *command.Connection) *cobra.Command {
+	var (
+		app     string
+		options admin.RedriveOptions
+		yes     bool
+	)
+	cmd := &cobra.Command{
+		Use:   "redrive TOPIC",
+		Short: "Reprocess an app's dead letters",
+		Long: `Reprocess the dead letters in a topic, once you have fixed the cause of the failures. Each record is sent
+only to the app that wrote it, and resumes at the operator that failed, so nothing is counted twice.
+
+Records keep their original key, value, headers and timestamp. A record that fails again returns to the
+dead-letter topic, and its leat.redrives header counts the attempts.
+
+Dead letters are older than the records that the app has processed since. If they flow into a table, a
+compacted topic or an upserting sink, they can overwrite newer values. In that case the command warns you
+and asks for confirmation. It also asks if rolling back the last deploy would lose the redriven records.
+
+A dead letter can also be too late for an operator, for example because its window has closed. It then
+remains a dead letter for that operator until you discard it. --dry-run shows how many are affected.
+
+The command skips dead letters that have already been redriven. The app doesn't have to be running.`,
+		Example: "  leat app redrive orders-dead-letters --dry-run\n  leat app redrive orders-dead-letters",
+		Args:    cobra.ExactArgs(1),
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
+			if !options.DryRun && !options.Discard && !yes {
+				if err := confirmRedrive(ctx, s, app, args[0]); err != nil {
+					return err
+				}
+			}
+			report, err := admin.Redrive(ctx, appConfig(s, app), args[0], options)
+			if err != nil {
+				return err
+			}
+			return s.Print(report, func(w io.Writer) { printRedrive(w, report, options) })
+		}),
+	}
+	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app, if several apps write to the topic")
+	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only count the dead letters")
+	cmd.Flags().BoolVar(&options.Discard, "discard", false, "mark the dead letters as done without processing them")
+	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if dead letters may overwrite newer values")
+	return cmd
+}
+
+// confirmRedrive asks for confirmation if redriving the dead letters could overwrite newer values.
+func confirmRedrive(ctx context.Context, s *command.Session, app, topic string) error {
+	report, err := admin.Redrive(ctx, appConfig(s, app), topic, admin.RedriveOptions{DryRun: true})
+	if err != nil || len(report.Overwrites) == 0 {
+		return err
+	}
+	out := s.Cmd.ErrOrStderr()
+	printWarnings(out, report.Warnings())
+	if !terminal.Confirm(ctx, s.Cmd.InOrStdin(), out, "Redrive the dead letters?") {
+		return fmt.Errorf("nothing was changed, because %s: use --yes to redrive them anyway, or --discard to drop them", report.Warnings()[0])
+	}
+	return nil
+}
+
+func printWarnings(w io.Writer, warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(w, "warning:", warning)
+	}
+}
+
+func printRedrive(w io.Writer, report *admin.RedriveReport, options admin.RedriveOptions) {
+	done := "returned to app %s, which processes them when it runs"
+	switch {
+	case options.DryRun:
+		done = "can be processed again by app %s"
+	case options.Discard:
+		done = "discarded for app %s"
+	}
+	fmt.Fprintf(w, "%d dead letters "+done+"\n", report.Redriven, report.App)
+	if report.Expired > 0 {
+		fmt.Fprintf(w, "%d more are too late for some operators; a redrive still passes them to all others, unless they are already marked as expired\n", report.Expired)
+	}
+	if report.Incomplete > 0 && options.Discard {
+		fmt.Fprintf(w, "%d more were discarded, which did not contain the original record\n", report.Incomplete)
+	} else if report.Incomplete > 0 {
+		fmt.Fprintf(w, "%d cannot be processed again, because a source rejected their input, or no serde could encode the original record. "+
+			"Read them with `leat consume`, send the corrected input again, and then drop them with --discard\n", report.Incomplete)
+	}
+	if report.Others > 0 {
+		fmt.Fprintf(w, "%d records are not dead letters of this app\n", report.Others)
+	}
+	printWarnings(w, report.Warnings())
+}

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/testenv/clitest"
+)
+
+func TestAppPrune(t *testing.T) {
+	t.Parallel()
+	l := newLeat(t)
+	id := clitest.Name("shop")
+	l.Refused("leat app list", "app", "prune", id)
+	unused := id + "-totals-changelog"
+	events := id + "-events"
+	input := id + "-read-changelog"
+	manifest := deploy.Manifest{
+		Format: deploy.ManifestFormat, App: id, Topics: []deploy.ManifestTopic{{Topic: input, Role: "source"}},
+		RetiredStores: []deploy.ManifestStore{{Changelog: unused}, {Changelog: events, Permanent: true}, {Changelog: input}},
+	}
+	encoded, err := manifest.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, topic := range []string{plan.ManifestTopicName(id), unused, events, input} {
+		l.Run("", "topic", "create", topic, "--partitions", "1", "--replication-factor", "1")
+	}
+	started := `{"generation":1,"program":"p","manifest":` + string(encoded) + "}"
+	l.Run(id+"/lifecycle/1/a="+started+"\n", "produce", plan.ManifestTopicName(id), "--key-separator", "=")
+
+	if text := l.Run("", "app", "describe", id); !strings.Contains(text, unused) || strings.Contains(text, events) {
+		t.Errorf("describe prints:\n%s", text)
+	}
+	if text := l.Run("", "app", "prune", id, "--dry-run"); text != "would delete topic "+unused+"\n" {
+		t.Errorf("the dry run prints:\n%s", text)
+	}
+	if text := l.Run("", "app", "prune", id); text != "deleted topic "+unused+"\n" {
+		t.Errorf("the prune prints:\n%s", text)
+	}
+	if left := l.describeApp(id).UnusedTopics; len(left) > 0 {
+		t.Errorf("after the prune, describe lists %q", left)
+	}
+}

@@ -1,0 +1,148 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/terminal"
+	"github.com/leatlog/leat/internal/tool/command"
+	"github.com/leatlog/leat/stream/admin"
+)
+
+func appSave(c *command.Connection) *cobra.Command {
+	var (
+		options    admin.SaveOptions
+		acceptLost bool
+	)
+	cmd := &cobra.Command{
+		Use:   "save APP DIR",
+		Short: "Save an app to a savepoint directory",
+		Long: `Write a savepoint of an app to a new directory. The savepoint contains the app's state, timers,
+buffered records, input positions and unread input, as well as entity events and vault keys. Use
+"leat app restore" to resume the app from the savepoint, on this cluster or another one.
+
+The app may be running. It pauses briefly while its last changes are copied.
+
+If you are moving the app to another cluster, stop it, and add --retire to prevent it from starting here again.
+
+If a save is interrupted, run the command again.`,
+		Example: "  leat app save orders before-deploy\n  leat app save orders moving --retire --whole-topics",
+		Args:    cobra.ExactArgs(2),
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
+			cfg := appConfig(s, args[0])
+			cfg.AcceptLostRecords = acceptLost
+			report, err := admin.Save(ctx, cfg, args[1], options)
+			if err != nil && ctx.Err() != nil { // a canceled command would otherwise exit without an error
+				return errors.New("the save was interrupted: run it again")
+			} else if err != nil {
+				return err
+			}
+			result := fmt.Sprintf("saved %s to %s", strings.Join(report.Apps, ", "), args[1])
+			if options.DryRun {
+				result = "nothing was written"
+			} else if options.Retire {
+				result += "; it can no longer start on this cluster"
+			}
+			return s.Print(report, func(w io.Writer) {
+				printSavedTopics(w, report.Topics)
+				printWarnings(w, report.Warnings)
+				fmt.Fprintln(w, result)
+			})
+		}),
+	}
+	f := cmd.Flags()
+	f.BoolVar(&options.Retire, "retire", false, "prevent the app from starting on this cluster again; use this when moving it")
+	f.BoolVar(&options.WholeTopics, "whole-topics", false, "also save the app's outputs and the input that it has already read")
+	f.BoolVar(&options.WholeCluster, "whole-cluster", false, "also save all other apps and topics")
+	f.StringSliceVar(&options.Apps, "with-app", nil, "also save this `APP`, such as a downstream app")
+	f.StringSliceVar(&options.Topics, "topic", nil, "also save all records of this `TOPIC`")
+	f.BoolVar(&acceptLost, "accept-lost-records", false, "save the app even if the cluster has lost records that the app needs")
+	f.BoolVar(&options.DryRun, "dry-run", false, "only show which topics would be saved")
+	return cmd
+}
+
+func printSavedTopics(w io.Writer, topics []admin.SavedTopic) {
+	command.Row(w, "TOPIC", "KIND", "RECORDS", "BYTES")
+	for _, t := range topics {
+		command.Row(w, t.Topic, t.Kind, t.Records, t.Bytes)
+	}
+	fmt.Fprintln(w)
+}
+
+func appRestore(c *command.Connection) *cobra.Command {
+	var dryRun, yes, acceptLost bool
+	var acceptDuplicatesIn []string
+	cmd := &cobra.Command{
+		Use:   "restore DIR",
+		Short: "Restore a stopped app from a savepoint",
+		Long: `Restore a stopped app from the savepoint in DIR.
+
+On the cluster where the savepoint was taken, the app rolls back to the saved state and reprocesses all input
+since then. The command lists the outputs that will receive duplicate results, and asks for confirmation first.
+Entities and vaults are not rolled back.
+
+On any other cluster, the command creates the app's topics and writes the saved records to them. If an input
+has already been mirrored to that cluster, the command locates the app's position in the copy. It refuses to
+continue if the mirrored records don't match the savepoint.
+
+If a restore is interrupted, run the command again. The app won't start until the restore is complete.`,
+		Example: "  leat app restore before-deploy --dry-run\n  leat app restore moving --bootstrap kafka:9092",
+		Args:    cobra.ExactArgs(1),
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) (err error) {
+			cfg := appConfig(s, "")
+			asked := 0
+			cfg.AcceptLostRecords = acceptLost
+			cfg.AcceptDuplicatesIn = acceptDuplicatesIn
+			var report *admin.RestoreReport
+			if dryRun || !yes {
+				report, err = admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{DryRun: true})
+			}
+			out := s.Cmd.ErrOrStderr()
+			if err == nil && !dryRun && !yes && len(report.Warnings) > 0 {
+				printWarnings(out, report.Warnings)
+				asked = len(report.Warnings)
+				if !terminal.Confirm(ctx, s.Cmd.InOrStdin(), out, "Restore the app?") {
+					return fmt.Errorf("nothing was changed, because %s: use --yes to restore the app anyway", report.Warnings[0])
+				}
+			}
+			if err == nil && !dryRun {
+				report, err = admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{})
+			}
+			if err != nil && ctx.Err() != nil { // a canceled command would otherwise exit without an error
+				return errors.New("the restore was interrupted: run it again")
+			} else if err != nil {
+				return err
+			}
+			return s.Print(report, func(w io.Writer) { printRestore(w, report, dryRun, asked) })
+		}),
+	}
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the savepoint, and show what would change")
+	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
+	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil, "go ahead even if this downstream `APP` will count results twice")
+	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "restore the app even if its input has lost records since the savepoint was taken")
+	return cmd
+}
+
+// printRestore prints a restore report. confirmed is the number of leading warnings to omit, because the user has
+// already seen them.
+func printRestore(w io.Writer, report *admin.RestoreReport, dryRun bool, confirmed int) {
+	if report.Repeated {
+		fmt.Fprintln(w, "nothing was changed: this savepoint has been restored here before")
+		return
+	}
+	printSavedTopics(w, report.Written)
+	for _, name := range report.Mirrored {
+		fmt.Fprintf(w, "note: topic %s already contains the savepoint's records, and the app will resume at the verified position\n", name)
+	}
+	printWarnings(w, report.Warnings[min(confirmed, len(report.Warnings)):])
+	if dryRun {
+		fmt.Fprintln(w, "nothing was changed")
+	} else {
+		fmt.Fprintf(w, "restored %s as of %s\n", strings.Join(report.Apps, ", "), report.Saved.Format("2006-01-02T15:04:05Z"))
+	}
+}

@@ -1,0 +1,69 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+
+	"github.com/rs/zerolog"
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/properties"
+	"github.com/leatlog/leat/internal/tool/command"
+	"github.com/leatlog/leat/internal/tool/console"
+)
+
+func consoleCommand() *cobra.Command {
+	var (
+		c       command.Connection
+		address string
+		exclude []string
+	)
+	cmd := &cobra.Command{
+		Use:   "console",
+		Short: "Serve the web console for a Leat or Apache Kafka cluster",
+		Long: `Serve the web console for a Leat or Apache Kafka cluster until you press Ctrl-C. The console has no login of its
+own, and listens only on loopback. Any user on this machine can use it with your permissions.`,
+		Example: "  leat console --bootstrap kafka.example.com:9092",
+		Args:    cobra.NoArgs,
+		PreRunE: func(*cobra.Command, []string) error { return console.CheckAddress(address) },
+		RunE: c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
+			logger, err := command.NewLogger(s.Cmd.ErrOrStderr(), "info")
+			if err != nil {
+				return err
+			}
+			pages, err := console.New(console.Config{ExcludeTopics: exclude, Logger: logger, Schemas: command.SchemaConverter(s.Cluster.Registry),
+				Visitor: console.Anonymous(client.Config{Bootstrap: s.Cluster.Bootstrap, TLS: s.Cluster.TLS, SASL: s.Cluster.SASL})})
+			if err != nil {
+				return err
+			}
+			l, err := net.Listen("tcp", address)
+			if err != nil {
+				return fmt.Errorf("%w: choose another address with --listen", err)
+			}
+			defer l.Close()
+			url := "http://" + l.Addr().String()
+			if err := s.Report(map[string]string{"url": url}, "leat console ready: %s", url); err != nil {
+				return err
+			}
+			return pages.Serve(ctx, l)
+		}),
+	}
+	c.AddFlags(cmd)
+	cmd.Flags().StringVar(&address, "listen", console.DefaultAddress, "loopback `HOST:PORT` to serve the console on")
+	cmd.Flags().StringSliceVar(&exclude, "exclude-topics", nil, "hide topics that match these `PATTERNS` from the console, such as payroll-*")
+	return cmd
+}
+
+// AdminConsole returns the console for a broker's admin port, and a function that closes the console.
+func (Apps) AdminConsole(open bool, excludeTopics []string, logger zerolog.Logger) (http.Handler, func(), error) {
+	pages, err := console.New(console.Config{Visitor: console.AdminCaller, Open: open, ExcludeTopics: excludeTopics, Logger: logger,
+		Schemas: command.SchemaConverter(properties.RegistryFrom(os.Getenv))})
+	if err != nil {
+		return nil, nil, err
+	}
+	return pages, pages.Close, nil
+}
