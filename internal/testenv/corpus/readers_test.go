@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"slices"
 	"strings"
@@ -19,15 +19,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/tool/cli"
-	"github.com/leatlog/leat/internal/tool/console"
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
 	streamcli "github.com/leatlog/leat/stream/cli"
+	"github.com/leatlog/leat/stream/console"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -94,10 +93,10 @@ func rows(records []record.Record) map[string][]byte {
 }
 
 // run runs a program and returns its output.
-func (c *cluster) run(top *topology.Topology, args ...string) string {
+func (c *cluster) run(app string, top *topology.Topology, args ...string) string {
 	c.t.Helper()
 	var out, log bytes.Buffer
-	p := program.New("app", top)
+	p := program.New(app, top)
 	p.Args = append(args, "--bootstrap", c.Addr(), "--data-dir", c.t.TempDir(), "--http", "")
 	p.Stdout = &out
 	p.Stderr = &log
@@ -147,15 +146,17 @@ func TestLogDump(t *testing.T) {
 func TestConsole(t *testing.T) {
 	t.Parallel()
 	c := serve(t, compacted("corpus"))
-	server, err := console.New(console.Config{Visitor: console.Anonymous(client.Config{Bootstrap: []string{c.Addr()}})})
+	top := topology.New()
+	top.From(topic("corpus")).To(topic("copy"))
+	plan, err := top.Build()
 	must(t, err)
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	pages, err := console.New(plan, stream.Config{AppID: "app", Bootstrap: []string{c.Addr()}}, console.Options{NoLogin: true})
 	must(t, err)
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(t.Context(), listener) }()
-	t.Cleanup(func() { must(t, <-served) })
+	server := httptest.NewServer(pages)
+	defer server.Close()
+	defer pages.Close()
 	get := func(path string) []byte {
-		answer, err := http.Get(fmt.Sprintf("http://%s/api/topics/corpus%s", listener.Addr(), path))
+		answer, err := http.Get(server.URL + "/api/topics/corpus" + path)
 		must(t, err)
 		body, err := io.ReadAll(answer.Body)
 		must(t, errors.Join(err, answer.Body.Close()))
@@ -263,17 +264,32 @@ func TestAppAndReplay(t *testing.T) {
 		}
 	}
 
-	c.run(build(), "--until-end")
+	c.run("app", build(), "--until-end")
 	for _, r := range c.consume("copy")[0] {
 		r.Offset = 0
 		got = append(got, digest([]record.Record{r}))
 	}
 	same("the app", got, want)
 
-	for line := range strings.Lines(c.run(build(), "--replay", "start..end", "--replay-topics", "hashes")) {
+	for line := range strings.Lines(c.run("app", build(), "--replay", "start..end", "--replay-topics", "hashes")) {
 		gotHashes = append(gotHashes, strings.Trim(line[strings.LastIndex(line, "\t"):], "\t\"\n"))
 	}
 	same("the replay", gotHashes, wantHashes)
+}
+
+// lendOffsets gives an app the offsets and checkpoints that a stateless app has committed in all partitions of input. An
+// app refuses a changelog that has no offsets.
+func (c *cluster) lendOffsets(app, input string) {
+	c.t.Helper()
+	for p := range c.logs {
+		leat(c.t, "first\n", "produce", input, "--partition", fmt.Sprint(p), "--bootstrap", c.Addr())
+	}
+	top := topology.New()
+	top.From(topic(input)).To(topic("lender-output"))
+	c.run("lender", top, "--until-end")
+	offsets, err := c.client.CommittedOffsets(c.t.Context(), "lender", c.partitions(input))
+	must(c.t, err)
+	must(c.t, c.client.CommitOffsets(c.t.Context(), app, offsets))
 }
 
 func TestGlobalTableAndRestore(t *testing.T) {
@@ -281,18 +297,7 @@ func TestGlobalTableAndRestore(t *testing.T) {
 	c := serve(t, compacted("corpus"), compacted("app-rows-changelog"))
 	must(t, c.client.CreateTopics(t.Context(), client.NewTopic{Name: "in", Partitions: int32(len(c.logs)), Replication: 1},
 		client.NewTopic{Name: "keys", Partitions: 1, Replication: 1}, client.NewTopic{Name: "joined", Partitions: 1, Replication: 1}))
-	offsets := map[client.Partition]client.Offset{} // an app refuses a changelog that has no offsets
-	topics, err := c.client.Topics(t.Context(), "in")
-	must(t, err)
-	for _, p := range c.partitions("in") {
-		saved := checkpoint.Initial()
-		saved.Task.Commits = 1
-		saved.TopicID = topics["in"].ID
-		metadata, err := saved.Encode()
-		must(t, err)
-		offsets[p] = client.Offset{Metadata: metadata}
-	}
-	must(t, c.client.CommitOffsets(t.Context(), "app", offsets))
+	c.lendOffsets("app", "in")
 	top := topology.New()
 	global := top.Global(topic("corpus"))
 	restored := top.From(topic("in")).ToTable("rows")
