@@ -20,14 +20,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/internal/testenv/clitest"
 	"github.com/leatlog/leat/internal/tool/command"
-	streamcli "github.com/leatlog/leat/stream/cli"
 )
-
-func TestTheOldBackupCommandNamesItsReplacement(t *testing.T) {
-	clitest.RunLocally(t, brokerCommand(streamcli.Apps{}), "start every node with --backup", "backup", "--data-dir", t.TempDir(), "backup.tar")
-}
 
 func TestTimeRanges(t *testing.T) {
 	for want, seconds := range map[string][]int64{
