@@ -139,7 +139,7 @@ func noteOpenTransactions(ctx context.Context, s *command.Session, partitions []
 // findPositions resolves the --from value to a starting offset in each partition. It also returns the partitions' end
 // offsets.
 func findPositions(ctx context.Context, s *command.Session, partitions []client.Partition, from string, committed bool) (begin, ends map[client.Partition]int64, err error) {
-	starts, ends, err := inspect.Bounds(ctx, s.Client, partitions, committed)
+	starts, ends, err := s.Bounds(ctx, partitions, committed)
 	if err != nil || from == "start" {
 		return starts, ends, err
 	}

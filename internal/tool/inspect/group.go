@@ -109,16 +109,8 @@ func groupOffsets(ctx context.Context, c *client.Client, group string, reader ma
 	return rows, nil
 }
 
-// Bounds returns the partitions' start and end offsets. If committed is true, the end is the last stable offset.
-func Bounds(ctx context.Context, c *client.Client, partitions []client.Partition, committed bool) (starts, ends map[client.Partition]int64, err error) {
-	if starts, err = c.ListOffsets(ctx, partitions, client.EarliestOffset, false); err == nil {
-		ends, err = c.ListOffsets(ctx, partitions, client.LatestOffset, committed)
-	}
-	return starts, ends, err
-}
-
-// KnownBounds returns the start and end offsets of the available partitions. Unlike [Bounds], it tolerates an outage,
-// and omits unavailable partitions from ends.
+// KnownBounds returns the start and end offsets of the available partitions. Unlike [client.Client.Bounds], it
+// tolerates an outage, and omits unavailable partitions from ends.
 func KnownBounds(ctx context.Context, c *client.Client, partitions []client.Partition, committed bool) (starts, ends map[client.Partition]int64, err error) {
 	starts, err = c.ListOffsets(ctx, partitions, client.EarliestOffset, false)
 	if err == nil || client.IsOutage(err) {

@@ -67,7 +67,7 @@ type Move struct {
 // in place.
 func PlanReset(ctx context.Context, c *client.Client, group string, committed map[client.Partition]client.Offset, partitions []client.Partition, to Target) ([]Move, error) {
 	slices.SortFunc(partitions, client.Partition.Compare)
-	starts, ends, err := Bounds(ctx, c, partitions, false)
+	starts, ends, err := c.Bounds(ctx, partitions, false)
 	if err != nil {
 		return nil, err
 	}
