@@ -15,6 +15,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/durable"
 	"github.com/leatlog/leat/state"
 )
 
@@ -227,5 +228,5 @@ func startOver(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	return syncDirectory(filepath.Dir(dir))
+	return durable.SyncDir(filepath.Dir(dir))
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/leatlog/leat/internal/durable"
 	"github.com/leatlog/leat/state"
 )
 
@@ -225,7 +226,7 @@ func writeCheckpoint(dir string, c *checkpoint) error {
 	if err := os.Rename(temporary, path); err != nil {
 		return err
 	}
-	return syncDirectory(dir)
+	return durable.SyncDir(dir)
 }
 
 // removeCheckpoint removes the checkpoint, so that the next open starts with an empty store.
@@ -236,7 +237,7 @@ func removeCheckpoint(dir string) error {
 		}
 		return err
 	}
-	return syncDirectory(dir)
+	return durable.SyncDir(dir)
 }
 
 func writeSynced(path string, b []byte) error {
@@ -249,12 +250,4 @@ func writeSynced(path string, b []byte) error {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
-}
-
-func syncDirectory(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/leatlog/leat/internal/durable"
 	"github.com/leatlog/leat/state"
 )
 
@@ -98,5 +99,5 @@ func retireCheckpoint(dir string) error {
 	if err != nil {
 		return err
 	}
-	return syncDirectory(dir)
+	return durable.SyncDir(dir)
 }

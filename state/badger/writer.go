@@ -15,6 +15,7 @@ import (
 	"github.com/dgraph-io/badger/v4/table"
 	"github.com/dgraph-io/badger/v4/y"
 
+	"github.com/leatlog/leat/internal/durable"
 	"github.com/leatlog/leat/state"
 )
 
@@ -240,7 +241,7 @@ func (w *runWriter) finish() error {
 	if err := errors.Join(w.file.Sync(), writeSynced(filepath.Join(w.dir, contentsName), encoded)); err != nil {
 		return err
 	}
-	return errors.Join(syncDirectory(w.dir), syncDirectory(filepath.Dir(w.dir)))
+	return errors.Join(durable.SyncDir(w.dir), durable.SyncDir(filepath.Dir(w.dir)))
 }
 
 // close must be called even after an error.

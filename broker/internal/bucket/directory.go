@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/durable"
 )
 
 // Directory is a [Bucket] in a directory, which is created when the first object is. Its file system must support hard
@@ -50,7 +52,7 @@ func createFile(name string, content io.Reader) error {
 	if err := os.Link(file.Name(), name); err != nil {
 		return err
 	}
-	return syncFolder(folder)
+	return durable.SyncDir(folder)
 }
 
 // makeFolder durably creates a folder and its missing parents. Only their owner may read them, because a backup
@@ -66,15 +68,7 @@ func makeFolder(folder string) error {
 	if err := os.Mkdir(folder, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return syncFolder(parent)
-}
-
-func syncFolder(folder string) error {
-	file, err := os.Open(folder)
-	if err != nil {
-		return err
-	}
-	return errors.Join(file.Sync(), file.Close())
+	return durable.SyncDir(parent)
 }
 
 // ReadAll implements [Bucket].

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/durable"
 	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/lifecycle/deploy"
@@ -199,11 +200,11 @@ func (x *index) write(dir string) error {
 	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return err
 	}
-	syncDir(dir)
+	_ = durable.SyncDir(dir) // some file systems cannot sync a directory
 	if err := os.Rename(file.Name(), name); err != nil {
 		return err
 	}
-	syncDir(dir)
+	_ = durable.SyncDir(dir)
 	return nil
 }
 
@@ -211,12 +212,6 @@ func (x *index) write(dir string) error {
 // personal data.
 func createFile(name string) (*os.File, error) {
 	return os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-}
-
-func syncDir(dir string) {
-	if d, err := os.Open(dir); err == nil {
-		_, _ = d.Sync(), d.Close() // some systems cannot sync a directory
-	}
 }
 
 // readIndex reads the index of a savepoint. Its error wraps os.ErrNotExist if there is none.

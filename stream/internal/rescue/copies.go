@@ -9,13 +9,13 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/durable"
 	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/health/status"
@@ -234,7 +234,7 @@ func (s *eventStore) setAside() error {
 		return err
 	}
 	dir := s.copies.asideDirectory()
-	if err := errors.Join(err, file.Sync(), file.Close(), syncDirectory(dir), syncDirectory(filepath.Dir(dir))); err != nil {
+	if err := errors.Join(err, file.Sync(), file.Close(), durable.SyncDir(dir), durable.SyncDir(filepath.Dir(dir))); err != nil {
 		return errors.Join(err, os.Remove(file.Name()))
 	}
 	s.copies.log.Error().Str("topic", s.id.topic).Str("file", file.Name()).
@@ -247,17 +247,6 @@ func createIn(dir, pattern string) (*os.File, error) {
 		return nil, err
 	}
 	return os.CreateTemp(dir, pattern)
-}
-
-func syncDirectory(name string) error {
-	if runtime.GOOS == "windows" { // can't sync directories
-		return nil
-	}
-	dir, err := os.Open(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 func (c *Copies) asideDirectory() string {

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/durable"
 	"github.com/leatlog/leat/topology/sink"
 )
 
@@ -214,14 +215,14 @@ func (p *partition) create() error {
 		return err
 	}
 	defer os.RemoveAll(fresh)
-	if err := errors.Join(os.WriteFile(filepath.Join(fresh, checkpoint{file: noFile}.String()), nil, 0o666), syncDir(fresh)); err != nil {
+	if err := errors.Join(os.WriteFile(filepath.Join(fresh, checkpoint{file: noFile}.String()), nil, 0o666), durable.SyncDir(fresh)); err != nil {
 		return err
 	}
 	p.failpoint()
 	if err := os.Rename(fresh, p.private); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return errors.Join(syncDir(parent), syncDir(p.public), syncDir(filepath.Dir(p.public)))
+	return errors.Join(durable.SyncDir(parent), durable.SyncDir(p.public), durable.SyncDir(filepath.Dir(p.public)))
 }
 
 // store appends text to next.file, and commits next with the new size.
@@ -275,7 +276,7 @@ func (p *partition) copyFile(m checkpoint) error {
 			return err
 		}
 	}
-	return errors.Join(to.Sync(), syncDir(p.private))
+	return errors.Join(to.Sync(), durable.SyncDir(p.private))
 }
 
 // commit replaces the checkpoint, unless another process has done so since it was read.
@@ -285,7 +286,7 @@ func (p *partition) commit(next checkpoint) error {
 		return p.fencedOr(err)
 	}
 	p.checkpoint = next
-	if err := syncDir(p.private); err != nil {
+	if err := durable.SyncDir(p.private); err != nil {
 		return err
 	}
 	p.failpoint()
@@ -309,7 +310,7 @@ func (p *partition) publish() error {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := syncDir(p.private); err != nil { // the process that renamed the checkpoint may have died before syncing
+	if err := durable.SyncDir(p.private); err != nil { // the process that renamed the checkpoint may have died before syncing
 		return err
 	}
 	p.failpoint()
@@ -317,7 +318,7 @@ func (p *partition) publish() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return errors.Join(syncDir(p.public), syncDir(p.private))
+	return errors.Join(durable.SyncDir(p.public), durable.SyncDir(p.private))
 }
 
 // fencedOr returns sink.ErrFenced if another process has changed the checkpoint, and err otherwise.
@@ -335,12 +336,4 @@ func checkSize(f *os.File, size int64) error {
 		return fmt.Errorf("file %s has %d bytes, but %d were written to it: restore it", f.Name(), info.Size(), size)
 	}
 	return err
-}
-
-func syncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
