@@ -17,7 +17,6 @@ import (
 // The folders of a backup. See package backup.
 const (
 	manifestFolder = "manifests/"
-	packFolder     = "packs/"
 	vaultFolder    = "vaults/"
 )
 
