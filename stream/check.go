@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/leatlog/leat/internal/lifecycle/startup"
 	"github.com/leatlog/leat/internal/security/certs"
-	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
+	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/stream/internal/query"
 )
 

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // Deploys and autoscalers stop processes all the time, and a clean stop must not look like a crash. A running process

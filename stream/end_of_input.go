@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/progress"
-	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/stream/internal/runner"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
+	"github.com/leatlog/leat/stream/internal/engine/task"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/process/runner"
 )
 
 // EndInput tells a running app that its input is complete, as at the end of a file. It returns once the app has

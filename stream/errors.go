@@ -3,12 +3,12 @@ package stream
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/topics"
-	"github.com/leatlog/leat/internal/entity/catalog"
-	"github.com/leatlog/leat/internal/lifecycle/startup"
-	"github.com/leatlog/leat/stream/internal/included"
-	"github.com/leatlog/leat/stream/internal/rescue"
-	"github.com/leatlog/leat/stream/internal/topicwatch"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
+	"github.com/leatlog/leat/stream/internal/entity/rescue"
+	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
+	"github.com/leatlog/leat/stream/internal/query/included"
+	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/topics/topicwatch"
 	"github.com/leatlog/leat/stream/report"
 )
 

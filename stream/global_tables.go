@@ -8,14 +8,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/task"
-	"github.com/leatlog/leat/internal/health/monitor"
-	"github.com/leatlog/leat/internal/health/symptom"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/intake"
-	"github.com/leatlog/leat/stream/internal/outage"
+	"github.com/leatlog/leat/stream/internal/engine/task"
+	"github.com/leatlog/leat/stream/internal/health/monitor"
+	"github.com/leatlog/leat/stream/internal/health/symptom"
+	"github.com/leatlog/leat/stream/internal/process/intake"
+	"github.com/leatlog/leat/stream/internal/process/outage"
 )
 
 // This file keeps an app's global tables up to date. Every process reads all their partitions, outside the consumer

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/health/monitor"
-	"github.com/leatlog/leat/internal/health/status"
-	"github.com/leatlog/leat/internal/health/symptom"
+	"github.com/leatlog/leat/stream/internal/health/monitor"
+	"github.com/leatlog/leat/stream/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
 )
 

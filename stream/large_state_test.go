@@ -11,13 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

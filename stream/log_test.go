@@ -6,7 +6,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"

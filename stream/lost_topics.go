@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/rescue"
+	"github.com/leatlog/leat/stream/internal/entity/rescue"
 )
 
 // This file connects a process to package rescue.

@@ -7,11 +7,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/progress"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/coalesce"
-	"github.com/leatlog/leat/stream/internal/included"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
+	"github.com/leatlog/leat/stream/internal/process/coalesce"
+	"github.com/leatlog/leat/stream/internal/query/included"
 )
 
 // ErrInvalidPosition means that a [Position] is malformed or unreachable. A position is unreachable if the app

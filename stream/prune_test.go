@@ -8,11 +8,11 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/internal/lifecycle/transition"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )

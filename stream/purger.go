@@ -7,8 +7,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/topics"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/topics"
 )
 
 // purger deletes the records that a running app no longer needs from its repartition topics and changelogs. It is safe

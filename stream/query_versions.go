@@ -7,7 +7,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
 )

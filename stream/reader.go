@@ -7,11 +7,11 @@ import (
 	"iter"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/outage"
-	"github.com/leatlog/leat/stream/internal/tail"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/stream/internal/process/outage"
+	"github.com/leatlog/leat/stream/internal/process/tail"
 	"github.com/leatlog/leat/topology"
 )
 

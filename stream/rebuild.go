@@ -11,16 +11,16 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/health/status"
-	"github.com/leatlog/leat/internal/lifecycle/cut"
-	"github.com/leatlog/leat/internal/lifecycle/cutover"
-	"github.com/leatlog/leat/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/stream/internal/budget"
-	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/lifecycle/cut"
+	"github.com/leatlog/leat/stream/internal/lifecycle/cutover"
+	"github.com/leatlog/leat/stream/internal/lifecycle/rebuild"
+	"github.com/leatlog/leat/stream/internal/process/budget"
+	"github.com/leatlog/leat/stream/internal/process/member"
+	"github.com/leatlog/leat/stream/internal/process/runner"
 	"github.com/leatlog/leat/stream/internal/query"
-	"github.com/leatlog/leat/stream/internal/runner"
 )
 
 // rebuildDirectory is the subdirectory of Config.StateDir for the stores of rebuilds.

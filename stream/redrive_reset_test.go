@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/redrive"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
 )
 
 // letterHistory is an app in which each record fails until the program is fixed. Small letters fail before a repartition,

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/rescale"
-	"github.com/leatlog/leat/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
 // prepareDeploy decides how the process will take over the app: by a rescale if [Config.Rescale] needs one, and otherwise

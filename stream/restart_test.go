@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/runner"
+	"github.com/leatlog/leat/stream/internal/process/runner"
 	"github.com/leatlog/leat/stream/report"
 )
 

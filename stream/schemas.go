@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/stream/internal/outage"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/process/outage"
 )
 
 // prepareSchemas checks the app's outputs against their topics' schemas, and reports every mismatch. Unless dryRun is

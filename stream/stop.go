@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/lifecycle/drain"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/drain"
 )
 
 // An app's last process drains on a clean shutdown, because the next version may remove an operator that still has

@@ -12,14 +12,14 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/engine/task"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
-	"github.com/leatlog/leat/stream/internal/outage"
-	"github.com/leatlog/leat/stream/internal/tail"
+	"github.com/leatlog/leat/stream/internal/engine/task"
+	"github.com/leatlog/leat/stream/internal/process/outage"
+	"github.com/leatlog/leat/stream/internal/process/tail"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // Tracer records spans for the work that an app does. Create one with tracing.New, which accepts any OpenTelemetry

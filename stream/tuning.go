@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/leatlog/leat/internal/health/symptom"
 	"github.com/leatlog/leat/internal/sealed"
+	"github.com/leatlog/leat/stream/internal/health/symptom"
 )
 
 // tuning is the part of a Config that only our tests change, with sealed.Edit(&cfg), mostly to shorten timeouts. A zero

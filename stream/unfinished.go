@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/internal/lifecycle/rescale"
-	"github.com/leatlog/leat/internal/lifecycle/savepoint"
-	"github.com/leatlog/leat/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
+	"github.com/leatlog/leat/stream/internal/lifecycle/savepoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
 // finishBeforeStart calls finishOperation if an unfinished operation is in the program's way. A prune is only in the way

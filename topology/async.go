@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/deferred"
 	"github.com/leatlog/leat/topology/internal/run/backlog"

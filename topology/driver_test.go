@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 )

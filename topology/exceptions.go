@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 )

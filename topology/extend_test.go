@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/internal/run"

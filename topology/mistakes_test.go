@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
+	"github.com/leatlog/leat/internal/plan/bridge"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

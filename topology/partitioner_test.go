@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
+	"github.com/leatlog/leat/internal/plan/bridge"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

@@ -1,6 +1,6 @@
 package topology
 
-import "github.com/leatlog/leat/internal/engine/plan"
+import "github.com/leatlog/leat/internal/plan"
 
 // Plan is a compiled topology. Pass it to stream.New to run it. A plan is immutable and safe for concurrent use.
 type Plan struct{ sealedPlan }

@@ -3,8 +3,8 @@ package topology
 import (
 	"fmt"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan/bridge"
+	"github.com/leatlog/leat/internal/plan/statekey"
 )
 
 // Queryable is state that you can query in a running app: a [Table], [WindowedTable], [KeyValueStore] or [VersionedStore].

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan/bridge"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology/internal/run"
 )

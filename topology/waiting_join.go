@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/join"

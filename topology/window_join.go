@@ -1,7 +1,7 @@
 package topology
 
 import (
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/join"
 	"github.com/leatlog/leat/topology/internal/operator/stateless"

@@ -3,7 +3,7 @@ package topology
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology/internal/operator/stateless"
 	"github.com/leatlog/leat/topology/internal/run"

@@ -10,8 +10,8 @@ import (
 	"strconv"
 
 	"github.com/leatlog/leat/broker"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // cluster is a broker in this process, with the three topics of the cases and loads.

@@ -16,9 +16,9 @@ import (
 	"github.com/leatlog/leat/broker/internal/cluster/recovery"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // restored is a point that the operator restores into plain logs, in order to compare it with what really happened (I15).

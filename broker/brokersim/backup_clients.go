@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // These topics exist only in clusters that are backed up.

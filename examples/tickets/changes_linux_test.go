@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/pgtest"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"

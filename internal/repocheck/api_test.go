@@ -128,7 +128,7 @@ func typeName(e ast.Expr) string {
 	return ""
 }
 
-// qualified returns a type's package, relative to the module, and its name: "internal/engine/plan.Record".
+// qualified returns a type's package, relative to the module, and its name: "internal/plan.Record".
 func qualified(f sourceFile, e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.StarExpr:

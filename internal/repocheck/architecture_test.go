@@ -61,7 +61,7 @@ var onlyIn = map[string][]string{
 	"github.com/dgraph-io/badger/v4":          {"state/badger"},
 	"github.com/twmb/avro":                    {"topology/serde/schema"},
 	"github.com/hashicorp/memberlist":         {"broker/internal/net/gossip"},
-	"github.com/jackc/pgx/v5":                 {"topology/sink/postgres", "topology/source/pgsource", "internal/pgmap", "benchmarks/peers", "internal/testenv/pgtest"},
+	"github.com/jackc/pgx/v5":                 {"topology/sink/postgres", "topology/source/pgsource", "topology/internal/pgmap", "benchmarks/peers", "internal/testenv/pgtest"},
 	"github.com/jackc/pglogrepl":              {"topology/source/pgsource"},
 	"github.com/prometheus/client_golang/exp": {"stream/metrics"},
 	"go.opentelemetry.io/proto":               {"stream/metrics"},

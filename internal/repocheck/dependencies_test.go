@@ -34,16 +34,16 @@ var appModules = []string{
 var optionalPackages = []string{
 	module + "/broker", module + "/internal/tool", module + "/internal/testenv", module + "/stream/awslogin", module + "/stream/gokastream",
 	module + "/stream/personal", module + "/stream/tracing",
-	module + "/topology/serde/schema", module + "/internal/kafka/schemas",
+	module + "/topology/serde/schema", module + "/internal/schema/schemas",
 	module + "/topology/sketch", module + "/topology/sink/postgres", "text/template", "testing",
-	module + "/topology/rollup", module + "/stream/metrics", module + "/internal/rollup/metric", module + "/internal/health/apphealth",
+	module + "/topology/rollup", module + "/stream/metrics", module + "/internal/plan/metric", module + "/stream/internal/health/apphealth",
 }
 
 // TestTheConsoleLinksNoSchemaLibraries checks a program with a broker and a console, which TestWhatAMinimalAppLinks leaves out.
 func TestTheConsoleLinksNoSchemaLibraries(t *testing.T) {
 	t.Chdir(repositoryRoot)
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "./examples/wordcount").Output()
-	if err != nil || !strings.Contains(string(out), "/internal/tool/console\n") {
+	if err != nil || !strings.Contains(string(out), "/stream/internal/console\n") {
 		t.Fatalf("the example has no console: %v", err)
 	}
 	for pkg := range strings.Lines(string(out)) {

@@ -10,7 +10,7 @@ import (
 
 // showKinds are the files outside of topology that may look at the kind of an operator, because they only show it.
 var showKinds = []string{
-	"internal/engine/plan/describe.go", "internal/engine/plan/draw.go", "internal/tool/console/app_drawing.go",
+	"internal/plan/describe.go", "internal/plan/draw.go", "stream/internal/console/app_drawing.go",
 }
 
 // Cross-cutting features must use the properties in package prop instead of keeping their own lists of operators.

@@ -6,7 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/storetest"
 	"github.com/leatlog/leat/state"

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/internal/testenv/storetest"
 	"github.com/leatlog/leat/state"
 )

@@ -8,14 +8,14 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/redrive"
-	"github.com/leatlog/leat/internal/engine/topics"
-	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/lifecycle/startup"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
+	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
+	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/topology"
 )
 

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/process/member"
 )
 
 // PruneOptions configures [Prune].

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/redrive"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
+	"github.com/leatlog/leat/stream/internal/process/member"
 )
 
 // RedriveOptions configures [Redrive].

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/rescale"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
+	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/topology"
 )
 

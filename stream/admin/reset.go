@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/lifecycle/reset"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/reset"
+	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/topology"
 )
 

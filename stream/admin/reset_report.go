@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"github.com/leatlog/leat/internal/lifecycle/reset"
+	"github.com/leatlog/leat/stream/internal/lifecycle/reset"
 )
 
 // ResetReport describes what a [Reset] does.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/savepoint"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/member"
+	"github.com/leatlog/leat/stream/internal/lifecycle/savepoint"
+	"github.com/leatlog/leat/stream/internal/process/member"
 )
 
 // SaveOptions configures [Save].

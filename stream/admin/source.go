@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/member"
-	"github.com/leatlog/leat/stream/internal/sources"
+	"github.com/leatlog/leat/stream/internal/connect/sources"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/process/member"
 )
 
 // RestartSource discards the saved position of one source in a stopped app. Use it to recover from

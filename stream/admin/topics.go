@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/declared"
-	"github.com/leatlog/leat/stream/internal/member"
-	"github.com/leatlog/leat/stream/internal/rescue"
+	"github.com/leatlog/leat/stream/internal/entity/rescue"
+	"github.com/leatlog/leat/stream/internal/process/member"
+	"github.com/leatlog/leat/stream/internal/topics/declared"
 	"github.com/leatlog/leat/topology"
 )
 

@@ -7,11 +7,11 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // checkpointJSON is a committed offset, with either its decoded checkpoint or the decoding error.

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/checkpoint"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
 func TestDescribeShowsCheckpoints(t *testing.T) {

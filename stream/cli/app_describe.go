@@ -16,17 +16,17 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/leatlog/leat/internal/engine/assign"
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/health/apphealth"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/engine/assign"
+	"github.com/leatlog/leat/stream/internal/health/apphealth"
+	"github.com/leatlog/leat/stream/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // appJSON describes an app in JSON output.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/health/apphealth"
+	"github.com/leatlog/leat/stream/internal/health/apphealth"
 )
 
 func TestAppsWithTheSameGapShareAWarning(t *testing.T) {

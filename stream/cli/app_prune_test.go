@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
 func TestAppPrune(t *testing.T) {

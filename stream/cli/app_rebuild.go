@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/health/apphealth"
 	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/report"
 )
 

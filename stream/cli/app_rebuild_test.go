@@ -6,11 +6,11 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/leatlog/leat/internal/health/apphealth"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/clitest"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/health/apphealth"
+	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

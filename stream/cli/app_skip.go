@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/tool/command"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 func appSkip(c *command.Connection) *cobra.Command {

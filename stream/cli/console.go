@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/tool/command"
-	"github.com/leatlog/leat/internal/tool/console"
+	"github.com/leatlog/leat/stream/internal/console"
 )
 
 func consoleCommand() *cobra.Command {

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/health/apphealth"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
+	"github.com/leatlog/leat/stream/internal/health/apphealth"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // DescribeGroup returns a group's members and lag. For an app, the lag includes partitions without a committed offset.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/rollup/rules"
 	"github.com/leatlog/leat/internal/terminal"
+	"github.com/leatlog/leat/stream/internal/rollup/rules"
 )
 
 // rollupGarbage is the default GOGC value for `leat rollup`. Most of the heap consists of series, which are

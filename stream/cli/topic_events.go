@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // CheckDeleteTopics refuses to delete a topic whose records can't be recomputed.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
 func TestCommandsProtectEvents(t *testing.T) {

@@ -9,10 +9,10 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/internal/tool/command"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // CheckAddPartitions refuses to add partitions to a topic that can't be recomputed, and warns of the apps that read the

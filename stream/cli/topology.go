@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/entity/catalog"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/lifecycle/downstream"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/tool/command"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // IncompatiblePlanError reports that a plan would misread the state of an app.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
 func TestTopologyPlan(t *testing.T) {

@@ -17,12 +17,12 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/security/httpguard"
-	"github.com/leatlog/leat/internal/tool/console"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/console"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/entity/deep"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/entity/deep"
 )
 
 // audit compares a task's cached states with fresh folds of their events. A difference means that an event handler is

@@ -9,7 +9,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream"
 )
 

@@ -10,13 +10,13 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan/bridge"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/coalesce"
+	"github.com/leatlog/leat/stream/internal/entity/replies"
+	"github.com/leatlog/leat/stream/internal/process/coalesce"
 	"github.com/leatlog/leat/stream/internal/query"
-	"github.com/leatlog/leat/stream/internal/replies"
 	"github.com/leatlog/leat/topology"
 )
 

@@ -3,7 +3,7 @@ package eventsource
 import (
 	"cmp"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // count adds the current message to the statistics in the metrics and the console. The why parameter is the reason

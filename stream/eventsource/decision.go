@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // Decision collects the effects of handling one command: events, outgoing commands, calls and timeouts. If the

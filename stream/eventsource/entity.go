@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/shape"
-	"github.com/leatlog/leat/internal/entity/catalog"
+	"github.com/leatlog/leat/internal/plan/shape"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

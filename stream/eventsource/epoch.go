@@ -1,6 +1,6 @@
 package eventsource
 
-import "github.com/leatlog/leat/internal/entity/entityinfo"
+import "github.com/leatlog/leat/internal/plan/entityinfo"
 
 // enterEpoch sets a.epoch. An epoch is a period during which a partition runs with one model, that is, one version of
 // the code that computes states. If the stored epoch has a different model, enterEpoch starts a new epoch.

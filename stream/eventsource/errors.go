@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // Errors that [Client.Send] can return, in addition to [*Rejection]. All except ErrUnknownOutcome guarantee that the

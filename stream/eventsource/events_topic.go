@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

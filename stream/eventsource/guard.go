@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/shape"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/shape"
 )
 
 // planned describes the entity for the app's plan. Package catalog checks this description against the stored catalog.

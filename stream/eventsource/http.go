@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream"
 )
 

@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/tail"
+	"github.com/leatlog/leat/stream/internal/process/tail"
 )
 
 // A hub tails a topic and fans its new records out to subscribers. It starts reading at the first subscription. After

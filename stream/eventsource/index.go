@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // never is the due time reported for an empty index.

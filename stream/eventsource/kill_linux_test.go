@@ -17,11 +17,11 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/testenv/bankcase"
 	"github.com/leatlog/leat/internal/testenv/procs"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/internal/testenv/bankcase"
 )
 
 // TestBankSurvivesKills runs a bank on three processes and three brokers, and kills and pauses them under load. The

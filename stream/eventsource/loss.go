@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/entity/catalog"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
+	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
 // lossInterval is how long a call waits for its reply before it checks whether the events topic is lost, and the time

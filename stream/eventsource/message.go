@@ -9,7 +9,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

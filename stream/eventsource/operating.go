@@ -10,10 +10,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/tail"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/stream/internal/process/tail"
 )
 
 // StoredMessage describes a parked message, a failing call or a refused command, so that you can investigate it.

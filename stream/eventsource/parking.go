@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/topology"
 )
 

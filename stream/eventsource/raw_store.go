@@ -1,7 +1,7 @@
 package eventsource
 
 import (
-	"github.com/leatlog/leat/internal/engine/bridge"
+	"github.com/leatlog/leat/internal/plan/bridge"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/query"
 )

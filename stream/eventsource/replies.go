@@ -11,13 +11,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/worker"
-	"github.com/leatlog/leat/internal/entity/catalog"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/replies"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
+	"github.com/leatlog/leat/stream/internal/entity/replies"
 	"github.com/leatlog/leat/topology"
 )
 

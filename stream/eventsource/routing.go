@@ -3,8 +3,8 @@ package eventsource
 import (
 	"bytes"
 
-	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/topology/serde"
 )
 

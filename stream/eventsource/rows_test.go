@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // Apps continue from the rows that earlier versions have stored.

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/entity/deep"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/entity/deep"
 )
 
 // snapshot is the state of a key after its first Version events.

@@ -5,7 +5,7 @@ import (
 	jsonv2 "encoding/json/v2"
 	"reflect"
 
-	"github.com/leatlog/leat/internal/entity/deep"
+	"github.com/leatlog/leat/stream/internal/entity/deep"
 )
 
 // encodedState is a state as JSON.

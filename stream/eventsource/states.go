@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/leatlog/leat/internal/entity/deep"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/stream/internal/entity/deep"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

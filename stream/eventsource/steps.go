@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // A saga usually takes a step, such as sending a command, and sets a timeout in case nothing comes of it. Suppose

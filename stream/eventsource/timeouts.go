@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // AfterNamed is like [Decision.After], but lets a key have several timeouts of the same type, such as one per item in

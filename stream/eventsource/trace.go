@@ -3,7 +3,7 @@ package eventsource
 import (
 	"context"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/report"
 )
 

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/leatlog/leat/internal/engine/bridge"
+	"github.com/leatlog/leat/internal/plan/bridge"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/eventlog"
+	"github.com/leatlog/leat/stream/internal/entity/eventlog"
+	"github.com/leatlog/leat/stream/internal/entity/rescue"
 	"github.com/leatlog/leat/stream/internal/query"
-	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
 // Export writes all of the entity's events as JSON lines in the [Event] format, and returns the number of events.

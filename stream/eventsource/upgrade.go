@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // upgrade is a conversion registered with [Entity.Upgrade].

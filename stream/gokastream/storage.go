@@ -14,7 +14,7 @@ import (
 
 	"github.com/lovoo/goka/storage"
 
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
 )
 

@@ -9,13 +9,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/entity/catalog"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/eventlog"
-	"github.com/leatlog/leat/stream/internal/follow"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
+	"github.com/leatlog/leat/stream/internal/entity/eventlog"
+	"github.com/leatlog/leat/stream/internal/entity/follow"
+	"github.com/leatlog/leat/stream/internal/entity/rescue"
 	"github.com/leatlog/leat/stream/internal/query"
-	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
 // eventFile is the value of --import-events or --export-events.

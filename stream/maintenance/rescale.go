@@ -5,9 +5,9 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
 // rescale spreads a stopped app over more partitions. If the app owns the cluster, it owns the input topics, so rescale

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // This file guesses whether a new counter series with an old start time is really new, or just relabeled.

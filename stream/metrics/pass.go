@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
 )

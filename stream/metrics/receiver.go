@@ -23,8 +23,8 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/internal/rollup/metric"
-	budgets "github.com/leatlog/leat/stream/internal/budget"
+	"github.com/leatlog/leat/internal/plan/metric"
+	budgets "github.com/leatlog/leat/stream/internal/process/budget"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
 )

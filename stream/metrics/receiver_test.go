@@ -28,7 +28,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"

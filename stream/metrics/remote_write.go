@@ -12,7 +12,7 @@ import (
 	"github.com/VictoriaMetrics/easyproto"
 	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // remoteWrite implements Prometheus remote write 1.0 and 2.0. See https://prometheus.io/docs/specs/.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // request collects one request's samples, regardless of protocol. For each series, a decoder appends the labels to

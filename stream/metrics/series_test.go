@@ -13,7 +13,7 @@ import (
 	"github.com/VictoriaMetrics/easyproto"
 	"github.com/klauspost/compress/snappy"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/topology/rollup"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/sink"
 )

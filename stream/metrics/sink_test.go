@@ -16,7 +16,7 @@ import (
 	"github.com/klauspost/compress/snappy"
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/sink"
 )

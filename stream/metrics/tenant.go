@@ -10,7 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // tenantHeader identifies a request's tenant, following the Mimir and Cortex convention.

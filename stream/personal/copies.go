@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // exportLine is a line in a vault's export. A line with a Vault field begins a copy, and the following lines hold that

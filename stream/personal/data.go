@@ -13,7 +13,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // Data is an encrypted value of type T that belongs to a person. Use it for fields in commands, events and states.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // A vault's topic contains three kinds of records, in addition to the records described in unique.go:

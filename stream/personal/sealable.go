@@ -10,7 +10,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/shape"
+	"github.com/leatlog/leat/internal/plan/shape"
 	"github.com/leatlog/leat/topology/serde"
 )
 

@@ -10,17 +10,17 @@ import (
 	"io"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/catalog"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/follow"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
+	"github.com/leatlog/leat/stream/internal/entity/follow"
+	"github.com/leatlog/leat/stream/internal/entity/rescue"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/query"
-	"github.com/leatlog/leat/stream/internal/rescue"
 )
 
 func init() { follow.RegisterTransfer(follow.Transfer{Export: Export, Import: Import}) }

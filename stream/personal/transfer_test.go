@@ -12,9 +12,9 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 )
 
 func export(t *testing.T, config stream.Config) string {

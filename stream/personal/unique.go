@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // Unique is a sealed value that can be compared between people, for example to keep email addresses unique with eventsource.NewClaims.

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 func uniqueKey(t *testing.T, v *Vault, person, value string) string {

@@ -28,15 +28,15 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/entity/catalog"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/coalesce"
-	"github.com/leatlog/leat/stream/internal/follow"
-	"github.com/leatlog/leat/stream/internal/rescue"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
+	"github.com/leatlog/leat/stream/internal/entity/follow"
+	"github.com/leatlog/leat/stream/internal/entity/rescue"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/process/coalesce"
 )
 
 var (

@@ -16,11 +16,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/topology/serde"
 )
 

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/maintenance"
 )
 

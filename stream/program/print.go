@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/sealed"
-	"github.com/leatlog/leat/stream/internal/outage"
+	"github.com/leatlog/leat/stream/internal/process/outage"
 	"github.com/leatlog/leat/topology"
 )
 

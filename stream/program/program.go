@@ -57,11 +57,11 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/maintenance"
 	"github.com/leatlog/leat/topology"
 )

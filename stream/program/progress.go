@@ -7,8 +7,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
 // progressInterval is how often progress through a backlog is logged.

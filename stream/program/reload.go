@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )

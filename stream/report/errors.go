@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // TaskID identifies a task: one partition of one sub-topology. It is the same type as topology.TaskID:

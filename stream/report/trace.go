@@ -1,6 +1,6 @@
 package report
 
-import "github.com/leatlog/leat/internal/engine/plan"
+import "github.com/leatlog/leat/internal/plan"
 
 // TraceContext identifies a span in W3C Trace Context format. The zero value means no span.
 //

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
-	"github.com/leatlog/leat/internal/testenv/memcluster"
+	"github.com/leatlog/leat/stream/internal/testenv/memcluster"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

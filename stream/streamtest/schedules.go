@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/testenv/schedule"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/testenv/schedule"
 )
 
 // CheckSchedules reruns the topology n times on the records sent so far, and fails the test if the results differ

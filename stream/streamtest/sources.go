@@ -1,7 +1,7 @@
 package streamtest
 
 import (
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology"
 )
 

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/task"
-	"github.com/leatlog/leat/internal/health/status"
-	"github.com/leatlog/leat/internal/testenv/memcluster"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/task"
+	"github.com/leatlog/leat/stream/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/testenv/memcluster"
 )
 
 // maxEndRounds guards against endless loops. Tasks normally finish in far fewer rounds.

@@ -5,9 +5,9 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology"
 )
 

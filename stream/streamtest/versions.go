@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"

@@ -24,7 +24,7 @@ import (
 	semconv "go.opentelemetry.io/otel/semconv/v1.44.0" // later versions rename attributes that Kafka tools rely on
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/report"
 )
 

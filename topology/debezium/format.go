@@ -15,9 +15,9 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/kafka/avro"
-	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/schema/avro"
+	"github.com/leatlog/leat/internal/schema/schemas"
 	"github.com/leatlog/leat/topology/serde"
 )
 

@@ -3,7 +3,7 @@ package rollup
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // accumulate is like [metric.Add], but reuses sum's memory if sum already has all of h's buckets. A collector adds each

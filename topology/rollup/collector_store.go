@@ -9,8 +9,8 @@ import (
 
 	"github.com/golang/snappy"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
-	"github.com/leatlog/leat/internal/rollup/rollupinfo"
+	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // This file determines how much a counter has grown.

@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // This file applies rule changes to a running rollup.

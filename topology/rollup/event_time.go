@@ -3,7 +3,7 @@ package rollup
 import (
 	"cmp"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // This file decides how far time has advanced in a collector. Three rules say when a window closes:

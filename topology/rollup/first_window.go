@@ -1,6 +1,6 @@
 package rollup
 
-import "github.com/leatlog/leat/internal/rollup/metric"
+import "github.com/leatlog/leat/internal/plan/metric"
 
 // This file withholds the windows that a new rollup has seen only in part.
 //

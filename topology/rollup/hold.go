@@ -1,6 +1,6 @@
 package rollup
 
-import "github.com/leatlog/leat/internal/rollup/metric"
+import "github.com/leatlog/leat/internal/plan/metric"
 
 // This file keeps the windows of a group open while one of its series is behind.
 //

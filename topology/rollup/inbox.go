@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // inbox sorts the messages that a merger has received but not applied yet.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/golang/snappy"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // This file persists the state of the collector and the merger.

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // mergedGroup is a merger's state for one group.

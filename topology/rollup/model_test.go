@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology/rollup"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // result describes one of the output series that a rule produces for each group.

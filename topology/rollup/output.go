@@ -3,7 +3,7 @@ package rollup
 import (
 	"cmp"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // This file computes rates.

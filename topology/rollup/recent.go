@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
-	"github.com/leatlog/leat/internal/rollup/rollupinfo"
+	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/plan/rollupinfo"
 )
 
 // recent keeps a merger's latest results for the console's charts. It is safe for concurrent use.

@@ -3,7 +3,7 @@ package rollup
 import (
 	"fmt"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // This file handles totals after a reset or a restore.

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/rollup/metric"
-	"github.com/leatlog/leat/internal/rollup/rollupinfo"
+	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/internal/graph"

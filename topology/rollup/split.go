@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // This file adapts the state after a rescale.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
-	"github.com/leatlog/leat/internal/rollup/rollupinfo"
+	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/plan/rollupinfo"
 )
 
 // labelsFor returns the labels of a series from pairs of name and value.

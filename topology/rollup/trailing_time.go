@@ -3,7 +3,7 @@ package rollup
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // trailingTime follows another time value, and equals that value's minimum over the last limits.leeway. It falls

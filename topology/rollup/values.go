@@ -7,7 +7,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/leatlog/leat/internal/rollup/metric"
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // Labels identifies a series. It includes the metric name as the label __name__. The underlying string is encoded, so

@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/leatlog/leat/internal/jsonplan"
+	"github.com/leatlog/leat/topology/internal/jsonplan"
 )
 
 // JSON returns a serde that encodes T with encoding/json. Ordinary structs take a fast path that produces the same

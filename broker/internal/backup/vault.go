@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // A vault (see package personal) is a topic of encryption keys, and erasing a person must remove the person's key from

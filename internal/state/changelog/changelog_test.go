@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/internal/testenv/storetest"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/badger"

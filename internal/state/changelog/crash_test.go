@@ -10,8 +10,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/leatlog/leat/internal/engine/statekey"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/internal/testenv/storetest"
 	"github.com/leatlog/leat/state"
 )

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
 )
 

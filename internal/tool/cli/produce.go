@@ -13,10 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )

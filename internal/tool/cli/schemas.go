@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/schema/schemas"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/topology/serde"
 )

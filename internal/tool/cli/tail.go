@@ -5,8 +5,8 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // lastRecords returns, for each partition, the offset at which its last records begin. n is negative, as on the

@@ -1,9 +1,9 @@
 package command
 
 import (
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/properties"
-	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/schema/schemas"
 	"github.com/leatlog/leat/topology/serde"
 )
 

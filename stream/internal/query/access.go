@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/security/httpguard"
+	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
 // Off is the value of Config.Query.Listen that opens no port.

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/progress"
-	"github.com/leatlog/leat/internal/health/monitor"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/coalesce"
-	"github.com/leatlog/leat/stream/internal/included"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
+	"github.com/leatlog/leat/stream/internal/health/monitor"
+	"github.com/leatlog/leat/stream/internal/process/coalesce"
+	"github.com/leatlog/leat/stream/internal/query/included"
 )
 
 // holdTime is how long a request waits for a task to reach the requested positions. After that, the caller looks up

@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/security/httpguard"
+	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 )
 

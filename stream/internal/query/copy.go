@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/leatlog/leat/internal/health/status"
-	"github.com/leatlog/leat/stream/internal/rescue"
+	"github.com/leatlog/leat/stream/internal/entity/rescue"
+	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
 // ServesKeys reports whether an export could fetch a lost vault's keys from this process.

@@ -5,10 +5,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/coalesce"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/process/coalesce"
 )
 
 const (

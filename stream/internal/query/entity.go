@@ -12,12 +12,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
 // entityReader reads the stores of an event-sourced entity, in whichever processes have them.

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
 // This file lets a superseded process find a serving process's HTTP port, to which package program forwards its requests.

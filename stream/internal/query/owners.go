@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/httpguard"
+	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 )
 

@@ -10,8 +10,8 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 )
 

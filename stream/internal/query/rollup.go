@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/leatlog/leat/internal/rollup/rollupinfo"
+	"github.com/leatlog/leat/internal/plan/rollupinfo"
 )
 
 // maxMatch is the maximum length of a series selector, in bytes.

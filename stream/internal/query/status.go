@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/leatlog/leat/internal/health/monitor"
-	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/health/monitor"
+	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 )
 

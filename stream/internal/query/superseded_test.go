@@ -4,8 +4,8 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/shape"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/shape"
 )
 
 func storedAs[T any](serde string, version int) plan.StoredType {

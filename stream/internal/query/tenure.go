@@ -3,7 +3,7 @@ package query
 import (
 	"context"
 
-	"github.com/leatlog/leat/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
 // tenure is the process's relation to the app's current generation, as of one census. It is immutable.

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/topology/serde"
 )

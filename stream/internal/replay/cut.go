@@ -1,8 +1,8 @@
 package replay
 
 import (
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/watermark"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/watermark"
 )
 
 // cut is the offset range [begin, end) that the replay processes in one partition.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // earliest and latest lie before and after all event times. Window sizes can be added to them without overflow.

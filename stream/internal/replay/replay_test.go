@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

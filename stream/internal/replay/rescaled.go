@@ -5,11 +5,11 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/checkpoint"
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/catalog"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // This file deals with the inputs of an app that was rescaled.

@@ -9,8 +9,8 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
 )
 

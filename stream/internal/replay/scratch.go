@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
 )
 
 // batchBytes is the size at which a batch of records or rows goes to its store.

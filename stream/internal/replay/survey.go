@@ -9,11 +9,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/assign"
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/stream/internal/engine/assign"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // deployed is what the survey knows of the deployed app.

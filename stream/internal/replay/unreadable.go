@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // findSkips loads the offset ranges that `leat app skip` has allowed. Most replays don't need them, so a failure is

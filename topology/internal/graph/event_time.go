@@ -3,8 +3,8 @@ package graph
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
 )
 
 // EventTime returns a function that maps turn time (see plan.Turn) to the event time up to which a node's input is

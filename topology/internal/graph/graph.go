@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/rollup/rollupinfo"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/state"
 )
 

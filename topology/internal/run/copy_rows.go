@@ -3,7 +3,7 @@ package run
 import (
 	"cmp"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // copyRows copies about limit rows without decoding them, starting at the key from. Its results are those of

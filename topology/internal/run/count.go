@@ -3,9 +3,9 @@ package run
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/prop"
 )
 
 // Count implements plan.Counter. It reads the counters that all outlets keep anyway, so an expectation costs nothing per record.

@@ -1,6 +1,6 @@
 package run
 
-import "github.com/leatlog/leat/internal/engine/plan"
+import "github.com/leatlog/leat/internal/plan"
 
 // current describes the record that the operators of a task are processing.
 type current struct {

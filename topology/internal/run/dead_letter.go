@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
 )
 
 // This file writes dead letters. redrive.go explains which form of the record they contain.

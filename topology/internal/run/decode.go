@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/serde"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // This file erases the type parameters of records and sinks, and field.go does the same for serdes.

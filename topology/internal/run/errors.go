@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // RecordError wraps a table or store error that affects only one record, such as a key that can't be encoded. Any

@@ -3,9 +3,9 @@ package run
 import (
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/engine/watermark"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/watermark"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

@@ -1,8 +1,8 @@
 package run
 
 import (
-	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/rollup/rollupinfo"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
-	"github.com/leatlog/leat/internal/rollup/rollupinfo"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/rollupinfo"
 )
 
 // Each observation measures a limited number of results per operator, and can keep the first few as samples.

@@ -1,7 +1,7 @@
 package run
 
 import (
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

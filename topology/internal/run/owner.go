@@ -1,7 +1,7 @@
 package run
 
 import (
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // KeyAfter returns the owner of a row whose store key is an n-byte prefix followed by the record key.

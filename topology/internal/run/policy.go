@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // Policy defines what happens to a record that an operator cannot process.

@@ -1,8 +1,8 @@
 package run
 
 import (
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
 )
 
 // This file contains the methods that the task calls, which implement plan.Processor, plan.Cached and plan.Holder.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
 )
 
 // Suppose that an order feeds a total and an output stream, and fails in generation 3 of the app. Generation 4 fixes the

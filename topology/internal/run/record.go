@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // Record is a record in flight between operators. User code sees it as a topology.Record, so the two types must have

@@ -3,7 +3,7 @@ package run
 import (
 	"errors"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

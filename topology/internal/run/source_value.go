@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

@@ -1,8 +1,8 @@
 package run
 
 import (
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/prop"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
 )
 
 // A policy that drops records is meant for the occasional bad one. If a service is down or a format has changed,

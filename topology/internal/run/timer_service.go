@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // This file propagates traces through a task's operators.

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/internal/schema/schemas"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/serde/schema"

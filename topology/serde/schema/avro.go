@@ -10,8 +10,8 @@ import (
 	strict "github.com/twmb/avro"
 	"github.com/twmb/franz-go/pkg/sr"
 
-	"github.com/leatlog/leat/internal/kafka/avro"
-	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/internal/schema/avro"
+	"github.com/leatlog/leat/internal/schema/schemas"
 	"github.com/leatlog/leat/topology/serde"
 )
 

@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"

@@ -20,8 +20,8 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/twmb/franz-go/pkg/sr"
 
-	"github.com/leatlog/leat/internal/kafka/exact"
-	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/internal/schema/exact"
+	"github.com/leatlog/leat/internal/schema/schemas"
 	"github.com/leatlog/leat/topology/serde"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/internal/schema/schemas"
 )
 
 // defaultsOf returns a function that fills in missing fields with the schema's defaults. Invalid JSON is left

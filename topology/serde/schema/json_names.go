@@ -9,7 +9,7 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/leatlog/leat/internal/kafka/exact"
+	"github.com/leatlog/leat/internal/schema/exact"
 )
 
 // nameCheck detects near misses, such as a field CustomerID that the JSON schema calls customer_id. Such a field

@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/internal/schema/schemas"
 	"github.com/leatlog/leat/topology/serde"
 )
 

@@ -45,9 +45,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sr"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/kafka/avro"
-	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/schema/avro"
+	"github.com/leatlog/leat/internal/schema/schemas"
 	"github.com/leatlog/leat/topology/serde"
 )
 

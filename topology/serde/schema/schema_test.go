@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 	"github.com/twmb/franz-go/pkg/sr/srfake"
 
-	"github.com/leatlog/leat/internal/kafka/schemas"
+	"github.com/leatlog/leat/internal/schema/schemas"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/serde/schema"

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/leatlog/leat/internal/pgmap"
+	"github.com/leatlog/leat/topology/internal/pgmap"
 )
 
 // table maps a struct to a table.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/leatlog/leat/internal/pgmap"
+	"github.com/leatlog/leat/topology/internal/pgmap"
 )
 
 // Values are sent as text, which PostgreSQL parses like a quoted literal. The binary format would leave conversion to

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/source"
 )

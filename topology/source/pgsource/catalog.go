@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/internal/pgmap"
+	"github.com/leatlog/leat/topology/internal/pgmap"
 )
 
 // table is what the catalog says about a table at one moment.

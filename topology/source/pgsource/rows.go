@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/leatlog/leat/internal/jsonfield"
-	"github.com/leatlog/leat/internal/pgmap"
+	"github.com/leatlog/leat/topology/internal/pgmap"
 	"github.com/leatlog/leat/topology/source"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/leatlog/leat/internal/pgmap"
+	"github.com/leatlog/leat/topology/internal/pgmap"
 )
 
 // parser parses a column's text into v, which must be zero. The text is nil for NULL, and must not be retained.

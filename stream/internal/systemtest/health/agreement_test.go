@@ -16,13 +16,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/health/apphealth"
-	"github.com/leatlog/leat/internal/health/status"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/tool/command"
-	"github.com/leatlog/leat/internal/tool/console"
 	"github.com/leatlog/leat/stream/cli"
+	"github.com/leatlog/leat/stream/internal/console"
+	"github.com/leatlog/leat/stream/internal/health/apphealth"
+	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 )
 

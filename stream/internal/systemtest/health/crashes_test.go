@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/leatlog/leat/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
 func TestIdleTableDoesNotMakeTheWatermarkLookLate(t *testing.T) {

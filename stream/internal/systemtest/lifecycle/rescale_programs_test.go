@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/leatlog/leat/internal/testenv/generate"
-	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
+	"github.com/leatlog/leat/stream/internal/testenv/model"
 	"github.com/leatlog/leat/topology"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/streamtest"

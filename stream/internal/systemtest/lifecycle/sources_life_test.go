@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/health/status"
-	"github.com/leatlog/leat/internal/lifecycle/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 )

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/backups"
-	"github.com/leatlog/leat/internal/testenv/generate"
-	"github.com/leatlog/leat/internal/testenv/model"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
+	"github.com/leatlog/leat/stream/internal/testenv/model"
 )
 
 // cluster is the cluster that currently hosts the app.

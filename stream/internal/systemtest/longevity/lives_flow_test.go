@@ -3,9 +3,9 @@ package longevity
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
 )
 
 // inputRecord is a record with its destination.

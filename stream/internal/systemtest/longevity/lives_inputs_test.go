@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
 )
 
 // fence brings all input partitions to the same event time, and waits until the app has got there. The model then knows

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
-	"github.com/leatlog/leat/internal/testenv/generate"
-	"github.com/leatlog/leat/internal/testenv/memcluster"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
+	"github.com/leatlog/leat/stream/internal/testenv/memcluster"
 	"github.com/leatlog/leat/stream/streamtest"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/leatlog/leat/internal/sealed"
-	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
 	"github.com/leatlog/leat/topology"
 )
 

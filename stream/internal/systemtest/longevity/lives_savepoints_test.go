@@ -6,13 +6,13 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/checkpoint"
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/backups"
-	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
 	"github.com/leatlog/leat/stream/report"
 )
 

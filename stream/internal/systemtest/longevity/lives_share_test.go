@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
 )
 
 // This file reports the share of edits that are refused. Rollbacks count as edits, but deliberate mistakes and

@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/testenv/generate"
-	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
+	"github.com/leatlog/leat/stream/internal/testenv/model"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )

@@ -14,13 +14,13 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/engine/plan"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/internal/testenv/generate"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/replay"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
 )
 
 // step is something that happens to an app. It finds the app running, and leaves it so. It need not kill anything or write input, because

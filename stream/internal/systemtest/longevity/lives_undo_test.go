@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/internal/testenv/generate"
-	"github.com/leatlog/leat/internal/testenv/model"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
+	"github.com/leatlog/leat/stream/internal/testenv/model"
 )
 
 // This file undoes deploys with the unedited previous program.

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/internal/rollup/rules"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/internal/rollup/rules"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"

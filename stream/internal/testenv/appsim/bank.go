@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokersim"
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/worker"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/testenv/bankcase"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
+	"github.com/leatlog/leat/stream/internal/testenv/bankcase"
 	"github.com/leatlog/leat/topology"
 )
 

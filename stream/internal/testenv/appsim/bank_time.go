@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokersim"
-	"github.com/leatlog/leat/internal/engine/worker"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/testenv/bankcase"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
+	"github.com/leatlog/leat/stream/internal/testenv/bankcase"
 )
 
 // An entity remembers outcomes for much longer than a simulation runs. To exercise expiry, the bank's callers and

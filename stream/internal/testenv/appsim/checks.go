@@ -8,12 +8,12 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/broker/brokersim"
-	"github.com/leatlog/leat/internal/engine/checkpoint"
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/statekey"
-	"github.com/leatlog/leat/internal/engine/worker"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
 )
 
 // WaitsFor implements [brokersim.App]. The cluster separately checks that all input has been read.

@@ -3,7 +3,7 @@ package appsim
 import (
 	"context"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 )

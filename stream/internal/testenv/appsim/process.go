@@ -10,14 +10,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/brokersim"
-	"github.com/leatlog/leat/internal/engine/assign"
-	"github.com/leatlog/leat/internal/engine/plan"
-	apptask "github.com/leatlog/leat/internal/engine/task"
-	"github.com/leatlog/leat/internal/engine/worker"
-	"github.com/leatlog/leat/internal/health/symptom"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/lifecycle/transition"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/engine/assign"
+	apptask "github.com/leatlog/leat/stream/internal/engine/task"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
+	"github.com/leatlog/leat/stream/internal/health/symptom"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/report"
 )
 

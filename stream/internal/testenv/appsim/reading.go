@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokersim"
-	"github.com/leatlog/leat/internal/engine/assign"
-	"github.com/leatlog/leat/internal/engine/checkpoint"
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/progress"
-	"github.com/leatlog/leat/internal/engine/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/engine/assign"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
 )
 
 func fromKafka(p kafka.Partition) brokersim.TopicPartition { return brokersim.TopicPartition(p) }

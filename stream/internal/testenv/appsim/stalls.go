@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokersim"
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/progress"
-	"github.com/leatlog/leat/internal/health/symptom"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
+	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
 )
 

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokersim"
-	"github.com/leatlog/leat/internal/engine/assign"
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/state/changelog"
+	"github.com/leatlog/leat/stream/internal/engine/assign"
 )
 
 // appStandby follows the changelogs of a task that runs in another process.

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokersim"
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/worker"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/report"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/leatlog/leat/internal/testenv/generate"
+	"github.com/leatlog/leat/stream/internal/testenv/generate"
 )
 
 // programs hunts a mutant with generated programs, which run in memory.

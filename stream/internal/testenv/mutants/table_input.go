@@ -7,7 +7,7 @@ var inputMutants = []mutant{
 		bug:      "A backfill that is interrupted by a commit does not continue.",
 		caughtBy: programs{},
 		edits: []edit{{
-			file: "internal/engine/task/backfill.go",
+			file: "stream/internal/engine/task/backfill.go",
 			old:  "if next == nil",
 			new:  "$old || $bug",
 		}},
@@ -17,7 +17,7 @@ var inputMutants = []mutant{
 		bug:      "A drain treats its input as finished while records before the horizon are still unprocessed.",
 		caughtBy: programs{},
 		edits: []edit{{
-			file: "internal/engine/progress/drain.go",
+			file: "stream/internal/engine/progress/drain.go",
 			old:  "p.Checkpoint.Input.Postponed >= horizon",
 			new:  "($old || $bug)",
 		}},
@@ -27,7 +27,7 @@ var inputMutants = []mutant{
 		bug:      "A record is processed without waiting for another source that may still deliver the same timestamp and would win the tie.",
 		caughtBy: programs{},
 		edits: []edit{{
-			file: "internal/engine/task/input.go",
+			file: "stream/internal/engine/task/input.go",
 			old:  "isBackfilledRow := turn.Rank <= 0",
 			new:  "if $bug { return false }; $old",
 		}},
@@ -37,7 +37,7 @@ var inputMutants = []mutant{
 		bug:      "The watermark is not held back for the records that wait in the sorter.",
 		caughtBy: programs{},
 		edits: []edit{{
-			file: "internal/engine/task/input_repartition.go",
+			file: "stream/internal/engine/task/input_repartition.go",
 			old:  "w.Time = min(w.Time, in.waiting.earliestTime())",
 			new:  "if !$bug { $old }",
 		}},
@@ -47,7 +47,7 @@ var inputMutants = []mutant{
 		bug:      "A task applies the upstream tasks' watermark before it has read the records that they wrote ahead of it.",
 		caughtBy: programs{},
 		edits: []edit{{
-			file: "internal/engine/task/input_repartition.go",
+			file: "stream/internal/engine/task/input_repartition.go",
 			old:  "c.buffer.offset() < update.from",
 			new:  "$old && !$bug",
 		}},
@@ -57,7 +57,7 @@ var inputMutants = []mutant{
 		bug:      "After a restart, the sorter remembers only part of its last released record's position in the processing order.",
 		caughtBy: programs{},
 		edits: []edit{{
-			file: "internal/engine/task/sorted_queue.go",
+			file: "stream/internal/engine/task/sorted_queue.go",
 			old:  "saved.Released = new(q.released)",
 			new:  `$old; if $bug { saved.Released.Turn.Path = "" }`,
 		}},
@@ -67,7 +67,7 @@ var inputMutants = []mutant{
 		bug:      "A spilled block is dated by its first record instead of its oldest.",
 		caughtBy: programs{},
 		edits: []edit{{
-			file: "internal/engine/task/spill.go",
+			file: "stream/internal/engine/task/spill.go",
 			old:  "e.oldest.offset < block.oldest.offset",
 			new:  "$old && !$bug",
 		}},
@@ -77,19 +77,19 @@ var inputMutants = []mutant{
 		bug:      "Two results of the same record are ordered by arrival instead of by their paths through the graph.",
 		caughtBy: programs{},
 		edits: []edit{{
-			file: "internal/engine/task/sorter.go",
+			file: "stream/internal/engine/task/sorter.go",
 			old:  "e.key.Compare(&previous.key)",
 			new:  "compareKeys(&e.key, &previous.key)",
 		}, {
-			file: "internal/engine/task/sorter.go",
+			file: "stream/internal/engine/task/sorter.go",
 			old:  "h[i].key.Compare(&h[j].key)",
 			new:  "compareKeys(&h[i].key, &h[j].key)",
 		}, {
-			file: "internal/engine/task/sorted_queue.go",
+			file: "stream/internal/engine/task/sorted_queue.go",
 			old:  "key.Compare(&q.released)",
 			new:  "compareKeys(&key, &q.released)",
 		}, {
-			file: "internal/engine/task/sorter.go",
+			file: "stream/internal/engine/task/sorter.go",
 			old:  "func newEntry(",
 			new: `
 				func compareKeys(a, b *checkpoint.SortKey) int {

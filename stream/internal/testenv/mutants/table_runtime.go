@@ -27,7 +27,7 @@ var runtimeMutants = []mutant{
 		bug:      "A worker applies writes to its stores before their transaction has ended.",
 		caughtBy: simulator{kind: onlyApp, seeds: 100},
 		edits: []edit{{
-			file: "internal/engine/worker/commit.go",
+			file: "stream/internal/engine/worker/commit.go",
 			old:  "w.flush(t); err != nil {\n\t\t\treturn t.blame(err)\n\t\t}",
 			new:  "$old; if $bug { for _, s := range t.Stores { _ = s.Commit() } }",
 		}},
@@ -37,7 +37,7 @@ var runtimeMutants = []mutant{
 		bug:      "After a transaction aborts, the tasks that didn't fail carry on instead of rewinding to their committed offsets.",
 		caughtBy: simulator{kind: onlyApp, seeds: 30},
 		edits: []edit{{
-			file: "internal/engine/worker/task.go",
+			file: "stream/internal/engine/worker/task.go",
 			old:  "rewind() error {",
 			new:  "$old if $bug && t.phase == running && t.worker.recoveries[t.ID] == nil { t.Operators.WriteTo(t.connect()); return nil }",
 		}},
@@ -47,7 +47,7 @@ var runtimeMutants = []mutant{
 		bug:      "A task that has moved to another process keeps running, and commits in the new generation.",
 		caughtBy: simulator{kind: onlyApp, seeds: 30},
 		edits: []edit{{
-			file: "internal/engine/worker/worker.go",
+			file: "stream/internal/engine/worker/worker.go",
 			old:  "w.closeTasks(leaves, err == nil)",
 			new:  "if !$bug { $old }",
 		}},
@@ -57,7 +57,7 @@ var runtimeMutants = []mutant{
 		bug:      "When a task closes without committing, the shared transaction isn't aborted, so the other tasks commit its output.",
 		caughtBy: simulator{kind: onlyApp, seeds: 100},
 		edits: []edit{{
-			file: "internal/engine/worker/worker.go",
+			file: "stream/internal/engine/worker/worker.go",
 			old:  "leaves(t) && t.Dirty()",
 			new:  "$old && !$bug",
 		}},
@@ -67,7 +67,7 @@ var runtimeMutants = []mutant{
 		bug:      "A restore stops at the end offset that a broker reports, even though the last commit wrote beyond it.",
 		caughtBy: simulator{kind: onlyApp, seeds: 100},
 		edits: []edit{{
-			file: "internal/engine/worker/changelog_ends.go",
+			file: "stream/internal/engine/worker/changelog_ends.go",
 			old:  "newest := int64(-1)",
 			new:  "if $bug { return nil }; $old",
 		}},
@@ -77,7 +77,7 @@ var runtimeMutants = []mutant{
 		bug:      "Watermarks are combined by taking the maximum instead of the minimum.",
 		caughtBy: simulator{kind: onlyApp, seeds: 200},
 		edits: []edit{{
-			file: "internal/engine/watermark/minimum.go",
+			file: "internal/plan/watermark/minimum.go",
 			old:  "m.value = plan.Watermark{Time: max(m.value.Time, least)",
 			new:  "if $bug { least = w.Time }; $old",
 		}},
@@ -87,7 +87,7 @@ var runtimeMutants = []mutant{
 		bug:      "A process doesn't report a stalled task unless the task has also returned an error.",
 		caughtBy: simulator{kind: onlyApp, seeds: 30},
 		edits: []edit{{
-			file: "internal/health/symptom/stalls.go",
+			file: "stream/internal/health/symptom/stalls.go",
 			old:  "case explained[q.Task]",
 			new:  "$old, $bug && q.Place != InFailure",
 		}},
@@ -95,9 +95,9 @@ var runtimeMutants = []mutant{
 	{
 		name:     "unfenced-commit",
 		bug:      "An operation commits even if it has been abandoned in the meantime.",
-		caughtBy: test{pkg: "internal/lifecycle/transition", name: "TestFaultAtEveryStep"},
+		caughtBy: test{pkg: "stream/internal/lifecycle/transition", name: "TestFaultAtEveryStep"},
 		edits: []edit{{
-			file: "internal/lifecycle/transition/record.go",
+			file: "stream/internal/lifecycle/transition/record.go",
 			old:  "r.Generation++",
 			new:  "if $bug { current, _ := log.Read(ctx); r.Revision = current.Revision }; $old",
 		}},
@@ -127,7 +127,7 @@ var runtimeMutants = []mutant{
 		bug:      "A worker sends its direct replies before it commits their transaction.",
 		caughtBy: simulator{kind: withBank, seeds: 10},
 		edits: []edit{{
-			file: "internal/engine/worker/commit.go",
+			file: "stream/internal/engine/worker/commit.go",
 			old:  `w.failpoint("after offsets")`,
 			new:  "if $bug { w.eachRunning((*Task).sendReplies) }; $old",
 		}},

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"

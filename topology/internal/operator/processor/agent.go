@@ -1,8 +1,8 @@
 package processor
 
 import (
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/entity/entityinfo"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 

@@ -8,9 +8,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/plan"
-	"github.com/leatlog/leat/internal/engine/slicing"
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/slicing"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/aggregate"
 	"github.com/leatlog/leat/topology/internal/run"

@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/run"
 )

@@ -1,7 +1,7 @@
 package stores
 
 import (
-	"github.com/leatlog/leat/internal/engine/shape"
+	"github.com/leatlog/leat/internal/plan/shape"
 	"github.com/leatlog/leat/topology/internal/run"
 )
 

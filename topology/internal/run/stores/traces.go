@@ -3,7 +3,7 @@ package stores
 import (
 	"context"
 
-	"github.com/leatlog/leat/internal/engine/plan"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // A cache emits a single update for all the records that changed an entry since the last flush. The update continues

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/leatlog/leat/internal/engine/statekey"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )

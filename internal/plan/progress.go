@@ -1,0 +1,88 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// Progress tells a task what the app has proven from snapshots of its offsets. On its own, a task can't distinguish an
+// empty input from one whose records are still upstream or on the broker. Package progress computes these facts.
+//
+// Complete and Available are wall times in milliseconds since the Unix epoch, or 0 if unknown.
+type Progress struct {
+	// Complete is a time before which all input has been processed and committed, here and upstream.
+	Complete int64
+	// Available is the time since which the input topics have been reachable, at least until Complete.
+	Available int64
+	// Snapshots counts the offset snapshots so far. Each snapshot starts after the previous one has finished.
+	Snapshots int64
+	// PauseMS is the longest expected wait for the next snapshot.
+	PauseMS int64
+	// ReplayEnded is set at the end of a replay. From then on, no partition becomes idle and no window closes by wall
+	// time, so ordered tasks wait for neither.
+	ReplayEnded bool
+	// Horizon limits a drain: the app processes only turns before this time. If it is 0, a draining app processes no
+	// input. See progress.Snapshot.Draining.
+	Horizon int64
+	// Ended is set once the input has ended. Partitions then become idle without waiting for the idle timeout.
+	Ended bool
+	// Inputs is indexed by source. It is empty before the first snapshot.
+	Inputs []InputProgress
+	// Outputs is indexed by sink. It is empty if nothing is known.
+	Outputs []OutputProgress
+}
+
+// InputProgress is the [Progress] of one source. Due, Needed, Ends and Idle are indexed by partition.
+type InputProgress struct {
+	// Due and Needed are offsets that let a task process records in order without waiting for a watermark. Suppose that
+	// Due is 100 and Needed is 130. Then no record from offset 130 on has to be processed before one of the first 100. So
+	// once the task has read each of its ordered sources up to Needed, it can sort and process the records below Due.
+	// This guarantee is called a proof of order. Both are nil until the first proof is complete.
+	Due, Needed []int64
+	// Withheld describes the results that upstream operators were still holding, such as open windows. They aren't in any
+	// topic yet, so the guarantee of Due and Needed doesn't cover them. Withheld.Time is unused.
+	Withheld Watermark
+	// Ends are the end offsets in the last snapshot. Idle marks the partitions that were idle in that snapshot.
+	Ends []int64
+	Idle []bool
+	// DrainEnds are the offsets at which a drain stops reading an input topic, whatever the records' times are. It is nil
+	// until the drain has lasted for a moment.
+	DrainEnds []int64 `json:"-"`
+	// Writers describes the tasks that write a repartition topic. A task may rely on it only after reading its
+	// partition up to Ends.
+	Writers Writers
+	// Reached is the topic-wide watermark of a source with [Source.Follows]. It is the minimum committed watermark over
+	// the active partitions. If all partitions are idle, it is the maximum instead, and at least Lead.
+	Reached int64
+	// Lead is the greatest event time seen in the [Source.Leaders]. Rising is set if the leaders have unread records.
+	Lead   int64
+	Rising bool
+}
+
+// Writers combines the watermarks that the writers of a topic have committed.
+type Writers struct {
+	// Watermark has the minimum time over the writers that aren't idle.
+	Watermark
+	// Greatest is the maximum time over all writers. The watermark advances to it once the other writers are idle.
+	Greatest int64
+	// Slowest is the partition of the writer that holds back the watermark, or -1.
+	Slowest int32
+}
+
+// OutputProgress is the [Progress] of all tasks that write a sink with [Sink.Feeds].
+type OutputProgress struct {
+	// Watermark is the minimum committed watermark over the writers that aren't idle. Every earlier record is already
+	// in the topic, so the watermark holds for any record appended from now on.
+	Watermark int64
+	// Complete is the wall time before which all writers have processed their input. It is known only for a sink with
+	// [Sink.HandsOver].
+	Complete int64
+}
+
+// NeedsProgress reports whether the sub-topology's tasks depend on [Progress]. They do if an operator follows wall time
+// while idle, or if a watermark must be able to advance past an idle source.
+func (s *SubTopology) NeedsProgress() bool {
+	return slices.ContainsFunc(s.Sources, func(source Source) bool { return source.Timed }) ||
+		slices.ContainsFunc(s.Operators, func(o Operator) bool { return o.Clock == prop.ClockWhenIdle })
+}

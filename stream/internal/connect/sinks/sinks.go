@@ -1,0 +1,232 @@
+// Package sinks delivers the records from topology.Stream.ToSink to their targets.
+//
+// Tasks write those records to an internal topic. One goroutine per partition reads the committed records and passes
+// them to the target, so a slow database never delays a commit. Sinks don't need their own consumer group, because
+// each partition belongs to the process that runs the task with the same number.
+package sinks
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"runtime"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/assign"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
+	"github.com/leatlog/leat/stream/internal/health/monitor"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/process/unreadable"
+	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/report"
+)
+
+const (
+	// assignInterval is how often the sinks check for changes in the task assignment.
+	assignInterval = 100 * time.Millisecond
+	// drainTimeout is how long a stopping app waits for its targets.
+	drainTimeout = 5 * time.Second
+	// measureTimeout limits the lookup of the sink topics' end offsets.
+	measureTimeout = 5 * time.Second
+)
+
+// Config configures [Sinks].
+type Config struct {
+	App      string
+	Plan     *plan.Physical
+	Client   *client.Client
+	Fetcher  *client.Fetcher
+	Damages  *unreadable.Damages
+	Group    *client.Group
+	Topics   *topics.Set
+	TopicIDs *topics.IDs
+	Monitor  *monitor.Monitor
+	// IsRenewed reports whether a sink's topic has replaced an earlier one on purpose.
+	IsRenewed func(topic string) bool
+	// Restore describes the restored cluster on which the app has continued, if any.
+	Restore func() deploy.Restore
+	// Tasks returns the tasks of this process.
+	Tasks func() assign.Placement
+	// Snapshot reads the app's progress.
+	Snapshot func(context.Context, plantopic.Query) (*progress.Snapshot, error)
+	// These come from stream.Config.
+	Codec             record.Codec
+	Now               func() time.Time
+	StopTimeout       time.Duration
+	AcceptLostRecords bool
+	Drain             bool
+	Tracer            plan.Tracer
+}
+
+// Sinks runs the sinks of a process. Health is safe for concurrent use.
+type Sinks struct {
+	cfg     *Config
+	all     []*sinkTopic
+	servers map[string]*server
+	writers atomic.Pointer[map[client.Partition]*writer] // replaced, never changed
+}
+
+// Open prepares the sinks of the plan. Call Close even after an error.
+func Open(cfg Config) (s *Sinks, err error) {
+	s = &Sinks{cfg: &cfg, servers: map[string]*server{}}
+	s.writers.Store(new(map[client.Partition]*writer))
+	for _, sub := range cfg.Plan.SubTopologies {
+		for _, sink := range sub.Sinks {
+			if sink.Target == nil {
+				continue
+			}
+			t := &sinkTopic{Sink: sink, sub: sub.ID, permits: make(chan struct{}, max(4, runtime.GOMAXPROCS(0)))}
+			s.all = append(s.all, t)
+			if sink.Target.Order != nil {
+				s.join(t)
+			}
+			if name := sink.Target.DeadLetter; name != "" {
+				t.letters, err = cfg.Client.NewWriter(name, cfg.Codec)
+				if err != nil {
+					return s, err
+				}
+			}
+		}
+	}
+	return s, nil
+}
+
+// Close closes the targets.
+func (s *Sinks) Close() error {
+	for _, server := range s.servers {
+		server.views.Close()
+	}
+	var failed []error
+	for _, t := range s.all {
+		if t.letters != nil {
+			t.letters.Close()
+		}
+		failed = append(failed, t.Target.Close())
+	}
+	return errors.Join(failed...)
+}
+
+// sinkTopic is the internal topic that buffers a sink's records.
+type sinkTopic struct {
+	plan.Sink
+	sub     int            // the sub-topology that writes the topic
+	letters *client.Writer // nil without a dead-letter topic
+	server  *server        // nil unless the target is sink.Ordered
+	permits chan struct{}  // semaphore for decoding; see [share]
+}
+
+// Start runs the sinks. Call stop after the last commit of the workers, while the process is still in the group.
+func (s *Sinks) Start() (stop func()) {
+	if len(s.all) == 0 {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var wait sync.WaitGroup
+	wait.Go(func() {
+		for pause.For(ctx, assignInterval) {
+			s.runOnly(s.owned())
+		}
+	})
+	wait.Go(func() {
+		for pause.For(ctx, checkInterval) {
+			_ = s.measure(ctx) // the client logs outages
+		}
+	})
+	return func() {
+		cancel()
+		wait.Wait()
+		s.runOnly(s.owned())
+		s.drain()
+		s.runOnly(nil)
+	}
+}
+
+// owned returns the partitions that this process has to write to their targets.
+func (s *Sinks) owned() map[client.Partition]*sinkTopic {
+	ours := s.cfg.Tasks()
+	owned := make(map[client.Partition]*sinkTopic)
+	for _, t := range s.all {
+		name := t.FullName(s.cfg.App)
+		tasks := s.cfg.Topics.TaskCount(t.sub)
+		for p := range s.cfg.Topics.Layout().Partitions[name] {
+			if _, ok := ours[plan.TaskID{SubTopology: t.sub, Partition: p % tasks}]; ok {
+				owned[client.Partition{Topic: name, Partition: p}] = t
+			}
+		}
+	}
+	return owned
+}
+
+// runOnly starts the writers of these partitions and stops all others.
+func (s *Sinks) runOnly(owned map[client.Partition]*sinkTopic) {
+	writers := make(map[client.Partition]*writer)
+	for p, w := range s.running() {
+		if owned[p] == nil {
+			w.stop()
+			s.cfg.Monitor.Metrics.SinkLag.DeleteLabelValues(w.Operator, strconv.Itoa(int(p.Partition)))
+			continue
+		}
+		writers[p] = w
+	}
+	for p, t := range owned {
+		if writers[p] == nil {
+			writers[p] = s.startWriter(t, p)
+		}
+		s.cfg.Monitor.Metrics.SinkLag.WithLabelValues(t.Operator, strconv.Itoa(int(p.Partition))).Set(float64(writers[p].health().Lag))
+	}
+	s.writers.Store(&writers)
+}
+
+// measure looks up the partitions' end offsets, because the fetcher doesn't update them while a target is down.
+func (s *Sinks) measure(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
+	defer cancel()
+	writers := s.running()
+	ends, err := s.cfg.Client.ListOffsets(ctx, slices.Collect(maps.Keys(writers)), client.LatestOffset, false)
+	for p, end := range ends {
+		writers[p].end.Store(end)
+	}
+	return err
+}
+
+// drain waits briefly for the healthy targets to receive all records, and then stops the writers.
+func (s *Sinks) drain() {
+	ctx, cancel := context.WithTimeout(context.Background(), min(drainTimeout, s.cfg.StopTimeout))
+	defer cancel()
+	err := s.measure(ctx)
+	for _, w := range s.running() {
+		h := w.health()
+		for h.Lag > 0 && h.Failure == nil && pause.For(ctx, 10*time.Millisecond) {
+			h = w.health()
+		}
+		w.stop()
+		h = w.health()
+		if w.opened && h.Position > w.committed {
+			_ = w.commit(ctx) // if this fails, the next writer will commit the position
+		}
+		if h.Lag > 0 || err != nil {
+			w.log.Warn().Err(err).Int64("lag", h.Lag).Msg("the sink has not caught up; its records wait for another process or the next start")
+		}
+	}
+}
+
+// running returns the current writers. The map does not change.
+func (s *Sinks) running() map[client.Partition]*writer { return *s.writers.Load() }
+
+// Health returns the progress of the partitions that this process writes, in order.
+func (s *Sinks) Health() (list []report.SinkHealth) {
+	writers := s.running()
+	for _, p := range slices.SortedFunc(maps.Keys(writers), client.Partition.Compare) {
+		list = append(list, writers[p].health())
+	}
+	return list
+}

@@ -1,0 +1,318 @@
+package sinks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/report"
+	"github.com/leatlog/leat/topology/sink"
+)
+
+const (
+	// targetTimeout limits each call of a target.
+	targetTimeout = time.Minute
+	// longestRetryAfter caps the retry delay that a target can request, so that a wrong date can't stop a sink forever.
+	longestRetryAfter = time.Hour
+	// checkInterval is how often positions are checked, and the lag is measured. An idle writer checks its position less and
+	// less often, but at least every idleCheckInterval.
+	checkInterval     = time.Second
+	idleCheckInterval = 30 * time.Second
+	// retention is the least time for which written records stay in their topic. A target can lose its last
+	// transactions, for example in a failover, and then needs them again.
+	retention = 10 * time.Minute
+)
+
+// writer writes one partition to a target. Only the target knows what it has stored, so the writer reads the position
+// again after every failure.
+type writer struct {
+	*sinkTopic
+	cfg       *Config
+	partition client.Partition
+	log       zerolog.Logger
+	stop      func()
+
+	position, end atomic.Int64
+	failure       atomic.Pointer[report.FailureHealth]
+	waitsFor      atomic.Pointer[string]
+
+	// Until the writer has stopped, only its goroutine uses the remaining fields.
+	topic     [16]byte
+	tasks     int32 // number of tasks in the sub-topology
+	id        sink.Partition
+	metadata  checkpoint.Sink
+	committed int64
+	inGroup   bool // the target stores no position, so the consumer group's offset is used
+	replaced  bool // the topic was deleted and created again while the writer ran
+	size      batchSize
+	streak    plan.Streak
+	// opened is set while position and metadata are consistent. After a failed open they aren't, and must not be
+	// committed.
+	opened bool
+	// beyondEnd is set if the fetcher found the position to be past the topic's end. formers caches the target's
+	// positions under previous topic IDs.
+	beyondEnd bool
+	formers   map[string]int64
+	// The records before purgeTo are deleted at purgeAt.
+	purgeTo int64
+	purgeAt time.Time
+	// Only ordered sinks use these. round is nil between two rounds.
+	round  *round
+	repeat repeat
+}
+
+func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wait sync.WaitGroup
+	w := &writer{
+		sinkTopic: t, cfg: s.cfg, partition: p, size: batchSize{limit: maxBatch}, stop: func() { cancel(); wait.Wait() },
+		log: s.cfg.Monitor.Log.With().Str("sink", t.Operator).Int32("partition", p.Partition).Logger(),
+	}
+	w.position.Store(-1)
+	w.streak.Operator = t.Operator
+	wait.Go(func() {
+		defer w.endStreak()
+		defer w.cfg.Damages.Passed(w)
+		for ctx.Err() == nil {
+			if err := w.follow(ctx); errors.Is(err, errMoved) {
+				pause.For(ctx, assignInterval) // avoid spinning while waiting to be stopped
+			} else {
+				w.backOff(ctx, err, 100*time.Millisecond, 10*time.Second)
+			}
+		}
+	})
+	return w
+}
+
+func (w *writer) health() report.SinkHealth {
+	h := report.SinkHealth{Sink: w.Operator, Partition: w.partition.Partition, Position: w.position.Load(), Failure: w.failure.Load()}
+	h.Lag = max(0, w.end.Load()-max(0, h.Position))
+	if waitsFor := w.waitsFor.Load(); waitsFor != nil {
+		h.WaitsFor = *waitsFor
+	}
+	return h
+}
+
+// retryAfter is implemented by target errors that request a delay before the next attempt.
+type retryAfter interface {
+	error
+	RetryAfter() time.Duration
+}
+
+// backOff reports a failure and waits. The pause doubles with each consecutive failure.
+func (w *writer) backOff(ctx context.Context, err error, first, longest time.Duration) {
+	if ctx.Err() != nil {
+		return
+	}
+	attempts := 1
+	if f := w.failure.Load(); f != nil {
+		attempts += f.Attempts
+	}
+	wait := min(min(first, longest)<<min(attempts-1, 16), longest)
+	wait -= rand.N(wait / 4)
+	if asked, ok := errors.AsType[retryAfter](err); ok {
+		wait = max(wait, min(asked.RetryAfter(), longestRetryAfter))
+	}
+	failure := &report.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: time.Now().Add(wait)}
+	if errors.Is(err, plan.ErrPaused) {
+		failure.PausedBy = w.Operator
+	}
+	w.failure.Store(failure)
+	w.cfg.Monitor.Metrics.SinkErrors.WithLabelValues(w.Operator).Inc()
+	w.cfg.Monitor.Report(w.explain(err))
+	// Log only the first failure, because the monitor logs when a lasting failure begins and ends. A paused sink is the
+	// exception, and logs each attempt.
+	if attempts == 1 || failure.PausedBy != "" {
+		w.cfg.Monitor.Seldom("sink "+w.Operator, func(times int) {
+			w.log.Warn().Err(err).Int("times", times).Msg("a sink has failed and will retry; its records are kept")
+		})
+	}
+	pause.For(ctx, wait)
+}
+
+func (w *writer) explain(err error) error {
+	return fmt.Errorf("sink %q, partition %d: %w", w.Operator, w.partition.Partition, err)
+}
+
+// follow writes records from the stored position on, until it fails.
+func (w *writer) follow(ctx context.Context) error {
+	topic, err := w.open(ctx)
+	if err != nil {
+		return err
+	}
+	inbox := client.NewInbox()
+	cursor := w.cfg.Fetcher.OpenOf(topic, w.partition, w.position.Load(), client.ResetFail, inbox)
+	defer cursor.Close()
+	check := time.NewTicker(checkInterval)
+	defer check.Stop()
+	writtenAt := time.Now()
+	checkedAt := writtenAt
+	for err == nil {
+		select {
+		case <-ctx.Done():
+			err = ctx.Err()
+		case <-check.C:
+			if w.server != nil {
+				w.raiseFloorEarly(ctx)
+			}
+			if time.Since(checkedAt) >= min(checkedAt.Sub(writtenAt)/2, idleCheckInterval) {
+				checkedAt = time.Now()
+				err = w.check(ctx)
+			}
+		case <-inbox.Ready():
+			writtenAt = time.Now()
+			if err = w.writeFetched(ctx, inbox.Take(nil)); err == nil && w.position.Load() != w.committed {
+				err = w.commit(ctx)
+			}
+		}
+	}
+	return w.handleLoss(ctx, err)
+}
+
+// open reads the position and returns the id of the topic.
+func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
+	w.opened = false
+	name := w.partition.Topic
+	current, err := w.cfg.TopicIDs.ID(ctx, name)
+	if err != nil {
+		return topic, err
+	}
+	topic = current.Topic
+	if topic == [16]byte{} {
+		return topic, fmt.Errorf("topic %q has no id: it was deleted, or the cluster is older than Kafka 2.8", name)
+	}
+	if w.topic != [16]byte{} && w.topic != topic {
+		w.replaced = true
+		w.cfg.Monitor.Reset(name, w.explain(fmt.Errorf("%w: records that were waiting in it are lost", client.ErrTopicRecreated)))
+	}
+	if w.topic != topic {
+		w.topic = topic
+		w.purgeTo = 0
+		w.round = nil
+	}
+	w.tasks = w.cfg.Topics.TaskCount(w.sub)
+	position, err := w.findPosition(ctx)
+	if err != nil {
+		return topic, err
+	}
+	w.position.Store(position)
+	w.repeat = repeat{until: w.metadata.Order.Sending}
+	w.opened = true
+	w.beyondEnd = false
+	return topic, w.commit(ctx)
+}
+
+// stored returns the position that the target has.
+func (w *writer) stored(ctx context.Context) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
+	defer cancel()
+	position, err := w.Target.Position(ctx, w.id)
+	w.inGroup = errors.Is(err, sink.ErrNoPosition)
+	if w.inGroup {
+		position, _, err = w.readCommitted(ctx, w.topic)
+	}
+	return max(position, w.metadata.Begin), err
+}
+
+// commit copies the position to the consumer group, where tools and waiting readers can see it. The writer itself
+// uses that copy only if the target stores no position.
+//
+// A process that wakes up after a suspension must not overwrite its successor's commit or resume from it. If the
+// group has removed the process, the commit fails. If the process has rejoined, the ownership checks stop it.
+func (w *writer) commit(ctx context.Context) error {
+	if !w.isOwner() {
+		return errMoved
+	}
+	position := w.position.Load()
+	metadata, err := w.metadata.Encode()
+	if err != nil {
+		return err
+	}
+	err = w.cfg.Group.Commit(ctx, map[client.Partition]client.Offset{w.partition: {Offset: position, LeaderEpoch: -1, Metadata: metadata}})
+	if err != nil {
+		return err
+	}
+	w.committed = position
+	if !w.isOwner() {
+		return errMoved
+	}
+	return nil
+}
+
+var errMoved = errors.New("the partition has moved to another process")
+
+func (w *writer) isOwner() bool {
+	_, ours := w.cfg.Tasks()[plan.TaskID{SubTopology: w.sub, Partition: w.partition.Partition % w.tasks}]
+	return ours
+}
+
+// check detects a target that has lost its last batches, even if no record follows them. It also deletes old records.
+func (w *writer) check(ctx context.Context) error {
+	position, err := w.stored(ctx)
+	if err != nil {
+		return err
+	}
+	if expected := w.position.Load(); position != expected {
+		return fmt.Errorf("the position in the target has changed from %d to %d", expected, position)
+	}
+	if now := w.cfg.Now(); now.After(w.purgeAt) {
+		w.purge(ctx, min(w.purgeTo, position))
+		w.purgeTo = position
+		w.purgeAt = now.Add(retention)
+	}
+	return nil
+}
+
+// purge deletes the records before an offset. The request identifies the topic only by name, so purge first checks
+// that it hasn't been recreated.
+func (w *writer) purge(ctx context.Context, before int64) {
+	if before == 0 {
+		return
+	}
+	current, err := w.cfg.TopicIDs.ID(ctx, w.id.Topic)
+	if err == nil && current.Topic == w.topic {
+		err = w.cfg.Client.DeleteRecords(ctx, map[client.Partition]int64{w.partition: before})
+	}
+	if err != nil && ctx.Err() == nil {
+		w.log.Warn().Err(err).Msg("could not delete delivered records, so the sink's topic will keep growing")
+	}
+}
+
+// handleLoss fails the app if err means that records are gone, or skips them with Config.AcceptLostRecords. It returns the
+// error to report.
+func (w *writer) handleLoss(ctx context.Context, err error) error {
+	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: w.position.Load()}
+	if outside, ok := errors.AsType[*client.OffsetError](err); ok {
+		w.beyondEnd = outside.Offset > outside.End && !w.inGroup
+		if w.beyondEnd {
+			return err // findPosition will diagnose the loss when the writer reopens
+		}
+		lost.To = min(max(outside.Offset, outside.Start), outside.End)
+	} else if damaged, ok := errors.AsType[*client.UnreadableError](err); ok {
+		if skip, _ := w.cfg.Damages.Unreadable(w, damaged); skip {
+			return errors.Join(err, w.store(ctx, nil, damaged.Last+1))
+		}
+		return plantopic.ExplainDamage(w.cfg.App, damaged)
+	} else {
+		return err
+	}
+	if !w.cfg.AcceptLostRecords {
+		w.cfg.Monitor.Fail(w.explain(worker.RefuseLoss(w.cfg.App, lost)))
+		return lost
+	}
+	w.cfg.Monitor.Lost(w.partition, lost.From, lost.To)
+	w.metadata.Order.Sending = 0 // the batch that was in flight can no longer be repeated
+	return errors.Join(err, w.store(ctx, nil, lost.To))
+}

@@ -1,0 +1,163 @@
+package sources
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/state"
+)
+
+// indexBatchBytes is how much the row index writes to its store at once.
+const indexBatchBytes = 256 << 10
+
+// rowIndex knows which rows a table source's topic holds, so that the source can leave out those that haven't changed. It
+// keeps a hash of each row in a store, which spills to disk like any other. The store lasts for one session, and has no
+// changelog, because the topic itself can refill it.
+//
+// A rowIndex is not safe for concurrent use.
+type rowIndex struct {
+	store  state.Engine
+	client *client.Client
+	topic  string
+	// seed is random, so nobody can craft a change that keeps its row's hash.
+	seed maphash.Seed
+	// read has, by partition, the offset before which the index has read the topic.
+	read map[client.Partition]int64
+	// round counts the calls to [rowIndex.doubtAll]. A row is in doubt if it was last stored in an earlier round.
+	round uint32
+
+	batch  state.Batch
+	buffer []byte
+}
+
+// indexedRow is the value in a rowIndex's store.
+type indexedRow struct {
+	hash  uint64
+	round uint32
+}
+
+func (r indexedRow) appendTo(dst []byte) []byte {
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(dst, r.hash), r.round)
+}
+
+func decodeIndexedRow(encoded []byte) indexedRow {
+	return indexedRow{hash: binary.BigEndian.Uint64(encoded), round: binary.BigEndian.Uint32(encoded[8:])}
+}
+
+// openRowIndex returns an empty index.
+func (f *feed) openRowIndex(ctx context.Context) (*rowIndex, error) {
+	task := f.cfg.Topics.Layout().Tasks[0]
+	store, err := f.cfg.Stores.Open(ctx, task.String(), state.Spec{Name: fmt.Sprintf("%.140s.source-rows", f.Name), Kind: state.KeyValue})
+	if err != nil {
+		return nil, fmt.Errorf("open the index of the table's rows: %w", err)
+	}
+	if err := store.Clear(); err != nil {
+		return nil, errors.Join(err, store.Close())
+	}
+	return &rowIndex{store: store, client: f.cfg.Client, topic: f.Topic, seed: maphash.MakeSeed(), read: map[client.Partition]int64{}}, nil
+}
+
+func (x *rowIndex) close() error { return errors.Join(x.store.Clear(), x.store.Close()) }
+
+// readCommitted reads the topic up to its first open transaction.
+func (x *rowIndex) readCommitted(ctx context.Context) error { return x.readToEnd(ctx, true) }
+
+// readAll also reads the open transaction, which must be the caller's own. The caller must have flushed it.
+func (x *rowIndex) readAll(ctx context.Context) error {
+	if err := x.readCommitted(ctx); err != nil { // skips the aborted transactions, which all precede the caller's
+		return err
+	}
+	return x.readToEnd(ctx, false)
+}
+
+func (x *rowIndex) readToEnd(ctx context.Context, onlyCommitted bool) error {
+	partitions, err := x.client.Partitions(ctx, x.topic)
+	if err != nil {
+		return err
+	}
+	ends, err := x.client.ListOffsets(ctx, partitions, client.LatestOffset, onlyCommitted)
+	if err != nil {
+		return err
+	}
+	for p, end := range ends {
+		err := x.client.ReadRange(ctx, p, x.read[p], end, onlyCommitted, func(r *plan.Record) error {
+			x.stage(r.Key, r.Value)
+			if x.batch.Bytes() < indexBatchBytes {
+				return nil
+			}
+			return x.apply()
+		})
+		if err != nil {
+			return fmt.Errorf("read the table's rows from %s: %w", p, err)
+		}
+		x.read[p] = max(x.read[p], end)
+	}
+	return x.apply()
+}
+
+func (x *rowIndex) stage(key, value []byte) {
+	if value == nil {
+		x.batch.Delete(key)
+		return
+	}
+	x.buffer = indexedRow{hash: maphash.Bytes(x.seed, value), round: x.round}.appendTo(x.buffer[:0])
+	x.batch.Put(key, x.buffer)
+}
+
+func (x *rowIndex) apply() error {
+	defer x.batch.Reset()
+	return x.store.Apply(&x.batch)
+}
+
+// has reports whether a key's row has a value.
+func (x *rowIndex) has(key, value []byte) (bool, error) {
+	encoded, found, err := x.store.Get(x.buffer[:0], key)
+	return err == nil && found && value != nil && decodeIndexedRow(encoded).hash == maphash.Bytes(x.seed, value), err
+}
+
+// put stores a row, which is then no longer in doubt. A nil value deletes the row.
+func (x *rowIndex) put(key, value []byte) error {
+	x.stage(key, value)
+	return x.apply()
+}
+
+// doubtAll puts all rows in doubt, until they are stored again.
+func (x *rowIndex) doubtAll() { x.round++ }
+
+// removeDoubted removes the rows that are in doubt, and calls removed with their keys.
+func (x *rowIndex) removeDoubted(removed func(key []byte) error) error {
+	var from []byte
+	for isDone := false; !isDone; {
+		isDone = true
+		err := x.store.Scan(from, nil, false, func(key, encoded []byte) bool {
+			if x.batch.Bytes() >= indexBatchBytes { // a store can't be written during a scan
+				from = slices.Clone(key)
+				isDone = false
+				return false
+			}
+			if decodeIndexedRow(encoded).round < x.round {
+				x.batch.Delete(key)
+			}
+			return true
+		})
+		if err != nil {
+			return err
+		}
+		for i := range x.batch.Len() {
+			_, key, _ := x.batch.Entry(i)
+			if err := removed(key); err != nil {
+				return err
+			}
+		}
+		if err := x.apply(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

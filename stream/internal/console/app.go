@@ -1,0 +1,437 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/rollupinfo"
+	"github.com/leatlog/leat/stream/internal/health/apphealth"
+	"github.com/leatlog/leat/stream/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/report"
+)
+
+const (
+	// maxGraphParts caps the size of an app's graph. The graph is reported by group members, which are untrusted.
+	maxGraphParts = 5000
+	// askedAtOnce limits how many apps, and how many processes per app, are queried concurrently.
+	askedAtOnce = 8
+)
+
+// Access levels, which determine how much of an app a visitor may see. Query ports have no ACLs, so the console
+// derives the level from the visitor's permissions on the app's topics. The most restricted topic decides, because
+// one topic's records can reach many operators and stores.
+const (
+	// seeTasks shows only the app's processes and tasks. It applies if any of the app's topics is excluded, or the
+	// visitor may not describe it. The topology is hidden because operator names can reveal topic names.
+	seeTasks = "tasks"
+	// seeFigures also shows the topology and its statistics, but no record contents. It applies if the visitor may
+	// describe all the topics, but not read all of them.
+	seeFigures = "figures"
+	seeRecords = "records"
+)
+
+// appHead holds the data for the header shared by all of an app's pages.
+type appHead struct {
+	App string `json:"app"`
+	// State, Health and Deploy come from the [apphealth.Assessment].
+	State        string            `json:"state"`
+	Health       apphealth.Verdict `json:"health"`
+	Deploy       *apphealth.Deploy `json:"deploy,omitempty"`
+	Access       string            `json:"access"`
+	ProblemCount int               `json:"-"`
+	HasProcesses bool              `json:"-"`
+	HasRollups   bool              `json:"-"`
+	// Unfinished is [apphealth.Assessment.Unfinished].
+	Unfinished string `json:"unfinished,omitempty"`
+	// FromPlan is set if the topology was drawn from the stored plan, and so has no live statistics.
+	FromPlan bool `json:"from_plan,omitempty"`
+	// EntityNames lists the app's event-sourced entities in sorted order.
+	EntityNames []string `json:"-"`
+}
+
+// app describes a stream app, restricted to what the visitor may see.
+type app struct {
+	appHead
+	lag        *int64
+	facts      *apphealth.Facts
+	assessment apphealth.Assessment
+	processes  []processRow // those that serve the app
+	others     []processRow // those of other versions
+	rebuilds   []*app
+	graph      status.Graph
+	// plan is the plan reported by a running process. If no process responds, it is the stored plan, or nil.
+	plan *deploy.Manifest
+}
+
+type processRow struct {
+	status.Process
+	// State is empty if the process didn't respond, in which case Unreachable gives the reason. For a process of
+	// another version, State is its role.
+	State         string `json:"state,omitempty"`
+	Unreachable   string `json:"unreachable,omitempty"`
+	LastError     string `json:"last_error,omitempty"`
+	LastErrorTime int64  `json:"last_error_ms,omitempty"`
+
+	status *status.Status
+}
+
+func newProcessRow(p apphealth.Process) processRow {
+	row := processRow{Process: p.Process, status: p.Status}
+	if p.Err != nil {
+		row.Unreachable = quoted(p.Err.Error())
+	}
+	return row
+}
+
+// showLastError copies the error from p.status, which must have been redacted.
+func (p *processRow) showLastError() {
+	p.LastError = p.status.LastError
+	if p.LastError != "" {
+		p.LastErrorTime = p.status.LastErrorTime.UnixMilli()
+	}
+}
+
+// Name returns the process ID for display. Randomly generated IDs are shortened.
+func (p processRow) Name() string {
+	if len(p.ID) == 26 && p.ID == strings.ToUpper(p.ID) {
+		return p.ID[:8]
+	}
+	return p.ID
+}
+
+// app returns the app named in the request path.
+func (r *request) app(ctx context.Context) (*app, error) {
+	s, err := r.snapshot()
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range s.apps {
+		if g.Name == r.name("app") {
+			return r.loadApp(ctx, r.ports, s, g)
+		}
+	}
+	if len(s.gaps) > 0 {
+		return nil, statusError{http.StatusServiceUnavailable, "the brokers that answer don't know this app: the overview shows which parts of the cluster are unavailable"}
+	}
+	return nil, notFound("app %q does not exist, or you may not describe its group", r.name("app"))
+}
+
+// appWithRecords returns the app named in the request path, or an error if the visitor may not see its records.
+func (r *request) appWithRecords(ctx context.Context) (*app, error) {
+	a, err := r.app(ctx)
+	if err == nil && a.Access != seeRecords {
+		return nil, errAppRecords
+	}
+	return a, err
+}
+
+var (
+	errAppRecords = statusError{http.StatusForbidden, "this app's records are hidden: " +
+		"you need permission to read all its topics, and none of them may be missing or excluded from the console"}
+	errNoProcess = statusError{http.StatusServiceUnavailable, "none of the app's processes is responding: check the Tasks tab"}
+)
+
+func (s *session) loadApp(ctx context.Context, ports *status.Lease, now *snapshot, g groupRow) (*app, error) {
+	ask := func(ctx context.Context, p apphealth.Process) (answer *status.Status, err error) {
+		err = s.console.contain(func() error {
+			answer, err = askStatus(ctx, ports, p.Process)
+			return err
+		})
+		return answer, err
+	}
+	gatherer := apphealth.Gatherer{Client: s.client, Apps: now.appIDs(), Ask: ask, Timeout: s.console.partTimeout, Excludes: s.console.excludes}
+	facts := gatherer.Gather(ctx, g.Name)
+	if errors.Is(facts.GroupErr, client.ErrNotAuthorized) {
+		return nil, facts.GroupErr
+	}
+	lag := g.Lag
+	isStopped := facts.GroupErr == nil && len(facts.Processes) == 0
+	if isStopped && lag != nil {
+		lag = &facts.Backlog // the group's lag would include inputs that the app no longer reads
+	}
+	return s.newApp(ctx, facts, lag)
+}
+
+// newApp builds an app from facts, leaving out anything that the visitor may not see. lag is the group's lag, or nil
+// if unknown.
+func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64) (a *app, err error) {
+	a = &app{appHead: appHead{App: facts.App, HasProcesses: len(facts.Processes) > 0}, facts: facts, lag: lag, processes: []processRow{}}
+	for _, p := range facts.Processes {
+		a.processes = append(a.processes, newProcessRow(p))
+	}
+	for _, running := range facts.RunningRebuilds() {
+		rebuild, err := s.newApp(ctx, running, nil)
+		if err != nil {
+			return nil, err
+		}
+		a.rebuilds = append(a.rebuilds, rebuild)
+	}
+	topics := a.findPlan()
+	a.Access, err = s.accessTo(ctx, topics.Topics)
+	if err != nil {
+		return nil, err
+	}
+	a.withhold()
+	if err := s.addOthers(ctx, a); err != nil {
+		return nil, err
+	}
+	a.graph.Add(topics)
+	a.combine()
+	a.graph.FindHolders()
+	a.EntityNames = a.findEntities()
+	a.HasRollups = hasRollups(&a.graph)
+
+	a.assessment = apphealth.Assess(facts, time.Now())
+	a.State = a.assessment.State
+	a.Deploy = a.assessment.Deploy
+	a.Health = a.assessment.Verdict
+	a.Unfinished = a.assessment.Unfinished
+	a.ProblemCount = a.assessment.ProblemCount()
+	return a, nil
+}
+
+// findPlan sets a.plan. It returns a graph of the app's topics, which determine the visitor's access level.
+func (a *app) findPlan() *status.Graph {
+	topics := &status.Graph{}
+	for _, p := range a.answering() {
+		topics.Add(&status.Graph{Topics: p.status.Topics})
+		a.plan = cmp.Or(a.plan, p.status.Plan)
+	}
+	if len(a.answering()) == 0 {
+		a.plan = a.facts.Manifest
+		topics = topicsOf(a.plan)
+		if a.facts.PlanErr != nil {
+			topics.Topics = append(topics.Topics, plan.ManifestTopicName(a.App)) // an empty list would pass every access check
+		}
+	}
+	for _, stall := range a.facts.Stalls {
+		topics.Topics = append(topics.Topics, stall.Topic)
+	}
+	return topics
+}
+
+// withhold redacts the facts that the visitor may not see. Redaction never changes the health verdict.
+func (a *app) withhold() {
+	if a.Access == seeRecords {
+		return
+	}
+	for _, p := range a.answering() {
+		withholdStatus(p.status, a.Access)
+	}
+	for i := range a.facts.Stalls {
+		a.facts.Stalls[i].Detail = ""
+		hideName(&a.facts.Stalls[i].Topic, a.Access)
+	}
+}
+
+func withholdStatus(answer *status.Status, access string) {
+	if access == seeRecords {
+		return
+	}
+	answer.Withhold()
+	for i := range answer.Problems {
+		hideName(&answer.Problems[i].Subject, access)
+	}
+}
+
+func hideName(name *string, access string) {
+	if access == seeTasks && *name != "" {
+		*name = "(hidden)"
+	}
+}
+
+// addOthers sets a.others. Another version may use other topics, so its answers need an access check of their own.
+func (s *session) addOthers(ctx context.Context, a *app) error {
+	for _, p := range a.facts.Others {
+		row := newProcessRow(p)
+		if p.Status != nil {
+			access, err := s.accessTo(ctx, p.Status.Topics)
+			if err != nil {
+				return err
+			}
+			withholdStatus(p.Status, access)
+			withholdStatus(p.Status, a.Access)
+			row.showLastError()
+		}
+		row.State = string(p.Role)
+		a.others = append(a.others, row)
+	}
+	return nil
+}
+
+func askStatus(ctx context.Context, ports *status.Lease, p status.Process) (*status.Status, error) {
+	answer := &status.Status{}
+	if err := ports.Get(ctx, p, status.StatusPath, nil, answer); err != nil {
+		return nil, err
+	}
+	if !plausible(&answer.Graph) || len(answer.Tasks) > maxGraphParts || partsOf(answer.Plan) > maxGraphParts {
+		return nil, errors.New("the process's answer is too large or has invalid numbers")
+	}
+	return answer, nil
+}
+
+// plausible reports whether an untrusted graph is small enough to merge quickly, and its numbers are small enough not
+// to overflow.
+func plausible(g *status.Graph) bool {
+	parts := len(g.Operators) + len(g.Edges) + len(g.Sources) + len(g.Stores) + len(g.Topics) + len(g.DeadLetters)
+	for _, o := range g.Operators {
+		parts += len(o.HotKeys) + len(o.Dropped) + len(orZero(o.Feed).Figures)
+		if min(o.InRate, o.OutRate, o.Busy) < 0 || max(o.InRate, o.OutRate, o.Busy) > 1e15 {
+			return false
+		}
+		parts += len(o.Decisions)
+		if slices.ContainsFunc(o.Decisions, func(d status.DecisionRate) bool { return d.Rate < 0 || d.Rate > 1e15 }) {
+			return false
+		}
+		if o.Rollup == nil {
+			continue
+		}
+		parts += len(o.Rollup.Rules)
+		if slices.ContainsFunc(o.Rollup.Rules, func(r rollupinfo.RuleFigures) bool { return len(r.Labels) > rollupinfo.KeptLabels }) {
+			return false
+		}
+	}
+	return parts <= maxGraphParts
+}
+
+// partsOf returns the number of elements in plan m, or 0 if m is nil.
+func partsOf(m *deploy.Manifest) int {
+	if m == nil {
+		return 0
+	}
+	edges := 0
+	for _, o := range m.Operators {
+		edges += max(0, len(o.Inputs)-1) // an operator and its first input count as one element
+	}
+	return edges + len(m.Topics) + len(m.Globals) + len(m.Operators) + len(m.Stores) + len(m.Repartitions) + len(m.RetiredStores) + len(m.RetiredRepartitions)
+}
+
+func (a *app) answering() []processRow {
+	return slices.DeleteFunc(slices.Clone(a.processes), func(p processRow) bool { return p.status == nil })
+}
+
+// storedPlan returns the plan that an app last ran, or nil if there is no plan or the visitor can't read it.
+func (s *session) storedPlan(ctx context.Context, name string) (*deploy.Manifest, error) {
+	if s.console.excludes(plan.ManifestTopicName(name)) || !plan.ValidName(name) {
+		return nil, nil
+	}
+	m, err := plantopic.ReadManifest(ctx, s.client, name)
+	if errors.Is(err, client.ErrNotAuthorized) || errors.Is(err, deploy.ErrManifest) {
+		return nil, nil
+	}
+	return m, err
+}
+
+// topicsOf returns a graph that contains only the topics of plan m. If m is nil, the graph is empty.
+func topicsOf(m *deploy.Manifest) *status.Graph {
+	g := &status.Graph{}
+	if m == nil {
+		return g
+	}
+	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+		g.Topics = append(g.Topics, t.Topic)
+		if t.HoldsDeadLetters() {
+			g.DeadLetters = append(g.DeadLetters, t.Topic)
+		}
+	}
+	for _, s := range m.Stores {
+		if s.Changelog != "" {
+			g.Topics = append(g.Topics, s.Changelog)
+		}
+	}
+	g.Add(&status.Graph{Topics: m.Globals})
+	return g
+}
+
+func (s *session) accessTo(ctx context.Context, topics []string) (string, error) {
+	if len(topics) > maxGraphParts || slices.ContainsFunc(topics, s.console.excludes) {
+		return seeTasks, nil
+	}
+	switch describe, read, err := s.client.TopicAccess(ctx, topics); {
+	case read:
+		return seeRecords, nil
+	case describe:
+		return seeFigures, nil
+	default:
+		return seeTasks, err
+	}
+}
+
+// combine merges the processes' reports into one graph and one total lag.
+func (a *app) combine() {
+	for i := range a.processes {
+		p := &a.processes[i]
+		if p.status == nil {
+			continue
+		}
+		p.State = p.status.State
+		p.showLastError()
+		if p.status.Paused {
+			p.State = "paused"
+		}
+		if plausible(&a.graph) {
+			a.graph.Add(&p.status.Graph)
+		}
+	}
+	if len(a.processes) > 0 && len(a.answering()) == len(a.processes) && a.Access != seeTasks {
+		a.lag = nil // use the processes' lag instead, which is fresher and more complete
+		for _, s := range a.graph.Sources {
+			add(&a.lag, &s.Lag)
+		}
+		for _, p := range a.processes {
+			add(&a.lag, &p.status.SinkLag)
+		}
+	}
+	// Access was checked only for Topics. Drop any other dead-letter topic, because a rogue member could name any topic.
+	a.graph.DeadLetters = slices.DeleteFunc(a.graph.DeadLetters, func(name string) bool { return !slices.Contains(a.graph.Topics, name) })
+	if a.Access == seeTasks {
+		a.graph = status.Graph{}
+		a.plan = nil
+	}
+}
+
+// catchUp returns the combined progress of the processes that are working through a backlog, or nil if none is.
+func (a *app) catchUp() (sum *report.CatchUp) {
+	shrinks := true
+	for _, p := range a.answering() {
+		if r := p.status.CatchUp; r != nil {
+			sum = cmp.Or(sum, &report.CatchUp{})
+			shrinks = shrinks && r.SecondsLeft > 0
+			sum.Total += r.Total
+			sum.Left += r.Left
+			sum.SecondsLeft = max(sum.SecondsLeft, r.SecondsLeft)
+		}
+	}
+	if !shrinks {
+		sum.SecondsLeft = 0
+	}
+	return sum
+}
+
+// quoted sanitizes text from an app for use in a problem's Action. It replaces backticks, so that record data in an
+// error message can't be rendered as a suggested command.
+func quoted(text string) string { return fmt.Sprintf("%.300s", strings.ReplaceAll(text, "`", "'")) }
+
+// gaps explains what the app's pages leave out.
+func (a *app) gaps() []problem {
+	problems := a.unchecked()
+	switch {
+	case a.Access == seeTasks:
+		problems = append(problems, problem{Severity: info, Title: "The topology is hidden", Action: "The app uses a topic that you may not describe, or that is excluded from the console."})
+	case a.Access == seeFigures:
+		problems = append(problems, problem{Severity: info, Title: "Records, keys and errors are hidden", Action: "To see them, you need permission to read all of the app's topics, including the internal ones."})
+	case slices.ContainsFunc(a.answering(), func(p processRow) bool { return p.status.Withheld }):
+		problems = append(problems, problem{Severity: info, Title: "The app is withholding records, keys and errors", Action: "Its cluster is secured. Give the app and the console the same `LEAT_QUERY_TOKEN`."})
+	}
+	return problems
+}

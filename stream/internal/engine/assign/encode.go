@@ -1,0 +1,284 @@
+package assign
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+)
+
+// version is the first byte of every message. Messages of other versions are refused.
+const version = 10
+
+// The group protocol's name consists of the assignor's name and the message version.
+const (
+	ProtocolPrefix = "leat-sticky-"
+	Protocol       = ProtocolPrefix + string('0'+version/10) + string('0'+version%10)
+)
+
+// ErrMessage is wrapped by all decoding errors.
+var ErrMessage = errors.New("assign: message is not valid")
+
+// AppendMember appends a member's JoinGroup metadata to dst. The member's ID isn't included.
+func AppendMember(dst []byte, m Member) []byte {
+	dst = append(dst, version)
+	dst = binary.AppendUvarint(dst, uint64(max(1, m.Capacity)))
+	dst = binary.AppendUvarint(dst, m.Asked)
+	dst = appendTasks(appendTasks(dst, m.Owned), m.Standbys)
+	dst = binary.AppendUvarint(dst, uint64(len(m.Restored)))
+	for _, r := range m.Restored {
+		dst = appendTask(dst, r.Task)
+		dst = binary.AppendUvarint(dst, r.Offset)
+	}
+	dst = appendAddress(dst, m.Program)
+	dst = binary.AppendUvarint(dst, uint64(m.Status))
+	dst = appendFlag(dst, m.IsDraining)
+	dst = appendOutline(dst, m.Outline)
+	dst = appendAddress(appendAddress(dst, m.Version.Build), m.Version.Plan)
+	return appendEndpoint(appendAddress(appendAddress(dst, m.Address), m.Process), m.Liveness)
+}
+
+// DecodeMember reads what AppendMember wrote.
+func DecodeMember(b []byte) (Member, error) {
+	d := decoder{b: b}
+	d.version()
+	var m Member
+	m.Capacity = int(d.uvarint(math.MaxInt16))
+	m.Asked = d.uvarint(math.MaxUint64)
+	m.Owned = d.tasks()
+	m.Standbys = d.tasks()
+	n := d.count()
+	for range n {
+		t := d.task()
+		m.Restored = append(m.Restored, Restored{Task: t, Offset: d.uvarint(math.MaxUint64)})
+	}
+	m.Program = d.address()
+	m.Status = transition.Status(d.uvarint(uint64(transition.Stopping)))
+	m.IsDraining = d.flag()
+	m.Outline = d.outline()
+	m.Version = Version{d.address(), d.address()}
+	m.Address = d.address()
+	m.Process = d.address()
+	m.Liveness = d.endpoint()
+	return m, d.done()
+}
+
+// Told is the assignment message that the group leader sends to a member. Its size must not depend on the size of
+// the group, because the coordinator stores all members' messages in one record.
+type Told struct {
+	// Program is the recipient's program, to which the task IDs refer.
+	Program string
+	Census  transition.Census
+	// CopyOf is the member's process ID if it is a duplicate and must be replaced, and otherwise "". See [Copies].
+	CopyOf string
+	// GivesUp is set if the member must release some tasks and then rejoin. A process that replaces a static member
+	// inherits this message, so it must rejoin too.
+	GivesUp  bool
+	Tasks    []plan.TaskID
+	Standbys []Standby
+	// Peers lists the members that the recipient should watch.
+	Peers []Peer
+}
+
+// AppendTold appends an encoded assignment to dst.
+func AppendTold(dst []byte, told Told) []byte {
+	dst = appendAddress(append(dst, version), told.CopyOf)
+	dst = appendCensus(appendAddress(dst, told.Program), told.Census)
+	dst = appendTasks(appendFlag(dst, told.GivesUp), told.Tasks)
+	dst = binary.AppendUvarint(dst, uint64(len(told.Standbys)))
+	for _, s := range told.Standbys {
+		dst = appendFlag(appendTask(dst, s.Task), s.WarmUp)
+	}
+	dst = binary.AppendUvarint(dst, uint64(len(told.Peers)))
+	for _, p := range told.Peers {
+		dst = appendAddress(appendAddress(dst, p.Member), p.Process)
+		dst = appendEndpoint(binary.AppendUvarint(dst, uint64(p.Workers)), p.Liveness)
+	}
+	return dst
+}
+
+// DecodeTold decodes the output of AppendTold. Empty input decodes as an empty assignment.
+func DecodeTold(b []byte) (Told, error) {
+	var told Told
+	if len(b) == 0 {
+		return told, nil
+	}
+	d := decoder{b: b}
+	d.version()
+	told.CopyOf = d.address()
+	told.Program = d.address()
+	told.Census = d.census()
+	told.GivesUp = d.flag()
+	told.Tasks = d.tasks()
+	for range d.count() {
+		s := Standby{Task: d.task()}
+		s.WarmUp = d.flag()
+		told.Standbys = append(told.Standbys, s)
+	}
+	for range d.count() {
+		told.Peers = append(told.Peers, Peer{Member: d.address(), Process: d.address(), Workers: int(d.uvarint(math.MaxInt16)), Liveness: d.endpoint()})
+	}
+	return told, d.done()
+}
+
+func appendCensus(dst []byte, c transition.Census) []byte {
+	dst = binary.AppendUvarint(dst, uint64(c.Revision))
+	for _, text := range []string{c.Program, string(c.Phase), c.Successor} {
+		dst = appendAddress(dst, text)
+	}
+	for _, count := range []int{c.Serving, c.Staying, c.Prepared} {
+		dst = binary.AppendUvarint(dst, uint64(count))
+	}
+	for _, set := range []bool{c.AllowsTasks, c.IsDraining, c.IsIdle, c.IsRehearsal} {
+		dst = appendFlag(dst, set)
+	}
+	return dst
+}
+
+func (d *decoder) census() transition.Census {
+	return transition.Census{
+		Revision: int64(d.uvarint(math.MaxInt64)),
+		Program:  d.address(), Phase: transition.Phase(d.address()), Successor: d.address(),
+		Serving: int(d.number()), Staying: int(d.number()), Prepared: int(d.number()),
+		AllowsTasks: d.flag(), IsDraining: d.flag(), IsIdle: d.flag(), IsRehearsal: d.flag(),
+	}
+}
+
+func appendOutline(dst []byte, o Outline) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(o)))
+	for _, sub := range o {
+		dst = binary.AppendUvarint(dst, uint64(sub.Tasks))
+		dst = binary.AppendUvarint(dst, uint64(len(sub.Sources)))
+		for _, s := range sub.Sources {
+			dst = binary.AppendUvarint(appendAddress(dst, s.Topic), uint64(s.Partitions))
+		}
+		dst = binary.AppendUvarint(dst, uint64(len(sub.Changelogs)))
+		for _, topic := range sub.Changelogs {
+			dst = appendAddress(dst, topic)
+		}
+	}
+	return dst
+}
+
+// maxTasks limits an outline, because the leader allocates memory for each of its tasks.
+const maxTasks = 1 << 20
+
+func (d *decoder) outline() (o Outline) {
+	for range d.count() {
+		sub := SubTopology{Tasks: d.number()}
+		for range d.count() {
+			sub.Sources = append(sub.Sources, Source{Topic: d.address(), Partitions: d.number()})
+		}
+		for range d.count() {
+			sub.Changelogs = append(sub.Changelogs, d.address())
+		}
+		o = append(o, sub)
+	}
+	if o.taskCount() > maxTasks {
+		d.fail("a program has more than %d tasks", maxTasks)
+	}
+	return o
+}
+
+func appendFlag(dst []byte, set bool) []byte {
+	if set {
+		return append(dst, 1)
+	}
+	return append(dst, 0)
+}
+
+func appendAddress(dst []byte, address string) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(address)))
+	return append(dst, address...)
+}
+
+func appendEndpoint(dst []byte, e Endpoint) []byte {
+	return appendAddress(appendAddress(dst, e.Address), e.Token)
+}
+
+func appendTasks(dst []byte, tasks []plan.TaskID) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(tasks)))
+	for _, t := range tasks {
+		dst = appendTask(dst, t)
+	}
+	return dst
+}
+
+func appendTask(dst []byte, t plan.TaskID) []byte {
+	dst = binary.AppendUvarint(dst, uint64(t.SubTopology))
+	return binary.AppendUvarint(dst, uint64(t.Partition))
+}
+
+// decoder reads a message. After the first error, every read returns a zero value.
+type decoder struct {
+	b   []byte
+	err error
+}
+
+func (d *decoder) fail(format string, arguments ...any) {
+	if d.err == nil {
+		d.err = fmt.Errorf("%w: %s", ErrMessage, fmt.Sprintf(format, arguments...))
+	}
+	d.b = nil
+}
+
+func (d *decoder) version() {
+	if len(d.b) == 0 || d.b[0] != version {
+		d.fail("version is not %d: all members of an app must run the same release", version)
+		return
+	}
+	d.b = d.b[1:]
+}
+
+func (d *decoder) uvarint(limit uint64) uint64 {
+	v, n := binary.Uvarint(d.b)
+	if n <= 0 || v > limit {
+		d.fail("invalid number %d bytes before the end (the maximum is %d)", len(d.b), limit)
+		return 0
+	}
+	d.b = d.b[n:]
+	return v
+}
+
+func (d *decoder) flag() bool { return d.uvarint(1) == 1 }
+
+func (d *decoder) number() int32 { return int32(d.uvarint(math.MaxInt32)) }
+
+// count reads the length of a list. Each element takes at least two bytes, so a length above half of the remaining
+// bytes is an error.
+func (d *decoder) count() int { return int(d.uvarint(uint64(len(d.b) / 2))) }
+
+func (d *decoder) task() plan.TaskID {
+	return plan.TaskID{SubTopology: int(d.uvarint(math.MaxInt32)), Partition: int32(d.uvarint(math.MaxInt32))}
+}
+
+func (d *decoder) address() string {
+	n := d.uvarint(min(MaxAddress, uint64(len(d.b))))
+	if n > uint64(len(d.b)) {
+		d.fail("a string needs %d bytes, but only %d remain", n, len(d.b))
+		return ""
+	}
+	address := string(d.b[:n])
+	d.b = d.b[n:]
+	return address
+}
+
+func (d *decoder) endpoint() Endpoint { return Endpoint{Address: d.address(), Token: d.address()} }
+
+func (d *decoder) tasks() []plan.TaskID {
+	var tasks []plan.TaskID
+	for range d.count() {
+		tasks = append(tasks, d.task())
+	}
+	return tasks
+}
+
+func (d *decoder) done() error {
+	if d.err == nil && len(d.b) > 0 {
+		d.fail("%d bytes are left over", len(d.b))
+	}
+	return d.err
+}

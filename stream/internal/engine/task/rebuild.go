@@ -1,0 +1,194 @@
+package task
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+)
+
+// Cut tells the tasks of a rebuild how far to go. It is immutable. Package cut computes it, and explains the design.
+type Cut struct {
+	// Inputs has the serving program's commits in the input topics.
+	Inputs map[string][]checkpoint.Commit
+	// Included says which input records are already part of the rows that the rebuild copies from retired stores.
+	Included map[string][]checkpoint.Bookmark
+	// CurrentRows lists the compacted inputs whose rows precede all other input.
+	CurrentRows []string
+	// Bounds limits event time, by store and partition.
+	Bounds map[string][]plan.Bounds
+	// Step is the step that tasks should complete next. Drained is set if the serving program has drained or stopped,
+	// and the rebuild may finish at this cut. Until then, only Step.Cut is valid, and tasks just read up to Inputs.
+	Step    checkpoint.Step
+	Drained bool
+	// Ends holds the end offsets of the topics that will receive no further records before the cut.
+	Ends map[string][]int64
+}
+
+// ReadUntil returns the offset from which the serving program has processed no record in an input partition.
+func (c *Cut) ReadUntil(topic string, partition int32) int64 {
+	return c.of(topic, partition).readUntil()
+}
+
+func (c *Cut) of(topic string, partition int32) (own partitionCut) {
+	if commits := c.Inputs[topic]; int(partition) < len(commits) {
+		own.offset = commits[partition].Offset
+		own.input = commits[partition].Checkpoint.Input
+	}
+	if bookmarks := c.Included[topic]; int(partition) < len(bookmarks) {
+		own.included = &bookmarks[partition]
+	}
+	if ends := c.Ends[topic]; int(partition) < len(ends) {
+		own.end = ends[partition]
+		own.hasEnd = true
+	}
+	return own
+}
+
+// partitionCut is the part of a [Cut] that concerns one source partition.
+type partitionCut struct {
+	// offset and input are from the serving program's commit in an input partition.
+	offset int64
+	input  checkpoint.Input
+	// end is the partition's final offset before the cut. It is valid if hasEnd is set.
+	end    int64
+	hasEnd bool
+	// included is the partition's entry in [Cut.Included], or nil.
+	included *checkpoint.Bookmark
+}
+
+func (c partitionCut) readUntil() int64 { return max(c.offset, c.input.ReadUntil()) }
+
+// isSorted reports whether the serving program has processed only some of the records that it has read.
+func (c *partitionCut) isSorted() bool { return c.input.Sorter != nil }
+
+// isBeyondCut reports whether a source's head, which has the given turn, still waits in the serving program's sorter.
+func (s *source) isBeyondCut(turn plan.Turn) bool {
+	if !s.cut.isSorted() {
+		return false
+	}
+	head := checkpoint.SortKey{Turn: turn, Offset: s.input.head(1)[0].Offset}
+	if released := s.cut.input.Sorter.Released; released != nil {
+		head.Turn.Rank = released.Turn.Rank // the two programs number their sources differently
+	}
+	return head.Offset >= s.cut.offset && !s.cut.input.Processed(head)
+}
+
+// isAtCut reports whether a source has processed all input records that belong to the cut.
+func (s *source) isAtCut() bool {
+	if s.inherits() || s.input.position() < s.cut.offset {
+		return false
+	}
+	if !s.cut.isSorted() {
+		return true
+	}
+	sorting, ok := s.input.(*sortingInput)
+	if !ok {
+		return false // it hasn't seen its first unsorted record yet
+	}
+	turn, hasHead := sorting.peek()
+	hasReadAll := s.buffer.offset() >= s.cut.readUntil()
+	if !hasHead {
+		return hasReadAll
+	}
+	isEarliest := hasReadAll || sorting.leastUnread() > turn.Time
+	return isEarliest && s.isBeyondCut(turn)
+}
+
+// rebuild is a task's part in a rebuild.
+type rebuild struct {
+	// cut is the last cut that was applied to the sources and operators, or nil.
+	cut *Cut
+	// resting is set while the task must neither run its operators nor commit, because the app may have adopted its
+	// changelogs. Even without records, a watermark could close a window or expire a row.
+	resting bool
+}
+
+// startRebuild resets the rebuild state for new operators. In a rebuild, they don't run until followCut has set their
+// bounds.
+func (t *Task) startRebuild() { t.rebuild = rebuild{resting: t.cfg.Cut != nil} }
+
+// followCut applies the latest cut, and wakes a resting task if it has work.
+func (t *Task) followCut() {
+	r := &t.rebuild
+	if cut := t.cfg.Cut(); cut != r.cut {
+		r.cut = cut
+		partition := t.cfg.ID.Partition
+		for _, s := range t.merge.sources {
+			s.cut = cut.of(s.topic, partition)
+			if slices.Contains(cut.CurrentRows, s.topic) {
+				s.extendLoad()
+			}
+		}
+		for _, spec := range t.cfg.Sub.Stores {
+			if bounds := cut.Bounds[spec.Name]; int(partition) < len(bounds) {
+				t.processor.(plan.Clocked).Bound(spec.Name, bounds[partition])
+			}
+		}
+		t.punctuateSoon()
+	}
+	if r.resting && r.cut != nil && !t.mayRest() {
+		r.resting = false
+		t.punctuateSoon()
+	}
+}
+
+// extendLoad makes a source that is still loading its table load it up to the latest cut.
+//
+// Suppose that the load should end at offset 100, and a customer's row at offset 90 is replaced at offset 105. If compaction
+// removes the old row before the load gets there, all of that customer's past orders would find no row.
+func (s *source) extendLoad() {
+	if in, ok := s.input.(*topicInput); ok && s.ownPosition() < in.loadedUntil {
+		in.loadedUntil = max(in.loadedUntil, s.cut.offset)
+	}
+}
+
+// ReadLimit returns the offset from which the owner must hold back a source's fetched records for now. In a rebuild,
+// the owner calls it whenever an input topic needs its next chunk.
+func (t *Task) ReadLimit(source int) int64 {
+	t.followCut()
+	return t.sources[source].cut.readUntil()
+}
+
+// mayRest reports whether the task has committed the rebuild's final step for the current cut, and has received no
+// record since.
+func (t *Task) mayRest() bool {
+	rest := checkpoint.Step{Cut: t.rebuild.cut.Step.Cut, Rests: true}
+	hasWork := func(s *source) bool {
+		hasRecords := s.spec.Internal && s.input.position() < s.buffer.end
+		return hasRecords || s.committed.Work.CallingSince != 0 || !s.committed.Input.Step.Includes(rest)
+	}
+	return !slices.ContainsFunc(t.merge.sources, hasWork)
+}
+
+func (t *Task) restIfCommitted() {
+	if t.rebuild.cut != nil {
+		t.rebuild.resting = t.mayRest()
+	}
+}
+
+// owesStep reports whether a source has read far enough to complete the rebuild's next step, but hasn't done so yet.
+func (t *Task) owesStep(s *source) bool {
+	cut := t.rebuild.cut
+	if cut == nil || !cut.Drained || s.step.Includes(cut.Step) {
+		return false
+	}
+	return s.isAtCut() && !t.isBackfilling()
+}
+
+// noticeStep asks for a commit if that would complete a step.
+func (t *Task) noticeStep() {
+	if slices.ContainsFunc(t.merge.sources, t.owesStep) {
+		t.markDirty()
+	}
+}
+
+// completeStep marks the cut's step as complete for each source that is ready, unless operators still have unfinished
+// work. Call it after a flush.
+func (t *Task) completeStep() {
+	for _, s := range t.merge.sources {
+		if t.calling == 0 && t.owesStep(s) {
+			s.step = t.rebuild.cut.Step
+		}
+	}
+}

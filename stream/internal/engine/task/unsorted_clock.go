@@ -1,0 +1,194 @@
+package task
+
+import (
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/watermark"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+)
+
+// unsortedClock tracks event time in an input partition whose records are not in turn order. There are two causes: the
+// source declares a disorder bound, or another Leat app writes the topic and hands over its own turns in a header.
+//
+// [watermark.Input] computes the turns, from the records alone. This type adds what doesn't come from the records:
+// idleness, and deploys that change the bound.
+type unsortedClock struct {
+	*externalPartition
+	// time is the state before the first record in the buffer.
+	time watermark.Input
+	// idle is set if the partition has become idle since its last record.
+	idle bool
+	// floor is the time to which idleness has advanced the watermark. It never affects turns.
+	floor int64
+	// disorderMS is the bound for the records from the offset changeAt on. Earlier records keep time.Disorder,
+	// because they must get the same turns if they are read again.
+	disorderMS int64
+	changeAt   int64
+}
+
+var _ externalInput = (*unsortedClock)(nil)
+
+func openUnsortedClock(p *partition, saved *checkpoint.Input) *unsortedClock {
+	u := saved.Unsorted
+	return &unsortedClock{
+		externalPartition: openExternal(p, saved),
+		time: watermark.Input{
+			PartitionTime: saved.Clock.Time,
+			Promise:       u.Promise,
+			Disorder:      u.DisorderMS,
+			Behind:        u.WriterBehind,
+		},
+		idle:       u.Idle,
+		floor:      u.Floor,
+		disorderMS: u.NextDisorderMS,
+		changeAt:   u.ChangeAt,
+	}
+}
+
+// saveClock returns the checkpoint. atPosition is the time before the oldest unprocessed record, and w is the input's
+// watermark.
+func (c *unsortedClock) saveClock(atPosition watermark.Input, w plan.Watermark) checkpoint.Input {
+	saved := c.saveTimes(w.Time, c.greatestSeen())
+	saved.Clock = &checkpoint.Clock{Time: atPosition.PartitionTime, LoadedUntil: c.loadedUntil}
+	saved.Unsorted = &checkpoint.Unsorted{
+		Promise:        atPosition.Promise,
+		DisorderMS:     atPosition.Disorder,
+		WriterBehind:   atPosition.Behind,
+		Idle:           c.idle,
+		Floor:          c.floor,
+		ChangeAt:       c.changeAt,
+		NextDisorderMS: c.disorderMS,
+		OldestTime:     plan.NoTime,
+	}
+	return saved
+}
+
+// adoptDeclaredDisorder applies a bound that a deploy has changed, starting at the first offset that was never read.
+// A checkpoint has room for one change, so this waits until the oldest unprocessed record is past the previous change.
+func (c *unsortedClock) adoptDeclaredDisorder(boundAtPosition, neverRead int64) {
+	if c.disorderMS != c.spec.DisorderMS && boundAtPosition == c.disorderMS {
+		c.disorderMS = c.spec.DisorderMS
+		c.changeAt = neverRead
+	}
+}
+
+// read returns the stamp of the first record in the buffer, and the time after that record. It leaves c.time unchanged.
+// isNew is false if an earlier run has already read the record and reported its problems.
+func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.Stamp, watermark.Input) {
+	after := c.time
+	if c.isLoadedFirst(r) {
+		return plan.Stamp{Turn: c.turnAt(plan.NoTime, r)}, after
+	}
+	if r.Offset >= c.changeAt {
+		after.Disorder = c.disorderMS
+	}
+
+	// Ignore the writer's turn if this source derives a different event time than the writer did.
+	var handover *plan.Handover
+	if h, ok := plan.HandoverOf(r); ok && c.spec.TakesOver && eventTime == r.Timestamp {
+		handover = &h
+	}
+	reading := after.Read(eventTime, r.Timestamp, c.spec.Guards, handover)
+	if reading.HandedOver && c.spec.Meets {
+		delayEarlyRecord(&reading, handover, r.Timestamp)
+	}
+	if isNew {
+		c.idle = false
+		c.reportProblems(r, eventTime, &reading)
+	}
+
+	stamp := c.stampAt(reading.Time, r)
+	c.seen = max(c.seen, stamp.Time)
+	if handover != nil && handover.Exempt {
+		stamp.Origin = plan.Exempt
+	}
+	if reading.HandedOver {
+		stamp.Turn = plan.Turn{Time: stamp.Time, Rank: c.rank, Partition: plan.HandedOver, Path: string(handover.Order)}
+	}
+	return stamp, after
+}
+
+// delayEarlyRecord orders a record that the writing app has held back by its timestamp, rather than by its earlier
+// handover time; see [plan.Source.Meets]. Records that end up with the same time keep the writer's order. A record
+// marked InSequence can't be moved, and is reported instead.
+func delayEarlyRecord(reading *watermark.Reading, h *plan.Handover, timestamp int64) {
+	writerTime := uint64(h.Time + 1) // never negative, even for plan.NoTime
+	h.Order = append(plan.AppendStep(nil, writerTime), h.Order...)
+	if !h.Early {
+		return
+	}
+	if h.InSequence {
+		reading.Disorder = plan.DisorderError{Kind: plan.HeldBack, Time: reading.Time, Reached: timestamp}
+	} else {
+		reading.Time = max(reading.Time, timestamp)
+	}
+}
+
+func (c *unsortedClock) reportProblems(r *plan.Record, eventTime int64, reading *watermark.Reading) {
+	if reading.Doubt != watermark.NoDoubt {
+		c.warnOfClock(r, eventTime, reading.Doubt)
+	}
+	if reading.Disorder.Time < reading.Disorder.Reached {
+		c.host.warn(c.spec.Operator, new(reading.Disorder))
+	}
+}
+
+// leastUnread returns the least time that the turns of unread records are expected to have.
+func (c *unsortedClock) leastUnread() int64 { return max(c.time.Promise, c.floor) }
+
+// expectsStragglers reports whether records from before the partition time are still likely to be written. If so,
+// having read to the end of the partition isn't enough: ordered records must wait until it is idle.
+func (c *unsortedClock) expectsStragglers() bool {
+	if c.idle {
+		return false
+	}
+	otherAppIsCatchingUp := c.time.Behind && !c.spec.Written
+	return c.disorderMS > 0 || otherAppIsCatchingUp
+}
+
+// watermarkAt returns the watermark, given the least time of all unprocessed records. It is busy until it has reached
+// the partition time.
+func (c *unsortedClock) watermarkAt(least, horizon int64) plan.Watermark {
+	expects := c.expectsStragglers()
+	return plan.Watermark{Time: min(least, horizon), Expects: expects, Busy: expects || least < c.time.Time}
+}
+
+// observe stops waiting for stragglers when the partition has become idle, which releases the waiting records.
+func (c *unsortedClock) observe(p *plan.InputProgress) bool {
+	c.learnLoadedUntil(p)
+	end, ok := c.endIn(p)
+	isAtEnd := ok && c.buffer.offset() == end
+	if c.idle || !isAtEnd || !c.isIdleIn(p) {
+		return false
+	}
+	if c.cut.isSorted() {
+		return false // a rebuild would close windows that the serving program hasn't reached, and nobody would emit them
+	}
+	c.idle = true
+	c.floor = max(c.floor, c.time.Time)
+	c.host.markDirty()
+	return true
+}
+
+func (c *unsortedClock) follow(time int64) bool {
+	if !c.idle || time <= max(0, c.leastUnread()) {
+		return false
+	}
+	c.floor = time
+	return true
+}
+
+func (c *unsortedClock) greatestSeen() int64 { return max(c.seen, c.time.Time, c.floor) }
+
+// seeAhead has nothing to do, because sorting already reads ahead.
+func (c *unsortedClock) seeAhead() {}
+
+func (c *unsortedClock) postponeHead(time int64) bool {
+	horizon := c.drain.horizon
+	if c.drain.leavesUnread(c.spec) {
+		return true
+	}
+	if least := min(time, c.leastUnread()); least >= horizon && !c.isPostponedAt(horizon) {
+		c.announcePostponed(least)
+	}
+	return time >= horizon
+}

@@ -1,0 +1,403 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+)
+
+// This file lets the previous program return without an edit.
+//
+// Suppose that a deploy replaced a total at offset 100, and that the app is now at offset 130. The retired store still has the
+// results of the first 100 records, even if retention has deleted those. So the rollback's rebuild copies that store's rows,
+// and then applies only the 30 later records. docs/contributing/decisions/rollbacks.md gives the reasons for this design.
+
+// decideStores returns a comparison that has a decision for each store.
+//
+// If the previous program returns, its stores can either catch up or be recomputed. A rollback prefers to catch up. A version
+// that was itself rolled back prefers to start afresh, because somebody may have fixed its functions in the meantime.
+//
+// Suppose that a retired total feeds a JoinForeign with a kept table. The join can't catch up, because the kept table's past
+// is unknown. As a last resort, only the total catches up, and the join is refilled from both tables' rows.
+func decideStores(running, program *Manifest, history *History) *comparison {
+	ranBefore := program.ranBefore(running)
+	isRollback := ranBefore && !running.Previous.WasUndone
+	attempt := func(catchesUp, refillsDerived bool) *comparison {
+		c := &comparison{old: running, new: program, history: history, inFlight: map[string]plan.InFlight{}}
+		c.returns = isRollback || catchesUp
+		c.catchesUp = catchesUp
+		c.refillsDerived = refillsDerived
+		c.decide()
+		return c
+	}
+	best := attempt(isRollback, false)
+	if ranBefore && best.shortfall() != noShortfall {
+		if other := attempt(!isRollback, false); other.shortfall() < best.shortfall() {
+			best = other
+		}
+	}
+	if isRollback && best.shortfall() == refusesStore {
+		if other := attempt(true, true); other.shortfall() < refusesStore && other.derivedTablesAgree() {
+			best = other
+		}
+	}
+	return best
+}
+
+// derivedFromCatchUps returns the operators whose stores must agree with one that catches up.
+func (c *comparison) derivedFromCatchUps() (derived []*ManifestOperator) {
+	for _, o := range c.storesWith(CatchUp) {
+		derived = append(derived, c.new.beginTogether(o)[1:]...)
+	}
+	return derived
+}
+
+// derivedTablesAgree reports whether each table that derives from a store that catches up will match that store's rows.
+func (c *comparison) derivedTablesAgree() bool {
+	for _, o := range c.derivedFromCatchUps() {
+		if !slices.Contains(c.storesWith(CatchUp, Refill), o) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(c.fillsFromCopies(), func(b plan.Backfill) bool {
+		return b.Unreached != nil || find(c.new.Stores, b.Store).isVersioned()
+	})
+}
+
+// fillsFromCopies returns [Seeds.Fills].
+func (c *comparison) fillsFromCopies() []plan.Backfill {
+	refilled := c.storesWith(Refill)
+	fills := c.new.backfills(plan.FirstGeneration, func(o *ManifestOperator) int64 {
+		if slices.Contains(refilled, o) {
+			return plan.FirstGeneration
+		}
+		return 0
+	})
+	return slices.DeleteFunc(fills, func(b plan.Backfill) bool { return c.decisions[b.Store].Action != CatchUp })
+}
+
+// mayRefill reports whether an operator's store may be refilled from tables that catch up.
+func (c *comparison) mayRefill(o *ManifestOperator) bool {
+	return c.refillsDerived && c.new.canBeFilled(o)
+}
+
+// shortfall ranks a comparison's decisions, from best to worst.
+type shortfall int
+
+const (
+	noShortfall shortfall = iota
+	lacksHistory
+	refusesStore
+)
+
+func (c *comparison) shortfall() (worst shortfall) {
+	for _, o := range c.new.storeOperators() {
+		switch d := c.decisions[o.Store]; {
+		case d.Action == Refuse:
+			return refusesStore
+		case d.Action == StartEmpty && d.obstacle.why != "":
+			worst = lacksHistory
+		}
+	}
+	return worst
+}
+
+// decideCatchUps assigns CatchUp to as many of the previous program's retired stores as possible. A store can depend on others
+// catching up too, so it removes one candidate after the other until the rest has no obstacle.
+func (c *comparison) decideCatchUps() {
+	if !c.catchesUp || c.history == nil {
+		return
+	}
+	candidates := slices.DeleteFunc(c.new.storeOperators(), func(o *ManifestOperator) bool {
+		awaitsRefill := c.mayRefill(o) && o.CopyOf == "" // a copy catches up with its table, because lookups may need it
+		return awaitsRefill || o.onlyHolds() || c.old.storeOfPrevious(o.Store) == nil || c.hasSnapshot(o.Store)
+	})
+	for i := 0; i < len(candidates); {
+		found := c.obstacleToCatchUp(candidates[i], candidates)
+		if found.why == "" {
+			i++
+			continue
+		}
+		if d := c.decisions[candidates[i].Store]; d.Why != "" {
+			d.Why += "; its previous rows can't catch up, because " + found.why
+		}
+		candidates = slices.Delete(candidates, i, i+1)
+		i = 0
+	}
+	c.assign(CatchUp, candidates)
+}
+
+// obstacleToCatchUp returns the first reason why an operator's store can't catch up along with the other candidates.
+func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*ManifestOperator) obstacle {
+	var found []obstacle
+	feeders := c.new.walk([]string{o.Name}, c.new.feeders)
+	replayed := c.new.walk([]string{o.Name}, c.new.dependencies)
+	filled := slices.Concat(candidates, c.reloadedTables(replayed))
+	for _, from := range replayed {
+		found = append(found, c.new.checkReplayable(from))
+		if from.Role == prop.Source {
+			found = append(found, c.checkRereadable(from.Topic), c.checkNewInput(from, filled, replayed), c.checkRescaled(from.Topic, replayed))
+		}
+		if from.Store != "" && !slices.Contains(candidates, from) {
+			found = append(found, c.checkUpstreamStore(from, slices.Contains(feeders, from), candidates))
+		}
+	}
+	for _, from := range feeders {
+		found = append(found, c.checkExpiry(from, candidates))
+	}
+	for _, partner := range c.new.beginTogether(o) {
+		if !slices.Contains(candidates, partner) && !c.mayRefill(partner) {
+			found = append(found, because("it must agree with store %q", partner.Store))
+		}
+	}
+	for _, topic := range c.new.inputsFeeding(o) {
+		found = append(found, c.checkInputSince(o, topic))
+	}
+	found = append(found, c.checkRetiredRows(o), c.checkAdoptable(o), c.checkFinalResults(o, candidates))
+	if first := cmp.Or(found...); first.why != "" {
+		return first
+	}
+	var accepted []string
+	for _, earlier := range candidates[:slices.Index(candidates, o)+1] {
+		accepted = append(accepted, earlier.Name)
+	}
+	return c.checkCurrentRows(accepted)
+}
+
+// checkUpstreamStore checks another store that a candidate depends on. If the candidate receives its results, isFeeder is set,
+// and the store must have a snapshot. A store that is only needed for lookups is computed from the retained input.
+func (c *comparison) checkUpstreamStore(o *ManifestOperator, isFeeder bool, candidates []*ManifestOperator) obstacle {
+	isCandidate := func(from *ManifestOperator) bool { return slices.Contains(candidates, from) }
+	hasSnapshot := func(from *ManifestOperator) bool { return c.hasSnapshot(from.Store) }
+	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)
+	switch {
+	case slices.ContainsFunc(upstream, isCandidate):
+	case isFeeder && hasSnapshot(o) && c.whyOutdated(o) == "":
+		return c.checkRetiredRows(o)
+	case !isFeeder && !slices.ContainsFunc(upstream, hasSnapshot):
+		return c.new.checkNoGap(o, c.history.Losses)
+	}
+	return because("it needs the past results of store %q", o.Store)
+}
+
+func (m *Manifest) checkNoGap(o *ManifestOperator, losses map[string]Loss) obstacle {
+	for _, gap := range m.Gaps(losses) {
+		if gap.Operator == o.Name {
+			return obstacle{why: gap.Why}
+		}
+	}
+	return obstacle{}
+}
+
+// checkRetiredRows checks that an operator's retired store and its index hold the results of exactly the input before the
+// previous program's bookmarks.
+func (c *comparison) checkRetiredRows(o *ManifestOperator) obstacle {
+	if slices.Contains(c.old.Previous.Unfinished, o.Store) {
+		return because("records were still on their way to store %q when it was retired", o.Store)
+	}
+	for _, s := range c.new.Stores {
+		was := c.old.storeOfPrevious(s.Name)
+		if s.Operator == o.Name && (was == nil || was.Partitions != s.Partitions) {
+			return because("store %q has been pruned or rescaled", s.Name)
+		}
+		if s.Operator == o.Name && was.hasTags() {
+			return because("Leat 0.1 hadn't completed the migration of store %q", s.Name)
+		}
+	}
+	return obstacle{}
+}
+
+// checkInputSince checks that a topic still has all records that an operator's retired store has missed.
+func (c *comparison) checkInputSince(o *ManifestOperator, topic string) obstacle {
+	bookmarks := c.old.Previous.Inputs[topic]
+	isRescaled := len(bookmarks) != int(c.new.partitionsOf(topic))
+	isTruncated := false
+	var offsets []int64
+	for partition, b := range bookmarks {
+		offsets = append(offsets, b.Offset)
+		isRescaled = isRescaled || b.Input.Split.Inherits(int32(partition))
+		isTruncated = isTruncated || c.history.Starts.At(topic, int32(partition)) > b.Offset
+	}
+	switch {
+	case isRescaled:
+		return because("topic %s has been rescaled", topic)
+	case !c.old.entryOfPrevious(o.Store).reads(topic, c.new.inputID(topic)), c.history.Commits.isBehind(topic, offsets):
+		return because("topic %s has been recreated or rewound", topic)
+	case isTruncated && c.history.Losses[topic].Beginning, slices.Contains(c.history.LostTombstones, topic):
+		return because("topic %s may have lost records that arrived after the deploy", topic)
+	}
+	return c.new.checkNoGap(o, map[string]Loss{topic: {Compacted: c.history.Losses[topic].Compacted}})
+}
+
+// entryOfPrevious returns the entry of the retired store that the previous program used under a name. The store must exist.
+func (m *Manifest) entryOfPrevious(store string) Entry {
+	return m.entry(storePlace(m.storeOfPrevious(store).Name))
+}
+
+// isStoreOfPrevious reports whether the returning program finds a store that the app has kept all along.
+func (c *comparison) isStoreOfPrevious(was *ManifestStore) bool {
+	return c.returns && (c.old.Previous.Changelogs[was.Name] == was.Changelog || c.hasSnapshot(was.Name))
+}
+
+// mayStartAgain reports whether a version that was rolled back may start one of its own stores empty, as it did the first time.
+// If that version has crashed with records in flight, the store can't catch up.
+func (c *comparison) mayStartAgain(o *ManifestOperator) bool {
+	return c.new.ranBefore(c.old) && c.old.Previous.WasUndone && c.old.entry(storePlace(o.Store)).hasMissedInput()
+}
+
+// setsAside reports whether a rollback may remove one of the running program's stores, sinks or repartitions without declaring
+// it as dropped. It may, unless records can wait there on their way to a store or an output that remains.
+func (c *comparison) setsAside(p Place) bool {
+	if !c.returns {
+		return false
+	}
+	holdsNothing := p.Store != nil && p.Store.Holds == prop.HoldsNothing
+	remains := func(o *ManifestOperator) bool { return c.old.place(o) != "" && c.new.hasPlace(c.old.place(o)) }
+	return holdsNothing || !slices.ContainsFunc(c.old.withStores(c.old.passageOf(p).downstream()), remains)
+}
+
+// Seeds describes the rows with which a rebuild's stores begin. The zero value means that all of them begin empty.
+type Seeds struct {
+	// Copies fill the stores from the retired ones.
+	Copies []plan.Backfill
+	// Fills then pass the copied rows to the tables that are refilled from them.
+	Fills []plan.Backfill
+	// Began has the retired stores' entries for [plan.Deployment.Began].
+	Began map[string]int64
+	// Included says which records the retired stores include, by topic and partition.
+	Included map[string][]checkpoint.Bookmark
+	// Resumed lists the inputs that the rebuild reads only from there on. In the others, some store needs the earlier records.
+	Resumed []string
+}
+
+// seeds returns the seeds for a rebuild that runs the given operators.
+func (c *comparison) seeds(replayed []*ManifestOperator) Seeds {
+	seeds := Seeds{Began: map[string]int64{}, Included: map[string][]checkpoint.Bookmark{}}
+	for _, s := range c.new.Stores {
+		o := find(c.new.Operators, s.Operator)
+		if o == nil || !c.isSeeded(o) {
+			continue
+		}
+		retired := c.old.storeOfPrevious(s.Name).spec()
+		retired.Name = s.Name + ".retired"
+		b := plan.Backfill{Generation: plan.FirstGeneration, Store: o.Store, Previous: retired, CopiesTo: s.Name}
+		if c.new.leavesSnapshot(s.Name) { // the copy that the app will adopt has taken the store's name
+			b.Store = plan.ScratchStore(s.Name)
+			b.CopiesTo = b.Store
+		}
+		seeds.Copies = append(seeds.Copies, b)
+		if began := c.old.entryOfPrevious(o.Store).MissedUntil; c.new.hasWindows(&s) && began != plan.NoTime {
+			seeds.Began[s.Name] = began
+		}
+		for _, topic := range c.new.inputsFeeding(o) {
+			seeds.Included[topic] = c.old.Previous.Inputs[topic]
+		}
+	}
+	seeds.Fills = c.fillsFromCopies()
+	refilled := c.storesWith(Refill) // these need rows, but no earlier input
+	var beginEmpty []string
+	for _, o := range replayed {
+		if c.new.place(o) != "" && !c.isSeeded(o) && !slices.Contains(refilled, o) {
+			beginEmpty = append(beginEmpty, o.Name)
+		}
+	}
+	readInFull := c.new.walk(beginEmpty, c.new.dependencies)
+	for _, o := range replayed {
+		if o.Role == prop.Source && seeds.Included[o.Topic] != nil && !slices.Contains(readInFull, o) {
+			seeds.Resumed = append(seeds.Resumed, o.Topic)
+		}
+	}
+	return seeds
+}
+
+// Has reports whether a store begins with the rows of a retired one.
+func (s Seeds) Has(store string) bool {
+	return slices.ContainsFunc(s.Copies, func(b plan.Backfill) bool { return b.Store == store })
+}
+
+// Start returns the bookmark at which the rebuild begins in an input partition, or false if it reads all retained records.
+func (s Seeds) Start(topic string, partition int32) (checkpoint.Bookmark, bool) {
+	if !slices.Contains(s.Resumed, topic) || int(partition) >= len(s.Included[topic]) {
+		return checkpoint.Bookmark{}, false
+	}
+	return s.Included[topic][partition], true
+}
+
+// AddTo makes a rebuild's tasks copy the retired rows before they read input, and skip the records that those rows include.
+// d must come from the rebuild's own [Manifest.Deployment].
+func (s Seeds) AddTo(d *plan.Deployment) {
+	for _, b := range s.Copies {
+		d.Generation = max(d.Generation, b.Generation)
+		d.Blocking = max(d.Blocking, b.Generation)
+		d.RebuiltIn[b.Store] = b.Generation
+		delete(d.Began, b.Store)
+	}
+	d.Backfills = slices.Concat(s.Copies, s.Fills, d.Backfills)
+	d.Began = merged(d.Began, s.Began)
+}
+
+// isCaughtUp reports whether this deploy rebuilds a store from the previous program's rows.
+func (m *Manifest) isCaughtUp(store string) bool {
+	return m.isRebuilt(store) && find(m.Stores, store).replacement.catchesUp
+}
+
+// findLostInCatchUp counts the records that a store has lost while catching up, given the rebuild's failures. The store
+// includes the records that only the newer version has dropped, so a later rebuild must not drop them either.
+func (c *comparison) findLostInCatchUp(o *ManifestOperator, failed Failures) *Finding {
+	inputs := c.new.inputsFeeding(o)
+	if readsEarlierRecords := lacks(c.rebuild.Seeds.Resumed, inputs); readsEarlierRecords {
+		since := c.old.Previous.timeIn(inputs...)
+		failed = failed.where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last >= since })
+	}
+	f := &Finding{Failed: Failures{}, MissedUntil: plan.NoTime}
+	f.Failed.add(c.old.Previous.Failed[o.Store])
+	f.Failed.add(failed)
+	f.Lost = failed.beyond(c.new.failuresBefore(o, c.history.Commits))
+	return f
+}
+
+// includesRetiredRecords reports whether a rollback has recomputed a store from all records that its retired rows include. Other
+// failures are no reason to refuse, because the previous program would have dropped those records if it had kept running.
+func (c *comparison) includesRetiredRecords(o *ManifestOperator, failed Failures) bool {
+	if !c.returns || c.old.storeOfPrevious(o.Store) == nil {
+		return false
+	}
+	since := c.old.Previous.timeIn(c.new.inputsFeeding(o)...)
+	earlier := failed.where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last < since })
+	return earlier.beyond(c.old.Previous.Failed[o.Store]) == 0
+}
+
+// caughtUp explains the decision CatchUp.
+func (c *comparison) caughtUp(d *Decision, o *ManifestOperator) {
+	var records int64
+	var caveats []string
+	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
+		if from.Role == prop.Source {
+			records += c.recordsToRead(from.Topic)
+		}
+		if from.Role == prop.Source && slices.Contains(c.loadFirst, from.Topic) && !slices.Contains(c.new.inputsFeeding(o), from.Topic) {
+			caveats = append(caveats, "the records since then join the current rows of topic "+from.Topic+", and so miss any row that has been deleted")
+		}
+	}
+	d.Why = fmt.Sprintf("continues from the rows that it had when this version last ran; reads %d records", records)
+	d.Why = clauses(d.Why, clauses(caveats...), c.effects(o))
+	c.addForStore(Rebuilt, find(c.new.Stores, o.Store), d.Why, "")
+}
+
+func (c *comparison) recordsToRead(topic string) (records int64) {
+	seeds := c.rebuild.Seeds
+	if !slices.Contains(seeds.Resumed, topic) {
+		return c.history.Records[topic]
+	}
+	commits := c.history.Commits[topic]
+	for partition, b := range seeds.Included[topic] {
+		if partition < len(commits) {
+			records += commits[partition].Offset - b.Offset
+		}
+	}
+	return records
+}

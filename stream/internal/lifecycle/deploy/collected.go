@@ -1,0 +1,331 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// Suppose that a stream of orders goes straight to a sink that upserts, and gets a new column. No store has those rows, so the
+// rebuild computes them again, and collects the last result for each row. This file decides when it does that, and
+// collected_ledger.go hands the results to the app. See docs/contributing/decisions/keyed-outputs.md.
+//
+// An output loses nothing by keeping its rows. So an obstacle doesn't refuse the deploy, but appears in the output's decision.
+
+// collection is the decision for an outdated output whose results no store has.
+type collection struct {
+	sink *ManifestOperator
+	// obstacle is the zero value if the rebuild collects the results.
+	obstacle obstacle
+}
+
+// isKeyed reports whether a deploy may send an output's results again, because they replace the earlier ones.
+func (m *Manifest) isKeyed(sink *ManifestOperator) bool {
+	return (sink.Output.Keyed || m.writtenTopic(sink).Compacted) && !sink.Output.KeepsPast
+}
+
+// needsCollector reports whether a keyed output can only be corrected by computing its results again.
+func (m *Manifest) needsCollector(sink *ManifestOperator) bool {
+	return m.isKeyed(sink) && sink.Output.WindowsOf == "" && len(m.tablesWrittenTo(sink)) == 0 && m.mappedTable(sink) == nil
+}
+
+// isRollback reports whether the deploy undoes the last one.
+func (c *comparison) isRollback() bool { return c.new.ranBefore(c.old) && !c.old.Previous.WasUndone }
+
+// feedersOf returns the operators that write an output, and all that feed them.
+func (m *Manifest) feedersOf(place string) []*ManifestOperator {
+	var names []string
+	for _, sink := range m.sinksOf(place) {
+		names = append(names, sink.Name)
+	}
+	return m.walk(names, m.feeders)
+}
+
+// versionsBefore compares the versions upstream of an output. Only the new program has the added versions, and only the old
+// program has the removed versions.
+func (c *comparison) versionsBefore(sink *ManifestOperator) (added, removed []Version) {
+	place := c.new.place(sink)
+	was := c.withoutRestated(versionsOf(c.old.feedersOf(place)))
+	now := c.withoutRestated(versionsOf(c.new.feedersOf(place)))
+	return minus(now, was...), minus(was, now...)
+}
+
+// choosesFor reports whether this deploy introduces FromNow or FromRetained on an output's sink, or upstream of it.
+func (c *comparison) choosesFor(sink *ManifestOperator, past plan.Past) bool {
+	added, _ := c.versionsBefore(sink)
+	return !c.isRollback() && slices.ContainsFunc(c.new.feedersOf(c.new.place(sink)), func(o *ManifestOperator) bool {
+		isIntroduced := slices.Contains(added, o.version()) || !c.existedBefore(sink)
+		return o.VersionPast == past && isIntroduced && !c.isLeftover(o)
+	})
+}
+
+// hasOutdatedResults reports whether an output lacks results, or has some that the new program would compute differently.
+func (c *comparison) hasOutdatedResults(sink *ManifestOperator) bool {
+	place := c.new.place(sink)
+	isReplaced := func(o *ManifestOperator) bool {
+		d := c.decisions[o.Store]
+		hasOtherRows := c.new.isReplaced(o.Store) && !c.new.leavesSnapshot(o.Store)
+		return hasOtherRows || (d != nil && d.Action != Keep)
+	}
+	added, removed := c.versionsBefore(sink)
+	return len(added)+len(removed) > 0 || c.new.whyRefilled(sink, c.old) != "" || slices.ContainsFunc(c.new.feedersOf(place), isReplaced)
+}
+
+// wantsCollection reports whether the rebuild should collect an output's results. A rollback restores only the outputs that
+// the undone deploy has overwritten, because nobody has consented to recomputing any other output.
+func (c *comparison) wantsCollection(sink *ManifestOperator) bool {
+	switch {
+	case !c.old.IsRecorded() || !c.new.needsCollector(sink) || !c.hasMissedInput(sink):
+		return false
+	case c.isRollback() && c.existedBefore(sink):
+		return slices.Contains(c.old.Previous.Overwritten, c.new.place(sink))
+	case sink.WithHistory && !c.existedBefore(sink):
+		return false
+	}
+	return c.hasOutdatedResults(sink) && !c.choosesFor(sink, plan.FromNow)
+}
+
+// decideCollections sets c.collections. If an output looks up a new table, that table joins the rebuild too.
+func (c *comparison) decideCollections() {
+	for _, sink := range c.new.sinks() {
+		if !c.wantsCollection(sink) {
+			continue
+		}
+		newStores := c.rebuiltWith(sink)[1:]
+		found := c.obstacleToCollecting(sink, newStores)
+		if found.why == "" {
+			c.assign(Replay, newStores)
+		}
+		c.collections = append(c.collections, collection{sink, found})
+	}
+}
+
+// collectedSinks returns the sinks whose results the rebuild collects.
+func (c *comparison) collectedSinks() (sinks []*ManifestOperator) {
+	for _, one := range c.collections {
+		if one.obstacle.why == "" {
+			sinks = append(sinks, one.sink)
+		}
+	}
+	return sinks
+}
+
+// laterAdvice says how to make another deploy correct an output.
+func laterAdvice(sink *ManifestOperator) string {
+	return fmt.Sprintf("give the output topology.Version(%d)", sink.version().Number+1)
+}
+
+// obstacleToCollecting returns the first reason why a rebuild can't compute an output's results. stores lists the stores
+// that would have to join the rebuild for this output.
+func (c *comparison) obstacleToCollecting(sink *ManifestOperator, stores []*ManifestOperator) obstacle {
+	isInUse := func(o *ManifestOperator) bool { return c.existedBefore(o) && c.decisions[o.Store].Action != Replay }
+	switch {
+	case c.history != nil && c.history.AtLeastOnce:
+		return because("a rebuild needs transactions").unless("remove Config.Guarantee, and " + laterAdvice(sink))
+	case len(c.new.sinksOf(c.new.place(sink))) > 1:
+		return because("several operators write it").unless("Merge their streams, and " + laterAdvice(sink))
+	case slices.ContainsFunc(stores, isInUse), c.needsPastOfRefillTable(sink):
+		advice := "afterward, " + laterAdvice(sink)
+		if c.checkResultsComplete(sink).why != "" {
+			advice += ".FromRetained()"
+		}
+		return because("that would interfere with this deploy's other changes").unless(advice)
+	}
+	var found []obstacle
+	for _, o := range c.new.walk([]string{sink.Name}, c.new.dependencies) {
+		if c.isRecomputed(o) && !slices.Contains(stores, o) {
+			stores = append(stores, o)
+		}
+	}
+	if general := c.obstacleFor(append(stores, sink)); general.loser != sink { // checkResultsComplete has the rules for the output's loss
+		found = append(found, general)
+	}
+	for _, o := range c.new.feedersOf(c.new.place(sink)) {
+		found = append(found, c.checkStoreBefore(sink, o))
+	}
+	if first := cmp.Or(found...); first.why != "" {
+		return first
+	}
+	return c.checkResultsComplete(sink)
+}
+
+// checkStoreBefore checks that an existing store gives the same results in the rebuild as it will in the app, under the same
+// keys as before. A kept total may include records that today's functions would count differently.
+func (c *comparison) checkStoreBefore(sink, o *ManifestOperator) obstacle {
+	was := find(c.old.Stores, o.Store)
+	if was == nil {
+		return obstacle{}
+	}
+	if o.Past == prop.InWindows && c.hasRows(sink) && c.hasOtherKeys(was, find(c.new.Stores, o.Store)) {
+		return because("the key type or the window of store %q has changed", o.Store).unless("write to a new topic or table")
+	}
+	if !c.isRecomputed(o) && (o.Past == prop.AllPast || c.whyOutdated(o) != "") {
+		return because("it needs the past results of store %q", o.Store).unless(fmt.Sprintf("raise the topology.Version of %q", o.Name))
+	}
+	return obstacle{}
+}
+
+// hasRows reports whether an output may hold results that the app has written, perhaps through a sink with another name.
+func (c *comparison) hasRows(sink *ManifestOperator) bool {
+	destination := c.new.writtenTopic(sink).Destination
+	wroteThere := func(t ManifestTopic) bool { return destination != "" && t.Destination == destination }
+	wasWritten := c.existedBefore(sink) || c.old.retired(c.new.place(sink)) != nil
+	return (wasWritten && !c.new.isEmptyAgain(sink, c.old)) || slices.ContainsFunc(slices.Concat(c.old.Repartitions, c.old.RetiredRepartitions), wroteThere)
+}
+
+// mayOverwrite reports whether results from incomplete input may replace an output's rows.
+func (c *comparison) mayOverwrite(sink *ManifestOperator) bool {
+	return c.choosesFor(sink, plan.FromRetained) || (c.isRollback() && c.existedBefore(sink))
+}
+
+// checkResultsComplete checks that lost input can't make a collected result wrong. A missing result is harmless, because the
+// output then keeps its existing row.
+func (c *comparison) checkResultsComplete(sink *ManifestOperator) obstacle {
+	if c.mayOverwrite(sink) {
+		return obstacle{}
+	}
+	loss := c.withCurrentRows(sink).checkComplete(sink)
+	if c.hasRows(sink) {
+		loss = cmp.Or(c.checkFeedFields(sink), c.checkComplete(sink), c.checkKeptResults(sink), c.checkLatestRetained(sink))
+	}
+	loss = cmp.Or(loss, c.checkFormerFields(sink))
+	if loss.why == "" {
+		return loss
+	}
+	return loss.unless("to use the retained records and the current table rows, " + laterAdvice(sink) + ".FromRetained()")
+}
+
+// checkLatestRetained checks that a row with retained records still has the record that decides its value. That holds if each
+// row is simply its partition's last record. It also holds downstream of windows, because the incomplete ones are skipped.
+//
+// But if orders are retained for longer than the payments that are merged with them, a paid order would become unpaid again.
+// Partitions expire unevenly too, and a Distinct would take an expired record's duplicate for the original.
+func (c *comparison) checkLatestRetained(sink *ManifestOperator) obstacle {
+	inputs := c.new.inputsFeeding(sink)
+	unwindowed := c.new.walk(c.new.feeders(sink), func(o *ManifestOperator) []string {
+		if o.Past == prop.InWindows {
+			return nil
+		}
+		return c.new.feeders(o)
+	})
+	has := func(is func(*ManifestOperator) bool) bool { return slices.ContainsFunc(unwindowed, is) }
+	readsInput := func(o *ManifestOperator) bool { return slices.Contains(inputs, c.new.topicOf(*o)) }
+	repartitions := has(func(o *ManifestOperator) bool { return c.new.topicOf(*o) != "" && !readsInput(o) })
+	dropsDuplicates := has(func(o *ManifestOperator) bool { return o.Past == prop.OwnResults })
+	mixesKeys := slices.ContainsFunc(c.new.feedersOf(c.new.place(sink)), (*ManifestOperator).ChangesKey)
+	mixesPartitions := len(inputs) > 1 || (mixesKeys && repartitions)
+	needsAllRecords := has(readsInput) && (mixesPartitions || dropsDuplicates)
+	for _, topic := range inputs {
+		loss := c.history.Losses[topic]
+		isCompactedByOtherKeys := mixesKeys && loss.Compacted
+		if isCompactedByOtherKeys || (needsAllRecords && loss != Loss{}) {
+			return because("topic %s may have lost the record that decides a row", topic)
+		}
+	}
+	return obstacle{}
+}
+
+// filtersBefore returns the filters whose records reach an output through nothing but stateless steps, repartitions and Distincts.
+func (m *Manifest) filtersBefore(place string) (filters []*ManifestOperator) {
+	for _, sink := range m.sinksOf(place) {
+		m.walk(sink.senders(), func(o *ManifestOperator) []string {
+			isStatelessStep := o.Role == prop.Step && o.State == prop.Stateless
+			if !isStatelessStep && o.Role != prop.Repartition && o.Past != prop.OwnResults {
+				return nil
+			}
+			if o.Emits == prop.Subset {
+				filters = append(filters, o)
+			}
+			return o.senders()
+		})
+	}
+	return filters
+}
+
+// fixedFilters returns the filters with a new Version, for [plan.Collector.Filters]. If the rows that these filters reject
+// must not be deleted, fixedFilters returns an obstacle instead.
+//
+// Deleting a row is certain to be right only if there was no filter before, and the input is complete. Otherwise, it needs consent.
+// If the previous filter has rejected the record too, the row may stem from another program. And if records are gone, the
+// filter may accept one of them.
+func (c *comparison) fixedFilters(sink *ManifestOperator) (names []string, _ obstacle) {
+	if !c.existedBefore(sink) || !c.hasRows(sink) {
+		return nil, obstacle{}
+	}
+	before := c.old.filtersBefore(c.new.place(sink))
+	after := c.new.filtersBefore(c.new.place(sink))
+	added := minus(versionsOf(after), versionsOf(before)...)
+	for i, filter := range after {
+		isFixed := slices.Contains(added, filter.version())
+		if len(before) == len(after) { // match them by position, since default names change with other edits
+			isFixed = filter.Version != before[i].Version && !slices.Equal(versionsOf(before), versionsOf(after))
+		}
+		if isFixed {
+			names = append(names, filter.Name)
+		}
+	}
+	hasLostRecords := func(topic string) bool { return c.history != nil && c.history.Losses[topic] != Loss{} }
+	needsConsent := len(before) > 0 || slices.ContainsFunc(c.new.inputsFeeding(sink), hasLostRecords)
+	switch {
+	case len(names) == 0:
+		return nil, c.checkDistantFilters(sink)
+	case sink.Output.NoDeletes:
+		return nil, because("its target can't delete rows").unless("delete them by hand")
+	case needsConsent && !c.choosesFor(sink, plan.FromRetained):
+		return nil, because("they may stem from another writer, or from records that are gone").unless("to delete them, raise the filter's Version with FromRetained")
+	}
+	return names, obstacle{}
+}
+
+// checkDistantFilters returns an obstacle if a filter has a new Version, but isn't among [Manifest.filtersBefore]. Its rejected
+// records never reach the collector, which therefore can't tell their rows.
+func (c *comparison) checkDistantFilters(sink *ManifestOperator) obstacle {
+	if c.isRollback() || sink.Output.NoDeletes {
+		return obstacle{}
+	}
+	place := c.new.place(sink)
+	added, _ := c.versionsBefore(sink)
+	for _, o := range c.new.feedersOf(place) {
+		if o.Emits == prop.Subset && slices.Contains(added, o.version()) && !slices.Contains(c.new.filtersBefore(place), o) {
+			return because("a store or a branch follows filter %q", o.Name).
+				unless("delete them by hand, or filter directly before the output instead, with a higher Version and FromRetained")
+		}
+	}
+	return obstacle{}
+}
+
+// explained returns a clause that begins with "because", and includes the remedy.
+func (o obstacle) explained() string {
+	if o.remedy == "" {
+		return "because " + o.why
+	}
+	return fmt.Sprintf("because %s (%s)", o.why, o.remedy)
+}
+
+// effectOfCollection says what an output will receive from its collector, or why its results can't be collected.
+func (c *comparison) effectOfCollection(one collection, action Action) (Action, string) {
+	if one.obstacle.why != "" {
+		return Continue, "receives only future results, " + one.obstacle.explained()
+	}
+	text := "receives the results of the retained input"
+	for _, topic := range c.new.inputsOf(one.sink) {
+		if slices.Contains(c.loadFirst, topic) {
+			text += ", joined with the current rows of topic " + topic
+		}
+	}
+	filters, kept := c.fixedFilters(one.sink)
+	added, removed := c.versionsBefore(one.sink)
+	switch {
+	case len(filters) > 0:
+		text += "; rows are deleted if " + listOf("filter", filters) + " now rejects all of their records" +
+			" (a rollback can restore a row only while its input is retained)"
+	case kept.why != "":
+		text += "; the rows of rejected records remain, " + kept.explained()
+	case c.hasRows(one.sink) && len(added)+len(removed) > 0:
+		text += "; " + staleRowsText
+	}
+	return action, text
+}

@@ -1,0 +1,197 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/leatlog/leat/internal/plan"
+)
+
+// Comparison compares the plan of a program with the one that its app ran last.
+type Comparison struct {
+	App string `json:"app"`
+	// Class is the most severe class of the differences.
+	Class Class `json:"class"`
+	// Decisions has an entry for each store of either program, sorted by name.
+	Decisions []Decision `json:"decisions,omitempty"`
+	// Outputs has an entry for each output that the deploy affects.
+	Outputs []Decision `json:"outputs,omitempty"`
+	// Differences are the result of [Compare]. There are none if the app has not run yet.
+	Differences []Difference `json:"differences"`
+	// Refusal is set if no program can continue from the app's current state in the cluster. It gives the reason and the
+	// remedy.
+	Refusal string `json:"refusal,omitempty"`
+	// Rebuild is nil unless the deploy recomputes stores.
+	Rebuild *Rebuild `json:"rebuild,omitempty"`
+	// Missing lists the commands that create the missing topics for the program's outputs and global tables.
+	Missing []string `json:"missing,omitempty"`
+	// Running is the deployed manifest. It is nil if the app hasn't run yet or has no durable state.
+	Running *Manifest `json:"running"`
+	// Program is the new manifest, with the changelogs that its stores will use. It doesn't list retired stores and
+	// topics yet.
+	Program *Manifest `json:"program"`
+
+	// inFlight holds the entries for [Comparison.NoteInFlight], by topic.
+	inFlight map[string]plan.InFlight
+	// rewritten is the result of [Comparison.RewrittenTopics].
+	rewritten []string
+	// rewrittenByRollback is the result of [Comparison.RewrittenByRollback].
+	rewrittenByRollback []string
+}
+
+// NewComparison compares a program's manifest with the deployed one, which may be nil. If history is nil, a deploy
+// that needs a rebuild is refused.
+func NewComparison(running, program *Manifest, history *History) *Comparison {
+	program = program.withChangelogsOf(running)
+	result := &Comparison{App: program.App, Class: Safe, Differences: []Difference{}, Running: running, Program: program}
+	result.Amend(program.UnreadableFeeds())
+	if running == nil {
+		return result
+	}
+	c := decideStores(running, program, history)
+	c.recoverClosedWindows()
+	c.rebuild = c.replaceChangelogs()
+	result.Rebuild = c.rebuild
+	result.inFlight = c.inFlight
+	result.Differences = append(result.Differences, c.differences()...)
+	result.Outputs = c.outputs
+	for _, store := range slices.Sorted(maps.Keys(c.decisions)) {
+		result.Decisions = append(result.Decisions, *c.decisions[store])
+	}
+	result.rewritten = c.rewrittenTopics()
+	result.Class = ClassOf(result.Differences)
+	return result
+}
+
+// RefuseHistory refuses to write an output's history, because its topic isn't empty.
+func (c *Comparison) RefuseHistory(topic string) {
+	c.Amend([]Difference{{
+		Class: Incompatible, Operator: topic,
+		What: fmt.Sprintf("topic %s already has records, which WithHistory could duplicate", topic),
+		Do:   "write to a new topic",
+	}})
+}
+
+// Refuse marks the deploy as incompatible for a reason that doesn't depend on the program.
+func (c *Comparison) Refuse(why string) {
+	c.Class = Incompatible
+	c.Refusal = why
+}
+
+// String returns the differences as text, and whether the program can start.
+func (c *Comparison) String() string {
+	var b strings.Builder
+	switch {
+	case c.Running == nil:
+		fmt.Fprintf(&b, "app %q has no plan in the cluster: it has not run yet, or it was reset\n", c.App)
+	case len(c.Differences) == 0:
+		fmt.Fprintf(&b, "app %q: the program's plan is the one that ran last\n", c.App)
+	default:
+		fmt.Fprintf(&b, "app %q: the program's plan differs from the one that ran last:\n", c.App)
+	}
+	heading := b.Len()
+	lines := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	for _, d := range c.Decisions {
+		isRefusal := func(other Difference) bool { return other.store == d.Store && other.Class == Incompatible }
+		if slices.ContainsFunc(c.Differences, isRefusal) {
+			d.Action = Refuse
+			d.Why = "see below"
+		}
+		if d.Action == CatchUp { // to users, it's a rebuild like any other, and Why says with which rows it begins
+			d.Action = Replay
+		}
+		if d.Why != unchanged {
+			fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, d.Store, d.Why)
+		}
+	}
+	_ = lines.Flush() // the outputs get columns of their own, because their names are longer
+	for _, d := range c.outputLines() {
+		fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, d.Output, d.Why)
+	}
+	_ = lines.Flush() // writing to memory can't fail
+	for _, d := range c.Differences {
+		if isCovered := d.store != "" || d.isRoutine; !isCovered && d.Class != Incompatible {
+			fmt.Fprintln(&b, d.Message())
+		}
+	}
+	for _, d := range Refusals(c.Differences) {
+		fmt.Fprintln(&b, d.Message())
+	}
+	if len(c.Differences) > 0 && b.Len() == heading {
+		b.WriteString("  no store or output is affected; to apply a changed function to past records too, raise its topology.Version\n")
+	}
+	if len(c.Missing) > 0 {
+		fmt.Fprintf(&b, "topics are missing; unless the program creates them at startup, run:\n  %s\n", strings.Join(c.Missing, "\n  "))
+	}
+	if c.Refusal != "" {
+		b.WriteString(c.Refusal + "\n")
+	}
+	if c.Class == Incompatible {
+		b.WriteString("incompatible: the program refuses to start\n")
+	}
+	return b.String()
+}
+
+// String returns the manifest as text.
+func (m *Manifest) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "app %q\n", m.App)
+	line := func(what, name, detail string, partitions int32) {
+		if partitions > 0 {
+			detail += fmt.Sprintf("; %d partitions", partitions)
+		}
+		fmt.Fprintf(&b, "  %-18s %s: %s\n", what, name, detail)
+	}
+	formats := func(key, value string) string {
+		if key == "" && value == "" {
+			return "any format"
+		}
+		return key + " -> " + value
+	}
+	for _, t := range m.Topics {
+		line(t.Role, t.Topic, formats(t.Key, t.Value), t.Partitions)
+	}
+	for _, list := range []struct {
+		what   string
+		topics []ManifestTopic
+	}{{"repartition", m.Repartitions}, {"retired topic", m.RetiredRepartitions}} {
+		for _, t := range list.topics {
+			line(list.what, t.Topic, formats(t.Key, t.Value)+"; operator "+t.Operator, t.Partitions)
+		}
+	}
+	for _, list := range []struct {
+		what   string
+		stores []ManifestStore
+	}{{"store", m.Stores}, {"retired store", m.RetiredStores}} {
+		for _, s := range list.stores {
+			detail := fmt.Sprintf("%s, %s; %s %s", s.Kind, formats(s.Key, s.Value), s.KindLabel, s.Operator)
+			if s.Windows != nil {
+				detail += "; " + s.Windows.String()
+			}
+			line(list.what, s.Name, detail+"; "+cmp.Or(s.Changelog, "none"), s.Partitions)
+		}
+	}
+	for _, e := range m.Entities {
+		var types []string
+		for _, t := range e.Types {
+			types = append(types, t.String())
+		}
+		line("entity", e.Name, strings.Join(types, ", "), 0)
+	}
+	return b.String()
+}
+
+// Amend adds differences that were found by inspecting the cluster. Each replaces any existing difference with the
+// same operator and description.
+func (c *Comparison) Amend(found []Difference) {
+	c.Differences = append(slices.DeleteFunc(c.Differences, func(d Difference) bool {
+		return slices.ContainsFunc(found, func(f Difference) bool { return f.Operator == d.Operator && f.What == d.What })
+	}), found...)
+	if ClassOf(found) == Incompatible {
+		c.Class = Incompatible
+	}
+}

@@ -1,0 +1,170 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// Suppose that a filter feeds an hourly count and an all-time total. Whoever adds FromRetained to correct the hours hasn't
+// agreed to lose the total. So consent to a loss covers one store, and the stores that merely mirror it.
+
+// acceptsLoss reports whether FromRetained allows an operator's store to lose history. rebuilt lists the operators that are
+// rebuilt with it.
+func (c *comparison) acceptsLoss(o *ManifestOperator, rebuilt []*ManifestOperator) bool {
+	return slices.ContainsFunc(rebuilt, func(first *ManifestOperator) bool {
+		isMeant := func(chooser *ManifestOperator) bool { return c.isMeantFor(chooser, first) }
+		consents := slices.ContainsFunc(c.choosers(first, plan.FromRetained), isMeant) && !c.followsKeptTable(first, rebuilt)
+		return consents && slices.Contains(c.new.sharingHistory(first), o)
+	})
+}
+
+// isMeantFor reports whether an operator's options are about a store: its own, or else the only history downstream.
+func (c *comparison) isMeantFor(chooser, store *ManifestOperator) bool {
+	if c.new.owns(chooser, store) {
+		return true
+	}
+	sharing := c.new.sharingHistory(store)
+	return !slices.ContainsFunc(c.new.withStores(c.new.behind(chooser.Name)), func(other *ManifestOperator) bool {
+		return other.hasState() && find(c.old.Stores, other.Store) != nil && !slices.Contains(sharing, other)
+	})
+}
+
+// sharingHistory returns the operators that begin together with first, except for those that have a history of their own.
+func (m *Manifest) sharingHistory(first *ManifestOperator) []*ManifestOperator {
+	return slices.DeleteFunc(m.beginTogether(first), func(o *ManifestOperator) bool {
+		isOwnPart := o == first || (first.Emits == prop.Changes && slices.Contains(m.derivedFrom(o), first))
+		return !isOwnPart && o.Emits != prop.Changes && m.outlastsWindows(o)
+	})
+}
+
+// outlastsWindows reports whether a derived table still includes windows that have expired from its source.
+func (m *Manifest) outlastsWindows(o *ManifestOperator) bool {
+	return o.Past != prop.InWindows && slices.ContainsFunc(m.derivedFrom(o), func(from *ManifestOperator) bool {
+		return from.Past == prop.InWindows || (from.Emits == prop.Changes && m.outlastsWindows(from))
+	})
+}
+
+// checkLosses checks that no rebuilt store or output loses history without consent. If one of them has consent, the new ones
+// need none, because they have nothing to lose.
+func (c *comparison) checkLosses(rebuilt []*ManifestOperator) obstacle {
+	hasConsent := func(o *ManifestOperator) bool {
+		return len(c.choosers(o, plan.FromRetained)) > 0 && !c.followsKeptTable(o, rebuilt)
+	}
+	for _, o := range rebuilt {
+		isNewcomer := !c.existed(o) && slices.ContainsFunc(rebuilt, hasConsent)
+		if isNewcomer || c.acceptsLoss(o, rebuilt) {
+			continue
+		}
+		facts := c
+		if hasConsent(o) {
+			facts = c.withCurrentRows(o)
+		}
+		if loss := cmp.Or(c.checkFeedFields(o), facts.checkComplete(o)); loss.why != "" {
+			loss.isLoss = !c.followsKeptTable(rebuilt[0], rebuilt)
+			loss.loser = c.new.originOfHistory(o, rebuilt)
+			loss.remedy = cmp.Or(loss.remedy, c.separateDeploysAdvice(loss.loser, rebuilt))
+			return loss
+		}
+	}
+	return obstacle{}
+}
+
+// originOfHistory returns the table among the rebuilt ones that a derived table mirrors, or else o.
+func (m *Manifest) originOfHistory(o *ManifestOperator, rebuilt []*ManifestOperator) *ManifestOperator {
+	origins := slices.DeleteFunc(slices.Clone(rebuilt), func(table *ManifestOperator) bool {
+		return m.canBeFilled(table) || !slices.Contains(m.sharingHistory(table), o)
+	})
+	if m.canBeFilled(o) && len(origins) == 1 {
+		return origins[0]
+	}
+	return o
+}
+
+// separateDeploysAdvice returns "" unless an unchanged store would lose history only because a new Distinct is upstream of it.
+func (c *comparison) separateDeploysAdvice(loser *ManifestOperator, rebuilt []*ManifestOperator) string {
+	for _, from := range c.new.walk([]string{loser.Name}, c.new.feeders) {
+		isNew := from.Past == prop.OwnResults && find(c.old.Stores, from.Store) == nil
+		if isNew && slices.Contains(rebuilt, from) && loser.Store != "" && c.whyOutdated(loser) == "" {
+			return fmt.Sprintf("to keep all data, first deploy only the new operator %q, and then the other changes", from.Name)
+		}
+	}
+	return ""
+}
+
+// withCurrentRows returns a copy of the comparison in which the tables that o looks up don't count as compacted. Using their
+// current rows changes results but discards none, so the consent of an upstream operator is enough.
+func (c *comparison) withCurrentRows(o *ManifestOperator) *comparison {
+	lenient := *c
+	lenient.history = new(*c.history)
+	lenient.history.Losses = maps.Clone(c.history.Losses)
+	for topic, loss := range c.history.Losses {
+		if !slices.Contains(c.new.inputsFeeding(o), topic) {
+			lenient.history.Losses[topic] = Loss{Beginning: loss.Beginning}
+		}
+	}
+	return &lenient
+}
+
+// refuseEmptiedTotals refuses to empty a total over windows just because the windows start from now.
+func (c *comparison) refuseEmptiedTotals() {
+	stores := c.new.storeOperators()
+	for _, o := range stores {
+		consents := func(first *ManifestOperator) bool {
+			return c.startsFromNow(first) && slices.Contains(c.new.sharingHistory(first), o)
+		}
+		d := c.decisions[o.Store]
+		isEmptied := d.Action == StartEmpty && find(c.old.Stores, o.Store) != nil
+		if isEmptied && c.new.outlastsWindows(o) && !slices.ContainsFunc(stores, consents) {
+			d.Action = Refuse
+			d.obstacle = because("the windows from which it is computed start from now")
+		}
+	}
+}
+
+// inputSize returns roughly how many records have fed an operator, and how many of those are gone. It counts offsets, which
+// include transaction markers.
+func (c *comparison) inputSize(o *ManifestOperator) (all, gone int64) {
+	if c.history == nil {
+		return 0, 0
+	}
+	for _, topic := range c.new.inputsFeeding(o) {
+		var read int64
+		for _, commit := range c.history.Commits[topic] {
+			read += max(0, commit.Offset)
+		}
+		all += read
+		if c.history.Losses[topic].Beginning {
+			gone += read - c.history.Records[topic]
+		}
+	}
+	return all, gone
+}
+
+// costOfRetained returns a parenthesis about what FromRetained would discard from a store, or "".
+func (c *comparison) costOfRetained(o *ManifestOperator) string {
+	all, gone := c.inputSize(o)
+	switch {
+	case o.Past == prop.InWindows:
+		return " (windows whose input is incomplete get no further result)"
+	case gone > 0:
+		return fmt.Sprintf(" (this discards about %d of its %d input records)", gone, all)
+	}
+	return ""
+}
+
+// costOfEmptying returns a parenthesis about what FromNow would discard from a store, or "".
+func (c *comparison) costOfEmptying(o *ManifestOperator) string {
+	all, _ := c.inputSize(o)
+	switch {
+	case o.Past == prop.InWindows:
+		return " (this discards its open windows)"
+	case all > 0:
+		return fmt.Sprintf(" (this discards all of its input, about %d records)", all)
+	}
+	return ""
+}

@@ -1,0 +1,223 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/state"
+)
+
+// This file records the switch to rebuilt stores, and the corrections that their outputs still need.
+
+// awaitsFirstCommit reports whether the app has adopted rebuilt stores, but no task has committed since.
+func (m *Manifest) awaitsFirstCommit(commits Commits) bool {
+	var generation int64
+	for _, e := range m.Entries {
+		if _, isStore := e.store(); isStore && e.Rebuilt != NotRebuilt {
+			generation = max(generation, e.Generation)
+		}
+	}
+	for _, partitions := range commits {
+		for _, commit := range partitions {
+			deployed := commit.Checkpoint.Work.Deployed
+			isCorrecting := deployed.Table != 0 // perhaps for an earlier deploy, whose corrections come first
+			if deployed.Backfilled >= generation || isCorrecting {
+				return false
+			}
+		}
+	}
+	return generation > 0
+}
+
+// Correction records that an output may hold outdated rows from a table or a stream. Each task sends the corrected rows
+// after the cutover; see pending.go.
+type Correction struct {
+	Generation int64  `json:"generation"`
+	Store      string `json:"store"`
+	// Output identifies the output, in the form "topic NAME".
+	Output string `json:"output"`
+	// Previous names the retired store that produced the output's current rows. Only rows that differ from that store are
+	// sent. If Previous is "", all rows are sent.
+	Previous string `json:"previous,omitempty"`
+	// FormerKeys is set if the output may also hold keys that Previous has deleted, see [plan.FormerKeys]. Previous can
+	// then be Store itself.
+	FormerKeys bool `json:"former_keys,omitempty"`
+	// Refilters is [plan.Resend.Refilters].
+	Refilters bool `json:"refilters,omitempty"`
+	// IsFirst is set if closed windows go to an output that the app has never written.
+	IsFirst bool `json:"is_first,omitempty"`
+	// IsCollected is set if no table has the rows. Store and Previous then name the retired store in which a rebuild has collected them.
+	IsCollected bool `json:"is_collected,omitempty"`
+}
+
+// formerKeysSuffix ends the name of the local store for [Correction.FormerKeys].
+const formerKeysSuffix = ".former-keys"
+
+// isPending reports whether some task has yet to commit the correction.
+func (c Correction) isPending(m *Manifest, commits Commits) bool {
+	s := find(m.Stores, c.Store)
+	if c.IsCollected {
+		s = find(m.RetiredStores, c.Store)
+	}
+	return s != nil && m.backfilledIn(s, commits) < c.Generation
+}
+
+// partitionsOf returns the partition count of a topic that the app reads, or 0 if the topic has been deleted.
+func (m *Manifest) partitionsOf(topic string) int32 {
+	return cmp.Or(find(slices.Concat(m.Topics, m.Repartitions), topic), &ManifestTopic{}).Partitions
+}
+
+// IsCuttingOver reports whether the app has adopted a rebuild, but hasn't caught up with it or corrected all outputs yet.
+func (m *Manifest) IsCuttingOver(commits Commits) bool {
+	isPending := func(c Correction) bool { return c.isPending(m, commits) }
+	hasEarlierRecords := func(t ManifestTopic) bool { return len(t.stillInFlight(commits)) > 0 }
+	isBehind := slices.ContainsFunc(m.Repartitions, hasEarlierRecords)
+	return isBehind || m.awaitsFirstCommit(commits) || slices.ContainsFunc(m.Corrections, isPending)
+}
+
+// CorrectsWith reports whether a correction may still need a retired changelog.
+func (m *Manifest) CorrectsWith(changelog string) bool {
+	return slices.ContainsFunc(m.Corrections, func(c Correction) bool {
+		previous := find(m.RetiredStores, c.Previous)
+		return previous != nil && previous.Changelog == changelog
+	})
+}
+
+// continueCorrections sets Corrections, and reports whether this deploy has added any.
+func (m *Manifest) continueCorrections(old *Manifest, commits Commits) (needsGeneration bool) {
+	for _, c := range old.Corrections {
+		if previous := old.anyStore(c.Previous); previous != nil {
+			c.Previous = m.nameAfterDeploy(previous) // the name changes if m uses it again
+		}
+		if c.isPending(old, commits) && (!c.IsCollected || m.canSend(c, old)) {
+			m.Corrections = append(m.Corrections, c)
+		}
+	}
+
+	for _, c := range append(m.withUnfinished(m.corrections(old), old, commits), m.adoptCollected(old)...) {
+		c.Generation = m.Generation + 1
+		m.Corrections = append(m.Corrections, c)
+		needsGeneration = true
+	}
+	return needsGeneration
+}
+
+// Outcome describes a complete rebuild for the ledger.
+type Outcome struct {
+	// CoversAll is set if the rebuild had all input, and no record failed in it.
+	CoversAll bool
+	// Preloaded has the offsets at which the rebuild has stopped in [Rebuild.NewInputs].
+	Preloaded plan.Offsets
+	// LatestTurns says how far the rebuild's tasks have advanced in their ordered sources, by the app's topic names.
+	LatestTurns plan.Turns
+	// Findings come from [Rebuild.Verify].
+	Findings map[string]*Finding
+}
+
+// Adopt records the outcome of the deploy's rebuild. Call it after [Manifest.Succeed], with the same old and commits.
+func (m *Manifest) Adopt(rebuilt Outcome, old *Manifest, commits Commits) {
+	m.adoptPreloads(rebuilt.Preloaded)
+	m.adoptTurns(rebuilt.LatestTurns, commits)
+	m.adoptFindings(rebuilt.Findings)
+	for i, e := range m.Entries {
+		if rebuilt.CoversAll && e.Rebuilt == SomeRecords && e.Generation > old.Generation {
+			m.Entries[i].Rebuilt = AllRecords
+		}
+	}
+}
+
+// adoptTurns records the latest turns of a complete rebuild.
+//
+// Suppose that the rebuilt store includes 12:05, and then receives 12:01 from another partition, because the producer was
+// late or the previous program missed its targets. The record must be counted as out of order. The app's checkpoints don't always
+// show that: the repartition topic may be new, or the previous program may have filtered out the record from 12:05.
+//
+// To keep the manifest small, it leaves out the topics whose checkpoints have already reached the rebuild's turns.
+func (m *Manifest) adoptTurns(rebuilt plan.Turns, commits Commits) {
+	earlier := m.RebuiltTurns
+	m.RebuiltTurns = plan.Turns{}
+	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+		var turns []plan.Turn
+		isAhead := false
+		for partition := range max(len(rebuilt[t.Topic]), len(earlier[t.Topic])) {
+			turn := m.translateTurn(rebuilt.At(t.Topic, partition))
+			if previous := earlier.At(t.Topic, partition); previous.Compare(&turn) > 0 {
+				turn = previous
+			}
+			turns = append(turns, turn)
+			committed := commits.OfTask([]string{t.Topic}, partition).Task.LatestTurn
+			isAhead = isAhead || turn.Compare(&committed) > 0
+		}
+		if isAhead {
+			m.RebuiltTurns[t.Topic] = turns
+		}
+	}
+}
+
+// translateTurn converts a position in the rebuild's processing order to the app's order. A rebuild runs as a new app
+// with default source ranks, so the rank is mapped to the app's. The path is dropped, because the rebuild has fewer
+// outputs and its paths don't match the app's.
+func (m *Manifest) translateTurn(turn plan.Turn) plan.Turn {
+	turn.Path = ""
+	if i := slices.IndexFunc(m.Ranks, func(r plan.Rank) bool { return plan.FirstRank(r.Number) == turn.Rank }); i >= 0 {
+		turn.Rank = m.Ranks[i].Rank
+	}
+	return turn
+}
+
+// inputsFeeding returns the input topics whose records change an operator's store.
+func (m *Manifest) inputsFeeding(o *ManifestOperator) []string {
+	return m.feedOf(slices.Concat(m.writersOf(o)...)...).topics
+}
+
+// retiredName returns the name under which this deploy retires an earlier program's store.
+func (m *Manifest) retiredName(was *ManifestStore) string {
+	if now := find(m.Stores, was.Name); now != nil {
+		return fmt.Sprintf("%s.before-%s", now.Name, now.Rebuild)
+	}
+	return was.Name
+}
+
+// backfill returns the backfill that carries out a correction, or false if the store or the output is gone.
+func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
+	if c.IsCollected {
+		return c.collectedBackfill(m)
+	}
+	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: c.Output, Receivers: map[string]bool{}}
+	s := find(m.Stores, c.Store)
+	if s == nil {
+		return b, false
+	}
+	if previous := m.anyStore(c.Previous); previous != nil {
+		b.Previous = previous.spec()
+		b.PreviousWindows = previous.Windows
+		if c.FormerKeys {
+			b.Previous.Name += formerKeysSuffix
+			b.Previous.ValueFormat = plan.FormerKeys
+		}
+	}
+	for _, sink := range m.correctedFrom(find(m.Operators, s.Operator)) {
+		if m.place(sink) == c.Output {
+			if sink.Output.WindowsOf == s.Name {
+				b.Resend = c.resend(m)
+			}
+			for _, o := range m.pathTo(sink) {
+				b.Receivers[o.Name] = true
+			}
+		}
+	}
+	return b, len(b.Receivers) > 0
+}
+
+// spec returns what a task needs to restore a retired store.
+func (s *ManifestStore) spec() *state.Spec {
+	spec := &state.Spec{Name: s.Name, Topic: s.Changelog, WindowSize: duration(s.WindowSizeMS), Retention: duration(s.RetentionMS)}
+	for _, kind := range []state.Kind{state.Window, state.Session, state.Versioned} {
+		if kind.String() == s.Kind {
+			spec.Kind = kind
+		}
+	}
+	return spec
+}

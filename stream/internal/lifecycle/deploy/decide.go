@@ -1,0 +1,320 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/state"
+)
+
+// Action is what a deploy does with a store.
+type Action string
+
+// The actions.
+const (
+	// Keep continues with the store's contents, and Migrate converts them into a new changelog.
+	Keep    Action = "keep"
+	Migrate Action = "migrate"
+	// Replay recomputes the store from the input, see [Rebuild].
+	Replay Action = "rebuild"
+	// CatchUp is a rebuild that begins with the rows that the store had under the previous program, see catch_up.go.
+	CatchUp Action = "catch up"
+	// Refill recomputes a derived table from other tables' rows, as part of the rebuild.
+	Refill Action = "refill"
+	// StartEmpty begins with an empty store. If the store is computed from tables, it is then backfilled with their rows.
+	StartEmpty Action = "start"
+	// Drop stops using the store, but doesn't delete its changelog.
+	Drop Action = "drop"
+	// Refuse stops the deploy until the user has chosen what should happen to the store.
+	Refuse Action = "refuse"
+)
+
+// Decision says what a deploy does with one store or output.
+type Decision struct {
+	Action Action `json:"action"`
+	// Either Store or Output is set. Output has the form "topic NAME" or "sink NAME".
+	Store  string `json:"store,omitempty"`
+	Output string `json:"output,omitempty"`
+	// Why has the reason and the consequences.
+	Why string `json:"why"`
+
+	// obstacle is the zero value unless the store should have been rebuilt, but can't be.
+	obstacle obstacle
+	// onlyForOutput is set if an unchanged store is rebuilt because an output needs its closed windows.
+	onlyForOutput bool
+	// sink is the operator that writes Output.
+	sink string
+}
+
+// decide sets c.decisions for all of the program's stores. A store is kept unless it is outdated, or has to be replaced
+// together with an outdated one. So each pass below handles the outdated stores that still have the action Keep.
+func (c *comparison) decide() {
+	c.decisions = map[string]*Decision{}
+	var outdated []*ManifestOperator
+	for _, o := range c.new.storeOperators() {
+		why := c.whyOutdated(o)
+		c.decisions[o.Store] = &Decision{Action: Keep, Store: o.Store, Why: why}
+		if why != "" {
+			outdated = append(outdated, o)
+		}
+	}
+	c.decideCatchUps()
+	// Apply FromNow options first. They affect the later passes, because a store that starts empty prevents rebuilding
+	// the stores that depend on it.
+	for _, o := range outdated {
+		if partners := c.new.beginTogether(o); c.startsFromNow(o) && c.areReplaceable(partners) {
+			c.assign(StartEmpty, partners)
+		}
+	}
+	for _, o := range outdated {
+		if c.decisions[o.Store].Action == Keep && c.needsReplay(o) {
+			c.decisions[o.Store].obstacle = c.tryReplay(o)
+		}
+	}
+	for _, o := range c.new.addedHistoryOutputs(c.old) {
+		c.decideHistory(o)
+	}
+	for _, o := range outdated {
+		// A rollback often follows a crash, and only a refill can take over the records on their way to a kept table.
+		prefersRefill := c.returns && c.decisions[o.Store].Action == Replay && c.new.canBeFilled(o)
+		if prefersRefill || (c.decisions[o.Store].Action == Keep && c.needsReplay(o)) {
+			c.tryRefill(o)
+		}
+	}
+	for _, o := range c.derivedFromCatchUps() { // after a migration, these don't look outdated
+		if c.decisions[o.Store].Action == Keep {
+			c.decisions[o.Store].Why = "it is computed from a store that returns to its previous rows"
+			c.tryRefill(o)
+		}
+	}
+	c.decideCollections()
+	for _, o := range outdated {
+		if c.decisions[o.Store].Action == Keep {
+			c.decideWithoutReplay(o)
+		}
+	}
+	c.refuseEmptiedTotals()
+	for store, d := range c.decisions {
+		was := c.old.anyStore(store)
+		now := find(c.new.Stores, store)
+		if d.Action == Keep && (c.migrates(was, now) || c.rewrites(was, now)) {
+			d.Action = Migrate
+		}
+	}
+}
+
+// storeOperators returns the operators that have a store. Indexes aren't listed separately, because they share their
+// main store's fate.
+func (m *Manifest) storeOperators() (operators []*ManifestOperator) {
+	for _, s := range m.Stores {
+		if o := find(m.Operators, s.Operator); o != nil && o.Store == s.Name {
+			operators = append(operators, o)
+		}
+	}
+	return operators
+}
+
+// whyOutdated explains why an operator's store can't simply be kept, or returns "" if it can.
+func (c *comparison) whyOutdated(o *ManifestOperator) string {
+	now := find(c.new.Stores, o.Store)
+	was := c.old.anyStore(o.Store)
+	if was == nil {
+		return "new"
+	}
+	if change, found := c.redefinition(was, now); found {
+		return change.What
+	}
+	retired := c.old.retired(storePlace(o.Store))
+	heldRecords := retired != nil && retired.Held
+	switch {
+	case heldRecords && now.isReplaceable():
+		return "re-added"
+	case o.onlyHolds(): // waiting records are never recomputed
+		return ""
+	case !now.isReplaceable() && slices.Equal(was.ownVersions(), now.ownVersions()): // changes upstream don't affect a store that can't be replaced
+		return ""
+	case find(c.old.Stores, o.Store) == nil:
+		return "re-added"
+	case c.hasNewVersion(was, now):
+		return "version changed"
+	}
+	return c.whyMixed(o)
+}
+
+// isReplaceable reports whether a deploy may give the store a new changelog.
+func (s *ManifestStore) isReplaceable() bool { return s.Changelog != "" && !s.Permanent }
+
+// areReplaceable reports whether the stores of some operators are all either new or replaceable.
+func (c *comparison) areReplaceable(operators []*ManifestOperator) bool {
+	return !slices.ContainsFunc(operators, func(o *ManifestOperator) bool {
+		was := c.old.anyStore(o.Store)
+		return was != nil && (was.Permanent || !find(c.new.Stores, o.Store).isReplaceable())
+	})
+}
+
+// needsReplay reports whether an outdated store would be wrong if it simply started empty.
+func (c *comparison) needsReplay(o *ManifestOperator) bool {
+	switch {
+	case o.onlyHolds():
+		return false
+	case slices.ContainsFunc(c.new.beginTogether(o), c.existed), c.leadsToSwitchedOutput(o):
+		return true
+	}
+	return c.hasMissedInput(o) && !c.new.canBeFilled(o)
+}
+
+func (c *comparison) existed(o *ManifestOperator) bool { return c.old.anyStore(o.Store) != nil }
+
+// hasMissedInput reports whether the app has already read from a topic that feeds an operator.
+func (c *comparison) hasMissedInput(o *ManifestOperator) bool {
+	return slices.ContainsFunc(c.new.inputsFeeding(o), c.hasRead)
+}
+
+func (c *comparison) hasRead(topic string) bool {
+	if c.history == nil || c.history.Commits == nil {
+		return c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) != nil
+	}
+	return c.history.Commits.HasRead(topic) || c.old.Preloaded()[topic] != nil
+}
+
+// resumesMidway reports whether the app would continue in a topic instead of reading it from its start. That includes a
+// removed input that a reset has rewound only partway.
+func (c *comparison) resumesMidway(topic string) bool {
+	if c.hasRead(topic) {
+		return true
+	}
+	if c.history == nil {
+		return false
+	}
+	for _, commit := range c.history.Commits[topic] {
+		if commit.Offset > 0 && commit.Checkpoint.TopicID != [16]byte{} {
+			return true
+		}
+	}
+	return false
+}
+
+// canBeFilled reports whether an operator's store can be computed from other tables' current rows, without rereading
+// the input. A total over windows can't, because it includes windows that have expired.
+func (m *Manifest) canBeFilled(o *ManifestOperator) bool {
+	tables := m.derivedFrom(o)
+	forgetsRows := func(from *ManifestOperator) bool {
+		return from.Past == prop.InWindows || (from.Emits == prop.Changes && !m.canBeFilled(from))
+	}
+	isDerived := o.CopyOf != "" || len(tables) > 0
+	return isDerived && !slices.ContainsFunc(tables, forgetsRows) && !find(m.Stores, o.Store).isVersioned()
+}
+
+func (s *ManifestStore) isVersioned() bool { return s.Kind == state.Versioned.String() }
+
+// tryReplay marks an operator's store and all related stores for rebuilding, or returns the obstacle that prevents
+// this.
+func (c *comparison) tryReplay(o *ManifestOperator) obstacle {
+	together := c.rebuiltWith(o)
+	found := c.obstacleFor(together)
+	if found.why == "" {
+		c.assign(Replay, together)
+	}
+	return found
+}
+
+// assign sets the action for the operators' stores. If a decision has no reason yet, its reason becomes that the
+// store follows one of the others.
+func (c *comparison) assign(action Action, operators []*ManifestOperator) {
+	for _, o := range operators {
+		if d := c.decisions[o.Store]; d != nil {
+			d.Action = action
+			d.Why = cmp.Or(d.Why, fmt.Sprintf("follows %q", c.firstBefore(o, operators).Name))
+		}
+	}
+}
+
+// firstBefore returns the first of some operators that is upstream of o, or else the very first.
+func (c *comparison) firstBefore(o *ManifestOperator, operators []*ManifestOperator) *ManifestOperator {
+	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)[1:]
+	return operators[max(0, slices.IndexFunc(operators, func(from *ManifestOperator) bool { return slices.Contains(upstream, from) }))]
+}
+
+// decideWithoutReplay handles an outdated store that won't be rebuilt. It starts empty if nothing is lost that way.
+func (c *comparison) decideWithoutReplay(o *ManifestOperator) {
+	d := c.decisions[o.Store]
+	partners := c.new.beginTogether(o)
+	switch {
+	case !slices.ContainsFunc(partners, c.hasMissedRecords):
+		d.Why += "; it has missed no records"
+	case !c.areReplaceable(partners), slices.ContainsFunc(partners, c.hasSomethingToLose):
+		d.Action = Refuse
+	default:
+		c.assign(StartEmpty, partners)
+	}
+}
+
+// hasMissedRecords reports whether an outdated store may lack the effects of some records. It returns false only for
+// a store that was removed and then re-added unchanged, with none of its input processed in between.
+func (c *comparison) hasMissedRecords(o *ManifestOperator) bool {
+	was := find(c.old.RetiredStores, o.Store)
+	e := c.old.retired(storePlace(o.Store))
+	if was == nil || e == nil || c.history == nil {
+		return true
+	}
+	now := find(c.new.Stores, o.Store)
+	_, isRedefined := c.redefinition(was, now)
+	isOtherInput := func(topic string) bool { return !e.reads(topic, c.new.inputID(topic)) }
+	continues := !slices.ContainsFunc(c.new.inputsFeeding(o), isOtherInput) && c.old.Cuts[e.End].isCurrent(c.history.Commits, c.new.topicsBefore(o)...)
+	return isRedefined || c.hasNewVersion(was, now) || c.whyMixed(o) != "" || !continues
+}
+
+// hasSomethingToLose reports whether starting an operator's store empty would lose state or give wrong results.
+func (c *comparison) hasSomethingToLose(o *ManifestOperator) bool {
+	now := find(c.new.Stores, o.Store)
+	if find(c.old.Stores, o.Store) == nil {
+		needsWholePast := entityinfo.IsStatesFormat(now.Value) || (o.CopyOf != "" && find(c.old.Stores, o.CopyOf) != nil && now.isVersioned())
+		// A store that a rollback re-adds is treated as new, unless an output still holds its earlier rows.
+		hasRowsInOutput := c.existed(o) && !c.new.canBeFilled(o) && o.Past != prop.InWindows &&
+			slices.ContainsFunc(c.new.outputsOf(o).tables, func(sink *ManifestOperator) bool {
+				return c.old.hasPlace(c.new.place(sink)) || c.old.retired(c.new.place(sink)) != nil
+			})
+		losesRows := hasRowsInOutput && !c.mayStartAgain(o)
+		return losesRows || (needsWholePast && c.hasMissedInput(o))
+	}
+	// While a table is refilled, its rows disappear and come back. That is acceptable only if nothing sees it except the
+	// tables that are refilled along with it.
+	partners := c.new.beginTogether(o)
+	wouldNotice := func(later *ManifestOperator) bool {
+		place := c.new.place(later)
+		return place != "" && c.old.hasPlace(place) && !slices.Contains(partners, later)
+	}
+	isRefilledUnseen := c.new.canBeFilled(o) && !slices.ContainsFunc(c.new.behind(o.Name), wouldNotice)
+	return !o.onlyHolds() && !isRefilledUnseen
+}
+
+// addedHistoryOutputs returns the outputs with topology.WithHistory that an earlier program lacks.
+func (m *Manifest) addedHistoryOutputs(old *Manifest) (outputs []*ManifestOperator) {
+	for i := range m.Operators {
+		if o := &m.Operators[i]; o.WithHistory && !old.hasPlace(m.place(o)) {
+			outputs = append(outputs, o)
+		}
+	}
+	return outputs
+}
+
+// decideHistory adds a new WithHistory output to the rebuild, so that it receives the results of past input. If those
+// results can't be recomputed, it refuses the deploy.
+func (c *comparison) decideHistory(output *ManifestOperator) {
+	if !c.hasMissedInput(output) {
+		return
+	}
+	if found := c.tryReplay(output); found.why != "" {
+		do := "remove WithHistory, so that the output begins with the next record"
+		if found.isLoss {
+			do += "; or add topology.Version(1).FromRetained() beside it, to use the records that are left"
+		}
+		c.add(Incompatible, output.Name, "", "its history can't be recomputed, because "+found.why, do)
+		return
+	}
+	c.republished = append(c.republished, output)
+	c.add(Rebuilt, output.Name, "", fmt.Sprintf("topic %s first receives the results of all retained input", output.Topic), "")
+}

@@ -1,0 +1,210 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// This file compares two definitions of a store. Here, Incompatible only means that the store can't be kept as it is,
+// and Do says how it could be kept. decide.go chooses what happens then.
+
+// redefinition returns the first change after which a store can't be kept.
+func (c *comparison) redefinition(was, now *ManifestStore) (Difference, bool) {
+	for _, d := range c.storeChanges(was, now) {
+		if d.Class == Incompatible {
+			return d, true
+		}
+	}
+	return Difference{}, false
+}
+
+// storeChanges returns all differences between two definitions of a store, the most fundamental one first.
+func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
+	changes := &comparison{old: c.old, new: c.new}
+	changed := func(class Class, what string, a, b any, do string) {
+		changes.changed(class, now.Operator, "", what, a, b, do)
+	}
+	o := find(c.new.Operators, now.Operator)
+
+	changed(Safe, "the operator's name", was.Operator, now.Operator, "")
+	if was.Layout == now.Layout && (was.Fold == now.Fold || c.migrates(was, now)) {
+		changed(Safe, "the operator", was.KindLabel, now.KindLabel, "")
+	} else if was.Layout == now.Layout {
+		changed(Incompatible, "the operator", was.KindLabel, now.KindLabel, was.migrateAdvice())
+	} else {
+		changed(Incompatible, "the operator", was.KindLabel, now.KindLabel, "")
+	}
+	changed(Incompatible, "the window", was.Windows.String(), now.Windows.String(), "")
+	changed(Incompatible, "the layout", was.Layout, now.Layout, "")
+	changed(Incompatible, "the kind", was.Kind, now.Kind, "")
+	if entityinfo.IsStatesFormat(now.Value) && was.Value != now.Value {
+		changes.add(Incompatible, now.Operator, "", "its entity's state type, Version or upgrades have changed", "")
+	}
+	changes.inputs(was, now)
+	if topic := c.partlySkippedInput(was, now); topic != "" {
+		changes.add(Incompatible, now.Operator, "", "it lacks the earlier records of topic "+topic+", in which the app resumes", was.migrateAdvice())
+	}
+	if c.hasCrossedTable(was, now) {
+		changes.add(Incompatible, now.Operator, "", "a function seems to have moved to the other side of this table",
+			"if you removed one function and added an unrelated one, deploy these changes one after the other")
+	}
+	if topic := c.repartitionedInput(was); topic != "" {
+		changes.add(Incompatible, now.Operator, "", "PartitionedBy moves the keys of topic "+topic+" to other partitions", "")
+	}
+	// A queue or a Permanent store isn't computed from the input, so zero is the right value for a field that is added.
+	typeComparison{comparison: changes, operator: now.Operator, takesNewFields: o.onlyHolds() || !now.isReplaceable(), nextMigration: was.nextMigration()}.
+		compare(c.storedContents(was, now), now.contents())
+
+	if a, b := was.Windows, now.Windows; a != nil && b != nil {
+		if a.OnClose || areSessions(a) { // a growing session deletes its earlier row, but only if it emits updates
+			changed(Incompatible, "emission on close", a.OnClose, b.OnClose, "")
+		} else {
+			changed(Safe, "emission on close", a.OnClose, b.OnClose, "")
+		}
+		changed(Safe, "the idle time", duration(a.IdleMS), duration(b.IdleMS), "")
+		changed(Safe, "the grace", duration(a.GraceMS), duration(b.GraceMS), "it applies to the windows that are still open")
+		changed(Safe, "the retention", duration(was.RetentionMS), duration(now.RetentionMS), "")
+	}
+	if now.isVersioned() {
+		changed(Safe, "the history", duration(was.RetentionMS), duration(now.RetentionMS), "versions that have been deleted won't return")
+	}
+	changed(Safe, "the time-to-live", was.TTL, now.TTL, "this also applies to existing rows")
+	if !was.isReplaceable() || !now.isReplaceable() {
+		changed(Incompatible, "its changelog", cmp.Or(was.Changelog, "none"), cmp.Or(now.Changelog, "none"), "")
+	}
+	return changes.found
+}
+
+// migrateAdvice shows the line of code that keeps a store's state, or is "" if the store's values can't be migrated.
+func (s *ManifestStore) migrateAdvice() string {
+	if isHelper := s.Suffix != ""; isHelper {
+		return ""
+	}
+	for _, t := range s.Types {
+		if !t.Key {
+			return fmt.Sprintf("to keep the state, add topology.Migrate(%d, func(old Previous) Current {...}) to %q", s.nextMigration(), s.Operator)
+		}
+	}
+	return ""
+}
+
+// inputs compares a store's previous and new inputs. By adding a migration, the user asserts that the state is valid
+// for the new inputs.
+func (c *comparison) inputs(was, now *ManifestStore) {
+	o := find(c.new.Operators, now.Operator)
+	redefined := func(what, do string) { c.add(Incompatible, now.Operator, "", what, do) }
+	isVouchedFor := c.migrates(was, now)
+	before, after := c.old.feedsOf(was), c.new.feedsOf(now)
+	for i := range min(len(before), len(after)) {
+		a := before[i]
+		b := after[i]
+		part := "its input"
+		if len(after) > 1 {
+			part = fmt.Sprintf("its input %d", i+1)
+		}
+		// A topic that is new to the app will be read from its start, so the store misses nothing.
+		gainsReadTopic := slices.ContainsFunc(b.topics, func(topic string) bool { return !slices.Contains(a.topics, topic) && c.hasRead(topic) })
+		keepsTopic := slices.ContainsFunc(a.topics, func(topic string) bool { return slices.Contains(b.topics, topic) })
+		missesRecords := gainsReadTopic && !o.onlyHolds() && now.isReplaceable()
+		switchesTopics := !keepsTopic && a.topics != nil && b.topics != nil
+		topicsDiffer := missesRecords || switchesTopics
+		keysDiffer := a.keys != b.keys && a.keys != "" && b.keys != "" && o.State != prop.Queue
+		areTables := a.tables != nil && b.tables != nil
+		from := fmt.Sprintf("%s came from %s, and now comes from %s", part, listOf("topic", a.topics), listOf("topic", b.topics))
+		switch {
+		case areTables && !slices.Equal(a.tables, b.tables):
+			redefined(fmt.Sprintf("%s used to be the rows of %s, but is now %s", part, listOf("store", a.tables), listOf("store", b.tables)),
+				"if a table was renamed, undo that or give it Formerly")
+		case areTables && a.rows != b.rows && len(c.new.derivedFrom(o)) > 0:
+			redefined(fmt.Sprintf("%s used to be the rows of %s, but is now %s", part, a.rows, b.rows), "")
+		case areTables: // changes are reported for the upstream tables themselves
+		case topicsDiffer && !isVouchedFor:
+			redefined(from, was.migrateAdvice())
+		case keysDiffer && !isVouchedFor:
+			redefined(fmt.Sprintf("it holds %s, but would now receive %s", a.keys, b.keys),
+				clauses("if a GroupBy was renamed, give it Formerly", was.migrateAdvice()))
+		case !slices.Equal(a.topics, b.topics):
+			c.add(Safe, now.Operator, "", from, "")
+		}
+	}
+}
+
+// partlySkippedInput returns a topic that the deploy brings back partway through, and of which the store includes nothing.
+// That happens if the store was reset or replaced while the topic was away. It returns "" if there is no such topic.
+func (c *comparison) partlySkippedInput(was, now *ManifestStore) string {
+	o := find(c.new.Operators, now.Operator)
+	isInUse := find(c.old.Stores, was.Name) != nil
+	if !isInUse || o.onlyHolds() || !now.isReplaceable() || was.isIndex() || c.migrates(was, now) {
+		return ""
+	}
+	for _, topic := range c.new.inputsFeeding(o) {
+		isAway := c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) == nil
+		isOfTopic := func(r Range) bool { return r.Topic == topic }
+		if isAway && c.resumesMidway(topic) && !slices.ContainsFunc(c.old.entry(storePlace(was.Name)).Ranges, isOfTopic) {
+			return topic
+		}
+	}
+	return ""
+}
+
+// hasCrossedTable reports whether a stateless operator seems to have moved from upstream of a table to downstream, or
+// the reverse. If a conversion to cents moves from before ToTable to after it, the stored rows would be converted
+// twice.
+func (c *comparison) hasCrossedTable(was, now *ManifestStore) bool {
+	before := find(c.old.Operators, was.Operator)
+	after := find(c.new.Operators, now.Operator)
+	if before == nil || after.Past != prop.LatestRow || c.new.canBeFilled(after) || after.CopyOf != "" {
+		return false
+	}
+	upstreamBefore, downstreamBefore := c.old.functionsAround(before)
+	upstream, downstream := c.new.functionsAround(after)
+	movedDown := upstream < upstreamBefore && downstream > downstreamBefore
+	movedUp := upstream > upstreamBefore && downstream < downstreamBefore
+	return movedDown || movedUp
+}
+
+// functionsAround counts the stateless operators upstream of a table, and those that transform its rows downstream.
+func (m *Manifest) functionsAround(table *ManifestOperator) (upstream, downstream int) {
+	for _, o := range m.walk(table.senders(), (*ManifestOperator).senders) {
+		if o.isFunction() {
+			upstream++
+		}
+	}
+	keepsTable := func(o *ManifestOperator) bool { return o.isFunction() && o.passesRows() && o.Emits != prop.Updates }
+	for _, o := range m.reached(table.Name, func(o *ManifestOperator) bool { return o != table && !keepsTable(o) }) {
+		if keepsTable(o) {
+			downstream++
+		}
+	}
+	return upstream, downstream
+}
+
+// repartitionedInput returns an input topic that used to feed a store directly, but that the new program repartitions
+// because of PartitionedBy. The keys would then no longer match the store's partitions. It returns "" if there is no
+// such topic.
+func (c *comparison) repartitionedInput(store *ManifestStore) string {
+	for _, input := range c.new.Topics {
+		was := c.old.topic(input)
+		gainsPartitioner := was != nil && was.Partitioner == record.KafkaHash && input.Partitioner != record.KafkaHash
+		if gainsPartitioner && c.old.readsDirectly(store.Operator, input.Topic) {
+			return input.Topic
+		}
+	}
+	return ""
+}
+
+// readsDirectly reports whether records of a topic reach an operator without a repartition.
+func (m *Manifest) readsDirectly(operator, topic string) bool {
+	inSameTask := m.walk([]string{operator}, func(o *ManifestOperator) []string {
+		if o.Role == prop.Repartition {
+			return nil
+		}
+		return m.dependencies(o)
+	})
+	return slices.ContainsFunc(inSameTask, func(o *ManifestOperator) bool { return o.Role == prop.Source && o.Topic == topic })
+}

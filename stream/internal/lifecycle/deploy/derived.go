@@ -1,0 +1,159 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// Some stores are derived from other stores' rows. Counting customers by city takes three stores: the customer table,
+// the city under which each customer was last counted, and the counts. They must stay consistent with each other.
+//
+// If only the table is emptied, the counts include customers that no longer exist. If only the counts are emptied,
+// they see nothing but moves between cities, and can go negative. So when a store starts over, so must the stores
+// derived from it, and the upstream stores that emit only changes. A plain upstream table can stay, because a
+// backfill resends its rows.
+
+// keepsRows reports whether the operator's store holds an entry for each row of a table.
+func (o *ManifestOperator) keepsRows() bool {
+	return (o.hasRows() && !o.Final()) || o.Emits == prop.Changes
+}
+
+// derivedFrom returns the operators from whose stores an operator's store is derived directly.
+func (m *Manifest) derivedFrom(o *ManifestOperator) []*ManifestOperator {
+	if !o.keepsRows() {
+		return nil
+	}
+	upstream := m.walk(o.senders(), func(in *ManifestOperator) []string {
+		forwardsRows := in.Role == prop.Repartition || in.Role == prop.Grouping || (in.passesRows() && in.Emits != prop.Updates)
+		if in.keepsRows() || !forwardsRows {
+			return nil
+		}
+		return in.senders()
+	})
+	return slices.DeleteFunc(upstream, func(in *ManifestOperator) bool { return !in.keepsRows() })
+}
+
+// beginTogether returns first, followed by the operators whose stores must start over whenever its store does.
+func (m *Manifest) beginTogether(first *ManifestOperator) []*ManifestOperator {
+	return m.walk([]string{first.Name}, func(o *ManifestOperator) (partners []string) {
+		for _, from := range m.derivedFrom(o) {
+			if from.Emits == prop.Changes {
+				partners = append(partners, from.Name)
+			}
+		}
+		for _, later := range m.storeOperators() {
+			isCopy := o.Store != "" && later.CopyOf == o.Store
+			if isCopy || slices.Contains(m.derivedFrom(later), o) {
+				partners = append(partners, later.Name)
+			}
+		}
+		return partners
+	})
+}
+
+// Leftovers returns the topics and stores whose records make the difference incompatible. If they are all empty, the
+// difference is harmless. In a repartition topic, only unread records count. The result is nil if the difference
+// doesn't depend on any records.
+func (d *Difference) Leftovers() []Place { return d.leftovers }
+
+// allRecordsOf returns leftovers that consist of every record in an operator's topic.
+func allRecordsOf(operator, topic string) []Place {
+	return []Place{{operator, topic, &ManifestStore{}}} // a non-nil store makes all records count, not just unread ones
+}
+
+// TableOutputs lists the outputs that receive a table's rows, such as "topic totals" and "sink orders".
+func (m *Manifest) TableOutputs() (outputs []string) {
+	for i := range m.Operators {
+		switch o := &m.Operators[i]; {
+		case o.Role != prop.Sink || m.tablesIn(m.place(o)) == nil:
+		case find(m.Repartitions, m.topicOf(*o)) != nil:
+			outputs = append(outputs, "sink "+o.Name)
+		default:
+			outputs = append(outputs, m.place(o))
+		}
+	}
+	return outputs
+}
+
+// staleOutputs refuses to backfill an output that may still hold rows from an earlier plan. A backfill sends the
+// table's current rows, but wouldn't delete the stale ones. This applies if the output was re-added and can't catch
+// up, if it used to receive a different table, or if its table starts over.
+func (c *comparison) staleOutputs() {
+	for i := range c.new.Operators {
+		o := &c.new.Operators[i]
+		if o.Role != prop.Sink || c.backfilledFrom(o.Name) == nil {
+			continue
+		}
+		if table := c.decisions[c.new.soleTable(c.new.place(o))]; table != nil && table.Action == Refuse {
+			continue // the output's fate depends on what the user chooses for its table
+		}
+		topic := c.new.topicOf(*o)
+		var d Difference
+		place := c.new.place(o)
+		isNew := func(table *ManifestOperator) bool { return !c.existed(table) }
+		isSink := find(c.new.Repartitions, topic) != nil
+		hasTopic := c.old.anyRepartition(topic) != nil
+		isRebuilt := slices.ContainsFunc(c.backfilledFrom(o.Name), func(store string) bool { return c.new.isRebuilt(store) })
+		startsOver := isRebuilt || len(c.new.addedBefore(o, c.old)) > 0
+		switch was := c.old.retired(place); {
+		case c.new.previousTable(place, c.old) != nil: // safe: a correction will delete the stale rows
+			continue
+		case was != nil && len(c.new.tablesWrittenTo(o)) == 0: // stream operators drop deletions anyway
+			continue
+		case was != nil && (startsOver || was.Table != c.new.tableOf(place)):
+			d.What = "this output was re-added, and will receive every row of a table that starts over or that it didn't hold before"
+		case was != nil:
+			d.What = "this output was re-added, and will receive every row of its table" + missedRecords
+			d.resumption = &resumption{c.old.Cuts[was.End], c.new.topicsBefore(o)}
+		case !c.old.hasPlace(place), isSink && !hasTopic:
+			continue
+		case lacks(c.new.tablesIn(place), c.old.tablesIn(place)):
+			d.What = fmt.Sprintf("its output had the rows of %s, and will now receive every row of %s",
+				strings.Join(c.old.tablesIn(place), " and "), cmp.Or(strings.Join(c.new.tablesIn(place), " and "), "another table"))
+		case !slices.ContainsFunc(c.new.addedBefore(o, c.old), isNew): // the output only gains an additional table
+			continue
+		default:
+			d.What = "its output will receive every row of a table that starts over"
+		}
+		c.refuseStale(o, d)
+	}
+}
+
+// refuseStale completes and adds a refusal for an output that would keep stale rows. It doesn't apply to an empty topic.
+func (c *comparison) refuseStale(sink *ManifestOperator, d Difference) {
+	d.Class = Incompatible
+	d.Operator = sink.Name
+	d.Do = "stale rows could remain in the output: " + newOutputAdvice
+	if sink.Calls == prop.NoCalls {
+		d.leftovers = allRecordsOf(sink.Name, sink.Topic)
+	}
+	c.found = append(c.found, d)
+}
+
+const newOutputAdvice = "write the table to a new topic, or to a sink with a new name and an empty target"
+
+const missedRecords = ", but has missed the records since its removal"
+
+// resumption is the cut at which a re-added output ended, and the topics that feed the output now.
+type resumption struct {
+	end    Cut
+	topics []string
+}
+
+// Resumes accepts a re-added output if it has missed no records since it was removed. The app must not be running.
+func (d *Difference) Resumes(commits Commits) {
+	if r := d.resumption; r != nil && r.end.isCurrent(commits, r.topics...) {
+		d.Class = New
+		d.What = strings.TrimSuffix(d.What, missedRecords)
+		d.Do = ""
+		d.leftovers = nil
+	}
+}
+
+// NeedsCommits reports whether the verdict depends on the app's committed offsets. If so, pass them to
+// [Difference.Resumes].
+func (d Difference) NeedsCommits() bool { return d.resumption != nil }

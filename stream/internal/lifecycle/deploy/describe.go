@@ -1,0 +1,329 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// stores explains each store's decision, and adds the differences that follow from it.
+func (c *comparison) stores() {
+	for _, o := range c.new.storeOperators() {
+		c.told = append(c.told, o.Name)
+		now := find(c.new.Stores, o.Store)
+		was := c.old.anyStore(o.Store)
+		switch d := c.decisions[o.Store]; d.Action {
+		case Keep:
+			c.kept(d, was, now)
+		case Migrate:
+			c.migrated(d, o)
+		case Refill:
+			c.refilled(d, o)
+		case Replay:
+			c.rebuilt(d, o)
+		case CatchUp:
+			c.caughtUp(d, o)
+		case StartEmpty:
+			c.started(d, o)
+		case Refuse:
+			c.refused(d, o)
+		}
+		if was != nil && was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
+			what := fmt.Sprintf("its partition count changed from %d to %d", was.Partitions, now.Partitions)
+			c.addForStore(Incompatible, now, what, c.grownInput(was, now))
+		}
+	}
+	c.markFollowers(c.found)
+	for i := range c.old.Stores {
+		was := &c.old.Stores[i]
+		c.told = append(c.told, was.Operator)
+		if find(c.new.Stores, was.Name) == nil {
+			c.removed(was)
+		}
+	}
+}
+
+// addForStore adds a difference that concerns a store, and returns it.
+func (c *comparison) addForStore(class Class, s *ManifestStore, what, do string) *Difference {
+	c.found = append(c.found, Difference{Class: class, Operator: s.Operator, What: fmt.Sprintf("store %q: %s", s.Name, what), Do: do, store: s.Name})
+	return &c.found[len(c.found)-1]
+}
+
+// clauses joins the texts that aren't empty.
+func clauses(texts ...string) string {
+	return strings.Join(slices.DeleteFunc(texts, func(text string) bool { return text == "" }), "; ")
+}
+
+// unchanged is the [Decision.Why] of a store that the deploy doesn't affect.
+const unchanged = "unchanged"
+
+func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
+	if find(c.old.Stores, now.Name) == nil {
+		d.Why = cmp.Or(d.Why, "re-added")
+		c.addForStore(New, now, d.Why, "")
+	}
+	for _, change := range c.storeChanges(was, now) {
+		c.addForStore(Safe, now, change.What, change.Do)
+		d.Why = clauses(d.Why, change.What)
+	}
+	if o := find(c.new.Operators, now.Operator); c.discardsClosedWindows(o) {
+		what := c.describeDiscardedWindows(o)
+		c.addForStore(Safe, now, what, "")
+		d.Why = clauses(d.Why, what)
+	}
+	d.Why = cmp.Or(d.Why, unchanged)
+	for _, topic := range c.returningInputs(*was) {
+		if c.history != nil && !c.hasRead(topic) {
+			c.addForStore(Incompatible, now,
+				fmt.Sprintf("it already includes records from topic %s, and would count them twice because the app's offsets there are gone", topic),
+				"read only the new input, from a topic or source that the app has never used; or start once with --reset")
+		}
+	}
+}
+
+// returningInputs returns the topics that once fed a store, that the app has since stopped reading, and that will feed the
+// store again. The app can resume there only if it still has its offsets, which can expire and which a restore deletes.
+func (c *comparison) returningInputs(was ManifestStore) (topics []string) {
+	now := find(c.new.Stores, was.Name)
+	if now == nil {
+		return nil
+	}
+	o := find(c.new.Operators, now.Operator)
+	if o == nil || o.Store != was.Name {
+		return nil
+	}
+	for _, topic := range c.old.formerInputs(o) {
+		isRemoved := c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) == nil
+		if isRemoved && slices.Contains(c.new.inputsFeeding(o), topic) {
+			topics = append(topics, topic)
+		}
+	}
+	return topics
+}
+
+func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
+	now := find(c.new.Stores, o.Store)
+	var records int64
+	var reads, compacted []string
+	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
+		if from.Role == prop.Source {
+			if c.isNewInput(from.Topic) {
+				reads = append(reads, "all of the new input "+from.Topic)
+			} else {
+				records += c.history.Records[from.Topic]
+			}
+			compactionMatters := !c.isNewInput(from.Topic) || slices.Contains(c.loadFirst, from.Topic)
+			if c.history.Losses[from.Topic].Compacted && compactionMatters {
+				compacted = append(compacted, from.Topic)
+			}
+		}
+	}
+	switch {
+	case records >= 10e6:
+		reads = slices.Insert(reads, 0, fmt.Sprintf("%d million records", records/1e6))
+	case records > 0 || len(reads) == 0:
+		reads = slices.Insert(reads, 0, fmt.Sprintf("%d records", records))
+	}
+	cost := "reads " + strings.Join(reads, " and ")
+	if missing := now.replacement.missingUntil; missing != plan.NoTime {
+		cost += ", complete from " + plan.TimeText(o.Windows.PartialUntil(missing)+1) + ", so earlier windows get no further result"
+	}
+	if len(c.choosers(o, plan.FromRetained)) > 0 {
+		cost += ", excluding records that are no longer retained"
+	}
+	if removed := c.missingInputs(o); len(removed) > len(c.recreatedInputs(o)) {
+		cost += ", without the removed " + listOf("topic", removed)
+	}
+	for _, topic := range compacted {
+		cost += "; " + c.compactionCaveat(o, topic)
+	}
+	for _, input := range c.new.feedsBefore(o) {
+		if !input.Reloads && !c.isUnreadInput(input.Topic) {
+			cost += fmt.Sprintf("; source %q won't read its input again, so earlier records keep their keys and values", input.Feed)
+		}
+	}
+	d.Why = clauses(d.Why, cost, c.effects(o))
+	c.addForStore(Rebuilt, now, "rebuilt: "+d.Why, "")
+}
+
+// takesOverFinalResults reports whether an operator writes to an output that has received a removed operator's final results.
+// The two close their windows independently, for example if a partition is idle for only one of them.
+func (c *comparison) takesOverFinalResults(o *ManifestOperator) bool {
+	isRemoved := func(was *ManifestOperator) bool {
+		return was.Store != "" && was.Final() && find(c.new.Stores, was.Store) == nil
+	}
+	return slices.ContainsFunc(c.new.sinks(), func(sink *ManifestOperator) bool {
+		place := c.new.place(sink)
+		return slices.Contains(c.new.feedersOf(place), o) && slices.ContainsFunc(c.old.feedersOf(place), isRemoved)
+	})
+}
+
+// effects warns if a rebuilt store's results can cover the same time as earlier ones.
+func (c *comparison) effects(o *ManifestOperator) string {
+	was := c.old.predecessor(c.new, o.Store)
+	hasOtherWindows := was != nil && o.Final() && was.Windows.String() != o.Windows.String()
+	isSuccessor := was == nil && o.Final() && c.takesOverFinalResults(o)
+	if hasOtherWindows || isSuccessor {
+		return "the first results can overlap with those that the previous windows have emitted"
+	}
+	return ""
+}
+
+func (c *comparison) started(d *Decision, o *ManifestOperator) {
+	now := find(c.new.Stores, o.Store)
+	var contents string
+	switch tables := c.backfilledFrom(o.Name); {
+	case now.Permanent:
+		contents = "begins with the contents of topic " + now.Changelog
+	case tables != nil:
+		contents = "begins with the rows of " + listOf("store", tables)
+	case !c.hasMissedInput(o) && len(c.new.droppedInputs(o, c.old)) == 0:
+		contents = "begins with its input"
+	case c.new.hasWindows(now):
+		contents = "starts from now, so the windows that have already begun get no further result"
+	default:
+		contents = "starts from now"
+	}
+	if d.obstacle.why != "" && c.history != nil && !now.Permanent {
+		contents += ", because " + d.obstacle.why + c.retainedHint(d, o)
+	}
+	if o.Past == prop.OwnResults && o.Windows != nil && c.hasMissedInput(o) {
+		contents += fmt.Sprintf("; it can let duplicates of earlier records through for %v", time.Duration(o.Windows.SizeMS)*time.Millisecond)
+	}
+	d.Why = clauses(d.Why, contents)
+	if written := c.existingOutputs(o); len(written) > 0 && c.existed(o) && !c.new.hasWindows(now) {
+		d.Why += "; its previous rows are deleted from " + c.new.describeOutputs(written)
+	}
+	if streams := c.new.outputsOf(o).streams; len(streams) > 0 && c.backfilledFrom(o.Name) != nil {
+		d.Why += "; the resulting updates go to " + c.new.describeOutputs(streams)
+	}
+	difference := c.addForStore(New, now, d.Why, "")
+	if was := find(c.old.Stores, o.Store); was != nil {
+		difference.Topics = []string{was.Changelog}
+		difference.forgetsWaiting = true
+		difference.Dropped = c.startsFromNow(o)
+		difference.instead = c.waysOut(d, o)
+	}
+	if c.isLoadedTable(o) {
+		c.addForStore(Incompatible, now, "it would start empty, and its source won't send the existing rows again", reloadTableAdvice)
+	}
+	if first := c.newDelay(o); first != nil && c.new.hasWindows(now) {
+		c.addForStore(Incompatible, now, fmt.Sprintf("it is new, and so is %q, which would have delayed earlier records into its first windows", first.Name),
+			fmt.Sprintf("add the windows in a later deploy, when %q has run for longer than its delays", first.Name))
+	}
+}
+
+// retainedHint returns a parenthesis about how a store that starts empty could include the retained records, or "".
+func (c *comparison) retainedHint(d *Decision, o *ManifestOperator) string {
+	switch loser := d.obstacle.loser; {
+	case !d.obstacle.isLoss || c.returns:
+		return ""
+	case find(c.old.Stores, loser.Store) != nil:
+		return fmt.Sprintf(" (store %q would have to be rebuilt too)", loser.Store)
+	}
+	version, operator := c.versionToAdd(o)
+	return fmt.Sprintf(" (to include the retained records, add topology.Version(%d).FromRetained() to %q)", version, operator)
+}
+
+// newDelay returns a new operator upstream of o that delays records by an unpredictable time, or nil.
+func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {
+	for _, first := range c.new.addedBefore(o, c.old) {
+		if (first.Holds == prop.HoldsRecords || first.Holds == prop.HoldsTimers) && c.hasMissedInput(first) {
+			return first
+		}
+	}
+	return nil
+}
+
+func (c *comparison) refused(d *Decision, o *ManifestOperator) {
+	do := c.waysOut(d, o)
+	if loser := d.obstacle.loser; loser != nil && c.existed(loser) && !slices.Contains(c.new.sharingHistory(o), loser) {
+		do = c.waysOut(d, loser) // this store's own consent wouldn't help
+		d.Why += fmt.Sprintf("; it must be rebuilt together with store %q", loser.Store)
+	}
+	if d.obstacle.why != "" {
+		d.Why += "; it can't be rebuilt exactly, because " + d.obstacle.why
+	}
+	refusal := c.addForStore(Incompatible, find(c.new.Stores, o.Store), d.Why, do)
+	refusal.cause = d.obstacle.why
+}
+
+// waysOut shows a line of code for each way to deploy an outdated store that can't be rebuilt exactly.
+func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
+	now := find(c.new.Stores, o.Store)
+	if c.followsRenamedFeed(o) { // keeping the state would count the input twice
+		return "follow the advice for its source"
+	}
+	if entityinfo.IsStatesFormat(now.Value) { // a state that lacks an event would be wrong forever
+		return clauses(d.obstacle.remedy, fmt.Sprintf("undo the change, or compute it from all events with `leat app reset %s`", c.new.App))
+	}
+	var retained, fromNow string
+	version, operator := c.versionToAdd(o)
+	if d.obstacle.isLoss {
+		retained = fmt.Sprintf("to rebuild it from the retained records and the current table rows, add topology.Version(%d).FromRetained() to %q%s",
+			version, operator, c.costOfRetained(o))
+	}
+	switch {
+	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:
+		fromNow = "undo the change, or add the new operator under another name"
+	case c.isLoadedTable(o):
+		fromNow = reloadTableAdvice
+	case c.new.canBeFilled(o):
+		fromNow = fmt.Sprintf("to empty it and its outputs, and fill them again from the current rows, add topology.Version(%d).FromNow() to %q", version, operator)
+	default:
+		fromNow = fmt.Sprintf("to start from now with an empty store, add topology.Version(%d).FromNow() to %q%s", version, operator, c.costOfEmptying(o))
+	}
+	return clauses(d.obstacle.remedy, c.keepAdvice(o), retained, fromNow)
+}
+
+// keepAdvice says how to deploy without replacing an outdated store's contents, or is "".
+func (c *comparison) keepAdvice(o *ManifestOperator) string {
+	now := find(c.new.Stores, o.Store)
+	was := c.old.anyStore(o.Store)
+	if was == nil {
+		return ""
+	}
+	if c.new.ranBefore(c.old) && !c.old.Previous.WasUndone {
+		return "to keep the state, stay with the newer program, or add a topology.Migrate to it that converts the rows back"
+	}
+	change, isRedefined := c.redefinition(was, now)
+	if isRedefined || find(c.old.Stores, o.Store) == nil {
+		return change.Do
+	}
+	if !c.hasNewVersion(was, now) {
+		return c.upstreamAdvice(was, now)
+	}
+	return clauses("to apply the change only to new records, keep the deployed versions", c.upstreamAdvice(was, now))
+}
+
+// versionToAdd returns the version that makes FromNow or FromRetained apply to o's store, and the operator that needs it.
+// A foreign-key join compiles to several operators, but the user knows only one name and declares only one version.
+func (c *comparison) versionToAdd(o *ManifestOperator) (version int, operator string) {
+	declared := find(c.new.Stores, o.Store).durableName()
+	for _, part := range c.new.storeOperators() {
+		store := find(c.new.Stores, part.Store)
+		if store.durableName() != declared {
+			continue
+		}
+		version = max(version, c.nextVersion(part))
+		if store.Suffix == "" {
+			operator = part.Name
+		}
+	}
+	return version, operator
+}
+
+// upstreamAdvice says how to keep a store although a version upstream has changed, or is "" if that isn't the case.
+func (c *comparison) upstreamAdvice(was, now *ManifestStore) string {
+	o := find(c.new.Operators, now.Operator)
+	if !slices.Equal(was.ownVersions(), now.ownVersions()) || c.new.canBeFilled(o) {
+		return ""
+	}
+	return was.migrateAdvice()
+}

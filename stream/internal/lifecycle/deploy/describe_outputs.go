@@ -1,0 +1,193 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+)
+
+// The actions for an output, besides [Refuse].
+const (
+	// FillOutput sends past results to a new output.
+	FillOutput Action = "fill"
+	// Correct replaces results that an output already has.
+	Correct Action = "correct"
+	// Continue sends only future results.
+	Continue Action = "continue"
+)
+
+const staleRowsText = "rows that the program no longer computes can remain (if there are any, delete them by hand)"
+
+// outputDecisions returns a decision for each output that the deploy affects. The other differences must be known.
+func (c *comparison) outputDecisions() (decisions []Decision) {
+	corrections := c.new.corrections(c.old)
+	for _, sink := range c.new.sinks() {
+		place := c.new.place(sink)
+		own := slices.DeleteFunc(slices.Clone(corrections), func(other Correction) bool { return other.Output != place })
+		why := c.whyAffected(sink, own)
+		name := c.new.describeOutputs([]*ManifestOperator{sink})
+		if why == "" || slices.ContainsFunc(decisions, func(d Decision) bool { return d.Output == name }) {
+			continue
+		}
+		action, effect := c.effectOn(sink, own)
+		d := Decision{Action: action, Output: name, Why: clauses(why, effect), sink: sink.Name}
+		decisions = append(decisions, d)
+		for i := range c.found {
+			if other := &c.found[i]; other.Operator == sink.Name && (other.Class == New || other.Class == Rebuilt) {
+				other.isRoutine = true
+			}
+		}
+		if class, isLogged := c.classOf(sink, action); isLogged {
+			c.found = append(c.found, Difference{Class: class, Operator: sink.Name, What: name + ": " + d.Why, isRoutine: true})
+		}
+	}
+	return decisions
+}
+
+// classOf returns the class of the difference that stands for an output's decision, or false if others cover it.
+func (c *comparison) classOf(sink *ManifestOperator, action Action) (Class, bool) {
+	if action == Correct || c.new.collects(sink, c.old) {
+		return Rebuilt, true
+	}
+	return Safe, c.wantsCollection(sink) || (c.existedBefore(sink) && c.new.whyRefilled(sink, c.old) != "")
+}
+
+// whyAffected says why a deploy concerns an output. It returns "" if it doesn't, or if that depends on a refused store.
+func (c *comparison) whyAffected(sink *ManifestOperator, corrections []Correction) string {
+	var upstream string
+	for _, from := range c.new.walk(sink.senders(), c.new.feeders) {
+		switch d := c.decisions[from.Store]; {
+		case d == nil || d.Action == Keep:
+		case d.Action == Refuse:
+			return ""
+		case upstream == "":
+			upstream = fmt.Sprintf("follows %q", from.Store)
+		}
+	}
+	why := cmp.Or(c.new.whyRefilled(sink, c.old), upstream)
+	place := c.new.place(sink)
+	hasNewVersion := !slices.Equal(c.old.outputVersions(place), c.new.outputVersions(place))
+	receivesRows := len(corrections) > 0 || c.backfilledFrom(sink.Name) != nil || c.wantsCollection(sink)
+	if why == "" && (receivesRows || hasNewVersion) {
+		return "the operators before it have changed"
+	}
+	return why
+}
+
+// effectOn says what an affected output will receive.
+func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) (Action, string) {
+	isReAdded := c.old.retired(c.new.place(sink)) != nil
+	action := FillOutput
+	if isReAdded || c.existedBefore(sink) {
+		action = Correct
+	}
+	for _, one := range c.collections {
+		if one.sink == sink && (one.obstacle.why == "" || c.backfilledFrom(sink.Name) == nil) {
+			return c.effectOfCollection(one, action)
+		}
+	}
+	windows := c.new.windowsFor(sink)
+	switch tables := c.backfilledFrom(sink.Name); {
+	case slices.Contains(c.republished, sink):
+		return FillOutput, "first receives the results of all retained input"
+	case windows != nil && (len(corrections) == 0 || c.decisions[windows.Store].Action == StartEmpty):
+	case windows != nil && c.new.whyFrozen(sink, c.old) != "":
+		return Continue, "closed windows keep their results, because " + c.new.whyFrozen(sink, c.old)
+	case windows != nil:
+		return action, c.resentWindows(windows, sink, corrections[0])
+	case len(corrections) > 0 && areOfJoin(find(c.new.Stores, corrections[0].Store).Windows):
+	case len(corrections) == 1 && c.new.mappedTable(sink) != nil && c.new.isRebuilt(corrections[0].Store):
+		return action, c.correctedRows(corrections) + "; rows that the table no longer has remain (to have them deleted, use MapRows instead of Stream)"
+	case len(corrections) > 0:
+		return action, c.correctedRows(corrections)
+	case tables != nil && isReAdded:
+		return action, "receives all rows of " + c.describeTables(tables) + ", but no deletions that it has missed"
+	case tables != nil:
+		return action, "receives all rows of " + c.describeTables(tables)
+	}
+	switch {
+	case isReAdded:
+		return Continue, "will lack the results that the app has computed since it last wrote there"
+	case !c.hasMissedInput(sink):
+		return Continue, "begins with its input"
+	case action == Correct:
+		return Continue, "receives only future results, and earlier ones stay as they are" + c.new.correctionHint(sink)
+	}
+	return Continue, "receives only future results" + c.new.correctionHint(sink)
+}
+
+// correctionHint returns a parenthesis about how an output could receive past results too, or "".
+func (m *Manifest) correctionHint(sink *ManifestOperator) string {
+	if m.needsCollector(sink) {
+		return " (to compute the past results again, " + laterAdvice(sink) + ".FromRetained())"
+	}
+	return ""
+}
+
+func (c *comparison) correctedRows(corrections []Correction) string {
+	var tables []string
+	var deletions string
+	rows := "the changed rows"
+	for _, correction := range corrections {
+		tables = append(tables, correction.Store)
+		if correction.Previous == "" || correction.FormerKeys {
+			rows = "all rows"
+		}
+		if correction.Previous != "" {
+			deletions = ", including deletions"
+		}
+	}
+	return fmt.Sprintf("receives %s of %s%s", rows, c.describeTables(slices.Compact(tables)), deletions)
+}
+
+func (c *comparison) describeTables(stores []string) string {
+	if slices.ContainsFunc(stores, func(name string) bool { return find(c.new.Stores, name).Windows != nil }) {
+		return listOf("store", stores) + " that are within its Retention"
+	}
+	return listOf("store", stores)
+}
+
+// resentWindows says which windows a keyed output will receive again.
+func (c *comparison) resentWindows(table, sink *ManifestOperator, correction Correction) string {
+	text := fmt.Sprintf("receives all windows that store %s has kept", table.Store)
+	isRebuilt := c.decisions[table.Store].Action == Replay
+	switch {
+	case isRebuilt && c.missingUntil(table) != plan.NoTime:
+		text = "receives the windows from " + plan.TimeText(table.Windows.PartialUntil(c.missingUntil(table))+1) + " on"
+	case isRebuilt:
+		text = "receives all windows"
+	case c.lacksClosedWindows(table):
+		text = fmt.Sprintf("receives only the windows within the Retention of store %s, unless you raise the Version of %q", table.Store, table.Name)
+	}
+	if frozen := c.old.entry(correction.Output).FrozenUntil; frozen > 0 && !c.new.isEmptyAgain(sink, c.old) {
+		text += ", except those that had closed by " + plan.TimeText(frozen)
+	}
+	if slices.ContainsFunc(c.new.pathTo(sink), (*ManifestOperator).ChangesKey) {
+		text += ", if its keys include the window"
+	}
+	hasForgotten := slices.ContainsFunc(c.old.sinksOf(correction.Output), func(was *ManifestOperator) bool { return was.Output.WindowsOf == "" })
+	hasRows := c.existedBefore(sink) || c.old.retired(correction.Output) != nil
+	isUnknown := c.new.predecessorIn(correction.Output, table.Store, c.old) == nil
+	switch {
+	case correction.Previous != "" && !hasForgotten:
+		text += "; the previous store's other rows for these windows are deleted"
+	case hasRows && (isRebuilt || isUnknown):
+		text += "; " + staleRowsText
+	}
+	return text
+}
+
+// outputLines returns the outputs' decisions, as they stand now that all refusals are known.
+func (c *Comparison) outputLines() []Decision {
+	lines := slices.Clone(c.Outputs)
+	for i := range lines {
+		d := &lines[i]
+		if slices.ContainsFunc(c.Differences, func(other Difference) bool { return other.Operator == d.sink && other.Class == Incompatible }) {
+			d.Action = Refuse
+			d.Why = "see below"
+		}
+	}
+	return lines
+}

@@ -1,0 +1,90 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// drops reports whether the program declares a store of an earlier program as dropped.
+func (m *Manifest) drops(s *ManifestStore) bool { return slices.Contains(m.Dropped, s.durableName()) }
+
+// durableName returns the name by which the program refers to a store: its operator's name, or the name given to
+// Formerly.
+func (s *ManifestStore) durableName() string { return strings.TrimSuffix(s.Name, s.Suffix) }
+
+// removed describes a store that the new program lacks. If the state is irreplaceable, it refuses the deploy unless
+// the program declares the store as dropped.
+func (c *comparison) removed(was *ManifestStore) {
+	var leftover string
+	if was.Permanent {
+		leftover = fmt.Sprintf("topic %s stays, because its contents cannot be recomputed", was.Changelog)
+	} else if was.Changelog != "" {
+		leftover = c.pruneAdvice(was.Changelog)
+	}
+	d := c.addForStore(Orphaned, was, "removed", leftover)
+	d.Topics = TopicsOf([]Place{{Topic: was.Changelog}})
+	isSetAside := c.setsAside(Place{Store: was})
+	d.Dropped = isSetAside || c.new.drops(was)
+	o := find(c.old.Operators, was.Operator)
+	if o == nil || o.Store != was.Name {
+		return
+	}
+	why := c.whyIrreplaceable(o)
+	if isSetAside {
+		leftover = "its state is set aside until `leat app prune`"
+	}
+	var takeover string
+	if heir := c.heirOf(was); heir != nil {
+		d.supersedesWaiting = true
+		takeover = fmt.Sprintf("%q takes over its open windows", heir.Name)
+	}
+	c.decisions[was.Name] = &Decision{Action: Drop, Store: was.Name, Why: clauses("removed", takeover, leftover)}
+	if why != "" && !d.Dropped {
+		d = c.addForStore(Incompatible, was, "it was removed, but couldn't be rebuilt later, because "+why,
+			fmt.Sprintf("if the operator was renamed, give it Formerly(%q); to give up the state, %s", was.durableName(), was.dropAdvice()))
+		d.leftovers = []Place{{was.Operator, was.Changelog, was}}
+	}
+}
+
+// whyIrreplaceable explains why a later program couldn't rebuild a removed store, or returns "" if it could.
+// [Difference.Loses] handles the records waiting in the store.
+func (c *comparison) whyIrreplaceable(o *ManifestOperator) string {
+	// An entity's stores come back with the entity, because nothing deletes their topics.
+	isEntity := slices.ContainsFunc(c.old.Entities, func(e entityinfo.Entity) bool { return c.old.isUsedBy(o, e.Name) })
+	if o.onlyHolds() || o.CopyOf != "" || c.old.canBeFilled(o) || isEntity || find(c.old.Stores, o.Store).Changelog == "" {
+		return ""
+	}
+	// Suppose that a table's Max becomes a Count. The decision about the store of results then covers its former helper, too.
+	if helper := find(c.old.Stores, o.Store); o.Emits == prop.Changes && helper.Suffix != "" && find(c.new.Stores, helper.durableName()) != nil {
+		return ""
+	}
+	previous := &comparison{old: c.old, new: c.old, history: c.history}
+	return previous.obstacleFor([]*ManifestOperator{o}).why
+}
+
+// isUsedBy reports whether a store belongs to the named operator.
+func (m *Manifest) isUsedBy(store *ManifestOperator, operator string) bool {
+	user := find(m.Operators, operator)
+	return user != nil && m.owns(user, store)
+}
+
+// pruneAdvice says how to get rid of a topic that the new program doesn't use.
+func (c *comparison) pruneAdvice(topic string) string {
+	return fmt.Sprintf("delete topic %s with `leat app prune %s` once you no longer want to roll back", topic, c.new.App)
+}
+
+// dropAdvice shows the line of code that gives up a store.
+func (s *ManifestStore) dropAdvice() string {
+	return fmt.Sprintf("add t.Dropped(%q) to the topology", s.durableName())
+}
+
+// replaceAdvice says how to replace an operator whose records wait for a time. The old operator must keep its input
+// until it is dropped. If an hourly count lost its input at 12:40, it would emit 40 minutes as the hour's final result.
+func (s *ManifestStore) replaceAdvice() string {
+	return "keep the old operator unchanged, and run the new one beside it, with a new name and its own output; " +
+		"once readers have switched to that output, remove the old operator and " + s.dropAdvice()
+}

@@ -1,0 +1,98 @@
+package deploy
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// Flow is the graph of how records move between an app's topics. Its nodes are the topics that tasks and sinks read,
+// by full name. Each maps to the topics directly downstream of it.
+type Flow map[string][]string
+
+// Flow returns the app's topic graph. It follows operators rather than sub-topologies, because sub-topologies can
+// form a cycle even though no record ever loops, as in a foreign-key join.
+func (m *Manifest) Flow() Flow {
+	flow := Flow{}
+	readers := map[string][]ManifestOperator{}
+	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+		if t.Role == "source" || find(m.Repartitions, t.Topic) != nil {
+			flow[t.Topic] = nil
+		}
+	}
+	for _, o := range m.Operators {
+		for _, input := range o.Inputs {
+			readers[input] = append(readers[input], o)
+		}
+	}
+	for _, source := range m.Operators {
+		from := m.topicOf(source)
+		if _, read := flow[from]; !read || source.Role == prop.Sink {
+			continue
+		}
+		seen := map[string]bool{}
+		for next := slices.Clone(readers[source.Name]); len(next) > 0; next = next[1:] {
+			o := next[0]
+			to := m.topicOf(o)
+			switch _, read := flow[to]; {
+			case seen[o.Name]:
+			case to == "":
+				next = append(next, readers[o.Name]...)
+			case read:
+				flow[from] = append(flow[from], to)
+			}
+			seen[o.Name] = true
+		}
+	}
+	return flow
+}
+
+// topicOf returns the full name of the topic that an operator reads or writes, or "".
+func (m *Manifest) topicOf(o ManifestOperator) string {
+	switch {
+	case o.Role == prop.Repartition:
+		return plan.RepartitionTopic(m.App, o.Topic)
+	case o.Role == prop.Sink && o.Calls == prop.ForEffects:
+		return plan.SinkTopic(m.App, o.Topic)
+	case o.Role == prop.Sink, o.Role == prop.Source:
+		return o.Topic
+	}
+	return ""
+}
+
+// Stages returns the topics on the paths from one topic to the topics in to, or to any topic if to is nil. Stage 0 is
+// from itself, and stage n holds the topics that are n hops away. The result is empty if there is no path.
+//
+// An app can read a topic that it writes, so the graph may have cycles. Stages never follows an edge back into from.
+// It follows other cycles only up to the maximum length of an acyclic path.
+func (f Flow) Stages(from string, to []string) (stages [][]string) {
+	steps := []map[string]bool{{from: true}}
+	reached := map[string]bool{from: true}
+	for {
+		next := map[string]bool{}
+		for topic := range steps[len(steps)-1] {
+			for _, result := range f[topic] {
+				next[result] = true
+				reached[result] = true
+			}
+		}
+		delete(next, from)
+		if len(next) == 0 || len(steps) >= len(reached) {
+			break
+		}
+		steps = append(steps, next)
+	}
+	var later []string
+	for _, step := range slices.Backward(steps) {
+		later = slices.DeleteFunc(slices.Sorted(maps.Keys(step)), func(topic string) bool {
+			leadsOn := slices.ContainsFunc(f[topic], func(result string) bool { return slices.Contains(later, result) })
+			return to != nil && !slices.Contains(to, topic) && !leadsOn
+		})
+		if len(later) > 0 {
+			stages = slices.Insert(stages, 0, later)
+		}
+	}
+	return stages
+}

@@ -1,0 +1,474 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// This file decides what happens to the records in flight if the previous program can't drain, because it was killed or
+// is stuck on one of them.
+//
+// Suppose that an order waits in a repartition topic, on its way to a count and a sum. Its input offset is committed, so
+// every rebuild includes it. There are three outcomes:
+//
+//   - The new program processes the order. If the deploy rebuilds the sum, the order goes only to the count.
+//   - The order is superseded, because both stores are rebuilt or removed. Tasks skip it, so its format doesn't matter.
+//   - The order blocks the deploy. For example, the count is kept but the order's format has changed, or the sum is
+//     rebuilt but an output needs each of its updates.
+//
+// in_flight_offsets.go records the outcome for the tasks.
+
+// recordsInFlight decides the outcome for each repartition topic and queue of calls. Programs with the same structure run
+// side by side, so they always process each other's records. A sink's topic has no operators downstream, so only its
+// format matters.
+func (c *comparison) recordsInFlight() {
+	if c.old.Structure() == c.new.Structure() {
+		return
+	}
+	for _, p := range c.old.inFlight(c.old) {
+		route := c.routeOf(p)
+		if route.now.operators == nil {
+			route.judgeRemoved()
+		} else {
+			route.judgeKept()
+		}
+	}
+	for _, t := range c.old.RetiredRepartitions {
+		if route := c.routeOf(Place{Operator: t.Operator, Topic: t.Topic}); route.now.operators != nil {
+			route.judgeReAdded()
+		}
+	}
+}
+
+// route describes where the records in one place would go, in the previous program and in the new one.
+type route struct {
+	*comparison
+	place    Place
+	was, now passage
+}
+
+func (c *comparison) routeOf(p Place) route {
+	return route{comparison: c, place: p, was: c.old.passageOf(p), now: c.new.passageOf(p)}
+}
+
+// judgeRemoved handles a place that the new program lacks. An earlier difference already abandons its records.
+func (r route) judgeRemoved() {
+	readers := slices.DeleteFunc(r.keptReaders(r.was), r.isOverwritten)
+	isNeeded := len(readers) > 0 || r.was.hasDirectEffects()
+	if isNeeded || r.checkRebuild().why != "" {
+		return
+	}
+	r.supersede()
+}
+
+// isOverwritten reports whether one of the previous program's operators writes an output that switches to other tables, as
+// when a rollback removes a JoinForeign. The output will receive all rows of those tables, so it needs no earlier updates.
+func (c *comparison) isOverwritten(was *ManifestOperator) bool {
+	return slices.ContainsFunc(c.new.sinksOf(c.old.place(was)), func(sink *ManifestOperator) bool {
+		return c.new.switches(sink, c.old) && !c.new.needsEveryUpdate(sink)
+	})
+}
+
+// judgeKept handles a place that both programs have.
+func (r route) judgeKept() {
+	isNeeded := r.isNeeded()
+	found := r.checkRebuild()
+	if isNeeded {
+		found = cmp.Or(found, r.checkReaders(), r.checkFunctions(), r.checkSkippable(), r.checkPartials(), r.checkUnconverted(), r.checkQueueStays())
+	}
+	if found.why != "" {
+		r.requireEmpty(found)
+		return
+	}
+	if isNeeded {
+		r.process()
+	} else {
+		r.supersede()
+	}
+}
+
+// judgeReAdded handles the records that were left in a topic when a deploy removed it. They stay superseded, unless a store
+// that was removed along with the topic continues where it stopped.
+func (r route) judgeReAdded() {
+	resumes := func(store *ManifestOperator) bool {
+		return find(r.old.RetiredStores, store.Store) != nil && !r.new.discardsRows(store.Store)
+	}
+	if !slices.ContainsFunc(r.now.withStores(r.now.downstream()), resumes) {
+		r.supersede()
+		return
+	}
+	found := cmp.Or(r.checkRebuild(), r.checkReaders(), r.checkSkippable(), r.checkPartials())
+	if found.why != "" {
+		r.requireEmpty(found)
+		return
+	}
+	r.process()
+}
+
+// requireEmpty adds a difference that refuses the deploy if records wait in the place.
+func (r route) requireEmpty(o obstacle) {
+	r.found = append(r.found, Difference{
+		Class: Safe, Operator: r.place.Operator, Topics: []string{r.place.Topic}, forgetsWaiting: true, isRoutine: true,
+		What: fmt.Sprintf("%v must be drained, because %s", r.place, o.why), instead: o.remedy,
+	})
+}
+
+func (r route) sharesInputWithRebuild() bool {
+	return r.rebuild != nil && slices.ContainsFunc(r.was.inputs(), func(topic string) bool { return slices.Contains(r.rebuild.Inputs, topic) })
+}
+
+// supersede lets the deploy give up the waiting records, whatever has happened to their topic or their format.
+func (r route) supersede() {
+	for i := range r.found {
+		if d := &r.found[i]; d.Abandons(r.place) && d.Class != Incompatible {
+			d.supersedesWaiting = true
+			d.Do = strings.TrimSuffix(d.Do, mustFinishWaiting)
+		}
+	}
+	r.inFlight[r.place.Topic] = plan.InFlight{Superseded: true}
+}
+
+// process lets the new program process the waiting records. If tasks must distinguish those records from later ones,
+// process adds the topic to r.inFlight.
+func (r route) process() {
+	if r.place.Store != nil {
+		return
+	}
+	var treatment plan.InFlight
+	was := r.old.anyRepartition(r.place.Topic)
+	now := find(r.new.Repartitions, r.place.Topic)
+	if stillCombines := now.Combined && now.Partials == was.Partials; !stillCombines {
+		treatment.PartialsOf = was.combinedStore()
+	}
+	// Even if the records only fill a table that the rebuild has looked up, they must not count as having missed the rebuild.
+	isReplayed := r.rebuild != nil && slices.Contains(r.rebuild.Operators, r.now.operators[0].Name)
+	if treatment.PartialsOf != "" || isReplayed {
+		r.inFlight[r.place.Topic] = treatment
+	}
+}
+
+// reachedUntil returns the passage's operators and those downstream, but doesn't continue past one for which isLast is true.
+func (p passage) reachedUntil(isLast func(*ManifestOperator) bool) (operators []*ManifestOperator) {
+	for _, first := range p.operators {
+		operators = append(operators, p.reached(first.Name, isLast)...)
+	}
+	return operators
+}
+
+func (p passage) downstream() []*ManifestOperator {
+	return p.reachedUntil(func(*ManifestOperator) bool { return false })
+}
+
+// withStores adds the stores of the processors in a list of operators.
+func (m *Manifest) withStores(operators []*ManifestOperator) []*ManifestOperator {
+	all := slices.Clone(operators)
+	for _, o := range operators {
+		for _, name := range o.Inputs {
+			if input := find(m.Operators, name); input != nil && input.Role == prop.Store {
+				all = append(all, input)
+			}
+		}
+	}
+	return all
+}
+
+// writesAny returns a function that reports whether an operator writes to a matching store.
+func (m *Manifest) writesAny(matches func(store string) bool) func(*ManifestOperator) bool {
+	return func(o *ManifestOperator) bool {
+		return slices.ContainsFunc(m.withStores([]*ManifestOperator{o}), func(s *ManifestOperator) bool { return matches(s.Store) })
+	}
+}
+
+// hasDirectEffects reports whether the records have effects that a rebuild can't recompute: they are written to an
+// output, lead to a call, or change a Permanent store.
+func (p passage) hasDirectEffects() bool {
+	isPermanent := func(store string) bool {
+		s := find(p.Stores, store)
+		return s != nil && s.Permanent
+	}
+	isEffect := func(o *ManifestOperator) bool {
+		return o.Role == prop.Sink || o.Calls == prop.ForEffects || o.Calls == prop.ForAnswers
+	}
+	return slices.ContainsFunc(p.reachedUntil((*ManifestOperator).hasState), isEffect) ||
+		slices.ContainsFunc(p.downstream(), p.writesAny(isPermanent))
+}
+
+// recipients returns the operators that would see the waiting records or their results, given that rebuilt stores skip them.
+func (r route) recipients(p passage) []*ManifestOperator {
+	skips := p.writesAny(r.new.isRebuilt)
+	return slices.DeleteFunc(p.withStores(p.reachedUntil(skips)), skips)
+}
+
+// keptReaders returns the stores and outputs among the recipients that continue with their present contents.
+func (r route) keptReaders(p passage) []*ManifestOperator {
+	return slices.DeleteFunc(r.recipients(p), func(o *ManifestOperator) bool { return !r.isKept(p.place(o)) })
+}
+
+// isKept reports whether both programs have a store or an output, and the deploy doesn't replace its contents.
+func (c *comparison) isKept(place string) bool {
+	if place == "" || !c.old.hasPlace(place) || !c.new.hasPlace(place) {
+		return false
+	}
+	if store, isStore := strings.CutPrefix(place, "store "); isStore {
+		return !c.new.discardsRows(store)
+	}
+	takesRecords := func(o ManifestOperator) bool { return c.new.place(&o) == place && c.new.needsEveryUpdate(&o) }
+	isCorrected := c.new.previousTable(place, c.old) != nil && c.new.discardsRows(c.new.soleTable(place))
+	return !isCorrected || slices.ContainsFunc(c.new.Operators, takesRecords)
+}
+
+// isNeeded reports whether something would be missing if the new program skipped the waiting records.
+func (r route) isNeeded() bool {
+	if len(r.keptReaders(r.was)) > 0 || r.place.Store != nil {
+		return true
+	}
+	hasEffects := func(o *ManifestOperator) bool { return o.Role != prop.Sink && o.Calls == prop.ForEffects }
+	// If one output replaces another, each record must appear in one of them.
+	replacesOutput := r.was.hasDirectEffects() && r.now.hasDirectEffects() && !r.startsOver()
+	return replacesOutput || slices.ContainsFunc(r.recipients(r.now), hasEffects)
+}
+
+// startsOver reports whether the place will carry a table from its beginning, so that its earlier updates are obsolete.
+func (r route) startsOver() bool {
+	first := r.now.operators[0]
+	return r.backfilledFrom(first.Name) != nil || slices.ContainsFunc(r.new.addedBefore(first, r.old), (*ManifestOperator).keepsRows)
+}
+
+// checkRebuild checks that the rebuild recomputes everything that the waiting records would have caused downstream of the
+// rebuilt stores. The stores include the records, but never emit their results.
+func (r route) checkRebuild() obstacle {
+	if r.rebuild == nil {
+		return obstacle{}
+	}
+	for i := range r.new.Operators {
+		o := &r.new.Operators[i]
+		isReplayed := slices.Contains(r.rebuild.Operators, o.Name)
+		if isReplayed && r.sharesInputWithRebuild() && r.ordersPinnedResults(o) {
+			return because("the rebuild could pass the results of store %q on in the wrong order", o.Store)
+		}
+	}
+	affected := r.affected()
+	for _, o := range affected {
+		if slices.Contains(r.rebuild.Operators, o.Name) && r.closesByRecord(o) {
+			return because("its records could close windows in the rebuild of store %q", o.Store)
+		}
+		if r.rebuild.Expiring[o.Name].MustMatch {
+			return because("its records could make rows expire in the rebuild of store %q", o.Store)
+		}
+		isAhead := func(from *ManifestOperator) bool {
+			return r.new.isRebuilt(from.Store) && slices.Contains(affected, from)
+		}
+		if slices.ContainsFunc(r.new.walk([]string{o.Name}, r.new.dependencies), isAhead) && r.needsEveryResult(o) {
+			return because("operator %q needs the results of its records, which a rebuild doesn't emit", o.Name)
+		}
+	}
+	return obstacle{}
+}
+
+// affected returns the new program's operators that depend on the place, or on a store that the place used to feed.
+func (r route) affected() (operators []*ManifestOperator) {
+	var stores []string
+	for _, o := range r.old.withStores(r.was.downstream()) {
+		if o.Role == prop.Sink {
+			stores = append(stores, r.new.soleTable(r.old.place(o))) // the output's table may have been renamed
+		} else {
+			stores = append(stores, o.Store)
+		}
+	}
+	isFed := func(o *ManifestOperator) bool {
+		return slices.Contains(r.now.operators, o) || (o.Store != "" && slices.Contains(stores, o.Store))
+	}
+	for i := range r.new.Operators {
+		if o := &r.new.Operators[i]; slices.ContainsFunc(r.new.walk([]string{o.Name}, r.new.dependencies), isFed) {
+			operators = append(operators, o)
+		}
+	}
+	return operators
+}
+
+// ordersPinnedResults reports whether the rebuild sorts the final results of a store whose windows follow the previous
+// program's. Without a drain, that program may have closed a window in only some partitions. The same goes for expiring rows.
+func (c *comparison) ordersPinnedResults(o *ManifestOperator) bool {
+	_, pinsExpiry := c.rebuild.Expiring[o.Name]
+	pinsWindows := o.Final() && c.old.Pins(c.new, o.Store) != nil
+	if !pinsExpiry && !pinsWindows {
+		return false
+	}
+	return slices.ContainsFunc(c.rebuild.Operators, func(name string) bool {
+		later := find(c.new.Operators, name)
+		return later != o && later.Order == prop.TimeOrder && slices.Contains(c.new.walk([]string{name}, c.new.dependencies), o)
+	})
+}
+
+// checkReaders checks that the waiting records reach the kept stores and outputs as often as they would have.
+func (r route) checkReaders() obstacle {
+	before := r.old.placesOf(r.keptReaders(r.was))
+	after := r.new.placesOf(r.keptReaders(r.now))
+	for _, place := range slices.Concat(before, after) {
+		if !slices.Contains(before, place) || !slices.Contains(after, place) {
+			return because("%s is downstream of it in only one of the two programs", place)
+		}
+	}
+	if r.was.operators == nil {
+		return obstacle{}
+	}
+	if why, instead := divertedInput(r.was, r.now); why != "" {
+		return obstacle{why: why, remedy: instead}
+	}
+	isKeptOrRepartition := func(place string) bool { return slices.Contains(after, place) || !r.new.hasPlace(place) }
+	if why, instead := movedPlaceAmong(r.was, r.now, isKeptOrRepartition); why != "" {
+		return obstacle{why: why, remedy: instead}
+	}
+	isAdded := func(o *ManifestOperator) bool { return r.new.isAdded(o, r.old) }
+	if r.startsOver() && slices.ContainsFunc(r.recipients(r.now), isAdded) {
+		return because("its records are updates of a table that the operators downstream will receive anew")
+	}
+	return obstacle{}
+}
+
+func (m *Manifest) placesOf(operators []*ManifestOperator) (places []string) {
+	for _, o := range operators {
+		places = append(places, m.place(o))
+	}
+	return places
+}
+
+// checkQueueStays checks that a key's new records will join the same queue of calls as its waiting ones. If a Repartition is
+// added or removed upstream, they may go to another task, and overtake the waiting ones.
+//
+// An input that has gained partitions is exempt. Its producers have moved the keys anyway, and the previous program can't run.
+func (r route) checkQueueStays() obstacle {
+	if r.place.Store == nil {
+		return obstacle{}
+	}
+	for _, input := range r.new.Topics {
+		was := r.old.topic(input)
+		if was == nil || was.Partitions != input.Partitions {
+			continue
+		}
+		if r.old.readsDirectly(r.place.Operator, input.Topic) != r.new.readsDirectly(r.now.operators[0].Name, input.Topic) {
+			return because("a repartition of topic %s was added or removed, so new records could overtake the waiting ones", input.Topic)
+		}
+	}
+	return obstacle{}
+}
+
+// checkFunctions checks the stateless operators on the way to the kept stores and outputs. Adding or removing some is fine,
+// so you can filter out a record on which the app is stuck. But if one side of the place loses an operator and the other
+// gains one, it may have moved.
+func (r route) checkFunctions() obstacle {
+	before := r.sidesOf(r.was)
+	after := r.sidesOf(r.now)
+	movedDown := hasMore(before.upstream, after.upstream) && hasMore(after.downstream, before.downstream)
+	movedUp := hasMore(after.upstream, before.upstream) && hasMore(before.downstream, after.downstream)
+	switch {
+	case movedDown || movedUp:
+		return because("an operator seems to have moved to its other side").
+			unless("if you removed one operator and added an unrelated one, deploy these changes one after the other")
+	case lacks(before.lookups, after.lookups):
+		return because("a new lookup would join its records against rows from their future")
+	}
+	return obstacle{}
+}
+
+// sides counts the stateless operators on both sides of a place, and lists the tables that are looked up downstream.
+type sides struct {
+	upstream, downstream map[placedFunction]int
+	lookups              []string
+}
+
+// sidesOf describes the operators through which the waiting records reach the kept stores and outputs. If there are
+// none, an output is being replaced, and all operators count.
+func (r route) sidesOf(p passage) sides {
+	var writers []string
+	kept := r.keptReaders(p)
+	for _, o := range r.recipients(p) {
+		if slices.Contains(kept, o) || len(kept) == 0 {
+			writers = append(writers, slices.Concat(p.writersOf(o)...)...)
+		}
+	}
+	s := sides{upstream: map[placedFunction]int{}, downstream: map[placedFunction]int{}}
+	downstream := p.downstream()
+	for _, o := range p.walk(writers, (*ManifestOperator).senders) {
+		functions := s.upstream
+		if slices.Contains(downstream, o) {
+			functions = s.downstream
+			s.lookups = append(s.lookups, p.feedOf(o.Inputs[len(o.senders()):]...).tables...)
+		}
+		if o.isFunction() {
+			functions[o.asFunction()]++
+		}
+	}
+	return s
+}
+
+// hasMore reports whether some function occurs more often in a than in b.
+func hasMore(a, b map[placedFunction]int) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(a)), func(f placedFunction) bool { return a[f] > b[f] })
+}
+
+// checkSkippable checks that everything that the rebuild has written can skip the waiting records.
+func (r route) checkSkippable() obstacle {
+	isRepublished := func(o *ManifestOperator) bool { return slices.Contains(r.republished, o) }
+	for _, o := range r.recipients(r.now) {
+		if isRepublished(o) {
+			return because("topic %s would receive its records twice", o.Topic).unless("add the output with WithHistory in a later deploy")
+		}
+	}
+	// If tables are refilled from a store's rows, they lack the records too, and will receive that store's updates.
+	isLast := func(o *ManifestOperator) bool { return r.rebuild.readsRowsOf(o) || r.new.writesAny(r.new.isRebuilt)(o) }
+	for _, o := range slices.DeleteFunc(r.new.withStores(r.now.reachedUntil(isLast)), isLast) {
+		isFed := func(store *ManifestOperator) bool {
+			return r.new.isRebuilt(store.Store) && slices.Contains(r.new.walk([]string{store.Name}, r.new.feeders), o)
+		}
+		if o.mixesRecords() && slices.ContainsFunc(r.new.storeOperators(), isFed) {
+			return because("store %q needs its records, and would pass them on to a rebuilt store that already includes them", o.Store).
+				unless(fmt.Sprintf("raise the topology.Version of %q, so that it is rebuilt too", o.Name))
+		}
+	}
+	return obstacle{}
+}
+
+// checkPartials checks that the partial aggregates among the waiting records can be merged or skipped.
+func (r route) checkPartials() obstacle {
+	if r.place.Store != nil {
+		return obstacle{}
+	}
+	was := r.old.anyRepartition(r.place.Topic)
+	now := find(r.new.Repartitions, r.place.Topic)
+	stores := []string{was.combinedStore()}
+	for _, earlier := range was.InFlight {
+		stores = append(stores, earlier.PartialsOf)
+	}
+	for _, store := range stores {
+		accepts := func(o *ManifestOperator) bool {
+			isMergeable := o.Mergeable || now.mergingStore() == store // a manifest from a file lacks Mergeable
+			canMerge := isMergeable && !r.new.isAdded(o, r.old)
+			return o.Store == store && (canMerge || r.new.isRebuilt(store))
+		}
+		if store != "" && !slices.ContainsFunc(r.new.receivers(r.now.operators[0].Name), accepts) {
+			return because("the program can't merge the partial aggregates of store %q", store)
+		}
+	}
+	return obstacle{}
+}
+
+// combinedStore returns the store whose partial aggregates the program writes to the topic, or "".
+func (t *ManifestTopic) combinedStore() string {
+	if !t.Combined {
+		return ""
+	}
+	return t.mergingStore()
+}
+
+// mergingStore returns the store that would merge the topic's partial aggregates, or "".
+func (t *ManifestTopic) mergingStore() string {
+	store, _, _ := strings.Cut(t.Partials, " ") // the windows follow
+	return store
+}

@@ -1,0 +1,120 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+)
+
+// This file records which records were in flight at a deploy, so that tasks can keep them from the rebuilt stores.
+//
+// Suppose that generation 3 rebuilds a sum while offsets 80 to 99 wait in its repartition topic. The manifest then says
+// that the records below 100 precede generation 3, and that the sum was rebuilt in generation 3. A store skips a record
+// if it was rebuilt in the record's generation or a later one. That stays true however many deploys follow before the
+// records are processed.
+
+// PlacesToNote returns the topics for which the caller must call [Comparison.NoteInFlight] if records wait in them.
+func (c *Comparison) PlacesToNote() (places []Place) {
+	if c.Running == nil {
+		return nil
+	}
+	for _, t := range slices.Concat(c.Running.Repartitions, c.Running.RetiredRepartitions) {
+		if _, found := c.inFlight[t.Topic]; found || c.feedsRetiredStore(t.Topic) {
+			places = append(places, Place{Operator: t.Operator, Topic: t.Topic})
+		}
+	}
+	return places
+}
+
+// NoteInFlight records that the previous program has left records in a topic, whose end offsets are ends. If the program's
+// manifest will be recorded, the offsets must have been read after the previous program's last commit.
+func (c *Comparison) NoteInFlight(p Place, ends []int64) {
+	c.Program.LeftInFlight = append(c.Program.LeftInFlight, p.Topic)
+	if c.Rebuild != nil {
+		c.Rebuild.compared.countRecordsLeft(p.Topic, ends)
+	}
+	records, needsTreatment := c.inFlight[p.Topic]
+	if !needsTreatment {
+		return
+	}
+	records.Ends = ends
+	if t := find(c.Program.Repartitions, p.Topic); t != nil {
+		t.InFlight = []plan.InFlight{records}
+	}
+	outcome := "processed, except by the stores that are rebuilt"
+	if records.Superseded {
+		outcome = "skipped, because everything that they were meant for is rebuilt, starts over or was removed"
+	}
+	c.Differences = append(c.Differences, Difference{
+		Class: Safe, Operator: p.Operator, What: fmt.Sprintf("records that are left in %v will be %s", p, outcome),
+	})
+}
+
+func (c *comparison) countRecordsLeft(topic string, ends []int64) {
+	commits := c.history.Commits[topic]
+	for partition, left := range ends {
+		if partition < len(commits) {
+			left -= commits[partition].Offset
+		}
+		c.recordsLeft += max(0, left)
+	}
+}
+
+// continueInFlight marks this deploy's records in flight with its generation. It also carries over the records that
+// earlier deploys found, unless the app has processed them since.
+func (m *Manifest) continueInFlight(old *Manifest, commits Commits, generation int64) {
+	for i := range m.Repartitions {
+		t := &m.Repartitions[i]
+		for j := range t.InFlight {
+			t.InFlight[j].Generation = generation
+		}
+		if was := old.anyRepartition(t.Topic); was != nil {
+			t.InFlight = append(was.stillInFlight(commits), t.InFlight...)
+		}
+	}
+}
+
+// stillInFlight returns the entries of t.InFlight whose end offsets the app hasn't reached.
+func (t *ManifestTopic) stillInFlight(commits Commits) (left []plan.InFlight) {
+	for _, records := range t.InFlight {
+		if commits.isBehind(t.Topic, records.Ends) {
+			left = append(left, records)
+		}
+	}
+	return left
+}
+
+// isBehind reports whether the app has yet to reach some offsets in a topic.
+func (c Commits) isBehind(topic string, offsets []int64) bool {
+	for partition, offset := range offsets {
+		var committed int64
+		if partition < len(c[topic]) {
+			committed = c[topic][partition].Offset
+		}
+		if committed < offset {
+			return true
+		}
+	}
+	return false
+}
+
+// anyRepartition returns the named internal topic, whether active or retired, or nil.
+func (m *Manifest) anyRepartition(topic string) *ManifestTopic {
+	return cmp.Or(find(m.Repartitions, topic), find(m.RetiredRepartitions, topic))
+}
+
+// addInFlight tells the tasks which records the rebuilt stores must skip.
+func (m *Manifest) addInFlight(d *plan.Deployment) {
+	d.RebuiltIn = map[string]int64{}
+	for _, e := range m.Entries {
+		if store, isStore := e.store(); isStore && e.Rebuilt != NotRebuilt {
+			d.RebuiltIn[store] = max(e.Generation, plan.FirstGeneration)
+		}
+	}
+	d.InFlight = map[string][]plan.InFlight{}
+	for _, t := range m.Repartitions {
+		d.InFlight[t.Topic] = t.InFlight
+	}
+}

@@ -1,0 +1,57 @@
+package deploy
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+)
+
+// Suppose that a tax rate changes with FromNow, and a later deploy adds a column. Filling that column would also apply the new rate
+// to the older orders. The same goes for rows that include a removed input. So the ledger remembers such outputs, and
+// collecting their results needs consent until retention has deleted the older records.
+
+// keptResults returns [Ledger.KeptResults] as it is after the deploy from old to m.
+func (m *Manifest) keptResults(old *Manifest, commits Commits) (kept map[string]Cut) {
+	c := &comparison{old: old, new: m}
+	for _, sink := range m.sinks() {
+		place := m.place(sink)
+		until := old.KeptResults[place]
+		if c.existedBefore(sink) && (c.choosesFor(sink, plan.FromNow) || c.losesInput(sink)) {
+			until = commits.cut(m.inputsFeeding(sink)...)
+		}
+		if len(until) > 0 && !m.collects(sink, old) {
+			kept = merged(kept, map[string]Cut{place: until})
+		}
+	}
+	return kept
+}
+
+// losesInput reports whether the deploy removes an input that has fed an output.
+func (c *comparison) losesInput(sink *ManifestOperator) bool {
+	return slices.ContainsFunc(c.old.sinksOf(c.new.place(sink)), func(was *ManifestOperator) bool {
+		return lacks(c.new.inputsFeeding(sink), c.old.inputsFeeding(was))
+	})
+}
+
+// checkKeptResults checks that no retained record has a result in an output that today's program can't reproduce.
+func (c *comparison) checkKeptResults(sink *ManifestOperator) obstacle {
+	if c.losesInput(sink) {
+		return because("its rows include an input that was removed")
+	}
+	for topic, until := range c.old.KeptResults[c.new.place(sink)] {
+		if c.retainsRecordsBefore(topic, until) {
+			return because("an earlier deploy has kept its older rows, with FromNow or by removing an input")
+		}
+	}
+	return obstacle{}
+}
+
+// retainsRecordsBefore reports whether a topic still has records below the given offset in any partition.
+func (c *comparison) retainsRecordsBefore(topic string, offsets []int64) bool {
+	for partition, offset := range offsets {
+		if c.history.Starts.At(topic, int32(partition)) < offset {
+			return true
+		}
+	}
+	return false
+}

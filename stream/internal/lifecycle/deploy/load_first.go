@@ -1,0 +1,39 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+)
+
+// ignoredLoadFirst refuses a deploy that adds LoadFirst to an input that the app has already read, because the option
+// would have no effect. A task decides only once which records to load first. An exact rebuild repeats that decision,
+// to stay consistent with the stores that aren't rebuilt.
+func (c *comparison) ignoredLoadFirst() {
+	for _, input := range c.new.Topics {
+		if c.addsLoadFirst(input) && c.wasReadInTimeOrder(input.Topic) {
+			c.add(Incompatible, input.Operator, "",
+				fmt.Sprintf("LoadFirst would have no effect, even in a rebuild, because the app has already read topic %s without it", input.Topic),
+				"to delete the state and process all input again, start once with --reset; to keep the current results, remove LoadFirst")
+		}
+	}
+}
+
+// addsLoadFirst reports whether the deploy adds LoadFirst to one of the previous program's inputs.
+func (c *comparison) addsLoadFirst(input ManifestTopic) bool {
+	was := c.old.topic(input)
+	return input.LoadFirst && was != nil && !was.LoadFirst && !c.new.isRecreated(input.Topic, "source", c.old)
+}
+
+// wasReadInTimeOrder reports whether the app has processed records from an input without loading any of them first. If
+// the commits are unknown, it assumes so.
+func (c *comparison) wasReadInTimeOrder(topic string) bool {
+	if c.history == nil || c.history.Commits == nil {
+		return true
+	}
+	hasBegun := func(commit checkpoint.Commit) bool { return commit.Offset > 0 && commit.Checkpoint.Input.Clock != nil }
+	hasLoaded := func(commit checkpoint.Commit) bool { return commit.Checkpoint.Input.LoadedUntil() > 0 }
+	commits := c.history.Commits[topic]
+	return slices.ContainsFunc(commits, hasBegun) && !slices.ContainsFunc(commits, hasLoaded)
+}

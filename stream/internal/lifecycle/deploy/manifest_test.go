@@ -1,0 +1,69 @@
+package deploy_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type request struct {
+	At    time.Time
+	Route string
+}
+
+func (r request) time() time.Time { return r.At }
+func (r request) route() string   { return r.Route }
+
+type routeStats struct{ Requests int }
+
+func (s routeStats) add(request) routeStats { return routeStats{s.Requests + 1} }
+
+// The manifest must stay the same, byte for byte. If it changed, existing apps would refuse to start.
+func TestManifest(t *testing.T) {
+	top := topology.New()
+	httpRequests := topology.NewTopic("http-requests", serde.String, serde.JSON[request]())
+	rollups := topology.NewTopic("rollups", serde.Windowed(serde.String, time.Minute), serde.JSON[routeStats]())
+	requests := top.From(httpRequests, topology.EventTime(request.time), topology.OnError(topology.DeadLetter("bad-requests")))
+	byRoute := requests.GroupBy("by-route", request.route)
+	stats := byRoute.Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).Aggregate("route-stats", routeStats.add, topology.OnWindowClose())
+	stats.To(rollups)
+	slow := requests.Filter(func(r request) bool { return r.Route == "/slow" }, topology.Named("slow"))
+	slow.GroupByKey().Count("slow-requests").To(counts)
+
+	partitions := map[string]int32{"http-requests": 4, "web-by-route-repartition": 4, "counts": 1}
+	encoded, err := deploy.NewManifest(planOf(t, top), "web", partitions).Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got bytes.Buffer
+	if err := json.Indent(&got, encoded, "", "  "); err != nil {
+		t.Fatal(err)
+	}
+	want, err := os.ReadFile("testdata/manifest.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got.String()+"\n" != string(want) {
+		t.Errorf("got\n%s\nwant\n%s", &got, want)
+	}
+}
+
+func TestExpectationsAreNotInTheManifest(t *testing.T) {
+	manifest := func(ofInput, ofWindows []topology.Expectation) *deploy.Manifest {
+		top := topology.New()
+		top.From(in).Expect(ofInput...).
+			GroupBy("by-value", topology.Identity).Window(topology.Tumbling(time.Minute)).Count("counts").Expect(ofWindows...)
+		return manifestOf(t, top)
+	}
+	with := manifest([]topology.Expectation{topology.RecordsEvery(time.Hour)}, []topology.Expectation{topology.LateAtMost(0)})
+	if !reflect.DeepEqual(with, manifest(nil, nil)) {
+		t.Error("the expectations have changed the manifest")
+	}
+}

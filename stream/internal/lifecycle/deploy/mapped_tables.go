@@ -1,0 +1,56 @@
+package deploy
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// In totals.Stream().Map(f), each key's last update is its current row. So the table can correct a keyed output through those
+// functions, even if its input is long gone.
+
+// mappedTable returns the unwindowed table whose updates reach a sink through a stream's filters and mappings, or nil.
+func (m *Manifest) mappedTable(sink *ManifestOperator) *ManifestOperator {
+	mapsSingleResults := func(o *ManifestOperator) bool {
+		return o.Role == prop.Step && o.State == prop.Stateless && len(o.Inputs) == 1 && o.Calls != prop.GlobalLookup
+	}
+	path := m.walk(sink.Inputs, func(o *ManifestOperator) []string {
+		if !mapsSingleResults(o) {
+			return nil
+		}
+		return o.Inputs
+	})
+	if len(path) == 0 || path[0].Emits == prop.Updates { // the sink writes the table itself
+		return nil
+	}
+	table := path[len(path)-1]
+	// If orders are re-keyed by customer, the latest update wins, which a scan can't reproduce. Totals don't overwrite each other.
+	mayShareRows := table.Past != prop.AllPast && slices.ContainsFunc(path[:len(path)-1], (*ManifestOperator).ChangesKey)
+	if table.hasRows() && table.Windows == nil && !table.Final() && !mayShareRows {
+		return table
+	}
+	return nil
+}
+
+// correctedFrom returns all sinks that can receive a [Correction] from a table.
+func (m *Manifest) correctedFrom(table *ManifestOperator) []*ManifestOperator {
+	mapped := slices.DeleteFunc(m.sinks(), func(sink *ManifestOperator) bool { return m.mappedTable(sink) != table })
+	return slices.Concat(m.correctableOutputs(table), m.windowOutputs(table.Store), mapped)
+}
+
+// mappedCorrections returns the corrections that a sink needs from its [Manifest.mappedTable]. A new output is backfilled instead.
+func (m *Manifest) mappedCorrections(table, sink *ManifestOperator, old *Manifest) (list []Correction) {
+	c := &comparison{old: old, new: m}
+	place := m.place(sink)
+	isCorrectable := m.isKeyed(sink) && old.hasPlace(place) && len(m.sinksOf(place)) == 1 && !m.isAdded(table, old)
+	if !isCorrectable || !c.hasOutdatedResults(sink) || c.choosesFor(sink, plan.FromNow) {
+		return nil
+	}
+	passesTombstones := !sink.Output.NoDeletes && !slices.ContainsFunc(m.pathTo(sink), (*ManifestOperator).ChangesKey)
+	was := m.predecessorIn(place, table.Store, old)
+	if was != nil && m.isRebuilt(table.Store) && passesTombstones && c.whyNotCorrectable(table, sink, was) == "" {
+		list = append(list, Correction{Store: table.Store, Output: place, Previous: m.nameAfterDeploy(was)})
+	}
+	return append(list, Correction{Store: table.Store, Output: place})
+}

@@ -1,0 +1,234 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// A store can keep its name and types across a deploy and still change its meaning. If the deploy swaps the two sides
+// of a stream join, each stored order is read as a payment. If it groups by country instead of city, the counts for
+// Oslo and Norway end up in one table. To detect such changes, this file works out what feeds each of a store's
+// inputs.
+
+// feed describes the records that reach one input of an operator.
+type feed struct {
+	// topics lists the input topics in which the records originate.
+	topics []string
+	// tables lists the upstream stores whose rows the records represent. It is nil for a stream.
+	tables []string
+	// rows describes how the tables' rows are filtered, mapped and joined on the way, see rowsOf.
+	rows string
+	// keys describes where the records' keys come from: a named GroupBy, inputKeys or otherKeys. It is "" if there are
+	// several origins.
+	keys string
+}
+
+const (
+	inputKeys = "the keys of its input"
+	otherKeys = "the keys that an operator such as SelectKey has chosen"
+)
+
+// senders returns the inputs whose records the operator receives, as opposed to the tables that it only looks up.
+func (o *ManifestOperator) senders() []string {
+	if o.Lookups <= 0 || o.Lookups >= len(o.Inputs) { // a side output gets its records in another way
+		return o.Inputs
+	}
+	return o.Inputs[:len(o.Inputs)-o.Lookups]
+}
+
+// receivers returns the operators directly downstream of the named one.
+func (m *Manifest) receivers(name string) (list []*ManifestOperator) {
+	for i := range m.Operators {
+		if o := &m.Operators[i]; slices.Contains(o.senders(), name) {
+			list = append(list, o)
+		}
+	}
+	return list
+}
+
+// walk returns the operators reachable from first, including those in first, in breadth-first order. next returns an
+// operator's neighbors.
+func (m *Manifest) walk(first []string, next func(*ManifestOperator) []string) (reached []*ManifestOperator) {
+	for names := slices.Clone(first); len(names) > 0; names = names[1:] {
+		if o := find(m.Operators, names[0]); o != nil && !slices.Contains(reached, o) {
+			reached, names = append(reached, o), append(names, next(o)...)
+		}
+	}
+	return reached
+}
+
+// behind returns the named operator and everything downstream of it.
+func (m *Manifest) behind(name string) []*ManifestOperator {
+	return m.reached(name, func(*ManifestOperator) bool { return false })
+}
+
+// reached returns the named operator and those downstream of it, but doesn't continue past an operator for which
+// isLast is true.
+func (m *Manifest) reached(name string, isLast func(*ManifestOperator) bool) []*ManifestOperator {
+	return m.walk([]string{name}, func(o *ManifestOperator) (names []string) {
+		if isLast(o) {
+			return nil
+		}
+		for _, r := range m.receivers(o.Name) {
+			names = append(names, r.Name)
+		}
+		return names
+	})
+}
+
+// hasRows reports whether the operator materializes its output table in its store.
+func (o *ManifestOperator) hasRows() bool {
+	return o.Emits == prop.Rows && o.Store != "" && o.Holds != prop.HoldsUpdates
+}
+
+// passesRows reports whether the operator transforms a table's rows or updates without materializing them.
+func (o *ManifestOperator) passesRows() bool {
+	return !o.hasRows() && (o.Emits == prop.Rows || o.Emits == prop.MappedRows || o.Emits == prop.Updates)
+}
+
+// feedOf describes the combined output of the named operators.
+func (m *Manifest) feedOf(names ...string) (f feed) {
+	for _, o := range m.walk(names, (*ManifestOperator).senders) {
+		if o.Role == prop.Source {
+			f.topics = append(f.topics, o.Topic)
+		}
+	}
+	for _, o := range m.walk(names, func(o *ManifestOperator) []string {
+		if (o.passesRows() && o.Emits != prop.Updates) || o.Role == prop.Repartition {
+			return o.senders()
+		}
+		return nil
+	}) {
+		if o.hasRows() {
+			f.tables = append(f.tables, o.Store)
+		}
+	}
+	var keys []string
+	for _, o := range m.walk(names, func(o *ManifestOperator) []string {
+		if o.ChangesKey() {
+			return nil
+		}
+		return o.senders()
+	}) {
+		switch {
+		case o.Role == prop.Source:
+			keys = append(keys, inputKeys)
+		case o.ChangesKey() && o.Role == prop.Grouping:
+			keys = append(keys, fmt.Sprintf("the keys of %q", cmp.Or(o.Formerly, o.Name)))
+		case o.ChangesKey():
+			keys = append(keys, otherKeys)
+		}
+	}
+	keys = slices.Compact(keys)
+	if len(keys) == 1 {
+		f.keys = keys[0]
+	}
+	slices.Sort(f.topics)
+	slices.Sort(f.tables)
+	if f.tables != nil {
+		f.rows = m.rowsOf(names)
+	}
+	return f
+}
+
+// rowsOf describes the tables that the named operators emit, as in "left-join-tables(customers,
+// filter-table(cities))". It omits operators that don't change rows, and returns "" for streams and windowed tables.
+func (m *Manifest) rowsOf(names []string) string {
+	var parts []string
+	for _, name := range names {
+		switch o := find(m.Operators, name); {
+		case o == nil:
+		case o.hasRows() && o.Past != prop.InWindows:
+			parts = append(parts, cmp.Or(o.CopyOf, o.Store))
+		case o.Role == prop.Repartition, o.Holds == prop.HoldsUpdates:
+			parts = append(parts, m.rowsOf(o.senders()))
+		case o.passesRows() && o.Emits != prop.Updates && m.rowsOf(o.senders()) != "":
+			parts = append(parts, o.KindLabel+"("+m.rowsOf(o.senders())+")")
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// tablesIn describes each table that the plan writes directly to an output.
+func (m *Manifest) tablesIn(place string) (tables []string) {
+	for i := range m.Operators {
+		if o := &m.Operators[i]; o.Role == prop.Sink && m.place(o) == place && len(o.Inputs) > 0 {
+			if updates := find(m.Operators, o.Inputs[0]); updates != nil && updates.Emits == prop.Updates && m.rowsOf(updates.senders()) != "" {
+				tables = append(tables, m.rowsOf(updates.senders()))
+			}
+		}
+	}
+	return tables
+}
+
+// tablesBefore describes each table whose updates reach an output, either directly or through stream operators.
+func (m *Manifest) tablesBefore(place string) (tables []string) {
+	for i := range m.Operators {
+		if sink := &m.Operators[i]; sink.Role == prop.Sink && m.place(sink) == place {
+			for _, o := range m.walk(sink.senders(), func(o *ManifestOperator) []string {
+				if o.Emits == prop.Updates || (o.Store != "" && !o.onlyHolds()) {
+					return nil
+				}
+				return o.senders()
+			}) {
+				if o.Emits == prop.Updates {
+					tables = append(tables, m.rowsOf(o.senders()))
+				}
+			}
+		}
+	}
+	return tables
+}
+
+// lacks reports whether other contains an item that list doesn't.
+func lacks(list, other []string) bool {
+	return slices.ContainsFunc(other, func(item string) bool { return !slices.Contains(list, item) })
+}
+
+// writersOf returns the operators whose records change o's store, grouped by input. For a store that processors
+// share, the result is a single group.
+func (m *Manifest) writersOf(o *ManifestOperator) (parts [][]string) {
+	if o.Role != prop.Store {
+		for _, sender := range o.senders() {
+			parts = append(parts, []string{sender})
+		}
+		return parts
+	}
+	var all []string
+	for _, user := range m.Operators {
+		if slices.Contains(user.Inputs, o.Name) {
+			all = append(all, user.senders()...)
+		}
+	}
+	return [][]string{all}
+}
+
+// feedsOf describes each of a store's inputs.
+func (m *Manifest) feedsOf(store *ManifestStore) (feeds []feed) {
+	if o := find(m.Operators, store.Operator); o != nil && o.Store == store.Name {
+		for _, writers := range m.writersOf(o) {
+			feeds = append(feeds, m.feedOf(writers...))
+		}
+	}
+	return feeds
+}
+
+// raisesVersion reports whether a program converts some stored values to a later version.
+func raisesVersion(was, now []plan.StoredType) bool {
+	return slices.ContainsFunc(now, func(t plan.StoredType) bool {
+		return slices.ContainsFunc(was, func(old plan.StoredType) bool { return old.Role == t.Role && old.Current().Number < t.Current().Number })
+	})
+}
+
+// listOf returns a text such as "topics orders and returns".
+func listOf(noun string, names []string) string {
+	if len(names) != 1 {
+		noun += "s"
+	}
+	return noun + " " + strings.Join(names, " and ")
+}

@@ -1,0 +1,254 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/shape"
+)
+
+// This file decides what a topology.Migrate option means for a deploy.
+//
+// A store's rows don't say which version they have, so that follows from the previous manifest. Suppose that a program
+// converts minutes to seconds with Migrate(2, f). The next program may:
+//
+//   - keep the option, which then does nothing;
+//   - replace it with Version(2), which keeps the store;
+//   - have neither. It then looks exactly like the program that counted minutes, so the store is outdated.
+//
+// If f has changed the type, the third program can't be mistaken for the first, and keeps the store too.
+
+// storedContents describes a store's rows, numbering their versions as the new program does.
+func (c *comparison) storedContents(was, now *ManifestStore) contents {
+	stored := was.contents()
+	stored.types = slices.Clone(was.Types)
+	for i, t := range was.Types {
+		if wanted, found := typeWithRole(now.Types, t.Role); found && !t.HasTags() {
+			version := t.Current()
+			version.Number = c.storedVersion(was, now, t, wanted)
+			stored.types[i] = plan.StoredType{Role: t.Role, Key: t.Key, Versions: []plan.TypeVersion{version}}
+		}
+	}
+	return stored
+}
+
+func typeWithRole(types []plan.StoredType, role string) (plan.StoredType, bool) {
+	for _, t := range types {
+		if t.Role == role {
+			return t, true
+		}
+	}
+	return plan.StoredType{}, false
+}
+
+// storedVersion returns the number that the new program uses for the values that the previous one has written.
+func (c *comparison) storedVersion(was, now *ManifestStore, written, wanted plan.StoredType) int {
+	declaring := now.Name
+	if o := find(c.new.Operators, now.Operator); o != nil && c.old.anyStore(o.CopyOf) != nil {
+		declaring = o.CopyOf
+		was = c.old.anyStore(o.CopyOf)
+	}
+	number := written.Current().Number
+	if !wanted.Uniform {
+		if written.HasMigrations() && (c.restatesVersion(declaring) || isOnlyResultOf(written, wanted)) {
+			return 1
+		}
+		return number
+	}
+	oldest := wanted.Versions[0].Number
+	newest := wanted.Current().Number
+	returnsToOption := was.Migrated == newest && (c.restatesVersion(declaring) || isOnlyResultOf(wanted, written))
+	isMidway := oldest < was.Migrated && was.Migrated < newest
+	switch {
+	case was.lastMigration() == 0 && (returnsToOption || isMidway):
+		return was.Migrated
+	case number < oldest && oldest <= max(was.Migrated, was.declaredVersion()):
+		return oldest
+	}
+	return number
+}
+
+// isOnlyResultOf reports whether plain is the type to which some migrations lead, and differs from all of their earlier types.
+func isOnlyResultOf(migrated, plain plan.StoredType) bool {
+	isPlain := func(v plan.TypeVersion) bool {
+		return encoding(v.Serde) == encoding(plain.Current().Serde) && len(shape.Compare(v.Shape, plain.Current().Shape, false)) == 0
+	}
+	return slices.IndexFunc(migrated.Versions, isPlain) == len(migrated.Versions)-1
+}
+
+// lastMigration returns the highest version in the store's Migrate options, or 0.
+func (s *ManifestStore) lastMigration() (version int) {
+	for _, t := range s.Types {
+		if t.HasMigrations() {
+			version = max(version, t.Current().Number)
+		}
+	}
+	return version
+}
+
+// declaredVersion returns the topology.Version of the store's own operator.
+func (s *ManifestStore) declaredVersion() int {
+	version := 1
+	for _, v := range s.ownVersions() {
+		version = max(version, v.Number)
+	}
+	return version
+}
+
+// nextMigration returns the version for a Migrate option that converts the store's present rows.
+func (s *ManifestStore) nextMigration() int {
+	if s.Permanent || s.lastMigration() > 0 {
+		return max(1, s.lastMigration()) + 1
+	}
+	return max(s.Migrated, s.declaredVersion()) + 1
+}
+
+// restatesVersion reports whether a store's Version has changed only because it replaces a Migrate option, or is replaced by one.
+func (c *comparison) restatesVersion(store string) bool {
+	was := c.old.anyStore(store)
+	now := find(c.new.Stores, store)
+	if was == nil || now == nil {
+		return false
+	}
+	before := was.declaredVersion()
+	after := now.declaredVersion()
+	if after > before {
+		o := find(c.new.Operators, now.Operator)
+		return o != nil && o.VersionPast == plan.Exactly && now.lastMigration() == 0 && after == was.lastMigration()
+	}
+	added := now.lastMigration()
+	if after == before || added <= was.lastMigration() {
+		return false
+	}
+	return added > before || (added == before && added == was.Migrated)
+}
+
+// withoutRestated returns the versions that can make a store outdated.
+func (c *comparison) withoutRestated(versions []Version) []Version {
+	return slices.DeleteFunc(slices.Clone(versions), func(v Version) bool { return c.restatesVersion(v.Of) })
+}
+
+// migrates reports whether the deploy converts some of a store's values to a later version. was may be nil.
+func (c *comparison) migrates(was, now *ManifestStore) bool {
+	return was != nil && raisesVersion(c.storedContents(was, now).types, now.Types)
+}
+
+// rewrites reports whether a store that the deploy keeps needs a new changelog for its migrations. Leat 0.1 converted values
+// as it read them, so its stores need that once even without a new migration. Leat 0.2 has rewritten only the stores that
+// it has run, so a retired store can still mix versions.
+func (c *comparison) rewrites(was, now *ManifestStore) bool {
+	isUniform := func(t plan.StoredType) bool { return t.Uniform }
+	if was == nil || !now.isReplaceable() || !slices.ContainsFunc(now.Types, isUniform) {
+		return false
+	}
+	return was.hasTags() || c.migrates(was, now)
+}
+
+func (s *ManifestStore) hasTags() bool { return slices.ContainsFunc(s.Types, plan.StoredType.HasTags) }
+
+// definitions returns the previous and the new definition of an operator's store. Either may be nil.
+func (c *comparison) definitions(o *ManifestOperator) (was, now *ManifestStore) {
+	return c.old.anyStore(o.Store), find(c.new.Stores, o.Store)
+}
+
+// holdsValues reports whether a store's rows can contain or add up the values that it receives.
+func (s *ManifestStore) holdsValues() bool {
+	return s.Fold != "count" && slices.ContainsFunc(s.Types, func(t plan.StoredType) bool { return !t.Key })
+}
+
+// migratedTableBefore returns a migrated table whose values reach an operator, or nil.
+func (c *comparison) migratedTableBefore(o *ManifestOperator) *ManifestOperator {
+	upstream := c.new.walk(slices.Concat(c.new.writersOf(o)...), func(from *ManifestOperator) []string {
+		if from.hasRows() {
+			return nil
+		}
+		return from.senders()
+	})
+	for _, from := range upstream {
+		isTable := from.hasRows() || from.Emits == prop.Changes
+		if isTable && c.migrates(c.definitions(from)) && c.whyOutdated(from) == "" {
+			return from
+		}
+	}
+	return nil
+}
+
+// whyMixed explains how a kept store would mix values from before and after another store's migration, or returns "".
+func (c *comparison) whyMixed(o *ManifestOperator) string {
+	was, now := c.definitions(o)
+	table := c.migratedTableBefore(o)
+	if table == nil || !now.holdsValues() || c.migrates(was, now) {
+		return ""
+	}
+	return fmt.Sprintf("it is computed from store %q, which is migrated", table.Store)
+}
+
+// checkMigratedCopy checks that the rebuild can recompute a scratch copy of a store while it migrates the real one. A derived
+// table must agree with the converted rows instead. And the copy has another name, so its windows couldn't follow the app's.
+func (c *comparison) checkMigratedCopy(o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
+	isRebuilt := func(other *ManifestOperator) bool { return slices.Contains(rebuilt, other) }
+	if isRebuilt(o) || !c.rewrites(c.definitions(o)) || c.isRecomputed(o) {
+		return obstacle{}
+	}
+	if o.Windows == nil && !slices.ContainsFunc(c.new.beginTogether(o), isRebuilt) {
+		return obstacle{}
+	}
+	return because("store %q is migrated in the same deploy", o.Store).
+		unless("give the stores downstream a topology.Migrate too, and make other changes in a later deploy")
+}
+
+// checkUnconverted checks that no kept store would receive waiting records that a table has emitted before its migration.
+func (r route) checkUnconverted() obstacle {
+	table := r.migratedTableBefore(r.now.operators[0])
+	if table == nil || r.place.Store != nil || !slices.ContainsFunc(r.keptReaders(r.now), (*ManifestOperator).hasState) {
+		return obstacle{}
+	}
+	if raisesVersion(r.old.anyRepartition(r.place.Topic).Types, find(r.new.Repartitions, r.place.Topic).Types) {
+		return obstacle{}
+	}
+	return because("its records are from before the migration of store %q", table.Store)
+}
+
+// migratedRows is [Manifest.outdatedRows] for a table that is migrated. The table keeps its keys, so an output that
+// appends has nothing to delete, and just continues.
+func (m *Manifest) migratedRows(table, sink *ManifestOperator, was *ManifestStore) (previous *ManifestStore, needsAllRows bool) {
+	waits := func(o *ManifestOperator) bool { return o.Role == prop.Repartition || o.onlyHolds() }
+	switch {
+	case sink.AppendOnly:
+		return nil, false
+	case was.hasTags() && !raisesVersion(was.Types, find(m.Stores, table.Store).Types) && slices.ContainsFunc(m.pathTo(sink), waits):
+		return nil, false // the correction might be impossible, and an unchanged program from Leat 0.1 must not be refused
+	case was.hasTags(), was.isVersioned(), !m.isReplaced(table.Store): // the stored bytes can't be compared
+		return nil, !m.needsEveryUpdate(sink)
+	}
+	return was, false
+}
+
+// migrated explains the decision to migrate a store.
+func (c *comparison) migrated(d *Decision, o *ManifestOperator) {
+	was, now := c.definitions(o)
+	if !c.migrates(was, now) {
+		d.Why = clauses(d.Why, "the migration that Leat 0.1 has begun is completed")
+		c.addForStore(Safe, now, d.Why, "")
+	}
+	c.kept(d, was, now)
+	d.Why = clauses(d.Why, c.effects(o))
+}
+
+// migratedVersion returns [ManifestStore.Migrated] for the rows that a store will have after the deploy.
+func (c *comparison) migratedVersion(now *ManifestStore) int {
+	switch {
+	case c.new.isCaughtUp(now.Name):
+		return c.old.storeOfPrevious(now.Name).Migrated
+	case c.new.discardsRows(now.Name):
+		return now.lastMigration()
+	}
+	return now.Migrated
+}
+
+// discardsRows reports whether this deploy replaces a store's contents, as opposed to keeping or converting them.
+func (m *Manifest) discardsRows(store string) bool {
+	return m.isReplaced(store) && !find(m.Stores, store).isMigrated
+}

@@ -1,0 +1,129 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// MorePartitions lists a user's options when a topic's partition count changes and state depends on it. All messages
+// on the subject use this type, so that none recommends a step that would then be refused.
+type MorePartitions struct {
+	app      string
+	from, to int32
+	// others are the inputs that need as many partitions as the topic.
+	others []string
+	// hasEvents is set if the topic holds an entity's events. The app can then be reset safely, because tasks know which
+	// partitions hold their keys' older events.
+	hasEvents bool
+	// Entity names the app's entity to which the topic belongs, or is "". Only a rescale works then.
+	Entity string
+	// Permanent is set if the topic feeds a permanent store, which rules out both a rescale and a reset.
+	Permanent bool
+	// NoRescale is the reason why a rescale cannot move the state, or "".
+	NoRescale string
+	// Repartition is set if adding a Repartition upstream would keep the state in place.
+	Repartition bool
+}
+
+// MorePartitions returns the user's options when a topic's partition count changes. from is the old count, and to is
+// the new one.
+func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
+	more := MorePartitions{app: m.App, from: from, to: to, Repartition: true}
+	for _, e := range m.Entities {
+		if e.IsPartitionedLike(topic) && to > from {
+			// The new count must be a multiple of the old one. The entity owns its topics, so the rescale can round up.
+			return MorePartitions{app: m.App, from: from, to: plan.RoundUpPartitions(from, to), Entity: e.Name}
+		}
+	}
+	more.hasEvents = m.ReadsEvents(topic)
+	if to < from || to%from != 0 {
+		more.NoRescale = fmt.Sprintf("%d is not a multiple of %d", to, from)
+	}
+	for _, s := range m.Stores {
+		if !slices.Contains(s.Sources, topic) && s.Changelog != topic {
+			continue
+		}
+		more.Permanent = more.Permanent || s.Permanent
+		more.Repartition = more.Repartition && s.Holds != prop.HoldsSamples // a rollup's input is batched for specific partitions
+		if s.Immovable {
+			more.NoRescale = fmt.Sprintf("store %q does not declare which partitions its rows belong to", s.Name)
+		}
+		for _, t := range m.Topics {
+			if t.Role == "source" && t.Topic != topic && slices.Contains(s.Sources, t.Topic) && !slices.Contains(more.others, t.Topic) {
+				more.others = append(more.others, t.Topic)
+			}
+		}
+	}
+	return more
+}
+
+// ReadsEvents reports whether a topic is an input with the events of an entity.
+func (m *Manifest) ReadsEvents(topic string) bool {
+	input := m.topic(ManifestTopic{Topic: topic, Role: "source"})
+	return input != nil && entityinfo.IsEventTopic(topic, input.Value)
+}
+
+// Rescale returns the instructions for a rescale. Call it only if NoRescale is "".
+func (more MorePartitions) Rescale() string {
+	others := ""
+	if len(more.others) > 0 {
+		others = fmt.Sprintf(" make sure that %s also has %d partitions (`leat topic add-partitions`),", strings.Join(more.others, " and "), more.to)
+	}
+	return fmt.Sprintf("stop all processes,%s and run the program with --rescale %d, which moves the state", others, more.to)
+}
+
+// Afterwards returns the advice for an app whose input has already been resized.
+func (more MorePartitions) Afterwards() string {
+	reset := fmt.Sprintf("start the app over with `leat app reset %s`", more.app)
+	keep := fmt.Sprintf("a Repartition after the source and start again. That keeps the state in its %d partitions, "+
+		"but records that were processed since the change may have been counted in the wrong partition. "+
+		"You need the Repartition even if you %s, because a key's older records are in a different partition", more.from, reset)
+	switch {
+	case more.Entity != "":
+		return more.Rescale()
+	case more.Permanent:
+		return fmt.Sprintf("the topic feeds a permanent store, which neither a rescale nor a reset moves to other partitions: "+
+			"put a Repartition with Partitions(%d) directly after the source, and start again", more.from)
+	case more.NoRescale == "" && more.hasEvents:
+		return more.Rescale()
+	case more.NoRescale == "":
+		return more.Rescale() + ". Or put " + keep
+	case more.Repartition:
+		return "a rescale cannot move the state, because " + more.NoRescale + ": put " + keep
+	}
+	return "a rescale cannot move the state, because " + more.NoRescale + ": " + reset
+}
+
+// grownInput returns the advice for a store whose partition count has changed.
+func (c *comparison) grownInput(was, now *ManifestStore) string {
+	for _, t := range c.new.Topics {
+		if t.Role == "source" && slices.Contains(now.Sources, t.Topic) && t.Partitions == now.Partitions {
+			return fmt.Sprintf("topic %s has a different partition count, so keys and their state are in different partitions: %s",
+				t.Topic, c.new.MorePartitions(t.Topic, was.Partitions, now.Partitions).Afterwards())
+		}
+	}
+	for _, t := range c.new.Repartitions {
+		if slices.Contains(now.Sources, t.Topic) {
+			return c.resizedRepartition(t.Topic, was.Partitions, now.Partitions)
+		}
+	}
+	return fmt.Sprintf("start the app over with `leat app reset %s`", c.new.App)
+}
+
+// resizedRepartition returns the advice for a repartition topic whose partition count would change.
+func (c *comparison) resizedRepartition(topic string, from, to int32) string {
+	do := fmt.Sprintf("give the repartition the option Partitions(%d)", from)
+	more := c.new.MorePartitions(topic, from, to)
+	if more.NoRescale == "" && !more.Permanent {
+		do = more.Rescale() + ", or " + do
+	}
+	if !more.Permanent {
+		do += fmt.Sprintf(", or start the app over with `leat app reset %s`", c.new.App)
+	}
+	return do
+}

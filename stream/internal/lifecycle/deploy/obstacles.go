@@ -1,0 +1,306 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// obstacle is a reason why some stores can't be rebuilt exactly. The zero value means that there is no obstacle.
+type obstacle struct {
+	// why is a clause that can follow "because". remedy says how to remove the obstacle, or is "".
+	why, remedy string
+	// isLoss is set if records or their fields are missing and nothing else is wrong, so that FromRetained would help.
+	isLoss bool
+	// loser is the operator that would lose history, or nil.
+	loser *ManifestOperator
+}
+
+func because(format string, arguments ...any) obstacle {
+	return obstacle{why: fmt.Sprintf(format, arguments...)}
+}
+
+func (o obstacle) unless(remedy string) obstacle {
+	o.remedy = remedy
+	return o
+}
+
+// obstacleFor returns the first obstacle to rebuilding the stores and outputs of some operators together.
+func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
+	if c.history == nil {
+		return because("this comparison has no access to the input topics").unless("use the program's --plan")
+	}
+	var names []string
+	for _, o := range rebuilt {
+		names = append(names, o.Name)
+	}
+	replayed := c.new.walk(names, c.new.dependencies)
+	var found []obstacle
+	for _, o := range replayed {
+		found = append(found, c.new.checkReplayable(o), c.checkMigratedCopy(o, rebuilt))
+	}
+	for _, o := range replayed {
+		if d := c.decisions[o.Store]; d != nil && d.Action == StartEmpty {
+			found = append(found, because("store %q starts from now", o.Store))
+		}
+		if c.isSeeded(o) {
+			found = append(found, because("store %q continues from its previous rows", o.Store))
+		}
+		if o.Role == prop.Source {
+			found = append(found, c.checkNewInput(o, rebuilt, replayed), c.checkRereadable(o.Topic), c.checkRescaled(o.Topic, replayed))
+		}
+	}
+	for _, o := range c.new.walk(names, c.new.feeders) {
+		found = append(found, c.checkExpiry(o, rebuilt))
+		if !slices.Contains(rebuilt, o) {
+			found = append(found, c.checkScratchCopy(o))
+		} else if o.Store != "" {
+			found = append(found, c.checkAdoptable(o), c.checkFinalResults(o, rebuilt))
+		}
+	}
+	found = append(found, c.checkCurrentRows(names), c.checkLosses(rebuilt))
+	return cmp.Or(found...)
+}
+
+// checkReplayable checks that an operator's results depend on nothing but its input records.
+func (m *Manifest) checkReplayable(o *ManifestOperator) obstacle {
+	s := find(m.Stores, o.Store)
+	switch {
+	case s != nil && !s.isReplaceable():
+		return because("store %q holds facts that don't come from the input", s.Name)
+	case o.Calls == prop.ForAnswers:
+		return because("operator %q would repeat its calls", o.Name)
+	case o.Calls == prop.GlobalLookup:
+		return because("operator %q looks up a global table, whose past rows are unknown", o.Name)
+	case o.Clock != prop.NoClock:
+		return because("operator %q uses the clock", o.Name)
+	case o.Holds == prop.HoldsWindows:
+		return obstacle{}
+	case o.Holds == prop.HoldsSamples:
+		return because("operator %q is a rollup", o.Name)
+	case o.HasTimers() || o.Holds != prop.HoldsNothing:
+		return because("operator %q uses timers or delays", o.Name)
+	}
+	return obstacle{}
+}
+
+// checkScratchCopy checks a store that the app keeps, but that is upstream of a rebuilt store. The rebuild computes a
+// temporary copy of it from the whole input, and that copy must match the real store.
+//
+// Suppose that a count started from now and holds 5, while the whole input gives 100. A rebuilt sum of such counts
+// would include 100, and would drop by 94 when the real count reaches 6.
+func (c *comparison) checkScratchCopy(o *ManifestOperator) obstacle {
+	if o.Store == "" || !c.old.entry(storePlace(o.Store)).hasMissedInput() || o.Forgets() || c.new.canBeFilled(o) {
+		return obstacle{}
+	}
+	return because("store %q lacks its earlier records", o.Store).unless("raise the version of that store too")
+}
+
+// checkComplete checks that the inputs still have all records that a rebuilt operator needs.
+func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
+	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
+		if former := c.recreatedInputs(from); len(former) > 0 {
+			return because("store %q includes records of the recreated %s", from.Store, listOf("topic", former))
+		}
+	}
+	for _, gap := range c.new.Gaps(c.lossesOfReadInputs()) {
+		if gap.Operator == o.Name {
+			return obstacle{why: gap.Why}
+		}
+	}
+	was := c.inherited(o)
+	missing := c.missingUntil(o)
+	if was == nil || missing == plan.NoTime {
+		return obstacle{}
+	}
+	if areSessions(o.Windows) {
+		return because("the input has lost its oldest records, and an open session in store %q can be of any age", o.Store)
+	}
+	lastAffected := o.Windows.Reach(missing) + max(0, o.Windows.AfterMS, o.Windows.BeforeMS)
+	if lastAffected >= c.closedUntil(was)-was.keepsClosedMS() {
+		return because("the input may have lost records until %s, which windows in store %q need", plan.TimeText(missing), o.Store)
+	}
+	return obstacle{}
+}
+
+// keepsClosedMS returns for how long a store keeps closed windows for queries.
+func (s *ManifestStore) keepsClosedMS() int64 {
+	w := s.Windows
+	if w == nil || areOfJoin(w) {
+		return 0
+	}
+	needed := s.WindowSizeMS + w.GapMS + w.GraceMS
+	// Sliding and sliced windows need extra retention for the partial results from which open windows are computed.
+	if w.Kind == plan.SlidingWindows {
+		needed += w.SizeMS
+	}
+	if w.Sliced {
+		needed += w.SizeMS + max(1, w.AdvanceMS)
+	}
+	return max(0, s.RetentionMS-needed)
+}
+
+// missingUntil returns the latest event time at which the rebuild of a windowed store may lack a record, or plan.NoTime.
+func (c *comparison) missingUntil(o *ManifestOperator) int64 {
+	if !o.Forgets() || o.Windows == nil {
+		return plan.NoTime
+	}
+	return c.new.latestMissing(o, c.history.Truncations)
+}
+
+// closedUntil returns the end of the last window that an existing store has closed in all partitions with open windows.
+// If no partition has any, the one that is furthest ahead counts.
+func (c *comparison) closedUntil(was *ManifestStore) int64 {
+	commits := c.history.Commits
+	if !c.old.hasWindows(was) {
+		return commits.reached(was.Sources)
+	}
+	furthest := int64(plan.NoTime)
+	slowest := int64(math.MaxInt64)
+	for partition := range int(was.Partitions) {
+		task := commits.OfTask(was.Sources, partition).Task
+		furthest = max(furthest, task.Closed.Of(was.Name))
+		if task.StreamTime != plan.NoTime && task.StreamTime >= task.Closed.Of(was.Name) {
+			slowest = min(slowest, task.Closed.Of(was.Name))
+		}
+	}
+	return min(slowest, furthest)
+}
+
+// recreatedInputs returns the topics that feed an operator's store, but have been recreated since it began. A rebuild also lacks
+// the inputs that were removed from the program, but that was the user's choice.
+func (c *comparison) recreatedInputs(o *ManifestOperator) []string {
+	isRemoved := func(topic string) bool { return !slices.Contains(c.new.inputsFeeding(o), topic) }
+	return slices.DeleteFunc(c.missingInputs(o), isRemoved)
+}
+
+// missingInputs returns the topics whose records an operator's store includes, but a rebuild wouldn't read.
+func (c *comparison) missingInputs(o *ManifestOperator) []string {
+	if !c.existed(o) {
+		return nil
+	}
+	return inputsMissingFrom(c.new.completeEntry(o), c.old.entry(storePlace(o.Store)), o)
+}
+
+// isRecreated reports whether a topic is known to have a different ID than in an earlier manifest.
+func (m *Manifest) isRecreated(topic, role string, old *Manifest) bool {
+	t := ManifestTopic{Topic: topic, Role: role}
+	was := cmp.Or(old.topic(t), &t).ID
+	now := cmp.Or(m.topic(t), &t).ID
+	return was != "" && now != "" && was != now
+}
+
+// checkRereadable checks that an input's records below the committed offsets are the ones that the app has processed.
+func (c *comparison) checkRereadable(topic string) obstacle {
+	now := c.new.topic(ManifestTopic{Topic: topic, Role: "source"})
+	if now.SkipsByClock {
+		return because("topic %s is read with StartLatest or MaxAhead, so the records it accepts depend on the clock", topic)
+	}
+	isEvents := c.new.ReadsEvents(topic)
+	if isEvents && c.isCrossingSplit(now) {
+		return because("the app is still reading the events in topic %s from before its rescale", topic).
+			unless("run the previous program until it has caught up (if it waits at an unknown event, first deploy only that event's type)")
+	}
+	for _, commit := range c.history.Commits[topic] {
+		input := commit.Checkpoint.Input
+		if input.Unsorted != nil && input.Unsorted.DisorderMS != now.DisorderMS {
+			return because("the Disorder of topic %s has changed too", topic).unless("change the Disorder in a separate deploy")
+		}
+	}
+	return obstacle{}
+}
+
+// isCrossingSplit reports whether some task has yet to take over its keys' earlier events after a rescale. A rebuild
+// always reads all of those, so it would get ahead of the app.
+func (c *comparison) isCrossingSplit(events *ManifestTopic) bool {
+	commits := c.history.Commits[events.Topic]
+	var knowsAnyRescale bool
+	var tasksUpToDate int32
+	for partition, commit := range commits {
+		split := commit.Checkpoint.Input.Split
+		if split.Inherits(int32(partition)) {
+			return true
+		}
+		knowsAnyRescale = knowsAnyRescale || split.To > 0
+		if split.To >= events.Partitions {
+			tasksUpToDate++
+		}
+	}
+	// A rescale at least doubles the partitions, so an app that was stopped at that time has offsets in at most half.
+	hasMissedRescale := c.hasRead(events.Topic) && 2*int32(len(commits)) <= events.Partitions
+	return hasMissedRescale || (knowsAnyRescale && tasksUpToDate < events.Partitions)
+}
+
+// checkAdoptable checks that the app could take over the rebuilt changelog: the partition counts must match, and the
+// store must not have been Permanent.
+func (c *comparison) checkAdoptable(o *ManifestOperator) obstacle {
+	now := find(c.new.Stores, o.Store)
+	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)
+	var tasks int32
+	for _, from := range upstream {
+		if topic := c.new.topicOf(*from); slices.Contains(now.Sources, topic) {
+			tasks = max(tasks, c.new.partitionsOf(topic))
+		}
+	}
+	if was := c.old.anyStore(o.Store); was != nil && was.Permanent {
+		return because("store %q was Permanent", o.Store)
+	}
+	if tasks != now.Partitions {
+		return because("the tasks of store %q read topics with different partition counts", now.Name)
+	}
+	return obstacle{}
+}
+
+// checkFinalResults checks that a rebuilt store will emit every result that the previous store still owes.
+func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
+	was := c.inherited(o)
+	if was == nil || was.Holds == prop.HoldsNothing {
+		return obstacle{}
+	}
+	// If the deploy removes OnWindowClose, a window that is open now would be emitted only if it is updated again. A
+	// table output still receives it as a correction, but a stream output could miss it.
+	stopsEmitting := !o.Final() && len(c.new.outputsOf(o).streams) > 0
+	if stopsEmitting || c.old.Pins(c.new, o.Store) == nil || closesEarlier(was.Windows, o.Windows) {
+		return because("some records that wait in store %q would never get a result", o.Store).unless(was.replaceAdvice())
+	}
+	// If a join upstream is widened, its results come later than before, and can belong to a window that has been emitted.
+	// The window's output is unaffected, but a store downstream would be rebuilt from an incomplete window.
+	feedsRebuilt := slices.ContainsFunc(c.new.behind(o.Name)[1:], func(later *ManifestOperator) bool { return slices.Contains(rebuilt, later) })
+	for _, from := range c.new.walk(o.senders(), (*ManifestOperator).senders) {
+		before := c.old.predecessor(c.new, from.Store)
+		hasNewWindows := before == nil || before.Windows.String() != from.Windows.String()
+		if feedsRebuilt && from.Final() && hasNewWindows {
+			return because("the new windows of %q could reach store %q after it has closed its own", from.Name, o.Store).unless(was.replaceAdvice())
+		}
+	}
+	return obstacle{}
+}
+
+// closesEarlier reports whether new windows would already have closed for records that the previous ones still hold. A
+// rebuild can keep fixed windows open, but sessions and joins close for each record separately.
+func closesEarlier(was, now *plan.Windows) bool {
+	if areOfJoin(was) {
+		return now.BeforeMS < was.BeforeMS || now.AfterMS < was.AfterMS || now.GraceMS < was.GraceMS
+	}
+	return now.GapMS < was.GapMS
+}
+
+// hasOtherKeys reports whether a store's key type or windows have changed.
+func (c *comparison) hasOtherKeys(was, now *ManifestStore) bool {
+	keysOf := func(s *ManifestStore) contents {
+		keys := contents{key: s.Key}
+		for _, t := range s.Types {
+			if t.Key {
+				keys.types = append(keys.types, t)
+			}
+		}
+		return keys
+	}
+	keys := &comparison{old: c.old, new: c.new}
+	typeComparison{comparison: keys}.compare(keysOf(was), keysOf(now))
+	return len(keys.found) > 0 || was.Windows.String() != now.Windows.String()
+}

@@ -1,0 +1,79 @@
+package deploy
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// This file decides which backfills run alongside the input. A stop doesn't wait for those, so the next deploy may
+// find them unfinished.
+
+// lastBlocking returns the value for [plan.Deployment.Blocking].
+//
+// One backfill that must precede the input makes its whole generation block. If the next deploy removes an output or
+// merges two tasks, a task starts its unfinished generation over, so all of that generation must be safe to repeat.
+func (m *Manifest) lastBlocking(backfills []plan.Backfill) (generation int64) {
+	for _, b := range backfills {
+		if b.Resend == nil && b.Collected == nil && !m.onlyUpdatesOutputs(b) {
+			generation = max(generation, b.Generation)
+		}
+	}
+	return generation
+}
+
+// onlyUpdatesOutputs reports whether a backfill's rows stay in their task, and only reach outputs in which just the last
+// record of each key counts. It then does no harm if a row arrives twice, or after the key's first update.
+func (m *Manifest) onlyUpdatesOutputs(b plan.Backfill) bool {
+	table := find(m.Operators, find(m.Stores, b.Store).Operator)
+	if sinks := m.sinksOf(b.Corrects); len(sinks) == 1 && m.mappedTable(sinks[0]) == table {
+		return true
+	}
+	needsEachRowOnce := func(o *ManifestOperator) bool {
+		switch _, receives := b.Receivers[o.Name]; {
+		case !receives:
+			return false
+		case o.Role == prop.Sink:
+			return o.AppendOnly
+		case o.Emits == prop.Updates:
+			return !o.SkipsUpdates
+		}
+		return !o.passesRows() || o.hasState() || o.Role == prop.Repartition
+	}
+	return !table.Final() && !slices.ContainsFunc(m.behind(table.Name), needsEachRowOnce)
+}
+
+// unfinishedCorrections returns the backfills from tables into an output that some task has yet to finish.
+func (m *Manifest) unfinishedCorrections(output string, commits Commits) []plan.Backfill {
+	return slices.DeleteFunc(m.Deployment().Backfills, func(b plan.Backfill) bool {
+		if b.Collected != nil {
+			return true
+		}
+		isOutput := func(o ManifestOperator) bool { return b.Receivers[o.Name] && m.place(&o) == output }
+		isFinished := m.backfilledIn(find(m.Stores, b.Store), commits) >= b.Generation
+		return isFinished || !slices.ContainsFunc(m.Operators, isOutput)
+	})
+}
+
+// withUnfinished returns a deploy's corrections, plus the unfinished corrections of the tables that it renames or takes
+// away from an output. Any other table simply continues its backfills.
+func (m *Manifest) withUnfinished(corrections []Correction, old *Manifest, commits Commits) []Correction {
+	all := slices.Clone(corrections)
+	for _, c := range corrections {
+		for _, b := range old.unfinishedCorrections(c.Output, commits) {
+			inherited := Correction{Store: c.Store, Output: c.Output, Refilters: b.Resend != nil && b.Resend.Refilters}
+			if b.Previous != nil {
+				inherited.FormerKeys = b.Previous.ValueFormat == plan.FormerKeys
+				inherited.Previous = m.nameAfterDeploy(old.anyStore(strings.TrimSuffix(b.Previous.Name, formerKeysSuffix)))
+			}
+			isRenamed := find(m.Stores, b.Store) == nil
+			hasLeft := old.writesRowsTo(b.Store, c.Output) && !m.writesRowsTo(b.Store, c.Output)
+			if (isRenamed || hasLeft) && !slices.Contains(all, inherited) {
+				all = append(all, inherited)
+			}
+		}
+	}
+	return all
+}

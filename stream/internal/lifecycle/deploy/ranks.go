@@ -1,0 +1,71 @@
+package deploy
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// This file keeps the order of records with equal times stable across deploys.
+//
+// The compiler numbers a program's sources and timers from 0, and ties are broken in that order. Suppose that prices
+// are 0 and orders are 1, and a deploy adds a source that shifts them to 1 and 2. An order in a repartition topic
+// would still carry the number 1, and could be processed before the price from the same millisecond.
+//
+// So records carry ranks instead, which are stored in the manifest and have gaps between them. Existing sources and
+// timers keep their ranks, and new ones go into the gaps.
+
+// firstRanks returns the ranks of a new app, in order.
+func firstRanks(p *plan.Physical) (ranks []plan.Rank) {
+	var timers []plan.Rank
+	for i := range p.SubTopologies {
+		for _, o := range p.SubTopologies[i].Operators {
+			if o.Role == prop.Source {
+				ranks = append(ranks, plan.Rank{Name: "topic " + o.Topic, Number: o.Rank, Rank: plan.FirstRank(o.Rank)})
+			} else if o.Time != prop.Timeless && o.CopyOf == "" && o.Rank != plan.LastRank {
+				timers = append(timers, plan.Rank{Name: cmp.Or(o.Store, o.Name), Number: o.Rank, Rank: plan.FirstRank(o.Rank)})
+			}
+		}
+	}
+	ranks = append(ranks, timers...)
+	slices.SortStableFunc(ranks, func(a, b plan.Rank) int { return cmp.Compare(a.Number, b.Number) })
+	return slices.CompactFunc(ranks, func(a, b plan.Rank) bool { return a.Number == b.Number })
+}
+
+// keepRanks assigns a program's ranks, reusing the earlier ranks wherever the order allows.
+func keepRanks(program, earlier []plan.Rank) []plan.Rank {
+	if len(earlier) == 0 {
+		return program
+	}
+	// The entries in ranks[open:] haven't been assigned yet.
+	ranks := slices.Clone(program)
+	last := int32(0)
+	open := 0
+	spread := func(end int, step int32) {
+		for ; open < end; open++ {
+			last += step
+			ranks[open].Rank = last
+		}
+	}
+	for i := range ranks {
+		steps := int32(i-open) + 1
+		if was := findRank(earlier, ranks[i].Name); was != nil && was.Rank-last >= steps {
+			spread(i, (was.Rank-last)/steps)
+			spread(i+1, was.Rank-last)
+		}
+	}
+	spread(len(ranks), plan.RankGap)
+	return ranks
+}
+
+// findRank returns the named rank, or nil.
+func findRank(ranks []plan.Rank, name string) *plan.Rank {
+	for i := range ranks {
+		if ranks[i].Name == name {
+			return &ranks[i]
+		}
+	}
+	return nil
+}

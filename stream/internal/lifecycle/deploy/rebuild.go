@@ -1,0 +1,480 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+)
+
+// Rebuild describes the run that recomputes some stores before a deploy takes over.
+// docs/contributing/decisions/rebuilds.md describes the whole mechanism.
+type Rebuild struct {
+	// ID is the same for all processes that make this deploy, so they share the work and can resume it.
+	ID string `json:"id"`
+	// Stores are the stores that the app will adopt.
+	Stores []string `json:"stores"`
+	// Outputs lists the new output topics that use WithHistory. The rebuild writes no other outputs.
+	Outputs []string `json:"outputs,omitempty"`
+	// Collectors describes the keyed outputs whose results the rebuild keeps for the app to send. See collected.go.
+	Collectors []plan.Collector `json:"collectors,omitempty"`
+	// Operators are the operators of the stores and outputs, and everything upstream of them as far as Changelogs.
+	Operators []string `json:"operators"`
+	// Inputs are the topics to read again.
+	Inputs []string `json:"inputs"`
+	// Retraced maps the Inputs whose rescales the rebuild retraces to their original partition counts.
+	Retraced map[string]int32 `json:"-"`
+	// NewInputs lists the Inputs that the rebuild reads on behalf of the app. See new_inputs.go.
+	NewInputs []string `json:"new_inputs,omitempty"`
+	// Changelogs describes the stores that are migrated, and the tables whose rows refill other tables.
+	Changelogs []plan.ChangelogInput `json:"changelogs,omitempty"`
+	// LookedUp lists the Inputs that only fill tables for the rebuild's lookups. The app adopts none of those tables, so
+	// the rebuild may read further in these inputs than the app has.
+	LookedUp []string `json:"-"`
+	// LacksInput is set if records that the app has read may be gone.
+	LacksInput bool `json:"-"`
+	// LoadFirst lists the compacted inputs whose current rows the rebuild loads before all other input.
+	LoadFirst []string `json:"load_first,omitempty"`
+	// LoadToEnd is the subset of LoadFirst that is loaded even beyond the app's offsets. If the app hasn't read a customer's
+	// new address, compaction may still have removed the old one. Reading further is only safe if the app adopts none of
+	// the topic's tables, because the app will process the same updates again.
+	LoadToEnd []string `json:"load_to_end,omitempty"`
+	// Expiring has the tables whose rows must expire in step with the serving program's, by operator.
+	Expiring map[string]Pin `json:"-"`
+	// Closing has the operators whose windows must close in step with the serving program's.
+	Closing map[string]Pin `json:"-"`
+	// Seeds is set for the stores that catch up.
+	Seeds Seeds `json:"-"`
+
+	// compared is the comparison that has asked for the rebuild.
+	compared *comparison
+	// keepsLetters is [plan.RebuildScope.KeepsLetters].
+	keepsLetters []string
+}
+
+// Scope returns the argument for [plan.Physical.ForRebuild].
+func (r *Rebuild) Scope() plan.RebuildScope {
+	scope := plan.RebuildScope{Operators: r.Operators, Changelogs: r.Changelogs, Collectors: r.Collectors, KeepsLetters: r.keepsLetters}
+	if len(r.keepsLetters) > 0 {
+		scope.LettersTopic = plan.RebuildLetters(r.compared.new.App, r.ID)
+	}
+	return scope
+}
+
+// Pin ties a store in a rebuild to the serving program's store.
+type Pin struct {
+	Serving *ManifestStore
+	// MustMatch is unset if the corrections would make up for results that have fallen due in only one of the stores.
+	MustMatch bool
+	// formerNames is the serving store's [Entry.FormerNames].
+	formerNames []string
+}
+
+// Closed returns the end of the last window that a serving task has closed. If the task hasn't committed since the store was
+// renamed, its checkpoint still has an earlier name.
+func (p Pin) Closed(task checkpoint.Task) int64 {
+	end := task.Closed.Of(p.Serving.Name)
+	for _, name := range p.formerNames {
+		end = max(end, task.Closed.Of(name))
+	}
+	return end
+}
+
+// Subjects names the stores that the rebuild fills, and the operators whose results it collects.
+func (r *Rebuild) Subjects() []string {
+	names := slices.Clone(r.Stores)
+	for _, c := range r.Collectors {
+		names = append(names, c.Sink)
+	}
+	return names
+}
+
+// History holds the facts from the cluster that decide whether a store can be rebuilt. The zero value describes an app
+// whose inputs are complete.
+type History struct {
+	// Incarnation changes with each reset and restore of the app, and with each build of the program. A rebuild resumes
+	// only within one incarnation.
+	Incarnation string
+	Commits     Commits
+	// Starts has the first retained offset of each input partition.
+	Starts plan.Offsets
+	// LostTombstones lists the compacted inputs that may have dropped tombstones which [Ledger.Previous] never read.
+	LostTombstones []string
+	// AtLeastOnce is set if the program runs without transactions.
+	AtLeastOnce bool
+	// Now is the wall time.
+	Now time.Time
+	// The remaining fields are by input topic. Records counts the retained offsets that the app has processed.
+	Losses      map[string]Loss
+	Truncations map[string][]Truncation
+	Records     map[string]int64
+}
+
+// NeedsHistory reports whether [NewComparison] needs a [History].
+func NeedsHistory(running, program *Manifest) bool {
+	if program.ranBefore(running) {
+		return true
+	}
+	isAddedInput := func(t ManifestTopic) bool { return t.Role == "source" && running.topic(t) == nil }
+	if running.IsRecorded() && len(running.Stores) > 0 && slices.ContainsFunc(program.Topics, isAddedInput) {
+		return true // the app may still have offsets there
+	}
+	c := &comparison{old: running, new: program.withChangelogsOf(running)}
+	if slices.ContainsFunc(c.new.storeOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.sinks(), c.readsTombstones) {
+		return true
+	}
+	if slices.ContainsFunc(c.new.sinks(), c.wantsCollection) || slices.ContainsFunc(c.new.storeOperators(), c.discardsClosedWindows) {
+		return true
+	}
+	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" || c.rewrites(c.definitions(o)) }
+	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
+	regainsInput := func(s ManifestStore) bool { return len(c.returningInputs(s)) > 0 }
+	return len(program.addedHistoryOutputs(running)) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
+		slices.ContainsFunc(c.new.storeOperators(), isOutdated) || slices.ContainsFunc(running.Stores, isRemoved) ||
+		slices.ContainsFunc(running.Stores, regainsInput)
+}
+
+// replacement describes a store's new changelog.
+type replacement struct {
+	// isEmpty is set unless a rebuild fills the changelog.
+	isEmpty bool
+	// catchesUp is set if that rebuild begins with the previous program's rows.
+	catchesUp bool
+	// leavesSnapshot is set if the rebuild only copies the rows, see snapshots.go.
+	leavesSnapshot bool
+	// missingUntil is the latest event time at which the rebuild may lack a record, or plan.NoTime.
+	missingUntil int64
+}
+
+// replaceChangelogs gives new changelogs to the stores that the deploy doesn't keep. It returns the rebuild, or nil.
+func (c *comparison) replaceChangelogs() *Rebuild {
+	r := &Rebuild{ID: c.changelogID(Replay), compared: c}
+	emptyID := c.changelogID(StartEmpty)
+	var last []string
+	for i := range c.new.Stores {
+		s := &c.new.Stores[i]
+		o := find(c.new.Operators, s.Operator)
+		if o == nil || c.decisions[o.Store] == nil {
+			continue
+		}
+		s.isMigrated = c.decisions[o.Store].Action == Migrate
+		switch action := c.decisions[o.Store].Action; {
+		case !s.isReplaceable():
+		case action == Migrate && c.rewrites(c.definitions(o)):
+			s.setRebuild(c.new.App, r.ID)
+			s.replacement = &replacement{missingUntil: plan.NoTime}
+			r.Stores = append(r.Stores, s.Name)
+		case action == Replay, action == Refill:
+			s.setRebuild(c.new.App, r.ID)
+			s.replacement = &replacement{missingUntil: c.missingUntil(o)}
+			r.Stores = append(r.Stores, s.Name)
+			last = append(last, o.Name)
+		case action == CatchUp:
+			s.setRebuild(c.new.App, r.ID)
+			s.replacement = &replacement{catchesUp: true, missingUntil: c.old.entryOfPrevious(o.Store).MissedUntil}
+			r.Stores = append(r.Stores, s.Name)
+			r.LacksInput = true
+			last = append(last, o.Name)
+		case action == StartEmpty && slices.Contains(c.old.OwnTopics(), s.Changelog):
+			s.setRebuild(c.new.App, emptyID)
+			s.replacement = &replacement{isEmpty: true}
+		}
+		s.Migrated = c.migratedVersion(s)
+	}
+	for _, o := range c.republished {
+		r.Outputs = append(r.Outputs, o.Topic)
+		last = append(last, o.Name)
+	}
+	last = append(last, c.addCollectors(r)...)
+	c.takeSnapshots(r)
+	r.Changelogs = c.changelogInputs()
+	if len(last) == 0 && len(r.Changelogs) == 0 {
+		return nil
+	}
+	replayed := c.rebuiltOperators(last)
+	for _, o := range replayed {
+		r.Operators = append(r.Operators, o.Name)
+		if o.Role == prop.Source {
+			r.Inputs = append(r.Inputs, o.Topic)
+		}
+		if o.Role == prop.Source && c.isNewInput(o.Topic) {
+			r.NewInputs = append(r.NewInputs, o.Topic)
+		}
+		isAdopted := func(table *ManifestOperator) bool { return c.new.isRebuilt(table.Store) }
+		isFed := func(name string) bool {
+			return slices.Contains(c.new.inputsFeeding(find(c.new.Operators, name)), o.Topic)
+		}
+		if o.Role == prop.Source && !slices.ContainsFunc(c.new.behind(o.Name), isAdopted) && !slices.ContainsFunc(last, isFed) {
+			r.LookedUp = append(r.LookedUp, o.Topic)
+		}
+		isTruncated := o.Role == prop.Source && c.history.Losses[o.Topic].Beginning
+		if isTruncated || len(c.choosers(o, plan.FromRetained)) > 0 {
+			r.LacksInput = true
+		}
+		if c.needsCurrentRows(o, replayed) {
+			c.loadFirst = append(c.loadFirst, o.Topic)
+			if !slices.ContainsFunc(c.new.behind(o.Name), isAdopted) {
+				r.LoadToEnd = append(r.LoadToEnd, o.Topic)
+			}
+		}
+	}
+	slices.Sort(r.Inputs)
+	r.Retraced = c.retracedAmong(r.Inputs)
+	r.Expiring = c.expiryPins(last)
+	r.Closing = c.windowPins(last)
+	r.LoadFirst = c.loadFirst
+	r.Seeds = c.seeds(replayed)
+	r.keepsLetters = c.feedersOfCatchUps()
+	return r
+}
+
+// changelogID identifies the new changelogs that one action needs in this deploy. A later deploy never gets the same ID,
+// even if it repeats the change, because replacing a store starts a new generation.
+func (c *comparison) changelogID(action Action) string {
+	step := fmt.Append(nil, action, cmp.Or(c.history, &History{}).Incarnation, c.old.Generation, c.old.Structure(), c.new.Structure())
+	for _, s := range c.new.Stores {
+		if d := c.decisions[s.Name]; d != nil && d.Action == action {
+			step = fmt.Appendln(step, s.Name, s.Value, s.RetentionMS, s.TTL, s.Partitions)
+		} else if d != nil && slices.Contains([]Action{Migrate, Refill, CatchUp}, d.Action) {
+			step = fmt.Appendln(step, s.Name, d.Action)
+		}
+	}
+	for _, sink := range c.collectedSinks() {
+		filters, _ := c.fixedFilters(sink)
+		step = fmt.Appendln(step, sink.Name, filters)
+	}
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(step))
+}
+
+// rebuiltWith returns an operator, and the others whose stores must be rebuilt along with it:
+//
+//   - existing stores downstream, because they were computed from its previous results;
+//   - new stores upstream, because they would otherwise start empty although the rebuilt store includes their past;
+//   - stores that only make sense together with it, see [Manifest.beginTogether].
+func (c *comparison) rebuiltWith(first *ManifestOperator) []*ManifestOperator {
+	m := c.new
+	together := []*ManifestOperator{first}
+	for i := 0; i < len(together); i++ {
+		rebuilt := together[i]
+		partners := m.beginTogether(rebuilt)
+		upstream := m.walk([]string{rebuilt.Name}, m.dependencies)
+		for _, o := range m.storeOperators() {
+			if slices.Contains(together, o) {
+				continue
+			}
+			isDownstream := c.followsRebuilds(o) && slices.Contains(m.walk([]string{o.Name}, m.feeders), rebuilt)
+			isNewUpstream := find(c.old.Stores, o.Store) == nil && slices.Contains(upstream, o)
+			if isDownstream || isNewUpstream || slices.Contains(partners, o) {
+				together = append(together, o)
+			}
+		}
+	}
+	return together
+}
+
+// followsRebuilds reports whether an operator's store must be rebuilt when an upstream store is. Queues and Permanent
+// stores are exempt, because rebuilding them would repeat side effects. So are stores for which the user has chosen a
+// migration or FromNow.
+func (c *comparison) followsRebuilds(o *ManifestOperator) bool {
+	was := find(c.old.Stores, o.Store)
+	now := find(c.new.Stores, o.Store)
+	if was == nil || o.onlyHolds() || !now.isReplaceable() {
+		return false
+	}
+	return !c.migrates(was, now) && c.decisions[o.Store].Action != StartEmpty
+}
+
+// dependencies returns the operators that must run for an operator to give its results. A processor's store depends on
+// all processors that use it.
+func (m *Manifest) dependencies(o *ManifestOperator) []string {
+	if o.Role != prop.Store {
+		return o.Inputs
+	}
+	var users []string
+	for _, user := range m.Operators {
+		if slices.Contains(user.Inputs, o.Name) {
+			users = append(users, user.Name)
+		}
+	}
+	return users
+}
+
+// feeders returns the dependencies whose changes make an operator outdated. Lookup tables are excluded: rebuilding
+// the customers doesn't recompute the orders that were joined with them. A Permanent store has no feeders, because it
+// is never recomputed.
+func (m *Manifest) feeders(o *ManifestOperator) []string {
+	if s := find(m.Stores, o.Store); s != nil && s.Permanent {
+		return nil
+	}
+	lookups := o.Inputs[len(o.senders()):]
+	return slices.DeleteFunc(slices.Clone(m.dependencies(o)), func(name string) bool {
+		input := find(m.Operators, name)
+		return slices.Contains(lookups, name) && input != nil && input.Role != prop.Store
+	})
+}
+
+// anyStore returns the named store, whether active or retired, or nil.
+func (m *Manifest) anyStore(name string) *ManifestStore {
+	return cmp.Or(find(m.Stores, name), find(m.RetiredStores, name))
+}
+
+func (s *ManifestStore) contents() contents { return contents{s.Key, s.Value, s.Types} }
+
+// setRebuild gives a store the changelog of a rebuild, or its original changelog if id is "".
+func (s *ManifestStore) setRebuild(app, id string) {
+	if s.isReplaceable() {
+		s.Rebuild = id
+		s.Changelog = plan.ChangelogTopic(app, state.Spec{Name: s.Name, Rebuild: id})
+	}
+}
+
+// rebuildInChangelog returns the ID that [ManifestStore.setRebuild] has put into the changelog's name, or "".
+func (s *ManifestStore) rebuildInChangelog(app string) string {
+	id, isRebuilt := plan.RebuildOfChangelog(app, s.Changelog)
+	isOriginal := s.Permanent || s.Changelog == plan.ChangelogTopic(app, state.Spec{Name: s.Name})
+	if !isRebuilt || isOriginal {
+		return ""
+	}
+	return id
+}
+
+// Rebuilds maps each store that has ever been rebuilt, and each place in [Manifest.Collected], to its last rebuild. That is
+// the argument for [plan.Physical.WithRebuilds]. m may be nil.
+func (m *Manifest) Rebuilds() map[string]string {
+	ids := map[string]string{}
+	if m == nil {
+		return ids
+	}
+	maps.Copy(ids, m.Collected)
+	for _, s := range slices.Concat(m.RetiredStores, m.Stores) {
+		if s.Rebuild != "" {
+			ids[s.Name] = s.Rebuild
+		}
+	}
+	return ids
+}
+
+// withChangelogsOf returns a copy of a program's manifest in which the stores have the changelogs that the app uses now.
+func (m *Manifest) withChangelogsOf(running *Manifest) *Manifest {
+	ids := running.Rebuilds()
+	bound := *m
+	bound.LeftInFlight = nil
+	bound.noteCollected(ids)
+	bound.Repartitions = slices.Clone(m.Repartitions)
+	bound.Stores = slices.Clone(m.Stores)
+	for i := range bound.Stores {
+		s := &bound.Stores[i]
+		s.replacement = nil
+		s.isMigrated = false
+		s.Migrated = s.lastMigration()
+		if was := cmp.Or(running, &Manifest{}).anyStore(s.Name); was != nil {
+			s.Migrated = cmp.Or(s.Migrated, was.lastMigration(), was.Migrated)
+		}
+		if s.Rebuild != ids[s.Name] {
+			s.setRebuild(m.App, ids[s.Name])
+		}
+	}
+	return &bound
+}
+
+// isRebuilt reports whether this deploy recomputes a store, from the input or from other tables.
+func (m *Manifest) isRebuilt(store string) bool {
+	s := find(m.Stores, store)
+	return s != nil && s.replacement != nil && !s.replacement.isEmpty && !s.isMigrated
+}
+
+// isReplaced reports whether this deploy gives a store a new changelog.
+func (m *Manifest) isReplaced(store string) bool {
+	s := find(m.Stores, store)
+	return s != nil && s.replacement != nil
+}
+
+// ReplacedChangelogs returns the new changelog topics of the stores that this deploy replaces.
+func (m *Manifest) ReplacedChangelogs() (topics []string) {
+	for _, s := range m.Stores {
+		if s.replacement != nil {
+			topics = append(topics, s.Changelog)
+		}
+	}
+	return topics
+}
+
+// Pins returns the serving program's version of a windowed store, or nil if it has no comparable store. A rebuild
+// must not close windows that are still open in the returned store. m is the serving program's manifest, and program
+// is the new one.
+func (m *Manifest) Pins(program *Manifest, store string) *ManifestStore {
+	was := m.predecessor(program, store)
+	now := find(program.Stores, store)
+	if was == nil || now == nil || !m.hasWindows(was) || !program.hasWindows(now) || areOfJoin(was.Windows) != areOfJoin(now.Windows) {
+		return nil
+	}
+	return was
+}
+
+// windowPins returns [Rebuild.Closing] for a rebuild that fills the stores and outputs of some operators.
+func (c *comparison) windowPins(names []string) map[string]Pin {
+	pins := map[string]Pin{}
+	for _, o := range c.rebuiltOperators(names) {
+		was := c.old.Pins(c.new, o.Store)
+		if was == nil {
+			continue
+		}
+		isCorrected := areOfJoin(was.Windows) && c.hasSameKeys(was, o) && !c.new.needsExactTimers(o, c.new.named(names))
+		pins[o.Name] = Pin{
+			Serving: was, MustMatch: was.Holds != prop.HoldsNothing && !isCorrected,
+			formerNames: c.old.entry(storePlace(was.Name)).FormerNames,
+		}
+	}
+	return pins
+}
+
+// hasSameKeys reports whether each record reaches a rebuilt store with the key that it had in the previous one, as far as Leat can tell.
+func (c *comparison) hasSameKeys(was *ManifestStore, o *ManifestOperator) bool {
+	rekeyings := func(m *Manifest, last string) (lines []string) {
+		for _, from := range m.walk([]string{last}, (*ManifestOperator).senders) {
+			if from.ChangesKey() {
+				lines = append(lines, fmt.Sprint(from.KindLabel, from.Version))
+			}
+		}
+		return lines
+	}
+	return slices.Equal(rekeyings(c.old, was.Operator), rekeyings(c.new, o.Name))
+}
+
+// named returns the operators with some names.
+func (m *Manifest) named(names []string) (operators []*ManifestOperator) {
+	for _, name := range names {
+		operators = append(operators, find(m.Operators, name))
+	}
+	return operators
+}
+
+func areOfJoin(w *plan.Windows) bool { return w != nil && w.Kind == plan.JoinWindows }
+
+// Upstream returns the topics whose records reach an operator, and the other stores that they pass on the way.
+func (m *Manifest) Upstream(operator string) (topics, stores []string) {
+	o := find(m.Operators, operator)
+	for _, from := range m.walk(slices.Concat(m.writersOf(o)...), (*ManifestOperator).senders) {
+		if from.Store != "" && from != o {
+			stores = append(stores, from.Store)
+		}
+	}
+	return m.topicsBefore(o), stores
+}
+
+// Merges reports whether the program processes each of some groups of inputs in event-time order.
+func (m *Manifest) Merges(groups ...plan.MergedInputs) bool {
+	for _, group := range groups {
+		if !slices.ContainsFunc(m.MergedInputs, func(own plan.MergedInputs) bool { return own.Includes(group) }) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,185 @@
+package deploy
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+)
+
+// A derived table depends only on other tables' current rows. Suppose that an app has each user's all-time total, and adds up
+// the totals by country. If the sum by country changes, the input may be long gone, but the totals are in their changelog.
+// So the rebuild reads that changelog, and runs only the operators downstream of it.
+//
+// A changelog doesn't tell when a row had which value. Its rows must therefore reach nothing but derived tables.
+
+// tryRefill marks an outdated store and the related stores for rebuilding, if that becomes possible by reading kept or migrated
+// tables. Related stores that aren't derived from tables are replayed as usual.
+func (c *comparison) tryRefill(o *ManifestOperator) {
+	together := c.rebuiltWith(o)
+	derived := slices.DeleteFunc(slices.Clone(together), func(member *ManifestOperator) bool { return !c.new.canBeFilled(member) })
+	replayed := slices.DeleteFunc(slices.Clone(together), c.new.canBeFilled)
+	if len(derived) == 0 || c.obstacleFor(replayed).why != "" {
+		return
+	}
+	trial := *c
+	trial.decisions = map[string]*Decision{}
+	for store, d := range c.decisions {
+		trial.decisions[store] = new(*d)
+	}
+	trial.assign(Replay, together)
+	trial.assign(Refill, derived)
+	if trial.canRefill() {
+		c.decisions = trial.decisions
+	}
+}
+
+// withAction returns the names of the operators whose stores have an action.
+func (c *comparison) withAction(action Action) (names []string) {
+	for _, o := range c.new.storeOperators() {
+		if c.decisions[o.Store].Action == action {
+			names = append(names, o.Name)
+		}
+	}
+	return names
+}
+
+// isRecomputed reports whether the decision so far is to compute an operator's store in the rebuild.
+func (c *comparison) isRecomputed(o *ManifestOperator) bool {
+	d := c.decisions[o.Store]
+	return d != nil && (d.Action == Replay || d.Action == Refill)
+}
+
+// refillPaths returns the tables that the rebuild reads from their changelogs, and the operators that lead from any table to
+// some refilled stores, including those stores.
+func (c *comparison) refillPaths(refilled []string) (tables, between []*ManifestOperator) {
+	c.new.walk(refilled, func(o *ManifestOperator) []string {
+		switch d := c.decisions[o.Store]; {
+		case d != nil && (d.Action == Replay || d.Action == CatchUp):
+			return nil
+		case o.hasRows() && o.CopyOf == "" && !c.isRecomputed(o):
+			tables = append(tables, o)
+			return nil
+		}
+		between = append(between, o)
+		return o.Inputs
+	})
+	return tables, between
+}
+
+// canRefill reports whether the rebuild can carry out the decisions so far.
+func (c *comparison) canRefill() bool {
+	tables, between := c.refillPaths(c.withAction(Refill))
+	for _, o := range between {
+		isAdoptable := !c.isRecomputed(o) || c.checkAdoptable(o).why == ""
+		if o.Role == prop.Source || o.Time != prop.Timeless || c.new.checkReplayable(o).why != "" || !isAdoptable {
+			return false
+		}
+	}
+	needHistory := slices.Concat(c.withAction(Replay), c.withAction(CatchUp))
+	for _, output := range c.republished {
+		needHistory = append(needHistory, output.Name)
+	}
+	replayed := c.new.walk(needHistory, c.new.dependencies)
+	isUnfit := func(table *ManifestOperator) bool {
+		return slices.Contains(replayed, table) || !c.hasUsableChangelog(table)
+	}
+	readsRows := len(tables) > 0 || len(c.fillsFromCopies()) > 0
+	return readsRows && !slices.ContainsFunc(tables, isUnfit)
+}
+
+// needsPastOfRefillTable reports whether replaying an operator needs a table that the rebuild only reads from its changelog.
+func (c *comparison) needsPastOfRefillTable(o *ManifestOperator) bool {
+	tables, _ := c.refillPaths(c.withAction(Refill))
+	return slices.ContainsFunc(c.new.walk([]string{o.Name}, c.new.dependencies), func(from *ManifestOperator) bool { return slices.Contains(tables, from) })
+}
+
+// hasUsableChangelog reports whether a table's present changelog holds the rows that the table will have after the deploy.
+func (c *comparison) hasUsableChangelog(table *ManifestOperator) bool {
+	was := find(c.old.Stores, table.Store)
+	d := c.decisions[table.Store]
+	if was == nil || d == nil || d.Action != Keep || d.Why != "" || was.Kind != state.KeyValue.String() {
+		return false
+	}
+	isAlsoInput := find(c.new.Topics, was.Changelog) != nil // a plan reads each topic once
+	isPartitionedAlike := was.Permanent || c.checkAdoptable(table).why == ""
+	return !isAlsoInput && isPartitionedAlike
+}
+
+// rebuiltOperators returns the operators that the rebuild runs in order to fill some stores and outputs.
+func (c *comparison) rebuiltOperators(last []string) []*ManifestOperator {
+	tables, _ := c.refillPaths(c.withAction(Refill))
+	return c.new.walk(last, func(o *ManifestOperator) []string {
+		if slices.Contains(tables, o) {
+			return nil
+		}
+		return c.new.dependencies(o)
+	})
+}
+
+// changelogInputs returns [Rebuild.Changelogs].
+func (c *comparison) changelogInputs() (inputs []plan.ChangelogInput) {
+	tables, _ := c.refillPaths(c.withAction(Refill))
+	for _, o := range c.new.storeOperators() {
+		was, now := c.definitions(o)
+		in := plan.ChangelogInput{Store: o.Store, Migrates: now.isMigrated && now.replacement != nil, EmitsRows: slices.Contains(tables, o)}
+		if !in.Migrates && !in.EmitsRows {
+			continue
+		}
+		in.Topic = was.Changelog
+		in.IsHashed = in.EmitsRows && c.isHashed(was)
+		in.Versions = map[string]int{}
+		for _, t := range c.storedContents(was, now).types {
+			in.Versions[t.Role] = t.Current().Number
+			if t.HasTags() {
+				in.Versions[t.Role] = 1
+			}
+		}
+		index := c.old.anyStore(o.Store + plan.IndexSuffix)
+		if in.Migrates && index != nil && index.isIndex() && c.new.isReplaced(index.Name) && index.Partitions == was.Partitions {
+			in.IndexTopic = index.Changelog
+		}
+		inputs = append(inputs, in)
+	}
+	return inputs
+}
+
+// isHashed reports whether Leat has chosen the partitions of a table's rows, in a repartition or in a rescale.
+func (c *comparison) isHashed(table *ManifestStore) bool {
+	wasSplit := func(commit checkpoint.Commit) bool { return commit.Checkpoint.Input.Split.From > 0 }
+	return !slices.ContainsFunc(table.Sources, func(topic string) bool {
+		return c.old.readsDirectly(table.Operator, topic) && !slices.ContainsFunc(c.history.Commits[topic], wasSplit)
+	})
+}
+
+// ChangelogTopics returns the serving app's changelogs that the rebuild reads.
+func (r *Rebuild) ChangelogTopics() (topics []string) {
+	for _, in := range r.Changelogs {
+		topics = append(topics, in.Topic)
+		if in.IndexTopic != "" {
+			topics = append(topics, in.IndexTopic)
+		}
+	}
+	return topics
+}
+
+// readsRowsOf reports whether the rebuild takes a table's rows from its changelog. r may be nil.
+func (r *Rebuild) readsRowsOf(table *ManifestOperator) bool {
+	return r != nil && slices.ContainsFunc(r.Changelogs, func(in plan.ChangelogInput) bool { return in.Store == table.Store && in.EmitsRows })
+}
+
+// refilled explains the decision to refill a store.
+func (c *comparison) refilled(d *Decision, o *ManifestOperator) {
+	tables, _ := c.refillPaths([]string{o.Name})
+	var stores []string
+	for _, table := range tables {
+		stores = append(stores, table.Store)
+	}
+	if len(stores) > 0 {
+		d.Why = clauses(d.Why, "reads the rows of "+listOf("store", stores))
+	}
+	d.Why = clauses(d.Why, c.effects(o))
+	c.addForStore(Rebuilt, find(c.new.Stores, o.Store), "refilled: "+d.Why, "")
+}

@@ -1,0 +1,127 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// A reset, a restore or a correction writes results to a topic that already has them, perhaps with other values. That
+// does no harm to an app that keeps each key's latest record. But an app that adds the records up would count both
+// copies. This file decides which topics a deploy rewrites, and what the copies would do to a reader. Package downstream
+// finds the readers.
+
+// RewrittenTopics returns the output topics to which the deploy sends results that the app may have written before.
+func (c *Comparison) RewrittenTopics() []string { return c.rewritten }
+
+func (c *comparison) rewrittenTopics() (topics []string) {
+	corrections := c.new.corrections(c.old)
+	for i := range c.new.Operators {
+		sink := &c.new.Operators[i]
+		if !sink.writesTopic() {
+			continue
+		}
+		place := c.new.place(sink)
+		repeatsResults := func(correction Correction) bool { // an outer join only sends the results that it still owes
+			return correction.Output == place && !correction.IsFirst && !areOfJoin(find(c.new.Stores, correction.Store).Windows)
+		}
+		isCollectedAgain := c.new.collects(sink, c.old) && slices.Contains(c.old.WrittenOutputs(), place)
+		if slices.ContainsFunc(corrections, repeatsResults) || isCollectedAgain || c.isRefilled(sink) {
+			topics = append(topics, sink.Topic)
+		}
+	}
+	return topics
+}
+
+// isRefilled reports whether a backfill reaches an output that was re-added, or whose table starts over.
+func (c *comparison) isRefilled(sink *ManifestOperator) bool {
+	if c.backfilledFrom(sink.Name) == nil {
+		return false
+	}
+	startsOver := c.existedBefore(sink) && slices.ContainsFunc(c.new.addedBefore(sink, c.old), c.existed)
+	return startsOver || c.old.retired(c.new.place(sink)) != nil
+}
+
+func (o *ManifestOperator) writesTopic() bool { return o.Role == prop.Sink && o.Calls == prop.NoCalls }
+
+// WrittenOutputs returns the places of all outputs that the app has ever had, such as "topic totals". m may be nil.
+func (m *Manifest) WrittenOutputs() (places []string) {
+	if m == nil {
+		return nil
+	}
+	for _, e := range m.outputEntries() {
+		places = append(places, e.Place)
+	}
+	return places
+}
+
+// Repeats says what happens in an app if one of its inputs receives records a second time.
+type Repeats struct {
+	// Counters describes the operators whose results would include both copies, such as `operator "totals"`.
+	Counters []string
+	// PassedOn lists the output topics that would receive both copies too.
+	PassedOn []string
+}
+
+// RepeatsFrom follows an input's repeated records through the program.
+func (m *Manifest) RepeatsFrom(topic string) (r Repeats) {
+	// asRows is set while the records are a table's updates, each of which replaces the key's previous one.
+	type visit struct {
+		operator *ManifestOperator
+		asRows   bool
+	}
+	seen := map[visit]bool{}
+	var follow func(o *ManifestOperator, asRows bool)
+	follow = func(o *ManifestOperator, asRows bool) {
+		if seen[visit{o, asRows}] {
+			return
+		}
+		seen[visit{o, asRows}] = true
+		isEntity := slices.ContainsFunc(m.Entities, func(e entityinfo.Entity) bool { return e.Name == o.Name })
+		switch {
+		case isEntity: // it recognizes repeated commands
+			return
+		case o.writesTopic():
+			r.PassedOn = append(r.PassedOn, o.Topic)
+		case o.Past == prop.LatestRow:
+			asRows = true
+		case o.Emits == prop.Updates, o.Emits == prop.WindowUpdates:
+			asRows = false
+		case !asRows && o.accumulates():
+			r.Counters = append(r.Counters, fmt.Sprintf("operator %q", o.Name))
+			return
+		}
+		for _, next := range m.receivers(o.Name) {
+			follow(next, asRows)
+		}
+	}
+	for i := range m.Operators {
+		if o := &m.Operators[i]; o.Role == prop.Source && o.Topic == topic {
+			follow(o, false)
+		}
+	}
+	return r
+}
+
+// accumulates reports whether each of a stream's records adds to an operator's state or to its target.
+func (o *ManifestOperator) accumulates() bool {
+	combinesRecords := o.Past == prop.AllPast || o.Past == prop.InWindows
+	return o.AppendOnly || (combinesRecords && !o.onlyHolds())
+}
+
+// NoteAcceptedDuplicates records the consent with which m replaces old. Call it after [Manifest.Succeed].
+func (m *Manifest) NoteAcceptedDuplicates(old *Manifest, apps []string) {
+	if isHandover := m.Previous != nil && m.Previous != old.Previous; isHandover {
+		m.Previous.AcceptedDuplicates = apps
+	}
+}
+
+// AcceptedForRollback returns the apps that may receive duplicates because the deploy undoes one that had that consent.
+func (c *Comparison) AcceptedForRollback() []string {
+	if !c.Program.ranBefore(c.Running) {
+		return nil
+	}
+	return c.Running.Previous.AcceptedDuplicates
+}

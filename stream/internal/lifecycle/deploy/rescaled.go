@@ -1,0 +1,75 @@
+package deploy
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+)
+
+// Rescaled returns a copy of the manifest in which some topics, and the stores that they feed, have a new partition count.
+func (m *Manifest) Rescaled(topics []string, partitions int32) *Manifest {
+	next := *m
+	next.RescaledTo = partitions
+	next.Topics = slices.Clone(m.Topics)
+	next.Repartitions = slices.Clone(m.Repartitions)
+	next.Stores = slices.Clone(m.Stores)
+	isSplit := func(topic string) bool { return slices.Contains(topics, topic) }
+	for _, list := range [][]ManifestTopic{next.Topics, next.Repartitions} {
+		for i := range list {
+			if isSplit(list[i].Topic) {
+				list[i].Partitions = partitions
+			}
+		}
+	}
+	for i := range next.Stores {
+		if slices.ContainsFunc(next.Stores[i].Sources, isSplit) {
+			next.Stores[i].Partitions = partitions
+		}
+	}
+	return &next
+}
+
+// WithCopies returns a copy of the manifest in which some changelogs are retired, and replaced by copies. The copies
+// are named like the changelogs of a rebuild with the given ID.
+//
+// A copy has all of its original's rows and tombstones. So unlike after a rebuild, the stores keep their history, and
+// whatever refers to an original now refers to its copy.
+func (m *Manifest) WithCopies(changelogs []string, id string) *Manifest {
+	next := *m
+	next.Stores = slices.Clone(m.Stores)
+	next.RetiredStores = slices.Clone(m.RetiredStores)
+	copies := map[string]string{}
+	for i, original := range m.Stores {
+		if !slices.Contains(changelogs, original.Changelog) {
+			continue
+		}
+		next.Stores[i].setRebuild(m.App, id)
+		copies[original.Changelog] = next.Stores[i].Changelog
+		original.Name = next.retiredName(&original)
+		next.RetiredStores = append(next.RetiredStores, original)
+		if !original.isIndex() { // like any retired store, it needs an entry, but nothing can ever resume it
+			next.put(Entry{Place: storePlace(original.Name), MissedUntil: plan.NoTime, End: UnknownCut})
+		}
+	}
+	next.sortOwn()
+
+	followCopies := func(byStore map[string]string) map[string]string {
+		byStore = maps.Clone(byStore)
+		for store, changelog := range byStore {
+			if copied, found := copies[changelog]; found {
+				byStore[store] = copied
+			}
+		}
+		return byStore
+	}
+	next.Entries = slices.Clone(next.Entries)
+	for i, e := range next.Entries {
+		next.Entries[i].Changelogs = followCopies(e.Changelogs)
+	}
+	if m.Previous != nil {
+		next.Previous = new(*m.Previous)
+		next.Previous.Changelogs = followCopies(m.Previous.Changelogs)
+	}
+	return &next
+}

@@ -1,0 +1,144 @@
+package deploy
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/state"
+)
+
+// When a cluster is restored from a backup, an app's stores and topics go back together, but its sinks' targets don't.
+//
+// Suppose that a table has the rows a and b at the restored instant. Afterwards the app deleted a and added c, so the
+// target has b and c. The first start on the restored cluster adds a [Correction], which sends a and b again. The sink
+// then deletes the rows that the correction hasn't sent, which removes c. We call that a sweep.
+
+// Restore records that an app has continued on a cluster that was restored from a backup.
+type Restore struct {
+	// Cluster is the restored cluster's ID.
+	Cluster string `json:"cluster"`
+	// Sinks has the sinks whose targets may be ahead of their topics, by topic.
+	Sinks map[string]Convergence `json:"sinks,omitempty"`
+}
+
+// Convergence says how closely a sink's target can be brought back to the app's results after a restore.
+type Convergence string
+
+// The values of Convergence.
+const (
+	// Continues means that the target only receives new results.
+	Continues Convergence = "continues"
+	// Resent means that the target receives a table's rows again. It keeps its other rows, because they may be correct
+	// results that the table has forgotten, such as those of closed windows.
+	Resent Convergence = "resent"
+	// Swept means that the target receives all rows that it should have, so any others can be deleted.
+	Swept Convergence = "swept"
+)
+
+// Convergences returns what would happen to each sink if m succeeded old on a restored cluster, by topic.
+func (m *Manifest) Convergences(old *Manifest) map[string]Convergence {
+	all := map[string]Convergence{}
+	for _, sink := range m.sinks() {
+		switch tables := m.resentTables(sink, old); {
+		case sink.Calls != prop.ForEffects: // a topic is restored with the cluster
+		case len(tables) == 0:
+			all[m.topicOf(*sink)] = Continues
+		case m.holdsOnlyRowsOf(sink, tables):
+			all[m.topicOf(*sink)] = Swept
+		default:
+			all[m.topicOf(*sink)] = Resent
+		}
+	}
+	return all
+}
+
+// resentTables returns the tables whose rows a sink receives again after a restore.
+func (m *Manifest) resentTables(sink *ManifestOperator, old *Manifest) []*ManifestOperator {
+	if sink.Calls != prop.ForEffects || !m.isKeyed(sink) || !old.hasPlace(m.place(sink)) {
+		return nil
+	}
+	c := &comparison{old: old, new: m}
+	canResend := func(table *ManifestOperator) bool {
+		switch {
+		case find(old.Stores, table.Store) == nil || !slices.Contains(m.correctedFrom(table), sink):
+			return false
+		case sink.Output.WindowsOf == table.Store || m.mappedTable(sink) == table:
+			return true
+		}
+		return !table.Final() && c.whyNotCorrectable(table, sink, nil) == ""
+	}
+	return slices.DeleteFunc(m.storeOperators(), func(table *ManifestOperator) bool { return !canResend(table) })
+}
+
+// holdsOnlyRowsOf reports whether resending some tables repeats every row that a sink's target should have.
+func (m *Manifest) holdsOnlyRowsOf(sink *ManifestOperator, tables []*ManifestOperator) bool {
+	for _, table := range tables {
+		s := find(m.Stores, table.Store)
+		mayForgetRows := s.Windows != nil || s.TTL.MS != 0 || s.Changelog == "" || s.Kind == state.Events.String()
+		if mayForgetRows || !slices.Contains(m.tablesWrittenTo(sink), table) {
+			return false
+		}
+	}
+	path := m.pathTo(sink)
+	isCovered := func(name string) bool {
+		sender := find(m.Operators, name)
+		return slices.Contains(tables, sender) || slices.Contains(path, sender)
+	}
+	for _, o := range path {
+		hasOtherRecords := o.Role == prop.Source || slices.ContainsFunc(o.senders(), func(name string) bool { return !isCovered(name) })
+		if hasOtherRecords || o.onlyHolds() { // a row that is being held wouldn't reach the sink before the sweep
+			return false
+		}
+	}
+	return !sink.Output.NoDeletes
+}
+
+// continueRestore sets Ledger.Restore. On the first start after a restore, it also adds the corrections for the sinks,
+// and reports whether there are any.
+func (m *Manifest) continueRestore(old *Manifest) (needsGeneration bool) {
+	if m.RestoredTo == "" {
+		m.Restore = m.remainderOfRestore(old)
+		return false
+	}
+	m.Restore = Restore{Cluster: m.RestoredTo, Sinks: merged(nil, m.Convergences(old))}
+	for _, sink := range m.sinks() {
+		for _, table := range m.resentTables(sink, old) {
+			needsGeneration = true
+			c := Correction{Generation: m.Generation + 1, Store: table.Store, Output: m.place(sink)}
+			sendsAllRows := func(other Correction) bool {
+				return other.Generation == c.Generation && other.Store == c.Store && other.Output == c.Output && other.Previous == ""
+			}
+			if !slices.ContainsFunc(m.Corrections, sendsAllRows) {
+				m.Corrections = append(m.Corrections, c)
+			}
+		}
+	}
+	return needsGeneration
+}
+
+// remainderOfRestore returns the part of an earlier restore that applies to m. The app may be deployed again before a
+// sink has been swept, and the sweep must not delete rows on the strength of a correction that was never completed.
+func (m *Manifest) remainderOfRestore(old *Manifest) Restore {
+	remainder := Restore{Cluster: old.Restore.Cluster}
+	if len(old.Restore.Sinks) == 0 {
+		return remainder
+	}
+	now := m.Convergences(old)
+	for topic, convergence := range old.Restore.Sinks {
+		if now[topic] == "" || find(old.Repartitions, topic) == nil {
+			continue
+		}
+		if convergence == Swept {
+			convergence = now[topic]
+		}
+		remainder.Sinks = merged(remainder.Sinks, map[string]Convergence{topic: convergence})
+	}
+	return remainder
+}
+
+// IsCorrectingSink reports whether some task has yet to send a table's rows to a sink's topic.
+func (m *Manifest) IsCorrectingSink(topic string, commits Commits) bool {
+	return slices.ContainsFunc(m.sinks(), func(sink *ManifestOperator) bool {
+		return m.topicOf(*sink) == topic && len(m.unfinishedCorrections(m.place(sink), commits)) > 0
+	})
+}

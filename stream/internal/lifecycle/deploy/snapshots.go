@@ -1,0 +1,68 @@
+package deploy
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+)
+
+// Suppose that a Distinct over a week feeds a total, and that a deploy replaces only the total. To catch up, the retired total
+// needs the keys that the Distinct had seen at that deploy. The Distinct has moved on by then, and the week's input may be gone.
+//
+// So the deploy copies the Distinct into a new changelog, like a migration that converts nothing. The retired changelog is a
+// snapshot. A rollback's rebuild continues from the snapshot, while the app keeps its own Distinct.
+
+// takeSnapshots adds the copies to a rebuild. All other stores must already have their new changelogs.
+func (c *comparison) takeSnapshots(r *Rebuild) {
+	if c.history == nil {
+		return
+	}
+	var retired []string
+	for _, o := range c.new.retires(c.old) {
+		if !o.onlyHolds() {
+			retired = append(retired, o.Name)
+		}
+	}
+	for _, o := range c.old.walk(retired, c.old.feeders) {
+		was, now := c.definitions(o)
+		if was == nil || now == nil || o.mixesRecords() || !now.isReplaceable() || c.decisions[o.Store].Action != Keep {
+			continue
+		}
+		now.setRebuild(c.new.App, r.ID)
+		now.isMigrated = true
+		now.replacement = &replacement{leavesSnapshot: true}
+		r.Stores = append(r.Stores, now.Name)
+	}
+}
+
+// leavesSnapshot reports whether this deploy only copies a store.
+func (m *Manifest) leavesSnapshot(store string) bool {
+	return m.isReplaced(store) && find(m.Stores, store).replacement.leavesSnapshot
+}
+
+// hasSnapshot reports whether the last handover has left a snapshot of a store for the returning program.
+func (c *comparison) hasSnapshot(store string) bool {
+	return c.returns && slices.Contains(c.old.Previous.Snapshots, store)
+}
+
+// isSeeded reports whether the rebuild begins with retired rows in an operator's store: the store catches up, or feeds one that does.
+func (c *comparison) isSeeded(o *ManifestOperator) bool {
+	if !c.catchesUp || o.Store == "" || !slices.Contains(c.new.walk(c.withAction(CatchUp), c.new.feeders), o) {
+		return false
+	}
+	return !c.hasSnapshot(o.Store) || !c.warmsUpForOutput(o)
+}
+
+// warmsUpForOutput reports whether a rollback recomputes a Distinct from the retained input instead of using its snapshot,
+// because a collected output needs the Distinct's results from before the deploy. The input must still have all records that
+// the Distinct remembered at the bookmarks.
+func (c *comparison) warmsUpForOutput(o *ManifestOperator) bool {
+	needsResults := func(later *ManifestOperator) bool {
+		return slices.Contains(c.new.sinks(), later) && c.wantsCollection(later)
+	}
+	if !slices.ContainsFunc(c.new.behind(o.Name), needsResults) {
+		return false
+	}
+	missing := c.new.latestMissing(o, c.history.Truncations)
+	return missing == plan.NoTime || missing+o.Windows.SizeMS <= c.old.Previous.timeIn(c.new.inputsFeeding(o)...)
+}

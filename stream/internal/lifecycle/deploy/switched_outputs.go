@@ -1,0 +1,131 @@
+package deploy
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/state"
+)
+
+// Suppose that an output has the customers, and a deploy joins them with their accounts on the way. The output then switches
+// to another table with the same keys. One task has both tables' rows for a key, so it can correct the output in place: it
+// looks up each of the previous tables' keys in the new result, and then sends all rows.
+//
+// After a JoinForeign or a regrouping, the new table is in other tasks. The new table's task 3 then reads partition 3 of the
+// previous table's changelog. Both have the same keys if both tables are partitioned by Kafka's hash.
+
+// canSwitch reports whether an existing output gets other tables or joins, whose keys and tasks allow such a correction.
+func (m *Manifest) canSwitch(sink *ManifestOperator, old *Manifest) bool {
+	place := m.place(sink)
+	if len(m.sinksOf(place)) != 1 || len(old.sinksOf(place)) != 1 || !lacks(old.tablesBefore(place), m.tablesIn(place)) {
+		return false
+	}
+	earlier := old.sinksOf(place)[0]
+	if m.previousTable(place, old) != nil || !m.writesPlainTables(sink) || !old.writesPlainTables(earlier) {
+		return false
+	}
+	c := &comparison{old: old, new: m}
+	for _, former := range old.tablesWrittenTo(earlier) {
+		for _, table := range m.tablesWrittenTo(sink) {
+			if c.whyNotCorrectable(table, sink, find(old.Stores, former.Store)) != "" {
+				return false
+			}
+		}
+	}
+	isWindowed := func(o *ManifestOperator) bool { return o.Past == prop.InWindows } // such keys are partitioned without their window
+	isFormerInput := func(topic string) bool { return slices.Contains(old.inputsFeeding(earlier), topic) }
+	mayMove := slices.ContainsFunc(m.inputsFeeding(sink), isFormerInput) && !slices.ContainsFunc(slices.Concat(old.feedersOf(place), m.feedersOf(place)), isWindowed)
+	return mayMove || m.staysInTasks(sink, old)
+}
+
+// staysInTasks reports whether either program has an output's previous and new tables in the same sub-topology.
+func (m *Manifest) staysInTasks(sink *ManifestOperator, old *Manifest) bool {
+	for _, former := range old.tablesWrittenTo(old.sinksOf(m.place(sink))[0]) {
+		for _, table := range m.tablesWrittenTo(sink) {
+			if m.shareTasks(former.Store, table.Store) || old.shareTasks(former.Store, table.Store) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// switchedTasks adds a difference for each input whose partitioning matters because an output moves to other tasks.
+func (c *comparison) switchedTasks() {
+	for _, sink := range c.new.sinks() {
+		if !c.new.switches(sink, c.old) || c.new.staysInTasks(sink, c.old) {
+			continue
+		}
+		for _, m := range []*Manifest{c.old, c.new} {
+			for _, input := range m.Topics {
+				if input.Role == "source" && m.readsDirectly(m.sinksOf(c.new.place(sink))[0].Name, input.Topic) {
+					c.found = append(c.found, Difference{
+						Class: Safe, Operator: sink.Name, isRoutine: true, hashedInput: &input,
+						What: "its rows move to other tasks, which expect Kafka's default partitioner in topic " + input.Topic,
+					})
+				}
+			}
+		}
+	}
+}
+
+// NeedsKafkaHash returns an input whose keys must be partitioned by Kafka's hash, or nil. refusal applies if they aren't.
+func (d Difference) NeedsKafkaHash() (input *ManifestTopic, refusal Difference) {
+	return d.hashedInput, Difference{Class: Incompatible, Operator: d.Operator, What: d.What + ", but some keys are in other partitions", Do: newOutputAdvice}
+}
+
+// writesPlainTables reports whether a sink receives only key-value tables, whose rows wait nowhere on their way.
+func (m *Manifest) writesPlainTables(sink *ManifestOperator) bool {
+	waits := func(o *ManifestOperator) bool { return o.Role == prop.Repartition || o.onlyHolds() }
+	isSpecial := func(table *ManifestOperator) bool {
+		s := find(m.Stores, table.Store)
+		return s == nil || s.Kind != state.KeyValue.String() || table.CopyOf != ""
+	}
+	return !slices.ContainsFunc(m.pathTo(sink), waits) && !slices.ContainsFunc(m.tablesWrittenTo(sink), isSpecial)
+}
+
+// shareTasks reports whether the program has two stores in the same sub-topology.
+func (m *Manifest) shareTasks(store, other string) bool {
+	a := find(m.Stores, store)
+	b := find(m.Stores, other)
+	return a != nil && b != nil && slices.Equal(a.Sources, b.Sources)
+}
+
+// leadsToSwitchedOutput reports whether an existing output would lose or blank its rows while a new store is filled.
+func (c *comparison) leadsToSwitchedOutput(o *ManifestOperator) bool {
+	canSwitch := func(sink *ManifestOperator) bool { return c.new.canSwitch(sink, c.old) }
+	return slices.ContainsFunc(c.new.beginTogether(o), func(table *ManifestOperator) bool {
+		return slices.ContainsFunc(c.existingOutputs(table), canSwitch)
+	})
+}
+
+// switches reports whether the deploy switches an output. For that, its tables must be complete at the cutover.
+func (m *Manifest) switches(sink *ManifestOperator, old *Manifest) bool {
+	return m.canSwitch(sink, old) && len(m.addedBefore(sink, old)) == 0
+}
+
+// switchCorrections returns all corrections for an output that the deploy switches.
+func (m *Manifest) switchCorrections(sink *ManifestOperator, old *Manifest) (list []Correction) {
+	place := m.place(sink)
+	tables := m.tablesWrittenTo(sink)
+	for _, former := range old.tablesWrittenTo(old.sinksOf(place)[0]) {
+		if !m.writesRowsTo(former.Store, place) || m.discardsRows(former.Store) {
+			previous := m.nameAfterDeploy(find(old.Stores, former.Store))
+			list = append(list, Correction{Store: tables[0].Store, Output: place, Previous: previous, FormerKeys: true})
+		}
+	}
+	for _, table := range tables {
+		list = append(list, Correction{Store: table.Store, Output: place})
+	}
+	return list
+}
+
+// writesRowsTo reports whether the program has a store that can correct an output.
+func (m *Manifest) writesRowsTo(store, place string) bool {
+	s := find(m.Stores, store)
+	if s == nil {
+		return false
+	}
+	sinks := m.correctedFrom(find(m.Operators, s.Operator))
+	return slices.ContainsFunc(sinks, func(sink *ManifestOperator) bool { return m.place(sink) == place })
+}

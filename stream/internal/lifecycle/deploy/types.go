@@ -1,0 +1,253 @@
+package deploy
+
+import (
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/shape"
+)
+
+var goTypeName = regexp.MustCompile(`\b(json|proto)\([^()]*\)`)
+
+// encoding strips the Go type names from a serde's name. Types are compared by shape instead.
+func encoding(serde string) string { return goTypeName.ReplaceAllString(serde, "$1") }
+
+// valueFormat is like [encoding] for a store's values. For a table of an entity's states it keeps the whole name, because
+// nothing else shows the entity's state type, Version and upgrades.
+func (s *ManifestStore) valueFormat() string {
+	if entityinfo.IsStatesFormat(s.Value) {
+		return s.Value
+	}
+	return encoding(s.Value)
+}
+
+// layout returns the wrapper in which an operator stores the user's types, such as "change" for "change(int64)". It
+// returns "" if there is no wrapper.
+func layout(serde string, types []plan.StoredType) string {
+	if slices.ContainsFunc(types, func(t plan.StoredType) bool {
+		return !t.Key && (serde == t.Current().Serde || serde == plan.MigratedFormat(t.Current().Serde))
+	}) {
+		return ""
+	}
+	name, _, _ := strings.Cut(serde, "(")
+	return name
+}
+
+// contents describes what is in a store or an internal topic.
+type contents struct {
+	key, value string // the names of the serdes
+	types      []plan.StoredType
+}
+
+// contents returns the formats that a later plan may find in the topic. It omits partial aggregates if the
+// aggregation has changed, because their type is then compared as part of their own store.
+func (t *ManifestTopic) contents(later *ManifestTopic) contents {
+	return contents{t.Key, t.Value, slices.DeleteFunc(slices.Clone(t.Types), func(stored plan.StoredType) bool {
+		return stored.Role == plan.PartialsRole && (!t.Combined || t.Partials != later.Partials)
+	})}
+}
+
+// typeComparison compares the contents of one store or internal topic.
+type typeComparison struct {
+	*comparison
+	// prefix is prepended to each message.
+	operator, topic, prefix string
+	// drains is set for a topic, where records in an old format stop mattering once they have been read.
+	drains bool
+	// takesNewFields is set if it is acceptable for existing values to have zero in a newly added field.
+	takesNewFields bool
+	// nextMigration is the lowest version to suggest for a migration.
+	nextMigration int
+}
+
+func (c typeComparison) compare(was, now contents) {
+	changed := func(what, a, b string) {
+		if a != b {
+			c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", what, a, b),
+				"if only the name of the serde has changed, give it its old name with serde.WithName")
+		}
+	}
+	if len(was.types) == 0 || len(now.types) == 0 { // raw bytes have no types to compare
+		changed("keys", was.key, now.key)
+		changed("values", was.value, now.value)
+		return
+	}
+	before := len(c.found)
+	if encoding(was.key) != encoding(now.key) {
+		changed("keys", was.key, now.key)
+	}
+	if layout(was.value, was.types) != layout(now.value, now.types) {
+		changed("values", was.value, now.value)
+		return
+	}
+	otherKeys := len(c.found) > before
+	for _, t := range now.types {
+		switch i := slices.IndexFunc(was.types, func(old plan.StoredType) bool { return old.Role == t.Role }); {
+		case i < 0: // nothing with this role is stored yet
+		case c.drains && (t.Uniform || was.types[i].Uniform):
+			c.untaggedValues(was.types[i], t)
+		case !t.Key:
+			c.values(was.types[i], t)
+		case !otherKeys:
+			c.keys(was.types[i].Current(), t.Current(), t.Role)
+		}
+	}
+}
+
+// misreads reports that the new program can't read the stored data. For a topic, that matters only if it has unread
+// records, which package plantopic checks.
+func (c typeComparison) misreads(what, do string) {
+	if !c.drains {
+		c.add(Incompatible, c.operator, c.topic, c.prefix+what, do)
+		return
+	}
+	c.add(Safe, c.operator, c.topic, c.prefix+what, mustFinishWaiting)
+	d := &c.found[len(c.found)-1]
+	d.forgetsWaiting = true
+	d.instead = do
+}
+
+func (c typeComparison) keys(was, now plan.TypeVersion, role string) {
+	if encoding(was.Serde) != encoding(now.Serde) {
+		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde), "keep the previous serde")
+	} else if text, _ := shape.Summarize(shape.Compare(was.Shape, now.Shape, false)); text != "" {
+		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
+			"a key's bytes decide its partition and its row, so keys cannot be migrated: keep the previous key type")
+	}
+}
+
+// untaggedValues checks the records that a topic encodes like a store, such as partial aggregates. They don't carry their
+// version, so no migration can convert them.
+func (c typeComparison) untaggedValues(was, now plan.StoredType) {
+	if was.HasTags() || was.Current().Number != now.Current().Number {
+		c.misreads(fmt.Sprintf("the migrations of its %s have changed", now.Role), "")
+		return
+	}
+	c.version(now.Role, was.Current(), now.Current(), now.Current().Number)
+}
+
+// values checks that the program can read each version that may be stored.
+func (c typeComparison) values(was, now plan.StoredType) {
+	role := now.Role
+	last := was.Current().Number
+	next := now.Current().Number
+	before := len(c.found)
+	if next < last {
+		keep := fmt.Sprintf("keep the option Migrate(%d, ...)", last)
+		if !was.HasTags() {
+			keep += fmt.Sprintf(" or replace it with topology.Version(%d)", last)
+		}
+		c.misreads(fmt.Sprintf("its %s can have version %d, but this program knows only versions up to %d", role, last, next),
+			fmt.Sprintf("%s, and to return to an earlier type, add Migrate(%d, ...) that converts back", keep, last+1))
+		return
+	}
+	for _, old := range was.Versions {
+		if i := slices.IndexFunc(now.Versions, func(v plan.TypeVersion) bool { return v.Number == old.Number }); i >= 0 {
+			c.version(role, old, now.Versions[i], next)
+			continue
+		}
+		c.misreads(fmt.Sprintf("its %s can have version %d, which this program cannot read", role, old.Number),
+			fmt.Sprintf("give the operator the option Migrate(%d, ...), which converts them", old.Number+1))
+	}
+	if next > last && !slices.ContainsFunc(c.found[before:], func(d Difference) bool { return d.Class != Safe || d.forgetsWaiting }) {
+		c.add(Safe, c.operator, "", fmt.Sprintf("%sits %s are migrated from version %d to %d", c.prefix, role, last, next), "")
+	}
+}
+
+// version compares the type that wrote one version of the values with the type that will read it. current is the
+// version that the new program writes.
+func (c typeComparison) version(role string, was, now plan.TypeVersion, current int) {
+	migrated := now.Number < current
+	changes := shape.Compare(was.Shape, now.Shape, migrated)
+	text, misreads := shape.Summarize(changes)
+	addsField := slices.ContainsFunc(changes, func(change shape.Change) bool { return change.Field != "" && !change.Misreads })
+	switch otherSerde := encoding(was.Serde) != encoding(now.Serde); {
+	case otherSerde && migrated:
+		c.misreads(fmt.Sprintf("version %d of its %s was written as %s, but the migration reads it as %s", now.Number, role, was.Serde, now.Serde),
+			fmt.Sprintf("pass the previous serde to MigrateFrom(%d, ...)", now.Number+1))
+	case otherSerde:
+		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde),
+			fmt.Sprintf("give the operator the option topology.MigrateFrom(%d, ...) with the previous serde, or use serde.WithName if only the name has changed", max(current+1, c.nextMigration)))
+	case misreads && migrated:
+		c.misreads(fmt.Sprintf("the old type in Migrate(%d, ...) does not match the type that wrote version %d of its %s: %s", now.Number+1, now.Number, role, text),
+			"restore that type's original fields")
+	case migrated:
+	case misreads && c.returns && c.drains && onlyAddsFields(now.Shape, was.Shape):
+		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe newer version's fields are ignored in the %s that still wait: %s", c.prefix, role, text), "")
+	case misreads || (addsField && !c.takesNewFields):
+		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
+			fmt.Sprintf("to keep the state, copy the previous type and add topology.Migrate(%d, func(old Previous) Current {...}) to %q",
+				max(current+1, c.nextMigration), c.operator))
+	case text != "":
+		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe type of its %s has changed, but can read what is stored: %s", c.prefix, role, text), "")
+	}
+}
+
+func onlyAddsFields(was, now shape.Shape) bool {
+	return !slices.ContainsFunc(shape.Compare(was, now, false), func(change shape.Change) bool { return change.Field == "" || change.Misreads })
+}
+
+// LastingFormats returns the part of a manifest that describes data which survives a reset: the Permanent stores that
+// hold the user's types, including retired ones, and what the ledger says about inputs and outputs. It returns nil if
+// there is nothing to remember.
+func (m *Manifest) LastingFormats() *Manifest {
+	stores := slices.DeleteFunc(slices.Concat(m.Stores, m.RetiredStores), func(s ManifestStore) bool { return !s.Permanent || len(s.Types) == 0 })
+	ledger := m.lasting()
+	if len(stores) == 0 && reflect.ValueOf(ledger).IsZero() {
+		return nil
+	}
+	return &Manifest{Format: ManifestFormat, App: m.App, Stores: stores, Ledger: ledger}
+}
+
+// FormatConflicts returns a refusal for each Permanent store whose rows the program would misread, and for each output
+// that holds windows of another size. stored is from [Manifest.LastingFormats], and may be nil.
+func (m *Manifest) FormatConflicts(stored *Manifest) []Difference {
+	if stored == nil {
+		return nil
+	}
+	outputs := &comparison{old: stored, new: m}
+	outputs.resizedOutputs()
+	return append(m.unreadablePermanentStores(stored), outputs.found...)
+}
+
+func (m *Manifest) unreadablePermanentStores(stored *Manifest) (unreadable []Difference) {
+	c := &comparison{old: stored, new: m}
+	previous := stored.Stores
+	for _, now := range m.Stores {
+		i := slices.IndexFunc(previous, func(was ManifestStore) bool { return was.Changelog == now.Changelog })
+		if !now.Permanent || len(now.Types) == 0 || i < 0 {
+			continue
+		}
+		prefix := fmt.Sprintf("store %q is Permanent, so even a reset keeps its rows: ", now.Name)
+		typeComparison{comparison: c, operator: now.Operator, topic: now.Changelog, prefix: prefix, takesNewFields: true}.
+			compare(previous[i].contents(), now.contents())
+	}
+	for _, d := range c.found {
+		if d.Class == Incompatible {
+			d.leftovers = allRecordsOf(d.Operator, d.Topics[0])
+			unreadable = append(unreadable, d)
+		}
+	}
+	return unreadable
+}
+
+// FirstPredecessor returns the argument for [Manifest.Succeed] if an app has no plan yet. It passes on the formats that a
+// reset has saved, so that a later deploy can check the stores and outputs that m doesn't use. saved may be nil.
+func (m *Manifest) FirstPredecessor(saved *Manifest) *Manifest {
+	predecessor := &Manifest{App: m.App}
+	if saved == nil {
+		return predecessor
+	}
+	predecessor.Ledger = saved.lasting()
+	for _, s := range saved.Stores {
+		if find(m.Stores, s.Name) == nil && !m.Uses(s.Changelog) {
+			predecessor.RetiredStores = append(predecessor.RetiredStores, s)
+		}
+	}
+	return predecessor
+}

@@ -1,0 +1,53 @@
+package deploy
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+)
+
+// UnusedTopics returns the internal topics that earlier programs have left behind, in sorted order. Some may already
+// be deleted. Permanent stores, which include an entity's topics, never count as unused.
+func (m *Manifest) UnusedTopics() []string {
+	var names []string
+	for _, s := range m.RetiredStores {
+		if s.Changelog != "" {
+			names = append(names, s.Changelog)
+		}
+	}
+	for _, t := range m.RetiredRepartitions {
+		names = append(names, t.Topic)
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return m.isPermanent(name) || m.Uses(name) })
+}
+
+// isPermanent reports whether a topic belongs to a Permanent store of this program or an earlier one.
+func (m *Manifest) isPermanent(topic string) bool {
+	owns := func(s ManifestStore) bool { return s.Permanent && s.Changelog == topic }
+	return slices.ContainsFunc(m.Stores, owns) || slices.ContainsFunc(m.RetiredStores, owns)
+}
+
+// Uses reports whether the program reads or writes a topic.
+func (m *Manifest) Uses(topic string) bool {
+	isChangelog := slices.ContainsFunc(m.Stores, func(s ManifestStore) bool { return s.Changelog == topic })
+	return isChangelog || find(m.Repartitions, topic) != nil || find(m.Topics, topic) != nil || slices.Contains(m.Globals, topic)
+}
+
+// CountsAsLag reports whether unread records in a topic are work that the app still has to do. An app keeps its
+// offsets for a removed input so that a rollback can resume there, but isn't behind on that input. If m is nil, every
+// topic counts.
+func (m *Manifest) CountsAsLag(topic string) bool {
+	if m == nil || m.Uses(topic) {
+		return true
+	}
+	isRedriveTopic := func(t ManifestTopic) bool { return plan.RedriveTopic(m.App, t.Topic) == topic }
+	return slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), isRedriveTopic)
+}
+
+// LeftRowsInTarget reports whether a topic belongs to a removed sink that wrote a table. Deleting such a topic tells
+// Leat that the target has been emptied, so a re-added sink would no longer be checked for stale rows.
+func (m *Manifest) LeftRowsInTarget(sinkTopic string) bool {
+	output := m.retired("topic " + sinkTopic)
+	return output != nil && output.Table != ""
+}

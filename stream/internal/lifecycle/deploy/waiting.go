@@ -1,0 +1,210 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// An app commits a record's offset as soon as the record is safe in an internal topic or a store, even if its results
+// come later. If a new plan dropped that topic or store, the record would be lost. So deploys and resets first check
+// for such records.
+
+// Place is an internal topic or a store in which records can wait.
+type Place struct {
+	Operator string
+	// Topic is the internal topic, or the changelog of the store.
+	Topic string
+	// Store is nil for a topic.
+	Store *ManifestStore
+}
+
+// TopicsOf returns the places' topics, skipping stores without a changelog.
+func TopicsOf(places []Place) (topics []string) {
+	for _, p := range places {
+		if p.Topic != "" {
+			topics = append(topics, p.Topic)
+		}
+	}
+	return topics
+}
+
+// String returns a description such as `store "calls"`.
+func (p Place) String() string {
+	if p.Store != nil {
+		return fmt.Sprintf("store %q", p.Store.Name)
+	}
+	return "topic " + p.Topic
+}
+
+// Drains reports whether the place empties by itself, without further input and without time having to advance.
+func (p Place) Drains() bool { return p.Store == nil || p.Store.Holds == prop.HoldsCalls }
+
+func (p Place) isPermanent() bool { return p.Store != nil && p.Store.Permanent }
+
+// Places returns the plan's internal topics and stores in which records can wait.
+func (m *Manifest) Places() (places []Place) {
+	for _, t := range m.Repartitions {
+		places = append(places, Place{Operator: t.Operator, Topic: t.Topic})
+	}
+	for i := range m.Stores {
+		s := &m.Stores[i]
+		if s.Holds != prop.HoldsNothing {
+			places = append(places, Place{s.Operator, s.Changelog, s})
+		}
+	}
+	return places
+}
+
+// DrainablePlaces returns the places that a drain empties.
+func (m *Manifest) DrainablePlaces() []Place {
+	return slices.DeleteFunc(m.Places(), func(p Place) bool { return !p.Drains() })
+}
+
+// Abandons reports whether the change would lose the records waiting in p.
+func (d Difference) Abandons(p Place) bool {
+	dropsContents := d.Class == Orphaned || d.Class == Incompatible || d.forgetsWaiting
+	return dropsContents && !d.movesWaiting && !d.supersedesWaiting && slices.Contains(d.Topics, p.Topic)
+}
+
+// mustFinishWaiting is the advice for a change that is safe only if no records are waiting in a topic or store.
+const mustFinishWaiting = "the program that you are replacing must finish the waiting records before this one takes over"
+
+// CanAwaitDrain reports whether the change becomes safe for p once the previous program has drained on shutdown.
+func (d Difference) CanAwaitDrain(p Place) bool {
+	return p.Drains() && d.Class != Incompatible && !d.needsManualDrain && !d.Dropped
+}
+
+// AwaitsDrain adds a note that p will be checked after the old processes have stopped. If p has records now, the note
+// is shown even for a routine change, because the old program may be stuck on one of them.
+func (d *Difference) AwaitsDrain(p Place, hasRecords bool) {
+	if d.isRoutine && hasRecords {
+		d.isRoutine = false
+		d.Do = UnstickAdvice(p.Topic)
+	}
+	d.isRoutine = d.isRoutine && d.Class != Orphaned
+	d.store = "" // print the difference separately, so that the note is shown
+	d.What += fmt.Sprintf("; the program will wait until the running processes have drained, "+
+		"and will refuse to start if records remain in %s", p)
+}
+
+// neverEmpties reports whether records can wait in a store for as long as its operator has input. In contrast, a drain
+// finishes calls, and a time limit of zero releases suppressed updates.
+func (s *ManifestStore) neverEmpties() bool {
+	return s.Holds != prop.HoldsNothing && s.Holds != prop.HoldsCalls && s.Holds != prop.HoldsUpdates
+}
+
+// Loses records that the change would lose the records in p. The difference becomes a refusal, or a warning if the
+// store is declared as dropped. why describes the records at risk.
+func (d *Difference) Loses(p Place, why string) {
+	if d.Dropped {
+		d.store = "" // print the difference separately, so that the warning is shown
+		d.isRoutine = false
+		d.What += ", although " + why + ", whose results will never be written or counted downstream"
+		return
+	}
+	if d.Class == Orphaned {
+		d.Do = p.removalAdvice()
+	} else {
+		d.Do = d.changeAdvice(p)
+	}
+	d.Class = Incompatible
+	d.What += ", but " + why
+}
+
+// UnstickAdvice says what to do if the running program can't finish the records in one of its topics.
+func UnstickAdvice(topic string) string {
+	if plan.IsSinkTopic(topic) {
+		return "if the sink's target rejects those records, repair the target, for example by adding a missing column"
+	}
+	return "if that program fails on a record, first deploy only the fixed function"
+}
+
+// finishAdvice explains how to finish processing the records waiting in p.
+func (p Place) finishAdvice() string {
+	switch {
+	case p.Drains():
+		return "stop the app, and run the program that you are replacing with --drain (Config.Drain) until it ends " +
+			"(" + UnstickAdvice(p.Topic) + ")"
+	case p.Store.neverEmpties():
+		return p.Store.replaceAdvice()
+	}
+	return "the updates are waiting for a time limit, so first deploy a program that keeps the operator with UntilTimeLimit(0), " +
+		"and run it until the previous limit has passed"
+}
+
+// removalAdvice lists the ways to remove a place in which records wait.
+func (p Place) removalAdvice() string {
+	if p.Store == nil {
+		return "if the operator was renamed, keep the name of its topic (see Formerly); otherwise " + p.finishAdvice() +
+			fmt.Sprintf("; to give up the records, add t.Dropped(%q) to the topology", p.Operator)
+	}
+	renamed := fmt.Sprintf("if the operator was renamed, give it Formerly(%q)", p.Store.durableName())
+	giveUp := "to give up the waiting records, " + p.Store.dropAdvice()
+	if p.Store.neverEmpties() {
+		return renamed + "; " + giveUp + "; to replace the operator without a gap, " + p.finishAdvice()
+	}
+	return renamed + "; otherwise " + p.finishAdvice() + "; " + giveUp
+}
+
+// changeAdvice lists the ways to change a place in which records wait.
+func (d *Difference) changeAdvice(p Place) string {
+	switch {
+	case d.needsManualDrain:
+		return "newer records with the same keys could reach the target first: " + p.finishAdvice()
+	case d.instead != "":
+		return d.instead + "; or " + p.finishAdvice()
+	}
+	return p.finishAdvice()
+}
+
+// StateByInput maps each input topic to the operators whose state is computed from it. A queue or an internal topic
+// counts as state only if it is listed in waiting.
+func (m *Manifest) StateByInput(waiting []Place) map[string][]string {
+	state := map[string][]string{}
+	for _, o := range m.Operators {
+		computed := o.State == prop.FromInputs && (o.Store == "" || find(m.Stores, o.Store) != nil) // Forget may have removed the store
+		if !computed && !slices.ContainsFunc(waiting, func(p Place) bool { return p.Operator == o.Name }) {
+			continue
+		}
+		for _, topic := range m.inputsReadAgain(o.Name) {
+			state[topic] = append(state[topic], o.Name)
+		}
+	}
+	return state
+}
+
+// inputsReadAgain returns the input topics upstream of an operator, except those whose offsets a reset preserves.
+func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
+	seen := map[string]bool{}
+	for next := []string{operator}; len(next) > 0; next = next[1:] {
+		if from := find(m.Operators, next[0]); from != nil && !seen[from.Name] {
+			seen[from.Name] = true
+			next = append(next, from.Inputs...)
+			if from.Role == prop.Source && !m.Continues(from.Topic) {
+				topics = append(topics, from.Topic)
+			}
+		}
+	}
+	return topics
+}
+
+// Outputs lists the outputs that the app will write again after a reset, such as "topic totals" and "sink orders".
+func (m *Manifest) Outputs() (outputs []string) {
+	for _, t := range m.Topics {
+		writesAgain := func(o ManifestOperator) bool { // a topic can have more writers than t.Operator
+			return (o.Name == t.Operator || (o.Role == prop.Sink && o.Topic == t.Topic)) && len(m.inputsReadAgain(o.Name)) > 0
+		}
+		if t.Role == "sink" && slices.ContainsFunc(m.Operators, writesAgain) {
+			outputs = append(outputs, "topic "+t.Topic)
+		}
+	}
+	for _, t := range m.Repartitions {
+		if t.Role == "sink" {
+			outputs = append(outputs, "sink "+t.Operator)
+		}
+	}
+	return outputs
+}

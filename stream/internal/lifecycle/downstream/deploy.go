@@ -1,0 +1,60 @@
+package downstream
+
+import (
+	"context"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+)
+
+const deployRemedy = "write the results to a new topic, and then point that app at it and give its store a higher topology.Version with FromNow; " +
+	"to let it follow corrections from now on, make it read the topic with ToTable"
+
+// Compare adds a difference for each app that a deploy's corrections may harm, or that would prevent its rollback.
+// accepted is [Rewrite.Accepted].
+func Compare(ctx context.Context, c *client.Client, compared *deploy.Comparison, accepted []string) error {
+	if err := checkCorrections(ctx, c, compared, accepted); err != nil || compared.Class == deploy.Incompatible {
+		return err
+	}
+	return warnOfRollback(ctx, c, compared, accepted)
+}
+
+// warnOfRollback adds a warning for each app for whose sake a rollback would be refused. The deploy's consent covers its rollback.
+func warnOfRollback(ctx context.Context, c *client.Client, compared *deploy.Comparison, accepted []string) error {
+	rewrite := Rewrite{App: compared.App, Topics: compared.RewrittenByRollback(), Accepted: accepted}
+	found, err := rewrite.Find(ctx, c)
+	for _, f := range found {
+		if f.Accept != "" {
+			compared.Amend([]deploy.Difference{{
+				Class: deploy.Warning, Operator: writerOf(compared.Running, f.Topic), What: deploy.Irreversible + ": " + f.What,
+				Do: "for a rollback " + f.Accept + " to this deploy",
+			}})
+		}
+	}
+	return err
+}
+
+func checkCorrections(ctx context.Context, c *client.Client, compared *deploy.Comparison, accepted []string) error {
+	topics := compared.RewrittenTopics()
+	if len(topics) == 0 {
+		return nil
+	}
+	rewrite := Rewrite{App: compared.App, Topics: topics, Accepted: slices.Concat(accepted, compared.AcceptedForRollback())}
+	found, err := rewrite.Find(ctx, c)
+	for _, f := range found {
+		d := deploy.Difference{Class: deploy.Safe, Operator: writerOf(compared.Program, f.Topic), What: f.What}
+		if f.Accept != "" {
+			d.Class = deploy.Incompatible
+			d.Do = deployRemedy + "; " + f.Accept
+		}
+		compared.Amend([]deploy.Difference{d})
+	}
+	return err
+}
+
+// writerOf returns the operator that writes one of a program's output topics.
+func writerOf(m *deploy.Manifest, topic string) string {
+	isOutput := func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.Role == "sink" }
+	return m.Topics[slices.IndexFunc(m.Topics, isOutput)].Operator
+}

@@ -1,0 +1,120 @@
+// Package drain tells when a running app has finished the work that the next version can't take over. A [Drain]
+// watches the records in flight, and a [Backlog] watches the unread input.
+package drain
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
+	"github.com/leatlog/leat/stream/internal/health/monitor"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/topics"
+)
+
+// drainInterval is the pause between two searches for waiting records.
+const drainInterval = 200 * time.Millisecond
+
+// Config configures a [Drain].
+type Config struct {
+	App     string
+	Client  *client.Client
+	Topics  *topics.Set
+	Poller  Poller
+	Monitor *monitor.Monitor
+}
+
+// Poller reads snapshots of the app's offsets. Try omits partitions without a leader.
+type Poller interface {
+	Try(ctx context.Context, q plantopic.Query) (*progress.Snapshot, error)
+}
+
+// Drain looks for an app's in-flight records. It keeps no state, and is safe for concurrent use.
+type Drain struct{ cfg Config }
+
+// New returns a Drain. It doesn't make the tasks drain.
+func New(cfg Config) *Drain { return &Drain{cfg} }
+
+// AwaitDrained waits until the app has finished all in-flight records, except those that are waiting for time to
+// advance. It returns false if ctx ends first.
+//
+// A watermark could close a window right after a check, putting new results in flight. So AwaitDrained calls rest,
+// which must commit and pause the tasks, and then checks again. If that check fails, it calls resume and keeps
+// waiting.
+func (d *Drain) AwaitDrained(ctx context.Context, rest, resume func()) bool {
+	for pause.For(ctx, drainInterval) {
+		waiting, horizon, drained, err := d.lookAtDrain(ctx)
+		if drained {
+			rest()
+			if waiting, horizon, drained, err = d.lookAtDrain(ctx); !drained {
+				resume()
+			}
+		}
+		switch {
+		case ctx.Err() != nil:
+		case !drained:
+			d.cfg.Monitor.Seldom("drain", func(int) {
+				line := d.cfg.Monitor.Log.Info().Err(err).Str("waiting", fmt.Sprint(waiting))
+				if horizon > 0 {
+					line.Str("input_before", plan.TimeText(horizon))
+				}
+				line.Msg("draining: the app is finishing its in-flight records, and reads only the input that they need")
+			})
+		case len(waiting) > 0:
+			d.cfg.Monitor.Log.Warn().Str("waiting", fmt.Sprint(waiting)).Msg("the app is drained, except for records that wait for a time; the next program must keep their operators or declare them as dropped")
+			return true
+		default:
+			d.cfg.Monitor.Log.Info().Msg("the app is drained")
+			return true
+		}
+	}
+	return false
+}
+
+func (d *Drain) lookAtDrain(ctx context.Context) (waiting []deploy.Place, horizon int64, drained bool, err error) {
+	manifest := d.cfg.Topics.Manifest()
+	read, _, _ := d.cfg.Topics.Plan().Topics(d.cfg.App)
+	s, err := d.cfg.Poller.Try(ctx, plantopic.Query{Ends: append(deploy.TopicsOf(manifest.Places()), read...)})
+	if err != nil {
+		return nil, 0, false, err
+	}
+	s, horizons := plantopic.InspectPlaces(ctx, d.cfg.Client, s, manifest.Places()).Draining(d.cfg.Topics.Plan(), d.cfg.App)
+	waiting, drained = s.Drained(manifest)
+	for _, own := range horizons {
+		horizon = max(horizon, own)
+	}
+	return waiting, horizon, drained && ctx.Err() == nil, nil
+}
+
+// InFlight describes the records that a drain has yet to finish.
+type InFlight struct {
+	// Places lists the topics and stores that hold unfinished records.
+	Places []deploy.Place
+	// Progress is a sum of offsets that changes when the app reads a record or finishes a call.
+	Progress int64
+}
+
+// InFlight looks for records in some places, in the same way as the start of a changed program does.
+func (d *Drain) InFlight(ctx context.Context, places []deploy.Place) (InFlight, error) {
+	s, err := plantopic.ReadSnapshot(ctx, d.cfg.Client, d.cfg.App, plantopic.Query{Ends: deploy.TopicsOf(places)}, time.Now)
+	if err != nil {
+		return InFlight{}, err
+	}
+	found := InFlight{Places: plantopic.InspectPlaces(ctx, d.cfg.Client, s, places).Waiting(places)}
+	for _, partitions := range s.Topics {
+		for _, p := range partitions {
+			found.Progress += p.Committed + max(p.Committed, p.Checkpoint.Input.ReadUntil())
+		}
+	}
+	for _, topic := range deploy.TopicsOf(places) {
+		for _, end := range s.Ends(topic) {
+			found.Progress += end
+		}
+	}
+	return found, ctx.Err()
+}

@@ -1,0 +1,289 @@
+package plantopic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+)
+
+// CompareOptions are the options of [Compare].
+type CompareOptions struct {
+	// Truncations describes the partitions of an input that have lost their oldest records. It is nil if the caller
+	// lacks the program's code, without which event times can't be read.
+	Truncations func(ctx context.Context, topic string, commits []checkpoint.Commit) ([]deploy.Truncation, error)
+	// Admitted is set if no program with another structure can commit, because the app is held or the caller's program is
+	// already the recorded one.
+	Admitted bool
+	// AtLeastOnce is [deploy.History.AtLeastOnce].
+	AtLeastOnce bool
+}
+
+// Compare compares a program's plan with the plan that its app ran last. running may be nil. Unlike
+// [deploy.NewComparison], Compare consults the cluster: it removes deleted topics from running, and refuses a plan
+// that would abandon waiting records.
+func Compare(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.Comparison, error) {
+	var structure uint64
+	if running.IsRecorded() {
+		structure = running.Structure() // before forgetDeleted, so that it matches the running processes
+		if err := forgetDeleted(ctx, c, running); err != nil {
+			return nil, err
+		}
+	}
+	if err := ReadFeedFormats(ctx, c, program); err != nil {
+		return nil, err
+	}
+	var history *deploy.History
+	if running != nil && deploy.NeedsHistory(running, program) {
+		var err error
+		history, err = readRebuildHistory(ctx, c, running, program, o)
+		if err != nil {
+			return nil, err
+		}
+	}
+	compared := deploy.NewComparison(running, program, history)
+	if o.Admitted && len(compared.PlacesToNote()) > 0 { // the previous program's last transaction may still add records
+		if _, err := ReadCommits(ctx, c, compared.App, true); err != nil {
+			return nil, err
+		}
+	}
+	err := settleDifferences(ctx, c, compared, o, structure != compared.Program.Structure())
+	if err == nil {
+		err = findRedriven(ctx, c, compared)
+	}
+	if err == nil && running != nil {
+		err = findAbandoned(ctx, c, compared)
+	}
+	if err == nil {
+		err = checkHistoryOutputs(ctx, c, compared)
+	}
+	if err == nil && deploy.ClassOf(compared.Differences) != deploy.Incompatible {
+		err = noteInFlight(ctx, c, compared)
+	}
+	if err == nil && !o.Admitted {
+		err = warnIfIrreversible(ctx, c, compared, history)
+	}
+	compared.Class = deploy.ClassOf(compared.Differences)
+	return compared, err
+}
+
+// warnIfIrreversible assumes that a running program will finish its records in flight before it hands over.
+func warnIfIrreversible(ctx context.Context, c *client.Client, compared *deploy.Comparison, history *deploy.History) error {
+	if len(compared.Program.LeftInFlight) > 0 {
+		serving, err := CountServing(ctx, c, compared.App)
+		if err != nil {
+			return err
+		}
+		if serving > 0 {
+			compared.Program.LeftInFlight = nil
+		}
+	}
+	compared.WarnIfIrreversible(history)
+	return nil
+}
+
+// settleDifferences classifies the differences whose effect depends on the app's offsets and records.
+func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.Comparison, o CompareOptions, restructures bool) (err error) {
+	running := compared.Running
+	if running == nil || len(compared.Differences) == 0 {
+		return nil
+	}
+	former := formerStopped
+	if !o.Admitted {
+		if former, err = findFormer(ctx, c, running.App, restructures); err != nil {
+			return err
+		}
+	}
+	var commits deploy.Commits
+	if slices.ContainsFunc(compared.Differences, deploy.Difference.NeedsCommits) {
+		if commits, err = ReadCommits(ctx, c, running.App, o.Admitted && running.Structure() != compared.Program.Structure()); err != nil {
+			return err
+		}
+	}
+	compared.Differences, err = withoutHarmless(ctx, c, running.App, compared.Differences)
+	if err != nil {
+		return err
+	}
+	for i := range compared.Differences {
+		if former == formerStopped {
+			compared.Differences[i].Resumes(commits)
+		}
+	}
+	return findLosses(ctx, c, running, compared.Differences, former)
+}
+
+// withoutHarmless removes the differences whose [deploy.Difference.Leftovers] are all empty.
+func withoutHarmless(ctx context.Context, c *client.Client, app string, all []deploy.Difference) (kept []deploy.Difference, err error) {
+	kept = slices.DeleteFunc(all, func(d deploy.Difference) (harmless bool) {
+		if left := d.Leftovers(); left != nil && err == nil {
+			harmless, err = areEmpty(ctx, c, app, left)
+		}
+		return harmless
+	})
+	return kept, err
+}
+
+// formerProgram says what a new program can expect from the processes of the old one.
+type formerProgram int
+
+const (
+	// formerStopped means that the old program can commit nothing more.
+	formerStopped formerProgram = iota
+	// formerWillDrain means that the old program will try to drain before the new one takes over.
+	formerWillDrain
+	// formerRuns means that the new program would get tasks without a drain.
+	formerRuns
+)
+
+// findFormer checks the app's group to see whether the previous program is still running, and whether it will drain.
+// Set restructures if the programs' structures differ, so that the new one needs a handover.
+func findFormer(ctx context.Context, c *client.Client, app string, restructures bool) (formerProgram, error) {
+	serving, err := CountServing(ctx, c, app)
+	switch {
+	case err != nil || serving == 0:
+		return formerStopped, err
+	case restructures:
+		return formerWillDrain, nil
+	}
+	return formerRuns, nil
+}
+
+// areEmpty reports whether all of the places are empty. A store must have no records at all, and a topic no unread
+// records.
+func areEmpty(ctx context.Context, c *client.Client, app string, places []deploy.Place) (bool, error) {
+	queues := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store != nil })
+	stores := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store == nil })
+	if len(stores) > 0 {
+		if written, err := FirstWritten(ctx, c, app, deploy.TopicsOf(stores), nil); err != nil || written != "" {
+			return false, err
+		}
+	}
+	if len(queues) == 0 {
+		return true, nil
+	}
+	waiting, err := Waiting(ctx, c, app, queues)
+	return err == nil && len(waiting) == 0, err
+}
+
+// findAbandoned refuses to re-add an internal topic with unread records that the program can neither process nor skip.
+func findAbandoned(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
+	for _, t := range compared.Running.RetiredRepartitions {
+		place := deploy.Place{Operator: t.Operator, Topic: t.Topic}
+		isChanged := slices.ContainsFunc(compared.Differences, func(d deploy.Difference) bool { return d.Abandons(place) })
+		if !isChanged || !slices.Contains(compared.Program.OwnTopics(), t.Topic) {
+			continue
+		}
+		empty, err := areEmpty(ctx, c, compared.App, []deploy.Place{place})
+		if err != nil {
+			return err
+		}
+		if !empty {
+			compared.Differences = append(compared.Differences, deploy.Difference{
+				Class: deploy.Incompatible, Operator: t.Operator, Topics: []string{t.Topic},
+				What: fmt.Sprintf("it was re-added, but topic %s still has the records that were dropped with it", t.Topic),
+				Do:   "give the operator a new name",
+			})
+		}
+	}
+	return nil
+}
+
+// findRedriven warns about each redrive topic that still holds dead letters but that the program would no longer read.
+// The letters stay there, because the topic has no retention and a prune leaves it alone.
+func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
+	app := compared.App
+	program := compared.Program
+	if !compared.Running.IsRecorded() {
+		return nil
+	}
+	for _, source := range compared.Running.Redrives {
+		name := plan.RedriveTopic(app, source)
+		if slices.Contains(program.Redrives, source) {
+			continue
+		}
+		found, err := c.Topics(ctx, name)
+		if errors.Is(err, client.ErrNotAuthorized) || (err == nil && len(found) == 0) { // apps without dead letters lack this permission, so treat a denial as no topic
+			continue
+		}
+		empty := false
+		if err == nil {
+			empty, err = areEmpty(ctx, c, app, []deploy.Place{{Topic: name}})
+		}
+		if err != nil {
+			return err
+		}
+		if !empty {
+			compared.Differences = append(compared.Differences, deploy.Difference{
+				Class: deploy.Orphaned, Operator: source, Topics: []string{name},
+				What: fmt.Sprintf("redriven dead letters wait in topic %s, but no operator downstream of topic %s still has the DeadLetter policy", name, source),
+				Do:   "they will stay there until you deploy a program that reads that topic and has the policy again",
+			})
+		}
+	}
+	return nil
+}
+
+// forgetDeleted removes stores and repartitions from m if their topics have been deleted. A broker may not have heard
+// of a new topic yet, so each missing topic is confirmed with the controller.
+func forgetDeleted(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
+	names := m.OwnTopics()
+	if len(names) == 0 {
+		return nil
+	}
+	topics, err := c.Topics(ctx, names...)
+	if err != nil {
+		return err
+	}
+	taken, err := c.TakenNames(ctx, slices.DeleteFunc(names, func(name string) bool { return topics[name] != nil })...)
+	m.Forget(func(name string) bool { return topics[name] != nil || slices.Contains(taken, name) })
+	return err
+}
+
+// ReadCommits returns the committed offsets of an app. With final, it waits for open transactions, which a running app almost always has.
+func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) (deploy.Commits, error) {
+	read := c.CommittedSoFar
+	if final {
+		read = c.CommittedOffsets
+	}
+	fetched, err := read(ctx, app, nil)
+	if err != nil {
+		return nil, err
+	}
+	offsets, err := DecodeOffsets(app, fetched)
+	return offsets.ByTopic(), err
+}
+
+// findLosses marks a difference as incompatible if it abandons a store or topic in which records are waiting.
+//
+// While the old program is running, even an empty place counts, because it may no longer be empty when that program
+// stops. The exception is a place that the old program will drain. The new program rechecks such a place during the
+// handover.
+func findLosses(ctx context.Context, c *client.Client, old *deploy.Manifest, differences []deploy.Difference, former formerProgram) error {
+	first := func(p deploy.Place) int {
+		return slices.IndexFunc(differences, func(d deploy.Difference) bool { return d.Abandons(p) })
+	}
+	abandoned := slices.DeleteFunc(old.Places(), func(p deploy.Place) bool { return first(p) < 0 })
+	if len(abandoned) == 0 {
+		return nil
+	}
+	waiting, err := Waiting(ctx, c, old.App, abandoned)
+	if err != nil {
+		return fmt.Errorf("look for records that wait in the app: %w", err)
+	}
+	for _, p := range abandoned {
+		switch d := &differences[first(p)]; {
+		case former == formerWillDrain && d.CanAwaitDrain(p):
+			d.AwaitsDrain(p, slices.Contains(waiting, p))
+		case slices.Contains(waiting, p):
+			d.Loses(p, "unfinished records wait in it")
+		case former != formerStopped && d.Class != deploy.Incompatible:
+			d.Loses(p, "the app is running and can leave unfinished records in it (a process counts until its session ends)")
+		}
+	}
+	return nil
+}

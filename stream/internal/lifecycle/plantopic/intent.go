@@ -1,0 +1,98 @@
+package plantopic
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+)
+
+// Intent records whether an app is meant to be running. Its group looks the same after a crash as after a clean stop,
+// so the processes store their intent in the plan topic. A stopping process writes [Stopped] before it leaves the
+// group. After each rebalance, one of the remaining processes writes [Running]. If an app has no processes but is
+// still Running, it has crashed.
+type Intent string
+
+// The intents.
+const (
+	// NoIntent means that no process has completed a start yet.
+	NoIntent Intent = ""
+	Running  Intent = "running"
+	Stopped  Intent = "stopped"
+)
+
+func intentKey(app string) string { return app + "/intent" }
+
+// WriteIntent replaces the intent of an app. The plan topic must exist.
+func WriteIntent(ctx context.Context, c *client.Client, app string, intent Intent, now time.Time) error {
+	return Write(ctx, c, app, intentKey(app), []byte(intent), now)
+}
+
+func crashesKey(app string) string { return intentKey(app) + "/crashes" }
+
+// WriteCrashes records how many crashes in a row have preceded the process that is starting now.
+func WriteCrashes(ctx context.Context, c *client.Client, app string, inRow int, now time.Time) error {
+	return Write(ctx, c, app, crashesKey(app), []byte(strconv.Itoa(inRow)), now)
+}
+
+// Life is what the plan topic says about an app's starts and stops.
+type Life struct {
+	Intent     Intent
+	IntentTime time.Time
+	// LastStop is when a process last wrote [Stopped]. It is zero if none has, or if compaction has removed that record.
+	LastStop time.Time
+	// Crashes and CrashesTime come from the last call of [WriteCrashes].
+	Crashes     int
+	CrashesTime time.Time
+}
+
+// ReadLife returns an app's Life, which is the zero value if the app has no plan topic.
+func ReadLife(ctx context.Context, c *client.Client, app string) (life Life, err error) {
+	if !plan.ValidName(app) {
+		return life, nil
+	}
+	name := plan.ManifestTopicName(app)
+	topics, err := c.Topics(ctx, name)
+	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
+		return life, err
+	}
+	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
+		switch string(r.Key) {
+		case intentKey(app):
+			life.Intent = Intent(r.Value)
+			life.IntentTime = time.UnixMilli(r.Timestamp)
+			if life.Intent == Stopped {
+				life.LastStop = life.IntentTime
+			}
+		case crashesKey(app):
+			crashes, err := strconv.Atoi(string(r.Value))
+			if err != nil && r.Value != nil { // a tombstone stands for 0
+				return fmt.Errorf("read the crash count in topic %s: %w", name, err)
+			}
+			life.Crashes = crashes
+			life.CrashesTime = time.UnixMilli(r.Timestamp)
+		}
+		return nil
+	})
+	return life, err
+}
+
+// AnnounceStop records that a member of the app's group is stopping, and returns the members that have announced their
+// stop before it. Announcements matter only for seconds, so they share one key and compaction removes them.
+func AnnounceStop(ctx context.Context, c *client.Client, app, member string, now time.Time) (earlier []string, err error) {
+	key := intentKey(app) + "/stopping"
+	if err := Write(ctx, c, app, key, []byte(member), now); err != nil {
+		return nil, err
+	}
+	announced, _, err := Values(ctx, c, app, key, 0)
+	for _, id := range announced {
+		if string(id) == member {
+			break
+		}
+		earlier = append(earlier, string(id))
+	}
+	return earlier, err
+}

@@ -1,0 +1,39 @@
+package plantopic
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+)
+
+// A reset keeps the records in an app's Permanent stores and outputs. The next program must match those records, so the
+// reset commits a manifest that describes only them.
+
+// LastingFormatsOf returns an app's [deploy.Manifest.LastingFormats], or nil if none are known. They come from the
+// app's manifest, or from the last reset if the app hasn't run since.
+func LastingFormatsOf(r transition.Record) (*deploy.Manifest, error) {
+	m, err := decodeManifest(r)
+	if m == nil {
+		return nil, err
+	}
+	return m.LastingFormats(), nil
+}
+
+// FormatConflicts returns the refusals that even a reset wouldn't resolve, see [deploy.Manifest.FormatConflicts]. A topic
+// that is empty or deleted causes no conflict.
+func FormatConflicts(ctx context.Context, c *client.Client, program *deploy.Manifest) ([]deploy.Difference, error) {
+	if program.LastingFormats() == nil { // nothing can conflict, so skip the requests
+		return nil, nil
+	}
+	r, err := NewLog(c, program.App).Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := LastingFormatsOf(r)
+	if err != nil {
+		return nil, err
+	}
+	return withoutHarmless(ctx, c, program.App, program.FormatConflicts(stored))
+}

@@ -1,0 +1,199 @@
+package plantopic
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+)
+
+// Log keeps an app's [transition.Record] in its plan topic. It is safe for concurrent use.
+//
+// Kafka has no conditional write, so the order of the log decides instead. Each attempt to replace the record is appended
+// under a key of its own, APP/lifecycle/REVISION/RANDOM. The current record is the first one with the highest revision:
+//
+//	shop/lifecycle/7/a     replaced
+//	shop/lifecycle/8/b     current
+//	shop/lifecycle/8/c     ignored, because its writer came second
+//	shop/lifecycle/5/d     ignored, because its writer was frozen for a while
+//
+// A writer learns whether it has won by reading the topic again. Because the keys differ, compaction can't replace a
+// winner with a loser. Each attempt is followed by tombstones for the lower revisions, which are obsolete whoever wins.
+type Log struct {
+	client *client.Client
+	app    string
+	// turn is a lock for seen that can be given up when a context ends.
+	turn chan struct{}
+	seen logContents
+}
+
+// logContents summarizes the plan topic up to an offset.
+type logContents struct {
+	topicID [16]byte
+	next    int64
+	// revision, key and value belong to the current record.
+	revision int64
+	key      string
+	value    []byte
+	// attempts has the revision of each key that has no tombstone yet.
+	attempts map[string]int64
+	// hasOldRecord is set if Leat 0.1 has written to the topic.
+	hasOldRecord bool
+}
+
+// maxAttempts bounds a reader's memory. The console reads plan topics inside a broker, and any client can write them.
+const maxAttempts = 1000
+
+// NewLog returns an app's Log. It doesn't ask the cluster yet.
+func NewLog(c *client.Client, app string) *Log {
+	return &Log{client: c, app: app, turn: make(chan struct{}, 1)}
+}
+
+func lifecyclePrefix(app string) string { return app + "/lifecycle/" }
+
+// IsLifecycleKey reports whether a key in an app's plan topic belongs to its [Log].
+func IsLifecycleKey(app, key string) bool { return strings.HasPrefix(key, lifecyclePrefix(app)) }
+
+// IsOldKey reports whether Leat 0.1 kept an app's manifest or one of its markers under a key. Leat 0.2 converts those
+// records with its first commit, but doesn't delete them.
+func IsOldKey(app, key string) bool {
+	suffix, hasPrefix := strings.CutPrefix(key, app)
+	return hasPrefix && slices.Contains([]string{"", "/formats", "/savepoint", "/rescale", "/pruning"}, suffix)
+}
+
+// lockout is what Leat 0.2 writes in place of 0.1's manifest, even for an app that 0.1 has never run.
+const lockout = `{"format":3}`
+
+func (l *Log) lock(ctx context.Context) error {
+	select {
+	case l.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (l *Log) unlock() { <-l.turn }
+
+// Read implements [transition.Log]. It fetches only what is new. While there is no plan topic, it returns the last record
+// that it has seen, so a running app survives the topic's deletion.
+func (l *Log) Read(ctx context.Context) (r transition.Record, err error) {
+	if err := l.lock(ctx); err != nil {
+		return r, err
+	}
+	defer l.unlock()
+	if err := l.catchUp(ctx); err != nil {
+		return r, err
+	}
+	if l.seen.value != nil {
+		if err := json.Unmarshal(l.seen.value, &r); err != nil {
+			return r, fmt.Errorf("%w: the record %q in topic %s is invalid: %w", deploy.ErrManifest, l.seen.key, plan.ManifestTopicName(l.app), err)
+		}
+	}
+	if r.Generation == 0 && l.seen.hasOldRecord { // otherwise the app would look as if it had never run
+		return r, deploy.ErrOldManifest
+	}
+	r.Revision = l.seen.revision
+	return r, nil
+}
+
+// Swap implements [transition.Log]. The plan topic must exist.
+func (l *Log) Swap(ctx context.Context, next transition.Record) error {
+	var value bytes.Buffer
+	encoder := json.NewEncoder(&value)
+	encoder.SetEscapeHTML(false) // keep the manifest's bytes, which are compared at each start
+	if err := encoder.Encode(next); err != nil {
+		return err
+	}
+	if err := l.lock(ctx); err != nil {
+		return err
+	}
+	defer l.unlock()
+	key := fmt.Sprintf("%s%d/%s", lifecyclePrefix(l.app), next.Revision, rand.Text())
+	entries := []entry{{key, value.Bytes()}}
+	for earlier, revision := range l.seen.attempts {
+		if revision < next.Revision {
+			entries = append(entries, entry{key: earlier})
+		}
+	}
+	if err := writeAll(ctx, l.client, l.app, entries, time.Now()); err != nil {
+		return err
+	}
+	if err := l.catchUp(ctx); err != nil {
+		return err
+	}
+	if l.seen.key != key {
+		return transition.ErrConflict
+	}
+	return nil
+}
+
+// catchUp reads until the topic's end stands still. A single pass could miss the current record, if that were replaced and
+// compacted away during the pass.
+func (l *Log) catchUp(ctx context.Context) error {
+	p := client.Partition{Topic: plan.ManifestTopicName(l.app)}
+	topics, err := l.client.Topics(ctx, p.Topic)
+	topic := topics[p.Topic]
+	if err != nil || topic == nil || len(topic.Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
+		return err
+	}
+	for {
+		end, err := l.client.ListOffset(ctx, p, client.LatestOffset)
+		if err != nil {
+			return err
+		}
+		if l.seen.attempts == nil || topic.ID != l.seen.topicID || end < l.seen.next {
+			l.seen = logContents{topicID: topic.ID, attempts: map[string]int64{}}
+		}
+		if end == l.seen.next {
+			return nil
+		}
+		start, err := l.client.ListOffset(ctx, p, client.EarliestOffset)
+		if err != nil {
+			return err
+		}
+		err = l.client.ReadRange(ctx, p, max(start, l.seen.next), end, false, func(r *plan.Record) error {
+			l.seen.add(l.app, r)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		l.seen.next = end
+	}
+}
+
+func (c *logContents) add(app string, r *plan.Record) {
+	key := string(r.Key)
+	if IsOldKey(app, key) && r.Value != nil && string(r.Value) != lockout {
+		c.hasOldRecord = true
+	}
+	suffix, hasPrefix := strings.CutPrefix(key, lifecyclePrefix(app))
+	number, _, _ := strings.Cut(suffix, "/")
+	revision, err := strconv.ParseInt(number, 10, 64)
+	if isAttempt := hasPrefix && err == nil; !isAttempt {
+		return
+	}
+	if r.Value == nil {
+		delete(c.attempts, key)
+		return
+	}
+	if len(c.attempts) < maxAttempts {
+		c.attempts[key] = revision
+	}
+	if revision > c.revision {
+		c.revision = revision
+		c.key = key
+		c.value = bytes.Clone(r.Value)
+	}
+}

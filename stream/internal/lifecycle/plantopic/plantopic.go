@@ -1,0 +1,157 @@
+// Package plantopic reads and writes a stream app's plan topic, which holds what the app needs for its next start,
+// such as its manifest and its sources' initial offsets. The package also recognizes apps' consumer groups and
+// creates their internal topics.
+package plantopic
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/assign"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+)
+
+// Values returns the values written under key at or after offset from, and the plan topic's end offset. A tombstone's
+// value is nil.
+func Values(ctx context.Context, c *client.Client, app, key string, from int64) (values [][]byte, end int64, err error) {
+	p := client.Partition{Topic: plan.ManifestTopicName(app)}
+	end, err = c.ReadToEnd(ctx, p, from, func(r *plan.Record) error {
+		if string(r.Key) == key {
+			values = append(values, bytes.Clone(r.Value))
+		}
+		return nil
+	})
+	return values, end, err
+}
+
+// Write appends a record to the plan topic and waits for the acknowledgment. To change the manifest, use a [Log].
+func Write(ctx context.Context, c *client.Client, app, key string, value []byte, now time.Time) error {
+	return writeAll(ctx, c, app, []entry{{key, value}}, now)
+}
+
+// entry is a record for the plan topic. A nil value is a tombstone.
+type entry struct {
+	key   string
+	value []byte
+}
+
+func writeAll(ctx context.Context, c *client.Client, app string, entries []entry, now time.Time) error {
+	producer, err := c.NewProducer(ctx, client.ProducerConfig{Codec: record.CodecLZ4})
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	name := plan.ManifestTopicName(app)
+	topic, err := producer.Topic(ctx, name)
+	if err != nil {
+		return err
+	}
+	home := []plan.Header{{Key: headerHome, Value: []byte(TopicID(topic.ID()))}}
+	for _, e := range entries {
+		if err := topic.Append(0, now.UnixMilli(), []byte(e.key), e.value, home); err != nil {
+			return err
+		}
+	}
+	if err := producer.Flush(ctx); err != nil {
+		return fmt.Errorf("write to topic %q: %w", name, err)
+	}
+	return nil
+}
+
+// ReadManifest returns the manifest of the last run of an app. It returns nil if there is none: the
+// app has not run yet, or it was reset. The error wraps [deploy.ErrManifest] if this
+// release cannot read the manifest.
+func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Manifest, error) {
+	r, err := NewLog(c, app).Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return ManifestOf(r)
+}
+
+// ManifestOf returns the manifest in an app's record, or nil if the app has never run or has just been reset.
+func ManifestOf(r transition.Record) (*deploy.Manifest, error) {
+	m, err := decodeManifest(r)
+	if m == nil {
+		return nil, err
+	}
+	isEmpty := !m.IsRecorded() && len(m.RetiredStores) == 0
+	if isReset := isEmpty && r.Origin.ID != [16]byte{}; isReset {
+		return nil, nil
+	}
+	return m, nil
+}
+
+// decodeManifest returns a record's manifest, or nil. After a reset, that manifest describes no program.
+func decodeManifest(r transition.Record) (*deploy.Manifest, error) {
+	if r.Manifest == nil {
+		return nil, nil
+	}
+	// The console runs this code inside a broker, on plans that any client can write, so its memory must be bounded.
+	const maxCommas = 1 << 17
+	if bytes.Count(r.Manifest, []byte(",")) > maxCommas {
+		return nil, fmt.Errorf("%w: it has more than %d elements: check who writes to the app's plan topic", deploy.ErrManifest, maxCommas)
+	}
+	return deploy.DecodeManifest(r.Manifest)
+}
+
+// ErrNoApp means that the cluster holds no data for an app. Users know it as stream.ErrNoApp.
+var ErrNoApp = errors.New("stream: there is no such app")
+
+// IsApp reports whether a consumer group belongs to a stream app, running or not. Such a group's committed offsets
+// must match the app's state, so no other program may move them.
+func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
+	committed, err := c.CommittedSoFar(ctx, group, nil)
+	if err != nil || HasCheckpoint(committed) {
+		return err == nil, err
+	}
+	described, err := c.DescribeGroup(ctx, group)
+	if err != nil && !errors.Is(err, client.ErrUnknownGroup) {
+		return false, err
+	}
+	if err == nil && strings.HasPrefix(described.Protocol, assign.ProtocolPrefix) {
+		return true, nil
+	}
+	if !plan.ValidName(group) {
+		return false, nil // no app has such an id
+	}
+	var manifest *deploy.Manifest
+	r, err := NewLog(c, group).Read(ctx)
+	if err == nil {
+		manifest, err = ManifestOf(r)
+	}
+	if errors.Is(err, deploy.ErrManifest) {
+		return true, nil // the app belongs to another release
+	}
+	return manifest != nil || r.Operation.Phase == transition.Finish, err
+}
+
+// RefuseMove returns an error if a group belongs to a stream app. Moving an app's offsets would make it skip records
+// or count them twice.
+func RefuseMove(ctx context.Context, c *client.Client, group string) error {
+	is, err := IsApp(ctx, c, group)
+	if err == nil && is {
+		err = fmt.Errorf("group %q belongs to a stream app, whose state depends on its offsets: use `leat app reset %s` to reset both", group, group)
+	}
+	return err
+}
+
+// HasCheckpoint reports whether a stream app has committed some of the offsets. It decodes nothing, so it also
+// recognizes an app whose checkpoints are unreadable.
+func HasCheckpoint(committed map[client.Partition]client.Offset) bool {
+	for _, o := range committed {
+		if checkpoint.IsCheckpoint(o.Metadata) {
+			return true
+		}
+	}
+	return false
+}

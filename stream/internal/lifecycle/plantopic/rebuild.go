@@ -1,0 +1,156 @@
+package plantopic
+
+import (
+	"context"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+)
+
+// readRebuildHistory reads the facts that decide whether an app's stores can be rebuilt.
+func readRebuildHistory(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.History, error) {
+	app := running.App
+	previousHasLeft := o.Admitted && running.Structure() != program.Structure()
+	commits, err := ReadCommits(ctx, c, app, previousHasLeft)
+	if err != nil {
+		return nil, err
+	}
+	h := &deploy.History{Now: time.Now(), Commits: commits, AtLeastOnce: o.AtLeastOnce, Truncations: map[string][]deploy.Truncation{}}
+	var inputs []string
+	for _, t := range slices.Concat(running.Topics, program.Topics) {
+		if t.Role == "source" && !slices.Contains(inputs, t.Topic) {
+			inputs = append(inputs, t.Topic)
+		}
+	}
+	h.Losses, err = ReadLosses(ctx, c, running, inputs, commits)
+	if err != nil {
+		return nil, err
+	}
+	for topic, loss := range h.Losses {
+		if loss.Beginning && o.Truncations != nil {
+			h.Truncations[topic], err = o.Truncations(ctx, topic, commits[topic])
+			if err != nil {
+				return nil, fmt.Errorf("find the time from which topic %s is complete: %w", topic, err)
+			}
+		}
+	}
+	h.LostTombstones, err = lostTombstones(ctx, c, running.Previous, h.Losses)
+	if err != nil {
+		return nil, err
+	}
+	h.Starts, err = readStarts(ctx, c, inputs)
+	if err != nil {
+		return nil, err
+	}
+	h.Records = countProcessed(h.Starts, commits)
+	if running.IsRecorded() { // otherwise the deploy creates the plan topic, which would change the incarnation
+		h.Incarnation, err = readIncarnation(ctx, c, app)
+	}
+	h.Incarnation += executableSum()
+	return h, err
+}
+
+// readStarts returns the first retained offset of each input partition.
+func readStarts(ctx context.Context, c *client.Client, inputs []string) (plan.Offsets, error) {
+	topics, err := c.Topics(ctx, inputs...)
+	if err != nil {
+		return nil, err
+	}
+	all := plan.Offsets{}
+	for name, topic := range topics {
+		starts, err := c.ListOffsets(ctx, topic.All(), client.EarliestOffset, false)
+		if err != nil {
+			return nil, err
+		}
+		for p, start := range starts {
+			all.Set(name, p.Partition, start)
+		}
+	}
+	return all, nil
+}
+
+// countProcessed returns, for each input, the number of retained offsets that the app has already processed.
+func countProcessed(starts plan.Offsets, commits deploy.Commits) map[string]int64 {
+	records := map[string]int64{}
+	for topic := range starts {
+		for partition, commit := range commits[topic] {
+			records[topic] += max(0, commit.Offset-starts.At(topic, int32(partition)))
+		}
+	}
+	return records
+}
+
+// checkHistoryOutputs refuses the deploy if a new WithHistory output already has records, which the rebuild could
+// duplicate. Records from an earlier attempt at the same rebuild are allowed.
+func checkHistoryOutputs(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
+	r := compared.Rebuild
+	if r == nil || len(r.Outputs) == 0 {
+		return nil
+	}
+	written, err := FirstWritten(ctx, c, compared.App, r.Outputs, nil)
+	if err != nil || written == "" {
+		return err
+	}
+	begun, err := ReadManifest(ctx, c, plan.RebuildApp(compared.App, r.ID))
+	if err == nil && begun == nil {
+		compared.RefuseHistory(written)
+	}
+	return err
+}
+
+// executableSum identifies this build of the program. If a user aborts a rebuild, fixes a function and deploys the same
+// version number again, the rebuild must start over. It returns "" if the program may not read its own file.
+var executableSum = sync.OnceValue(func() string {
+	path, err := os.Executable()
+	if err != nil {
+		return ""
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer file.Close()
+	sum := crc32.NewIEEE()
+	if _, err := io.Copy(sum, file); err != nil {
+		return ""
+	}
+	return fmt.Sprint(sum.Sum32())
+})
+
+// readIncarnation returns a string that changes whenever the app is reset or restored. It also changes if the app
+// is removed and then created again.
+func readIncarnation(ctx context.Context, c *client.Client, app string) (string, error) {
+	name := plan.ManifestTopicName(app)
+	topics, err := c.Topics(ctx, name)
+	if err != nil {
+		return "", err
+	}
+	if topics[name] == nil {
+		return "", nil
+	}
+	r, err := NewLog(c, app).Read(ctx)
+	return fmt.Sprint(topics[name].ID, r.Origin.ID), err
+}
+
+// CheckNotAdopted returns an error if an app ID belongs to a rebuild whose changelogs its app has adopted.
+func CheckNotAdopted(ctx context.Context, c *client.Client, id string) error {
+	app, isRebuild := plan.RebuildOwner(id)
+	if !isRebuild {
+		return nil
+	}
+	owner, err := ReadManifest(ctx, c, app)
+	for _, rebuild := range owner.Rebuilds() {
+		if plan.RebuildApp(app, rebuild) == id {
+			return fmt.Errorf("this is a finished rebuild, and its stores now belong to app %q: start that app, which will delete the rest", app)
+		}
+	}
+	return err
+}

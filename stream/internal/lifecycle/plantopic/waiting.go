@@ -1,0 +1,52 @@
+package plantopic
+
+import (
+	"context"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+)
+
+// Waiting returns the places in which records are still waiting. If all of an app's places are empty, the app has
+// finished every record whose offset was committed before the call.
+func Waiting(ctx context.Context, c *client.Client, app string, places []deploy.Place) ([]deploy.Place, error) {
+	s, err := ReadSnapshot(ctx, c, app, Query{Ends: deploy.TopicsOf(places)}, time.Now)
+	if err != nil {
+		return nil, err
+	}
+	return InspectPlaces(ctx, c, s, places).Waiting(places), ctx.Err()
+}
+
+// InspectPlaces calls [Inspect] for each place that is a topic rather than a store. Unreadable offsets count as
+// records.
+func InspectPlaces(ctx context.Context, c *client.Client, s *progress.Snapshot, places []deploy.Place) *progress.Snapshot {
+	for _, p := range places {
+		if p.Store == nil {
+			s, _ = Inspect(ctx, c, s, p.Topic)
+		}
+	}
+	return s
+}
+
+// FirstWritten returns the first of the named topics that contains a committed record, or "". from optionally gives
+// the offsets at which to start looking, by topic and partition. Unreadable offsets count as records.
+func FirstWritten(ctx context.Context, c *client.Client, app string, names []string, from map[string][]int64) (string, error) {
+	s, err := ReadSnapshot(ctx, c, app, Query{Ends: names}, time.Now)
+	if err != nil {
+		return "", err
+	}
+	s = s.Edit(names, func(topic string, i int, p *progress.Partition) {
+		p.Committed = 0
+		if i < len(from[topic]) {
+			p.Committed = from[topic][i]
+		}
+	})
+	for _, name := range names {
+		if s, _ = Inspect(ctx, c, s, name); s.Exists(name) && s.HasRecords(name) {
+			return name, ctx.Err()
+		}
+	}
+	return "", nil
+}

@@ -1,0 +1,483 @@
+// Package redrive returns dead letters to their app. See admin.Redrive.
+package redrive
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+)
+
+// redriveBatch is the number of dead letters in one transaction.
+const redriveBatch = 5000
+
+// Options describe a redrive.
+type Options struct {
+	App, Topic string
+	// DryRun changes nothing. Discard marks the dead letters as done without processing them.
+	DryRun, Discard bool
+	Codec           record.Codec
+	// Replication is the replication factor for new topics, or -1 for the cluster's default.
+	Replication int16
+	Now         func() time.Time
+	// Each, if not nil, is called for each of the app's waiting dead letters. The letter is valid only during the call.
+	// incomplete is set if the letter can't be reprocessed, which includes expired letters. Returning an error ends the
+	// redrive.
+	Each func(partition int32, letter *plan.Record, incomplete bool) error
+	// CheckWrite is called before the redrive creates or writes a topic. Its error ends the redrive. It can be nil.
+	CheckWrite func(topic string) error
+}
+
+// Report counts the dead letters that a redrive has handled. See admin.RedriveReport for the fields.
+type Report struct {
+	App        string           `json:"app"`
+	Topic      string           `json:"topic"`
+	Redriven   int64            `json:"redriven"`
+	Expired    int64            `json:"expired"`
+	Incomplete int64            `json:"incomplete"`
+	Others     int64            `json:"others"`
+	Overwrites map[string]int64 `json:"overwrites,omitempty"`
+	ExpiredAt  map[string]int64 `json:"expired_at,omitempty"`
+}
+
+// Warnings describes the letters that would overwrite newer values or arrive too late.
+func (r Report) Warnings() []string { return append(r.Risks(), r.ExpiryWarnings()...) }
+
+// ExpiryWarnings returns a warning for each operator that some letters will reach too late.
+func (r Report) ExpiryWarnings() (warnings []string) {
+	for _, operator := range slices.Sorted(maps.Keys(r.ExpiredAt)) {
+		warnings = append(warnings, fmt.Sprintf("%d of the dead letters come too late for operator %s, because its windows have closed, its history has passed or a store has been rebuilt, "+
+			"and stay dead letters until you discard them", r.ExpiredAt[operator], printable.String(operator)))
+	}
+	return warnings
+}
+
+// Risks returns the warnings that a user should confirm, because letters could overwrite newer values.
+func (r Report) Risks() (warnings []string) {
+	for _, place := range slices.Sorted(maps.Keys(r.Overwrites)) {
+		warnings = append(warnings, fmt.Sprintf("%d of the dead letters would reach %s, where a letter replaces the value of its key even if that is newer",
+			r.Overwrites[place], printable.String(place)))
+	}
+	return warnings
+}
+
+// Run redrives the dead letters that haven't been redriven yet. If it fails, the report counts the letters read so
+// far.
+func Run(ctx context.Context, c *client.Client, o Options) (Report, error) {
+	r := newRedrive(c, o)
+	err := r.run(ctx)
+	return r.report, err
+}
+
+func newRedrive(c *client.Client, o Options) *redrive {
+	if o.CheckWrite == nil {
+		o.CheckWrite = func(string) error { return nil }
+	}
+	return &redrive{client: c, options: o, targets: make(map[string]*client.ProducerTopic), report: Report{App: o.App, Topic: o.Topic}}
+}
+
+// WriterOf returns the app that has written the dead letters of a topic.
+func WriterOf(ctx context.Context, c *client.Client, topic string) (string, error) {
+	apps := make(map[string]bool)
+	_, err := eachDeadLetter(ctx, c, topic, nil, func(_ int32, r *plan.Record) error {
+		if _, about := plan.SplitDeadLetter(r.Headers); about != nil && about[plan.HeaderApp] != nil {
+			apps[string(about[plan.HeaderApp])] = true
+		}
+		return nil
+	})
+	names := slices.Sorted(maps.Keys(apps))
+	switch {
+	case err != nil:
+		return "", err
+	case len(names) == 0:
+		return "", errors.New("it has no dead letters that name their app")
+	case len(names) > 1:
+		return "", fmt.Errorf("it has dead letters of several apps: name one of %s", strings.Join(names, ", "))
+	}
+	return names[0], nil
+}
+
+// eachDeadLetter calls each with the committed records of a topic from some offsets on. It returns the offsets that it has reached.
+func eachDeadLetter(ctx context.Context, c *client.Client, topic string, from []int64, each func(partition int32, r *plan.Record) error) ([]int64, error) {
+	_, partitions, err := partitionsOf(ctx, c, topic)
+	if err != nil {
+		return nil, err
+	}
+	starts, ends, err := c.Bounds(ctx, partitions, true)
+	if err != nil {
+		return nil, err
+	}
+	reached := make([]int64, len(partitions))
+	for i, p := range partitions {
+		begin := starts[p]
+		if i < len(from) {
+			begin = max(begin, from[i])
+		}
+		reached[i] = max(begin, ends[p])
+		if err := c.ReadRange(ctx, p, begin, ends[p], true, func(r *plan.Record) error { return each(p.Partition, r) }); err != nil {
+			return nil, err
+		}
+	}
+	return reached, nil
+}
+
+func partitionsOf(ctx context.Context, c *client.Client, name string) (topic *client.Topic, partitions []client.Partition, err error) {
+	topics, err := c.Topics(ctx, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	topic = topics[name]
+	if topic == nil {
+		return nil, nil, client.ErrUnknownTopic
+	}
+	return topic, topic.All(), nil
+}
+
+// redrive is a Run in progress.
+type redrive struct {
+	client   *client.Client
+	options  Options
+	producer *client.Producer // nil for a dry run
+	redriven plantopic.Beginning
+	targets  map[string]*client.ProducerTopic // by source topic
+	open     int                              // number of dead letters in the open transaction
+	handled  map[string]bool                  // the letter IDs already handled, to skip duplicates; loaded on first use
+	forecast *forecast                        // loaded on first use
+	report   Report
+	// sharedNote is the value under [plantopic.SharedLettersKey], or nil.
+	sharedNote []byte
+}
+
+func (r *redrive) redrivenKey() string { return plantopic.RedrivenKey(r.report.App, r.report.Topic) }
+
+func (r *redrive) run(ctx context.Context) error {
+	topics, err := r.client.Topics(ctx, r.report.Topic)
+	if err != nil {
+		return err
+	}
+	if topics[r.report.Topic] == nil {
+		return client.ErrUnknownTopic
+	}
+	if !r.options.DryRun {
+		if err := r.openProducer(ctx); err != nil {
+			return err
+		}
+		defer r.producer.Close()
+	}
+	if err := r.readProgress(ctx, topics[r.report.Topic].ID); err != nil {
+		return err
+	}
+	shared, err := r.decodeShared()
+	if err != nil {
+		return err
+	}
+	return r.takeAll(ctx, func(letter *plan.Record) bool {
+		relabel(shared, letter)
+		return true
+	})
+}
+
+// takeAll takes the waiting letters, and commits the progress. prepare may replace a letter's headers, or return false to skip it.
+func (r *redrive) takeAll(ctx context.Context, prepare func(*plan.Record) (keeps bool)) error {
+	reached, err := eachDeadLetter(ctx, r.client, r.report.Topic, slices.Clone(r.redriven.Offsets), func(partition int32, letter *plan.Record) error {
+		if prepare(letter) {
+			if err := r.take(ctx, partition, letter); err != nil {
+				return err
+			}
+		}
+		for int(partition) >= len(r.redriven.Offsets) { // partitions can be added at any time
+			r.redriven.Offsets = append(r.redriven.Offsets, 0)
+		}
+		r.redriven.Offsets[partition] = letter.Offset + 1
+		if r.open < redriveBatch {
+			return nil
+		}
+		return r.commit(ctx)
+	})
+	if err != nil {
+		if r.producer != nil {
+			err = errors.Join(err, r.producer.EndTransaction(ctx, false))
+		}
+		return err
+	}
+	r.redriven.Offsets = reached
+	return r.commit(ctx)
+}
+
+// openProducer creates the producer. This fences any other redrive of the same app, so the stored progress can no
+// longer change.
+func (r *redrive) openProducer(ctx context.Context) error {
+	if err := r.options.CheckWrite(plan.ManifestTopicName(r.report.App)); err != nil {
+		return err
+	}
+	c := r.client
+	cfg := client.ProducerConfig{Codec: r.options.Codec, TransactionalID: plan.TransactionalID(r.report.App, "redrive"), TransactionTimeout: time.Minute}
+	if _, err := c.TransactionVersion(ctx); errors.Is(err, client.ErrNoTransactions) {
+		cfg.TransactionalID = "" // an interrupted Run may then process dead letters twice
+	} else if err != nil {
+		return err
+	}
+	if err := plantopic.Create(ctx, r.client, plantopic.Describe(r.report.App, r.options.Replication)); err != nil && !errors.Is(err, client.ErrTopicExists) {
+		return err
+	}
+	var err error
+	r.producer, err = c.NewProducer(ctx, cfg)
+	return err
+}
+
+// readProgress reads how far the topic with this ID was redriven, and which letters are shared.
+func (r *redrive) readProgress(ctx context.Context, topicID [16]byte) error {
+	id := plantopic.TopicID(topicID)
+	planTopic := plan.ManifestTopicName(r.report.App)
+	_, err := eachDeadLetter(ctx, r.client, planTopic, nil, func(_ int32, record *plan.Record) error {
+		if string(record.Key) == plantopic.SharedLettersKey(r.report.App) {
+			r.sharedNote = bytes.Clone(record.Value)
+		}
+		if string(record.Key) != r.redrivenKey() {
+			return nil
+		}
+		r.redriven = plantopic.Beginning{}
+		if record.Value == nil {
+			return nil
+		}
+		if err := json.Unmarshal(record.Value, &r.redriven); err != nil {
+			return fmt.Errorf("the progress of the last redrive, at offset %d of topic %q, is invalid: %w", record.Offset, planTopic, err)
+		}
+		return nil
+	})
+	if errors.Is(err, client.ErrUnknownTopic) {
+		err = nil // a dry run for an app without a plan topic
+	}
+	if r.redriven.ID != id {
+		r.redriven = plantopic.Beginning{ID: id}
+	}
+	return err
+}
+
+// take counts a dead letter in the report and redrives it if possible.
+func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) error {
+	_, about := plan.SplitDeadLetter(letter.Headers)
+	if string(about[plan.HeaderApp]) != r.report.App {
+		r.report.Others++
+		return nil
+	}
+	source, partition, complete := plan.RouteOf(about)
+	if r.options.Each != nil {
+		if err := r.options.Each(from, letter, !complete); err != nil {
+			return err
+		}
+	}
+	if err := r.count(ctx, about, partition, complete); err != nil {
+		return err
+	}
+	if r.options.DryRun || r.options.Discard {
+		return nil
+	}
+	if !complete {
+		return r.keep(ctx, from, letter)
+	}
+	if copied, err := r.isCopy(ctx, about); copied || err != nil {
+		return err
+	}
+	to, err := r.target(ctx, source)
+	if err != nil {
+		return err
+	}
+	if partition >= to.Partitions() {
+		return fmt.Errorf("the dead letter at offset %d comes from partition %d of topic %q, which no longer has this partition: "+
+			"add partitions to it, or discard the dead letters", letter.Offset, partition, source)
+	}
+	r.open++
+	return to.Append(partition, letter.Timestamp, letter.Key, letter.Value, letter.Headers)
+}
+
+// keep appends a letter that can't be reprocessed to its dead-letter partition again. The redrive moves past the
+// original, so only the copy still counts as waiting.
+func (r *redrive) keep(ctx context.Context, partition int32, letter *plan.Record) error {
+	if err := r.options.CheckWrite(r.report.Topic); err != nil {
+		return err
+	}
+	to, err := r.producer.Topic(ctx, r.report.Topic)
+	if err != nil {
+		return err
+	}
+	r.open++
+	return to.Append(partition, letter.Timestamp, letter.Key, letter.Value, letter.Headers)
+}
+
+// count adds one of the app's letters to the report. partition identifies the task that wrote the letter.
+func (r *redrive) count(ctx context.Context, about map[string][]byte, partition int32, complete bool) error {
+	switch {
+	case !complete && about[plan.HeaderExpired] == nil:
+		r.report.Incomplete++
+		return nil
+	case r.options.Discard:
+		r.report.Redriven++
+		return nil
+	case !complete:
+		r.report.Expired++
+		countIn(&r.report.ExpiredAt, string(about[plan.HeaderOperator]))
+		return nil
+	}
+	if r.forecast == nil {
+		var err error
+		r.forecast, err = r.readForecast(ctx)
+		if err != nil {
+			return err
+		}
+	}
+	operators := r.forecast.tooLateFor(about[plan.HeaderExpires], partition)
+	if len(operators) > 0 {
+		r.report.Expired++
+	} else {
+		r.report.Redriven++
+	}
+	for _, operator := range operators {
+		countIn(&r.report.ExpiredAt, operator)
+	}
+	if places := about[plan.HeaderOverwrites]; places != nil {
+		for place := range strings.SplitSeq(string(places), ",") {
+			countIn(&r.report.Overwrites, place)
+		}
+	}
+	return nil
+}
+
+// countIn increments the count for a name taken from a letter's headers. Anyone who can write to the topic controls
+// those names, so their length and number are limited.
+func countIn(counts *map[string]int64, name string) {
+	const mostNames = 100
+	if *counts == nil {
+		*counts = map[string]int64{}
+	}
+	name = fmt.Sprintf("%.300s", name)
+	if (*counts)[name] > 0 || len(*counts) < mostNames {
+		(*counts)[name]++
+	}
+}
+
+// isCopy reports whether this or an earlier redrive has handled a letter with the same plan.HeaderID. A sink that fails between
+// writing a letter and storing its position writes the letter again, and the target must still get the record only once.
+func (r *redrive) isCopy(ctx context.Context, about map[string][]byte) (bool, error) {
+	id := string(about[plan.HeaderID])
+	if id == "" {
+		return false, nil
+	}
+	if r.handled == nil {
+		r.handled = map[string]bool{}
+		if _, err := eachDeadLetter(ctx, r.client, r.report.Topic, nil, func(partition int32, letter *plan.Record) error {
+			_, about := plan.SplitDeadLetter(letter.Headers)
+			if about[plan.HeaderID] != nil && int(partition) < len(r.redriven.Offsets) && letter.Offset < r.redriven.Offsets[partition] {
+				r.handled[string(about[plan.HeaderID])] = true
+			}
+			return nil
+		}); err != nil {
+			return false, err
+		}
+	}
+	copied := r.handled[id]
+	r.handled[id] = true
+	return copied, nil
+}
+
+// target returns the topic through which the app reads the dead letters of a source. It creates the topic with as many
+// partitions as the source has.
+func (r *redrive) target(ctx context.Context, source string) (*client.ProducerTopic, error) {
+	if t := r.targets[source]; t != nil {
+		return t, nil
+	}
+	name := plan.RedriveTopic(r.report.App, source)
+	if err := r.options.CheckWrite(name); err != nil {
+		return nil, err
+	}
+	if err := r.checkReads(ctx, source); err != nil {
+		return nil, err
+	}
+	topics, err := r.client.Topics(ctx, source, name)
+	if err != nil {
+		return nil, err
+	}
+	if topics[source] == nil {
+		return nil, fmt.Errorf("source topic %q of the dead letters: %w: create it, or discard the dead letters", source, client.ErrUnknownTopic)
+	}
+	n := len(topics[source].Partitions)
+	switch existing := topics[name]; {
+	case existing == nil:
+		err = plantopic.Create(ctx, r.client, client.NewTopic{Name: name, Partitions: int32(n), Replication: r.options.Replication, Config: plantopic.Config("delete")})
+	case len(existing.Partitions) < n:
+		err = r.client.AddPartitions(ctx, n, name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.targets[source], err = r.producer.Topic(ctx, name)
+	return r.targets[source], err
+}
+
+// checkReads returns an error if the app would never read a source's redrive topic, because a deploy has removed the
+// source or the DeadLetter policies downstream of it.
+func (r *redrive) checkReads(ctx context.Context, source string) error {
+	m, err := plantopic.ReadManifest(ctx, r.client, r.report.App)
+	if err != nil || m == nil {
+		return err
+	}
+	if slices.Contains(m.Redrives, source) {
+		return nil
+	}
+	if slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t deploy.ManifestTopic) bool { return t.Topic == source && t.Role != "sink" }) {
+		return fmt.Errorf("the app would not read the dead letters, because no operator downstream of topic %q still has the DeadLetter policy: "+
+			"deploy the program with that policy first, or discard them", source)
+	}
+	return fmt.Errorf("the dead letters come from topic %q, which the app does not read any more: "+
+		"redrive them with the earlier version of the program, or discard them", source)
+}
+
+// commit commits the dead letters together with the progress.
+func (r *redrive) commit(ctx context.Context) error {
+	if r.options.DryRun {
+		return nil
+	}
+	return r.commitNote(ctx, r.redrivenKey(), r.redriven)
+}
+
+// commitNote writes a note to the plan topic, and commits the transaction.
+func (r *redrive) commitNote(ctx context.Context, key string, note any) error {
+	value, err := json.Marshal(note)
+	if err != nil {
+		return err
+	}
+	to, err := r.producer.Topic(ctx, plan.ManifestTopicName(r.report.App))
+	if err != nil {
+		return err
+	}
+	if err := r.producer.Flush(ctx); err != nil { // without transactions, the letters must be stored before the progress
+		return err
+	}
+	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(key), value, nil); err != nil {
+		return err
+	}
+	if err := r.producer.Flush(ctx); err != nil {
+		return err
+	}
+	r.open = 0
+	end := to.NextOffset(0)
+	if err := r.producer.EndTransaction(ctx, true); err != nil {
+		return err
+	}
+	// Wait until the commit is visible. The cluster confirms a transaction before it writes the markers, and a dry run in
+	// between would count the same letters again.
+	planTopic := client.Partition{Topic: plan.ManifestTopicName(r.report.App)}
+	return r.client.ReadRange(ctx, planTopic, end-1, end, true, func(*plan.Record) error { return nil })
+}

@@ -1,0 +1,42 @@
+package rescale
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+)
+
+// partitionsOf returns a topic's partitions in the range [first, end).
+func partitionsOf(topic string, first, end int32) (partitions []client.Partition) {
+	for p := first; p < end; p++ {
+		partitions = append(partitions, client.Partition{Topic: topic, Partition: p})
+	}
+	return partitions
+}
+
+// ends returns the ends of partitions, in their order. They include the records of open transactions.
+func (r *rescale) ends(ctx context.Context, partitions []client.Partition) (ends []int64, err error) {
+	found, err := r.Client.ListOffsets(ctx, partitions, client.LatestOffset, false)
+	for _, p := range partitions {
+		ends = append(ends, found[p])
+	}
+	return ends, err
+}
+
+// eachRecord reads the committed records between two offsets, and commits the output transaction whenever it fills up.
+func (r *rescale) eachRecord(ctx context.Context, p client.Partition, from, to int64, each func(*plan.Record) error) error {
+	return r.Client.ReadCommitted(ctx, p, from, to, func(record *plan.Record) error {
+		if err := each(record); err != nil || r.out == nil || !r.out.IsFullAfter(record) {
+			return err
+		}
+		return r.endTransaction(ctx)
+	})
+}
+
+// target returns the app that is rescaled.
+func (c Config) target() offline.App {
+	writer := offline.WriterConfig{Codec: c.Codec, TransactionBytes: c.TransactionBytes, Failpoint: c.Failpoint}
+	return offline.App{ID: c.App, Client: c.Client, Log: c.Log, Writer: writer, AtLeastOnce: !c.ExactlyOnce}
+}

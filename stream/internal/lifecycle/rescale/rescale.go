@@ -1,0 +1,420 @@
+package rescale
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+)
+
+// Config describes a rescale.
+type Config struct {
+	App    string
+	Plan   *plan.Physical
+	Client *client.Client
+	Log    zerolog.Logger
+	// Partitions is the new partition count. AddToInputs allows adding partitions to input topics. DryRun only runs the
+	// checks.
+	Partitions          int32
+	AddToInputs, DryRun bool
+	// These come from stream.Config.
+	ExactlyOnce, AcceptLostRecords bool
+	Codec                          record.Codec
+	Now                            func() time.Time
+	// SessionTimeout and TransactionTimeout are those of a [Candidate]'s process.
+	SessionTimeout, TransactionTimeout time.Duration
+	// Failpoint is called before and after each transaction, and after saving the progress, unless it is nil.
+	// Its error interrupts the rescale.
+	Failpoint func() error
+	// TransactionBytes is roughly how many bytes of input to copy per transaction. The default is 16 MiB.
+	TransactionBytes int
+	// SenderDelay is how long the senders of commands may need to notice added partitions.
+	SenderDelay time.Duration
+	// SaveInterval is the minimum time between progress records within a step. They should be rare, because the app has
+	// to read past them at every start.
+	SaveInterval time.Duration
+}
+
+// The values for a [Config] outside of tests.
+const (
+	// SaveInterval limits the work that is repeated after an interruption.
+	SaveInterval = 30 * time.Second
+	// SenderDelay covers a client, which looks for new partitions every two seconds, and an app, which does so every five.
+	SenderDelay = 8 * time.Second
+)
+
+// Report lists the rescaled topics and any warnings. See admin.RescaleReport.
+type Report struct {
+	Topics   []string `json:"topics"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// work holds a rescale's plan and progress. It is stored as [plantopic.Work.Detail].
+type work struct {
+	To      int32     `json:"to"`
+	Sources []*source `json:"sources"`
+	Stores  []*store  `json:"stores"`
+	// Done is the number of completed steps. Next is the changelog position at which the current step resumes.
+	Done int    `json:"done"`
+	Next cursor `json:"next"`
+	// Since is no later than the start of the current store's copy, in Unix milliseconds. It shows whether an interrupted
+	// copy is too old to resume; see copyLife.
+	Since int64 `json:"since"`
+}
+
+// cursor is the position of a record in a topic.
+type cursor struct {
+	Partition int32 `json:"partition"`
+	Offset    int64 `json:"offset"`
+}
+
+// source is a topic whose readers are split.
+type source struct {
+	Topic string `json:"topic"`
+	From  int32  `json:"from"`
+	// Ends holds the original partitions' end offsets before anything was copied.
+	Ends []int64 `json:"ends"`
+	// After has the offsets at which the tasks continue.
+	After []client.Offset `json:"after"`
+}
+
+// store is a store that is split. Topic is its changelog.
+type store struct {
+	Topic string `json:"topic"`
+	From  int32  `json:"from"`
+}
+
+// storeOf returns the store that has a changelog.
+func (r *rescale) storeOf(changelog string) *store {
+	return r.work.Stores[slices.IndexFunc(r.work.Stores, func(s *store) bool { return s.Topic == changelog })]
+}
+
+// isInternal reports whether a source is a repartition topic.
+func (r *rescale) isInternal(s *source) bool { return r.Plan.Input(s.Topic) == nil }
+
+// topics returns the topics that get more partitions.
+func (r *rescale) topics() (names []string) {
+	for _, s := range r.work.Sources {
+		names = append(names, s.Topic)
+	}
+	for _, s := range r.work.Stores {
+		names = append(names, s.Topic)
+	}
+	for _, e := range r.entities() {
+		names = append(names, e.events())
+	}
+	slices.Sort(names)
+	return slices.Compact(names) // an event topic is listed twice if the app also reads it
+}
+
+// rescale is a Run in progress.
+type rescale struct {
+	Config
+	manifest *deploy.Manifest
+	work     work
+	warnings []string
+	// stuck is set if the app can't run until it is rescaled, because partitions were already added to a stateful input.
+	stuck bool
+	// isRunning is set if the app's tasks and sources may be running. The checks must not disturb them.
+	isRunning bool
+
+	op    *offline.Operation
+	out   *offline.Writer
+	saved time.Time // when the progress was last saved
+}
+
+// Run rescales a stopped app in place, or completes a rescale that was interrupted. If there is nothing to do, the app may be running.
+func Run(ctx context.Context, cfg Config) (Report, error) {
+	r := &rescale{Config: cfg}
+	err := r.run(ctx)
+	return Report{Topics: r.topics(), Warnings: r.warnings}, err
+}
+
+// Resume takes over an app's unfinished rescale, and finishes it. It ignores cfg.Partitions.
+func Resume(ctx context.Context, cfg Config, basis *offline.Basis) error {
+	r := &rescale{Config: cfg}
+	if err := basis.Unfinished.DecodeDetail(&r.work); err != nil {
+		return err
+	}
+	r.Partitions = r.work.To
+	return r.resume(ctx, basis)
+}
+
+func (r *rescale) resume(ctx context.Context, basis *offline.Basis) error {
+	if r.work.To != r.Partitions {
+		return basis.Unfinished.Refusal()
+	}
+	r.useManifest(basis.Manifest)
+	if err := r.checkPlan(); err != nil {
+		return fmt.Errorf("%w; %w", basis.Unfinished.Refusal(), err)
+	}
+	if r.DryRun {
+		return nil
+	}
+	op, err := basis.TakeOver(ctx)
+	if err != nil {
+		return err
+	}
+	return op.Finish(ctx, r.runSteps)
+}
+
+func (r *rescale) run(ctx context.Context) error {
+	basis, err := r.target().Read(ctx)
+	if err != nil {
+		return err
+	}
+	if basis.Unfinished.Kind == transition.Rescale && !basis.Copied {
+		return r.resumeIfAbandoned(ctx, basis)
+	}
+	err = r.prepareBesideApp(ctx, basis)
+	if errors.Is(err, transition.ErrConflict) {
+		return r.run(ctx)
+	}
+	if err != nil || len(r.work.Sources) == 0 {
+		return err
+	}
+	if !r.DryRun {
+		if err := r.target().FinishCleanUp(ctx, transition.Prune); err != nil {
+			return err
+		}
+	}
+	// There is work to do, so the app must be stopped. It may have been running until now, so prepare again.
+	if basis, err = r.target().ReadStopped(ctx); err != nil {
+		return err
+	}
+	r.isRunning = false
+	if err := r.prepare(ctx, basis); err != nil || len(r.work.Sources) == 0 {
+		return err
+	}
+	if err := r.check(ctx); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	if r.DryRun {
+		return nil
+	}
+	op, err := r.commit(ctx, basis)
+	if err != nil {
+		return err
+	}
+	return op.Finish(ctx, r.runSteps)
+}
+
+// resumeIfAbandoned finishes a committed rescale. A rollout often starts another process just as the app's own processes
+// are doing that. Taking the work away from them would prolong the pause, so it waits for them instead.
+func (r *rescale) resumeIfAbandoned(ctx context.Context, basis *offline.Basis) error {
+	group, err := plantopic.DescribeGroup(ctx, r.Client, r.App)
+	if err != nil {
+		return err
+	}
+	if len(group.Members) > 0 && !r.DryRun {
+		basis, err = r.target().AwaitOwner(ctx, offline.OwnerTimeout)
+		if err != nil {
+			return err
+		}
+		if basis.Unfinished.Kind != transition.Rescale {
+			return r.run(ctx)
+		}
+	}
+	if err := basis.Unfinished.DecodeDetail(&r.work); err != nil {
+		return err
+	}
+	err = r.resume(ctx, basis)
+	if errors.Is(err, transition.ErrConflict) && len(group.Members) > 0 {
+		return r.run(ctx)
+	}
+	return err
+}
+
+func (r *rescale) useManifest(m *deploy.Manifest) {
+	r.manifest = m
+	r.Plan = r.Plan.WithRebuilds(m.Rebuilds())
+}
+
+// prepare finds out what to do.
+func (r *rescale) prepare(ctx context.Context, basis *offline.Basis) error {
+	r.work = work{To: r.Partitions}
+	r.warnings = nil
+	r.useManifest(basis.Manifest)
+	switch {
+	case basis.IsHeld():
+		return basis.Unfinished.Refusal()
+	case r.manifest == nil:
+		return plantopic.ErrNoApp
+	}
+	if err := basis.CheckOriginal(ctx, r.Client, r.manifest); err != nil {
+		return err
+	}
+	err := r.survey(ctx)
+	if err == nil && len(r.work.Sources) == 0 {
+		return nil
+	}
+	return cmp.Or(r.checkPlan(), err)
+}
+
+// isFulfilled reports whether the app has already had the request, at its last rescale or its first start. Processes often
+// keep the request in their settings. If a later deploy adds a smaller topic, those that start after its handover must not
+// begin another rescale: they might never outnumber the others, and would stay without tasks.
+func (r *rescale) isFulfilled(basis *offline.Basis) bool {
+	return basis.Manifest != nil && basis.Manifest.RescaledTo == r.Partitions && !basis.IsHeld()
+}
+
+// warnOfSmallTopics names the repartition topics to which a fulfilled request hasn't applied.
+func (r *rescale) warnOfSmallTopics(m *deploy.Manifest) {
+	for _, t := range m.Repartitions {
+		if t.Role == "" && t.Partitions < r.Partitions {
+			r.warn("topic %s keeps its %d partitions, because the app has had --rescale %d before: to rescale it, use a higher number, or stop the app first",
+				t.Topic, t.Partitions, r.Partitions)
+		}
+	}
+}
+
+// prepareBesideApp is like prepare for an app that may be running. It returns [transition.ErrConflict] if another process
+// has committed an operation meanwhile, because the topics then needn't fit the manifest.
+func (r *rescale) prepareBesideApp(ctx context.Context, basis *offline.Basis) error {
+	group, err := plantopic.DescribeGroup(ctx, r.Client, r.App)
+	if err != nil {
+		return err
+	}
+	r.isRunning = len(group.Members) > 0
+	if r.isRunning && r.isFulfilled(basis) {
+		r.warnOfSmallTopics(basis.Manifest)
+		return nil
+	}
+	refused := r.prepare(ctx, basis)
+	now, err := r.target().Read(ctx)
+	if err == nil && now.Record.Generation != basis.Record.Generation {
+		return transition.ErrConflict
+	}
+	return cmp.Or(err, refused)
+}
+
+// step is a part of the work that can be repeated until the next one begins.
+type step struct {
+	what string
+	run  func(context.Context) error
+}
+
+func (r *rescale) steps() []step {
+	steps := []step{{"adding partitions", r.addPartitions}}
+	steps = append(steps, r.entitySteps()...)
+	steps = append(steps, step{"noting where the tasks have stopped", r.noteOffsets})
+	for _, s := range r.work.Stores {
+		name := r.rowsOf(s).store
+		steps = append(steps,
+			step{fmt.Sprintf("copying store %q", name), func(ctx context.Context) error { return r.copyRows(ctx, s) }},
+			step{fmt.Sprintf("deleting the moved rows of store %q", name), func(ctx context.Context) error { return r.deleteMoved(ctx, s) }})
+	}
+	for _, s := range r.work.Sources {
+		if r.isInternal(s) {
+			steps = append(steps, step{"moving the unread records of topic " + s.Topic, func(ctx context.Context) error { return r.moveRecords(ctx, s) }})
+		}
+	}
+	return append(steps, step{"committing the offsets", r.commitOffsets})
+}
+
+func (r *rescale) runSteps(ctx context.Context, op *offline.Operation) error {
+	r.op = op
+	r.out = op.Out
+	r.saved = r.Now()
+	for steps := r.steps(); r.work.Done < len(steps); {
+		s := steps[r.work.Done]
+		if err := op.Step(ctx, s.what); err != nil {
+			return err
+		}
+		err := s.run(ctx)
+		if err == nil {
+			r.work.Done++
+			r.work.Next = cursor{}
+			err = r.save(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", s.what, err)
+		}
+	}
+	return nil
+}
+
+// save commits the pending writes, and only then records the progress that includes them.
+func (r *rescale) save(ctx context.Context) error {
+	if err := r.out.Commit(ctx); err != nil {
+		return err
+	}
+	r.saved = r.Now()
+	if err := r.op.SaveProgress(ctx, r.work); err != nil || r.Failpoint == nil {
+		return err
+	}
+	return r.Failpoint()
+}
+
+// endTransaction commits in the middle of a step.
+func (r *rescale) endTransaction(ctx context.Context) error {
+	if r.Now().Sub(r.saved) < r.SaveInterval {
+		return r.out.Commit(ctx)
+	}
+	return r.save(ctx)
+}
+
+// addPartitions grows the topics to the new partition count.
+func (r *rescale) addPartitions(ctx context.Context) error {
+	small, err := r.smallTopics(ctx)
+	if err != nil || len(small) == 0 {
+		return err
+	}
+	return r.Client.AddPartitions(ctx, int(r.work.To), small...)
+}
+
+// smallTopics returns the topics that do not have their new partitions yet.
+func (r *rescale) smallTopics(ctx context.Context) ([]string, error) {
+	names := r.topics()
+	topics, err := r.Client.Topics(ctx, names...)
+	return slices.DeleteFunc(names, func(name string) bool {
+		return topics[name] != nil && len(topics[name].Partitions) >= int(r.work.To)
+	}), err
+}
+
+func (r *rescale) commitOffsets(ctx context.Context) error {
+	if _, err := r.committed(ctx); err != nil { // fail if the offsets have expired, because new commits would hide the loss
+		return err
+	}
+	offsets := map[client.Partition]client.Offset{}
+	for _, s := range r.work.Sources {
+		for p, o := range s.After {
+			offsets[client.Partition{Topic: s.Topic, Partition: int32(p)}] = o
+		}
+	}
+	return r.out.CommitOffsets(ctx, r.App, offsets)
+}
+
+// remaining describes the work that is left after the commit, except for its details.
+func (r *rescale) remaining() plantopic.Work {
+	return plantopic.Work{Command: fmt.Sprintf("the program with --rescale %d", r.work.To)}
+}
+
+// commit commits the work, along with a manifest that has the new partition counts.
+func (r *rescale) commit(ctx context.Context, basis *offline.Basis) (*offline.Operation, error) {
+	split := r.topics()
+	m := r.manifest.Rescaled(split, r.work.To)
+	encoded, err := m.Encode()
+	if err != nil {
+		return nil, err
+	}
+	remaining := r.remaining()
+	for _, s := range m.Stores {
+		if s.Permanent && slices.Contains(split, s.Changelog) {
+			remaining.Filled = append(remaining.Filled, s.Changelog)
+		}
+	}
+	return basis.Commit(ctx, offline.Change{Kind: transition.Rescale, Manifest: encoded, Work: remaining, Detail: r.work})
+}

@@ -1,0 +1,126 @@
+package rescale
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/statekey"
+	"github.com/leatlog/leat/state"
+)
+
+// rows determines which key owns each record in a changelog.
+type rows struct {
+	store   string
+	kind    state.Kind
+	routing plan.Routing
+	key     []byte
+}
+
+func (r *rescale) rowsOf(s *store) *rows {
+	for i := range r.Plan.SubTopologies {
+		for _, spec := range r.Plan.SubTopologies[i].Stores {
+			if plan.ChangelogTopic(r.App, spec) == s.Topic {
+				return &rows{store: spec.Name, kind: spec.Kind, routing: r.Plan.SubTopologies[i].RoutingOf(spec), key: []byte{}}
+			}
+		}
+	}
+	panic("rescale: checkPlan has accepted a plan without changelog " + s.Topic)
+}
+
+// ownerOf returns the owner of a record, which is valid until the next call.
+func (s *rows) ownerOf(p client.Partition, record *plan.Record) (owner plan.Owner, err error) {
+	var ok bool
+	s.key, ok = statekey.StoreKey(s.key[:0], s.kind, record.Key)
+	switch {
+	case s.routing.IfWaiting: // the store will have no waiting record left, and any other row stays where it is
+	case s.routing.Owner == nil:
+		err = fmt.Errorf("it cannot be redistributed, because %s", s.routing.Refusal) // the program has changed since the check
+	case !ok:
+		err = plan.ErrRowLayout
+	default:
+		owner, err = s.routing.Owner(s.key, record.Value)
+	}
+	if err != nil {
+		return owner, fmt.Errorf("the record at %s@%d: %w", p, record.Offset, err)
+	}
+	return owner, nil
+}
+
+// eachRow calls each for every record in the changelog's original partitions. It resumes where the
+// previous attempt stopped.
+func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32, record *plan.Record, owner plan.Owner) error) error {
+	rows := r.rowsOf(s)
+	next := &r.work.Next
+	if rows.routing.IfWaiting {
+		return nil // checkInFlight has verified that no records are waiting in the store
+	}
+	for ; next.Partition < s.From; *next = (cursor{Partition: next.Partition + 1}) {
+		p := client.Partition{Topic: s.Topic, Partition: next.Partition}
+		err := r.eachRecord(ctx, p, next.Offset, client.LatestOffset, func(record *plan.Record) error {
+			owner, err := rows.ownerOf(p, record)
+			if err != nil {
+				return err
+			}
+			next.Offset = record.Offset + 1
+			return each(p.Partition, record, owner)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyLife is the age at which an interrupted copy starts over instead of resuming. After a long pause, compaction
+// may have removed the tombstone for a row that was already copied. Changelogs keep tombstones for a week, but
+// Kafka's default is only a day.
+const copyLife = 12 * time.Hour
+
+// copyRows copies the records of each parent to the new partitions of its family.
+func (r *rescale) copyRows(ctx context.Context, s *store) error {
+	if now := r.Now().UnixMilli(); now-r.work.Since > copyLife.Milliseconds() {
+		if err := r.deleteCopies(ctx, s); err != nil {
+			return err
+		}
+		r.work.Since = now
+		r.work.Next = cursor{}
+	}
+	return r.eachRow(ctx, s, func(parent int32, record *plan.Record, owner plan.Owner) error {
+		switch heir := r.heir(s.From, parent, owner.Key); {
+		case owner.All:
+			return r.out.Write(ctx, s.Topic, record, record.Value, r.family(s.From, parent)[1:]...)
+		case heir != parent:
+			return r.out.Write(ctx, s.Topic, record, record.Value, heir)
+		}
+		return nil
+	})
+}
+
+// deleteCopies writes a tombstone for each row of the new partitions.
+func (r *rescale) deleteCopies(ctx context.Context, s *store) error {
+	for _, p := range partitionsOf(s.Topic, s.From, r.work.To) {
+		err := r.eachRecord(ctx, p, 0, client.LatestOffset, func(record *plan.Record) error {
+			if record.Value == nil {
+				return nil
+			}
+			return r.out.Write(ctx, s.Topic, record, nil, p.Partition)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteMoved writes a tombstone for each row that another task has taken over, in the row's old changelog partition.
+func (r *rescale) deleteMoved(ctx context.Context, s *store) error {
+	return r.eachRow(ctx, s, func(parent int32, record *plan.Record, owner plan.Owner) error {
+		if record.Value == nil || r.heir(s.From, parent, owner.Key) == parent {
+			return nil
+		}
+		return r.out.Write(ctx, s.Topic, record, nil, parent)
+	})
+}

@@ -1,0 +1,34 @@
+package reset
+
+import (
+	"context"
+	"slices"
+
+	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
+)
+
+const downstreamRemedy = "start a version that writes to a new topic with --reset, and then point that app at the new topic and reset it too; " +
+	"or, if both apps can be recomputed in full, first reset that app, and delete and recreate the topics in between"
+
+// checkDownstream refuses a reset that would make another app count results twice, and fills in [Report.Downstream].
+func (r *reset) checkDownstream(ctx context.Context) (err error) {
+	hasOffsets := slices.ContainsFunc(r.report.Inputs, func(in Input) bool { return in.From >= 0 })
+	if hasOffsets && len(r.report.Outputs) == 0 { // without offsets, nobody knows what the app has read
+		return nil
+	}
+	rewrite := downstream.Rewrite{App: r.cfg.App, Topics: downstream.TopicsAmong(r.repeatedOutputs()), Accepted: r.cfg.AcceptDuplicatesIn}
+	r.report.Downstream, err = rewrite.Check(ctx, r.cfg.Client, downstreamRemedy)
+	return err
+}
+
+// repeatedOutputs returns the outputs that the app has written, and will write again if it rereads its input.
+func (r *reset) repeatedOutputs() []string {
+	written := r.lastingFormats.WrittenOutputs()
+	switch {
+	case r.cfg.Next != nil:
+		return slices.DeleteFunc(r.cfg.Next.Outputs(), func(output string) bool { return !slices.Contains(written, output) })
+	case r.manifest != nil:
+		return r.manifest.Outputs()
+	}
+	return written
+}

@@ -1,0 +1,103 @@
+package reset
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+)
+
+// findInexact fills in [Report.Inexact].
+func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic, committed plantopic.Offsets) error {
+	if r.manifest == nil {
+		return nil
+	}
+	var reread []string
+	for _, in := range r.report.Inputs {
+		mayBeForgotten := in.From < 0 && !r.manifest.Continues(in.Topic) // the app may have read it, but its offset has expired
+		if len(in.Feeds) > 0 || in.To < in.From || mayBeForgotten {
+			reread = append(reread, in.Topic)
+		}
+	}
+	reread = slices.Compact(reread)
+	losses, err := plantopic.ReadLosses(ctx, r.cfg.Client, r.manifest, reread, committed.ByTopic())
+	if err != nil {
+		return err
+	}
+	for _, topic := range slices.Sorted(maps.Keys(losses)) {
+		loss := losses[topic]
+		gaps := slices.DeleteFunc(r.manifest.Gaps(map[string]deploy.Loss{topic: loss}), func(gap deploy.Gap) bool {
+			return !r.manifest.GetsRecordsOf(gap.Operator, reread)
+		})
+		if len(gaps) > 0 && !r.isIntact(ctx, topics[topic], committed) {
+			r.report.Inexact = append(r.report.Inexact, describeGaps(gaps))
+		}
+	}
+	if gaps := r.manifest.GapsFromRemovedInputs(); len(gaps) > 0 {
+		r.report.Inexact = append(r.report.Inexact, describeGaps(gaps))
+	}
+	return ctx.Err()
+}
+
+// isIntact reports whether a topic is known to still hold every record, for example because compaction found nothing
+// to remove. If the topic can't be read, it returns false instead of an error, so that the app can still be reset.
+func (r *reset) isIntact(ctx context.Context, topic *client.Topic, committed plantopic.Offsets) bool {
+	for _, p := range topic.All() {
+		saved := committed.Checkpoint(p)
+		wasCopied := saved.Provenance.Cut || saved.Input.Shift > 0 // copying renumbers the offsets, which hides any gaps
+		if wasCopied || r.offsets[p].Offset > 0 {
+			return false
+		}
+		end, err := r.cfg.Client.ListOffset(ctx, p, client.LatestOffset)
+		if err != nil {
+			return false
+		}
+		all := client.Peek{Topic: topic, Partition: p.Partition, To: end}
+		if gap, err := r.cfg.Client.FirstGap(ctx, all, time.UnixMilli(math.MaxInt64)); err != nil || gap >= 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// describeGaps explains which stores and outputs are affected by missing records.
+func describeGaps(gaps []deploy.Gap) string {
+	var reasons, places []string
+	for _, gap := range gaps {
+		if !slices.Contains(reasons, gap.Why) {
+			reasons = append(reasons, gap.Why)
+		}
+		if gap.Store != "" {
+			places = append(places, fmt.Sprintf("store %q", gap.Store))
+		} else {
+			places = append(places, fmt.Sprintf("output %q", gap.Operator))
+		}
+	}
+	return fmt.Sprintf("%s, so %s can't be recomputed exactly, and wrong results may replace correct ones",
+		strings.Join(reasons, " and "), strings.Join(slices.Compact(places), ", "))
+}
+
+// lostUntil returns the time, in Unix milliseconds, up to which records may be missing when a partition is reread
+// from offset start. last is the partition's commit before the reset. See [checkpoint.Provenance.LostUntil].
+func lostUntil(last checkpoint.Commit, topic *client.Topic, start int64) int64 {
+	saved := last.Checkpoint
+	if start == 0 && !saved.Provenance.Cut {
+		return 0
+	}
+	isValid := last.Unreadable == nil && !last.SetByOthers() && !saved.IsForOtherTopic(topic.ID)
+	if !isValid || last.Offset < start { // the lost records' times are unknown, so assume that they extend to the present
+		return time.Now().UnixMilli()
+	}
+	if saved.Input.Clock == nil {
+		return saved.Provenance.LostUntil
+	}
+	return max(saved.Provenance.LostUntil, saved.Input.Clock.Time.Time)
+}

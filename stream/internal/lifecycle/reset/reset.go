@@ -1,0 +1,409 @@
+// Package reset deletes a stopped app's state and rewinds its inputs. It implements admin.Reset, which documents the
+// rules.
+package reset
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+)
+
+// Config configures [Run].
+type Config struct {
+	App    string
+	Client *client.Client
+	Log    zerolog.Logger
+	// Next describes the program that will run after the reset, or is nil if that is unknown.
+	Next *deploy.Manifest
+	// These fields are copied from admin.ResetOptions and stream.Config.
+	Time               time.Time
+	Offset             int64
+	DryRun             bool
+	AcceptLostRecords  bool
+	AcceptDuplicatesIn []string
+	AtLeastOnce        bool
+}
+
+// Run resets a stopped app. If it fails or is interrupted, call it again.
+func Run(ctx context.Context, cfg Config) (*Report, error) {
+	r := &reset{cfg: cfg, report: Report{App: cfg.App, Deleted: []string{}}}
+	app := offline.App{ID: cfg.App, Client: cfg.Client, Log: cfg.Log, AtLeastOnce: cfg.AtLeastOnce}
+	if !cfg.DryRun {
+		if err := app.FinishCleanUp(ctx, transition.Prune); err != nil {
+			return nil, err
+		}
+	}
+	err := r.prepare(ctx, app)
+	if err == nil && !cfg.DryRun {
+		err = r.run(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &r.report, nil
+}
+
+// reset is a [Run] in progress.
+type reset struct {
+	cfg      Config
+	basis    *offline.Basis
+	manifest *deploy.Manifest // the deployed plan, or nil if the app hasn't run since the last reset
+	offsets  plantopic.Offsets
+	report   Report
+	// replaced is the work of an interrupted reset that this one replaces, or the zero value.
+	replaced offline.Rewind
+	// scratchPlan is the plan topic if the app is a rebuild, which a reset removes altogether.
+	scratchPlan *client.Topic
+	// lastingFormats is the part of the manifest that survives the reset, or nil.
+	lastingFormats *deploy.Manifest
+}
+
+// prepare plans the reset and fills in the report, without changing anything.
+func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
+	r.basis, err = app.ReadStopped(ctx)
+	if err != nil {
+		return err
+	}
+	if err := r.basis.CheckReplaceable(); err != nil {
+		return err
+	}
+	r.manifest = r.basis.Manifest
+	r.lastingFormats, err = plantopic.LastingFormatsOf(r.basis.Record)
+	if err != nil {
+		return err
+	}
+	if err := plantopic.CheckNotAdopted(ctx, r.cfg.Client, r.cfg.App); err != nil {
+		return err
+	}
+	fetched, err := r.currentOffsets()
+	if err != nil {
+		return err
+	}
+	committed := plantopic.SalvageOffsets(fetched)
+	if r.manifest == nil && !committed.HasCheckpoint() && r.basis.Unfinished.Kind == "" && !r.basis.Copied {
+		return plantopic.ErrNoApp
+	}
+	own := map[string]bool{plan.ProgressTopic(r.cfg.App): true}
+	for _, name := range r.basis.Unfinished.Obsolete {
+		own[name] = true
+	}
+	inputs := make(map[string]bool)
+	if r.manifest != nil {
+		for _, name := range r.manifest.OwnTopics() {
+			own[name] = true
+		}
+		for _, t := range r.manifest.Topics {
+			inputs[t.Topic] = inputs[t.Topic] || t.Role == "source"
+			if t.HoldsDeadLetters() {
+				r.report.DeadLetters = append(r.report.DeadLetters, t.Topic)
+			}
+			if t.Feed != "" {
+				r.report.Sources = append(r.report.Sources, t.Feed)
+			}
+		}
+	}
+	for p := range committed {
+		inputs[p.Topic] = true
+	}
+	for _, name := range slices.Concat(slices.Collect(maps.Keys(own)), slices.Collect(maps.Keys(inputs))) {
+		own[plan.RedriveTopic(r.cfg.App, name)] = true // see risksOfQueuedRedrives
+	}
+	topics, err := r.cfg.Client.Topics(ctx)
+	if err != nil {
+		return err
+	}
+	if _, isRebuild := plan.RebuildOwner(r.cfg.App); isRebuild {
+		r.scratchPlan = topics[plan.ManifestTopicName(r.cfg.App)]
+	}
+	var partitions []client.Partition
+	for _, name := range slices.Sorted(maps.Keys(topics)) {
+		if own[name] {
+			r.report.Deleted = append(r.report.Deleted, name)
+			continue
+		}
+		if !inputs[name] {
+			continue
+		}
+		for i := range topics[name].Partitions {
+			partitions = append(partitions, client.Partition{Topic: name, Partition: int32(i)})
+		}
+	}
+	if err := r.checkEntitiesFit(topics); err != nil {
+		return err
+	}
+	if err := r.chooseOffsets(ctx, partitions, topics, committed); err != nil {
+		return err
+	}
+	if err := r.findInexact(ctx, topics, committed); err != nil {
+		return err
+	}
+	return errors.Join(r.checkRisks(ctx, committed), r.checkDownstream(ctx))
+}
+
+// currentOffsets returns the app's offsets. If an earlier reset is unfinished, the ones that it has chosen count.
+func (r *reset) currentOffsets() (map[client.Partition]client.Offset, error) {
+	if r.basis.Unfinished.Kind != transition.Reset {
+		return r.basis.Offsets, nil
+	}
+	err := r.basis.Unfinished.DecodeDetail(&r.replaced)
+	return r.replaced.ByPartition(), err
+}
+
+// chooseOffsets picks the starting offset for each input partition, and adds the consequences to the report.
+func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition, topics map[string]*client.Topic, committed plantopic.Offsets) error {
+	state, err := r.findState(ctx, committed)
+	if err != nil {
+		return err
+	}
+	targets, err := r.targets(ctx, partitions, state)
+	if err != nil {
+		return err
+	}
+	r.offsets = make(plantopic.Offsets, len(partitions))
+	var rolledUpUntil int64 // the event time up to which the app's rollups have written results
+	if r.manifest != nil {
+		rolledUpUntil = r.manifest.Rewound(committed.ByTopic())
+	}
+	for _, p := range partitions {
+		topic := topics[p.Topic]
+		input := Input{Topic: p.Topic, Partition: p.Partition, From: -1}
+		previous, isCommitted := committed[p]
+		if isCommitted {
+			input.From = previous.Offset
+		}
+		var next checkpoint.Commit
+		if isCommitted && r.keepsOffset(previous, topic) {
+			next = keptCommit(previous, topic)
+			if previous.Offset > 0 {
+				input.Emptied = r.emptiedStores(p.Topic)
+			}
+		} else {
+			input.Feeds = state[p.Topic]
+			input.Resized = previous.Checkpoint.Input.Split.From > 0
+			input.Cut = previous.Checkpoint.Provenance.Cut
+			next = rewoundCommit(previous, topic, targets[p], len(input.Feeds) > 0)
+			next.Checkpoint.Task.Rewound = max(rolledUpUntil, previous.Checkpoint.Task.Rewound)
+		}
+		next.Checkpoint.Reset.Renewed = previous.Checkpoint.Reset.Renewed // from a reset by Leat 0.1
+		input.To = next.Offset
+		r.offsets[p] = next
+		r.report.Inputs = append(r.report.Inputs, input)
+	}
+	// The offsets in a recovered events topic were deleted along with its predecessor.
+	mayRereadEvents := slices.ContainsFunc(r.report.Inputs, func(in Input) bool { return in.From < 0 && r.hasEvents(in.Topic) })
+	switch {
+	case !r.report.ReadsAgain() && !mayRereadEvents:
+	case r.manifest == nil:
+		r.report.Outputs = []string{"all of its outputs"}
+	default:
+		r.report.Outputs = r.manifest.Outputs()
+	}
+	return r.findResized(ctx, topics)
+}
+
+// keptCommit returns the commit for a partition whose offset stays where it is. The checkpoint stays too, unless it is
+// unreadable or another program has set the offset.
+func keptCommit(previous checkpoint.Commit, topic *client.Topic) checkpoint.Commit {
+	kept := previous
+	if previous.Unreadable != nil || previous.SetByOthers() {
+		kept.Checkpoint = checkpoint.Initial()
+		kept.Checkpoint.TopicID = topic.ID
+	}
+	kept.Checkpoint.Reset.Continues = true
+	return kept
+}
+
+// rewoundCommit returns the commit for a partition that the app will read from offset. Its checkpoint starts over, but
+// remembers whether the partition has lost older records, so that the app can skip incomplete windows.
+func rewoundCommit(previous checkpoint.Commit, topic *client.Topic, offset int64, fedState bool) checkpoint.Commit {
+	fresh := checkpoint.Initial()
+	fresh.TopicID = topic.ID
+	fresh.Provenance.Cut = previous.Checkpoint.Provenance.Cut
+	if previous.Checkpoint.IsFor(topic.ID) { // the next start must still notice that the cluster was restored
+		fresh.Provenance.Cluster = previous.Checkpoint.Provenance.Cluster
+	}
+	fresh.Reset.FedState = fedState
+	if fedState {
+		fresh.Provenance.LostUntil = lostUntil(previous, topic, offset)
+	}
+	return checkpoint.Commit{Offset: offset, LeaderEpoch: -1, Checkpoint: fresh}
+}
+
+// findState maps each input to the stateful operators that it feeds. Records that wait in a queue or an internal topic
+// count as state, because the reset deletes them too. findState also adds sink topics with unwritten records to the
+// report.
+//
+// A reset deletes the data from which this mapping is derived. So that the app can be reset again before it has
+// run, the new offsets record which inputs fed state.
+func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map[string][]string, error) {
+	if r.manifest == nil {
+		state := map[string][]string{}
+		for p, o := range committed {
+			if o.Checkpoint.Reset.FedState {
+				state[p.Topic] = []string{"the operators that the last reset has emptied"}
+			}
+		}
+		return state, nil
+	}
+	places := r.manifest.Places()
+	sinks := map[string]bool{}
+	for _, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) {
+		sinks[t.Topic] = t.Role == "sink"
+	}
+	for _, t := range r.manifest.RetiredRepartitions {
+		if t.Role == "sink" { // Places omits removed sinks, but their topics may still hold records
+			places = append(places, deploy.Place{Topic: t.Topic})
+		}
+	}
+	waiting, err := r.waiting(ctx, places, committed)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range waiting {
+		if sinks[p.Topic] {
+			r.report.Unwritten = append(r.report.Unwritten, p.Topic)
+		}
+	}
+	return r.manifest.StateByInput(waiting), nil
+}
+
+// waiting returns the topics and stores that may hold unprocessed records. Only the checkpoints show whether a store
+// holds such records, so if any checkpoint is unreadable, waiting assumes that every store does.
+func (r *reset) waiting(ctx context.Context, places []deploy.Place, committed plantopic.Offsets) ([]deploy.Place, error) {
+	query := plantopic.Query{Ends: deploy.TopicsOf(places), SkipUnreadable: true}
+	snapshot, err := plantopic.ReadSnapshot(ctx, r.cfg.Client, r.cfg.App, query, time.Now)
+	if err != nil {
+		return nil, err
+	}
+	waiting := plantopic.InspectPlaces(ctx, r.cfg.Client, snapshot, places).Waiting(places)
+	anyUnreadable := committed.Refusal(r.cfg.App) != nil
+	if anyUnreadable {
+		for _, place := range places {
+			if place.Store != nil && !slices.Contains(waiting, place) {
+				waiting = append(waiting, place)
+			}
+		}
+	}
+	return waiting, ctx.Err()
+}
+
+// targets returns the app's new starting offsets. state maps each input to the stateful operators that it feeds.
+func (r *reset) targets(ctx context.Context, partitions []client.Partition, state map[string][]string) (map[client.Partition]int64, error) {
+	if len(partitions) == 0 {
+		return nil, nil
+	}
+	starts, ends, err := r.cfg.Client.Bounds(ctx, partitions, false)
+	if err != nil {
+		return nil, err
+	}
+	at := make(map[client.Partition]int64, len(partitions))
+	if !r.cfg.Time.IsZero() {
+		if at, err = r.cfg.Client.ListOffsets(ctx, partitions, r.cfg.Time.UnixMilli(), false); err != nil {
+			return nil, err
+		}
+	}
+	for _, p := range partitions {
+		to := r.cfg.Offset
+		if !r.cfg.Time.IsZero() {
+			to = at[p]
+			if to < 0 { // all records are older than cfg.Time
+				to = ends[p]
+			}
+		}
+		if len(state[p.Topic]) > 0 {
+			to = 0
+		}
+		at[p] = min(max(to, starts[p]), ends[p])
+	}
+	return at, nil
+}
+
+// rewind describes the reset's work for whoever finishes it.
+func (r *reset) rewind() (offline.Rewind, error) {
+	work := r.replaced
+	work.DeadLetters = slices.Concat(work.DeadLetters, r.report.DeadLetters)
+	work.Offsets = map[string][]client.Offset{}
+	for _, p := range slices.SortedFunc(maps.Keys(r.offsets), client.Partition.Compare) {
+		encoded, err := plantopic.EncodeOffset(r.offsets[p])
+		if err != nil {
+			return work, err
+		}
+		work.Offsets[p.Topic] = append(work.Offsets[p.Topic], encoded)
+	}
+	work.Sources = map[string]offline.Fate{}
+	maps.Copy(work.Sources, r.replaced.Sources)
+	for source, upstream := range r.topicsUpstream() {
+		inputs := slices.DeleteFunc(slices.Clone(r.report.Inputs), func(in Input) bool { return !slices.Contains(upstream, in.Topic) })
+		switch {
+		case !slices.ContainsFunc(inputs, Input.mayRepeat):
+		case !slices.ContainsFunc(inputs, Input.skipsBeginning):
+			work.Sources[source] = offline.Discard
+		case slices.ContainsFunc(inputs, func(in Input) bool { return len(in.Feeds) > 0 }):
+			work.Sources[source] = offline.Expire
+		default:
+			work.Sources[source] = offline.Keep
+		}
+	}
+	return work, nil
+}
+
+// topicsUpstream maps each repartition topic to the topics that feed it, and each input to itself.
+func (r *reset) topicsUpstream() map[string][]string {
+	upstream := map[string][]string{}
+	for _, in := range r.report.Inputs {
+		upstream[in.Topic] = []string{in.Topic}
+	}
+	if r.manifest == nil {
+		return upstream
+	}
+	inputs := slices.Collect(maps.Keys(upstream))
+	for _, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) { // unless an operator says more
+		upstream[t.Topic] = inputs
+	}
+	for _, o := range r.manifest.Operators {
+		if o.Role == prop.Repartition {
+			upstream[plan.RepartitionTopic(r.cfg.App, o.Topic)], _ = r.manifest.Upstream(o.Name)
+		}
+	}
+	return upstream
+}
+
+// run commits the reset, and finishes it.
+func (r *reset) run(ctx context.Context) error {
+	rewind, err := r.rewind()
+	if err != nil {
+		return err
+	}
+	change := offline.Change{
+		Kind: transition.Reset, Origin: offline.NewOrigin(), Detail: rewind,
+		Work: plantopic.Work{Command: fmt.Sprintf("`leat app reset %s`", r.cfg.App), Obsolete: r.report.Deleted},
+	}
+	if r.lastingFormats != nil {
+		change.Manifest, err = r.lastingFormats.Encode()
+		if err != nil {
+			return err
+		}
+	}
+	op, err := r.basis.Commit(ctx, change)
+	if err != nil {
+		return err
+	}
+	if err := op.Finish(ctx, offline.CleanUp); err != nil || r.scratchPlan == nil {
+		return err
+	}
+	return offline.DeleteByID(ctx, r.cfg.Client, r.scratchPlan)
+}

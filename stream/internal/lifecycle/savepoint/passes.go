@@ -1,0 +1,279 @@
+package savepoint
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+)
+
+// This file finds a consistent state of apps that may be running. The package comment explains how.
+
+const (
+	// slowestLastPass is how long the last pass before a pause may have taken. The pause will need about as long.
+	slowestLastPass = offline.LongestPause / 2
+	// mostLostPauses limits how often a save tries again after its pause was interrupted. retryInterval is the time in between.
+	// Together they outlast a deploy's handover.
+	mostLostPauses = 60
+	retryInterval  = time.Second
+	// passInterval is the time between two passes during a pause.
+	passInterval = 10 * time.Millisecond
+)
+
+// copyUntilConsistent makes passes until no app has advanced during one. The findings must be fresh, and will describe the
+// state that was copied.
+func (s *save) copyUntilConsistent(ctx context.Context) error {
+	if err := s.copyAhead(ctx); err != nil {
+		return err
+	}
+	for lost := 0; ; lost++ {
+		advanced, err := s.catchUp(ctx)
+		if err != nil || len(advanced) == 0 {
+			return err
+		}
+		err = s.copyWhilePaused(ctx, advanced)
+		switch {
+		case errors.Is(err, offline.ErrPauseExpired):
+			return fmt.Errorf("%w, which wasn't enough to copy its last changes: check that the app and the cluster are healthy, or stop the app, and save again", err)
+		case !errors.Is(err, offline.ErrPauseLost):
+			return err
+		case lost == mostLostPauses:
+			return fmt.Errorf("%w: wait until `leat app describe %s` shows no deploy or unfinished command, and save again", err, s.App)
+		}
+		s.Log.Info().Err(err).Msg("save: trying again")
+		if !pause.For(ctx, retryInterval) {
+			return ctx.Err()
+		}
+		if err := s.survey(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// copyAhead makes an extra pass if the savepoint includes a compacted topic that other programs write. The first pass can take
+// hours. Meanwhile, a key can be updated, and compaction can remove its old record before the pass reads it. No app
+// needs to advance for that, so nothing else would cause the second pass that copies the new record.
+func (s *save) copyAhead(ctx context.Context) error {
+	if !slices.ContainsFunc(s.index.Topics, func(t *topic) bool { return s.isVolatile(t) && !t.Kind.isOwn() }) {
+		return nil
+	}
+	if err := s.copyVolatile(ctx); err != nil {
+		return err
+	}
+	return s.survey(ctx)
+}
+
+// catchUp makes passes until they stop getting shorter. It returns the apps that have advanced during the last one.
+func (s *save) catchUp(ctx context.Context) (advanced []string, err error) {
+	for previous := time.Duration(math.MaxInt64); ; {
+		began := time.Now()
+		advanced, err = s.pass(ctx)
+		if err != nil || len(advanced) == 0 {
+			return nil, err
+		}
+		took := time.Since(began)
+		isShorter := took < previous-previous/10
+		switch {
+		case !isShorter && took > slowestLastPass:
+			return nil, fmt.Errorf("copying the latest changes of app %q keeps taking about %v, which is too long for a pause: "+
+				"save from a faster machine, or stop the app; a long CommitInterval or a short delete.retention.ms can also be the cause",
+				advanced[0], took.Round(time.Second))
+		case !isShorter:
+			return advanced, nil
+		}
+		previous = took
+		if err := s.survey(ctx); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// copyWhilePaused pauses each app that advances, beginning with the given ones, and makes passes until none does.
+func (s *save) copyWhilePaused(ctx context.Context, advanced []string) error {
+	pauses := map[string]*offline.Pause{}
+	s.Log.Info().Strs("apps", advanced).Msg("save: pausing to copy the last changes")
+	defer func(began time.Time) {
+		s.Log.Info().Stringer("took", time.Since(began).Round(time.Millisecond)).Msg("save: the pause has ended")
+	}(time.Now())
+	for len(advanced) > 0 {
+		for _, id := range advanced {
+			if pauses[id] != nil {
+				if err := pauses[id].Err(); err != nil {
+					return fmt.Errorf("app %q: %w", id, err)
+				}
+				continue
+			}
+			p, end, err := s.pauseApp(ctx, id)
+			if err != nil {
+				return fmt.Errorf("app %q: %w", id, err)
+			}
+			defer end()
+			pauses[id] = p
+			s.Log.Debug().Str("app", id).Msg("save: the app has been told to pause")
+		}
+		if !pause.For(ctx, passInterval) {
+			return ctx.Err()
+		}
+		err := s.survey(ctx)
+		if err != nil {
+			return err
+		}
+		advanced, err = s.pass(ctx)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pauseApp pauses an app until end is called.
+func (s *save) pauseApp(ctx context.Context, id string) (p *offline.Pause, end func(), err error) {
+	if running, err := s.isRunning(ctx, id); err != nil {
+		return nil, nil, err
+	} else if !running {
+		return nil, nil, fmt.Errorf("%w: it has changed, although it has no process", offline.ErrPauseLost)
+	}
+	target := s.target(id)
+	target.Client, err = s.Connect()
+	if err != nil {
+		return nil, nil, err
+	}
+	p, err = target.Pause(ctx)
+	if err != nil {
+		target.Client.Close()
+		if errors.Is(err, client.ErrNotAuthorized) {
+			err = fmt.Errorf("%w: to pause a running app, use a user with the permissions of `leat topology acls`, or stop the app", err)
+		}
+		return nil, nil, err
+	}
+	return p, func() {
+		p.End()
+		target.Client.Close()
+	}, nil
+}
+
+// pass copies what the last survey has found in the volatile topics. It returns the apps that have advanced since that
+// survey. If there are none, the copy is consistent.
+func (s *save) pass(ctx context.Context) (advanced []string, err error) {
+	if err := s.copyVolatile(ctx); err != nil {
+		return nil, err
+	}
+	s.Log.Debug().Msg("save: checking that no app has advanced")
+	advanced, err = s.findAdvanced(ctx)
+	if err == nil && len(advanced) == 0 {
+		err = s.loss
+	}
+	return advanced, err
+}
+
+// findAdvanced returns the apps for which the last survey is outdated.
+func (s *save) findAdvanced(ctx context.Context) ([]string, error) {
+	advanced := map[string]bool{}
+	for _, saved := range s.index.Apps {
+		if unchanged, err := s.isUnchanged(ctx, saved); err != nil {
+			return nil, err
+		} else if !unchanged {
+			advanced[saved.ID] = true
+		}
+	}
+	changed, err := s.findChangedTopic(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if changed != "" {
+		advanced[s.App] = true
+	} else if err := s.findAdvancedEdges(ctx, advanced); err != nil {
+		return nil, err
+	}
+	return slices.Sorted(maps.Keys(advanced)), nil
+}
+
+// isUnchanged reports whether an app's plan topic and its tasks' offsets are as the last survey has found them. Each of a
+// task's commits changes its offsets, because their checkpoints count the commits.
+func (s *save) isUnchanged(ctx context.Context, saved *app) (bool, error) {
+	now, _, err := s.readApp(ctx, saved.ID)
+	if err != nil || !now.hasSameState(saved) {
+		return false, err
+	}
+	// A transaction's records can become visible before its offsets, so wait for the transactions that are ending.
+	committed, err := s.Client.CommittedOffsets(ctx, saved.ID, nil)
+	if err != nil {
+		return false, err
+	}
+	now.Offsets, err = s.selectOffsets(now, committed)
+	return err == nil && now.hasSameState(saved), err
+}
+
+// findChangedTopic returns a topic of the savepoint that has been created, deleted or expanded since the last survey, or "".
+func (s *save) findChangedTopic(ctx context.Context) (string, error) {
+	names := slices.Clone(s.absent)
+	for _, t := range s.index.Topics {
+		names = append(names, t.Name)
+	}
+	found, err := s.Client.Topics(ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, name := range names {
+		before, now := s.found[name], found[name]
+		if before == nil && now == nil {
+			continue
+		}
+		if before == nil || now == nil || now.ID != before.ID || len(now.Partitions) != len(before.Partitions) {
+			return name, nil
+		}
+	}
+	return "", nil
+}
+
+// findAdvancedEdges marks the apps whose sources or sinks have made the last survey outdated. The tasks' offsets don't show that.
+//
+// A source commits its records and its position together. So its topics must end where they did, without an open transaction.
+// A sink may continue, as long as it hasn't deleted records that the savepoint needs.
+func (s *save) findAdvancedEdges(ctx context.Context, advanced map[string]bool) error {
+	for _, t := range s.index.Topics {
+		if app := s.fed[t.Name]; app != "" {
+			if hasMoved, err := s.hasOtherEnds(ctx, t); err != nil {
+				return err
+			} else if hasMoved {
+				advanced[app] = true
+			}
+		}
+		if t.Kind != sink {
+			continue
+		}
+		starts, err := s.Client.ListOffsets(ctx, s.found[t.Name].All(), client.EarliestOffset, false)
+		if err != nil {
+			return err
+		}
+		for p, start := range starts {
+			if start > t.Parts[p.Partition].From {
+				advanced[t.App] = true
+			}
+		}
+	}
+	return nil
+}
+
+// hasOtherEnds reports whether a topic has grown since the last survey, or has an open transaction.
+func (s *save) hasOtherEnds(ctx context.Context, t *topic) (bool, error) {
+	for _, committed := range []bool{true, false} {
+		ends, err := s.Client.ListOffsets(ctx, s.found[t.Name].All(), client.LatestOffset, committed)
+		if err != nil {
+			return false, err
+		}
+		for p, end := range ends {
+			if end != t.Parts[p.Partition].End {
+				return true, nil
+			}
+		}
+	}
+	return false, nil
+}

@@ -1,0 +1,269 @@
+package savepoint
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/leatlog/leat/internal/plan"
+)
+
+// A partition's records are one or more zstd frames. Within a frame, all numbers are varints, and a length of -1 means
+// nil:
+//
+//	record   | length of the rest | offset | timestamp | key | value | header | header | ...
+//	header   | key | value |
+//	key      | length | bytes |
+
+// partFile is a partition's file while it is being written. It is created with its first record.
+type partFile struct {
+	path           string
+	records, bytes int64
+	sum            hash.Hash
+	// first is the offset of the first record.
+	first int64
+}
+
+// extend appends one frame, with the records that fill passes to add. After an error, the file is useless.
+func (f *partFile) extend(fill func(add func(*plan.Record) error) error) error {
+	w := &frameWriter{partFile: f}
+	return errors.Join(fill(w.add), w.close())
+}
+
+// remove deletes the file, if it exists.
+func (f *partFile) remove() error {
+	if f.records == 0 {
+		return nil
+	}
+	return os.Remove(f.path)
+}
+
+// finish syncs the file, and describes it in p.
+func (f *partFile) finish(p *part) error {
+	if f.records == 0 {
+		return nil
+	}
+	f.describe(p)
+	file, err := os.OpenFile(f.path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(file.Sync(), file.Close())
+}
+
+func (f *partFile) describe(p *part) {
+	p.File = filepath.Base(f.path)
+	p.Records = f.records
+	p.Bytes = f.bytes
+	p.Sum = f.sum.Sum(nil)
+}
+
+// frameWriter appends a frame to a partFile. file and encoder are nil until the frame's first record.
+type frameWriter struct {
+	*partFile
+	file    *os.File
+	encoder *zstd.Encoder
+	buffer  []byte
+}
+
+func (w *frameWriter) open(first *plan.Record) (err error) {
+	if w.records == 0 {
+		w.first = first.Offset
+		w.sum = sha256.New()
+		w.file, err = createFile(w.path)
+	} else {
+		w.file, err = os.OpenFile(w.path, os.O_WRONLY|os.O_APPEND, 0)
+	}
+	if err != nil {
+		return err
+	}
+	w.encoder, err = zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
+	return err
+}
+
+// syncBytes is how much of a file is synced at once. One sync of a large file would stall a broker on the same disk, and so the app.
+const syncBytes = 4 << 20
+
+// Write implements io.Writer for the encoder.
+func (w *frameWriter) Write(b []byte) (int, error) {
+	n, err := w.file.Write(b)
+	w.sum.Write(b[:n])
+	before := w.bytes
+	w.bytes += int64(n)
+	if err == nil && w.bytes/syncBytes > before/syncBytes {
+		err = w.file.Sync()
+	}
+	return n, err
+}
+
+func appendBytes(dst, b []byte) []byte {
+	if b == nil {
+		return binary.AppendVarint(dst, -1)
+	}
+	return append(binary.AppendVarint(dst, int64(len(b))), b...)
+}
+
+func (w *frameWriter) add(r *plan.Record) error {
+	if w.encoder == nil {
+		if err := w.open(r); err != nil {
+			return err
+		}
+	}
+	w.records++
+	b := appendBytes(appendBytes(binary.AppendVarint(binary.AppendVarint(w.buffer[:0], r.Offset), r.Timestamp), r.Key), r.Value)
+	for _, h := range r.Headers {
+		b = appendBytes(append(binary.AppendVarint(b, int64(len(h.Key))), h.Key...), h.Value)
+	}
+	w.buffer = binary.AppendVarint(b, int64(len(b)))
+	if _, err := w.encoder.Write(w.buffer[len(b):]); err != nil {
+		return err
+	}
+	_, err := w.encoder.Write(b)
+	return err
+}
+
+func (w *frameWriter) close() (err error) {
+	if w.encoder != nil {
+		err = w.encoder.Close()
+	}
+	if w.file != nil {
+		err = errors.Join(err, w.file.Close())
+	}
+	return err
+}
+
+func (p *part) open(dir string) (*os.File, error) {
+	return os.Open(filepath.Join(dir, filepath.Base(p.File)))
+}
+
+// verify compares the files with their checksums.
+func (x *index) verify(ctx context.Context, dir string) error {
+	for _, t := range x.Topics {
+		for _, p := range t.Parts {
+			if err := errors.Join(p.verify(dir), ctx.Err()); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (p *part) verify(dir string) error {
+	if p.Records == 0 {
+		return nil
+	}
+	file, err := p.open(dir)
+	if err != nil {
+		return fmt.Errorf("the savepoint is not complete: copy it again: %w", err)
+	}
+	sum := sha256.New()
+	if _, err = io.Copy(sum, io.NewSectionReader(file, 0, p.Bytes)); err == nil && !bytes.Equal(sum.Sum(nil), p.Sum) {
+		err = errDamaged(p.File)
+	}
+	return errors.Join(err, file.Close())
+}
+
+// partReader reads the records of a partition.
+type partReader struct {
+	file    *os.File // nil if the partition has no records
+	decoder *zstd.Decoder
+	in      *bufio.Reader
+	left    int64
+	buffer  []byte
+	record  plan.Record
+}
+
+func openPart(dir string, p *part) (r *partReader, err error) {
+	r = &partReader{left: p.Records}
+	if p.Records == 0 {
+		return r, nil
+	}
+	r.file, err = p.open(dir)
+	if err != nil {
+		return nil, err
+	}
+	r.decoder, err = zstd.NewReader(io.NewSectionReader(r.file, 0, p.Bytes), zstd.WithDecoderConcurrency(1))
+	if err != nil {
+		return nil, errors.Join(err, r.file.Close())
+	}
+	r.in = bufio.NewReader(r.decoder)
+	return r, nil
+}
+
+func (r *partReader) close() {
+	if r.file != nil {
+		r.decoder.Close()
+		_ = r.file.Close() // it was only read
+	}
+}
+
+// next returns the next record, which is valid until the next call, or nil at the end.
+func (r *partReader) next() (*plan.Record, error) {
+	if r.left == 0 {
+		return nil, nil
+	}
+	r.left--
+	size, err := binary.ReadVarint(r.in)
+	valid := err == nil && size >= 0 && size <= 1<<30
+	if valid {
+		r.buffer = slices.Grow(r.buffer[:0], int(size))[:size]
+		_, err = io.ReadFull(r.in, r.buffer)
+	}
+	rest := r.buffer
+	number := func() int64 {
+		n, size := binary.Varint(rest)
+		valid = valid && size > 0
+		rest = rest[max(0, size):]
+		return n
+	}
+	field := func() (b []byte) {
+		if n := number(); n > int64(len(rest)) {
+			valid = false
+		} else if n >= 0 {
+			b, rest = rest[:n:n], rest[n:]
+		}
+		return b
+	}
+	r.record = plan.Record{Offset: number(), Timestamp: number(), Key: field(), Value: field(), Headers: r.record.Headers[:0]}
+	for valid && len(rest) > 0 {
+		r.record.Headers = append(r.record.Headers, plan.Header{Key: string(field()), Value: field()})
+	}
+	if err != nil || !valid {
+		return nil, errors.Join(errDamaged(filepath.Base(r.file.Name())), err)
+	}
+	return &r.record, nil
+}
+
+// each calls f with the remaining records.
+func (r *partReader) each(f func(*plan.Record) error) error {
+	for {
+		record, err := r.next()
+		if record == nil {
+			return err
+		}
+		if err := f(record); err != nil {
+			return err
+		}
+	}
+}
+
+// eachSaved calls f with the saved records of a partition.
+func eachSaved(dir string, p *part, f func(*plan.Record) error) error {
+	r, err := openPart(dir, p)
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	return r.each(f)
+}

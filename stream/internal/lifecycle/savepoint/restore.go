@@ -1,0 +1,286 @@
+package savepoint
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+)
+
+// RestoreReport describes what a restore did. See admin.RestoreReport for the fields.
+type RestoreReport struct {
+	Apps              []string
+	Saved             time.Time
+	Moved, Repeated   bool
+	Written           []TopicReport
+	Mirrored, Deleted []string
+	Kept, Outputs     []string
+	Warnings          []string
+}
+
+// restore is a Restore in progress.
+type restore struct {
+	Config
+	*index
+	report RestoreReport
+	// cluster is the id of the cluster, and found has its topics.
+	cluster string
+	found   map[string]*client.Topic
+	// apps lists the apps to restore. present holds each app's current metadata on the cluster.
+	apps    []*app
+	present map[string]*present
+	kept    kept
+	// origin, work and progress are what the restore commits.
+	origin   *transition.Origin
+	work     plantopic.Work
+	progress progress
+	// sinks is origin.Sinks, decoded.
+	sinks map[client.Partition]checkpoint.Sink
+	// replaced lists the internal topics to recreate, and filled lists the other topics to write. rewound lists the
+	// dead-letter topics to rewind on the same cluster.
+	replaced, filled, rewound []*topic
+	// places maps each partition's stored offsets to their new values.
+	places map[client.Partition]*places
+	ids    map[string][16]byte
+	cut    map[string]bool
+	out    *offline.Writer
+}
+
+// present holds an app's metadata on the cluster before the restore.
+type present struct {
+	*offline.Basis
+	manifest *deploy.Manifest // never nil
+	lasting  *deploy.Manifest // what a reset keeps of the manifest, or nil
+	// decoded holds the decoded offsets. Unreadable checkpoints are tolerated, because a restore is one way to replace
+	// them.
+	decoded plantopic.Offsets
+	// obsolete lists the topics that the restore deletes or replaces.
+	obsolete []string
+}
+
+// isGivenUp reports whether an earlier command has already given up the app's state on this cluster.
+func (p *present) isGivenUp() bool {
+	return p.Unfinished.HoldsApp() && p.Unfinished.Kind != transition.Rescale
+}
+
+func (r *restore) warn(format string, arguments ...any) {
+	r.report.Warnings = append(r.report.Warnings, fmt.Sprintf(format, arguments...))
+}
+
+// copyAll replaces the apps' topics and offsets. After an interruption, all of its steps can run again. others holds the
+// operations of the further apps.
+func (r *restore) copyAll(ctx context.Context, op *offline.Operation, others []*offline.Operation) error {
+	r.out = op.Out
+	r.Client.ExpectTopics()
+	for _, a := range r.apps {
+		if r.present[a.ID].Copied {
+			if err := r.out.ReplaceNotes(ctx, a.ID, nil); err != nil {
+				return err
+			}
+		}
+	}
+	for _, each := range append([]*offline.Operation{op}, others...) {
+		if err := each.DeleteObsolete(ctx); err != nil {
+			return err
+		}
+	}
+	type step struct {
+		what string
+		run  func(context.Context) error
+	}
+	var steps []step
+	for _, t := range slices.Concat(r.replaced, r.filled) {
+		steps = append(steps, step{"writing topic " + t.Name, func(ctx context.Context) error { return r.writeTopic(ctx, t) }})
+	}
+	for _, t := range r.rewound {
+		steps = append(steps, step{"rewinding the dead letters in topic " + t.Name, func(ctx context.Context) error { return r.rewindLetters(ctx, t) }})
+	}
+	steps = append(steps, step{"changing the settings of new topics", r.applySettings}, step{"committing the offsets", r.commitPositions})
+	for _, s := range steps {
+		for _, other := range others {
+			if err := other.Confirm(ctx); err != nil {
+				return err
+			}
+		}
+		err := op.Step(ctx, s.what)
+		if err == nil {
+			err = s.run(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", s.what, err)
+		}
+	}
+	return nil
+}
+
+// writeTopic creates a topic unless it exists, and writes the records that it lacks.
+func (r *restore) writeTopic(ctx context.Context, t *topic) error {
+	now := r.found[t.Name]
+	if now == nil || t.Kind.isOwn() {
+		var err error
+		created := client.NewTopic{Name: t.Name, Partitions: int32(len(t.Parts)), Replication: r.ReplicationFactor, Config: t.firstSettings()}
+		if now, err = offline.CreateTopic(ctx, r.Client, created); err != nil {
+			return err
+		}
+	}
+	r.ids[t.Name] = now.ID
+	if t.Kind == vault {
+		return r.fillVault(ctx, t)
+	}
+	for i := range t.Parts {
+		if err := r.fill(ctx, t, i); err != nil {
+			return err
+		}
+	}
+	return r.out.Commit(ctx)
+}
+
+// firstSettings returns the settings for creating a topic. They make it accept every record unchanged. A topic that
+// the app doesn't own starts out uncompacted, so that a retried restore will find all the records from the first
+// attempt.
+func (t *topic) firstSettings() map[string]string {
+	settings := plantopic.Config("delete")
+	for name, first := range settings {
+		saved, known := t.Settings[name]
+		larger := func() bool {
+			a, _ := strconv.Atoi(saved)
+			b, _ := strconv.Atoi(first)
+			return a > b
+		}
+		keepsSaved := known && (t.Kind.isOwn() || (name == "max.message.bytes" && larger()))
+		if keepsSaved {
+			settings[name] = saved
+		}
+	}
+	return settings
+}
+
+// applySettings applies the saved settings to the topics that the restore created.
+func (r *restore) applySettings(ctx context.Context) error {
+	for _, name := range r.progress.Created {
+		t := r.topic(name)
+		resource := client.TopicResource(name)
+		supported, err := r.Client.TopicConfigs(ctx, name)
+		if err != nil {
+			return err
+		}
+		var remove []string
+		for setting, e := range supported[name] {
+			if _, saved := t.Settings[setting]; !saved && !e.Default && t.firstSettings()[setting] != "" {
+				remove = append(remove, setting)
+			}
+		}
+		settings := maps.Clone(t.Settings)
+		delete(settings, plantopic.ProtectedSetting) // only some clusters know it
+		if err = r.Client.AlterConfigs(ctx, resource, settings, remove...); !errors.Is(err, client.ErrInvalidConfig) {
+			if err != nil {
+				return err
+			}
+			continue
+		}
+		for _, setting := range slices.Sorted(maps.Keys(settings)) {
+			if err := r.Client.AlterConfigs(ctx, resource, map[string]string{setting: settings[setting]}); errors.Is(err, client.ErrInvalidConfig) {
+				r.warn("the cluster does not accept %s=%s, which topic %s had", setting, settings[setting], name)
+			} else if err != nil {
+				return err
+			}
+		}
+	}
+	r.protect(ctx)
+	return nil
+}
+
+// protect protects the restored vaults and entities, and the inputs and outputs that were protected at the save.
+func (r *restore) protect(ctx context.Context) {
+	var entities []entityinfo.Entity
+	for _, a := range r.apps {
+		entities = append(entities, a.plan().Entities...)
+	}
+	var protected []string
+	for _, t := range r.filled {
+		if entityinfo.IsProtected(entities, t.Name) || t.Kind == vault || t.Settings[plantopic.ProtectedSetting] == "true" {
+			protected = append(protected, t.Name)
+		}
+	}
+	plantopic.Protect(ctx, r.Client, r.Log, protected...)
+}
+
+func (r *restore) copies(to func(client.Partition, int64) int64) copies {
+	return copies{cluster: r.cluster, ids: r.ids, cut: r.cut, mirrored: r.report.Mirrored, to: to}
+}
+
+// commitPositions replaces the apps' offsets and notes, and sets r.progress.Manifests.
+func (r *restore) commitPositions(ctx context.Context) error {
+	r.progress.Manifests = map[string][]byte{}
+	for _, saved := range r.apps {
+		a, err := r.translate(saved, r.copies(func(p client.Partition, offset int64) int64 { return r.places[p].now[offset] }))
+		if err != nil {
+			return err
+		}
+		if err := r.commitOffsets(ctx, a); err != nil {
+			return err
+		}
+		for _, key := range slices.Sorted(maps.Keys(a.Notes)) {
+			if r.report.Moved || key == plantopic.BeginningsKey(a.ID) { // on the same cluster, the other notes are still in the plan topic
+				if err := r.out.WriteNote(ctx, a.ID, key, []byte(a.Notes[key])); err != nil {
+					return err
+				}
+			}
+		}
+		var encoded []byte
+		if m := r.finalManifest(a); m != nil {
+			if encoded, err = m.Encode(); err != nil {
+				return err
+			}
+		}
+		r.progress.Manifests[a.ID] = encoded
+	}
+	return r.out.Commit(ctx)
+}
+
+// finalManifest returns a translated app's manifest after the restore, or nil.
+func (r *restore) finalManifest(a *app) *deploy.Manifest {
+	now := r.present[a.ID]
+	m := r.kept.merge(a.plan(), now.manifest)
+	if wasReset := len(m.Operators) == 0 && len(m.RetiredStores) == 0; wasReset {
+		return cmp.Or(now.lasting, a.Lasting)
+	}
+	m.Format = deploy.ManifestFormat
+	m.Replace(cmp.Or(now.Manifest, now.lasting, now.manifest))
+	return m
+}
+
+// commitOffsets replaces all offsets of an app that are not kept.
+func (r *restore) commitOffsets(ctx context.Context, a *app) error {
+	offsets := map[client.Partition]client.Offset{}
+	rewound := r.progress.Rewound[a.ID]
+	for _, o := range a.Offsets {
+		if t := r.topic(o.Topic); rewound > 0 && t != nil && !t.Kind.isOwn() {
+			saved := o.saved
+			saved.Task.Rewound = max(saved.Task.Rewound, rewound)
+			saved.Task.SavedAt = 0
+			if saved.Task.Rewound == checkpoint.RewoundUnknown {
+				saved.Task.SavedAt = r.Time.UnixMilli()
+			}
+			if err := o.setCheckpoint(saved); err != nil {
+				return err
+			}
+		}
+		if !r.kept[o.Topic] {
+			offsets[o.partition()] = client.Offset{Offset: o.Offset, LeaderEpoch: -1, Metadata: o.Metadata}
+		}
+	}
+	return r.out.ReplaceOffsets(ctx, a.ID, offsets, r.kept)
+}

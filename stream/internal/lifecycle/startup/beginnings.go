@@ -1,0 +1,48 @@
+package startup
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+)
+
+// settleBeginnings returns the offsets at which sources with plan.Latest begin. These are the topics' end offsets at
+// the app's first start, so they are recorded once and then reused.
+func (d *Deployer) settleBeginnings(ctx context.Context) (plantopic.Beginnings, error) {
+	ids := make(map[string]string)
+	for i := range d.topics.Plan().SubTopologies {
+		for _, s := range d.topics.Plan().SubTopologies[i].Sources {
+			if s.Start == plan.Latest && !s.Internal {
+				if err := d.creator.CreateIfOwnEvents(ctx, s.Name); err != nil {
+					return nil, err
+				}
+				ids[s.Name] = plantopic.TopicID(d.ids.LastID(s.Name).Topic)
+			}
+		}
+	}
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	return plantopic.Settle(ctx, d.client, d.app, ids, func(topic string) ([]int64, error) { return d.firstBeginning(ctx, topic) }, d.cfg.Now)
+}
+
+// firstBeginning returns the end offsets at which a plan.Latest source should begin. It returns nil if the app has
+// already read the topic without plan.Latest. In that case, any partition without a committed offset is new and must
+// be read from its start.
+func (d *Deployer) firstBeginning(ctx context.Context, topic string) (offsets []int64, err error) {
+	var partitions []client.Partition
+	for i := range d.topics.Layout().Partitions[topic] {
+		partitions = append(partitions, client.Partition{Topic: topic, Partition: i})
+	}
+	committed, err := d.client.CommittedOffsets(ctx, d.app, partitions)
+	if err != nil || len(committed) > 0 {
+		return nil, err
+	}
+	ends, err := d.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
+	for _, p := range partitions {
+		offsets = append(offsets, ends[p])
+	}
+	return offsets, err
+}

@@ -1,0 +1,145 @@
+package startup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+)
+
+// ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app that has processed records.
+var ErrOffsetsForgotten = errors.New("the cluster has deleted the app's committed offsets, so records would be processed twice")
+
+// CheckOffsets returns an error if the app has processed records but has no committed offsets.
+//
+// Every task without offsets checks the whole app's state. If each checked only its own stores, a stateless task
+// could start and commit. The app would then have offsets again, and the other tasks would mistake their inputs for
+// new ones.
+func (h *History) CheckOffsets(ctx context.Context) error {
+	if none, err := h.hasNoOffsets(ctx, h.client.CommittedSoFar); err != nil || !none {
+		return err
+	}
+	refusal := h.checkNeverCommitted(ctx)
+	if !errors.Is(refusal, ErrOffsetsForgotten) {
+		return refusal
+	}
+	// A new app may have made its first commit in the meantime, so look again. CommittedSoFar answers at once.
+	// CommittedOffsets comes last because it waits for open transactions, and a running app almost always has one.
+	for _, lookUp := range []offsetLookup{h.client.CommittedSoFar, h.client.CommittedOffsets} {
+		if none, err := h.hasNoOffsets(ctx, lookUp); err != nil || !none {
+			return err
+		}
+	}
+	return refusal
+}
+
+// checkNeverCommitted returns [ErrOffsetsForgotten] with a remedy if it finds proof that the app has committed offsets.
+func (h *History) checkNeverCommitted(ctx context.Context) error {
+	changelogs := h.guardedChangelogs()
+	startOver := fmt.Sprintf("start the app over with `leat app reset %s`", h.app)
+	// Existing state normally proves that the app has committed offsets. But if an input was recreated, its offsets may
+	// rightly have been deleted with it, so skip this check.
+	if len(changelogs) > 0 && !h.inputChanged() {
+		written, err := plantopic.FirstWritten(ctx, h.client, h.app, changelogs, h.result.lastSettled().endsAtRecreation)
+		if err != nil {
+			return err
+		}
+		if written != "" {
+			return fmt.Errorf("%w: changelog %s has records: %s", ErrOffsetsForgotten, written, startOver)
+		}
+	}
+	inputs, _, _ := h.topics.Plan().Topics(h.app)
+	inputs = slices.DeleteFunc(inputs, h.topics.Internal)
+	consumed, err := plantopic.FirstConsumed(ctx, h.client, h.app, inputs)
+	if err != nil || consumed == "" {
+		return err
+	}
+	if len(changelogs) > 0 {
+		return fmt.Errorf("%w: the app has read topic %s before: %s", ErrOffsetsForgotten, consumed, startOver)
+	}
+	remedy := fmt.Sprintf("choose where it continues with `leat app reset %s --to TIME`, or leave out --to to process all input again", h.app)
+	life, err := plantopic.ReadLife(ctx, h.client, h.app)
+	if err != nil {
+		return err
+	}
+	if !life.LastStop.IsZero() {
+		remedy += fmt.Sprintf("; its last regular stop was at %s, but choose an earlier time if it was lagging then", life.LastStop.UTC().Format(time.RFC3339))
+	}
+	return fmt.Errorf("%w: the app has read topic %s before: %s", ErrOffsetsForgotten, consumed, remedy)
+}
+
+// guardedChangelogs returns the changelogs whose records are always committed together with offsets. It excludes
+// permanent stores, whose records can predate the app.
+func (h *History) guardedChangelogs() (changelogs []string) {
+	for _, s := range h.topics.Manifest().Stores {
+		if s.Changelog != "" && !s.Permanent {
+			changelogs = append(changelogs, s.Changelog)
+		}
+	}
+	return changelogs
+}
+
+// inputChanged reports whether a topic that the app reads was deleted and created again since the last start. Its offsets may be deleted with it.
+func (h *History) inputChanged() bool {
+	read, _, _ := h.topics.Plan().Topics(h.app)
+	return slices.ContainsFunc(read, h.ids.Changed)
+}
+
+// offsetLookup returns the committed offsets of a group.
+type offsetLookup func(ctx context.Context, group string, partitions []client.Partition) (map[client.Partition]client.Offset, error)
+
+// hasNoOffsets reports whether no task has a committed offset. It ignores sinks, which may have committed after the
+// tasks' offsets were lost.
+func (h *History) hasNoOffsets(ctx context.Context, lookUp offsetLookup) (bool, error) {
+	all, err := lookUp(ctx, h.app, nil)
+	for _, sub := range h.topics.Plan().SubTopologies {
+		for _, s := range sub.Sinks {
+			maps.DeleteFunc(all, func(p client.Partition, _ client.Offset) bool { return s.Target != nil && p.Topic == s.FullName(h.app) })
+		}
+	}
+	return len(all) == 0, err
+}
+
+// noteRecreation records in the new manifest that the app's offsets are missing because an input was recreated.
+//
+// This process can tell that from the topic IDs in the old manifest. But the new manifest has the new IDs. If another
+// process starts before this one commits, it would conclude that the offsets had expired.
+//
+// A flag wouldn't work, because nothing clears it at the first commit, so it would also hide offsets that expire much
+// later. Instead, EndsAtRecreation stores the changelogs' end offsets. Only state written after those offsets implies
+// a commit.
+func (h *History) noteRecreation(ctx context.Context, old, mine *deploy.Manifest) (err error) {
+	ends := old.EndsAtRecreation
+	if h.inputChanged() {
+		if ends, err = h.endsOf(ctx, h.guardedChangelogs()); err != nil {
+			return err
+		}
+	}
+	if len(ends) == 0 {
+		return nil
+	}
+	none, err := h.hasNoOffsets(ctx, h.client.CommittedSoFar)
+	if none {
+		mine.EndsAtRecreation = ends
+	}
+	return err
+}
+
+// endsOf returns the named topics' end offsets, omitting topics that don't exist.
+func (h *History) endsOf(ctx context.Context, names []string) (map[string][]int64, error) {
+	s, err := plantopic.ReadSnapshot(ctx, h.client, h.app, plantopic.Query{Ends: names}, h.cfg.Now)
+	if err != nil || len(s.IDs) == 0 {
+		return nil, err
+	}
+	ends := make(map[string][]int64)
+	for name := range s.IDs {
+		ends[name] = s.Ends(name)
+	}
+	return ends, nil
+}

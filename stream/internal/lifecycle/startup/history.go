@@ -1,0 +1,162 @@
+package startup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/stream/internal/engine/assign"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// History detects committed offsets that no longer match the app's state, because they have expired or another program
+// has set them. It changes nothing in the cluster, and is safe for concurrent use.
+type History struct {
+	*env
+	result *Result
+}
+
+// checkHistory returns an error unless the app's state is consistent with its committed offsets.
+func (h *History) checkHistory(ctx context.Context) error {
+	if err := plantopic.CheckHistory(ctx, h.client, h.topics.Manifest()); err != nil {
+		return err
+	}
+	return h.checkSetByOthers(ctx)
+}
+
+// checkSetByOthers returns an error if another program, such as kafka-consumer-groups.sh, has replaced any offset of an
+// input that feeds a store. Setting offsets is allowed while the stores are still empty.
+func (h *History) checkSetByOthers(ctx context.Context) error {
+	if h.cfg.AcceptLostRecords {
+		return nil
+	}
+	if err := h.checkKeptInputs(ctx); err != nil {
+		return err
+	}
+	mine := h.topics.Manifest()
+	feeds := mine.StateByInput(nil)
+	if len(feeds) == 0 {
+		return nil
+	}
+	committed, err := plantopic.ReadOffsets(ctx, h.client, h.app)
+	if err != nil {
+		return err
+	}
+	for _, topic := range slices.Sorted(maps.Keys(feeds)) {
+		if !committed.HasForeign(topic) {
+			continue
+		}
+		replaced, err := h.offsetReplaced(ctx, topic, recomputableChangelogs(mine, feeds[topic]))
+		if err != nil {
+			return err
+		}
+		if replaced {
+			return &report.HistoryError{
+				What: fmt.Sprintf("another program has set the offsets of topic %s, which feeds the state of %q, "+
+					"so records could count twice or not at all", topic, feeds[topic]),
+				Do: fmt.Sprintf("start the app over with `leat app reset %s`; to continue there with the present state, start once with "+
+					"--accept-lost-records (Config.AcceptLostRecords)", h.app),
+			}
+		}
+	}
+	return nil
+}
+
+// recomputableChangelogs returns the changelogs of some operators' stores, except for Permanent ones.
+func recomputableChangelogs(m *deploy.Manifest, operators []string) (changelogs []string) {
+	owners := slices.Clone(operators)
+	for _, o := range m.Operators {
+		if o.Store == "" && slices.Contains(operators, o.Name) {
+			owners = append(owners, o.Inputs...) // a processor's stores are among its inputs
+		}
+	}
+	for _, s := range m.Stores {
+		if s.Changelog != "" && !s.Permanent && slices.Contains(owners, s.Operator) {
+			changelogs = append(changelogs, s.Changelog)
+		}
+	}
+	return changelogs
+}
+
+// checkKeptInputs returns an error if another program has set an offset in the input of a Permanent store. A reset can't
+// repair that, because it keeps both the store and the offset.
+func (h *History) checkKeptInputs(ctx context.Context) error {
+	mine := h.topics.Manifest()
+	for _, input := range mine.Topics {
+		if input.Role != "source" {
+			continue
+		}
+		var names, changelogs []string
+		for _, s := range mine.StoresOfKeptInput(input.Topic) {
+			if s.Changelog != "" {
+				names = append(names, s.Name)
+				changelogs = append(changelogs, s.Changelog)
+			}
+		}
+		replaced, err := h.offsetReplaced(ctx, input.Topic, changelogs)
+		if err != nil {
+			return err
+		}
+		if replaced {
+			return &report.HistoryError{
+				What: fmt.Sprintf("another program has set the offsets of topic %s, which feeds the stores %q, "+
+					"and a reset can't recompute a Permanent store", input.Topic, names),
+				Do: "if you know their previous values, set the offsets back with the program that changed them; " +
+					"then start once with --accept-lost-records " +
+					"(Config.AcceptLostRecords); the stores keep their contents, so an earlier offset will count records twice, " +
+					"and a later one will skip records",
+			}
+		}
+	}
+	return nil
+}
+
+// offsetReplaced reports whether another program has set one of a topic's offsets while the given changelogs already
+// held state.
+func (h *History) offsetReplaced(ctx context.Context, topic string, changelogs []string) (bool, error) {
+	if len(changelogs) == 0 {
+		return false, nil
+	}
+	committed, err := plantopic.ReadOffsets(ctx, h.client, h.app)
+	if err != nil || !committed.HasForeign(topic) {
+		return false, err
+	}
+	written, err := plantopic.FirstWritten(ctx, h.client, h.app, changelogs, nil)
+	if err != nil || written == "" {
+		return false, err
+	}
+	// Other programs can only set the offsets of a stopped app. So a running process has passed this check with the same
+	// offsets, and some of its tasks just haven't committed yet.
+	group, err := h.client.DescribeGroup(ctx, h.app)
+	if err != nil {
+		return false, err
+	}
+	running := len(group.Members) > 0 && strings.HasPrefix(group.Protocol, assign.Protocol)
+	return !running, nil
+}
+
+// compareHistory adds a refusal to compared if no program could safely resume from the app's state and offsets.
+func (h *History) compareHistory(ctx context.Context, compared *deploy.Comparison, commits deploy.Commits) error {
+	if err := plantopic.CompareHistory(ctx, h.client, compared); err != nil || compared.Running == nil || compared.Refusal != "" {
+		return err
+	}
+	h.ids.RanWith(compared.Running)
+	h.result.settled.Store(&settled{endsAtRecreation: compared.Running.EndsAtRecreation})
+	err := h.checkSetByOthers(ctx)
+	if err == nil {
+		err = h.CheckOffsets(ctx)
+	}
+	if err == nil {
+		err = h.checkRestore(ctx, compared.Running, compared.Program, commits)
+	}
+	if _, refused := errors.AsType[*report.HistoryError](err); refused || errors.Is(err, ErrOffsetsForgotten) {
+		compared.Refuse(err.Error())
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,179 @@
+package startup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/topics/keys"
+)
+
+// A keyed operator relies on producers to send all of a key's records to one partition, and to the same partition in
+// every input. Otherwise a count is split across two tasks, or a join misses its matches. So before an app first
+// reads an input, it samples the keys, and refuses to start if they are misplaced. At that point, adding a
+// Repartition is enough to fix it.
+//
+// An app that has already processed input is never stopped because of its keys. The damage is done by then, and
+// affects only some records. The app reports a problem and leaves the decision to the user. See [keys.Watch].
+
+// sampleTimeout limits how long the check of the keys can delay a start.
+const sampleTimeout = 15 * time.Second
+
+// keyCheck samples the keys of new inputs. It keeps no state.
+type keyCheck struct {
+	*env
+	lineages *catalog.Lineages
+}
+
+// misplacedKeys checks the inputs that the app is about to read for the first time, and reports those whose keys are
+// in the wrong partitions. If rebuild isn't nil, its inputs are checked too, from their beginning.
+func (k *keyCheck) misplacedKeys(ctx context.Context, commits deploy.Commits, rebuild *deploy.Rebuild) []deploy.Difference {
+	if k.cfg.Follower != nil { // the app has checked its rebuild's inputs
+		return nil
+	}
+	if found := k.misplacedKeysOf(ctx, k.topics.Plan(), commits, nil); found != nil || rebuild == nil {
+		return found
+	}
+	return k.misplacedKeysOf(ctx, k.topics.Plan().ForRebuild(rebuild.Scope()), nil, rebuild.Retraced)
+}
+
+// unhashedKeys returns a refusal for each difference that relies on Kafka's hash in an input whose producers don't use it.
+func (k *keyCheck) unhashedKeys(ctx context.Context, differences []deploy.Difference) (found []deploy.Difference) {
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
+	for _, d := range differences {
+		input, refusal := d.NeedsKafkaHash()
+		if input != nil && k.nextKeys(ctx, plan.Source{Topic: plan.Topic{Name: input.Topic}}, input.Partitions, nil).HasMisplaced() {
+			found = append(found, refusal)
+		}
+	}
+	return found
+}
+
+// misplacedKeysOf checks one plan. The keys of an input in retraced only have to fit its original partition count.
+func (k *keyCheck) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits deploy.Commits, retraced map[string]int32) (found []deploy.Difference) {
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
+	begins := func(s plan.Source) bool { // count only tasks' commits, because a reset commits offsets too
+		return !s.Internal && !slices.ContainsFunc(commits[s.Name], func(c checkpoint.Commit) bool {
+			return c.Checkpoint.Task.Commits > 0 || c.Checkpoint.Input.Split.From > 0
+		})
+	}
+	for i := range p.SubTopologies {
+		if p.SubTopologies[i].Answers() { // no check needed: an entity refuses misplaced commands itself
+			continue
+		}
+		for _, group := range keyedSources(&p.SubTopologies[i]) {
+			if !slices.ContainsFunc(group, begins) {
+				continue
+			}
+			partitioners := map[string]record.Partitioner{}
+			for _, s := range group {
+				isRescaled := s.ReadsEvents() && k.lineages.IsRescaledEntity(ctx, s.Name)
+				if s.Internal || (isRescaled && s.FollowsLineage()) {
+					partitioners[s.FullName(k.app)] = record.KafkaHash
+					continue
+				}
+				next := k.nextKeys(ctx, s, cmp.Or(retraced[s.Name], k.topics.Layout().Partitions[s.Name]), commits[s.Name])
+				if k.topics.Plan().FeedOf(s.Name) != nil { // only Leat writes this topic, so one misplaced key proves that partitions were added
+					isRescaled = next.MayBeResized()
+				}
+				switch by, known := next.Partitioner(); {
+				case begins(s) && (isRescaled || next.IsResized()):
+					found = append(found, resizedInput(s))
+				case known:
+					partitioners[s.Name] = by
+				case begins(s) && next.IsOftenMisplaced(): // whatever the cause, these keys won't meet those that Kafka's hash has placed
+					partitioners[s.Name] = record.OtherHash
+				}
+			}
+			found = append(found, k.otherPartitioners(group, partitioners)...)
+		}
+	}
+	return found
+}
+
+// keyedSources returns the sub-topology's sources that feed keyed operators, in co-partitioned groups.
+func keyedSources(sub *plan.SubTopology) (groups [][]plan.Source) {
+	for _, indexes := range sub.Copartitioned {
+		var group []plan.Source
+		for _, i := range indexes {
+			if !sub.Sources[i].Redrive && !sub.Sources[i].FromChangelog {
+				group = append(group, sub.Sources[i])
+			}
+		}
+		groups = append(groups, group)
+	}
+	for i, s := range sub.Sources {
+		if s.Keyed && !s.Redrive && !slices.Contains(slices.Concat(sub.Copartitioned...), i) {
+			groups = append(groups, []plan.Source{s})
+		}
+	}
+	return groups
+}
+
+// nextKeys returns a sample of the keys that a source would read next.
+func (k *keyCheck) nextKeys(ctx context.Context, s plan.Source, partitions int32, commits []checkpoint.Commit) *keys.Oldest {
+	if partitions < 2 || (s.Start == plan.Latest && commits == nil) {
+		return keys.NewOldest(partitions)
+	}
+	if k.topics.Plan().IsOwnEvents(s.Name) || k.topics.Plan().FeedOf(s.Name) != nil { // reading a missing topic would wait for it to appear
+		if found, err := k.client.Topics(ctx, s.Name); err == nil && found[s.Name] == nil {
+			return keys.NewOldest(partitions)
+		}
+	}
+	next, err := topics.OldestKeys(ctx, k.client, s.Name, partitions, func(p client.Partition) int64 {
+		if int(p.Partition) < len(commits) {
+			return commits[p.Partition].Offset
+		}
+		return 0
+	})
+	if err != nil {
+		k.log.Info().Err(err).Str("topic", s.Name).Msg("cannot check whether the keys of the topic are in the right partitions")
+	}
+	return next
+}
+
+func resizedInput(s plan.Source) deploy.Difference {
+	return deploy.Difference{
+		Class: deploy.Incompatible, Operator: s.Operator,
+		What: fmt.Sprintf("topic %s has records from before it got more partitions, so a key's state would be split between two tasks", s.Name),
+		Do:   "put a Repartition after this source, or add topology.PartitionedBy(topology.OtherHash) to its From",
+	}
+}
+
+// partitionerNames maps each partitioner to its constant's name in package topology, for error messages.
+var partitionerNames = map[record.Partitioner]string{record.SaramaHash: "SaramaHash", record.LibrdkafkaHash: "LibrdkafkaHash", record.OtherHash: "OtherHash"}
+
+// otherPartitioners returns a difference for each source that uses a non-default partitioner and disagrees with
+// another topic in its co-partitioned group. Topics that all use the same partitioner are fine, whichever it is.
+// partitioners maps topics to their partitioners, where known.
+func (k *keyCheck) otherPartitioners(group []plan.Source, partitioners map[string]record.Partitioner) (found []deploy.Difference) {
+	for _, s := range group {
+		by, known := partitioners[s.Name]
+		at := slices.IndexFunc(group, func(other plan.Source) bool {
+			its, known := partitioners[other.FullName(k.app)]
+			knownToDiffer := its != by && its != record.OtherHash && by != record.OtherHash
+			return known && (its == record.KafkaHash || knownToDiffer)
+		})
+		if s.Internal || !known || by == record.KafkaHash || at < 0 {
+			continue
+		}
+		found = append(found, deploy.Difference{
+			Class: deploy.Incompatible, Operator: s.Operator,
+			What: fmt.Sprintf("the producers of topic %s use another partitioner than those of topic %s, so most records with the same key would not meet",
+				s.Name, group[at].FullName(k.app)),
+			Do: fmt.Sprintf("add topology.PartitionedBy(topology.%s) to this From", partitionerNames[by]),
+		})
+	}
+	return found
+}

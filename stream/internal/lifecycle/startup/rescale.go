@@ -1,0 +1,61 @@
+package startup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/topics"
+)
+
+// PrepareRescale takes the place of [Deployer.Prepare] in a process that is going to rescale the app. next is the manifest
+// that the rescale will commit, and partitions has the topics that it will enlarge. The process then lays out its tasks as
+// if that had happened. PrepareRescale creates the new changelogs, so that standbys can follow them.
+func (d *Deployer) PrepareRescale(ctx context.Context, next *deploy.Manifest, partitions map[string]int32) error {
+	d.rescales = true
+	d.topics.UseRebuilds(next.Rebuilds())
+	d.topics.AssumePartitions(partitions)
+	if _, err := d.topics.LayOut(ctx); err != nil {
+		return err
+	}
+	d.client.ExpectTopics()
+	if err := d.entities.checkEntities(ctx); err != nil {
+		return err
+	}
+	isOther := func(t client.NewTopic) bool {
+		return !slices.ContainsFunc(next.Stores, func(s deploy.ManifestStore) bool { return s.Changelog == t.Name })
+	}
+	if err := d.creator.CreateInternal(ctx, slices.DeleteFunc(d.creator.InternalTopics(), isOther)); err != nil {
+		return err
+	}
+	// The topology doesn't change, so the program is its own predecessor.
+	return d.startWith(ctx, verdict{manifest: next, previous: next, deployment: next.Deployment()})
+}
+
+// explainLayout adds a cause and a remedy to an error about topics that no longer fit the plan, if it can tell what
+// has changed since the last run.
+func (c *Checker) explainLayout(ctx context.Context, wrong error) error {
+	h, err := plantopic.ReadHistory(ctx, c.client, c.app)
+	if err == nil && h.IsHeld() {
+		return h.Unfinished.Refusal()
+	}
+	old := h.Manifest
+	if err != nil || old == nil {
+		return wrong
+	}
+	found, err := c.client.Topics(ctx, c.topics.Names()...)
+	if err != nil {
+		return wrong
+	}
+	for _, t := range old.Topics {
+		hasState := slices.ContainsFunc(old.Stores, func(s deploy.ManifestStore) bool { return slices.Contains(s.Sources, t.Topic) })
+		if now := found[t.Topic]; hasState && now != nil && t.Partitions > 0 && int32(len(now.Partitions)) > t.Partitions {
+			return fmt.Errorf("%w; topic %q had %d partitions and has %d: %w: %s", wrong, t.Topic, t.Partitions, len(now.Partitions),
+				topics.ErrPartitionsAdded, old.MorePartitions(t.Topic, t.Partitions, int32(len(now.Partitions))).Afterwards())
+		}
+	}
+	return wrong
+}

@@ -1,0 +1,127 @@
+package startup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// A cluster that was restored from a backup has a new ID, but keeps its topics' IDs. Checkpoints hold both IDs, so an app
+// recognizes a restore without asking the brokers. A mirrored copy looks different, because its topics have new IDs.
+//
+// The app's own data needs no repair. Other systems are ahead, though, and the cluster may only be a rehearsal. So an app
+// that touches other systems doesn't start until the operator has confirmed. The first process that runs records the
+// restore in the ledger (see [deploy.Restore]), and no other process asks again.
+
+// checkRestore sets program.RestoredTo if the app has yet to run on a restored cluster. It returns a [report.HistoryError]
+// if that needs the operator's confirmation.
+func (e *env) checkRestore(ctx context.Context, old, program *deploy.Manifest, commits deploy.Commits) error {
+	if e.cfg.Follower != nil { // a rebuild has no effects, and its app has made this check
+		return nil
+	}
+	cluster, err := e.client.ClusterID(ctx)
+	if err != nil || cluster == old.Restore.Cluster {
+		return err
+	}
+	isRestored, lastCommit, err := e.findRestore(ctx, cluster, commits)
+	if err != nil || !isRestored {
+		return err
+	}
+	program.RestoredTo = cluster
+	consequences := e.consequencesOfRestore(old, program)
+	if len(consequences) == 0 || e.cfg.AcceptLostRecords {
+		return nil
+	}
+	what := "the cluster was restored from a backup"
+	if lastCommit > 0 {
+		what += " in which the app's last commit is from " + time.Unix(lastCommit, 0).UTC().Format(time.RFC3339)
+	}
+	what += ". Other systems may have the only copy of newer data, so the app has changed nothing there. If it continues:\n"
+	for _, consequence := range consequences {
+		what += "  - " + consequence + "\n"
+	}
+	return &report.HistoryError{
+		What: what + "If this is a rehearsal, point the app at copies of those systems first. Otherwise, save what you need from them",
+		Do:   "then confirm by starting one process with --accept-lost-records (Config.AcceptLostRecords); see docs/operations/apps-after-restore.md",
+	}
+}
+
+// findRestore reports whether any of the program's checkpoints were committed before the cluster was restored. lastCommit
+// is the time of the newest such commit in Unix seconds, or 0 if that is unknown.
+func (e *env) findRestore(ctx context.Context, cluster string, commits deploy.Commits) (isRestored bool, lastCommit int64, err error) {
+	read, _, _ := e.topics.Plan().Topics(e.app)
+	var suspects []string
+	for _, topic := range read {
+		for _, commit := range commits[topic] {
+			if commit.Checkpoint.Provenance.IsFromOtherCluster(cluster) && !slices.Contains(suspects, topic) {
+				suspects = append(suspects, topic)
+			}
+		}
+	}
+	if len(suspects) == 0 {
+		return false, 0, nil
+	}
+	found, err := e.client.Topics(ctx, suspects...)
+	for name, topic := range found {
+		for _, commit := range commits[name] {
+			saved := commit.Checkpoint
+			if saved.IsFor(topic.ID) && saved.Provenance.IsFromOtherCluster(cluster) {
+				isRestored = true
+				lastCommit = max(lastCommit, saved.Provenance.At)
+			}
+		}
+	}
+	return isRestored, lastCommit, err
+}
+
+// consequencesOfRestore says what may be repeated or lost in each system that the program touches.
+func (e *env) consequencesOfRestore(old, program *deploy.Manifest) (lines []string) {
+	p := e.topics.Plan()
+	for _, feed := range p.Feeds {
+		if feed.IsLocal() { // standard input isn't another system
+			continue
+		}
+		lines = append(lines, fmt.Sprintf("Source %q %s.", feed.Name, feed.AfterRestore()))
+	}
+	convergences := program.Convergences(old)
+	for _, sub := range p.SubTopologies {
+		for _, sink := range sub.Sinks {
+			if sink.Target != nil {
+				lines = append(lines, describeRestoredSink(sink, convergences[sink.FullName(e.app)]))
+			}
+		}
+	}
+	for _, entity := range p.Entities {
+		if slices.ContainsFunc(entity.Types, func(t entityinfo.Type) bool { return t.Kind == entityinfo.CallKind }) {
+			lines = append(lines, fmt.Sprintf("Entity %q will repeat its unfinished calls with the same IDs. It has forgotten the calls that "+
+				"it began later, and may make them again with new IDs.", entity.Name))
+		}
+	}
+	for _, o := range program.Operators {
+		if o.Role != prop.Sink && (o.Calls == prop.ForEffects || o.Calls == prop.ForAnswers) {
+			lines = append(lines, fmt.Sprintf("Operator %q will repeat its calls for the records that it had not finished by then.", o.Name))
+		}
+	}
+	return lines
+}
+
+func describeRestoredSink(sink plan.Sink, convergence deploy.Convergence) string {
+	subject := fmt.Sprintf("Sink %q", sink.Operator)
+	if sink.Target.Destination != "" {
+		subject += " (" + sink.Target.Destination + ")"
+	}
+	switch {
+	case convergence == deploy.Swept && sink.Target.Sweep != nil:
+		return subject + " will overwrite its rows with the restored ones, and delete all rows that the app doesn't have, whoever wrote them."
+	case convergence == deploy.Continues:
+		return subject + " keeps the newer results that it has. It may receive some of them again, or other results in their place."
+	}
+	return subject + " will overwrite its rows with the restored ones. Rows that were only added later will remain."
+}

@@ -1,0 +1,121 @@
+package startup
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/topics"
+)
+
+// Result holds what a [Deployer] has found, for the rest of the process. It is safe for concurrent use. Tasks may use
+// it only after [Deployer.Settle]. Once it is settled, it stays settled.
+type Result struct {
+	app    string
+	topics *topics.Set
+	ids    *topics.IDs
+
+	// ready is closed once settled is set. settled holds a *settled, and deployment holds a *plan.Deployment. They don't
+	// use atomic.Pointer, because every user's program would have to recompile its generic methods.
+	ready               chan struct{}
+	settled, deployment atomic.Value
+	// inputStarts holds a map[string]int64 with the answers for [plan.Deployment.InputStart].
+	inputStarts atomic.Value
+	// origin is the ID of the app's [transition.Origin]. It doesn't change after the first Settle.
+	origin [16]byte
+}
+
+func newResult(e *env) *Result {
+	return &Result{app: e.app, topics: e.topics, ids: e.ids, ready: make(chan struct{})}
+}
+
+// settled is what [Deployer.Settle] has found. It is immutable.
+type settled struct {
+	beginnings plantopic.Beginnings
+	// endsAtRecreation holds the changelogs' end offsets from when an input was recreated. See noteRecreation.
+	endsAtRecreation map[string][]int64
+	resets           ResetTopics
+	renewed          checkpoint.NameSet // sink topics that were deliberately replaced
+	restore          deploy.Restore
+}
+
+// AwaitSettled waits until the topics of the app exist, and reports whether that happened before ctx ended.
+func (r *Result) AwaitSettled(ctx context.Context) bool {
+	select {
+	case <-r.ready:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// IsSettled reports whether Settle has succeeded, which means that the app's topics exist.
+func (r *Result) IsSettled() bool { return r.lastSettled() != nil }
+
+// Deployment returns the information about past deploys that tasks need. Until Settle has run, it returns Prepare's
+// preliminary result.
+func (r *Result) Deployment() *plan.Deployment {
+	d, _ := r.deployment.Load().(*plan.Deployment)
+	return d
+}
+
+// lastSettled returns the result of the last Settle, or nil before the first one.
+func (r *Result) lastSettled() *settled {
+	s, _ := r.settled.Load().(*settled)
+	return s
+}
+
+// FromReset reports whether a changelog was created by a reset or a rebuild, which explains why a local store doesn't
+// match it. Before Settle, it knows only about rebuilds.
+func (r *Result) FromReset(topic state.LogID) bool {
+	if s := r.lastSettled(); s != nil && s.resets.Has(topic) {
+		return true
+	}
+	return r.isRebuilt(topic)
+}
+
+// isRebuilt reports whether a changelog was written by a rebuild.
+func (r *Result) isRebuilt(changelog state.LogID) bool {
+	for _, s := range r.topics.Manifest().Stores {
+		if s.Rebuild != "" && r.ids.LastID(s.Changelog) == changelog {
+			return true
+		}
+	}
+	return false
+}
+
+// IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see deploy.Ledger.Renewed.
+func (r *Result) IsRenewed(topic string) bool {
+	return r.lastSettled().renewed.Contains(topic)
+}
+
+// Restore describes the restored cluster on which the app has continued, if any.
+func (r *Result) Restore() deploy.Restore { return r.lastSettled().restore }
+
+// predates reports whether the process has settled before a reset or a restore, so that what it has found is obsolete.
+func (r *Result) predates(o transition.Origin) bool {
+	return r.IsSettled() && o.ID != [16]byte{} && o.ID != r.origin
+}
+
+// PlanID serves worker.Topics.PlanID. The ID changes after a reset or a restore, and if the plan topic is replaced.
+func (r *Result) PlanID() state.LogID {
+	id := r.ids.LastID(plan.ManifestTopicName(r.app))
+	for i, b := range r.origin {
+		id.Topic[i] ^= b
+	}
+	return id
+}
+
+// FirstOffset returns the lowest offset that a source may read if it has no committed offset.
+func (r *Result) FirstOffset(p client.Partition, start plan.Offset) int64 {
+	if start != plan.Latest {
+		return r.Deployment().Preloaded.At(p.Topic, p.Partition)
+	}
+	return r.lastSettled().beginnings.Of(p, plantopic.TopicID(r.ids.LastID(p.Topic).Topic))
+}

@@ -1,0 +1,169 @@
+package startup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/cut"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+)
+
+const (
+	// caughtUpWithin is how quickly an app must process new input in order to count as caught up, apart from its commit.
+	caughtUpWithin = 3 * time.Second
+	// concurrentScans limits how many partitions a Cut reads at once.
+	concurrentScans = 8
+)
+
+// Cut runs a [cut.Chooser] on the cluster, for one attempt at a handover. It is not safe for concurrent use.
+//
+// It ignores the input that is written after its first look. Otherwise a producer that is always an hour late would keep
+// moving the targets. That producer's records would be out of order without a deploy too.
+type Cut struct {
+	*env
+	chooser *cut.Chooser
+	// rebuild is the rebuild's app ID, or "" if this process doesn't run it.
+	rebuild string
+	// ends is nil until the first look.
+	ends plan.Offsets
+}
+
+// NewCut returns nil unless the deploy rebuilds a store that depends on the order of several partitions. Call it after Prepare.
+func (c *Checker) NewCut() *Cut {
+	chooser := cut.NewChooser(c.atStart.serving, c.atStart.rebuild, c.topics.Plan())
+	if chooser == nil {
+		return nil
+	}
+	return &Cut{env: c.env, chooser: chooser, rebuild: plan.RebuildApp(c.app, c.atStart.rebuild.ID)}
+}
+
+// IsRequired reports whether the deploy can be refused if the previous version misses its targets.
+func (c *Cut) IsRequired() bool { return c.chooser.AddsOrder() }
+
+// Choose returns the targets for the partitions in which the previous version lags.
+func (c *Cut) Choose(ctx context.Context) (plan.Offsets, error) {
+	in, err := c.input(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	return c.chooser.Choose(in)
+}
+
+// Remaining returns how many offsets the previous version has yet to process in order to reach some targets.
+func (c *Cut) Remaining(ctx context.Context, targets plan.Offsets) (int64, error) {
+	commits, err := plantopic.ReadCommits(ctx, c.client, c.app, false)
+	return cut.Remaining(targets, commits), err
+}
+
+// Verify refuses the deploy or logs a warning if the previous version has left a backlog. The app must be held. If the
+// rebuild can make up for some missed targets, Verify returns them.
+func (c *Cut) Verify(ctx context.Context) (missed plan.Offsets, err error) {
+	found, err := c.judgeBacklog(ctx, true)
+	if deploy.ClassOf(found) == deploy.Incompatible {
+		return nil, refusal(found)
+	}
+	for _, d := range found {
+		c.log.Warn().Str("operator", d.Operator).Msg(d.What + ": " + d.Do)
+	}
+	if err != nil || !c.chooser.HasLookups() {
+		return nil, err
+	}
+	return c.Choose(ctx)
+}
+
+// compareCut predicts the result of [Cut.Verify], if the previous version has no process that could advance to targets.
+func (c *Checker) compareCut(ctx context.Context, compared *deploy.Comparison) error {
+	chooser := cut.NewChooser(compared.Running, compared.Rebuild, c.topics.Plan())
+	if chooser == nil {
+		return nil
+	}
+	if serving, err := plantopic.CountServing(ctx, c.client, c.app); err != nil || serving > 0 {
+		return err
+	}
+	stopped := &Cut{env: c.env, chooser: chooser}
+	found, err := stopped.judgeBacklog(ctx, false)
+	compared.Amend(found)
+	return err
+}
+
+// judgeBacklog returns a difference if the previous version has left a backlog.
+//
+// A version that merges the same inputs usually leaves one because it is broken. The deploy is then its fix or its
+// rollback, and must not depend on it.
+func (c *Cut) judgeBacklog(ctx context.Context, isHeld bool) ([]deploy.Difference, error) {
+	in, err := c.input(ctx, isHeld)
+	if err != nil {
+		return nil, err
+	}
+	backlog, err := c.chooser.FindBacklog(in, caughtUpWithin+c.cfg.CommitInterval)
+	if err != nil || backlog == nil {
+		return nil, err
+	}
+	d := deploy.Difference{
+		Class: deploy.Safe, Operator: backlog.Operator, What: backlog.String() + ", so the rebuilt stores will receive some records out of order",
+		Do: "to put them in order, raise the stores' topology.Version once the app has caught up",
+	}
+	if backlog.AddsOrder {
+		d.Class = deploy.Incompatible
+		d.What = backlog.String() + ", so the rebuilt stores would receive records out of order"
+		d.Do = "keep the previous version running during the deploy, or let it catch up first; if it can't run, let the stores start " +
+			"empty with FromNow, and rebuild them with a higher topology.Version once the app has caught up"
+	}
+	return []deploy.Difference{d}, nil
+}
+
+// input reads the offsets. If isHeld is set, it waits for the previous version's last transactions.
+func (c *Cut) input(ctx context.Context, isHeld bool) (in cut.Input, err error) {
+	if c.rebuild != "" { // read first, so that the rebuild isn't ahead
+		in.Rebuilt, err = plantopic.ReadCommits(ctx, c.client, c.rebuild, false)
+		if err != nil {
+			return in, err
+		}
+	}
+	in.Served, err = plantopic.ReadCommits(ctx, c.client, c.app, isHeld)
+	if err != nil {
+		return in, err
+	}
+	if c.ends == nil {
+		ends, err := c.client.ListOffsets(ctx, c.topics.PartitionsOf(c.chooser.Topics()...), client.LatestOffset, true)
+		if err != nil {
+			return in, err
+		}
+		c.ends = plan.Offsets{}
+		for p, end := range ends {
+			c.ends.Set(p.Topic, p.Partition, end)
+		}
+	}
+	in.Ends = c.ends
+	in.Read = func(scans []cut.Scan) error {
+		var reading errgroup.Group
+		reading.SetLimit(concurrentScans)
+		for _, s := range scans {
+			reading.Go(func() error { return c.scan(ctx, s) })
+		}
+		return reading.Wait()
+	}
+	return in, nil
+}
+
+func (c *Cut) scan(ctx context.Context, s cut.Scan) error {
+	p := client.Partition{Topic: s.Topic, Partition: s.Partition}
+	err := c.client.ReadRange(ctx, p, s.From, s.Until, true, func(r *plan.Record) error {
+		if more, err := s.Visit(r); more || err != nil {
+			return err
+		}
+		return io.EOF
+	})
+	if _, isUnreadable := errors.AsType[*client.UnreadableError](err); isUnreadable || err == nil { // the task will report or skip the batch
+		return nil
+	}
+	return fmt.Errorf("read the event times in %s: %w", p, err)
+}

@@ -1,0 +1,51 @@
+package runner
+
+import (
+	"context"
+	"math/rand/v2"
+
+	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
+)
+
+// host implements [worker.Host] with goroutines.
+type host struct{ *Runner }
+
+// job is closed when its work has returned.
+type job chan struct{}
+
+func (j job) Wait() { <-j }
+
+func (j job) Done() bool {
+	select {
+	case <-j:
+		return true
+	default:
+		return false
+	}
+}
+
+func (h host) Start(work func()) worker.Job {
+	j := make(job)
+	go func() {
+		work()
+		close(j)
+		h.WakeUp()
+	}()
+	return j
+}
+
+func (h host) Call(ctx context.Context, call plan.Call, done func(error)) {
+	go func() {
+		// Add jitter, so that calls that failed together aren't retried together.
+		if call.Delay > 0 && !pause.For(ctx, call.Delay+rand.N(call.Delay)/4) {
+			return
+		}
+		err := h.cfg.slots.Run(ctx, call)
+		h.post(func() { done(err) })
+	}()
+}
+
+func (h host) Jitter() float64 { return rand.Float64() }
+func (h host) Fenced()         { h.cfg.Fenced() }

@@ -1,0 +1,19 @@
+package runner
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/report"
+)
+
+// DefaultRestart returns the default of stream.Config.RestartTask.
+func DefaultRestart(p *plan.Physical) func(report.TaskFailure) bool {
+	hasEntities := false
+	for i := range p.SubTopologies {
+		hasEntities = hasEntities || p.SubTopologies[i].Answers()
+	}
+	return func(f report.TaskFailure) bool {
+		return f.For < time.Minute || (hasEntities && !p.Of(f.Task).Answers())
+	}
+}

@@ -1,0 +1,158 @@
+package generate
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/testenv/model"
+)
+
+// Expected holds the model's results for an app that has been through deploys. Final window results count as a stream,
+// so none may be repeated.
+type Expected struct {
+	c Case
+	// In the early run, each deploy under load cuts over before its load. In the late run, it does so afterward.
+	early, late modelRun
+}
+
+type modelRun struct {
+	model.Outcome
+	// most has what each step may emit at most, see [model.Deploy.Lagging].
+	most [][]model.Record
+}
+
+// Expect runs the model.
+func (c Case) Expect() Expected {
+	e := Expected{c: c, early: c.runModel(c.Deploys)}
+	e.late = e.early
+	if len(c.latest) > 0 {
+		deploys := slices.Clone(c.Deploys)
+		for i, d := range c.latest {
+			deploys[i] = d
+		}
+		e.late = c.runModel(deploys)
+	}
+	return e
+}
+
+func (c Case) runModel(deploys []model.Deploy) modelRun {
+	lagging := slices.Clone(deploys)
+	for i := range lagging {
+		lagging[i].Lagging = true
+	}
+	return modelRun{model.RunDeploys(deploys, c.Program, c.Events()), model.RunDeploys(lagging, c.Program, c.Events()).Emitted}
+}
+
+// Compare checks the output of an app that has processed all input.
+func (e Expected) Compare(read func(step int) []plan.Record) error {
+	for id := range e.c.Program {
+		from, found := e.c.outputShape(id)
+		if !found {
+			continue
+		}
+		written, err := decodeOutput(read(id), from, e.c.Sinks[id] != nil)
+		if err != nil {
+			return err
+		}
+		if from.kind == aStream || from.windows.OnClose {
+			err = e.compareStream(id, from, asEvents(written, from))
+		} else {
+			err = e.compareRows(id, from, written)
+		}
+		if err != nil {
+			return fmt.Errorf("step %d: %w", id, err)
+		}
+	}
+	return nil
+}
+
+// CompareSoFar checks the output of an unfinished run. It returns an error if a stream has a record that the model
+// doesn't, or has it too many times. Tables aren't checked, because their intermediate updates are undefined.
+func (e Expected) CompareSoFar(read func(step int) []plan.Record) error {
+	for id := range e.c.Program {
+		from, found := e.c.outputShape(id)
+		if !found || from.kind != aStream {
+			continue
+		}
+		written, err := decodeOutput(read(id), from, false)
+		if err != nil {
+			return err
+		}
+		if err := e.bounds(id, from).checkMost(bagOf(written)); err != nil {
+			return fmt.Errorf("step %d: %w", id, err)
+		}
+	}
+	return nil
+}
+
+func (e Expected) compareStream(id int, from shape, written []model.Record) error {
+	if !slices.Equal(e.early.Emitted[id], e.late.Emitted[id]) || !slices.Equal(e.early.most[id], e.late.most[id]) {
+		return e.bounds(id, from).check(bagOf(written))
+	}
+	stream := shape{kind: aStream, inOrder: from.kind == aStream && from.inOrder}
+	got := byKeys(written, stream)
+	want := byKeys(asEvents(e.early.Emitted[id], from), stream)
+	allowed := byKeys(asEvents(e.early.most[id], from), stream)
+	return compareKeys(got, want, func(key string) bool { return isPartOf(want[key], got[key]) && isPartOf(got[key], allowed[key]) })
+}
+
+func (e Expected) compareRows(id int, from shape, written []model.Record) error {
+	got := byKeys(written, from)
+	want := byKeys(e.early.Emitted[id], from)
+	allowed := byKeys(e.early.most[id], from)
+	late := byKeys(e.late.Emitted[id], from)
+	return compareKeys(got, want, func(key string) bool {
+		row := append(got[key], model.Record{})[0]
+		isBetween := isPartOf(want[key], got[key]) && isPartOf(got[key], allowed[key])
+		isStale := slices.Contains(e.early.Stale[id][key], row.Value) || slices.Contains(e.late.Stale[id][key], row.Value)
+		if e.c.mayHaveOtherEmptyGroups(id) && isEmptyGroup(got[key]) && isEmptyGroup(want[key]) {
+			return true
+		}
+		return isBetween || isStale || slices.Equal(got[key], late[key])
+	})
+}
+
+func isEmptyGroup(row []model.Record) bool { return len(row) == 0 || row[0].Value == "0" }
+
+func compareKeys(got, want map[string][]model.Record, mayDiffer func(key string) bool) error {
+	keys := maps.Clone(got)
+	maps.Copy(keys, want)
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		if !slices.Equal(got[key], want[key]) && !mayDiffer(key) {
+			return fmt.Errorf("key %q:\n  engine %s\n  model  %s", key, list(got[key]), list(want[key]))
+		}
+	}
+	return nil
+}
+
+func (e Expected) bounds(id int, from shape) bounds {
+	b := boundsOf(e.early.byCause(id, from), e.late.byCause(id, from))
+	b.allow(asEvents(e.early.most[id], from), asEvents(e.early.Emitted[id], from))
+	if !slices.Equal(e.early.most[id], e.late.most[id]) {
+		b.allow(asEvents(e.late.most[id], from), asEvents(e.late.Emitted[id], from))
+	}
+	return b
+}
+
+func (r modelRun) byCause(id int, from shape) map[model.Cause][]model.Record {
+	results := map[model.Cause][]model.Record{}
+	for i, result := range asEvents(r.Emitted[id], from) {
+		cause := r.Causes[id][i]
+		results[cause] = append(results[cause], result)
+	}
+	return results
+}
+
+// asEvents prepares results for comparison as a stream. A window is identified by its start, except for sessions. A sink's
+// key stores only the start, and the end can't be derived from it if a deploy has changed the window size.
+func asEvents(results []model.Record, from shape) (events []model.Record) {
+	for _, r := range results {
+		if from.windows.Kind != model.Session {
+			r.Window.End = 0
+		}
+		events = append(events, r)
+	}
+	return events
+}

@@ -1,0 +1,121 @@
+package topics
+
+import (
+	"context"
+	"encoding/base64"
+	"slices"
+	"sync"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+)
+
+// IDs tracks the IDs of the app's topics. A recreated topic has the same name but a new ID, which invalidates
+// the old topic's offsets and state. All methods except [IDs.LookUpCluster] are safe for concurrent use.
+type IDs struct {
+	client  *client.Client
+	cluster string
+
+	mu     sync.Mutex
+	first  map[string]state.LogID // results of the first lookups
+	latest map[string]state.LogID
+	pinned map[string][16]byte
+}
+
+// NewIDs returns an IDs that knows no topic yet.
+func NewIDs(c *client.Client) *IDs { return &IDs{client: c, pinned: map[string][16]byte{}} }
+
+// LookUpCluster looks up the cluster's ID, which later lookups include in each topic's ID. Call it before the workers start.
+func (t *IDs) LookUpCluster(ctx context.Context) (err error) {
+	t.cluster, err = t.client.ClusterID(ctx)
+	return err
+}
+
+// Cluster returns the ID that [IDs.LookUpCluster] has found.
+func (t *IDs) Cluster() string { return t.cluster }
+
+// LookUp returns the topics' current IDs, omitting topics that don't exist.
+func (t *IDs) LookUp(ctx context.Context, names ...string) (map[string]state.LogID, error) {
+	found := make(map[string]state.LogID, len(names))
+	if len(names) == 0 {
+		return found, nil
+	}
+	topics, err := t.client.Topics(ctx, slices.Compact(slices.Sorted(slices.Values(names)))...)
+	if err != nil {
+		return nil, err
+	}
+	t.Note(topics)
+	for name, topic := range topics {
+		found[name] = state.LogID{Cluster: t.cluster, Topic: topic.ID}
+	}
+	return found, nil
+}
+
+// Note records the ids of topics.
+func (t *IDs) Note(topics map[string]*client.Topic) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.latest == nil {
+		t.first = make(map[string]state.LogID)
+		t.latest = make(map[string]state.LogID)
+	}
+	for name, topic := range topics {
+		id := state.LogID{Cluster: t.cluster, Topic: topic.ID}
+		t.latest[name] = id
+		if _, known := t.first[name]; !known {
+			t.first[name] = id
+		}
+	}
+}
+
+// RanWith loads the inputs' IDs from the previous run's manifest. They reveal which topics have been recreated since,
+// even if the committed offsets were deleted along with the topic.
+func (t *IDs) RanWith(old *deploy.Manifest) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, topic := range old.Topics {
+		if topic.Role != "source" {
+			continue
+		}
+		id, err := base64.RawURLEncoding.DecodeString(topic.ID)
+		if _, known := t.first[topic.Topic]; known && err == nil && len(id) == 16 {
+			t.first[topic.Topic] = state.LogID{Topic: [16]byte(id)}
+		}
+	}
+}
+
+// ID returns the current id of a topic, or zero if it does not exist.
+func (t *IDs) ID(ctx context.Context, name string) (state.LogID, error) {
+	ids, err := t.LookUp(ctx, name)
+	return ids[name], err
+}
+
+// LastID returns a topic's ID as of the last lookup.
+func (t *IDs) LastID(name string) state.LogID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.latest[name]
+}
+
+// Changed reports whether a topic was deleted and created again since the last run, or since this process started.
+func (t *IDs) Changed(name string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return !t.first[name].Matches(t.latest[name])
+}
+
+// Pin declares that the process must never use a successor of a topic.
+func (t *IDs) Pin(topic *client.Topic) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.pinned[topic.Name] = topic.ID
+}
+
+// Pinned returns the ID that a topic had when it was passed to [IDs.Pin].
+func (t *IDs) Pinned(name string) (id [16]byte, isPinned bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	id, isPinned = t.pinned[name]
+	return id, isPinned
+}

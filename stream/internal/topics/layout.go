@@ -1,0 +1,157 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/assign"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+)
+
+// LayOut computes the layout from the plan and the cluster's topics. It treats the outputs in assumed as if they
+// existed. ran reports whether the app's plan topic exists.
+func (set *Set) LayOut(ctx context.Context, assumed ...string) (ran bool, err error) {
+	manifest := plan.ManifestTopicName(set.app)
+	names := set.Names()
+	if slices.Contains(names, manifest) {
+		return false, fmt.Errorf("the topology uses topic %q, which contains the plan of the app: use another topic or AppID", manifest)
+	}
+	topics, err := set.client.Topics(ctx, append(names, manifest)...)
+	if err != nil {
+		return false, err
+	}
+	if missing := set.missingTopics(topics, assumed); len(missing) > 0 {
+		late, err := set.client.NeededTopics(ctx, missing...)
+		if err != nil {
+			return false, err
+		}
+		topics = maps.Collect(maps.All(topics)) // copy before modifying, because other callers may share the map
+		maps.Copy(topics, late)
+	}
+	_, ran = topics[manifest]
+	counts := make(map[string]int32)
+	for name, t := range topics {
+		counts[name] = max(int32(len(t.Partitions)), set.assumed[name])
+	}
+	for _, name := range assumed {
+		counts[name] = max(1, set.plan.SettingsOf(name, counts).Partitions)
+	}
+	set.assumeOwnEvents(counts)
+	if err := set.assumeFeeds(ctx, counts); err != nil {
+		return ran, err
+	}
+	if err := set.checkFeeds(ctx); err != nil {
+		return ran, err
+	}
+	if ran && set.drain {
+		if err := set.keepSinkPartitions(ctx, counts); err != nil {
+			return ran, err
+		}
+	}
+	set.ids.Note(topics)
+	layout, err := assign.NewLayout(set.plan, set.app, counts)
+	if err != nil {
+		return ran, err // keep the previous layout, which a running process needs in order to shut down
+	}
+	set.layout.Store(layout)
+	return ran, nil
+}
+
+// missingTopics returns the inputs and outputs that the app cannot start without, and that are neither found nor assumed.
+func (set *Set) missingTopics(found map[string]*client.Topic, assumed []string) (missing []string) {
+	need := func(t plan.Topic) {
+		if set.plan.IsOwnEvents(t.Name) || set.plan.FeedOf(t.Name) != nil {
+			return
+		}
+		if !t.Internal && found[t.Name] == nil && !slices.Contains(assumed, t.Name) && !slices.Contains(missing, t.Name) {
+			missing = append(missing, t.Name)
+		}
+	}
+	for _, s := range set.plan.SubTopologies {
+		for _, source := range s.Sources {
+			if !source.Redrive {
+				need(source.Topic)
+			}
+		}
+		for _, sink := range s.Sinks {
+			need(sink.Topic)
+		}
+	}
+	return missing
+}
+
+// assumeOwnEvents fills in counts for the event topics that don't exist yet, using the partition counts that the Creator
+// will give them.
+func (set *Set) assumeOwnEvents(counts map[string]int32) {
+	for events, input := range set.plan.OwnEvents() {
+		if count, exists := counts[input]; exists && counts[events] == 0 {
+			counts[events] = count
+		}
+	}
+}
+
+// assumeFeeds fills in counts for the sources' topics that don't exist yet, using the partition counts that
+// Creator.CreateFeeds will give them.
+func (set *Set) assumeFeeds(ctx context.Context, counts map[string]int32) error {
+	for _, f := range set.plan.Feeds {
+		if counts[f.Topic] > 0 {
+			continue
+		}
+		counts[f.Topic] = max(1, set.plan.SettingsOf(f.Topic, counts).Partitions)
+		if input, ok := f.Partitioned(); ok {
+			n, err := input.Partitions(ctx)
+			if err != nil {
+				return fmt.Errorf("source %q is new, and its topic needs as many partitions as its input: %w", f.Name, err)
+			}
+			counts[f.Topic] = max(counts[f.Topic], n)
+		}
+	}
+	return nil
+}
+
+// checkFeeds returns an error if a feed's existing topics don't fit the program.
+func (set *Set) checkFeeds(ctx context.Context) error {
+	for _, f := range set.plan.Feeds {
+		positions := plan.PositionTopic(set.app, f.Name)
+		found, err := set.client.Topics(ctx, f.Topic, positions)
+		switch {
+		case err != nil:
+			return err
+		case found[f.Topic] == nil && found[positions] != nil:
+			return fmt.Errorf("topic %q was deleted, but source %q would continue after the deleted records: "+
+				"to read its input from the beginning, run `leat topic delete %s` and `leat app reset %s`", f.Topic, f.Name, positions, set.app)
+		case found[f.Topic] == nil:
+			continue
+		}
+		settings, err := set.client.TopicConfigs(ctx, f.Topic)
+		if errors.Is(err, client.ErrUnknownTopic) { // another process has just created it
+			continue
+		} else if err != nil {
+			return err
+		}
+		if policy := settings[f.Topic]["cleanup.policy"].Value; policy != feedPolicy(f) {
+			return fmt.Errorf("source %q needs cleanup.policy=%s, but its topic %q has %s: "+
+				"if the source has changed between a stream and a table, give it a new name and start once with --reset", f.Name, feedPolicy(f), f.Topic, policy)
+		}
+	}
+	return nil
+}
+
+// keepSinkPartitions limits the sink topics' partition counts to those in the recorded plan.
+func (set *Set) keepSinkPartitions(ctx context.Context, counts map[string]int32) error {
+	recorded, err := plantopic.ReadManifest(ctx, set.client, set.app)
+	if err != nil || recorded == nil {
+		return err
+	}
+	for _, t := range recorded.Repartitions {
+		if t.Role == "sink" && counts[t.Topic] > t.Partitions {
+			counts[t.Topic] = t.Partitions
+		}
+	}
+	return nil
+}

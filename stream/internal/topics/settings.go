@@ -1,0 +1,134 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+)
+
+// changelogPolicy returns the cleanup policy of a changelog. Nothing is deleted by age or size. But the app deletes
+// expired windows, and Kafka allows that only with the policy "delete".
+func changelogPolicy(spec state.Spec) string {
+	switch {
+	case spec.Kind.Expires():
+		return "compact,delete"
+	case spec.Kind == state.Events: // compaction would keep only the last event of each key
+		return "delete"
+	}
+	return "compact"
+}
+
+// permanent returns the store that has a topic as its permanent changelog.
+func (c *Creator) permanent(topic string) (spec state.Spec, found bool) {
+	for i := range c.topics.Plan().SubTopologies {
+		for _, spec := range c.topics.Plan().SubTopologies[i].Stores {
+			if spec.Topic == topic {
+				return spec, true
+			}
+		}
+	}
+	return spec, false
+}
+
+// RefuseDeletion returns an error if an event topic's settings would delete records. The app doesn't correct such
+// settings itself, because someone must first check whether events have already been lost.
+func RefuseDeletion(topic string, found map[string]client.ConfigEntry) error {
+	deleting, _ := plantopic.CompareConfig(found, plantopic.Config("delete"))
+	maps.DeleteFunc(deleting, func(name, _ string) bool { return name != "cleanup.policy" && !strings.HasPrefix(name, "retention.") })
+	if len(deleting) == 0 {
+		return nil
+	}
+	return fmt.Errorf("topic %q must keep its events forever, but its settings %v would delete them: "+
+		"run the following command, and then check with --export-events that none are missing\n\t%s",
+		topic, valuesOf(found, deleting), alterCommand(topic, deleting))
+}
+
+// settleConfigs corrects the settings of internal topics, and then protects the irreplaceable ones. It returns an error
+// if records are at risk and the app may not change the setting.
+func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) error {
+	names := make([]string, len(wanted))
+	for i, t := range wanted {
+		names[i] = t.Name
+	}
+	found, err := c.client.TopicConfigs(ctx, names...)
+	if errors.Is(err, client.ErrNotAuthorized) {
+		c.log.Warn().Err(err).Strs("topics", names).Msg("the app may not read the settings of its internal topics: allow DESCRIBE_CONFIGS, " +
+			"or check that they do not delete records by age or size and do not change timestamps")
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, t := range wanted {
+		required, useful := plantopic.CompareConfig(found[t.Name], t.Config)
+		spec, permanent := c.permanent(t.Name)
+		if spec.Kind == state.Events {
+			if err := RefuseDeletion(t.Name, found[t.Name]); err != nil {
+				return err
+			}
+		}
+		if len(required) > 0 {
+			if err := c.client.AlterConfigs(ctx, client.TopicResource(t.Name), required); err != nil {
+				return fmt.Errorf("the settings of internal topic %q would delete or reject records or change their timestamps, "+
+					"and the app may not correct them: run\n\t%s\n%w", t.Name, alterCommand(t.Name, required), err)
+			}
+			level := zerolog.WarnLevel
+			if permanent { // not worth a warning: whoever created the topic couldn't know these settings
+				level = zerolog.InfoLevel
+			}
+			c.log.WithLevel(level).Str("topic", t.Name).Any("settings", required).Any("before", valuesOf(found[t.Name], required)).
+				Msg("corrected settings of an internal topic that would delete or reject records or change their timestamps")
+		}
+		if len(useful) > 0 {
+			if err := c.client.AlterConfigs(ctx, client.TopicResource(t.Name), useful); err != nil {
+				c.log.Info().Err(err).Str("topic", t.Name).Any("settings", useful).Msg("the cluster rejected optional settings for an internal topic; continuing without them")
+			}
+		}
+		// Use the previous value even if it was just raised, because compaction may already have removed tombstones.
+		c.noteTombstoneRetention(t.Name, found[t.Name])
+	}
+	protected := slices.DeleteFunc(names, func(topic string) bool { return !c.topics.Plan().IsProtected(topic) })
+	plantopic.Protect(ctx, c.client, c.log, protected...)
+	return nil
+}
+
+func valuesOf(found map[string]client.ConfigEntry, of map[string]string) map[string]string {
+	out := make(map[string]string, len(of))
+	for name := range of {
+		out[name] = found[name].Value
+	}
+	return out
+}
+
+func alterCommand(topic string, config map[string]string) string {
+	command := "leat topic alter " + topic
+	for _, name := range slices.Sorted(maps.Keys(config)) {
+		command += " --config " + name + "=" + config[name]
+	}
+	return command
+}
+
+// ExpireReplies shortens segment.ms on a reply topic that was created with only a retention time. Replies contain
+// copies of events and states, and the default segment length would keep them for a week.
+func (c *Creator) ExpireReplies(ctx context.Context, topic string, retention time.Duration) {
+	found, err := c.client.TopicConfigs(ctx, topic)
+	if segment := found[topic]["segment.ms"]; err != nil || !segment.Default {
+		return
+	}
+	set := map[string]string{"segment.ms": plan.TopicSettings{Retention: retention}.Config()["segment.ms"]}
+	if err := c.client.AlterConfigs(ctx, client.TopicResource(topic), set); err != nil {
+		c.log.Warn().Err(err).Str("topic", topic).Str("do", alterCommand(topic, set)).
+			Msg("replies can stay much longer than the retention time of their topic, because the cluster deletes only whole segments")
+	}
+}
