@@ -21,38 +21,6 @@ const module = "github.com/leatlog/leat"
 // a change of directory in TestMain, and would then reuse a cached result although the files have changed.
 const repositoryRoot = "../.."
 
-// placement is where a package appears in layers.
-type placement struct {
-	entry
-	level int // the index in layers
-}
-
-// placementOf finds the entry that covers a package.
-func placementOf(pkg string) (placement, bool) {
-	for level, l := range layers {
-		for _, e := range l.entries {
-			if e.covers(pkg) {
-				return placement{e, level}, true
-			}
-		}
-	}
-	return placement{}, false
-}
-
-func (e entry) covers(pkg string) bool {
-	if root, ok := strings.CutSuffix(e.path, "/..."); ok {
-		return strings.HasPrefix(pkg+"/", root+"/")
-	}
-	return e.path == pkg
-}
-
-// bannedImports and bannedCalls are what a pure package must not use.
-var bannedImports = []string{"os", "net", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "syscall", "os/exec", "io/ioutil"}
-
-var bannedCalls = map[string][]string{
-	"time": {"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"},
-}
-
 // onlyIn maps libraries to the packages that may import them.
 var onlyIn = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kgo":        {"internal/kafka/client", "broker/internal/chaos", "benchmarks/competitors/corpus", "topology/source/kafkasource"},
@@ -83,6 +51,9 @@ var public = []string{
 	"topology/rollup", "stream/metrics",
 	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",
 }
+
+// reachable are the packages that only Leat uses, but that can't be internal, because code in another folder imports them.
+var reachable = []string{"broker/brokersim", "stream/cli"}
 
 var topLevel = []string{"stream", "state", "broker", "topology", "examples", "benchmarks", "internal", "docs"}
 
@@ -144,54 +115,6 @@ func imports(f sourceFile) []string {
 	return list
 }
 
-func TestPackageTableMatchesDisk(t *testing.T) {
-	t.Chdir(repositoryRoot)
-	onDisk := map[string]bool{}
-	for _, f := range sourceFiles(t) {
-		place, ok := placementOf(f.pkg)
-		if !ok {
-			t.Errorf("%s: add package %s to layers_test.go", f.name, f.pkg)
-			continue
-		}
-		onDisk[place.path] = true
-	}
-	listed := map[string]bool{}
-	for _, l := range layers {
-		for _, e := range l.entries {
-			if !onDisk[e.path] {
-				t.Errorf("layers_test.go: there is no package %s: remove it", e.path)
-			}
-			if listed[e.path] {
-				t.Errorf("layers_test.go: package %s is listed twice", e.path)
-			}
-			listed[e.path] = true
-		}
-	}
-}
-
-func TestPackagesImportLowerLayersOnly(t *testing.T) {
-	t.Chdir(repositoryRoot)
-	for _, f := range sourceFiles(t) {
-		own, ok := placementOf(f.pkg)
-		if !ok {
-			continue // reported by TestPackageTableMatchesDisk
-		}
-		if own.level == len(layers)-1 {
-			continue // commands may share packages of their own
-		}
-		for _, p := range imports(f) {
-			imported, ours := strings.CutPrefix(p, module+"/")
-			if !ours {
-				continue
-			}
-			if other, ok := placementOf(imported); ok && other.level >= own.level {
-				t.Errorf("%s: layer %q imports %s from layer %q: import only lower layers, or reorder layers_test.go",
-					f.name, layers[own.level].name, imported, layers[other.level].name)
-			}
-		}
-	}
-}
-
 func TestLibrariesStayInTheirPackage(t *testing.T) {
 	t.Chdir(repositoryRoot)
 	for _, f := range sourceFiles(t) {
@@ -205,42 +128,13 @@ func TestLibrariesStayInTheirPackage(t *testing.T) {
 	}
 }
 
-func TestPurePackagesOnlyDecide(t *testing.T) {
-	t.Chdir(repositoryRoot)
-	for _, name := range pureFiles {
-		if _, err := os.Stat(name); err != nil {
-			t.Errorf("layers_test.go: update pureFiles: %v", err)
-		}
-	}
-	for _, f := range sourceFiles(t) {
-		if place, _ := placementOf(f.pkg); !place.pure && !slices.Contains(pureFiles, f.name) {
-			continue
-		}
-		for _, p := range imports(f) {
-			if slices.Contains(bannedImports, p) {
-				t.Errorf("%s: pure package imports %s; pass in what is needed of it", f.name, p)
-			}
-		}
-		ast.Inspect(f.ast, func(n ast.Node) bool {
-			switch n := n.(type) {
-			case *ast.GoStmt:
-				t.Errorf("%s: pure package starts a goroutine; leave that to its shell", f.set.Position(n.Pos()))
-			case *ast.SelectorExpr:
-				if base, ok := n.X.(*ast.Ident); ok && slices.Contains(bannedCalls[base.Name], n.Sel.Name) {
-					t.Errorf("%s: pure package uses %s.%s; pass the time in", f.set.Position(n.Pos()), base.Name, n.Sel.Name)
-				}
-			}
-			return true
-		})
-	}
-}
-
 func TestOtherPackagesAreInternal(t *testing.T) {
 	t.Chdir(repositoryRoot)
 	for _, f := range sourceFiles(t) {
 		folders := strings.Split(f.pkg, "/")
-		if !slices.Contains(public, f.pkg) && !slices.Contains(folders, "internal") && f.ast.Name.Name != "main" &&
-			folders[0] != "examples" && folders[0] != "benchmarks" {
+		isImportable := !slices.Contains(folders, "internal") && f.ast.Name.Name != "main"
+		isIntended := slices.Contains(public, f.pkg) || slices.Contains(reachable, f.pkg) || folders[0] == "examples" || folders[0] == "benchmarks"
+		if isImportable && !isIntended {
 			t.Errorf("%s: users can import package %s, which is not public: move it below an internal directory", f.name, f.pkg)
 		}
 	}

@@ -33,6 +33,7 @@ var appModules = []string{
 // listed because it makes the linker keep every exported method in the program.
 var optionalPackages = []string{
 	module + "/broker", module + "/internal/tool", module + "/internal/testenv", module + "/stream/awslogin", module + "/stream/gokastream",
+	module + "/stream/cli", module + "/stream/internal/console", module + "/stream/internal/testenv",
 	module + "/stream/personal", module + "/stream/tracing",
 	module + "/topology/serde/schema", module + "/internal/schema/schemas",
 	module + "/topology/sketch", module + "/topology/sink/postgres", "text/template", "testing",

@@ -12,8 +12,7 @@ func TestEveryHTTPServerIsGuarded(t *testing.T) {
 	t.Chdir(repositoryRoot)
 	servers := map[string]int{}
 	guards := map[string]int{
-		"internal/tool/backup": 1, // listens on a Unix socket, which browsers can't reach
-		"stream/program":       1, // the console's server, whose handler package stream/console guards
+		"stream/program": 1, // the console's server, whose handler package stream/console guards
 	}
 	for _, f := range sourceFiles(t) {
 		if strings.HasPrefix(f.pkg, "benchmarks") {

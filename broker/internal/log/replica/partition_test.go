@@ -220,8 +220,8 @@ func TestPartitionScripts(t *testing.T) {
 	})
 }
 
-// TestPartitionIsPure checks the files of this package that must be as pure as a package that is marked so in
-// layers_test.go.
+// TestPartitionIsPure checks the files of this package that must be as pure as the packages in
+// internal/repocheck/pure_test.go.
 func TestPartitionIsPure(t *testing.T) {
 	allowed := []string{"cmp", "math", "slices", "time", "github.com/twmb/franz-go/pkg/kerr", "github.com/leatlog/leat/internal/kafka/metadata",
 		"github.com/leatlog/leat/broker/internal/log/partition"}
