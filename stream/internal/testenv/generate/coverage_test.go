@@ -28,6 +28,7 @@ var exempt = map[string]string{
 	"it is about state that outlives a run":      "Permanent",
 	"it repeats without end":                     "Temporary",
 	"the processors use only the latest version": "VersionedStore.GetAsOf VersionedStore.Versions",
+	"only package rollup can call it":            "Extend",
 	"it is no operator and no option":            "Identity Plan Record Topic Topology.Declare Topology.Describe Windows.String",
 }
 
