@@ -125,7 +125,7 @@ func startOnce(ctx context.Context, cfg Config) (*Broker, error) {
 	}
 	b := &Broker{cfg: cfg, failed: make(chan struct{}), closed: make(chan struct{}), unfenced: make(chan struct{})}
 	b.stopped, b.stop = context.WithCancel(context.Background())
-	b.disk = vfs.NewWatched(cmp.Or[vfs.FS](sealed.Open(&cfg).Disk, vfs.OS{}))
+	b.disk = vfs.NewWatched(cmp.Or[vfs.FS](sealed.Open(&cfg.sealedTestSettings).Disk, vfs.OS{}))
 	b.env = environment{FS: b.disk, Now: time.Now, Random: rand.Reader}
 	b.setLogger(cfg.Logger)
 	b.limits.Store(&b.cfg.tuning.Limits)

@@ -35,7 +35,7 @@ type tuning struct {
 
 type sealedTuning = sealed.Value[tuning]
 
-func (c *Config) tuning() *tuning { return sealed.Edit(c) }
+func (c *Config) tuning() *tuning { return sealed.Edit(&c.sealedTuning) }
 
 // complete fills in the defaults.
 func (t *tuning) complete() {
