@@ -2,7 +2,9 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"strings"
 	"time"
@@ -76,12 +78,30 @@ func openTarget(ctx context.Context, setting, location string) (target, error) {
 	return target{url: url, bucket: opened}, nil
 }
 
+// InitBackup begins a new backup at an unused location, as `leat backup init` does. The cluster with the given ID will
+// write to it once [BackupSettings.URL] names it. Only a cluster that has had a backup before needs this, because it
+// would otherwise take the empty location for a failed mount, and wait.
+func InitBackup(ctx context.Context, location, cluster string) error {
+	if location == "" || cluster == "" {
+		return errors.New("a new backup needs a URL and a cluster ID: restart the nodes with the new backup.url, and `leat cluster brokers` will show the command")
+	}
+	to, err := openTarget(ctx, "backup.url", location)
+	if err != nil {
+		return err
+	}
+	err = backup.Begin(to.store(ctx), cluster)
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("%s already holds a backup: choose an unused prefix", to.url)
+	}
+	return err
+}
+
 // store returns the target's bucket, for requests that end with ctx.
 func (t target) store(ctx context.Context) backup.Store {
 	return backup.Store{Bucket: t.bucket, Context: ctx, Runtime: scheduling.Real(ctx, func(f func()) { go f() })}
 }
 
-// openBackups opens the buckets that the settings name. It sends no requests.
+// openBackups opens the buckets that the settings name. If they hold the same backup, both targets become backup.url's.
 func (b *Broker) openBackups(ctx context.Context) (err error) {
 	b.backupTo, err = openTarget(ctx, "backup.url", b.cfg.Backup.URL)
 	if err != nil {
@@ -91,7 +111,15 @@ func (b *Broker) openBackups(ctx context.Context) (err error) {
 		return invalid("backup.url", b.backupTo.url, "it is inside the data directory, so it would be lost along with the data: use a directory on another disk")
 	}
 	b.restoreFrom, err = openTarget(ctx, "restore.url", b.cfg.Restore.URL)
-	return err
+	if err != nil || b.backupTo.bucket == nil || b.restoreFrom.bucket == nil || b.takesOver() {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, bucketPatience)
+	defer cancel()
+	if backup.AreEqual(b.backupTo.store(ctx), b.restoreFrom.store(ctx)) {
+		b.restoreFrom = b.backupTo
+	}
+	return nil
 }
 
 // isWithin reports whether a canonical location is dir, or a directory below it.

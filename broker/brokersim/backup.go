@@ -137,6 +137,10 @@ func (c *Cluster) awaitCurrentBackup() {
 				c.backup.objects = objects{}
 				hasMoved = true
 			}
+			if strings.Contains(obstacle, "To begin a new one without it") || (hasMoved && len(c.backup.objects) == 0) {
+				err := backup.Begin(c.storeOf(&bucketClient{c: c}), c.newest.ClusterID())
+				c.Say("the operator begins a new backup: %v", err)
+			}
 			if obstacle == "" && status.Checked.Round(0).Before(c.s.Time()) && status.Newest.Round(0).After(began) {
 				return
 			}

@@ -143,8 +143,12 @@ func erasureScenario(m *monitor) {
 	m.expect("LeatBackupKeepsErasedKeys", "LeatBackupLate", "LeatBackupErasureOverdue")
 	c.shows("cluster brokers", "The backup may hold erased keys past their deadline")
 
+	old, err := broker.OpenBackup(m.t.Context(), to.url())
+	c.must(err)
 	c.Stop()
-	c.Node(0).Config().Backup.URL = newAdjustableBucket(m.t).url()
+	unused := newAdjustableBucket(m.t).url()
+	c.must(broker.InitBackup(m.t.Context(), unused, old.Cluster()))
+	c.Node(0).Config().Backup.URL = unused
 	c.Restart()
 	c.awaitBackup()
 }

@@ -28,6 +28,8 @@ type coordinator struct {
 	// encoded caches the encoding of image.
 	image   *metadata.Image
 	encoded []byte
+	// lastRound is the number of the last round that this process has begun, or 0. See [covers].
+	lastRound uint64
 	// warned is when an obstacle was last logged. It is zero while the backup is up to date.
 	warned time.Time
 }
@@ -95,22 +97,20 @@ func (c *coordinator) resume(epoch int32, status *health.Backup) (err error) {
 		}
 	}
 	c.forget()
-	c.session, err = openSession(store, epoch, c.cfg.Cluster.Image().ClusterID())
-	if err == nil && len(c.session.state.points) == 0 && !status.Oldest.IsZero() {
-		c.noteVanished(status)
+	image := c.cfg.Cluster.Image()
+	c.session, err = openSession(store, epoch, image.ClusterID())
+	if !errors.Is(err, ErrNoBackup) {
+		return err
+	}
+	*status = health.Backup{URL: status.URL, Checked: status.Checked, Obstacle: status.Obstacle, Due: status.Due, ErasureDue: status.ErasureDue}
+	err = c.beginFirst(image, &prepareRequest{Receipt: noReceipt, Status: *status})
+	if errors.Is(err, errVanished) {
+		status.Due = time.Time{} // nothing can be restored, so the backup is late at once
+	}
+	if err == nil {
+		c.session, err = openSession(store, epoch, image.ClusterID())
 	}
 	return err
-}
-
-// noteVanished reports that something has deleted the whole backup. Like any other loss of objects, it stays in the
-// status until the next sweep.
-func (c *coordinator) noteVanished(status *health.Backup) {
-	c.cfg.Logger.Error().Str("backup", c.cfg.URL).Time("oldest", status.Oldest).
-		Msg("the whole backup has vanished. Uploading all records again, but earlier times can't be restored. Find out what has deleted it")
-	c.session.sweptAt = c.cfg.Now()
-	c.session.lastSweep = swept{missing: map[string]bool{manifestFolder: true}, keepsDeleted: status.KeepsErasedKeys}
-	status.Oldest = time.Time{}
-	status.Newest = time.Time{}
 }
 
 // round takes a cut, has it uploaded, and publishes what it got. It returns nil if the cut can now be restored.
@@ -172,7 +172,7 @@ func (c *coordinator) encode(image *metadata.Image) []byte {
 // takeCut takes a cut. If the cut isn't valid, the brokers can still upload their records.
 func (c *coordinator) takeCut(status health.Backup) (*cut, error) {
 	for attempt := 1; ; attempt++ {
-		id, err := randomNumber(c.cfg.Random)
+		id, err := c.nextRound()
 		if err != nil {
 			return nil, err
 		}
@@ -300,7 +300,9 @@ func (c *coordinator) publish(m *manifest) error {
 	if sameContent && sameSettings && !addsPoint && m.Base == s.Base && m.Oldest == s.Oldest {
 		return nil
 	}
-	next, size, err := c.cfg.store(c.cfg.Context).publish(s, m)
+	store := c.cfg.store(c.cfg.Context)
+	store.Bucket = anchoredBucket{Bucket: store.Bucket, manifest: func() int64 { return s.Number }}
+	next, size, err := store.publish(s, m)
 	if err != nil {
 		return err
 	}

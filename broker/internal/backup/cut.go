@@ -57,10 +57,7 @@ type member struct {
 // take prepares, holds and releases the members. It returns false if the node is stopping.
 func (k *cut) take(ask asker, cfg *Config) bool {
 	began := cfg.Now()
-	if !k.forEach(cfg, func(m *member) (err error) {
-		m.prepared, err = ask(m.id, &request{Round: k.round, Prepare: m.plan})
-		return err
-	}) {
+	if !k.prepare(ask, cfg) {
 		return false
 	}
 	limit := min(max(4*cfg.Now().Sub(began), minHoldLimit), maxHoldLimit)
@@ -77,6 +74,14 @@ func (k *cut) take(ask asker, cfg *Config) bool {
 	k.time = cfg.Now()
 	return k.forEach(cfg, func(m *member) (err error) {
 		m.released, err = ask(m.id, &request{Round: k.round, Release: &struct{}{}})
+		return err
+	})
+}
+
+// prepare sends the members their plans. It returns false if the node is stopping.
+func (k *cut) prepare(ask asker, cfg *Config) bool {
+	return k.forEach(cfg, func(m *member) (err error) {
+		m.prepared, err = ask(m.id, &request{Round: k.round, Prepare: m.plan})
 		return err
 	})
 }

@@ -40,6 +40,7 @@
 //  5. Erasable keys never enter a pack, and only the newest manifest's vault objects are kept (vault.go).
 //  6. Only the cluster that wrote the newest manifest writes the next one, unless a restore takes the backup over. A
 //     clone or an older snapshot of that cluster doesn't count (receipts.go).
+//  7. A cluster that has had a backup writes nothing to an empty location (location.go).
 //
 // # Space
 //

@@ -9,7 +9,7 @@ import (
 // request is a message from the coordinator to a broker. Exactly one of its pointers is set. The requests of a round
 // arrive in the order of these fields.
 type request struct {
-	// Round is a random number that identifies the round.
+	// Round identifies the round. See [coordinator.nextRound].
 	Round   uint64
 	Prepare *prepareRequest `cbor:",omitempty"`
 	Hold    *holdRequest    `cbor:",omitempty"`

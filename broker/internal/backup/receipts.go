@@ -16,7 +16,7 @@ import (
 //
 // A clone, or a cluster whose disks were reverted to a snapshot, has the original's cluster ID. If it continued the
 // backup, it would splice its records into the original's. So before a broker uploads anything, it writes the round's
-// random number to its disk as a receipt. The manifest lists the number of the round that has published it. The rule is:
+// number to its disk as a receipt. The manifest lists the number of the round that has published it. The rule is:
 //
 //	A round goes ahead only if at least one of its brokers has the receipt that the newest manifest lists.
 //
@@ -26,12 +26,16 @@ import (
 //
 // A broker that has lost its disk or missed some rounds does no harm, because the others vouch for the cluster. It gets
 // the listed receipt along with its next one, so the disks can be replaced one after another.
+//
+// The backup can also be older than the cluster, because it was copied to another place an hour ago. Continuing it is
+// as safe as after an outage of the bucket. So a receipt also stands for the earlier rounds of the same process.
 
 const (
 	receiptsFile = "backup-receipts.json"
-	// recentReceipts is how many receipts a broker keeps besides the one that the backup lists. The broker can't know
-	// whether a round will be published, and a manifest can still arrive in the bucket after its request has timed out.
+	// recentReceipts is how many series of rounds a broker remembers, besides the receipt that the backup lists.
 	recentReceipts = 64
+	// seriesBits is how many low bits of a round's number may differ within a series.
+	seriesBits = 24
 	// noReceipt is listed by a new backup, and after a restored cluster has taken the backup over.
 	noReceipt = 0
 )
@@ -39,11 +43,33 @@ const (
 // errCopy means that no broker in a round has the receipt that the backup lists.
 var errCopy = errors.New("no running broker has taken part in the backup's last round. If brokers are down, start them. " +
 	"Otherwise this cluster is a clone or an older snapshot, or a clone has continued its backup. " +
-	"To keep this cluster's data, give it an unused backup.url. To get the backup's data instead, restore it into empty directories")
+	"To keep this cluster's data, give it an unused backup.url, and run `leat backup init` on that. To get the backup's data instead, restore it into empty directories")
+
+// nextRound returns the number of a new round. Each process counts up from a random number, so its rounds form a series
+// that a copy of the disks won't continue.
+func (c *coordinator) nextRound() (round uint64, err error) {
+	if c.lastRound == 0 {
+		c.lastRound, err = randomNumber(c.cfg.Random)
+	}
+	if err != nil {
+		return 0, err
+	}
+	c.lastRound++
+	return c.lastRound, nil
+}
+
+// covers reports whether a receipt is for the given round, or for a later one of the same series.
+func covers(receipt, round uint64) bool {
+	return receipt>>seriesBits == round>>seriesBits && receipt >= round
+}
+
+func (k *cut) hasReceipt() bool {
+	return slices.ContainsFunc(k.members, func(m *member) bool { return m.prepared.HasReceipt })
+}
 
 // checkReceipt returns an error unless the members have shown that this cluster may continue the backup.
 func (k *cut) checkReceipt(listed uint64) error {
-	if listed == noReceipt || slices.ContainsFunc(k.members, func(m *member) bool { return m.prepared.HasReceipt }) {
+	if listed == noReceipt || k.hasReceipt() {
 		return nil
 	}
 	if i := slices.IndexFunc(k.members, (*member).failed); i >= 0 { // that broker may have the receipt
@@ -72,10 +98,11 @@ type storedReceipts struct {
 	Rounds []uint64 `json:"rounds"` // oldest first
 }
 
+// has reports whether the broker has a receipt that covers a round. For noReceipt, it reports whether it has any.
 func (b *receiptBook) has(round uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.Contains(b.read(), round)
+	return slices.ContainsFunc(b.read(), func(receipt uint64) bool { return round == noReceipt || covers(receipt, round) })
 }
 
 // add stores the receipt for a round that goes ahead, along with the one that the backup lists. It reports whether that
@@ -83,7 +110,7 @@ func (b *receiptBook) has(round uint64) bool {
 func (b *receiptBook) add(listed, round uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	rounds := b.read()
+	rounds := slices.DeleteFunc(b.read(), func(earlier uint64) bool { return covers(round, earlier) })
 	rounds = append(rounds[max(0, len(rounds)+1-recentReceipts):], round)
 	if listed != noReceipt && !slices.Contains(rounds, listed) {
 		rounds = slices.Insert(rounds, 0, listed)

@@ -14,11 +14,22 @@ func newReceiptBook(t *testing.T) *receiptBook {
 
 func TestBrokerKeepsTheReceiptsThatTheBackupCanList(t *testing.T) {
 	book := newReceiptBook(t)
-	const listed, last = 1, 3 * recentReceipts
-	for round := uint64(2); round <= last; round++ { // an idle cluster publishes none of them
+	const listed, last = 1, 3 * recentReceipts << seriesBits
+	for round := uint64(1 << seriesBits); round <= last; round += 1 << seriesBits { // an idle cluster publishes none of them
 		book.add(listed, round)
 	}
-	if !book.has(listed) || !book.has(last-10) || len(book.read()) != recentReceipts+1 {
+	if !book.has(listed) || !book.has(last-10<<seriesBits) || len(book.read()) != recentReceipts+1 {
+		t.Errorf("the broker keeps the receipts %v", book.read())
+	}
+}
+
+func TestAReceiptCoversTheEarlierRoundsOfItsSeries(t *testing.T) {
+	book := newReceiptBook(t)
+	const first, last = 5 << seriesBits, 5<<seriesBits + 2*recentReceipts
+	for round := uint64(first); round <= last; round++ {
+		book.add(round-1, round)
+	}
+	if !book.has(first) || book.has(last+1) || book.has(3<<seriesBits) {
 		t.Errorf("the broker keeps the receipts %v", book.read())
 	}
 }
@@ -30,7 +41,7 @@ type receiptWorld struct {
 
 // round runs a round with the given brokers, and reports whether it has gone ahead.
 func (w *receiptWorld) round(brokers []*receiptBook, publishes bool) bool {
-	w.rounds++
+	w.rounds += 1 << seriesBits // each round is run by another process
 	k := &cut{round: w.rounds}
 	for _, b := range brokers {
 		k.members = append(k.members, &member{prepared: response{HasReceipt: b.has(w.listed)}})

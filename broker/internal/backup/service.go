@@ -26,7 +26,8 @@ type Service struct {
 func New(cfg Config) *Service {
 	cfg.Limits.fill()
 	s := &Service{cfg: cfg, wake: func() {}}
-	s.uploader.cfg = &s.cfg
+	s.uploader.cfg = new(cfg)
+	s.uploader.cfg.Bucket = anchoredBucket{Bucket: cfg.Bucket, manifest: s.uploader.newest.Load}
 	s.uploader.receipts.cfg = &s.cfg
 	s.status = cfg.initialStatus()
 	return s

@@ -38,13 +38,9 @@ func (e *OwnerError) Error() string {
 		"If this cluster should keep running, give it a backup.url of its own", e.Cluster)
 }
 
-// openSession loads the newest manifest. If the bucket is empty, it claims the bucket for the cluster.
+// openSession loads the newest manifest. It returns [ErrNoBackup] if there is none.
 func openSession(s Store, epoch int32, cluster string) (*session, error) {
 	newest, err := s.loadNewest()
-	if errors.Is(err, ErrNoBackup) {
-		first := header{Number: 1, Base: 1, Oldest: 1, Floor: 1, Cluster: cluster, Time: s.Now().UnixMilli()}
-		newest, _, err = s.publish(&state{}, &manifest{header: first})
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,9 @@ type uploader struct {
 	cfg *Config
 	// witnessed is the last witness that was found in this broker's bucket.
 	witnessed atomic.Pointer[witness]
-	receipts  receiptBook
+	// newest is the number of the backup's newest manifest, according to the last Prepare.
+	newest   atomic.Int64
+	receipts receiptBook
 	// isFlushing is true during [Service.Flush].
 	isFlushing atomic.Bool
 
@@ -90,6 +92,7 @@ func (u *uploader) advance(q *request) (response, error) {
 		if r != nil {
 			r.end()
 		}
+		u.newest.Store(q.Prepare.Manifest - 1)
 		u.round = &round{id: q.Round, plan: q.Prepare}
 		return response{}, nil
 	case r == nil || r.id != q.Round:

@@ -48,7 +48,7 @@ type Backup struct {
 	// Obstacle says why the last attempt didn't advance Newest, and what to do. It is empty if the attempt succeeded.
 	Obstacle string `json:"obstacle,omitempty"`
 	// MissingObjects is how many objects had vanished from the bucket at the last check. The cluster uploads their data
-	// again, but earlier instants may no longer be restorable. If all objects have vanished, they count as one.
+	// again, but earlier instants may no longer be restorable.
 	MissingObjects int `json:"missing_objects,omitempty"`
 	// ErasureDue is when the bucket may still hold an erased key past its deadline, unless the backup makes progress
 	// before that. It is zero if there is no vault.

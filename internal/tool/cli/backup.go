@@ -38,6 +38,26 @@ type backupTopicJSON struct {
 	Size       int64  `json:"size_bytes"`
 }
 
+func backupInit(*command.Connection) *cobra.Command {
+	var cluster string
+	cmd := &cobra.Command{
+		Use:   "init URL --cluster=ID",
+		Short: "Begin a new backup for a cluster that has had one before",
+		Long: `Begin a new backup at URL, which must be unused. The cluster will write to it once its nodes run with
+--backup URL. For a directory, run the command as the brokers' user.
+
+A cluster begins its first backup by itself. After that, it takes an empty location for a failed mount,
+and waits for its backup to return.`,
+		Example: "  leat backup init s3://backups/shop-2 --cluster=5L6g3nShT-eMCtK--X86sw",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return broker.InitBackup(cmd.Context(), args[0], cluster)
+		},
+	}
+	cmd.Flags().StringVar(&cluster, "cluster", "", "the `ID` of the cluster that will write the backup")
+	return cmd
+}
+
 func backupList(c *command.Connection) *cobra.Command {
 	var at time.Time
 	cmd := &cobra.Command{

@@ -45,7 +45,7 @@ func Commands(apps Apps) []*cobra.Command {
 		brokerCommand(apps), certCommand(), clusterCommand(), logCommand(), produceCommand(), consumeCommand(), config,
 		command.Group("topic", "Create, list, describe, change and delete topics",
 			topicCreate, topicList, topicDescribe, withApps(topicAlter), withApps(topicAddPartitions), withApps(topicDelete)),
-		command.Group("backup", "List a backup's restorable times, and copy a topic from it", backupList, backupCopy),
+		command.Group("backup", "List a backup's restorable times, copy a topic from it, or begin a new one", backupList, backupCopy, backupInit),
 		command.Group("partition", "Verify and repair a partition's replicas, and elect its leader", partitionVerify, partitionElect),
 		command.Group("group", "List, describe and delete consumer groups, and reset their offsets",
 			groupList, withApps(groupDescribe), withApps(groupResetOffsets), withApps(groupDelete)),

@@ -58,7 +58,7 @@ func (c *Cluster) backupProblems() (problems []Problem) {
 	if b.KeepsErasedKeys {
 		problems = append(problems, Problem{Severity: Warning, Title: "The backup's bucket keeps erased keys",
 			Detail: "The bucket of " + b.URL + " has versioning, so it keeps the objects that Leat deletes.",
-			Action: "Restart the nodes with a `--backup` in a bucket that has never had versioning. Once that backup is up to date, delete all versions of the old one."})
+			Action: "Restart the nodes with a `--backup` in a bucket that has never had versioning, and run `leat backup init` on it. Once that backup is up to date, delete all versions of the old one."})
 	}
 	return problems
 }

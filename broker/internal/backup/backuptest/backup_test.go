@@ -82,23 +82,6 @@ func TestAVanishedObjectIsUploadedAgain(t *testing.T) {
 	expectValues(t, []string{brokertest.Start(t, restoring(dir, time.Time{})...).Addr()}, "orders", "a")
 }
 
-func TestAVanishedBackupIsReported(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	b := brokertest.Start(t, backingUp(dir)...)
-	client := connect(t, []string{b.Addr()})
-	createTopic(t, client, "orders", 1, nil)
-	produce(t, client, "orders", "a")
-	awaitBackup(t, client)
-	noError(t, os.Rename(dir, filepath.Join(t.TempDir(), "elsewhere")))
-	awaitBackup(t, client)
-	awaitBackup(t, client)
-	if status := statusOf(t, client); status.MissingObjects == 0 {
-		t.Errorf("the loss is not reported: %+v", status)
-	}
-	expectValues(t, []string{brokertest.Start(t, restoring(dir, time.Time{})...).Addr()}, "orders", "a")
-}
-
 func TestBrokersMustShareTheirDirectory(t *testing.T) {
 	t.Parallel()
 	ownDirectory := brokertest.Configure(func(c *broker.Config) { c.Backup.URL = t.TempDir() })

@@ -84,6 +84,8 @@ func TestOnlyOneOfTwoEqualCopiesKeepsTheBackup(t *testing.T) {
 	clone.Stop()
 	unused := t.TempDir()
 	clone = brokertest.Start(t, backingUp(unused, brokertest.Dir(cloneData))...)
-	awaitBackup(t, connect(t, []string{clone.Addr()}))
+	cloneClient = connect(t, []string{clone.Addr()})
+	beginAsAdvised(t, cloneClient)
+	awaitBackup(t, cloneClient)
 	expectValues(t, []string{brokertest.Start(t, restoring(unused, time.Time{})...).Addr()}, "orders", "a", "x", "y")
 }
