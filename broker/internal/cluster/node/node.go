@@ -177,9 +177,12 @@ func (n *Node) coordinate() {
 	}
 	groups.Authorize = n.cfg.Handlers.Authorization.Enable
 	groups.Image = n.Log.Image
-	groups.TopicExists = func(topic string) bool {
-		_, ok := n.Log.Image().Topic(topic)
-		return ok
+	groups.TopicID = func(name string) (id metadata.UUID, exists bool) {
+		topic, exists := n.Log.Image().Topic(name)
+		if exists {
+			id = topic.ID
+		}
+		return id, exists
 	}
 	n.Coordinators = service.New(service.Config{NodeID: n.ID, Image: n.Log.Image, Replica: func(topic metadata.UUID, partition int32) (*replica.Replica, *kerr.Error) {
 		return n.Replicas.Replica(topic, partition)

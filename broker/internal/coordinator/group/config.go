@@ -45,10 +45,10 @@ type Config struct {
 	MigrationPolicy MigrationPolicy
 	// Image returns the newest metadata of this node.
 	Image func() *metadata.Image
-	// TopicExists reports whether a topic exists in this node's latest metadata. Commits for unknown topics are rejected.
+	// TopicID looks a topic up in this node's latest metadata. Commits for unknown topics are rejected.
 	// A newly loaded shard also deletes its offsets for unknown topics, which may have been deleted while there was no
-	// coordinator. If TopicExists is nil, every topic is assumed to exist.
-	TopicExists func(topic string) bool
+	// coordinator. If TopicID is nil, every topic is assumed to exist.
+	TopicID func(topic string) (id metadata.UUID, exists bool)
 	// NewID returns a unique suffix for a new member ID.
 	NewID func() string
 }

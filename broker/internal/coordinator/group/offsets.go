@@ -30,7 +30,8 @@ func (s *Shard) Commit(r *CommitRequest, now time.Time, respond func(*kerr.Error
 	errs := make([]*kerr.Error, len(r.Offsets))
 	var records []coordinator.Record
 	for i, o := range r.Offsets {
-		if !s.exists(o.Topic) {
+		id, exists := s.topicID(o.Topic)
+		if !exists {
 			errs[i] = kerr.UnknownTopicOrPartition
 			continue
 		}
@@ -38,6 +39,7 @@ func (s *Shard) Commit(r *CommitRequest, now time.Time, respond func(*kerr.Error
 			errs[i] = kerr.OffsetMetadataTooLarge
 			continue
 		}
+		o.TopicID = id
 		o.CommitTimestamp = now.UnixMilli()
 		o.ExpireTimestamp = -1
 		if r.RetentionMillis >= 0 {
@@ -187,17 +189,28 @@ func (s *Shard) DeleteOffsets(groupID string, partitions []metadata.TopicPartiti
 	return coordinator.Result{Records: records, Several: true, Done: done(func(err *kerr.Error) { respond(err, errs) })}
 }
 
-func (s *Shard) exists(topic string) bool {
-	return s.cfg.TopicExists == nil || s.cfg.TopicExists(topic)
+func (s *Shard) topicID(topic string) (id metadata.UUID, exists bool) {
+	if s.cfg.TopicID == nil {
+		return id, true
+	}
+	return s.cfg.TopicID(topic)
 }
 
 // DeleteTopics removes the committed offsets of deleted topics, even from groups that still subscribe to them. If a
 // topic were recreated, the old offsets would point at unrelated records.
-func (s *Shard) DeleteTopics(deleted func(topic string) bool) coordinator.Result {
+//
+// A topic can be deleted and recreated while a shard has no coordinator, so the offsets' topic IDs decide. Only an offset
+// without an ID depends on deleted, which names the topics whose deletion this node has just seen.
+func (s *Shard) DeleteTopics(deleted []string) coordinator.Result {
 	var records []coordinator.Record
 	for _, id := range s.sortedIDs() {
 		for _, p := range s.groups[id].committed() {
-			if deleted(p.Topic) {
+			current, exists := s.topicID(p.Topic)
+			isStale := slices.Contains(deleted, p.Topic)
+			if committedIn := s.groups[id].offsets[p].TopicID; committedIn != (metadata.UUID{}) {
+				isStale = committedIn != current
+			}
+			if isStale || !exists {
 				records = append(records, coordinator.Record{Key: offsetKey(id, p)})
 			}
 		}

@@ -22,7 +22,7 @@ var ErrBadRecord = errors.New("group: record cannot be decoded")
 // read them. Each key and value starts with its version as an int16.
 const (
 	offsetKeyVersion   = 1
-	offsetValueVersion = 3
+	offsetValueVersion = 4
 	groupKeyVersion    = 2
 	groupValueVersion  = 3
 )
@@ -108,8 +108,9 @@ func offsetRecord(groupID string, p metadata.TopicPartition, o Offset) coordinat
 	value.Offset = o.Offset
 	value.LeaderEpoch = o.LeaderEpoch
 	value.Metadata = o.Metadata
+	value.TopicID = o.TopicID
 	value.CommitTimestamp = o.CommitTimestamp
-	if o.ExpireTimestamp >= 0 { // only version 1 has this field, and it has no leader epoch
+	if o.ExpireTimestamp >= 0 { // only version 1 has this field, and it has no leader epoch or topic ID
 		value.Version = 1
 		value.ExpireTimestamp = o.ExpireTimestamp
 	}
@@ -134,12 +135,13 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 	return nil // skip record types added by later versions
 }
 
-func isOffset(key []byte) bool {
+// IsOffset reports whether a record of the offsets topic commits or deletes an offset.
+func IsOffset(key []byte) bool {
 	return len(key) >= 2 && binary.BigEndian.Uint16(key) <= offsetKeyVersion
 }
 
 func (s *Shard) replayOffset(r coordinator.Record) error {
-	groupID, p, o, err := readOffset(r)
+	groupID, p, o, err := ReadOffset(r)
 	if err != nil {
 		return err
 	}
@@ -157,8 +159,8 @@ func (s *Shard) replayOffset(r coordinator.Record) error {
 	return nil
 }
 
-// readOffset decodes the record of an offset. offset is nil for a tombstone.
-func readOffset(r coordinator.Record) (groupID string, p metadata.TopicPartition, offset *Offset, err error) {
+// ReadOffset decodes the record of an offset. offset is nil for a tombstone.
+func ReadOffset(r coordinator.Record) (groupID string, p metadata.TopicPartition, offset *Offset, err error) {
 	var key kmsg.OffsetCommitKey
 	if err := key.ReadFrom(r.Key); err != nil {
 		return "", p, nil, fmt.Errorf("%w: key of an offset: %w", ErrBadRecord, err)
@@ -176,6 +178,7 @@ func readOffset(r coordinator.Record) (groupID string, p metadata.TopicPartition
 		return "", p, nil, fmt.Errorf("%w: offset of group %q: %w", ErrBadRecord, groupID, err)
 	}
 	o := Offset{Offset: value.Offset, LeaderEpoch: value.LeaderEpoch, Metadata: value.Metadata, CommitTimestamp: value.CommitTimestamp, ExpireTimestamp: -1}
+	o.TopicID = value.TopicID
 	if value.Version < 3 {
 		o.LeaderEpoch = -1
 	}

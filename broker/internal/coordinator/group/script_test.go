@@ -108,6 +108,8 @@ type script struct {
 	calls   int
 	// deleted are topics that do not exist.
 	deleted map[string]bool
+	// deletions counts how often each topic was deleted, which gives each successor its own ID.
+	deletions map[string]byte
 	// answered counts answers by request: each must get one.
 	answered map[int]int
 	// transactions and producers are those of commits in transactions.
@@ -131,7 +133,10 @@ func newScript(t reporter) *script {
 	s.topics = newScriptTopics()
 	s.setTopic = s.topics.set
 	s.cfg.Image = s.topics.image
-	s.cfg.TopicExists = func(topic string) bool { return !s.deleted[topic] }
+	s.deletions = map[string]byte{}
+	s.cfg.TopicID = func(topic string) (metadata.UUID, bool) {
+		return metadata.UUID{1, s.deletions[topic]}, !s.deleted[topic]
+	}
 	s.cfg.NewID = func() string { s.ids++; return strconv.Itoa(s.ids) }
 	s.runtime = coordinator.NewRuntime(coordinator.Config{
 		Now: func() time.Time { return s.now },
@@ -315,6 +320,7 @@ func (s *script) run(d *datadriven.TestData) string {
 		s.advanceAlive(by, a)
 	case d.Cmd == "delete-topic": // led or not
 		s.deleted[d.CmdArgs[0].Key] = true
+		s.deletions[d.CmdArgs[0].Key]++
 		s.service.(*Service).DeleteTopics([]string{d.CmdArgs[0].Key})
 	case d.Cmd == "create-topic":
 		delete(s.deleted, d.CmdArgs[0].Key)

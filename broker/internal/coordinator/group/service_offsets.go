@@ -169,13 +169,13 @@ func (s *Service) OffsetDelete(r *kmsg.OffsetDeleteRequest, respond func(*kmsg.O
 	}
 }
 
-// DeleteTopics removes the committed offsets of deleted topics from this node's groups. Config.TopicExists must
-// already return false for these topics, because shards that are still loading rely on it to do the same cleanup.
+// DeleteTopics removes the committed offsets of deleted topics from this node's groups. Config.TopicID must
+// already reflect the deletion, because shards that are still loading rely on it to do the same cleanup.
 func (s *Service) DeleteTopics(topics []string) {
 	for _, p := range s.runtime.Partitions() {
 		// Ignore the error. The shard is either loading or on another node, and will do this cleanup itself.
 		_ = s.on(p, func(shard *Shard, _ time.Time) coordinator.Result {
-			return shard.DeleteTopics(func(topic string) bool { return slices.Contains(topics, topic) })
+			return shard.DeleteTopics(topics)
 		})
 	}
 }

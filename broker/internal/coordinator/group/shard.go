@@ -191,7 +191,7 @@ func (s *Shard) Loaded(now time.Time) coordinator.Result {
 	s.sweep(now)
 	s.live = true
 	s.retentionAt = now.Add(s.cfg.OffsetsRetentionCheck)
-	return s.DeleteTopics(func(topic string) bool { return !s.exists(topic) })
+	return s.DeleteTopics(nil)
 }
 
 // Unload implements coordinator.Shard.

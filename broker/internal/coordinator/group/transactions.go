@@ -28,10 +28,10 @@ var _ coordinator.TransactionalShard = (*Shard)(nil)
 // ReplayInTransaction implements coordinator.TransactionalShard for an offset that becomes valid
 // when the transaction commits.
 func (s *Shard) ReplayInTransaction(r coordinator.Record, producerID int64, epoch int16) error {
-	if !isOffset(r.Key) {
+	if !IsOffset(r.Key) {
 		return fmt.Errorf("%w: a transaction may only have offsets", ErrBadRecord)
 	}
-	groupID, p, o, err := readOffset(r)
+	groupID, p, o, err := ReadOffset(r)
 	if err != nil {
 		return err
 	}

@@ -35,6 +35,8 @@ type Offset struct {
 	Offset      int64
 	LeaderEpoch int32
 	Metadata    string
+	// TopicID identifies the topic in which the offset was committed. It is zero if the record doesn't say.
+	TopicID metadata.UUID
 	// CommitTimestamp is the time of the commit in ms.
 	CommitTimestamp int64
 	// ExpireTimestamp is when the offset expires, in Unix milliseconds, or -1 to use the default retention.
