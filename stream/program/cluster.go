@@ -1,6 +1,7 @@
 package program
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -21,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
+	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -69,7 +71,39 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 	if err != nil {
 		return nil, errors.Join(err, c.close())
 	}
+	if !ownBroker && startup.LastCluster(c.config.StateDir) == "" {
+		c.findStateDir(ctx)
+	}
 	return c, nil
+}
+
+// clusterIDTimeout limits how long findStateDir waits for the cluster.
+const clusterIDTimeout = 10 * time.Second
+
+// findStateDir switches to the state directory that the program has used with this cluster under another address. That
+// directory may have the last copy of lost events, and erasures must keep reaching it.
+//
+// The directories aren't named after the cluster's ID, because a restored cluster has a new ID and still needs them.
+func (c *cluster) findStateDir(ctx context.Context) {
+	byCluster := map[string]string{}
+	entries, _ := os.ReadDir(c.dir) // the app will report an unreadable directory
+	for _, entry := range entries {
+		dir := filepath.Join(c.dir, entry.Name(), "state")
+		if id := startup.LastCluster(dir); id != "" {
+			byCluster[id] = dir
+		}
+	}
+	if len(byCluster) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, clusterIDTimeout)
+	defer cancel()
+	id, err := c.client.ClusterID(ctx)
+	if err != nil {
+		c.log.Warn().Err(err).Str("directory", c.config.StateDir).
+			Msg("cannot tell whether this cluster had another address before, so the program uses a new state directory")
+	}
+	c.config.StateDir = cmp.Or(byCluster[id], c.config.StateDir)
 }
 
 // configure applies the [Configure] parts. They can't replace an embedded broker with a shared cluster, because commands such as

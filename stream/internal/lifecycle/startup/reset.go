@@ -22,6 +22,17 @@ type origin struct {
 	Reset ResetTopics
 }
 
+// readOrigin returns a state directory's origin, or the zero value if it has none that is readable.
+func readOrigin(dir string) (o origin) {
+	if content, err := os.ReadFile(filepath.Join(dir, originFile)); err != nil || json.Unmarshal(content, &o) != nil {
+		return origin{}
+	}
+	return o
+}
+
+// LastCluster returns the ID of the cluster with which a state directory was last used, or "".
+func LastCluster(dir string) string { return readOrigin(dir).Cluster }
+
 // ResetTopics lists the IDs of topics that were created after an app reset.
 type ResetTopics []string
 
@@ -41,10 +52,7 @@ func (d *Deployer) findReset() ResetTopics {
 		return nil
 	}
 	path := filepath.Join(dir, originFile)
-	var last origin
-	if content, err := os.ReadFile(path); err != nil || json.Unmarshal(content, &last) != nil {
-		last = origin{}
-	}
+	last := readOrigin(dir)
 	now := origin{App: d.app, Cluster: d.ids.Cluster(), ID: plantopic.TopicID(d.result.origin)}
 	if last.App == now.App && last.Cluster == now.Cluster {
 		if last.ID == now.ID {
