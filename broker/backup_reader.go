@@ -28,7 +28,10 @@ type BackupPoint struct {
 
 // BackupTopic is a topic at a restorable instant.
 type BackupTopic struct {
+	ID         [16]byte
 	Partitions int32
+	// Starts holds each partition's log start offset.
+	Starts []int64
 	// Offsets is the distance from the start to the end of the log, summed over the partitions. Bytes is how much a
 	// restore downloads for one replica.
 	Offsets, Bytes int64
@@ -37,11 +40,25 @@ type BackupTopic struct {
 	// ReadCommitted passes each partition's committed records to visit, in order. Before the first call, it verifies
 	// all of the topic's data. It refuses a vault, because erasures wouldn't reach a copy of the keys.
 	ReadCommitted func(visit func(BackupRecord) error) error
+	// Readers returns the groups' last commits before the cluster with the given ID deleted the topic. If the deletion
+	// hasn't reached the backup yet, it waits for about a minute.
+	Readers func(cluster string) ([]BackupReader, error)
+}
+
+// BackupReader is a group's last commit in one partition of a deleted topic.
+type BackupReader struct {
+	Group     string
+	Partition int32
+	// Known is false if the backup doesn't show how far the group had come. Offset and Metadata are then empty.
+	Known    bool
+	Offset   int64
+	Metadata string
 }
 
 // BackupRecord is a record in a backup. Its slices are valid only during the call that receives it.
 type BackupRecord struct {
 	Partition int32
+	Offset    int64
 	// Timestamp is in milliseconds since the Unix epoch.
 	Timestamp  int64
 	Key, Value []byte
@@ -99,6 +116,7 @@ func (b *Backup) At(at time.Time) (BackupPoint, error) {
 			t = describeTopic(point, topic)
 		}
 		start, end, bytes := point.Range(topic.ID, p.ID)
+		t.Starts = append(t.Starts, start)
 		t.Offsets += max(0, end-start)
 		t.Bytes += bytes
 		described.Topics[topic.Name] = t
@@ -109,8 +127,20 @@ func (b *Backup) At(at time.Time) (BackupPoint, error) {
 func describeTopic(point *backup.Point, topic *metadata.Topic) BackupTopic {
 	read := func(visit func(BackupRecord) error) error {
 		return point.ReadCommitted(topic, func(partition int32, r *record.Record) error {
-			return visit(BackupRecord{Partition: partition, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: r.Headers})
+			return visit(BackupRecord{Partition: partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: r.Headers})
 		})
 	}
-	return BackupTopic{Partitions: int32(len(topic.Partitions)), Settings: topic.Config, ReadCommitted: read}
+	readers := func(cluster string) (described []BackupReader, err error) {
+		found, err := point.Readers(topic, cluster)
+		for _, r := range found {
+			reader := BackupReader{Group: r.Group, Partition: r.Partition, Known: r.Commit != nil}
+			if reader.Known {
+				reader.Offset = r.Commit.Offset
+				reader.Metadata = r.Commit.Metadata
+			}
+			described = append(described, reader)
+		}
+		return described, err
+	}
+	return BackupTopic{ID: topic.ID, Partitions: int32(len(topic.Partitions)), Settings: topic.Config, ReadCommitted: read, Readers: readers}
 }

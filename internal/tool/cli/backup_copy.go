@@ -17,8 +17,9 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-func backupCopy(c *command.Connection) *cobra.Command {
+func backupCopy(c *command.Connection, apps Apps) *cobra.Command {
 	var at time.Time
+	var fromStart []string
 	cmd := &cobra.Command{
 		Use:   "copy URL TOPIC NEW",
 		Short: "Copy a topic from a backup into a running cluster",
@@ -29,12 +30,15 @@ Records keep their partitions, order, keys, headers and timestamps, but get new 
 the original's settings, and the cluster's default number of replicas. If the original's retention would
 delete copied records at once, the new topic gets unlimited retention, and the command says so.
 
+If NEW is TOPIC, the command undoes the topic's deletion. The groups and apps that were reading it will
+continue after the records that they have read. Stop them and the producers until the copy is complete.
+
 Until the copy is complete, there is also an empty topic named NEW` + incompleteSuffix + `. If the command
 fails or is killed, that topic stays. Delete both topics, and copy again.`,
 		Example: "  leat backup copy s3://backups/shop orders orders-before --time 2027-01-31T14:05:00Z",
 		Args:    cobra.ExactArgs(3),
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
-			err := copyFromBackup(ctx, s, args[0], args[1], args[2], at)
+			err := copyFromBackup(ctx, &undeletion{Session: s, apps: apps, fromStart: fromStart}, args[0], args[1], args[2], at)
 			if err != nil && ctx.Err() != nil { // hide the cause, or the interruption would pass for a success
 				return errors.New("interrupted: " + err.Error())
 			}
@@ -42,6 +46,7 @@ fails or is killed, that topic stays. Delete both topics, and copy again.`,
 		}),
 	}
 	addTimeFlag(cmd, &at, "copy the topic as of `TIME`, such as 2027-01-31T14:05:00Z (default: the newest instant)")
+	cmd.Flags().StringSliceVar(&fromStart, "from-start", nil, "leave these `GROUPS` without offsets in a deleted topic's copy")
 	return cmd
 }
 
@@ -59,6 +64,7 @@ type topicCopy struct {
 	name, mark string
 	from       broker.BackupTopic
 	settings   copySettings
+	readers    *undeletion
 
 	// marked is true once the mark may belong to a topic that this command has created.
 	marked bool
@@ -78,7 +84,7 @@ type copiedPartition struct {
 	oldest  int64 // the lowest timestamp, if there are records
 }
 
-func copyFromBackup(ctx context.Context, s *command.Session, url, topic, name string, at time.Time) error {
+func copyFromBackup(ctx context.Context, readers *undeletion, url, topic, name string, at time.Time) error {
 	backup, err := broker.OpenBackup(ctx, url)
 	if err != nil {
 		return err
@@ -87,19 +93,25 @@ func copyFromBackup(ctx context.Context, s *command.Session, url, topic, name st
 	if err != nil {
 		return err
 	}
-	return copyTopic(ctx, s, point, topic, name)
+	return copyTopic(ctx, readers, point, topic, name)
 }
 
-func copyTopic(ctx context.Context, s *command.Session, point broker.BackupPoint, topic, name string) error {
+func copyTopic(ctx context.Context, readers *undeletion, point broker.BackupPoint, topic, name string) error {
+	s := readers.Session
 	instant := inspect.BackupTime(point.Time)
 	from, exists := point.Topics[topic]
 	if !exists {
 		return fmt.Errorf("the backup has no topic %q at %s: choose another --time; `leat backup list URL --time TIME` shows the topics", topic, instant)
 	}
 	c := &topicCopy{Session: s, name: name, mark: name + incompleteSuffix, from: from, partitions: make([]copiedPartition, from.Partitions),
-		settings: copySettings{own: from.Settings, defaults: point.TopicDefaults}}
+		settings: copySettings{own: from.Settings, defaults: point.TopicDefaults}, readers: readers}
 	if err := c.checkUnused(ctx); err != nil {
 		return err
+	}
+	if name == topic {
+		if err := readers.prepare(ctx, name, from); err != nil {
+			return fmt.Errorf("%w; nothing was copied", err)
+		}
 	}
 	fmt.Fprintf(s.Cmd.ErrOrStderr(), "verifying %s of topic %s at %s\n", sizeText(&from.Bytes), topic, instant)
 	switch err := c.run(ctx); {
@@ -172,7 +184,10 @@ func (c *topicCopy) open(ctx context.Context) (err error) {
 	context.AfterFunc(ctx, c.producer.Abort) // Append has no context, and can wait for the cluster
 	c.reported = time.Now()
 	c.to, err = c.producer.Topic(ctx, c.name)
-	return err
+	if err != nil {
+		return err
+	}
+	return c.readers.commit(ctx)
 }
 
 func (c *topicCopy) create(ctx context.Context) error {
@@ -243,10 +258,14 @@ func (c *topicCopy) finish(ctx context.Context) error {
 			c.name, name, c.settings.original(name))
 	}
 	for i, p := range c.partitions {
-		if c.to.NextOffset(int32(i)) > p.records {
-			c.Warn("another producer wrote to topic %s during the copy, so its records are mixed with the copied ones", c.name)
-			break
+		if c.to.NextOffset(int32(i)) <= p.records {
+			continue
 		}
+		if len(c.readers.commits) > 0 {
+			return errors.New("another producer wrote during the copy, so the groups would skip its records: stop it, and save what it wrote")
+		}
+		c.Warn("another producer wrote to topic %s during the copy, so its records are mixed with the copied ones", c.name)
+		break
 	}
 	return nil
 }

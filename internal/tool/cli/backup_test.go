@@ -242,7 +242,7 @@ func TestAnIncompleteCopyIsMarked(t *testing.T) {
 	var c command.Connection
 	cmd := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
 	cmd.RunE = c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
-		return copyTopic(ctx, s, point, "orders", "copy")
+		return copyTopic(ctx, &undeletion{Session: s}, point, "orders", "copy")
 	})
 	c.AddFlags(cmd)
 	cmd.SetArgs([]string{"--bootstrap", b.Addr, "--timeout", await.Timeout.String()})

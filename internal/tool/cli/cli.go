@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -24,6 +25,10 @@ type Apps interface {
 	CheckAddPartitions(ctx context.Context, s *command.Session, topics []string, total int, yes bool) error
 	CheckDeleteGroups(ctx context.Context, s *command.Session, groups []string) error
 	CheckResetOffsets(ctx context.Context, s *command.Session, group string) error
+	// CheckResume is given a group's last commits in a deleted topic. TranslateCheckpoints then updates their metadata
+	// for the topic's copy, and leaves the offsets to the caller.
+	CheckResume(ctx context.Context, s *command.Session, group string, commits map[client.Partition]client.Offset, in command.TopicCopy) error
+	TranslateCheckpoints(commits map[client.Partition]client.Offset, to command.TopicCopy) error
 
 	// DescribeGroup returns a group's members and lag. Unlike [inspect.DescribeGroup], it knows where an app begins to
 	// read a partition without a committed offset.
@@ -45,7 +50,7 @@ func Commands(apps Apps) []*cobra.Command {
 		brokerCommand(apps), certCommand(), clusterCommand(), logCommand(), produceCommand(), consumeCommand(), config,
 		command.Group("topic", "Create, list, describe, change and delete topics",
 			topicCreate, topicList, topicDescribe, withApps(topicAlter), withApps(topicAddPartitions), withApps(topicDelete)),
-		command.Group("backup", "List a backup's restorable times, copy a topic from it, or begin a new one", backupList, backupCopy, backupInit),
+		command.Group("backup", "List a backup's restorable times, copy a topic from it, or begin a new one", backupList, withApps(backupCopy), backupInit),
 		command.Group("partition", "Verify and repair a partition's replicas, and elect its leader", partitionVerify, partitionElect),
 		command.Group("group", "List, describe and delete consumer groups, and reset their offsets",
 			groupList, withApps(groupDescribe), withApps(groupResetOffsets), withApps(groupDelete)),

@@ -1,0 +1,129 @@
+package backup
+
+import (
+	"maps"
+	"slices"
+	"sort"
+	"time"
+
+	shard "github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/broker/internal/coordinator/group"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// # How far a deleted topic was read
+//
+// The cluster deletes a topic's committed offsets along with the topic. The offsets at an earlier instant won't do
+// instead, because the groups have kept reading until the deletion. But the first point after the deletion still has
+// their last commits, in front of the tombstones that delete them.
+
+// Reader is a group's last commit in one partition of a deleted topic.
+type Reader struct {
+	Group     string
+	Partition int32
+	// Commit is nil if the backup doesn't show how far the group had come.
+	Commit *group.Offset
+}
+
+// deletionPatience is how long a backup may take to reach a deletion, in addition to its interval.
+const deletionPatience = time.Minute
+
+// Readers returns the groups that were reading one of this point's topics when the given cluster deleted it. If the
+// backup doesn't have that deletion, it returns the groups that were reading at this point, without their commits.
+func (p *Point) Readers(topic *metadata.Topic, cluster string) ([]Reader, error) {
+	before, after, err := p.aroundDeletion(topic.ID, cluster)
+	if err != nil {
+		return nil, err
+	}
+	if after != nil {
+		return after.lastCommits(topic.Name, before)
+	}
+	readers, err := p.lastCommits(topic.Name, p)
+	for i := range readers {
+		readers[i].Commit = nil
+	}
+	return readers, err
+}
+
+// aroundDeletion returns a cluster's last point with a topic and its first point without it, or nil if either is missing.
+func (p *Point) aroundDeletion(topic metadata.UUID, cluster string) (before, after *Point, err error) {
+	isAfter := func(candidate point) bool {
+		if err != nil || candidate.Number <= p.Manifest {
+			return false
+		}
+		var opened *Point
+		opened, err = openPoint(p.store, candidate.Number)
+		if err != nil {
+			return false
+		}
+		_, exists := opened.Image.TopicByID(topic)
+		return !exists && opened.Image.ClusterID() == cluster
+	}
+	for began := p.store.Now(); ; {
+		newest, loadErr := p.store.loadNewest()
+		if loadErr != nil || newest.Cluster != cluster {
+			return nil, nil, loadErr
+		}
+		points := newest.points
+		first := sort.Search(len(points), func(i int) bool { return isAfter(points[i]) })
+		switch {
+		case err != nil || first == 0:
+			return nil, nil, err
+		case first < len(points):
+			before, err = openPoint(p.store, points[first-1].Number)
+			if err != nil || before.Image.ClusterID() != cluster { // a restore has dropped the topic
+				return nil, nil, err
+			}
+			after, err = openPoint(p.store, points[first].Number)
+			return before, after, err
+		case p.store.Now().Sub(began) > newest.Interval+deletionPatience:
+			return nil, nil, nil
+		case !p.store.Sleep(min(newest.Interval, time.Second)):
+			return nil, nil, errStopped
+		}
+	}
+}
+
+// lastCommits replays the offsets topic. It takes a tombstone that is newer than the point before for the topic's deletion.
+func (p *Point) lastCommits(name string, before *Point) ([]Reader, error) {
+	offsets, exists := p.Image.Topic(metadata.OffsetsTopic)
+	if !exists {
+		return nil, nil
+	}
+	// Offsets are stored by the topic's name, so a commit may belong to a successor unless it precedes the tombstone.
+	_, hasSuccessor := p.Image.Topic(name)
+	readers := map[string]Reader{} // by the record key
+	isDeleted := map[string]bool{}
+	err := p.ReadCommitted(offsets, func(partition int32, r *record.Record) error {
+		if !group.IsOffset(r.Key) {
+			return nil
+		}
+		id, in, commit, err := group.ReadOffset(shard.Record{Key: r.Key, Value: r.Value})
+		if err != nil || in.Topic != name {
+			return err
+		}
+		key := string(r.Key)
+		_, end, _ := before.Range(offsets.ID, partition)
+		switch {
+		case isDeleted[key] && hasSuccessor:
+		case commit != nil:
+			readers[key] = Reader{Group: id, Partition: in.Partition, Commit: commit}
+		case r.Offset < end:
+			delete(readers, key)
+		default: // if compaction has removed the commit, the reader stays without one
+			readers[key] = Reader{Group: id, Partition: in.Partition, Commit: readers[key].Commit}
+			isDeleted[key] = true
+		}
+		return nil
+	})
+	var list []Reader
+	for _, key := range slices.Sorted(maps.Keys(readers)) {
+		reader := readers[key]
+		if hasSuccessor && !isDeleted[key] {
+			reader.Commit = nil
+		}
+		list = append(list, reader)
+	}
+	return list, err
+}

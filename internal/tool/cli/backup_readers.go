@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/tool/command"
+)
+
+// undeletion makes the groups that were reading a deleted topic continue in its copy.
+type undeletion struct {
+	*command.Session
+	apps Apps
+	// fromStart lists the groups that the operator wants to leave without offsets.
+	fromStart []string
+
+	copy    command.TopicCopy
+	commits map[string]map[client.Partition]client.Offset // by group, with the original's offsets
+}
+
+// prepare finds the topic's readers. It returns an error if one of them couldn't continue exactly where it was.
+func (u *undeletion) prepare(ctx context.Context, name string, from broker.BackupTopic) error {
+	cluster, err := u.ClusterID(ctx)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(u.Cmd.ErrOrStderr(), "looking up how far the groups had read when topic %s was deleted\n", name)
+	readers, err := from.Readers(cluster)
+	if err != nil {
+		return fmt.Errorf("%w: to get the records without the groups' offsets, copy to another name", err)
+	}
+	u.copy = command.TopicCopy{Name: name, OriginalID: from.ID, Cut: slices.Max(from.Starts) > 0}
+	u.commits = map[string]map[client.Partition]client.Offset{}
+	obstacles := map[string]error{} // by group
+	for _, r := range readers {
+		switch {
+		case slices.Contains(u.fromStart, r.Group), r.Partition >= from.Partitions:
+		case !r.Known:
+			obstacles[r.Group] = errors.New("the backup doesn't show how far it had read when this cluster deleted the topic")
+		case r.Offset < from.Starts[r.Partition]:
+			obstacles[r.Group] = fmt.Errorf("partition %d had lost records that the group had yet to read", r.Partition)
+		default:
+			if u.commits[r.Group] == nil {
+				u.commits[r.Group] = map[client.Partition]client.Offset{}
+			}
+			u.commits[r.Group][client.Partition{Topic: name, Partition: r.Partition}] = client.Offset{Offset: r.Offset, Metadata: r.Metadata}
+		}
+	}
+	for group, commits := range u.commits {
+		if err := u.apps.CheckResume(ctx, u.Session, group, commits, u.copy); err != nil {
+			obstacles[group] = err
+		}
+	}
+	if len(obstacles) > 0 {
+		return refuseReaders(obstacles, u.fromStart)
+	}
+	if len(u.commits) == 0 {
+		return nil
+	}
+	if err := u.checkStopped(ctx); err != nil {
+		return err
+	}
+	u.copy.Offset, err = mapOffsets(from)
+	return err
+}
+
+func refuseReaders(obstacles map[string]error, accepted []string) error {
+	groups := slices.Sorted(maps.Keys(obstacles))
+	var reasons []string
+	for _, group := range groups {
+		reasons = append(reasons, fmt.Sprintf("group %q can't continue in the copy: %v", group, obstacles[group]))
+	}
+	return fmt.Errorf("%s. Copy to another name, or add --from-start %s to let them read the whole copy. "+
+		"An app would then count records twice, unless you have run `leat app reset`",
+		strings.Join(reasons, "; "), strings.Join(slices.Concat(accepted, groups), ","))
+}
+
+// checkStopped returns an error if a reader is running, because it would begin to read the copy at once.
+func (u *undeletion) checkStopped(ctx context.Context) error {
+	var running []string
+	for _, group := range slices.Sorted(maps.Keys(u.commits)) {
+		switch described, err := u.DescribeGroup(ctx, group); {
+		case errors.Is(err, client.ErrUnknownGroup):
+		case err != nil:
+			return err
+		case len(described.Members) > 0:
+			running = append(running, group)
+		}
+	}
+	if len(running) > 0 {
+		return fmt.Errorf("the groups %q are running, and would read the copied records a second time: stop them until the copy is complete", running)
+	}
+	return nil
+}
+
+// commit gives the groups their offsets in the copy. It runs before the first record is copied, so a reader that starts
+// too early never finds records without its offsets.
+func (u *undeletion) commit(ctx context.Context) error {
+	if len(u.commits) == 0 {
+		return nil
+	}
+	topics, err := u.Topics(ctx, u.copy.Name)
+	if err != nil {
+		return err
+	}
+	if topics[u.copy.Name] == nil {
+		return client.ErrUnknownTopic
+	}
+	u.copy.ID = topics[u.copy.Name].ID
+	for _, group := range slices.Sorted(maps.Keys(u.commits)) {
+		commits := u.commits[group]
+		if err := u.apps.TranslateCheckpoints(commits, u.copy); err != nil {
+			return err
+		}
+		for p, o := range commits {
+			commits[p] = client.Offset{Offset: u.copy.Offset(p.Partition, o.Offset), LeaderEpoch: -1, Metadata: o.Metadata}
+		}
+		if err := u.CommitOffsets(ctx, group, commits); err != nil {
+			return err
+		}
+		fmt.Fprintf(u.Cmd.ErrOrStderr(), "group %s will continue after the records that it has read\n", group)
+	}
+	return nil
+}
+
+// offsetRun is a series of records that have consecutive offsets in both the original and the copy.
+type offsetRun struct{ original, copied, length int64 }
+
+// mapOffsets reads a topic, and returns a function that counts a partition's committed records below an offset. So an
+// offset in a gap becomes that of the next record, and an offset beyond the end becomes the end of the copy.
+func mapOffsets(from broker.BackupTopic) (func(partition int32, original int64) int64, error) {
+	partitions := make([][]offsetRun, from.Partitions)
+	for i := range partitions {
+		partitions[i] = []offsetRun{{}}
+	}
+	err := from.ReadCommitted(func(r broker.BackupRecord) error {
+		runs := partitions[r.Partition]
+		if last := &runs[len(runs)-1]; r.Offset == last.original+last.length {
+			last.length++
+		} else {
+			partitions[r.Partition] = append(runs, offsetRun{original: r.Offset, copied: last.copied + last.length, length: 1})
+		}
+		return nil
+	})
+	return func(partition int32, original int64) int64 {
+		runs := partitions[partition]
+		next := sort.Search(len(runs), func(i int) bool { return runs[i].original > original })
+		run := runs[max(0, next-1)]
+		return run.copied + min(original-run.original, run.length)
+	}, err
+}

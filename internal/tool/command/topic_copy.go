@@ -1,0 +1,11 @@
+package command
+
+// TopicCopy describes the copy that replaces a deleted topic.
+type TopicCopy struct {
+	Name           string
+	OriginalID, ID [16]byte
+	// Cut means that the original had lost its oldest records.
+	Cut bool
+	// Offset translates an offset in the original into the equivalent position in the copy.
+	Offset func(partition int32, original int64) int64
+}

@@ -1,0 +1,184 @@
+package lifecycle_test
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/tool/cli"
+	streamcli "github.com/leatlog/leat/stream/cli"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+)
+
+func (r *restorable) deleteInput() {
+	r.must(r.client.DeleteTopics(r.Context(), in.Name))
+}
+
+// undelete runs `leat backup copy` with the input's own name.
+func (r *restorable) undelete(instant time.Time, flags ...string) error {
+	leat := clitest.Leat{T: r.T, Addr: r.broker.Addr(), Commands: func() []*cobra.Command { return cli.Commands(streamcli.Apps{}) }}
+	args := []string{"backup", "copy", r.backup, in.Name, in.Name, "--time", instant.Format(time.RFC3339Nano)}
+	_, err := leat.Try(r.Context(), "", append(args, flags...)...)
+	return err
+}
+
+// sendTransaction writes a record for each letter, so that a marker and maybe aborted records take up offsets.
+func (r *restorable) sendTransaction(letters string, end kgo.TransactionEndTry) {
+	producer := get(kgo.NewClient(kgo.SeedBrokers(r.broker.Addr()), kgo.TransactionalID("writer")))(r.cluster)
+	defer producer.Close()
+	r.must(producer.BeginTransaction())
+	for letter := range strings.SplitSeq(letters, "") {
+		record := &kgo.Record{Topic: in.Name, Timestamp: time.UnixMilli(int64(letter[0])), Key: []byte("k"), Value: []byte(letter)}
+		r.must(producer.ProduceSync(r.Context(), record).FirstErr())
+	}
+	r.must(producer.EndTransaction(r.Context(), end))
+}
+
+func TestAppContinuesInAnUndeletedInput(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		meanwhile func(*restorable) // between the copied instant and the deletion
+		want      string
+	}{
+		"behind the copy":   {func(*restorable) {}, "a ab abc abcz"},
+		"at the copy's end": {func(c *restorable) { c.run(joined()) }, "a ab abc abcz"},
+		"ahead of the copy": {func(c *restorable) { c.send("de"); c.run(joined()) }, "a ab abc abcd abcde abcdez"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newRestorable(t)
+			c.sendTransaction("XY", kgo.TryAbort)
+			c.sendTransaction("a", kgo.TryCommit)
+			c.run(joined())
+			c.send("bc")
+			instant := c.awaitBackup()
+			test.meanwhile(c)
+			c.deleteInput()
+
+			c.must(c.undelete(instant))
+			c.send("z")
+			c.expectNoErrors()
+			c.run(joined())
+			c.expect(c.values(out.Name), test.want)
+		})
+	}
+}
+
+func TestGroupsContinueInAnUndeletedTopic(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	p := client.Partition{Topic: in.Name}
+	commit := func(group string, offset int64) {
+		c.must(c.client.CommitOffsets(c.Context(), group, map[client.Partition]client.Offset{p: {Offset: offset, LeaderEpoch: -1, Metadata: group}}))
+	}
+	c.sendTransaction("ab", kgo.TryCommit)
+	c.sendTransaction("XY", kgo.TryAbort) // offsets 3 to 5
+	c.sendTransaction("cd", kgo.TryCommit)
+	c.must(c.client.DeleteRecords(c.Context(), map[client.Partition]int64{p: 1}))
+	commit("retired", 1)
+	c.must(c.client.DeleteGroups(c.Context(), "retired"))
+	instant := c.awaitBackup()
+	c.send("ef")
+	for group, offset := range map[string]int64{"too-slow": 0, "at-start": 1, "in-gap": 4, "behind": 7, "at-end": 9, "ahead": 11} {
+		commit(group, offset)
+	}
+	c.deleteInput()
+
+	c.wantError(c.undelete(instant), "--from-start too-slow ")
+	c.must(c.undelete(instant, "--from-start", "too-slow"))
+	for group, want := range map[string]int64{"retired": -1, "too-slow": -1, "at-start": 0, "in-gap": 1, "behind": 2, "at-end": 3, "ahead": 3} {
+		got, has := get(c.client.CommittedOffsets(c.Context(), group, nil))(c.cluster)[p]
+		if !has {
+			got = client.Offset{Offset: -1, Metadata: group}
+		}
+		if got.Offset != want || got.Metadata != group {
+			t.Errorf("group %s has %+v, want offset %d", group, got, want)
+		}
+	}
+}
+
+func TestUndeletingWaitsForARunningAppToStop(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	c.send("ab")
+	p := c.start(joined())
+	await.True(t, "the input is read", func() bool { return c.hasRead(p) })
+	instant := c.awaitBackup()
+	c.deleteInput()
+	c.wantError(c.undelete(instant), "stop them until the copy is complete")
+
+	c.must(p.stop())
+	c.must(c.undelete(instant))
+	c.send("c")
+	c.run(joined())
+	c.expect(c.values(out.Name), "a ab abc")
+}
+
+func TestUndeletingRefusesAnAppThatHasMovedOn(t *testing.T) {
+	t.Parallel()
+	for want, meanwhile := range map[string]func(*restorable){
+		"has been reset":             func(c *restorable) { c.reset() },
+		"another topic of that name": func(c *restorable) { c.send("x"); c.run(joined()) },
+	} {
+		t.Run(want, func(t *testing.T) {
+			t.Parallel()
+			c := newRestorable(t)
+			c.send("ab")
+			c.run(joined())
+			instant := c.awaitBackup()
+			c.deleteInput()
+			c.awaitBackup()
+			c.create(1, in.Name)
+			meanwhile(c)
+			c.deleteInput()
+			c.wantError(c.undelete(instant), want)
+
+			c.must(c.undelete(instant, "--from-start", c.config.AppID))
+			if want != "has been reset" {
+				c.reset()
+			}
+			c.run(joined())
+			results := c.values(out.Name)["k"]
+			c.want(results[len(results)-1], "ab")
+		})
+	}
+}
+
+// The app's windows and partition times are in its checkpoints, so the checkpoints must survive too.
+func TestUndeletedInputKeepsItsEventTime(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	c.sendTransaction("a", kgo.TryCommit)
+	c.run(joined())
+	p := client.Partition{Topic: in.Name}
+	before := get(checkpoint.Decode(c.committed()[p].Metadata))(c.cluster)
+	instant := c.awaitBackup()
+	c.deleteInput()
+	c.must(c.undelete(instant))
+
+	after := get(checkpoint.Decode(c.committed()[p].Metadata))(c.cluster)
+	if after.Task.StreamTime != 'a' || after.TopicID == before.TopicID || !reflect.DeepEqual(after.Changelogs, before.Changelogs) {
+		t.Errorf("the checkpoint %+v has become %+v", before, after)
+	}
+}
+
+func TestUndeletingFromAnotherClustersBackupIsRefused(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	c.send("ab")
+	c.run(joined())
+	instant := c.awaitBackup()
+	former := c.backup
+	c.restoreTo(instant)
+	c.deleteInput()
+	c.backup = former
+	c.wantError(c.undelete(instant), "doesn't show how far")
+	c.must(c.undelete(instant, "--from-start", c.config.AppID))
+}
