@@ -51,7 +51,8 @@ func expectEmpty(t *testing.T, dir string) {
 
 func TestAClusterWaitsForItsBackup(t *testing.T) {
 	t.Parallel()
-	server, local, point := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "mnt")
+	server, local := t.TempDir(), t.TempDir()
+	point := filepath.Join(t.TempDir(), "mnt")
 	mount(t, server, point)
 	b := brokertest.Start(t, backingUp(point)...)
 	client := connect(t, []string{b.Addr()})
