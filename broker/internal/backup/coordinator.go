@@ -131,6 +131,7 @@ func (c *coordinator) round(status *health.Backup) error {
 	if !k.collect(c.ask, c.cfg, n.epoch) {
 		return errStopped
 	}
+	k.dropLoneReport()
 	chains := maps.Clone(n.state.chains)
 	behind := c.applyReports(k, chains)
 	h := c.nextHeader(k.time)

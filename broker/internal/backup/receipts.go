@@ -78,6 +78,15 @@ func (k *cut) checkReceipt(listed uint64) error {
 	return errCopy
 }
 
+// dropLoneReport discards a round's result if only one of several members has finished it. That broker may be cut off, and
+// about to be replaced. If the manifest listed its receipt, the remaining brokers would be taken for a clone.
+func (k *cut) dropLoneReport() {
+	finished := slices.DeleteFunc(slices.Clone(k.members), (*member).failed)
+	if len(finished) == 1 && len(k.members) > 1 {
+		finished[0].report = report{}
+	}
+}
+
 // receiptAfter returns the receipt that a cut's manifest lists. If no broker could store the new one, for example because
 // the disks are full, the backup continues with the previous receipt.
 func (k *cut) receiptAfter(listed uint64) uint64 {

@@ -34,6 +34,26 @@ func TestAReceiptCoversTheEarlierRoundsOfItsSeries(t *testing.T) {
 	}
 }
 
+func TestABrokerThatIsCutOffDoesNotAdvanceTheReceipt(t *testing.T) {
+	const listed, round = 1, 2
+	stored := func() *member { return &member{report: report{StoredReceipt: true}} }
+	silent := &member{err: errUnknownRound}
+	for name, test := range map[string]struct {
+		members []*member
+		want    uint64
+	}{
+		"a single broker": {[]*member{stored()}, round},
+		"two of three":    {[]*member{stored(), stored(), silent}, round},
+		"one of three":    {[]*member{stored(), silent, silent}, listed},
+	} {
+		k := &cut{round: round, members: test.members}
+		k.dropLoneReport()
+		if got := k.receiptAfter(listed); got != test.want {
+			t.Errorf("%s: the manifest lists receipt %d", name, got)
+		}
+	}
+}
+
 // receiptWorld runs rounds of several clusters against one backup.
 type receiptWorld struct {
 	listed, rounds uint64
