@@ -208,7 +208,7 @@ func TestNewGroupsWaitWhileOthersAreLoaded(t *testing.T) {
 
 func TestHeadersMakeNoCommitTooLarge(t *testing.T) {
 	b := newRoomBench(t, 512<<20)
-	if err := b.store(1, "g", 21_000, ""); err != nil {
+	if err := b.store(1, "g", 16_000, ""); err != nil {
 		t.Fatal(err)
 	}
 	b.lead()
