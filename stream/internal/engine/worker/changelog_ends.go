@@ -80,6 +80,17 @@ func (t *Task) changelogEnds(endOf endFunc) (ends checkpoint.ChangelogEnds) {
 	return ends
 }
 
+// withExpired adds how far the changelogs of stores with expiring rows may be trimmed once the commit is done.
+func (t *Task) withExpired(ends checkpoint.ChangelogEnds) checkpoint.ChangelogEnds {
+	for i, s := range t.Stores {
+		if spec := t.Sub.Stores[i]; spec.Kind.Expires() && t.expectedEnd(i) > 0 {
+			p := t.worker.cfg.Changelog(t.ID, spec)
+			ends = ends.WithExpired(p.Topic, p.Partition, s.LogID(), max(t.found.expired[spec.Name], s.ExpiredBefore()))
+		}
+	}
+	return ends
+}
+
 // committedEnds returns the changelog end offsets from a task's newest checkpoint.
 func committedEnds(sources []client.Partition, positions map[client.Partition]Position) (ends checkpoint.ChangelogEnds) {
 	newest := int64(-1)
@@ -116,6 +127,35 @@ func (t *Task) boundsOfCommit(ctx context.Context, spec state.Spec, committed ch
 			return bounds, ctx.Err()
 		}
 	}
+}
+
+// checkExpired returns an error if the changelog of a store with expiring rows starts later than the app can have trimmed
+// it. Otherwise it notes how far that is, for the task's commits.
+//
+// It refuses even if there is a local copy, because a standby may have made that copy from the shortened changelog.
+func (t *Task) checkExpired(spec state.Spec, bounds changelog.Bounds, committed checkpoint.ChangelogEnds) error {
+	c := t.worker.cfg
+	p := c.Changelog(t.ID, spec)
+	expired, known := committed.ExpiredOf(p.Topic, p.Partition, bounds.Log)
+	if !known { // the previous writer may still be about to delete any of its records
+		expired = bounds.End
+	}
+	if bounds.Start > expired {
+		if err := c.lostBeginning(spec, p, expired, bounds.Start); err != nil {
+			return err
+		}
+	}
+	t.found.expired[spec.Name] = max(expired, bounds.Start)
+	return nil
+}
+
+// lostBeginning handles a changelog that starts later than it should. It returns an error unless losses are accepted.
+func (c *Config) lostBeginning(spec state.Spec, p client.Partition, expected, start int64) error {
+	if !c.AcceptLostRecords {
+		return c.refuseLostState(spec, &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: expected, To: start})
+	}
+	c.Observer.Lost(p, expected, start)
+	return nil
 }
 
 // refuseLostState returns the error for a store whose changelog has lost records.
