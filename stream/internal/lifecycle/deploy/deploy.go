@@ -38,6 +38,15 @@ func (c Commits) Add(topic string, partition int32, offset int64, saved checkpoi
 	c[topic][partition] = checkpoint.Commit{Offset: offset, Checkpoint: saved}
 }
 
+// Has reports whether a partition has a commit. An offset of 0 counts only if a task has committed it.
+func (c Commits) Has(topic string, partition int32) bool {
+	if int(partition) >= len(c[topic]) {
+		return false
+	}
+	commit := c[topic][partition]
+	return commit.Offset > 0 || commit.Checkpoint.Task.Commits > 0
+}
+
 // HasRead reports whether a task has committed in a topic since the last reset.
 func (c Commits) HasRead(topic string) bool {
 	return slices.ContainsFunc(c[topic], func(one checkpoint.Commit) bool { return one.Checkpoint.Task.Commits > 0 })

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
@@ -34,6 +35,9 @@ func (e *env) checkRestore(ctx context.Context, old, program *deploy.Manifest, c
 	if err != nil || !isRestored {
 		return err
 	}
+	if err := e.checkRestoredOffsets(ctx, old, commits); err != nil {
+		return err
+	}
 	program.RestoredTo = cluster
 	consequences := e.consequencesOfRestore(old, program)
 	if len(consequences) == 0 || e.cfg.AcceptLostRecords {
@@ -50,6 +54,42 @@ func (e *env) checkRestore(ctx context.Context, old, program *deploy.Manifest, c
 	return &report.HistoryError{
 		What: what + "If this is a rehearsal, point the app at copies of those systems first. Otherwise, save what you need from them",
 		Do:   "then confirm by starting one process with --accept-lost-records (Config.AcceptLostRecords); see docs/operations/apps-after-restore.md",
+	}
+}
+
+// checkRestoredOffsets returns a [report.HistoryError] if a partition that the app reads has records, but no offset.
+//
+// A damaged backup can lose the offsets of an idle task, and keep those that busy tasks have committed later.
+// [History.CheckOffsets] only notices if all offsets are gone.
+func (e *env) checkRestoredOffsets(ctx context.Context, old *deploy.Manifest, commits deploy.Commits) error {
+	if e.cfg.AcceptLostRecords {
+		return nil
+	}
+	read, _, _ := e.topics.Plan().Topics(e.app)
+	found, err := e.client.Topics(ctx, read...)
+	if err != nil {
+		return err
+	}
+	var uncommitted []client.Partition
+	for _, name := range read {
+		if found[name] == nil || !old.Uses(name) {
+			continue
+		}
+		for _, p := range found[name].All() {
+			if !commits.Has(name, p.Partition) {
+				uncommitted = append(uncommitted, p)
+			}
+		}
+	}
+	starts, ends, err := e.client.Bounds(ctx, uncommitted, true)
+	uncommitted = slices.DeleteFunc(uncommitted, func(p client.Partition) bool { return starts[p] == ends[p] })
+	if err != nil || len(uncommitted) == 0 {
+		return err
+	}
+	return &report.HistoryError{
+		What: fmt.Sprintf("the cluster was restored from a backup in which the app has no offsets for %v, so it would read them from their beginning", uncommitted),
+		Do: fmt.Sprintf("if the restore has lost records of __consumer_offsets, start the app over with `leat app reset %s`; "+
+			"otherwise the app had not read them yet, so start once with --accept-lost-records (Config.AcceptLostRecords)", e.app),
 	}
 }
 
