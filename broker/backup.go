@@ -46,6 +46,9 @@ type RestoreSettings struct {
 	// Time selects the last restorable instant at or before it. It has the format of RFC 3339, such as
 	// "2027-01-31T14:05:00Z". The default is the newest instant.
 	Time string // restore.time
+	// AcceptLoss lets a damaged backup be restored. Such a restore is first refused with an error that lists the lost
+	// records, and gives the value that accepts them. If the loss is any different, the restore is refused again.
+	AcceptLoss string // restore.accept.loss
 	// Brokers is how many brokers to wait for and spread the partitions over. The default is Config.BootstrapExpect. A
 	// broker that isn't one of the first voters needs a Config.NodeID in order to count.
 	Brokers int // restore.brokers

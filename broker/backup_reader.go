@@ -102,6 +102,10 @@ func (b *Backup) Cluster() string { return b.catalog.Cluster() }
 // Times returns the restorable instants, oldest first.
 func (b *Backup) Times() []time.Time { return b.catalog.Times() }
 
+// Unreadable returns an error if the newest instants are lost, because a manifest is damaged or missing. [Backup.Times]
+// then lists the earlier ones.
+func (b *Backup) Unreadable() error { return b.catalog.Unreadable() }
+
 // At returns the last point at or before a time. The zero time selects the newest point.
 func (b *Backup) At(at time.Time) (BackupPoint, error) {
 	point, err := b.catalog.At(at)

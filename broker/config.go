@@ -440,6 +440,7 @@ func (c *Config) checkCombinations() error {
 	refuse(!slices.Contains(c.Roles, ControllerRole) && len(c.Join) == 0,
 		"process.roles", strings.Join(c.Roles, ","), "a node that is not a controller must join others: set gossip.join")
 	refuse(c.Restore.Time != "" && c.Restore.URL == "", "restore.time", c.Restore.Time, "there is nothing to restore: set restore.url")
+	refuse(c.Restore.AcceptLoss != "" && c.Restore.URL == "", "restore.accept.loss", c.Restore.AcceptLoss, "there is nothing to restore: set restore.url")
 	refuse(c.Restore.Brokers > 1 && !c.clustered(), "restore.brokers", strconv.Itoa(c.Restore.Brokers), "other brokers can't join this node: set gossip.listener")
 	refuse(*groups.MinSession > groups.MaxSession,
 		"group.min.session.timeout.ms", groups.MinSession.String(), "must not exceed group.max.session.timeout.ms")

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/http"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -26,6 +27,8 @@ var restoreTime = rule{form: "a time such as 2027-01-31T14:05:00Z", accepts: fun
 	_, err := time.Parse(time.RFC3339, s)
 	return err == nil
 }}
+
+var lossID = rule{form: "the 12 characters that a refused restore has printed", accepts: regexp.MustCompile(`^[0-9a-f]{12}$`).MatchString}
 
 // time returns the requested time, or zero for the newest instant. The settings must have been validated.
 func (r *RestoreSettings) time() time.Time {
@@ -83,6 +86,9 @@ func (b *Broker) planRestore(ctx context.Context) (recovery.Origin, error) {
 	if err != nil {
 		return recovery.Origin{}, err
 	}
+	if err := catalog.Unreadable(); err != nil {
+		b.logger.Warn().Err(err).Msg("the backup's newest manifests are lost. After the restore, repeat any erasures since then")
+	}
 	if err := checkTopicDefaults(point.TopicDefaults, b.cfg.Topics.Defaults); err != nil {
 		return recovery.Origin{}, err
 	}
@@ -96,7 +102,9 @@ func (b *Broker) planRestore(ctx context.Context) (recovery.Origin, error) {
 				Msg("going back in time. The later instants can still be restored, until backup.retention.ms has passed")
 		}
 	}
-	return recovery.NewOrigin(catalog, point, b.cfg.Restore.time(), b.env.Now())
+	origin, err := recovery.NewOrigin(catalog, point, b.cfg.Restore.time(), b.env.Now())
+	origin.Generation.Restore.Loss = b.cfg.Restore.AcceptLoss
+	return origin, err
 }
 
 // checkTopicDefaults returns an error if the backed-up cluster was started with a topic default that this node lacks.
@@ -179,20 +187,49 @@ func (b *Broker) restoreReplicas(ctx context.Context) error {
 	began := b.env.Now()
 	logged := began
 	defer b.restoring.Store(nil)
-	if err := b.node.RestoreReplicas(b.restoreFrom.store(ctx), func(done, total int64) {
+	// A cluster's brokers all use the value that it was formed with, or replicas could start at different offsets.
+	accepted := b.cfg.Restore.AcceptLoss
+	if b.cfg.clustered() {
+		accepted = restored.Loss
+	}
+	loss, err := b.node.RestoreReplicas(b.restoreFrom.store(ctx), accepted, func(done, total int64) {
 		progress := &restoreProgress{done: done, total: total}
 		b.restoring.Store(progress)
 		if now := b.env.Now(); now.Sub(logged) >= restoreLogInterval {
 			logged = now
 			logger.Info().Msg(progress.String())
 		}
-	}); err != nil {
+	})
+	if refused, ok := errors.AsType[*backup.LossError](err); ok {
+		return b.restoreError(fmt.Errorf("%w\n%s", err, b.adviceOnLoss(refused.ID(), accepted)))
+	}
+	if err != nil {
 		return b.restoreError(fmt.Errorf("%w. Once that is corrected, start this node again, and it will continue. "+
-			"To restore another time instead, empty the data directories of all nodes. "+
-			"If an object is damaged and the backed-up cluster still runs, delete the object, so that the cluster uploads its records again", err))
+			"To restore another time instead, give all nodes empty data directories", err))
+	}
+	for _, lost := range loss.Ranges {
+		logger.Warn().Stringer("lost", lost).Msg("records are lost, because the backup is damaged and the loss was accepted")
 	}
 	logger.Info().Stringer("took", b.env.Now().Sub(began).Round(time.Millisecond)).Msg("restored this broker's partitions")
 	return nil
+}
+
+// adviceOnLoss says how to continue if a restore has found another loss than the accepted one. Either ID may be empty.
+func (b *Broker) adviceOnLoss(found, accepted string) string {
+	restart := "start this node again"
+	if b.cfg.clustered() {
+		restart = "give all nodes empty data directories, and start each of them"
+	}
+	if found == "" {
+		return fmt.Sprintf("To restore everything, %s without --restore-accept-loss (restore.accept.loss)", restart)
+	}
+	advice := fmt.Sprintf("If you have copies of the objects, put them back, and start this node again. "+
+		"Otherwise, to accept exactly this loss, %s with --restore-accept-loss %s (restore.accept.loss). "+
+		"Apps will refuse a changelog or an events topic that has lost records. See docs/operations/backup.md", restart, found)
+	if accepted != "" {
+		return fmt.Sprintf("This is not the loss that was accepted as %s. %s", accepted, advice)
+	}
+	return advice
 }
 
 const existingDataAdvice = "A restore never overwrites data. To keep this cluster, leave out --restore and --restore-time. " +

@@ -174,6 +174,7 @@ func (c *Config) backupSettings() []setting {
 		{"backup.retention.ms", &c.Backup.Retention, 24 * time.Hour, atLeast(1000), "How far back a restore can go. The newest instant is kept however old it is."},
 		{"restore.url", &c.Restore.URL, nil, backupLocation, "Backup that a new cluster starts from. If backup.url is the same, the new cluster takes the backup over. Otherwise the backup is only read."},
 		{"restore.time", &c.Restore.Time, nil, restoreTime, "Restores the last instant at or before this time, instead of the newest one."},
+		{"restore.accept.loss", &c.Restore.AcceptLoss, nil, lossID, "Restores a damaged backup without the records that a refused restore has listed. That refusal prints the value."},
 		{"restore.brokers", &c.Restore.Brokers, nil, atLeast(1), "Number of brokers that a restore waits for and spreads the partitions over. Defaults to bootstrap.expect."},
 	}
 }

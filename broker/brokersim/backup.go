@@ -188,6 +188,7 @@ func (c *Cluster) restoreSnapshot(from *snapshot, choose func([]time.Time) time.
 		c.Fail("I15: a listed point can't be restored: %v", err)
 		return nil
 	}
+	r.checkDamagedCopy(from)
 	return r
 }
 

@@ -71,7 +71,7 @@ func (c *Cluster) choosePoint(store backup.Store, choose func([]time.Time) time.
 	last := c.backup.publicationOf(newest)
 	last.cluster.timeline.backedUp = max(last.cluster.timeline.backedUp, last.cutAt(newest.Time))
 
-	r := &restored{c: c, logs: map[TopicPartition]*restoredLog{}}
+	r := &restored{c: c}
 	for _, e := range c.backup.erasures {
 		if e.isBackedUp() {
 			r.erased = append(r.erased, e.person)
@@ -96,7 +96,9 @@ func (r *restored) fail(format string, args ...any) {
 
 // restore downloads and checks the point. It returns an error if the point can't be read.
 func (r *restored) restore() error {
-	if err := r.download(); err != nil {
+	var err error
+	r.logs, err = r.download(r.point, "")
+	if err != nil {
 		return err
 	}
 	for t, p := range r.point.Image.Partitions() {
@@ -119,38 +121,40 @@ func (r *restored) restore() error {
 	return nil
 }
 
-func (r *restored) download() error {
+// download restores a point into new logs, and reads them.
+func (r *restored) download(point *backup.Point, acceptedLoss string) (map[TopicPartition]*restoredLog, error) {
 	env := storage.Env{FS: vfs.NewMem(), Now: r.c.s.Time, Go: r.c.outside.Go}
 	var targets []backup.Target
-	for t, p := range r.point.Image.Partitions() {
+	for t, p := range point.Image.Partitions() {
 		log, err := storage.Open(env, fmt.Sprintf("%s-%d", t.Name, p.ID), storage.DefaultConfig())
 		if err != nil {
-			return err
+			return nil, err
 		}
 		targets = append(targets, backup.Target{Topic: t.ID, Partition: p.ID, Log: log})
 	}
-	if err := r.point.Restore(targets, func(_, _ int64) {}); err != nil {
-		return fmt.Errorf("point %d: %w", r.point.Manifest, err)
+	if _, err := point.Restore(targets, acceptedLoss, func(_, _ int64) {}); err != nil {
+		return nil, fmt.Errorf("point %d: %w", point.Manifest, err)
 	}
+	logs := map[TopicPartition]*restoredLog{}
 	for _, t := range targets {
 		l := &restoredLog{start: t.Log.StartOffset(), end: t.Log.EndOffset()}
-		r.logs[TopicPartition{t.Log.Topic(), t.Partition}] = l
+		logs[TopicPartition{t.Log.Topic(), t.Partition}] = l
 		for offset := l.start; offset < l.end; {
 			data, err := t.Log.Read(nil, offset, l.end, 1<<20, true)
 			if err != nil || len(data) == 0 {
-				return fmt.Errorf("the restored log %s has nothing to read at %d: %w", t.Log.Dir(), offset, err)
+				return nil, fmt.Errorf("the restored log %s has nothing to read at %d: %w", t.Log.Dir(), offset, err)
 			}
 			for len(data) > 0 {
 				var b record.Batch
 				if b, data, err = record.Parse(data); err != nil {
-					return err
+					return nil, err
 				}
 				l.batches = append(l.batches, b)
 				offset = b.NextOffset()
 			}
 		}
 	}
-	return nil
+	return logs, nil
 }
 
 // checkHistory checks a log that keeps all its records. It must have every batch that was committed before the cut.

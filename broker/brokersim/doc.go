@@ -72,5 +72,6 @@
 //   - I15: Every listed point of a backup can be restored. It has everything that was acknowledged before its cut, and
 //     no effect without its cause. A vault has the cut's keys, minus the erasures that have reached the bucket, and its
 //     keys never enter a pack. All other invariants hold across a restore. After healing, the backup becomes current,
-//     stays in proportion to the logs, and loses its expired objects and erased keys.
+//     stays in proportion to the logs, and loses its expired objects and erased keys. A restore of a damaged copy
+//     loses exactly the records that its refusal has named.
 package brokersim

@@ -172,7 +172,7 @@ func (p *process) restoreReplicas() error {
 		})
 	}
 	p.downloading = true
-	err := p.RestoreReplicas(p.store(), func(_, _ int64) {})
+	_, err := p.RestoreReplicas(p.store(), "", func(_, _ int64) {})
 	p.downloading = false
 	n.needsReplicas = err != nil
 	return err

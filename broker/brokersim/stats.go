@@ -27,6 +27,8 @@ type Stats struct {
 	ObjectsStored, ObjectsSwept, BucketErrors, LateWrites, PeopleErased int
 	// Restores. An uncommitted tail consists of restored batches that a later leader replaced in the original cluster.
 	PointsRestored, DeletedTopicsRestored, UncommittedTailsRestored, CausesChecked, RestoresInterrupted int
+	// Restores of damaged copies of the bucket.
+	LossesAccepted, LossesUndecided int
 	// Checks.
 	ComparedBatches, MetadataEntries, AckedOffsets int
 }

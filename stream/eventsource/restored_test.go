@@ -1,6 +1,7 @@
 package eventsource_test
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -55,4 +56,63 @@ func TestEntityContinuesOnARestoredCluster(t *testing.T) {
 	if events, err := os.ReadFile(files[0]); strings.Count(string(events), "\n") != 1 || !strings.Contains(string(events), `"version":2`) {
 		t.Errorf("the events that were set aside are %s (%v)", events, err)
 	}
+}
+
+// restoreWithout replaces the broker with one that has lost a topic's records to damage in the backup.
+func (c *cluster) restoreWithout(backup, topic string) {
+	instant := backups.Await(c.t, c.broker.Addr())
+	partitions, err := c.admin.Partitions(c.ctx, topic)
+	c.must(err)
+	for _, p := range partitions {
+		backups.Damage(c.t, c.broker.Addr(), backup, p)
+	}
+	c.broker.Kill()
+	c.broker = backups.Restore(c.t, c.broker, backup, instant, backups.AcceptingLoss(c.t, backup, instant))
+}
+
+func TestEntityRefusesEventsThatARestoreHasCut(t *testing.T) {
+	slow.Test(t)
+	backup := t.TempDir()
+	c := newCluster(t, backups.To(backup))
+	top := topologyOf(plainWallets())
+	c.use(plainWallets(), 3, Paid{1}, Paid{2})
+	c.restoreWithout(backup, "accounts-events")
+
+	survivor := c.config.StateDir
+	c.config.StateDir = t.TempDir()
+	_, err := c.runTopology(top, "--accept-lost-records")
+	c.expectError(err, "topic accounts-events", "--export-events")
+
+	lines, err := c.exportFrom(survivor)
+	c.must(err)
+	c.liftProtection("accounts-events")
+	_, err = c.importLines(lines)
+	c.must(err)
+	c.use(plainWallets(), 7, Paid{4})
+}
+
+func TestVaultRefusesToOpenIfARestoreHasLostItsKeys(t *testing.T) {
+	slow.Test(t)
+	backup := t.TempDir()
+	c := newCluster(t, backups.To(backup))
+	vault, err := personal.OpenVault(c.ctx, c.config, "people")
+	c.must(err)
+	_, err = vault.Seal(c.ctx, "ada", "Ada")
+	c.must(err)
+	vault.Close()
+	var export bytes.Buffer
+	_, err = personal.Export(c.ctx, c.config, "people", &export)
+	c.must(err)
+	c.restoreWithout(backup, "people")
+
+	_, err = personal.OpenVault(c.ctx, c.config, "people")
+	c.expectError(err, "people", "--import-events")
+
+	c.liftProtection("people")
+	c.config.AcceptLostRecords = true // the export is from before the loss
+	_, err = personal.Import(c.ctx, c.config, "people", &export)
+	c.must(err)
+	vault, err = personal.OpenVault(c.ctx, c.config, "people")
+	c.must(err)
+	vault.Close()
 }

@@ -9,7 +9,7 @@ import (
 
 // backupOptions holds the flags that back up and restore the embedded broker.
 type backupOptions struct {
-	to, from, time string
+	to, from, time, acceptLoss string
 }
 
 // classifyRestore decides what --restore names. A savepoint is restored once, and then the program exits. A backup is
@@ -33,6 +33,8 @@ func (b backupOptions) check(ownBroker bool) error {
 			"pass --backup, --restore and --restore-time to `leat broker` instead")
 	case b.time != "" && b.from == "":
 		return errors.New("--restore-time needs a backup: add --restore with its URL or directory, and check that the directory exists")
+	case b.acceptLoss != "" && b.from == "":
+		return errors.New("--restore-accept-loss needs a backup: add --restore with its URL or directory, and check that the directory exists")
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ const brokerDir = "broker"
 // startBroker starts an embedded broker, for a program that wasn't given a cluster.
 func (c *cluster) startBroker(ctx context.Context, o *options) error {
 	config := broker.Config{DataDir: filepath.Join(c.dir, brokerDir), Backup: broker.BackupSettings{URL: o.backup.to},
-		Restore: broker.RestoreSettings{URL: o.backup.from, Time: o.backup.time}}
+		Restore: broker.RestoreSettings{URL: o.backup.from, Time: o.backup.time, AcceptLoss: o.backup.acceptLoss}}
 	if _, err := os.Stat(filepath.Join(c.dir, "meta.properties")); err == nil {
 		return fmt.Errorf("%s has the files of a broker, but the program expects them in %s: "+
 			"move them there, or extract the archive into the directory %q of a new data directory", c.dir, config.DataDir, brokerDir)

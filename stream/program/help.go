@@ -21,7 +21,7 @@ var flagGroups = []flagGroup{
 	{"Deploy a change", []string{"plan", "drain", "rescale"}},
 	{"Start over or recover", []string{"reset", "yes", "restart-source", "accept-lost-records", "accept-duplicates-in"}},
 	{"Try a change on recorded input", []string{"replay", "replay-topics", "replay-timeout", "diff", "diff-tolerance", "diff-examples"}},
-	{"Back up or move the app", []string{"backup", "save", "retire", "restore", "restore-time", "export-events", "import-events"}},
+	{"Back up or move the app", []string{"backup", "save", "retire", "restore", "restore-time", "restore-accept-loss", "export-events", "import-events"}},
 	{"Set up the query port", []string{"query-listen", "query-advertise", "query-keystore", "query-truststore"}},
 }
 

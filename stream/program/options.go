@@ -121,6 +121,7 @@ func (o *options) register(f *flag.FlagSet, console string) {
 		"or, given the URL or directory of a --backup, start a new embedded broker from that backup and keep running")
 	f.StringVar(&o.backup.to, "backup", "", "back the embedded broker up continuously to `URL`, which is a directory or s3://BUCKET/PREFIX")
 	f.StringVar(&o.backup.time, "restore-time", "", "restore the backup as of `TIME`, such as 2027-01-31T14:05:00Z (default: the newest instant)")
+	f.StringVar(&o.backup.acceptLoss, "restore-accept-loss", "", "restore a damaged backup without the records that a refused restore has listed under this `ID`")
 	f.BoolVar(&o.untilEnd, "until-end", false, "process the input that exists now, emit results for open windows, wait for the sinks, and exit")
 	o.registerMaintenance(f)
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -60,23 +61,44 @@ type outcomes struct {
 
 type offsetRange struct{ first, marker int64 }
 
+func newOutcomes() outcomes {
+	return outcomes{open: map[int64]int64{}, aborted: map[int64][]offsetRange{}}
+}
+
 // outcomesIn reads the chains to find out how their transactions end.
 func (p *Point) outcomesIn(chains []chain) ([]outcomes, error) {
 	list := make([]outcomes, len(chains))
 	for i := range list {
-		list[i] = outcomes{open: map[int64]int64{}, aborted: map[int64][]offsetRange{}}
+		list[i] = newOutcomes()
 	}
 	if err := p.store.readChains(chains, func(i int, batches []byte) error { return eachBatch(batches, list[i].note) }); err != nil {
 		return nil, err
 	}
-	// A transaction may have been decided, but have markers in only some of its partitions.
-	committing, err := p.committingProducers()
+	return list, p.decideOpen(list)
+}
+
+// decideOpen removes the open transactions that the coordinator had decided to commit. They may have markers in only some
+// of their partitions. It returns an error if damage may have destroyed such a decision.
+func (p *Point) decideOpen(list []outcomes) error {
+	if !slices.ContainsFunc(list, func(o outcomes) bool { return len(o.open) > 0 }) {
+		return nil
+	}
+	states, damage, err := p.transactionStates()
+	if err != nil {
+		return err
+	}
 	for _, o := range list {
-		for _, id := range committing {
-			delete(o.open, id)
+		for id := range o.open {
+			switch state, known := states[id]; {
+			case state == kmsg.TransactionStatePrepareCommit:
+				delete(o.open, id)
+			case !known && damage != nil:
+				return fmt.Errorf("%s is damaged (%v), so it is unknown whether a transaction that is open at %s has committed: "+
+					"put the object back, or choose another time", metadata.TransactionsTopic, damage, formatTime(p.Time))
+			}
 		}
 	}
-	return list, err
+	return nil
 }
 
 func (o *outcomes) note(b record.Batch) error {
@@ -115,36 +137,49 @@ func (o *outcomes) isCommitted(b record.Batch) bool {
 	return !isAborted && !isOpen
 }
 
-// committingProducers returns the producers whose transaction the coordinator had decided to commit, but not completed.
-func (p *Point) committingProducers() (producers []int64, err error) {
+// transactionStates returns the coordinator's last state for each producer ID. If a partition is damaged, it only reads
+// the records after the damage, which it also returns. Each record has a producer's whole state.
+func (p *Point) transactionStates() (states map[int64]kmsg.TransactionState, damage *ObjectError, err error) {
 	topic, exists := p.Image.Topic(metadata.TransactionsTopic)
 	if !exists {
-		return nil, nil
+		return nil, nil, nil
 	}
-	committing := map[string]int64{} // by the record key, which holds the transactional ID
-	note := func(r *record.Record) error {
-		delete(committing, string(r.Key))
-		isTransaction := len(r.Key) >= 2 && binary.BigEndian.Uint16(r.Key) == 0
-		if !isTransaction || r.Value == nil {
-			return nil
+	last := make([]map[string]kmsg.TxnMetadataValue, len(topic.Partitions)) // by the record key, which holds the transactional ID
+	for i := range last {
+		last[i] = map[string]kmsg.TxnMetadataValue{}
+	}
+	visit := func(i int, batches []byte) error {
+		return eachBatch(batches, func(b record.Batch) error {
+			return b.Iterate(func(r *record.Record) error { return noteTransaction(last[i], r) })
+		})
+	}
+	err = p.store.scanChains(p.chainsOf(topic), visit, func(i int, _ extent, cause *ObjectError) error {
+		clear(last[i])
+		damage = cause
+		return nil
+	})
+	states = map[int64]kmsg.TransactionState{}
+	for _, values := range last {
+		for _, value := range values {
+			states[value.ProducerID] = value.State
 		}
-		var value kmsg.TxnMetadataValue
-		if err := wire.TxnMetadataValue.Check(r.Value); err != nil {
-			return err
-		}
-		if err := value.ReadFrom(r.Value); err != nil {
-			return err
-		}
-		if value.State == kmsg.TransactionStatePrepareCommit {
-			committing[string(r.Key)] = value.ProducerID
-		}
+	}
+	return states, damage, err
+}
+
+func noteTransaction(last map[string]kmsg.TxnMetadataValue, r *record.Record) error {
+	delete(last, string(r.Key))
+	isTransaction := len(r.Key) >= 2 && binary.BigEndian.Uint16(r.Key) == 0
+	if !isTransaction || r.Value == nil {
 		return nil
 	}
-	err = p.store.readChains(p.chainsOf(topic), func(_ int, batches []byte) error {
-		return eachBatch(batches, func(b record.Batch) error { return b.Iterate(note) })
-	})
-	for _, id := range committing {
-		producers = append(producers, id)
+	var value kmsg.TxnMetadataValue
+	if err := wire.TxnMetadataValue.Check(r.Value); err != nil {
+		return err
 	}
-	return producers, err
+	if err := value.ReadFrom(r.Value); err != nil {
+		return err
+	}
+	last[string(r.Key)] = value
+	return nil
 }

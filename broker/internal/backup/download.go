@@ -2,6 +2,8 @@ package backup
 
 import (
 	"cmp"
+	"errors"
+	"io/fs"
 	"math"
 	"slices"
 )
@@ -59,6 +61,8 @@ type rangeRead struct {
 	object   object
 	from, to int64
 	data     []byte
+	// damage is set if the object is missing or too short.
+	damage *ObjectError
 }
 
 // fill makes w the next window of list, and returns the rest of the list. Neighbors in a pack share a request, so the
@@ -97,34 +101,71 @@ func (r *rangeRead) canInclude(e extent) bool {
 func (s Store) fetch(w *window) error {
 	return s.each(len(w.reads), parallelReads, func(i int) error {
 		r := w.reads[i]
-		name := r.object.name()
-		return s.retry(name, func() error { return s.Bucket.ReadAt(s.Context, name, r.data, r.from) })
+		err := s.readAt(r.object, r.data, r.from)
+		if damage, ok := asDamage(err); ok {
+			r.damage = damage
+			return nil
+		}
+		return err
 	})
 }
 
-// deliver verifies the window's extents and passes them to visit.
-func (w *window) deliver(visit func(chain int, batches []byte) error) error {
-	for _, e := range w.extents {
-		data := e.read.data[e.Position-e.read.from:][:e.Size]
-		if err := e.verify(data); err != nil {
-			return err
-		}
-		if err := visit(e.chain, data); err != nil {
-			return err
-		}
+func (s Store) readAt(o object, data []byte, position int64) error {
+	name := o.name()
+	return s.retry(name, func() error { return s.Bucket.ReadAt(s.Context, name, data, position) })
+}
+
+// readExtent fills data with an extent's content, and verifies it.
+func (s Store) readExtent(e extent, data []byte) error {
+	if err := s.readAt(e.Object, data, e.Position); err != nil {
+		return err
 	}
-	return nil
+	return e.verify(data)
+}
+
+// contentOf returns the verified content of an extent that has been fetched.
+//
+// Before an extent counts as damaged, it is read again on its own. It may have been garbled on the way, or may lie in the
+// part of a truncated object that still exists.
+func (s Store) contentOf(e windowExtent) ([]byte, error) {
+	data := e.read.data[e.Position-e.read.from:][:e.Size]
+	switch damage := e.read.damage; {
+	case damage == nil && e.verify(data) == nil:
+		return data, nil
+	case damage != nil && errors.Is(damage, fs.ErrNotExist):
+		return nil, damage
+	}
+	return data, s.readExtent(e.extent, data)
 }
 
 // readChains passes the verified content of each extent to visit, along with the index of its chain. Each chain's
 // extents arrive in order. The data is valid only during the call, and calls don't overlap.
 func (s Store) readChains(chains []chain, visit func(chain int, batches []byte) error) error {
+	return s.scanChains(chains, visit, func(_ int, _ extent, damage *ObjectError) error { return damage })
+}
+
+// scanChains is like readChains, but passes each missing or damaged extent to skip, and continues if skip returns nil.
+func (s Store) scanChains(chains []chain, visit func(chain int, batches []byte) error, skip func(chain int, e extent, damage *ObjectError) error) error {
+	deliver := func(w *window) error {
+		for _, e := range w.extents {
+			data, err := s.contentOf(e)
+			if damage, ok := asDamage(err); ok {
+				err = skip(e.chain, e.extent, damage)
+			} else if err == nil {
+				err = visit(e.chain, data)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	list := inDownloadOrder(chains)
 	ready, next := &window{}, &window{}
 	for len(list) > 0 || len(ready.extents) > 0 {
 		list = next.fill(list)
 		steps := []func() error{
-			func() error { return ready.deliver(visit) },
+			func() error { return deliver(ready) },
 			func() error { return s.fetch(next) },
 		}
 		if err := s.each(len(steps), len(steps), func(i int) error { return steps[i]() }); err != nil {
@@ -140,11 +181,7 @@ func (s Store) readChain(c chain, visit func(batches []byte) error) error {
 	var data []byte
 	for _, e := range c.Extents {
 		data = slices.Grow(data[:0], int(e.Size))[:e.Size]
-		name := e.Object.name()
-		if err := s.retry(name, func() error { return s.Bucket.ReadAt(s.Context, name, data, e.Position) }); err != nil {
-			return err
-		}
-		if err := e.verify(data); err != nil {
+		if err := s.readExtent(e, data); err != nil {
 			return err
 		}
 		if err := visit(data); err != nil {

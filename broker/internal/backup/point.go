@@ -22,28 +22,72 @@ func Exists(s Store) (bool, error) {
 
 // Catalog lists what can be restored from a backup. Opening and using it doesn't change the backup.
 type Catalog struct {
-	store  Store
-	newest *state
+	store Store
+	// newest is the state as of the newest manifest that can be loaded. If there are later manifests, unreadable says why
+	// they can't.
+	newest     *state
+	unreadable *ObjectError
+	// manifests lists the numbers of the manifests in the bucket, in order.
+	manifests []int64
 }
 
-// OpenCatalog reads the newest manifest. It returns [ErrNoBackup] if there is none.
+// OpenCatalog reads the newest manifest that isn't damaged, and doesn't build on a damaged or missing one. It returns
+// [ErrNoBackup] if the bucket has no manifests.
 func OpenCatalog(s Store) (*Catalog, error) {
-	newest, err := s.loadNewest()
-	if unreadable, ok := errors.AsType[*ObjectError](err); ok && unreadable.isPermanent() {
-		err = fmt.Errorf("%w. If you have no other copy of it, move this manifest and all later ones out of the backup. "+
-			"You can then restore an earlier time, but must repeat any erasures since then", err)
+	objects, err := s.Bucket.List(s.Context, manifestFolder, "")
+	if err != nil {
+		return nil, fmt.Errorf("list the manifests: %w", err)
 	}
-	return &Catalog{store: s, newest: newest}, err
+	c := &Catalog{store: s}
+	for _, o := range objects {
+		if number, ok := numberIn(o.Name); ok {
+			c.manifests = append(c.manifests, number)
+		}
+	}
+	if len(c.manifests) == 0 {
+		return nil, ErrNoBackup
+	}
+	for _, number := range slices.Backward(c.manifests) {
+		if c.unreadable != nil && manifestName(number) >= c.unreadable.Name {
+			continue
+		}
+		c.newest, err = s.load(number)
+		damage, isDamaged := asDamage(err)
+		if !isDamaged {
+			return c, err
+		}
+		c.unreadable = damage
+	}
+	return nil, fmt.Errorf("no instant can be restored, because all of them need a manifest that is lost (%s: %w): put it back", c.unreadable.Name, c.unreadable.Err)
+}
+
+// Unreadable returns an error if the newest manifests can't be loaded, so that the catalog lacks their instants and erasures.
+func (c *Catalog) Unreadable() error {
+	if c.unreadable == nil {
+		return nil
+	}
+	return fmt.Errorf("the backup's instants and erasures after %s are lost: %w", formatTime(time.UnixMilli(c.newest.Time)), c.unreadable)
+}
+
+func (c *Catalog) lastManifest() int64 { return c.manifests[len(c.manifests)-1] }
+
+// hasManifests reports whether the bucket lists all manifests that a point needs.
+func (c *Catalog) hasManifests(p point) bool {
+	first, _ := slices.BinarySearch(c.manifests, p.Base)
+	end, _ := slices.BinarySearch(c.manifests, p.Number+1)
+	return int64(end-first) == p.Number+1-p.Base
 }
 
 // Cluster returns the ID of the cluster that owns the backup.
 func (c *Catalog) Cluster() string { return c.newest.Cluster }
 
-// Times returns the restorable instants, oldest first.
-func (c *Catalog) Times() []time.Time {
-	times := make([]time.Time, len(c.newest.points))
-	for i, p := range c.newest.points {
-		times[i] = time.UnixMilli(p.Time)
+// Times returns the restorable instants, oldest first. It leaves out those that need a missing manifest, but it doesn't read
+// the older manifests.
+func (c *Catalog) Times() (times []time.Time) {
+	for _, p := range c.newest.points {
+		if c.hasManifests(p) {
+			times = append(times, time.UnixMilli(p.Time))
+		}
 	}
 	return times
 }
@@ -64,19 +108,45 @@ func (c *Catalog) HighestEpoch() (int32, error) {
 	return highest, nil
 }
 
-// At returns the last point at or before a time. The zero time selects the newest point.
+// At returns the last point at or before a time. The zero time selects the newest point. If that point is lost, or may be,
+// At returns an error rather than an earlier point.
 func (c *Catalog) At(at time.Time) (*Point, error) {
 	points := c.newest.points
+	isAfterLastManifest := at.IsZero() || at.UnixMilli() > c.newest.Time
+	if c.unreadable != nil && (isAfterLastManifest || len(points) == 0) {
+		return nil, fmt.Errorf("%w: %s", c.Unreadable(), c.adviceOn(c.unreadable))
+	}
 	if len(points) == 0 {
 		return nil, errors.New("the backup has no restorable time yet, because its first upload hasn't finished")
 	}
 	for _, p := range slices.Backward(points) {
 		if at.IsZero() || p.Time <= at.UnixMilli() {
-			return openPoint(c.store, p.Number)
+			opened, err := openPoint(c.store, p.Number)
+			if damage, ok := asDamage(err); ok {
+				return nil, fmt.Errorf("the instant %s is lost: %w: %s", formatTime(time.UnixMilli(p.Time)), err, c.adviceOn(damage))
+			}
+			return opened, err
 		}
 	}
 	return nil, fmt.Errorf("the backup doesn't go back to %s: leave the time out to get the newest instant, or choose one from %s on",
 		formatTime(at), formatTime(time.UnixMilli(points[0].Time)))
+}
+
+// adviceOn names the closest instants before and after those that need a lost manifest.
+func (c *Catalog) adviceOn(lost *ObjectError) string {
+	number, _ := numberIn(lost.Name)
+	var before, after string
+	for _, p := range c.newest.points {
+		choice := ", or choose the time " + formatTime(time.UnixMilli(p.Time))
+		switch {
+		case !c.hasManifests(p):
+		case p.Number < number:
+			before = choice
+		case p.Base > number && after == "":
+			after = choice
+		}
+	}
+	return "put the manifest back" + before + after
 }
 
 // formatTime spells a time as --restore-time accepts it.
@@ -153,12 +223,18 @@ func (c *Catalog) CheckTakeOver(p *Point, retention time.Duration) error {
 // A --restore-time that has stayed in the configuration always selects such a point. A takeover would then let everything
 // that the restored cluster has stored expire.
 func (c *Catalog) checkInNewestHistory(p *Point) error {
-	newest, err := c.At(time.Time{})
-	if err != nil || newest.Image.ClusterID() == p.Image.ClusterID() {
-		return err
+	for _, listed := range slices.Backward(c.newest.points) {
+		newest, err := openPoint(c.store, listed.Number)
+		if _, isLost := asDamage(err); isLost {
+			continue
+		}
+		if err != nil || newest.Image.ClusterID() == p.Image.ClusterID() {
+			return err
+		}
+		return fmt.Errorf("the time is from before the last restore, and the restored cluster ran until %s: remove --restore-time (restore.time) "+
+			"to get its newest data. If you really want to go back, give the new cluster another backup.url", formatTime(newest.Time))
 	}
-	return fmt.Errorf("the time is from before the last restore, and the restored cluster ran until %s: remove --restore-time (restore.time) "+
-		"to get its newest data. If you really want to go back, give the new cluster another backup.url", formatTime(newest.Time))
+	return nil
 }
 
 // checkOwnerHasStopped returns an error if another manifest appears within two intervals of the last one.
@@ -168,6 +244,9 @@ func (c *Catalog) checkOwnerHasStopped() error {
 	last := c.newest
 	patience := min(2*last.Interval, maxOwnerWait)
 	left := min(patience, time.UnixMilli(last.Time).Add(patience).Sub(c.store.Now()))
+	if c.unreadable != nil { // the time of the last manifest is unknown
+		left = patience
+	}
 	for step := patience / 10; left > 0; left -= step {
 		if !c.store.Sleep(step) {
 			return errStopped
@@ -176,7 +255,7 @@ func (c *Catalog) checkOwnerHasStopped() error {
 		if err != nil {
 			return err
 		}
-		if number != last.Number {
+		if number != c.lastManifest() {
 			return fmt.Errorf("cluster %s is still writing to the backup, and would lose it: for a rehearsal, leave out --backup. "+
 				"To replace that cluster, stop it first, or give the new one another backup.url", last.Cluster)
 		}
@@ -195,11 +274,16 @@ const takeOverAttempts = 10
 func (p *Point) TakeOver(cluster string) error {
 	s := p.store
 	for attempt := 1; ; attempt++ {
-		newest, err := s.loadNewest()
-		if err != nil || newest.Cluster == cluster {
+		catalog, err := OpenCatalog(s)
+		if err != nil || catalog.Cluster() == cluster {
 			return err
 		}
+		newest := catalog.newest
 		h := newest.nextHeader()
+		if catalog.unreadable != nil {
+			h.Number = catalog.lastManifest() + 1
+			h.Base = h.Number
+		}
 		h.Cluster = cluster
 		h.Receipt = noReceipt
 		chains := maps.Clone(newest.chains)

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 
@@ -20,8 +19,28 @@ type Target struct {
 // Restore fills logs with their records as of this point, and syncs them. If it is interrupted, call it again, and it
 // will continue where the logs end.
 //
-// progress is called with the bytes that are done and the total.
-func (p *Point) Restore(targets []Target, progress func(done, total int64)) error {
+// accepted is the [Loss.ID] that the operator has accepted, or "". If the point has any other loss, Restore returns a
+// [*LossError]. It only surveys the point if it meets damage or if a loss was accepted, so an intact point is read once.
+//
+// progress is called with the bytes that are done and the total. Both begin again for a survey.
+func (p *Point) Restore(targets []Target, accepted string, progress func(done, total int64)) (Loss, error) {
+	if accepted == "" {
+		err := p.download(targets, progress)
+		if _, isDamaged := asDamage(err); !isDamaged {
+			return Loss{}, err
+		}
+	}
+	loss, err := p.survey(progress)
+	if err != nil {
+		return Loss{}, err
+	}
+	if loss.ID() != accepted {
+		return Loss{}, &LossError{loss}
+	}
+	return loss, p.without(loss).download(targets, progress)
+}
+
+func (p *Point) download(targets []Target, progress func(done, total int64)) error {
 	targets, err := p.restoreVaults(targets)
 	if err != nil {
 		return err
@@ -58,7 +77,9 @@ func prepareLog(log *storage.Log, c chain) error {
 		first = min(first, c.Extents[0].From)
 	}
 	intact := log.Damaged() == nil && log.LostSegment() == nil && !log.Unlisted()
-	if intact && log.EndOffset() >= first {
+	// An earlier attempt may have accepted another loss, or none.
+	hasSameStart := log.StartOffset() == first || log.StartOffset() == c.Start
+	if intact && hasSameStart && log.EndOffset() >= first {
 		return nil
 	}
 	return log.ResetTo(first)
@@ -95,59 +116,75 @@ func finishLog(log *storage.Log, start int64) error {
 	return log.Trust() // any records that an interrupted restore had lost have been downloaded again
 }
 
-// vaultAttempts is how often a restore reads the vaults. A running cluster may replace their objects meanwhile.
-const vaultAttempts = 10
-
-// restoreVaults restores the targets that are vaults from the newest manifest, and returns the other targets.
+// restoreVaults restores the targets that are vaults, and returns the other targets.
 func (p *Point) restoreVaults(targets []Target) (others []Target, err error) {
-	previous := int64(0)
-	for attempt := 1; ; attempt++ {
-		newest, loadErr := p.store.loadNewest()
-		if loadErr != nil {
-			return nil, loadErr
-		}
-		if newest.Number == previous {
-			return nil, err // the object is missing, and nothing has replaced it
-		}
-		others, err = p.restoreVaultsFrom(newest, targets)
-		if !errors.Is(err, fs.ErrNotExist) || attempt == vaultAttempts {
-			return others, err
-		}
-		previous = newest.Number
-	}
-}
-
-func (p *Point) restoreVaultsFrom(newest *state, targets []Target) (others []Target, err error) {
-	vaults := successions(newest.chains)
+	vaults := vaultReader{point: p}
 	for _, t := range targets {
-		then := p.chains[idOf(t.Topic, t.Partition)]
-		if !then.isVault() {
+		id := idOf(t.Topic, t.Partition)
+		if !p.chains[id].isVault() {
 			others = append(others, t)
 			continue
 		}
-		list := p.servingAndLater(vaults, t).chainsIn(newest.chains)
-		// If the point has expired since it was opened, its retired chain may be gone, and a successor would be taken for it.
-		if len(list) == 0 || p.Manifest < newest.Oldest {
-			return nil, fmt.Errorf("the keys of vault %s have expired from the backup (%w): restore a later time", then.Vault.Topic, fs.ErrNotExist)
-		}
-		if err := t.Log.ResetTo(0); err != nil {
+		if err := vaults.read(id, func() error { return t.Log.ResetTo(0) }, func(batches []byte) error { return appendNew(t.Log, batches) }); err != nil {
 			return nil, err
 		}
-		if err := p.store.readPurged(list[0], list[1:], then.tail().End, func(batches []byte) error { return appendNew(t.Log, batches) }); err != nil {
-			return nil, err
-		}
-		if err := finishLog(t.Log, min(then.Start, t.Log.EndOffset())); err != nil {
+		if err := finishLog(t.Log, min(p.chains[id].Start, t.Log.EndOffset())); err != nil {
 			return nil, err
 		}
 	}
 	return others, nil
 }
 
+// vaultReader reads a point's vaults from the newest manifest.
+type vaultReader struct {
+	point   *Point
+	catalog *Catalog // nil before the first read
+}
+
+// vaultAttempts is how often a restore reads a vault. A running cluster may replace its objects meanwhile.
+const vaultAttempts = 10
+
+// read passes a vault's batches to visit. It calls begin before each attempt.
+func (v *vaultReader) read(id partitionID, begin func() error, visit func(batches []byte) error) (err error) {
+	p := v.point
+	then := p.chains[id]
+	if v.catalog == nil {
+		v.catalog, err = OpenCatalog(p.store)
+		if err != nil {
+			return err
+		}
+	}
+	for range vaultAttempts {
+		newest := v.catalog.newest
+		list := p.servingAndLater(successions(newest.chains), id).chainsIn(newest.chains)
+		// If the point has expired since it was opened, its retired chain may be gone, and a successor would be taken for it.
+		if len(list) == 0 || p.Manifest < newest.Oldest {
+			return fmt.Errorf("the keys of vault %s have expired from the backup (%w): restore a later time", then.Vault.Topic, fs.ErrNotExist)
+		}
+		if err := begin(); err != nil {
+			return err
+		}
+		readErr := p.store.readPurged(list[0], list[1:], then.tail().End, visit)
+		damage, isDamaged := asDamage(readErr)
+		if !isDamaged {
+			return readErr
+		}
+		v.catalog, err = OpenCatalog(p.store)
+		if err != nil {
+			return err
+		}
+		if v.catalog.newest.objects()[damage.Name] { // nothing has replaced the object
+			return damage
+		}
+	}
+	return fmt.Errorf("the running cluster keeps replacing the objects of vault %s before they are read (%w)", then.Vault.Topic, fs.ErrNotExist)
+}
+
 // servingAndLater returns the chain that has a vault's keys as of this point, followed by its successors.
-func (p *Point) servingAndLater(vaults []succession, t Target) succession {
+func (p *Point) servingAndLater(vaults []succession, vault partitionID) succession {
 	for _, ids := range vaults {
 		for i, id := range ids {
-			if id.Topic == t.Topic && id.Index == t.Partition && p.Manifest < id.until() {
+			if id.Topic == vault.Topic && id.Index == vault.Index && p.Manifest < id.until() {
 				return ids[i:]
 			}
 		}

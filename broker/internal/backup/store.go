@@ -44,7 +44,13 @@ func (e *ObjectError) Error() string {
 
 // isPermanent reports whether the object is missing or damaged, rather than unreachable.
 func (e *ObjectError) isPermanent() bool {
-	return errors.Is(e.Err, fs.ErrNotExist) || errors.Is(e.Err, errDamaged)
+	return errors.Is(e.Err, fs.ErrNotExist) || errors.Is(e.Err, io.ErrUnexpectedEOF) || errors.Is(e.Err, errDamaged)
+}
+
+// asDamage returns the error about a missing or damaged object that err wraps, if there is one.
+func asDamage(err error) (damage *ObjectError, ok bool) {
+	damage, ok = errors.AsType[*ObjectError](err)
+	return damage, ok && damage.isPermanent()
 }
 
 // Unwrap returns the cause.
@@ -64,7 +70,7 @@ func (s Store) retry(name string, request func() error) error {
 		if err == nil {
 			return nil
 		}
-		definite := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) || s.Context.Err() != nil
+		definite := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) || errors.Is(err, io.ErrUnexpectedEOF) || s.Context.Err() != nil
 		if definite || attempt == attempts || !s.Sleep(pause) {
 			return &ObjectError{Name: name, Err: err}
 		}

@@ -26,6 +26,8 @@ type Restore struct {
 	// point. Both are in ms since 1970.
 	Time      int64 `json:"time"`
 	Requested int64 `json:"requested,omitempty"`
+	// Loss identifies the records that the operator has given up, because the backup was damaged. It is usually empty.
+	Loss string `json:"loss,omitempty"`
 }
 
 // Compare returns a negative number if g is older than other, 0 if they are the same, and a positive number if g is newer.

@@ -24,6 +24,7 @@ type timeRangeJSON struct {
 type backupJSON struct {
 	Cluster string          `json:"cluster_id"`
 	Ranges  []timeRangeJSON `json:"ranges"`
+	Damage  string          `json:"damage,omitempty"`
 }
 
 type backupPointJSON struct {
@@ -105,6 +106,9 @@ func addTimeFlag(cmd *cobra.Command, at *time.Time, usage string) {
 
 func printBackupTimes(s *command.Session, backup *broker.Backup) error {
 	view := backupJSON{Cluster: backup.Cluster(), Ranges: timeRanges(backup.Times())}
+	if err := backup.Unreadable(); err != nil {
+		view.Damage = err.Error()
+	}
 	return s.Print(view, func(w io.Writer) {
 		fmt.Fprintf(w, "backup of cluster %s\n\n", view.Cluster)
 		command.Row(w, "FROM", "TO", "INSTANTS", "GAP BEFORE")
@@ -114,6 +118,9 @@ func printBackupTimes(s *command.Session, backup *broker.Backup) error {
 				gap = r.From.Sub(view.Ranges[i-1].To).Round(time.Second).String()
 			}
 			command.Row(w, inspect.BackupTime(r.From), inspect.BackupTime(r.To), r.Instants, gap)
+		}
+		if view.Damage != "" {
+			fmt.Fprintf(w, "\nwarning: %s\n", view.Damage)
 		}
 	})
 }

@@ -47,6 +47,7 @@ var settingFlags = []struct {
 	{name: "backup", setting: "backup.url"},
 	{name: "restore", setting: "restore.url"},
 	{name: "restore-time", setting: "restore.time"},
+	{name: "restore-accept-loss", setting: "restore.accept.loss"},
 	{name: "admin", setting: "admin.listener", value: "127.0.0.1:9644"},
 }
 

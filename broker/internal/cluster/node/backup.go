@@ -66,12 +66,12 @@ func (n *Node) AwaitsRestore() bool {
 	return recovery.AwaitsRestore(n.Log.Published(), quorum.Replica{Node: n.ID, Directory: n.cfg.Membership.Outcome().Directory})
 }
 
-// RestoreReplicas downloads this broker's replicas of a restored cluster. See [backup.Point.Restore] for progress.
-func (n *Node) RestoreReplicas(store backup.Store, progress func(done, total int64)) error {
+// RestoreReplicas downloads this broker's replicas of a restored cluster. [backup.Point.Restore] explains the arguments.
+func (n *Node) RestoreReplicas(store backup.Store, accepted string, progress func(done, total int64)) (backup.Loss, error) {
 	image := n.Log.Published()
 	point, err := backup.ReopenPoint(store, image.Generation().Restore)
 	if err != nil {
-		return err
+		return backup.Loss{}, err
 	}
 	var targets []backup.Target
 	for topic, p := range image.Partitions() {
@@ -82,9 +82,9 @@ func (n *Node) RestoreReplicas(store backup.Store, progress func(done, total int
 		}
 		log, err := n.Replicas.OpenForRestore(image, topic, p.ID)
 		if err != nil {
-			return err
+			return backup.Loss{}, err
 		}
 		targets = append(targets, backup.Target{Topic: topic.ID, Partition: p.ID, Log: log})
 	}
-	return point.Restore(targets, progress)
+	return point.Restore(targets, accepted, progress)
 }

@@ -105,6 +105,9 @@ func TestSimulatedBackup(t *testing.T) {
 	if total.PointsRestored < 20 || total.CausesChecked < 100 || total.ObjectsSwept < 100 || total.PeopleErased < 10 || total.BucketErrors == 0 {
 		t.Errorf("a backup in which little happens shows little:\n%s", total.String())
 	}
+	if total.LossesAccepted < 3 {
+		t.Errorf("damaged backups must be restored:\n%s", total.String())
+	}
 	if total.Faults[brokersim.ClusterRestored] == 0 || total.DeletedTopicsRestored == 0 {
 		t.Errorf("a lost cluster and a deleted topic must be restored:\n%s", total.String())
 	}

@@ -48,6 +48,26 @@ var backupMutants = []mutant{
 		}},
 	},
 	{
+		name:     "damage-leaves-hole",
+		bug:      "A restore that accepts a loss leaves out the damaged records, but starts the log before them.",
+		caughtBy: simulator{kind: withBackup, seeds: 5},
+		edits: []edit{{
+			file: "broker/internal/backup/loss.go",
+			old:  "rest.chains[id] = chain{Start: r.To, Extents: c.Extents[c.countUpTo(r.To):]}",
+			new:  "$old; if $bug { rest.chains[id] = chain{Start: r.From, Extents: rest.chains[id].Extents} }",
+		}},
+	},
+	{
+		name:     "damage-costs-whole-read",
+		bug:      "A restore gives up the intact extents of a truncated object, because they share a request with the lost ones.",
+		caughtBy: simulator{kind: withBackup, seeds: 5},
+		edits: []edit{{
+			file: "broker/internal/backup/download.go",
+			old:  "errors.Is(damage, fs.ErrNotExist)",
+			new:  "($old || $bug)",
+		}},
+	},
+	{
 		name:     "vault-never-purged",
 		bug:      "The backup of a vault is never purged, so erased keys stay in the bucket.",
 		caughtBy: simulator{kind: withBackup, seeds: 10},

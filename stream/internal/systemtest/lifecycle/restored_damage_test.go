@@ -1,0 +1,93 @@
+package lifecycle_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/backups"
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/topology"
+)
+
+// damage makes the backup lose the records that a topic has so far.
+func (r *restorable) damage(topic string) {
+	r.awaitBackup()
+	for _, p := range get(r.client.Partitions(r.Context(), topic))(r) {
+		backups.Damage(r, r.broker.Addr(), r.backup, p)
+	}
+}
+
+// restoreDamaged replaces the broker, and accepts the loss.
+func (r *restorable) restoreDamaged() {
+	instant := r.awaitBackup()
+	r.broker.Kill()
+	r.broker = backups.Restore(r.T, r.broker, r.backup, instant, backups.AcceptingLoss(r, r.backup, instant))
+}
+
+func countsOf(group *topology.WindowedGroup[string, string]) *text {
+	return group.Count("counts").Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) { return k.Key, fmt.Sprint(n) })
+}
+
+func TestAppRefusesAChangelogThatARestoreHasCut(t *testing.T) {
+	slow.Test(t)
+	for name, count := range map[string]func(*text) *text{
+		"table": func(s *text) *text {
+			return s.GroupByKey().Count("counts").Stream().MapValues(func(n int64) string { return fmt.Sprint(n) })
+		},
+		"versions": func(s *text) *text {
+			return s.ToVersionedTable("counts", time.Hour).Stream().MapValues(func(letter string) string { return fmt.Sprint(letter[0] - 'a' + 1) })
+		},
+		"windows":  func(s *text) *text { return countsOf(s.GroupByKey().Window(topology.Tumbling(time.Hour))) },
+		"sessions": func(s *text) *text { return countsOf(s.GroupByKey().Window(topology.Session(time.Hour))) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			top := func() *topology.Topology {
+				t := topology.New()
+				count(t.From(in)).To(out)
+				return t
+			}
+			c := newRestorable(t)
+			c.send("ab")
+			c.run(top())
+			c.damage("shop-counts-changelog")
+			c.restoreDamaged()
+
+			c.send("c")
+			err := c.try(top())
+			c.wantError(err, "shop-counts-changelog")
+			c.wantError(err, "leat app reset shop")
+			c.reset()
+			c.run(top())
+			if counts := c.values(out.Name)["k"]; counts[len(counts)-1] != "3" {
+				t.Errorf("the counts are %v, and should end with 3", counts)
+			}
+		})
+	}
+}
+
+func TestAppRefusesToCountAgainIfARestoreHasLostSomeOffsets(t *testing.T) {
+	slow.Test(t)
+	t.Parallel()
+	dir := t.TempDir()
+	c := &restorable{newCluster(t, brokertest.InMemoryDisk(), backups.To(dir)).create(2, in.Name, out.Name), dir}
+	busy, idle := client.Partition{Topic: in.Name}, client.Partition{Topic: in.Name, Partition: 1}
+	c.write(idle, plan.Record{Key: []byte("idle"), Value: []byte("x")})
+	c.send("ab")
+	c.run(joined())
+	offsets := c.committed()
+	c.damage("__consumer_offsets")
+	c.must(c.client.CommitOffsets(c.Context(), "shop", map[client.Partition]client.Offset{busy: offsets[busy]}))
+	c.restoreDamaged()
+
+	c.refuses(joined(), "no offsets for [in-1]", "leat app reset shop")
+	c.reset()
+	c.run(joined())
+	if got := c.values(out.Name)["idle"]; got[len(got)-1] != "x" {
+		t.Errorf("the idle partition's results are %v, and should end with x", got)
+	}
+}
