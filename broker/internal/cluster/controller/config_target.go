@@ -95,7 +95,7 @@ func (t *configTarget) key(name string) (list bool, otherwise string, err *kerr.
 func (c *Controller) normalizeTargetConfig(t *configTarget, next map[string]string) (map[string]string, *kerr.Error) {
 	switch t.resource {
 	case metadata.TopicResource:
-		normal, err := c.normalizeConfig(next)
+		normal, err := c.normalizeConfig(t.name, next)
 		if err != nil {
 			return nil, err
 		}

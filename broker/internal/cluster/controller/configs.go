@@ -16,7 +16,7 @@ import (
 const maxConfigBytes = 64 << 10
 
 // normalizeConfig validates a topic's complete configuration and returns it in canonical form.
-func (c *Controller) normalizeConfig(config map[string]string) (map[string]string, *kerr.Error) {
+func (c *Controller) normalizeConfig(topic string, config map[string]string) (map[string]string, *kerr.Error) {
 	if err := checkSizes(config); err != nil {
 		return nil, err
 	}
@@ -24,7 +24,10 @@ func (c *Controller) normalizeConfig(config map[string]string) (map[string]strin
 	if err == nil {
 		_, err = metadata.ParseTopicConfig(c.topicDefaults(), config)
 	}
-	return config, invalidConfig(err)
+	if err != nil {
+		return nil, invalidConfig(err)
+	}
+	return pinIfInternal(topic, config)
 }
 
 func checkSizes(config map[string]string) *kerr.Error {

@@ -161,6 +161,7 @@ func (c *Controller) begin() {
 		changes = append(changes, newClusterFeatures()...)
 	}
 	changes = append(changes, c.minInSyncDefault()...)
+	changes = append(changes, c.repairInternalTopics()...)
 	c.propose(changes)
 	c.propose(c.settle())
 }

@@ -93,7 +93,7 @@ func (c *Controller) createTopic(t *kmsg.CreateTopicsRequestTopic, repeated bool
 		}
 		config[kv.Name] = *kv.Value
 	}
-	normal, err := c.normalizeConfig(config)
+	normal, err := c.normalizeConfig(t.Topic, config)
 	if err != nil {
 		return nil, err
 	}
@@ -278,6 +278,9 @@ func (c *Controller) morePartitions(t *kmsg.CreatePartitionsRequestTopic, repeat
 	have, want := len(topic.Partitions), int(t.Count)
 	width := topic.Partitions[0].TargetFactor()
 	switch {
+	case metadata.IsInternal(topic.Name):
+		return nil, wire.Errorf(kerr.InvalidTopicException, "Topic '%s' is internal and cannot get more partitions, because its partition count "+
+			"decides where each group or transaction is stored. To spread its load, move its partitions with `leat cluster rebalance`.", topic.Name)
 	case want == have:
 		return nil, wire.Errorf(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case want < have:

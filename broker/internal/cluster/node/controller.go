@@ -240,6 +240,9 @@ func (c *Controller) notice(n controller.Notice) {
 			Msg("cancelled the moves to a broker that has been away for too long. The partitions keep their previous replicas")
 	case controller.RebalanceEnded:
 		c.cfg.Logger.Info().Msg("the brokers are balanced")
+	case controller.InternalTopicRepaired:
+		c.cfg.Logger.Warn().Str("topic", n.Topic).
+			Msg("an internal topic's cleanup.policy is reset to compact. Retention may already have deleted the offsets of idle groups")
 	case controller.ConfigWithoutEffect:
 		c.cfg.Logger.Warn().Str("resource", string(n.Resource)).Str("name", n.Name).Str("setting", n.Key).
 			Msg("a setting is stored, but has no effect: " + n.Reason)
