@@ -80,8 +80,7 @@ func (g *group) tombstones() []coordinator.Record {
 func (s *Shard) Delete(groupID string, respond func(*kerr.Error)) coordinator.Result {
 	g := s.groups[groupID]
 	if g == nil {
-		respond(kerr.GroupIDNotFound)
-		return coordinator.Result{}
+		return certainly(kerr.GroupIDNotFound, respond) // a client that retries takes this answer for success
 	}
 	if g.currentState() != Empty {
 		respond(kerr.NonEmptyGroup)

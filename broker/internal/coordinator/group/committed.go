@@ -47,7 +47,9 @@ func (s *Service) eachGroup(visit func(*Shard, *group)) {
 	for _, p := range partitions {
 		_ = s.on(p, func(shard *Shard, _ time.Time) coordinator.Result {
 			for _, g := range shard.groups {
-				visit(shard, g)
+				if s.isHome(p, g.id) {
+					visit(shard, g)
+				}
 			}
 			return coordinator.Result{}
 		})

@@ -201,7 +201,7 @@ func (s *Shard) replaceAndDowngrade(g *group, held *consumerMember, r *JoinReque
 	s.becomeClassic(g, nil, now)
 	c.members[held.id] = held
 	record := groupRecord(g, now)
-	g.note(record.Value) // Join needs this record now, before it has been replayed
+	g.recorded = record.Value // Join needs this record now, before it has been replayed
 	records = append(records, record)
 	result := s.Join(r, now, respond)
 	done := result.Done

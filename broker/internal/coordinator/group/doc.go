@@ -31,7 +31,7 @@
 //  4. The coordinator writes the generation, members and assignment in one record. Once the record is committed, it
 //     responds to the SyncGroup requests.
 //
-// Steps 1 to 3 write nothing unless the group becomes empty. After a failover, the new coordinator resumes from the
+// Steps 1 to 3 write nothing unless a member leaves or the group becomes empty. After a failover, the new coordinator resumes from the
 // last stored generation, and members of a later generation rejoin.
 //
 // # The consumer protocol
@@ -59,6 +59,8 @@
 //
 //   - An assignment is only sent to a member after its record is committed, so the next coordinator will know about
 //     it.
+//   - A member that has left, and a group or an offset that was deleted, stay gone on every later coordinator. A stale
+//     coordinator never confirms such a request, even if it finds nothing to remove.
 //   - In the consumer protocol, a partition has at most one owner. It is only handed over once the previous owner has
 //     released it or has been removed.
 //   - When a partition's offset is committed twice, the commit that is later in the log wins, even if its transaction

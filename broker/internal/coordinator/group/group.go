@@ -41,8 +41,8 @@ type group struct {
 	// each protocol. These counters save a join from scanning the whole group.
 	joining    int
 	supporters map[string]int
-	// recorded is the value of the group's latest record, which withNewID rewrites when a static member restarts. It is
-	// kept only if the group has static members.
+	// recorded is the value of the group's latest record, which is rewritten when a member leaves or a static member
+	// restarts.
 	recorded []byte
 	offsets  map[metadata.TopicPartition]Offset
 	unstable map[metadata.TopicPartition]int // number of open transactions with a pending offset for each partition
@@ -88,6 +88,7 @@ func (g *group) becomeConsumer() {
 	g.syncBy = time.Time{}
 	g.initial = false
 	g.consumer = newConsumerGroup()
+	g.recorded = nil
 	g.state = Empty
 	g.generation = 0
 	g.protocolType = ""

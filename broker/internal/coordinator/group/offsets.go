@@ -162,8 +162,7 @@ func (s *Shard) fetch(groupID string, partitions []metadata.TopicPartition, all 
 func (s *Shard) DeleteOffsets(groupID string, partitions []metadata.TopicPartition, respond func(*kerr.Error, []*kerr.Error)) coordinator.Result {
 	g := s.groups[groupID]
 	if g == nil {
-		respond(kerr.GroupIDNotFound, nil)
-		return coordinator.Result{}
+		return certainly(kerr.GroupIDNotFound, func(err *kerr.Error) { respond(err, nil) })
 	}
 	subscribed := func(string) bool { return false }
 	switch {
@@ -186,7 +185,8 @@ func (s *Shard) DeleteOffsets(groupID string, partitions []metadata.TopicPartiti
 			records = append(records, coordinator.Record{Key: offsetKey(g.id, p)})
 		}
 	}
-	return coordinator.Result{Records: records, Several: true, Done: done(func(err *kerr.Error) { respond(err, errs) })}
+	// If there is nothing to delete here, a newer coordinator may still have the offsets.
+	return coordinator.Result{Records: records, Several: true, Certain: true, Done: done(func(err *kerr.Error) { respond(err, errs) })}
 }
 
 func (s *Shard) topicID(topic string) (id metadata.UUID, exists bool) {

@@ -225,44 +225,52 @@ func (s *Shard) Leave(groupID string, leaving []kmsg.LeaveGroupRequestMember, no
 	if g != nil && g.consumer != nil {
 		return s.leaveConsumers(g, leaving, now)
 	}
-	removed := false
+	removed := map[string]bool{}
 	for i := range leaving {
-		if g == nil {
-			errs[i] = kerr.UnknownMemberID
-			continue
+		id, err := s.leave(g, &leaving[i])
+		errs[i] = err
+		if err == nil {
+			removed[id] = true
 		}
-		errs[i] = s.leave(g, &leaving[i])
-		removed = removed || errs[i] == nil
 	}
-	if removed {
-		defer s.schedule(g)
-		return errs, s.afterRemoval(g, now)
+	if len(removed) == 0 {
+		return errs, coordinator.Result{}
 	}
-	return errs, coordinator.Result{}
+	defer s.schedule(g)
+	result = s.afterRemoval(g, now)
+	if len(result.Records) == 0 {
+		result.Records = g.withoutMembers(removed)
+	}
+	result.Certain = true
+	return errs, result
 }
 
-func (s *Shard) leave(g *group, l *kmsg.LeaveGroupRequestMember) *kerr.Error {
-	if _, ok := g.pending[l.MemberID]; ok && l.InstanceID == nil {
-		delete(g.pending, l.MemberID)
-		return nil
+// leave removes a member from g, which may be nil, and returns the member's ID.
+func (s *Shard) leave(g *group, l *kmsg.LeaveGroupRequestMember) (string, *kerr.Error) {
+	if g == nil {
+		return "", kerr.UnknownMemberID
 	}
 	id := l.MemberID
+	if _, ok := g.pending[id]; ok && l.InstanceID == nil {
+		delete(g.pending, id)
+		return id, nil
+	}
 	if l.InstanceID != nil {
 		known, ok := g.static[*l.InstanceID]
 		switch {
 		case !ok:
-			return kerr.UnknownMemberID
+			return "", kerr.UnknownMemberID
 		case id != "" && id != known:
-			return kerr.FencedInstanceID
+			return "", kerr.FencedInstanceID
 		}
 		id = known
 	}
 	m := g.members[id]
 	if m == nil {
-		return kerr.UnknownMemberID
+		return "", kerr.UnknownMemberID
 	}
 	s.removeMember(g, m, kerr.UnknownMemberID)
-	return nil
+	return id, nil
 }
 
 // removeMember removes a member and answers its waiting requests with err.

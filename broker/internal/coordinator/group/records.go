@@ -69,19 +69,18 @@ func groupRecordWith(g *group, assignments map[string][]byte, now time.Time) coo
 	return coordinator.Record{Key: groupKey(g.id), Value: value.AppendTo(nil)}
 }
 
-// note saves the value of the group's latest record, for use by withNewID.
-func (g *group) note(value []byte) {
-	g.recorded = nil
-	if len(g.static) > 0 {
-		g.recorded = bytes.Clone(value)
-	}
+// latestRecord decodes the group's latest record, or returns false if the group has never been stored.
+func (g *group) latestRecord() (kmsg.GroupMetadataValue, bool) {
+	value := kmsg.NewGroupMetadataValue()
+	ok := g.recorded != nil && value.ReadFrom(g.recorded) == nil
+	return value, ok
 }
 
 // withNewID returns the group's latest record, updated with static member m's new member ID. It returns nil if the
 // record doesn't list m's instance ID.
 func (g *group) withNewID(m *member) []coordinator.Record {
-	value := kmsg.NewGroupMetadataValue()
-	if g.recorded == nil || value.ReadFrom(g.recorded) != nil {
+	value, ok := g.latestRecord()
+	if !ok {
 		return nil
 	}
 	at := slices.IndexFunc(value.Members, func(one kmsg.GroupMetadataValueMember) bool {
@@ -94,6 +93,29 @@ func (g *group) withNewID(m *member) []coordinator.Record {
 		value.Leader = &m.id
 	}
 	value.Members[at].MemberID = m.id
+	return []coordinator.Record{{Key: groupKey(g.id), Value: value.AppendTo(nil)}}
+}
+
+// withoutMembers returns the group's latest record, updated so that the next coordinator won't restore the given
+// members. It returns nil if the record lists none of them.
+//
+// A record can only describe a stable group. If it simply omitted a member, nobody would take over that member's
+// partitions. So a placeholder with an expired session takes the member's place, and causes a rebalance when it is loaded.
+func (g *group) withoutMembers(ids map[string]bool) []coordinator.Record {
+	value, ok := g.latestRecord()
+	if !ok {
+		return nil
+	}
+	listed := false
+	for i, m := range value.Members {
+		if ids[m.MemberID] {
+			value.Members[i] = kmsg.GroupMetadataValueMember{MemberID: fmt.Sprint("left-", i)}
+			listed = true
+		}
+	}
+	if !listed {
+		return nil
+	}
 	return []coordinator.Record{{Key: groupKey(g.id), Value: value.AppendTo(nil)}}
 }
 
@@ -213,7 +235,7 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 	}
 	if s.live {
 		if g := s.groups[key.Group]; g != nil {
-			g.note(r.Value)
+			g.recorded = bytes.Clone(r.Value)
 		}
 		return nil
 	}
@@ -226,7 +248,7 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 	}
 	g := s.group(key.Group)
 	s.loadGroup(g, &value)
-	g.note(r.Value)
+	g.recorded = bytes.Clone(r.Value)
 	return nil
 }
 

@@ -34,6 +34,13 @@ func (s *Service) do(groupID string, event func(shard *Shard, now time.Time) coo
 	return s.on(PartitionFor(groupID, n), event)
 }
 
+// isHome reports whether requests for a group go to the given partition. Leat 0.2 allowed adding partitions to the offsets
+// topic, which left copies of groups in other partitions. No request can reach those copies, and they expire in time.
+func (s *Service) isHome(partition int32, groupID string) bool {
+	n := s.partitions()
+	return n > 0 && PartitionFor(groupID, n) == partition
+}
+
 func (s *Service) on(partition int32, event func(shard *Shard, now time.Time) coordinator.Result) *kerr.Error {
 	return coordinator.On(s.runtime, partition, event)
 }

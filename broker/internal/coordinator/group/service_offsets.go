@@ -188,7 +188,7 @@ func (s *Service) ListGroups(r *kmsg.ListGroupsRequest, respond func(*kmsg.ListG
 	var list []kmsg.ListGroupsResponseGroup
 	for _, p := range partitions {
 		err := s.on(p, func(shard *Shard, _ time.Time) coordinator.Result {
-			list = append(list, shard.List()...)
+			list = append(list, slices.DeleteFunc(shard.List(), func(g kmsg.ListGroupsResponseGroup) bool { return !s.isHome(p, g.Group) })...)
 			return coordinator.Result{}
 		})
 		if err == kerr.CoordinatorLoadInProgress {

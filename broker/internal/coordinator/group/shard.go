@@ -77,6 +77,12 @@ func refused(err *kerr.Error, respond func(*kerr.Error)) coordinator.Result {
 		respond(err)
 		return coordinator.Result{}
 	}
+	return certainly(err, respond)
+}
+
+// certainly responds with err once the state that it is based on is committed, and this node is known to still be the
+// coordinator.
+func certainly(err *kerr.Error, respond func(*kerr.Error)) coordinator.Result {
 	return coordinator.Result{Certain: true, Done: func(_ time.Time, failed error) coordinator.Result {
 		if failed != nil {
 			err = errorOf(failed)
