@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -252,6 +254,24 @@ func (r *cleanRun) fill(batches int) {
 func (r *cleanRun) clean() {
 	if err := r.cleaner.Clean(CleanCandidate{Log: r.log, LastStable: r.lastStable(r.log)}, r.now); err != nil {
 		r.t.Fatal(err)
+	}
+}
+
+// A busy app's changelogs are compacted thousands of times an hour, which would bury everything else in the broker's log.
+func TestOnlyAFailedCompactionIsLogged(t *testing.T) {
+	var lines strings.Builder
+	r := newCleanRun(t, 1, CleanerConfig{})
+	r.log = r.openLog(r.mem)
+	defer r.log.Close()
+	r.log.env.Logger = zerolog.New(&lines).Level(zerolog.InfoLevel)
+	r.fill(200)
+	r.clean()
+	if runs := r.cleaner.Stats().Runs; runs != 1 || lines.Len() > 0 {
+		t.Errorf("%d compactions logged %q", runs, &lines)
+	}
+	r.cleaner.failed(r.log, errors.New("bad disk"))
+	if !strings.Contains(lines.String(), "bad disk") {
+		t.Errorf("a failed compaction logged %q", &lines)
 	}
 }
 

@@ -182,7 +182,7 @@ func (c *Cleaner) Clean(candidate CleanCandidate, now time.Time) error {
 		return nil
 	}
 	c.runs.Add(1)
-	l.logger().Info().Int64("bytes_before", before).Int64("bytes_after", l.Size()).Int("passes", passes).
+	l.logger().Debug().Int64("bytes_before", before).Int64("bytes_after", l.Size()).Int("passes", passes).
 		Int64("records_removed", c.recordsRemoved.Load()-removed).Stringer("took", l.env.Now().Sub(started).Round(time.Millisecond)).Msg("log compacted")
 	return nil
 }
