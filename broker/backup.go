@@ -134,7 +134,7 @@ func isWithin(location, dir string) bool {
 // backupConfig returns the settings of the node's backup service.
 func (b *Broker) backupConfig() backup.Config {
 	return backup.Config{Bucket: b.backupTo.bucket, URL: b.backupTo.url, Interval: b.cfg.Backup.Interval, Retention: b.cfg.Backup.Retention,
-		Context: b.stopped, Limits: backup.Limits{RoundFiles: openFilesLimit() / 8}}
+		Context: b.stopped, Limits: backup.Limits{RoundFiles: newFileBudget().uploaded}}
 }
 
 // lastBackupTimeout limits how long a single broker's shutdown waits for the bucket.

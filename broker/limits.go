@@ -103,7 +103,7 @@ func (b *Broker) serverLimits(ctx context.Context, l *limitSettings) (server.Lim
 		}
 		return int(*l.ConnectionsPerIP)
 	}
-	connections := min(int(*l.Connections), openFilesLimit()/4*3) // leave a quarter of the file descriptors for the logs
+	connections := min(int(*l.Connections), newFileBudget().connections)
 	return server.Limits{RequestBytes: int(l.RequestBytes), Idle: l.ConnectionIdle, RequestTime: l.RequestReadTimeout, Memory: int(l.RequestMemory),
 		Connections: &connections, ConnectionsOfIP: ofIP, Reached: b.limitReached, Waited: b.clientWaited}, nil
 }

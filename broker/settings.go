@@ -139,7 +139,7 @@ func (c *Config) brokerSettings() []setting {
 		{"queued.max.request.bytes", &limits.RequestMemory, 512 << 20, between(1<<20, 1<<40), "Memory for all clients' requests and responses. When it runs short, the heaviest client has to wait."},
 		{"fetch.max.bytes", &limits.FetchBytes, 55 << 20, atLeast(1024), "Maximum size of a fetch response."},
 		{"max.incremental.fetch.session.cache.slots", &limits.FetchSessions, 1000, atLeast(0), "Maximum number of incremental fetch sessions (KIP-227)."},
-		{"max.connections", &limits.Connections, 50_000, atLeast(0), "Maximum number of client connections, capped at three quarters of the open file limit. At the limit, the address with the most connections loses one."},
+		{"max.connections", &limits.Connections, 50_000, atLeast(0), "Maximum number of client connections, capped at two thirds of the open file limit. At the limit, the address with the most connections loses one."},
 		{"max.connections.per.ip", &limits.ConnectionsPerIP, math.MaxInt32, atLeast(0), "Maximum number of client connections from one IP address."},
 		{"max.connections.per.ip.overrides", &limits.ConnectionOverrides, nil, connectionOverride, "Overrides max.connections.per.ip for specific hosts. Names are resolved at startup and when a limit changes."},
 		{"max.producer.ids", &limits.ProducerIDs, 1_000_000, atLeast(1), "Maximum number of producer IDs per broker, counted once per partition. Each takes about 200 bytes. At the limit, the least recently used IDs expire early."},

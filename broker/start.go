@@ -61,11 +61,9 @@ func (b *Broker) openDirectory(context.Context) error {
 	if _, err := readIdentity(b.env.FS, b.cfg.DataDir); err != nil {
 		return err
 	}
-	// Each log with records in a journal file keeps a descriptor open. Allow each of the two journal files a tenth of all
-	// descriptors, which fits within the quarter reserved for logs.
-	journaled := max(openFilesLimit()/10, storage.DefaultJournalLogs)
-	directory, err := storage.OpenDirectory(storage.Env{FS: b.env.FS, Now: b.env.Now, Logger: b.logger, JournalLogs: journaled,
-		Synced: b.metrics.synced, KeepFree: *b.cfg.tuning.MinFree}, b.cfg.DataDir)
+	files := newFileBudget()
+	directory, err := storage.OpenDirectory(storage.Env{FS: b.env.FS, Now: b.env.Now, Logger: b.logger, Files: storage.NewFileCache(files.logs),
+		JournalLogs: files.journaled, Synced: b.metrics.synced, KeepFree: *b.cfg.tuning.MinFree}, b.cfg.DataDir)
 	if err != nil {
 		return err
 	}
