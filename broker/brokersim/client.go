@@ -185,6 +185,7 @@ func (c *Cluster) work() {
 	}
 	c.startTable()
 	c.startReaders()
+	c.startAdministration()
 	if c.backup != nil {
 		c.startBackupClients()
 	}

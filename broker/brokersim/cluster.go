@@ -78,6 +78,8 @@ type Cluster struct {
 	transactors  []*transactor
 	zombieHunter *Client // takes over transactional ids
 
+	administration administration
+
 	guest  *guest
 	table  *table
 	groups []*Group
@@ -237,6 +239,9 @@ func (c *Cluster) finish() {
 	if !wrong() {
 		c.checks.compareAll()
 		c.app.Check()
+	}
+	if !wrong() {
+		c.operate(c.administration.auditAll)
 	}
 	if !wrong() && c.backup != nil {
 		c.operate(c.checkBackupSettles)

@@ -74,4 +74,9 @@
 //     keys never enter a pack. All other invariants hold across a restore. After healing, the backup becomes current,
 //     stays in proportion to the logs, and loses its expired objects and erased keys. A restore of a damaged copy
 //     loses exactly the records that its refusal has named.
+//   - I16: What an administrative request has acknowledged holds on every later leader, controller and coordinator. Added
+//     partitions, settings, elections, moves and their cancellations are committed before the answer. A reset or deleted
+//     offset, a deleted group, a removed member, a fenced producer and an aborted transaction stay that way. Changes that
+//     would lose the contents of an internal topic are refused. The clients send every API that changes a log, a partition
+//     or a group (changes.go, chores.go).
 package brokersim

@@ -147,7 +147,7 @@ func (c *Cluster) whole() bool {
 		}
 	}
 	first := c.nodes[1].process
-	if first == nil || c.guest.stays {
+	if first == nil || c.guest.stays || c.administration.running > 0 {
 		return false
 	}
 	image := first.Log.Published()

@@ -41,7 +41,10 @@ func (c *Cluster) hasEveryRecord(n *machine) bool {
 			continue
 		}
 		own, known := n.Log.Image().TopicByID(t.ID)
-		if !known || !slices.Contains(newest.ISR, n.id) || !slices.Contains(own.Partitions[newest.ID].ISR, n.id) {
+		if !known || int(newest.ID) >= len(own.Partitions) {
+			return false
+		}
+		if !slices.Contains(newest.ISR, n.id) || !slices.Contains(own.Partitions[newest.ID].ISR, n.id) {
 			return false
 		}
 	}

@@ -320,6 +320,9 @@ func (n *machine) serve(from address, frame []byte, internal bool, reply func([]
 			return
 		}
 		n.c.answered(n, request, &r)
+		if !internal {
+			n.c.countChange(r.Body)
+		}
 		data, err := encodeResponse(request, &r)
 		if err != nil {
 			n.c.Fail("I10: node %d cannot answer %s: %v", n.id, kmsg.NameForKey(request.Key), err)

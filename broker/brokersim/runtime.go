@@ -37,6 +37,7 @@ func (l observedLog) Apply(e quorum.Entry) {
 	value := digestOf(e.Value)
 	c.checks.entry(l.p.node.id, e.Offset, e.Epoch, value)
 	c.s.note("metadata", int64(l.p.node.id), e.Offset, int64(value))
+	c.administration.observe(l.Image(), e)
 	l.MetadataLog.Apply(e)
 	l.noteNewest()
 }

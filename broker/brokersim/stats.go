@@ -14,6 +14,10 @@ type Stats struct {
 	TransactionalStarts, Committed, TimedOut, Takeovers                  int
 	ControllerElections, SnapshotsRestored, LeaderChanges, BrokersProbed int
 	TopicsCreated, TopicsDeleted, TopicsLookedFor, Reassignments         int
+	// Changes counts the acknowledgements of each API in [ChangingAPIs].
+	Changes map[string]int
+	// Administration.
+	MovesCancelled, PromisesKept int
 	// Counters that have passed their limits.
 	SequencesWrapped, EpochsExhausted int
 	// Replicas that the controller has recreated on other nodes, and nodes that stayed away until it had finished.

@@ -31,6 +31,14 @@ func TestSimulatedClusters(t *testing.T) {
 	if total.StreamCommits < 10 || total.ResultsCompared < 100 || total.ProcessesKilled+total.ProcessesPaused == 0 || total.TasksFailed == 0 || total.RestoresContinued == 0 {
 		t.Errorf("apps that do little show little:\n%s", total.String())
 	}
+	for _, api := range brokersim.ChangingAPIs() {
+		if total.Changes[api] == 0 {
+			t.Errorf("no %s request was acknowledged", api)
+		}
+	}
+	if total.PromisesKept < 100 {
+		t.Errorf("administration that is rarely checked shows little:\n%s", total.String())
+	}
 	if total.SequencesWrapped == 0 || total.EpochsExhausted == 0 {
 		t.Errorf("sequence numbers and epochs must pass their limits:\n%s", total.String())
 	}

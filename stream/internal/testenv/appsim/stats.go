@@ -37,12 +37,19 @@ func (s *Stats) Add(other *Stats) {
 		sum := a.FieldByIndex(field.Index)
 		sum.SetInt(sum.Int() + b.FieldByIndex(field.Index).Int())
 	}
-	if s.Faults == nil {
-		s.Faults = map[string]int{}
+	s.Faults = addCounts(s.Faults, other.Faults)
+	s.Changes = addCounts(s.Changes, other.Changes)
+}
+
+// addCounts adds counts to sums, which may be nil, and returns sums.
+func addCounts(sums, counts map[string]int) map[string]int {
+	if sums == nil {
+		sums = map[string]int{}
 	}
-	for fault, n := range other.Faults {
-		s.Faults[fault] += n
+	for name, n := range counts {
+		sums[name] += n
 	}
+	return sums
 }
 
 // String lists the counts, one per line. The faults are last, including those that did not happen.
@@ -51,6 +58,10 @@ func (s *Stats) String() string {
 	v := reflect.ValueOf(s).Elem()
 	for _, field := range counters() {
 		fmt.Fprintf(&out, "  %-36s %12d\n", field.Name, v.FieldByIndex(field.Index).Int())
+	}
+	out.WriteString("acknowledged changes\n")
+	for _, api := range brokersim.ChangingAPIs() {
+		fmt.Fprintf(&out, "  %-36s %12d\n", api, s.Changes[api])
 	}
 	out.WriteString("faults\n")
 	for _, kind := range brokersim.FaultKinds() {

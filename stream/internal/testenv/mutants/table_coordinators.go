@@ -3,6 +3,50 @@ package main
 // coordinatorMutants are bugs in transactions and groups.
 var coordinatorMutants = []mutant{
 	{
+		name:     "removed-member-returns",
+		bug:      "LeaveGroup is only stored if the group becomes empty, so the next coordinator restores the member.",
+		caughtBy: simulator{kind: anyCluster, seeds: 12},
+		edits: []edit{{
+			file: "broker/internal/coordinator/group/records.go",
+			old:  "if !listed",
+			new:  "$old || $bug",
+		}},
+	},
+	{
+		name:     "deleted-offset-stays-pending",
+		bug:      "Deleting an offset spares a pending one, which brings the offset back when its transaction commits.",
+		caughtBy: simulator{kind: anyCluster, seeds: 15},
+		edits: []edit{{
+			file: "broker/internal/coordinator/group/transactions.go",
+			old:  "if g.unstable[p] == 0",
+			new:  "$old || $bug",
+		}},
+	},
+	{
+		name:     "stale-coordinator-deletes",
+		bug:      "A former coordinator confirms the deletion of an offset or a group that only its successor knows.",
+		caughtBy: test{pkg: "broker/internal/coordinator/group", name: "TestScripts"}, // the simulator needs about 20 seeds on average
+		edits: []edit{{
+			file: "broker/internal/coordinator/group/offsets.go",
+			old:  "Several: true, Certain: true",
+			new:  "$old && !$bug",
+		}, {
+			file: "broker/internal/coordinator/group/admin.go",
+			old:  "return certainly(kerr.GroupIDNotFound, respond)",
+			new:  "if $bug {\nreturn refused(kerr.GroupIDNotFound, respond)\n}\n$old",
+		}},
+	},
+	{
+		name:     "internal-topic-grows",
+		bug:      "The controller adds partitions to an internal topic, so that groups lose their offsets.",
+		caughtBy: simulator{kind: anyCluster, seeds: 12},
+		edits: []edit{{
+			file: "broker/internal/cluster/controller/topics.go",
+			old:  "switch {\n\tcase metadata.IsInternal(topic.Name)",
+			new:  "$old && !$bug",
+		}},
+	},
+	{
 		name:     "zombie-producer-accepted",
 		bug:      "A fenced producer can still end the transaction.",
 		caughtBy: simulator{kind: anyCluster, seeds: 30},
@@ -136,7 +180,7 @@ var coordinatorMutants = []mutant{
 		caughtBy: test{pkg: "broker/internal/coordinator/group", name: "TestScripts"},
 		edits: []edit{{
 			file: "broker/internal/coordinator/group/records.go",
-			old:  "g.recorded == nil",
+			old:  "at < 0",
 			new:  "($old || $bug)",
 		}},
 	},
