@@ -103,7 +103,7 @@ func TestSimulatedBank(t *testing.T) {
 func TestSimulatedBackup(t *testing.T) {
 	slow.Test(t)
 	var total Stats
-	for _, seed := range []uint64{13, 28} {
+	for _, seed := range []uint64{1, 13, 28} { // 13 and 28 lose their clusters too soon to be sure of deleting a topic
 		result := Run(Config{Seed: seed, Duration: 40 * time.Second, Backup: true})
 		for _, v := range result.Violations {
 			t.Error(v)
