@@ -3,6 +3,7 @@ package record
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 )
 
 // DeleteHorizon returns the time in milliseconds after which compaction may remove the tombstones or
@@ -18,6 +19,28 @@ func (b Batch) DeleteHorizon() (ms int64, ok bool) {
 // the offsets, producer, sequence, codec and flags, so even an empty result still carries the producer's last
 // sequence number. If horizon isn't negative, it becomes the delete horizon. limit bounds the decompressed size.
 func (b Batch) Filter(dst []byte, limit int, horizon int64, keep func(index int) bool) ([]byte, error) {
+	return b.filter(dst, limit, horizon, b.BaseOffset(), keep)
+}
+
+// From returns a copy of the batch that begins at an offset within it, as if the producer had sent the earlier records
+// separately.
+func (b Batch) From(offset int64) (Batch, error) {
+	out, err := b.filter(nil, MaxRecordsBytes, -1, offset, func(int) bool { return true })
+	if err != nil {
+		return nil, err
+	}
+	dropped := int32(offset - b.BaseOffset())
+	binary.BigEndian.PutUint32(out[lastOffsetDeltaAt:], uint32(b.LastOffsetDelta()-dropped))
+	if sequence := b.BaseSequence(); sequence >= 0 {
+		out.SetBaseSequence((sequence + dropped) & math.MaxInt32)
+	}
+	out.SetBaseOffset(offset)
+	out.SetCRC()
+	return out, nil
+}
+
+// filter is like Filter, but also drops the records below the offset first, and encodes the others relative to it.
+func (b Batch) filter(dst []byte, limit int, horizon, first int64, keep func(index int) bool) (Batch, error) {
 	start := len(dst)
 	dst = append(dst, b[:HeaderSize]...)
 	base := b.BaseTimestamp()
@@ -35,8 +58,9 @@ func (b Batch) Filter(dst []byte, limit int, horizon int64, keep func(index int)
 		if !keep(i) {
 			continue
 		}
-		r := it.Record()
-		build.AppendAt(int32(r.Offset-b.BaseOffset()), r.Timestamp, r.Key, r.Value, r.Headers)
+		if r := it.Record(); r.Offset >= first {
+			build.AppendAt(int32(r.Offset-first), r.Timestamp, r.Key, r.Value, r.Headers)
+		}
 	}
 	if err := it.Err(); err != nil {
 		return dst[:start], fmt.Errorf("record: filter batch at offset %d: %w", b.BaseOffset(), err)
