@@ -148,6 +148,7 @@ func (l *Log) setCleaned(offset int64) error {
 // lowerCleaned marks everything at or after offset as not yet compacted. Call it before truncating.
 func (l *Log) lowerCleaned(offset int64) error {
 	l.passedTo = min(l.passedTo, offset)
+	l.compactedBelow.Store(min(l.compactedBelow.Load(), offset))
 	if l.cleanedTo <= offset {
 		return nil
 	}
@@ -162,6 +163,7 @@ func (l *Log) loadCleaned() error {
 	}
 	if ok {
 		l.cleanedTo = offset
+		l.compactedBelow.Store(offset)
 		l.gaps.Store(true)
 	} else if _, err := l.fs.Stat(l.path(cleanerCheckpointName)); !errors.Is(err, fs.ErrNotExist) {
 		l.gaps.Store(true) // the checkpoint is damaged, so assume gaps and compact everything again

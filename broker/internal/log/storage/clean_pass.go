@@ -80,7 +80,10 @@ func (p *cleanPass) clean(group []*segment) (err error) {
 			if err != nil {
 				return false, err
 			}
-			unchanged = unchanged && same
+			if !same {
+				unchanged = false
+				p.changedBelow = b.NextOffset()
+			}
 			if n := w.position() - before; n > 0 {
 				w.segment.note(record.Batch(w.buffer[int64(len(w.buffer))-n:]), before, l.config().IndexInterval)
 			}

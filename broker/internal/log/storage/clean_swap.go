@@ -52,6 +52,7 @@ func (p *cleanPass) replaceSegments(group []*segment, s *segment) error {
 		l.discardCleaned(s)
 		return err
 	}
+	l.compactedBelow.Store(max(l.compactedBelow.Load(), p.changedBelow))
 	if err := l.swap(at, group, s, p.removedBelow > 0); err != nil {
 		return l.fence(fmt.Errorf("storage: compact %s: %w", l.dir, err))
 	}

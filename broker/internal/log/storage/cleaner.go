@@ -273,6 +273,8 @@ type cleanPass struct {
 	// removedBelow is the offset after the last tombstone or marker that was removed from the current
 	// group of segments, or 0.
 	removedBelow int64
+	// changedBelow is the offset after the last batch that the pass has changed or removed, or 0.
+	changedBelow int64
 	// open has an entry for each producer whose transaction the pass is in the middle of. The value is true if any of the
 	// transaction's records survives, not counting tombstones.
 	open   map[int64]bool

@@ -76,6 +76,7 @@ type Log struct {
 	truncations atomic.Uint32
 
 	removedBelow, removals atomic.Int64 // see Removals
+	compactedBelow         atomic.Int64 // see View.CompactedBelow
 	searchFailedBefore     atomic.Int64 // the end of the last batch that searchFailed has logged
 
 	syncMu sync.Mutex // one sync or truncation at a time

@@ -20,6 +20,8 @@ var ErrChanged = errors.New("storage: the log has changed since the view was tak
 type View struct {
 	// Start is the log start offset.
 	Start int64
+	// CompactedBelow is the offset from which this replica's compaction has left all batches as they were appended.
+	CompactedBelow int64
 
 	log         *Log
 	segments    []*segment
@@ -30,7 +32,7 @@ type View struct {
 func (l *Log) View() View {
 	l.readMu.RLock()
 	defer l.readMu.RUnlock()
-	return View{Start: l.start.Load(), log: l, segments: l.segments, truncations: l.truncations.Load()}
+	return View{Start: l.start.Load(), CompactedBelow: l.compactedBelow.Load(), log: l, segments: l.segments, truncations: l.truncations.Load()}
 }
 
 // Truncated reports whether the log has been truncated since the view was taken. If so, the bytes in the view's slices
