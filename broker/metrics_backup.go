@@ -34,7 +34,7 @@ func (m backupMetrics) Collect(out chan<- prometheus.Metric) {
 		gauge("oldest_timestamp_seconds", unixSeconds(status.Oldest), "The first instant that can be restored.")
 	}
 	gauge("bytes", float64(status.Bytes), "Size of all objects in the backup.")
-	gauge("missing_objects", float64(status.MissingObjects), "Objects that had vanished from the backup at the last check.")
-	gauge("erasure_overdue", truth(status.IsErasureOverdue(now)), "1 if the backup may hold a vault's erased keys past their deadline.")
+	gauge("missing_objects", float64(status.MissingObjects), "Objects in the backup that were recently found to be missing or damaged.")
+	gauge("erasure_overdue", truth(status.IsErasureOverdue(now)), "1 if the backup may hold deleted records or a vault's erased keys past their deadline.")
 	gauge("keeps_erased_keys", truth(status.KeepsErasedKeys), "1 if the backup has a vault, and its bucket keeps old versions of deleted objects.")
 }

@@ -141,7 +141,7 @@ func erasureScenario(m *monitor) {
 	erasure := &kgo.Record{Topic: "keys", Key: []byte(entityinfo.VaultErased + "ada"), Value: []byte("true")}
 	c.must(c.client().ProduceSync(clusterContext(m.t), erasure).FirstErr())
 	m.expect("LeatBackupKeepsErasedKeys", "LeatBackupLate", "LeatBackupErasureOverdue")
-	c.shows("cluster brokers", "The backup may hold erased keys past their deadline")
+	c.shows("cluster brokers", "The backup may hold deleted records or erased keys past their deadline")
 
 	old, err := broker.OpenBackup(m.t.Context(), to.url())
 	c.must(err)

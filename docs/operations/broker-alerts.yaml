@@ -161,15 +161,15 @@ groups:
           severity: warning
         annotations:
           summary: "The backup of cluster {{ $labels.cluster_id }} has lost objects, so earlier times may not be restorable"
-          description: "The brokers upload the records again. Remove any lifecycle rule or job that deletes objects in the backup. Leat deletes expired objects itself."
+          description: "Objects are missing or damaged, and the brokers upload the records again. Check the storage, and remove any lifecycle rule or job that deletes objects in the backup. Leat deletes expired objects itself."
       - alert: LeatBackupErasureOverdue
         expr: max by (job, cluster_id) (leat_backup_erasure_overdue) == 1
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "The backup of cluster {{ $labels.cluster_id }} may hold erased keys past their deadline"
-          description: "`leat cluster brokers` shows the reason. Make sure that the brokers can read, write and delete the backup's objects. They will then remove the keys."
+          summary: "The backup of cluster {{ $labels.cluster_id }} may hold deleted records or erased keys past their deadline"
+          description: "`leat cluster brokers` shows the reason. Make sure that the backup isn't late, and that the brokers can read, write and delete its objects. They will then remove the data."
       - alert: LeatBackupKeepsErasedKeys
         expr: max by (job, cluster_id) (leat_backup_keeps_erased_keys) == 1
         labels:

@@ -186,11 +186,6 @@ func (c chain) sharedWith(other chain) chain {
 	return c
 }
 
-// uses reports whether any of the named objects holds a part of the chain.
-func (c chain) uses(objects map[string]bool) bool {
-	return len(objects) > 0 && slices.ContainsFunc(c.Extents, func(e extent) bool { return objects[e.Object.name()] })
-}
-
 func (c chain) equal(other chain) bool {
 	return c.Start == other.Start && c.Vault == other.Vault && slices.Equal(c.Extents, other.Extents)
 }

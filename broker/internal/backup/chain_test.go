@@ -3,6 +3,7 @@ package backup
 import (
 	"slices"
 	"testing"
+	"time"
 )
 
 // extentOf returns an extent that fills its own object, with one byte for each offset.
@@ -67,55 +68,65 @@ func TestInvalidEditIsRefused(t *testing.T) {
 	}
 }
 
-func TestRewriteNeeded(t *testing.T) {
-	limits := Limits{ExtentBytes: 200, SmallExtents: 4, WastedBytes: 50}
-	// This chain is all that is left of a large pack.
-	lastInPack := chainOf(0, 10)
-	lastInPack.Extents[0].Object.Size = 1000
+func TestWhatARewriteReplaces(t *testing.T) {
+	cfg := &Config{Limits: Limits{ExtentBytes: 200, SmallExtents: 4, WastedBytes: 50}}
+	sharing := chainOf(0, 10, 20)
+	sharing.Extents[0].Object.Size = 1000
+	trimmed := chainOf(0, 10, 20)
+	trimmed.Start = 5
 	for name, test := range map[string]struct {
-		chain       chain
-		logBytes    int64
-		othersBytes int64 // that other chains use in each of its objects
-		needed      bool
-		keep, bytes int64
+		chain    chain
+		logBytes int64
+		purging  bool
+		replace  []int
+		compare  bool
 	}{
-		"empty":                       {chain: chainOf(5)},
+		"empty":                       {chain: chainOf(5), purging: true},
 		"few small extents":           {chain: chainOf(0, 1, 2, 3, 4), logBytes: 4},
 		"many large extents":          {chain: chainOf(0, 100, 200, 300, 400, 500, 600), logBytes: 600},
-		"many small extents":          {chain: chainOf(0, 1, 2, 3, 4, 5), logBytes: 5, needed: true, bytes: 5},
-		"small after a large extent":  {chain: chainOf(0, 100, 101, 102, 103, 104, 105), logBytes: 105, needed: true, keep: 100, bytes: 5},
-		"small after a merged extent": {chain: chainOf(0, 50, 51, 52, 53, 54), logBytes: 54, needed: true, keep: 50, bytes: 4},
+		"many small extents":          {chain: chainOf(0, 1, 2, 3, 4, 5), logBytes: 5, replace: []int{0, 1, 2, 3, 4}},
+		"small after a large extent":  {chain: chainOf(0, 100, 101, 102, 103, 104, 105), logBytes: 105, replace: []int{1, 2, 3, 4, 5}},
+		"small after a merged extent": {chain: chainOf(0, 50, 51, 52, 53, 54), logBytes: 54, replace: []int{1, 2, 3, 4}},
 		"compacted a little":          {chain: chainOf(0, 250), logBytes: 100},
-		"compacted a lot":             {chain: chainOf(0, 251), logBytes: 100, needed: true, bytes: 100},
-		"shares a pack":               {chain: lastInPack, logBytes: 10, othersBytes: 990},
-		"keeps a pack alive":          {chain: lastInPack, logBytes: 10, needed: true, bytes: 10},
+		"compacted a lot":             {chain: chainOf(0, 251), logBytes: 100, compare: true},
+		"shares a pack":               {chain: sharing, logBytes: 20},
+		"shares a pack in a purge":    {chain: sharing, logBytes: 20, purging: true, replace: []int{0}, compare: true},
+		"trimmed in a purge":          {chain: trimmed, logBytes: 20, purging: true, replace: []int{0}, compare: true},
+		"unchanged in a purge":        {chain: chainOf(0, 10, 20), logBytes: 20, purging: true, compare: true},
 	} {
-		live := map[object]int64{}
-		for _, e := range test.chain.Extents {
-			live[e.Object] = e.Size + test.othersBytes
+		c := &coordinator{cfg: cfg, session: &session{state: &state{header: header{Number: 100}, chains: map[partitionID]chain{{}: test.chain}}}}
+		if test.purging {
+			c.advancePurge(time.Now())
 		}
-		if keep, bytes, needed := limits.rewriteNeeded(test.chain, test.logBytes, live); needed != test.needed || keep != test.keep || bytes != test.bytes {
-			t.Errorf("%s: needed %v, keeps %d, uploads %d: want %v, %d, %d", name, needed, keep, bytes, test.needed, test.keep, test.bytes)
+		got, ok := c.orderFor(progress{Reached: true, LogBytes: test.logBytes}, new(int64(1000)))
+		if !slices.Equal(got.Replace, test.replace) || got.Compare != test.compare || ok != (test.compare || test.replace != nil) {
+			t.Errorf("%s: replaces %v and compares %v (%v), want %v and %v", name, got.Replace, got.Compare, ok, test.replace, test.compare)
 		}
 	}
 }
 
 func TestRewriteIsAppliedOnlyWhereItFits(t *testing.T) {
-	rewritten := rewriteRange{Keep: 50, From: 50, Last: extentOf(80, 100), Added: []extent{extentOf(50, 100)}}
-	trimmedByLeader := rewriteRange{Keep: 50, From: 60, Last: extentOf(80, 100), Added: []extent{extentOf(60, 100)}}
+	old := chainOf(0, 50, 80, 100).Extents
+	merged := rewritten{Extents: chainOf(0, 50, 100).Extents}
+	trimmed := rewritten{Start: 60, Extents: chainOf(60, 100).Extents}
+	startingAt := func(start int64, c chain) chain {
+		c.Start = start
+		return c
+	}
 	for name, test := range map[string]struct {
 		before chain
-		result rewriteRange
+		result rewritten
 		want   []int64
 	}{
-		"fits":                           {chainOf(0, 50, 80, 100, 110), rewritten, []int64{0, 50, 100, 110}},
-		"truncated meanwhile":            {chainOf(0, 50, 80, 90), rewritten, []int64{0, 50, 80, 90}},
-		"copied again meanwhile":         {chainOf(0, 100), rewritten, []int64{0, 100}},
-		"merged by the previous leader":  {chainOf(0, 80, 100), rewritten, []int64{0, 80, 100}},
-		"trimmed on both sides":          {chainOf(60, 80, 100), trimmedByLeader, []int64{60, 100}},
-		"trimmed only by the old leader": {chainOf(0, 50, 80, 100), trimmedByLeader, []int64{0, 50, 80, 100}},
+		"fits":                           {chainOf(0, 50, 80, 100, 110), merged, []int64{0, 50, 100, 110}},
+		"truncated meanwhile":            {chainOf(0, 50, 80, 90), merged, []int64{0, 50, 80, 90}},
+		"copied again meanwhile":         {chainOf(0, 100), merged, []int64{0, 100}},
+		"merged by the previous leader":  {chainOf(0, 80, 100), merged, []int64{0, 80, 100}},
+		"trimmed meanwhile":              {chainOf(50, 80, 100), merged, []int64{50, 100}},
+		"trimmed on both sides":          {startingAt(60, chainOf(50, 80, 100)), trimmed, []int64{60, 100}},
+		"trimmed only by the old leader": {chainOf(0, 50, 80, 100), trimmed, []int64{0, 50, 80, 100}},
 	} {
-		if got := test.before.withRewritten(test.result); !slices.Equal(got.Extents, chainOf(test.want...).Extents) {
+		if got, _ := test.before.withRewritten(old, test.result); !slices.Equal(got.Extents, chainOf(test.want...).Extents) {
 			t.Errorf("%s: got %+v, want extents between %v", name, got.Extents, test.want)
 		}
 	}

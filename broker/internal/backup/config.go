@@ -60,9 +60,7 @@ type Cluster interface {
 
 // Limits bounds the size of objects and rounds. Zero fields have defaults. The simulator uses tiny values.
 type Limits struct {
-	// PackBytes and ExtentBytes are the sizes at which a new object or extent is begun. They default to 64 and 16 MiB.
-	// An extent below half of ExtentBytes counts as small. PackBytes must be at least ExtentBytes, or merging small extents
-	// would yield small ones again.
+	// PackBytes and ExtentBytes are the sizes at which a new shared pack or extent is begun. They default to 64 and 16 MiB.
 	PackBytes, ExtentBytes int64
 	// RoundBytes and RoundFiles limit what a broker uploads in one round, so that a failure wastes little work and few
 	// files stay open. They default to 1 GiB and 4,096.
@@ -70,7 +68,7 @@ type Limits struct {
 	RoundFiles int
 	// SmallExtents is how many small extents a chain may end with before they are merged. The default is 128.
 	SmallExtents int
-	// WastedBytes is how much space a partition may waste in addition to its own size. The default is 1 MiB.
+	// WastedBytes is how much larger than twice its log a chain may be before it is rewritten. The default is 1 MiB.
 	WastedBytes int64
 	// Deltas is how many deltas may follow a complete manifest. The default is 100.
 	Deltas int64
@@ -85,6 +83,8 @@ func (l *Limits) fill() {
 	l.WastedBytes = cmp.Or(l.WastedBytes, 1<<20)
 	l.Deltas = cmp.Or(l.Deltas, 100)
 }
+
+func (l *Limits) isSmall(e extent) bool { return e.Size < l.ExtentBytes/2 }
 
 // store returns the bucket, for requests that end with ctx.
 func (c *Config) store(ctx context.Context) Store {

@@ -30,6 +30,7 @@ type coordinator struct {
 	encoded []byte
 	// lastRound is the number of the last round that this process has begun, or 0. See [covers].
 	lastRound uint64
+	deadline  deadline
 	// warned is when an obstacle was last logged. It is zero while the backup is up to date.
 	warned time.Time
 }
@@ -47,6 +48,9 @@ func (c *coordinator) step(epoch int32, status *health.Backup) (pause time.Durat
 	began := c.cfg.Now()
 	if status.URL != c.cfg.URL { // it came from a controller that hadn't been restarted with the new backup.url yet
 		*status = c.cfg.initialStatus()
+	}
+	if c.deadline.epoch != epoch {
+		c.deadline = c.cfg.firstDeadline(epoch, status)
 	}
 	err := c.resume(epoch, status)
 	bucketFails := err != nil
@@ -117,6 +121,7 @@ func (c *coordinator) resume(epoch int32, status *health.Backup) (err error) {
 func (c *coordinator) round(status *health.Backup) error {
 	n := c.session
 	c.finishSweep()
+	c.verify()
 	k, err := c.takeCut(*status)
 	if err != nil {
 		return err
@@ -132,13 +137,19 @@ func (c *coordinator) round(status *health.Backup) error {
 		return errStopped
 	}
 	k.dropLoneReport()
+	if slices.ContainsFunc(k.members, (*member).failed) { // a broker uploads nothing if the witness is lost
+		_, err := c.cfg.store(c.cfg.Context).readManifest(n.state.witness().Number)
+		c.noteIfLost(err)
+	}
+	c.advancePurge(k.time)
 	chains := maps.Clone(n.state.chains)
 	behind := c.applyReports(k, chains)
 	h := c.nextHeader(k.time)
 	h.Receipt = k.receiptAfter(n.state.Receipt)
 	obstacle := cmp.Or(k.check(), behind)
 	h.Restorable = obstacle == nil
-	if h.Restorable && c.mayExpire(k) { // no point expires while none is added
+	obstacle = cmp.Or(obstacle, n.checkIntact(chains))
+	if obstacle == nil && c.mayExpire(k) { // no point expires while no intact one is added
 		h.Oldest = n.state.oldestNeeded(k.time, c.cfg.Retention)
 	}
 	dropDeleted(chains, k.image, h)
@@ -198,7 +209,10 @@ func (c *coordinator) plan(status health.Backup) (members []*member) {
 	for _, b := range image.Brokers() {
 		if image.Alive(b.ID) {
 			plans[b.ID] = &prepareRequest{Manifest: n.state.Number + 1, Witness: n.state.witness(), Receipt: n.state.Receipt,
-				Rewrite: n.orders[b.ID], Status: status}
+				Status: status}
+			if order := n.orders[b.ID]; order != nil {
+				plans[b.ID].Ordered = order.ID
+			}
 			members = append(members, &member{id: b.ID, plan: plans[b.ID]})
 		}
 	}
@@ -206,8 +220,8 @@ func (c *coordinator) plan(status health.Backup) (members []*member) {
 		id := idOf(topic.ID, p.ID)
 		if known, ok := n.state.chains[id]; ok && plans[p.Leader] != nil {
 			end := chainEnd{Partition: id, Start: known.Start, Tail: known.tail(), Vault: known.isVault()}
-			if known.uses(n.lastSweep.missing) {
-				end.Tail = chain{}.tail() // the leader starts over
+			if known.isVault() && slices.ContainsFunc(known.Extents, n.isLost) {
+				end.Tail = chain{}.tail() // the leader starts over, because only rounds add vault objects
 			}
 			plans[p.Leader].Chains = append(plans[p.Leader].Chains, end)
 		}
@@ -217,8 +231,9 @@ func (c *coordinator) plan(status health.Backup) (members []*member) {
 
 // applyReports updates chains with what the members have uploaded. It returns nil if every chain has reached the cut.
 func (c *coordinator) applyReports(k *cut, chains map[partitionID]chain) (obstacle error) {
-	reached := 0
+	total := 0
 	for _, m := range k.members {
+		reached := map[partitionID]bool{}
 		planned := make(map[partitionID]bool, len(m.plan.Chains))
 		for _, end := range m.plan.Chains {
 			planned[end.Partition] = true
@@ -234,13 +249,14 @@ func (c *coordinator) applyReports(k *cut, chains map[partitionID]chain) (obstac
 			default:
 				chains[p.Partition] = chains[p.Partition].withProgress(p, topic.Name, k.time)
 				if p.Reached {
-					reached++
+					reached[p.Partition] = true
 				}
 			}
 		}
-		c.applyRewrite(m, chains)
+		total += len(reached)
+		c.applyRewrite(m, chains, reached)
 	}
-	if obstacle == nil && reached < k.image.PartitionCount() {
+	if obstacle == nil && total < k.image.PartitionCount() {
 		return errBehind
 	}
 	return obstacle
@@ -265,10 +281,11 @@ func (c *coordinator) nextHeader(cut time.Time) header {
 	h.TopicDefaults = c.cfg.TopicDefaults
 	h.Interval = c.cfg.Interval
 	h.Retention = c.cfg.Retention
-	// A manifest's objects are kept for as long as any delta builds on it. So an idle cluster needs a complete manifest
-	// too, or the records that it has deleted would stay in the bucket.
-	baseIsOld := s.Number > s.Base && h.Time-s.baseTime > c.cfg.tidyInterval().Milliseconds()
-	if baseIsOld || h.Number-s.Base > c.cfg.Limits.Deltas || c.session.lacksManifest() {
+	// A sweep keeps the objects of the oldest complete manifest, and those from its floor on. So an idle cluster needs a new
+	// complete manifest too, or the records that it has deleted would stay in the bucket.
+	mayKeepGarbage := s.Number > s.Base || s.Floor <= s.Number
+	baseIsOld := mayKeepGarbage && h.Time-s.baseTime > c.cfg.tidyInterval().Milliseconds()
+	if baseIsOld || h.Number-s.Base > c.cfg.Limits.Deltas || c.session.needsBase {
 		h.Base = h.Number
 	}
 	return h
@@ -308,6 +325,7 @@ func (c *coordinator) publish(m *manifest) error {
 		return err
 	}
 	n.state = next
+	n.needsBase = n.needsBase && m.Base != m.Number
 	n.bytes += size
 	before, after := s.liveBytes(), next.liveBytes()
 	for o := range after {
@@ -331,7 +349,7 @@ func (c *coordinator) describe(status *health.Backup, cut time.Time, complete bo
 		status.Due = cut.Add(c.cfg.maxAge())
 	}
 	status.Bytes = n.bytes
-	status.MissingObjects = len(n.lastSweep.missing)
+	status.MissingObjects = len(n.lost)
 	if points := n.state.points; len(points) > 0 {
 		status.Oldest = time.UnixMilli(points[0].Time)
 		if status.Newest.IsZero() {
@@ -339,7 +357,10 @@ func (c *coordinator) describe(status *health.Backup, cut time.Time, complete bo
 		}
 	}
 	due, hasVault := n.state.erasureDue(cut, c.cfg.maxAge())
-	status.KeepsErasedKeys = hasVault && n.lastSweep.keepsDeleted
+	status.KeepsErasedKeys = hasVault && n.keepsDeleted
+	if deletionDue := c.deadline.due(c.cfg); !hasVault || deletionDue.Before(due) {
+		due = deletionDue
+	}
 	erasedUpToCut := complete && n.vaultsSwept
 	if erasedUpToCut || status.ErasureDue.IsZero() {
 		status.ErasureDue = due

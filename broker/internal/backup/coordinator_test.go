@@ -156,4 +156,13 @@ func TestLeaderContinuesOnlyChainsThatMatchItsLog(t *testing.T) {
 			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
 		}
 	}
+	compacted := storage.DefaultConfig()
+	compacted.Compact = true
+	if err := log.SetConfig(compacted); err != nil {
+		t.Fatal(err)
+	}
+	s.view.CompactedBelow = 5
+	if got := s.nextStep(2, tail{End: 4, Epoch: 1}); got != startOver {
+		t.Errorf("a chain that compaction has overtaken continues with %+v", got)
+	}
 }

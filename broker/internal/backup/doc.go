@@ -6,7 +6,7 @@
 // # Objects
 //
 //	manifests/<number>            says which bytes of which objects make up each partition
-//	packs/<number>-<random>       unchanged record batches of many partitions
+//	packs/<number>-<random>       unchanged record batches of one or many partitions
 //	vaults/<number>-<random>      the same for partitions that hold erasable keys
 //
 // Objects never change. Manifests are numbered without gaps, and each one is created only if its name is free. So two
@@ -34,16 +34,16 @@
 //     past its input, and a transaction's marker never lacks the coordinator's decision. cut.go proves this.
 //  2. A chain has the same history as the leader's log. Like a follower, it is compared by leader epoch, and is
 //     truncated where it diverges (follow.go). It is copied again if the log starts earlier than the chain does.
-//  3. Reading a chain gives each key the same final value as reading the leader's log up to the chain's end. So a chain
-//     that has missed a removed tombstone or marker is copied again, and no chain reflects compaction beyond its end.
+//  3. A chain is a log that a leader has had, followed by the batches that were appended later. So a chain that compaction
+//     has overtaken is copied again, and no restorable chain reflects compaction beyond its end.
 //  4. An object is deleted only after a published manifest has given up every point that needs it (sweep.go).
 //  5. Erasable keys never enter a pack, and only the newest manifest's vault objects are kept (vault.go).
 //  6. Only the cluster that wrote the newest manifest writes the next one, unless a restore takes the backup over. A
 //     clone or an older snapshot of that cluster doesn't count (receipts.go).
 //  7. A cluster that has had a backup writes nothing to an empty location (location.go).
 //
-// # Space
+// # Rewrites
 //
-// Rounds add many small extents, and retention and compaction leave dead bytes in the bucket. Leaders fix both in the
-// background, by uploading parts of a chain again (rewrite.go).
+// Rounds add many small extents, the brokers delete records that the bucket still has (purge.go), and objects get lost
+// (lost.go). Leaders fix all three in the background, by uploading parts of a chain again (rewrite.go).
 package backup

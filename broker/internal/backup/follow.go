@@ -1,12 +1,14 @@
 package backup
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math"
 
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // This file decides which part of a log a leader uploads. The rules are those for a follower, see package replica.
@@ -27,9 +29,12 @@ func (s *source) continues(t tail) (shared int64, ok bool) {
 	return min(end, t.End-1), epoch == t.Epoch && end >= t.End
 }
 
-// completeFrom returns the offset from which the log still has all its tombstones and transaction markers. A copy that
-// includes anything below this offset must reach it in one piece, as replica/recopy.go explains.
-func (s *source) completeFrom() int64 { return s.Log.Removals().Below }
+func sourceOf(held replica.Held) *source { return &source{Held: held, view: held.Log.View()} }
+
+// completeFrom returns the offset from which the log is as it was appended. A copy that includes anything below this
+// offset must reach it in one piece. Otherwise it could keep a value whose tombstone is gone (see replica/recopy.go), or
+// whose tombstone has a delete horizon, and so would vanish from a restored log before a reader of the value has seen it.
+func (s *source) completeFrom() int64 { return max(s.Log.Removals().Below, s.view.CompactedBelow) }
 
 // step is the next step in bringing a chain up to date: keep the extents up to one offset, and add a range of the log.
 type step struct {
@@ -52,7 +57,7 @@ func (s *source) nextStep(start int64, t tail) step {
 	case ok && t.End >= s.completeFrom():
 		return step{keep: t.End, from: t.End, to: s.End}
 	case s.Log.MayHaveGaps():
-		// Either the chain has missed a tombstone, or it may have been compacted against records that are now lost.
+		// Either compaction has overtaken the chain, or it may have been compacted against records that are now lost.
 		return startOver
 	}
 	// Only the coordinator knows where the chain's earlier extents end, so the upload continues in the next round.
@@ -103,6 +108,33 @@ func (s *source) pin(from, to int64, left *budget) (*pinned, error) {
 	}
 	p.to = to
 	return p, nil
+}
+
+// scan verifies the range's batches, and calls visit with each batch's header and content. The header is valid only
+// during the call. If the log starts within a batch, scan leaves out that batch's deleted records.
+func (p *pinned) scan(visit func(header record.Batch, content filePart)) error {
+	next := p.from
+	for _, slice := range p.slices {
+		if err := slice.Scan(next, func(header record.Batch, position int64) error {
+			next = header.NextOffset()
+			content := filePart{file: slice.File, position: position, size: int64(header.Size())}
+			if start := p.source.view.Start; header.BaseOffset() < start {
+				batch, err := content.read()
+				if err != nil {
+					return err
+				}
+				if rest, err := batch.From(start); err == nil { // a batch that can't be decoded stays whole
+					header = rest
+					content = filePart{file: bytes.NewReader(rest), size: int64(len(rest))}
+				}
+			}
+			visit(header, content)
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (p *pinned) release() {

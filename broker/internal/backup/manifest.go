@@ -100,7 +100,7 @@ func marshal(value any) ([]byte, error) {
 	return mode.Marshal(value)
 }
 
-func unmarshal(data []byte, value any) error {
+func unmarshal(decoding func() (cbor.DecMode, error), data []byte, value any) error {
 	mode, err := decoding()
 	if err != nil {
 		return err
@@ -141,5 +141,5 @@ func decodeManifest(data []byte) (*manifest, error) {
 		return nil, err
 	}
 	m := &manifest{}
-	return m, unmarshal(plain, m)
+	return m, unmarshal(decoding, plain, m)
 }

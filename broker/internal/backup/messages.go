@@ -1,7 +1,11 @@
 package backup
 
 import (
+	"math"
+	"sync"
 	"time"
+
+	"github.com/fxamacker/cbor/v2"
 
 	"github.com/leatlog/leat/internal/kafka/health"
 )
@@ -16,6 +20,8 @@ type request struct {
 	Release *struct{}       `cbor:",omitempty"`
 	// Upload starts the upload, and waits a moment for its report. It is repeated until there is a report.
 	Upload *struct{} `cbor:",omitempty"`
+	// Rewrite starts background work, and stops any earlier one. Version 0.2 refuses it, which doesn't disturb the rounds.
+	Rewrite *rewriteOrder `cbor:",omitempty"`
 }
 
 type prepareRequest struct {
@@ -27,8 +33,8 @@ type prepareRequest struct {
 	Receipt uint64
 	// Chains lists the partitions that the broker leads and that are already in the backup.
 	Chains []chainEnd
-	// Rewrite is the background work that the broker should be doing, or nil.
-	Rewrite *rewriteOrder
+	// Ordered is the ID of the [rewriteOrder] that the broker has accepted, or 0.
+	Ordered uint64 `cbor:",omitempty"`
 	Status  health.Backup
 }
 
@@ -58,6 +64,8 @@ type response struct {
 	Error string `cbor:",omitempty"`
 	// HasReceipt answers Prepare. See [cut.checkReceipt].
 	HasReceipt bool `cbor:",omitempty"`
+	// Rewritten answers Prepare, unless the broker is still working on its order.
+	Rewritten *rewriteResult `cbor:",omitempty"`
 	// MetadataOffset answers Hold and Release. See [cut.check].
 	MetadataOffset int64 `cbor:",omitempty"`
 	// Held answers Release. It is false if the hold had already reached its limit.
@@ -70,8 +78,6 @@ type report struct {
 	// StoredReceipt is false if the broker couldn't store this round's receipt.
 	StoredReceipt bool
 	Partitions    []progress
-	// Rewritten is set once the broker has finished its [rewriteOrder].
-	Rewritten *rewriteResult
 }
 
 // progress tells the coordinator how to update one chain.
@@ -92,3 +98,6 @@ type progress struct {
 	// PurgeEvery is [vault.PurgeEvery], or 0 if the partition holds no erasable keys.
 	PurgeEvery time.Duration
 }
+
+// messageDecoding ignores unknown fields, which a node of another version may send.
+var messageDecoding = sync.OnceValues(cbor.DecOptions{MaxArrayElements: math.MaxInt32}.DecMode)

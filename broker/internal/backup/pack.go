@@ -18,19 +18,14 @@ type pack struct {
 
 // filePart is a range of a file, and its place in a pack.
 type filePart struct {
-	file           vfs.File
+	file           io.ReaderAt
 	position, size int64
 	inPack         int64
 }
 
-func (p *pack) add(file vfs.File, position, size int64) {
-	last := len(p.parts) - 1
-	if last >= 0 && p.parts[last].file == file && p.parts[last].position+p.parts[last].size == position {
-		p.parts[last].size += size
-	} else {
-		p.parts = append(p.parts, filePart{file: file, position: position, size: size, inPack: p.object.Size})
-	}
-	p.object.Size += size
+func (f filePart) read() (record.Batch, error) {
+	data := make([]byte, f.size)
+	return data, vfs.ReadFull(f.file, data, f.position)
 }
 
 // ReadAt implements io.ReaderAt.
@@ -54,73 +49,86 @@ func (p *pack) ReadAt(buffer []byte, at int64) (n int, err error) {
 }
 
 // packer lays out ranges of logs in packs, and uploads them.
+//
+// Small extents share a pack, to save requests. A large one gets an object of its own, which can be deleted without
+// regard to other extents (purge.go).
 type packer struct {
 	cfg      *Config
 	manifest int64
 	vault    bool
 	packs    []*pack
+	shared   *pack // the last pack for small extents, or nil
 }
 
-// placed is an extent in a pack that may still grow.
+// placed is an extent in a pack that may still grow. If pack is nil, the extent is already in the bucket.
 type placed struct {
 	extent
 	pack *pack
 }
 
-// add verifies a range's batches and adds them to the packs. Pass the result to [extentsOf] after the upload.
-func (k *packer) add(p *pinned) (extents []placed, err error) {
-	next := p.from
-	for _, slice := range p.slices {
-		err := slice.Scan(next, func(header record.Batch, position int64) error {
-			current, err := k.current()
-			if err != nil {
-				return err
-			}
-			last := len(extents) - 1
-			if last < 0 || extents[last].pack != current || extents[last].Size >= k.cfg.Limits.ExtentBytes {
-				extents = append(extents, placed{extent: extent{Position: current.object.Size}, pack: current})
-			}
-			extents[len(extents)-1].add(header)
-			current.add(slice.File, position, int64(header.Size()))
-			next = header.NextOffset()
-			return nil
-		})
+// piece is an extent that has no place yet.
+type piece struct {
+	extent
+	parts []filePart
+}
+
+// split verifies a range's batches, and divides them into extents that end once they have the given size.
+func (p *pinned) split(size int64) (pieces []*piece, err error) {
+	var current *piece
+	err = p.scan(func(header record.Batch, content filePart) {
+		if current == nil || current.Size >= size {
+			current = &piece{}
+			pieces = append(pieces, current)
+		}
+		current.add(header)
+		last := len(current.parts) - 1
+		if last >= 0 && current.parts[last].file == content.file && current.parts[last].position+current.parts[last].size == content.position {
+			current.parts[last].size += content.size
+		} else {
+			current.parts = append(current.parts, content)
+		}
+	})
+	return pieces, err
+}
+
+// add adds a range to the packs. Pass the result to [source.extentsOf] after the upload. Unless mayShare is true, even
+// a small extent gets its own object.
+func (k *packer) add(p *pinned, mayShare bool) (extents []placed, err error) {
+	pieces, err := p.split(k.cfg.Limits.ExtentBytes)
+	if err != nil {
+		return nil, err
+	}
+	for _, x := range pieces {
+		into, err := k.packFor(mayShare && k.cfg.Limits.isSmall(x.extent))
 		if err != nil {
-			k.undo(extents)
 			return nil, err
 		}
+		x.Position = into.object.Size
+		for _, part := range x.parts {
+			part.inPack = into.object.Size
+			into.parts = append(into.parts, part)
+			into.object.Size += part.size
+		}
+		extents = append(extents, placed{extent: x.extent, pack: into})
 	}
 	return extents, nil
 }
 
-// current returns a pack that has room.
-func (k *packer) current() (*pack, error) {
-	if n := len(k.packs); n > 0 && k.packs[n-1].object.Size < k.cfg.Limits.PackBytes {
-		return k.packs[n-1], nil
+// packFor returns either the shared pack, or an empty one.
+func (k *packer) packFor(shares bool) (*pack, error) {
+	if shares && k.shared != nil && k.shared.object.Size < k.cfg.Limits.PackBytes {
+		return k.shared, nil
 	}
 	o, err := newObject(k.manifest, k.vault, k.cfg.Random)
 	if err != nil {
 		return nil, err
 	}
-	k.packs = append(k.packs, &pack{object: o})
-	return k.packs[len(k.packs)-1], nil
-}
-
-// undo removes the most recently added extents, so that one unreadable log can't fail the upload of the others.
-func (k *packer) undo(extents []placed) {
-	if len(extents) == 0 {
-		return
+	empty := &pack{object: o}
+	k.packs = append(k.packs, empty)
+	if shares {
+		k.shared = empty
 	}
-	first := extents[0]
-	for k.packs[len(k.packs)-1] != first.pack {
-		k.packs = k.packs[:len(k.packs)-1]
-	}
-	p := first.pack
-	p.object.Size = first.Position
-	p.parts = p.parts[:sort.Search(len(p.parts), func(i int) bool { return p.parts[i].inPack >= first.Position })]
-	if len(p.parts) == 0 {
-		k.packs = k.packs[:len(k.packs)-1]
-	}
+	return empty, nil
 }
 
 // upload uploads the packs, at most limit at a time. It paces them for as long as isUrgent returns false.
@@ -137,14 +145,16 @@ func (k *packer) upload(s Store, limit int, isUrgent func() bool) error {
 
 // extentsOf returns the final form of a range's extents. It fails if the uploaded bytes may differ from those that
 // were verified.
-func extentsOf(p *pinned, list []placed) ([]extent, error) {
-	if p.source.view.Truncated() {
+func (s *source) extentsOf(list []placed) ([]extent, error) {
+	if s.view.Truncated() {
 		return nil, storage.ErrChanged
 	}
 	extents := make([]extent, len(list))
 	for i, x := range list {
 		extents[i] = x.extent
-		extents[i].Object = x.pack.object
+		if x.pack != nil {
+			extents[i].Object = x.pack.object
+		}
 	}
 	return extents, nil
 }

@@ -5,62 +5,69 @@ import (
 	"slices"
 )
 
-// A rewrite replaces the end of a chain, or a whole chain, with a new copy from the leader's log. There are two
-// reasons for one:
+// A rewrite copies extents again from the leader's log. There are three reasons for one:
 //
 //   - Each round adds an extent to every busy partition. Unless they were merged, manifests would grow without limit,
 //     and a restore would need millions of requests.
-//   - A chain can occupy much more space than its log. It keeps the records that compaction has since removed, and
-//     each of its extents keeps a whole pack from being deleted.
+//   - An extent, or another part of its pack, may hold records that the broker has deleted (purge.go).
+//   - An object is missing or damaged (lost.go).
 //
-// Rewriting 20 GB takes minutes, and rounds must not wait for it. So it runs in the background, while rounds keep
-// extending the old chain. The coordinator then replaces the old extents in a later manifest.
+// Rewriting 20 GB takes minutes, and rounds must not wait for it. So it runs in the background (rewriter.go), while
+// rounds keep extending the old chain. The coordinator then replaces the old extents in a later manifest.
 
-// rewriteOrder tells a broker what to rewrite. The coordinator repeats it in every round until it has the result.
+// rewriteOrder tells a broker what to rewrite.
 type rewriteOrder struct {
 	ID uint64
 	// Manifest is the [object.Manifest] of the new objects.
 	Manifest int64
-	Ranges   []rewriteRange
+	Chains   []chainOrder
+
+	// purge is the purge that was running when the order was given, or nil.
+	purge *purge
 }
 
-// rewriteRange names the extents that end above the offset Keep, up to and including Last. In a result, Added
-// replaces them. It holds the records from the offset From on.
-type rewriteRange struct {
+// chainOrder says what to do with one chain.
+type chainOrder struct {
 	Partition partitionID
-	Keep      int64
-	Last      extent
-	From      int64
-	Added     []extent
+	Extents   []extent
+	// Replace lists the indexes of the extents that must be copied again, in order.
+	Replace []int
+	// Compare asks to also replace the extents that compaction has changed.
+	Compare bool
+	// Merges is true if the order only merges small extents. Those will be merged again, so they may share a pack.
+	Merges bool
 }
 
 type rewriteResult struct {
-	Order uint64
-	// Ranges omits the ranges that the broker couldn't rewrite. The coordinator will order them again.
-	Ranges []rewriteRange
+	// Chains omits the chains that the broker couldn't rewrite. The coordinator will order them again.
+	Chains []rewritten
 }
 
-// rewriteNeeded decides whether a chain should be rewritten. It returns the offset up to which its extents can stay,
-// and how many bytes that is likely to upload. live holds the number of bytes that are in use in each object.
-func (l *Limits) rewriteNeeded(c chain, logBytes int64, live map[object]int64) (keep, bytes int64, ok bool) {
-	occupied := 0.0
-	for _, e := range c.Extents {
-		occupied += float64(e.Size) / float64(live[e.Object]) * float64(e.Object.Size)
-	}
-	if occupied > float64(2*logBytes+l.WastedBytes) {
-		return 0, logBytes, true
-	}
+// rewritten is the result of a [chainOrder].
+type rewritten struct {
+	// Order is an index into [rewriteOrder.Chains].
+	Order int
+	// Extents replaces all of the order's extents. It holds the records from the offset Start on.
+	Start   int64
+	Extents []extent
+}
 
+// orderedExtents limits the size of an order's message to a few megabytes, unless a single chain is longer.
+const orderedExtents = 1 << 16
+
+// firstToMerge returns the index from which a chain's extents should be merged, or their number if none should.
+func (l *Limits) firstToMerge(c chain) int {
+	first := len(c.Extents)
 	small := 0
-	for small < len(c.Extents) && c.Extents[len(c.Extents)-1-small].Size < l.ExtentBytes/2 {
+	for small < first && l.isSmall(c.Extents[first-1-small]) {
 		small++
 	}
 	if small <= l.SmallExtents {
-		return 0, 0, false
+		return first
 	}
 	// Merge at least half of the small extents. Include an older one only if that at least doubles its size, so that
 	// each byte is rewritten only a logarithmic number of times.
-	first := len(c.Extents)
+	bytes := int64(0)
 	for merged := 0; merged < small; merged++ {
 		previous := c.Extents[first-1]
 		if merged > l.SmallExtents/2 && previous.Size > bytes {
@@ -69,73 +76,67 @@ func (l *Limits) rewriteNeeded(c chain, logBytes int64, live map[object]int64) (
 		bytes += previous.Size
 		first--
 	}
-	if first > 0 {
-		keep = c.Extents[first-1].To
-	}
-	return keep, bytes, true
+	return first
 }
 
-// liveBytes returns how many bytes of each object the chains use.
-func (s *state) liveBytes() map[object]int64 {
-	live := map[object]int64{}
-	for _, c := range s.chains {
-		for _, e := range c.Extents {
-			live[e.Object] += e.Size
+// orderFor decides what to rewrite in a chain, and charges that to the number of bytes left in the order.
+func (c *coordinator) orderFor(p progress, left *int64) (order chainOrder, ok bool) {
+	n := c.session
+	limits := &c.cfg.Limits
+	known := n.state.chains[p.Partition]
+	if !p.Reached || known.isVault() {
+		return order, false
+	}
+	isBloated := known.bytes() > 2*p.LogBytes+limits.WastedBytes
+	order = chainOrder{Partition: p.Partition, Extents: known.Extents, Compare: isBloated || n.purge.awaits(p.Partition), Merges: true}
+	isStale := n.purge.staleIn(known)
+	firstMerged := limits.firstToMerge(known)
+	for i, e := range known.Extents {
+		mustGo := n.isLost(e) || isStale(e) || (isBloated && e.From < known.Start)
+		if i >= firstMerged || (mustGo && *left > 0) {
+			order.Replace = append(order.Replace, i)
+			order.Merges = order.Merges && !mustGo
+			*left -= e.Size
 		}
 	}
-	return live
+	order.Merges = order.Merges && !order.Compare
+	return order, len(known.Extents) > 0 && (order.Compare || len(order.Replace) > 0)
 }
 
-// withRewritten returns c with a rewritten range in place. It returns c unchanged if the range no longer fits.
-//
-// That happens if the chain has been truncated or copied again since the rewrite was ordered. It also happens after a
-// change of the leader. Suppose that the new leader rewrites offsets 50 to 100, while the old one merges offsets 0 to 80
-// into one extent. Replacing that extent would lose the offsets below 50.
-func (c chain) withRewritten(r rewriteRange) chain {
-	first, end := c.countUpTo(r.Keep), c.countUpTo(r.Last.To)
-	if first >= end || c.Extents[end-1] != r.Last || max(c.Start, c.Extents[first].From) < r.From {
-		return c
+// nextOrder returns what a member should rewrite next.
+func (c *coordinator) nextOrder(m *member) *rewriteOrder {
+	n := c.session
+	order := &rewriteOrder{Manifest: n.state.Number + 1, purge: n.purge}
+	candidates := slices.DeleteFunc(slices.Clone(m.report.Partitions), func(p progress) bool {
+		return !slices.ContainsFunc(n.state.chains[p.Partition].Extents, n.isLost)
+	})
+	if len(candidates) == 0 { // repairs go first
+		candidates = m.report.Partitions
 	}
-	c.Extents = slices.Concat(c.Extents[:first], r.Added, c.Extents[end:])
-	return c
-}
-
-// applyRewrite puts the result of a member's rewrite in place, if it has finished.
-func (c *coordinator) applyRewrite(m *member, chains map[partitionID]chain) {
-	result := m.report.Rewritten
-	if order := c.session.orders[m.id]; result == nil || order == nil || result.Order != order.ID {
-		return
-	}
-	delete(c.session.orders, m.id)
-	for _, r := range result.Ranges {
-		if known, ok := chains[r.Partition]; ok {
-			chains[r.Partition] = known.withRewritten(r)
+	left := c.cfg.Limits.RoundBytes
+	extents := 0
+	for _, p := range candidates {
+		if left <= 0 || extents >= orderedExtents {
+			break
+		}
+		if next, ok := c.orderFor(p, &left); ok {
+			order.Chains = append(order.Chains, next)
+			extents += len(next.Extents)
 		}
 	}
+	return order
 }
 
 // orderRewrites gives each idle broker the next chains to rewrite.
 func (c *coordinator) orderRewrites(k *cut) error {
 	n := c.session
 	maps.DeleteFunc(n.orders, func(broker int32, _ *rewriteOrder) bool { return !k.image.Alive(broker) })
-	live := n.state.liveBytes()
 	for _, m := range k.members {
 		if n.orders[m.id] != nil {
 			continue
 		}
-		order := &rewriteOrder{Manifest: n.state.Number + 1}
-		ordered := int64(0)
-		for _, p := range m.report.Partitions {
-			known := n.state.chains[p.Partition]
-			if !p.Reached || known.isVault() || ordered >= c.cfg.Limits.RoundBytes {
-				continue
-			}
-			if keep, bytes, ok := c.cfg.Limits.rewriteNeeded(known, p.LogBytes, live); ok {
-				order.Ranges = append(order.Ranges, rewriteRange{Partition: p.Partition, Keep: keep, Last: known.Extents[len(known.Extents)-1]})
-				ordered += bytes
-			}
-		}
-		if len(order.Ranges) == 0 {
+		order := c.nextOrder(m)
+		if len(order.Chains) == 0 {
 			continue
 		}
 		id, err := randomNumber(c.cfg.Random)
@@ -143,92 +144,43 @@ func (c *coordinator) orderRewrites(k *cut) error {
 			return err
 		}
 		order.ID = id
+		if _, err := c.ask(m.id, &request{Round: k.round, Rewrite: order}); err != nil {
+			c.cfg.Logger.Debug().Err(err).Int32("broker", m.id).Msg("cannot order a rewrite of the backup. Trying again after the next round")
+			continue
+		}
 		n.orders[m.id] = order
 	}
 	return nil
 }
 
-// rewriting is a rewrite that a broker is running.
-type rewriting struct {
-	id  uint64
-	job *job[[]rewriteRange]
+// applyRewrite puts the result of a member's rewrite in place, if it has finished.
+//
+// The result may reflect compaction by any record that was committed before this round. So it only applies to the chains
+// that the member has brought up to the cut.
+func (c *coordinator) applyRewrite(m *member, chains map[partitionID]chain, reached map[partitionID]bool) {
+	order := c.session.orders[m.id]
+	if order == nil || m.prepared.Rewritten == nil || m.failed() {
+		return
+	}
+	delete(c.session.orders, m.id)
+	for _, r := range m.prepared.Rewritten.Chains {
+		ordered := order.Chains[r.Order]
+		id := ordered.Partition
+		if next, ok := chains[id].withRewritten(ordered.Extents, r); ok && reached[id] {
+			chains[id] = next
+			order.purge.noteCompared(id)
+		}
+	}
 }
 
-// startRewrite pins the ordered ranges, and starts to upload them.
-func startRewrite(cfg *Config, order *rewriteOrder, sources []*source) *rewriting {
-	led := make(map[partitionID]*source, len(sources))
-	for _, s := range sources {
-		led[s.id()] = s
+// withRewritten returns c with its first extents, which were old at the time of the order, replaced. ok is false if the
+// chain has been truncated or copied again meanwhile, or if it still has records that the result lacks.
+func (c chain) withRewritten(old []extent, r rewritten) (next chain, ok bool) {
+	old = old[chain{Extents: old}.countUpTo(c.Start):]
+	if c.isVault() || r.Start > c.Start || len(old) > len(c.Extents) || !slices.Equal(old, c.Extents[:len(old)]) {
+		return c, false
 	}
-	var ranges []rewriteRange
-	var pins []*pinned
-	files := 0
-	for _, r := range order.Ranges {
-		s := led[r.Partition]
-		if s == nil || files > cfg.Limits.RoundFiles/4 {
-			continue
-		}
-		if _, ok := s.continues(r.Last.tail()); !ok || r.Last.To <= s.view.Start {
-			continue
-		}
-		if r.Keep < s.completeFrom() { // the kept extents could hold values whose tombstones are gone
-			r.Keep = 0
-		}
-		r.From = max(r.Keep, s.view.Start)
-		p, err := s.pin(r.From, r.Last.To, new(unlimited))
-		if err != nil {
-			continue
-		}
-		ranges = append(ranges, r)
-		pins = append(pins, p)
-		files += len(p.slices)
-	}
-	return &rewriting{id: order.ID, job: startJob(cfg, func(s Store) ([]rewriteRange, error) {
-		return uploadRewritten(s, &packer{cfg: cfg, manifest: order.Manifest}, ranges, pins)
-	})}
-}
-
-// uploadRewritten uploads and releases the pins, which correspond to ranges.
-func uploadRewritten(s Store, packs *packer, ranges []rewriteRange, pins []*pinned) (done []rewriteRange, err error) {
-	defer func() {
-		for _, p := range pins {
-			p.release()
-		}
-	}()
-	layouts := map[int][]placed{}
-	for i, p := range pins {
-		if err := s.Context.Err(); err != nil {
-			return nil, err
-		}
-		layout, err := packs.add(p)
-		if err == nil {
-			layouts[i] = layout
-		} else if problem := p.source.problemOf(err); problem != "" {
-			packs.cfg.Logger.Warn().Msg("the backup cannot read older records again: " + problem)
-		}
-	}
-	neverUrgent := func() bool { return false }
-	if err := packs.upload(s, 2, neverUrgent); err != nil {
-		return nil, err
-	}
-	for i, r := range ranges {
-		layout, ok := layouts[i]
-		r.Added, err = extentsOf(pins[i], layout)
-		if ok && err == nil {
-			done = append(done, r)
-		}
-	}
-	return done, nil
-}
-
-// result returns nil while the rewrite is running. A rewrite that has failed has no ranges.
-func (r *rewriting) result() *rewriteResult {
-	if r == nil {
-		return nil
-	}
-	ranges, done, _ := r.job.outcome() // rounds report the same errors of the bucket
-	if !done {
-		return nil
-	}
-	return &rewriteResult{Order: r.id, Ranges: ranges}
+	c.Extents = slices.Concat(r.Extents, c.Extents[len(old):])
+	c.Extents = c.Extents[c.countUpTo(c.Start):]
+	return c, true
 }

@@ -123,7 +123,7 @@ func (s *Service) setStatus(status health.Backup) {
 // Handle answers a message from the coordinator. It can block for a second.
 func (s *Service) Handle(message []byte) []byte {
 	q := &request{}
-	err := unmarshal(message, q)
+	err := unmarshal(messageDecoding, message, q)
 	var answer response
 	if err == nil {
 		answer, err = s.handle(q)
@@ -164,7 +164,7 @@ func (s *Service) ask(broker int32, q *request) (response, error) {
 		return response{}, err
 	}
 	var answer response
-	if err := unmarshal(data, &answer); err != nil {
+	if err := unmarshal(messageDecoding, data, &answer); err != nil {
 		return response{}, fmt.Errorf("its answer is unreadable: %w", err)
 	}
 	if answer.Error != "" {

@@ -21,10 +21,19 @@ type session struct {
 
 	sweeping *job[swept] // nil unless a sweep has yet to be acted on
 	sweptAt  time.Time
-	// lastSweep is the result of the last sweep that has finished.
-	lastSweep swept
+	// keepsDeleted is [bucket.Bucket.KeepsDeleted] as of the last sweep.
+	keepsDeleted bool
 	// vaultsSwept is false while the bucket may hold vault objects that the newest manifest doesn't need.
 	vaultsSwept bool
+
+	purge    *purge // nil unless one is running
+	verifier verifier
+	// lost says when each object was found to be missing or damaged, by its name.
+	lost map[string]time.Time
+	// unreported names the lost manifest that the session has had to begin without, until the first round reports it.
+	unreported []string
+	// needsBase is true if the next manifest can't be a delta, because an earlier one is lost.
+	needsBase bool
 }
 
 // OwnerError means that a backup belongs to another cluster.
@@ -41,6 +50,10 @@ func (e *OwnerError) Error() string {
 // openSession loads the newest manifest. It returns [ErrNoBackup] if there is none.
 func openSession(s Store, epoch int32, cluster string) (*session, error) {
 	newest, err := s.loadNewest()
+	damage, isDamaged := asDamage(err)
+	if isDamaged {
+		newest, err = s.salvage()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +63,11 @@ func openSession(s Store, epoch int32, cluster string) (*session, error) {
 	if err := s.checkRefusesOverwrite(newest.Number); err != nil {
 		return nil, err
 	}
-	n := &session{epoch: epoch, state: newest, orders: map[int32]*rewriteOrder{}}
+	n := &session{epoch: epoch, state: newest, orders: map[int32]*rewriteOrder{}, lost: map[string]time.Time{}}
+	if isDamaged {
+		n.needsBase = true
+		n.unreported = []string{damage.Name}
+	}
 	for o := range newest.liveBytes() { // a lower bound, until the first sweep has counted all objects
 		n.bytes += o.Size
 	}
@@ -85,19 +102,9 @@ func (n *session) isCurrent(s Store) (bool, error) {
 
 // floor returns [header.Floor] for the next manifest.
 func (n *session) floor() int64 {
-	floor := n.state.Number + 1
+	floor := n.state.Number + 2
 	for _, order := range n.orders {
 		floor = min(floor, order.Manifest)
 	}
 	return floor
-}
-
-// lacksManifest reports whether the newest manifest builds on one that has vanished.
-func (n *session) lacksManifest() bool {
-	for number := n.state.Base; number <= n.state.Number; number++ {
-		if n.lastSweep.missing[manifestName(number)] {
-			return true
-		}
-	}
-	return false
 }

@@ -100,17 +100,22 @@ func (s *state) oldestNeeded(now time.Time, retention time.Duration) int64 {
 
 // objects returns the names of the objects that the chains refer to.
 func (s *state) objects() map[string]bool {
-	distinct := map[object]bool{}
-	for _, c := range s.chains {
-		for _, e := range c.Extents {
-			distinct[e.Object] = true
-		}
-	}
-	names := make(map[string]bool, len(distinct))
-	for o := range distinct {
+	names := map[string]bool{}
+	for o := range s.liveBytes() {
 		names[o.name()] = true
 	}
 	return names
+}
+
+// liveBytes returns how many bytes of each object the chains use.
+func (s *state) liveBytes() map[object]int64 {
+	live := map[object]int64{}
+	for _, c := range s.chains {
+		for _, e := range c.Extents {
+			live[e.Object] += e.Size
+		}
+	}
+	return live
 }
 
 // ErrNoBackup means that a bucket has no manifests.

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/broker/internal/bucket"
 )
@@ -24,14 +22,26 @@ import (
 type swept struct {
 	// bytes is the size of the objects that remain.
 	bytes int64
-	// missing holds the objects that the newest manifest needs, but the bucket doesn't have.
-	missing      map[string]bool
+	// lost holds the names of missing or damaged objects that the kept manifests need.
+	lost map[string]bool
+	// isPartial is true if the oldest manifest is lost, so that no pack can be deleted until it has expired.
+	isPartial    bool
 	keepsDeleted bool
 }
 
 func (s Store) sweep(newest *state) (result swept, err error) {
+	result.lost = newest.objects()
+	var lostManifests []string
+	_, err = s.load(newest.Number)
+	if damage, ok := asDamage(err); ok {
+		lostManifests = append(lostManifests, damage.Name)
+	} else if err != nil {
+		return result, err
+	}
 	oldest, err := s.load(newest.Oldest)
-	if errors.Is(err, fs.ErrNotExist) { // delete nothing until the oldest manifest has expired
+	if damage, ok := asDamage(err); ok {
+		lostManifests = append(lostManifests, damage.Name)
+		result.isPartial = true
 		oldest = &state{}
 	} else if err != nil {
 		return result, err
@@ -42,10 +52,6 @@ func (s Store) sweep(newest *state) (result swept, err error) {
 		packFolder:     func(name string, number int64) bool { return number < oldest.Floor && !needed[name] },
 		vaultFolder:    newest.vaultGarbage(),
 	}
-	result.missing = newest.objects()
-	for number := newest.Base; number <= newest.Number; number++ {
-		result.missing[manifestName(number)] = true
-	}
 	for _, folder := range slices.Sorted(maps.Keys(isGarbage)) {
 		kept, err := s.sweepFolder(folder, isGarbage[folder])
 		if err != nil {
@@ -53,8 +59,11 @@ func (s Store) sweep(newest *state) (result swept, err error) {
 		}
 		for _, o := range kept {
 			result.bytes += o.Size
-			delete(result.missing, o.Name)
+			delete(result.lost, o.Name)
 		}
+	}
+	for _, name := range lostManifests {
+		result.lost[name] = true
 	}
 	result.keepsDeleted, err = s.Bucket.KeepsDeleted(s.Context)
 	return result, err
@@ -124,7 +133,7 @@ func (c *coordinator) startSweep() {
 	n.sweeping = startJob(c.cfg, func(s Store) (swept, error) { return s.sweep(newest) })
 }
 
-// finishSweep takes note of a finished sweep. The next round replaces any chain whose objects have vanished.
+// finishSweep takes note of a finished sweep.
 func (c *coordinator) finishSweep() {
 	n := c.session
 	if n.sweeping == nil {
@@ -139,14 +148,11 @@ func (c *coordinator) finishSweep() {
 		c.cfg.Logger.Warn().Err(err).Str("backup", c.cfg.URL).Msg("cannot delete expired objects, so the backup keeps growing. Check the bucket's permissions")
 		return
 	}
-	// This coordinator may itself have deleted vault objects while the sweep was running.
-	current := n.state.objects()
-	maps.DeleteFunc(result.missing, func(name string, _ bool) bool { return strings.HasPrefix(name, vaultFolder) && !current[name] })
-	n.lastSweep = result
-	n.bytes += result.bytes - n.bytesBeforeSweep
-	if len(result.missing) > 0 {
-		first := slices.Min(slices.Collect(maps.Keys(result.missing)))
-		c.cfg.Logger.Error().Int("objects", len(result.missing)).Str("first", first).Str("backup", c.cfg.URL).
-			Msg("objects have vanished from the backup. Uploading their records again, but earlier times may not be restorable. Remove any lifecycle rule from the bucket")
+	if !result.isPartial {
+		c.deadline.sweptAt = n.sweptAt
 	}
+	n.keepsDeleted = result.keepsDeleted
+	n.bytes += result.bytes - n.bytesBeforeSweep
+	c.forgetRepaired()
+	c.noteLost(slices.Sorted(maps.Keys(result.lost)))
 }

@@ -37,11 +37,13 @@ func planUpload(cfg *Config, plan *prepareRequest, sources []*source) *upload {
 		if !known {
 			c.Tail = tail{Epoch: -1}
 		}
-		r := &uploadRange{source: s, step: s.nextStep(c.Start, c.Tail), vault: c.Vault}
 		left := &shared
-		if c.Vault { // earlier points depend on a vault's chain, so it must never be replaced by a part of the log
+		// Earlier points depend on a vault's chain. So it is replaced only if it has missed a tombstone, and never by a part of the log.
+		if c.Vault {
+			s.view.CompactedBelow = 0
 			left = new(unlimited)
 		}
+		r := &uploadRange{source: s, step: s.nextStep(c.Start, c.Tail), vault: c.Vault}
 		r.pinned, r.err = s.pin(r.step.from, r.step.to, left)
 		u.ranges = append(u.ranges, r)
 	}
@@ -65,9 +67,9 @@ func (u *upload) run(s Store, isAwaited func() bool) ([]progress, error) {
 		case r.vault: // a shared object would keep this vault's erased keys until the other vault is purged too
 			own := &packer{cfg: u.cfg, manifest: u.manifest, vault: true}
 			packers = append(packers, own)
-			r.placed, r.err = own.add(r.pinned)
+			r.placed, r.err = own.add(r.pinned, true)
 		default:
-			r.placed, r.err = packs.add(r.pinned)
+			r.placed, r.err = packs.add(r.pinned, true)
 		}
 	}
 	isUrgent := func() bool { return u.isBehind || isAwaited() }
@@ -92,7 +94,7 @@ func (r *uploadRange) progress() (p progress, ok bool) {
 	p = progress{Partition: s.id(), LeaderEpoch: s.LeaderEpoch, Start: s.view.Start, Keep: r.step.keep, LogBytes: s.Log.Size()}
 	err := r.err
 	if err == nil {
-		p.Added, err = extentsOf(r.pinned, r.placed)
+		p.Added, err = s.extentsOf(r.placed)
 	}
 	if err != nil {
 		p.Problem = s.problemOf(err)

@@ -68,7 +68,7 @@ func (u *uploader) handle(q *request) (response, error) {
 		answer.HasReceipt = q.Prepare != nil && u.receipts.has(q.Prepare.Receipt)
 		return answer, err
 	}
-	running, rewrite, err := u.startUpload(q.Round)
+	running, err := u.startUpload(q.Round)
 	if err != nil {
 		return response{}, err
 	}
@@ -77,11 +77,10 @@ func (u *uploader) handle(q *request) (response, error) {
 	if !done || err != nil {
 		return response{}, err
 	}
-	result.Rewritten = rewrite.result()
 	return response{Report: &result}, nil
 }
 
-// advance handles the requests that come before Upload.
+// advance handles all requests except Upload.
 func (u *uploader) advance(q *request) (response, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -94,12 +93,16 @@ func (u *uploader) advance(q *request) (response, error) {
 		}
 		u.newest.Store(q.Prepare.Manifest - 1)
 		u.round = &round{id: q.Round, plan: q.Prepare}
-		return response{}, nil
+		return response{Rewritten: u.rewritten(q.Prepare.Ordered)}, nil
 	case r == nil || r.id != q.Round:
 	case q.Hold != nil && r.hold == nil:
 		return u.hold(r, q.Hold.Limit), nil
 	case q.Release != nil && r.hold != nil && r.upload == nil:
 		return u.release(r), nil
+	case q.Rewrite != nil && r.job != nil:
+		u.stopRewrite()
+		u.rewrite = startRewrite(u.cfg, q.Rewrite, r.hold.Partitions)
+		return response{}, nil
 	}
 	return response{}, errUnknownRound
 }
@@ -110,7 +113,7 @@ func (u *uploader) hold(r *round, limit time.Duration) response {
 	u.cfg.AfterFunc(limit, func() { hold.Release() })
 	r.hold = hold
 	for _, held := range hold.Partitions {
-		r.sources = append(r.sources, &source{Held: held, view: held.Log.View()})
+		r.sources = append(r.sources, sourceOf(held))
 	}
 	return answer
 }
@@ -120,20 +123,20 @@ func (u *uploader) release(r *round) response {
 	answer := response{MetadataOffset: u.cfg.Cluster.Image().Offset()}
 	answer.Held = r.hold.Release()
 	r.upload = planUpload(u.cfg, r.plan, r.sources)
-	u.followOrder(r)
 	return answer
 }
 
-// followOrder starts the rewrite that the coordinator has ordered, and stops any other.
-func (u *uploader) followOrder(r *round) {
-	order := r.plan.Rewrite
-	if u.rewrite != nil && order != nil && u.rewrite.id == order.ID {
-		return
+// rewritten returns the result of the order that the coordinator is waiting for, or nil if there is none yet. It stops
+// any other rewrite.
+func (u *uploader) rewritten(order uint64) *rewriteResult {
+	if u.rewrite != nil && u.rewrite.id == order {
+		return u.rewrite.result()
 	}
 	u.stopRewrite()
-	if order != nil {
-		u.rewrite = startRewrite(u.cfg, order, r.sources)
+	if order == 0 {
+		return nil
 	}
+	return &rewriteResult{} // this broker has restarted or given up
 }
 
 func (u *uploader) stopRewrite() {
@@ -144,18 +147,18 @@ func (u *uploader) stopRewrite() {
 }
 
 // startUpload starts a round's upload, unless it is already running.
-func (u *uploader) startUpload(id uint64) (*job[report], *rewriting, error) {
+func (u *uploader) startUpload(id uint64) (*job[report], error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.heard()
 	r := u.round
 	if r == nil || r.id != id || r.upload == nil {
-		return nil, nil, errUnknownRound
+		return nil, errUnknownRound
 	}
 	if r.job == nil {
 		r.job = startJob(u.cfg, func(s Store) (report, error) { return u.runUpload(s, r) })
 	}
-	return r.job, u.rewrite, nil
+	return r.job, nil
 }
 
 // runUpload makes sure that this broker has the right bucket, and then uploads its share of a round.

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
@@ -103,29 +102,21 @@ func (p *pinned) hasSecrets() (found bool, err error) {
 	if cfg := p.source.Log.Config(); !cfg.RemovesInTime() {
 		return false, nil
 	}
-	next := p.from
-	var batch record.Batch
-	for _, slice := range p.slices {
-		err := slice.Scan(next, func(header record.Batch, position int64) error {
-			next = header.NextOffset()
-			if found {
-				return nil
-			}
-			batch = slices.Grow(batch[:0], header.Size())[:header.Size()]
-			if err := vfs.ReadFull(slice.File, batch, position); err != nil {
-				return err
-			}
-			_ = batch.Iterate(func(r *record.Record) error { // a vault never writes a batch that can't be decoded
-				found = found || isSecret(r)
-				return nil
-			})
+	var readErr error
+	err = p.scan(func(_ record.Batch, content filePart) {
+		if found || readErr != nil {
+			return
+		}
+		var batch record.Batch
+		if batch, readErr = content.read(); readErr != nil {
+			return
+		}
+		_ = batch.Iterate(func(r *record.Record) error { // a vault never writes a batch that can't be decoded
+			found = found || isSecret(r)
 			return nil
 		})
-		if found || err != nil {
-			return found, err
-		}
-	}
-	return false, nil
+	})
+	return found, cmp.Or(err, readErr)
 }
 
 // eachPlainRecord visits a vault's records that have no secret. They are the erasures, tombstones and heartbeats.
@@ -225,7 +216,9 @@ func appendFiltered(dst []byte, b record.Batch, keeps func(*record.Record) bool,
 // needsPurge reports whether a vault's chain should be purged at the given time.
 func (c chain) needsPurge(now time.Time, limits *Limits) bool {
 	isDue := now.Sub(time.UnixMilli(c.Vault.PurgedAt)).Abs() >= c.Vault.PurgeEvery
-	return c.Vault.Unpurged && (isDue || len(c.Extents) > limits.SmallExtents)
+	// The records from before the first key are in packs, and would keep other partitions' deleted records in the bucket.
+	usesPack := len(c.Extents) > 0 && !c.Extents[0].Object.Vault
+	return c.Vault.Unpurged && (isDue || usesPack || len(c.Extents) > limits.SmallExtents)
 }
 
 // purgeVaults purges the vaults that are due. If that fails for a vault, all its chains stay as they are.
@@ -237,6 +230,7 @@ func (c *coordinator) purgeVaults(chains map[partitionID]chain, h header) (failu
 		}
 		c.session.vaultsSwept = false
 		if err := c.purgeAll(list, h); err != nil {
+			c.noteIfLost(err)
 			failure = fmt.Errorf("cannot remove the erased keys of %s: %w", list[0].Vault.Topic, err)
 			continue
 		}

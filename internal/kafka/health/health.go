@@ -47,11 +47,11 @@ type Backup struct {
 	Bytes int64 `json:"bytes"`
 	// Obstacle says why the last attempt didn't advance Newest, and what to do. It is empty if the attempt succeeded.
 	Obstacle string `json:"obstacle,omitempty"`
-	// MissingObjects is how many objects had vanished from the bucket at the last check. The cluster uploads their data
-	// again, but earlier instants may no longer be restorable.
+	// MissingObjects is how many objects were recently found to be missing or damaged. The cluster uploads their data again,
+	// but earlier instants may no longer be restorable.
 	MissingObjects int `json:"missing_objects,omitempty"`
-	// ErasureDue is when the bucket may still hold an erased key past its deadline, unless the backup makes progress
-	// before that. It is zero if there is no vault.
+	// ErasureDue is when the bucket may hold a deleted record or an erased key past its deadline, unless the backup makes
+	// progress before that. It is zero until the first round.
 	ErasureDue time.Time `json:"erasure_due"`
 	// KeepsErasedKeys means that there is a vault, and that the bucket keeps old versions of deleted objects.
 	KeepsErasedKeys bool `json:"keeps_erased_keys,omitempty"`
@@ -60,7 +60,7 @@ type Backup struct {
 // IsLate reports whether the backup has made no progress for too long.
 func (b *Backup) IsLate(now time.Time) bool { return now.After(b.Due) }
 
-// IsErasureOverdue reports whether the bucket may hold an erased key past its deadline.
+// IsErasureOverdue reports whether the bucket may hold a deleted record or an erased key past its deadline.
 func (b *Backup) IsErasureOverdue(now time.Time) bool {
 	return !b.ErasureDue.IsZero() && now.After(b.ErasureDue)
 }

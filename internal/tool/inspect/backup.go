@@ -48,12 +48,13 @@ func (c *Cluster) backupProblems() (problems []Problem) {
 	}
 	if b.MissingObjects > 0 {
 		problems = append(problems, Problem{Severity: Warning, Title: "The backup has lost at least " + english.Plural(b.MissingObjects, "object", ""),
-			Detail: "The brokers upload the records again, but earlier times may no longer be restorable.",
-			Action: "Remove any lifecycle rule or job that deletes objects in " + b.URL + ". Leat deletes expired objects itself."})
+			Detail: "They are missing or damaged. The brokers upload the records again, but earlier times may no longer be restorable.",
+			Action: "Check the storage, and remove any lifecycle rule or job that deletes objects in " + b.URL + ". Leat deletes expired objects itself."})
 	}
 	if b.IsErasureOverdue(b.Now) {
-		problems = append(problems, Problem{Severity: Warning, Title: "The backup may hold erased keys past their deadline", Detail: b.Obstacle,
-			Action: "Make sure that the brokers can read, write and delete objects in " + b.URL + ". They will then remove the keys."})
+		problems = append(problems, Problem{Severity: Warning, Title: "The backup may hold deleted records or erased keys past their deadline", Detail: b.Obstacle,
+			Action: "Make sure that the backup isn't late, that all brokers run the same version, and that they can read, write and delete objects in " +
+				b.URL + ". They will then remove the data. If copying takes more than a quarter of backup.retention.ms, raise that setting."})
 	}
 	if b.KeepsErasedKeys {
 		problems = append(problems, Problem{Severity: Warning, Title: "The backup's bucket keeps erased keys",

@@ -1,0 +1,197 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+)
+
+// An object is lost if it is missing or damaged. The cluster still has everything that the newest manifest needs, so it
+// can repair that: a rewrite replaces the lost extents, and a complete manifest replaces a lost one. Sweeps notice missing
+// objects and damaged manifests, and the verifier notices damaged extents.
+
+const (
+	// verifiedPerSecond limits the verifier's downloads, in bytes. That is 362 GB a day.
+	verifiedPerSecond = 4 << 20
+	// verifiedPerRound limits its requests.
+	verifiedPerRound = 256
+	// lossShownFor is how long a loss stays in the status, unless the points that it affects expire sooner.
+	lossShownFor = time.Hour
+)
+
+// errRepairing means that the newest point needs a lost object.
+var errRepairing = errors.New("objects are missing or damaged, and the brokers are uploading their records again")
+
+// verifier downloads the newest manifest's extents once per retention, a few in each round.
+type verifier struct {
+	began   time.Time
+	waiting []extent
+	reading *job[[]string] // its result names the lost objects
+}
+
+// verify takes note of the extents that have been read, and starts to read the next ones.
+func (c *coordinator) verify() {
+	n := c.session
+	c.noteLost(n.unreported)
+	n.unreported = nil
+	v := &n.verifier
+	if v.reading != nil {
+		lost, done, _ := v.reading.outcome()
+		if !done {
+			return
+		}
+		v.reading = nil
+		c.noteLost(lost)
+	}
+	if now := c.cfg.Now(); len(v.waiting) == 0 && now.Sub(v.began).Abs() >= c.cfg.Retention {
+		v.began = now
+		for _, id := range sortedIDs(n.state.chains) {
+			v.waiting = append(v.waiting, n.state.chains[id].Extents...)
+		}
+		// If controllers change before a pass ends, the next pass must not read the same extents first.
+		order := func(e extent) uint64 { return e.Object.Random ^ n.state.Receipt }
+		slices.SortStableFunc(v.waiting, func(a, b extent) int { return cmp.Compare(order(a), order(b)) })
+	}
+	count := 0
+	for left := c.cfg.Interval.Seconds() * verifiedPerSecond; left > 0 && count < min(len(v.waiting), verifiedPerRound); count++ {
+		left -= float64(v.waiting[count].Size)
+	}
+	if count > 0 {
+		extents := v.waiting[:count]
+		v.waiting = v.waiting[count:]
+		v.reading = startJob(c.cfg, func(s Store) ([]string, error) { return s.findLost(extents), nil })
+	}
+}
+
+// findLost reads extents, and returns the names of the lost objects. It skips those that it can't reach, because rounds
+// report such errors.
+func (s Store) findLost(extents []extent) (lost []string) {
+	for _, e := range extents {
+		read := func() error { return s.readChain(chain{Extents: []extent{e}}, func([]byte) error { return nil }) }
+		if _, isLost := asDamage(read()); !isLost {
+			continue
+		}
+		if damage, ok := asDamage(read()); ok { // the first answer may have been garbled on the way
+			lost = append(lost, damage.Name)
+		}
+	}
+	return lost
+}
+
+func (c *coordinator) noteIfLost(err error) {
+	if damage, ok := asDamage(err); ok {
+		c.noteLost([]string{damage.Name})
+	}
+}
+
+// noteLost reports lost objects, and arranges their repair. It ignores those that are no longer needed, because a sweep
+// may have deleted them.
+func (c *coordinator) noteLost(names []string) {
+	if len(names) == 0 {
+		return
+	}
+	n := c.session
+	needed := n.state.objects()
+	var found []string
+	for _, name := range names {
+		number, _ := numberIn(name)
+		if strings.HasPrefix(name, manifestFolder) {
+			needed[name] = number >= n.state.Oldest
+			n.needsBase = n.needsBase || number >= n.state.Base
+		}
+		if _, known := n.lost[name]; needed[name] && !known {
+			n.lost[name] = c.cfg.Now()
+			found = append(found, name)
+		}
+	}
+	if len(found) == 0 {
+		return
+	}
+	clear(n.orders) // the repair must not wait for a long rewrite
+	c.cfg.Logger.Error().Int("objects", len(found)).Str("first", found[0]).Str("backup", c.cfg.URL).
+		Msg("objects in the backup are missing or damaged. Uploading their content again, but earlier times may not be restorable. " +
+			"Check the storage, and remove any lifecycle rule from the bucket")
+}
+
+// forgetRepaired forgets the losses that have been repaired, and shown for long enough.
+func (c *coordinator) forgetRepaired() {
+	n := c.session
+	needed := n.state.objects()
+	maps.DeleteFunc(n.lost, func(name string, found time.Time) bool {
+		return !needed[name] && c.cfg.Now().Sub(found).Abs() > min(lossShownFor, c.cfg.Retention)
+	})
+}
+
+func (n *session) isLost(e extent) bool {
+	if len(n.lost) == 0 {
+		return false
+	}
+	_, lost := n.lost[e.Object.name()]
+	return lost
+}
+
+// checkIntact returns an error if a point with these chains would need a lost object.
+func (n *session) checkIntact(chains map[partitionID]chain) error {
+	for id, c := range chains {
+		if id.Retired == 0 && slices.ContainsFunc(c.Extents, n.isLost) {
+			return errRepairing
+		}
+	}
+	return nil
+}
+
+// salvage returns a state to continue from, although the newest one can't be loaded. The next manifest must be complete.
+//
+// The last readable manifest says who owns the backup, and serves as the witness. The chains come from the last state that
+// can be loaded, so that the leaders only upload what has happened since. If there is none, they upload everything.
+func (s Store) salvage() (*state, error) {
+	objects, err := s.Bucket.List(s.Context, manifestFolder, "")
+	if err != nil {
+		return nil, fmt.Errorf("list the manifests: %w", err)
+	}
+	var salvaged *state
+	last := int64(0)
+	lostFrom := int64(math.MaxInt64) // no manifest from this number on can be loaded
+	for _, o := range slices.Backward(objects) {
+		number, ok := numberIn(o.Name)
+		if !ok {
+			continue
+		}
+		last = max(last, number)
+		if salvaged == nil {
+			m, err := s.readManifest(number)
+			if _, isLost := asDamage(err); isLost {
+				continue
+			} else if err != nil {
+				return nil, err
+			}
+			salvaged = &state{header: m.header, chains: map[partitionID]chain{}, baseTime: m.Time}
+			salvaged.Base = number
+			salvaged.Number = last
+		}
+		if number >= lostFrom || number < salvaged.Oldest {
+			continue
+		}
+		intact, err := s.load(number)
+		if damage, ok := asDamage(err); ok {
+			lostFrom, _ = numberIn(damage.Name)
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		if intact.Cluster == salvaged.Cluster { // the chains from before a restore have another history
+			salvaged.chains = intact.chains
+			salvaged.points = slices.DeleteFunc(intact.points, func(p point) bool { return p.Number < salvaged.Oldest })
+		}
+		break
+	}
+	if salvaged == nil {
+		return nil, errors.New("all manifests are damaged, so the backup's owner is unknown: put them back, or begin a new backup under another prefix with `leat backup init`")
+	}
+	return salvaged, nil
+}
