@@ -214,6 +214,7 @@ func (c *Cluster) isListed(point *backup.Point) bool {
 func (c *Cluster) checkBackupSettles() {
 	c.awaitCurrentBackup()
 	before := c.backup.snapshot()
+	c.checkDeletedRecordsLeave()
 	excess := ""
 	for end := c.s.now + 2*healTime; c.s.now < end && !c.wrong(); c.s.Sleep(c.backup.retention / 2) {
 		now := c.backup.snapshot()

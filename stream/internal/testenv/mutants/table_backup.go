@@ -68,6 +68,26 @@ var backupMutants = []mutant{
 		}},
 	},
 	{
+		name:     "purge-ignores-compaction",
+		bug:      "A purge of the backup doesn't compare the chains with their logs, so compacted records stay in the bucket.",
+		caughtBy: simulator{kind: withBackup, seeds: 30},
+		edits: []edit{{
+			file: "broker/internal/backup/rewriter.go",
+			old:  "order.Compare && s.Log.MayHaveGaps()",
+			new:  "$old && !$bug",
+		}},
+	},
+	{
+		name:     "purge-keeps-shared-packs",
+		bug:      "A purge of the backup leaves a pack alone while any partition uses it, so the others' deleted records stay in the bucket.",
+		caughtBy: simulator{kind: withBackup, seeds: 10},
+		edits: []edit{{
+			file: "broker/internal/backup/purge.go",
+			old:  "used[e.Object] < e.Object.Size",
+			new:  "($old && !$bug)",
+		}},
+	},
+	{
 		name:     "vault-never-purged",
 		bug:      "The backup of a vault is never purged, so erased keys stay in the bucket.",
 		caughtBy: simulator{kind: withBackup, seeds: 10},
