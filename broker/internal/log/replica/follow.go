@@ -132,6 +132,9 @@ func (r *Replica) follow(asked FetchPoint, a *Followed, fx *Effects) (FollowResu
 	case len(a.Records) == 0:
 		return FollowIdle, r.keepUp(a, fx)
 	}
+	if err := r.alignWithFirstBatch(a, fx); err != nil {
+		return FollowBackOff, err
+	}
 	if err := r.appendFetched(a.Records, fx); err != nil {
 		if errors.Is(err, record.ErrCRC) || errors.Is(err, record.ErrMagic) || errors.Is(err, record.ErrCorrupt) || errors.Is(err, record.ErrTruncated) {
 			r.mu.Lock()
@@ -161,6 +164,21 @@ func (r *Replica) followError(err error) {
 	default:
 		r.manager.logger.Error().Err(err).Str("topic", r.name).Int32("partition", r.partition).Msg("cannot append the leader's records. Fetching them again")
 	}
+}
+
+// alignWithFirstBatch prepares the log for a leader whose log starts in the middle of a batch.
+//
+// Suppose that a batch has the offsets 3 to 9, and a client deletes the records before 5. A follower that starts over
+// fetches offset 5, and receives the whole batch. Its log has nothing worth keeping, so it starts over once more, at 3.
+// After the append, keepUp moves the start back to 5.
+func (r *Replica) alignWithFirstBatch(a *Followed, fx *Effects) error {
+	end := r.log.EndOffset()
+	first, _, err := record.Parse(a.Records)
+	endsInside := err == nil && first.BaseOffset() < end && end < first.NextOffset()
+	if !endsInside || end > max(a.LogStart, r.log.StartOffset()) {
+		return nil // if the batch is invalid or out of place, the append will reject it
+	}
+	return r.startOver(first.BaseOffset(), end, fx)
 }
 
 func (r *Replica) appendFetched(records []byte, fx *Effects) error {
