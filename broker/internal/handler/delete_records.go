@@ -5,35 +5,50 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/access/audit"
 	"github.com/leatlog/leat/broker/internal/access/authorize"
+	"github.com/leatlog/leat/broker/internal/workqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// DeleteRecords (key 21), versions 0 to 2: deletes the records before an offset (KIP-107). A worker
-// executes it, because it writes and deletes files.
+// DeleteRecords (key 21), versions 0 to 2: deletes the records before an offset (KIP-107). A worker moves the leader's
+// log start, because that writes and deletes files. No worker is occupied while the request waits for the followers.
 func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
 	body := request.Body.(*kmsg.DeleteRecordsRequest)
+	deadline := h.Now().Add(time.Duration(max(body.TimeoutMillis, 0)) * time.Millisecond)
 	h.workers.submit(respond, func() {
 		response := body.ResponseKind().(*kmsg.DeleteRecordsResponse)
+		parts := 1 // this function is a part too, because it uses the request until it returns
+		for _, t := range body.Topics {
+			parts += len(t.Partitions)
+		}
+		each := workqueue.Gather(parts, func() { respond(wire.Response{Body: response}) })
 		image := h.Image()
-		for i := range body.Topics {
-			t := &body.Topics[i]
-			topic := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
+		for _, t := range body.Topics {
+			answers := make([]kmsg.DeleteRecordsResponseTopicPartition, len(t.Partitions))
+			response.Topics = append(response.Topics, kmsg.DeleteRecordsResponseTopic{Topic: t.Topic, Partitions: answers})
 			var starts []byte // new start offsets, audited in one line per topic because stream apps delete records constantly
-			for j := range t.Partitions {
-				p := &t.Partitions[j]
-				low, deleted, err := h.deleteBefore(image, t.Topic, p)
-				if deleted {
-					starts = fmt.Appendf(starts, " %d:%d", p.Partition, low)
+			for i, p := range t.Partitions {
+				done := func(low int64, err *kerr.Error) {
+					each(func() {
+						answers[i] = kmsg.DeleteRecordsResponseTopicPartition{Partition: p.Partition, LowWatermark: low, ErrorCode: errorCode(err)}
+					})
 				}
-				topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsResponseTopicPartition{
-					Partition: p.Partition, LowWatermark: low, ErrorCode: errorCode(err)})
+				partition, err := h.partition(image, t.Topic, p.Partition)
+				if err == nil {
+					err = h.mayDelete(image, t.Topic)
+				}
+				if err != nil {
+					done(-1, err)
+				} else if start, moved := partition.DeleteBefore(p.Offset, deadline, done); moved {
+					starts = fmt.Appendf(starts, " %d:%d", p.Partition, start)
+				}
 			}
 			if starts != nil {
 				client := authorize.AuditClient(request)
@@ -42,9 +57,8 @@ func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond
 					Routine: isHousekeeping(client.ClientID, t.Topic),
 				})
 			}
-			response.Topics = append(response.Topics, topic)
 		}
-		respond(wire.Response{Body: response})
+		each(func() {})
 	})
 }
 
@@ -57,22 +71,6 @@ func isHousekeeping(clientID, topic string) bool {
 	endsIn := func(suffix string) bool { return strings.HasSuffix(topic, suffix) }
 	isOwn := strings.HasPrefix(topic, clientID+"-") && slices.ContainsFunc(trimmedSuffixes, endsIn)
 	return isOwn || endsIn("-repartition")
-}
-
-// deleteBefore deletes a partition's records before the requested offset. It returns the new start offset, and
-// whether the start offset moved.
-func (h *Handler) deleteBefore(image *metadata.Image, topic string, p *kmsg.DeleteRecordsRequestTopicPartition) (int64, bool, *kerr.Error) {
-	partition, err := h.partition(image, topic, p.Partition)
-	if err == nil {
-		err = h.mayDelete(image, topic)
-	}
-	if err != nil {
-		return -1, false, err
-	}
-	const earliest = -2
-	before, _ := partition.ListOffset(earliest, false, -1) // an error causes at most an extra line in the audit log
-	start, err := partition.DeleteBefore(p.Offset)
-	return start, err == nil && start > before.Offset, err
 }
 
 // mayDelete returns an error if clients may not delete records from the topic. As in Kafka, deletion is refused for

@@ -120,7 +120,7 @@ func appendAborted(dst []byte, flexible bool, item *fetchItem) []byte {
 }
 
 // appendFetchPartitionTags appends the diverging epoch (tag 0), and since version 16 the current
-// leader (tag 1). Followers may also get [partition.RemovalsTag].
+// leader (tag 1). Followers may also get [partition.RemovalsTag] and [partition.ProducersTag].
 func appendFetchPartitionTags(dst []byte, version int16, item *fetchItem) []byte {
 	r := &item.result
 	diverges := r.Err == nil && r.DivergingEpoch >= 0
@@ -133,6 +133,9 @@ func appendFetchPartitionTags(dst []byte, version int16, item *fetchItem) []byte
 		n++
 	}
 	if r.Incomplete {
+		n++
+	}
+	if r.Producers != nil {
 		n++
 	}
 	dst = append(dst, byte(n))
@@ -151,6 +154,11 @@ func appendFetchPartitionTags(dst []byte, version int16, item *fetchItem) []byte
 	if r.Incomplete {
 		dst = append(dst, partition.RemovalsTag, 8)
 		dst = appendInt64(dst, r.Removals)
+	}
+	if r.Producers != nil {
+		dst = append(dst, partition.ProducersTag)
+		dst = binary.AppendUvarint(dst, uint64(len(r.Producers)))
+		dst = append(dst, r.Producers...)
 	}
 	return dst
 }

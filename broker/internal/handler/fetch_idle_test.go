@@ -126,7 +126,7 @@ func TestIdlePartitionsReportWhatNoWriteChanges(t *testing.T) {
 	s.b.produce("orders", 1, 0, produced("old"))
 	s.send(fetchRequest(wanted{"orders", 0, 1})).result()
 	r, _ := s.b.manager.Replica(idOf("orders"), 0)
-	if _, err := r.DeleteBefore(1); err != nil {
+	if err := r.Log().AdvanceStart(1); err != nil {
 		t.Fatal(err)
 	}
 	s.now = s.now.Add(idleTime)

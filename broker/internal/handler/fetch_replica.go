@@ -23,13 +23,15 @@ import (
 //     offset to copy from.
 //   - If compaction has removed tombstones or markers that the follower may need, the response carries the tagged
 //     field partition.RemovalsTag.
-//   - After sending records, a diverging epoch or an error, the leader omits the partition until the follower
-//     requests it again.
+//   - The request's log start offset confirms that the follower has deleted the earlier records. If it is
+//     partition.LacksProducers, the response carries the tagged field partition.ProducersTag.
+//   - After sending records, producers, a diverging epoch or an error, the leader omits the partition until the
+//     follower requests it again.
 //   - A new fetch completes the session's previous fetch, if that is still waiting.
 //
 // Idle partitions cost nothing: partitions notify the session when they change, and a fetch reads only the changed
 // partitions and those it names. New records wake a fetch as soon as they are written, so the leader and its
-// followers sync in parallel. A new high watermark is piggybacked on the next response.
+// followers sync in parallel. So does a new log start. A new high watermark is piggybacked on the next response.
 
 // highWatermarkDelay is how long a follower's fetch keeps waiting for records when it has only high watermarks to
 // report.
@@ -82,6 +84,8 @@ type followerItem struct {
 	fetch     fetchItem           // the latest request for this partition
 	awaiting  bool                // omit the partition until the follower requests it again
 	told      int64               // the high watermark that the follower knows
+	start     int64               // the log start that the follower has confirmed
+	toldStart bool                // the follower has been sent a higher log start since its latest request
 	partition partition.Partition // the partition being watched, or nil
 	tail      uint64              // tail and high are the tokens to pass to Unwait
 	high      uint64
@@ -96,8 +100,8 @@ type followerFetch struct {
 	cancel  func() // cancels the deadline
 }
 
-// tailWaiter and highWaiter let a followerItem register with its partition twice. tailWaiter is woken by new records,
-// and highWaiter by a new high watermark.
+// tailWaiter and highWaiter let a followerItem register with its partition twice. tailWaiter is woken by new records
+// and by a new log start, and highWaiter by a new high watermark.
 type (
 	tailWaiter followerItem
 	highWaiter followerItem
@@ -232,6 +236,8 @@ func (s *followerSession) update(body *kmsg.FetchRequest) {
 			}
 			item.fetch = fetchItem{fetchKey: fetchKey{id: t.TopicID, partition: p.Partition}, offset: p.FetchOffset, maxBytes: p.PartitionMaxBytes,
 				currentLeaderEpoch: p.CurrentLeaderEpoch, lastFetchedEpoch: p.LastFetchedEpoch, follower: true}
+			item.start = p.LogStartOffset
+			item.toldStart = false
 			item.awaiting = false
 			item.told = -1 // the follower may have missed the last high watermark
 			item.mark(false)
@@ -266,7 +272,7 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 	s := f.session
 	var items []fetchItem
 	var quiet []*followerItem     // items with only a high watermark to report
-	var postponed []*followerItem // items whose records must wait for a later response
+	var postponed []*followerItem // items to read again for the next response
 	left := f.body.MaxBytes
 	first := true
 	for {
@@ -294,7 +300,7 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 		s.dirty = s.dirty[1:]
 		item.dirty = false
 		s.mu.Unlock()
-		if item.awaiting {
+		if item.awaiting || (item.toldStart && slices.Contains(postponed, item)) {
 			continue
 		}
 		tell, withheld := item.look(left, first)
@@ -307,11 +313,15 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 		if !tell {
 			continue
 		}
-		if size := int32(item.fetch.result.Slice.Size); size > 0 {
+		if size := int32(item.fetch.result.Slice.Size + len(item.fetch.result.Producers)); size > 0 {
 			left -= min(size, left)
 			first = false
 		}
-		if !item.awaiting && !s.h.Config.RackAware {
+		switch {
+		case item.awaiting:
+		case item.toldStart:
+			postponed = append(postponed, item)
+		case !s.h.Config.RackAware:
 			quiet = append(quiet, item)
 		}
 		items = append(items, item.fetch)
@@ -347,9 +357,9 @@ func (i *followerItem) look(left int32, first bool) (tell, withheld bool) {
 		return true, false
 	}
 	q.result = replica.ReadFollower(partition.ReadRequest{Offset: q.offset, MaxBytes: min(q.maxBytes, left), AtLeastOne: first,
-		CurrentLeaderEpoch: q.currentLeaderEpoch, LastFetchedEpoch: q.lastFetchedEpoch}, s.follower, s.brokerEpoch)
+		CurrentLeaderEpoch: q.currentLeaderEpoch, LastFetchedEpoch: q.lastFetchedEpoch, LogStart: i.start}, s.follower, s.brokerEpoch)
 	r := &q.result
-	if r.Err != nil || r.DivergingEpoch >= 0 || r.Slice.Size > 0 {
+	if r.Err != nil || r.DivergingEpoch >= 0 || r.Slice.Size > 0 || r.Producers != nil {
 		i.awaiting = true
 		i.told = r.HighWatermark
 		return true, false
@@ -361,8 +371,16 @@ func (i *followerItem) look(left int32, first bool) (tell, withheld bool) {
 		i.partition = replica
 		i.tail = replica.WaitEnd((*tailWaiter)(i), r.End, r.LeaderEpoch)
 		i.high = replica.Wait((*highWaiter)(i), r.Position, r.LeaderEpoch)
+		return i.look(left, first) // the log start may have moved before the waiters were registered
 	}
-	news := i.told != r.HighWatermark
+	if i.toldStart {
+		// Version 0.2 stores a new log start without confirming it. An error makes it request the partition again.
+		r.Err = kerr.OffsetNotAvailable
+		i.awaiting = true
+		return true, false
+	}
+	i.toldStart = r.LogStart > max(i.start, 0)
+	news := i.toldStart || i.told != r.HighWatermark
 	i.told = r.HighWatermark
 	return news, false
 }

@@ -247,7 +247,7 @@ func TestFirstBatchOfANewLogIsNotOvertaken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := replica.DeleteBefore(-1); err != nil {
+	if err := replica.Log().AdvanceStart(replica.HighWatermark()); err != nil {
 		t.Fatal(err)
 	}
 	replica.Log().ExpireProducers(time.Now().Add(time.Hour), time.Minute)

@@ -281,7 +281,8 @@ func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
 			continue
 		}
 		b := logs[best]
-		mayReplace := !intactInSync || b.LastEpoch < 0 || b.LastEpoch == r.LastEpoch || b.End < r.Committed
+		extendsBest := b.End < r.End && (b.LastEpoch < 0 || b.LastEpoch == r.LastEpoch)
+		mayReplace := !intactInSync || extendsBest || b.End < r.Committed
 		if best < 0 || (r.ahead(b) && mayReplace) {
 			best = id
 		}

@@ -137,4 +137,7 @@ func (c *clusterTopic) EpochEnd(_, epoch int32) (found int32, end int64, err *ke
 	return found, end, nil
 }
 
-func (c *clusterTopic) DeleteBefore(int64) (int64, *kerr.Error) { return -1, kerr.PolicyViolation }
+func (c *clusterTopic) DeleteBefore(_ int64, _ time.Time, done partition.Deleted) (int64, bool) {
+	done(-1, kerr.PolicyViolation)
+	return 0, false
+}

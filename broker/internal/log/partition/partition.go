@@ -61,10 +61,17 @@ type Partition interface {
 	// EpochEnd returns the log's latest leader epoch at or before epoch, and the offset at which it ends. Both are -1 if
 	// the epoch is unknown (KIP-101, KIP-279).
 	EpochEnd(currentLeaderEpoch, epoch int32) (found int32, end int64, err *kerr.Error)
-	// DeleteBefore removes all records below offset and returns the new log start. An offset of
-	// -1 stands for the high watermark. DeleteBefore does I/O.
-	DeleteBefore(offset int64) (logStart int64, err *kerr.Error)
+	// DeleteBefore removes all records below offset, where -1 stands for the high watermark. It blocks for the leader's
+	// disk. If the leader's log start has moved, it returns the new start and true.
+	//
+	// DeleteBefore calls done exactly once, possibly before it returns: when every replica that can be elected has deleted
+	// the records, or with REQUEST_TIMED_OUT when the deadline passes.
+	DeleteBefore(offset int64, deadline time.Time, done Deleted) (start int64, moved bool)
 }
+
+// Deleted receives the outcome of a deletion. lowWatermark is the lowest log start among the in-sync replicas, or -1
+// after an error. Deleted is called on any goroutine without locks held and must not block.
+type Deleted func(lowWatermark int64, err *kerr.Error)
 
 // Verification describes the verified transaction of a batch.
 type Verification struct {
@@ -118,6 +125,8 @@ type ReadRequest struct {
 	// LastFetchedEpoch is the epoch of the record before Offset, or -1. If this log disagrees, the result reports where
 	// the two logs diverge.
 	LastFetchedEpoch int32
+	// LogStart is a follower's durable log start. It can also be [LacksProducers].
+	LogStart int64
 	// Committed reads up to the last stable offset instead of the high watermark.
 	Committed bool
 	// Nearby allows a follower to answer, up to its own high watermark (KIP-392).
@@ -153,11 +162,19 @@ type ReadResult struct {
 	// The follower must then recopy the whole log. Removals changes whenever compaction removes more of them.
 	Incomplete bool
 	Removals   int64
+	// Producers is the result of [storage.Log.ProducersBefore], if the follower has asked for it.
+	Producers []byte
 }
 
 // RemovalsTag identifies the per-partition tagged field that carries [ReadResult.Removals], as an int64, in a Fetch
 // response to a follower. The field is present only if the result is incomplete. Kafka has no such field.
 const RemovalsTag = 100
+
+// LacksProducers is the log start with which a follower whose log is empty asks for [ReadResult.Producers].
+const LacksProducers = -2
+
+// ProducersTag identifies the tagged field that carries [ReadResult.Producers]. Kafka has no such field either.
+const ProducersTag = 101
 
 // Listed is the result of [Partition.ListOffset]. Unknown values are -1.
 type Listed struct {

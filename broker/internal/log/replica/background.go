@@ -51,7 +51,13 @@ func (m *Manager) Retain() {
 	now := m.clock.Now()
 	m.eachIntact("retention failed", func(r *Replica) error {
 		r.BlockedAt() // prunes finished transactions, in case no read has done so
-		removed, err := r.log.ApplyRetention(now, r.HighWatermark())
+		defer r.announceStart()
+		// Only the leader decides which records have expired, unless the disk is full. Other replicas just free the space.
+		limit := r.HighWatermark()
+		if r.Role() != Leader && !m.cfg.Directory.Full() {
+			limit = r.log.StartOffset()
+		}
+		removed, err := r.log.ApplyRetention(now, limit)
 		if err == nil && removed > 0 {
 			m.logger.Debug().Str("topic", r.name).Int32("partition", r.partition).Int("segments", removed).
 				Int64("log_start", r.log.StartOffset()).Msg("retention removed segments")
@@ -62,6 +68,7 @@ func (m *Manager) Retain() {
 		return
 	}
 	m.eachIntact("cannot free the space of expired records", func(r *Replica) error {
+		defer r.announceStart()
 		freed, err := r.log.ReclaimSpace(now, r.HighWatermark())
 		if err == nil && freed > 0 {
 			m.logger.Info().Str("topic", r.name).Int32("partition", r.partition).Int64("bytes", freed).

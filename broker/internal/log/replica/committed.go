@@ -83,12 +83,12 @@ func (m *Manager) checkComplete(log *storage.Log, k key, replicas int) error {
 	return nil
 }
 
-// replaceUnlisted fences a log whose segment inventory is missing, so that it will be recopied. It does nothing until
-// there is another in-sync replica to copy from.
+// replaceUnlisted fences a log whose segment inventory or producer snapshot is missing, so that it will be recopied. It
+// does nothing until there is another in-sync replica to copy from.
 func (r *Replica) replaceUnlisted() {
 	if r.log != nil && r.log.Unlisted() && r.Failure() == nil && r.replaceable() {
 		r.damaged(r.log.Fence(&storage.DamageError{File: r.log.Dir(), Offset: r.log.StartOffset(),
-			Err: errors.New("its list of segments is missing, perhaps after a crash during compaction, so it may be incomplete")}))
+			Err: errors.New("its list of segments or its producer snapshot is missing, perhaps after a crash, so it may be incomplete")}))
 	}
 }
 

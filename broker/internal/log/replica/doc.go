@@ -72,6 +72,12 @@
 // replies that epoch 1 ends at 8, and A truncates its log there (follow.go: KIP-101, KIP-595). By the first
 // invariant, the truncated records were never committed.
 //
+// # The start of the log
+//
+// Followers copy the leader's log start, and DeleteRecords waits for them as a producer does (log_start.go). A
+// follower that empties its log also receives the state of the producers whose batches have been deleted. So replicas
+// agree on their producers and open transactions, whichever batches they have seen.
+//
 // # Replicas that cannot continue
 //
 // A follower whose log is damaged, or whose disk is full, fetches at offset -1. The leader then immediately proposes

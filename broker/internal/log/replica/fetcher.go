@@ -483,6 +483,9 @@ func (f *fetcher) takePartition(number int64, k key, t *kmsg.FetchResponseTopicP
 			followed.Incomplete = true
 			followed.Removals = int64(binary.BigEndian.Uint64(value))
 		}
+		if tag == partition.ProducersTag {
+			followed.Producers = value
+		}
 	})
 	switch p.replica.Follow(p.asked, &followed) {
 	case FollowGrew:

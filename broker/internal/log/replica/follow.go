@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
@@ -22,7 +23,8 @@ type FetchPoint struct {
 	// LastEpoch is the newest epoch in the log, or -1. An epoch in which this broker was the leader may contain no
 	// records.
 	LastEpoch int32
-	LogStart  int64
+	// LogStart is the durable start of the follower's log, or [partition.LacksProducers].
+	LogStart int64
 }
 
 // Followed is the leader's answer to a [FetchPoint].
@@ -37,6 +39,8 @@ type Followed struct {
 	// Removals changes whenever the leader removes more of them.
 	Incomplete bool
 	Removals   int64
+	// Producers is the producer state at the start of an empty log, if the follower lacks it. Version 0.2 never sends it.
+	Producers []byte
 }
 
 // FollowResult says what the follower must do next.
@@ -69,7 +73,11 @@ func (r *Replica) FetchPoint(epoch int32) FetchPoint {
 	if offset := r.stuckAt(epoch); offset < 0 {
 		return FetchPoint{LeaderEpoch: epoch, Offset: offset, LastEpoch: -1, LogStart: -1}
 	}
-	return FetchPoint{LeaderEpoch: epoch, Offset: r.log.EndOffset(), LastEpoch: r.log.LatestEpoch(), LogStart: r.log.StartOffset()}
+	point := FetchPoint{LeaderEpoch: epoch, Offset: r.log.EndOffset(), LastEpoch: r.log.LatestEpoch(), LogStart: r.log.DeletedBelow()}
+	if r.log.LacksProducers() {
+		point.LogStart = partition.LacksProducers
+	}
+	return point
 }
 
 // fullPause is how long a follower stops replicating after its disk fills up. Without the pause, it would rejoin the
@@ -101,11 +109,25 @@ func (r *Replica) Follow(asked FetchPoint, a *Followed) FollowResult {
 	fx := effectsPool.Get().(*Effects)
 	result, err := r.follow(asked, a, fx)
 	r.carryOut(fx)
+	r.mu.Lock()
+	r.copyError = err
+	r.mu.Unlock()
 	if err != nil {
 		r.followError(err)
 		return FollowBackOff
 	}
 	return result
+}
+
+// CopyError returns the error that keeps this follower from copying the leader's log, or nil. It is nil if the disk is
+// full or the replica has a [Replica.Failure], because those are reported separately.
+func (r *Replica) CopyError() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core.Role() != Follower || r.full {
+		return nil
+	}
+	return r.copyError
 }
 
 func (r *Replica) follow(asked FetchPoint, a *Followed, fx *Effects) (FollowResult, error) {
@@ -129,11 +151,20 @@ func (r *Replica) follow(asked FetchPoint, a *Followed, fx *Effects) (FollowResu
 		return FollowMoved, r.truncate(a, fx)
 	case a.Incomplete && r.copying != (copyStart{true, epoch, a.Removals}):
 		return FollowMoved, r.recopy(epoch, a, fx)
-	case len(a.Records) == 0:
-		return FollowIdle, r.keepUp(a, fx)
 	}
 	if err := r.alignWithFirstBatch(a, fx); err != nil {
 		return FollowBackOff, err
+	}
+	if a.Producers != nil && r.log.LacksProducers() {
+		if err := r.log.AdoptProducers(a.Producers); err != nil {
+			return FollowBackOff, err
+		}
+	}
+	if len(a.Records) == 0 {
+		if err := r.keepUp(a, fx); err != nil || r.FetchPoint(epoch) == asked {
+			return FollowIdle, err
+		}
+		return FollowMoved, nil // the leader is waiting to hear about the new start
 	}
 	if err := r.appendFetched(a.Records, fx); err != nil {
 		if errors.Is(err, record.ErrCRC) || errors.Is(err, record.ErrMagic) || errors.Is(err, record.ErrCorrupt) || errors.Is(err, record.ErrTruncated) {

@@ -182,3 +182,14 @@ func (r *Replica) values(t *testing.T) string {
 		}
 	}
 }
+
+// deleteAndWait deletes the records before an offset, and waits for the outcome.
+func (r *Replica) deleteAndWait(offset int64) (low int64, err *kerr.Error) {
+	done := make(chan struct{})
+	r.DeleteBefore(offset, time.Now().Add(time.Minute), func(l int64, e *kerr.Error) {
+		low, err = l, e
+		close(done)
+	})
+	<-done
+	return low, err
+}

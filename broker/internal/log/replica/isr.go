@@ -15,6 +15,7 @@ type follower struct {
 	id          int32
 	brokerEpoch int64 // the broker epoch in its last fetch, or -1
 	synced      int64 // offset below which its log is synced; -1 before its first fetch
+	start       int64 // its durable log start; negative if unknown
 	lost        bool  // it reported its log as lost
 	refused     bool  // the controller refused it since the last Tick or BrokersJoined
 
@@ -66,7 +67,7 @@ func (p *Partition) lead(newEpoch bool, fx *Effects) {
 		if id == p.self {
 			continue
 		}
-		f := follower{id: id, brokerEpoch: -1, synced: -1}
+		f := follower{id: id, brokerEpoch: -1, synced: -1, start: -1}
 		if i := slices.IndexFunc(known, func(k follower) bool { return k.id == id }); i >= 0 && !newEpoch {
 			f = known[i]
 		}
@@ -74,6 +75,7 @@ func (p *Partition) lead(newEpoch bool, fx *Effects) {
 	}
 	if newEpoch {
 		p.epochStart = p.end
+		p.ticks = 0
 		p.backingOff = false
 		p.oneByOne = false
 	}
@@ -132,10 +134,10 @@ func (p *Partition) maybeInSync(id int32) bool {
 		(p.proposal != nil && slices.ContainsFunc(p.proposal.ISR, func(m Member) bool { return m.ID == id }))
 }
 
-// FollowerFetched records that a follower's log matches the leader's and is synced up to offset. A negative offset
-// means that the follower has lost its log. Fetches from brokers that aren't replicas, or with a stale broker epoch,
-// are ignored.
-func (p *Partition) FollowerFetched(id int32, brokerEpoch, offset int64, now time.Time, fx *Effects) {
+// FollowerFetched records that a follower's log matches the leader's, begins at start and is synced up to offset. A
+// negative offset means that the follower has lost its log. Fetches from brokers that aren't replicas, or with a stale
+// broker epoch, are ignored.
+func (p *Partition) FollowerFetched(id int32, brokerEpoch, start, offset int64, now time.Time, fx *Effects) {
 	i := slices.IndexFunc(p.followers, func(f follower) bool { return f.id == id })
 	if p.role != Leader || i < 0 || brokerEpoch < p.followers[i].brokerEpoch {
 		return
@@ -153,6 +155,10 @@ func (p *Partition) FollowerFetched(id int32, brokerEpoch, offset int64, now tim
 		f.caughtUp = f.fetched
 	}
 	p.noteCopied(f, offset, now)
+	if start >= 0 && start <= p.start && slices.Contains(p.witnesses, id) {
+		p.witnesses = nil
+	}
+	f.start = start
 	f.synced = offset
 	f.fetched = now
 	f.endThen = p.end
@@ -196,6 +202,9 @@ func (p *Partition) canJoin(f *follower, now time.Time) bool {
 	if f.synced < 0 || f.brokerEpoch < 0 || f.refused {
 		return false
 	}
+	if f.start < p.start || len(p.witnesses) > 0 {
+		return false // it may still have deleted records
+	}
 	following := f.synced == p.end || now.Sub(f.fetched) <= p.lag
 	return following && p.eligible(f.synced)
 }
@@ -207,6 +216,10 @@ func (p *Partition) Tick(now time.Time, fx *Effects) {
 		return
 	}
 	p.retry()
+	p.ticks++
+	if p.ticks >= witnessTicks {
+		p.witnesses = nil
+	}
 	for i := range p.followers {
 		// A follower that has every record is in sync even if it isn't fetching. If the log grows, its lag is measured from
 		// caughtUp.

@@ -4,7 +4,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
@@ -41,5 +45,54 @@ func TestFollowerCopiesLogThatStartsInsideBatch(t *testing.T) {
 				t.Errorf("the log has the offsets %d to %d, want 5 to 10", start, end)
 			}
 		})
+	}
+}
+
+// leaderWithRecords returns a leader whose four records are from epoch 0. change describes its next epoch.
+func leaderWithRecords(t *testing.T, change *metadata.PartitionChange) *Replica {
+	w := newWorld(t, vfs.NewMem(), nil, nil)
+	t.Cleanup(w.close)
+	w.create("orders", 1)
+	for range 4 {
+		w.append("orders", 0, "x")
+	}
+	w.apply(change)
+	return w.replica("orders", 0)
+}
+
+func TestLeaderAfterCrashLearnsStartFromWitness(t *testing.T) {
+	change := led("orders", 0, 1, 1, 1)
+	change.LastKnownELR = []int32{2}
+	r := leaderWithRecords(t, change)
+	if got := r.Read(partition.ReadRequest{CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}); got.Err != kerr.OffsetNotAvailable {
+		t.Errorf("before the witness has fetched, a read gets %v", got.Err)
+	}
+	r.ReadFollower(partition.ReadRequest{Offset: 4, LogStart: 3, CurrentLeaderEpoch: 1}, 2, 7)
+	if start, err := r.ListOffset(earliestTimestamp, false, -1); start.Offset != 3 || err != nil {
+		t.Errorf("the log starts at %d, want 3: %v", start.Offset, err)
+	}
+}
+
+func TestFollowerStartsOverIfItsEpochWasDeleted(t *testing.T) {
+	r := leaderWithRecords(t, led("orders", 0, 1, 1, 1))
+	if _, err := r.deleteAndWait(4); err != nil {
+		t.Fatal(err)
+	}
+	for lastEpoch, want := range map[int32]*kerr.Error{-1: nil, 0: kerr.OffsetOutOfRange, 1: nil} {
+		if got := r.ReadFollower(partition.ReadRequest{Offset: 4, CurrentLeaderEpoch: 1, LastFetchedEpoch: lastEpoch}, 2, 7); got.Err != want {
+			t.Errorf("a follower with the last epoch %d gets %v, want %v", lastEpoch, got.Err, want)
+		}
+	}
+}
+
+func TestFollowerReportsWhyItCannotCopy(t *testing.T) {
+	r := leaderWithRecords(t, led("orders", 0, 2, 1, 1))
+	r.Follow(r.FetchPoint(1), &Followed{Records: batchAt(3, 10, 1), DivergingEpoch: -1})
+	if r.CopyError() == nil {
+		t.Error("a batch that overlaps the log isn't reported")
+	}
+	r.Follow(r.FetchPoint(1), &Followed{Records: batchAt(4, 10, 1), DivergingEpoch: -1})
+	if err := r.CopyError(); err != nil {
+		t.Errorf("after a valid batch: %v", err)
 	}
 }

@@ -403,14 +403,14 @@ func TestListAndDelete(t *testing.T) {
 		}
 		return l.Offset
 	}
-	if low, err := r.DeleteBefore(2); low != 2 || err != nil {
+	if low, err := r.deleteAndWait(2); low != 2 || err != nil {
 		t.Errorf("delete before 2: %d, %v", low, err)
 	}
-	if low, err := r.DeleteBefore(1); low != 2 || err != nil {
+	if low, err := r.deleteAndWait(1); low != 2 || err != nil {
 		t.Errorf("delete before 1 afterwards: %d, %v", low, err)
 	}
 	for _, offset := range []int64{5, -2} {
-		if _, err := r.DeleteBefore(offset); err != kerr.OffsetOutOfRange {
+		if _, err := r.deleteAndWait(offset); err != kerr.OffsetOutOfRange {
 			t.Errorf("delete before %d: %v", offset, err)
 		}
 	}

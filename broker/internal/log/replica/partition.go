@@ -58,6 +58,7 @@ type Woken struct {
 // caller owns and reuses it.
 type Effects struct {
 	Answered []Answered
+	Deleted  []Deletion
 	Woken    []Woken
 	// Proposal, if set, must be sent to the controller. Altered handles the answer.
 	Proposal *Proposal
@@ -66,8 +67,10 @@ type Effects struct {
 // Reset empties e for reuse.
 func (e *Effects) Reset() {
 	clear(e.Answered)
+	clear(e.Deleted)
 	clear(e.Woken)
 	e.Answered = e.Answered[:0]
+	e.Deleted = e.Deleted[:0]
 	e.Woken = e.Woken[:0]
 	e.Proposal = nil
 }
@@ -115,6 +118,12 @@ type Partition struct {
 	brokers    uint64    // counts calls to BrokersJoined; a change means that a refused proposal may now succeed
 	resigned   uint64    // brokers+1 when a fault made this replica resign, or 0; it resigns again only after a broker joins
 	lag        time.Duration
+
+	// More leader state; see log_start.go.
+	start     int64 // start of the local log
+	deletions []Deletion
+	witnesses []int32 // the start is unknown until one of these replicas has fetched; usually empty
+	ticks     int     // calls of Tick in this leader epoch
 
 	end       int64 // end of the local log, exclusive
 	synced    int64 // synced end of the local log, exclusive, at most end
@@ -210,6 +219,9 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 	wasEpoch := p.leaderEpoch
 	if meta.PartitionEpoch > p.partitionEpoch || meta.LeaderEpoch != wasEpoch {
 		p.proposal = nil // this metadata has either applied the proposal or made it obsolete
+	}
+	if meta.LeaderEpoch != wasEpoch {
+		p.witnesses = witnessesOf(meta, p.self)
 	}
 	p.adopt(meta)
 	switch {
@@ -318,6 +330,7 @@ func (p *Partition) answerSynced(beyond int64, fx *Effects) {
 
 // advance moves the leader's high watermark to the lowest synced offset in the ISR. It does nothing while the ISR is
 // unconfirmed or smaller than min.insync.replicas (KIP-966), so every committed record is on at least that many disks.
+// The same rule acknowledges deletions.
 func (p *Partition) advance(fx *Effects) {
 	if p.role != Leader || p.underMin() || p.unconfirmed() {
 		return
@@ -329,6 +342,7 @@ func (p *Partition) advance(fx *Effects) {
 		}
 	}
 	p.raise(high, fx)
+	p.answerDeletions(nil, fx, func(d Deletion) bool { return d.Offset <= p.lowWatermark() })
 }
 
 // StoredHigh lets a leader serve the records that it knew to be committed before its restart. If too few replicas are
@@ -410,9 +424,10 @@ func (p *Partition) interrupt(fx *Effects) {
 	p.removed = 0
 }
 
-// failParked answers all parked appends with err. Their entries stay, because the records are in
+// failParked answers all parked appends and deletions with err. The appends' entries stay, because the records are in
 // the log.
 func (p *Partition) failParked(err *kerr.Error, fx *Effects) {
+	p.answerDeletions(err, fx, func(Deletion) bool { return true })
 	for i := p.head; i < len(p.pending); i++ {
 		p.answer(&p.pending[i], err, fx)
 	}
@@ -443,8 +458,8 @@ func (p *Partition) Wait(w partition.Waiter, seen int64, epoch int32, fx *Effect
 	return p.lastToken
 }
 
-// WaitEnd registers a follower's waiter to be woken when the log end offset passes seen. The waiter's Readable method
-// receives a number of offsets rather than bytes.
+// WaitEnd registers a follower's waiter to be woken when the log end offset passes seen, or the log start moves. The
+// waiter's Readable method receives a number of offsets rather than bytes.
 func (p *Partition) WaitEnd(w partition.Waiter, seen int64, epoch int32, fx *Effects) uint64 {
 	if p.role != Leader || epoch != p.leaderEpoch {
 		fx.Woken = append(fx.Woken, Woken{Waiter: w, Bytes: -1})
@@ -503,9 +518,10 @@ func (p *Partition) changed() {
 // Waiters returns the number of registered waiters.
 func (p *Partition) Waiters() int { return len(p.waiters) - p.removed + len(p.tails) }
 
-// Expire answers the parked appends whose deadline has passed with REQUEST_TIMED_OUT. Their records
-// stay in the log, as in Kafka.
+// Expire answers the parked appends and deletions whose deadline has passed with REQUEST_TIMED_OUT. They aren't undone,
+// as in Kafka.
 func (p *Partition) Expire(now time.Time, fx *Effects) {
+	p.answerDeletions(kerr.RequestTimedOut, fx, func(d Deletion) bool { return !d.Deadline.After(now) })
 	for i := p.head; i < len(p.pending); i++ {
 		if e := &p.pending[i]; !e.Deadline.IsZero() && !e.Deadline.After(now) {
 			p.answer(e, kerr.RequestTimedOut, fx)
@@ -513,9 +529,14 @@ func (p *Partition) Expire(now time.Time, fx *Effects) {
 	}
 }
 
-// NextDeadline returns the earliest deadline of a parked append, or zero.
+// NextDeadline returns the earliest deadline of a parked append or deletion, or zero.
 func (p *Partition) NextDeadline() time.Time {
 	var next time.Time
+	for _, d := range p.deletions {
+		if next.IsZero() || d.Deadline.Before(next) {
+			next = d.Deadline
+		}
+	}
 	for i := p.head; i < len(p.pending); i++ {
 		if d := p.pending[i].Deadline; !d.IsZero() && (next.IsZero() || d.Before(next)) {
 			next = d

@@ -114,7 +114,11 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	case "synced":
 		s.p.Synced(number(t, d, "end", 0), &fx)
 	case "fetched":
-		s.p.FollowerFetched(int32(number(t, d, "id", 0)), number(t, d, "broker-epoch", 7), number(t, d, "end", 0), at(t, d), &fx)
+		s.p.FollowerFetched(int32(number(t, d, "id", 0)), number(t, d, "broker-epoch", 7), number(t, d, "start", 0), number(t, d, "end", 0), at(t, d), &fx)
+	case "delete":
+		offset := number(t, d, "before", 0)
+		s.p.Started(offset, &fx)
+		s.p.ParkDeletion(Deletion{Offset: offset, Deadline: scriptStart.Add(time.Second)}, &fx)
 	case "tick":
 		s.p.Tick(at(t, d), &fx)
 	case "brokers":
@@ -183,6 +187,9 @@ func (s *script) describe(fx *Effects) string {
 	var b strings.Builder
 	for _, a := range fx.Answered {
 		fmt.Fprintf(&b, "answer %v end=%d: %s\n", a.Sink, a.End, code(a.Err))
+	}
+	for _, d := range fx.Deleted {
+		fmt.Fprintf(&b, "deleted before=%d low=%d: %s\n", d.Offset, d.LowWatermark, code(d.Err))
 	}
 	for _, w := range fx.Woken {
 		if w.Bytes < 0 {

@@ -18,6 +18,7 @@ type readState struct {
 	position     int64
 	epoch        int32
 	behind       bool // the high watermark is below the start of the leader's epoch (KIP-207)
+	startUnknown bool // the leader is waiting for a witness; see log_start.go
 }
 
 func (r *Replica) readState(currentLeaderEpoch int32, nearby bool) readState {
@@ -34,7 +35,8 @@ func (r *Replica) coreState(currentLeaderEpoch int32, nearby bool) readState {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := readState{high: r.core.HighWatermark(), stable: r.core.HighWatermark(),
-		position: r.core.Position(), epoch: r.core.LeaderEpoch(), behind: r.core.HighWatermark() < r.core.EpochStart()}
+		position: r.core.Position(), epoch: r.core.LeaderEpoch(), behind: r.core.HighWatermark() < r.core.EpochStart(),
+		startUnknown: len(r.core.witnesses) > 0}
 	if nearby {
 		now.err = r.core.CheckReplica(currentLeaderEpoch)
 	} else {
@@ -47,6 +49,9 @@ func (r *Replica) coreState(currentLeaderEpoch int32, nearby bool) readState {
 func (r *Replica) Read(q partition.ReadRequest) partition.ReadResult {
 	now := r.readState(q.CurrentLeaderEpoch, q.Nearby)
 	result := now.result()
+	if result.Err == nil && now.startUnknown {
+		result.Err = kerr.OffsetNotAvailable
+	}
 	if result.Err != nil {
 		return result
 	}
@@ -158,10 +163,17 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 	if !r.agrees(&q, &result) && q.Offset >= 0 {
 		return result
 	}
+	if r.mustStartOver(&q, replica, result.LogStart) {
+		result.Err = kerr.OffsetOutOfRange
+		return result
+	}
+	if result.Err == nil && q.LogStart > result.LogStart {
+		result.Err = r.advanceStart(q.LogStart)
+	}
 	at := r.manager.clock.Now()
 	r.step(func(p *Partition, fx *Effects) {
 		if p.LeaderEpoch() == now.epoch {
-			p.FollowerFetched(replica, brokerEpoch, q.Offset, at, fx)
+			p.FollowerFetched(replica, brokerEpoch, q.LogStart, q.Offset, at, fx)
 		}
 		result.HighWatermark = p.HighWatermark()
 		result.Position = p.Position()
@@ -169,8 +181,8 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 	if q.Offset == verifyFirst && !r.vouch(replica) {
 		result.Err = kerr.OffsetNotAvailable
 	}
-	if result.Err == nil && r.log.Unlisted() {
-		result.LogStart = 0 // this log may have lost its first segment, so don't make followers delete theirs
+	if result.Err == nil {
+		result.LogStart = r.log.DeletedBelow() // if this log has lost its first segment, followers must not delete theirs
 	}
 	if result.Err != nil || (throttled && r.manager.leading.wait(at) > 0) {
 		return result
@@ -179,6 +191,11 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 	if removed := r.log.Removals(); q.Offset < removed.Below && result.Slice.Size > 0 {
 		r.step(func(p *Partition, _ *Effects) { result.Incomplete = p.BehindRemovals(replica, q.Offset, at) })
 		result.Removals = removed.Count
+	}
+	// The follower stores the producers where its first batch begins, so it needs that batch in the same response.
+	withheld := result.Slice.Size == 0 && q.Offset < result.End
+	if q.LogStart == partition.LacksProducers && result.Err == nil && !withheld {
+		result.Producers = r.log.ProducersBefore(q.Offset)
 	}
 	if throttled {
 		r.manager.leading.took(at, result.Slice.Size)
@@ -203,7 +220,7 @@ func (r *Replica) ListOffset(timestamp int64, committed bool, currentLeaderEpoch
 		return none, now.err
 	}
 	needsHighWatermark := timestamp == latestTimestamp || timestamp == maxTimestamp || timestamp >= 0
-	if now.behind && needsHighWatermark {
+	if now.startUnknown || (now.behind && needsHighWatermark) {
 		return none, kerr.OffsetNotAvailable // a new leader's high watermark may lag, and offsets must not appear to go backward (KIP-207)
 	}
 	limit := now.high
@@ -243,29 +260,6 @@ func (r *Replica) EpochEnd(currentLeaderEpoch, epoch int32) (found int32, end in
 	}
 	found, end = r.log.EndOffsetForEpoch(epoch)
 	return found, end, nil
-}
-
-// DeleteBefore implements [partition.Partition].
-func (r *Replica) DeleteBefore(offset int64) (logStart int64, err *kerr.Error) {
-	now := r.readState(-1, false)
-	if now.err != nil {
-		return -1, now.err
-	}
-	if offset == -1 {
-		offset = now.high
-	}
-	if offset < 0 || offset > now.high {
-		return -1, kerr.OffsetOutOfRange
-	}
-	if offset > r.log.StartOffset() {
-		if failure := r.log.AdvanceStart(offset); failure != nil {
-			return -1, r.readError(failure)
-		}
-		if r.manager.cfg.Directory.Full() {
-			r.manager.retainSoon() // to reclaim the deleted part of the first segment
-		}
-	}
-	return r.log.StartOffset(), nil
 }
 
 // readError returns the error code for a failed read. It fences the replica only if the log is damaged, and not for a

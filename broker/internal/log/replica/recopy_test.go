@@ -50,7 +50,7 @@ func TestWhoCopiesAgain(t *testing.T) {
 	}
 	fetch := func(offset int64, after time.Duration) (keeps bool) {
 		now = now.Add(after)
-		p.FollowerFetched(4, 1, offset, now, fx)
+		p.FollowerFetched(4, 1, 0, offset, now, fx)
 		p.BehindRemovals(4, offset, now)
 		return p.BeingCopied(now)
 	}

@@ -35,6 +35,7 @@ type Replica struct {
 	mu        sync.Mutex
 	core      *Partition
 	failure   error
+	copyError error     // why the leader's last response couldn't be applied, or nil
 	full      bool      // the disk filled up while following; cleared after leaving the ISR and pausing
 	fullSince time.Time // time of the last disk-full error while following
 	gaveUp    time.Time // when it last gave up its leadership because of a full disk
@@ -150,6 +151,9 @@ func (r *Replica) carryOut(fx *Effects) {
 		} else {
 			a.Sink.Appended(a.Tag, nil, a.BaseOffset, a.LogAppendTime, start)
 		}
+	}
+	for _, d := range fx.Deleted {
+		d.Done(d.LowWatermark, d.Err)
 	}
 	for i := range fx.Woken {
 		if w := &fx.Woken[i]; w.Bytes < 0 {
@@ -436,6 +440,9 @@ func (r *Replica) become(meta *metadata.Partition) {
 	}
 	r.core.Become(meta, fx)
 	r.core.StoredHigh(r.committed, fx)
+	if r.log != nil {
+		r.core.Started(r.log.DeletedBelow(), fx)
+	}
 	r.mu.Unlock()
 	r.appendMu.Unlock()
 	r.carryOut(fx)

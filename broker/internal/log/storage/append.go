@@ -130,6 +130,11 @@ func (l *Log) AppendFollower(batches []byte) error {
 	if first < 0 {
 		return nil
 	}
+	if l.lacksProducers() { // nobody has supplied them, so record that none were lost here
+		if err := l.storeFirstSnapshot(l.end.Load(), encodeSnapshot(nil)); err != nil {
+			return err
+		}
+	}
 	if err := l.noteRemoved(removed); err != nil {
 		return l.failed("note removed records of", err)
 	}

@@ -111,24 +111,27 @@ func (l *Log) checkListed(start int64) (lost []*DamageError, found bool, err err
 func (l *Log) loadInventory(start int64) error {
 	first := l.segments[0].base
 	lost, found, err := l.checkInventory(first)
+	mayLackSegment := !found && (first > start || l.gapMayHideSegment())
+	lostProducers := l.producers.partial && l.Size() > 0
 	switch {
 	case len(lost) > 0:
 		l.lost.Store(lost[0])
 		return nil
-	case err != nil || found || l.Damaged() != nil:
+	case err != nil || l.Damaged() != nil:
 		return err
-	case l.env.directory != nil && (first > start || l.gapMayHideSegment()):
+	case l.env.directory != nil && (mayLackSegment || lostProducers):
+		l.deleted.Store(start)
 		l.unlisted.Store(true)
 		return l.Doubt()
-	case len(l.segments) == 1:
+	case found || len(l.segments) == 1:
 		return nil
 	}
 	return l.takeInventory()
 }
 
 // Unlisted reports whether the log was opened without an inventory file, and a missing segment can't be ruled out
-// from its offsets. Usually nothing is missing. The log is usable, but should be recopied from another replica if
-// there is one.
+// from its offsets. Usually nothing is missing. It also reports a log that has lost the snapshot of the producers
+// in its removed segments. The log is usable, but should be recopied from another replica if there is one.
 func (l *Log) Unlisted() bool { return l.unlisted.Load() }
 
 // LostSegment describes a full segment that was missing or too short when the log was opened, or returns nil. The

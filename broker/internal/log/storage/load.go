@@ -313,7 +313,8 @@ func (l *Log) verifySealed(s *segment) error {
 func (l *Log) restoreProducers(s *segment, offset int64) error {
 	known, now := l.producers.byID, l.env.Now().UnixMilli()
 	l.producers.clear()
-	from := l.start.Load()
+	from := l.segments[0].base // deleted batches count too, for as long as their segment exists
+	l.producers.partial = from > 0
 	for _, at := range l.snapshotsUpTo(offset) {
 		data, err := vfs.ReadSmallFile(&l.fs, l.path(segmentName(at, snapshotSuffix)), snapshotLimit)
 		switch {
@@ -337,6 +338,7 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 			return err
 		}
 		from = at
+		l.producers.partial = false
 		break
 	}
 	for i := l.segmentOf(from); i < len(l.segments) && l.segments[i].base < offset; i++ {
@@ -363,7 +365,7 @@ func (l *Log) snapshotsUpTo(offset int64) []int64 {
 	}
 	var list []int64
 	for _, name := range names {
-		if at, ok := parseSegmentName(name, snapshotSuffix); ok && at <= offset && at >= l.start.Load() {
+		if at, ok := parseSegmentName(name, snapshotSuffix); ok && at <= offset && at >= l.segments[0].base {
 			list = append(list, at)
 		}
 	}

@@ -62,6 +62,7 @@ type Log struct {
 	topicID   [16]byte // zero for a standalone log
 
 	start    atomic.Int64
+	deleted  atomic.Int64 // the checkpointed start; see DeletedBelow
 	end      atomic.Int64
 	synced   atomic.Int64
 	fenced   atomic.Pointer[fencedError]
@@ -182,6 +183,15 @@ func (l *Log) Dir() string   { return l.dir }
 
 // StartOffset returns the first offset that can be read.
 func (l *Log) StartOffset() int64 { return l.start.Load() }
+
+// DeletedBelow returns the offset below which records were deleted on purpose. It equals StartOffset, unless the log
+// may have lost its first segment.
+func (l *Log) DeletedBelow() int64 {
+	if l.Unlisted() {
+		return l.deleted.Load()
+	}
+	return l.start.Load()
+}
 
 // EndOffset returns the offset of the next record.
 func (l *Log) EndOffset() int64 { return l.end.Load() }

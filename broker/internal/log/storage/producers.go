@@ -202,7 +202,7 @@ func (p *producer) appendMarker(b record.Batch, m endMarker) (completedTxn, bool
 }
 
 // producers is the state of all idempotent and transactional producers of a partition. It depends
-// only on the batches in the log. The log calls it while it holds mu.
+// only on the batches in the log, including the deleted ones. The log calls it while it holds mu.
 type producers struct {
 	byID map[int64]*producer
 	// open maps the first offsets of open transactions to their producers.
@@ -210,6 +210,8 @@ type producers struct {
 	// undecided lists finished transactions that may still hold back the last stable offset, because their markers may
 	// not be replicated yet. It is ordered by marker offset.
 	undecided []completedTxn
+	// partial means that earlier segments have been removed, and no snapshot told what they contained.
+	partial bool
 }
 
 func (s *producers) ensure(id int64) *producer {

@@ -71,6 +71,11 @@ func (l *Log) ReclaimSpace(now time.Time, highWatermark int64) (freed int64, err
 	if err != nil {
 		return 0, err
 	}
+	if len(pieces) > 0 {
+		if err := l.storeFirstSnapshot(kept.base, l.producers.encodeBefore(kept.base)); err != nil {
+			return 0, err
+		}
+	}
 	if err := l.dropInventory(); err != nil {
 		return 0, l.failed("reclaim space of", err)
 	}

@@ -463,6 +463,7 @@ func (l *Log) AdvanceStart(offset int64) error {
 // caller holds mu.
 func (l *Log) startAt(offset int64) error {
 	l.start.Store(offset)
+	l.deleted.Store(offset)
 	l.epochs.truncateStart(offset)
 	l.readMu.Lock()
 	keep := 0

@@ -1,0 +1,163 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/kafka/metadata"
+)
+
+// The start of the log is replicated much like its end.
+//
+// The leader moves its start, for DeleteRecords or for retention, and wakes the followers' fetches. Each follower
+// stores the new start durably, and confirms it with its next fetch. A deletion is acknowledged under the same
+// conditions as a record: when the ISR is confirmed and large enough, and all of its members have confirmed the start.
+// A follower can't join the ISR before it has done so too. So every replica that the controller counts on has
+// deleted the records.
+//
+// If the leader fails in between, some followers may have a higher start than the next leader. They can't bring the
+// records back, so that leader adopts the highest start that a follower reports.
+//
+// After all in-sync replicas have crashed, the controller elects the longest log. That replica may have been out of
+// sync, or may have lost the file that stores its start. So it serves no consumer until one of the other crashed
+// replicas, which we call witnesses, has reported its start.
+
+// witnessTicks is the number of calls of Tick after which a leader stops waiting for a witness.
+const witnessTicks = 2
+
+// witnessesOf returns the witnesses that a new leader waits for. After an unclean election they are probably gone.
+func witnessesOf(meta *metadata.Partition, self int32) []int32 {
+	if meta.Leader != self || len(meta.ISR) > 1 || meta.UncleanEpoch == meta.LeaderEpoch {
+		return nil
+	}
+	return meta.LastKnownELR
+}
+
+// Deletion is a DeleteRecords request that waits for the followers.
+type Deletion struct {
+	Offset   int64
+	Deadline time.Time
+	Done     partition.Deleted
+
+	// The outcome, in [Effects].
+	LowWatermark int64
+	Err          *kerr.Error
+}
+
+// Started records that the records below start have been durably deleted from the local log.
+func (p *Partition) Started(start int64, fx *Effects) {
+	if start > p.start {
+		for _, w := range p.tails {
+			fx.Woken = append(fx.Woken, Woken{Waiter: w.waiter})
+		}
+	}
+	p.start = start
+	p.StoredHigh(start, fx) // only committed records are ever deleted
+}
+
+// ParkDeletion makes a deletion wait until the followers have confirmed it. Call Started first.
+func (p *Partition) ParkDeletion(d Deletion, fx *Effects) {
+	p.deletions = append(p.deletions, d)
+	if err := p.CheckLeader(-1); err != nil {
+		p.failParked(err, fx)
+	}
+	p.advance(fx)
+}
+
+// lowWatermark returns the lowest start among the replicas that may be in sync. It is negative if one is unknown.
+func (p *Partition) lowWatermark() int64 {
+	low := p.start
+	for i := range p.followers {
+		if f := &p.followers[i]; p.maybeInSync(f.id) {
+			low = min(low, f.start)
+		}
+	}
+	return low
+}
+
+// answerDeletions answers the parked deletions for which due returns true.
+func (p *Partition) answerDeletions(err *kerr.Error, fx *Effects, due func(Deletion) bool) {
+	p.deletions = slices.DeleteFunc(p.deletions, func(d Deletion) bool {
+		if !due(d) {
+			return false
+		}
+		d.LowWatermark = -1
+		if err == nil {
+			d.LowWatermark = p.lowWatermark()
+		}
+		d.Err = err
+		fx.Deleted = append(fx.Deleted, d)
+		return true
+	})
+}
+
+// DeleteBefore implements [partition.Partition].
+func (r *Replica) DeleteBefore(offset int64, deadline time.Time, done partition.Deleted) (start int64, moved bool) {
+	now := r.coreState(-1, false)
+	err := now.err
+	switch {
+	case err != nil:
+	case now.behind && (offset == -1 || offset > now.high):
+		err = kerr.LeaderNotAvailable // the previous leader may have committed more than this one knows yet
+	case offset < -1 || offset > now.high:
+		err = kerr.OffsetOutOfRange
+	default:
+		if offset == -1 {
+			offset = now.high
+		}
+		moved = offset > r.log.StartOffset()
+		err = r.advanceStart(offset)
+	}
+	if err != nil {
+		done(-1, err)
+		return 0, false
+	}
+	r.step(func(p *Partition, fx *Effects) {
+		p.ParkDeletion(Deletion{Offset: offset, Deadline: deadline, Done: done}, fx)
+		r.expireAt(deadline)
+	})
+	return offset, moved
+}
+
+// advanceStart deletes the leader's records below offset, and tells the followers.
+func (r *Replica) advanceStart(offset int64) *kerr.Error {
+	if err := r.log.AdvanceStart(offset); err != nil {
+		return r.readError(err)
+	}
+	if r.manager.cfg.Directory.Full() {
+		r.manager.retainSoon() // to reclaim the deleted part of the first segment
+	}
+	r.announceStart()
+	return nil
+}
+
+// announceStart must be called after the start of a leader's log may have moved.
+func (r *Replica) announceStart() {
+	r.step(func(p *Partition, fx *Effects) { p.Started(r.log.DeletedBelow(), fx) })
+}
+
+// mustStartOver reports whether a follower has to empty its log, because the leader epochs that would prove that the
+// log matches have been deleted.
+//
+// Suppose that A writes a transactional batch at offset 4 and fails. B commits another record there, and a client
+// deletes everything before 5. A's log ends at 5 and seems to match. But A would keep a transaction open that B has
+// never seen. An empty log without any epoch can only continue at the leader's start.
+//
+// A replica that has all committed records needs no such proof.
+func (r *Replica) mustStartOver(q *partition.ReadRequest, follower int32, start int64) bool {
+	isEmpty := q.LogStart == q.Offset || q.LogStart == partition.LacksProducers
+	unproven := isEmpty && q.LastFetchedEpoch < 0 && q.Offset > start
+	if q.Offset == start && start > 0 {
+		unproven = q.LastFetchedEpoch >= 0 && q.LastFetchedEpoch < r.log.EpochAt(start)
+	}
+	if !unproven {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	isEligible := slices.Contains(r.core.elr, follower) && r.meta.UncleanEpoch <= max(q.LastFetchedEpoch, 0)
+	return !isEligible && !r.core.maybeInSync(follower)
+}

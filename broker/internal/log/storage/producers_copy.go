@@ -1,0 +1,82 @@
+package storage
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
+)
+
+// A log remembers a producer after its batches have been deleted, so that it still recognizes a retry and keeps a
+// transaction open. A replica that copies the log can't derive that state from the remaining batches. So it begins
+// with a snapshot from the leader. If a crash leaves a log without any valid snapshot, the log is copied again (see
+// [Log.Unlisted]).
+
+// ProducersBefore encodes what the batches and markers before offset contribute to the current producer state.
+// Applying the rest of the log to the result yields the current state.
+func (l *Log) ProducersBefore(offset int64) []byte {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.producers.encodeBefore(offset)
+}
+
+func (s *producers) encodeBefore(offset int64) []byte {
+	list := s.sorted()
+	for i, current := range list {
+		p := *current
+		if later := slices.IndexFunc(p.batches[:p.count], func(b producerBatch) bool { return b.lastOffset >= offset }); later >= 0 {
+			p.count = int8(later)
+		}
+		if p.txnStart >= offset {
+			p.txnStart = -1
+		}
+		if p.count == 0 && p.seenAt >= offset {
+			p.epoch = record.NoProducerEpoch // the epoch may come from a batch that will be truncated
+		}
+		list[i] = &p
+	}
+	return encodeSnapshot(list)
+}
+
+// LacksProducers reports whether the log is empty, and knows nothing about the records before its start.
+func (l *Log) LacksProducers() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lacksProducers()
+}
+
+func (l *Log) lacksProducers() bool {
+	end := l.end.Load()
+	return end > 0 && end == l.segments[0].base && l.snapshotAt < end
+}
+
+// AdoptProducers durably installs the result of another replica's [Log.ProducersBefore]. The log must be empty.
+func (l *Log) AdoptProducers(snapshot []byte) error {
+	if _, err := decodeSnapshot(snapshot); err != nil {
+		return fmt.Errorf("the leader's producers: %w", err)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.canAppend(); err != nil {
+		return err
+	}
+	end := l.end.Load()
+	if err := l.storeFirstSnapshot(end, snapshot); err != nil {
+		return err
+	}
+	if err := l.restoreProducers(l.active(), end); err != nil {
+		return l.failed("load the producers of", err)
+	}
+	l.unstable.Store(true)
+	return nil
+}
+
+// storeFirstSnapshot durably stores the producer state at the base of the first segment. The caller holds mu.
+func (l *Log) storeFirstSnapshot(base int64, snapshot []byte) error {
+	if err := vfs.ReplaceFile(&l.fs, l.dir, segmentName(base, snapshotSuffix), snapshot); err != nil {
+		return l.failed("store the producers of", err)
+	}
+	l.snapshotAt = max(l.snapshotAt, base)
+	return nil
+}
