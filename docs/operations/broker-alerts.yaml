@@ -134,7 +134,7 @@ groups:
           severity: warning
         annotations:
           summary: "Broker {{ $labels.node_id }} of cluster {{ $labels.cluster_id }} is running, but has replicas that are not catching up"
-          description: "If `leat cluster moves` lists them, raise the limit with `leat cluster moves --throttle RATE`. Otherwise read the broker's log, and check its disk, the network and the replication throttles."
+          description: "If `leat cluster moves` lists them, raise the limit with `leat cluster moves --throttle RATE`. Otherwise `leat cluster brokers` shows the cause if the broker knows it. If it shows none, check the broker's disk, the network and the replication throttles."
       - alert: LeatTooFewReplicas
         expr: max by (job, cluster_id) (leat_cluster_topics_with_few_replicas) > 0
         for: 5m

@@ -14,6 +14,9 @@ type Report struct {
 	DiskUsed float64 `json:"disk_used"`
 	// Failed counts the replicas that the node can't serve because of corruption or a disk error.
 	Failed Partitions `json:"failed"`
+	// NotCopying counts the node's followers that can't apply their leader's records. CopyError is one of their errors.
+	NotCopying Partitions `json:"not_copying,omitempty"`
+	CopyError  string     `json:"copy_error,omitempty"`
 	// UnderMinISR counts the partitions led by this node that have too few in-sync replicas to accept writes with
 	// acks=all.
 	UnderMinISR Partitions `json:"under_min_isr"`
@@ -29,6 +32,11 @@ type Report struct {
 	Quorum *Quorum `json:"quorum,omitempty"`
 	// Backup is nil unless the node has the setting backup.url.
 	Backup *Backup `json:"backup,omitempty"`
+}
+
+// ExplainsLag reports whether the node knows why its replicas of a topic are out of sync.
+func (r *Report) ExplainsLag(topic string) bool {
+	return r.DiskFull || r.Failed[topic] > 0 || r.NotCopying[topic] > 0
 }
 
 // Backup describes the cluster's continuous backup. The active controller writes the backup. Other nodes repeat what

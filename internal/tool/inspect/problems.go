@@ -143,8 +143,10 @@ func (c *Cluster) truncationProblems(b *Broker) []Problem {
 // replicationProblems returns the problems that can be detected from standard Kafka metadata.
 func (c *Cluster) replicationProblems() []Problem {
 	unreachable := map[int32]bool{}
+	reports := map[int32]*health.Report{}
 	for _, b := range c.Brokers {
 		unreachable[b.ID] = b.State == stateUnreachable
+		reports[b.ID] = b.health
 	}
 	offline := health.Partitions{}
 	cutOff := health.Partitions{}
@@ -160,10 +162,16 @@ func (c *Cluster) replicationProblems() []Problem {
 			case len(p.ISR) < len(p.Replicas):
 				under[name]++
 				for _, id := range OutOfSync(p) {
-					behind[fmt.Sprint(id)] = true
+					if r := reports[id]; r == nil || !r.ExplainsLag(name) {
+						behind[fmt.Sprint(id)] = true
+					}
 				}
 			}
 		}
+	}
+	remedy := "Resolve the problems that their brokers report"
+	if len(behind) > 0 {
+		remedy = "Check the process, the disk and the network of broker " + strings.Join(slices.Sorted(maps.Keys(behind)), ", ")
 	}
 	return slices.Concat(
 		c.ifAny(offline, Problem{Severity: Critical, Title: "%d %s without a leader", Cause: Replication,
@@ -172,8 +180,7 @@ func (c *Cluster) replicationProblems() []Problem {
 		c.ifAny(cutOff, Problem{Severity: Critical, Title: "%d %s whose leader does not answer", Cause: Replication,
 			Action: "Clients can neither read nor write them until that broker returns or a controller elects another leader."}),
 		c.ifAny(under, Problem{Severity: Warning, Title: "%d under-replicated %s", Cause: Replication,
-			Action: "Check the process, the disk and the network of broker " + strings.Join(slices.Sorted(maps.Keys(behind)), ", ") +
-				". Don't stop any other broker until the replicas are in sync."}))
+			Action: remedy + ". Don't stop any other broker until the replicas are in sync."}))
 }
 
 // OutOfSync returns the brokers whose replicas are not in sync.
@@ -200,6 +207,9 @@ func (c *Cluster) reportedProblems() (problems []Problem) {
 		}
 		problems = append(problems, c.ifAny(b.health.Failed, Problem{Severity: Critical, Title: "%d damaged %s on broker " + fmt.Sprint(b.ID),
 			Action: "Start the brokers with the other replicas. If there are none, stop this broker and run `leat log repair`."})...)
+		problems = append(problems, c.ifAny(b.health.NotCopying, Problem{Severity: Warning, Title: "%d %s that broker " + fmt.Sprint(b.ID) + " cannot copy",
+			Action: "The broker rejects what the leader sends, and keeps trying. If that doesn't end, check the leader's log with " +
+				"`leat partition verify`, and report this error: " + b.health.CopyError})...)
 		if q := b.health.Quorum; q != nil && q.VotersNeeded() > 0 {
 			problems = append(problems, Problem{Severity: Warning, Title: "The quorum has fewer than three voters",
 				Action: fmt.Sprintf("Losing one voter would stop the cluster. Run `leat cluster quorum add %d`.", q.Candidates[0])})

@@ -35,3 +35,13 @@ func TestProblemsNameOnlyVisibleTopics(t *testing.T) {
 		t.Errorf("stuck transaction: %+v", got[1])
 	}
 }
+
+func TestAdviceNamesTheKnownCauseOfALaggingReplica(t *testing.T) {
+	b := &Broker{ID: 2, State: "up", health: &health.Report{NotCopying: health.Partitions{"orders": 1}, CopyError: "base offset 3"}}
+	c := Cluster{Brokers: []*Broker{b}, Topics: map[string]*client.Topic{
+		"orders": {Partitions: []client.PartitionState{{Leader: 1, Replicas: []int32{1, 2}, ISR: []int32{1}}}}}}
+	got := c.Problems()
+	if len(got) != 2 || strings.Contains(got[0].Action, "network") || !strings.Contains(got[1].Action, "base offset 3") {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -15,6 +15,7 @@ import (
 // Health assesses this node and its cluster. It asks no other node, so it also works during an outage.
 func (n *Node) Health() health.Report {
 	report := health.Report{Time: n.cfg.Now(), Failed: health.Partitions{}, UnderMinISR: health.Partitions{}, Stuck: health.Partitions{}}
+	report.NotCopying = health.Partitions{}
 	report.Backup = n.Backup.Status()
 	if n.Disk.Hung() != nil {
 		return report // the hung write may be holding a log's lock, or the quorum's
@@ -24,6 +25,10 @@ func (n *Node) Health() health.Report {
 		if r.Failure() != nil {
 			report.Failed[r.Topic()]++
 			return
+		}
+		if err := r.CopyError(); err != nil {
+			report.NotCopying[r.Topic()]++
+			report.CopyError = err.Error()
 		}
 		if r.UnderMinISR() {
 			report.UnderMinISR[r.Topic()]++
