@@ -104,6 +104,7 @@ func (r *restored) restore() error {
 	for t, p := range r.point.Image.Partitions() {
 		tp := TopicPartition{t.Name, p.ID}
 		if r.source.keepsAllRecords(t.Name) {
+			r.checkStart(tp, p.UncleanEpoch)
 			r.checkHistory(tp)
 		}
 		r.checkAcknowledged(t, p)
@@ -163,7 +164,7 @@ func (r *restored) checkHistory(tp TopicPartition) {
 	seen := r.source.checks.partition(tp)
 	next := int64(0)
 	diverged := false
-	for _, b := range r.logs[tp].batches {
+	for _, b := range r.history(tp) {
 		if b.BaseOffset() != next {
 			r.fail("%v has no records from %d to %d", tp, next, b.BaseOffset())
 			return
@@ -320,7 +321,7 @@ func (r *restored) checkTransactions() error {
 	}); err != nil {
 		return err
 	}
-	checkOutcomes(r.source.checks.transactions.asOf(r.cut), found, r.fail)
+	checkOutcomes(r.withoutDeleted(r.source.checks.transactions.asOf(r.cut)), found, r.fail)
 	return nil
 }
 

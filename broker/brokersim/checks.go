@@ -48,6 +48,9 @@ type partitionSeen struct {
 	committed map[int64]batchSeen // by base offset
 	end       int64               // end offset of the committed batches
 
+	deletable int64 // the highest offset that any DeleteRecords request has named
+	deletions []deletion
+
 	firstSequences map[int64]int32 // by producer id, for producers that don't start at 0
 }
 
@@ -221,6 +224,7 @@ func (c *Cluster) compareSome() {
 			n.checked[key] = max(from, c.checks.compare(n.id, r, from, high))
 		})
 	}
+	c.checkLogStarts()
 	c.outside.After(compareEvery, c.compareSome)
 }
 
@@ -231,7 +235,7 @@ func (k *checks) compare(node int32, r *replica.Replica, from, high int64) int64
 	if k.c.suspect(node, tp) {
 		return from // the replica may be damaged, so compare it after its repair
 	}
-	for from < high {
+	for from = max(from, r.Log().StartOffset()); from < high; {
 		data, err := r.Log().Read(k.buffer[:0], from, high, 1<<20, true)
 		k.buffer = data
 		if errors.Is(err, errSick) {
@@ -258,8 +262,9 @@ func (k *checks) compare(node int32, r *replica.Replica, from, high int64) int64
 	return from
 }
 
-// settled reports whether all replicas of a partition have all of its records committed.
+// settled reports whether all replicas of a partition have the same start, and all of its records committed.
 func (c *Cluster) settled(t *metadata.Topic, m *metadata.Partition) bool {
+	var start int64
 	end := int64(-1)
 	for _, id := range m.Replicas {
 		r, err := c.nodes[id].Replicas.Replica(t.ID, m.ID)
@@ -267,7 +272,10 @@ func (c *Cluster) settled(t *metadata.Topic, m *metadata.Partition) bool {
 			return false
 		}
 		if end < 0 {
-			end = r.Log().EndOffset()
+			start, end = r.Log().StartOffset(), r.Log().EndOffset()
+		}
+		if r.Log().StartOffset() != start {
+			return false
 		}
 		if r.Log().EndOffset() != end || r.HighWatermark() != end || r.Log().SyncedOffset() != end {
 			return false
@@ -283,6 +291,7 @@ func (c *Cluster) settled(t *metadata.Topic, m *metadata.Partition) bool {
 func (k *checks) compareAll() {
 	k.topicsAreAs()
 	c := k.c
+	c.checkLogStarts()
 	for _, t := range c.nodes[1].Log.Published().Topics() {
 		for i := range t.Partitions {
 			m := &t.Partitions[i]
@@ -312,7 +321,7 @@ func (k *checks) compareAll() {
 func (k *checks) acked(node int32, tp TopicPartition, r *replica.Replica) {
 	p := k.partition(tp)
 	end := r.Log().EndOffset()
-	if start := r.Log().StartOffset(); start > 0 {
+	if start := r.Log().StartOffset(); start > p.deletable {
 		k.c.Fail("I1: node %d has no records of %v below %d, but no client deleted them", node, tp, start)
 	}
 	for offset, value := range p.acked {

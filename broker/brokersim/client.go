@@ -183,6 +183,7 @@ func (c *Cluster) work() {
 		c.transactors = append(c.transactors, t)
 		c.outside.Go(t.run)
 	}
+	c.outside.Go(c.NewClient().deleteRecords)
 	c.startTable()
 	c.startReaders()
 	c.startAdministration()

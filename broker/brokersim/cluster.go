@@ -330,7 +330,7 @@ func (c *Cluster) describe() string {
 				m := &t.Partitions[i]
 				fmt.Fprintf(&b, "\n    %s-%d: leader %d epoch %d isr %v of %v", t.Name, m.ID, m.Leader, m.LeaderEpoch, m.ISR, m.Replicas)
 				if r, err := n.Replicas.Replica(t.ID, m.ID); err == nil && r.Log() != nil {
-					fmt.Fprintf(&b, ", here %v, end %d, synced %d, high watermark %d, failure %v", r.Role(), r.Log().EndOffset(), r.Log().SyncedOffset(), r.HighWatermark(), r.Failure())
+					fmt.Fprintf(&b, ", here %v, start %d, end %d, synced %d, high watermark %d, failure %v", r.Role(), r.Log().StartOffset(), r.Log().EndOffset(), r.Log().SyncedOffset(), r.HighWatermark(), r.Failure())
 					if first, open := r.Log().FirstUnstableOffset(r.HighWatermark()); open {
 						fmt.Fprintf(&b, ", a transaction is open since %d", first)
 					}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
@@ -69,6 +70,9 @@ func (x *consumer) fetch(leader int32, tp TopicPartition) {
 	for _, t := range response.(*kmsg.FetchResponse).Topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
+			if p.ErrorCode == kerr.OffsetOutOfRange.Code {
+				x.at[tp] = max(x.at[tp], x.client.c.checks.partition(tp).deletable)
+			}
 			if p.ErrorCode != 0 {
 				delete(x.client.leaders, tp)
 				continue

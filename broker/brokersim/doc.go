@@ -79,4 +79,7 @@
 //     offset, a deleted group, a removed member, a fenced producer and an aborted transaction stay that way. Changes that
 //     would lose the contents of an internal topic are refused. The clients send every API that changes a log, a partition
 //     or a group (changes.go, chores.go).
+//   - I17: Once DeleteRecords has been acknowledged, no later leader offers those records, short of an unclean election,
+//     and no later point of the backup has them. In-sync replicas with the same end have the same producers and open
+//     transactions. After healing, all replicas of every topic have the same start (deletions.go).
 package brokersim

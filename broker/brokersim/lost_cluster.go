@@ -73,7 +73,8 @@ func (c *Cluster) inheritRecords() {
 			continue
 		}
 		maps.Copy(c.checks.partition(tp).firstSequences, r.source.checks.partition(tp).firstSequences)
-		for _, b := range r.logs[tp].batches {
+		c.checks.partition(tp).deletable = r.logs[tp].start
+		for _, b := range r.history(tp) {
 			c.checks.committedBatch(0, tp, b)
 		}
 	}

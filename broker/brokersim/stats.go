@@ -22,6 +22,8 @@ type Stats struct {
 	SequencesWrapped, EpochsExhausted int
 	// Replicas that the controller has recreated on other nodes, and nodes that stayed away until it had finished.
 	ReplicasHealed, DeadNodesHealed int
+	// Acknowledged DeleteRecords requests, and comparisons of two replicas' producers.
+	RecordDeletions, ComparedProducers int
 	// Compaction.
 	TableChanges, Compactions, Recopies int
 	// Members of groups and their faults.

@@ -47,6 +47,36 @@ var replicationMutants = []mutant{
 		}},
 	},
 	{
+		name:     "follower-stuck-inside-batch",
+		bug:      "A follower rejects the leader's first batch if the log starts in the middle of it.",
+		caughtBy: simulator{kind: anyCluster, seeds: 30},
+		edits: []edit{{
+			file: "broker/internal/log/replica/follow.go",
+			old:  "if !endsInside ||",
+			new:  "if $bug || !endsInside ||",
+		}},
+	},
+	{
+		name:     "deleted-records-return",
+		bug:      "A leader acknowledges DeleteRecords before its followers have deleted the records.",
+		caughtBy: simulator{kind: anyCluster, seeds: 30},
+		edits: []edit{{
+			file: "broker/internal/log/replica/log_start.go",
+			old:  "low := p.start",
+			new:  "$old; if $bug { return low }",
+		}},
+	},
+	{
+		name:     "follower-forgets-deleted-producers",
+		bug:      "A follower that starts over doesn't learn about the producers whose batches were deleted.",
+		caughtBy: simulator{kind: anyCluster, seeds: 30},
+		edits: []edit{{
+			file: "broker/internal/log/storage/producers_copy.go",
+			old:  "list := s.sorted()",
+			new:  "$old; if $bug { list = nil }",
+		}},
+	},
+	{
 		name:     "no-epoch-check",
 		bug:      "A leader doesn't check whether a follower's log has diverged.",
 		caughtBy: simulator{kind: anyCluster, seeds: 30},
