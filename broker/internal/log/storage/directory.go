@@ -251,8 +251,8 @@ func (d *Directory) Log(id LogID, cfg Config) (*Log, error) {
 		illegible = err
 	} else if err != nil || found == [16]byte{} {
 		// The topic ID is missing, so write it now. Either the log was created as a standalone log, or the node crashed
-		// before its first batch was synced.
-		if err := d.writeTopicID(dir, id.TopicID); err != nil {
+		// before its first batch was synced. Sync the file, because a log that already has records never will.
+		if err := vfs.ReplaceFile(d.env.FS, dir, partitionMetadata, encodeTopicID(id.TopicID)); err != nil {
 			return nil, fmt.Errorf("storage: write %s of %s: %w", partitionMetadata, dir, err)
 		}
 	} else if found != id.TopicID {
