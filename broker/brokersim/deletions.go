@@ -1,6 +1,7 @@
 package brokersim
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 	"time"
@@ -139,12 +140,15 @@ func (r *restored) checkStart(tp TopicPartition, uncleanEpoch int32) {
 	}
 }
 
-// history returns the batches of a restored log, preceded by those that had been deleted.
+// history returns the batches of a restored log, preceded by the records that had been deleted.
 func (r *restored) history(tp TopicPartition) (batches []record.Batch) {
 	l := r.logs[tp]
 	committed := r.source.checks.partition(tp).committed
 	for b := committed[0].Batch; b != nil && b.NextOffset() <= l.start; b = committed[b.NextOffset()].Batch {
 		batches = append(batches, b)
+	}
+	if whole := r.cutBatch(tp); whole != nil {
+		return slices.Concat(batches, []record.Batch{whole}, l.batches[1:])
 	}
 	return append(batches, l.batches...)
 }
@@ -167,4 +171,46 @@ func (r *restored) withoutDeleted(list []*transaction) []*transaction {
 		}
 	}
 	return list
+}
+
+// cutBatch returns the committed batch from which the backup has cut the restored log's first batch, or nil.
+func (r *restored) cutBatch(tp TopicPartition) record.Batch {
+	if len(r.logs[tp].batches) == 0 {
+		return nil
+	}
+	first := r.logs[tp].batches[0]
+	committed := r.source.checks.partition(tp).committed
+	for b := committed[0].Batch; b != nil && b.BaseOffset() < first.BaseOffset(); b = committed[b.NextOffset()].Batch {
+		if b.NextOffset() <= first.BaseOffset() {
+			continue
+		}
+		if rest, err := b.From(first.BaseOffset()); err == nil && bytes.Equal(rest, first) {
+			return b
+		}
+	}
+	return nil
+}
+
+// inheritedHistory is like history, but splits a batch that the backup has cut, as the restored brokers will serve it.
+func (r *restored) inheritedHistory(tp TopicPartition) []record.Batch {
+	batches := r.history(tp)
+	whole := r.cutBatch(tp)
+	if whole == nil {
+		return batches
+	}
+	kept := r.logs[tp].batches
+	b := record.NewBuilder(record.CodecNone)
+	b.SetProducer(whole.ProducerID(), whole.ProducerEpoch(), whole.BaseSequence())
+	if whole.IsTransactional() {
+		b.SetTransactional()
+	}
+	_ = whole.Iterate(func(x *record.Record) error { // the log has validated the batch
+		if x.Offset < kept[0].BaseOffset() {
+			b.Append(x.Timestamp, x.Key, x.Value, nil)
+		}
+		return nil
+	})
+	head := record.Batch(b.Build(nil))
+	head.SetBaseOffset(whole.BaseOffset())
+	return slices.Concat(batches[:len(batches)-len(kept)], []record.Batch{head}, kept)
 }

@@ -74,7 +74,7 @@ func (c *Cluster) inheritRecords() {
 		}
 		maps.Copy(c.checks.partition(tp).firstSequences, r.source.checks.partition(tp).firstSequences)
 		c.checks.partition(tp).deletable = r.logs[tp].start
-		for _, b := range r.history(tp) {
+		for _, b := range r.inheritedHistory(tp) {
 			c.checks.committedBatch(0, tp, b)
 		}
 	}
