@@ -48,7 +48,8 @@ func (l *Log) LacksProducers() bool {
 
 func (l *Log) lacksProducers() bool {
 	end := l.end.Load()
-	return end > 0 && end == l.segments[0].base && l.snapshotAt < end
+	hasSnapshot := l.snapshotAt >= end && !l.producers.partial // the file may be damaged
+	return end > 0 && end == l.segments[0].base && !hasSnapshot
 }
 
 // AdoptProducers durably installs the result of another replica's [Log.ProducersBefore]. The log must be empty.
@@ -78,5 +79,6 @@ func (l *Log) storeFirstSnapshot(base int64, snapshot []byte) error {
 		return l.failed("store the producers of", err)
 	}
 	l.snapshotAt = max(l.snapshotAt, base)
+	l.producers.partial = false
 	return nil
 }
