@@ -249,34 +249,3 @@ func (s *Shard) joinAgain(g *group, m *consumerMember, now time.Time) {
 		s.sooner(g, l.joinBy)
 	}
 }
-
-// leaveConsumers handles LeaveGroup for a group of the consumer protocol. Administrators use it to
-// remove members of both protocols.
-func (s *Shard) leaveConsumers(g *group, leaving []kmsg.LeaveGroupRequestMember, now time.Time) ([]*kerr.Error, coordinator.Result) {
-	errs := make([]*kerr.Error, len(leaving))
-	var gone []string
-	for i, l := range leaving {
-		id := l.MemberID
-		if l.InstanceID != nil {
-			held, ok := g.consumer.static[*l.InstanceID]
-			switch {
-			case !ok:
-				errs[i] = kerr.UnknownMemberID
-			case id != "" && id != held:
-				errs[i] = kerr.FencedInstanceID
-			}
-			id = held
-		}
-		switch m := g.consumer.members[id]; {
-		case errs[i] != nil:
-		case m == nil:
-			errs[i] = kerr.UnknownMemberID
-		case !slices.Contains(gone, id):
-			gone = append(gone, id)
-		}
-	}
-	if len(gone) == 0 {
-		return errs, coordinator.Result{}
-	}
-	return errs, s.fenceConsumers(s.edit(g, now), gone)
-}

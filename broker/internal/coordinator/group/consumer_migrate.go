@@ -169,7 +169,9 @@ func (s *Shard) fenceConsumers(e *edit, ids []string) coordinator.Result {
 	c := e.group.consumer
 	e.add(c.tombstones(g.id)...)
 	s.becomeClassic(g, ids, e.now)
-	e.add(groupRecord(g, e.now))
+	value := g.value()
+	value.Members = append(value.Members, placeholder(len(value.Members)))
+	e.add(groupRecord(g.id, value))
 	result := s.maybeRebalance(g, e.now)
 	s.schedule(g)
 	e.add(result.Records...)
@@ -200,9 +202,8 @@ func (s *Shard) replaceAndDowngrade(g *group, held *consumerMember, r *JoinReque
 	c.members[held.id] = &in
 	s.becomeClassic(g, nil, now)
 	c.members[held.id] = held
-	record := groupRecord(g, now)
-	g.recorded = record.Value // Join needs this record now, before it has been replayed
-	records = append(records, record)
+	g.recorded = g.value() // Join needs this record now, before it has been replayed
+	records = append(records, groupRecord(g.id, g.recorded))
 	result := s.Join(r, now, respond)
 	done := result.Done
 	return coordinator.Result{Records: append(records, result.Records...), Done: func(now time.Time, err error) coordinator.Result {

@@ -42,8 +42,8 @@ type group struct {
 	joining    int
 	supporters map[string]int
 	// recorded is the value of the group's latest record, which is rewritten when a member leaves or a static member
-	// restarts.
-	recorded []byte
+	// restarts. It is nil if the group has never been stored.
+	recorded *kmsg.GroupMetadataValue
 	offsets  map[metadata.TopicPartition]Offset
 	unstable map[metadata.TopicPartition]int // number of open transactions with a pending offset for each partition
 	// unstableMetadata is the length of the longest metadata string seen on a pending transactional offset. It is used to
@@ -88,7 +88,6 @@ func (g *group) becomeConsumer() {
 	g.syncBy = time.Time{}
 	g.initial = false
 	g.consumer = newConsumerGroup()
-	g.recorded = nil
 	g.state = Empty
 	g.generation = 0
 	g.protocolType = ""

@@ -271,7 +271,7 @@ func FuzzReplay(f *testing.F) {
 	consumer := &consumerMember{id: "m", instanceID: &instance, topics: []string{"t"}, regex: "t.*", rebalanceTimeout: time.Second, assignor: &instance,
 		epoch: 3, previousEpoch: 2, state: memberUnrevoked, assigned: assignment{{1}: {0, 1}}, revoking: assignment{{1}: {2}}}
 	for _, r := range []coordinator.Record{
-		groupRecord(g, now), offsetRecord("g", metadata.TopicPartition{Topic: "t", Partition: 1}, Offset{Offset: 3, ExpireTimestamp: -1}),
+		groupRecord(g.id, g.value()), offsetRecord("g", metadata.TopicPartition{Topic: "t", Partition: 1}, Offset{Offset: 3, ExpireTimestamp: -1}),
 		memberRecord("g", consumer), memberRecord("g", &consumerMember{id: "n", topics: []string{"t"}, classic: &classicMember{time.Second, g.members["m"].protocols}}),
 		assignmentRecord("g", consumer), targetOfRecord("g", "m", consumer.assigned), targetRecord("g", 3), epochRecord("g", 3, 5), epochRecord("g", 3, 0),
 		regexRecord("g", "t.*", resolvedRegex{topics: []string{"t"}, version: 1, timestamp: 2}), tombstone(memberKind, "g", "m"), tombstone(epochKind, "g"),
@@ -341,7 +341,7 @@ func TestClassicRecordAfterConsumerRecords(t *testing.T) {
 	classic.generation = 3
 	classic.add(&member{id: "m", sessionTimeout: 10 * time.Second, protocols: []Protocol{{Name: "range"}}})
 	s := NewShard(cfg)
-	for _, r := range []coordinator.Record{epochRecord("g", 2, 0), groupRecord(classic, now)} {
+	for _, r := range []coordinator.Record{epochRecord("g", 2, 0), groupRecord(classic.id, classic.value())} {
 		if err := s.Replay(r, now); err != nil {
 			t.Fatal(err)
 		}

@@ -177,7 +177,7 @@ func (s *Shard) replaceStatic(g *group, m *member, id string, r *JoinRequest, no
 	}
 	generation := g.generation
 	return coordinator.Result{
-		Records: []coordinator.Record{groupRecord(g, now)},
+		Records: []coordinator.Record{groupRecord(g.id, g.value())},
 		Done: func(_ time.Time, err error) coordinator.Result {
 			switch refusal := g.placeLost(m, id, err); {
 			case refusal != nil:

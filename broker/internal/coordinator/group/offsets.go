@@ -196,21 +196,32 @@ func (s *Shard) topicID(topic string) (id metadata.UUID, exists bool) {
 	return s.cfg.TopicID(topic)
 }
 
-// DeleteTopics removes the committed offsets of deleted topics, even from groups that still subscribe to them. If a
-// topic were recreated, the old offsets would point at unrelated records.
+// DeleteTopics removes the committed and pending offsets of deleted topics, even from groups that still subscribe to them.
+// If a topic were recreated, the old offsets would point at unrelated records.
 //
 // A topic can be deleted and recreated while a shard has no coordinator, so the offsets' topic IDs decide. Only an offset
 // without an ID depends on deleted, which names the topics whose deletion this node has just seen.
 func (s *Shard) DeleteTopics(deleted []string) coordinator.Result {
+	isStale := func(topic string, o Offset) bool {
+		current, exists := s.topicID(topic)
+		if o.TopicID == (metadata.UUID{}) {
+			return !exists || slices.Contains(deleted, topic)
+		}
+		return o.TopicID != current
+	}
+	stalePending := map[groupPartition]bool{}
+	for _, t := range s.transactions {
+		for key, o := range t.offsets {
+			if isStale(key.Topic, o) && o.order > s.groups[key.groupID].offsets[key.TopicPartition].order {
+				stalePending[key] = true
+			}
+		}
+	}
 	var records []coordinator.Record
 	for _, id := range s.sortedIDs() {
 		for _, p := range s.groups[id].committed() {
-			current, exists := s.topicID(p.Topic)
-			isStale := slices.Contains(deleted, p.Topic)
-			if committedIn := s.groups[id].offsets[p].TopicID; committedIn != (metadata.UUID{}) {
-				isStale = committedIn != current
-			}
-			if isStale || !exists {
+			o, ok := s.groups[id].offsets[p]
+			if (ok && isStale(p.Topic, o)) || stalePending[groupPartition{id, p}] {
 				records = append(records, coordinator.Record{Key: offsetKey(id, p)})
 			}
 		}

@@ -92,7 +92,7 @@ func (s *Shard) completeJoin(g *group, now time.Time) coordinator.Result {
 		g.protocol = ""
 		g.leader = ""
 		g.become(Empty, now)
-		return coordinator.Result{Records: []coordinator.Record{groupRecord(g, now)}}
+		return coordinator.Result{Records: []coordinator.Record{groupRecord(g.id, g.value())}}
 	}
 	if leader := g.members[g.leader]; leader == nil || leader.joining == nil {
 		for _, m := range g.sorted() {
@@ -167,8 +167,12 @@ func (s *Shard) Sync(r *kmsg.SyncGroupRequest, now time.Time, respond func(*kmsg
 // assign stores the assignment of the leader and then sends it to the members.
 func (s *Shard) assign(g *group, assignments map[string][]byte, now time.Time) coordinator.Result {
 	generation := g.generation
+	value := g.value()
+	for i, m := range value.Members {
+		value.Members[i].Assignment = assignments[m.MemberID]
+	}
 	return coordinator.Result{
-		Records: []coordinator.Record{groupRecordWith(g, assignments, now)},
+		Records: []coordinator.Record{groupRecord(g.id, value)},
 		Done: func(now time.Time, err error) coordinator.Result {
 			if g.state != CompletingRebalance || g.generation != generation {
 				return coordinator.Result{} // another rebalance has begun, and its members will sync again
@@ -220,57 +224,73 @@ func (s *Shard) Heartbeat(groupID, memberID string, instanceID *string, generati
 
 // Leave handles LeaveGroup. errs has one entry per leaving member.
 func (s *Shard) Leave(groupID string, leaving []kmsg.LeaveGroupRequestMember, now time.Time) (errs []*kerr.Error, result coordinator.Result) {
-	errs = make([]*kerr.Error, len(leaving))
 	g := s.groups[groupID]
-	if g != nil && g.consumer != nil {
-		return s.leaveConsumers(g, leaving, now)
+	if g == nil {
+		g = newGroup(groupID)
 	}
-	removed := map[string]bool{}
-	for i := range leaving {
-		id, err := s.leave(g, &leaving[i])
-		errs[i] = err
-		if err == nil {
-			removed[id] = true
+	errs = make([]*kerr.Error, len(leaving))
+	gone := map[string]bool{}
+	for i, l := range leaving {
+		id, err := g.findLeaving(l)
+		switch {
+		case err != nil:
+			errs[i] = err
+		case gone[id] && g.consumer == nil: // as in Kafka, only a classic group refuses a repeated member
+			errs[i] = kerr.UnknownMemberID
+		default:
+			gone[id] = true
 		}
 	}
-	if len(removed) == 0 {
-		return errs, coordinator.Result{}
+	switch {
+	case len(gone) == 0:
+	case g.consumer != nil: // administrators use LeaveGroup to remove members of both protocols
+		result = s.fenceConsumers(s.edit(g, now), sortedKeys(gone))
+	default:
+		result = s.leave(g, gone, now)
 	}
-	defer s.schedule(g)
-	result = s.afterRemoval(g, now)
-	if len(result.Records) == 0 {
-		result.Records = g.withoutMembers(removed)
-	}
-	result.Certain = true
+	result.Certain = true // if there is nobody to remove here, a newer coordinator may still have the members
 	return errs, result
 }
 
-// leave removes a member from g, which may be nil, and returns the member's ID.
-func (s *Shard) leave(g *group, l *kmsg.LeaveGroupRequestMember) (string, *kerr.Error) {
-	if g == nil {
-		return "", kerr.UnknownMemberID
+// findLeaving returns the ID of the member that a LeaveGroup request names.
+func (g *group) findLeaving(l kmsg.LeaveGroupRequestMember) (string, *kerr.Error) {
+	static := g.static
+	if g.consumer != nil {
+		static = g.consumer.static
 	}
 	id := l.MemberID
-	if _, ok := g.pending[id]; ok && l.InstanceID == nil {
-		delete(g.pending, id)
-		return id, nil
-	}
 	if l.InstanceID != nil {
-		known, ok := g.static[*l.InstanceID]
+		known, ok := static[*l.InstanceID]
 		switch {
 		case !ok:
 			return "", kerr.UnknownMemberID
 		case id != "" && id != known:
 			return "", kerr.FencedInstanceID
 		}
-		id = known
+		return known, nil
 	}
-	m := g.members[id]
-	if m == nil {
+	_, isPending := g.pending[id]
+	isConsumer := g.consumer != nil && g.consumer.members[id] != nil
+	if !isPending && !isConsumer && g.members[id] == nil {
 		return "", kerr.UnknownMemberID
 	}
-	s.removeMember(g, m, kerr.UnknownMemberID)
 	return id, nil
+}
+
+// leave removes members, or IDs that have yet to join, from a classic group.
+func (s *Shard) leave(g *group, ids map[string]bool, now time.Time) coordinator.Result {
+	defer s.schedule(g)
+	for _, id := range sortedKeys(ids) {
+		delete(g.pending, id)
+		if m := g.members[id]; m != nil {
+			s.removeMember(g, m, kerr.UnknownMemberID)
+		}
+	}
+	result := s.afterRemoval(g, now)
+	if len(result.Records) == 0 {
+		result.Records = g.withoutMembers(ids)
+	}
+	return result
 }
 
 // removeMember removes a member and answers its waiting requests with err.

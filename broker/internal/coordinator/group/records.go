@@ -32,17 +32,12 @@ func groupKey(id string) []byte {
 	return key.AppendTo(nil)
 }
 
-// groupRecord encodes a classic group's current state as a record.
-func groupRecord(g *group, now time.Time) coordinator.Record {
-	assignments := make(map[string][]byte, len(g.members))
-	for _, m := range g.members {
-		assignments[m.id] = m.assignment
-	}
-	return groupRecordWith(g, assignments, now)
+func groupRecord(id string, value *kmsg.GroupMetadataValue) coordinator.Record {
+	return coordinator.Record{Key: groupKey(id), Value: value.AppendTo(nil)}
 }
 
-// groupRecordWith encodes a classic group as a record, using the given assignments instead of the current ones.
-func groupRecordWith(g *group, assignments map[string][]byte, now time.Time) coordinator.Record {
+// value returns a classic group's current state as the value of a record.
+func (g *group) value() *kmsg.GroupMetadataValue {
 	value := kmsg.NewGroupMetadataValue()
 	value.Version = groupValueVersion
 	value.ProtocolType = g.protocolType
@@ -63,26 +58,26 @@ func groupRecordWith(g *group, assignments map[string][]byte, now time.Time) coo
 		one.RebalanceTimeoutMillis = int32(m.rebalanceTimeout.Milliseconds())
 		one.SessionTimeoutMillis = int32(m.sessionTimeout.Milliseconds())
 		one.Subscription = m.metadata(g.protocol)
-		one.Assignment = assignments[m.id]
+		one.Assignment = m.assignment
 		value.Members = append(value.Members, one)
 	}
-	return coordinator.Record{Key: groupKey(g.id), Value: value.AppendTo(nil)}
+	return &value
 }
 
-// latestRecord decodes the group's latest record, or returns false if the group has never been stored.
-func (g *group) latestRecord() (kmsg.GroupMetadataValue, bool) {
-	value := kmsg.NewGroupMetadataValue()
-	ok := g.recorded != nil && value.ReadFrom(g.recorded) == nil
-	return value, ok
+// latestRecord returns a copy of the group's latest record. It has no members if the group has never been stored.
+func (g *group) latestRecord() *kmsg.GroupMetadataValue {
+	var value kmsg.GroupMetadataValue
+	if g.recorded != nil {
+		value = *g.recorded
+		value.Members = slices.Clone(value.Members)
+	}
+	return &value
 }
 
 // withNewID returns the group's latest record, updated with static member m's new member ID. It returns nil if the
 // record doesn't list m's instance ID.
 func (g *group) withNewID(m *member) []coordinator.Record {
-	value, ok := g.latestRecord()
-	if !ok {
-		return nil
-	}
+	value := g.latestRecord()
 	at := slices.IndexFunc(value.Members, func(one kmsg.GroupMetadataValueMember) bool {
 		return one.InstanceID != nil && *one.InstanceID == *m.instanceID
 	})
@@ -93,30 +88,32 @@ func (g *group) withNewID(m *member) []coordinator.Record {
 		value.Leader = &m.id
 	}
 	value.Members[at].MemberID = m.id
-	return []coordinator.Record{{Key: groupKey(g.id), Value: value.AppendTo(nil)}}
+	return []coordinator.Record{groupRecord(g.id, value)}
 }
 
 // withoutMembers returns the group's latest record, updated so that the next coordinator won't restore the given
 // members. It returns nil if the record lists none of them.
-//
-// A record can only describe a stable group. If it simply omitted a member, nobody would take over that member's
-// partitions. So a placeholder with an expired session takes the member's place, and causes a rebalance when it is loaded.
 func (g *group) withoutMembers(ids map[string]bool) []coordinator.Record {
-	value, ok := g.latestRecord()
-	if !ok {
-		return nil
-	}
+	value := g.latestRecord()
 	listed := false
 	for i, m := range value.Members {
 		if ids[m.MemberID] {
-			value.Members[i] = kmsg.GroupMetadataValueMember{MemberID: fmt.Sprint("left-", i)}
+			value.Members[i] = placeholder(i)
 			listed = true
 		}
 	}
 	if !listed {
 		return nil
 	}
-	return []coordinator.Record{{Key: groupKey(g.id), Value: value.AppendTo(nil)}}
+	return []coordinator.Record{groupRecord(g.id, value)}
+}
+
+// placeholder stands for a member that has left, at the given index in a record's members.
+//
+// A record can only describe a stable group. If it simply omitted a member, nobody would take over that member's
+// partitions. The placeholder has an expired session, so it causes a rebalance when it is loaded.
+func placeholder(index int) kmsg.GroupMetadataValueMember {
+	return kmsg.GroupMetadataValueMember{MemberID: fmt.Sprint("left-", index)}
 }
 
 func offsetKey(groupID string, p metadata.TopicPartition) []byte {
@@ -233,22 +230,19 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 		}
 		return nil
 	}
-	if s.live {
-		if g := s.groups[key.Group]; g != nil {
-			g.recorded = bytes.Clone(r.Value)
-		}
-		return nil
-	}
 	value := kmsg.NewGroupMetadataValue()
 	if err := wire.GroupMetadataValue.Check(r.Value); err != nil {
 		return fmt.Errorf("%w: group %q: %w", ErrBadRecord, key.Group, err)
 	}
-	if err := value.ReadFrom(r.Value); err != nil {
+	if err := value.ReadFrom(bytes.Clone(r.Value)); err != nil {
 		return fmt.Errorf("%w: group %q: %w", ErrBadRecord, key.Group, err)
 	}
-	g := s.group(key.Group)
-	s.loadGroup(g, &value)
-	g.recorded = bytes.Clone(r.Value)
+	if !s.live {
+		s.loadGroup(s.group(key.Group), &value)
+	}
+	if g := s.groups[key.Group]; g != nil {
+		g.recorded = &value
+	}
 	return nil
 }
 

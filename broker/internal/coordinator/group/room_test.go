@@ -257,3 +257,13 @@ func TestMembersKeepTheirPlaceInAFullGroup(t *testing.T) {
 		}
 	}
 }
+
+func TestSizeCoversAClassicGroupsRecord(t *testing.T) {
+	const large = 100_000
+	g := newGroup("g")
+	g.protocol = "x"
+	g.add(&member{id: "a", protocols: []Protocol{{Name: "x", Metadata: make([]byte, large)}}, assignment: make([]byte, large)})
+	if held := 2*large + len(groupRecord(g.id, g.value()).Value); g.size() < held {
+		t.Errorf("the group counts as %d bytes, but holds %d with its record", g.size(), held)
+	}
+}

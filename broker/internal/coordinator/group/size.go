@@ -16,6 +16,9 @@ const (
 	itemBytes   = 32 // a protocol or a subscribed topic
 )
 
+// copies is how often a classic group holds a member's data: once in the member, and once in group.recorded.
+const copies = 2
+
 // growth estimates how many bytes a JoinGroup, SyncGroup, ConsumerGroupHeartbeat or OffsetCommit request would add to
 // the group. The result is zero or negative if the request only replaces existing state.
 //
@@ -55,7 +58,7 @@ func (g *group) size() int {
 		size += memberBytes + len(id)
 	}
 	for _, m := range g.members {
-		size += m.size() + len(m.assignment)
+		size += m.size() + copies*len(m.assignment)
 	}
 	for p, o := range g.offsets {
 		size += offsetBytes + len(p.Topic) + len(o.Metadata)
@@ -77,11 +80,14 @@ func (g *group) size() int {
 // size estimates the member's memory use in bytes. The client ID and instance ID count twice, because one of them is
 // also the prefix of the member ID.
 func (m *member) size() int {
-	size := memberBytes + 2*(len(m.clientID)+len(orEmpty(m.instanceID)))
+	ids := 2 * (len(m.clientID) + len(orEmpty(m.instanceID)))
+	size := memberBytes + ids
+	recorded := 0 // a record only has the subscription for the chosen protocol
 	for _, p := range m.protocols {
 		size += itemBytes + len(p.Name) + len(p.Metadata)
+		recorded = max(recorded, ids+len(p.Metadata))
 	}
-	return size
+	return size + recorded
 }
 
 func (m *consumerMember) size() int {
@@ -112,7 +118,7 @@ func (g *group) commitGrowth(r *kmsg.OffsetCommitRequest, free int) (bytes int) 
 func (g *group) syncGrowth(r *kmsg.SyncGroupRequest, free int) (bytes int) {
 	for _, a := range r.GroupAssignment {
 		if m := g.members[a.MemberID]; m != nil {
-			bytes += max(len(a.MemberAssignment)-max(len(m.assignment), free), 0)
+			bytes += copies * max(len(a.MemberAssignment)-max(len(m.assignment), free), 0)
 		}
 	}
 	return bytes
