@@ -133,18 +133,20 @@ func (e ChangelogEnds) Of(topic string, partition int32, id state.LogID) int64 {
 	return 0
 }
 
-func expiredSum(topic string, partition int32, id state.LogID) NameSum {
-	return changelogSum(topic+" expired", partition, lastingPart(id))
+func expiredSum(topic string, partition int32, id state.LogID, sources NameSet) NameSum {
+	return changelogSum(fmt.Sprint(topic, " expired ", sources), partition, lastingPart(id))
 }
 
 // WithExpired returns a copy that also has the offset before which a changelog's records may have been deleted on purpose.
-func (e ChangelogEnds) WithExpired(topic string, partition int32, id state.LogID, before int64) ChangelogEnds {
-	return append(slices.Clip(e), ChangelogEnd{Log: expiredSum(topic, partition, id), End: before})
+// sources are the topics that the task reads.
+func (e ChangelogEnds) WithExpired(topic string, partition int32, id state.LogID, sources NameSet, before int64) ChangelogEnds {
+	return append(slices.Clip(e), ChangelogEnd{Log: expiredSum(topic, partition, id, sources), End: before})
 }
 
-// ExpiredOf returns the offset that [ChangelogEnds.WithExpired] has recorded. Leat 0.2 recorded none.
-func (e ChangelogEnds) ExpiredOf(topic string, partition int32, id state.LogID) (before int64, ok bool) {
-	sum := expiredSum(topic, partition, id)
+// ExpiredOf returns the offset that [ChangelogEnds.WithExpired] has recorded. Leat 0.2 recorded none. It ignores an offset
+// from a task with other sources, because a source that is gone may have had a newer one.
+func (e ChangelogEnds) ExpiredOf(topic string, partition int32, id state.LogID, sources NameSet) (before int64, ok bool) {
+	sum := expiredSum(topic, partition, id, sources)
 	for _, entry := range e {
 		if entry.Log == sum {
 			return entry.End, true

@@ -85,7 +85,7 @@ func (t *Task) withExpired(ends checkpoint.ChangelogEnds) checkpoint.ChangelogEn
 	for i, s := range t.Stores {
 		if spec := t.Sub.Stores[i]; spec.Kind.Expires() && t.expectedEnd(i) > 0 {
 			p := t.worker.cfg.Changelog(t.ID, spec)
-			ends = ends.WithExpired(p.Topic, p.Partition, s.LogID(), max(t.found.expired[spec.Name], s.ExpiredBefore()))
+			ends = ends.WithExpired(p.Topic, p.Partition, s.LogID(), t.found.sources, max(t.found.expired[spec.Name], s.ExpiredBefore()))
 		}
 	}
 	return ends
@@ -129,18 +129,28 @@ func (t *Task) boundsOfCommit(ctx context.Context, spec state.Spec, committed ch
 	}
 }
 
-// checkExpired returns an error if the changelog of a store with expiring rows starts later than the app can have trimmed
-// it. Otherwise it notes how far that is, for the task's commits.
+// checkExpired returns an error if a restore has cut the changelog of a store with expiring rows. Otherwise it notes how
+// far the app can have trimmed the changelog, for the task's commits.
 //
-// It refuses even if there is a local copy, because a standby may have made that copy from the shortened changelog.
+// Only the task's last commit tells how far that is, and a commit skips quiet sources. Suppose that source A's checkpoint
+// says 100, and that the app trims to 5000 while only B has records. If B's checkpoint is then lost or replaced with an
+// older one, a healthy changelog will look cut. So the task only refuses if all of its checkpoints predate a restore.
+//
+// A local copy is no excuse here, unlike in [Config.openStore]. A standby doesn't read the checkpoints, so it may have
+// made that copy from the shortened changelog.
 func (t *Task) checkExpired(spec state.Spec, bounds changelog.Bounds, committed checkpoint.ChangelogEnds) error {
 	c := t.worker.cfg
 	p := c.Changelog(t.ID, spec)
-	expired, known := committed.ExpiredOf(p.Topic, p.Partition, bounds.Log)
+	expired, known := committed.ExpiredOf(p.Topic, p.Partition, bounds.Log, t.found.sources)
+	isRestored := true
+	for _, at := range t.found.positions {
+		known = known && at.Checkpoint.Task.Commits > 0
+		isRestored = isRestored && at.Checkpoint.Provenance.IsFromOtherCluster(bounds.Log.Cluster)
+	}
 	if !known { // the previous writer may still be about to delete any of its records
 		expired = bounds.End
 	}
-	if bounds.Start > expired {
+	if isRestored && bounds.Start > expired {
 		if err := c.lostBeginning(spec, p, expired, bounds.Start); err != nil {
 			return err
 		}

@@ -23,6 +23,8 @@ type found struct {
 	deployment *plan.Deployment
 	sub        *plan.SubTopology
 	stores     []*changelog.Store
+	// sources are the topics that the task reads.
+	sources checkpoint.NameSet
 	// expired holds, by store name, the offset before which earlier owners may have trimmed the changelog.
 	expired map[string]int64
 	err     error
@@ -80,8 +82,10 @@ func (t *Task) lookUpWithRoom(ctx context.Context) error {
 // lookUp finds the offsets at which the task continues, and then opens its stores. The package comment explains the order.
 func (t *Task) lookUp(ctx context.Context) (err error) {
 	cfg := t.worker.cfg
+	topics := t.layout.Reads(cfg.Plan, cfg.App, t.ID)
+	t.found.sources = checkpoint.SetOf(topics)
 	var read []client.Partition
-	for _, topic := range t.layout.Reads(cfg.Plan, cfg.App, t.ID) {
+	for _, topic := range topics {
 		read = append(read, client.Partition{Topic: topic, Partition: t.ID.Partition})
 	}
 	t.found.positions, err = cfg.Topics.Positions(ctx, t.ID, read)

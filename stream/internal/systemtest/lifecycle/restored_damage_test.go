@@ -8,9 +8,13 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/sealed"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/backups"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // damage makes the backup lose the records that a topic has so far.
@@ -66,6 +70,58 @@ func TestAppRefusesAChangelogThatARestoreHasCut(t *testing.T) {
 			if counts := c.values(out.Name)["k"]; counts[len(counts)-1] != "3" {
 				t.Errorf("the counts are %v, and should end with 3", counts)
 			}
+		})
+	}
+}
+
+// A commit skips quiet inputs, so only the busy input's checkpoint says how far the app has trimmed.
+func TestAppAcceptsATrimmedChangelogWithoutItsNewestCheckpoint(t *testing.T) {
+	slow.Test(t)
+	quiet := topology.NewTopic("quiet", serde.String, serde.String)
+	busy, changelog := client.Partition{Topic: in.Name}, client.Partition{Topic: "shop-counts-changelog"}
+	counting := func(inputs ...topology.Topic[string, string]) *topology.Topology {
+		t := topology.New()
+		merged := t.From(quiet, topology.IdleTimeout(time.Millisecond))
+		for _, topic := range inputs {
+			merged = merged.Merge(t.From(topic, topology.IdleTimeout(time.Millisecond)))
+		}
+		countsOf(merged.GroupByKey().Window(topology.Tumbling(time.Second))).To(out)
+		return t
+	}
+	for name, test := range map[string]struct{ isRestored, isRemoved bool }{
+		"recreated":                 {},
+		"recreated after a restore": {isRestored: true},
+		"removed after a restore":   {isRestored: true, isRemoved: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newRestorable(t)
+			c.create(1, quiet.Name)
+			c.write(client.Partition{Topic: quiet.Name}, plan.Record{Timestamp: 1, Key: []byte("k"), Value: []byte("a")})
+			c.send("b")
+			c.run(counting(in))
+			if test.isRestored {
+				c.restoreTo(c.awaitBackup())
+			}
+
+			p := c.start(counting(in))
+			at := int64(0)
+			await.True(t, "the app trims its changelog", func() bool {
+				at += time.Hour.Milliseconds()
+				c.write(busy, plan.Record{Timestamp: at, Key: []byte("k"), Value: []byte("c")})
+				if p.State() == stream.Running {
+					sealed.Open(p.App).Purge(t.Context())
+				}
+				return get(c.client.ListOffset(t.Context(), changelog, client.EarliestOffset))(t) > 0
+			})
+			c.must(p.stop())
+			if test.isRemoved {
+				c.run(counting())
+				return
+			}
+			c.deleteInput()
+			c.create(1, in.Name)
+			c.run(counting(in))
 		})
 	}
 }
