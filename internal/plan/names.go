@@ -28,6 +28,11 @@ func ChangelogTopic(app string, store state.Spec) string {
 	return cmp.Or(store.Topic, app+"-"+store.Name+"-changelog")
 }
 
+// IsOwnTopic reports whether a topic is named like one of an app's changelogs or repartition topics.
+func IsOwnTopic(app, topic string) bool {
+	return strings.HasPrefix(topic, app+"-") && (strings.HasSuffix(topic, "-changelog") || strings.HasSuffix(topic, "-repartition"))
+}
+
 // SinkTopic returns the name of the internal topic in which records wait for the target of a sink.
 func SinkTopic(app, name string) string { return app + "-" + name + "-sink" }
 

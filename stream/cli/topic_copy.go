@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -12,6 +13,30 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
+
+// CheckUndelete refuses a copy of an app's changelog or repartition topic. The app's offsets and other topics don't go
+// back with it, so the app would lose records or count them twice. A permanent store has nothing better than the copy.
+func (Apps) CheckUndelete(ctx context.Context, s *command.Session, topic string) error {
+	apps, err := findApps(ctx, s)
+	if client.IsOutage(err) { // the user needs no access to unrelated apps
+		return err
+	}
+	for _, app := range apps {
+		manifest, _ := plantopic.ReadManifest(ctx, s.Client, app) // a reset deletes it, and the user may not be allowed to read it
+		isOwn := plan.IsOwnTopic(app, topic)
+		if manifest != nil {
+			isOwn = slices.Contains(manifest.OwnTopics(), topic)
+		}
+		if isOwn {
+			return fmt.Errorf("topic %s is internal to app %s, whose results would be wrong with a copy: "+
+				"recompute it with `leat app reset %[2]s`. To look at its records, copy to another name", topic, app)
+		}
+		if manifest != nil && slices.ContainsFunc(manifest.Stores, func(s deploy.ManifestStore) bool { return s.Changelog == topic }) {
+			s.Warn("topic %s holds a permanent store of app %s, which will lack any changes that are newer than the copy", topic, app)
+		}
+	}
+	return nil
+}
 
 // CheckResume returns an error if the group belongs to an app whose state no longer fits its last commits in a deleted topic.
 func (Apps) CheckResume(ctx context.Context, s *command.Session, group string, commits map[client.Partition]client.Offset, in command.TopicCopy) error {
@@ -35,9 +60,6 @@ func (Apps) CheckResume(ctx context.Context, s *command.Session, group string, c
 	}
 	if manifest == nil {
 		return errors.New("the app has been reset since")
-	}
-	if slices.Contains(manifest.OwnTopics(), in.Name) {
-		return errors.New("the topic is one of the app's internal topics, which a copy can't replace")
 	}
 	consumed, err := plantopic.ConsumedID(ctx, s.Client, group, in.Name)
 	ranWithOther := slices.ContainsFunc(manifest.Topics, func(t deploy.ManifestTopic) bool {

@@ -27,6 +27,9 @@ type undeletion struct {
 
 // prepare finds the topic's readers. It returns an error if one of them couldn't continue exactly where it was.
 func (u *undeletion) prepare(ctx context.Context, name string, from broker.BackupTopic) error {
+	if err := u.apps.CheckUndelete(ctx, u.Session, name); err != nil {
+		return err
+	}
 	cluster, err := u.ClusterID(ctx)
 	if err != nil {
 		return err

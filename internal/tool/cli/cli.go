@@ -25,6 +25,7 @@ type Apps interface {
 	CheckAddPartitions(ctx context.Context, s *command.Session, topics []string, total int, yes bool) error
 	CheckDeleteGroups(ctx context.Context, s *command.Session, groups []string) error
 	CheckResetOffsets(ctx context.Context, s *command.Session, group string) error
+	CheckUndelete(ctx context.Context, s *command.Session, topic string) error
 	// CheckResume is given a group's last commits in a deleted topic. TranslateCheckpoints then updates their metadata
 	// for the topic's copy, and leaves the offsets to the caller.
 	CheckResume(ctx context.Context, s *command.Session, group string, commits map[client.Partition]client.Offset, in command.TopicCopy) error

@@ -12,9 +12,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/tool/cli"
 	streamcli "github.com/leatlog/leat/stream/cli"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/topology"
 )
 
 func (r *restorable) deleteInput() {
@@ -23,8 +25,12 @@ func (r *restorable) deleteInput() {
 
 // undelete runs `leat backup copy` with the input's own name.
 func (r *restorable) undelete(instant time.Time, flags ...string) error {
+	return r.undeleteTopic(in.Name, instant, flags...)
+}
+
+func (r *restorable) undeleteTopic(name string, instant time.Time, flags ...string) error {
 	leat := clitest.Leat{T: r.T, Addr: r.broker.Addr(), Commands: func() []*cobra.Command { return cli.Commands(streamcli.Apps{}) }}
-	args := []string{"backup", "copy", r.backup, in.Name, in.Name, "--time", instant.Format(time.RFC3339Nano)}
+	args := []string{"backup", "copy", r.backup, name, name, "--time", instant.Format(time.RFC3339Nano)}
 	_, err := leat.Try(r.Context(), "", append(args, flags...)...)
 	return err
 }
@@ -181,4 +187,69 @@ func TestUndeletingFromAnotherClustersBackupIsRefused(t *testing.T) {
 	c.backup = former
 	c.wantError(c.undelete(instant), "doesn't show how far")
 	c.must(c.undelete(instant, "--from-start", c.config.AppID))
+}
+
+func concatenated(s *text) *topology.Table[string, string] {
+	return s.GroupBy("by", func(string) string { return "k" }).Reduce("joined", func(a, b string) string { return a + b })
+}
+
+// The app has processed c after the copied instant.
+func TestAppContinuesWithAnUndeletedTableOrOutput(t *testing.T) {
+	slow.Test(t)
+	for name, test := range map[string]struct {
+		deleted, want string
+		program       func(*text)
+	}{
+		"table input":   {in.Name, "b c z", func(s *text) { s.ToTable("rows").To(out) }},
+		"stream output": {out.Name, "a b z", func(s *text) { s.To(out) }},
+		"table output":  {out.Name, "ab abc abcz", func(s *text) { concatenated(s).To(out) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newRestorable(t)
+			process := func(letters string) {
+				if letters != "" {
+					c.send(letters)
+				}
+				top := topology.New()
+				test.program(top.From(in))
+				c.run(top)
+			}
+			process("ab")
+			instant := c.awaitBackup()
+			process("c")
+			c.must(c.client.DeleteTopics(c.Context(), test.deleted))
+			c.must(c.undeleteTopic(test.deleted, instant))
+			process("")
+			process("z")
+			if got := strings.Join(c.values(out.Name)["k"], " "); !strings.HasSuffix(got, test.want) {
+				t.Errorf("the output is %q, and should end with %q", got, test.want)
+			}
+		})
+	}
+}
+
+func TestUndeletingRefusesAnAppsInternalTopics(t *testing.T) {
+	t.Parallel()
+	top := func() *topology.Topology {
+		t := topology.New()
+		concatenated(t.From(in)).Stream().To(out)
+		return t
+	}
+	internal := []string{"shop-joined-changelog", "shop-by-repartition"}
+	c := newRestorable(t)
+	c.send("ab")
+	c.run(top())
+	instant := c.awaitBackup()
+	c.must(c.client.DeleteTopics(c.Context(), internal...))
+	expectRefusals := func() {
+		for _, name := range internal {
+			c.wantError(c.undeleteTopic(name, instant, "--from-start", "shop"), "leat app reset shop")
+		}
+	}
+	expectRefusals()
+	c.reset()
+	expectRefusals()
+	c.run(top())
+	c.expect(c.values(out.Name), "a ab a ab")
 }
