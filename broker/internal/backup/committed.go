@@ -1,16 +1,16 @@
 package backup
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	shard "github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // ReadCommitted passes a topic's records to visit, as a read-committed consumer would see them in a cluster restored
@@ -144,13 +144,20 @@ func (p *Point) transactionStates() (states map[int64]kmsg.TransactionState, dam
 	if !exists {
 		return nil, nil, nil
 	}
-	last := make([]map[string]kmsg.TxnMetadataValue, len(topic.Partitions)) // by the record key, which holds the transactional ID
+	last := make([]map[string]*kmsg.TxnMetadataValue, len(topic.Partitions)) // by transactional ID; nil if that was deleted
 	for i := range last {
-		last[i] = map[string]kmsg.TxnMetadataValue{}
+		last[i] = map[string]*kmsg.TxnMetadataValue{}
 	}
 	visit := func(i int, batches []byte) error {
 		return eachBatch(batches, func(b record.Batch) error {
-			return b.Iterate(func(r *record.Record) error { return noteTransaction(last[i], r) })
+			return b.Iterate(func(r *record.Record) error {
+				if !txn.IsState(r.Key) {
+					return nil
+				}
+				id, value, err := txn.ReadState(shard.Record{Key: r.Key, Value: r.Value})
+				last[i][id] = value
+				return err
+			})
 		})
 	}
 	err = p.store.scanChains(p.chainsOf(topic), visit, func(i int, _ extent, cause *ObjectError) error {
@@ -161,25 +168,10 @@ func (p *Point) transactionStates() (states map[int64]kmsg.TransactionState, dam
 	states = map[int64]kmsg.TransactionState{}
 	for _, values := range last {
 		for _, value := range values {
-			states[value.ProducerID] = value.State
+			if value != nil {
+				states[value.ProducerID] = value.State
+			}
 		}
 	}
 	return states, damage, err
-}
-
-func noteTransaction(last map[string]kmsg.TxnMetadataValue, r *record.Record) error {
-	delete(last, string(r.Key))
-	isTransaction := len(r.Key) >= 2 && binary.BigEndian.Uint16(r.Key) == 0
-	if !isTransaction || r.Value == nil {
-		return nil
-	}
-	var value kmsg.TxnMetadataValue
-	if err := wire.TxnMetadataValue.Check(r.Value); err != nil {
-		return err
-	}
-	if err := value.ReadFrom(r.Value); err != nil {
-		return err
-	}
-	last[string(r.Key)] = value
-	return nil
 }

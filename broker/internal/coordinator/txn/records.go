@@ -55,35 +55,48 @@ func (t *transaction) record() coordinator.Record {
 	return coordinator.Record{Key: recordKey(t.id), Value: v.AppendTo(nil), Charge: coordinator.Charge{Client: t.client}}
 }
 
-// Replay implements coordinator.Shard.
-func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
-	if len(r.Key) < 2 {
-		return fmt.Errorf("%w: a key of %d bytes", ErrBadRecord, len(r.Key))
-	}
-	if binary.BigEndian.Uint16(r.Key) != 0 {
-		return nil // skip record types added by later versions
-	}
+// IsState reports whether a record holds a transactional ID's state. Later versions may add other types of records.
+func IsState(key []byte) bool { return len(key) < 2 || binary.BigEndian.Uint16(key) == 0 }
+
+// ReadState decodes a record for which [IsState] is true. v is nil if the record deletes the transactional ID.
+func ReadState(r coordinator.Record) (id string, v *kmsg.TxnMetadataValue, err error) {
 	var key kmsg.TxnMetadataKey
 	if err := key.ReadFrom(r.Key); err != nil {
-		return fmt.Errorf("%w: key: %w", ErrBadRecord, err)
+		return "", nil, fmt.Errorf("%w: key: %w", ErrBadRecord, err)
 	}
-	old := s.ids[key.TransactionalID]
+	if r.Value == nil {
+		return key.TransactionalID, nil, nil
+	}
+	v = &kmsg.TxnMetadataValue{}
+	err = wire.TxnMetadataValue.Check(r.Value)
+	if err == nil {
+		err = v.ReadFrom(r.Value)
+	}
+	if err != nil {
+		return "", nil, fmt.Errorf("%w: transactional id %q: %w", ErrBadRecord, key.TransactionalID, err)
+	}
+	return key.TransactionalID, v, nil
+}
+
+// Replay implements coordinator.Shard.
+func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
+	if !IsState(r.Key) {
+		return nil
+	}
+	id, v, err := ReadState(r)
+	if err != nil {
+		return err
+	}
+	old := s.ids[id]
 	if old != nil {
 		s.deadlines.Remove(&old.due)
 		s.shares.Add(old.client, -weight(old.id))
 	}
-	if r.Value == nil {
-		delete(s.ids, key.TransactionalID)
+	if v == nil {
+		delete(s.ids, id)
 		return nil
 	}
-	if err := wire.TxnMetadataValue.Check(r.Value); err != nil {
-		return fmt.Errorf("%w: transactional id %q: %w", ErrBadRecord, key.TransactionalID, err)
-	}
-	var v kmsg.TxnMetadataValue
-	if err := v.ReadFrom(r.Value); err != nil {
-		return fmt.Errorf("%w: transactional id %q: %w", ErrBadRecord, key.TransactionalID, err)
-	}
-	t, err := transactionOf(key.TransactionalID, &v)
+	t, err := transactionOf(id, v)
 	if err != nil {
 		return err
 	}
