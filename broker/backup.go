@@ -37,9 +37,9 @@ type BackupSettings struct {
 // A restore never overwrites data. You can restart the restored cluster with the same settings, but they are refused for a
 // cluster that holds anything else.
 //
-// If [BackupSettings.URL] names the same backup, the new cluster takes it over, and the previous cluster can no longer
-// write to it. That is refused while the previous cluster is seen to be writing. With any other BackupSettings.URL, or
-// none, the restore only reads the backup.
+// If [BackupSettings.URL] names the same backup or an up-to-date copy, the new cluster takes it over, and the previous
+// cluster can no longer write to it. That is refused while the previous cluster is seen to be writing. With any other
+// BackupSettings.URL, or none, the restore only reads the backup.
 type RestoreSettings struct {
 	// URL has the same form as [BackupSettings.URL].
 	URL string // restore.url
@@ -104,7 +104,7 @@ func (t target) store(ctx context.Context) backup.Store {
 	return backup.Store{Bucket: t.bucket, Context: ctx, Runtime: scheduling.Real(ctx, func(f func()) { go f() })}
 }
 
-// openBackups opens the buckets that the settings name. If they hold the same backup, both targets become backup.url's.
+// openBackups opens the buckets that the settings name. It also finds out whether they hold the same backup.
 func (b *Broker) openBackups(ctx context.Context) (err error) {
 	b.backupTo, err = openTarget(ctx, "backup.url", b.cfg.Backup.URL)
 	if err != nil {
@@ -114,14 +114,12 @@ func (b *Broker) openBackups(ctx context.Context) (err error) {
 		return invalid("backup.url", b.backupTo.url, "it is inside the data directory, so it would be lost along with the data: use a directory on another disk")
 	}
 	b.restoreFrom, err = openTarget(ctx, "restore.url", b.cfg.Restore.URL)
-	if err != nil || b.backupTo.bucket == nil || b.restoreFrom.bucket == nil || b.takesOver() {
+	if err != nil || b.backupTo.bucket == nil || b.restoreFrom.bucket == nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, bucketPatience)
 	defer cancel()
-	if backup.AreEqual(b.backupTo.store(ctx), b.restoreFrom.store(ctx)) {
-		b.restoreFrom = b.backupTo
-	}
+	b.takesOver = b.backupTo.url == b.restoreFrom.url || backup.AreEqual(b.backupTo.store(ctx), b.restoreFrom.store(ctx))
 	return nil
 }
 
@@ -164,7 +162,7 @@ const bucketPatience = 5 * time.Second
 // checkUnoccupied returns an error if backup.url already holds a backup. A new cluster could never write to it. And if
 // the operator has lost all disks, an empty cluster is not what they want.
 func (b *Broker) checkUnoccupied(ctx context.Context) error {
-	if b.backupTo.bucket == nil || b.takesOver() {
+	if b.backupTo.bucket == nil || b.takesOver {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, bucketPatience)

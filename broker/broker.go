@@ -76,7 +76,10 @@ type Broker struct {
 	internalTable   atomic.Pointer[wire.Table]
 
 	backupTo, restoreFrom target
-	restoring             atomic.Pointer[restoreProgress] // nil unless replicas are being downloaded
+	// takesOver is true if both hold the same backup, which the restored cluster then continues. One may be a damaged copy
+	// of the other, so a restore still reads only restoreFrom, and writes only backupTo.
+	takesOver bool
+	restoring atomic.Pointer[restoreProgress] // nil unless replicas are being downloaded
 
 	exposed  atomic.Bool // the admin port may use the node, see exposeNode
 	ready    atomic.Bool

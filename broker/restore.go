@@ -70,9 +70,6 @@ func (b *Broker) restoreError(err error) error {
 	return fmt.Errorf("restore %s: %w", b.restoreFrom.url, err)
 }
 
-// takesOver reports whether the restored cluster continues the backup that it is restored from.
-func (b *Broker) takesOver() bool { return b.backupTo.url == b.restoreFrom.url }
-
 // planRestore chooses the point to restore.
 func (b *Broker) planRestore(ctx context.Context) (recovery.Origin, error) {
 	if logs, err := b.directory.List(); err != nil || len(logs) > 0 {
@@ -92,9 +89,13 @@ func (b *Broker) planRestore(ctx context.Context) (recovery.Origin, error) {
 	if err := checkTopicDefaults(point.TopicDefaults, b.cfg.Topics.Defaults); err != nil {
 		return recovery.Origin{}, err
 	}
-	if b.takesOver() {
-		b.logger.Info().Str("backup", b.restoreFrom.url).Msg("making sure that no other cluster is writing to the backup")
-		if err := catalog.CheckTakeOver(point, b.cfg.Backup.Retention); err != nil {
+	if b.takesOver {
+		b.logger.Info().Str("backup", b.backupTo.url).Msg("making sure that no other cluster is writing to the backup")
+		continued, err := backup.OpenCatalog(b.backupTo.store(ctx))
+		if err != nil {
+			return recovery.Origin{}, fmt.Errorf("cannot continue %s, so give the new cluster another backup.url: %w", b.backupTo.url, err)
+		}
+		if err := continued.CheckTakeOver(point, b.cfg.Backup.Retention); err != nil {
 			return recovery.Origin{}, err
 		}
 		if newest := catalog.Times()[len(catalog.Times())-1]; !newest.Equal(point.Time) {
@@ -147,8 +148,8 @@ func (b *Broker) seedQuorum(ctx context.Context, formed *quorum.Outcome) error {
 	if err != nil {
 		return b.restoreError(err)
 	}
-	if b.takesOver() {
-		if err := point.TakeOver(formed.Cluster); err != nil {
+	if b.takesOver {
+		if err := point.In(b.backupTo.store(ctx)).TakeOver(formed.Cluster); err != nil {
 			return b.restoreError(fmt.Errorf("take the backup over: %w", err))
 		}
 	}

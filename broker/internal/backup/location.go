@@ -92,6 +92,13 @@ func AreEqual(a, b Store) bool {
 	return firstErr == nil && secondErr == nil && bytes.Equal(first, second)
 }
 
+// In returns the same point in an equal backup. See [AreEqual].
+func (p *Point) In(s Store) *Point {
+	moved := *p
+	moved.store = s
+	return &moved
+}
+
 // readNewest returns the newest manifest without decoding it.
 func (s Store) readNewest() ([]byte, error) {
 	number, err := s.newestNumber(0)

@@ -128,3 +128,26 @@ func TestABackupContinuesWhereverItIs(t *testing.T) {
 	awaitBackup(t, connect(t, []string{restored.Addr()}))
 	expectValues(t, []string{restored.Addr()}, "orders", "a", "a", "a", "a")
 }
+
+func TestARestoreReadsTheCopyAndContinuesTheOriginal(t *testing.T) {
+	t.Parallel()
+	original := t.TempDir()
+	b := brokertest.Start(t, backingUp(original)...)
+	client := connect(t, []string{b.Addr()})
+	createTopic(t, client, "orders", 1, nil)
+	produce(t, client, "orders", "a")
+	b.Stop()
+	copied := snapshotOf(t, original)
+	manifests := len(filesIn(t, copied, "manifests"))
+	damage(t, filesIn(t, original, "packs")[0])
+
+	restored := []string{brokertest.Start(t, backingUp(original, restoring(copied, time.Time{})...)...).Addr()}
+	expectValues(t, restored, "orders", "a")
+	client = connect(t, restored)
+	await.True(t, "the damage to be reported", func() bool { return statusOf(t, client).MissingObjects > 0 })
+	awaitBackup(t, client)
+	expectValues(t, []string{brokertest.Start(t, restoring(original, time.Time{})...).Addr()}, "orders", "a")
+	if len(filesIn(t, copied, "manifests")) != manifests {
+		t.Error("the restore has written to the copy")
+	}
+}
