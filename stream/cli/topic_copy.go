@@ -2,9 +2,11 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -76,7 +78,7 @@ func (Apps) CheckResume(ctx context.Context, s *command.Session, group string, c
 func (Apps) TranslateCheckpoints(commits map[client.Partition]client.Offset, to command.TopicCopy) (err error) {
 	decoded := plantopic.SalvageOffsets(commits)
 	copied := checkpoint.Copy{TopicID: to.ID, Cut: to.Cut, Offset: to.Offset}
-	for p, commit := range decoded {
+	for p, commit := range decoded { // the first record that a task reads in the copy must sort after all that it has read
 		copied.Shift = max(copied.Shift, commit.Checkpoint.Input.Shift+commit.FirstUnread()-to.Offset(p.Partition, commit.Offset))
 	}
 	for p, commit := range decoded {
@@ -96,11 +98,32 @@ func (Apps) TranslateCheckpoints(commits map[client.Partition]client.Offset, to 
 	return nil
 }
 
+// TranslateRedrives updates the note that says how far an app's dead letters in a deleted topic have been redriven.
+func (Apps) TranslateRedrives(ctx context.Context, s *command.Session, app string, to command.TopicCopy) error {
+	notes, err := plantopic.ReadRedriven(ctx, s.Client, app)
+	if err != nil && !errors.Is(err, client.ErrUnknownTopic) {
+		return err
+	}
+	offsets, err := plantopic.DecodeRedriven(notes[to.Name], to.Name, to.OriginalID, int(to.Partitions))
+	if err != nil || slices.Max(offsets) == 0 {
+		return err
+	}
+	for partition, offset := range offsets {
+		offsets[partition] = to.Offset(int32(partition), offset)
+	}
+	note, err := json.Marshal(plantopic.Beginning{ID: plantopic.TopicID(to.ID), Offsets: offsets})
+	if err != nil {
+		return err
+	}
+	return plantopic.Write(ctx, s.Client, app, plantopic.RedrivenKey(app, to.Name), note, time.Now())
+}
+
 // translate returns a commit's checkpoint for a copy of its input. The cluster and the changelogs stay the same.
 func translate(commit checkpoint.Commit, partition int32, to checkpoint.Copy) checkpoint.Checkpoint {
 	next := commit.Checkpoint.Translate(partition, to)
 	next.Changelogs = commit.Checkpoint.Changelogs
 	next.Provenance.Cluster = commit.Checkpoint.Provenance.Cluster
+	// OldestTime describes the record at the committed offset. If the copy lacks that record, another one takes its place.
 	lacksOldest := to.Offset(partition, commit.Offset) == to.Offset(partition, commit.Offset+1)
 	if lacksOldest && next.Input.Unsorted != nil {
 		next.Input.Unsorted.OldestTime = plan.NoTime

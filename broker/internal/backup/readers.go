@@ -30,20 +30,32 @@ type Reader struct {
 const deletionPatience = time.Minute
 
 // Readers returns the groups that were reading one of this point's topics when the given cluster deleted it. If the
-// backup doesn't have that deletion, it returns the groups that were reading at this point, without their commits.
+// backup doesn't have that deletion, it returns the groups that were reading at this point, without their commits. It also
+// leaves the commits out if the cluster may have had other records at this point's offsets.
 func (p *Point) Readers(topic *metadata.Topic, cluster string) ([]Reader, error) {
 	before, after, err := p.aroundDeletion(topic.ID, cluster)
 	if err != nil {
 		return nil, err
 	}
-	if after != nil {
-		return after.lastCommits(topic.Name, before)
+	if after == nil {
+		before, after = p, p
 	}
-	readers, err := p.lastCommits(topic.Name, p)
+	readers, err := after.lastCommits(topic.Name, before)
+	if after != p && p.leadsTo(after) {
+		return readers, err
+	}
 	for i := range readers {
 		readers[i].Commit = nil
 	}
 	return readers, err
+}
+
+// leadsTo reports whether p is known to be in a later point's history. If a cluster was restored to 10:00, then the
+// previous cluster's point of 10:10 isn't.
+func (p *Point) leadsTo(later *Point) bool {
+	cluster := p.Image.ClusterID()
+	restored := later.Image.Generation().Restore
+	return cluster == later.Image.ClusterID() || (cluster == restored.Cluster && p.Manifest <= restored.Manifest)
 }
 
 // aroundDeletion returns a cluster's last point with a topic and its first point without it, or nil if either is missing.

@@ -166,6 +166,12 @@ func (c *topicCopy) run(ctx context.Context) error {
 	if err := c.producer.Flush(ctx); err != nil {
 		return err
 	}
+	if err := c.checkOnlyWriter(); err != nil { // before the topic gets its protection, because the remedy is to delete it
+		return err
+	}
+	if err := c.readers.continueRedrives(ctx, c.from); err != nil {
+		return err
+	}
 	return c.finish(ctx)
 }
 
@@ -218,6 +224,7 @@ func (c *topicCopy) append(r broker.BackupRecord) error {
 	p.records++
 	p.bytes += storedSizeBound(r)
 	c.records++
+	c.readers.noteLetter(r)
 	if time.Since(c.reported) >= copyProgressInterval {
 		c.reported = time.Now()
 		fmt.Fprintf(c.Cmd.ErrOrStderr(), "copied %d of at most %d records\n", c.records, c.from.Offsets)
@@ -233,6 +240,20 @@ func storedSizeBound(r broker.BackupRecord) int64 {
 		size += headerOverhead + len(h.Key) + len(h.Value)
 	}
 	return int64(size)
+}
+
+func (c *topicCopy) checkOnlyWriter() error {
+	for i, p := range c.partitions {
+		if c.to.NextOffset(int32(i)) <= p.records {
+			continue
+		}
+		if len(c.readers.commits) > 0 || len(c.readers.letterWriters) > 0 {
+			return errors.New("another producer wrote during the copy, so groups or redrives would skip its records: stop it, and save what it wrote")
+		}
+		c.Warn("another producer wrote to topic %s during the copy, so its records are mixed with the copied ones", c.name)
+		break
+	}
+	return nil
 }
 
 // finish gives the topic its final settings.
@@ -256,16 +277,6 @@ func (c *topicCopy) finish(ctx context.Context) error {
 	for _, name := range exceeded {
 		c.Warn("topic %s has %s=-1, because the original value could delete copied records at once. To apply it anyway, run `leat topic alter %[1]s --config %[2]s=%s`",
 			c.name, name, c.settings.original(name))
-	}
-	for i, p := range c.partitions {
-		if c.to.NextOffset(int32(i)) <= p.records {
-			continue
-		}
-		if len(c.readers.commits) > 0 {
-			return errors.New("another producer wrote during the copy, so the groups would skip its records: stop it, and save what it wrote")
-		}
-		c.Warn("another producer wrote to topic %s during the copy, so its records are mixed with the copied ones", c.name)
-		break
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/tool/command"
 )
 
@@ -23,6 +24,8 @@ type undeletion struct {
 
 	copy    command.TopicCopy
 	commits map[string]map[client.Partition]client.Offset // by group, with the original's offsets
+	// letterWriters holds the apps whose dead letters have been copied. It is nil unless a deletion is being undone.
+	letterWriters map[string]bool
 }
 
 // prepare finds the topic's readers. It returns an error if one of them couldn't continue exactly where it was.
@@ -39,7 +42,8 @@ func (u *undeletion) prepare(ctx context.Context, name string, from broker.Backu
 	if err != nil {
 		return fmt.Errorf("%w: to get the records without the groups' offsets, copy to another name", err)
 	}
-	u.copy = command.TopicCopy{Name: name, OriginalID: from.ID, Cut: slices.Max(from.Starts) > 0}
+	u.copy = command.TopicCopy{Name: name, OriginalID: from.ID, Partitions: from.Partitions, Cut: slices.Max(from.Starts) > 0}
+	u.letterWriters = map[string]bool{}
 	u.commits = map[string]map[client.Partition]client.Offset{}
 	obstacles := map[string]error{} // by group
 	for _, r := range readers {
@@ -106,7 +110,7 @@ func (u *undeletion) checkStopped(ctx context.Context) error {
 // commit gives the groups their offsets in the copy. It runs before the first record is copied, so a reader that starts
 // too early never finds records without its offsets.
 func (u *undeletion) commit(ctx context.Context) error {
-	if len(u.commits) == 0 {
+	if u.copy.Name == "" {
 		return nil
 	}
 	topics, err := u.Topics(ctx, u.copy.Name)
@@ -129,6 +133,29 @@ func (u *undeletion) commit(ctx context.Context) error {
 			return err
 		}
 		fmt.Fprintf(u.Cmd.ErrOrStderr(), "group %s will continue after the records that it has read\n", group)
+	}
+	return nil
+}
+
+// noteLetter takes note of a copied record's app, if the record is a dead letter.
+func (u *undeletion) noteLetter(r broker.BackupRecord) {
+	if _, about := plan.SplitDeadLetter(r.Headers); about[plan.HeaderApp] != nil && u.letterWriters != nil {
+		u.letterWriters[string(about[plan.HeaderApp])] = true
+	}
+}
+
+// continueRedrives keeps the copied dead letters from being redriven a second time.
+func (u *undeletion) continueRedrives(ctx context.Context, from broker.BackupTopic) (err error) {
+	for _, app := range slices.Sorted(maps.Keys(u.letterWriters)) {
+		if u.copy.Offset == nil {
+			u.copy.Offset, err = mapOffsets(from)
+		}
+		if err != nil {
+			return err
+		}
+		if err := u.apps.TranslateRedrives(ctx, u.Session, app, u.copy); err != nil {
+			return fmt.Errorf("keep the progress of app %q in its dead letters: %w", app, err)
+		}
 	}
 	return nil
 }

@@ -219,6 +219,58 @@ func TestListAndCopyAnEarlierTime(t *testing.T) {
 	}
 }
 
+type (
+	visitFunc = func(broker.BackupRecord) error
+	readFunc  = func(visitFunc) error
+)
+
+// copyOrders copies the topic "orders" to "copy", and lets read interfere with the download.
+func (b *backedUpBroker) copyOrders(readers *undeletion, read func(readAll readFunc, visit visitFunc) error) error {
+	backup, err := broker.OpenBackup(b.T.Context(), b.dir)
+	b.must(err)
+	point, err := backup.At(time.Time{})
+	b.must(err)
+	orders := point.Topics["orders"]
+	readAll := orders.ReadCommitted
+	orders.ReadCommitted = func(visit visitFunc) error { return read(readAll, visit) }
+	point.Topics["orders"] = orders
+	var c command.Connection
+	cmd := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
+	cmd.RunE = c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
+		readers.Session = s
+		return copyTopic(ctx, readers, point, "orders", "copy")
+	})
+	c.AddFlags(cmd)
+	cmd.SetArgs([]string{"--bootstrap", b.Addr, "--timeout", await.Timeout.String()})
+	cmd.SetErr(b.T.Output())
+	return cmd.ExecuteContext(b.T.Context())
+}
+
+func TestADisturbedCopyOfAProtectedTopicCanBeDeleted(t *testing.T) {
+	t.Parallel()
+	b := newBackedUpBroker(t)
+	b.do("topic create orders --partitions 1 --config leat.protected=true")
+	order := record.Record{Timestamp: time.Now().UnixMilli(), Value: []byte("a")}
+	b.write("orders", 0, order, order)
+	b.broker.Stop()
+	b.broker.Restart()
+
+	readers := &undeletion{commits: map[string]map[client.Partition]client.Offset{"group": nil}}
+	err := b.copyOrders(readers, func(readAll readFunc, visit visitFunc) error {
+		return readAll(func(r broker.BackupRecord) error {
+			if r.Offset == 1 {
+				b.write("copy", 0, order)
+			}
+			return visit(r)
+		})
+	})
+	const remedy = "topic delete copy copy-incomplete-copy"
+	if err == nil || !strings.Contains(err.Error(), remedy) {
+		t.Fatalf("the copy returns %v", err)
+	}
+	b.do(remedy)
+}
+
 func TestAnIncompleteCopyIsMarked(t *testing.T) {
 	t.Parallel()
 	b := newBackedUpBroker(t)
@@ -228,26 +280,10 @@ func TestAnIncompleteCopyIsMarked(t *testing.T) {
 	b.broker.Restart()
 
 	// The download breaks off after the first record.
-	backup, err := broker.OpenBackup(t.Context(), b.dir)
-	b.must(err)
-	point, err := backup.At(time.Time{})
-	b.must(err)
-	orders := point.Topics["orders"]
-	readAll := orders.ReadCommitted
-	orders.ReadCommitted = func(visit func(broker.BackupRecord) error) error {
+	err := b.copyOrders(&undeletion{}, func(readAll readFunc, visit visitFunc) error {
 		b.must(readAll(visit))
 		return context.DeadlineExceeded
-	}
-	point.Topics["orders"] = orders
-	var c command.Connection
-	cmd := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
-	cmd.RunE = c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
-		return copyTopic(ctx, &undeletion{Session: s}, point, "orders", "copy")
 	})
-	c.AddFlags(cmd)
-	cmd.SetArgs([]string{"--bootstrap", b.Addr, "--timeout", await.Timeout.String()})
-	cmd.SetErr(t.Output())
-	err = cmd.ExecuteContext(t.Context())
 	const remedy = "topic delete copy copy-incomplete-copy"
 	if err == nil || !strings.Contains(err.Error(), remedy) {
 		t.Fatalf("the copy returns %v", err)

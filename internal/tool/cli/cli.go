@@ -30,6 +30,8 @@ type Apps interface {
 	// for the topic's copy, and leaves the offsets to the caller.
 	CheckResume(ctx context.Context, s *command.Session, group string, commits map[client.Partition]client.Offset, in command.TopicCopy) error
 	TranslateCheckpoints(commits map[client.Partition]client.Offset, to command.TopicCopy) error
+	// TranslateRedrives keeps the dead letters that an app has redriven or discarded from waiting again in a topic's copy.
+	TranslateRedrives(ctx context.Context, s *command.Session, app string, to command.TopicCopy) error
 
 	// DescribeGroup returns a group's members and lag. Unlike [inspect.DescribeGroup], it knows where an app begins to
 	// read a partition without a committed offset.

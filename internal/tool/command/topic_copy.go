@@ -4,6 +4,7 @@ package command
 type TopicCopy struct {
 	Name           string
 	OriginalID, ID [16]byte
+	Partitions     int32
 	// Cut means that the original had lost its oldest records.
 	Cut bool
 	// Offset translates an offset in the original into the equivalent position in the copy.

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -52,7 +51,7 @@ func (r Rewind) fateOf(about map[string][]byte) Fate {
 // discardRepeatedLetters returns the notes with the new redrive progress, by key. The caller must write them in the same
 // transaction.
 func (op *Operation) discardRepeatedLetters(ctx context.Context, rewind Rewind) (map[string][]byte, error) {
-	before, err := op.readRedriven(ctx)
+	before, err := plantopic.ReadRedriven(ctx, op.app.Client, op.app.ID)
 	names := slices.Concat(rewind.DeadLetters, slices.Collect(maps.Keys(before)))
 	if err != nil || len(names) == 0 {
 		return nil, err
@@ -80,18 +79,6 @@ func (op *Operation) discardRepeatedLetters(ctx context.Context, rewind Rewind) 
 		notes[plantopic.RedrivenKey(op.app.ID, name)] = note
 	}
 	return notes, nil
-}
-
-// readRedriven returns the app's redrive progress, by dead-letter topic.
-func (op *Operation) readRedriven(ctx context.Context) (map[string]string, error) {
-	notes := map[string]string{}
-	err := op.app.Client.ReadCommitted(ctx, client.Partition{Topic: plan.ManifestTopicName(op.app.ID)}, 0, client.LatestOffset, func(r *plan.Record) error {
-		if topic, ok := strings.CutPrefix(string(r.Key), plantopic.RedrivenKey(op.app.ID, "")); ok {
-			notes[topic] = string(r.Value)
-		}
-		return nil
-	})
-	return notes, err
 }
 
 // siftLetters applies the fates to one partition's letters, and returns the new offset of its first waiting letter.

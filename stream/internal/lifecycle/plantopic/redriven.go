@@ -1,8 +1,13 @@
 package plantopic
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // RedrivenKey returns the key of the note that says how far a dead-letter topic has been redriven. The note is a
@@ -11,6 +16,18 @@ func RedrivenKey(app, topic string) string { return app + "/redriven/" + topic }
 
 // SharedLettersKey returns the key of the note that lists the dead letters whose records have also failed in a rollback.
 func SharedLettersKey(app string) string { return app + "/shared-letters" }
+
+// ReadRedriven returns an app's redrive progress, by dead-letter topic.
+func ReadRedriven(ctx context.Context, c *client.Client, app string) (map[string]string, error) {
+	notes := map[string]string{}
+	err := c.ReadCommitted(ctx, client.Partition{Topic: plan.ManifestTopicName(app)}, 0, client.LatestOffset, func(r *plan.Record) error {
+		if topic, ok := strings.CutPrefix(string(r.Key), RedrivenKey(app, "")); ok {
+			notes[topic] = string(r.Value)
+		}
+		return nil
+	})
+	return notes, err
+}
 
 // DecodeRedriven returns the offsets in a note under [RedrivenKey]. They are all 0 if the note is "", or concerns an
 // earlier topic of the same name.

@@ -10,10 +10,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/backups"
 	"github.com/leatlog/leat/internal/testenv/clitest"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/tool/cli"
+	"github.com/leatlog/leat/stream/admin"
 	streamcli "github.com/leatlog/leat/stream/cli"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/topology"
@@ -252,4 +255,46 @@ func TestUndeletingRefusesAnAppsInternalTopics(t *testing.T) {
 	expectRefusals()
 	c.run(top())
 	c.expect(c.values(out.Name), "a ab a ab")
+}
+
+// The restored cluster has reused the offsets of "cd" for other records, in a topic with the same ID.
+func TestUndeletingFromAnAbandonedHistoryIsRefused(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	c.send("ab")
+	shared := c.awaitBackup()
+	c.send("cd")
+	abandoned := c.awaitBackup()
+	c.broker = backups.Restore(t, c.broker, c.backup, shared, backups.To(c.backup))
+	c.send("ef")
+	c.run(joined())
+	c.awaitBackup()
+	c.deleteInput()
+	c.wantError(c.undelete(abandoned), "doesn't show how far")
+	c.must(c.undelete(shared))
+}
+
+func TestUndeletedLettersAreNotRedrivenAgain(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	send := func(value string) {
+		producer := get(kgo.NewClient(kgo.SeedBrokers(c.broker.Addr())))(c.cluster)
+		defer producer.Close()
+		about := []kgo.RecordHeader{{Key: plan.HeaderOperator, Value: []byte("check")}, {Key: plan.HeaderApp, Value: []byte(c.config.AppID)}}
+		c.must(producer.ProduceSync(t.Context(), &kgo.Record{Topic: in.Name, Value: []byte(value), Headers: about}).FirstErr())
+	}
+	discardOne := func() {
+		report := get(admin.Redrive(t.Context(), c.config, in.Name, admin.RedriveOptions{Discard: true}))(c.cluster)
+		if report.Redriven+report.Incomplete != 1 {
+			t.Errorf("the redrive reports %+v, want one letter", report)
+		}
+	}
+	c.sendTransaction("XY", kgo.TryAbort)
+	send("handled")
+	discardOne()
+	send("waiting")
+	instant := c.awaitBackup()
+	c.deleteInput()
+	c.must(c.undelete(instant))
+	discardOne()
 }
