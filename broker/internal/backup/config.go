@@ -88,7 +88,7 @@ func (l *Limits) isSmall(e extent) bool { return e.Size < l.ExtentBytes/2 }
 
 // store returns the bucket, for requests that end with ctx.
 func (c *Config) store(ctx context.Context) Store {
-	return Store{Bucket: c.Bucket, Context: ctx, Runtime: c.Runtime}
+	return Store{Bucket: c.Bucket, Context: ctx, Runtime: c.Runtime, windowBytes: brokerWindowBytes}
 }
 
 // tidyInterval is how often expired objects are looked for. It is an hour with the default retention.

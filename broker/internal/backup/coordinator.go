@@ -31,15 +31,23 @@ type coordinator struct {
 	// lastRound is the number of the last round that this process has begun, or 0. See [covers].
 	lastRound uint64
 	deadline  deadline
+	// lost is [session.lost] of the previous session. The verifier might need a whole retention to find those objects again.
+	lost map[string]time.Time
+	// vaultsRestUntil is when a backup that is behind may purge its vaults again.
+	vaultsRestUntil time.Time
 	// warned is when an obstacle was last logged. It is zero while the backup is up to date.
 	warned time.Time
 }
 
 // forget ends the session.
 func (c *coordinator) forget() {
-	if c.session != nil && c.session.sweeping != nil {
+	if c.session == nil {
+		return
+	}
+	if c.session.sweeping != nil {
 		c.session.sweeping.cancel()
 	}
+	c.lost = c.session.lost
 	c.session = nil
 }
 
@@ -103,6 +111,9 @@ func (c *coordinator) resume(epoch int32, status *health.Backup) (err error) {
 	c.forget()
 	image := c.cfg.Cluster.Image()
 	c.session, err = openSession(store, epoch, image.ClusterID())
+	if err == nil {
+		maps.Copy(c.session.lost, c.lost)
+	}
 	if !errors.Is(err, ErrNoBackup) {
 		return err
 	}
@@ -147,13 +158,14 @@ func (c *coordinator) round(status *health.Backup) error {
 	h := c.nextHeader(k.time)
 	h.Receipt = k.receiptAfter(n.state.Receipt)
 	obstacle := cmp.Or(k.check(), behind)
+	// A point that needs a lost object is still listed, because a restore may accept the loss. But it doesn't count as progress.
 	h.Restorable = obstacle == nil
 	obstacle = cmp.Or(obstacle, n.checkIntact(chains))
 	if obstacle == nil && c.mayExpire(k) { // no point expires while no intact one is added
 		h.Oldest = n.state.oldestNeeded(k.time, c.cfg.Retention)
 	}
 	dropDeleted(chains, k.image, h)
-	purgeErr := c.purgeVaults(chains, h)
+	purgeErr := c.purgeVaultsInTurn(chains, h, errors.Is(obstacle, errBehind))
 	if err := c.publish(n.state.manifestFor(h, c.encode(k.image), chains)); err != nil {
 		c.forget()
 		return err
@@ -164,10 +176,26 @@ func (c *coordinator) round(status *health.Backup) error {
 	return cmp.Or(obstacle, tidyErr)
 }
 
+// purgeVaultsInTurn purges the vaults that are due. A round waits for that, but uploads only [Limits.RoundBytes]. So while
+// the backup is behind, the uploads get at least as much time as the last purge took, or they might never catch up.
+func (c *coordinator) purgeVaultsInTurn(chains map[partitionID]chain, h header, isBehind bool) error {
+	began := c.cfg.Now()
+	if isBehind && began.Before(c.vaultsRestUntil) {
+		return nil
+	}
+	err := c.purgeVaults(chains, h)
+	ended := c.cfg.Now()
+	c.vaultsRestUntil = ended.Add(ended.Sub(began))
+	return err
+}
+
 // mayExpire reports whether old points may expire at a cut. None do for a whole retention after a restore, because the
 // operator may find that an earlier time would have been better. Nor do any until all brokers have finished their
 // download, which they do before they first register.
 func (c *coordinator) mayExpire(k *cut) bool {
+	if k.image.Generation().Restore == (metadata.Restore{}) {
+		return true
+	}
 	sinceRestore := k.time.Sub(time.UnixMilli(k.image.Generation().Time)).Abs() // the clock may have been wrong then
 	isDownloading := func(b metadata.Broker) bool { return b.Epoch < 0 }
 	return sinceRestore > c.cfg.Retention && !slices.ContainsFunc(k.image.Brokers(), isDownloading)
@@ -358,7 +386,8 @@ func (c *coordinator) describe(status *health.Backup, cut time.Time, complete bo
 	}
 	due, hasVault := n.state.erasureDue(cut, c.cfg.maxAge())
 	status.KeepsErasedKeys = hasVault && n.keepsDeleted
-	if deletionDue := c.deadline.due(c.cfg); !hasVault || deletionDue.Before(due) {
+	status.PurgedUpTo = c.deadline.purgedUpTo
+	if deletionDue := c.deadline.due(c.cfg, n.state, cut); !hasVault || deletionDue.Before(due) {
 		due = deletionDue
 	}
 	erasedUpToCut := complete && n.vaultsSwept

@@ -2,8 +2,10 @@ package backup
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"io/fs"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,12 +14,13 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/broker/internal/scheduling"
+	"github.com/leatlog/leat/internal/kafka/health"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 func testConfig(t *testing.T) *Config {
-	return &Config{Bucket: bucket.Directory(t.TempDir()), Context: t.Context(), Retention: time.Hour,
+	return &Config{Bucket: bucket.Directory(t.TempDir()), Context: t.Context(), Retention: time.Hour, Random: rand.Reader,
 		Runtime: scheduling.Real(t.Context(), func(f func()) { go f() })}
 }
 
@@ -63,13 +66,18 @@ func TestNothingExpiresDuringRestore(t *testing.T) {
 		brokerEpoch int64
 		want        bool
 	}{
+		"only the quorum was recovered": {time.Minute, 1, true},
 		"just restored":                 {time.Minute, 1, false},
 		"restored long ago":             {2 * time.Hour, 1, true},
 		"restored with a wrong clock":   {-100 * time.Hour, 1, true},
 		"a broker is still downloading": {2 * time.Hour, -1, false},
 	} {
+		generation := metadata.Generation{Time: now.Add(-test.restoredAgo).UnixMilli()}
+		if !strings.Contains(name, "quorum") {
+			generation.Restore.Cluster = "old"
+		}
 		image, _, err := metadata.Empty().Apply(0, 0, []metadata.Change{
-			&metadata.ClusterChange{ID: "new", Generation: metadata.Generation{Time: now.Add(-test.restoredAgo).UnixMilli()}},
+			&metadata.ClusterChange{ID: "new", Generation: generation},
 			(&metadata.Broker{ID: 1, Epoch: test.brokerEpoch, Fenced: true}).Change()})
 		if err != nil {
 			t.Fatal(err)
@@ -164,5 +172,127 @@ func TestLeaderContinuesOnlyChainsThatMatchItsLog(t *testing.T) {
 	s.view.CompactedBelow = 5
 	if got := s.nextStep(2, tail{End: 4, Epoch: 1}); got != startOver {
 		t.Errorf("a chain that compaction has overtaken continues with %+v", got)
+	}
+}
+
+func TestErasureIsOverdueWhilePointsDoNotExpire(t *testing.T) {
+	cfg := testConfig(t)
+	now := cfg.Now()
+	for age, want := range map[time.Duration]bool{time.Hour + time.Minute: false, time.Hour + 10*time.Minute: true} {
+		s := &state{header: header{Oldest: 1}, points: []point{{Number: 2, Base: 2, Time: now.Add(-age).UnixMilli()}}}
+		c := &coordinator{cfg: cfg, session: &session{state: s}, deadline: deadline{purgedUpTo: now, sweptAt: now}}
+		var status health.Backup
+		c.describe(&status, now, true)
+		if got := status.IsErasureOverdue(now.Add(time.Second)); got != want {
+			t.Errorf("a manifest was superseded %v ago, and overdue is %v", age, got)
+		}
+	}
+}
+
+func TestErasureIsOverdueIfNoControllerFinishesAPurge(t *testing.T) {
+	cfg := testConfig(t)
+	now := time.Unix(1_000_000, 0)
+	cfg.Now = func() time.Time { return now }
+	var status health.Backup
+	for epoch := range int32(5) {
+		c := &coordinator{cfg: cfg, session: &session{state: &state{}, vaultsSwept: true}, deadline: cfg.firstDeadline(epoch, &status)}
+		c.describe(&status, now, true)
+		now = now.Add(5 * time.Minute)
+	}
+	if !status.IsErasureOverdue(now) {
+		t.Errorf("at %v, the erasure is only due at %v", now, status.ErasureDue)
+	}
+}
+
+// fixedCluster is a cluster whose metadata never changes.
+type fixedCluster struct{ Cluster }
+
+func (fixedCluster) Image() *metadata.Image { return metadata.Empty() }
+
+func TestANewSessionRemembersLostObjects(t *testing.T) {
+	cfg := testConfig(t)
+	cfg.Cluster = fixedCluster{}
+	chains := map[partitionID]chain{{}: chainOf(0, 10)}
+	publishChains(t, cfg.store(t.Context()), &state{}, chains)
+	c := &coordinator{cfg: cfg}
+	for epoch := range int32(2) {
+		if err := c.resume(epoch, &health.Backup{}); err != nil {
+			t.Fatal(err)
+		}
+		if epoch == 0 {
+			c.noteLost([]string{extentOf(0, 10).Object.name()})
+		}
+	}
+	if c.session.checkIntact(chains) == nil {
+		t.Error("the damaged chain counts as intact")
+	}
+}
+
+func TestUploadsCatchUpBetweenSlowVaultPurges(t *testing.T) {
+	cfg := testConfig(t)
+	now := time.Unix(1_000_000, 0)
+	cfg.Now = func() time.Time { // so each purge takes a second
+		now = now.Add(time.Second)
+		return now
+	}
+	c := &coordinator{cfg: cfg, session: &session{state: &state{}}}
+	purges := func(after time.Duration, isBehind bool) bool {
+		now = now.Add(after - time.Second)
+		chains := map[partitionID]chain{{}: {Vault: vault{PurgeEvery: time.Millisecond, Unpurged: true}}}
+		if err := c.purgeVaultsInTurn(chains, header{Time: now.UnixMilli()}, isBehind); err != nil {
+			t.Fatal(err)
+		}
+		return !chains[partitionID{}].Vault.Unpurged
+	}
+	got := [...]bool{purges(0, true), purges(0, true), purges(time.Second, true), purges(0, false)}
+	if want := [...]bool{true, false, true, true}; got != want {
+		t.Errorf("the rounds purge %v, want %v", got, want)
+	}
+}
+
+func TestABrokerWaitsForSlowerOnes(t *testing.T) {
+	cfg := testConfig(t)
+	uploaded := startJob(cfg, func(Store) (report, error) { return report{}, nil })
+	uploaded.wait(time.Minute)
+	u := &uploader{cfg: cfg, round: &round{job: uploaded}, rewrite: startRewrite(cfg, &rewriteOrder{}, nil)}
+	u.giveUp()
+	if u.round == nil || u.rewrite == nil {
+		t.Errorf("the broker has the round %v and the rewrite %v", u.round, u.rewrite)
+	}
+	u.round = &round{upload: &upload{}}
+	u.giveUp()
+	if u.round != nil {
+		t.Error("the broker keeps the files of a round that never began to upload")
+	}
+}
+
+// A full disk makes a leader truncate the files that an upload has pinned.
+func TestATruncatedLogDoesNotFailTheUpload(t *testing.T) {
+	cfg := testConfig(t)
+	cfg.Limits.fill()
+	var sources []*source
+	for partition := range int32(2) {
+		log := must(storage.Open(storage.Env{FS: vfs.NewMem(), Now: time.Now}, "topic-0", storage.DefaultConfig()))
+		for range 2 {
+			must(log.Append(batchOf(&record.Record{Timestamp: time.Now().UnixMilli(), Value: []byte("value")}, 0, 1), 1))
+		}
+		sources = append(sources, sourceOf(replica.Held{Partition: partition, End: 2, Log: log}))
+	}
+	u := planUpload(cfg, &prepareRequest{}, sources)
+	defer u.release()
+	s := cfg.store(t.Context())
+	s.Bucket = anchoredBucket{Bucket: s.Bucket, manifest: func() int64 { // this runs just before the files are read
+		if err := sources[0].Log.TruncateTo(1); err != nil {
+			t.Error(err)
+		}
+		return 1
+	}}
+	publishChains(t, cfg.store(t.Context()), &state{}, nil)
+	got, err := u.run(s, func() bool { return true })
+	if err != nil || len(got) != 1 || got[0].Partition.Index != 1 {
+		t.Fatalf("the upload reports %+v, %v", got, err)
+	}
+	if lost, err := s.findLost(got[0].Added); err != nil || lost != nil {
+		t.Errorf("the other partition has lost %v, %v", lost, err)
 	}
 }

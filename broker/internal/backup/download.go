@@ -12,6 +12,8 @@ const (
 	// A download has two windows: it fetches one while it processes the other. A window ends at either limit.
 	windowBytes    = 64 << 20
 	windowRequests = 256
+	// brokerWindowBytes replaces windowBytes in a running broker, which has less memory to spare than a restore.
+	brokerWindowBytes = 4 << 20
 	// parallelReads is how many requests a download sends at once.
 	parallelReads = 16
 	// Extents of one object are fetched together if at most maxGap bytes lie between them, up to maxRead bytes in all.
@@ -67,12 +69,12 @@ type rangeRead struct {
 
 // fill makes w the next window of list, and returns the rest of the list. Neighbors in a pack share a request, so the
 // number of requests follows the number of packs, and not the number of partitions.
-func (w *window) fill(list []wanted) (rest []wanted) {
+func (w *window) fill(list []wanted, limit int64) (rest []wanted) {
 	w.extents = nil
 	w.reads = nil
 	lastRead := map[object]*rangeRead{}
 	size := int64(0)
-	for ; len(list) > 0 && size < windowBytes && len(w.reads) < windowRequests; list = list[1:] {
+	for ; len(list) > 0 && size < limit && len(w.reads) < windowRequests; list = list[1:] {
 		e := list[0]
 		r := lastRead[e.Object]
 		if r == nil || !r.canInclude(e.extent) {
@@ -115,14 +117,6 @@ func (s Store) readAt(o object, data []byte, position int64) error {
 	return s.retry(name, func() error { return s.Bucket.ReadAt(s.Context, name, data, position) })
 }
 
-// readExtent fills data with an extent's content, and verifies it.
-func (s Store) readExtent(e extent, data []byte) error {
-	if err := s.readAt(e.Object, data, e.Position); err != nil {
-		return err
-	}
-	return e.verify(data)
-}
-
 // contentOf returns the verified content of an extent that has been fetched.
 //
 // Before an extent counts as damaged, it is read again on its own. It may have been garbled on the way, or may lie in the
@@ -135,7 +129,10 @@ func (s Store) contentOf(e windowExtent) ([]byte, error) {
 	case damage != nil && errors.Is(damage, fs.ErrNotExist):
 		return nil, damage
 	}
-	return data, s.readExtent(e.extent, data)
+	if err := s.readAt(e.Object, data, e.Position); err != nil {
+		return nil, err
+	}
+	return data, e.verify(data)
 }
 
 // readChains passes the verified content of each extent to visit, along with the index of its chain. Each chain's
@@ -163,7 +160,7 @@ func (s Store) scanChains(chains []chain, visit func(chain int, batches []byte) 
 	list := inDownloadOrder(chains)
 	ready, next := &window{}, &window{}
 	for len(list) > 0 || len(ready.extents) > 0 {
-		list = next.fill(list)
+		list = next.fill(list, cmp.Or(s.windowBytes, windowBytes))
 		steps := []func() error{
 			func() error { return deliver(ready) },
 			func() error { return s.fetch(next) },
@@ -176,17 +173,7 @@ func (s Store) scanChains(chains []chain, visit func(chain int, batches []byte) 
 	return nil
 }
 
-// readChain is like readChains for a single chain. It holds only one extent in memory, because a running broker uses it.
+// readChain is like readChains for a single chain.
 func (s Store) readChain(c chain, visit func(batches []byte) error) error {
-	var data []byte
-	for _, e := range c.Extents {
-		data = slices.Grow(data[:0], int(e.Size))[:e.Size]
-		if err := s.readExtent(e, data); err != nil {
-			return err
-		}
-		if err := visit(data); err != nil {
-			return err
-		}
-	}
-	return nil
+	return s.readChains([]chain{c}, func(_ int, batches []byte) error { return visit(batches) })
 }

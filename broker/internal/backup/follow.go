@@ -17,6 +17,8 @@ import (
 type source struct {
 	replica.Held
 	view storage.View
+	// isVault is true if the log's chain is a vault's.
+	isVault bool
 }
 
 func (s *source) id() partitionID { return idOf(s.Topic, s.Partition) }
@@ -34,7 +36,14 @@ func sourceOf(held replica.Held) *source { return &source{Held: held, view: held
 // completeFrom returns the offset from which the log is as it was appended. A copy that includes anything below this
 // offset must reach it in one piece. Otherwise it could keep a value whose tombstone is gone (see replica/recopy.go), or
 // whose tombstone has a delete horizon, and so would vanish from a restored log before a reader of the value has seen it.
-func (s *source) completeFrom() int64 { return max(s.Log.Removals().Below, s.view.CompactedBelow) }
+//
+// Earlier points depend on a vault's chain, so that is only replaced if it has missed a tombstone.
+func (s *source) completeFrom() int64 {
+	if s.isVault {
+		return s.Log.Removals().Below
+	}
+	return max(s.Log.Removals().Below, s.view.CompactedBelow)
+}
 
 // step is the next step in bringing a chain up to date: keep the extents up to one offset, and add a range of the log.
 type step struct {

@@ -41,7 +41,7 @@ func (c *coordinator) verify() {
 	n.unreported = nil
 	v := &n.verifier
 	if v.reading != nil {
-		lost, done, _ := v.reading.outcome()
+		lost, done, _ := v.reading.outcome() // rounds report the same errors of the bucket
 		if !done {
 			return
 		}
@@ -64,23 +64,18 @@ func (c *coordinator) verify() {
 	if count > 0 {
 		extents := v.waiting[:count]
 		v.waiting = v.waiting[count:]
-		v.reading = startJob(c.cfg, func(s Store) ([]string, error) { return s.findLost(extents), nil })
+		v.reading = startJob(c.cfg, func(s Store) ([]string, error) { return s.findLost(extents) })
 	}
 }
 
-// findLost reads extents, and returns the names of the lost objects. It skips those that it can't reach, because rounds
-// report such errors.
-func (s Store) findLost(extents []extent) (lost []string) {
-	for _, e := range extents {
-		read := func() error { return s.readChain(chain{Extents: []extent{e}}, func([]byte) error { return nil }) }
-		if _, isLost := asDamage(read()); !isLost {
-			continue
-		}
-		if damage, ok := asDamage(read()); ok { // the first answer may have been garbled on the way
-			lost = append(lost, damage.Name)
-		}
-	}
-	return lost
+// findLost reads extents, and returns the names of the lost objects. After an error, it returns those found so far.
+func (s Store) findLost(extents []extent) (lost []string, err error) {
+	ignore := func(int, []byte) error { return nil }
+	err = s.scanChains([]chain{{Extents: extents}}, ignore, func(_ int, _ extent, damage *ObjectError) error {
+		lost = append(lost, damage.Name)
+		return nil
+	})
+	return lost, err
 }
 
 func (c *coordinator) noteIfLost(err error) {

@@ -21,6 +21,7 @@ type filePart struct {
 	file           io.ReaderAt
 	position, size int64
 	inPack         int64
+	view           *storage.View // of the file's log
 }
 
 func (f filePart) read() (record.Batch, error) {
@@ -37,7 +38,10 @@ func (p *pack) ReadAt(buffer []byte, at int64) (n int, err error) {
 		}
 		skip := at + int64(n) - part.inPack
 		size := int(min(part.size-skip, int64(len(buffer)-n)))
-		if err := vfs.ReadFull(part.file, buffer[n:n+size], part.position+skip); err != nil {
+		// A truncated log's extents are discarded (see [source.extentsOf]), but the others in the pack are still good.
+		if err := vfs.ReadFull(part.file, buffer[n:n+size], part.position+skip); err != nil && part.view.Truncated() {
+			clear(buffer[n : n+size])
+		} else if err != nil {
 			return n, err
 		}
 		n += size
@@ -106,6 +110,7 @@ func (k *packer) add(p *pinned, mayShare bool) (extents []placed, err error) {
 		x.Position = into.object.Size
 		for _, part := range x.parts {
 			part.inPack = into.object.Size
+			part.view = &p.source.view
 			into.parts = append(into.parts, part)
 			into.object.Size += part.size
 		}

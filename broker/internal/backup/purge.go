@@ -22,6 +22,8 @@ import (
 // may take 6 hours. The last point that has the record expires 24 hours later. That leaves 6 hours for the next complete
 // manifest and for the sweep, which are both due every hour.
 //
+// Vaults are left out. Their chains have a much shorter deadline, and a purge of their own (vault.go).
+//
 // None of this is stored. A new controller begins with a purge, which uploads only what has changed.
 
 // purge is a purge in progress. A nil purge wants nothing rewritten.
@@ -91,19 +93,23 @@ type deadline struct {
 	purgedUpTo, sweptAt time.Time
 }
 
-// firstDeadline returns the deadline of a new controller. A purge is due at once. If the previous controller was overdue,
-// this one is too until it has completed that purge.
+// firstDeadline returns the deadline of a new controller. A purge is due at once. If the previous controller had been
+// working on one, that time counts too.
 func (c *Config) firstDeadline(epoch int32, status *health.Backup) deadline {
 	now := c.Now()
 	d := deadline{epoch: epoch, purgedUpTo: now.Add(-c.purgeInterval()), sweptAt: now}
-	if status.IsErasureOverdue(now) {
-		d.purgedUpTo = now.Add(-c.Retention - c.maxAge())
+	if inherited := status.PurgedUpTo; !inherited.IsZero() && inherited.Before(d.purgedUpTo) {
+		d.purgedUpTo = inherited
 	}
 	return d
 }
 
-// due returns the time by which the next purge or sweep must be complete, or deleted records may miss their deadline.
-func (d deadline) due(cfg *Config) time.Time {
+// due returns the time by which the next purge or sweep must be complete, or deleted records may miss their deadline. If
+// s has points that should have expired long before the cut, that time has already come.
+func (d deadline) due(cfg *Config, s *state, cut time.Time) time.Time {
+	if s.oldestNeeded(cut, cfg.Retention+cfg.Retention/8) > s.Oldest {
+		return cut
+	}
 	purgeDue := d.purgedUpTo.Add(cfg.purgeInterval() + cfg.Retention/4)
 	sweepDue := d.sweptAt.Add(cfg.Retention / 8)
 	return slices.MinFunc([]time.Time{purgeDue, sweepDue}, time.Time.Compare).Add(cfg.maxAge())

@@ -87,6 +87,7 @@ func (c *coordinator) orderFor(p progress, left *int64) (order chainOrder, ok bo
 	if !p.Reached || known.isVault() {
 		return order, false
 	}
+	// A busy compacted log can be overwritten many times between two purges, and a restore would download all of that.
 	isBloated := known.bytes() > 2*p.LogBytes+limits.WastedBytes
 	order = chainOrder{Partition: p.Partition, Extents: known.Extents, Compare: isBloated || n.purge.awaits(p.Partition), Merges: true}
 	isStale := n.purge.staleIn(known)

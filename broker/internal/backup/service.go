@@ -102,7 +102,7 @@ func (s *Service) Flush(atMost time.Duration) bool {
 }
 
 // Close stops this node's uploads. Cancel Config.Context first.
-func (s *Service) Close() { s.uploader.abandon() }
+func (s *Service) Close() { s.uploader.close() }
 
 // Status describes the backup as far as this node knows. It returns nil if the node takes no part in a backup.
 func (s *Service) Status() *health.Backup {

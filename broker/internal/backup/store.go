@@ -17,6 +17,8 @@ type Store struct {
 	Bucket  bucket.Bucket
 	Context context.Context
 	scheduling.Runtime
+	// windowBytes is 0 for the default.
+	windowBytes int64
 }
 
 // errStopped means that the node stopped while it was waiting.

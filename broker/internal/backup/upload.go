@@ -38,9 +38,8 @@ func planUpload(cfg *Config, plan *prepareRequest, sources []*source) *upload {
 			c.Tail = tail{Epoch: -1}
 		}
 		left := &shared
-		// Earlier points depend on a vault's chain. So it is replaced only if it has missed a tombstone, and never by a part of the log.
-		if c.Vault {
-			s.view.CompactedBelow = 0
+		s.isVault = c.Vault
+		if c.Vault { // earlier points depend on the chain, so it is never replaced by a part of the log
 			left = new(unlimited)
 		}
 		r := &uploadRange{source: s, step: s.nextStep(c.Start, c.Tail), vault: c.Vault}

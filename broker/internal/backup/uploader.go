@@ -32,7 +32,7 @@ type uploader struct {
 	isFlushing atomic.Bool
 
 	mu        sync.Mutex
-	round     *round // nil if the coordinator is silent
+	round     *round // nil if the coordinator has gone silent during a round
 	rewrite   *rewriting
 	stopTimer func() bool // stops the timer that gives up on the coordinator; nil before the first request
 }
@@ -58,6 +58,13 @@ func (r *round) end() {
 	case r.upload != nil:
 		r.upload.release()
 	}
+}
+
+func (r *round) isUploaded() (done bool) {
+	if r.job != nil {
+		_, done, _ = r.job.outcome()
+	}
+	return done
 }
 
 var errUnknownRound = errors.New("it has restarted, or another controller has begun a round")
@@ -193,19 +200,27 @@ func (u *uploader) heard() {
 	if u.stopTimer != nil {
 		u.stopTimer()
 	}
-	u.stopTimer = u.cfg.AfterFunc(u.cfg.Interval+coordinatorPatience, u.abandon)
+	u.stopTimer = u.cfg.AfterFunc(u.cfg.Interval+coordinatorPatience, u.giveUp)
 }
 
-// abandon stops all uploads and closes their files.
-func (u *uploader) abandon() {
+// giveUp closes the files of a round that the coordinator doesn't continue. A finished upload has none, and the
+// coordinator may just be waiting for a slower broker. A rewrite ends by itself.
+func (u *uploader) giveUp() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.round != nil && !u.round.isUploaded() {
+		u.round.end()
+		u.round = nil
+	}
+}
+
+// close stops all uploads and closes their files.
+func (u *uploader) close() {
+	u.giveUp()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.stopTimer != nil {
 		u.stopTimer()
-	}
-	if u.round != nil {
-		u.round.end()
-		u.round = nil
 	}
 	u.stopRewrite()
 }

@@ -61,6 +61,8 @@ type Backup struct {
 	// ErasureDue is when the bucket may hold a deleted record or an erased key past its deadline, unless the backup makes
 	// progress before that. It is zero until the first round.
 	ErasureDue time.Time `json:"erasure_due"`
+	// PurgedUpTo is when the last complete search for deleted records began. It lets the next controller keep ErasureDue.
+	PurgedUpTo time.Time `json:"purged_up_to,omitzero"`
 	// KeepsErasedKeys means that there is a vault, and that the bucket keeps old versions of deleted objects.
 	KeepsErasedKeys bool `json:"keeps_erased_keys,omitempty"`
 }

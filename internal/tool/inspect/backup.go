@@ -54,7 +54,8 @@ func (c *Cluster) backupProblems() (problems []Problem) {
 	if b.IsErasureOverdue(b.Now) {
 		problems = append(problems, Problem{Severity: Warning, Title: "The backup may hold deleted records or erased keys past their deadline", Detail: b.Obstacle,
 			Action: "Make sure that the backup isn't late, that all brokers run the same version, and that they can read, write and delete objects in " +
-				b.URL + ". They will then remove the data. If copying takes more than a quarter of backup.retention.ms, raise that setting."})
+				b.URL + ". They will then remove the data. If copying takes more than a quarter of backup.retention.ms, raise that setting. " +
+				"After a restore, old instants stay until all brokers have started and a whole retention has passed."})
 	}
 	if b.KeepsErasedKeys {
 		problems = append(problems, Problem{Severity: Warning, Title: "The backup's bucket keeps erased keys",
