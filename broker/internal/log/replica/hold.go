@@ -11,7 +11,8 @@ import (
 // and then holds back later records until every other broker has done the same.
 //
 // Appends, syncs and replication all continue during the hold. The later records just aren't acknowledged or shown to
-// consumers, so nothing can depend on them. To clients, a hold looks like one slow sync.
+// consumers, so nothing can depend on them. To clients, a hold looks like one slow sync. Deletions of records aren't
+// acknowledged either, because the backup has already noted where the log starts.
 
 // Hold holds back the records that are appended from now on. It returns the offset of the first one.
 func (p *Partition) Hold() (end int64) {

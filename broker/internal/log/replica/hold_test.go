@@ -48,3 +48,17 @@ func TestSecondReleaseWaitsForTheFirst(t *testing.T) {
 		t.Error("the second release returned while a partition was still held")
 	}
 }
+
+func TestAHoldDelaysDeletions(t *testing.T) {
+	r := leaderWithRecords(t, led("orders", 0, 1, 1, 1))
+	hold := r.manager.Hold()
+	answered := make(chan *kerr.Error, 1)
+	r.DeleteBefore(2, time.Now().Add(time.Minute), func(_ int64, err *kerr.Error) { answered <- err })
+	if len(answered) > 0 {
+		t.Error("a deletion that the backup lacks is acknowledged during the hold")
+	}
+	hold.Release()
+	if err := <-answered; err != nil {
+		t.Error(err)
+	}
+}

@@ -342,7 +342,7 @@ func (p *Partition) advance(fx *Effects) {
 		}
 	}
 	p.raise(high, fx)
-	p.answerDeletions(nil, fx, func(d Deletion) bool { return d.Offset <= p.lowWatermark() })
+	p.answerDeletions(nil, fx, func(d Deletion) bool { return !p.holding && d.Offset <= p.lowWatermark() })
 }
 
 // StoredHigh lets a leader serve the records that it knew to be committed before its restart. If too few replicas are
