@@ -102,8 +102,8 @@ func (b *Backup) Cluster() string { return b.catalog.Cluster() }
 // Times returns the restorable instants, oldest first.
 func (b *Backup) Times() []time.Time { return b.catalog.Times() }
 
-// Unreadable returns an error if the newest instants are lost, because a manifest is damaged or missing. [Backup.Times]
-// then lists the earlier ones.
+// Unreadable returns an error if instants are lost together with their erasures, because the newest manifests are damaged or
+// missing, or were when the backup continued. [Backup.Times] lists the other instants.
 func (b *Backup) Unreadable() error { return b.catalog.Unreadable() }
 
 // At returns the last point at or before a time. The zero time selects the newest point.

@@ -84,7 +84,7 @@ func (b *Broker) planRestore(ctx context.Context) (recovery.Origin, error) {
 		return recovery.Origin{}, err
 	}
 	if err := catalog.Unreadable(); err != nil {
-		b.logger.Warn().Err(err).Msg("the backup's newest manifests are lost. After the restore, repeat any erasures since then")
+		b.logger.Warn().Err(err).Msg("the backup has lost manifests. After the restore, repeat any erasures that were made during the lost instants")
 	}
 	if err := checkTopicDefaults(point.TopicDefaults, b.cfg.Topics.Defaults); err != nil {
 		return recovery.Origin{}, err

@@ -189,6 +189,7 @@ func (c *Cluster) restoreSnapshot(from *snapshot, choose func([]time.Time) time.
 		return nil
 	}
 	r.checkDamagedCopy(from)
+	r.checkLostManifest(from)
 	return r
 }
 

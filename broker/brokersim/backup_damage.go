@@ -2,6 +2,7 @@ package brokersim
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"maps"
 	"math/rand/v2"
@@ -83,6 +84,25 @@ func (r *restored) checkDamagedCopy(from *snapshot) {
 		r.fail("the damaged copy can't be restored: %v", err)
 	default:
 		r.checkLoss(d, loss, logs)
+	}
+}
+
+// checkLostManifest damages one of the last manifests. A point that doesn't build on it must still be restorable (I15),
+// although its vault comes from the newest manifest that can be loaded.
+func (r *restored) checkLostManifest(from *snapshot) {
+	c := r.c
+	manifests, _ := from.List(context.Background(), manifestFolder, "") // a snapshot never fails
+	manifests = manifests[max(0, len(manifests)-int(c.backup.limits.Deltas)-2):]
+	random := rand.New(rand.NewPCG(c.cfg.Seed, uint64(c.s.now)))
+	lost := manifests[random.IntN(len(manifests))].Name
+	d := &damagedCopy{objects: maps.Clone(from.objects), intact: from.objects, ruined: map[string]byteRange{}}
+	d.damage(lost, random)
+	point, err := backup.ReopenPoint(c.storeOf(d), r.origin.Generation.Restore)
+	if err != nil {
+		return
+	}
+	if _, err := r.download(point, ""); err != nil {
+		r.fail("it doesn't build on %s, but can't be restored without it: %v", lost, err)
 	}
 }
 

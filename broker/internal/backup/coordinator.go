@@ -149,7 +149,7 @@ func (c *coordinator) round(status *health.Backup) error {
 	}
 	k.dropLoneReport()
 	if slices.ContainsFunc(k.members, (*member).failed) { // a broker uploads nothing if the witness is lost
-		_, err := c.cfg.store(c.cfg.Context).readManifest(n.state.witness().Number)
+		_, err := c.cfg.store(c.cfg.Context).readManifest(n.state.witness.Number)
 		c.noteIfLost(err)
 	}
 	c.advancePurge(k.time)
@@ -166,7 +166,11 @@ func (c *coordinator) round(status *health.Backup) error {
 	}
 	dropDeleted(chains, k.image, h)
 	purgeErr := c.purgeVaultsInTurn(chains, h, errors.Is(obstacle, errBehind))
-	if err := c.publish(n.state.manifestFor(h, c.encode(k.image), chains)); err != nil {
+	err = c.publish(n.state.manifestFor(h, c.encode(k.image), chains))
+	if err == nil && n.needsSpare {
+		err = c.publishSpare(k.time)
+	}
+	if err != nil {
 		c.forget()
 		return err
 	}
@@ -236,7 +240,7 @@ func (c *coordinator) plan(status health.Backup) (members []*member) {
 	plans := map[int32]*prepareRequest{}
 	for _, b := range image.Brokers() {
 		if image.Alive(b.ID) {
-			plans[b.ID] = &prepareRequest{Manifest: n.state.Number + 1, Witness: n.state.witness(), Receipt: n.state.Receipt,
+			plans[b.ID] = &prepareRequest{Manifest: n.state.Number + 1, Witness: n.state.witness, Receipt: n.state.Receipt,
 				Status: status}
 			if order := n.orders[b.ID]; order != nil {
 				plans[b.ID].Ordered = order.ID
@@ -312,7 +316,7 @@ func (c *coordinator) nextHeader(cut time.Time) header {
 	// A sweep keeps the objects of the oldest complete manifest, and those from its floor on. So an idle cluster needs a new
 	// complete manifest too, or the records that it has deleted would stay in the bucket.
 	mayKeepGarbage := s.Number > s.Base || s.Floor <= s.Number
-	baseIsOld := mayKeepGarbage && h.Time-s.baseTime > c.cfg.tidyInterval().Milliseconds()
+	baseIsOld := mayKeepGarbage && h.Time-s.witness.Time > c.cfg.tidyInterval().Milliseconds()
 	if baseIsOld || h.Number-s.Base > c.cfg.Limits.Deltas || c.session.needsBase {
 		h.Base = h.Number
 	}
@@ -346,9 +350,7 @@ func (c *coordinator) publish(m *manifest) error {
 	if sameContent && sameSettings && !addsPoint && m.Base == s.Base && m.Oldest == s.Oldest {
 		return nil
 	}
-	store := c.cfg.store(c.cfg.Context)
-	store.Bucket = anchoredBucket{Bucket: store.Bucket, manifest: func() int64 { return s.Number }}
-	next, size, err := store.publish(s, m)
+	next, size, err := c.anchoredStore().publish(s, m)
 	if err != nil {
 		return err
 	}
@@ -364,9 +366,17 @@ func (c *coordinator) publish(m *manifest) error {
 	for o := range before {
 		if o.Vault && after[o] == 0 {
 			n.vaultsSwept = false
+			n.needsSpare = true
 		}
 	}
 	return nil
+}
+
+// anchoredStore returns the bucket for the coordinator's own uploads.
+func (c *coordinator) anchoredStore() Store {
+	store := c.cfg.store(c.cfg.Context)
+	store.Bucket = anchoredBucket{Bucket: store.Bucket, manifest: func() int64 { return c.session.state.Number }}
+	return store
 }
 
 // describe updates the parts of status that come from the bucket. complete says whether it has everything up to cut.
@@ -378,7 +388,7 @@ func (c *coordinator) describe(status *health.Backup, cut time.Time, complete bo
 	}
 	status.Bytes = n.bytes
 	status.MissingObjects = len(n.lost)
-	if points := n.state.points; len(points) > 0 {
+	if points := slices.DeleteFunc(slices.Clone(n.state.points), point.isGap); len(points) > 0 {
 		status.Oldest = time.UnixMilli(points[0].Time)
 		if status.Newest.IsZero() {
 			status.Newest = time.UnixMilli(points[len(points)-1].Time)

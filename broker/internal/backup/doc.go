@@ -37,7 +37,8 @@
 //  3. A chain is a log that a leader has had, followed by the batches that were appended later. So a chain that compaction
 //     has overtaken is copied again, and no restorable chain reflects compaction beyond its end.
 //  4. An object is deleted only after a published manifest has given up every point that needs it (sweep.go).
-//  5. Erasable keys never enter a pack, and only the newest manifest's vault objects are kept (vault.go).
+//  5. Erasable keys never enter a pack, and only the newest manifest's vault objects are kept. Before others are
+//     deleted, that manifest is written twice, so that one lost manifest can't cost a vault (vault.go).
 //  6. Only the cluster that wrote the newest manifest writes the next one, unless a restore takes the backup over. A
 //     clone or an older snapshot of that cluster doesn't count (receipts.go).
 //  7. A cluster that has had a backup writes nothing to an empty location (location.go).
@@ -46,4 +47,10 @@
 //
 // Rounds add many small extents, the brokers delete records that the bucket still has (purge.go), and objects get lost
 // (lost.go). Leaders fix all three in the background, by uploading parts of a chain again (rewrite.go).
+//
+// # Reading a backup
+//
+// A [Catalog] lists the points, and a [Point] restores logs (restore.go). A lost manifest costs the points that build on it,
+// and the backup continues after them (gap.go). Lost records fail a restore until the operator accepts exactly that loss
+// (loss.go). readers.go finds out how far the groups had read a deleted topic.
 package backup

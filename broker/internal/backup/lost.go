@@ -3,9 +3,7 @@ package backup
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -37,8 +35,9 @@ type verifier struct {
 // verify takes note of the extents that have been read, and starts to read the next ones.
 func (c *coordinator) verify() {
 	n := c.session
-	c.noteLost(n.unreported)
-	n.unreported = nil
+	if gap := n.state.gap; gap != nil {
+		c.noteLost([]string{gap.Name})
+	}
 	v := &n.verifier
 	if v.reading != nil {
 		lost, done, _ := v.reading.outcome() // rounds report the same errors of the bucket
@@ -138,55 +137,4 @@ func (n *session) checkIntact(chains map[partitionID]chain) error {
 		}
 	}
 	return nil
-}
-
-// salvage returns a state to continue from, although the newest one can't be loaded. The next manifest must be complete.
-//
-// The last readable manifest says who owns the backup, and serves as the witness. The chains come from the last state that
-// can be loaded, so that the leaders only upload what has happened since. If there is none, they upload everything.
-func (s Store) salvage() (*state, error) {
-	objects, err := s.Bucket.List(s.Context, manifestFolder, "")
-	if err != nil {
-		return nil, fmt.Errorf("list the manifests: %w", err)
-	}
-	var salvaged *state
-	last := int64(0)
-	lostFrom := int64(math.MaxInt64) // no manifest from this number on can be loaded
-	for _, o := range slices.Backward(objects) {
-		number, ok := numberIn(o.Name)
-		if !ok {
-			continue
-		}
-		last = max(last, number)
-		if salvaged == nil {
-			m, err := s.readManifest(number)
-			if _, isLost := asDamage(err); isLost {
-				continue
-			} else if err != nil {
-				return nil, err
-			}
-			salvaged = &state{header: m.header, chains: map[partitionID]chain{}, baseTime: m.Time}
-			salvaged.Base = number
-			salvaged.Number = last
-		}
-		if number >= lostFrom || number < salvaged.Oldest {
-			continue
-		}
-		intact, err := s.load(number)
-		if damage, ok := asDamage(err); ok {
-			lostFrom, _ = numberIn(damage.Name)
-			continue
-		} else if err != nil {
-			return nil, err
-		}
-		if intact.Cluster == salvaged.Cluster { // the chains from before a restore have another history
-			salvaged.chains = intact.chains
-			salvaged.points = slices.DeleteFunc(intact.points, func(p point) bool { return p.Number < salvaged.Oldest })
-		}
-		break
-	}
-	if salvaged == nil {
-		return nil, errors.New("all manifests are damaged, so the backup's owner is unknown: put them back, or begin a new backup under another prefix with `leat backup init`")
-	}
-	return salvaged, nil
 }

@@ -54,11 +54,14 @@ type manifest struct {
 	Points []point `cbor:"12,keyasint,omitempty"`
 }
 
-// point summarizes a restorable manifest.
+// point summarizes a restorable manifest. It can also stand for a gap (gap.go), which begins with the manifest Number, just
+// before Time, and ends before the complete manifest Base.
 type point struct {
 	_                  struct{} `cbor:",toarray"`
 	Number, Base, Time int64
 }
+
+func (p point) isGap() bool { return p.Base > p.Number }
 
 func manifestName(number int64) string { return fmt.Sprintf("%s%012d", manifestFolder, number) }
 

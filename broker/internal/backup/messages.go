@@ -38,13 +38,11 @@ type prepareRequest struct {
 	Status  health.Backup
 }
 
-// witness identifies a complete manifest.
+// witness identifies a manifest that shows a broker that it has the right bucket. It changes rarely, so brokers rarely have
+// to look for it.
 type witness struct {
 	Number, Time int64
 }
-
-// witness returns the complete manifest that s builds on. It changes rarely, so brokers rarely have to look for it.
-func (s *state) witness() witness { return witness{Number: s.Base, Time: s.baseTime} }
 
 type chainEnd struct {
 	_         struct{} `cbor:",toarray"`

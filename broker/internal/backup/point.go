@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
@@ -22,60 +23,52 @@ func Exists(s Store) (bool, error) {
 
 // Catalog lists what can be restored from a backup. Opening and using it doesn't change the backup.
 type Catalog struct {
-	store Store
-	// newest is the state as of the newest manifest that can be loaded. If there are later manifests, unreadable says why
-	// they can't.
-	newest     *state
-	unreadable *ObjectError
+	store  Store
+	newest *state
 	// manifests lists the numbers of the manifests in the bucket, in order.
 	manifests []int64
 }
 
-// OpenCatalog reads the newest manifest that isn't damaged, and doesn't build on a damaged or missing one. It returns
-// [ErrNoBackup] if the bucket has no manifests.
+// OpenCatalog reads the newest manifests. It returns [ErrNoBackup] if the bucket has none.
 func OpenCatalog(s Store) (*Catalog, error) {
-	objects, err := s.Bucket.List(s.Context, manifestFolder, "")
+	numbers, err := s.listManifests(0)
 	if err != nil {
-		return nil, fmt.Errorf("list the manifests: %w", err)
+		return nil, err
 	}
-	c := &Catalog{store: s}
-	for _, o := range objects {
-		if number, ok := numberIn(o.Name); ok {
-			c.manifests = append(c.manifests, number)
-		}
+	newest, err := s.loadLast(numbers)
+	if err != nil {
+		return nil, err
 	}
-	if len(c.manifests) == 0 {
-		return nil, ErrNoBackup
+	if gap := newest.gap; gap != nil && len(newest.points) == 0 {
+		return nil, fmt.Errorf("no instant can be restored, because all of them need a manifest that is lost (%s: %w): put it back", gap.Name, gap.Err)
 	}
-	for _, number := range slices.Backward(c.manifests) {
-		if c.unreadable != nil && manifestName(number) >= c.unreadable.Name {
-			continue
-		}
-		c.newest, err = s.load(number)
-		damage, isDamaged := asDamage(err)
-		if !isDamaged {
-			return c, err
-		}
-		c.unreadable = damage
-	}
-	return nil, fmt.Errorf("no instant can be restored, because all of them need a manifest that is lost (%s: %w): put it back", c.unreadable.Name, c.unreadable.Err)
+	return &Catalog{store: s, newest: newest, manifests: numbers}, nil
 }
 
-// Unreadable returns an error if the newest manifests can't be loaded, so that the catalog lacks their instants and erasures.
+// Unreadable returns an error if the backup has a gap, so that the catalog lacks some instants, and perhaps their erasures.
 func (c *Catalog) Unreadable() error {
-	if c.unreadable == nil {
-		return nil
+	var gaps []error
+	for _, p := range c.newest.points {
+		if p.isGap() {
+			gaps = append(gaps, c.explainGap(p))
+		}
 	}
-	return fmt.Errorf("the backup's instants and erasures after %s are lost: %w", formatTime(time.UnixMilli(c.newest.Time)), c.unreadable)
+	return errors.Join(gaps...)
 }
 
-func (c *Catalog) lastManifest() int64 { return c.manifests[len(c.manifests)-1] }
+func (c *Catalog) explainGap(p point) error {
+	last := formatTime(time.UnixMilli(p.Time - 1))
+	if p.Base > c.newest.Number {
+		return fmt.Errorf("the backup's instants and erasures after %s are lost: %w", last, c.newest.gap)
+	}
+	return fmt.Errorf("the instants just after %s are lost, and perhaps their erasures, because the backup has continued without a lost manifest", last)
+}
 
 // hasManifests reports whether the bucket lists all manifests that a point needs.
 func (c *Catalog) hasManifests(p point) bool {
 	first, _ := slices.BinarySearch(c.manifests, p.Base)
 	end, _ := slices.BinarySearch(c.manifests, p.Number+1)
-	return int64(end-first) == p.Number+1-p.Base
+	return !p.isGap() && int64(end-first) == p.Number+1-p.Base
 }
 
 // Cluster returns the ID of the cluster that owns the backup.
@@ -112,41 +105,44 @@ func (c *Catalog) HighestEpoch() (int32, error) {
 // At returns an error rather than an earlier point.
 func (c *Catalog) At(at time.Time) (*Point, error) {
 	points := c.newest.points
-	isAfterLastManifest := at.IsZero() || at.UnixMilli() > c.newest.Time
-	if c.unreadable != nil && (isAfterLastManifest || len(points) == 0) {
-		return nil, fmt.Errorf("%w: %s", c.Unreadable(), c.adviceOn(c.unreadable))
-	}
 	if len(points) == 0 {
 		return nil, errors.New("the backup has no restorable time yet, because its first upload hasn't finished")
 	}
 	for _, p := range slices.Backward(points) {
-		if at.IsZero() || p.Time <= at.UnixMilli() {
-			opened, err := openPoint(c.store, p.Number)
-			if damage, ok := asDamage(err); ok {
-				return nil, fmt.Errorf("the instant %s is lost: %w: %s", formatTime(time.UnixMilli(p.Time)), err, c.adviceOn(damage))
-			}
-			return opened, err
+		if !at.IsZero() && p.Time > at.UnixMilli() {
+			continue
 		}
+		if p.isGap() {
+			return nil, fmt.Errorf("%w: %s", c.explainGap(p), c.adviceOn(p.Number, p.Base > c.newest.Number))
+		}
+		opened, err := openPoint(c.store, p.Number)
+		if damage, ok := asDamage(err); ok {
+			lost, _ := numberIn(damage.Name)
+			return nil, fmt.Errorf("the instant %s is lost: %w: %s", formatTime(time.UnixMilli(p.Time)), err, c.adviceOn(lost, true))
+		}
+		return opened, err
 	}
 	return nil, fmt.Errorf("the backup doesn't go back to %s: leave the time out to get the newest instant, or choose one from %s on",
 		formatTime(at), formatTime(time.UnixMilli(points[0].Time)))
 }
 
 // adviceOn names the closest instants before and after those that need a lost manifest.
-func (c *Catalog) adviceOn(lost *ObjectError) string {
-	number, _ := numberIn(lost.Name)
-	var before, after string
+func (c *Catalog) adviceOn(lost int64, canBePutBack bool) string {
+	var putBack, before, after string
+	if canBePutBack {
+		putBack = "put the manifest back"
+	}
 	for _, p := range c.newest.points {
 		choice := ", or choose the time " + formatTime(time.UnixMilli(p.Time))
 		switch {
 		case !c.hasManifests(p):
-		case p.Number < number:
+		case p.Number < lost:
 			before = choice
-		case p.Base > number && after == "":
+		case p.Base > lost && after == "":
 			after = choice
 		}
 	}
-	return "put the manifest back" + before + after
+	return strings.TrimPrefix(putBack+before+after, ", or ")
 }
 
 // formatTime spells a time as --restore-time accepts it.
@@ -215,7 +211,25 @@ func (c *Catalog) CheckTakeOver(p *Point, retention time.Duration) error {
 	if err := c.checkInNewestHistory(p); err != nil {
 		return err
 	}
+	if err := c.checkVaultsSurviveGap(); err != nil {
+		return err
+	}
 	return c.checkOwnerHasStopped()
+}
+
+// checkVaultsSurviveGap returns an error if only lost manifests may name a vault's objects. A new owner would delete those.
+func (c *Catalog) checkVaultsSurviveGap() error {
+	for _, v := range c.newest.chains {
+		if c.newest.gap == nil || !v.isVault() || v.isAbandoned() {
+			continue
+		}
+		if lost, err := c.store.findLost(v.Extents); err != nil {
+			return err
+		} else if len(lost) > 0 {
+			return fmt.Errorf("the keys of vault %s can't be found, and %w: put the manifest back, or give the new cluster another backup.url", v.Vault.Topic, c.newest.gap)
+		}
+	}
+	return nil
 }
 
 // checkInNewestHistory returns an error if a point is from before the last restore.
@@ -224,6 +238,9 @@ func (c *Catalog) CheckTakeOver(p *Point, retention time.Duration) error {
 // that the restored cluster has stored expire.
 func (c *Catalog) checkInNewestHistory(p *Point) error {
 	for _, listed := range slices.Backward(c.newest.points) {
+		if !c.hasManifests(listed) {
+			continue
+		}
 		newest, err := openPoint(c.store, listed.Number)
 		if _, isLost := asDamage(err); isLost {
 			continue
@@ -244,7 +261,7 @@ func (c *Catalog) checkOwnerHasStopped() error {
 	last := c.newest
 	patience := min(2*last.Interval, maxOwnerWait)
 	left := min(patience, time.UnixMilli(last.Time).Add(patience).Sub(c.store.Now()))
-	if c.unreadable != nil { // the time of the last manifest is unknown
+	if last.gap != nil { // the time of the last manifest is unknown
 		left = patience
 	}
 	for step := patience / 10; left > 0; left -= step {
@@ -255,7 +272,7 @@ func (c *Catalog) checkOwnerHasStopped() error {
 		if err != nil {
 			return err
 		}
-		if number != c.lastManifest() {
+		if number != last.Number {
 			return fmt.Errorf("cluster %s is still writing to the backup, and would lose it: for a rehearsal, leave out --backup. "+
 				"To replace that cluster, stop it first, or give the new one another backup.url", last.Cluster)
 		}
@@ -268,36 +285,37 @@ const takeOverAttempts = 10
 
 // TakeOver makes the cluster that is restored from this point the owner of the backup. If the previous owner is still
 // running, it stops uploading and deleting, and alerts. The existing points stay restorable.
-//
-// The new owner continues only the extents that this point has too. Later ones may reflect compaction by records that
-// the restored cluster will never have.
 func (p *Point) TakeOver(cluster string) error {
 	s := p.store
 	for attempt := 1; ; attempt++ {
-		catalog, err := OpenCatalog(s)
-		if err != nil || catalog.Cluster() == cluster {
+		newest, err := s.loadNewest()
+		if err != nil || newest.Cluster == cluster {
 			return err
 		}
-		newest := catalog.newest
 		h := newest.nextHeader()
-		if catalog.unreadable != nil {
-			h.Number = catalog.lastManifest() + 1
-			h.Base = h.Number
-		}
 		h.Cluster = cluster
 		h.Receipt = noReceipt
-		chains := maps.Clone(newest.chains)
-		for id, c := range newest.chains {
-			switch {
-			case !c.isVault():
-				chains[id] = p.chains[id].sharedWith(c)
-			case id.Retired == 0:
-				retire(chains, id, h.Number)
-				chains[id] = chain{Vault: c.Vault} // its successor is a vault even while it has no keys
-			}
-		}
-		if _, _, err = s.publish(newest, newest.manifestFor(h, newest.image, chains)); !errors.Is(err, fs.ErrExist) || attempt == takeOverAttempts {
+		m := newest.manifestFor(h, newest.image, newest.handOver(p.chains))
+		if _, _, err = s.publish(newest, m); !errors.Is(err, fs.ErrExist) || attempt == takeOverAttempts {
 			return err
 		}
 	}
+}
+
+// handOver returns the chains that a new owner begins with in the next manifest, given the chains that it was restored from.
+//
+// The new owner continues only the extents that both have. Later ones may reflect compaction by records that the restored
+// cluster will never have.
+func (s *state) handOver(restored map[partitionID]chain) map[partitionID]chain {
+	chains := maps.Clone(s.chains)
+	for id, c := range s.chains {
+		switch {
+		case !c.isVault():
+			chains[id] = restored[id].sharedWith(c)
+		case id.Retired == 0:
+			retire(chains, id, s.Number+1)
+			chains[id] = chain{Vault: c.Vault} // its successor is a vault even while it has no keys
+		}
+	}
+	return chains
 }

@@ -3,7 +3,6 @@ package backup
 import (
 	"maps"
 	"slices"
-	"sort"
 	"time"
 
 	shard "github.com/leatlog/leat/broker/internal/coordinator"
@@ -60,41 +59,50 @@ func (p *Point) leadsTo(later *Point) bool {
 
 // aroundDeletion returns a cluster's last point with a topic and its first point without it, or nil if either is missing.
 func (p *Point) aroundDeletion(topic metadata.UUID, cluster string) (before, after *Point, err error) {
-	isAfter := func(candidate point) bool {
-		if err != nil || candidate.Number <= p.Manifest {
-			return false
-		}
-		var opened *Point
-		opened, err = openPoint(p.store, candidate.Number)
-		if err != nil {
-			return false
-		}
-		_, exists := opened.Image.TopicByID(topic)
-		return !exists && opened.Image.ClusterID() == cluster
-	}
 	for began := p.store.Now(); ; {
 		newest, loadErr := p.store.loadNewest()
 		if loadErr != nil || newest.Cluster != cluster {
 			return nil, nil, loadErr
 		}
-		points := newest.points
-		first := sort.Search(len(points), func(i int) bool { return isAfter(points[i]) })
+		before, after, err = p.searchDeletion(newest.pointsFrom(p.Manifest+1), topic, cluster)
 		switch {
-		case err != nil || first == 0:
+		case err != nil:
 			return nil, nil, err
-		case first < len(points):
-			before, err = openPoint(p.store, points[first-1].Number)
-			if err != nil || before.Image.ClusterID() != cluster { // a restore has dropped the topic
-				return nil, nil, err
-			}
-			after, err = openPoint(p.store, points[first].Number)
-			return before, after, err
+		case after != nil && before.Image.ClusterID() != cluster: // a restore has dropped the topic
+			return nil, nil, nil
+		case after != nil:
+			return before, after, nil
 		case p.store.Now().Sub(began) > newest.Interval+deletionPatience:
 			return nil, nil, nil
 		case !p.store.Sleep(min(newest.Interval, time.Second)):
 			return nil, nil, errStopped
 		}
 	}
+}
+
+// searchDeletion bisects the points after p. It skips lost ones, as if the backup had been late at that time.
+func (p *Point) searchDeletion(points []point, topic metadata.UUID, cluster string) (before, after *Point, err error) {
+	before = p
+	for points = slices.DeleteFunc(points, point.isGap); len(points) > 0; {
+		middle := len(points) / 2
+		probed := points[middle]
+		opened, err := openPoint(p.store, probed.Number)
+		if damage, ok := asDamage(err); ok {
+			lost, _ := numberIn(damage.Name)
+			points = slices.DeleteFunc(points, func(q point) bool { return q.Base == probed.Base && q.Number >= lost })
+			continue
+		} else if err != nil {
+			return nil, nil, err
+		}
+		if _, exists := opened.Image.TopicByID(topic); exists || opened.Image.ClusterID() != cluster {
+			before = opened
+			points = points[middle+1:]
+		} else {
+			after = opened
+			points = points[:middle]
+		}
+	}
+	return before, after, nil
 }
 
 // lastCommits replays the offsets topic. It takes a tombstone that is newer than the point before for the topic's deletion.

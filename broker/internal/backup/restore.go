@@ -173,7 +173,7 @@ func (v *vaultReader) read(id partitionID, begin func() error, visit func(batche
 		if err != nil {
 			return err
 		}
-		if v.catalog.newest.objects()[damage.Name] { // nothing has replaced the object
+		if list[0].isAbandoned() || v.catalog.newest.objects()[damage.Name] { // nothing has replaced the object
 			return damage
 		}
 	}

@@ -25,13 +25,13 @@ type session struct {
 	keepsDeleted bool
 	// vaultsSwept is false while the bucket may hold vault objects that the newest manifest doesn't need.
 	vaultsSwept bool
+	// needsSpare is true until those objects may be deleted. See [coordinator.publishSpare].
+	needsSpare bool
 
 	purge    *purge // nil unless one is running
 	verifier verifier
 	// lost says when each object was found to be missing or damaged, by its name.
 	lost map[string]time.Time
-	// unreported names the lost manifest that the session has had to begin without, until the first round reports it.
-	unreported []string
 	// needsBase is true if the next manifest can't be a delta, because an earlier one is lost.
 	needsBase bool
 }
@@ -50,10 +50,6 @@ func (e *OwnerError) Error() string {
 // openSession loads the newest manifest. It returns [ErrNoBackup] if there is none.
 func openSession(s Store, epoch int32, cluster string) (*session, error) {
 	newest, err := s.loadNewest()
-	damage, isDamaged := asDamage(err)
-	if isDamaged {
-		newest, err = s.salvage()
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -64,11 +60,8 @@ func openSession(s Store, epoch int32, cluster string) (*session, error) {
 		return nil, err
 	}
 	n := &session{epoch: epoch, state: newest, orders: map[int32]*rewriteOrder{}, lost: map[string]time.Time{}}
-	if isDamaged {
-		n.needsBase = true
-		n.unreported = []string{damage.Name}
-	}
-	for o := range newest.liveBytes() { // a lower bound, until the first sweep has counted all objects
+	n.needsSpare = len(successions(newest.chains)) > 0 // the previous session may have ended just before its spare
+	for o := range newest.liveBytes() {                // a lower bound, until the first sweep has counted all objects
 		n.bytes += o.Size
 	}
 	return n, nil
@@ -100,7 +93,8 @@ func (n *session) isCurrent(s Store) (bool, error) {
 	return err == nil && number == n.state.Number, err
 }
 
-// floor returns [header.Floor] for the next manifest.
+// floor returns [header.Floor] for the next manifest, whose number is Number + 1. A round's uploads are numbered for their
+// own manifest, so the later rounds begin at Number + 2. Only unfinished rewrites have lower numbers.
 func (n *session) floor() int64 {
 	floor := n.state.Number + 2
 	for _, order := range n.orders {

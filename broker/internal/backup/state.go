@@ -16,18 +16,20 @@ type state struct {
 	image  []byte
 	chains map[partitionID]chain
 	points []point // sorted by number
-	// baseTime is the time of the manifest that Base names.
-	baseTime int64
+	// witness is the complete manifest that the state builds on, or the last readable one in a gap.
+	witness witness
+	// gap is set if the state's own manifest can't be loaded, and says why. See gap.go.
+	gap *ObjectError
 }
 
 // with returns the state after the next manifest.
 func (s *state) with(m *manifest) (*state, error) {
-	next := &state{chains: map[partitionID]chain{}, points: m.Points, baseTime: m.Time}
+	next := &state{chains: map[partitionID]chain{}, points: m.Points, witness: witness{Number: m.Number, Time: m.Time}}
 	if m.Base != m.Number {
 		if m.Number != s.Number+1 || m.Base != s.Base {
 			return nil, fmt.Errorf("it doesn't follow manifest %d", s.Number)
 		}
-		next = &state{image: s.image, chains: maps.Clone(s.chains), points: s.points, baseTime: s.baseTime}
+		next = &state{image: s.image, chains: maps.Clone(s.chains), points: s.points, witness: s.witness}
 	}
 	next.header = m.header
 	if m.Image != nil {
@@ -43,18 +45,26 @@ func (s *state) with(m *manifest) (*state, error) {
 		}
 		next.chains[e.Partition] = edited
 	}
-	next.points = slices.DeleteFunc(slices.Clone(next.points), func(p point) bool { return p.Number < m.Oldest })
+	next.points = next.pointsFrom(m.Oldest)
 	if m.Restorable {
 		next.points = append(next.points, point{Number: m.Number, Base: m.Base, Time: m.Time})
 	}
 	return next, nil
 }
 
-// nextHeader returns the header of a delta that changes nothing.
+// pointsFrom returns a copy of the points from a manifest on.
+func (s *state) pointsFrom(oldest int64) []point {
+	return slices.DeleteFunc(slices.Clone(s.points), func(p point) bool { return p.Number < oldest })
+}
+
+// nextHeader returns the header of a manifest that changes nothing. It is a delta, unless it follows a gap.
 func (s *state) nextHeader() header {
 	h := s.header
 	h.Number++
 	h.Restorable = false
+	if s.gap != nil {
+		h.Base = h.Number
+	}
 	return h
 }
 
@@ -111,6 +121,9 @@ func (s *state) objects() map[string]bool {
 func (s *state) liveBytes() map[object]int64 {
 	live := map[object]int64{}
 	for _, c := range s.chains {
+		if c.isAbandoned() {
+			continue
+		}
 		for _, e := range c.Extents {
 			live[e.Object] += e.Size
 		}
@@ -121,32 +134,35 @@ func (s *state) liveBytes() map[object]int64 {
 // ErrNoBackup means that a bucket has no manifests.
 var ErrNoBackup = errors.New("there is no backup at this location")
 
-// newestNumber returns the number of the newest manifest. It only looks at the manifests from the given number on, and
-// returns [ErrNoBackup] if there are none.
-func (s Store) newestNumber(from int64) (int64, error) {
+// listManifests returns the numbers of the manifests from the given number on, in order. It returns [ErrNoBackup] if there
+// are none.
+func (s Store) listManifests(from int64) (numbers []int64, err error) {
 	after := ""
 	if from > 0 {
 		after = manifestName(from - 1)
 	}
 	objects, err := s.Bucket.List(s.Context, manifestFolder, after)
 	if err != nil {
-		return 0, fmt.Errorf("list the manifests: %w", err)
+		return nil, fmt.Errorf("list the manifests: %w", err)
 	}
-	for _, o := range slices.Backward(objects) {
+	for _, o := range objects {
 		if number, ok := numberIn(o.Name); ok {
-			return number, nil
+			numbers = append(numbers, number)
 		}
 	}
-	return 0, ErrNoBackup
+	if len(numbers) == 0 {
+		return nil, ErrNoBackup
+	}
+	return numbers, nil
 }
 
-// loadNewest returns the state as of the newest manifest, or [ErrNoBackup].
-func (s Store) loadNewest() (*state, error) {
-	number, err := s.newestNumber(0)
+// newestNumber returns the last number that [Store.listManifests] finds.
+func (s Store) newestNumber(from int64) (int64, error) {
+	numbers, err := s.listManifests(from)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	return s.load(number)
+	return numbers[len(numbers)-1], nil
 }
 
 // parallelManifests is how many manifests are downloaded at once.

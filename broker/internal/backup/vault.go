@@ -17,7 +17,7 @@ import (
 // the backup too. That needs four exceptions to the usual rules:
 //
 //   - A vault's batches go into their own objects, from the first key on. Packs stay for a day or for years, but a vault
-//     object is deleted as soon as the newest manifest doesn't need it.
+//     object is deleted as soon as the two newest manifests don't need it.
 //   - The coordinator regularly purges the vault: it copies the chain without the erased keys. It reads the bucket
 //     rather than the leader's log, because compaction may remove a key only just before its deadline, and because the
 //     topic may have been deleted since.
@@ -49,7 +49,11 @@ const (
 	maxPurgeInterval = 7 * 24 * time.Hour
 )
 
-func (c chain) isVault() bool { return c.Vault.PurgeEvery > 0 }
+// abandoned is the [vault.PurgedAt] of a chain whose objects have been given up. See [coordinator.abandonDamaged].
+const abandoned = -1
+
+func (c chain) isVault() bool     { return c.Vault.PurgeEvery > 0 }
+func (c chain) isAbandoned() bool { return c.Vault.PurgedAt == abandoned }
 
 // retire retires a vault's chain as of a manifest.
 func retire(chains map[partitionID]chain, id partitionID, manifest int64) {
@@ -221,9 +225,11 @@ func (c chain) needsPurge(now time.Time, limits *Limits) bool {
 	return c.Vault.Unpurged && (isDue || usesPack || len(c.Extents) > limits.SmallExtents)
 }
 
-// purgeVaults purges the vaults that are due. If that fails for a vault, all its chains stay as they are.
+// purgeVaults purges the vaults that are due. If that fails for a vault, none of its chains counts as purged, because each
+// one's erasures must still reach the earlier ones.
 func (c *coordinator) purgeVaults(chains map[partitionID]chain, h header) (failure error) {
 	for _, ids := range successions(chains) {
+		ids = slices.DeleteFunc(ids, func(id partitionID) bool { return chains[id].isAbandoned() })
 		list := ids.chainsIn(chains)
 		if !slices.ContainsFunc(list, func(v chain) bool { return v.needsPurge(time.UnixMilli(h.Time), &c.cfg.Limits) }) {
 			continue
@@ -231,6 +237,10 @@ func (c *coordinator) purgeVaults(chains map[partitionID]chain, h header) (failu
 		c.session.vaultsSwept = false
 		if err := c.purgeAll(list, h); err != nil {
 			c.noteIfLost(err)
+			// A restore that is waiting for the operator to put objects back has no restorable manifest yet.
+			if _, isLost := asDamage(err); isLost && h.Restorable {
+				c.abandonDamaged(ids, chains)
+			}
 			failure = fmt.Errorf("cannot remove the erased keys of %s: %w", list[0].Vault.Topic, err)
 			continue
 		}
@@ -239,6 +249,38 @@ func (c *coordinator) purgeVaults(chains map[partitionID]chain, h header) (failu
 		}
 	}
 	return failure
+}
+
+// abandonDamaged gives up a vault's retired chains up to the last damaged one. No leader can repair that chain, and any key in
+// it or before it may have been erased in the damaged part. So none of them can be restored or purged, and their keys can
+// leave the bucket only together with their objects. The chains stay listed, so that a restore reports the loss.
+func (c *coordinator) abandonDamaged(ids succession, chains map[partitionID]chain) {
+	var lost []string
+	for _, id := range slices.Backward(ids) {
+		v := chains[id]
+		if len(lost) == 0 && id.Retired > 0 {
+			lost, _ = c.cfg.store(c.cfg.Context).findLost(v.Extents) // the next purge tries again
+		}
+		if len(lost) > 0 {
+			v.Vault.PurgedAt = abandoned
+			v.Vault.Unpurged = false
+			chains[id] = v
+			c.cfg.Logger.Error().Str("topic", v.Vault.Topic).Str("lost", lost[0]).Str("backup", c.cfg.URL).
+				Msg("deleting the backup of a deleted or restored vault, because it is damaged and may hold erased keys. Its instants will need an export of the vault")
+		}
+	}
+}
+
+// publishSpare repeats the newest state in a complete manifest. That must happen before replaced vault objects are deleted.
+//
+// Suppose that manifest 120 has purged a vault. If 110 were lost, restores would fall back on 109, whose vault objects are gone.
+// With the spare 121, they don't need 110. And if 121 is lost, they fall back on 120.
+func (c *coordinator) publishSpare(cut time.Time) error {
+	n := c.session
+	h := c.nextHeader(cut)
+	h.Base = h.Number
+	n.needsSpare = false
+	return c.publish(n.state.manifestFor(h, n.state.image, n.state.chains))
 }
 
 // purgeAll replaces each chain of a succession with a purged copy.
@@ -257,7 +299,7 @@ func (c *coordinator) purgeAll(list []chain, h header) (err error) {
 
 // purge copies a vault's chain to new objects, without its erased keys.
 func (c *coordinator) purge(v chain, successors []chain, manifest int64) (extents []extent, err error) {
-	store := c.cfg.store(c.cfg.Context)
+	store := c.anchoredStore()
 	var content []byte
 	flush := func() error {
 		if len(content) == 0 {

@@ -39,7 +39,7 @@ type damagedShop struct {
 func newDamagedShop(t *testing.T, topics ...string) *damagedShop {
 	s := &damagedShop{t: t, dir: t.TempDir()}
 	s.broker = brokertest.Start(t, backingUp(s.dir)...)
-	s.client = connect(t, []string{s.broker.Addr()})
+	s.client = connect(t, []string{s.broker.Addr()}, kgo.ProducerBatchCompression(kgo.NoCompression()))
 	for _, topic := range topics {
 		createTopic(t, s.client, topic, 1, nil)
 	}

@@ -88,6 +88,16 @@ var backupMutants = []mutant{
 		}},
 	},
 	{
+		name:     "vault-swept-without-spare",
+		bug:      "A vault's replaced objects are deleted although a restore falls back on them if one manifest is lost.",
+		caughtBy: simulator{kind: withBackup, seeds: 5},
+		edits: []edit{{
+			file: "broker/internal/backup/coordinator.go",
+			old:  "err == nil && n.needsSpare",
+			new:  "$old && !$bug",
+		}},
+	},
+	{
 		name:     "vault-never-purged",
 		bug:      "The backup of a vault is never purged, so erased keys stay in the bucket.",
 		caughtBy: simulator{kind: withBackup, seeds: 10},
