@@ -112,6 +112,9 @@ func (c *coordinator) resume(epoch int32, status *health.Backup) (err error) {
 	image := c.cfg.Cluster.Image()
 	c.session, err = openSession(store, epoch, image.ClusterID())
 	if err == nil {
+		// Another controller may have replaced and deleted an object while the previous session was reading it.
+		needed := c.session.state.objects()
+		maps.DeleteFunc(c.lost, func(name string, _ time.Time) bool { return !needed[name] })
 		maps.Copy(c.session.lost, c.lost)
 	}
 	if !errors.Is(err, ErrNoBackup) {
