@@ -195,7 +195,13 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 	// The follower stores the producers where its first batch begins, so it needs that batch in the same response.
 	withheld := result.Slice.Size == 0 && q.Offset < result.End
 	if q.LogStart == partition.LacksProducers && result.Err == nil && !withheld {
-		result.Producers = r.log.ProducersBefore(q.Offset)
+		producers, err := r.log.ProducersBefore(q.Offset)
+		if err != nil {
+			result.Slice.Release()
+			result.Slice = storage.Slice{}
+			result.Err = r.readError(err)
+		}
+		result.Producers = producers
 	}
 	if throttled {
 		r.manager.leading.took(at, result.Slice.Size)

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // A log remembers a producer after its batches have been deleted, so that it still recognizes a retry and keeps a
@@ -13,30 +12,31 @@ import (
 // with a snapshot from the leader. If a crash leaves a log without any valid snapshot, the log is copied again (see
 // [Log.Unlisted]).
 
-// ProducersBefore encodes what the batches and markers before offset contribute to the current producer state.
-// Applying the rest of the log to the result yields the current state.
-func (l *Log) ProducersBefore(offset int64) []byte {
+// ProducersBefore encodes the producer state as it was before offset. It replays the batches since the previous snapshot,
+// so it may block appends while it reads the front of one segment.
+func (l *Log) ProducersBefore(offset int64) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.producers.encodeBefore(offset)
+	if offset < l.segments[0].base {
+		return nil, ErrOffsetOutOfRange
+	}
+	return l.producersBefore(offset)
 }
 
-func (s *producers) encodeBefore(offset int64) []byte {
-	list := s.sorted()
-	for i, current := range list {
-		p := *current
-		if later := slices.IndexFunc(p.batches[:p.count], func(b producerBatch) bool { return b.lastOffset >= offset }); later >= 0 {
-			p.count = int8(later)
-		}
-		if p.txnStart >= offset {
-			p.txnStart = -1
-		}
-		if p.count == 0 && p.seenAt >= offset {
-			p.epoch = record.NoProducerEpoch // the epoch may come from a batch that will be truncated
-		}
-		list[i] = &p
+// producersBefore can't derive its result from the current state, which also reflects later batches. If those were
+// truncated, the replicas would disagree.
+func (l *Log) producersBefore(offset int64) ([]byte, error) {
+	current := l.producers
+	if len(current.byID) == 0 {
+		return encodeSnapshot(nil), nil
 	}
-	return encodeSnapshot(list)
+	defer func() { l.producers = current }()
+	l.producers = producers{}
+	if err := l.restoreProducers(l.segments[l.segmentOf(offset)], offset); err != nil {
+		return nil, err
+	}
+	hasExpired := func(p *producer) bool { return current.byID[p.id] == nil }
+	return encodeSnapshot(slices.DeleteFunc(l.producers.sorted(), hasExpired)), nil
 }
 
 // LacksProducers reports whether the log is empty, and knows nothing about the records before its start.

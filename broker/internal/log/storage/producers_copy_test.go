@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"testing"
 
@@ -11,7 +12,10 @@ import (
 func TestEmptyLogWithADamagedSnapshotLacksProducers(t *testing.T) {
 	leader := mustOpen(t, vfs.NewMem(), smallConfig())
 	mustAppend(t, leader, idempotentBatch(7, 0, 0, 5))
-	snapshot := leader.ProducersBefore(5)
+	snapshot, err := leader.ProducersBefore(5)
+	if err != nil {
+		t.Fatal(err)
+	}
 
 	disk := vfs.NewMem()
 	follower := mustOpen(t, disk, smallConfig())
@@ -31,5 +35,23 @@ func TestEmptyLogWithADamagedSnapshotLacksProducers(t *testing.T) {
 	}
 	if follower.LacksProducers() || len(follower.Producers()) != 1 {
 		t.Errorf("the log has the producers %+v after the leader has sent them again", follower.Producers())
+	}
+}
+
+// The later batches may be truncated, so they must leave no trace in the snapshot.
+func TestProducersBeforeIgnoresLaterBatches(t *testing.T) {
+	l := mustOpen(t, vfs.NewMem(), smallConfig())
+	mustAppend(t, l, idempotentBatch(7, 0, 0, 5))
+	want := encodeSnapshot(l.producers.sorted())
+	for sequence := range int32(rememberedBatches + 1) {
+		mustAppend(t, l, idempotentBatch(7, 0, 5+sequence, 1))
+	}
+	mustAppend(t, l, idempotentBatch(8, 0, 0, 1))
+
+	if got, err := l.ProducersBefore(5); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("got %x and %v, want %x", got, err, want)
+	}
+	if len(l.Producers()) != 2 {
+		t.Errorf("the log's own producers have changed to %+v", l.Producers())
 	}
 }

@@ -72,7 +72,11 @@ func (l *Log) ReclaimSpace(now time.Time, highWatermark int64) (freed int64, err
 		return 0, err
 	}
 	if len(pieces) > 0 {
-		if err := l.storeFirstSnapshot(kept.base, l.producers.encodeBefore(kept.base)); err != nil {
+		snapshot, err := l.producersBefore(kept.base)
+		if err != nil {
+			return 0, err
+		}
+		if err := l.storeFirstSnapshot(kept.base, snapshot); err != nil {
 			return 0, err
 		}
 	}
