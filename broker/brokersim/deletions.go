@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
@@ -47,7 +48,38 @@ func (x *Client) deleteRecords() {
 			seen.deletable = max(seen.deletable, offset)
 			x.deleteBefore(leader, tp, offset)
 		}
+		c.expireTooMuch(c.anyNode(), tp)
 		c.s.Sleep(c.s.Between(time.Millisecond, longestPause))
+	}
+	x.finishDeletions()
+}
+
+// finishDeletions repeats the last deletions in movedTopic. A partition of that topic may have so few replicas that none
+// can leave the ISR to copy the log again. Its replicas then disagree on the start until the deletion is repeated.
+func (x *Client) finishDeletions() {
+	for partition := range int32(2) {
+		tp := TopicPartition{movedTopic, partition}
+		seen := x.c.checks.partition(tp)
+		before := len(seen.deletions)
+		for try := 0; try < 30 && x.c.minISR > 1 && len(seen.deletions) == before; try++ {
+			if leader, ok := x.leader(tp); ok {
+				x.deleteBefore(leader, tp, seen.deletable)
+			}
+			x.c.s.Sleep(500 * time.Millisecond)
+		}
+	}
+}
+
+// expireTooMuch deletes all committed records on a replica that is cut off, as its own retention would with an outdated
+// retention.ms. The other replicas must keep those records.
+func (c *Cluster) expireTooMuch(n *machine, tp TopicPartition) {
+	if tp.Topic == movedTopic || !isRunning(c, n) || c.newest.Active(n.id) || !c.enoughWithout(n.id, tp) {
+		return
+	}
+	topic, _ := c.newest.Topic(tp.Topic)
+	if r, err := n.Replicas.Replica(topic.ID, tp.Partition); err == nil && r.Log() != nil {
+		c.Say("node %d expires the records of %v before %d", n.id, tp, r.HighWatermark())
+		n.life.Go(func() { _ = r.Log().AdvanceStart(r.HighWatermark()) }) // the disk may fail
 	}
 }
 
@@ -93,7 +125,7 @@ func (c *Cluster) checkLogStarts() {
 			if err != nil || r.Log() == nil || r.Failure() != nil {
 				continue
 			}
-			c.checkStaysDeleted(id, r, m.UncleanEpoch)
+			c.checkStaysDeleted(id, r, m)
 			switch log := r.Log(); {
 			case !slices.Contains(m.ISR, id) || r.Role() == replica.Offline || c.suspect(id, tp):
 			case first == nil:
@@ -108,8 +140,9 @@ func (c *Cluster) checkLogStarts() {
 	}
 }
 
-// checkStaysDeleted checks that a leader offers no record whose deletion was acknowledged.
-func (c *Cluster) checkStaysDeleted(node int32, r *replica.Replica, uncleanEpoch int32) {
+// checkStaysDeleted checks that a leader offers no record whose deletion was acknowledged, and has deleted no record that
+// no client asked it to.
+func (c *Cluster) checkStaysDeleted(node int32, r *replica.Replica, m *metadata.Partition) {
 	const earliest = -2
 	start, err := r.ListOffset(earliest, false, -1)
 	if err != nil {
@@ -117,8 +150,11 @@ func (c *Cluster) checkStaysDeleted(node int32, r *replica.Replica, uncleanEpoch
 	}
 	tp := TopicPartition{r.Topic(), r.Index()}
 	_, epoch := r.Leader()
+	if asked := c.checks.partition(tp).deletable; start.Offset > asked && epoch == m.LeaderEpoch && !c.suspect(node, tp) {
+		c.Fail("I17: node %d leads %v from %d, but clients only deleted the records before %d", node, tp, start.Offset, asked)
+	}
 	for _, d := range c.checks.partition(tp).deletions {
-		if start.Offset < d.lowWatermark && epoch >= d.epoch && uncleanEpoch <= d.epoch {
+		if start.Offset < d.lowWatermark && epoch >= d.epoch && m.UncleanEpoch <= d.epoch {
 			c.Fail("I17: node %d leads %v from %d, but the deletion before %d was acknowledged at %v", node, tp, start.Offset, d.lowWatermark, d.at)
 			return
 		}

@@ -21,8 +21,8 @@ import (
 //   - The fetch offset is the end of the follower's log on disk, so it acknowledges all earlier records. Offset -1
 //     means that the follower has lost its log. The leader then responds with OFFSET_OUT_OF_RANGE and the log start
 //     offset to copy from.
-//   - If compaction has removed tombstones or markers that the follower may need, the response carries the tagged
-//     field partition.RemovalsTag.
+//   - If compaction has removed tombstones or markers that the follower may need, or the follower has deleted records
+//     that the leader keeps, the response carries the tagged field partition.RemovalsTag.
 //   - The request's log start offset confirms that the follower has deleted the earlier records. If it is
 //     partition.LacksProducers, the response carries the tagged field partition.ProducersTag.
 //   - After sending records, producers, a diverging epoch or an error, the leader omits the partition until the
@@ -380,7 +380,7 @@ func (i *followerItem) look(left int32, first bool) (tell, withheld bool) {
 		return true, false
 	}
 	i.toldStart = r.LogStart > max(i.start, 0)
-	news := i.toldStart || i.told != r.HighWatermark
+	news := i.toldStart || r.Incomplete || i.told != r.HighWatermark
 	i.told = r.HighWatermark
 	return news, false
 }

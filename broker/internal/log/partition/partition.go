@@ -158,8 +158,9 @@ type ReadResult struct {
 	Preferred int32
 	// End is the end of the log, an argument for [Partition.WaitEnd].
 	End int64
-	// Incomplete is true if compaction has removed tombstones or transaction markers that the follower may have missed.
-	// The follower must then recopy the whole log. Removals changes whenever compaction removes more of them.
+	// Incomplete is true if compaction has removed tombstones or transaction markers that the follower may have missed,
+	// or if the follower has deleted records that the leader keeps. The follower must then recopy the whole log. Removals
+	// changes whenever compaction removes more tombstones or markers.
 	Incomplete bool
 	Removals   int64
 	// Producers is the result of [storage.Log.ProducersBefore], if the follower has asked for it.

@@ -164,6 +164,7 @@ func (m *Manager) DiskFullErrors() int64 { return m.diskFullErrors.Load() }
 // checkLag removes followers that are too far behind from the ISR.
 func (m *Manager) checkLag() {
 	now := m.clock.Now()
+	m.eachIntact("retention failed", func(r *Replica) error { return r.compareStarts(now) })
 	m.Each(func(r *Replica) {
 		r.step(func(p *Partition, fx *Effects) { p.Tick(now, fx) })
 	})

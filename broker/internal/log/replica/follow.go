@@ -35,8 +35,8 @@ type Followed struct {
 	LogStart       int64
 	DivergingEpoch int32 // -1 if the logs match
 	DivergingEnd   int64
-	// Incomplete is true if the leader has compacted away tombstones or markers that this follower may have missed.
-	// Removals changes whenever the leader removes more of them.
+	// Incomplete is true if the leader has compacted away tombstones or markers that this follower may have missed,
+	// or keeps records that this follower has deleted. Removals changes whenever compaction removes more.
 	Incomplete bool
 	Removals   int64
 	// Producers is the producer state at the start of an empty log, if the follower lacks it. Version 0.2 never sends it.

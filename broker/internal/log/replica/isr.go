@@ -16,6 +16,7 @@ type follower struct {
 	brokerEpoch int64 // the broker epoch in its last fetch, or -1
 	synced      int64 // offset below which its log is synced; -1 before its first fetch
 	start       int64 // its durable log start; negative if unknown
+	lacking     int   // consecutive calls of CompareStarts that found its start above the leader's
 	lost        bool  // it reported its log as lost
 	refused     bool  // the controller refused it since the last Tick or BrokersJoined
 
@@ -134,6 +135,10 @@ func (p *Partition) maybeInSync(id int32) bool {
 		(p.proposal != nil && slices.ContainsFunc(p.proposal.ISR, func(m Member) bool { return m.ID == id }))
 }
 
+// countsOn reports whether the controller may elect a replica because it has all committed records. Such a replica must
+// never be told to empty its log.
+func (p *Partition) countsOn(id int32) bool { return p.maybeInSync(id) || slices.Contains(p.elr, id) }
+
 // FollowerFetched records that a follower's log matches the leader's, begins at start and is synced up to offset. A
 // negative offset means that the follower has lost its log. Fetches from brokers that aren't replicas, or with a stale
 // broker epoch, are ignored.
@@ -205,6 +210,9 @@ func (p *Partition) canJoin(f *follower, now time.Time) bool {
 	if f.start < p.start || len(p.witnesses) > 0 {
 		return false // it may still have deleted records
 	}
+	if f.start > p.start && !p.countsOn(f.id) {
+		return false // it may have to copy the log again
+	}
 	following := f.synced == p.end || now.Sub(f.fetched) <= p.lag
 	return following && p.eligible(f.synced)
 }
@@ -256,6 +264,10 @@ func (p *Partition) propose(now time.Time, fx *Effects) {
 		joins = joins || (is && !was)
 		if was {
 			is = !f.lost && (f.synced == p.end || now.Sub(f.caughtUp) <= p.lag || f.caughtUp.IsZero())
+			canSpare := !changed && len(p.isr) > p.minISR.Required(p.factor)
+			if canSpare && p.lacksRecords(f) {
+				is = false
+			}
 		}
 		changed = changed || is != was
 		if is {

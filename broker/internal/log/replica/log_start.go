@@ -18,8 +18,12 @@ import (
 // A follower can't join the ISR before it has done so too. So every replica that the controller counts on has
 // deleted the records.
 //
-// If the leader fails in between, some followers may have a higher start than the next leader. They can't bring the
-// records back, so that leader adopts the highest start that a follower reports.
+// A follower's start can be above the leader's. The previous leader may have failed in the middle of a deletion, or
+// the follower has run its own retention: on a full disk, in version 0.2, or as a deposed leader that was cut off. Its
+// clock or its retention.ms may have been wrong, so the leader never deletes records because a follower has. It only
+// checks whether they have expired by its own retention. If they haven't, the follower lacks records. It leaves the ISR
+// as soon as the ISR can spare it, and copies the log again. It does that once per leader epoch (see recopy.go), so a
+// follower that keeps deleting too much stays out of the ISR.
 //
 // After all in-sync replicas have crashed, the controller elects the longest log. That replica may have been out of
 // sync, or may have lost the file that stores its start. So it serves no consumer until one of the other crashed
@@ -36,6 +40,10 @@ func witnessesOf(meta *metadata.Partition, self int32) []int32 {
 	return meta.LastKnownELR
 }
 
+// lackingChecks is the number of calls of CompareStarts after which a follower with a higher start must copy the log
+// again. The delay lets a client retry the deletion that the previous leader didn't finish.
+const lackingChecks = 2
+
 // Deletion is a DeleteRecords request that waits for the followers.
 type Deletion struct {
 	Offset   int64
@@ -50,12 +58,17 @@ type Deletion struct {
 // Started records that the records below start have been durably deleted from the local log.
 func (p *Partition) Started(start int64, fx *Effects) {
 	if start > p.start {
-		for _, w := range p.tails {
-			fx.Woken = append(fx.Woken, Woken{Waiter: w.waiter})
-		}
+		p.wakeFollowers(fx)
 	}
 	p.start = start
 	p.StoredHigh(start, fx) // only committed records are ever deleted
+}
+
+// wakeFollowers completes the followers' waiting fetches.
+func (p *Partition) wakeFollowers(fx *Effects) {
+	for _, w := range p.tails {
+		fx.Woken = append(fx.Woken, Woken{Waiter: w.waiter})
+	}
 }
 
 // ParkDeletion makes a deletion wait until the followers have confirmed it. Call Started first.
@@ -92,6 +105,63 @@ func (p *Partition) answerDeletions(err *kerr.Error, fx *Effects, due func(Delet
 		fx.Deleted = append(fx.Deleted, d)
 		return true
 	})
+}
+
+// HighestStart returns the highest start among a leader's log and its followers' logs.
+func (p *Partition) HighestStart() int64 {
+	highest := p.start
+	for i := range p.followers {
+		highest = max(highest, p.followers[i].start)
+	}
+	return highest
+}
+
+// CompareStarts returns the followers that are newly found to lack records. Call it before each Tick.
+func (p *Partition) CompareStarts(fx *Effects) (found []int32) {
+	for i := range p.followers {
+		f := &p.followers[i]
+		if p.role != Leader || f.start <= p.start {
+			f.lacking = 0
+			continue
+		}
+		f.lacking++
+		if f.lacking == lackingChecks {
+			found = append(found, f.id)
+		}
+		p.wakeFollowers(fx) // an idle follower wouldn't learn that it must copy the log
+	}
+	return found
+}
+
+// lacksRecords reports whether a follower has deleted records that the leader keeps.
+func (p *Partition) lacksRecords(f *follower) bool {
+	return f.start > p.start && f.lacking >= lackingChecks
+}
+
+// LacksFront reports whether a follower must recopy the log, because it has deleted records that the leader keeps.
+func (p *Partition) LacksFront(id int32) bool {
+	return !p.countsOn(id) && slices.ContainsFunc(p.followers, func(f follower) bool { return f.id == id && p.lacksRecords(&f) })
+}
+
+// compareStarts handles the followers whose start is above this leader's.
+func (r *Replica) compareStarts(now time.Time) error {
+	r.mu.Lock()
+	limit := min(r.core.HighestStart(), r.core.HighWatermark())
+	isLeader := r.core.Role() == Leader
+	r.mu.Unlock()
+	if isLeader && limit > r.log.StartOffset() {
+		if err := r.log.ExpireBefore(now, limit); err != nil {
+			return err
+		}
+		r.announceStart()
+	}
+	var found []int32
+	r.step(func(p *Partition, fx *Effects) { found = p.CompareStarts(fx) })
+	for _, id := range found {
+		r.manager.logger.Warn().Str("topic", r.name).Int32("partition", r.partition).Int32("follower", id).
+			Msg("a follower has deleted records that the leader keeps, and will copy the log again. If it stays out of sync, correct its clock and its retention settings, and restart it")
+	}
+	return nil
 }
 
 // DeleteBefore implements [partition.Partition].

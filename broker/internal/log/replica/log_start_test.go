@@ -96,3 +96,32 @@ func TestFollowerReportsWhyItCannotCopy(t *testing.T) {
 		t.Errorf("after a valid batch: %v", err)
 	}
 }
+
+func TestLeaderKeepsRecordsThatFollowerHasDeleted(t *testing.T) {
+	for name, test := range map[string]struct {
+		isr    []int32
+		later  time.Duration
+		start  int64
+		recopy bool
+	}{
+		"out of sync":          {isr: []int32{1}, recopy: true},
+		"in sync":              {isr: []int32{1, 2}},
+		"expired on both logs": {isr: []int32{1}, later: 365 * 24 * time.Hour, start: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			change := led("orders", 0, 1, 1, 1)
+			change.ISR = test.isr
+			r := leaderWithRecords(t, change)
+			fetch := partition.ReadRequest{Offset: 4, LogStart: 3, CurrentLeaderEpoch: 1}
+			r.ReadFollower(fetch, 2, 7)
+			for range lackingChecks {
+				if err := r.compareStarts(time.Now().Add(test.later)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if got := r.ReadFollower(fetch, 2, 7); got.LogStart != test.start || got.Incomplete != test.recopy {
+				t.Errorf("the leader starts at %d, and asks for a new copy: %v. Want %d and %v", got.LogStart, got.Incomplete, test.start, test.recopy)
+			}
+		})
+	}
+}

@@ -120,6 +120,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 		s.p.Started(offset, &fx)
 		s.p.ParkDeletion(Deletion{Offset: offset, Deadline: scriptStart.Add(time.Second)}, &fx)
 	case "tick":
+		s.p.CompareStarts(&fx)
 		s.p.Tick(at(t, d), &fx)
 	case "brokers":
 		s.p.BrokersJoined(at(t, d), &fx)

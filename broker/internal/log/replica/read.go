@@ -167,13 +167,21 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 		result.Err = kerr.OffsetOutOfRange
 		return result
 	}
-	if result.Err == nil && q.LogStart > result.LogStart {
+	r.mu.Lock()
+	isWitness := slices.Contains(r.core.witnesses, replica)
+	r.mu.Unlock()
+	if result.Err == nil && isWitness && q.LogStart > result.LogStart {
 		result.Err = r.advanceStart(q.LogStart)
+	}
+	start := q.LogStart
+	if start <= result.LogStart {
+		start = min(start, r.log.DeletedBelow()) // if this log has lost its first segment, the follower isn't expected to have it
 	}
 	at := r.manager.clock.Now()
 	r.step(func(p *Partition, fx *Effects) {
 		if p.LeaderEpoch() == now.epoch {
-			p.FollowerFetched(replica, brokerEpoch, q.LogStart, q.Offset, at, fx)
+			p.FollowerFetched(replica, brokerEpoch, start, q.Offset, at, fx)
+			result.Incomplete = p.LacksFront(replica)
 		}
 		result.HighWatermark = p.HighWatermark()
 		result.Position = p.Position()
@@ -188,9 +196,10 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 		return result
 	}
 	r.slice(&q, result.End, &result)
-	if removed := r.log.Removals(); q.Offset < removed.Below && result.Slice.Size > 0 {
+	removed := r.log.Removals()
+	result.Removals = removed.Count
+	if !result.Incomplete && q.Offset < removed.Below && result.Slice.Size > 0 {
 		r.step(func(p *Partition, _ *Effects) { result.Incomplete = p.BehindRemovals(replica, q.Offset, at) })
-		result.Removals = removed.Count
 	}
 	// The follower stores the producers where its first batch begins, so it needs that batch in the same response.
 	withheld := result.Slice.Size == 0 && q.Offset < result.End

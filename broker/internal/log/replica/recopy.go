@@ -42,7 +42,7 @@ type copyStart struct {
 // A follower that has all committed records hasn't missed any, because compaction only removes committed records.
 // Such a follower must also keep its log, because it may be elected.
 func (p *Partition) BehindRemovals(id int32, offset int64, now time.Time) bool {
-	if p.maybeInSync(id) || slices.Contains(p.elr, id) || p.eligible(offset) {
+	if p.countsOn(id) || p.eligible(offset) {
 		return false
 	}
 	for i := range p.followers {
@@ -82,6 +82,10 @@ func (r *Replica) beingCopied(now time.Time) bool {
 // appendMu.
 func (r *Replica) recopy(epoch int32, a *Followed, fx *Effects) error {
 	end, size := r.log.EndOffset(), r.log.Size()
+	why := "compaction has removed tombstones or markers that this replica may have missed. Copying the log again. A larger delete.retention.ms allows longer absences"
+	if r.log.StartOffset() > a.LogStart {
+		why = "this replica has deleted records that the leader keeps. Copying the log again"
+	}
 	if err := r.startOver(a.LogStart, end, fx); err != nil {
 		return err
 	}
@@ -89,10 +93,10 @@ func (r *Replica) recopy(epoch int32, a *Followed, fx *Effects) error {
 	if size > 0 { // otherwise this is a new replica
 		r.manager.recopies.Add(1)
 		r.manager.logger.Warn().Str("topic", r.name).Int32("partition", r.partition).Int64("log_end", end).Int64("bytes", size).
-			Msg("compaction has removed tombstones or markers that this replica may have missed. Copying the log again. A larger delete.retention.ms allows longer absences")
+			Msg(why)
 	}
 	return nil
 }
 
-// Recopies returns how often a replica was emptied because it had missed tombstones or markers.
+// Recopies returns how often a replica was emptied because it had missed tombstones or markers, or deleted too much.
 func (m *Manager) Recopies() int64 { return m.recopies.Load() }

@@ -62,6 +62,21 @@ func (l *Log) ApplyRetention(now time.Time, highWatermark int64) (removedSegment
 	return due, l.startAt(start)
 }
 
+// ExpireBefore moves the start over the expired batches below limit, even if the rest of their segment hasn't expired.
+// limit must not exceed the high watermark.
+func (l *Log) ExpireBefore(now time.Time, limit int64) error {
+	if _, err := l.ApplyRetention(now, limit); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	kept, err := l.firstKept(l.segments[0], now, limit)
+	l.mu.Unlock()
+	if err != nil || kept.position == 0 {
+		return err
+	}
+	return l.AdvanceStart(min(kept.base, limit))
+}
+
 // largestTimestamp returns the largest timestamp of a segment, or -1. The caller holds mu or
 // readMu.
 func (l *Log) largestTimestamp(s *segment) (int64, error) {

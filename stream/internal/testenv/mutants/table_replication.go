@@ -67,6 +67,16 @@ var replicationMutants = []mutant{
 		}},
 	},
 	{
+		name:     "follower-moves-leaders-start",
+		bug:      "A leader deletes records because a follower has.",
+		caughtBy: simulator{kind: anyCluster, seeds: 30},
+		edits: []edit{{
+			file: "broker/internal/log/replica/log_start.go",
+			old:  "if isLeader && limit > r.log.StartOffset() {",
+			new:  "$old if $bug { _ = r.log.AdvanceStart(limit) }",
+		}},
+	},
+	{
 		name:     "follower-forgets-deleted-producers",
 		bug:      "A follower that starts over doesn't learn about the producers whose batches were deleted.",
 		caughtBy: simulator{kind: anyCluster, seeds: 30},
