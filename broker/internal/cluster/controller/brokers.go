@@ -157,7 +157,11 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 	if err != nil {
 		return err
 	}
-	reports, err := logReports(request)
+	reports, err := listOf[LogReport](&request.UnknownTags, logReportsTag)
+	if err != nil {
+		return err
+	}
+	starts, err := LogStarts(&request.UnknownTags)
 	if err != nil {
 		return err
 	}
@@ -176,7 +180,7 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 	if measured != nil {
 		s.disk = measured
 	}
-	c.takeReports(b.ID, s, reports) // must happen before unfencing, which lets the broker be elected
+	c.takeReports(b.ID, s, reports, starts) // must happen before unfencing, which lets the broker be elected
 	if request.WantShutdown {
 		response.IsCaughtUp = true
 		response.ShouldShutdown = c.shutDown(b, s, request.CurrentMetadataOffset)
@@ -194,7 +198,7 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 			c.note(BrokerHoldsNothing{b.ID})
 		}
 	}
-	c.compareLogs(b.ID, s, reports)
+	setList(&response.UnknownTags, logStartsTag, c.compareLogs(b.ID, s, reports))
 	response.IsCaughtUp = caughtUp
 	response.IsFenced = !c.image.Alive(b.ID)
 	return nil

@@ -39,6 +39,13 @@ import (
 //
 // If a partition has only one replica, there is nothing to compare, and that replica becomes leader immediately.
 //
+// # Deleted records
+//
+// The most complete log may have been out of sync, or may have lost the file that stores its start. It would then
+// serve records whose deletion was acknowledged. So the brokers also report their logs' starts. If a replica that was
+// in sync has a higher start than the winner, the controller sends that start in its response to the winner's heartbeat.
+// It holds the election until the winner reports that it has stored the start.
+//
 // # Invariants
 //
 //   - A report is valid only for the leader epoch in which it was made. That epoch has no leader, so the log can't
@@ -65,41 +72,71 @@ type LogReport struct {
 	Damaged     bool  // the log once reached End, but must be repaired before it can be read or lead
 }
 
-// logReportsTag identifies the tagged heartbeat field that holds the reports. It is far above Kafka's own tags.
-const logReportsTag = 10_000
+// LogStart is the offset below which a leaderless partition's records have been deleted. In a heartbeat, it describes the
+// broker's log. In a response, it tells the broker to delete those records.
+type LogStart struct {
+	Topic       metadata.UUID
+	Partition   int32
+	LeaderEpoch int32 // the epoch in which the partition has no leader
+	Offset      int64
+}
+
+// These identify the tagged heartbeat fields that hold the lists. They are far above Kafka's own tags. The starts have
+// their own field, because version 0.2 rejects reports of any other size.
+const (
+	logReportsTag = 10_000
+	logStartsTag  = 10_010
+)
 
 // SetLogReports adds reports to a heartbeat.
-func SetLogReports(request *kmsg.BrokerHeartbeatRequest, reports []LogReport) {
-	if len(reports) == 0 {
+func SetLogReports(request *kmsg.BrokerHeartbeatRequest, reports []LogReport, starts ...LogStart) {
+	setList(&request.UnknownTags, logReportsTag, reports)
+	setList(&request.UnknownTags, logStartsTag, starts)
+}
+
+// LogStarts decodes the starts in the tagged fields of a heartbeat or its response.
+func LogStarts(tags *kmsg.Tags) ([]LogStart, *kerr.Error) {
+	return listOf[LogStart](tags, logStartsTag)
+}
+
+// setList encodes a list of fixed-size structs as a tagged field.
+func setList[T any](tags *kmsg.Tags, tag uint32, list []T) {
+	if len(list) == 0 {
 		return
 	}
-	data, err := binary.Append(nil, binary.BigEndian, reports)
+	data, err := binary.Append(nil, binary.BigEndian, list)
 	if err != nil {
 		panic(err) // encoding fixed-size fields can't fail
 	}
-	request.UnknownTags.Set(logReportsTag, data)
+	tags.Set(tag, data)
 }
 
-// logReports decodes the reports in a heartbeat.
-func logReports(request *kmsg.BrokerHeartbeatRequest) (reports []LogReport, refusal *kerr.Error) {
-	request.UnknownTags.Each(func(tag uint32, data []byte) {
-		if tag != logReportsTag {
+// listOf decodes what setList has encoded.
+func listOf[T any](tags *kmsg.Tags, tag uint32) (list []T, refusal *kerr.Error) {
+	tags.Each(func(found uint32, data []byte) {
+		if found != tag {
 			return
 		}
-		reports = make([]LogReport, len(data)/binary.Size(LogReport{}))
-		if n, err := binary.Decode(data, binary.BigEndian, reports); err != nil || n != len(data) {
+		list = make([]T, len(data)/binary.Size(new(T)))
+		if n, err := binary.Decode(data, binary.BigEndian, list); err != nil || n != len(data) {
 			refusal = kerr.InvalidRequest
 		}
 	})
-	return reports, refusal
+	return list, refusal
 }
 
 // reported is a LogReport as stored in the broker's session.
 type reported struct {
 	LogReport
+	start int64     // the log's start, or 0 if the broker hasn't reported it
 	since time.Time // when the report first arrived in this leader epoch
 	stuck bool      // an ElectionsStuck notice has been issued
+	told  int       // how often the broker has been told to move its start
 }
+
+// mostTold limits how often an election's winner is told to move its start. Version 0.2 never obeys, and a broker's
+// disk may fail, but neither should keep the partition offline.
+const mostTold = 5
 
 // partitionOf returns the partition that r describes, or nil if the broker is not one of its replicas.
 func (c *Controller) partitionOf(broker int32, r *LogReport) (*metadata.Topic, *metadata.Partition) {
@@ -111,7 +148,7 @@ func (c *Controller) partitionOf(broker int32, r *LogReport) (*metadata.Topic, *
 }
 
 // takeReports stores a heartbeat's reports. Replicas that may have lost records become ineligible to lead.
-func (c *Controller) takeReports(broker int32, s *session, reports []LogReport) {
+func (c *Controller) takeReports(broker int32, s *session, reports []LogReport, starts []LogStart) {
 	before := s.logs
 	s.logs = make(map[partitionID]reported, len(reports))
 	var changes []metadata.Change
@@ -123,7 +160,7 @@ func (c *Controller) takeReports(broker int32, s *session, reports []LogReport) 
 		}
 		s.logs[id] = reported{LogReport: r, since: c.now}
 		if was, ok := before[id]; ok && was.LeaderEpoch == r.LeaderEpoch {
-			s.logs[id] = reported{r, was.since, was.stuck}
+			s.logs[id] = reported{LogReport: r, since: was.since, stuck: was.stuck, told: was.told}
 		}
 		if r.Doubtful && len(p.Replicas) > 1 {
 			e := editPartition(t.ID, p, c.rules(t))
@@ -133,11 +170,19 @@ func (c *Controller) takeReports(broker int32, s *session, reports []LogReport) 
 			}
 		}
 	}
+	for _, start := range starts {
+		id := partitionID{start.Topic, start.Partition}
+		if r, ok := s.logs[id]; ok {
+			r.start = start.Offset
+			s.logs[id] = r
+		}
+	}
 	c.propose(changes)
 }
 
-// compareLogs tries to elect a leader for each leaderless partition in a broker's reports.
-func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) {
+// compareLogs tries to elect a leader for each leaderless partition in a broker's reports. It returns the starts that
+// the broker must store before it can be elected.
+func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) (starts []LogStart) {
 	var changes []metadata.Change
 	var stuck ElectionsStuck
 	done := map[partitionID]bool{}
@@ -178,6 +223,16 @@ func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) 
 			}
 			continue
 		}
+		winner := logs[e.mostComplete]
+		hasDeletedRecords := !e.mayLose && !winner.Damaged && winner.start < w.start
+		if hasDeletedRecords && winner.told < mostTold {
+			if e.mostComplete == broker {
+				own.told++
+				s.logs[id] = own
+				starts = append(starts, LogStart{Topic: t.ID, Partition: p.ID, LeaderEpoch: p.LeaderEpoch, Offset: w.start})
+			}
+			continue
+		}
 		if change := e.finish(); change != nil {
 			changes = append(changes, change)
 		}
@@ -189,6 +244,7 @@ func (c *Controller) compareLogs(broker int32, s *session, reports []LogReport) 
 		c.note(stuck)
 	}
 	c.propose(changes)
+	return starts
 }
 
 // noteUncleanElections issues a notice if any of the changes elects a leader that may be missing committed records.
@@ -210,12 +266,12 @@ func (c *Controller) noteUncleanElections(changes []metadata.Change) {
 }
 
 // reportedLogs returns the up-to-date reports from a leaderless partition's active replicas, keyed by broker ID.
-func (c *Controller) reportedLogs(topic metadata.UUID, p *metadata.Partition) map[int32]LogReport {
-	logs := map[int32]LogReport{}
+func (c *Controller) reportedLogs(topic metadata.UUID, p *metadata.Partition) map[int32]reported {
+	logs := map[int32]reported{}
 	for _, id := range p.Replicas {
 		if s := c.sessions[id]; s != nil && c.image.Active(id) {
 			if r, ok := s.logs[partitionID{topic, p.ID}]; ok && r.LeaderEpoch == p.LeaderEpoch {
-				logs[id] = r.LogReport
+				logs[id] = r
 			}
 		}
 	}
@@ -232,11 +288,13 @@ type witnesses struct {
 	// witnesses have reported, because a lone witness may have lost so many records that it is now behind them.
 	othersAbsent int
 	committed    int64 // highest offset that any witness knows to be committed
+	start        int64 // highest start of a witness's log
 }
 
-func (c *Controller) witnessesOf(p *metadata.Partition, logs map[int32]LogReport) (w witnesses) {
+func (c *Controller) witnessesOf(p *metadata.Partition, logs map[int32]reported) (w witnesses) {
 	for _, id := range p.LastKnownELR {
-		w.committed = max(w.committed, logs[id].Committed)
+		w.start = max(w.start, logs[id].start)
+		w.committed = max(w.committed, logs[id].Committed, w.start) // only committed records are ever deleted
 	}
 	for _, id := range p.Replicas {
 		r, heard := logs[id]
@@ -265,7 +323,7 @@ func (c *Controller) witnessesOf(p *metadata.Partition, logs map[int32]LogReport
 //
 // A damaged log wins only if it may hold the last copy of committed records, because electing another replica would
 // empty it. The partition then stays offline until an operator repairs the log.
-func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
+func mostComplete(p *metadata.Partition, logs map[int32]reported) int32 {
 	best := int32(-1)
 	for _, id := range p.LastKnownELR {
 		r, heard := logs[id]
@@ -306,7 +364,7 @@ func mostComplete(p *metadata.Partition, logs map[int32]LogReport) int32 {
 
 // ahead reports whether r has a newer leader epoch than other, or the same epoch and a higher end offset. If either
 // log is empty, end offsets are compared first: a log that retention has emptied has no epoch, but may be up to date.
-func (r LogReport) ahead(other LogReport) bool {
+func (r reported) ahead(other reported) bool {
 	byEpoch, byEnd := cmp.Compare(r.LastEpoch, other.LastEpoch), cmp.Compare(r.End, other.End)
 	if r.LastEpoch < 0 || other.LastEpoch < 0 {
 		return cmp.Or(byEnd, byEpoch) > 0

@@ -155,14 +155,49 @@ func (w *world) returns(b crashed) {
 }
 
 // reports sends a heartbeat with the log of a broker.
-func (w *world) reports(b crashed) Effects {
+func (w *world) reports(b crashed) Effects { return w.reportsStart(b, 0) }
+
+// reportsStart is like reports, for a log that starts at the given offset.
+func (w *world) reportsStart(b crashed, start int64) Effects {
 	registered, _ := w.committed.Broker(b.id)
 	r := &kmsg.BrokerHeartbeatRequest{BrokerID: b.id, BrokerEpoch: registered.Epoch, CurrentMetadataOffset: w.offset}
 	if t, created := w.committed.Topic("t"); created {
 		b.log.Topic = t.ID
 		b.log.LeaderEpoch = t.Partitions[0].LeaderEpoch
-		SetLogReports(r, []LogReport{b.log})
+		SetLogReports(r, []LogReport{b.log}, LogStart{Topic: t.ID, Offset: start})
 	}
 	defer w.commitQueued()
 	return w.ask(1, r)
+}
+
+// Brokers 1 and 2 have deleted the records before 5, and return damaged. Broker 3 was out of sync, but has all records.
+func TestWinnerInheritsStartBeforeItIsElected(t *testing.T) {
+	for name, obeys := range map[string]bool{"it stores the start": true, "it never does": false} {
+		t.Run(name, func(t *testing.T) {
+			w := crashedCluster(t, nil, []int32{1, 2})
+			damaged := LogReport{End: 10, Doubtful: true, Damaged: true}
+			winner := crashed{3, Crash, LogReport{End: 10}}
+			for _, b := range []crashed{{1, Crash, damaged}, {2, Crash, damaged}, winner} {
+				w.returns(b)
+			}
+			for range 2 {
+				w.reportsStart(crashed{1, Crash, damaged}, 5)
+				w.reportsStart(crashed{2, Crash, damaged}, 5)
+				w.reports(winner)
+			}
+			if p := w.partition(); p.Leader >= 0 {
+				t.Fatalf("broker %d was elected with the deleted records", p.Leader)
+			}
+			if obeys {
+				w.reportsStart(winner, 5)
+			} else {
+				for range mostTold {
+					w.reports(winner)
+				}
+			}
+			if p := w.partition(); p.Leader != 3 || p.UncleanEpoch == p.LeaderEpoch {
+				t.Errorf("the partition is %+v, want a clean election of broker 3", *p)
+			}
+		})
+	}
 }

@@ -51,16 +51,31 @@ func (n *Node) askWithReports(request kmsg.Request) (kmsg.Response, error) {
 	}
 	logs := n.Replicas.Reports()
 	reports := make([]controller.LogReport, len(logs))
+	var starts []controller.LogStart
 	for i, l := range logs {
-		reports[i] = controller.LogReport(l)
+		reports[i] = controller.LogReport{Topic: l.Topic, Partition: l.Partition, LeaderEpoch: l.LeaderEpoch, LastEpoch: l.LastEpoch,
+			End: l.End, Committed: l.Committed, Doubtful: l.Doubtful, Damaged: l.Damaged}
+		if l.Start > 0 {
+			starts = append(starts, controller.LogStart{Topic: l.Topic, Partition: l.Partition, LeaderEpoch: l.LeaderEpoch, Offset: l.Start})
+		}
 	}
-	controller.SetLogReports(heartbeat, reports)
+	controller.SetLogReports(heartbeat, reports, starts...)
 	n.Disk.reportUsage(heartbeat)
 	response, err := n.ask(request)
+	if err != nil {
+		return response, err
+	}
 	// Keep treating the logs as doubtful (possibly missing records) until this broker has applied the metadata that
 	// resulted from the report. Older metadata could still name this broker as their leader.
-	if err == nil && slices.ContainsFunc(logs, func(l replica.Report) bool { return l.Doubtful }) && n.awaitPublished(response) {
+	if slices.ContainsFunc(logs, func(l replica.Report) bool { return l.Doubtful }) && n.awaitPublished(response) {
 		n.Replicas.Reported(logs)
 	}
-	return response, err
+	starts, invalid := controller.LogStarts(&response.(*kmsg.BrokerHeartbeatResponse).UnknownTags)
+	if invalid != nil {
+		return nil, invalid
+	}
+	for _, s := range starts {
+		n.Replicas.InheritStart(s.Topic, s.Partition, s.LeaderEpoch, s.Offset)
+	}
+	return response, nil
 }

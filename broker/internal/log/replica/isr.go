@@ -76,7 +76,6 @@ func (p *Partition) lead(newEpoch bool, fx *Effects) {
 	}
 	if newEpoch {
 		p.epochStart = p.end
-		p.ticks = 0
 		p.backingOff = false
 		p.oneByOne = false
 	}
@@ -160,9 +159,6 @@ func (p *Partition) FollowerFetched(id int32, brokerEpoch, start, offset int64, 
 		f.caughtUp = f.fetched
 	}
 	p.noteCopied(f, offset, now)
-	if start >= 0 && start <= p.start && slices.Contains(p.witnesses, id) {
-		p.witnesses = nil
-	}
 	f.start = start
 	f.synced = offset
 	f.fetched = now
@@ -207,7 +203,7 @@ func (p *Partition) canJoin(f *follower, now time.Time) bool {
 	if f.synced < 0 || f.brokerEpoch < 0 || f.refused {
 		return false
 	}
-	if f.start < p.start || len(p.witnesses) > 0 {
+	if f.start < p.start {
 		return false // it may still have deleted records
 	}
 	if f.start > p.start && !p.countsOn(f.id) {
@@ -224,10 +220,6 @@ func (p *Partition) Tick(now time.Time, fx *Effects) {
 		return
 	}
 	p.retry()
-	p.ticks++
-	if p.ticks >= witnessTicks {
-		p.witnesses = nil
-	}
 	for i := range p.followers {
 		// A follower that has every record is in sync even if it isn't fetching. If the log grows, its lag is measured from
 		// caughtUp.

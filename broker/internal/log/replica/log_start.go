@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/broker/internal/log/partition"
-	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // The start of the log is replicated much like its end.
@@ -25,20 +24,8 @@ import (
 // as soon as the ISR can spare it, and copies the log again. It does that once per leader epoch (see recopy.go), so a
 // follower that keeps deleting too much stays out of the ISR.
 //
-// After all in-sync replicas have crashed, the controller elects the longest log. That replica may have been out of
-// sync, or may have lost the file that stores its start. So it serves no consumer until one of the other crashed
-// replicas, which we call witnesses, has reported its start.
-
-// witnessTicks is the number of calls of Tick after which a leader stops waiting for a witness.
-const witnessTicks = 2
-
-// witnessesOf returns the witnesses that a new leader waits for. After an unclean election they are probably gone.
-func witnessesOf(meta *metadata.Partition, self int32) []int32 {
-	if meta.Leader != self || len(meta.ISR) > 1 || meta.UncleanEpoch == meta.LeaderEpoch {
-		return nil
-	}
-	return meta.LastKnownELR
-}
+// After all in-sync replicas have crashed, the controller may elect a replica that has missed a deletion. It makes that
+// replica catch up first; see [Manager.InheritStart].
 
 // lackingChecks is the number of calls of CompareStarts after which a follower with a higher start must copy the log
 // again. The delay lets a client retry the deletion that the previous leader didn't finish.

@@ -60,16 +60,12 @@ func leaderWithRecords(t *testing.T, change *metadata.PartitionChange) *Replica 
 	return w.replica("orders", 0)
 }
 
-func TestLeaderAfterCrashLearnsStartFromWitness(t *testing.T) {
-	change := led("orders", 0, 1, 1, 1)
-	change.LastKnownELR = []int32{2}
-	r := leaderWithRecords(t, change)
-	if got := r.Read(partition.ReadRequest{CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}); got.Err != kerr.OffsetNotAvailable {
-		t.Errorf("before the witness has fetched, a read gets %v", got.Err)
-	}
-	r.ReadFollower(partition.ReadRequest{Offset: 4, LogStart: 3, CurrentLeaderEpoch: 1}, 2, 7)
-	if start, err := r.ListOffset(earliestTimestamp, false, -1); start.Offset != 3 || err != nil {
-		t.Errorf("the log starts at %d, want 3: %v", start.Offset, err)
+func TestLeaderlessReplicaInheritsStart(t *testing.T) {
+	m := leaderWithRecords(t, led("orders", 0, -1, 1, 1)).manager
+	m.InheritStart(topicID("orders"), 0, 1, 2)
+	m.InheritStart(topicID("orders"), 0, 0, 3) // from an earlier epoch
+	if got := m.Reports(); len(got) != 1 || got[0].Start != 2 {
+		t.Errorf("the reports are %+v, want the start 2", got)
 	}
 }
 

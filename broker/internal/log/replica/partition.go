@@ -122,8 +122,6 @@ type Partition struct {
 	// More leader state; see log_start.go.
 	start     int64 // start of the local log
 	deletions []Deletion
-	witnesses []int32 // the start is unknown until one of these replicas has fetched; usually empty
-	ticks     int     // calls of Tick in this leader epoch
 
 	end       int64 // end of the local log, exclusive
 	synced    int64 // synced end of the local log, exclusive, at most end
@@ -219,9 +217,6 @@ func (p *Partition) Become(meta *metadata.Partition, fx *Effects) {
 	wasEpoch := p.leaderEpoch
 	if meta.PartitionEpoch > p.partitionEpoch || meta.LeaderEpoch != wasEpoch {
 		p.proposal = nil // this metadata has either applied the proposal or made it obsolete
-	}
-	if meta.LeaderEpoch != wasEpoch {
-		p.witnesses = witnessesOf(meta, p.self)
 	}
 	p.adopt(meta)
 	switch {

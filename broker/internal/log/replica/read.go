@@ -18,7 +18,6 @@ type readState struct {
 	position     int64
 	epoch        int32
 	behind       bool // the high watermark is below the start of the leader's epoch (KIP-207)
-	startUnknown bool // the leader is waiting for a witness; see log_start.go
 }
 
 func (r *Replica) readState(currentLeaderEpoch int32, nearby bool) readState {
@@ -35,8 +34,7 @@ func (r *Replica) coreState(currentLeaderEpoch int32, nearby bool) readState {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := readState{high: r.core.HighWatermark(), stable: r.core.HighWatermark(),
-		position: r.core.Position(), epoch: r.core.LeaderEpoch(), behind: r.core.HighWatermark() < r.core.EpochStart(),
-		startUnknown: len(r.core.witnesses) > 0}
+		position: r.core.Position(), epoch: r.core.LeaderEpoch(), behind: r.core.HighWatermark() < r.core.EpochStart()}
 	if nearby {
 		now.err = r.core.CheckReplica(currentLeaderEpoch)
 	} else {
@@ -49,9 +47,6 @@ func (r *Replica) coreState(currentLeaderEpoch int32, nearby bool) readState {
 func (r *Replica) Read(q partition.ReadRequest) partition.ReadResult {
 	now := r.readState(q.CurrentLeaderEpoch, q.Nearby)
 	result := now.result()
-	if result.Err == nil && now.startUnknown {
-		result.Err = kerr.OffsetNotAvailable
-	}
 	if result.Err != nil {
 		return result
 	}
@@ -167,12 +162,6 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 		result.Err = kerr.OffsetOutOfRange
 		return result
 	}
-	r.mu.Lock()
-	isWitness := slices.Contains(r.core.witnesses, replica)
-	r.mu.Unlock()
-	if result.Err == nil && isWitness && q.LogStart > result.LogStart {
-		result.Err = r.advanceStart(q.LogStart)
-	}
 	start := q.LogStart
 	if start <= result.LogStart {
 		start = min(start, r.log.DeletedBelow()) // if this log has lost its first segment, the follower isn't expected to have it
@@ -235,7 +224,7 @@ func (r *Replica) ListOffset(timestamp int64, committed bool, currentLeaderEpoch
 		return none, now.err
 	}
 	needsHighWatermark := timestamp == latestTimestamp || timestamp == maxTimestamp || timestamp >= 0
-	if now.startUnknown || (now.behind && needsHighWatermark) {
+	if now.behind && needsHighWatermark {
 		return none, kerr.OffsetNotAvailable // a new leader's high watermark may lag, and offsets must not appear to go backward (KIP-207)
 	}
 	limit := now.high

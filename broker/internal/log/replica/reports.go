@@ -19,6 +19,7 @@ type Report struct {
 	Partition   int32
 	LeaderEpoch int32
 	LastEpoch   int32
+	Start       int64 // see controller.LogStart
 	End         int64
 	Committed   int64
 	Doubtful    bool
@@ -31,7 +32,7 @@ type reports struct {
 	mu         sync.Mutex // no other lock is taken while it is held
 	doubtful   map[key]*storage.Log
 	leaderless map[key]*Replica
-	news       bool  // a partition has lost its leader since the last call of Reports
+	news       bool  // a partition has lost its leader or inherited a start since the last call of Reports
 	doubts     int64 // number of doubtful logs since the start
 }
 
@@ -115,7 +116,7 @@ func (m *Manager) Reports() []Report {
 	return list
 }
 
-// HasNews reports whether a partition has lost its leader since the last call of Reports.
+// HasNews reports whether a partition has lost its leader or inherited a start since the last call of Reports.
 func (m *Manager) HasNews() bool {
 	m.reports.mu.Lock()
 	defer m.reports.mu.Unlock()
@@ -132,6 +133,7 @@ func (r *Replica) report() Report {
 	report.Damaged = errors.Is(r.failure, storage.ErrDamaged)
 	report.Committed = r.knownCommitted()
 	r.mu.Unlock()
+	report.Start = r.log.DeletedBelow()
 	report.LastEpoch = r.log.LatestEpoch()
 	if report.Damaged {
 		report.End = r.log.Reached()
@@ -160,6 +162,30 @@ func (m *Manager) Reported(list []Report) {
 		delete(m.reports.doubtful, k)
 		m.reports.mu.Unlock()
 	}
+}
+
+// InheritStart deletes the records below start, because the controller is about to elect this replica and another one
+// has deleted them. It does nothing unless the partition is still leaderless in the given epoch.
+func (m *Manager) InheritStart(topic metadata.UUID, partition, leaderEpoch int32, start int64) {
+	r, _ := m.Replica(topic, partition) // an error means that the replica has been removed
+	if r == nil || r.log == nil {
+		return
+	}
+	r.appendMu.Lock()
+	leader, epoch := r.Leader()
+	var err error
+	if leader < 0 && epoch == leaderEpoch {
+		err = r.log.AdvanceStart(start)
+	}
+	r.appendMu.Unlock()
+	if err != nil {
+		m.logger.Error().Err(err).Str("topic", r.name).Int32("partition", partition).Int64("log_start", start).
+			Msg("cannot delete records that other replicas have deleted. If consumers receive them again, repeat the deletion")
+		return
+	}
+	m.reports.mu.Lock()
+	defer m.reports.mu.Unlock()
+	m.reports.news = true
 }
 
 // Doubts returns how many logs were doubtful or damaged when they were opened.

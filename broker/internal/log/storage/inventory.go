@@ -120,7 +120,6 @@ func (l *Log) loadInventory(start int64) error {
 	case err != nil || l.Damaged() != nil:
 		return err
 	case l.env.directory != nil && (mayLackSegment || lostProducers):
-		l.deleted.Store(start)
 		l.unlisted.Store(true)
 		return l.Doubt()
 	case found || len(l.segments) == 1:

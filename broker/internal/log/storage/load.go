@@ -38,6 +38,7 @@ func (l *Log) load() error {
 	if err != nil {
 		return err
 	}
+	l.deleted.Store(start)
 	l.recoveryPoint, _, err = l.readOffset(recoveryPointName)
 	if err != nil {
 		return err

@@ -187,7 +187,7 @@ func (l *Log) StartOffset() int64 { return l.start.Load() }
 // DeletedBelow returns the offset below which records were deleted on purpose. It equals StartOffset, unless the log
 // may have lost its first segment.
 func (l *Log) DeletedBelow() int64 {
-	if l.Unlisted() {
+	if l.Unlisted() || l.LostSegment() != nil || l.Damaged() != nil {
 		return l.deleted.Load()
 	}
 	return l.start.Load()

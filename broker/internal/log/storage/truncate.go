@@ -418,6 +418,7 @@ func (l *Log) restartAt(offset int64, keep string) error {
 	if err := l.writeOffset(logStartName, offset, true); err != nil {
 		return err
 	}
+	l.deleted.Store(offset)
 	s, err := l.createSegment(offset, true)
 	if err != nil {
 		return err
