@@ -98,7 +98,7 @@ func (c *Cluster) checkBackground(n *machine) {
 	n.Replicas.Each(func(r *replica.Replica) {
 		// Tolerate a log that has lost its list of segments. A crash during compaction or on a full disk can cause that, and
 		// the node then copies the log again.
-		if r.Log() != nil && !c.keepsAllRecords(r.Topic()) && r.Log().Damaged() != nil && !r.Log().Unlisted() {
+		if r.Log() != nil && !c.keepsAllRecords(r.Topic()) && r.Log().Damaged() != nil && !r.Log().Unproven() {
 			c.Fail("I11: node %d fenced %s-%d, but its disk has not failed: %v", n.id, r.Topic(), r.Index(), r.Log().Damaged())
 		}
 	})

@@ -76,7 +76,7 @@ func prepareLog(log *storage.Log, c chain) error {
 	if len(c.Extents) > 0 {
 		first = min(first, c.Extents[0].From)
 	}
-	intact := log.Damaged() == nil && log.LostSegment() == nil && !log.Unlisted()
+	intact := log.Damaged() == nil && log.LostSegment() == nil && !log.Unproven()
 	// An earlier attempt may have accepted another loss, or none.
 	hasSameStart := log.StartOffset() == first || log.StartOffset() == c.Start
 	if intact && hasSameStart && log.EndOffset() >= first {

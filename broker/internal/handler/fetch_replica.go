@@ -85,7 +85,7 @@ type followerItem struct {
 	awaiting  bool                // omit the partition until the follower requests it again
 	told      int64               // the high watermark that the follower knows
 	start     int64               // the log start that the follower has confirmed
-	toldStart bool                // the follower has been sent a higher log start since its latest request
+	toldStart bool                // it has been sent a higher log start since its latest request; needed only for version 0.2
 	partition partition.Partition // the partition being watched, or nil
 	tail      uint64              // tail and high are the tokens to pass to Unwait
 	high      uint64
@@ -300,7 +300,8 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 		s.dirty = s.dirty[1:]
 		item.dirty = false
 		s.mu.Unlock()
-		if item.awaiting || (item.toldStart && slices.Contains(postponed, item)) {
+		justToldStart := item.toldStart && slices.Contains(postponed, item) // the error for version 0.2 belongs in the next response
+		if item.awaiting || justToldStart {
 			continue
 		}
 		tell, withheld := item.look(left, first)
@@ -319,7 +320,7 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 		}
 		switch {
 		case item.awaiting:
-		case item.toldStart:
+		case item.toldStart: // if the follower runs version 0.2, its next fetch won't name the partition; see look
 			postponed = append(postponed, item)
 		case !s.h.Config.RackAware:
 			quiet = append(quiet, item)

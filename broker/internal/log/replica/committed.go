@@ -69,7 +69,7 @@ func (m *Manager) checkComplete(log *storage.Log, k key, replicas int) error {
 	case lost != nil && replicas == 1:
 		logger.Error().Err(lost).Msg("the partition's only replica has lost records, so consumers will not receive them. Restore a backup if you need them")
 		return log.AcceptLoss()
-	case log.Unlisted() && replicas == 1:
+	case log.Unproven() && replicas == 1:
 		return log.AcceptLoss()
 	case lost != nil:
 		_ = log.Fence(lost) // callers learn of the error from log.Damaged
@@ -83,10 +83,10 @@ func (m *Manager) checkComplete(log *storage.Log, k key, replicas int) error {
 	return nil
 }
 
-// replaceUnlisted fences a log whose segment inventory or producer snapshot is missing, so that it will be recopied. It
+// replaceUnproven fences a log whose segment inventory or producer snapshot is missing, so that it will be recopied. It
 // does nothing until there is another in-sync replica to copy from.
-func (r *Replica) replaceUnlisted() {
-	if r.log != nil && r.log.Unlisted() && r.Failure() == nil && r.replaceable() {
+func (r *Replica) replaceUnproven() {
+	if r.log != nil && r.log.Unproven() && r.Failure() == nil && r.replaceable() {
 		r.damaged(r.log.Fence(&storage.DamageError{File: r.log.Dir(), Offset: r.log.StartOffset(),
 			Err: errors.New("its list of segments or its producer snapshot is missing, perhaps after a crash, so it may be incomplete")}))
 	}

@@ -233,10 +233,7 @@ func (r *Replica) keepUp(a *Followed, fx *Effects) error {
 	r.core.LeaderHigh(a.HighWatermark, fx)
 	high := r.core.HighWatermark()
 	r.mu.Unlock()
-	if start := min(a.LogStart, high); start > r.log.StartOffset() {
-		return r.log.AdvanceStart(start)
-	}
-	return nil
+	return r.log.AdvanceStart(min(a.LogStart, high))
 }
 
 // truncate cuts the log back to the prefix that it may share with the leader. The response holds the leader's latest
@@ -268,6 +265,9 @@ var errStillInSync = errors.New("replica: the log does not match the leader's, b
 
 // resetTo empties the log, unless the replica is in the ISR and holds committed records. missing is the first offset
 // that the leader may not have.
+//
+// This is only a last safeguard, and is weaker than mayBeElected: an eligible replica must be able to start over after
+// an unclean election.
 func (r *Replica) resetTo(offset, missing int64) error {
 	r.mu.Lock()
 	counts := slices.Contains(r.meta.ISR, r.manager.cfg.NodeID) && r.core.HighWatermark() > 0

@@ -90,7 +90,8 @@ func (r *Replica) stuckAt(epoch int32) int64 {
 	return 0
 }
 
-// mayBeElected reports whether the controller counts on this replica to have all committed records. The caller holds mu.
+// mayBeElected reports whether the controller counts on this replica to have all committed records. It is the follower's
+// side of [Partition.countsOn]. The caller holds mu.
 func (r *Replica) mayBeElected() bool {
 	return slices.Contains(slices.Concat(r.meta.ISR, r.meta.ELR, r.meta.LastKnownELR), r.manager.cfg.NodeID)
 }

@@ -195,6 +195,9 @@ func (p *Partition) eligible(synced int64) bool {
 	return synced >= p.high && synced >= p.epochStart
 }
 
+// upToDate reports whether a follower has confirmed every record and every deletion.
+func (p *Partition) upToDate(f *follower) bool { return f.synced == p.end && f.start >= p.start }
+
 // canJoin reports whether a follower outside the ISR should be proposed for it.
 //
 // While too few replicas are in sync, the high watermark stands still, so a dead follower stays eligible.
@@ -221,9 +224,9 @@ func (p *Partition) Tick(now time.Time, fx *Effects) {
 	}
 	p.retry()
 	for i := range p.followers {
-		// A follower that has every record is in sync even if it isn't fetching. If the log grows, its lag is measured from
+		// A follower that is up to date is in sync even if it isn't fetching. If the log changes, its lag is measured from
 		// caughtUp.
-		if f := &p.followers[i]; f.synced == p.end || f.caughtUp.IsZero() {
+		if f := &p.followers[i]; p.upToDate(f) || f.caughtUp.IsZero() {
 			f.caughtUp = now
 		}
 	}
@@ -255,7 +258,7 @@ func (p *Partition) propose(now time.Time, fx *Effects) {
 		is := p.canJoin(f, now) && !(p.oneByOne && joins)
 		joins = joins || (is && !was)
 		if was {
-			is = !f.lost && (f.synced == p.end || now.Sub(f.caughtUp) <= p.lag || f.caughtUp.IsZero())
+			is = !f.lost && (p.upToDate(f) || now.Sub(f.caughtUp) <= p.lag || f.caughtUp.IsZero())
 			canSpare := !changed && len(p.isr) > p.minISR.Required(p.factor)
 			if canSpare && p.lacksRecords(f) {
 				is = false

@@ -165,7 +165,7 @@ func (r *Replica) DeleteBefore(offset int64, deadline time.Time, done partition.
 		if offset == -1 {
 			offset = now.high
 		}
-		moved = offset > r.log.StartOffset()
+		moved = offset > r.log.DeletedBelow()
 		err = r.advanceStart(offset)
 	}
 	if err != nil {
@@ -197,24 +197,22 @@ func (r *Replica) announceStart() {
 }
 
 // mustStartOver reports whether a follower has to empty its log, because the leader epochs that would prove that the
-// log matches have been deleted.
+// log matches have been deleted. start is the start of the leader's log.
 //
 // Suppose that A writes a transactional batch at offset 4 and fails. B commits another record there, and a client
 // deletes everything before 5. A's log ends at 5 and seems to match. But A would keep a transaction open that B has
-// never seen. An empty log without any epoch can only continue at the leader's start.
-//
-// A replica that has all committed records needs no such proof.
+// never seen.
 func (r *Replica) mustStartOver(q *partition.ReadRequest, follower int32, start int64) bool {
+	endsAtStartInOldEpoch := q.Offset == start && start > 0 && q.LastFetchedEpoch >= 0 && q.LastFetchedEpoch < r.log.EpochAt(start)
 	isEmpty := q.LogStart == q.Offset || q.LogStart == partition.LacksProducers
-	unproven := isEmpty && q.LastFetchedEpoch < 0 && q.Offset > start
-	if q.Offset == start && start > 0 {
-		unproven = q.LastFetchedEpoch >= 0 && q.LastFetchedEpoch < r.log.EpochAt(start)
-	}
-	if !unproven {
+	hasNoEpochToCompare := q.Offset > start && isEmpty && q.LastFetchedEpoch < 0
+	if !endsAtStartInOldEpoch && !hasNoEpochToCompare {
 		return false
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	isEligible := slices.Contains(r.core.elr, follower) && r.meta.UncleanEpoch <= max(q.LastFetchedEpoch, 0)
-	return !isEligible && !r.core.maybeInSync(follower)
+	// A replica that has all committed records needs no proof. But if it has missed an unclean election, its records may
+	// not be the leader's, even though the controller still lists it as eligible.
+	missedUncleanElection := r.meta.UncleanEpoch > max(q.LastFetchedEpoch, 0) && !r.core.maybeInSync(follower)
+	return !r.core.countsOn(follower) || missedUncleanElection
 }

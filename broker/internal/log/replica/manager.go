@@ -346,7 +346,7 @@ func (m *Manager) become(t *metadata.Topic, p *metadata.Partition) {
 	epoch := r.leaderEpoch()
 	r.checkEpochs(p)
 	r.become(p)
-	r.replaceUnlisted()
+	r.replaceUnproven()
 	m.reports.noteLeader(r, p.Leader)
 	m.follow(r)
 	m.tell(r, before, epoch)

@@ -178,8 +178,10 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 	if q.Offset == verifyFirst && !r.vouch(replica) {
 		result.Err = kerr.OffsetNotAvailable
 	}
+	// If this log has lost its first segment, followers must not delete theirs. But a follower that is told to start over
+	// needs an offset from which it can copy.
 	if result.Err == nil {
-		result.LogStart = r.log.DeletedBelow() // if this log has lost its first segment, followers must not delete theirs
+		result.LogStart = r.log.DeletedBelow()
 	}
 	if result.Err != nil || (throttled && r.manager.leading.wait(at) > 0) {
 		return result

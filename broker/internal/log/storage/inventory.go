@@ -18,7 +18,7 @@ import (
 // its followers delete those records too. In a compacted log, any other loss looks like compaction.
 //
 // The file is removed before full segments are replaced, split or truncated, and rewritten afterward. If it is
-// missing when the log is opened, the log may be incomplete: see [Log.Unlisted].
+// missing when the log is opened, the log may be incomplete: see [Log.Unproven].
 const inventoryName = "segments-checkpoint"
 
 // inventory encodes the list of full segments. The caller holds mu or has the only reference to the log.
@@ -120,7 +120,7 @@ func (l *Log) loadInventory(start int64) error {
 	case err != nil || l.Damaged() != nil:
 		return err
 	case l.env.directory != nil && (mayLackSegment || lostProducers):
-		l.unlisted.Store(true)
+		l.unproven.Store(true)
 		return l.Doubt()
 	case found || len(l.segments) == 1:
 		return nil
@@ -128,10 +128,10 @@ func (l *Log) loadInventory(start int64) error {
 	return l.takeInventory()
 }
 
-// Unlisted reports whether the log was opened without an inventory file, and a missing segment can't be ruled out
-// from its offsets. Usually nothing is missing. It also reports a log that has lost the snapshot of the producers
-// in its removed segments. The log is usable, but should be recopied from another replica if there is one.
-func (l *Log) Unlisted() bool { return l.unlisted.Load() }
+// Unproven reports whether the log was opened without proof that it is complete. Either it has no inventory file and
+// its offsets can't rule out a missing segment, or it has no snapshot of the producers in its removed segments. Usually
+// nothing is missing. The log is usable, but should be recopied from another replica if there is one.
+func (l *Log) Unproven() bool { return l.unproven.Load() }
 
 // LostSegment describes a full segment that was missing or too short when the log was opened, or returns nil. The
 // other segments can be used. Call [Log.Fence] if another replica can replace the log, and otherwise [Log.AcceptLoss].
@@ -142,7 +142,7 @@ func (l *Log) AcceptLoss() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lost.Store(nil)
-	l.unlisted.Store(false)
+	l.unproven.Store(false)
 	if err := l.writeOffset(logStartName, l.start.Load(), true); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}

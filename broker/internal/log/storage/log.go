@@ -68,7 +68,7 @@ type Log struct {
 	fenced   atomic.Pointer[fencedError]
 	damage   atomic.Pointer[DamageError]
 	lost     atomic.Pointer[DamageError] // a full segment was missing or too short at open; see LostSegment
-	unlisted atomic.Bool                 // opened without a segment inventory; see Unlisted
+	unproven atomic.Bool                 // opened without its segment inventory or producer snapshot; see Unproven
 	unread   atomic.Pointer[error]       // a persistent read error; see Unreadable
 	doubtful atomic.Bool                 // acknowledged records may be missing; see Doubtful
 	gaps     atomic.Bool                 // offsets may be missing, whatever the configuration says
@@ -187,7 +187,7 @@ func (l *Log) StartOffset() int64 { return l.start.Load() }
 // DeletedBelow returns the offset below which records were deleted on purpose. It equals StartOffset, unless the log
 // may have lost its first segment.
 func (l *Log) DeletedBelow() int64 {
-	if l.Unlisted() || l.LostSegment() != nil || l.Damaged() != nil {
+	if l.Unproven() || l.LostSegment() != nil || l.Damaged() != nil {
 		return l.deleted.Load()
 	}
 	return l.start.Load()

@@ -10,7 +10,7 @@ import (
 // A log remembers a producer after its batches have been deleted, so that it still recognizes a retry and keeps a
 // transaction open. A replica that copies the log can't derive that state from the remaining batches. So it begins
 // with a snapshot from the leader. If a crash leaves a log without any valid snapshot, the log is copied again (see
-// [Log.Unlisted]).
+// [Log.Unproven]).
 
 // ProducersBefore encodes the producer state as it was before offset. It replays the batches since the previous snapshot,
 // so it may block appends while it reads the front of one segment.

@@ -127,18 +127,35 @@ func TestRepairTakesFromCopiesThatAreCompactedFarEnough(t *testing.T) {
 	}
 }
 
+// Other replicas copy DeletedBelow, so a lost segment must not count as deleted until a client asks for that.
+func TestLostFirstSegmentIsNotDeleted(t *testing.T) {
+	for _, losesList := range []bool{false, true} {
+		disk, full, _ := replicatedLog(t, false)
+		mustSucceed(t, disk.Remove("data/orders-0/"+full[0]))
+		if losesList {
+			mustSucceed(t, disk.Remove("data/orders-0/"+inventoryName))
+		}
+		l := mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1)
+		before, start := l.DeletedBelow(), l.StartOffset()
+		mustSucceed(t, l.AdvanceStart(1))
+		if before != 0 || l.DeletedBelow() != 1 || l.StartOffset() != start {
+			t.Errorf("losesList %v: deleted below %d and then %d, want 0 and 1. The start moved from %d to %d", losesList, before, l.DeletedBelow(), start, l.StartOffset())
+		}
+	}
+}
+
 // The list of segments can be lost together with a segment.
 func TestLogWithoutItsListOfSegments(t *testing.T) {
 	for _, test := range []struct {
-		compacted, losesFirst, unlisted bool
+		compacted, losesFirst, unproven bool
 	}{{false, false, false}, {false, true, true}, {true, false, true}} {
 		disk, full, _ := replicatedLog(t, test.compacted)
 		mustSucceed(t, disk.Remove("data/orders-0/"+inventoryName))
 		if test.losesFirst {
 			mustSucceed(t, disk.Remove("data/orders-0/"+full[0]))
 		}
-		if l := mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1); l.Unlisted() != test.unlisted || l.Doubtful() != test.unlisted {
-			t.Errorf("%+v: unlisted %v, doubtful %v", test, l.Unlisted(), l.Doubtful())
+		if l := mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1); l.Unproven() != test.unproven || l.Doubtful() != test.unproven {
+			t.Errorf("%+v: unproven %v, doubtful %v", test, l.Unproven(), l.Doubtful())
 		}
 	}
 }

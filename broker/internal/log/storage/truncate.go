@@ -396,7 +396,7 @@ func (l *Log) restartAt(offset int64, keep string) error {
 		}
 	}
 	l.lost.Store(nil)
-	l.unlisted.Store(false)
+	l.unproven.Store(false)
 	if err := l.removeSnapshots(-1, math.MaxInt64); err != nil {
 		return err
 	}
@@ -432,9 +432,9 @@ func (l *Log) restartAt(offset int64, keep string) error {
 }
 
 // AdvanceStart durably moves the log start offset forward, and removes the segments below it. It does nothing if
-// offset is at or below StartOffset, and returns [ErrOffsetOutOfRange] if it is above EndOffset.
+// offset is at or below DeletedBelow, and returns [ErrOffsetOutOfRange] if it is above EndOffset.
 func (l *Log) AdvanceStart(offset int64) error {
-	if offset <= l.start.Load() {
+	if offset <= l.DeletedBelow() {
 		return nil
 	}
 	if offset > l.synced.Load() {
@@ -451,11 +451,15 @@ func (l *Log) AdvanceStart(offset int64) error {
 	if offset > l.synced.Load() {
 		return fmt.Errorf("%w: advance the start to %d, the log ends at %d", ErrOffsetOutOfRange, offset, l.end.Load())
 	}
-	if offset <= l.start.Load() {
+	if offset <= l.DeletedBelow() {
 		return nil
 	}
 	if err := l.writeOffset(logStartName, offset, true); err != nil {
 		return l.failed("advance start of", err)
+	}
+	if offset < l.start.Load() { // the segment with these records is already missing
+		l.deleted.Store(offset)
+		return nil
 	}
 	return l.startAt(offset)
 }
