@@ -31,6 +31,9 @@ func deletablePartitions() []TopicPartition {
 	return list
 }
 
+// expiringPartition is where replicas expire too much. No client deletes its records, which would hide the loss.
+var expiringPartition = TopicPartition{"t0", 0}
+
 // deleteRecords keeps deleting records, regardless of batches and transactions. It only deletes records that the
 // checks have seen committed, so all other invariants still cover the whole history.
 func (x *Client) deleteRecords() {
@@ -48,7 +51,9 @@ func (x *Client) deleteRecords() {
 			seen.deletable = max(seen.deletable, offset)
 			x.deleteBefore(leader, tp, offset)
 		}
-		c.expireTooMuch(c.anyNode(), tp)
+		for id := int32(1); id <= nodeCount; id++ {
+			c.expireTooMuch(c.nodes[id], expiringPartition)
+		}
 		c.s.Sleep(c.s.Between(time.Millisecond, longestPause))
 	}
 	x.finishDeletions()
@@ -57,11 +62,14 @@ func (x *Client) deleteRecords() {
 // finishDeletions repeats the last deletions in movedTopic. A partition of that topic may have so few replicas that none
 // can leave the ISR to copy the log again. Its replicas then disagree on the start until the deletion is repeated.
 func (x *Client) finishDeletions() {
+	if !x.c.losesDisks || x.c.minISR == 1 {
+		return // movedTopic needs only one replica in sync
+	}
 	for partition := range int32(2) {
 		tp := TopicPartition{movedTopic, partition}
 		seen := x.c.checks.partition(tp)
 		before := len(seen.deletions)
-		for try := 0; try < 30 && x.c.minISR > 1 && len(seen.deletions) == before; try++ {
+		for try := 0; try < 30 && len(seen.deletions) == before; try++ {
 			if leader, ok := x.leader(tp); ok {
 				x.deleteBefore(leader, tp, seen.deletable)
 			}
@@ -70,16 +78,18 @@ func (x *Client) finishDeletions() {
 	}
 }
 
-// expireTooMuch deletes all committed records on a replica that is cut off, as its own retention would with an outdated
+// expireTooMuch deletes the committed records on a replica that is cut off, as its own retention would with an outdated
 // retention.ms. The other replicas must keep those records.
 func (c *Cluster) expireTooMuch(n *machine, tp TopicPartition) {
-	if tp.Topic == movedTopic || !isRunning(c, n) || c.newest.Active(n.id) || !c.enoughWithout(n.id, tp) {
+	if !isRunning(c, n) || c.newest.Active(n.id) || !c.enoughWithout(n.id, tp) {
 		return
 	}
 	topic, _ := c.newest.Topic(tp.Topic)
-	if r, err := n.Replicas.Replica(topic.ID, tp.Partition); err == nil && r.Log() != nil {
-		c.Say("node %d expires the records of %v before %d", n.id, tp, r.HighWatermark())
-		n.life.Go(func() { _ = r.Log().AdvanceStart(r.HighWatermark()) }) // the disk may fail
+	// The replica must be behind. Otherwise it could join the ISR and be elected before it has reported its new start.
+	if r, err := n.Replicas.Replica(topic.ID, tp.Partition); err == nil && r.Log() != nil && r.Log().EndOffset() < c.checks.partition(tp).end {
+		start := r.HighWatermark()
+		c.Say("node %d expires the records of %v before %d", n.id, tp, start)
+		n.life.Go(func() { _ = r.Log().AdvanceStart(start) }) // the disk may fail
 	}
 }
 
@@ -108,7 +118,7 @@ func (x *Client) deleteBefore(leader int32, tp TopicPartition, offset int64) {
 
 // checkLogStarts checks I17 on all running replicas of the partitions whose records are deleted.
 func (c *Cluster) checkLogStarts() {
-	for _, tp := range deletablePartitions() {
+	for _, tp := range append(deletablePartitions(), expiringPartition) {
 		topic, ok := c.newest.Topic(tp.Topic)
 		if !ok {
 			return
