@@ -18,6 +18,25 @@ import (
 //
 // It refuses a vault, because a copy of the keys would be out of reach of erasures.
 func (p *Point) ReadCommitted(topic *metadata.Topic, visit func(partition int32, r *record.Record) error) error {
+	return p.readAll(topic, func(partition int32, r *record.Record, f fate) error {
+		if f != fateCommitted {
+			return nil
+		}
+		return visit(partition, r)
+	})
+}
+
+// fate is the outcome of a record's transaction. A record outside of transactions counts as committed.
+type fate int
+
+const (
+	fateUnknown fate = iota // the transaction is still open
+	fateCommitted
+	fateAborted
+)
+
+// readAll is like [Point.ReadCommitted], but includes the records of aborted and open transactions.
+func (p *Point) readAll(topic *metadata.Topic, visit func(partition int32, r *record.Record, f fate) error) error {
 	chains := p.chainsOf(topic)
 	for _, c := range chains {
 		if c.isVault() {
@@ -30,14 +49,15 @@ func (p *Point) ReadCommitted(topic *metadata.Topic, visit func(partition int32,
 	}
 	return p.store.readChains(chains, func(i int, batches []byte) error {
 		return eachBatch(batches, func(b record.Batch) error {
-			if b.IsControl() || !outcomes[i].isCommitted(b) {
+			if b.IsControl() {
 				return nil
 			}
+			f := outcomes[i].fateOf(b)
 			return b.Iterate(func(r *record.Record) error {
 				if r.Offset < chains[i].Start {
 					return nil
 				}
-				return visit(int32(i), r)
+				return visit(int32(i), r, f)
 			})
 		})
 	})
@@ -121,20 +141,23 @@ func (o *outcomes) note(b record.Batch) error {
 	return nil
 }
 
-// isCommitted must be called with a partition's data batches in order.
-func (o *outcomes) isCommitted(b record.Batch) bool {
+// fateOf must be called with a partition's data batches in order.
+func (o *outcomes) fateOf(b record.Batch) fate {
 	if !b.IsTransactional() {
-		return true
+		return fateCommitted
 	}
 	id := b.ProducerID()
 	offset := b.BaseOffset()
 	for len(o.aborted[id]) > 0 && o.aborted[id][0].marker < offset {
 		o.aborted[id] = o.aborted[id][1:]
 	}
-	isAborted := len(o.aborted[id]) > 0 && o.aborted[id][0].first <= offset
-	first, hasOpen := o.open[id]
-	isOpen := hasOpen && first <= offset
-	return !isAborted && !isOpen
+	if len(o.aborted[id]) > 0 && o.aborted[id][0].first <= offset {
+		return fateAborted
+	}
+	if first, hasOpen := o.open[id]; hasOpen && first <= offset {
+		return fateUnknown
+	}
+	return fateCommitted
 }
 
 // transactionStates returns the coordinator's last state for each producer ID. If a partition is damaged, it only reads

@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"bytes"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	shard "github.com/leatlog/leat/broker/internal/coordinator"
@@ -16,6 +18,9 @@ import (
 // The cluster deletes a topic's committed offsets along with the topic. The offsets at an earlier instant won't do
 // instead, because the groups have kept reading until the deletion. But the first point after the deletion still has
 // their last commits, in front of the tombstones that delete them.
+//
+// A transaction can commit after the deletion. Its output then counts, although the cluster has dropped its offsets. So if
+// a transaction is still open at that first point, the newest point must show how it has ended.
 
 // Reader is a group's last commit in one partition of a deleted topic.
 type Reader struct {
@@ -115,7 +120,8 @@ func (p *Point) lastCommits(name string, before *Point) ([]Reader, error) {
 	_, hasSuccessor := p.Image.Topic(name)
 	readers := map[string]Reader{} // by the record key
 	isDeleted := map[string]bool{}
-	err := p.ReadCommitted(offsets, func(partition int32, r *record.Record) error {
+	laterFates := sync.OnceValues(func() (map[position]fate, error) { return p.newestFates(offsets, name) })
+	err := p.readAll(offsets, func(partition int32, r *record.Record, f fate) error {
 		if !group.IsOffset(r.Key) {
 			return nil
 		}
@@ -123,10 +129,19 @@ func (p *Point) lastCommits(name string, before *Point) ([]Reader, error) {
 		if err != nil || in.Topic != name {
 			return err
 		}
+		if f == fateUnknown {
+			fates, err := laterFates()
+			if err != nil {
+				return err
+			}
+			f = fates[position{partition, r.Offset}]
+		}
 		key := string(r.Key)
 		_, end, _ := before.Range(offsets.ID, partition)
 		switch {
-		case isDeleted[key] && hasSuccessor:
+		case f == fateAborted, isDeleted[key] && hasSuccessor:
+		case f == fateUnknown:
+			readers[key] = Reader{Group: id, Partition: in.Partition}
 		case commit != nil:
 			readers[key] = Reader{Group: id, Partition: in.Partition, Commit: commit}
 		case r.Offset < end:
@@ -146,4 +161,30 @@ func (p *Point) lastCommits(name string, before *Point) ([]Reader, error) {
 		list = append(list, reader)
 	}
 	return list, err
+}
+
+// position locates a record in the offsets topic.
+type position struct {
+	partition int32
+	offset    int64
+}
+
+// newestFates returns the fates of a topic's commits at the newest point. It lacks those that compaction has removed.
+func (p *Point) newestFates(offsets *metadata.Topic, name string) (map[position]fate, error) {
+	state, err := p.store.loadNewest()
+	if err != nil || len(state.points) == 0 || state.points[len(state.points)-1].isGap() {
+		return nil, err
+	}
+	newest, err := openPoint(p.store, state.points[len(state.points)-1].Number)
+	if err != nil || newest.Image.ClusterID() != p.Image.ClusterID() {
+		return nil, err
+	}
+	fates := map[position]fate{}
+	err = newest.readAll(offsets, func(partition int32, r *record.Record, f fate) error {
+		if bytes.Contains(r.Key, []byte(name)) { // only saves memory, so it may match too much
+			fates[position{partition, r.Offset}] = f
+		}
+		return nil
+	})
+	return fates, err
 }
