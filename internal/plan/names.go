@@ -28,9 +28,9 @@ func ChangelogTopic(app string, store state.Spec) string {
 	return cmp.Or(store.Topic, app+"-"+store.Name+"-changelog")
 }
 
-// IsOwnTopic reports whether a topic is named like one of an app's changelogs or repartition topics.
+// IsOwnTopic reports whether a topic is named like one of an app's changelogs, repartition topics or sink topics.
 func IsOwnTopic(app, topic string) bool {
-	return strings.HasPrefix(topic, app+"-") && (strings.HasSuffix(topic, "-changelog") || strings.HasSuffix(topic, "-repartition"))
+	return strings.HasPrefix(topic, app+"-") && (strings.HasSuffix(topic, "-changelog") || strings.HasSuffix(topic, "-repartition") || IsSinkTopic(topic))
 }
 
 // SinkTopic returns the name of the internal topic in which records wait for the target of a sink.

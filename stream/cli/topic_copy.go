@@ -5,39 +5,72 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
-// CheckUndelete refuses a copy of an app's changelog or repartition topic. The app's offsets and other topics don't go
-// back with it, so the app would lose records or count them twice. A permanent store has nothing better than the copy.
+// CheckUndelete refuses a copy of a topic that an app or an entity keeps for itself. The app's offsets and other topics don't
+// go back with it, so the app would lose records or count them twice. A permanent store has nothing better than the copy.
 func (Apps) CheckUndelete(ctx context.Context, s *command.Session, topic string) error {
+	refusal := func(owner, remedy string) error {
+		return fmt.Errorf("topic %s is internal to %s, whose results would be wrong with a copy: %s. "+
+			"To look at its records, copy to another name", topic, owner, remedy)
+	}
 	apps, err := findApps(ctx, s)
-	if client.IsOutage(err) { // the user needs no access to unrelated apps
+	if err != nil {
 		return err
+	}
+	entity, part := entityinfo.Split(topic)
+	isEntityPart := part == entityinfo.Events || part == entityinfo.Catalog || slices.Contains(entityinfo.Memory, part)
+	entityRefusal := refusal("the entity "+entity, "follow docs/operations/lost-topics.md")
+	if isEntityPart && hasCatalog(ctx, s, entity) {
+		return entityRefusal
 	}
 	for _, app := range apps {
 		manifest, _ := plantopic.ReadManifest(ctx, s.Client, app) // a reset deletes it, and the user may not be allowed to read it
-		isOwn := plan.IsOwnTopic(app, topic)
-		if manifest != nil {
-			isOwn = slices.Contains(manifest.OwnTopics(), topic)
+		if remedy := remedyForOwnTopic(app, manifest, topic); remedy != "" {
+			return refusal("app "+app, remedy)
 		}
-		if isOwn {
-			return fmt.Errorf("topic %s is internal to app %s, whose results would be wrong with a copy: "+
-				"recompute it with `leat app reset %[2]s`. To look at its records, copy to another name", topic, app)
-		}
-		if manifest != nil && slices.ContainsFunc(manifest.Stores, func(s deploy.ManifestStore) bool { return s.Changelog == topic }) {
+		switch {
+		case manifest == nil:
+		case isEntityPart && part.IsOfAny(manifest.Entities, topic):
+			return entityRefusal
+		case slices.ContainsFunc(manifest.Stores, func(s deploy.ManifestStore) bool { return s.Changelog == topic }):
 			s.Warn("topic %s holds a permanent store of app %s, which will lack any changes that are newer than the copy", topic, app)
 		}
 	}
 	return nil
+}
+
+// remedyForOwnTopic says how an app recovers from a topic's deletion, or returns "" if the topic isn't the app's own. Without a
+// manifest, the topic's name decides.
+func remedyForOwnTopic(app string, manifest *deploy.Manifest, topic string) string {
+	isOwn := plan.IsOwnTopic(app, topic)
+	feed, isFeed := plan.FeedName(app, strings.TrimSuffix(topic, plan.PositionSuffix))
+	if manifest != nil {
+		isOwn = slices.Contains(manifest.OwnTopics(), topic)
+		isFeed = isFeed && slices.ContainsFunc(manifest.Topics, func(t deploy.ManifestTopic) bool { return t.Feed == feed })
+	}
+	isRedrive := strings.HasPrefix(topic, app+"-") && strings.HasSuffix(topic, "-redrive")
+	switch {
+	case isOwn:
+		return fmt.Sprintf("recompute it with `leat app reset %s`", app)
+	case isFeed:
+		return deploy.RereadAdvice(feed)
+	case isRedrive, topic == plan.ManifestTopicName(app), topic == plan.ProgressTopic(app):
+		return "start the app, which will continue without it or say what else it needs"
+	}
+	return ""
 }
 
 // CheckResume returns an error if the group belongs to an app whose state no longer fits its last commits in a deleted topic.
@@ -68,10 +101,25 @@ func (Apps) CheckResume(ctx context.Context, s *command.Session, group string, c
 		return t.Topic == in.Name && t.ID != "" && t.ID != plantopic.ManifestID(in.OriginalID)
 	})
 	hasReadOther := consumed != "" && consumed != plantopic.TopicID(in.OriginalID)
-	if ranWithOther || hasReadOther {
-		return errors.New("the app has since run with another topic of that name")
+	if err != nil || (!ranWithOther && !hasReadOther) {
+		return err
 	}
-	return err
+	// If the deleted topic was itself a copy and the app never ran with it, the plan topic still names its predecessor.
+	if isOlder, err := isPlanOlder(ctx, s, group, in); isOlder || err != nil {
+		return err
+	}
+	return errors.New("the app has since run with another topic of that name")
+}
+
+// isPlanOlder reports whether nothing has been written to an app's plan topic since the copied instant.
+func isPlanOlder(ctx context.Context, s *command.Session, app string, in command.TopicCopy) (bool, error) {
+	p := client.Partition{Topic: plan.ManifestTopicName(app)}
+	topics, err := s.Topics(ctx, p.Topic)
+	if err != nil || topics[p.Topic] == nil {
+		return false, err
+	}
+	ends, err := s.ListOffsets(ctx, []client.Partition{p}, client.LatestOffset, false)
+	return err == nil && in.EndedAt(topics[p.Topic], ends[p]), err
 }
 
 // TranslateCheckpoints lets an app continue in the copy of an input, as it does after a move to another cluster.
@@ -116,6 +164,18 @@ func (Apps) TranslateRedrives(ctx context.Context, s *command.Session, app strin
 		return err
 	}
 	return plantopic.Write(ctx, s.Client, app, plantopic.RedrivenKey(app, to.Name), note, time.Now())
+}
+
+// WithholdCheckpoints replaces an app's checkpoints with [checkpoint.Withheld].
+func (Apps) WithholdCheckpoints(commits map[client.Partition]client.Offset) map[client.Partition]client.Offset {
+	withheld := maps.Clone(commits)
+	for p, o := range withheld {
+		if checkpoint.IsCheckpoint(o.Metadata) {
+			o.Metadata = checkpoint.Withheld
+			withheld[p] = o
+		}
+	}
+	return withheld
 }
 
 // translate returns a commit's checkpoint for a copy of its input. The cluster and the changelogs stay the same.

@@ -98,10 +98,7 @@ func findDatabases(ctx context.Context, s *command.Session, names ...string) (fo
 	for _, name := range names {
 		entity, part := entityinfo.Split(name)
 		isEntity := func() bool { // check the topics themselves, because a reset deletes the app's plan
-			if topics[entityinfo.Events.Of(entity)] == nil || topics[entityinfo.Catalog.Of(entity)] == nil {
-				return false
-			}
-			return hasRecord(ctx, s, entityinfo.Catalog.Of(entity), func(key string) bool { return key == entity })
+			return topics[entityinfo.Events.Of(entity)] != nil && hasCatalog(ctx, s, entity)
 		}
 		switch {
 		case topics[name] == nil:
@@ -116,6 +113,13 @@ func findDatabases(ctx context.Context, s *command.Session, names ...string) (fo
 		}
 	}
 	return found
+}
+
+// hasCatalog reports whether a catalog describes an entity of this name.
+func hasCatalog(ctx context.Context, s *command.Session, entity string) bool {
+	catalog := entityinfo.Catalog.Of(entity)
+	topics, _ := s.Topics(ctx, catalog)
+	return topics[catalog] != nil && hasRecord(ctx, s, catalog, func(key string) bool { return key == entity })
 }
 
 // isVault reports whether a topic belongs to a vault. Vaults don't appear in plans, so isVault looks

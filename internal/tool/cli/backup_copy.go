@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/dustin/go-humanize/english"
@@ -93,23 +94,43 @@ func copyFromBackup(ctx context.Context, readers *undeletion, url, topic, name s
 	if err != nil {
 		return err
 	}
+	if _, exists := point.Topics[topic]; !exists {
+		return fmt.Errorf("the backup has no topic %q at %s: %s", topic, inspect.BackupTime(point.Time), adviseTime(backup, topic, point.Time))
+	}
 	return copyTopic(ctx, readers, point, topic, name)
+}
+
+// adviseTime names the last instant before a topic's deletion. Opening an instant is slow, so it steps back in growing
+// strides and then bisects. It can miss a short-lived topic.
+func adviseTime(backup *broker.Backup, topic string, missing time.Time) string {
+	earlier := slices.DeleteFunc(backup.Times(), func(t time.Time) bool { return !t.Before(missing) })
+	slices.Reverse(earlier)
+	has := func(i int) bool {
+		point, err := backup.At(earlier[i])
+		_, exists := point.Topics[topic]
+		return err == nil && exists
+	}
+	for from, to := 0, 0; from < len(earlier); from, to = to+1, min(2*to+1, len(earlier)-1) {
+		if has(to) {
+			last := from + sort.Search(to-from, func(i int) bool { return has(from + i) })
+			return fmt.Sprintf("the last instant before its deletion is --time %s. If a client had created the topic again by then, "+
+				"choose an earlier one", inspect.BackupTime(earlier[last]))
+		}
+	}
+	return "choose another --time; `leat backup list URL --time TIME` shows the topics"
 }
 
 func copyTopic(ctx context.Context, readers *undeletion, point broker.BackupPoint, topic, name string) error {
 	s := readers.Session
 	instant := inspect.BackupTime(point.Time)
-	from, exists := point.Topics[topic]
-	if !exists {
-		return fmt.Errorf("the backup has no topic %q at %s: choose another --time; `leat backup list URL --time TIME` shows the topics", topic, instant)
-	}
+	from := point.Topics[topic]
 	c := &topicCopy{Session: s, name: name, mark: name + incompleteSuffix, from: from, partitions: make([]copiedPartition, from.Partitions),
 		settings: copySettings{own: from.Settings, defaults: point.TopicDefaults}, readers: readers}
-	if err := c.checkUnused(ctx); err != nil {
+	if err := c.checkUnused(ctx, name == topic); err != nil {
 		return err
 	}
 	if name == topic {
-		if err := readers.prepare(ctx, name, from); err != nil {
+		if err := readers.prepare(ctx, name, point); err != nil {
 			return fmt.Errorf("%w; nothing was copied", err)
 		}
 	}
@@ -131,13 +152,16 @@ func (c *topicCopy) startOver() string {
 	return fmt.Sprintf("run `leat topic delete %s %s`, and copy again", c.name, c.mark)
 }
 
-func (c *topicCopy) checkUnused(ctx context.Context) error {
+func (c *topicCopy) checkUnused(ctx context.Context, isUndo bool) error {
 	topics, err := c.Topics(ctx, c.name, c.mark)
 	switch {
 	case err != nil:
 		return err
 	case topics[c.mark] != nil:
 		return fmt.Errorf("another copy to topic %s is running or has failed: if it isn't running, %s", c.name, c.startOver())
+	case topics[c.name] != nil && isUndo && topics[c.name].ID != c.from.ID:
+		return fmt.Errorf("topic %s already exists, perhaps because a client has created it again: to undo the deletion, "+
+			"stop its clients, save any records that it has, run `leat topic delete %[1]s`, and copy again. Or choose an unused name", c.name)
 	case topics[c.name] != nil:
 		return fmt.Errorf("topic %s already exists: choose an unused name", c.name)
 	}
@@ -170,6 +194,9 @@ func (c *topicCopy) run(ctx context.Context) error {
 		return err
 	}
 	if err := c.readers.continueRedrives(ctx, c.from); err != nil {
+		return err
+	}
+	if err := c.readers.release(ctx); err != nil {
 		return err
 	}
 	return c.finish(ctx)

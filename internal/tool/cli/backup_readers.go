@@ -29,10 +29,11 @@ type undeletion struct {
 }
 
 // prepare finds the topic's readers. It returns an error if one of them couldn't continue exactly where it was.
-func (u *undeletion) prepare(ctx context.Context, name string, from broker.BackupTopic) error {
+func (u *undeletion) prepare(ctx context.Context, name string, point broker.BackupPoint) error {
 	if err := u.apps.CheckUndelete(ctx, u.Session, name); err != nil {
 		return err
 	}
+	from := point.Topics[name]
 	cluster, err := u.ClusterID(ctx)
 	if err != nil {
 		return err
@@ -45,12 +46,17 @@ func (u *undeletion) prepare(ctx context.Context, name string, from broker.Backu
 	u.copy = command.TopicCopy{Name: name, OriginalID: from.ID, Partitions: from.Partitions, Cut: slices.Max(from.Starts) > 0}
 	u.letterWriters = map[string]bool{}
 	u.commits = map[string]map[client.Partition]client.Offset{}
+	u.copy.EndedAt = func(topic *client.Topic, end int64) bool {
+		then := point.Topics[topic.Name]
+		return then.ID == topic.ID && then.Partitions == 1 && then.Starts[0]+then.Offsets == end
+	}
 	obstacles := map[string]error{} // by group
 	for _, r := range readers {
 		switch {
 		case slices.Contains(u.fromStart, r.Group), r.Partition >= from.Partitions:
 		case !r.Known:
-			obstacles[r.Group] = errors.New("the backup doesn't show how far it had read when this cluster deleted the topic")
+			obstacles[r.Group] = errors.New("the backup doesn't show how far it had read when this cluster deleted the topic " +
+				"(if the group has an open transaction, try again after that has ended)")
 		case r.Offset < from.Starts[r.Partition]:
 			obstacles[r.Group] = fmt.Errorf("partition %d had lost records that the group had yet to read", r.Partition)
 		default:
@@ -108,7 +114,7 @@ func (u *undeletion) checkStopped(ctx context.Context) error {
 }
 
 // commit gives the groups their offsets in the copy. It runs before the first record is copied, so a reader that starts
-// too early never finds records without its offsets.
+// too early never finds records without its offsets. Apps get placeholders, on which they refuse to start.
 func (u *undeletion) commit(ctx context.Context) error {
 	if u.copy.Name == "" {
 		return nil
@@ -129,8 +135,20 @@ func (u *undeletion) commit(ctx context.Context) error {
 		for p, o := range commits {
 			commits[p] = client.Offset{Offset: u.copy.Offset(p.Partition, o.Offset), LeaderEpoch: -1, Metadata: o.Metadata}
 		}
-		if err := u.CommitOffsets(ctx, group, commits); err != nil {
+		if err := u.CommitOffsets(ctx, group, u.apps.WithholdCheckpoints(commits)); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// release replaces the apps' placeholders, once the copy has all of its records and no others.
+func (u *undeletion) release(ctx context.Context) error {
+	for _, group := range slices.Sorted(maps.Keys(u.commits)) {
+		if commits := u.commits[group]; !maps.Equal(commits, u.apps.WithholdCheckpoints(commits)) {
+			if err := u.CommitOffsets(ctx, group, commits); err != nil {
+				return err
+			}
 		}
 		fmt.Fprintf(u.Cmd.ErrOrStderr(), "group %s will continue after the records that it has read\n", group)
 	}

@@ -32,6 +32,8 @@ type Apps interface {
 	TranslateCheckpoints(commits map[client.Partition]client.Offset, to command.TopicCopy) error
 	// TranslateRedrives keeps the dead letters that an app has redriven or discarded from waiting again in a topic's copy.
 	TranslateRedrives(ctx context.Context, s *command.Session, app string, to command.TopicCopy) error
+	// WithholdCheckpoints returns a copy of a group's commits. If they are an app's, it refuses to start from that copy.
+	WithholdCheckpoints(commits map[client.Partition]client.Offset) map[client.Partition]client.Offset
 
 	// DescribeGroup returns a group's members and lag. Unlike [inspect.DescribeGroup], it knows where an app begins to
 	// read a partition without a committed offset.

@@ -1,5 +1,7 @@
 package command
 
+import "github.com/leatlog/leat/internal/kafka/client"
+
 // TopicCopy describes the copy that replaces a deleted topic.
 type TopicCopy struct {
 	Name           string
@@ -9,4 +11,6 @@ type TopicCopy struct {
 	Cut bool
 	// Offset translates an offset in the original into the equivalent position in the copy.
 	Offset func(partition int32, original int64) int64
+	// EndedAt reports whether another topic, which has one partition, had the given end offset at the copied instant.
+	EndedAt func(topic *client.Topic, end int64) bool
 }

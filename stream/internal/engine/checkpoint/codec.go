@@ -23,7 +23,13 @@ var (
 	ErrDamaged = errors.New("the checkpoint is damaged")
 	ErrOlder   = errors.New("the checkpoint was written by an earlier version of Leat")
 	ErrNewer   = errors.New("the checkpoint was written by a later version of Leat")
+	// ErrWithheld is the result of decoding [Withheld].
+	ErrWithheld = errors.New("`leat backup copy` hasn't completed the topic")
 )
+
+// Withheld stands in for a checkpoint while its input is being copied from a backup. It claims to be a checkpoint, so that
+// no version of Leat starts from it.
+const Withheld = "leat3:incomplete-copy"
 
 // ErrTooLarge means that a checkpoint exceeds [MaxSize].
 var ErrTooLarge = errors.New("the checkpoint is too large")
@@ -58,6 +64,9 @@ func IsCheckpoint(metadata string) bool {
 func Decode(metadata string) (Checkpoint, error) {
 	if !IsCheckpoint(metadata) {
 		return Initial(), nil
+	}
+	if metadata == Withheld {
+		return Initial(), ErrWithheld
 	}
 	var c Checkpoint
 	if err := taskFormat.decode(metadata, &c); err != nil {

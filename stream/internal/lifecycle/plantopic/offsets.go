@@ -66,7 +66,10 @@ func (o Offsets) Refusal(app string) error {
 func RefuseCheckpoint(app string, p client.Partition, cause error) error {
 	do := fmt.Sprintf("stop the app and run `leat app reset %s`, which recomputes its state from the inputs "+
 		"and keeps entities, Permanent stores and vault keys", app)
-	if !errors.Is(cause, checkpoint.ErrDamaged) {
+	switch {
+	case errors.Is(cause, checkpoint.ErrWithheld):
+		do = fmt.Sprintf("wait for the copy. If it has failed, run `leat topic delete %s %[1]s-incomplete-copy`, and copy again", p.Topic)
+	case !errors.Is(cause, checkpoint.ErrDamaged):
 		do = "use the version that wrote it, or " + do
 	}
 	what := fmt.Sprintf("the position of app %q in %s is unreadable, because %v", app, p, cause)

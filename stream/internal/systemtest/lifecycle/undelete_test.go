@@ -2,12 +2,16 @@ package lifecycle_test
 
 import (
 	"reflect"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -16,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/clitest"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/tool/cli"
+	toolcommand "github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/admin"
 	streamcli "github.com/leatlog/leat/stream/cli"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
@@ -111,6 +116,116 @@ func TestGroupsContinueInAnUndeletedTopic(t *testing.T) {
 			t.Errorf("group %s has %+v, want offset %d", group, got, want)
 		}
 	}
+}
+
+func TestUndeletingAwaitsAnOpenTransaction(t *testing.T) {
+	t.Parallel()
+	for commit, want := range map[bool]int64{true: 3, false: 1} {
+		t.Run(strconv.FormatBool(commit), func(t *testing.T) {
+			t.Parallel()
+			c := newRestorable(t)
+			p := client.Partition{Topic: in.Name}
+			c.sendTransaction("abcd", kgo.TryCommit)
+			c.must(c.client.CommitOffsets(c.Context(), "g", map[client.Partition]client.Offset{p: {Offset: 1, LeaderEpoch: -1}}))
+			end := c.commitInTransaction("g", 3)
+			instant := c.awaitBackup()
+			c.deleteInput()
+			c.wantError(c.undelete(instant), "open transaction")
+
+			end(commit)
+			c.awaitBackup()
+			c.must(c.undelete(instant))
+			if got := get(c.client.CommittedOffsets(c.Context(), "g", nil))(c.cluster)[p].Offset; got != want {
+				t.Errorf("the group continues at %d, want %d", got, want)
+			}
+		})
+	}
+}
+
+// commitInTransaction commits an offset in the input, and leaves the transaction open until end is called.
+func (r *restorable) commitInTransaction(group string, offset int64) (end func(commit bool)) {
+	const id = "reader"
+	cl := get(kgo.NewClient(kgo.SeedBrokers(r.broker.Addr()), kgo.TransactionalID(id)))(r.cluster)
+	r.Cleanup(cl.Close)
+	producer, epoch, err := cl.ProducerID(r.Context())
+	r.must(err)
+	add := kmsg.AddOffsetsToTxnRequest{TransactionalID: id, ProducerID: producer, ProducerEpoch: epoch, Group: group}
+	r.must(kerr.ErrorForCode(get(add.RequestWith(r.Context(), cl))(r.cluster).ErrorCode))
+	topic := get(r.client.Topics(r.Context(), in.Name))(r.cluster)[in.Name]
+	commit := kmsg.TxnOffsetCommitRequest{TransactionalID: id, ProducerID: producer, ProducerEpoch: epoch, Group: group, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: in.Name, TopicID: topic.ID,
+			Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}}}
+	r.must(kerr.ErrorForCode(get(commit.RequestWith(r.Context(), cl))(r.cluster).Topics[0].Partitions[0].ErrorCode))
+	return func(commit bool) {
+		end := kmsg.EndTxnRequest{TransactionalID: id, ProducerID: producer, ProducerEpoch: epoch, Commit: commit}
+		r.must(kerr.ErrorForCode(get(end.RequestWith(r.Context(), cl))(r.cluster).ErrorCode))
+	}
+}
+
+// intruded lets another producer write as soon as the copy's topic exists.
+type intruded struct {
+	streamcli.Apps
+	write func()
+}
+
+func (a intruded) TranslateCheckpoints(commits map[client.Partition]client.Offset, to toolcommand.TopicCopy) error {
+	a.write()
+	return a.Apps.TranslateCheckpoints(commits, to)
+}
+
+func TestAppRefusesAnIncompleteCopy(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	c.send("ab")
+	c.run(joined())
+	instant := c.awaitBackup()
+	c.deleteInput()
+	apps := intruded{write: func() { c.send("X") }}
+	leat := clitest.Leat{T: t, Addr: c.broker.Addr(), Commands: func() []*cobra.Command { return cli.Commands(apps) }}
+	_, err := leat.Try(c.Context(), "", "backup", "copy", c.backup, in.Name, in.Name, "--time", instant.Format(time.RFC3339Nano))
+	c.wantError(err, "another producer wrote")
+
+	mark := in.Name + "-incomplete-copy"
+	c.refuses(joined(), "leat topic delete "+in.Name+" "+mark)
+	c.must(c.client.DeleteTopics(c.Context(), in.Name, mark))
+	c.must(c.undelete(instant))
+	c.send("c")
+	c.run(joined())
+	c.expect(c.values(out.Name), "a ab abc")
+}
+
+// The app never runs with the first copy, like an interrupted rebuild.
+func TestUndeletingTwice(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	c.send("ab")
+	c.run(joined())
+	for _, letter := range []string{"c", "d"} {
+		instant := c.awaitBackup()
+		c.deleteInput()
+		c.create(1, in.Name)
+		c.wantError(c.undelete(instant), "leat topic delete "+in.Name)
+		c.deleteInput()
+		c.must(c.undelete(instant))
+		c.send(letter)
+	}
+	c.run(joined())
+	c.expect(c.values(out.Name), "a ab abc abcd")
+}
+
+func TestUndeletingNamesTheLastInstant(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	c.send("ab")
+	c.awaitBackup()
+	c.deleteInput()
+	c.awaitBackup()
+	c.awaitBackup()
+	err := c.undelete(c.awaitBackup())
+	c.wantError(err, "before its deletion")
+	named := regexp.MustCompile(`--time (\S+Z)`).FindStringSubmatch(err.Error())[1]
+	c.must(c.undelete(get(time.Parse(time.RFC3339Nano, named))(c.cluster)))
+	c.expect(c.values(in.Name), "a b")
 }
 
 func TestUndeletingWaitsForARunningAppToStop(t *testing.T) {
@@ -230,6 +345,34 @@ func TestAppContinuesWithAnUndeletedTableOrOutput(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestUndeletingRefusesAnEntitysTopics(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	lost := []string{"accounts-events", "accounts-pending"}
+	c.create(1, append(lost, "accounts-catalog")...)
+	producer := get(kgo.NewClient(kgo.SeedBrokers(c.broker.Addr())))(c.cluster)
+	defer producer.Close()
+	c.must(producer.ProduceSync(c.Context(), &kgo.Record{Topic: "accounts-catalog", Key: []byte("accounts")}).FirstErr())
+	instant := c.awaitBackup()
+	c.must(c.client.DeleteTopics(c.Context(), lost...))
+	for _, name := range lost {
+		c.wantError(c.undeleteTopic(name, instant), "lost-topics.md")
+	}
+}
+
+func TestUndeletingRefusesAnAppsPlan(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	c.send("ab")
+	c.run(joined())
+	instant := c.awaitBackup()
+	c.must(c.client.DeleteTopics(c.Context(), "shop-plan"))
+	c.wantError(c.undeleteTopic("shop-plan", instant), "start the app")
+	c.send("c")
+	c.run(joined())
+	c.expect(c.values(out.Name), "a ab abc")
 }
 
 func TestUndeletingRefusesAnAppsInternalTopics(t *testing.T) {

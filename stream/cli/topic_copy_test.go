@@ -1,0 +1,28 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+)
+
+func TestRemedyForOwnTopic(t *testing.T) {
+	m := &deploy.Manifest{Topics: []deploy.ManifestTopic{{Topic: "shop-db-source", Feed: "db"}, {Topic: "shop-other-source"}}}
+	for _, test := range []struct {
+		manifest    *deploy.Manifest
+		topic, want string
+	}{
+		{m, "shop-db-source", `give source "db" a new name`},
+		{m, "shop-db-source-position", `give source "db" a new name`},
+		{m, "shop-plan-progress", "start the app"},
+		{m, "shop-orders-redrive", "start the app"},
+		{m, "shop-other-source", ""},
+		{nil, "shop-mail-sink", "leat app reset shop"},
+		{nil, "shop-orders", ""},
+	} {
+		if got := remedyForOwnTopic("shop", test.manifest, test.topic); !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
+			t.Errorf("%s: got %q, want %q", test.topic, got, test.want)
+		}
+	}
+}
