@@ -82,8 +82,8 @@ var replicationMutants = []mutant{
 		caughtBy: simulator{kind: anyCluster, seeds: 30},
 		edits: []edit{{
 			file: "broker/internal/log/storage/producers_copy.go",
-			old:  "list := s.sorted()",
-			new:  "$old; if $bug { list = nil }",
+			old:  "return l.producersBefore(offset)",
+			new:  "if $bug { return encodeSnapshot(nil), nil }; $old",
 		}},
 	},
 	{
