@@ -50,6 +50,10 @@ type partitionSeen struct {
 
 	deletable int64 // the highest offset that any DeleteRecords request has named
 	deletions []deletion
+	// lostProducers lists the nodes whose oldest producer snapshot was destroyed, until they agree with another replica again.
+	// If such a node is elected, forgetfulLeader is set: nothing on its disk describes the deleted batches' producers.
+	lostProducers   []int32
+	forgetfulLeader bool
 
 	firstSequences map[int64]int32 // by producer id, for producers that don't start at 0
 }

@@ -124,6 +124,10 @@ func (c *Cluster) checkLogStarts() {
 			return
 		}
 		m := &topic.Partitions[tp.Partition]
+		seen := c.checks.partition(tp)
+		if slices.Contains(seen.lostProducers, m.Leader) {
+			seen.forgetfulLeader = true
+		}
 		var first *storage.Log
 		var firstNode int32
 		for id := int32(1); id <= guestID; id++ {
@@ -142,7 +146,10 @@ func (c *Cluster) checkLogStarts() {
 				first, firstNode = log, id
 			case log.EndOffset() == first.EndOffset() && log.LatestEpoch() == first.LatestEpoch():
 				c.stats.ComparedProducers++
-				if here, there := log.Producers(), first.Producers(); !slices.Equal(here, there) {
+				here, there := log.Producers(), first.Producers()
+				if slices.Equal(here, there) {
+					seen.lostProducers = slices.DeleteFunc(seen.lostProducers, func(node int32) bool { return node == id || node == firstNode })
+				} else if !seen.forgetfulLeader {
 					c.Fail("I17: at %v %d, node %d has the producers %+v, but node %d has %+v", tp, log.EndOffset(), id, here, firstNode, there)
 				}
 			}
