@@ -138,13 +138,14 @@ func (k *packer) packFor(shares bool) (*pack, error) {
 
 // upload uploads the packs, at most limit at a time. It paces them for as long as isUrgent returns false.
 func (k *packer) upload(s Store, limit int, isUrgent func() bool) error {
+	packs := k.packs // if the node stops, uploads may still be running when the caller resets the packer
 	bytes := int64(0)
-	for _, p := range k.packs {
+	for _, p := range packs {
 		bytes += p.object.Size
 	}
 	shared := newPace(s, bytes, k.cfg.Interval, isUrgent)
-	return s.each(len(k.packs), limit, func(i int) error {
-		return s.upload(k.packs[i].object, pacedReader{content: k.packs[i], pace: shared})
+	return s.each(len(packs), limit, func(i int) error {
+		return s.upload(packs[i].object, pacedReader{content: packs[i], pace: shared})
 	})
 }
 
