@@ -7,8 +7,9 @@ type Watermark struct {
 	// partition to become idle. A busy input is never idle.
 	Busy bool `cbor:"2,keyasint,omitzero"`
 	// Expects is set while an upstream input partition has no unread records, but is likely to receive some as old as
-	// Time. That happens if the source has a disorder bound, or if the app that writes it is catching up. A proof of
-	// order (see [InputProgress]) can't override such a watermark. Expects implies Busy.
+	// Time. That happens if the source has a disorder bound, or if the app that writes it is catching up. It is also set
+	// while a rebuild's [Bounds] postpone a result. A proof of order (see [InputProgress]) can't override such a
+	// watermark. Expects implies Busy.
 	Expects bool `cbor:"3,keyasint,omitzero"`
 	// Due is the lowest time that will make an upstream operator emit a held result, or 0 if nothing is held. The
 	// result's turn is 1 ms before Due. Readers never advance past it, even if all input is idle.

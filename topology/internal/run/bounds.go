@@ -47,6 +47,12 @@ func (b *Bounds) clamp(watermark int64) int64 {
 	return watermark
 }
 
+// postpones reports whether the bounds hold back a result although the watermark has reached its due time. due is 0 if
+// there is no result. b may be nil.
+func (b *Bounds) postpones(due, watermark int64) bool {
+	return due != 0 && due <= watermark && b.clamp(watermark) < due
+}
+
 // Bound implements plan.Clocked.
 func (i *Instance) Bound(store string, to plan.Bounds) {
 	for _, n := range i.nodes.ordered {

@@ -28,7 +28,7 @@ type stage struct {
 	// for an idle source to release them. See plan.Source.Leaders.
 	takesDue, addsDue bool
 	// operators holds the node's stateful parts, and timed holds those that implement Timed.
-	node      int
+	node      *node
 	operators []Stateful
 	timed     []Timed
 }
@@ -127,7 +127,7 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 			n.stages = []*stage{add(-1, from, n.stateful)}
 		}
 		for _, s := range e.stages[added:] {
-			s.node = id
+			s.node = n
 			s.takesDue = n.Timed && !n.TimedForOthers
 			s.addsDue = n.HoldsResults || n.Final()
 		}
@@ -165,16 +165,19 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 		}
 		for _, o := range s.operators {
 			e.at.Stamp = e.Unordered()
-			if err := inOperator(s.node, func() error { return step(o) }); err != nil {
+			if err := inOperator(s.node.ID, func() error { return step(o) }); err != nil {
 				return err
 			}
 		}
 		expects := w.Expects
 		due := w.Due
+		reached := w.Time
 		for _, t := range s.timed {
 			w.Due = 0
 			w = t.Hold(w)
 			if s.addsDue {
+				// A result that only a rebuild's pin holds back will be released without further input.
+				expects = expects || s.node.bounds.postpones(w.Due, reached)
 				due = plan.EarlierDue(due, w.Due)
 				e.due = plan.EarlierDue(e.due, w.Due)
 			}

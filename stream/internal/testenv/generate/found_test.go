@@ -690,3 +690,29 @@ func TestMergedTasksKeepALaggingLookupInOrder(t *testing.T) {
 		},
 	})
 }
+
+// The serving program closes the same windows at different moments in each partition.
+func TestRebuildWaitsForAWindowThatIsPinnedInOnePartition(t *testing.T) {
+	check(t, Case{
+		Partitions: 3, Tail: 500, Uneven: false, Pace: 0, Schedule: 350330, Drains: false, Stuck: false, Raises: 52,
+		Program: model.Program{
+			0:  {Op: "From", Salt: 375},
+			1:  {Op: "From", Salt: 915, How: model.How{Scattered: true}},
+			2:  {Op: "GroupByKey", In: []int{1}, Salt: 392},
+			3:  {Op: "Aggregate", In: []int{2}, Salt: 24, Fold: "Count", Windows: model.Windows{Kind: "Hopping", Size: 12, Advance: 5, OnClose: true}},
+			4:  {Op: "Updates", In: []int{3}, Salt: 842},
+			5:  {Op: "SelectKey", In: []int{4}, Salt: 828},
+			6:  {Op: "Repartition", In: []int{5}, Salt: 663},
+			7:  {Op: "Distinct", In: []int{6}, Salt: 674, Span: 1},
+			8:  {Op: "To", In: []int{0}, Salt: 221},
+			9:  {Op: "To", In: []int{3}, Salt: 522, How: model.How{Form: 975387}},
+			10: {Op: "To", In: []int{3}, Salt: 285, How: model.How{Form: 505065}},
+			11: {Op: "To", In: []int{7}, Salt: 436},
+		},
+		Input: []model.Event{
+			{Source: 1, Key: "c", Value: "v1", Time: 1003},
+			{Source: 1, Partition: 1, Key: "ab", Value: "v2", Time: 1004},
+			{Source: 1, Key: "e", Value: "v3", Time: 1007},
+		},
+	})
+}
