@@ -75,7 +75,7 @@ func (a *App) newTopicParts(c *client.Client, snapshots *poller.Poller) topicPar
 	m := a.monitor
 	program := a.newStartupConfig(c)
 	t := topicParts{topics: program.Topics, topicIDs: program.IDs, lineages: program.Lineages}
-	t.creator = topics.NewCreator(t.topics, cfg.ReplicationFactor, m.Log)
+	t.creator = topics.NewCreator(t.topics, cfg.ReplicationFactor, cfg.AcceptLostRecords, m.Log)
 
 	t.watcher = topicwatch.New(topicwatch.Config{App: cfg.AppID, Client: c, Monitor: m, Topics: t.topics, IDs: t.topicIDs})
 	t.meter = progressmeter.New(progressmeter.Config{

@@ -61,9 +61,12 @@ func (i *Image) DescribeTopicConfigs(set map[string]string, replicationFactor in
 		}
 		add(standard, true, kmsg.ConfigSourceDefaultConfig)
 		described := k.Describe(values)
-		// MirrorMaker doesn't copy read-only settings. If it copied this one, Kafka would reject all of the topic's settings.
-		described.ReadOnly = k.Name == ProtectedKey
+		// MirrorMaker doesn't copy read-only settings. If it copied one of ours, Kafka would reject all of the topic's settings.
+		described.ReadOnly = IsLeatSetting(k.Name)
 		configs = append(configs, described)
 	}
 	return configs
 }
+
+// IsLeatSetting reports whether Kafka lacks a topic setting. Brokers describe such a setting as read-only, although it isn't.
+func IsLeatSetting(name string) bool { return name == ProtectedKey || name == RestoreLossKey }

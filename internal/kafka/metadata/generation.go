@@ -30,6 +30,10 @@ type Restore struct {
 	Loss string `json:"loss,omitempty"`
 }
 
+// RestoreLossKey is the topic setting that marks a topic whose oldest records were lost in a restore. Its value is
+// [Restore.Loss]. Without the mark, a reader couldn't tell that loss from a routine deletion.
+const RestoreLossKey = "leat.restore.loss"
+
 // Compare returns a negative number if g is older than other, 0 if they are the same, and a positive number if g is newer.
 func (g Generation) Compare(other Generation) int {
 	return cmp.Or(cmp.Compare(g.FirstEpoch, other.FirstEpoch), cmp.Compare(g.Time, other.Time))

@@ -68,7 +68,7 @@ func same(name string) []Synonym { return []Synonym{{name, 1}} }
 
 // topicKeys lists every Kafka 4.4 topic setting with its default, sorted by name. Even settings that have no effect
 // must be listed. If CreateTopics rejects one, MirrorMaker carries on with a topic that has none of its settings, and
-// therefore the wrong retention. Leat's only addition is [ProtectedKey].
+// therefore the wrong retention. Leat's only additions are [ProtectedKey] and [RestoreLossKey].
 var topicKeys = []ConfigKey{
 	{Name: "cleanup.policy", Type: ListConfig, Default: "delete", Synonyms: same("log.cleanup.policy"),
 		oneOf: []string{"delete", "compact"},
@@ -112,6 +112,8 @@ var topicKeys = []ConfigKey{
 		Doc:   "Replicas whose replication is throttled on the leader: '*' for all, or a list of partition:broker pairs."},
 	{Name: ProtectedKey, Type: BooleanConfig, Default: "false", hidden: true,
 		Doc: "Whether brokers refuse to delete the topic, to truncate it, or to change its settings so that it loses records. Only Leat has this setting."},
+	{Name: RestoreLossKey, Type: StringConfig, hidden: true,
+		Doc: "The ID of an accepted loss that has cost the topic its oldest records. A restore sets it, and you can remove it. Only Leat has this setting."},
 	{Name: "local.retention.bytes", Type: LongConfig, Default: "-2", Synonyms: same("log.local.retention.bytes"),
 		min: -2, Unused: notTiered,
 		Doc: "Size above which segments remain only in remote storage, in bytes."},

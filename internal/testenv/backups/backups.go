@@ -91,6 +91,8 @@ func lastBatch(t testing.TB, address string, p client.Partition) (last record.Ba
 	must(t, err)
 	partition := kmsg.NewFetchRequestTopicPartition()
 	partition.Partition = p.Partition
+	partition.FetchOffset, err = c.ListOffset(t.Context(), p, client.EarliestOffset)
+	must(t, err)
 	partition.PartitionMaxBytes = 1 << 20
 	request := kmsg.NewPtrFetchRequest()
 	request.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic, TopicID: topics[p.Topic].ID, Partitions: []kmsg.FetchRequestTopicPartition{partition}}}

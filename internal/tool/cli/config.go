@@ -28,7 +28,7 @@ type settingJSON struct {
 func settingViews(entries []client.ConfigEntry) []settingJSON {
 	views := []settingJSON{}
 	for _, e := range entries {
-		readOnly := e.ReadOnly && e.Name != metadata.ProtectedKey
+		readOnly := e.ReadOnly && !metadata.IsLeatSetting(e.Name)
 		views = append(views, settingJSON{e.Name, e.Value, e.Default, e.Source, readOnly, e.Sensitive})
 	}
 	return views

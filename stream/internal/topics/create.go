@@ -27,6 +27,7 @@ type Creator struct {
 	ids         *IDs
 	log         zerolog.Logger
 	replication int16
+	acceptsLoss bool
 
 	// tombstones holds each changelog's tombstone retention in milliseconds. It needs a lock because topics are created
 	// while standbys are running.
@@ -34,11 +35,12 @@ type Creator struct {
 	tombstones   map[string]int64
 }
 
-// NewCreator returns a Creator whose new topics have the given replication factor.
-func NewCreator(set *Set, replication int16, log zerolog.Logger) *Creator {
+// NewCreator returns a Creator whose new topics have the given replication factor. acceptsLoss lets the app use
+// changelogs that a restore has cut.
+func NewCreator(set *Set, replication int16, acceptsLoss bool, log zerolog.Logger) *Creator {
 	return &Creator{
 		app: set.app, client: set.client, topics: set, ids: set.ids, log: log,
-		replication: replication, tombstones: make(map[string]int64),
+		replication: replication, acceptsLoss: acceptsLoss, tombstones: make(map[string]int64),
 	}
 }
 
@@ -131,7 +133,7 @@ func (c *Creator) CreateInternal(ctx context.Context, wanted []client.NewTopic) 
 				continue
 			}
 			if n := int32(len(t.Partitions)); n != w.Partitions && !c.topics.IgnoresAddedPartitions(w.Name) {
-				if spec, permanent := c.permanent(w.Name); permanent {
+				if spec := c.storeOf(w.Name); spec.Topic != "" {
 					return fmt.Errorf("topic %q has %d partitions, but the input of its store %q has %d, so keys would not find their rows: "+
 						"give the store an input with %[2]d partitions, for example through a Repartition with Partitions(%[2]d)", w.Name, n, spec.Name, w.Partitions)
 				}

@@ -12,9 +12,11 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // changelogPolicy returns the cleanup policy of a changelog. Nothing is deleted by age or size. But the app deletes
@@ -29,16 +31,16 @@ func changelogPolicy(spec state.Spec) string {
 	return "compact"
 }
 
-// permanent returns the store that has a topic as its permanent changelog.
-func (c *Creator) permanent(topic string) (spec state.Spec, found bool) {
+// storeOf returns the store that has a topic as its changelog, or the zero value if there is none.
+func (c *Creator) storeOf(topic string) state.Spec {
 	for i := range c.topics.Plan().SubTopologies {
 		for _, spec := range c.topics.Plan().SubTopologies[i].Stores {
-			if spec.Topic == topic {
-				return spec, true
+			if plan.ChangelogTopic(c.app, spec) == topic {
+				return spec
 			}
 		}
 	}
-	return spec, false
+	return state.Spec{}
 }
 
 // RefuseDeletion returns an error if an event topic's settings would delete records. The app doesn't correct such
@@ -72,11 +74,14 @@ func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 	}
 	for _, t := range wanted {
 		required, useful := plantopic.CompareConfig(found[t.Name], t.Config)
-		spec, permanent := c.permanent(t.Name)
+		spec := c.storeOf(t.Name)
 		if spec.Kind == state.Events {
 			if err := RefuseDeletion(t.Name, found[t.Name]); err != nil {
 				return err
 			}
+		}
+		if err := c.settleRestoreLoss(ctx, spec, t.Name, found[t.Name]); err != nil {
+			return err
 		}
 		if len(required) > 0 {
 			if err := c.client.AlterConfigs(ctx, client.TopicResource(t.Name), required); err != nil {
@@ -84,7 +89,7 @@ func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 					"and the app may not correct them: run\n\t%s\n%w", t.Name, alterCommand(t.Name, required), err)
 			}
 			level := zerolog.WarnLevel
-			if permanent { // not worth a warning: whoever created the topic couldn't know these settings
+			if spec.Topic != "" { // not worth a warning: whoever created a permanent topic couldn't know these settings
 				level = zerolog.InfoLevel
 			}
 			c.log.WithLevel(level).Str("topic", t.Name).Any("settings", required).Any("before", valuesOf(found[t.Name], required)).
@@ -101,6 +106,23 @@ func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 	protected := slices.DeleteFunc(names, func(topic string) bool { return !c.topics.Plan().IsProtected(topic) })
 	plantopic.Protect(ctx, c.client, c.log, protected...)
 	return nil
+}
+
+// settleRestoreLoss returns an error if a restore from a damaged backup has cut the changelog of a store with expiring rows.
+// The app trims such a changelog itself, so only the restore's mark reveals the loss. Tasks recognize every other loss by
+// the topic's start offset.
+func (c *Creator) settleRestoreLoss(ctx context.Context, spec state.Spec, topic string, found map[string]client.ConfigEntry) error {
+	if found[metadata.RestoreLossKey].Value == "" || !spec.Kind.Expires() {
+		return nil
+	}
+	if !c.acceptsLoss {
+		return &report.HistoryError{
+			What: fmt.Sprintf("store %q would be incomplete, because a restore from a damaged backup has lost the oldest records of topic %q", spec.Name, topic),
+			Do:   fmt.Sprintf("start the app over with `leat app reset %s`, or start once with --accept-lost-records (Config.AcceptLostRecords) to continue without them", c.app),
+		}
+	}
+	c.log.Warn().Str("store", spec.Name).Str("topic", topic).Msg("continuing without the records that a restore has lost, because lost records are accepted")
+	return c.client.AlterConfigs(ctx, client.TopicResource(topic), nil, metadata.RestoreLossKey)
 }
 
 func valuesOf(found map[string]client.ConfigEntry, of map[string]string) map[string]string {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -86,5 +87,28 @@ func (n *Node) RestoreReplicas(store backup.Store, accepted string, progress fun
 		}
 		targets = append(targets, backup.Target{Topic: topic.ID, Partition: p.ID, Log: log})
 	}
-	return point.Restore(targets, accepted, progress)
+	loss, err := point.Restore(targets, accepted, progress)
+	if err != nil {
+		return backup.Loss{}, err
+	}
+	return loss, n.markLoss(loss)
+}
+
+// markLoss sets [metadata.RestoreLossKey] on the topics that have lost records. Every broker does so before it registers,
+// so no partition comes online without the mark.
+func (n *Node) markLoss(loss backup.Loss) error {
+	mark := []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: metadata.RestoreLossKey, Value: new(loss.ID())}}
+	for _, lost := range loss.Ranges {
+		// The brokers that finished earlier are already serving, so the topic may have been deleted by a reset.
+		topic, exists := n.Log.Published().TopicByID(lost.Topic.ID)
+		if !exists || topic.Config[metadata.RestoreLossKey] == *mark[0].Value {
+			continue
+		}
+		request := kmsg.NewPtrIncrementalAlterConfigsRequest()
+		request.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic.Name, Configs: mark}}
+		if _, err := n.ask(request); err != nil {
+			return fmt.Errorf("record the loss in the settings of topic %s: %w", topic.Name, err)
+		}
+	}
+	return nil
 }

@@ -89,8 +89,6 @@ func (c ClosedWindows) Of(store string) int64 {
 
 // ChangelogEnds records how far a task had written its changelogs at a commit. A broker that reports an earlier end
 // is missing committed state, so the task's next owner won't restore from it.
-//
-// A changelog whose rows expire has a second entry, for the end of the part that the app may have deleted.
 type ChangelogEnds []ChangelogEnd
 
 // ChangelogEnd is the offset after the last committed record of a changelog partition.
@@ -131,26 +129,4 @@ func (e ChangelogEnds) Of(topic string, partition int32, id state.LogID) int64 {
 		}
 	}
 	return 0
-}
-
-func expiredSum(topic string, partition int32, id state.LogID, sources NameSet) NameSum {
-	return changelogSum(fmt.Sprint(topic, " expired ", sources), partition, lastingPart(id))
-}
-
-// WithExpired returns a copy that also has the offset before which a changelog's records may have been deleted on purpose.
-// sources are the topics that the task reads.
-func (e ChangelogEnds) WithExpired(topic string, partition int32, id state.LogID, sources NameSet, before int64) ChangelogEnds {
-	return append(slices.Clip(e), ChangelogEnd{Log: expiredSum(topic, partition, id, sources), End: before})
-}
-
-// ExpiredOf returns the offset that [ChangelogEnds.WithExpired] has recorded. Leat 0.2 recorded none. It ignores an offset
-// from a task with other sources, because a source that is gone may have had a newer one.
-func (e ChangelogEnds) ExpiredOf(topic string, partition int32, id state.LogID, sources NameSet) (before int64, ok bool) {
-	sum := expiredSum(topic, partition, id, sources)
-	for _, entry := range e {
-		if entry.Log == sum {
-			return entry.End, true
-		}
-	}
-	return 0, false
 }

@@ -80,17 +80,6 @@ func (t *Task) changelogEnds(endOf endFunc) (ends checkpoint.ChangelogEnds) {
 	return ends
 }
 
-// withExpired adds how far the changelogs of stores with expiring rows may be trimmed once the commit is done.
-func (t *Task) withExpired(ends checkpoint.ChangelogEnds) checkpoint.ChangelogEnds {
-	for i, s := range t.Stores {
-		if spec := t.Sub.Stores[i]; spec.Kind.Expires() && t.expectedEnd(i) > 0 {
-			p := t.worker.cfg.Changelog(t.ID, spec)
-			ends = ends.WithExpired(p.Topic, p.Partition, s.LogID(), t.found.sources, max(t.found.expired[spec.Name], s.ExpiredBefore()))
-		}
-	}
-	return ends
-}
-
 // committedEnds returns the changelog end offsets from a task's newest checkpoint.
 func committedEnds(sources []client.Partition, positions map[client.Partition]Position) (ends checkpoint.ChangelogEnds) {
 	newest := int64(-1)
@@ -127,45 +116,6 @@ func (t *Task) boundsOfCommit(ctx context.Context, spec state.Spec, committed ch
 			return bounds, ctx.Err()
 		}
 	}
-}
-
-// checkExpired returns an error if a restore has cut the changelog of a store with expiring rows. Otherwise it notes how
-// far the app can have trimmed the changelog, for the task's commits.
-//
-// Only the task's last commit tells how far that is, and a commit skips quiet sources. Suppose that source A's checkpoint
-// says 100, and that the app trims to 5000 while only B has records. If B's checkpoint is then lost or replaced with an
-// older one, a healthy changelog will look cut. So the task only refuses if all of its checkpoints predate a restore.
-//
-// A local copy is no excuse here, unlike in [Config.openStore]. A standby doesn't read the checkpoints, so it may have
-// made that copy from the shortened changelog.
-func (t *Task) checkExpired(spec state.Spec, bounds changelog.Bounds, committed checkpoint.ChangelogEnds) error {
-	c := t.worker.cfg
-	p := c.Changelog(t.ID, spec)
-	expired, known := committed.ExpiredOf(p.Topic, p.Partition, bounds.Log, t.found.sources)
-	isRestored := true
-	for _, at := range t.found.positions {
-		known = known && at.Checkpoint.Task.Commits > 0
-		isRestored = isRestored && at.Checkpoint.Provenance.IsFromOtherCluster(bounds.Log.Cluster)
-	}
-	if !known { // the previous writer may still be about to delete any of its records
-		expired = bounds.End
-	}
-	if isRestored && bounds.Start > expired {
-		if err := c.lostBeginning(spec, p, expired, bounds.Start); err != nil {
-			return err
-		}
-	}
-	t.found.expired[spec.Name] = max(expired, bounds.Start)
-	return nil
-}
-
-// lostBeginning handles a changelog that starts later than it should. It returns an error unless losses are accepted.
-func (c *Config) lostBeginning(spec state.Spec, p client.Partition, expected, start int64) error {
-	if !c.AcceptLostRecords {
-		return c.refuseLostState(spec, &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, From: expected, To: start})
-	}
-	c.Observer.Lost(p, expected, start)
-	return nil
 }
 
 // refuseLostState returns the error for a store whose changelog has lost records.

@@ -185,7 +185,7 @@ func (w *Worker) offsetsOf(tasks []*Task, end endFunc) (map[client.Partition]che
 		for i, o := range t.Operators.Offsets(nil) {
 			p := client.Partition{Topic: o.Topic, Partition: t.ID.Partition}
 			if i == 0 {
-				o.Checkpoint.Changelogs = t.withExpired(t.changelogEnds(end))
+				o.Checkpoint.Changelogs = t.changelogEnds(end)
 			}
 			if w.cfg.Provenance != nil {
 				o.Checkpoint.Provenance = w.cfg.Provenance(p, o.Offset)
@@ -193,10 +193,6 @@ func (w *Worker) offsetsOf(tasks []*Task, end endFunc) (map[client.Partition]che
 			metadata, err := o.Checkpoint.Encode()
 			if errors.Is(err, checkpoint.ErrTooLarge) {
 				t.Operators.DropDefaultTallies(&o.Checkpoint)
-				metadata, err = o.Checkpoint.Encode()
-			}
-			if errors.Is(err, checkpoint.ErrTooLarge) && i == 0 { // the task's next owner can do without the expired offsets
-				o.Checkpoint.Changelogs = t.changelogEnds(end)
 				metadata, err = o.Checkpoint.Encode()
 			}
 			if err != nil {
@@ -222,16 +218,15 @@ func (w *Worker) apply(committed []*Task) error {
 		if t.calls != nil {
 			clear(t.calls.successors)
 		}
-		// Trim only as far as this commit has recorded. Applying the commit may let more records expire.
-		for i, s := range t.Stores {
-			if before := s.ExpiredBefore(); before > 0 {
-				w.cfg.Topics.Expired(w.cfg.Changelog(t.ID, t.Sub.Stores[i]), before)
-			}
-		}
 		failed = append(failed, t.Operators.Committed())
 		if r := w.recoveries[t.ID]; r != nil {
 			r.committed(t.position())
 			t.Operators.RunAgain(r.ofTask.attempts)
+		}
+		for i, s := range t.Stores {
+			if before := s.ExpiredBefore(); before > 0 {
+				w.cfg.Topics.Expired(w.cfg.Changelog(t.ID, t.Sub.Stores[i]), before)
+			}
 		}
 	}
 	return errors.Join(failed...)

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/engine/task"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // found holds the results of a task's background jobs.
@@ -23,11 +24,7 @@ type found struct {
 	deployment *plan.Deployment
 	sub        *plan.SubTopology
 	stores     []*changelog.Store
-	// sources are the topics that the task reads.
-	sources checkpoint.NameSet
-	// expired holds, by store name, the offset before which earlier owners may have trimmed the changelog.
-	expired map[string]int64
-	err     error
+	err        error
 }
 
 // background starts work as the task's background job, unless the job is already running. It reports whether the job
@@ -82,10 +79,8 @@ func (t *Task) lookUpWithRoom(ctx context.Context) error {
 // lookUp finds the offsets at which the task continues, and then opens its stores. The package comment explains the order.
 func (t *Task) lookUp(ctx context.Context) (err error) {
 	cfg := t.worker.cfg
-	topics := t.layout.Reads(cfg.Plan, cfg.App, t.ID)
-	t.found.sources = checkpoint.SetOf(topics)
 	var read []client.Partition
-	for _, topic := range topics {
+	for _, topic := range t.layout.Reads(cfg.Plan, cfg.App, t.ID) {
 		read = append(read, client.Partition{Topic: topic, Partition: t.ID.Partition})
 	}
 	t.found.positions, err = cfg.Topics.Positions(ctx, t.ID, read)
@@ -98,7 +93,6 @@ func (t *Task) lookUp(ctx context.Context) (err error) {
 	}
 	defer func() { closeAll(copies) }()
 	committed := committedEnds(read, t.found.positions)
-	t.found.expired = map[string]int64{}
 	if cfg.Deployment != nil {
 		t.found.deployment = cfg.Deployment()
 	}
@@ -136,9 +130,6 @@ func closeAll(stores []*changelog.Store) {
 // takeOver promotes a standby's copy of a store. If there is no usable copy, it opens the store normally.
 func (t *Task) takeOver(ctx context.Context, spec state.Spec, copied *changelog.Store, committed checkpoint.ChangelogEnds) (*changelog.Store, error) {
 	bounds, err := t.boundsOfCommit(ctx, spec, committed)
-	if err == nil && spec.Kind.Expires() {
-		err = t.checkExpired(spec, bounds, committed)
-	}
 	if copied != nil {
 		if err == nil && copied.Promote(bounds) {
 			if err = t.worker.cfg.checkCopy(ctx, t.ID, spec, copied, bounds.Start); err == nil {
@@ -193,12 +184,13 @@ func (c *Config) openStore(ctx context.Context, id plan.TaskID, spec state.Spec,
 			"the topic was deleted, or the state directory belongs to another app or cluster: restoring the store from the current changelog", id, spec.Name))
 	}
 	// A compacted changelog keeps its start offset at 0. Only stores with expiring windows are expected to lose their
-	// oldest records, and [Task.checkExpired] decides how many.
+	// oldest records.
 	if bounds.Start > 0 && !spec.Kind.Expires() && reason != changelog.FromCheckpoint {
-		if err := c.lostBeginning(spec, p, 0, bounds.Start); err != nil {
+		if !c.AcceptLostRecords {
 			closeAll([]*changelog.Store{s})
-			return nil, err
+			return nil, c.refuseLostState(spec, &report.LostRecordsError{Topic: p.Topic, Partition: p.Partition, To: bounds.Start})
 		}
+		c.Observer.Lost(p, 0, bounds.Start)
 	}
 	if spec.Kind == state.Events && reason != changelog.FromCheckpoint && c.EachInherited != nil {
 		if err := c.EachInherited(ctx, p, s.Inherit); err != nil {

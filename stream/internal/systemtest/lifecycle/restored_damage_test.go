@@ -14,7 +14,6 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
-	"github.com/leatlog/leat/topology/serde"
 )
 
 // damage makes the backup lose the records that a topic has so far.
@@ -74,56 +73,39 @@ func TestAppRefusesAChangelogThatARestoreHasCut(t *testing.T) {
 	}
 }
 
-// A commit skips quiet inputs, so only the busy input's checkpoint says how far the app has trimmed.
-func TestAppAcceptsATrimmedChangelogWithoutItsNewestCheckpoint(t *testing.T) {
+func TestAppTellsItsOwnTrimmingFromALoss(t *testing.T) {
 	slow.Test(t)
-	quiet := topology.NewTopic("quiet", serde.String, serde.String)
-	busy, changelog := client.Partition{Topic: in.Name}, client.Partition{Topic: "shop-counts-changelog"}
-	counting := func(inputs ...topology.Topic[string, string]) *topology.Topology {
+	t.Parallel()
+	input, changelog := client.Partition{Topic: in.Name}, client.Partition{Topic: "shop-counts-changelog"}
+	counting := func() *topology.Topology {
 		t := topology.New()
-		merged := t.From(quiet, topology.IdleTimeout(time.Millisecond))
-		for _, topic := range inputs {
-			merged = merged.Merge(t.From(topic, topology.IdleTimeout(time.Millisecond)))
-		}
-		countsOf(merged.GroupByKey().Window(topology.Tumbling(time.Second))).To(out)
+		countsOf(t.From(in).GroupByKey().Window(topology.Tumbling(time.Second))).To(out)
 		return t
 	}
-	for name, test := range map[string]struct{ isRestored, isRemoved bool }{
-		"recreated":                 {},
-		"recreated after a restore": {isRestored: true},
-		"removed after a restore":   {isRestored: true, isRemoved: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := newRestorable(t)
-			c.create(1, quiet.Name)
-			c.write(client.Partition{Topic: quiet.Name}, plan.Record{Timestamp: 1, Key: []byte("k"), Value: []byte("a")})
-			c.send("b")
-			c.run(counting(in))
-			if test.isRestored {
-				c.restoreTo(c.awaitBackup())
-			}
+	c := newRestorable(t)
+	p := c.start(counting())
+	at := int64(0)
+	await.True(t, "the app trims its changelog", func() bool {
+		at += time.Hour.Milliseconds()
+		c.write(input, plan.Record{Timestamp: at, Key: []byte("k"), Value: []byte("c")})
+		if p.State() != stream.Running {
+			return false
+		}
+		sealed.Open(p.App).Purge(t.Context())
+		return get(c.client.ListOffset(t.Context(), changelog, client.EarliestOffset))(t) > 0
+	})
+	c.must(p.stop())
+	c.restoreTo(c.awaitBackup())
+	c.write(input, plan.Record{Timestamp: at, Key: []byte("k"), Value: []byte("d")})
+	c.run(counting())
 
-			p := c.start(counting(in))
-			at := int64(0)
-			await.True(t, "the app trims its changelog", func() bool {
-				at += time.Hour.Milliseconds()
-				c.write(busy, plan.Record{Timestamp: at, Key: []byte("k"), Value: []byte("c")})
-				if p.State() == stream.Running {
-					sealed.Open(p.App).Purge(t.Context())
-				}
-				return get(c.client.ListOffset(t.Context(), changelog, client.EarliestOffset))(t) > 0
-			})
-			c.must(p.stop())
-			if test.isRemoved {
-				c.run(counting())
-				return
-			}
-			c.deleteInput()
-			c.create(1, in.Name)
-			c.run(counting(in))
-		})
-	}
+	c.damage(changelog.Topic)
+	c.restoreDamaged()
+	c.refuses(counting(), changelog.Topic, "--accept-lost-records")
+	c.config.AcceptLostRecords = true
+	c.run(counting())
+	c.config.AcceptLostRecords = false
+	c.run(counting())
 }
 
 func TestAppRefusesToCountAgainIfARestoreHasLostSomeOffsets(t *testing.T) {
