@@ -73,7 +73,8 @@ func (p *process) backupConfig() backup.Config {
 	if b == nil {
 		return backup.Config{}
 	}
-	return backup.Config{Bucket: &bucketClient{c: c, node: p.node}, URL: "sim://bucket", Interval: b.interval, Retention: b.retention,
+	p.node.bucket = &bucketClient{c: c, node: p.node}
+	return backup.Config{Bucket: p.node.bucket, URL: "sim://bucket", Interval: b.interval, Retention: b.retention,
 		Context: context.Background(), Limits: b.limits}
 }
 

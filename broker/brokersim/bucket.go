@@ -125,6 +125,36 @@ type bucketClient struct {
 	// roundBegan is when this client last checked for a newer manifest. A coordinator does that before each round.
 	roundBegan time.Duration
 	delayed    bool // a request has met a slow bucket
+	// abandoned is the backup's previous location, if this client's process was started before the backup moved.
+	abandoned objects
+}
+
+func (x *bucketClient) location() objects {
+	if x.abandoned != nil {
+		return x.abandoned
+	}
+	return x.c.backup.objects
+}
+
+// moveBackup copies the backup to another location, and restarts the nodes with that location at different times.
+func (c *Cluster) moveBackup() {
+	b := c.backup
+	c.Say("the backup is copied to another location")
+	for id := int32(1); id <= guestID; id++ {
+		n := c.nodes[id]
+		if n.bucket != nil && n.bucket.abandoned == nil {
+			n.bucket.abandoned = b.objects
+			c.outside.After(c.s.Between(0, 5*time.Second), func() { c.finishMove(n) })
+		}
+	}
+	b.objects = maps.Clone(b.objects)
+}
+
+// finishMove restarts a node if it still uses the backup's previous location.
+func (c *Cluster) finishMove(n *machine) {
+	if n.bucket != nil && n.bucket.abandoned != nil {
+		c.stop(n, false)
+	}
 }
 
 var _ bucket.Bucket = (*bucketClient)(nil)
@@ -185,13 +215,13 @@ func (x *bucketClient) Create(ctx context.Context, name string, content *io.Sect
 		if b.faults.full {
 			return errBucket
 		}
-		if err := b.objects.put(name, data); err != nil {
+		if err := x.location().put(name, data); err != nil {
 			return err
 		}
 		c.s.note("object", int64(digestOf([]byte(name))), int64(digestOf(data)))
 		c.Say("the bucket stores %s with %d bytes", name, len(data))
 		c.stats.ObjectsStored++
-		if strings.HasPrefix(name, manifestFolder) {
+		if strings.HasPrefix(name, manifestFolder) && x.abandoned == nil {
 			b.publications[name] = published
 		}
 		return nil
@@ -200,19 +230,19 @@ func (x *bucketClient) Create(ctx context.Context, name string, content *io.Sect
 
 func (x *bucketClient) ReadAll(ctx context.Context, name string) (data []byte, err error) {
 	err = x.request(ctx, false, func() (err error) {
-		data, err = x.c.backup.objects.ReadAll(ctx, name)
+		data, err = x.location().ReadAll(ctx, name)
 		return err
 	})
 	return data, err
 }
 
 func (x *bucketClient) ReadAt(ctx context.Context, name string, buffer []byte, position int64) error {
-	return x.request(ctx, false, func() error { return x.c.backup.objects.ReadAt(ctx, name, buffer, position) })
+	return x.request(ctx, false, func() error { return x.location().ReadAt(ctx, name, buffer, position) })
 }
 
 func (x *bucketClient) List(ctx context.Context, folder, after string) (list []bucket.Object, err error) {
 	err = x.request(ctx, false, func() (err error) {
-		list, err = x.c.backup.objects.List(ctx, folder, after)
+		list, err = x.location().List(ctx, folder, after)
 		return err
 	})
 	if folder == manifestFolder && after != "" {
@@ -233,7 +263,7 @@ func (x *bucketClient) Delete(ctx context.Context, names []string) error {
 			}
 			c.Say("the bucket deletes %s", name)
 			c.stats.ObjectsSwept++
-			delete(c.backup.objects, name)
+			delete(x.location(), name)
 		}
 		return err
 	})

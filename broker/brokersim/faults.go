@@ -94,6 +94,7 @@ var faults = []fault{
 	{name: "bucket writes late", weight: 5, may: hasBackup, inject: func(c *Cluster, _ *machine) {
 		c.disturbBucket(bucketFaults{late: 1 + c.s.Random.IntN(400)})
 	}},
+	{name: "backup moves", weight: 5, may: hasBackup, inject: func(c *Cluster, _ *machine) { c.moveBackup() }},
 }
 
 // FaultKinds returns the names of all faults.

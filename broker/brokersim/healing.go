@@ -29,8 +29,10 @@ func (c *Cluster) heal() {
 		c.backup.faults = bucketFaults{}
 	}
 	for id := int32(1); id <= nodeCount; id++ {
+		c.finishMove(c.nodes[id])
 		c.revive(id)
 	}
+	c.finishMove(c.nodes[guestID])
 	c.reviveGuest()
 }
 
@@ -82,6 +84,7 @@ func (c *Cluster) minority(wrong func() bool) {
 			c.revive(other)
 		}
 	}
+	c.finishMove(c.nodes[guestID])
 	c.reviveGuest()
 	if c.backup != nil && c.s.Chance(500) {
 		c.backup.faults = bucketFaults{down: true} // no producer may depend on the bucket

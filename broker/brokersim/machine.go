@@ -59,8 +59,9 @@ type machine struct {
 	// A node of a restored cluster first writes its metadata, and then downloads its replicas. See lost_cluster.go.
 	needsSeed, needsReplicas bool
 	downloadsAfter           time.Duration
-	starting                 *process // a process that is not in a cluster yet
-	*process                          // nil while it is down or starting
+	bucket                   *bucketClient // of the latest process, or nil
+	starting                 *process      // a process that is not in a cluster yet
+	*process                               // nil while it is down or starting
 }
 
 // process is one run of a broker, from startup until it stops or is killed.

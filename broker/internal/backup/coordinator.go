@@ -150,11 +150,10 @@ func (c *coordinator) round(status *health.Backup) error {
 	if !k.collect(c.ask, c.cfg, n.epoch) {
 		return errStopped
 	}
-	k.dropLoneReport()
-	if slices.ContainsFunc(k.members, (*member).failed) { // a broker uploads nothing if the witness is lost
-		_, err := c.cfg.store(c.cfg.Context).readManifest(n.state.witness.Number)
-		c.noteIfLost(err)
+	if err := c.findUploads(k); err != nil {
+		return err
 	}
+	k.dropLoneReport()
 	c.advancePurge(k.time)
 	chains := maps.Clone(n.state.chains)
 	behind := c.applyReports(k, chains)

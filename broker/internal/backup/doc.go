@@ -41,7 +41,8 @@
 //     deleted, that manifest is written twice, so that one lost manifest can't cost a vault (vault.go).
 //  6. Only the cluster that wrote the newest manifest writes the next one, unless a restore takes the backup over. A
 //     clone or an older snapshot of that cluster doesn't count (receipts.go).
-//  7. A cluster that has had a backup writes nothing to an empty location (location.go).
+//  7. A cluster that has had a backup writes nothing to an empty location, and a manifest lists only objects that its
+//     writer has found next to it (location.go).
 //
 // # Rewrites
 //

@@ -84,6 +84,51 @@ func (b anchoredBucket) check(ctx context.Context) error {
 	}
 }
 
+// findUploads fails the members whose new objects aren't in the coordinator's bucket.
+//
+// Suppose that the backup has been copied, and that the nodes are being restarted with the copy's URL. Both places have the
+// same manifests, so a broker can't tell that it uploads to one while the coordinator publishes in the other.
+func (c *coordinator) findUploads(k *cut) error {
+	store := c.cfg.store(c.cfg.Context)
+	for _, m := range k.members {
+		uploaded := m.uploaded(c.session.orders[m.id])
+		err := store.each(len(uploaded), parallelReads, func(i int) error {
+			name := uploaded[i].name()
+			return store.retry(name, func() error { return store.Bucket.ReadAt(store.Context, name, make([]byte, 1), 0) })
+		})
+		if _, isMissing := asDamage(err); isMissing {
+			m.err = errors.New("its uploads don't arrive in the controller's backup: give all nodes the same backup.url. A directory must be shared between their machines")
+			m.report = report{}
+			delete(c.session.orders, m.id)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// uploaded returns the objects that a member has created in this round, or for its rewrite order, which may be nil.
+func (m *member) uploaded(order *rewriteOrder) (objects []object) {
+	var extents []extent
+	for _, p := range m.report.Partitions {
+		extents = append(extents, p.Added...)
+	}
+	if order != nil && m.prepared.Rewritten != nil {
+		isKept := func(e extent) bool { return e.Object.Manifest < order.Manifest }
+		for _, r := range m.prepared.Rewritten.Chains {
+			extents = append(extents, slices.DeleteFunc(slices.Clone(r.Extents), isKept)...)
+		}
+	}
+	isListed := map[object]bool{}
+	for _, e := range extents {
+		if !isListed[e.Object] {
+			isListed[e.Object] = true
+			objects = append(objects, e.Object)
+		}
+	}
+	return objects
+}
+
 // AreEqual reports whether two locations hold the same backup in the same state. One may be a copy of the other, or
 // another name for it.
 func AreEqual(a, b Store) bool {

@@ -27,7 +27,7 @@ type request struct {
 type prepareRequest struct {
 	// Manifest is the number of the manifest that this round will publish.
 	Manifest int64
-	// Witness identifies the backup. A broker uploads nothing until it has found this manifest in its own bucket.
+	// Witness is only for brokers of version 0.2, which upload nothing until they have found this manifest.
 	Witness witness
 	// Receipt is the one that the newest manifest lists.
 	Receipt uint64
@@ -38,8 +38,7 @@ type prepareRequest struct {
 	Status  health.Backup
 }
 
-// witness identifies a manifest that shows a broker that it has the right bucket. It changes rarely, so brokers rarely have
-// to look for it.
+// witness identifies a manifest by its number and its time.
 type witness struct {
 	Number, Time int64
 }

@@ -2,8 +2,6 @@ package backup
 
 import (
 	"errors"
-	"fmt"
-	"io/fs"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,8 +21,6 @@ const (
 // restarts. It is safe for concurrent use.
 type uploader struct {
 	cfg *Config
-	// witnessed is the last witness that was found in this broker's bucket.
-	witnessed atomic.Pointer[witness]
 	// newest is the number of the backup's newest manifest, according to the last Prepare.
 	newest   atomic.Int64
 	receipts receiptBook
@@ -168,31 +164,12 @@ func (u *uploader) startUpload(id uint64) (*job[report], error) {
 	return r.job, nil
 }
 
-// runUpload makes sure that this broker has the right bucket, and then uploads its share of a round.
+// runUpload uploads this broker's share of a round.
 func (u *uploader) runUpload(s Store, r *round) (result report, err error) {
 	defer r.upload.release()
-	if err := u.checkBucket(s, r.plan.Witness); err != nil {
-		return report{}, err
-	}
 	result.StoredReceipt = u.receipts.add(r.plan.Receipt, r.id)
 	result.Partitions, err = r.upload.run(s, u.isFlushing.Load)
 	return result, err
-}
-
-// checkBucket returns an error unless this broker's bucket is the coordinator's. Comparing URLs wouldn't be enough,
-// because the same path can name a different directory on each machine.
-func (u *uploader) checkBucket(s Store, want witness) error {
-	if found := u.witnessed.Load(); found != nil && *found == want {
-		return nil
-	}
-	m, err := s.readManifest(want.Number)
-	if errors.Is(err, fs.ErrNotExist) || (err == nil && m.Time != want.Time) {
-		return fmt.Errorf("it doesn't find the controller's backup in %s: give all nodes the same backup.url. A directory must be shared between their machines", u.cfg.URL)
-	}
-	if err == nil {
-		u.witnessed.Store(&want)
-	}
-	return err
 }
 
 // heard restarts the timer that gives up on a silent coordinator. The caller holds mu.

@@ -17,6 +17,16 @@ var backupMutants = []mutant{
 		}},
 	},
 	{
+		name:     "backup-trusts-uploads",
+		bug:      "The controller lists a broker's uploads, although that broker writes to a copy of the backup.",
+		caughtBy: simulator{kind: withBackup, seeds: 60},
+		edits: []edit{{
+			file: "broker/internal/backup/location.go",
+			old:  "uploaded := m.uploaded(c.session.orders[m.id])",
+			new:  "$old; if $bug { uploaded = nil }",
+		}},
+	},
+	{
 		name:     "backup-ignores-epochs",
 		bug:      "A new leader continues a partition's backup without checking that it has the same history.",
 		caughtBy: simulator{kind: withBackup, seeds: 40},
