@@ -52,7 +52,11 @@ and waits for its backup to return.`,
 		Example: "  leat backup init s3://backups/shop-2 --cluster=5L6g3nShT-eMCtK--X86sw",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return broker.InitBackup(cmd.Context(), args[0], cluster)
+			if err := broker.InitBackup(cmd.Context(), args[0], cluster); err != nil {
+				return err
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "began an empty backup for cluster %s\n", cluster)
+			return err
 		},
 	}
 	cmd.Flags().StringVar(&cluster, "cluster", "", "the `ID` of the cluster that will write the backup")
