@@ -1,8 +1,9 @@
 package plan
 
 import (
-	"encoding/binary"
 	"errors"
+
+	"github.com/leatlog/leat/internal/plan/varint"
 )
 
 // Collector makes a rebuild keep a keyed output's results in a store, instead of writing them.
@@ -38,52 +39,33 @@ type CollectedResult struct {
 
 // Append appends the encoded result to dst.
 func (r CollectedResult) Append(dst []byte) []byte {
-	dst = binary.AppendVarint(dst, r.Time)
-	dst = binary.AppendVarint(dst, r.Record.Timestamp)
-	dst = appendNullable(dst, r.Record.Key)
-	dst = appendNullable(dst, r.Record.Value)
-	for _, h := range r.Record.Headers {
-		dst = appendNullable(dst, []byte(h.Key))
-		dst = appendNullable(dst, h.Value)
+	return AppendContents(varint.Append(dst, r.Time), &r.Record)
+}
+
+// AppendContents appends a record's timestamp, key, value and headers. Nothing may follow them.
+func AppendContents(dst []byte, r *Record) []byte {
+	dst = varint.AppendField(varint.AppendField(varint.Append(dst, r.Timestamp), r.Key), r.Value)
+	for _, h := range r.Headers {
+		dst = varint.AppendField(varint.AppendField(dst, []byte(h.Key)), h.Value)
 	}
 	return dst
 }
 
+// ReadContents is the reverse of [AppendContents]. It reuses the memory of r.Headers.
+func ReadContents(in *varint.Reader, r *Record) {
+	*r = Record{Offset: r.Offset, Timestamp: in.Int(), Key: in.Field(), Value: in.Field(), Headers: r.Headers[:0]}
+	for in.More() {
+		r.Headers = append(r.Headers, Header{Key: string(in.Field()), Value: in.Field()})
+	}
+}
+
 // ParseCollected is the reverse of [CollectedResult.Append]. The result shares memory with row.
 func ParseCollected(row []byte) (r CollectedResult, err error) {
-	in := varintReader{rest: row}
-	r.Time = in.next()
-	r.Record.Timestamp = in.next()
-	r.Record.Key = in.nullable()
-	r.Record.Value = in.nullable()
-	for len(in.rest) > 0 && !in.failed {
-		r.Record.Headers = append(r.Record.Headers, Header{Key: string(in.nullable()), Value: in.nullable()})
-	}
-	if in.failed {
+	in := varint.Reader{Rest: row}
+	r.Time = in.Int()
+	ReadContents(&in, &r.Record)
+	if in.Failed {
 		return r, errors.New("a result that a rebuild has collected is damaged: raise the output's topology.Version to collect it again")
 	}
 	return r, nil
-}
-
-const nullLength = -1
-
-func appendNullable(dst, field []byte) []byte {
-	if field == nil {
-		return binary.AppendVarint(dst, nullLength)
-	}
-	return append(binary.AppendVarint(dst, int64(len(field))), field...)
-}
-
-func (r *varintReader) nullable() []byte {
-	length := r.next()
-	if length == nullLength {
-		return nil
-	}
-	if length < 0 || length > int64(len(r.rest)) {
-		r.failed = true
-		return nil
-	}
-	field := r.rest[:length]
-	r.rest = r.rest[length:]
-	return field
 }

@@ -1,6 +1,10 @@
 package plan
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/leatlog/leat/internal/plan/varint"
+)
 
 // Handover carries event time from the app that writes a topic to the apps that read it. The writer's tasks fill each
 // partition at different speeds, so record timestamps alone say little about the writer's progress. Package watermark
@@ -101,9 +105,9 @@ func HandoverOf(r *Record) (h Handover, ok bool) {
 		return h, false
 	}
 	flags := value[0]
-	in := varintReader{rest: value[3:]}
+	in := varint.Reader{Rest: value[3:]}
 	h = Handover{
-		Time:       r.Timestamp + in.next(),
+		Time:       r.Timestamp + in.Int(),
 		Watermark:  NoTime,
 		Exempt:     flags&isExempt != 0,
 		Quiet:      flags&isQuiet != 0,
@@ -111,13 +115,13 @@ func HandoverOf(r *Record) (h Handover, ok bool) {
 		InSequence: flags&isInSequence != 0,
 	}
 	if flags&hasWatermark != 0 {
-		h.Watermark = h.Time - in.next()
+		h.Watermark = h.Time - in.Int()
 	}
-	h.Order = in.rest
+	h.Order = in.Rest
 
 	const latest = 1 << 48 // after the year 9999
 	timesInRange := min(h.Time, h.Watermark) >= NoTime && max(h.Time, h.Watermark) < latest
-	return h, !in.failed && timesInRange && len(h.Order) <= longestOrder
+	return h, !in.Failed && timesInRange && len(h.Order) <= longestOrder
 }
 
 // Sorts reports whether r needs sorting, because its turn may precede the turns of earlier records in its partition.

@@ -2,11 +2,12 @@ package plan
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/leatlog/leat/internal/plan/varint"
 )
 
 // Letter is the history of a dead letter's record. When the record is redriven, its history travels in the [Stamp], and tells
@@ -88,39 +89,11 @@ func generationsHeader(key string, generations []int64) Header {
 
 // appendTo encodes the letter for [HeaderTime]. Each field begins with its length.
 func (l *Letter) appendTo(dst []byte) []byte {
-	dst = append(binary.AppendVarint(dst, int64(len(l.Operator))), l.Operator...)
-	for _, generations := range [][]int64{l.FailedIn, l.OnlyFor} {
-		dst = binary.AppendVarint(dst, int64(len(generations)))
-		for _, generation := range generations {
-			dst = binary.AppendVarint(dst, generation)
-		}
-	}
-	return dst
+	dst = varint.AppendField(dst, []byte(l.Operator))
+	return varint.AppendList(varint.AppendList(dst, l.FailedIn), l.OnlyFor)
 }
 
-// letter is the reverse of [Letter.appendTo].
-func (r *varintReader) letter() *Letter {
-	n := r.length()
-	l := &Letter{Operator: string(r.rest[:n])}
-	r.rest = r.rest[n:]
-	l.FailedIn = r.list()
-	l.OnlyFor = r.list()
-	return l
-}
-
-func (r *varintReader) list() (numbers []int64) {
-	for range r.length() {
-		numbers = append(numbers, r.next())
-	}
-	return numbers
-}
-
-// length reads the length of a field, whose elements take at least one byte each.
-func (r *varintReader) length() int {
-	n := r.next()
-	if n < 0 || n > int64(len(r.rest)) {
-		r.failed = true
-		return 0
-	}
-	return int(n)
+// readLetter is the reverse of [Letter.appendTo].
+func readLetter(in *varint.Reader) *Letter {
+	return &Letter{Operator: string(in.Field()), FailedIn: in.List(), OnlyFor: in.List()}
 }

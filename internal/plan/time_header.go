@@ -1,6 +1,10 @@
 package plan
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/leatlog/leat/internal/plan/varint"
+)
 
 // HeaderTime is the last header of every record in a repartition topic. It holds a stamp, or marks the record as a
 // watermark or a partial aggregate. A watermark record has neither key nor value. The value of the header is a kind and
@@ -58,18 +62,18 @@ func StampOf(r *Record) Stamp {
 	if !ok || origin > Exempt {
 		return Stamp{Turn: Turn{Time: r.Timestamp}}
 	}
-	in := varintReader{rest: h.rest}
+	in := varint.Reader{Rest: h.rest}
 	var letter *Letter
 	if h.kind&kindLetter != 0 {
-		letter = in.letter()
+		letter = readLetter(&in)
 	}
-	rank := in.next()
+	rank := in.Int()
 	turn := Turn{
 		Time:      r.Timestamp + h.time,
 		Rank:      int32(rank),
 		Partition: int32(h.partitionOrCount),
 		Offset:    h.offset,
-		Path:      string(in.rest),
+		Path:      string(in.Rest),
 	}
 	return Stamp{Turn: turn, Origin: origin, Redriven: h.kind&kindRedriven != 0, RebuiltIn: h.rebuiltIn, Letter: letter}
 }
@@ -139,10 +143,7 @@ type timeHeader struct {
 }
 
 func appendTimeHeader(dst []byte, kind byte, time, partitionOrCount, offset int64) []byte {
-	dst = append(dst, kind)
-	dst = binary.AppendVarint(dst, time)
-	dst = binary.AppendVarint(dst, partitionOrCount)
-	return binary.AppendVarint(dst, offset)
+	return varint.Append(append(dst, kind), time, partitionOrCount, offset)
 }
 
 // timeHeaderOf returns the value of a record's [HeaderTime], or nil.
@@ -158,35 +159,19 @@ func parseTimeHeader(r *Record) (h timeHeader, ok bool) {
 	if len(value) == 0 {
 		return h, false
 	}
-	in := varintReader{rest: value[1:]}
+	in := varint.Reader{Rest: value[1:]}
 	h.kind = value[0]
-	h.time = in.next()
-	h.partitionOrCount = in.next()
-	h.offset = in.next()
+	h.time = in.Int()
+	h.partitionOrCount = in.Int()
+	h.offset = in.Int()
 	if h.kind&kindRebuiltLater != 0 {
-		h.rebuiltIn = in.next()
+		h.rebuiltIn = in.Int()
 	} else if h.kind&kindRebuiltFirst != 0 {
 		h.rebuiltIn = FirstGeneration
 	}
-	h.rest = in.rest
-	if in.failed {
+	h.rest = in.Rest
+	if in.Failed {
 		return timeHeader{}, false
 	}
 	return h, true
-}
-
-// varintReader reads consecutive varints. Check failed after the last one.
-type varintReader struct {
-	rest   []byte
-	failed bool
-}
-
-func (r *varintReader) next() int64 {
-	n, size := binary.Varint(r.rest)
-	if size <= 0 {
-		r.failed = true
-		return 0
-	}
-	r.rest = r.rest[size:]
-	return n
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/topology/sketch"
 )
 
@@ -176,14 +177,8 @@ func readAggregates(d *metric.Decoder, end int64) cell {
 	return c
 }
 
-func flag(set bool) int64 {
-	if set {
-		return 1
-	}
-	return 0
-}
+func flag(set bool) int64 { return varint.Bool(set) }
 
-// appendOptional appends a histogram that can be nil.
 func appendOptional(dst []byte, h *metric.Histogram) []byte {
 	dst = metric.AppendInts(dst, flag(h != nil))
 	if h == nil {

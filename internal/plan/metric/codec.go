@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+
+	"github.com/leatlog/leat/internal/plan/varint"
 )
 
 // ErrEncoding is the error for bytes that are not in the expected format.
@@ -15,12 +17,7 @@ func AppendText[T ~string | ~[]byte](dst []byte, text T) []byte {
 }
 
 // AppendInts appends numbers as varints.
-func AppendInts(dst []byte, numbers ...int64) []byte {
-	for _, n := range numbers {
-		dst = binary.AppendVarint(dst, n)
-	}
-	return dst
-}
+func AppendInts(dst []byte, numbers ...int64) []byte { return varint.Append(dst, numbers...) }
 
 // AppendFloat appends value, delta-encoded against base where possible. Most metric values are integers, and counters
 // grow slowly. So if value and base are both integers, it writes twice their difference as a varint. Otherwise it
@@ -38,62 +35,25 @@ func isWhole(f float64) bool {
 }
 
 // Decoder reads what the Append functions have written. After the first error, all methods return zero values.
-type Decoder struct {
-	rest []byte
-	err  error
-}
+type Decoder struct{ varint.Reader }
 
 // NewDecoder returns a decoder of data.
-func NewDecoder(data []byte) *Decoder { return &Decoder{rest: data} }
+func NewDecoder(data []byte) *Decoder { return &Decoder{varint.Reader{Rest: data}} }
 
-// Fail stops decoding, and makes End return [ErrEncoding].
-func (d *Decoder) Fail() {
-	d.rest = nil
-	d.err = ErrEncoding
-}
-
-// More reports whether bytes are left.
-func (d *Decoder) More() bool { return len(d.rest) > 0 }
-
-// End returns the first decoding error. Trailing bytes also count as an error.
+// End returns [ErrEncoding] if the decoding has failed, or if bytes are left.
 func (d *Decoder) End() error {
-	if d.More() {
-		d.Fail()
+	if d.Failed || d.More() {
+		return ErrEncoding
 	}
-	return d.err
-}
-
-// Int reads one integer written by [AppendInts].
-func (d *Decoder) Int() int64 {
-	n, size := binary.Varint(d.rest)
-	if size <= 0 {
-		d.Fail()
-		return 0
-	}
-	d.rest = d.rest[size:]
-	return n
-}
-
-// Count reads the length of a list. It fails if the length exceeds the remaining bytes, so corrupt data can't cause a
-// huge allocation.
-func (d *Decoder) Count() int {
-	n := d.Int()
-	if n < 0 || n > int64(len(d.rest)) {
-		d.Fail()
-		return 0
-	}
-	return int(n)
+	return nil
 }
 
 // Uint64 reads eight bytes in little-endian order.
 func (d *Decoder) Uint64() uint64 {
-	if len(d.rest) < 8 {
-		d.Fail()
-		return 0
+	if b := d.Take(8); b != nil {
+		return binary.LittleEndian.Uint64(b)
 	}
-	n := binary.LittleEndian.Uint64(d.rest)
-	d.rest = d.rest[8:]
-	return n
+	return 0
 }
 
 // Float reads a value written by [AppendFloat] with the same base.
@@ -106,12 +66,11 @@ func (d *Decoder) Float(base float64) float64 {
 
 // Text reads a string written by [AppendText]. The result aliases the decoder's input.
 func (d *Decoder) Text() []byte {
-	length, size := binary.Uvarint(d.rest)
-	if size <= 0 || length > uint64(len(d.rest)-size) {
+	length, size := binary.Uvarint(d.Rest)
+	if size <= 0 {
 		d.Fail()
 		return nil
 	}
-	text := d.rest[size : size+int(length)]
-	d.rest = d.rest[size+int(length):]
-	return text
+	d.Rest = d.Rest[size:]
+	return d.Take(int64(length))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/varint"
 )
 
 // A partition's records are one or more zstd frames. Within a frame, all numbers are varints, and a length of -1 means
@@ -107,13 +108,6 @@ func (w *frameWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func appendBytes(dst, b []byte) []byte {
-	if b == nil {
-		return binary.AppendVarint(dst, -1)
-	}
-	return append(binary.AppendVarint(dst, int64(len(b))), b...)
-}
-
 func (w *frameWriter) add(r *plan.Record) error {
 	if w.encoder == nil {
 		if err := w.open(r); err != nil {
@@ -121,10 +115,7 @@ func (w *frameWriter) add(r *plan.Record) error {
 		}
 	}
 	w.records++
-	b := appendBytes(appendBytes(binary.AppendVarint(binary.AppendVarint(w.buffer[:0], r.Offset), r.Timestamp), r.Key), r.Value)
-	for _, h := range r.Headers {
-		b = appendBytes(append(binary.AppendVarint(b, int64(len(h.Key))), h.Key...), h.Value)
-	}
+	b := plan.AppendContents(varint.Append(w.buffer[:0], r.Offset), r)
 	w.buffer = binary.AppendVarint(b, int64(len(b)))
 	if _, err := w.encoder.Write(w.buffer[len(b):]); err != nil {
 		return err
@@ -220,26 +211,10 @@ func (r *partReader) next() (*plan.Record, error) {
 		r.buffer = slices.Grow(r.buffer[:0], int(size))[:size]
 		_, err = io.ReadFull(r.in, r.buffer)
 	}
-	rest := r.buffer
-	number := func() int64 {
-		n, size := binary.Varint(rest)
-		valid = valid && size > 0
-		rest = rest[max(0, size):]
-		return n
-	}
-	field := func() (b []byte) {
-		if n := number(); n > int64(len(rest)) {
-			valid = false
-		} else if n >= 0 {
-			b, rest = rest[:n:n], rest[n:]
-		}
-		return b
-	}
-	r.record = plan.Record{Offset: number(), Timestamp: number(), Key: field(), Value: field(), Headers: r.record.Headers[:0]}
-	for valid && len(rest) > 0 {
-		r.record.Headers = append(r.record.Headers, plan.Header{Key: string(field()), Value: field()})
-	}
-	if err != nil || !valid {
+	in := varint.Reader{Rest: r.buffer}
+	r.record.Offset = in.Int()
+	plan.ReadContents(&in, &r.record)
+	if err != nil || !valid || in.Failed {
 		return nil, errors.Join(errDamaged(filepath.Base(r.file.Name())), err)
 	}
 	return &r.record, nil

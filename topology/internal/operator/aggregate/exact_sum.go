@@ -1,11 +1,11 @@
 package aggregate
 
 import (
-	"encoding/binary"
 	"fmt"
 	"math"
 	"math/big"
 
+	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -126,24 +126,21 @@ func (ExactSumSerde) Append(dst []byte, s ExactSum) ([]byte, error) {
 	if mantissa == nil {
 		mantissa = new(big.Int)
 	}
-	for _, n := range [...]int64{s.count, s.plusInfs, s.minusInfs, s.nans, s.exponent, int64(mantissa.Sign())} {
-		dst = binary.AppendVarint(dst, n)
-	}
+	dst = varint.Append(dst, s.count, s.plusInfs, s.minusInfs, s.nans, s.exponent, int64(mantissa.Sign()))
 	return append(dst, mantissa.Bytes()...), nil
 }
 
 // Decode implements Serde.
 func (ExactSumSerde) Decode(src []byte) (ExactSum, error) {
-	var n [6]int64
-	mantissa, ok := cutVarints(src, n[:])
-	s := ExactSum{count: n[0], plusInfs: n[1], minusInfs: n[2], nans: n[3], exponent: n[4]}
-	sign := n[5]
+	in := varint.Reader{Rest: src}
+	s := ExactSum{count: in.Int(), plusInfs: in.Int(), minusInfs: in.Int(), nans: in.Int(), exponent: in.Int()}
+	sign := in.Int()
 	isInRange := -largestExponent <= s.exponent && s.exponent <= largestExponent
-	if !ok || !isInRange || (sign == 0) != (len(mantissa) == 0) {
+	if in.Failed || !isInRange || (sign != 0) != in.More() {
 		return ExactSum{}, fmt.Errorf("%w: %d bytes are not an exact sum", serde.ErrFormat, len(src))
 	}
 	if sign != 0 {
-		s.mantissa = new(big.Int).SetBytes(mantissa)
+		s.mantissa = new(big.Int).SetBytes(in.Rest)
 	}
 	if sign < 0 {
 		s.mantissa.Neg(s.mantissa)

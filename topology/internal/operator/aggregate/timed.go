@@ -3,11 +3,11 @@ package aggregate
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 	"github.com/leatlog/leat/topology/serde"
@@ -115,18 +115,18 @@ func (s TimedSerde[V]) Rewrite(encoded []byte, convert plan.Convert) ([]byte, er
 
 func (p *position) append(dst []byte) []byte {
 	t := &p.turn
-	for _, n := range [...]int64{p.timestamp, t.Time - p.timestamp, int64(t.Rank), int64(t.Partition), t.Offset, int64(p.step), int64(len(t.Path))} {
-		dst = binary.AppendVarint(dst, n)
-	}
+	dst = varint.Append(dst, p.timestamp, t.Time-p.timestamp, int64(t.Rank), int64(t.Partition), t.Offset, int64(p.step), int64(len(t.Path)))
 	return append(dst, t.Path...)
 }
 
 func (p *position) cut(src []byte) (rest []byte, err error) {
-	var n [7]int64
-	rest, ok := cutVarints(src, n[:])
-	if !ok || n[6] < 0 || n[6] > int64(len(rest)) {
+	in := varint.Reader{Rest: src}
+	p.timestamp = in.Int()
+	p.turn = plan.Turn{Time: p.timestamp + in.Int(), Rank: int32(in.Int()), Partition: int32(in.Int()), Offset: in.Int()}
+	p.step = uint64(in.Int())
+	p.turn.Path = string(in.Field())
+	if in.Failed {
 		return nil, fmt.Errorf("%w: %d bytes are not a value with its time", serde.ErrFormat, len(src))
 	}
-	*p = position{n[0], plan.Turn{Time: n[0] + n[1], Rank: int32(n[2]), Partition: int32(n[3]), Offset: n[4], Path: string(rest[:n[6]])}, uint64(n[5])}
-	return rest[n[6]:], nil
+	return in.Rest, nil
 }

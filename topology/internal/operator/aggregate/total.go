@@ -1,11 +1,11 @@
 package aggregate
 
 import (
-	"encoding/binary"
 	"fmt"
 	"math"
 	"math/bits"
 
+	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -158,37 +158,24 @@ func (TotalSerde) Name() string { return "total" }
 
 // Append implements Serde.
 func (TotalSerde) Append(dst []byte, t Total) ([]byte, error) {
-	dst = binary.AppendVarint(append(dst, t.top, t.special), t.count)
+	dst = varint.Append(append(dst, t.top, t.special), t.count)
 	for _, digits := range t.places {
-		dst = binary.AppendVarint(binary.AppendVarint(dst, int64(digits.high)), int64(digits.low))
+		dst = varint.Append(dst, int64(digits.high), int64(digits.low))
 	}
 	return dst, nil
 }
 
 // Decode implements Serde.
 func (TotalSerde) Decode(src []byte) (Total, error) {
-	var n [7]int64
 	if len(src) >= 2 && src[1] <= hasNaN {
-		if rest, ok := cutVarints(src[2:], n[:]); ok && len(rest) == 0 {
-			t := Total{top: src[0], special: src[1], count: n[0]}
-			for i := range t.places {
-				t.places[i] = int128{uint64(n[1+2*i]), uint64(n[2+2*i])}
-			}
+		in := varint.Reader{Rest: src[2:]}
+		t := Total{top: src[0], special: src[1], count: in.Int()}
+		for i := range t.places {
+			t.places[i] = int128{uint64(in.Int()), uint64(in.Int())}
+		}
+		if !in.Failed && !in.More() {
 			return t, nil
 		}
 	}
 	return Total{}, fmt.Errorf("%w: %d bytes are not a sum and a count", serde.ErrFormat, len(src))
-}
-
-// cutVarints decodes len(numbers) varints from the start of src. It returns false if src is too short.
-func cutVarints(src []byte, numbers []int64) (rest []byte, ok bool) {
-	for i := range numbers {
-		var length int
-		numbers[i], length = binary.Varint(src)
-		if length <= 0 {
-			return nil, false
-		}
-		src = src[length:]
-	}
-	return src, true
 }

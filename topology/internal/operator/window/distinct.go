@@ -1,10 +1,10 @@
 package window
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -119,28 +119,25 @@ type distinctRow struct{ latest, redriven admission }
 
 func (r distinctRow) value() (value []byte) {
 	if r.latest.generation > 0 || r.redriven != never {
-		value = binary.AppendVarint(value, r.latest.generation)
+		value = varint.Append(value, r.latest.generation)
 	}
 	if r.redriven != never {
-		value = binary.AppendVarint(value, r.redriven.time)
-		value = binary.AppendVarint(value, r.redriven.generation)
+		value = varint.Append(value, r.redriven.time, r.redriven.generation)
 	}
 	return value
 }
 
 func parseDistinctRow(e *stores.Entry) (distinctRow, error) {
 	row := distinctRow{latest: admission{time: e.Timestamp}, redriven: never}
-	rest := cellOf(e).Value
-	for _, field := range [...]*int64{&row.latest.generation, &row.redriven.time, &row.redriven.generation} {
-		if len(rest) == 0 {
-			break
-		}
-		n, size := binary.Varint(rest)
-		if size <= 0 {
-			return row, fmt.Errorf("the row of key %q is truncated", e.Raw)
-		}
-		*field = n
-		rest = rest[size:]
+	in := varint.Reader{Rest: cellOf(e).Value}
+	if in.More() {
+		row.latest.generation = in.Int()
+	}
+	if in.More() {
+		row.redriven = admission{in.Int(), in.Int()}
+	}
+	if in.Failed {
+		return row, fmt.Errorf("the row of key %q is truncated", e.Raw)
 	}
 	return row, nil
 }
