@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
@@ -216,30 +217,23 @@ func (f *follower) apply(ctx context.Context, partition int32, records []plan.Re
 // follow applies new records until ctx is done. After an error, for example because the topic was recreated, it
 // reloads the topic from the beginning. Readers see the old rows until the reload succeeds.
 func (f *follower) follow(ctx context.Context) {
-	pause := minReload
-	for {
+	var wait time.Duration
+	for ctx.Err() == nil {
 		err := f.tail.Load().Next(ctx, false)
 		if err == nil {
-			pause = minReload
-			continue
+			wait = 0
 		}
-		for err != nil {
-			if ctx.Err() != nil {
-				return
-			}
+		for err != nil && ctx.Err() == nil {
 			f.log.Warn().Err(err).Msg("could not follow the topic; reloading it")
-			f.problem.Store(&err)
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
+			f.problem.Store(new(err))
+			wait = reloadBackoff.Next(wait)
+			if !pause.For(ctx, wait) {
 				return
 			}
-			pause = min(2*pause, maxReload)
 			f.table.BeginAnew()
 			err = f.load(ctx)
 		}
 	}
 }
 
-// minReload and maxReload bound the backoff between attempts to reload the topic.
-const minReload, maxReload = 100 * time.Millisecond, 10 * time.Second
+var reloadBackoff = pause.Backoff{First: 100 * time.Millisecond, Longest: 10 * time.Second}

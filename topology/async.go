@@ -61,8 +61,10 @@ func CallTimeout(d time.Duration) AsyncOption {
 // a task pauses its input while 256 records are pending. With Concurrency(n), it pauses at 16 × n.
 func (s *Stream[K, V]) MapValuesAsync[R any](name string, f func(context.Context, *Record[K, V]) (R, error), opts ...AsyncOption) *Stream[K, R] {
 	c := s.out.calls(name, "map-values-async", f != nil, opts)
-	spec := deferred.Async[K, V, R]{Calls: callsOf[K, V](c), F: innerCall(f)}
-	return &Stream[K, R]{results[K, R](c.in, c.op.add(spec.Compile))}
+	return addCalls(c, 1, func(ctx context.Context, batch []*Record[K, V]) ([]CallResult[R], error) {
+		value, err := f(ctx, batch[0])
+		return []CallResult[R]{{Value: value}}, err
+	})
 }
 
 // CallResult is the outcome of a call for one record of a batch. If Err isn't nil, the record has failed, and Value is
@@ -90,8 +92,7 @@ type CallResult[R any] struct {
 func (s *Stream[K, V]) MapValuesBatched[R any](name string, size int, f func(context.Context, []*Record[K, V]) ([]CallResult[R], error), opts ...AsyncOption) *Stream[K, R] {
 	c := s.out.calls(name, "map-values-batched", f != nil, opts)
 	c.inBatches(size)
-	spec := deferred.Batched[K, V, R]{Calls: callsOf[K, V](c), Size: size, F: innerBatchCall(f)}
-	return &Stream[K, R]{results[K, R](c.in, c.op.add(spec.Compile))}
+	return addCalls(c, size, f)
 }
 
 // callOperator is an operator that makes calls, without its type parameters.
@@ -105,8 +106,11 @@ type callOperator struct {
 	timeout     time.Duration
 }
 
-func callsOf[K, V any](c *callOperator) deferred.Calls[K, V] {
-	return deferred.Calls[K, V]{Input: inputOf[K, V](c.in, c.op.policy), Concurrency: c.concurrency, Shared: c.isShared, Interval: c.interval, Timeout: c.timeout}
+// addCalls adds the operator to the topology, with a function that takes up to size records.
+func addCalls[K, V, R any](c *callOperator, size int, f func(context.Context, []*Record[K, V]) ([]CallResult[R], error)) *Stream[K, R] {
+	spec := deferred.Calls[K, V, R]{Input: inputOf[K, V](c.in, c.op.policy), F: innerBatchCall(f), Size: size,
+		Concurrency: c.concurrency, Shared: c.isShared, Interval: c.interval, Timeout: c.timeout}
+	return &Stream[K, R]{results[K, R](c.in, c.op.add(spec.Compile))}
 }
 
 // calls returns an operator that queues the records of s for their calls.

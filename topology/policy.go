@@ -40,7 +40,8 @@ const Unlimited = math.MaxInt
 
 // Retry tries a record up to the given number of times. Use it for functions that call a database or another service
 // that may be briefly unavailable. backoff is the delay after the first attempt. It doubles with each attempt, up to
-// a minute, and includes some jitter.
+// a minute, and includes some jitter. An error with a "RetryAfter() time.Duration" method, or one that wraps such an
+// error, can extend the delay to up to an hour. That doesn't change the number of attempts.
 //
 // Before backing off, the task commits everything that precedes the record, so no transaction stays open. The task's
 // later records wait, while other tasks keep running. After the last attempt the task fails, unless you choose a
@@ -82,7 +83,7 @@ var ErrTemporary = plan.ErrTemporary
 // Temporary marks an error as caused by the environment rather than by the record, for example because a service is
 // down. Return the result from a serde, an operator's function or a sink's target. Regardless of the error policy,
 // the record is then retried indefinitely and never dropped. The backoff grows as for [Retry], starting at 100 ms
-// unless the policy sets one. If err is nil, Temporary returns nil.
+// unless the policy sets one, and honors a RetryAfter method. If err is nil, Temporary returns nil.
 func Temporary(err error) error {
 	if err == nil {
 		return nil

@@ -93,10 +93,6 @@ func innerMap[K, V, K2, V2 any](f func(*Record[K, V]) (K2, V2, error)) func(*run
 	return *(*func(*run.Record[K, V]) (K2, V2, error))(unsafe.Pointer(&f))
 }
 
-func innerCall[C, K, V, R any](f func(C, *Record[K, V]) (R, error)) func(C, *run.Record[K, V]) (R, error) {
-	return *(*func(C, *run.Record[K, V]) (R, error))(unsafe.Pointer(&f))
-}
-
 func innerBatchCall[C, K, V, R any](f func(C, []*Record[K, V]) ([]CallResult[R], error)) func(C, []*run.Record[K, V]) ([]deferred.Result[R], error) {
 	_ = deferred.Result[R](CallResult[R]{}) // doesn't compile unless the two have the same layout
 	return *(*func(C, []*run.Record[K, V]) ([]deferred.Result[R], error))(unsafe.Pointer(&f))

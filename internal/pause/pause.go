@@ -1,4 +1,5 @@
-// Package pause waits for a time unless a context ends first.
+// Package pause calculates the pause between attempts, and waits for a time unless a context ends first. The calculation is
+// pure, so pure packages may use everything here except [For] and [Every].
 package pause
 
 import (
@@ -15,5 +16,13 @@ func For(ctx context.Context, d time.Duration) bool {
 		return true
 	case <-ctx.Done():
 		return false
+	}
+}
+
+// Every runs a loop's body at once, and again after each pause of d. The loop ends when ctx does, but runs at least once.
+func Every(ctx context.Context, d time.Duration) func(yield func() bool) {
+	return func(yield func() bool) {
+		for yield() && For(ctx, d) {
+		}
 	}
 }

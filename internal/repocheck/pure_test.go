@@ -36,6 +36,7 @@ var purePackages = packages{
 
 // pureFiles must follow the rules for pure packages, although the rest of their package doesn't.
 var pureFiles = []string{
+	"internal/pause/backoff.go",
 	"stream/internal/console/decode.go",
 	"stream/internal/console/decode_formats.go",
 	"stream/internal/console/filter.go",
@@ -49,7 +50,8 @@ var pureFiles = []string{
 var bannedImports = []string{"os", "net", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "syscall", "os/exec", "io/ioutil"}
 
 var bannedCalls = map[string][]string{
-	"time": {"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"},
+	"time":  {"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"},
+	"pause": {"For", "Every"},
 }
 
 func TestPurePackagesOnlyDecide(t *testing.T) {

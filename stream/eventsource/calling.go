@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
@@ -52,7 +53,8 @@ type queuedCall struct {
 
 const (
 	firstCallPause, longestCallPause = 250 * time.Millisecond, 30 * time.Second
-	// failingAttempts is the number of failed attempts after which a call is reported as failing.
+	// failingAttempts is the number of failed attempts after which a call is reported as failing. A call is
+	// reported sooner if its error has requested a long pause.
 	failingAttempts = 3
 	// maxAbandoned limits how many goroutines a lane can leak if the call function ignores its context.
 	maxAbandoned = 1000
@@ -85,9 +87,14 @@ func (l *lane) limits() *callType {
 	return l.handler.call
 }
 
+// timeLeft returns the time until a call is given up.
+func (l *lane) timeLeft(row *pendingRow, now time.Time) time.Duration {
+	return l.limits().giveUpAfter - max(0, now.Sub(cmp.Or(row.Since, now)))
+}
+
 func (a *agent) countCall(row *pendingRow, n int) {
 	a.calls += n
-	if row.Attempts >= failingAttempts {
+	if row.Attempts >= failingAttempts || row.NotBefore.Sub(row.Since) > longestCallPause {
 		a.failingCalls += n
 		a.whyFailing = row.Error
 	}
@@ -181,9 +188,17 @@ func (a *agent) beginAttempt(l *lane, e entry) error {
 		return cmp.Or(err, l.remove(a, e))
 	}
 	now := a.c.WallTime()
+	left := l.timeLeft(row, now)
+	switch wait := row.NotBefore.Sub(now); {
+	case wait <= 0, wait > 2*pause.LongestRequest: // such a long wait came from a wrong clock
+	case left <= time.Millisecond:
+		return a.giveUpCall(e.key, row, row.Error, "during the pause that its service requested: "+row.Error)
+	default:
+		return a.postponeCall(e.key, row, *row, min(wait, left))
+	}
 	limits := l.limits()
 	timeout := min(limits.attemptTimeout, limits.giveUpAfter)
-	if left := limits.giveUpAfter - max(0, now.Sub(cmp.Or(row.Since, now))); left > 0 { // if the time ran out during downtime, the last attempt keeps its full timeout
+	if left > 0 { // if the time ran out during downtime, the last attempt keeps its full timeout
 		timeout = min(timeout, left)
 	}
 	l.hide(e)
@@ -289,20 +304,34 @@ func (a *agent) endAttempt(x *attempt) error {
 	next := *row
 	next.Attempts++
 	next.Error = shorten(fmt.Sprintf("call %s %q for key %q: attempt %d: %v", m.Type, m.ID, x.key, next.Attempts, x.failure))
-	pause := min(firstCallPause<<min(row.Attempts, 10), longestCallPause)
-	pause -= pause / 1024 * time.Duration(crc32.ChecksumIEEE([]byte(m.ID))%256) // jitter spreads out the retries
+	jitter := float64(crc32.ChecksumIEEE([]byte(m.ID))%256) / 256
+	wait := pause.Backoff{First: firstCallPause, Longest: longestCallPause}.Retry(next.Attempts, x.failure, jitter)
+	next.NotBefore = time.Time{}
+	if requested := pause.Requested(x.failure); requested > 0 {
+		next.NotBefore = now.Add(requested).Truncate(time.Millisecond)
+	}
 	if x.understood {
 		next.Since = cmp.Or(row.Since, x.startedAt())
-		left := x.lane.limits().giveUpAfter - max(0, now.Sub(next.Since))
+		left := x.lane.timeLeft(&next, now)
 		if left <= time.Millisecond {
-			a.ctx.Warn(a.def.name, fmt.Errorf("giving up on a call: %s", next.Error))
-			return a.endCall(x.key, row, &reply{Error: refuse(codeUnknown, "it was given up after attempt %d: %v", next.Attempts, x.failure)})
+			return a.giveUpCall(x.key, row, next.Error, fmt.Sprintf("after attempt %d: %v", next.Attempts, x.failure))
 		}
-		pause = min(pause, max(left/2, firstCallPause), left)
+		wait = min(wait, max(left/2, firstCallPause), left)
 	}
-	a.ctx.Warn(a.def.name, fmt.Errorf("a call failed and will be retried in %v: %s", pause.Round(time.Millisecond), next.Error))
-	next.Due = now.Add(pause).Truncate(time.Millisecond)
-	return cmp.Or(a.removeCall(x.key, row), a.addCall(x.key, &next))
+	a.ctx.Warn(a.def.name, fmt.Errorf("a call failed and will be retried in %v: %s", max(wait, pause.Requested(x.failure)).Round(time.Millisecond), next.Error))
+	return a.postponeCall(x.key, row, next, wait)
+}
+
+// postponeCall replaces a call's row with next, which will be due after a wait. A long wait is taken in steps, so that
+// advanceCalls can still recognize a due time from a wrong clock.
+func (a *agent) postponeCall(key string, row *pendingRow, next pendingRow, wait time.Duration) error {
+	next.Due = a.c.WallTime().Add(min(wait, longestCallPause)).Truncate(time.Millisecond)
+	return cmp.Or(a.removeCall(key, row), a.addCall(key, &next))
+}
+
+func (a *agent) giveUpCall(key string, row *pendingRow, failure, when string) error {
+	a.ctx.Warn(a.def.name, fmt.Errorf("giving up on a call: %s", failure))
+	return a.endCall(key, row, &reply{Error: refuse(codeUnknown, "it was given up %s", when)})
 }
 
 // endCall deletes the call's row and sends the result to the entity.

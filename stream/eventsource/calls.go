@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -52,6 +53,14 @@ type finalError struct{ error }
 
 func (e finalError) Unwrap() error { return e.error }
 
+// attemptError is a copy of a call function's error.
+type attemptError struct {
+	error
+	retryAfter time.Duration
+}
+
+func (e attemptError) RetryAfter() time.Duration { return e.retryAfter }
+
 // callType holds the function and the settings for one type of call.
 type callType struct {
 	value  dataType
@@ -88,6 +97,9 @@ func ConcurrentCalls(n int) CallOption { return func(c *callType) { c.concurrenc
 // If call returns an error or panics, it is retried with a backoff that grows from 250 milliseconds to 30 seconds.
 // Retries stop when it succeeds, when it returns an error wrapped by [Reject], or when [GiveUpAfter] expires. The
 // key's commands and other calls proceed in the meantime.
+//
+// An error with a "RetryAfter() time.Duration" method can extend the pause to up to an hour. If GiveUpAfter expires during
+// that pause, the call is given up on time, without another attempt.
 //
 // decide receives the result exactly once. R is stored as JSON, and is limited to 512 KiB. Rebuilds, resets, replays
 // and [Given] never make calls.
@@ -150,7 +162,7 @@ func (c *callType) invoke(ctx context.Context, r Request[any]) (_ *reply, err er
 	if _, final := errors.AsType[finalError](err); final {
 		return &reply{Error: reject(err)}, nil
 	} else if err != nil {
-		return nil, errors.New(err.Error()) // err.Error may panic, so call it while we can recover
+		return nil, attemptError{errors.New(err.Error()), pause.Requested(err)} // the error's methods may panic, so call them while we can recover
 	}
 	encoded, err := marshal(value)
 	if len(encoded) > maxDecisionBytes {

@@ -50,11 +50,19 @@ func (p *payments) charge(ctx context.Context, r eventsource.Request[Charge]) (R
 		return Receipt{}, errors.New("status 503")
 	case card == "flaky" && r.Attempt == 2:
 		panic("a bug")
+	case strings.HasPrefix(card, "busy for ") && r.Attempt == 1:
+		wait, _ := time.ParseDuration(strings.TrimPrefix(card, "busy for "))
+		return Receipt{}, fmt.Errorf("charge: %w", throttled(wait))
 	case card == "hangs":
 		<-p.hang // it ignores the context
 	}
 	return Receipt{r.Attempt}, nil
 }
+
+type throttled time.Duration
+
+func (throttled) Error() string               { return "status 429" }
+func (t throttled) RetryAfter() time.Duration { return time.Duration(t) }
 
 // count returns the number of requests for a card, and the number of distinct IDs among them.
 func (p *payments) count(card string) (requests, ids int) {
@@ -110,6 +118,26 @@ func TestCallsAreRepeatedUntilTheyHaveAResult(t *testing.T) {
 		When(eventsource.Result[Charge, Receipt]{Call: Charge{"good"}, Value: Receipt{5}}).Then(Noted{"good 5 0 false"})
 	if len(p.requests) != before {
 		t.Error("Given has made a call")
+	}
+}
+
+func TestCallsWaitAsLongAsTheirErrorsRequest(t *testing.T) {
+	for giveUpAfter, last := range map[time.Duration]string{2 * time.Hour: "a:busy for 100h 2 0 false", 20 * time.Minute: "a:busy for 100h 0 0 true"} {
+		var p payments
+		d := runDiary(t, p.entity(eventsource.GiveUpAfter(giveUpAfter)))
+		d.pay("a", "busy for 10m")
+		d.pay("a", "busy for 100h")
+		advance := func(length time.Duration, result string) {
+			t.Helper()
+			d.Advance(length / 2)
+			d.Crash()
+			d.Advance(length/2 - time.Millisecond)
+			d.expect()
+			d.Advance(time.Millisecond)
+			d.expect(result)
+		}
+		advance(10*time.Minute, "a:busy for 10m 2 0 false")
+		advance(min(time.Hour, giveUpAfter)-10*time.Minute, last)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/topology"
 )
@@ -54,7 +55,7 @@ type parkedKey struct {
 	reason      string
 }
 
-const firstParkedPause, longestParkedPause = time.Second, time.Minute
+var parkedBackoff = pause.Backoff{First: time.Second, Longest: time.Minute}
 
 func parkedRowKey(key string, number int64) string {
 	return entityinfo.RowKey(entityinfo.ParkedRow, key, sortable(number))
@@ -110,7 +111,7 @@ func (h *handling) park(failure error) error {
 // truncated to whole seconds, so that one tick can serve many keys.
 func (h *handling) postpone(k *parkedKey, failure error) string {
 	k.reason = shorten(h.explain(failure).Error())
-	k.pause = min(max(2*k.pause, firstParkedPause), longestParkedPause)
+	k.pause = parkedBackoff.Next(k.pause)
 	h.retryBy(h.key, h.now.Add(k.pause).Truncate(time.Second).UnixMilli())
 	h.ctx.Warn(h.def.name, fmt.Errorf("a key is parked, and will resume once you deploy a fix: %s", k.reason))
 	return k.reason

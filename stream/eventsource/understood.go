@@ -47,14 +47,14 @@ func unclear(format string, arguments ...any) error {
 	return unclearError{fmt.Errorf(format, arguments...)}
 }
 
-// The pause before a client repeats a message grows from firstResend to longestResend.
-const firstResend, longestResend = 10 * time.Millisecond, time.Second
+// resendBackoff gives the pauses before a client repeats a message.
+var resendBackoff = pause.Backoff{First: 10 * time.Millisecond, Longest: time.Second}
 
 // callUntilUnderstood sends a message until the key's owner understands it, or until ctx ends.
 func (c *connection) callUntilUnderstood(ctx context.Context, key string, m message) (answer, error) {
 	var refused error
 	decided := false
-	for wait := firstResend; ; wait = min(2*wait, longestResend) {
+	for wait := resendBackoff.First; ; wait = resendBackoff.Next(wait) {
 		began := time.Now()
 		a, err := c.call(ctx, key, m, decided)
 		switch {
@@ -67,7 +67,7 @@ func (c *connection) callUntilUnderstood(ctx context.Context, key string, m mess
 		case a.Error.Field != "":
 			if data, omitted := c.def.withoutZeroField(m, a.Error.Field); omitted {
 				m.Data = data
-				wait = firstResend
+				wait = resendBackoff.First
 			}
 		}
 		refused = a.Error.err()

@@ -307,7 +307,7 @@ func (v *Vault) maintain(ctx context.Context) {
 
 // insist repeats a write until it succeeds or ctx ends.
 func (v *Vault) insist(ctx context.Context, write func(context.Context) error) {
-	for wait := retryPause; ctx.Err() == nil; wait = min(2*wait, time.Minute) {
+	for failures := 1; ctx.Err() == nil; failures++ {
 		attempt, cancel := context.WithTimeout(ctx, writeTimeout)
 		err := write(attempt)
 		cancel()
@@ -315,6 +315,6 @@ func (v *Vault) insist(ctx context.Context, write func(context.Context) error) {
 			return
 		}
 		v.log.Warn().Err(err).Msg("could not write to the vault's topic; erased keys will stay on the brokers' disks until a retry succeeds")
-		pause.For(ctx, wait)
+		pause.For(ctx, pause.Backoff{First: retryPause, Longest: time.Minute}.After(failures))
 	}
 }

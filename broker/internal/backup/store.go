@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/bucket"
 	"github.com/leatlog/leat/broker/internal/scheduling"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // Store is a bucket, together with what is needed to send it requests.
@@ -58,25 +59,22 @@ func asDamage(err error) (damage *ObjectError, ok bool) {
 // Unwrap returns the cause.
 func (e *ObjectError) Unwrap() error { return e.Err }
 
-// A request is tried this often, with pauses that double.
-const (
-	attempts   = 4
-	firstPause = 100 * time.Millisecond
-)
+// attempts is how often a request is tried.
+const attempts = 4
+
+var requestBackoff = pause.Backoff{First: 100 * time.Millisecond, Longest: time.Second}
 
 // retry sends a request about one object until it gets a definite answer, or has failed too often.
 func (s Store) retry(name string, request func() error) error {
-	pause := firstPause
 	for attempt := 1; ; attempt++ {
 		err := request()
 		if err == nil {
 			return nil
 		}
 		definite := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) || errors.Is(err, io.ErrUnexpectedEOF) || s.Context.Err() != nil
-		if definite || attempt == attempts || !s.Sleep(pause) {
+		if definite || attempt == attempts || !s.Sleep(requestBackoff.After(attempt)) {
 			return &ObjectError{Name: name, Err: err}
 		}
-		pause *= 2
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 const (
@@ -481,7 +482,7 @@ func (h *host) drop(err error, done func(time.Time, error) Result) {
 	}
 	// Back off after repeated failures. Otherwise, while too few replicas are in sync, every request would trigger a
 	// reload.
-	r.cfg.AfterFunc(min(tailPoll<<min(h.reloads, 10), maxReloadPause), func() { r.cfg.Go(func() { r.reload(h) }) })
+	r.cfg.AfterFunc(pause.Backoff{First: 2 * tailPoll, Longest: maxReloadPause}.After(h.reloads), func() { r.cfg.Go(func() { r.reload(h) }) })
 }
 
 // reload loads the partition again after a failed append, if this node still leads it.

@@ -18,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // Dialer opens a connection to a broker, like [net.Dialer.DialContext].
@@ -263,9 +265,7 @@ func (c *Client) sleep(ctx context.Context, d time.Duration) bool {
 }
 
 // backoff returns the delay before the nth retry. It starts at 50 ms for n = 1 and doubles up to 1 s.
-func backoff(n int) time.Duration {
-	return min(50*time.Millisecond<<min(max(n-1, 0), 10), time.Second)
-}
+var backoff = pause.Backoff{First: 50 * time.Millisecond, Longest: time.Second}.After
 
 // logAdapter passes the messages of kgo to zerolog. Most of kgo's warnings are about retries that succeed, so
 // only its errors become warnings.

@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // ErrOtherProtocol means that a group has refused a member, because the others have another [GroupConfig.Protocol].
@@ -319,11 +321,12 @@ func (g *Group) join(ctx context.Context) (*kmsg.JoinGroupResponse, error) {
 
 // announce calls Joining as soon as the group lists the member or has answered its join.
 func (g *Group) announce(ctx context.Context, member string, answered <-chan struct{}) {
-	for pause, admitted := 2*time.Millisecond, false; !admitted; pause = min(2*pause, time.Second) {
+	polls := pause.Backoff{First: 2 * time.Millisecond, Longest: time.Second}
+	for wait, admitted := polls.First, false; !admitted; wait = polls.Next(wait) {
 		select {
 		case <-answered:
 			admitted = true
-		case <-time.After(pause):
+		case <-time.After(wait):
 			d, err := g.client.DescribeGroup(ctx, g.cfg.Group)
 			admitted = err == nil && slices.ContainsFunc(d.Members, func(m GroupMember) bool { return m.ID == member })
 		}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // ErrUnacknowledged means that the cluster hasn't acknowledged a write. The records may already be in the log, or may
@@ -113,10 +114,8 @@ func (w *Writer) awaitPartitions(ctx context.Context, count int32) error {
 	// The wait needs a deadline, because kgo doesn't notice that a topic was re-created until a write fails.
 	for deadline := time.Now().Add(writerRefresh); knows(0) && !knows(count-1) && time.Now().Before(deadline); {
 		kgoOf(w.kgo).ForceMetadataRefresh()
-		select {
-		case <-ctx.Done():
+		if !pause.For(ctx, 20*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(20 * time.Millisecond):
 		}
 	}
 	return nil

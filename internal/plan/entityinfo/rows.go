@@ -78,6 +78,9 @@ type PendingRow[M any] struct {
 	Message M `json:"message"`
 	// Due is when the timeout will fire, or when the call will next be attempted.
 	Due time.Time `json:"due,omitzero"`
+	// NotBefore is the end of the pause that a call's last error has requested. If the call is due earlier, it is postponed
+	// again.
+	NotBefore time.Time `json:"not_before,omitzero"`
 	// Deadline preserves a timeout's original Due if the timeout was postponed to give a saga's commands and calls time
 	// to run.
 	Deadline time.Time `json:"deadline,omitzero"`

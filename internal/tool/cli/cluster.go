@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -161,16 +162,12 @@ func cordon(ctx context.Context, s *command.Session, id int32, on bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	for {
+	for range pause.Every(ctx, 20*time.Millisecond) {
 		if cordoned, err := cordonedBrokers(ctx, s); err != nil || cordoned[id] == on {
 			return err
 		}
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
-			return fmt.Errorf("broker %d has not applied the change of %s: check its log", id, cordonSetting)
-		}
 	}
+	return fmt.Errorf("broker %d has not applied the change of %s: check its log", id, cordonSetting)
 }
 
 // cordonedBrokers returns the brokers that are up and cordoned.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/balance"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -244,9 +245,7 @@ const (
 func (m *mover) finish(ctx context.Context, moves []balance.Move, progress *moveProgress, rates map[client.Partition]byteRate) error {
 	pending := slices.Clone(moves)
 	for lastMoving := time.Now(); len(pending) > 0; {
-		select {
-		case <-time.After(movePoll):
-		case <-ctx.Done():
+		if !pause.For(ctx, movePoll) {
 			return ctx.Err()
 		}
 		asked := time.Now()

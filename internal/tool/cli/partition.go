@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/tool/command"
 )
 
@@ -190,7 +191,7 @@ func (v *verification) in(state logcheck.State) []*verifiedReplica {
 
 // apply sends an action to the given replicas, and polls until all of them have left the busy state.
 func (v *verification) apply(ctx context.Context, action logcheck.Action, replicas []*verifiedReplica, busy logcheck.State) error {
-	for {
+	for range pause.Every(ctx, verifyPoll) {
 		for _, r := range replicas {
 			if err := v.ask(ctx, action, r); err != nil {
 				return err
@@ -201,12 +202,8 @@ func (v *verification) apply(ctx context.Context, action logcheck.Action, replic
 		if len(replicas) == 0 {
 			return nil
 		}
-		select {
-		case <-time.After(verifyPoll):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
 	}
+	return ctx.Err()
 }
 
 // ask sends an action to r's broker and stores the outcome in r. It returns only errors that would affect every

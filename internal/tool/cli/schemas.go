@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/schema/schemas"
 	"github.com/leatlog/leat/internal/tool/command"
@@ -45,10 +46,8 @@ func (d *recordDecoder) part(name string, partition int32, offset int64, data []
 		if time.Now().After(deadline) {
 			return nil, fmt.Errorf("partition %d, offset %d: %w; --raw shows the records without the registry", partition, offset, err)
 		}
-		select {
-		case <-d.ctx.Done():
+		if !pause.For(d.ctx, 100*time.Millisecond) {
 			return nil, d.ctx.Err()
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -356,9 +357,7 @@ func fence(ctx context.Context, s *command.Session, id string) error {
 		if err == nil || (!errors.Is(err, kerr.ConcurrentTransactions) && !kerr.IsRetriable(err)) {
 			return err
 		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
+		if !pause.For(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("fence the producer of transactional id %q: %w", id, err)
 		}
 	}

@@ -35,14 +35,13 @@ const (
 	errNotJoined    temporaryError = "stream: this process has not joined the app yet, and no other process can answer for it"
 )
 
-// longestRetryPause limits the pause between two attempts.
-const longestRetryPause = 100 * time.Millisecond
+var retryBackoff = pause.Backoff{First: time.Millisecond, Longest: 100 * time.Millisecond}
 
 // Retry calls attempt until it succeeds or fails permanently. If ctx ends first, the error wraps both the context's error
 // and the last temporary condition.
 func Retry[T any](ctx context.Context, attempt func() (T, error)) (T, error) {
 	var condition error
-	for wait := time.Millisecond; ; wait = min(2*wait, longestRetryPause) {
+	for wait := retryBackoff.First; ; wait = retryBackoff.Next(wait) {
 		result, err := attempt()
 		_, isTemporary := errors.AsType[temporaryError](err)
 		wasInterrupted := ctx.Err() != nil && errors.Is(err, ctx.Err())

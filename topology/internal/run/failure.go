@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/state"
@@ -123,7 +124,7 @@ func (f *failure) countFailure() {
 func (f *failure) extendStreak() error {
 	if limit := f.Policy.PauseAfter; limit > 0 && f.streak.Length >= limit {
 		e := f.failed(plan.PausedError(limit, f.err))
-		e.RetryAfter = plan.StreakPause
+		e.RetryAfter = max(plan.StreakPause, pause.Requested(f.err))
 		return e
 	}
 	if long := f.streak.Extend(f.err); long != nil {

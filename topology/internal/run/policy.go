@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 )
 
@@ -22,7 +23,7 @@ type Policy struct {
 	PauseAfter int
 }
 
-// maxBackoff is the longest pause between attempts.
+// maxBackoff is the longest pause between attempts, unless an error requests a longer one.
 const maxBackoff = time.Minute
 
 // temporaryBackoff is the first pause after a temporary error if the policy has none.
@@ -34,9 +35,5 @@ func (p Policy) Pause(failed int, err error) (time.Duration, bool) {
 	if failed >= p.Attempts && !errors.Is(err, plan.ErrTemporary) {
 		return 0, false
 	}
-	pause := cmp.Or(p.Backoff, temporaryBackoff)
-	for range min(failed-1, 30) {
-		pause = min(2*pause, maxBackoff)
-	}
-	return min(pause, maxBackoff), true
+	return pause.Backoff{First: cmp.Or(p.Backoff, temporaryBackoff), Longest: maxBackoff}.Retry(failed, err, 0), true
 }

@@ -80,7 +80,7 @@ func newReader[K, V any](src *Source[K, V], out source.Output[K, V], from positi
 func (r *reader) run(ctx context.Context) error {
 	held := hold{warn: r.out.Host().Warn}
 	defer held.update(nil)
-	for {
+	for range pause.Every(ctx, pollInterval) {
 		err := r.pass(ctx)
 		switch {
 		case errors.Is(err, errRotated):
@@ -96,10 +96,8 @@ func (r *reader) run(ctx context.Context) error {
 				}
 			}
 		}
-		if !pause.For(ctx, pollInterval) {
-			return ctx.Err()
-		}
 	}
+	return ctx.Err()
 }
 
 // pass reads what is in the files now, and sets r.last.

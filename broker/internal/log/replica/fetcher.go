@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // These limits are Kafka's replica.fetch.wait.max.ms, replica.fetch.max.bytes and
@@ -24,9 +25,6 @@ const (
 	followResponseBytes  = 10 << 20
 	// followTimeout is how long to wait for a response, on top of followWait.
 	followTimeout = 10 * time.Second
-	// shortestPause and longestPause bound the backoff after a fetch fails, whether as a whole or for one partition.
-	shortestPause = 2 * time.Millisecond
-	longestPause  = time.Second
 )
 
 // fetchLane names the connection that carries fetch requests.
@@ -167,13 +165,12 @@ func (f *fetcher) mark(p *followed) {
 // markLater retries a partition with exponential backoff.
 func (f *fetcher) markLater(p *followed) {
 	p.failures++
-	at := f.manager.clock.Now().Add(pauseAfter(p.failures))
+	at := f.manager.clock.Now().Add(fetchBackoff.After(p.failures))
 	f.manager.deadlines.Set(&p.retry, at, p.mark)
 }
 
-func pauseAfter(failures int) time.Duration {
-	return min(shortestPause<<min(failures-1, 20), longestPause)
-}
+// fetchBackoff gives the pauses after a fetch fails, whether as a whole or for one partition.
+var fetchBackoff = pause.Backoff{First: 2 * time.Millisecond, Longest: time.Second}
 
 // answer is the result of a request.
 type answer struct {
@@ -395,8 +392,8 @@ func (f *fetcher) restart(err error) {
 		return
 	}
 	f.failures++
-	pause := pauseAfter(f.failures)
-	if f.failures == 1 || pause == longestPause {
+	pause := fetchBackoff.After(f.failures)
+	if f.failures == 1 || pause == fetchBackoff.Longest {
 		f.manager.logger.Debug().Err(err).Int32("leader", f.leader).Msg("fetch from a leader failed. Trying again")
 	}
 	f.mu.Lock()

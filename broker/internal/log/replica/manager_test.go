@@ -247,7 +247,7 @@ func TestLogIsOpenedWhenThereIsSpace(t *testing.T) {
 		}
 		w.apply(&metadata.TopicRemovedChange{ID: topicID("gone")})
 		quota.Set(1 << 30)
-		time.Sleep(reopenMost)
+		time.Sleep(reopenBackoff.Longest)
 		for p := range int32(2) {
 			if got := w.append("orders", p, "b"); got != "0 ok" {
 				t.Errorf("append when there is space: %s", got)

@@ -9,14 +9,12 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/pause"
 )
 
-// These bound the exponential backoff between attempts to open a log. Retrying helps if the disk was full or
+// reopenBackoff gives the pauses between attempts to open a log. Retrying helps if the disk was full or
 // unreachable.
-const (
-	reopenFirst = time.Second
-	reopenMost  = 30 * time.Second
-)
+var reopenBackoff = pause.Backoff{First: time.Second, Longest: 30 * time.Second}
 
 // openLog opens or creates the log of a partition.
 func (m *Manager) openLog(t *metadata.Topic, partition int32, cfg storage.Config) (*storage.Log, error) {
@@ -38,8 +36,8 @@ func (m *Manager) openLog(t *metadata.Topic, partition int32, cfg storage.Config
 func (m *Manager) openLater(k key) {
 	m.unopened = append(m.unopened, k)
 	if m.reopenDelay == 0 {
-		m.reopenDelay = reopenFirst
-		m.after(&m.reopening, reopenFirst, m.reopen)
+		m.reopenDelay = reopenBackoff.First
+		m.after(&m.reopening, m.reopenDelay, m.reopen)
 	}
 }
 
@@ -64,7 +62,7 @@ func (m *Manager) reopen() time.Duration {
 		m.reopenDelay = 0
 		return -1
 	}
-	m.reopenDelay = min(2*m.reopenDelay, reopenMost)
+	m.reopenDelay = reopenBackoff.Next(m.reopenDelay)
 	return m.reopenDelay
 }
 

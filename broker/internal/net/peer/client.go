@@ -10,6 +10,8 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // Config configures a [Client].
@@ -35,14 +37,8 @@ type Config struct {
 	Logger  zerolog.Logger
 }
 
-const (
-	// firstPause and longestPause bound the backoff between connection attempts. They are short, because a restarting
-	// node may soon become a leader.
-	firstPause   = 20 * time.Millisecond
-	longestPause = 100 * time.Millisecond
-	// maxResponseBytes limits the size of a response.
-	maxResponseBytes = 256 << 20
-)
+// maxResponseBytes limits the size of a response.
+const maxResponseBytes = 256 << 20
 
 // Client connects this node to the others. It is safe for concurrent use.
 type Client struct {
@@ -202,29 +198,23 @@ type tlsConn struct{ *tls.Conn }
 
 func (c tlsConn) Close() error { return c.NetConn().Close() }
 
-// pause tracks the backoff between connection attempts.
-type pause struct {
+// dialBackoff gives the pauses between connection attempts. They are short, because a restarting node may soon become a
+// leader.
+var dialBackoff = pause.Backoff{First: 20 * time.Millisecond, Longest: 100 * time.Millisecond}
+
+// redial tracks the backoff between connection attempts.
+type redial struct {
 	length time.Duration
 	until  time.Time
 }
 
-func (p *pause) failed() {
-	p.length = min(max(2*p.length, firstPause), longestPause)
-	p.until = time.Now().Add(p.length)
+func (r *redial) failed() {
+	r.length = dialBackoff.Next(r.length)
+	r.until = time.Now().Add(r.length)
 }
 
-// wait blocks until the pause or ctx ends.
-func (p *pause) wait(ctx context.Context) error {
-	rest := time.Until(p.until)
-	if rest <= 0 {
-		return nil
-	}
-	timer := time.NewTimer(rest)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+// wait blocks until the pause or ctx ends. It reports whether the pause is over.
+func (r *redial) wait(ctx context.Context) bool {
+	rest := time.Until(r.until)
+	return rest <= 0 || pause.For(ctx, rest)
 }

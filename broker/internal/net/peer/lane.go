@@ -19,7 +19,7 @@ type lane struct {
 	name   string
 
 	connecting sync.Mutex // held while a goroutine connects
-	pause      pause      // guarded by connecting
+	pause      redial     // guarded by connecting
 
 	mu   sync.Mutex
 	open *session
@@ -84,8 +84,8 @@ func (l *lane) session(ctx context.Context) (*session, error) {
 	if s := l.current(); s != nil {
 		return s, nil
 	}
-	if err := l.pause.wait(ctx); err != nil {
-		return nil, err
+	if !l.pause.wait(ctx) {
+		return nil, ctx.Err()
 	}
 	conn, theirs, err := l.client.connect(ctx, l.node, l.name)
 	if err == nil && len(theirs.APIs) == 0 {
@@ -97,7 +97,7 @@ func (l *lane) session(ctx context.Context) (*session, error) {
 		l.pause.failed()
 		return nil, err
 	}
-	l.pause = pause{}
+	l.pause = redial{}
 	s := &session{conn: conn, apis: map[int16]API{},
 		formatter: kmsg.NewRequestFormatter(kmsg.FormatterClientID(fmt.Sprint("node ", l.client.cfg.Self.Node)))}
 	for _, a := range theirs.APIs {

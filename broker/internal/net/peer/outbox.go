@@ -100,7 +100,7 @@ func appendFrame(dst []byte, kind byte, data []byte) []byte {
 // run connects and sends until the client is closed.
 func (o *outbox) run() {
 	ctx := o.client.ctx
-	var p pause
+	var p redial
 	reported := ""
 	for {
 		select {
@@ -108,7 +108,7 @@ func (o *outbox) run() {
 			return
 		case <-o.wake:
 		}
-		if p.wait(ctx) != nil {
+		if !p.wait(ctx) {
 			return
 		}
 		conn, _, err := o.client.connect(ctx, o.node, messageLane)
@@ -121,7 +121,7 @@ func (o *outbox) run() {
 			o.clear()
 			continue
 		}
-		p = pause{}
+		p = redial{}
 		reported = ""
 		select {
 		case o.wake <- struct{}{}: // messages may be in the queue already

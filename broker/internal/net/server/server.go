@@ -47,6 +47,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/access/login"
 	"github.com/leatlog/leat/internal/kafka/wire"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // ErrClosed is returned by [Server.Serve] after [Server.Shutdown].
@@ -212,7 +213,7 @@ func (s *Server) Serve(listener net.Listener, name string) error {
 	s.goroutine.Add(1)
 	s.mu.Unlock()
 	defer s.goroutine.Done()
-	pause := time.Duration(0)
+	wait := time.Duration(0)
 	for {
 		socket, err := listener.Accept()
 		if s.isClosed() {
@@ -222,7 +223,7 @@ func (s *Server) Serve(listener net.Listener, name string) error {
 			return ErrClosed
 		}
 		if err == nil {
-			pause = 0
+			wait = 0
 			s.add(socket, name)
 			continue
 		}
@@ -230,10 +231,10 @@ func (s *Server) Serve(listener net.Listener, name string) error {
 			return err
 		}
 		// No file descriptor is free, or a connection ended before Accept.
-		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-		s.cfg.Logger.Warn().Err(err).Stringer("pause", pause.Round(time.Millisecond)).
+		wait = pause.Backoff{First: 5 * time.Millisecond, Longest: time.Second}.Next(wait)
+		s.cfg.Logger.Warn().Err(err).Stringer("pause", wait.Round(time.Millisecond)).
 			Msg("cannot accept a connection: close clients or raise the limit of open files")
-		time.Sleep(pause)
+		time.Sleep(wait)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/wire"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // Quotas slow clients down. The functions may be nil, and must not block.
@@ -84,10 +85,8 @@ func (c *conn) chargeTime(request *wire.Request, began time.Time) {
 // pause puts the reader to sleep. The writer keeps sending responses in the meantime.
 func (c *conn) pause(d time.Duration) error {
 	c.handOver()
-	select {
-	case <-time.After(d):
-		return nil
-	case <-c.ctx.Done():
+	if !pause.For(c.ctx, d) {
 		return errDrained
 	}
+	return nil
 }

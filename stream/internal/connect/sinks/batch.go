@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/topology/sink"
@@ -167,7 +168,7 @@ func (w *writer) writeOne(ctx context.Context, r plan.Record, to int64) error {
 		err = fmt.Errorf("offset %d: %w", r.Offset, err)
 		switch {
 		case attempt < w.Target.Attempts:
-			w.backOff(ctx, err, w.Target.Backoff, time.Minute)
+			w.backOff(ctx, err, pause.Backoff{First: w.Target.Backoff, Longest: time.Minute})
 		case w.Target.PauseAfter > 0 && w.streak.Length >= w.Target.PauseAfter:
 			return plan.PausedError(w.streak.Length, err)
 		case w.Target.Skip:

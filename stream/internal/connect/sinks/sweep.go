@@ -33,7 +33,7 @@ const (
 // awaitSweep returns once the target has been swept for the restored cluster with the given ID.
 func (w *writer) awaitSweep(ctx context.Context, cluster string) error {
 	w.log.Info().Msg("after a restore, a sink waits until the table's rows have been compared with its target")
-	for {
+	for range pause.Every(ctx, sweepPoll) {
 		checkpoints, err := w.readAllCommitted(ctx)
 		if err != nil || checkpoints[0].RestoredTo == checkpoint.SumOf(cluster) {
 			return err
@@ -47,10 +47,8 @@ func (w *writer) awaitSweep(ctx context.Context, cluster string) error {
 				return w.sweep(ctx, cluster, checkpoints)
 			}
 		}
-		if !pause.For(ctx, sweepPoll) {
-			return ctx.Err()
-		}
 	}
+	return ctx.Err()
 }
 
 // readAllCommitted returns the checkpoints of all the sink's partitions.

@@ -24,8 +24,6 @@ import (
 const (
 	// targetTimeout limits each call of a target.
 	targetTimeout = time.Minute
-	// longestRetryAfter caps the retry delay that a target can request, so that a wrong date can't stop a sink forever.
-	longestRetryAfter = time.Hour
 	// checkInterval is how often positions are checked, and the lag is measured. An idle writer checks its position less and
 	// less often, but at least every idleCheckInterval.
 	checkInterval     = time.Second
@@ -89,7 +87,7 @@ func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 			if err := w.follow(ctx); errors.Is(err, errMoved) {
 				pause.For(ctx, assignInterval) // avoid spinning while waiting to be stopped
 			} else {
-				w.backOff(ctx, err, 100*time.Millisecond, 10*time.Second)
+				w.backOff(ctx, err, pause.Backoff{First: 100 * time.Millisecond, Longest: 10 * time.Second})
 			}
 		}
 	})
@@ -105,14 +103,8 @@ func (w *writer) health() report.SinkHealth {
 	return h
 }
 
-// retryAfter is implemented by target errors that request a delay before the next attempt.
-type retryAfter interface {
-	error
-	RetryAfter() time.Duration
-}
-
 // backOff reports a failure and waits. The pause doubles with each consecutive failure.
-func (w *writer) backOff(ctx context.Context, err error, first, longest time.Duration) {
+func (w *writer) backOff(ctx context.Context, err error, backoff pause.Backoff) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -120,11 +112,7 @@ func (w *writer) backOff(ctx context.Context, err error, first, longest time.Dur
 	if f := w.failure.Load(); f != nil {
 		attempts += f.Attempts
 	}
-	wait := min(min(first, longest)<<min(attempts-1, 16), longest)
-	wait -= rand.N(wait / 4)
-	if asked, ok := errors.AsType[retryAfter](err); ok {
-		wait = max(wait, min(asked.RetryAfter(), longestRetryAfter))
-	}
+	wait := backoff.Retry(attempts, err, rand.Float64())
 	failure := &report.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: time.Now().Add(wait)}
 	if errors.Is(err, plan.ErrPaused) {
 		failure.PausedBy = w.Operator

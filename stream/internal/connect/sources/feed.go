@@ -23,8 +23,6 @@ import (
 )
 
 const (
-	firstBackoff   = 100 * time.Millisecond
-	longestBackoff = 5 * time.Second
 	// A run to the end of the input gives up after this many consecutive failures. A finite source, such as a file, rarely
 	// recovers by itself. A server gets about half a minute.
 	finiteAttempts = 3
@@ -74,7 +72,7 @@ func (f *feed) run(ctx context.Context) {
 		defer watching.Wait()
 		watching.Go(func() { watcher.Watch(ctx, f.Host()) })
 	}
-	for {
+	for ctx.Err() == nil {
 		err := f.runSession(ctx)
 		if ctx.Err() != nil {
 			return
@@ -84,9 +82,7 @@ func (f *feed) run(ctx context.Context) {
 			<-ctx.Done()
 			return
 		}
-		if !pause.For(ctx, backoff) {
-			return
-		}
+		pause.For(ctx, backoff)
 	}
 }
 
@@ -106,7 +102,7 @@ func (f *feed) fail(err error) time.Duration {
 	if previous := f.health().Failure; previous != nil {
 		failure.Attempts += previous.Attempts
 	}
-	backoff := min(firstBackoff<<min(failure.Attempts-1, 16), longestBackoff)
+	backoff := pause.Backoff{First: 100 * time.Millisecond, Longest: 5 * time.Second}.Retry(failure.Attempts, err, 0)
 	state := report.SourceFailing
 	if errors.Is(err, source.ErrCannotResume) {
 		state = report.SourceStopped

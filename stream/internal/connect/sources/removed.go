@@ -15,15 +15,15 @@ import (
 	"github.com/leatlog/leat/topology/source"
 )
 
-// longestRemovedInterval limits the growing time between two checks whether the operator has cleaned up after a removed source.
-const longestRemovedInterval = time.Minute
+// removedBackoff gives the growing time between two checks whether the operator has cleaned up after a removed source.
+var removedBackoff = pause.Backoff{First: time.Second, Longest: time.Minute}
 
 // watchRemoved reports what removed sources have left in other systems, until nothing is left or ctx ends.
 //
 // The program can no longer reach such a system, so it can't tell when a replication slot has been dropped. The operator
 // says so by deleting the sources' topics.
 func (s *Sources) watchRemoved(ctx context.Context) {
-	for interval := time.Second; ; interval = min(2*interval, longestRemovedInterval) {
+	for interval := removedBackoff.First; ; interval = removedBackoff.Next(interval) {
 		warnings, err := s.findLeftovers(ctx)
 		switch {
 		case err == nil:

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
@@ -97,7 +98,8 @@ func committedEnds(sources []client.Partition, positions map[client.Partition]Po
 func (t *Task) boundsOfCommit(ctx context.Context, spec state.Spec, committed checkpoint.ChangelogEnds) (changelog.Bounds, error) {
 	c := t.worker.cfg
 	p := c.Changelog(t.ID, spec)
-	for waited, pause := time.Duration(0), 50*time.Millisecond; ; waited, pause = waited+pause, min(2*pause, 2*time.Second) {
+	backoff := pause.Backoff{First: 50 * time.Millisecond, Longest: 2 * time.Second}
+	for waited, wait := time.Duration(0), backoff.First; ; waited, wait = waited+wait, backoff.Next(wait) {
 		bounds, err := c.bounds(ctx, t.ID, spec)
 		written := committed.Of(p.Topic, p.Partition, bounds.Log)
 		switch {
@@ -112,7 +114,7 @@ func (t *Task) boundsOfCommit(ctx context.Context, spec state.Spec, committed ch
 			t.worker.log.Warn().Stringer("task", t.ID).Str("store", spec.Name).Int64("end", bounds.End).Int64("committed", written).
 				Msg("a broker reports that a changelog ends before the last commit. It may no longer be the leader, so the task waits and asks again")
 		}
-		if c.Pause != nil && !c.Pause(ctx, pause) {
+		if c.Pause != nil && !c.Pause(ctx, wait) {
 			return bounds, ctx.Err()
 		}
 	}

@@ -7,18 +7,17 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/stream/report"
 )
 
-const (
-	// firstPause is the pause before the first restart of a failed task. The pause doubles each time, up to longestPause.
-	firstPause   = 100 * time.Millisecond
-	longestPause = 10 * time.Second
-	// calm is how long a task must run without failing before its failure count is reset.
-	calm = 20 * time.Second
-)
+// restartBackoff gives the pauses between the restarts of a failed task.
+var restartBackoff = pause.Backoff{First: 100 * time.Millisecond, Longest: 10 * time.Second}
+
+// calm is how long a task must run without failing before its failure count is reset.
+const calm = 20 * time.Second
 
 // taskState is a failed task's recovery state. The package comment describes the states.
 type taskState string
@@ -79,9 +78,9 @@ func (r *recovery) fail(to taskState, record *task.Record, now time.Time) *failu
 func (f *failures) add(id plan.TaskID, err error, now time.Time, jitter float64, restart func(report.TaskFailure) bool) (time.Duration, bool) {
 	f.attempts++
 	f.outdated = errors.Is(err, plan.ErrOutdated)
-	pause := firstPause
+	var wait time.Duration
 	if failed, ok := errors.AsType[*plan.OperatorError](err); ok && failed.RetryAfter > 0 {
-		pause = failed.RetryAfter
+		wait = failed.RetryAfter
 	} else {
 		if f.stops == 0 {
 			f.first = now
@@ -90,11 +89,11 @@ func (f *failures) add(id plan.TaskID, err error, now time.Time, jitter float64,
 		if !restart(report.TaskFailure{Task: id, Err: err, Count: f.stops, For: now.Sub(f.first)}) {
 			return 0, false
 		}
-		pause = min(pause<<min(f.stops-1, 10), longestPause)
+		wait = restartBackoff.After(f.stops)
 	}
-	pause += time.Duration(jitter * float64(pause) / 4)
-	f.resume = now.Add(pause)
-	return pause, true
+	wait = pause.Spread(wait, jitter)
+	f.resume = now.Add(wait)
+	return wait, true
 }
 
 // resumeAt returns the time at which all pauses are over.

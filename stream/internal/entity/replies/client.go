@@ -21,12 +21,8 @@ import (
 	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
-const (
-	// Minimum and maximum of the exponential backoff for redialing an unreachable owner.
-	firstRedial, longestRedial = 100 * time.Millisecond, time.Minute
-	// maxFrameBytes is well above the largest reply.
-	maxFrameBytes = 8 << 20
-)
+// maxFrameBytes is well above the largest reply.
+const maxFrameBytes = 8 << 20
 
 // Config configures a [Client].
 type Config struct {
@@ -165,7 +161,7 @@ func (c *Client) listen(address string) {
 func (c *Client) nextRedial() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.redial = min(max(firstRedial, 2*c.redial), longestRedial)
+	c.redial = pause.Backoff{First: 100 * time.Millisecond, Longest: time.Minute}.Next(c.redial)
 	return c.redial
 }
 

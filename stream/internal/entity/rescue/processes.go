@@ -79,7 +79,8 @@ func (ps Processes) members(ctx context.Context) ([]client.GroupMember, error) {
 	if count, err := catalog.Members(ctx, ps.Client, ps.App); err != nil || count == 0 {
 		return nil, err
 	}
-	for began := time.Now(); ; {
+	began := time.Now()
+	for range pause.Every(ctx, 100*time.Millisecond) {
 		group, err := ps.Client.DescribeGroup(ctx, ps.App)
 		if err != nil {
 			return nil, err
@@ -87,10 +88,8 @@ func (ps Processes) members(ctx context.Context) ([]client.GroupMember, error) {
 		if group.State == "Stable" || len(group.Members) == 0 || time.Since(began) > rebalanceWait {
 			return group.Members, nil
 		}
-		if !pause.For(ctx, 100*time.Millisecond) {
-			return nil, ctx.Err()
-		}
 	}
+	return nil, ctx.Err()
 }
 
 // fetchCopy reads one process's copy, and adds its [Copy.Lost] to lost.

@@ -39,7 +39,7 @@ func (b *Backlog) StableEnds(ctx context.Context, topics ...string) (rebuild.Off
 func (b *Backlog) AwaitRead(ctx context.Context, ends rebuild.Offsets, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for {
+	for range pause.Every(ctx, drainInterval) {
 		if committed, err := plantopic.ReadOffsets(ctx, b.client, b.app); err == nil {
 			maps.DeleteFunc(ends, func(p client.Partition, end int64) bool {
 				return committed[p].FirstUnread() >= end || committed[p].Checkpoint.Input.Postponed == checkpoint.UntilNextProgram
@@ -48,8 +48,6 @@ func (b *Backlog) AwaitRead(ctx context.Context, ends rebuild.Offsets, timeout t
 		if len(ends) == 0 {
 			return true
 		}
-		if !pause.For(ctx, drainInterval) {
-			return false
-		}
 	}
+	return false
 }

@@ -309,7 +309,7 @@ func (c *Candidate) finalEnds(ctx context.Context, committed plantopic.Offsets) 
 
 // awaitCopy waits until the copies include all records before some offsets.
 func (c *Candidate) awaitCopy(ctx context.Context, ends map[client.Partition]int64) error {
-	for {
+	for range pause.Every(ctx, progressPoll) {
 		copied, err := c.readProgress(ctx, c.proposal.Client.CommittedSoFar, c.parents())
 		if err != nil {
 			return err
@@ -323,8 +323,6 @@ func (c *Candidate) awaitCopy(ctx context.Context, ends map[client.Partition]int
 		if remaining == 0 && haveAllBegun {
 			return nil
 		}
-		if !pause.For(ctx, progressPoll) {
-			return ctx.Err()
-		}
 	}
+	return ctx.Err()
 }

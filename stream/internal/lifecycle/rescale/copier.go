@@ -207,17 +207,15 @@ type copier struct {
 
 // keepCopying copies some partitions until ctx ends, or until an error occurs that another attempt wouldn't avoid.
 func (cp *copier) keepCopying(ctx context.Context, share []client.Partition) error {
-	for {
+	for range pause.Every(ctx, retryInterval) {
 		err := cp.copyShare(ctx, share)
 		mayPass := errors.Is(err, client.ErrFenced) || errors.Is(err, client.ErrProducerFailed)
 		if !mayPass || errors.Is(err, client.ErrNotAuthorized) || ctx.Err() != nil {
 			return err
 		}
 		cp.proposal.Log.Warn().Err(err).Msg("copying the state for a rescale has failed; trying again")
-		if !pause.For(ctx, retryInterval) {
-			return ctx.Err()
-		}
 	}
+	return ctx.Err()
 }
 
 func (cp *copier) copyShare(ctx context.Context, share []client.Partition) (err error) {
@@ -243,14 +241,12 @@ func (cp *copier) copyShare(ctx context.Context, share []client.Partition) (err 
 			}
 		}
 	}
-	for {
+	for range pause.Every(ctx, passInterval) {
 		if err := cp.pass(ctx, share); err != nil {
 			return err
 		}
-		if !pause.For(ctx, passInterval) {
-			return ctx.Err()
-		}
 	}
+	return ctx.Err()
 }
 
 func (cp *copier) readTombstoneRetention(ctx context.Context) error {

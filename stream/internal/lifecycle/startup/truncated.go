@@ -99,16 +99,14 @@ func (it *inputTimes) recordTruncations(ctx context.Context) error {
 
 func (it *inputTimes) awaitFirstCommits(ctx context.Context, topic string) error {
 	const interval = 100 * time.Millisecond
-	for {
+	for range pause.Every(ctx, interval) {
 		committed, err := plantopic.ReadOffsets(ctx, it.client, it.app)
 		isMissing := func(p client.Partition) bool { return committed[p].Checkpoint.Task.Commits == 0 }
 		if err != nil || !slices.ContainsFunc(it.topics.PartitionsOf(topic), isMissing) {
 			return err
 		}
-		if !pause.For(ctx, interval) {
-			return ctx.Err()
-		}
 	}
+	return ctx.Err()
 }
 
 // truncationsOf describes what an input has lost by now.

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 )
 
@@ -81,11 +82,7 @@ func (l *limiter) awaitTurn(ctx context.Context) error {
 	}
 	defer l.gate.Release(1)
 	turn := later(l.next, asked)
-	timer := time.NewTimer(time.Until(turn))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
+	if !pause.For(ctx, time.Until(turn)) {
 		return ctx.Err()
 	}
 	l.next = later(turn, time.Now().Add(-timerSlack)).Add(l.interval)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 )
 
@@ -37,8 +38,8 @@ type Judge interface {
 	Passed(reader any)
 }
 
-// Minimum and maximum of the exponential backoff for refetching an unreadable batch.
-const firstPause, longestPause = 250 * time.Millisecond, 5 * time.Second
+// refetchBackoff gives the pauses before refetching an unreadable batch.
+var refetchBackoff = pause.Backoff{First: 250 * time.Millisecond, Longest: 5 * time.Second}
 
 // New returns an intake without feeds.
 func New(fetcher *client.Fetcher, judge Judge) *Intake {
@@ -126,7 +127,7 @@ func (f *Feed) meetDamage() (*worker.Chunk, error) {
 		return nil, err
 	}
 	f.discard()
-	f.pause = min(max(2*f.pause, firstPause), longestPause)
+	f.pause = refetchBackoff.Next(f.pause)
 	if skip {
 		f.next = damage.Last + 1
 		f.pause = 0

@@ -12,13 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 )
 
-const (
-	// connectTimeout limits the time for a connection and its greeting.
-	connectTimeout = 5 * time.Second
-	// Minimum and maximum of the exponential backoff between failed connection attempts.
-	minReconnectPause = 5 * time.Millisecond
-	maxReconnectPause = 10 * time.Second
-)
+// connectTimeout limits the time for a connection and its greeting.
+const connectTimeout = 5 * time.Second
 
 // livenessEndpoint identifies a [LivenessListener]. The token isn't secret. It only distinguishes the listener from
 // others that reuse its address.
@@ -42,14 +37,15 @@ func (e livenessEndpoint) Answers(ctx context.Context) bool {
 // on this host, like a loopback address, or a firewall may reject it.
 func (e livenessEndpoint) Watch(ctx context.Context, tried func(error)) (ended bool) {
 	answered := false
-	for delay := minReconnectPause; ctx.Err() == nil; delay = min(2*delay, maxReconnectPause) {
+	backoff := pause.Backoff{First: 5 * time.Millisecond, Longest: 10 * time.Second}
+	for delay := backoff.First; ctx.Err() == nil; delay = backoff.Next(delay) {
 		conn, err := e.connect(ctx)
 		if !answered && ctx.Err() == nil {
 			tried(err)
 		}
 		switch {
 		case err == nil:
-			answered, delay = true, minReconnectPause
+			answered, delay = true, backoff.First
 			hold(ctx, conn)
 		case answered && errors.Is(err, syscall.ECONNREFUSED):
 			return true

@@ -14,8 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 )
 
-// Minimum and maximum of the exponential backoff between attempts.
-const firstPause, longestPause = 100 * time.Millisecond, 5 * time.Second
+var backoff = pause.Backoff{First: 100 * time.Millisecond, Longest: 5 * time.Second}
 
 // CanPass reports whether an error may go away while this process waits.
 func CanPass(err error) bool {
@@ -25,7 +24,7 @@ func CanPass(err error) bool {
 // Outlast calls try until it succeeds or fails permanently (see [CanPass]). It reports each temporary error to
 // waiting, which may be nil. If ctx ends first, the result wraps both ctx.Err and the last temporary error.
 func Outlast(ctx context.Context, waiting func(error), try func() error) error {
-	for d := firstPause; ; d = min(2*d, longestPause) {
+	for failures := 1; ; failures++ {
 		err := try()
 		if !CanPass(err) {
 			return err
@@ -33,7 +32,7 @@ func Outlast(ctx context.Context, waiting func(error), try func() error) error {
 		if waiting != nil && ctx.Err() == nil {
 			waiting(err)
 		}
-		if !pause.For(ctx, d) {
+		if !pause.For(ctx, backoff.Retry(failures, err, 0)) {
 			return fmt.Errorf("%w: %w", ctx.Err(), err)
 		}
 	}

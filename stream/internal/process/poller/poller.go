@@ -80,17 +80,15 @@ func (p *Poller) Try(ctx context.Context, q plantopic.Query) (*progress.Snapshot
 // Ends returns a fresh snapshot with the end offsets of the given topics, if they exist. If a partition has no
 // leader, Ends waits for one.
 func (p *Poller) Ends(ctx context.Context, topics []string) (*progress.Snapshot, error) {
-	for {
+	for range pause.Every(ctx, retryPause) {
 		s, err := p.Try(ctx, plantopic.Query{Ends: topics})
 		complete := err == nil && !slices.ContainsFunc(topics, s.Offline)
 		failed := err != nil && !errors.Is(err, context.DeadlineExceeded)
 		if complete || failed {
 			return s, err
 		}
-		if !pause.For(ctx, retryPause) {
-			return nil, ctx.Err()
-		}
 	}
+	return nil, ctx.Err()
 }
 
 // Close interrupts the present read.

@@ -16,11 +16,7 @@ import (
 
 // This file lets tasks read the events of rescaled entities, see [checkpoint.Lineage].
 
-const (
-	firstDivisionPause     = 50 * time.Millisecond
-	longestDivisionPause   = 2 * time.Second
-	divisionReportInterval = 30 * time.Second
-)
+const divisionReportInterval = 30 * time.Second
 
 var errUndivided = errors.New("the task that had its keys before the rescale has yet to hand them over: check that this task is running")
 

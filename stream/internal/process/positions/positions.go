@@ -103,7 +103,8 @@ func (f *Finder) beginAt(ctx context.Context, p client.Partition, start plan.Off
 // Positions returns where a task resumes. If an input has been rescaled, it may have to wait for another task.
 func (f *Finder) Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, error) {
 	var reported time.Time
-	for wait := firstDivisionPause; ; wait = min(2*wait, longestDivisionPause) {
+	backoff := pause.Backoff{First: 50 * time.Millisecond, Longest: 2 * time.Second}
+	for wait := backoff.First; ; wait = backoff.Next(wait) {
 		at, err := f.committedPositions(ctx, id, partitions)
 		if err == nil {
 			err = f.followLineages(ctx, id, at)
@@ -111,7 +112,7 @@ func (f *Finder) Positions(ctx context.Context, id plan.TaskID, partitions []cli
 		if !errors.Is(err, catalog.ErrRescaling) && !errors.Is(err, errUndivided) {
 			return at, err
 		}
-		if wait == longestDivisionPause && time.Since(reported) >= divisionReportInterval {
+		if wait == backoff.Longest && time.Since(reported) >= divisionReportInterval {
 			reported = time.Now()
 			f.cfg.Monitor.Log.Warn().Err(err).Stringer("task", id).Msg("a task waits before it reads a rescaled input")
 		}

@@ -38,8 +38,7 @@ func (h host) Start(work func()) worker.Job {
 
 func (h host) Call(ctx context.Context, call plan.Call, done func(error)) {
 	go func() {
-		// Add jitter, so that calls that failed together aren't retried together.
-		if call.Delay > 0 && !pause.For(ctx, call.Delay+rand.N(call.Delay)/4) {
+		if call.Delay > 0 && !pause.For(ctx, pause.Spread(call.Delay, h.Jitter())) {
 			return
 		}
 		err := h.cfg.slots.Run(ctx, call)

@@ -30,9 +30,6 @@ import (
 const (
 	// standbyInterval is how often an idle standby reports its progress.
 	standbyInterval = 500 * time.Millisecond
-	// standbyRetry is the pause after the first failure of a standby. It doubles each time, up to longestStandbyRetry.
-	standbyRetry        = time.Second
-	longestStandbyRetry = 30 * time.Second
 	// askAgain is how often a warm-up standby that has caught up repeats its request for a rebalance.
 	askAgain = 10 * time.Second
 )
@@ -246,8 +243,8 @@ func (b *standby) run(ctx context.Context) {
 		if err == nil {
 			continue
 		}
-		wait := min(longestStandbyRetry, standbyRetry<<min(b.attempt, 10))
 		b.attempt++
+		wait := pause.Backoff{First: time.Second, Longest: 30 * time.Second}.After(b.attempt)
 		b.log.Warn().Err(err).Stringer("again_in", wait.Round(time.Millisecond)).Msg("a standby has failed; its task continues in another process")
 		b.set.cfg.Monitor.Report(fmt.Errorf("standby of task %s: %w", b.id, err))
 		if !pause.For(ctx, wait) {

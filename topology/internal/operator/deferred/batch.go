@@ -7,77 +7,38 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/backlog"
 )
 
-// Result has the fields of topology.CallResult, to which it converts.
-type Result[R any] struct {
-	Value R
-	Err   error
-}
-
-// Batched describes an [Async] operator whose function takes up to Size records.
-type Batched[K, V, R any] struct {
-	Calls[K, V]
-	Size int
-	F    func(context.Context, []*run.Record[K, V]) ([]Result[R], error)
-}
-
-// batcher runs a [Batched] operator in one task.
-//
-// It has no timer. A full batch starts at once. The remaining records start at the next punctuation, which follows as soon as
-// the task has processed the input at hand. So batches are small while the input trickles, and fill up under load.
-type batcher[K, V, R any] struct {
-	*caller[K, V, R]
-	size int
-	f    func(context.Context, []*run.Record[K, V]) ([]Result[R], error)
-	// partial is the slot of the latest batch that wasn't full, or nil. While that batch waits, no other partial batch starts.
-	// Otherwise a trickle of records would spend a rate limit on batches of one.
-	partial *plan.CallSlot
-}
-
-// Compile creates the operator.
-func (spec Batched[K, V, R]) Compile(i *run.Instance, n *graph.Node) any {
-	b := &batcher[K, V, R]{caller: newCaller[K, V, R](spec.Calls, i, n), size: spec.Size, f: spec.F}
-	b.perCall = max(backlogPerCall, 2*spec.Size)
-	b.startNext = b.startBatch
-	i.Register(b)
-	return run.Sink[K, V](b.process)
-}
-
-// Punctuate implements [run.Stateful].
-func (b *batcher[K, V, R]) Punctuate() error { return b.dispatch(false) }
-
-// startBatch implements caller.startNext.
-func (b *batcher[K, V, R]) startBatch(moreMayFollow bool) (started bool, err error) {
-	isPartial := len(b.ready) < b.size
+// startBatch starts a call for the first ready records, unless it prefers to wait for more.
+func (c *caller[K, V, R]) startBatch(moreMayFollow bool) (started bool, err error) {
+	isPartial := len(c.ready) < c.spec.Size
 	switch {
-	case isPartial && b.partial.IsWaiting():
+	case isPartial && c.partial.IsWaiting():
 		return false, nil // the operator dispatches again when that batch returns
 	case isPartial && moreMayFollow:
-		b.ctx.WakeAt(b.ctx.WallTime())
+		c.ctx.WakeAt(c.ctx.WallTime())
 		return false, nil
 	}
-	call := &batchCall[K, V, R]{batcher: b, members: make([]member[K, V, R], min(b.size, len(b.ready)))}
+	call := &batchCall[K, V, R]{caller: c, members: make([]member[K, V, R], min(c.spec.Size, len(c.ready)))}
 	for j := range call.members {
 		m := &call.members[j]
-		m.waiter = b.ready.Pop()
-		if err := b.Read(m.waiter, &m.record); err != nil {
+		m.waiter = c.ready.Pop()
+		if err := c.Read(m.waiter, &m.record); err != nil {
 			return false, err
 		}
 	}
 	slot := call.start(0)
 	if isPartial {
-		b.partial = slot
+		c.partial = slot
 	}
 	return true, nil
 }
 
 // batchCall is the call for a batch, with all its attempts. It implements plan.Work.
 type batchCall[K, V, R any] struct {
-	batcher *batcher[K, V, R]
+	caller *caller[K, V, R]
 	// members holds the records that are still unsettled.
 	members  []member[K, V, R]
 	attempts int
@@ -102,10 +63,22 @@ func (c *batchCall[K, V, R]) records() (records []*run.Record[K, V]) {
 	return records
 }
 
+// start starts one attempt, and returns its slot, which may be nil.
 func (c *batchCall[K, V, R]) start(delay time.Duration) *plan.CallSlot {
 	c.attempts++
 	c.answered = false
-	return c.batcher.start(c, delay, len(c.records()) > 0)
+	spec := &c.caller.spec
+	call := plan.Call{Work: c, Operator: c.caller.In.Operator, Delay: delay, Timeout: spec.Timeout}
+	limit := plan.CallLimit{Operator: call.Operator, Interval: spec.Interval}
+	if spec.Shared {
+		limit.Calls = spec.Concurrency
+	}
+	isLimited := limit.Calls > 0 || limit.Interval > 0
+	if isLimited && len(c.records()) > 0 { // null values alone don't call the function
+		call.Slot = &plan.CallSlot{Limit: limit}
+	}
+	c.caller.ctx.Start(call)
+	return call.Slot
 }
 
 // Run implements plan.Work. If only some records fail, it returns the first one's error, which the app's health then shows.
@@ -114,7 +87,7 @@ func (c *batchCall[K, V, R]) Run(ctx context.Context) error {
 	if len(records) == 0 {
 		return nil
 	}
-	in := c.batcher.In
+	in := c.caller.In
 	ctx, end := in.I.StartCall(ctx, in.Operator, records[0].Headers) // a span can have only one parent
 	err := c.call(ctx, records)
 	end(err)
@@ -123,7 +96,7 @@ func (c *batchCall[K, V, R]) Run(ctx context.Context) error {
 
 func (c *batchCall[K, V, R]) call(ctx context.Context, records []*run.Record[K, V]) (err error) {
 	defer run.RecoverTo(&err)
-	results, err := c.batcher.f(ctx, records)
+	results, err := c.caller.spec.F(ctx, records)
 	if err != nil {
 		return err
 	}
@@ -143,7 +116,7 @@ func (c *batchCall[K, V, R]) call(ctx context.Context, records []*run.Record[K, 
 
 // Finish implements plan.Work. It settles each record, except for those that the policy retries. They stay in the batch.
 func (c *batchCall[K, V, R]) Finish(callErr error) error {
-	b := c.batcher
+	b := c.caller
 	var retried []member[K, V, R]
 	var pause time.Duration
 	for j := range c.members {
@@ -153,7 +126,7 @@ func (c *batchCall[K, V, R]) Finish(callErr error) error {
 		}
 		if after, retry := b.spec.Policy.Pause(c.attempts, m.result.Err); retry && m.result.Err != nil {
 			retried = append(retried, *m)
-			pause = after
+			pause = max(pause, after)
 		} else if err := b.settle(m.waiter, &m.record, m.result.Value, m.result.Err); err != nil {
 			return err
 		}
@@ -162,8 +135,11 @@ func (c *batchCall[K, V, R]) Finish(callErr error) error {
 		b.running--
 		return b.dispatch(false)
 	}
-	b.ctx.Warn(b.In.Operator, fmt.Errorf("the call failed for %d of its %d records, which will be retried in %v; key %s: %w",
-		len(retried), len(c.members), pause, run.KeyText(retried[0].record.Key), retried[0].result.Err))
+	failed := "key " + run.KeyText(retried[0].record.Key)
+	if len(retried) > 1 {
+		failed += fmt.Sprintf(" and %d more of its %d records", len(retried)-1, len(c.members))
+	}
+	b.ctx.Warn(b.In.Operator, fmt.Errorf("the call for %s failed and will be retried in %v: %w", failed, pause, retried[0].result.Err))
 	c.members = retried
 	c.start(pause)
 	return b.dispatch(false)

@@ -1,4 +1,4 @@
-// Package deferred implements operators that hold a record and emit it later: when a call returns ([Async]) or at a
+// Package deferred implements operators that hold a record and emit it later: when a call returns ([Calls]) or at a
 // given time ([Delay]).
 //
 // Operators start no goroutines. Async passes a plan.Call to the worker, and receives the result on the task's
