@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/VictoriaMetrics/easyproto"
+	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/otlptranslator"
 	collectorpb "go.opentelemetry.io/proto/slim/otlp/collector/metrics/v1"
 	commonpb "go.opentelemetry.io/proto/slim/otlp/common/v1"
@@ -80,12 +81,18 @@ func (p otlp) decode(body []byte, q *request) (err error) {
 			return err
 		}
 	}
-	t := translator{q: q, names: map[string]string{}, messages: q.room / messageBytes}
+	t := translator{q: q, names: map[string]string{}, equal: map[equalDeltas]int64{}, messages: q.room / messageBytes}
 	if err := t.each(body, otlpResources, t.addResource); err != nil {
 		return err
 	}
 	// OTLP prescribes no order, and a collector that combines requests can put later points of a series first.
-	if byTime := func(a, b point) int { return cmp.Compare(a.Time, b.Time) }; !slices.IsSortedFunc(q.points, byTime) {
+	byTime := func(a, b point) int {
+		if t.isDense { // a rollup can tell any number of deltas apart if they come in this order
+			return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Start, b.Start), cmp.Compare(a.ID, b.ID))
+		}
+		return cmp.Compare(a.Time, b.Time)
+	}
+	if !slices.IsSortedFunc(q.points, byTime) {
 		slices.SortStableFunc(q.points, byTime)
 	}
 	return q.full()
@@ -99,7 +106,11 @@ func (p otlp) decode(body []byte, q *request) (err error) {
 type translator struct {
 	q *request
 	// names caches the label name for each attribute key.
-	names    map[string]string
+	names map[string]string
+	// equal counts the request's deltas by key, so that equal ones can get different IDs. A key with only a time counts all
+	// of a series' deltas in that millisecond. isDense is set once a millisecond has several.
+	equal    map[equalDeltas]int64
+	isDense  bool
 	resource []pair
 	scope    string
 	// messages is the number of protobuf messages that may still be decoded for this request. rest holds the current data
@@ -115,6 +126,11 @@ type translator struct {
 	stale       bool
 	// observations is the count of the current classic histogram or summary.
 	observations uint64
+}
+
+type equalDeltas struct {
+	series uint64
+	metric.DeltaKey
 }
 
 // appendMerged merges two sorted label lists into dst. If a name occurs in both, the value from second wins.
@@ -227,6 +243,12 @@ func (t *translator) beginPoint(start, time uint64, flags uint32) {
 	if t.reading.Start == t.reading.Time && start < time {
 		t.reading.Start-- // equal times would mean that the start is not known, and the first value would not count
 	}
+	if t.delta {
+		// A resent point must get the same ID, even in another request. Within a millisecond, IDs ascend with the time.
+		const hashBits = 43
+		hash := xxhash.Sum64(metric.AppendInts(t.rest, int64(start)))
+		t.reading.ID = int64(time%1e6<<hashBits | hash>>(64-hashBits))
+	}
 	t.stale = flags&uint32(metricspb.DataPointFlags_DATA_POINT_FLAGS_NO_RECORDED_VALUE_MASK) != 0
 }
 
@@ -250,7 +272,20 @@ func (t *translator) add(suffix string, value float64, h *metric.Histogram, more
 		r.Value = metric.StaleMarker()
 		r.Histogram = nil
 	}
+	if r.Delta {
+		if t.countDelta(metric.DeltaKey{Time: r.Time}) > 1 {
+			t.isDense = true
+		}
+		r.ID += t.countDelta(r.DeltaKey())
+	}
 	t.q.add(r)
+}
+
+// countDelta counts a delta of the current series, and returns how many with this key there have been.
+func (t *translator) countDelta(key metric.DeltaKey) int64 {
+	equal := equalDeltas{t.q.current.key, key}
+	t.equal[equal]++
+	return t.equal[equal]
 }
 
 // refuse refuses a data point of the current metric.

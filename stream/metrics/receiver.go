@@ -105,6 +105,8 @@ type Receiver struct {
 	// requested is when the last request was written. writing counts the writes in progress.
 	requested time.Time
 	writing   int
+	// failed lists the calls of Write that have failed and haven't been retried yet.
+	failed []writeCall
 }
 
 // lastRecord holds the timestamp of a partition's last record, and the newest sample time reported to that partition.
@@ -170,33 +172,6 @@ func NewReceiver(w Writer, config Config) (*Receiver, error) {
 		return nil, fmt.Errorf("metrics: register the metrics of the receiver: %w", err)
 	}
 	return r, nil
-}
-
-// ErrRefused means that [Receiver.Write] refused some samples. The remaining samples were written.
-var ErrRefused = errors.New("samples were refused")
-
-// Write ingests samples directly, as if they had arrived in a request. Each series' samples must be in time order.
-// After any error other than [ErrRefused], retry with the same samples.
-func (r *Receiver) Write(ctx context.Context, samples ...rollup.Sample) error {
-	q := r.newRequest()
-	defer q.release()
-	q.trusted = true
-	for _, s := range samples {
-		for name, value := range s.Labels.All() {
-			q.pairs = append(q.pairs, pair{name, value})
-		}
-		q.beginSeries()
-		reading := metric.Reading{Time: s.Time.UnixMilli(), Value: s.Value, Histogram: (*metric.Histogram)(s.Histogram)}
-		if s.Stale {
-			reading.Value = metric.StaleMarker()
-			reading.Histogram = nil
-		}
-		q.add(reading)
-	}
-	if err := r.write(ctx, q); err != nil {
-		return err
-	}
-	return q.refusal()
 }
 
 // write writes the samples of a request.

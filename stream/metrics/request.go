@@ -211,8 +211,8 @@ func (e invalidSeries) Error() string {
 	return fmt.Sprintf("series %.300s has %s", e.labels.String(), e.problem)
 }
 
-// add adds a sample of the current series, or refuses it.
-func (q *request) add(r metric.Reading) {
+// add adds a sample of the current series, or refuses it. It reports whether the sample was added.
+func (q *request) add(r metric.Reading) bool {
 	about := func(reason string, problem func() error) {
 		q.refuseLazily(reason, func() error { return fmt.Errorf("series %.300s: %w", q.current.Labels.String(), problem()) })
 	}
@@ -243,7 +243,9 @@ func (q *request) add(r metric.Reading) {
 		}
 		q.points = append(q.points, p)
 		q.room -= 2 * (p.Size() - len(p.Labels))
+		return true
 	}
+	return false
 }
 
 // addKnown is the fast path for adding a float sample to a cached series without decoding its labels. It returns

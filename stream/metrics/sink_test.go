@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/snappy"
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/sink"
@@ -150,6 +151,11 @@ func TestRetryAfter(t *testing.T) {
 	for text, want := range map[string]time.Duration{"": 0, "soon": 0, "120": 2 * time.Minute, time.Now().Add(time.Hour).UTC().Format(http.TimeFormat): time.Hour} {
 		if got := retryAfter(http.Header{"Retry-After": {text}}); got > want || got < want*9/10 {
 			t.Errorf("%q means %v", text, got)
+		}
+	}
+	for text, want := range map[string]time.Duration{"-5": 0, "99999999999999999999": time.Hour, "Sun, 06 Nov 1994 08:49:37 GMT": 0, "Fri, 31 Dec 9999 23:59:59 GMT": time.Hour} {
+		if got := pause.Requested(&answerError{wait: retryAfter(http.Header{"Retry-After": {text}})}); got != want {
+			t.Errorf("%q requests %v", text, got)
 		}
 	}
 }

@@ -251,7 +251,7 @@ type droppedSamples struct {
 var dropCauses = map[plan.DropReason]string{
 	rollupinfo.DropOldSample:       "was dropped, because it is too old to be distinguished from a duplicate",
 	rollupinfo.DropUnorderedSample: "has arrived after a later one",
-	rollupinfo.DropCollision:       "does not fit the others, so the series probably has two senders, and only the growth of one counts",
+	rollupinfo.DropCollision:       "does not fit the others, so the series probably has two senders or several values in one millisecond, and only one of them counts",
 	rollupinfo.DropUnknownSeries:   "has unknown labels, because they are in a part of the topic that the rollup has not read, so windows up to that time have no results",
 }
 
@@ -314,7 +314,7 @@ func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason)
 	s.countUntil(r.Time - 1)
 	if r.Time > p.Forgotten {
 		s.kind &^= mayRepeat
-	} else if s.time == 0 || s.kind&mayRepeat != 0 {
+	} else if !r.IsFirstAttempt && (s.time == 0 || s.kind&mayRepeat != 0) {
 		s.kind |= mayRepeat
 		s.remember(r, p.Watermark)
 		return rollupinfo.DropOldSample

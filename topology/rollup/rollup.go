@@ -72,8 +72,8 @@ func extend[R, V any](input *topology.Stream[string, V], e run.Extension) *topol
 //
 //	{"labels":{"__name__":"job:up:last1m","job":"api"},"time":"2026-01-31T12:00:00Z","value":3}
 //
-// A histogram has a "histogram" field instead of "value", and a stale marker has "stale":true. Non-finite values are
-// written as the strings "NaN", "+Inf" and "-Inf".
+// A histogram has a "histogram" field instead of "value", a delta has "delta":true, and a stale marker has "stale":true.
+// Non-finite values are written as the strings "NaN", "+Inf" and "-Inf".
 type Sample struct {
 	Labels Labels
 	// Time has millisecond precision.
@@ -81,6 +81,10 @@ type Sample struct {
 	// Value is unused if Histogram or Stale is set.
 	Value     float64
 	Histogram *Histogram
+	// Delta tells metrics.Receiver.Write that the sample is an increment or a single observation, such as a StatsD hit,
+	// rather than a counter's total or a gauge's level. Deltas always add up, even if they are equal and share a
+	// millisecond. A rollup's results don't set it.
+	Delta bool
 	// Stale marks the end of the series, so that queries do not show its last value for five more minutes.
 	Stale bool
 	// Recomputed is set after a reset or a restore if an earlier run may already have emitted this result. It is omitted
@@ -93,12 +97,13 @@ type jsonSample struct {
 	Time      time.Time  `json:"time"`
 	Value     any        `json:"value,omitempty"`
 	Histogram *Histogram `json:"histogram,omitempty"`
+	Delta     bool       `json:"delta,omitempty"`
 	Stale     bool       `json:"stale,omitempty"`
 }
 
 // MarshalJSON implements json.Marshaler.
 func (s Sample) MarshalJSON() ([]byte, error) {
-	j := jsonSample{Labels: s.Labels, Time: s.Time, Histogram: s.Histogram, Stale: s.Stale}
+	j := jsonSample{Labels: s.Labels, Time: s.Time, Histogram: s.Histogram, Delta: s.Delta, Stale: s.Stale}
 	switch {
 	case s.Histogram != nil || s.Stale:
 	case metric.IsFinite(s.Value):
@@ -113,7 +118,7 @@ func (s Sample) MarshalJSON() ([]byte, error) {
 func (s *Sample) UnmarshalJSON(text []byte) error {
 	var j jsonSample
 	err := json.Unmarshal(text, &j)
-	*s = Sample{Labels: j.Labels, Time: j.Time, Histogram: j.Histogram, Stale: j.Stale}
+	*s = Sample{Labels: j.Labels, Time: j.Time, Histogram: j.Histogram, Delta: j.Delta, Stale: j.Stale}
 	switch value := j.Value.(type) {
 	case nil:
 	case float64:
@@ -130,7 +135,7 @@ type sampleSerde struct{}
 func (sampleSerde) Name() string { return "sample" }
 
 func (sampleSerde) Append(dst []byte, s Sample) ([]byte, error) {
-	r := metric.Reading{Time: s.Time.UnixMilli(), Value: s.Value, Histogram: (*metric.Histogram)(s.Histogram)}
+	r := metric.Reading{Time: s.Time.UnixMilli(), Value: s.Value, Histogram: (*metric.Histogram)(s.Histogram), Delta: s.Delta}
 	if s.Stale {
 		r.Value = metric.StaleMarker()
 		r.Histogram = nil
@@ -146,7 +151,7 @@ func (sampleSerde) Decode(data []byte) (Sample, error) {
 	d := metric.NewDecoder(data)
 	labels := Labels(d.Text())
 	r, _ := d.Reading(&metric.Reading{})
-	s := Sample{Labels: labels, Time: run.At(r.Time), Histogram: (*Histogram)(r.Histogram), Stale: metric.IsStale(r.Value)}
+	s := Sample{Labels: labels, Time: run.At(r.Time), Histogram: (*Histogram)(r.Histogram), Delta: r.Delta, Stale: metric.IsStale(r.Value)}
 	if !s.Stale {
 		s.Value = r.Value
 	}

@@ -122,6 +122,50 @@ func TestDeltasCountOnceInAnyOrder(t *testing.T) {
 	r.wantDropped(t, "duplicate", 3)
 }
 
+// Version 0.2 gave deltas no ID. It can have received either attempt of a request.
+func TestDeltaWithoutAnIDCountsOnce(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Sum, rollup.Last))
+	for _, delta := range []struct{ seconds, id int64 }{{10, 0}, {10, 5}, {20, 5}, {20, 0}, {20, 7}} {
+		p := point("x", float64(delta.seconds), float64(1+delta.id))
+		p.Delta = true
+		p.ID = delta.id
+		r.send(noon+20*second, p)
+		r.Restart()
+	}
+	r.pass(25, 110)
+	r.want(t, "r:x:last1m{} 60:8", "r:x:sum1m{} 60:15")
+	r.wantDropped(t, "duplicate", 2)
+}
+
+func TestHistogramDeltasInOneMillisecondAddUp(t *testing.T) {
+	r := newRig(t, 1, oneRule(rollup.Increase))
+	for _, id := range []int64{2, 1, 2, 3} {
+		p := point("x", 10, 0)
+		p.Delta = true
+		p.ID = id
+		p.Histogram = &metric.Histogram{Count: 1, Sum: 2, Positive: []metric.Bucket{{Index: 1, Count: 1}}}
+		r.live(p)
+	}
+	r.pass(15, 110)
+	r.want(t, "r:x:increase1m{} 60:(schema 0, [{1 3}])")
+}
+
+func TestOtherValueInTheSameMillisecondIsNoDuplicate(t *testing.T) {
+	histogram := func(sum float64) metric.Point {
+		p := point("x", 40, 0)
+		p.Histogram = &metric.Histogram{Count: 1, ZeroCount: 1, Sum: sum}
+		return p
+	}
+	r := newRig(t, 1, oneRule(rollup.Count))
+	for _, pair := range [][]metric.Point{
+		{point("x", 10, 1), point("x", 10, 2)}, {point("x", 20, 1), point("x", 20, stale)}, {point("x", 30, stale), point("x", 30, 1)}, {histogram(1), histogram(2)},
+	} {
+		r.live(pair[0], pair[1], pair[0])
+	}
+	r.wantDropped(t, "colliding-sample", 4)
+	r.wantDropped(t, "duplicate", 4)
+}
+
 func TestDeltasBeyondTheMemoryAreTooOld(t *testing.T) {
 	r := newRig(t, 1, oneRule(rollup.Increase))
 	var points []metric.Point

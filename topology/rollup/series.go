@@ -47,19 +47,11 @@ type seriesMore struct {
 	// deltas lists the deltas seen since deltasSince, in order, to tell late arrivals from duplicates. Exporters send
 	// several requests at once, so deltas can arrive out of order. A late delta must be accepted, because no later sample
 	// includes its increase.
-	deltas      []delta
+	deltas      []metric.DeltaKey
 	deltasSince int64
 	doubt       *doubt
 	// debt is how far negative deltas have taken the series below its peak. See [series.withhold].
 	debt float64
-}
-
-// delta identifies a sample that reports the increase during a period, rather than a running total. The end alone
-// isn't unique, because several processes may send the same labels.
-type delta struct{ end, start int64 }
-
-func compareDeltas(a, b delta) int {
-	return cmp.Or(cmp.Compare(a.end, b.end), cmp.Compare(a.start, b.start))
 }
 
 // maxDeltas limits how many deltas a series remembers, which bounds the work per sample.
@@ -115,9 +107,9 @@ func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropRea
 	case r.Start != 0 && elapsed >= 0 && s.kind&isStale == 0 && s.isForeign(r) && elapsed < cmp.Or(int64(s.step)*3/2, lookback/2):
 		return rollupinfo.DropCollision
 	case elapsed > 0:
-	case r.Delta && s.more != nil:
-		return s.more.refusesDelta(r, p.Forgotten)
-	case elapsed == 0 && s.valueTime == s.time && !hasNoValue(r) && amountOf(r) != s.value:
+	case r.Delta:
+		return cmp.Or(s.more, &seriesMore{}).refusesDelta(r, p.Forgotten)
+	case elapsed == 0 && !s.endsWith(r):
 		return rollupinfo.DropCollision
 	case elapsed < 0 && -elapsed < int64(s.step) && s.replica == 0 && s.kind&isStale == 0:
 		// The sample lies between the last two, so it can't be a duplicate. For older samples, we can't tell.
@@ -136,13 +128,31 @@ func (s *series) refuses(r *metric.Reading, p *eventTime, l limits) plan.DropRea
 	return ""
 }
 
+// endsWith reports whether the series' last sample had the same value as r.
+func (s *series) endsWith(r *metric.Reading) bool {
+	switch {
+	case hasNoValue(r) || s.kind&isStale != 0:
+		return hasNoValue(r) && s.kind&isStale != 0
+	case r.Histogram != nil && s.kind&isHistogram != 0:
+		return slices.Equal(metric.AppendHistogram(nil, r.Histogram), metric.AppendHistogram(nil, s.more.histogram))
+	}
+	return amountOf(r) == s.value
+}
+
+// findDelta returns a delta's position in m.deltas. mayBeForgotten is set if it sorts among the deltas that were removed
+// from the list. That can be just a part of a millisecond's deltas.
+func (m *seriesMore) findDelta(r *metric.Reading) (at int, found, mayBeForgotten bool) {
+	at, found = slices.BinarySearchFunc(m.deltas, r.DeltaKey(), metric.DeltaKey.Compare)
+	return at, found, at == 0 && r.Time <= m.deltasSince
+}
+
 // refusesDelta returns the reason to drop an out-of-order delta, or "". A delta at or before forgotten may already
 // have been counted before the collector forgot its series.
 func (m *seriesMore) refusesDelta(r *metric.Reading, forgotten int64) plan.DropReason {
-	if _, found := slices.BinarySearchFunc(m.deltas, delta{r.Time, r.Start}, compareDeltas); found {
+	switch _, found, mayBeForgotten := m.findDelta(r); {
+	case found:
 		return plan.DropDuplicate
-	}
-	if r.Time <= max(m.deltasSince, forgotten) {
+	case !r.IsFirstAttempt && (mayBeForgotten || r.Time <= forgotten):
 		return rollupinfo.DropOldSample
 	}
 	return ""
@@ -150,12 +160,13 @@ func (m *seriesMore) refusesDelta(r *metric.Reading, forgotten int64) plan.DropR
 
 // rememberDelta notes a delta, and forgets the deltas that end before a time.
 func (m *seriesMore) rememberDelta(r *metric.Reading, keepFrom int64) {
-	at, _ := slices.BinarySearchFunc(m.deltas, delta{r.Time, r.Start}, compareDeltas)
-	m.deltas = slices.Insert(m.deltas, at, delta{r.Time, r.Start})
-	old, _ := slices.BinarySearchFunc(m.deltas, delta{end: keepFrom}, compareDeltas)
+	if at, _, mayBeForgotten := m.findDelta(r); !mayBeForgotten {
+		m.deltas = slices.Insert(m.deltas, at, r.DeltaKey())
+	}
+	old, _, _ := m.findDelta(&metric.Reading{Time: keepFrom})
 	old = max(old, len(m.deltas)-maxDeltas)
 	if old > 0 {
-		m.deltasSince = m.deltas[old-1].end
+		m.deltasSince = m.deltas[old-1].Time
 		m.deltas = slices.Delete(m.deltas, 0, old)
 	}
 }
@@ -192,6 +203,9 @@ func (s *series) remember(r *metric.Reading, watermark int64) {
 	if r.Delta {
 		newest := max(s.time, r.Time)
 		s.more.rememberDelta(r, min(s.closedUntil(watermark)+1, newest))
+	}
+	if r.Time == s.valueTime && r.ID != 0 && !hasNoValue(r) { // a millisecond's last delta gives the output Last
+		s.value = amountOf(r)
 	}
 	if r.Time <= s.time {
 		return
@@ -278,15 +292,16 @@ func (s *series) stepAfter(elapsed int64) int64 {
 	return min(elapsed, lookback, cmp.Or(2*int64(s.step), lookback))
 }
 
-// These flags say which optional parts follow in an encoded series. Version 0.1 has only the first.
+// These flags say which optional parts follow in an encoded series. Version 0.1 has only the first, and 0.2 lacks the last.
 const (
 	moreFollows = 1 << iota
 	debtFollows
 	metersFollow
+	idsFollow
 )
 
 func (s *series) optionalParts() int64 {
-	parts := flag(s.more != nil) * moreFollows
+	parts := flag(s.more != nil)*moreFollows | flag(s.sendsDeltas())*idsFollow
 	if s.more != nil && s.more.debt != 0 {
 		parts |= debtFollows
 	}
@@ -309,7 +324,7 @@ func (s *series) append(dst []byte, p *moment) []byte {
 	}
 	dst = metric.AppendInts(appendOptional(dst, s.more.histogram), s.more.deltasSince, int64(len(s.more.deltas)))
 	for _, d := range s.more.deltas {
-		dst = metric.AppendInts(dst, s.time-d.end, d.end-d.start)
+		dst = metric.AppendInts(dst, s.time-d.Time, d.Time-d.Start, d.ID)
 	}
 	dst = metric.AppendInts(dst, flag(s.isInDoubt()))
 	if s.isInDoubt() {
@@ -343,7 +358,11 @@ func (s *series) read(d *metric.Decoder, p *moment) {
 		s.more = &seriesMore{histogram: readOptional(d), deltasSince: d.Int()}
 		for range d.Count() {
 			end := s.time - d.Int()
-			s.more.deltas = append(s.more.deltas, delta{end, end - d.Int()})
+			key := metric.DeltaKey{Time: end, Start: end - d.Int()}
+			if parts&idsFollow != 0 {
+				key.ID = d.Int()
+			}
+			s.more.deltas = append(s.more.deltas, key)
 		}
 		if d.Int() != 0 {
 			s.more.doubt = readDoubt(d)

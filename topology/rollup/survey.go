@@ -222,7 +222,7 @@ func (v *survey) examine(labels metric.Labels, s *series) {
 	m.Pooled.Add(uint32(mix(pooled)))
 	m.Series++
 	m.Selected += flag(s.groups != nil)
-	m.Grows = m.Grows || s.kind&isHistogram != 0 || (s.more != nil && len(s.more.deltas) > 0)
+	m.Grows = m.Grows || s.kind&isHistogram != 0 || s.sendsDeltas()
 	for g := range s.groups.all {
 		m.AddRule(g.rule.Name)
 	}

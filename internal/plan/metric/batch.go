@@ -21,11 +21,14 @@
 package metric
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
 	"slices"
 	"time"
+
+	"github.com/leatlog/leat/internal/plan/varint"
 )
 
 // LabelPeriod is how often a receiver resends a series' labels, in milliseconds of event time.
@@ -61,13 +64,33 @@ type Reading struct {
 	// Value is unused if Histogram is set.
 	Value     float64
 	Histogram *Histogram
+	// ID tells a series' deltas apart if they have the same Time and Start. A resent delta has the same ID again. It is 0
+	// for other samples, and for the deltas that version 0.2 received.
+	ID int64
 	// Replica is a hash of the sender's replica label, or 0 if there is none.
 	Replica uint32
 	// Delta is set if the value is the increase since the previous sample, rather than a cumulative total.
 	Delta bool
+	// IsFirstAttempt is set if the receiver knows that the delta hasn't been sent before.
+	IsFirstAttempt bool
 	// Passed is set if the receiver has also forwarded the raw sample to the downstream metrics servers.
 	Passed bool
 	Origin Origin
+}
+
+// DeltaKey identifies a delta within its series.
+type DeltaKey struct{ Time, Start, ID int64 }
+
+// DeltaKey returns the key of a delta.
+func (r *Reading) DeltaKey() DeltaKey { return DeltaKey{r.Time, r.Start, r.ID} }
+
+// Compare orders keys by time. A key without an ID equals all keys with the same times, so that a request still counts once
+// if version 0.2 has received one of its attempts.
+func (k DeltaKey) Compare(other DeltaKey) int {
+	if k.ID == 0 || other.ID == 0 {
+		k.ID = other.ID
+	}
+	return cmp.Or(cmp.Compare(k.Time, other.Time), cmp.Compare(k.Start, other.Start), cmp.Compare(k.ID, other.ID))
 }
 
 // Origin is a receiver's guess about how to treat the first sample it sees from a counter that started some time ago.
@@ -92,20 +115,18 @@ const (
 	hasPassed
 	hasAppeared
 	mayHaveCounted
+	hasID
+	isFirstAttempt
 )
 
-func flagIf(set bool, flag int64) int64 {
-	if set {
-		return flag
-	}
-	return 0
-}
+func flagIf(set bool, flag int64) int64 { return varint.Bool(set) * flag }
 
 // Append appends r to dst, delta-encoded against an earlier reading. labels may be empty.
 func (r *Reading) Append(dst []byte, labels Labels, earlier *Reading) []byte {
 	flags := flagIf(r.Time != earlier.Time, hasTime) | flagIf(r.Start != 0, hasStart) | flagIf(r.Histogram != nil, hasHistogram) |
 		flagIf(r.Replica != earlier.Replica, hasReplica) | flagIf(r.Delta, isDelta) | flagIf(labels != "", hasLabels) |
-		flagIf(r.Passed, hasPassed) | flagIf(r.Origin == Appeared, hasAppeared) | flagIf(r.Origin == MayHaveCounted, mayHaveCounted)
+		flagIf(r.Passed, hasPassed) | flagIf(r.Origin == Appeared, hasAppeared) | flagIf(r.Origin == MayHaveCounted, mayHaveCounted) |
+		flagIf(r.ID != 0, hasID) | flagIf(r.IsFirstAttempt, isFirstAttempt)
 	dst = binary.AppendVarint(dst, flags)
 	if flags&hasLabels != 0 {
 		dst = AppendText(dst, labels)
@@ -119,6 +140,9 @@ func (r *Reading) Append(dst []byte, labels Labels, earlier *Reading) []byte {
 	if flags&hasReplica != 0 {
 		dst = binary.AppendVarint(dst, int64(r.Replica))
 	}
+	if flags&hasID != 0 {
+		dst = binary.AppendVarint(dst, r.ID)
+	}
 	if r.Histogram != nil {
 		return AppendHistogram(dst, r.Histogram)
 	}
@@ -128,7 +152,7 @@ func (r *Reading) Append(dst []byte, labels Labels, earlier *Reading) []byte {
 // Reading decodes a reading written by [Reading.Append].
 func (d *Decoder) Reading(earlier *Reading) (r Reading, labels Labels) {
 	flags := d.Int()
-	r = Reading{Time: earlier.Time, Replica: earlier.Replica, Delta: flags&isDelta != 0, Passed: flags&hasPassed != 0}
+	r = Reading{Time: earlier.Time, Replica: earlier.Replica, Delta: flags&isDelta != 0, IsFirstAttempt: flags&isFirstAttempt != 0, Passed: flags&hasPassed != 0}
 	if flags&hasAppeared != 0 {
 		r.Origin = Appeared
 	} else if flags&mayHaveCounted != 0 {
@@ -145,6 +169,9 @@ func (d *Decoder) Reading(earlier *Reading) (r Reading, labels Labels) {
 	}
 	if flags&hasReplica != 0 {
 		r.Replica = uint32(d.Int())
+	}
+	if flags&hasID != 0 {
+		r.ID = d.Int()
 	}
 	if flags&hasHistogram != 0 {
 		r.Histogram = d.Histogram()
@@ -167,7 +194,7 @@ type Point struct {
 
 // Size returns an upper bound on the point's encoded size in bytes.
 func (p *Point) Size() int {
-	size := 48 + len(p.Labels)
+	size := 48 + len(p.Labels) + int(flagIf(p.Delta, binary.MaxVarintLen64))
 	if h := p.Histogram; h != nil {
 		size += 64 + 14*(len(h.Positive)+len(h.Negative)) + 9*len(h.Bounds)
 	}
@@ -221,14 +248,20 @@ const maxRefused = 1 << 24
 // AppendBatch appends the encoded contents of a batch.
 func AppendBatch(dst []byte, b *Contents) []byte {
 	size := 32
+	var ids []int64 // one for each delta, in a list that version 0.2 skips, so that it can read the batch during an upgrade
 	for i := range b.Points {
 		size += usualPoint + len(b.Points[i].Labels)
+		if b.Points[i].Delta {
+			ids = append(ids, b.Points[i].ID)
+		}
 	}
 	dst = AppendInts(slices.Grow(dst, size), batchFormat, int64(b.Partitions), b.Newest, flagIf(b.Idle, 1), flagIf(b.Failing, 1))
-	dst = AppendInts(AppendText(AppendInts(dst, int64(min(b.Refused, maxRefused))), b.Refusal), 0, int64(len(b.Points)))
+	dst = AppendText(AppendInts(dst, int64(min(b.Refused, maxRefused))), b.Refusal)
+	dst = AppendInts(varint.AppendList(dst, ids), int64(len(b.Points)))
 	earlier := Reading{Time: b.Newest}
 	for i := range b.Points {
-		p := &b.Points[i]
+		p := b.Points[i]
+		p.ID = 0
 		dst = p.Append(binary.LittleEndian.AppendUint64(dst, p.Series), p.Labels, &earlier)
 		earlier.Time = p.Time
 		earlier.Replica = p.Replica
@@ -243,9 +276,7 @@ func DecodeBatch(data []byte) (Contents, error) {
 		return Contents{}, fmt.Errorf("%w: only a receiver of package stream/metrics may write to this topic", ErrEncoding)
 	}
 	b := Contents{Partitions: int(d.Int()), Newest: d.Int(), Idle: d.Int() != 0, Failing: d.Int() != 0, Refused: int(d.Int()), Refusal: string(d.Text())}
-	for range d.Count() { // skip an unused list, which receivers leave empty
-		d.Int()
-	}
+	ids := d.List()
 	count := d.Count()
 	if count > len(data)/smallestPoint || b.Partitions < 1 || b.Newest < 0 || b.Newest > MaxTime || b.Refused < 0 || b.Refused > maxRefused {
 		return Contents{}, ErrEncoding
@@ -256,6 +287,10 @@ func DecodeBatch(data []byte) (Contents, error) {
 		p := &b.Points[i]
 		p.Series = d.Uint64()
 		p.Reading, p.Labels = d.Reading(&earlier)
+		if p.Delta && len(ids) > 0 {
+			p.ID = ids[0]
+			ids = ids[1:]
+		}
 		earlier.Time = p.Time
 		earlier.Replica = p.Replica
 		if p.Histogram != nil && Check(p.Histogram) != nil {

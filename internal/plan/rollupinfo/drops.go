@@ -1,7 +1,7 @@
 package rollupinfo
 
 // The reasons for which a rollup drops a sample, as values for plan.DropReason. A rollup counts samples, not records.
-// It also uses plan.DropDuplicate, for a sample that isn't newer than the previous one in its series.
+// It also uses plan.DropDuplicate, for a sample that was resent.
 const (
 	// DropLateSample means that the sample's shortest window had closed. The sample still counts toward totals and toward
 	// longer windows that were open.
