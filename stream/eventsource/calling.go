@@ -191,7 +191,7 @@ func (a *agent) beginAttempt(l *lane, e entry) error {
 	left := l.timeLeft(row, now)
 	switch wait := row.NotBefore.Sub(now); {
 	case wait <= 0, wait > 2*pause.LongestRequest: // such a long wait came from a wrong clock
-	case left <= time.Millisecond:
+	case left < time.Millisecond:
 		return a.giveUpCall(e.key, row, row.Error, "during the pause that its service requested: "+row.Error)
 	default:
 		return a.postponeCall(e.key, row, *row, min(wait, left))

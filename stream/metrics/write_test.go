@@ -101,7 +101,7 @@ func TestOTLPDeltasInOneMillisecondCountOnce(t *testing.T) {
 		return fmt.Sprintf(`{"startTimeUnixNano": "%d", "timeUnixNano": "%d", "asInt": %d}`, r.now.UnixNano()+start, r.now.UnixNano()+end, value)
 	}
 	send := func(points ...string) {
-		body := `{"resourceMetrics": [{"scopeMetrics": [{"metrics": [{"name": "hits", "sum": {"aggregationTemporality": 1, "isMonotonic": true, "dataPoints": [` +
+		body := `{"resourceMetrics": [{"scopeMetrics": [{"metrics": [{"name": "hits", "sum": {"aggregationTemporality": 1, "dataPoints": [` +
 			strings.Join(points, ",") + `]}}]}]}]}`
 		for _, receiver := range r.receivers { // the second one gets a retry
 			if answer := post(receiver, otlpPath, []byte(body), "Content-Type", jsonType); answer.Code != http.StatusOK {
