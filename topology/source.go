@@ -136,6 +136,9 @@ func MovesTime[V any](f func(V) bool) SourceOption {
 //   - jump limits how far a single record may advance its partition's time. A larger jump takes effect only when the
 //     next record confirms it. The default is 31 days.
 //
+// The checks also apply to the times that another app hands over, see [WithoutTimeHeader]. Such a time may exceed the
+// timestamp by as much as jump.
+//
 // Pass 0 to disable a check. Neither check uses the wall clock, so a replay makes the same decisions.
 func TimeGuards(ahead, jump time.Duration) SourceOption {
 	return option(func(s *options) { s.guards = &[2]time.Duration{ahead, jump} })

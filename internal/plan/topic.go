@@ -123,6 +123,11 @@ type Guards struct {
 	JumpMS int64
 }
 
+// IsAhead reports whether an event time is too far ahead of the time at which its record was written.
+func (g Guards) IsAhead(eventTime, written int64) bool {
+	return g.AheadMS > 0 && written >= 0 && eventTime-written > g.AheadMS
+}
+
 // Sink is a topic that a sub-topology writes.
 type Sink struct {
 	Topic

@@ -190,19 +190,23 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 	if err := c.sendRetired(); err != nil {
 		return err
 	}
+	received := r.Time.UnixMilli()
+	if guarded := c.i.Stamp.Time; guarded > 0 { // it is behind a timestamp that hasn't passed the guards against wrong clocks
+		received = min(received, guarded)
+	}
 	ctx, _ := c.i.Ctx.(plan.PartitionContext)
 	if ctx != nil && ctx.Rewound() > 0 {
-		c.rewind(ctx.Rewound(), min(b.Newest, r.Time.UnixMilli()))
+		c.rewind(ctx.Rewound(), min(b.Newest, received))
 	}
 	if h.Received == 0 && c.i.Stamp.Offset > 0 { // the collector has missed the topic's first records
 		c.missUntil(b.Newest)
-		h.Watching = r.Time.UnixMilli() + metric.LabelPeriod
+		h.Watching = received + metric.LabelPeriod
 	}
 	if b.Partitions > h.Partitions {
 		h.Partitions = b.Partitions
 		h.HasNews = true
 	}
-	ticked := h.receive(r.Time.UnixMilli(), b, c.head.Limits)
+	ticked := h.receive(received, b, c.head.Limits)
 	if b.Refused > 0 && int(h.Task) < b.Partitions { // after a rescale, several tasks read this record, so count it only once
 		c.drop(rollupinfo.DropRefusedSample, b.Refused, errors.New(b.Refusal))
 	}

@@ -299,6 +299,16 @@ func TestReceiverWithAWrongClock(t *testing.T) {
 		r.pass(105, 260)
 		r.want(t, "r:x:count1m{} 60:1 120:stale")
 	})
+	t.Run("by years closes no windows", func(t *testing.T) {
+		const years = 70 * 365 * 24 * 3600
+		r := newRig(t, 1, oneRule(rollup.Count))
+		r.live(point("x", 10, 1))
+		r.live(point("clock", years, 0))
+		r.pass(15, 50)
+		r.live(point("x", 55, 1), point("x", 56, stale))
+		r.pass(60, 260)
+		r.want(t, "r:x:count1m{} 60:2 120:stale")
+	})
 	for name, skews := range map[string][]int64{"behind": {0, -3 * minute, -5 * second}, "ahead": {0, 50 * minute}} {
 		t.Run("that is "+name+" does not make the silence pass sooner", func(t *testing.T) {
 			r := newRig(t, 1, oneRule(rollup.Count))

@@ -73,7 +73,8 @@
 // If a source declares a disorder bound, each record's turn uses its own event time, and the watermark trails the
 // partition time by the bound. Another app's output is similar: each record carries a [plan.Handover] with its turn
 // in that app, and the minimum watermark that the app's tasks had committed. [Input] computes turns and watermarks
-// for both cases, from the records alone. An ordered task then sorts the records as it would for a repartition topic.
+// for both cases, from the records alone. A handover's times pass the same guards against wrong clocks as an event
+// time. An ordered task then sorts the records as it would for a repartition topic.
 //
 // Such a partition can still receive earlier records after it has been read to the end. So an ordered task waits
 // until the partition is idle, see [plan.Watermark.Expects]. In a chain of apps with little traffic, that would delay

@@ -23,7 +23,11 @@ type Reading struct {
 	// Time is the time of the record's turn. HandedOver is set if the upstream app supplied it.
 	Time       int64
 	HandedOver bool
-	Doubt      Doubt
+	// Doubt says why the time Claim didn't count.
+	Doubt Doubt
+	Claim int64
+	// TimestampDoubt says why the record's own timestamp couldn't take the place of a handed-over Time.
+	TimestampDoubt Doubt
 	// Disorder describes a record that arrived too late to be sorted into place. It is valid if Disorder.Time <
 	// Disorder.Reached.
 	Disorder plan.DisorderError
@@ -33,6 +37,7 @@ type Reading struct {
 // or nil.
 func (in *Input) Read(eventTime, written int64, g plan.Guards, h *plan.Handover) (r Reading) {
 	own, bound := eventTime, int64(0)
+	r.Claim = eventTime
 	if h == nil {
 		in.PartitionTime, r.Doubt = in.After(eventTime, written, g)
 		if r.Doubt != NoDoubt {
@@ -45,19 +50,50 @@ func (in *Input) Read(eventTime, written int64, g plan.Guards, h *plan.Handover)
 		}
 		r.Time = max(own, bound, 0)
 	} else {
-		own, bound = min(own, h.Time), h.Time-in.Disorder
+		r.Claim = max(h.Time, h.Watermark)
+		r.Doubt, r.TimestampDoubt = in.takeOver(r.Claim, written, g)
+		believed := min(h.Time, in.Time)
+		own, bound = min(own, believed), believed-in.Disorder
 		wanted := max(own, bound, 0)
 		r.Time = max(wanted, in.Promise)
-		r.HandedOver = wanted >= in.Promise
-		if !r.HandedOver {
+		r.HandedOver = wanted >= in.Promise && believed == h.Time
+		if wanted < in.Promise {
 			r.Disorder = plan.DisorderError{Kind: plan.BehindPromise, Time: wanted, Reached: in.Promise}
 		}
-		in.PartitionTime = PartitionTime{max(in.Time, h.Time, h.Watermark), plan.NoTime}
-		in.Promise = max(in.Promise, h.Watermark-in.Disorder)
+		in.Promise = max(in.Promise, min(h.Watermark, in.Time)-in.Disorder)
 		in.Behind = !h.Quiet
 	}
 	if in.Disorder > 0 && own != plan.NoTime && own < bound {
 		r.Disorder = plan.DisorderError{Kind: plan.BeyondBound, Time: own, Reached: r.Time}
 	}
 	return r
+}
+
+// takeOver advances the partition time to the time that another app claims in a record's header, as far as the guards allow.
+//
+// The timestamp of such a record is its event time, and doesn't say when it was written. A straggler from last week rightly
+// claims today's time. So the claim may be ahead by as much as a jump, either of the timestamp or of the partition time. If it
+// is further ahead, the timestamp counts in its place.
+//
+// The timestamp can also announce a jump. After a gap of a year, the writer's own guard holds back its first record's claim, and
+// the second record then confirms the jump in both apps.
+func (in *Input) takeOver(claim, timestamp int64, g plan.Guards) (ofClaim, ofTimestamp Doubt) {
+	before := in.PartitionTime
+	if before.Time == 0 { // rows that the writer has loaded first have no time
+		before = NoRecords
+	}
+	if g.AheadMS > 0 && g.JumpMS > 0 {
+		g.AheadMS = max(g.AheadMS, g.JumpMS)
+	} else {
+		g.AheadMS = 0
+	}
+	byTimestamp, ofTimestamp := before.After(timestamp, timestamp, g)
+	in.PartitionTime, ofClaim = before.After(claim, max(timestamp, before.Time), g)
+	switch {
+	case ofClaim == AheadOfRecord:
+		in.PartitionTime = byTimestamp
+	case ofClaim == NoDoubt && in.isJump(timestamp, g):
+		in.Jump = timestamp
+	}
+	return ofClaim, ofTimestamp
 }

@@ -35,12 +35,16 @@ func (p PartitionTime) After(eventTime, written int64, g plan.Guards) (Partition
 	switch {
 	case eventTime == plan.NoTime:
 		return p, NoDoubt
-	case g.AheadMS > 0 && written >= 0 && eventTime-written > g.AheadMS:
+	case g.IsAhead(eventTime, written):
 		return p, AheadOfRecord
-	case g.JumpMS == 0 || p.Time == plan.NoTime || eventTime-p.Time <= g.JumpMS:
+	case !p.isJump(eventTime, g):
 		return PartitionTime{max(p.Time, eventTime), plan.NoTime}, NoDoubt
 	case p.Jump != plan.NoTime && p.Jump-eventTime <= g.JumpMS: // this record confirms the jump, and may be another jump itself
 		return PartitionTime{p.Jump, plan.NoTime}.After(eventTime, written, g)
 	}
 	return PartitionTime{p.Time, eventTime}, Unconfirmed
+}
+
+func (p PartitionTime) isJump(eventTime int64, g plan.Guards) bool {
+	return g.JumpMS > 0 && p.Time != plan.NoTime && eventTime-p.Time > g.JumpMS
 }

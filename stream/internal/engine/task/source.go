@@ -66,7 +66,7 @@ func (t *Task) newSource(index int) *source {
 		s.inFlight = d.InFlight[s.topic]
 	}
 	if spec.Timed {
-		s.times.AheadMS = spec.Guards.AheadMS
+		s.times.Guards = spec.Guards
 	}
 	s.reopen()
 	return s

@@ -93,7 +93,7 @@ func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.
 	}
 	if isNew {
 		c.idle = false
-		c.reportProblems(r, eventTime, &reading)
+		c.reportProblems(r, &reading)
 	}
 
 	stamp := c.stampAt(reading.Time, r)
@@ -109,23 +109,27 @@ func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.
 
 // delayEarlyRecord orders a record that the writing app has held back by its timestamp, rather than by its earlier
 // handover time; see [plan.Source.Meets]. Records that end up with the same time keep the writer's order. A record
-// marked InSequence can't be moved, and is reported instead.
+// marked InSequence can't be moved, and is reported instead. So is one whose timestamp doesn't pass the guards.
 func delayEarlyRecord(reading *watermark.Reading, h *plan.Handover, timestamp int64) {
 	writerTime := uint64(h.Time + 1) // never negative, even for plan.NoTime
 	h.Order = append(plan.AppendStep(nil, writerTime), h.Order...)
 	if !h.Early {
 		return
 	}
-	if h.InSequence {
+	switch {
+	case h.InSequence:
 		reading.Disorder = plan.DisorderError{Kind: plan.HeldBack, Time: reading.Time, Reached: timestamp}
-	} else {
+	case reading.TimestampDoubt != watermark.NoDoubt:
+		reading.Doubt = reading.TimestampDoubt
+		reading.Claim = timestamp
+	default:
 		reading.Time = max(reading.Time, timestamp)
 	}
 }
 
-func (c *unsortedClock) reportProblems(r *plan.Record, eventTime int64, reading *watermark.Reading) {
+func (c *unsortedClock) reportProblems(r *plan.Record, reading *watermark.Reading) {
 	if reading.Doubt != watermark.NoDoubt {
-		c.warnOfClock(r, eventTime, reading.Doubt)
+		c.warnOfClock(r, reading.Claim, reading.Doubt)
 	}
 	if reading.Disorder.Time < reading.Disorder.Reached {
 		c.host.warn(c.spec.Operator, new(reading.Disorder))

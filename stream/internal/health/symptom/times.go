@@ -20,9 +20,8 @@ const (
 // Times compares the event times of a partition with the timestamps of its records. It needs no clock, so old records are as plausible
 // as new ones.
 type Times struct {
-	// AheadMS is how far an event time may be ahead of its record's timestamp and still close windows. Zero means no
-	// limit.
-	AheadMS int64
+	// Guards say how far an event time may be ahead of its record's timestamp and still close windows.
+	Guards plan.Guards
 
 	records                int64
 	doubts                 int64
@@ -50,8 +49,7 @@ func (t *Times) Add(eventTime, timestamp int64) {
 
 func (t *Times) compare(eventTime, timestamp int64) {
 	nearUnixEpoch := eventTime < year && timestamp > 30*year
-	tooFarAhead := t.AheadMS > 0 && timestamp >= 0 && eventTime-timestamp > t.AheadMS
-	if nearUnixEpoch || tooFarAhead {
+	if nearUnixEpoch || t.Guards.IsAhead(eventTime, timestamp) {
 		t.doubts = min(t.doubts+1, mostDoubts)
 		t.doubted = eventTime
 		t.doubtedRecord = timestamp
