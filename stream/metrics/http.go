@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
 	"net"
 	"net/http"
 	"slices"
@@ -95,29 +94,18 @@ func (r *Receiver) Serve(ctx context.Context, l net.Listener, h http.Handler) er
 		l = tls.NewListener(l, config)
 	}
 	h = httpguard.ProtectService(h, l.Addr())
-	server := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 6 * time.Minute, ErrorLog: log.New(serverLog{r}, "", 0)}
+	server := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 6 * time.Minute}
+	server.ErrorLog = httpguard.ErrorLog(func(message string) { r.seldom("connection").Str("error", message).Msg("a sender's connection failed") })
 	server.Protocols = new(http.Protocols)
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetHTTP2(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })() // senders repeat the requests that this interrupts
 	idle, stop := context.WithCancel(ctx)
 	var reporting sync.WaitGroup
 	defer reporting.Wait()
 	defer stop()
 	reporting.Go(func() { r.ReportIdle(idle) })
-	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return nil
-}
-
-// serverLog gets the errors of the HTTP server, such as failed TLS handshakes.
-type serverLog struct{ r *Receiver }
-
-func (l serverLog) Write(line []byte) (int, error) {
-	l.r.seldom("connection").Bytes("error", bytes.TrimSpace(line)).Msg("a sender's connection failed")
-	return len(line), nil
+	return httpguard.Serve(ctx, server, l) // senders repeat the requests that the end of ctx interrupts
 }
 
 func (r *Receiver) authorize(w http.ResponseWriter, request *http.Request) error {

@@ -4,20 +4,20 @@ package program
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream/console"
+	builtin "github.com/leatlog/leat/stream/internal/console"
 	"github.com/leatlog/leat/topology"
 )
 
 // defaultConsole is the default of --console in [Main].
-const defaultConsole = "127.0.0.1:9645"
+const defaultConsole = builtin.DefaultAddress
 
 // serveConsole serves the web console until stop is called. The console has its own port, because the --http address
 // may be public, and because the program's pages must not share the console's origin.
@@ -28,6 +28,9 @@ func (o *options) serveConsole(ctx context.Context, built *topology.Plan, r *Run
 	if (r.Config.TLS != nil || r.Config.SASL != nil) && !o.given["console"] {
 		r.log.Info().Msg("the web console is off, because it would let any user on this machine use the app's credentials: to allow that, use --console " + o.console)
 		return func() {}, nil
+	}
+	if err := builtin.CheckAddress(o.console); err != nil {
+		return nil, err
 	}
 	config := r.Config
 	config.Logger = r.log // on a terminal, the app's logger shows only problems
@@ -40,19 +43,14 @@ func (o *options) serveConsole(ctx context.Context, built *topology.Plan, r *Run
 	if err != nil {
 		return nil, fmt.Errorf("--console %s: %w: choose another address, or \"\" for none", o.console, err)
 	}
-	if !l.Addr().(*net.TCPAddr).IP.IsLoopback() {
-		return nil, errors.Join(l.Close(), fmt.Errorf("this console has no login, so it cannot listen on %q: "+
-			"use an address such as %s, and connect from other machines through a tunnel", o.console, defaultConsole))
-	}
 	r.ConsoleURL = "http://" + l.Addr().String()
 	r.log.Info().Str("console", r.ConsoleURL).Msg("serving the web console")
 	server := &http.Server{Handler: pages, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 128 << 10}
 	ctx, cancel := context.WithCancel(ctx)
-	context.AfterFunc(ctx, func() { _ = server.Close() })
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		defer pages.Close()
-		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		if err := httpguard.Serve(ctx, server, l); err != nil {
 			r.log.Warn().Err(err).Msg("the web console has stopped")
 		}
 	})

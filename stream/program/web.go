@@ -5,11 +5,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	stdlog "log"
 	"net"
 	"net/http"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -83,21 +81,12 @@ func (o *options) serve(ctx context.Context, log zerolog.Logger, tracer stream.T
 	ctx, w.endRequests = context.WithCancel(context.WithoutCancel(ctx))
 	w.stopping, w.endStreams = context.WithCancel(ctx)
 	w.server = &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx },
-		ErrorLog: stdlog.New(serverLog{log}, "", 0)}
+		ErrorLog: httpguard.ErrorLog(func(message string) { log.Error().Msg(message) })}
 	go func() {
 		defer close(w.failed)
 		w.failed <- w.server.Serve(l)
 	}()
 	return w, nil
-}
-
-// serverLog forwards HTTP server errors, such as handler panics, to the program's log.
-type serverLog struct{ log zerolog.Logger }
-
-// Write implements io.Writer. Each call logs one message.
-func (s serverLog) Write(message []byte) (int, error) {
-	s.log.Error().Msg(strings.TrimSpace(string(message)))
-	return len(message), nil
 }
 
 // ServeHTTP implements http.Handler.

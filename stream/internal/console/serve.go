@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -27,9 +26,5 @@ func CheckAddress(address string) error {
 func (c *Console) Serve(ctx context.Context, l net.Listener) error {
 	defer c.Close()
 	server := &http.Server{Handler: httpguard.Protect(c), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 128 << 10}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return nil
+	return httpguard.Serve(ctx, server, l)
 }

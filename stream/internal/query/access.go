@@ -1,7 +1,6 @@
 package query
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/tls"
 	"fmt"
@@ -145,17 +144,12 @@ func (q *Service) denied(err error) {
 	})
 }
 
-// serverLog is the log of the HTTP server.
-type serverLog struct{ *Service }
-
-// Write receives the log of the HTTP server, which is the only report of failed TLS handshakes.
-func (q serverLog) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("TLS handshake error")) {
-		q.denied(fmt.Errorf("%.300s", bytes.TrimSpace(line)))
+func (q *Service) logServerError(message string) {
+	if strings.Contains(message, "TLS handshake error") {
+		q.denied(fmt.Errorf("%.300s", message))
 	} else {
 		q.cfg.Monitor.Seldom("query port", func(times int) {
-			q.cfg.Monitor.Log.Warn().Bytes("error", line).Int("times", times).Msg("a request to the query port has failed")
+			q.cfg.Monitor.Log.Warn().Str("error", message).Int("times", times).Msg("a request to the query port has failed")
 		})
 	}
-	return len(line), nil
 }

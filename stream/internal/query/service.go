@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log"
 	"net"
 	"net/http"
 	"sync"
@@ -177,7 +176,7 @@ func (q *Service) serve(listener net.Listener) {
 	mux.HandleFunc("GET "+entrancePath, q.entrance)
 	serveProfiles(mux)
 	q.http = http.Server{
-		Handler: q.guard(mux), ErrorLog: log.New(serverLog{q}, "", 0), MaxHeaderBytes: 16 << 10,
+		Handler: q.guard(mux), ErrorLog: httpguard.ErrorLog(q.logServerError), MaxHeaderBytes: 16 << 10,
 		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute,
 		// Don't retry incoming requests here. Other processes do their own retries, and the console needs to show why a store
 		// is unavailable.

@@ -8,8 +8,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/security/httpguard"
 )
 
 // Any group member can publish any address, so Leat never sends the token itself. Instead it sends
@@ -41,10 +42,10 @@ func hashOf(b []byte) string { return fmt.Sprintf("%x", sha256.Sum256(b)) }
 // <token>", for callers that trust the address. Verify reads and replaces r.Body, so the caller must limit the body's
 // size.
 func Verify(r *http.Request, token, address string, now time.Time) error {
-	header := r.Header.Get("Authorization")
-	if given, ok := strings.CutPrefix(header, "Bearer "); ok && hmac.Equal([]byte(given), []byte(token)) {
+	if httpguard.HasToken(r, token) {
 		return nil
 	}
+	header := r.Header.Get("Authorization")
 	var at int64
 	var bodyHash string
 	if _, err := fmt.Sscanf(header, "Leat %d %s", &at, &bodyHash); err != nil || !hmac.Equal([]byte(header), []byte(signature(token, address, r, bodyHash, at))) {
