@@ -120,11 +120,7 @@ func (g *globalTables) read(ctx context.Context, name string) error {
 		return fmt.Errorf("topic %q of a global table does not exist: create it with: %s", name, g.cfg.Declared[name].CreateCommand(name))
 	}
 	partitions := slices.DeleteFunc(t.All(), func(p client.Partition) bool { return g.feeds[p] != nil })
-	ends, err := g.cfg.Client.ListOffsets(ctx, partitions, client.LatestOffset, true)
-	if err != nil {
-		return err
-	}
-	begins, err := g.cfg.Client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
+	begins, ends, err := g.cfg.Client.Bounds(ctx, partitions, true)
 	if err != nil {
 		return err
 	}

@@ -51,15 +51,7 @@ type Life struct {
 
 // ReadLife returns an app's Life, which is the zero value if the app has no plan topic.
 func ReadLife(ctx context.Context, c *client.Client, app string) (life Life, err error) {
-	if !plan.ValidName(app) {
-		return life, nil
-	}
-	name := plan.ManifestTopicName(app)
-	topics, err := c.Topics(ctx, name)
-	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
-		return life, err
-	}
-	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
+	err = readIfPresent(ctx, c, app, func(r *plan.Record) error {
 		switch string(r.Key) {
 		case intentKey(app):
 			life.Intent = Intent(r.Value)
@@ -70,7 +62,7 @@ func ReadLife(ctx context.Context, c *client.Client, app string) (life Life, err
 		case crashesKey(app):
 			crashes, err := strconv.Atoi(string(r.Value))
 			if err != nil && r.Value != nil { // a tombstone stands for 0
-				return fmt.Errorf("read the crash count in topic %s: %w", name, err)
+				return fmt.Errorf("read the crash count in topic %s: %w", plan.ManifestTopicName(app), err)
 			}
 			life.Crashes = crashes
 			life.CrashesTime = time.UnixMilli(r.Timestamp)
@@ -95,4 +87,18 @@ func AnnounceStop(ctx context.Context, c *client.Client, app, member string, now
 		earlier = append(earlier, string(id))
 	}
 	return earlier, err
+}
+
+// readIfPresent reads an app's plan topic. It reads nothing if there is none.
+func readIfPresent(ctx context.Context, c *client.Client, app string, each func(*plan.Record) error) error {
+	if !plan.ValidName(app) {
+		return nil
+	}
+	name := plan.ManifestTopicName(app)
+	topics, err := c.Topics(ctx, name)
+	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
+		return err
+	}
+	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, each)
+	return err
 }

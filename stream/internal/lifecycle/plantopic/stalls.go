@@ -39,15 +39,7 @@ func WriteStalls(ctx context.Context, c *client.Client, app string, stalls []Sta
 
 // ReadStalls returns the stalls that a process of an app has reported recently.
 func ReadStalls(ctx context.Context, c *client.Client, app string, now time.Time) (stalls []Stall, err error) {
-	if !plan.ValidName(app) {
-		return nil, nil
-	}
-	name := plan.ManifestTopicName(app)
-	topics, err := c.Topics(ctx, name)
-	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
-		return nil, err
-	}
-	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
+	err = readIfPresent(ctx, c, app, func(r *plan.Record) error {
 		if string(r.Key) != stallsKey(app) {
 			return nil
 		}

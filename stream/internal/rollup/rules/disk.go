@@ -185,9 +185,8 @@ func (d *disk) configure(ctx context.Context, topic string, q queue, segmentByte
 }
 
 func (d *disk) extents(ctx context.Context, queues map[string]queue, partitions []client.Partition) (map[client.Partition]extent, error) {
-	starts, startErr := d.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
-	ends, endErr := d.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
-	if err := errors.Join(startErr, endErr); err != nil {
+	starts, ends, err := d.client.Bounds(ctx, partitions, false)
+	if err != nil {
 		return nil, err
 	}
 	extents := map[client.Partition]extent{}
