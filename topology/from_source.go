@@ -41,6 +41,9 @@ func (t *Topology) FromSource[K, V any](name string, src source.Source[K, V], op
 //
 // The source's initial snapshot is processed before all other input. For example, last year's orders will be joined
 // with the customers that you import today.
+//
+// The source's order decides which row wins. Webhooks have no order, so for an HTTP source with [EventTime], the row with
+// the latest event time wins, and an older one isn't stored.
 func (t *Topology) TableFromSource[K, V any](name string, src source.Source[K, V], opts ...FromSourceOption) *Table[K, V] {
 	o := collect(opts)
 	version := o.takeVersion()
@@ -72,10 +75,20 @@ func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], 
 	o.name = o.nameOr(t, feed.Name+".source")
 	s := from(t, &topic, o)
 	reader := t.graph.Nodes[s.out.node]
+	code := t.code[reader.ID].Topic
+	if _, isUnordered := src.(plan.UnorderedSource); isUnordered && feed.Table && code.EventTime != nil {
+		feed.RowTime = func(r *plan.Record) (int64, error) {
+			eventTime, err := code.Read(r)
+			if reader.Guards.IsAhead(eventTime, r.Timestamp) { // or a row from 2099 could never be replaced
+				return r.Timestamp, err
+			}
+			return eventTime, err
+		}
+	}
 	eventTime := eventTimeFor[V](o, reader.Guards)
 	feed.Read = func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error {
 		return src.Read(ctx, from, &encodingOutput[K, V]{
-			Output: out, topic: topic, nullValue: run.NullCheck[V](), buffer: []byte{}, eventTime: eventTime,
+			Output: out, topic: topic, reader: code, nullValue: run.NullCheck[V](), buffer: []byte{}, eventTime: eventTime,
 		})
 	}
 	t.addFeed(feed, reader, o)
@@ -97,8 +110,7 @@ func eventTimeFor[V any](o *options, guards plan.Guards) func(any, time.Time) (t
 		}()
 		at = eventTime(value.(V))
 		timestamp, err := run.TimestampOf(at)
-		isTooFarAhead := guards.AheadMS > 0 && timestamp-now.UnixMilli() > guards.AheadMS
-		return at, err == nil && !isTooFarAhead && (movesTime == nil || movesTime(value.(V)))
+		return at, err == nil && !guards.IsAhead(timestamp, now.UnixMilli()) && (movesTime == nil || movesTime(value.(V)))
 	}
 }
 
@@ -183,6 +195,7 @@ func (t *Topology) planWithFeeds(g *graph.Graph) *plan.Physical {
 type encodingOutput[K, V any] struct {
 	source.Output[[]byte, []byte]
 	topic     Topic[K, V]
+	reader    *run.Topic
 	nullValue run.Nulls[V]
 	buffer    []byte // never nil, because nil stands for null
 	eventTime func(any, time.Time) (time.Time, bool)
@@ -191,11 +204,28 @@ type encodingOutput[K, V any] struct {
 func (o *encodingOutput[K, V]) Host() source.Host {
 	host := o.Output.Host()
 	host.EventTime = o.eventTime
+	host.Check = o.check
 	return host
 }
 
+// maxCheckedBytes limits both the key and the value of a record in [source.Host.Check]. Together they then fit in the 1 MiB that
+// brokers accept by default, so the record can also reach an output topic.
+const maxCheckedBytes = 500_000
+
+// check implements [source.Host.Check].
+func (o *encodingOutput[K, V]) check(record any, now time.Time) error {
+	r, err := o.encode(record.(source.Record[K, V]), &[]byte{})
+	if err != nil {
+		return err
+	}
+	if size := max(len(r.Key), len(r.Value)); size > maxCheckedBytes {
+		return fmt.Errorf("the record's key or value has %d bytes, and the limit is %d", size, maxCheckedBytes)
+	}
+	return o.reader.Check(&plan.Record{Key: r.Key, Value: r.Value, Headers: r.Headers, Timestamp: cmp.Or(r.Time, now).UnixMilli()}, now.UnixMilli())
+}
+
 func (o *encodingOutput[K, V]) Emit(r source.Record[K, V]) error {
-	encoded, err := o.encode(r)
+	encoded, err := o.encode(r, &o.buffer)
 	if err != nil {
 		origin := fmt.Sprintf("the record with key %v", r.Key)
 		if r.Origin != nil {
@@ -206,7 +236,8 @@ func (o *encodingOutput[K, V]) Emit(r source.Record[K, V]) error {
 	return o.Output.Emit(encoded)
 }
 
-func (o *encodingOutput[K, V]) encode(r source.Record[K, V]) (encoded source.Record[[]byte, []byte], err error) {
+// encode overwrites the buffer that scratch points to, and the result refers to that buffer.
+func (o *encodingOutput[K, V]) encode(r source.Record[K, V], scratch *[]byte) (encoded source.Record[[]byte, []byte], err error) {
 	encoded.Origin = r.Origin
 	encoded.Time = r.Time
 	encoded.Snapshot = r.Snapshot
@@ -217,7 +248,7 @@ func (o *encodingOutput[K, V]) encode(r source.Record[K, V]) (encoded source.Rec
 			return encoded, err
 		}
 	}
-	buffer := o.buffer[:0]
+	buffer := (*scratch)[:0]
 	if !r.NoKey {
 		if buffer, err = o.topic.Key.Append(buffer, r.Key); err != nil {
 			return encoded, fmt.Errorf("encode the key: %w", err)
@@ -230,6 +261,6 @@ func (o *encodingOutput[K, V]) encode(r source.Record[K, V]) (encoded source.Rec
 		}
 		encoded.Value = buffer[len(encoded.Key):]
 	}
-	o.buffer = buffer
+	*scratch = buffer
 	return encoded, nil
 }

@@ -22,6 +22,9 @@ type Feed struct {
 	Source any
 	// Read calls the source's Read method, and encodes the records.
 	Read func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error
+	// RowTime is nil unless a table keeps each key's newest row instead of its last one, see [UnorderedSource]. It returns
+	// a stored row's event time.
+	RowTime func(*Record) (int64, error)
 	// Serdes is a topology.Topic with the serdes of the records.
 	Serdes any
 	// Types describes the keys and values in the topic.
@@ -39,6 +42,11 @@ type LocalSource interface {
 	// is assigned to another process, because nobody would read its input.
 	Local() bool
 }
+
+// UnorderedSource is implemented by built-in sources whose input can arrive in any order, as webhooks do. If their table has
+// event times, the source leaves out a row that is older than the key's stored row. The table's store couldn't decide that,
+// because compaction keeps the last row, and a rebuild would never see the newest.
+type UnorderedSource interface{ Unordered() }
 
 // ReloadingSource is implemented by built-in sources that can load a table again. FromSource refuses such a source, because a
 // reload would repeat the stream's records.

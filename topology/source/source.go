@@ -157,6 +157,11 @@ type Host struct {
 	// that wouldn't advance event time if it were emitted at the time now. A source with several inputs uses it to merge
 	// them in time order, so that one input's backlog doesn't make the others late.
 	EventTime func(value any, now time.Time) (time.Time, bool)
+	// Check is set in [Output.Host], and takes a [Record] of the source's types. It returns an error if the record can't be
+	// stored, or if the app would stop at reading it, for example because EventTime fails and no error policy drops the record.
+	// A source that can answer its sender calls Check before it emits any part of a request, and passes the error on.
+	// Check is safe for concurrent use. It refuses a key or a value of more than 500 KB.
+	Check func(record any, now time.Time) error
 	// Stdin is the program's standard input.
 	Stdin io.Reader
 	// Registry is the app's Schema Registry, or nil. Use it with serde.Bind if the input has schemas.

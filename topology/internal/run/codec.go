@@ -14,57 +14,70 @@ import (
 // event times.
 func (t *Topic) NewCodec(registry *serde.Registry, n *graph.Node) *plan.Codec {
 	input := t.input.bind(plan.PlaceOf(registry, n.Topic, true), plan.PlaceOf(registry, n.Topic, false))
-	c := &codec{topic: t, records: input.Records, decoder: decoder{input: input, key: input.key.decode, value: input.value.decode}}
-	_, windowed := reflect.New(c.records.key.goType).Interface().(interface{ StartTime() time.Time })
+	untimed := &decoder{input: input, key: input.key.decode, value: input.value.decode}
+	_, windowed := reflect.New(input.Records.key.goType).Interface().(interface{ StartTime() time.Time })
 	if n.Role == prop.Sink {
-		return &plan.Codec{Windowed: windowed, Decode: c.keyAndValue}
+		return &plan.Codec{Windowed: windowed, Decode: untimed.keyAndValue}
 	}
+	timed := t.timedDecoder(input)
+	untimed.value = timed.value
+	return &plan.Codec{Windowed: windowed, Decode: untimed.keyAndValue, Time: func(in *plan.Record) (int64, bool, error) {
+		if in.Value == nil || (t.EventTime == nil && t.MovesTime == nil) {
+			return in.Timestamp, t.MovesTime == nil, nil
+		}
+		return timed.time(in)
+	}}
+}
+
+// timedDecoder returns a decoder that reads records as a task does, but is safe for concurrent use.
+func (t *Topic) timedDecoder(input *AnyInput) *decoder {
+	d := &decoder{input: input, key: input.key.decode, value: input.value.decode, eventTime: t.EventTime, movesTime: t.MovesTime}
 	if t.input.Unpacks() {
-		c.decoder.value = firstValue(t.input)
+		d.value = firstValue(t.input)
 	}
-	return &plan.Codec{Windowed: windowed, Decode: c.keyAndValue, Time: c.time}
+	return d
 }
 
-// codec implements the functions of a [plan.Codec]. It is safe for concurrent use.
-type codec struct {
-	topic   *Topic
-	records *RecordType
-	decoder decoder
+// Read returns the event time of a record in a source's topic, or the error that a task would run into.
+func (t *Topic) Read(r *plan.Record) (eventTime int64, err error) {
+	eventTime, _, err = t.timedDecoder(t.input).time(r)
+	return eventTime, err
 }
 
-func (c *codec) decode(in *plan.Record) (AnyRecord, error) {
-	ids := plan.SchemaIDsOf(c.decoder.input.Serdes())
-	r := c.records.newRecord()
-	return r, c.decoder.decode(ids.Prefixed(in), r)
+// Check returns the error at which a task would stop if it read a record of a source's topic at the wall time now. It
+// returns nil if an error policy would drop the record.
+func (t *Topic) Check(r *plan.Record, now int64) error {
+	eventTime, err := t.Read(r)
+	policy := t.input.Policy
+	if err == nil && t.Ahead != nil && eventTime > t.Ahead.latest(now) {
+		err = t.Ahead.exceededBy(eventTime)
+		policy = t.Ahead.Policy
+	}
+	if policy.Skip {
+		return nil
+	}
+	return err
 }
 
-func (c *codec) keyAndValue(in *plan.Record) (key, value any, err error) {
+func (d *decoder) decodeNew(in *plan.Record) (AnyRecord, error) {
+	r := d.input.Records.newRecord()
+	return r, d.decode(plan.SchemaIDsOf(d.input.Serdes()).Prefixed(in), r)
+}
+
+func (d *decoder) keyAndValue(in *plan.Record) (key, value any, err error) {
 	defer RecoverTo(&err)
-	r, err := c.decode(in)
+	r, err := d.decodeNew(in)
 	if err != nil {
 		return nil, nil, err
 	}
-	return c.records.key.copyOf(r), c.records.value.copyOf(r), nil
+	return d.input.Records.key.copyOf(r), d.input.Records.value.copyOf(r), nil
 }
 
-func (c *codec) time(in *plan.Record) (timestamp int64, moves bool, err error) {
-	eventTime := c.topic.EventTime
-	movesTime := c.topic.MovesTime
-	if in.Value == nil || (eventTime == nil && movesTime == nil) {
-		return in.Timestamp, movesTime == nil, nil
-	}
+func (d *decoder) time(in *plan.Record) (eventTime int64, moves bool, err error) {
 	defer RecoverTo(&err)
-	r, err := c.decode(in)
+	r, err := d.decodeNew(in)
 	if err != nil {
 		return 0, false, err
 	}
-	if !c.records.hasValue(r) {
-		return in.Timestamp, movesTime == nil, nil
-	}
-	value := c.records.value.in(r)
-	timestamp = in.Timestamp
-	if eventTime != nil {
-		timestamp, err = TimestampOf(eventTime(value))
-	}
-	return timestamp, movesTime == nil || movesTime(value), err
+	return d.input.Records.Envelope(r).Time.UnixMilli(), d.moves(r), nil
 }

@@ -52,6 +52,14 @@ type decoder struct {
 	key, value fieldDecoder
 	// eventTime extracts the event time from a value. If it is nil, the record's timestamp is used.
 	eventTime func(AnyField) time.Time
+	// movesTime, if not nil, reports whether a value may advance partition time.
+	movesTime func(AnyField) bool
+}
+
+// moves reports whether a decoded record may advance partition time.
+func (d *decoder) moves(r AnyRecord) bool {
+	t := d.input.Records
+	return d.movesTime == nil || (t.hasValue(r) && d.movesTime(t.value.in(r)))
 }
 
 // decode overwrites r. After an error, r's contents are undefined.

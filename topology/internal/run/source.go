@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"runtime"
-	"time"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
@@ -16,14 +15,13 @@ import (
 type source struct {
 	*site
 	index int // in plan.SubTopology.Sources
-	// ahead has the policy for event times that are more than aheadLimit ahead of the clock, or is nil.
+	// ahead has the policy for event times that exceed aheadLimit. Both are nil if there is no limit.
 	ahead      *site
-	aheadLimit time.Duration
+	aheadLimit *Ahead
 	// internal is set for a repartition topic.
 	internal  bool
-	isolating bool                // see plan.Context.Isolating
-	movesTime func(AnyField) bool // see Topic
-	origins   *originStamper      // nil unless the topic has KeepsOrigin
+	isolating bool           // see plan.Context.Isolating
+	origins   *originStamper // nil unless the topic has KeepsOrigin
 	// allowed is the latest allowed event time when the current batch began.
 	allowed int64
 
@@ -77,10 +75,10 @@ func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
 
 func (s *source) useTimeOptions(n *graph.Node, t *Topic) {
 	s.decoder.eventTime = t.EventTime
-	s.movesTime = t.MovesTime
+	s.decoder.movesTime = t.MovesTime
 	if t.Ahead != nil {
 		s.ahead = newSite(s.I, n, t.Ahead.Policy)
-		s.aheadLimit = t.Ahead.Limit
+		s.aheadLimit = t.Ahead
 		s.ahead.lags = false
 	}
 }
@@ -120,7 +118,7 @@ func (s *source) latest() int64 {
 	if s.ahead == nil {
 		return math.MaxInt64
 	}
-	return s.I.Ctx.WallTime() + s.aheadLimit.Milliseconds()
+	return s.aheadLimit.latest(s.I.Ctx.WallTime())
 }
 
 // forSerdes prepares a record for the topic's serdes. The result is valid until the next call. For a partial
@@ -148,13 +146,6 @@ func (s *source) undecodable(err error) error {
 	return s.refuse(&failure{site: s.site, err: err})
 }
 
-// tooFarAhead applies the policy to a record whose event time is not allowed.
-func (s *source) tooFarAhead(timestamp int64) error {
-	err := fmt.Errorf("the event time %s is ahead of the clock by more than the limit of MaxAhead, %v",
-		time.UnixMilli(timestamp).UTC().Format(time.RFC3339), s.aheadLimit)
-	return s.refuse(&failure{site: s.ahead, err: err})
-}
-
 // read decodes a record into s.decodedRecord.
 func (s *source) read(record *plan.Record) error {
 	offset := record.Offset
@@ -171,12 +162,8 @@ func (s *source) read(record *plan.Record) error {
 	case s.internal:
 		s.envelope.Headers = plan.WithoutStamp(s.envelope.Headers)
 		s.rejected = s.I.takeRetractor(s.envelope)
-	case s.provisional:
+	case s.provisional, !s.decoder.moves(s.record):
 		s.advanceTo = plan.NoTime
-	case s.movesTime != nil:
-		if t := s.decoder.input.Records; !t.hasValue(s.record) || !s.movesTime(t.value.in(s.record)) {
-			s.advanceTo = plan.NoTime
-		}
 	}
 	return nil
 }
@@ -254,7 +241,7 @@ func processRecord(index int, offset int64, s *source) (done bool, err error) {
 	case err != nil:
 		err = s.undecodable(err)
 	case r.Time.UnixMilli() > s.allowed && r.Time.UnixMilli() > s.latest(): // reread the clock, since s.allowed may be outdated
-		err = s.tooFarAhead(r.Time.UnixMilli())
+		err = s.refuse(&failure{site: s.ahead, err: s.aheadLimit.exceededBy(r.Time.UnixMilli())})
 	default:
 		if s.before != nil || i.Timers.next != Never {
 			if done, err := s.fireBefore(i.record, s.advanceTo); !done {

@@ -45,7 +45,7 @@ func (s *source) valueDecoder(input *AnyInput, blockSize int) fieldDecoder {
 // skipsValues reports whether the source can skip decoding values. If so, it saves decode for the console's samples.
 func (s *source) skipsValues(decode func([]byte) (any, error)) bool {
 	g := s.I.Graph
-	if s.movesTime != nil || s.Policy.Skip || !onlyCounted(g, s.node) {
+	if s.decoder.movesTime != nil || s.Policy.Skip || !onlyCounted(g, s.node) {
 		return false
 	}
 	for _, id := range append(g.Readers(s.node), s.node) {

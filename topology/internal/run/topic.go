@@ -1,6 +1,7 @@
 package run
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -38,6 +39,13 @@ type Topic struct {
 type Ahead struct {
 	Limit  time.Duration
 	Policy Policy
+}
+
+// latest returns the latest event time that is allowed at the wall time now.
+func (a *Ahead) latest(now int64) int64 { return now + a.Limit.Milliseconds() }
+
+func (a *Ahead) exceededBy(eventTime int64) error {
+	return fmt.Errorf("the event time %s is ahead of the clock by more than the limit of MaxAhead, %v", At(eventTime).UTC().Format(time.RFC3339), a.Limit)
 }
 
 // NewTopic returns the code that reads and writes a topic.

@@ -25,9 +25,9 @@ func (s *source) unpackValues(n *graph.Node, input *AnyInput) {
 	// A record may unpack to no values. There is then nothing to pass to EventTime or MovesTime, so it must not advance
 	// time.
 	eventTime := s.decoder.eventTime
-	movesTime := s.movesTime
+	movesTime := s.decoder.movesTime
 	if movesTime != nil || eventTime != nil {
-		s.movesTime = func(first AnyField) bool { return values.Len() > 0 && (movesTime == nil || movesTime(first)) }
+		s.decoder.movesTime = func(first AnyField) bool { return values.Len() > 0 && (movesTime == nil || movesTime(first)) }
 	}
 	if eventTime != nil {
 		s.decoder.eventTime = func(first AnyField) time.Time {

@@ -8,14 +8,10 @@ import (
 	"io"
 	"net/http"
 	"reflect"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
-
-	"github.com/leatlog/leat/topology/serde"
 )
-
-// maxValue limits both a key and a value, so that together they fit in the 1 MiB that brokers accept by default.
-const maxValue = 500_000
 
 // values calls a function for each of a request's values, until that function fails. It can be called repeatedly.
 type values[V any] func(each func(V) error) error
@@ -36,7 +32,8 @@ func listedValues[V any](list []V) values[V] {
 	}
 }
 
-// decode runs the handler, if there is one, and checks the records.
+// decode runs the handler, if there is one, and checks the records, so that a bad request can neither fail a commit
+// nor stop the app.
 func (s *Source[K, V]) decode(r *http.Request, body []byte) (*request[V], error) {
 	decoded := &request[V]{key: r.Header.Get(keyHeader), bodyHash: xxhash.Sum64(body), values: jsonValues[V](body), done: make(chan answer, 1)}
 	if s.hasHandler {
@@ -47,33 +44,12 @@ func (s *Source[K, V]) decode(r *http.Request, body []byte) (*request[V], error)
 		decoded.key = key
 		decoded.values = listedValues(list)
 	}
-	var err error
-	decoded.records, err = s.check(decoded.values)
-	return decoded, err
-}
-
-// check counts a request's records, and makes sure that they can be stored, so that a bad request can't fail a commit.
-func (s *Source[K, V]) check(all values[V]) (records int, err error) {
-	_, values := s.Serdes()
-	keys := serde.For[K]()
-	var encoded []byte
-	err = all(func(v V) (err error) {
-		records++
-		record := s.record(v) // if the key function panics, only this request fails
-		encoded, err = keys.Append(encoded[:0], record.Key)
-		if err != nil {
-			return fmt.Errorf("the record's key is invalid: %w", err)
-		}
-		if len(encoded) > maxValue {
-			return fmt.Errorf("the record's key has %d bytes, and the limit is %d", len(encoded), maxValue)
-		}
-		encoded, err = values.Append(encoded[:0], record.Value)
-		if len(encoded) > maxValue {
-			return fmt.Errorf("the record has %d bytes, and the limit is %d", len(encoded), maxValue)
-		}
-		return err
+	check := *s.check.Load()
+	err := decoded.values(func(v V) error {
+		decoded.records++
+		return check(s.record(v), time.Now()) // if the key function panics, only this request fails
 	})
-	return records, err
+	return decoded, err
 }
 
 // decodeBody calls each for the values in a body. An error names the line on which the bad value starts.

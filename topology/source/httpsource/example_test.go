@@ -59,8 +59,12 @@ func ExampleHandle() {
 	// Output: <nil>
 }
 
-// StripeEvent is an event from Stripe.
-type StripeEvent struct{ ID, Type string }
+// StripeEvent is an event from Stripe. Data.Object is the whole object as it was at the Unix time Created.
+type StripeEvent struct {
+	ID, Type string
+	Created  int64
+	Data     struct{ Object struct{ ID, Status string } }
+}
 
 // stripe verifies a header such as "t=1700000000,v1=5257a8...". While you replace a secret, the header has several signatures.
 func stripe(secret string) httpsource.Handler[StripeEvent] {
@@ -87,7 +91,9 @@ func ExampleHandle_stripe() {
 	secret := os.Getenv("STRIPE_WEBHOOK_SECRET")
 	t := topology.New()
 	events := httpsource.Handle(":8090", stripe(secret), httpsource.HandlerAuthenticates())
-	t.FromSource("stripe", events.KeyBy(func(e StripeEvent) string { return e.Type })).GroupByKey().Count("events-per-type")
+	byObject := events.KeyBy(func(e StripeEvent) string { return e.Data.Object.ID })
+	created := topology.EventTime(func(e StripeEvent) time.Time { return time.Unix(e.Created, 0) })
+	t.TableFromSource("objects", byObject, created)
 
 	_, err := t.Build()
 	fmt.Println(err)

@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
-	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -33,22 +31,12 @@ func startProcess(t *testing.T, config stream.Config) process {
 	s := JSON[click]("127.0.0.1:0")
 	top := topology.New()
 	top.FromSource("clicks", s, topology.Partitions(2)).GroupBy("by-page", func(c click) string { return c.Page }).Count("counts")
-	built, err := top.Build()
-	must(t, err)
-	app, err := stream.New(built, config)
-	must(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- app.Run(ctx) }()
-	stop := sync.OnceFunc(func() { cancel(); must(t, <-ended) })
-	t.Cleanup(stop)
-	await.True(t, "the process runs", func() bool { return app.State() == stream.Running })
+	_, stop := startApp(t, top, config)
 	return process{s, stop}
 }
 
 func TestKeysSurviveFailedCommitsAndFailover(t *testing.T) {
-	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("group.initial.rebalance.delay.ms", "0"))
-	config := stream.Config{AppID: "web", Bootstrap: []string{b.Addr()}}
+	config := startBroker(t)
 	processes := []process{startProcess(t, config), startProcess(t, config)}
 	sendToAll := func(numbers ...int) {
 		for _, n := range numbers {

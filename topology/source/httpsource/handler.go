@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // Handler turns a POST request into records. body is the request's body, after decompression if the client used gzip.
@@ -54,6 +56,8 @@ func refusal(err error) answer {
 	if r, ok := errors.AsType[*rejection](err); ok {
 		status = r.status
 		err = r // the text around a rejection isn't meant for the client
+	} else if errors.Is(err, plan.ErrTemporary) {
+		status = http.StatusServiceUnavailable
 	}
 	return answer{status, fmt.Sprintf("%.500s", err)}
 }

@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/topology/serde"
@@ -30,6 +31,8 @@ type Source[K, V any] struct {
 	keyed   bool
 	// server is set by Open.
 	server *server[V]
+	// check is [source.Host.Check]. Read sets it before it accepts requests.
+	check atomic.Pointer[func(any, time.Time) error]
 }
 
 // Option configures a [Source].
@@ -140,6 +143,10 @@ func (s *Source[K, V]) AfterRestore() string {
 	return "has lost the requests that it accepted after that instant, and their idempotency keys. Its clients must send them again"
 }
 
+// Unordered tells the app that requests can overtake each other. A table with topology.EventTime therefore keeps each key's
+// newest row.
+func (s *Source[K, V]) Unordered() {}
+
 // Open implements [source.Opener]. It opens the port.
 func (s *Source[K, V]) Open(_ context.Context, host source.Host) (err error) {
 	if host.Table && !s.keyed {
@@ -169,6 +176,7 @@ func (s *Source[K, V]) Read(ctx context.Context, from []byte, out source.Output[
 	if err != nil {
 		return err
 	}
+	s.check.Store(new(out.Host().Check))
 	s.server.reading.Store(true)
 	defer s.server.reading.Store(false)
 	err = s.commit(nil, keys, out) // tells the other processes where to forward their requests

@@ -50,7 +50,7 @@ func onBothPaths[V any](t *testing.T, handler httpsource.Handler[V], opts []http
 	for _, path := range []string{"direct", "forwarded"} {
 		t.Run(path, func(t *testing.T) {
 			address := brokertest.FreeAddress(t)
-			run := sourcetest.Start(t, newSource(address), nil)
+			run := sourcetest.Start(t, newSource(address), nil, refuseLarge[V])
 			position := run.Await(func(s sourcetest.State[string, V]) bool { return s.CaughtUp }).Position
 			if path == "forwarded" {
 				address = brokertest.FreeAddress(t)
@@ -184,7 +184,7 @@ func TestStripe(t *testing.T) {
 		e.post(storedOne, body, signature(0, body, "whsec_old", "whsec_new"))
 		retry := strings.Replace(body, "2", "1", 1)
 		e.post(duplicate, retry, signature(0, retry, "whsec_new"))
-		e.expectStored("[{evt_1 invoice.paid}]")
+		e.expectStored("[{evt_1 invoice.paid 0 {{ }}}]")
 	})
 }
 
@@ -205,6 +205,16 @@ func TestHandlerSeesTheClientsRequest(t *testing.T) {
 				"Tag: 1", "Tag: \xff", "Leat-H-Tag: forged", "Leat-Client: forged", "Leat-Host: forged")
 			e.expectStored(fmt.Sprintf(`[%s localhost /a%%2Fb?c=d %s ["1" "\xff"] text %x]`, client, authorization, body))
 		})
+	}
+}
+
+// refuseLarge stands in for an app's check of records.
+func refuseLarge[V any](h *source.Host) {
+	h.Check = func(record any, _ time.Time) error {
+		if len(fmt.Sprint(record.(source.Record[string, V]).Value)) >= 1<<20 {
+			return errors.New("too large")
+		}
+		return nil
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/source"
 )
@@ -201,23 +202,12 @@ func (r *reader[K, V]) decode(raw *kgo.Record) (record source.Record[K, V], err 
 		in.Headers = append(in.Headers, source.Header(h))
 	}
 	in = *r.schemaIDs.Prefixed(&in)
-	record = source.Record[K, V]{
-		NoKey: in.Key == nil, Null: in.Value == nil, Time: raw.Timestamp, Partition: raw.Partition, Headers: in.Headers,
-		Snapshot: r.isTable && !r.position.Loaded, Origin: (*origin)(raw),
-	}
-	if !record.NoKey {
-		record.Key, err = r.keys.Decode(in.Key)
-		if err != nil {
-			return record, fmt.Errorf("decode the key: %w", err)
-		}
-	}
-	if !record.Null {
-		record.Value, err = r.values.Decode(in.Value)
-		if err != nil {
-			return record, fmt.Errorf("decode the value: %w", err)
-		}
-	}
-	return record, nil
+	var decoded run.Record[K, V]
+	err = run.DecodeInto(&decoded, r.keys, r.values, &in)
+	return source.Record[K, V]{
+		Key: decoded.Key, Value: decoded.Value, NoKey: in.Key == nil, Null: in.Value == nil, Time: raw.Timestamp,
+		Partition: raw.Partition, Headers: in.Headers, Snapshot: r.isTable && !r.position.Loaded, Origin: (*origin)(raw),
+	}, err
 }
 
 // origin formats a record's location, such as "orders/3@812".

@@ -92,6 +92,7 @@ func start[K, V any](t testing.TB, src source.Source[K, V], earlier State[K, V],
 			first, _ := shared.LoadOrStore(key, value)
 			return first
 		},
+		Check:    func(any, time.Time) error { return nil },
 		Position: func(context.Context) ([]byte, error) { return r.State().Position, nil },
 	}
 	for _, f := range adjust {

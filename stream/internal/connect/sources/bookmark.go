@@ -139,18 +139,18 @@ func Restart(ctx context.Context, c *client.Client, app, name string) error {
 	return b.commit(ctx, producer, name, time.Now())
 }
 
-// endsOf returns the end offsets of a topic's partitions.
-func endsOf(ctx context.Context, c *client.Client, topic string) (map[client.Partition]int64, error) {
+// endsOf returns the end offsets of a topic's partitions, or their last stable offsets if committed is set.
+func endsOf(ctx context.Context, c *client.Client, topic string, committed bool) (map[client.Partition]int64, error) {
 	partitions, err := c.Partitions(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
-	return c.ListOffsets(ctx, partitions, client.LatestOffset, false)
+	return c.ListOffsets(ctx, partitions, client.LatestOffset, committed)
 }
 
 // hasRecords reports whether anything was ever written to a topic.
 func hasRecords(ctx context.Context, c *client.Client, topic string) (bool, error) {
-	ends, err := endsOf(ctx, c, topic)
+	ends, err := endsOf(ctx, c, topic, false)
 	for _, end := range ends {
 		if end > 0 {
 			return true, nil

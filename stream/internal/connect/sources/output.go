@@ -22,6 +22,11 @@ func (s *session) Emit(r source.Record[[]byte, []byte]) error {
 		if s.Table && r.Key == nil {
 			return s.reject("a row", r.Value, errors.New("a table's rows need a key"))
 		}
+		if s.RowTime != nil { // compaction would remove a good row in favor of one that the task drops
+			if _, err := s.RowTime(&plan.Record{Key: r.Key, Value: r.Value}); err != nil {
+				return s.reject(fmt.Sprintf("the row with key %.100q", r.Key), r.Value, err)
+			}
+		}
 		s.beginWrite()
 		if !r.Snapshot {
 			if err := s.endSnapshot(); err != nil {

@@ -25,6 +25,8 @@ type rowIndex struct {
 	store  state.Engine
 	client *client.Client
 	topic  string
+	// rowTime is [plan.Feed.RowTime].
+	rowTime func(*plan.Record) (int64, error)
 	// seed is random, so nobody can craft a change that keeps its row's hash.
 	seed maphash.Seed
 	// read has, by partition, the offset before which the index has read the topic.
@@ -40,14 +42,18 @@ type rowIndex struct {
 type indexedRow struct {
 	hash  uint64
 	round uint32
+	// time is the row's event time if the table keeps the newest rows, and otherwise 0.
+	time int64
 }
 
 func (r indexedRow) appendTo(dst []byte) []byte {
-	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(dst, r.hash), r.round)
+	dst = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(dst, r.hash), r.round)
+	return binary.AppendVarint(dst, r.time)
 }
 
 func decodeIndexedRow(encoded []byte) indexedRow {
-	return indexedRow{hash: binary.BigEndian.Uint64(encoded), round: binary.BigEndian.Uint32(encoded[8:])}
+	time, _ := binary.Varint(encoded[12:])
+	return indexedRow{hash: binary.BigEndian.Uint64(encoded), round: binary.BigEndian.Uint32(encoded[8:]), time: time}
 }
 
 // openRowIndex returns an empty index.
@@ -60,7 +66,7 @@ func (f *feed) openRowIndex(ctx context.Context) (*rowIndex, error) {
 	if err := store.Clear(); err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
-	return &rowIndex{store: store, client: f.cfg.Client, topic: f.Topic, seed: maphash.MakeSeed(), read: map[client.Partition]int64{}}, nil
+	return &rowIndex{store: store, client: f.cfg.Client, topic: f.Topic, rowTime: f.RowTime, seed: maphash.MakeSeed(), read: map[client.Partition]int64{}}, nil
 }
 
 func (x *rowIndex) close() error { return errors.Join(x.store.Clear(), x.store.Close()) }
@@ -77,17 +83,13 @@ func (x *rowIndex) readAll(ctx context.Context) error {
 }
 
 func (x *rowIndex) readToEnd(ctx context.Context, onlyCommitted bool) error {
-	partitions, err := x.client.Partitions(ctx, x.topic)
-	if err != nil {
-		return err
-	}
-	ends, err := x.client.ListOffsets(ctx, partitions, client.LatestOffset, onlyCommitted)
+	ends, err := endsOf(ctx, x.client, x.topic, onlyCommitted)
 	if err != nil {
 		return err
 	}
 	for p, end := range ends {
 		err := x.client.ReadRange(ctx, p, x.read[p], end, onlyCommitted, func(r *plan.Record) error {
-			x.stage(r.Key, r.Value)
+			x.stage(r, x.describe(r))
 			if x.batch.Bytes() < indexBatchBytes {
 				return nil
 			}
@@ -101,13 +103,22 @@ func (x *rowIndex) readToEnd(ctx context.Context, onlyCommitted bool) error {
 	return x.apply()
 }
 
-func (x *rowIndex) stage(key, value []byte) {
-	if value == nil {
-		x.batch.Delete(key)
+// describe returns the index's value for a row.
+func (x *rowIndex) describe(r *plan.Record) indexedRow {
+	row := indexedRow{hash: maphash.Bytes(x.seed, r.Value), round: x.round}
+	if x.rowTime != nil {
+		row.time, _ = x.rowTime(r) // a stored row that can't be read has the time 0, so any row replaces it
+	}
+	return row
+}
+
+func (x *rowIndex) stage(r *plan.Record, row indexedRow) {
+	if r.Value == nil {
+		x.batch.Delete(r.Key)
 		return
 	}
-	x.buffer = indexedRow{hash: maphash.Bytes(x.seed, value), round: x.round}.appendTo(x.buffer[:0])
-	x.batch.Put(key, x.buffer)
+	x.buffer = row.appendTo(x.buffer[:0])
+	x.batch.Put(r.Key, x.buffer)
 }
 
 func (x *rowIndex) apply() error {
@@ -115,15 +126,20 @@ func (x *rowIndex) apply() error {
 	return x.store.Apply(&x.batch)
 }
 
-// has reports whether a key's row has a value.
-func (x *rowIndex) has(key, value []byte) (bool, error) {
-	encoded, found, err := x.store.Get(x.buffer[:0], key)
-	return err == nil && found && value != nil && decodeIndexedRow(encoded).hash == maphash.Bytes(x.seed, value), err
-}
-
-// put stores a row, which is then no longer in doubt. A nil value deletes the row.
-func (x *rowIndex) put(key, value []byte) error {
-	x.stage(key, value)
+// put stores a row, which is then no longer in doubt. A nil value deletes the row. put calls write first if that changes the
+// table. It does nothing if the stored row is newer.
+func (x *rowIndex) put(r *plan.Record, write func() error) error {
+	row := x.describe(r)
+	encoded, found, err := x.store.Get(x.buffer[:0], r.Key)
+	if err != nil || (found && decodeIndexedRow(encoded).time > row.time) {
+		return err
+	}
+	if isChange := !found || r.Value == nil || decodeIndexedRow(encoded).hash != row.hash; isChange {
+		if err := write(); err != nil {
+			return err
+		}
+	}
+	x.stage(r, row)
 	return x.apply()
 }
 

@@ -89,10 +89,11 @@ func (s *session) awaitIndex() error {
 	return nil
 }
 
-// pollIndex is like awaitIndex, but gives up after [indexPatience], unless a replacement needs the index.
+// pollIndex is like awaitIndex, but gives up after [indexPatience], unless a replacement needs the index, or rows are
+// compared by their times.
 func (s *session) pollIndex() error {
 	t := &s.table
-	if t.isIndexed || s.bookmark.IsReplacing {
+	if t.isIndexed || s.bookmark.IsReplacing || s.RowTime != nil {
 		return s.awaitIndex()
 	}
 	patience, cancel := context.WithDeadline(s.reading, t.openedAt.Add(indexPatience))
@@ -105,7 +106,7 @@ func (s *session) pollIndex() error {
 	}
 }
 
-// writeRow writes a row, unless the table has it already.
+// writeRow writes a row, unless the table already has it or a newer one.
 func (s *session) writeRow(at time.Time, r source.Record[[]byte, []byte]) error {
 	t := &s.table
 	if err := s.pollIndex(); err != nil {
@@ -115,16 +116,8 @@ func (s *session) writeRow(at time.Time, r source.Record[[]byte, []byte]) error 
 		return s.writeChange(at, r)
 	}
 	t.holdsPositions = s.bookmark.IsReplacing
-	isUnchanged, err := t.index.has(r.Key, r.Value)
-	if err != nil {
-		return err
-	}
-	if isUnchanged {
-		s.noteCurrent(at)
-	} else if err := s.writeChange(at, r); err != nil {
-		return err
-	}
-	return t.index.put(r.Key, r.Value)
+	s.noteCurrent(at)
+	return t.index.put(&plan.Record{Key: r.Key, Value: r.Value, Timestamp: at.UnixMilli()}, func() error { return s.writeChange(at, r) })
 }
 
 // writeChange writes a row to the topic. A nil value deletes the row.
