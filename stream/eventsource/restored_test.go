@@ -8,10 +8,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/backups"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/personal"
 )
 
@@ -89,6 +91,42 @@ func TestEntityRefusesEventsThatARestoreHasCut(t *testing.T) {
 	_, err = c.importLines(lines)
 	c.must(err)
 	c.use(plainWallets(), 7, Paid{4})
+}
+
+// The key "w" is missing from all that remains, so nothing but the start offsets shows the loss.
+func TestExportOfCutEventsNeedsConsentIfTheSnapshotsAreLostToo(t *testing.T) {
+	for name, isDeleted := range map[string]bool{"cut": false, "deleted": true} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t)
+			wallets, stop := c.start(plainWallets(eventsource.Partitions(1)))
+			c.pay(wallets, 1, Paid{1})
+			const snapshots = "bank-accounts-states-changelog"
+			lost := []string{"accounts-events", "accounts-outcomes", snapshots}
+			partitions, err := c.admin.Partitions(c.ctx, lost...)
+			c.must(err)
+			ends, err := c.admin.ListOffsets(c.ctx, partitions, client.LatestOffset, false)
+			c.must(err)
+			_, err = wallets.Send(c.ctx, "other", Paid{2})
+			c.must(err)
+			stop()
+			for _, topic := range lost {
+				c.liftProtection(topic)
+				c.must(c.admin.AlterConfigs(c.ctx, client.TopicResource(topic), map[string]string{"cleanup.policy": "delete"}))
+			}
+			c.must(c.admin.DeleteRecords(c.ctx, ends))
+			if isDeleted {
+				c.must(c.admin.DeleteTopics(c.ctx, snapshots))
+			}
+
+			lines, err := c.exportFrom(t.TempDir())
+			c.expectError(err, "incomplete", "whole keys may be missing")
+			_, err = c.importLines(lines)
+			c.expectError(err, "whole keys may be missing", "--accept-lost-records")
+			c.config.AcceptLostRecords = true
+			_, err = c.importLines(lines)
+			c.must(err)
+		})
+	}
 }
 
 func TestVaultRefusesToOpenIfARestoreHasLostItsKeys(t *testing.T) {

@@ -215,7 +215,7 @@ func CheckEvents(ctx context.Context, c *client.Client, entity, app string) erro
 	}
 
 	// Without an ID, the topic is lost if it has no events although the entity has recorded some.
-	damage, err := o.damageIfEverWritten(ctx, c)
+	damage, err := DamageIfEverWritten(ctx, c, o.Topic)
 	if err != nil || damage == "" {
 		return err
 	}
@@ -226,26 +226,25 @@ func CheckEvents(ctx context.Context, c *client.Client, entity, app string) erro
 	if err != nil || len(known) == 0 {
 		return err
 	}
-	damage, err = o.damageIfEverWritten(ctx, c) // a new entity may just have recorded its first event
+	damage, err = DamageIfEverWritten(ctx, c, o.Topic) // a new entity may just have recorded its first event
 	if err != nil || damage == "" {
 		return err
 	}
 	return &Loss{o, damage}
 }
 
-// damageIfEverWritten returns what must have happened to the topic if it has ever held records, or "" if it looks intact.
-func (o Original) damageIfEverWritten(ctx context.Context, c *client.Client) (Damage, error) {
-	topics, err := c.Topics(ctx, o.Topic)
-	if err != nil || topics[o.Topic] == nil {
+// DamageIfEverWritten returns what must have happened to a topic if it has ever held records, or "" if it looks intact.
+func DamageIfEverWritten(ctx context.Context, c *client.Client, topic string) (Damage, error) {
+	topics, err := c.Topics(ctx, topic)
+	if err != nil || topics[topic] == nil {
 		return Deleted, err
 	}
-	starts, err := c.ListOffsets(ctx, topics[o.Topic].All(), client.EarliestOffset, false)
-	if err != nil || anyPositive(starts) {
+	starts, ends, err := c.Bounds(ctx, topics[topic].All(), false)
+	switch {
+	case err != nil || anyPositive(starts):
 		return Truncated, err
-	}
-	ends, err := c.ListOffsets(ctx, topics[o.Topic].All(), client.LatestOffset, false)
-	if err != nil || !anyPositive(ends) {
-		return Replaced, err
+	case !anyPositive(ends):
+		return Replaced, nil
 	}
 	return "", nil
 }

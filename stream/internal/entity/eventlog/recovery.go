@@ -64,12 +64,27 @@ func (l *Log) CheckComplete(ctx context.Context, rescued, newest map[string]int6
 	for key := range known {
 		written[client.PartitionOf([]byte(key), count)] = true
 	}
-	empty := emptyPartitions(rescued, count)
-	if len(written) > 0 { // without any evidence, every partition may have had events
-		empty = slices.DeleteFunc(empty, func(p int32) bool { return !written[p] })
+	if len(written) == 0 { // without any evidence, every partition may have had events
+		for p := range count {
+			written[p] = true
+		}
 	}
-	if len(empty) > 0 {
-		missing = append(missing, fmt.Sprintf("there are no events of partitions %v", empty))
+	for key, version := range rescued {
+		if version > 0 {
+			delete(written, client.PartitionOf([]byte(key), count))
+		}
+	}
+	if len(written) > 0 {
+		missing = append(missing, fmt.Sprintf("there are no events of partitions %v", slices.Sorted(maps.Keys(written))))
+	}
+	// What remains of a cut topic may look complete, although whole keys are gone. Only intact snapshots would name them.
+	ofEvents, eventsErr := catalog.DamageIfEverWritten(ctx, l.Client, l.topic())
+	ofSnapshots, snapshotsErr := catalog.DamageIfEverWritten(ctx, l.Client, catalog.StatesTopic(l.Entity.Name, app))
+	if err := cmp.Or(eventsErr, snapshotsErr); err != nil {
+		return fmt.Errorf("it is unknown whether events are missing: %w", err)
+	}
+	if ofEvents == catalog.Truncated && ofSnapshots != "" {
+		missing = append(missing, "the snapshots are lost too, so whole keys may be missing unless you have exported an up-to-date state directory")
 	}
 	if len(missing) > 0 {
 		return errors.New(strings.Join(missing, ", and "))
@@ -78,21 +93,6 @@ func (l *Log) CheckComplete(ctx context.Context, rescued, newest map[string]int6
 		l.Logger.Warn().Str("entity", l.Entity.Name).Msg("the entity's snapshots are gone too, so it is unknown whether each key's latest events were rescued")
 	}
 	return nil
-}
-
-func emptyPartitions(rescued map[string]int64, count int32) (empty []int32) {
-	hasEvents := map[int32]bool{}
-	for key, version := range rescued {
-		if version > 0 {
-			hasEvents[client.PartitionOf([]byte(key), count)] = true
-		}
-	}
-	for p := range count {
-		if !hasEvents[p] {
-			empty = append(empty, p)
-		}
-	}
-	return empty
 }
 
 // Owner returns the app that runs the entity, or "" if it is unknown.
