@@ -71,7 +71,7 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 	if err != nil {
 		return nil, errors.Join(err, c.close())
 	}
-	if !ownBroker && startup.LastCluster(c.config.StateDir) == "" {
+	if !ownBroker {
 		c.findStateDir(ctx)
 	}
 	return c, nil
@@ -80,30 +80,28 @@ func (o *options) connect(ctx context.Context, name string, log, appLog zerolog.
 // clusterIDTimeout limits how long findStateDir waits for the cluster.
 const clusterIDTimeout = 10 * time.Second
 
-// findStateDir switches to the state directory that the program has used with this cluster under another address. That
-// directory may have the last copy of lost events, and erasures must keep reaching it.
-//
-// The directories aren't named after the cluster's ID, because a restored cluster has a new ID and still needs them.
+// findStateDir switches to the state directory that the program has used with this cluster, or with the one from which it was
+// restored. That directory may have the last copy of lost events, and erasures must keep reaching it. An address only
+// provides the name for a new directory.
 func (c *cluster) findStateDir(ctx context.Context) {
-	byCluster := map[string]string{}
+	dirs := []string{c.config.StateDir}
 	entries, _ := os.ReadDir(c.dir) // the app will report an unreadable directory
 	for _, entry := range entries {
-		dir := filepath.Join(c.dir, entry.Name(), "state")
-		if id := startup.LastCluster(dir); id != "" {
-			byCluster[id] = dir
+		if dir := filepath.Join(c.dir, entry.Name(), "state"); dir != dirs[0] && strings.HasPrefix(entry.Name(), "cluster-") {
+			dirs = append(dirs, dir)
 		}
 	}
-	if len(byCluster) == 0 {
+	if len(dirs) == 1 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, clusterIDTimeout)
 	defer cancel()
-	id, err := c.client.ClusterID(ctx)
+	found, err := startup.FindStateDir(ctx, c.client, dirs)
 	if err != nil {
 		c.log.Warn().Err(err).Str("directory", c.config.StateDir).
-			Msg("cannot tell whether this cluster had another address before, so the program uses a new state directory")
+			Msg("cannot tell whether this cluster had another address before, so the program uses the state directory of this address")
 	}
-	c.config.StateDir = cmp.Or(byCluster[id], c.config.StateDir)
+	c.config.StateDir = cmp.Or(found, c.config.StateDir)
 }
 
 // configure applies the [Configure] parts. They can't replace an embedded broker with a shared cluster, because commands such as

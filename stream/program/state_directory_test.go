@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/backups"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 )
@@ -21,12 +22,22 @@ func TestTheStateDirectoryFollowsTheClusterAndNotItsAddress(t *testing.T) {
 		}
 		return dir
 	}
-	address := brokertest.Start(t, brokertest.InMemoryDisk()).Addr()
+	backup := t.TempDir()
+	original := brokertest.Start(t, brokertest.InMemoryDisk(), backups.To(backup))
+	address := original.Addr()
 	first := stateDirWith(address)
 	if again := stateDirWith(address, address); again != first {
 		t.Errorf("the same cluster has the directories %s and %s", first, again)
 	}
-	if other := stateDirWith(brokertest.Start(t, brokertest.InMemoryDisk()).Addr()); other == first {
+	stranger := brokertest.Start(t, brokertest.InMemoryDisk())
+	if other := stateDirWith(stranger.Addr()); other == first {
 		t.Errorf("two clusters share the directory %s", first)
+	}
+
+	// The restored cluster has a new ID, and an address that already has a directory.
+	instant := backups.Await(t, address)
+	original.Kill()
+	if restored := stateDirWith(backups.Restore(t, stranger, backup, instant).Addr()); restored != first {
+		t.Errorf("the restored cluster has the directory %s instead of %s", restored, first)
 	}
 }

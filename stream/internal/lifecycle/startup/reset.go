@@ -1,22 +1,27 @@
 package startup
 
 import (
+	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // originFile is the file in the state directory that records the ID of the app's last reset or restore. It isn't
-// synced, because losing it only causes extra warnings at the next start.
+// synced, because losing it only causes extra warnings at the next start, as long as the cluster keeps its address.
 const originFile = "origin.json"
 
 // origin is the content of originFile.
 type origin struct {
 	App, Cluster, ID string
+	// Plan is the plan topic's ID. Leat 0.2 didn't save it.
+	Plan string
 	// Reset lists the topics that replaced the stores' changelogs in the last reset. The list is saved because an old
 	// store is opened only when its task returns to this process, which may be several starts later.
 	Reset ResetTopics
@@ -30,8 +35,25 @@ func readOrigin(dir string) (o origin) {
 	return o
 }
 
-// LastCluster returns the ID of the cluster with which a state directory was last used, or "".
-func LastCluster(dir string) string { return readOrigin(dir).Cluster }
+// FindStateDir returns the first of dirs that was last used with the client's cluster. Failing that, it returns one that was
+// used with the same plan topic, whose ID survives a restore from a backup, or else "".
+func FindStateDir(ctx context.Context, c *client.Client, dirs []string) (found string, err error) {
+	cluster, err := c.ClusterID(ctx)
+	if err != nil {
+		return "", err
+	}
+	topics, err := c.Topics(ctx)
+	for _, dir := range dirs {
+		last := readOrigin(dir)
+		if last.Cluster == cluster {
+			return dir, nil
+		}
+		if t := topics[plan.ManifestTopicName(last.App)]; t != nil && last.Plan != "" && last.Plan == plantopic.ManifestID(t.ID) {
+			found = dir
+		}
+	}
+	return found, err
+}
 
 // ResetTopics lists the IDs of topics that were created after an app reset.
 type ResetTopics []string
@@ -54,11 +76,12 @@ func (d *Deployer) findReset() ResetTopics {
 	path := filepath.Join(dir, originFile)
 	last := readOrigin(dir)
 	now := origin{App: d.app, Cluster: d.ids.Cluster(), ID: plantopic.TopicID(d.result.origin)}
+	now.Plan = plantopic.ManifestID(d.ids.LastID(plan.ManifestTopicName(d.app)).Topic)
 	if last.App == now.App && last.Cluster == now.Cluster {
-		if last.ID == now.ID {
+		if last.ID == now.ID && last.Plan == now.Plan {
 			return last.Reset
 		}
-		if d.result.origin != [16]byte{} { // otherwise somebody has deleted the plan topic
+		if last.ID != now.ID && d.result.origin != [16]byte{} { // otherwise somebody has deleted the plan topic
 			_, _, changelogs := d.topics.Plan().Topics(d.app)
 			now.Reset = ResetTopics{plantopic.TopicID(d.result.PlanID().Topic)} // for the stores without a changelog
 			for _, name := range changelogs {
