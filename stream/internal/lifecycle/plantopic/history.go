@@ -1,6 +1,7 @@
 package plantopic
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -97,7 +99,8 @@ func CheckHistory(ctx context.Context, c *client.Client, program *deploy.Manifes
 	return err
 }
 
-// CheckOriginal returns a [report.HistoryError] if the plan, the state or the offsets of an app are copies.
+// CheckOriginal returns a [report.HistoryError] if the plan, the state or the offsets of an app are copies, or if a
+// restore has cut its plan topic.
 func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
 	app := program.App
 	refuse := func(what, startOver string) error {
@@ -139,14 +142,37 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *d
 			if h.Manifest != nil || committed.HasCheckpoint() {
 				startOver += " and " + reset
 			}
-			startOver += ", but only if the original cluster still has those topics"
-			return refuse(fmt.Sprintf("topic %s has records although the app has not run on this cluster: it was probably copied", written), startOver)
+			what := fmt.Sprintf("topic %s has records although the app has not run on this cluster: it was probably copied", written)
+			return cmp.Or(checkRestoreLoss(ctx, c, app, "start the app over with "+startOver),
+				refuse(what, startOver+", but only if the original cluster still has those topics"))
 		}
 	}
 	if copied != "" {
 		return refuse(fmt.Sprintf("the committed offset of %s was copied from another cluster or topic", copied), reset)
 	}
-	return nil
+	return checkRestoreLoss(ctx, c, app, "start the app")
+}
+
+// checkRestoreLoss returns a [report.HistoryError] if a restore from a damaged backup has cut an app's plan topic. If the
+// app's offsets are lost too, nothing else shows that it has ever run. next is the step that follows the operator's consent.
+func checkRestoreLoss(ctx context.Context, c *client.Client, app, next string) error {
+	topic := plan.ManifestTopicName(app)
+	found, err := c.Topics(ctx, topic)
+	if err != nil || len(found) == 0 {
+		return err
+	}
+	settings, err := c.TopicConfigs(ctx, topic)
+	if err != nil && !errors.Is(err, client.ErrNotAuthorized) { // a start warns of the missing permission
+		return err
+	}
+	if settings[topic][metadata.RestoreLossKey].Value == "" {
+		return nil
+	}
+	return &report.HistoryError{
+		What: fmt.Sprintf("a restore from a damaged backup has lost records of topic %s, so the app may have forgotten what it has done: "+
+			"if its offsets or its state are lost too, it will process all input again, and write its results a second time", topic),
+		Do: fmt.Sprintf("to accept that, run `leat topic alter %s --unset %s`, and %s", topic, metadata.RestoreLossKey, next),
+	}
 }
 
 // findCopiedOffset returns a partition whose committed offset was copied from elsewhere, or "". original reports

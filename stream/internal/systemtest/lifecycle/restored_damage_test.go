@@ -129,3 +129,46 @@ func TestAppRefusesToCountAgainIfARestoreHasLostSomeOffsets(t *testing.T) {
 		t.Errorf("the idle partition's results are %v, and should end with x", got)
 	}
 }
+
+func TestAppRefusesAPlanTopicThatARestoreHasCut(t *testing.T) {
+	slow.Test(t)
+	const changelog = "shop-joined-changelog"
+	stateless := func() *topology.Topology { return copied(nil) }
+	for name, test := range map[string]struct {
+		program     func() *topology.Topology
+		lostOffsets bool
+		deletes     bool
+		want        string
+	}{
+		"stateless":                 {stateless, false, false, "a b c"},
+		"stateless without offsets": {stateless, true, false, "a b a b c"},
+		"stateful":                  {joined, false, false, "a ab abc"},
+		"stateful without offsets":  {joined, true, true, "a ab a ab abc"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newRestorable(t)
+			c.send("ab")
+			c.run(test.program())
+			c.damage("shop-plan")
+			if test.lostOffsets {
+				c.damage("__consumer_offsets")
+			}
+			c.restoreDamaged()
+			c.send("c")
+
+			advice := "`leat topic alter shop-plan --unset leat.restore.loss`, and start the app"
+			if test.deletes {
+				advice += " over with `leat topic delete " + changelog + "`"
+			}
+			c.planRefuses(test.program(), advice)
+			c.refuses(test.program(), "a second time", advice)
+			c.must(c.client.AlterConfigs(c.Context(), client.TopicResource("shop-plan"), nil, "leat.restore.loss"))
+			if test.deletes {
+				c.must(c.client.DeleteTopics(c.Context(), changelog))
+			}
+			c.run(test.program())
+			c.expect(c.values(out.Name), test.want)
+		})
+	}
+}
