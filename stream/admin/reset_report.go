@@ -46,7 +46,7 @@ type ResetInput struct {
 	Cut bool `json:"cut,omitempty"`
 }
 
-// ReadsAgain reports whether the app will read records that it has processed before.
+// ReadsAgain reports whether the app will read records that it has processed before. If an offset is missing, it assumes so.
 func (r *ResetReport) ReadsAgain() bool { return r.internal().ReadsAgain() }
 
 // Warnings returns the consequences of the reset that a user should confirm, each as a sentence.

@@ -7,6 +7,8 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/stream/internal/topics/declared"
 	"github.com/leatlog/leat/topology"
@@ -31,7 +33,8 @@ type CreateTopicsReport struct {
 // without its other inputs and outputs. You can call CreateTopics before every start, even from several processes at once.
 //
 // An existing topic keeps its settings. If they differ from the declaration, CreateTopics logs the difference. If an
-// entity's events topic has been lost, CreateTopics returns [stream.ErrTopicLost] and creates nothing.
+// entity's events topic has been lost, CreateTopics returns [stream.ErrTopicLost] and creates nothing. It also
+// refuses to replace a deleted input of the app's last run with an empty topic, unless cfg.AcceptLostRecords is set.
 func CreateTopics(ctx context.Context, p *topology.Plan, cfg stream.Config, options CreateTopicsOptions) (*CreateTopicsReport, error) {
 	if err := member.CheckAppID(cfg.AppID); err != nil {
 		return nil, err
@@ -68,6 +71,14 @@ func createTopics(ctx context.Context, topics declared.Topics, cfg stream.Config
 	}
 	report := &CreateTopicsReport{}
 	for _, m := range missing {
+		ran, err := plantopic.ReadManifest(ctx, topics.Client, cfg.AppID)
+		if err != nil {
+			return nil, err
+		}
+		if ran.ReadsUsersTopic(m.Name) && !cfg.AcceptLostRecords { // an empty topic would hide the deletion
+			return nil, fmt.Errorf("%s; to do without its records, start once with --accept-lost-records (Config.AcceptLostRecords), or run: %s",
+				deploy.UndeleteAdvice(m.Name), m.Command)
+		}
 		report.Topics = append(report.Topics, m.Name)
 		report.Commands = append(report.Commands, m.Command)
 	}

@@ -80,11 +80,13 @@ func (Apps) CheckResume(ctx context.Context, s *command.Session, group string, c
 		return err
 	}
 	hasRead := false
+	var backfilled int64
 	for p, commit := range decoded {
 		if sink, err := checkpoint.DecodeSink(commits[p].Metadata); err != nil || sink.Topic != "" {
 			return errors.New("the topic is the app's queue for a sink, whose target won't recognize the copied records")
 		}
 		hasRead = hasRead || (commit.Offset > 0 && !commit.Foreign)
+		backfilled = max(backfilled, commit.Checkpoint.Work.Deployed.Backfilled)
 	}
 	if !hasRead {
 		return nil
@@ -96,30 +98,19 @@ func (Apps) CheckResume(ctx context.Context, s *command.Session, group string, c
 	if manifest == nil {
 		return errors.New("the app has been reset since")
 	}
-	consumed, err := plantopic.ConsumedID(ctx, s.Client, group, in.Name)
+	// A successor does no harm, unless the app has read from it, or a deploy has missed the deleted checkpoints.
 	ranWithOther := slices.ContainsFunc(manifest.Topics, func(t deploy.ManifestTopic) bool {
 		return t.Topic == in.Name && t.ID != "" && t.ID != plantopic.ManifestID(in.OriginalID)
 	})
-	hasReadOther := consumed != "" && consumed != plantopic.TopicID(in.OriginalID)
-	if err != nil || (!ranWithOther && !hasReadOther) {
-		return err
+	if ranWithOther && backfilled < manifest.Generation {
+		return errors.New("the app has since been deployed with another topic of that name")
 	}
-	// If the deleted topic was itself a copy and the app never ran with it, the plan topic still names its predecessor.
-	if isOlder, err := isPlanOlder(ctx, s, group, in); isOlder || err != nil {
-		return err
+	// Only newer marks count. If the deleted topic was itself a copy, an older one may name its predecessor.
+	mark, err := plantopic.LastNote(ctx, s.Client, group, plantopic.ConsumedKey(group, in.Name))
+	if !mark.Time.IsZero() && mark.Offset >= in.EndOf(mark.Topic) && mark.Value != plantopic.TopicID(in.OriginalID) {
+		return errors.New("the app has since been reset, or has read another topic of that name")
 	}
-	return errors.New("the app has since run with another topic of that name")
-}
-
-// isPlanOlder reports whether nothing has been written to an app's plan topic since the copied instant.
-func isPlanOlder(ctx context.Context, s *command.Session, app string, in command.TopicCopy) (bool, error) {
-	p := client.Partition{Topic: plan.ManifestTopicName(app)}
-	topics, err := s.Topics(ctx, p.Topic)
-	if err != nil || topics[p.Topic] == nil {
-		return false, err
-	}
-	ends, err := s.ListOffsets(ctx, []client.Partition{p}, client.LatestOffset, false)
-	return err == nil && in.EndedAt(topics[p.Topic], ends[p]), err
+	return err
 }
 
 // TranslateCheckpoints lets an app continue in the copy of an input, as it does after a move to another cluster.

@@ -68,6 +68,7 @@ func (o *options) prepareCluster(ctx context.Context, built *topology.Plan, r *R
 	default:
 		return c.endAllSessions(ctx)
 	}
+	r.Config.AcceptLostRecords = r.Config.AcceptLostRecords || o.commands.Lookup("accept-lost-records").Value.String() == "true"
 	if err := r.prepareTopics(ctx, built, o.createTopics); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
@@ -94,30 +95,61 @@ func copyFromBackup(ctx context.Context, readers *undeletion, url, topic, name s
 	if err != nil {
 		return err
 	}
-	if _, exists := point.Topics[topic]; !exists {
-		return fmt.Errorf("the backup has no topic %q at %s: %s", topic, inspect.BackupTime(point.Time), adviseTime(backup, topic, point.Time))
+	from, exists := point.Topics[topic]
+	if mayBeSuccessor := name == topic && at.IsZero(); mayBeSuccessor || !exists {
+		last := lastInstants(backup.Times(), topic, backup.At)
+		if !exists {
+			return fmt.Errorf("the backup has no topic %q at %s: %s", topic, inspect.BackupTime(point.Time), adviseTime(last, topic))
+		}
+		if len(last) > 1 {
+			return fmt.Errorf("several topics have had the name %q: %s", topic, adviseTime(last, topic))
+		}
+	}
+	if name == topic { // keys and readers expect the partitions that the topic had in the end
+		since := lastInstants(slices.DeleteFunc(backup.Times(), point.Time.After), topic, backup.At)
+		if i := slices.IndexFunc(since, func(p broker.BackupPoint) bool { return p.Topics[topic].ID == from.ID }); i >= 0 {
+			from.Partitions = max(from.Partitions, since[i].Topics[topic].Partitions)
+			from.Starts = append(from.Starts, make([]int64, int(from.Partitions)-len(from.Starts))...)
+			point.Topics[topic] = from
+		}
 	}
 	return copyTopic(ctx, readers, point, topic, name)
 }
 
-// adviseTime names the last instant before a topic's deletion. Opening an instant is slow, so it steps back in growing
-// strides and then bisects. It can miss a short-lived topic.
-func adviseTime(backup *broker.Backup, topic string, missing time.Time) string {
-	earlier := slices.DeleteFunc(backup.Times(), func(t time.Time) bool { return !t.Before(missing) })
-	slices.Reverse(earlier)
-	has := func(i int) bool {
-		point, err := backup.At(earlier[i])
-		_, exists := point.Topics[topic]
-		return err == nil && exists
-	}
-	for from, to := 0, 0; from < len(earlier); from, to = to+1, min(2*to+1, len(earlier)-1) {
-		if has(to) {
-			last := from + sort.Search(to-from, func(i int) bool { return has(from + i) })
-			return fmt.Sprintf("the last instant before its deletion is --time %s. If a client had created the topic again by then, "+
-				"choose an earlier one", inspect.BackupTime(earlier[last]))
+// lastInstants returns the last instant of each topic that has had a name, newest first. Opening an instant is slow, so it
+// steps back in growing strides and then bisects. It can miss a topic that lived for less than a quarter of the gap after it.
+func lastInstants(times []time.Time, topic string, open func(time.Time) (broker.BackupPoint, error)) (found []broker.BackupPoint) {
+	var newer broker.BackupPoint // the instant that follows times
+	for passed := 0; len(times) > 0; {
+		block := times[max(0, len(times)-1-passed/4):]
+		isSame := func(i int) bool {
+			point, _ := open(block[i]) // a lost instant has no topics
+			return point.Topics[topic].ID == newer.Topics[topic].ID
 		}
+		if isSame(0) {
+			times = times[:len(times)-len(block)]
+			passed += len(block)
+			continue
+		}
+		last := max(0, sort.Search(len(block), isSame)-1)
+		newer, _ = open(block[last])
+		if _, exists := newer.Topics[topic]; exists {
+			found = append(found, newer)
+		}
+		times = times[:len(times)-len(block)+last]
+		passed = 0
 	}
-	return "choose another --time; `leat backup list URL --time TIME` shows the topics"
+	return found
+}
+
+func adviseTime(lastInstants []broker.BackupPoint, topic string) string {
+	advice := "choose a --time at which the topic existed; `leat backup list URL --time TIME` shows the topics"
+	for _, point := range lastInstants {
+		t := point.Topics[topic]
+		advice += fmt.Sprintf("\n  --time %s is the last instant of the topic with ID %s (partitions: %d, size: %s)",
+			inspect.BackupTime(point.Time), metadata.UUID(t.ID), t.Partitions, sizeText(&t.Bytes))
+	}
+	return advice
 }
 
 func copyTopic(ctx context.Context, readers *undeletion, point broker.BackupPoint, topic, name string) error {

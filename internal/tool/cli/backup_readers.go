@@ -46,15 +46,17 @@ func (u *undeletion) prepare(ctx context.Context, name string, point broker.Back
 	u.copy = command.TopicCopy{Name: name, OriginalID: from.ID, Partitions: from.Partitions, Cut: slices.Max(from.Starts) > 0}
 	u.letterWriters = map[string]bool{}
 	u.commits = map[string]map[client.Partition]client.Offset{}
-	u.copy.EndedAt = func(topic *client.Topic, end int64) bool {
-		then := point.Topics[topic.Name]
-		return then.ID == topic.ID && then.Partitions == 1 && then.Starts[0]+then.Offsets == end
+	u.copy.EndOf = func(topic *client.Topic) int64 {
+		if then := point.Topics[topic.Name]; then.ID == topic.ID {
+			return then.Starts[0] + then.Offsets
+		}
+		return 0
 	}
 	obstacles := map[string]error{} // by group
 	for _, r := range readers {
 		switch {
-		case slices.Contains(u.fromStart, r.Group), r.Partition >= from.Partitions:
-		case !r.Known:
+		case slices.Contains(u.fromStart, r.Group):
+		case !r.Known, r.Partition >= from.Partitions:
 			obstacles[r.Group] = errors.New("the backup doesn't show how far it had read when this cluster deleted the topic " +
 				"(if the group has an open transaction, try again after that has ended)")
 		case r.Offset < from.Starts[r.Partition]:
@@ -91,7 +93,7 @@ func refuseReaders(obstacles map[string]error, accepted []string) error {
 		reasons = append(reasons, fmt.Sprintf("group %q can't continue in the copy: %v", group, obstacles[group]))
 	}
 	return fmt.Errorf("%s. Copy to another name, or add --from-start %s to let them read the whole copy. "+
-		"An app would then count records twice, unless you have run `leat app reset`",
+		"An app would then write its results a second time. Unless you run `leat app reset`, it would also count records twice",
 		strings.Join(reasons, "; "), strings.Join(slices.Concat(accepted, groups), ","))
 }
 

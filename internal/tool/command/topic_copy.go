@@ -11,6 +11,7 @@ type TopicCopy struct {
 	Cut bool
 	// Offset translates an offset in the original into the equivalent position in the copy.
 	Offset func(partition int32, original int64) int64
-	// EndedAt reports whether another topic, which has one partition, had the given end offset at the copied instant.
-	EndedAt func(topic *client.Topic, end int64) bool
+	// EndOf returns the end offset that another topic, which has one partition, had at the copied instant. It returns 0 for a
+	// topic that was created later.
+	EndOf func(topic *client.Topic) int64
 }

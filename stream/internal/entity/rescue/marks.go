@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
@@ -32,21 +31,11 @@ func (p Program) MarkedID(ctx context.Context, vault string) (string, error) {
 			return string(id), nil
 		}
 	}
-	if p.App == "" {
-		return "", nil
-	}
-	var marks [][]byte
-	found, err := p.Client.Topics(ctx, plan.ManifestTopicName(p.App))
-	if err == nil && len(found) > 0 {
-		marks, _, err = plantopic.Values(ctx, p.Client, p.App, markKey(p.App, vault), 0)
-	}
+	mark, err := plantopic.LastNote(ctx, p.Client, p.App, markKey(p.App, vault))
 	if errors.Is(err, client.ErrNotAuthorized) { // a vault needs no access to the app's topics
 		return "", nil
 	}
-	if err != nil || len(marks) == 0 {
-		return "", err
-	}
-	return string(marks[len(marks)-1]), nil
+	return mark.Value, err
 }
 
 // markVaults writes the marks for the vaults that aren't in marked yet, and adds those vaults.

@@ -104,7 +104,7 @@ var ProblemKinds = []ProblemKind{
 		"Look for the reason at the end of the previous process's log. If there is none, check whether it ran out of memory."},
 	{MissingTopic, Critical, "Topic {subject} was deleted", "",
 		"If it is an input or an output and the cluster has a backup, stop the app, and undo the deletion with `leat backup copy`. " +
-			"To do without its records, create it again instead. The app will then continue by itself, and the deletion can no longer be undone. " +
+			"To do without its records, create it again instead. The app will then continue by itself. Once it has read from the new topic, it can't return to the old one. " +
 			"Don't create a changelog, or an entity's `-outcomes`, `-decided` or `-pending` topic, because an empty one gives wrong results. " +
 			"For a changelog, stop the app, and reset it or restore a savepoint. For an entity's topic, see `docs/operations/lost-topics.md`."},
 	{LossySettings, Critical, "The settings of topic {subject} will delete records that can't be recomputed", "",

@@ -99,12 +99,29 @@ func (more MorePartitions) Afterwards() string {
 	return "a rescale cannot move the state, because " + more.NoRescale + ": " + reset
 }
 
+// ReadsUsersTopic reports whether a topic is an input or a global table, and belongs to neither a source nor an entity. m may be nil.
+func (m *Manifest) ReadsUsersTopic(topic string) bool {
+	if m == nil || m.ReadsEvents(topic) || entityinfo.Commands.IsOfAny(m.Entities, topic) {
+		return false
+	}
+	input := m.topic(ManifestTopic{Topic: topic, Role: "source"})
+	return (input != nil && input.Feed == "") || slices.Contains(m.Globals, topic)
+}
+
+// UndeleteAdvice says how to get a deleted input back.
+func UndeleteAdvice(topic string) string {
+	return fmt.Sprintf("topic %s was deleted after the app's last start: if the cluster has a backup, undo that with `leat backup copy URL %[1]s %[1]s`", topic)
+}
+
 // grownInput returns the advice for a store whose partition count has changed.
 func (c *comparison) grownInput(was, now *ManifestStore) string {
 	for _, t := range c.new.Topics {
 		if t.Role == "source" && slices.Contains(now.Sources, t.Topic) && t.Partitions == now.Partitions {
-			return fmt.Sprintf("topic %s has a different partition count, so keys and their state are in different partitions: %s",
-				t.Topic, c.new.MorePartitions(t.Topic, was.Partitions, now.Partitions).Afterwards())
+			advice := c.new.MorePartitions(t.Topic, was.Partitions, now.Partitions).Afterwards()
+			if c.new.isRecreated(t.Topic, "source", c.old) && c.old.ReadsUsersTopic(t.Topic) {
+				advice = UndeleteAdvice(t.Topic) + "; or, to keep the new topic: " + advice
+			}
+			return fmt.Sprintf("topic %s has a different partition count, so keys and their state are in different partitions: %s", t.Topic, advice)
 		}
 	}
 	for _, t := range c.new.Repartitions {

@@ -10,7 +10,8 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
-func consumedKey(app, topic string) string { return app + "/consumed/" + topic }
+// ConsumedKey returns the key of the note that [MarkConsumed] writes. A reset removes the note.
+func ConsumedKey(app, topic string) string { return app + "/consumed/" + topic }
 
 // MarkConsumed records that an app has committed offsets in an input. The cluster deletes a stopped app's offsets after a
 // week, and without the mark, an app that has no state would mistake its next start for its first.
@@ -18,27 +19,19 @@ func consumedKey(app, topic string) string { return app + "/consumed/" + topic }
 // The manifest can't serve as the mark, because it is written before the first commit. An app that crashed in between
 // has no offsets either, and must be able to start.
 func MarkConsumed(ctx context.Context, c *client.Client, app, topic string, id [16]byte, now time.Time) error {
-	return Write(ctx, c, app, consumedKey(app, topic), []byte(TopicID(id)), now)
+	return Write(ctx, c, app, ConsumedKey(app, topic), []byte(TopicID(id)), now)
 }
 
 // FirstConsumed returns the first of the inputs that is marked as consumed and hasn't been recreated since, or "".
 func FirstConsumed(ctx context.Context, c *client.Client, app string, inputs []string) (string, error) {
-	planTopic := plan.ManifestTopicName(app)
-	topics, err := c.Topics(ctx, append([]string{planTopic}, inputs...)...)
-	if err != nil || topics[planTopic] == nil {
-		return "", err
-	}
-	latest := map[string]string{}
-	_, err = c.ReadToEnd(ctx, client.Partition{Topic: planTopic}, 0, func(r *plan.Record) error {
-		latest[string(r.Key)] = string(r.Value)
-		return nil
-	})
+	topics, err := c.Topics(ctx, append([]string{plan.ManifestTopicName(app)}, inputs...)...)
 	if err != nil {
 		return "", err
 	}
 	for _, name := range inputs {
-		if t := topics[name]; t != nil && latest[consumedKey(app, name)] == TopicID(t.ID) {
-			return name, nil
+		consumed, err := ConsumedID(ctx, c, app, name)
+		if t := topics[name]; err != nil || (t != nil && consumed == TopicID(t.ID)) {
+			return name, err
 		}
 	}
 	return "", nil
@@ -46,15 +39,8 @@ func FirstConsumed(ctx context.Context, c *client.Client, app string, inputs []s
 
 // ConsumedID returns the ID that an input had when the app last marked it as consumed, or "".
 func ConsumedID(ctx context.Context, c *client.Client, app, topic string) (string, error) {
-	topics, err := c.Topics(ctx, plan.ManifestTopicName(app))
-	if err != nil || len(topics) == 0 {
-		return "", err
-	}
-	marks, _, err := Values(ctx, c, app, consumedKey(app, topic), 0)
-	if err != nil || len(marks) == 0 {
-		return "", err
-	}
-	return string(marks[len(marks)-1]), nil
+	mark, err := LastNote(ctx, c, app, ConsumedKey(app, topic))
+	return mark.Value, err
 }
 
 // HasReadPredecessor reports whether one of an app's inputs has been recreated since the app read it, and the app has no

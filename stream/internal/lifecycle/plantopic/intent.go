@@ -51,7 +51,7 @@ type Life struct {
 
 // ReadLife returns an app's Life, which is the zero value if the app has no plan topic.
 func ReadLife(ctx context.Context, c *client.Client, app string) (life Life, err error) {
-	err = readIfPresent(ctx, c, app, func(r *plan.Record) error {
+	_, err = readIfPresent(ctx, c, app, func(r *plan.Record) error {
 		switch string(r.Key) {
 		case intentKey(app):
 			life.Intent = Intent(r.Value)
@@ -87,18 +87,4 @@ func AnnounceStop(ctx context.Context, c *client.Client, app, member string, now
 		earlier = append(earlier, string(id))
 	}
 	return earlier, err
-}
-
-// readIfPresent reads an app's plan topic. It reads nothing if there is none.
-func readIfPresent(ctx context.Context, c *client.Client, app string, each func(*plan.Record) error) error {
-	if !plan.ValidName(app) {
-		return nil
-	}
-	name := plan.ManifestTopicName(app)
-	topics, err := c.Topics(ctx, name)
-	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
-		return err
-	}
-	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, each)
-	return err
 }

@@ -33,6 +33,40 @@ func Values(ctx context.Context, c *client.Client, app, key string, from int64) 
 	return values, end, err
 }
 
+// readIfPresent reads an app's plan topic, and returns that topic. It returns nil if the app has none.
+func readIfPresent(ctx context.Context, c *client.Client, app string, each func(*plan.Record) error) (*client.Topic, error) {
+	if !plan.ValidName(app) {
+		return nil, nil
+	}
+	name := plan.ManifestTopicName(app)
+	topics, err := c.Topics(ctx, name)
+	if err != nil || topics[name] == nil || len(topics[name].Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
+		return nil, err
+	}
+	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, each)
+	return topics[name], err
+}
+
+// Note is a record in a plan topic. A tombstone has no Value.
+type Note struct {
+	Value  string
+	Offset int64
+	Time   time.Time
+	Topic  *client.Topic
+}
+
+// LastNote returns the last record under a key in an app's plan topic. If there is none, the note's Time is zero.
+func LastNote(ctx context.Context, c *client.Client, app, key string) (last Note, err error) {
+	topic, err := readIfPresent(ctx, c, app, func(r *plan.Record) error {
+		if string(r.Key) == key {
+			last = Note{Value: string(r.Value), Offset: r.Offset, Time: time.UnixMilli(r.Timestamp)}
+		}
+		return nil
+	})
+	last.Topic = topic
+	return last, err
+}
+
 // Write appends a record to the plan topic and waits for the acknowledgment. To change the manifest, use a [Log].
 func Write(ctx context.Context, c *client.Client, app, key string, value []byte, now time.Time) error {
 	return writeAll(ctx, c, app, []entry{{key, value}}, now)

@@ -88,12 +88,8 @@ func createFor(ctx context.Context, c *client.Client, app string) error {
 
 // ReadSkips returns an app's skips, except those for topics that have since been deleted or recreated.
 func ReadSkips(ctx context.Context, c *client.Client, app string) (skips Skips, err error) {
-	name := plan.ManifestTopicName(app)
-	if found, err := c.Topics(ctx, name); err != nil || found[name] == nil {
-		return nil, err
-	}
 	var names []string
-	_, err = c.ReadToEnd(ctx, client.Partition{Topic: name}, 0, func(r *plan.Record) error {
+	_, err = readIfPresent(ctx, c, app, func(r *plan.Record) error {
 		if r.Value == nil {
 			skips = slices.DeleteFunc(skips, func(s Skip) bool { return s.key(app) == string(r.Key) })
 		}

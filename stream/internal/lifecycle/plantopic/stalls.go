@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/plan"
 )
 
 // A process rewrites its stalls every StallInterval. They expire after stallLife, so a killed process's stalls
@@ -39,15 +38,9 @@ func WriteStalls(ctx context.Context, c *client.Client, app string, stalls []Sta
 
 // ReadStalls returns the stalls that a process of an app has reported recently.
 func ReadStalls(ctx context.Context, c *client.Client, app string, now time.Time) (stalls []Stall, err error) {
-	err = readIfPresent(ctx, c, app, func(r *plan.Record) error {
-		if string(r.Key) != stallsKey(app) {
-			return nil
-		}
-		stalls = nil
-		if now.Sub(time.UnixMilli(r.Timestamp)) > stallLife || json.Unmarshal(r.Value, &stalls) != nil {
-			stalls = nil
-		}
-		return nil
-	})
-	return stalls, err
+	last, err := LastNote(ctx, c, app, stallsKey(app))
+	if err != nil || now.Sub(last.Time) > stallLife || json.Unmarshal([]byte(last.Value), &stalls) != nil {
+		return nil, err
+	}
+	return stalls, nil
 }

@@ -34,16 +34,15 @@ type Input struct {
 	Cut       bool
 }
 
-// mayRepeat reports whether the app may have processed some of the records that it will read. From may have expired.
+// mayRepeat reports whether the app may have processed some of the records that it will read. From may have expired,
+// or have been deleted along with a predecessor of the topic.
 func (in Input) mayRepeat() bool { return in.To < in.From || in.From < 0 }
 
 // skipsBeginning reports whether the partition has had records that the app won't read after the reset.
 func (in Input) skipsBeginning() bool { return in.To > 0 || in.Cut }
 
-// ReadsAgain reports whether the app will read records that it has processed before.
-func (r *Report) ReadsAgain() bool {
-	return slices.ContainsFunc(r.Inputs, func(in Input) bool { return in.To < in.From })
-}
+// ReadsAgain reports whether the app may read records that it has processed before.
+func (r *Report) ReadsAgain() bool { return slices.ContainsFunc(r.Inputs, Input.mayRepeat) }
 
 // Warnings returns the consequences of the reset that a user should confirm, each as a sentence.
 func (r *Report) Warnings() (warnings []string) {

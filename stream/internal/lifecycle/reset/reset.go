@@ -133,13 +133,8 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
 		if own[name] {
 			r.report.Deleted = append(r.report.Deleted, name)
-			continue
-		}
-		if !inputs[name] {
-			continue
-		}
-		for i := range topics[name].Partitions {
-			partitions = append(partitions, client.Partition{Topic: name, Partition: int32(i)})
+		} else if inputs[name] {
+			partitions = append(partitions, topics[name].All()...)
 		}
 	}
 	if err := r.checkEntitiesFit(topics); err != nil {
@@ -203,10 +198,8 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 		r.offsets[p] = next
 		r.report.Inputs = append(r.report.Inputs, input)
 	}
-	// The offsets in a recovered events topic were deleted along with its predecessor.
-	mayRereadEvents := slices.ContainsFunc(r.report.Inputs, func(in Input) bool { return in.From < 0 && r.hasEvents(in.Topic) })
 	switch {
-	case !r.report.ReadsAgain() && !mayRereadEvents:
+	case !r.report.ReadsAgain():
 	case r.manifest == nil:
 		r.report.Outputs = []string{"all of its outputs"}
 	default:

@@ -32,10 +32,7 @@ func (d *Deployer) settleBeginnings(ctx context.Context) (plantopic.Beginnings, 
 // already read the topic without plan.Latest. In that case, any partition without a committed offset is new and must
 // be read from its start.
 func (d *Deployer) firstBeginning(ctx context.Context, topic string) (offsets []int64, err error) {
-	var partitions []client.Partition
-	for i := range d.topics.Layout().Partitions[topic] {
-		partitions = append(partitions, client.Partition{Topic: topic, Partition: i})
-	}
+	partitions := d.topics.PartitionsOf(topic)
 	committed, err := d.client.CommittedOffsets(ctx, d.app, partitions)
 	if err != nil || len(committed) > 0 {
 		return nil, err

@@ -51,6 +51,9 @@ func (c *Checker) explainLayout(ctx context.Context, wrong error) error {
 		return wrong
 	}
 	for _, t := range old.Topics {
+		if found[t.Topic] == nil && old.ReadsUsersTopic(t.Topic) && slices.Contains(c.topics.Names(), t.Topic) {
+			return fmt.Errorf("%s; otherwise: %w", deploy.UndeleteAdvice(t.Topic), wrong)
+		}
 		hasState := slices.ContainsFunc(old.Stores, func(s deploy.ManifestStore) bool { return slices.Contains(s.Sources, t.Topic) })
 		if now := found[t.Topic]; hasState && now != nil && t.Partitions > 0 && int32(len(now.Partitions)) > t.Partitions {
 			return fmt.Errorf("%w; topic %q had %d partitions and has %d: %w: %s", wrong, t.Topic, t.Partitions, len(now.Partitions),

@@ -3,6 +3,7 @@ package lifecycle_test
 import (
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -38,7 +39,10 @@ func (r *restorable) undelete(instant time.Time, flags ...string) error {
 
 func (r *restorable) undeleteTopic(name string, instant time.Time, flags ...string) error {
 	leat := clitest.Leat{T: r.T, Addr: r.broker.Addr(), Commands: func() []*cobra.Command { return cli.Commands(streamcli.Apps{}) }}
-	args := []string{"backup", "copy", r.backup, name, name, "--time", instant.Format(time.RFC3339Nano)}
+	args := []string{"backup", "copy", r.backup, name, name}
+	if !instant.IsZero() {
+		args = append(args, "--time", instant.Format(time.RFC3339Nano))
+	}
 	_, err := leat.Try(r.Context(), "", append(args, flags...)...)
 	return err
 }
@@ -213,19 +217,112 @@ func TestUndeletingTwice(t *testing.T) {
 	c.expect(c.values(out.Name), "a ab abc abcd")
 }
 
-func TestUndeletingNamesTheLastInstant(t *testing.T) {
+func TestUndeletingNamesTheLastInstantOfEachTopic(t *testing.T) {
 	t.Parallel()
 	c := newRestorable(t)
+	choices := func(want int) (times []time.Time) {
+		c.awaitBackup()
+		err := c.undelete(time.Time{})
+		c.wantError(err, "choose a --time")
+		for _, named := range regexp.MustCompile(`--time (\S+Z)`).FindAllStringSubmatch(err.Error(), -1) {
+			times = append(times, get(time.Parse(time.RFC3339Nano, named[1]))(c.cluster))
+		}
+		c.want(strconv.Itoa(len(times)), strconv.Itoa(want))
+		return times
+	}
 	c.send("ab")
 	c.awaitBackup()
 	c.deleteInput()
-	c.awaitBackup()
-	c.awaitBackup()
-	err := c.undelete(c.awaitBackup())
-	c.wantError(err, "before its deletion")
-	named := regexp.MustCompile(`--time (\S+Z)`).FindStringSubmatch(err.Error())[1]
-	c.must(c.undelete(get(time.Parse(time.RFC3339Nano, named))(c.cluster)))
+	choices(1)
+	c.create(1, in.Name)
+	c.send("x")
+	choices(2)
+	c.deleteInput()
+	c.must(c.undelete(choices(2)[1]))
 	c.expect(c.values(in.Name), "a b")
+}
+
+// A producer has created the input again, and the app has been restarted.
+func TestUndeletingIgnoresASuccessorThatTheAppHasNotRead(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		partitions int32
+		program    func(*text) *text
+		refusal    string
+		want       string
+	}{
+		"stateless":                   {1, func(s *text) *text { return s }, "", "a b c"},
+		"stateless, more partitions":  {2, func(s *text) *text { return s }, "", "a b c"},
+		"repartition":                 {1, func(s *text) *text { return concatenated(s).Stream() }, "", "a ab abc"},
+		"windows":                     {1, countHourly, "", "1 2 3"},
+		"windows and more partitions": {2, countHourly, "leat backup copy URL in in", "1 2 3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			top := func() *topology.Topology {
+				top := topology.New()
+				test.program(top.From(in)).To(out)
+				return top
+			}
+			c := newRestorable(t)
+			c.send("ab")
+			c.run(top())
+			c.send("c")
+			instant := c.awaitBackup()
+			c.deleteInput()
+			c.create(test.partitions, in.Name)
+			err := c.try(top())
+			if test.refusal != "" {
+				c.wantError(err, test.refusal)
+			} else {
+				c.must(err)
+			}
+			c.deleteInput()
+
+			c.must(c.undelete(instant))
+			c.run(top())
+			c.expect(c.values(out.Name), test.want)
+		})
+	}
+}
+
+func countHourly(s *text) *text { return countsOf(s.GroupByKey().Window(topology.Tumbling(time.Hour))) }
+
+func TestAppDoesNotCreateADeletedInput(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	create := func() error {
+		_, err := admin.CreateTopics(t.Context(), get(joined().Build())(c), c.config, admin.CreateTopicsOptions{})
+		return err
+	}
+	c.run(joined())
+	c.must(c.client.DeleteTopics(c.Context(), out.Name))
+	c.must(create())
+	c.deleteInput()
+	c.wantError(create(), "leat backup copy URL in in")
+	c.wantError(create(), "leat topic create in")
+	c.wantError(c.try(joined()), "leat backup copy URL in in")
+	c.config.AcceptLostRecords = true
+	c.must(create())
+	c.run(joined())
+}
+
+func TestUndeletedTopicKeepsAddedPartitions(t *testing.T) {
+	t.Parallel()
+	c := newRestorable(t)
+	added := client.Partition{Topic: in.Name, Partition: 1}
+	c.send("ab")
+	instant := c.awaitBackup()
+	c.must(c.client.AddPartitions(c.Context(), 2, in.Name))
+	c.write(added, plan.Record{Key: []byte("k"), Value: []byte("c")})
+	c.run(copied(nil))
+	c.awaitBackup()
+	c.deleteInput()
+
+	c.must(c.undelete(instant))
+	c.write(added, plan.Record{Key: []byte("k"), Value: []byte("d")})
+	c.run(copied(nil))
+	c.want(strings.Join(slices.Sorted(slices.Values(c.values(out.Name)["k"])), ""), "abcd")
 }
 
 func TestUndeletingWaitsForARunningAppToStop(t *testing.T) {
@@ -250,6 +347,14 @@ func TestUndeletingRefusesAnAppThatHasMovedOn(t *testing.T) {
 	for want, meanwhile := range map[string]func(*restorable){
 		"has been reset":             func(c *restorable) { c.reset() },
 		"another topic of that name": func(c *restorable) { c.send("x"); c.run(joined()) },
+		"has since been reset":       func(c *restorable) { c.reset(); c.run(joined()) },
+		"has since been deployed": func(c *restorable) {
+			top := topology.New()
+			byKey := top.From(in).GroupByKey()
+			byKey.Reduce("joined", func(a, b string) string { return a + b }).Stream().To(out)
+			byKey.Count("added")
+			c.run(top)
+		},
 	} {
 		t.Run(want, func(t *testing.T) {
 			t.Parallel()
@@ -266,7 +371,8 @@ func TestUndeletingRefusesAnAppThatHasMovedOn(t *testing.T) {
 
 			c.must(c.undelete(instant, "--from-start", c.config.AppID))
 			if want != "has been reset" {
-				c.reset()
+				report := get(admin.Reset(c.Context(), c.config, admin.ResetOptions{}))(c)
+				c.want(strings.Join(report.Outputs, " "), "topic "+out.Name) // it warns of duplicates
 			}
 			c.run(joined())
 			results := c.values(out.Name)["k"]
