@@ -183,7 +183,7 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 	c.takeReports(b.ID, s, reports, starts) // must happen before unfencing, which lets the broker be elected
 	if request.WantShutdown {
 		response.IsCaughtUp = true
-		response.ShouldShutdown = c.shutDown(b, s, request.CurrentMetadataOffset)
+		response.ShouldShutdown = c.shutDown(b, s, request)
 		response.IsFenced = response.ShouldShutdown
 		return nil
 	}
@@ -206,8 +206,8 @@ func (c *Controller) heartbeat(request *kmsg.BrokerHeartbeatRequest, response *k
 
 // shutDown advances a controlled shutdown and reports whether the broker may now exit. The first call hands
 // leadership of its partitions to other brokers. The broker may exit once it has applied that change, or once it is
-// fenced.
-func (c *Controller) shutDown(b *metadata.Broker, s *session, offset int64) bool {
+// fenced. A broker that asks to be fenced isn't kept waiting: its disk may hang, so it might never apply the change.
+func (c *Controller) shutDown(b *metadata.Broker, s *session, request *kmsg.BrokerHeartbeatRequest) bool {
 	if !b.Fenced && !b.ControlledShutdown {
 		c.propose([]metadata.Change{&metadata.BrokerFenceChange{ID: b.ID, Epoch: b.Epoch, ControlledShutdown: true}})
 		c.propose(c.deactivate(b.ID, logsKept))
@@ -217,8 +217,8 @@ func (c *Controller) shutDown(b *metadata.Broker, s *session, offset int64) bool
 	if b.ControlledShutdown && s.shutdown < 0 && c.settled == c.proposed {
 		s.shutdown = c.image.Offset() // a previous controller already moved leadership off the broker
 	}
-	handoverUnseen := b.ControlledShutdown && (s.shutdown < 0 || offset < s.shutdown)
-	if !b.Fenced && handoverUnseen {
+	handoverUnseen := b.ControlledShutdown && (s.shutdown < 0 || request.CurrentMetadataOffset < s.shutdown)
+	if !b.Fenced && handoverUnseen && !request.WantFence {
 		return false
 	}
 	if !b.Fenced {
