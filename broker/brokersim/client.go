@@ -125,13 +125,9 @@ func (c *Cluster) makeTopics() {
 		return
 	}
 	c.topics = []string{"t0", "t1"}
-	movedMinISR := c.minISR
-	if !c.losesDisks {
-		movedMinISR = 1 // a move can leave this topic with a single replica
-	}
 	x.makeTopic("t0", 2, c.minISR, "CreateTime")
 	x.makeTopic("t1", 2, c.minISR, "LogAppendTime")
-	x.makeTopic(movedTopic, 2, movedMinISR, "CreateTime")
+	x.makeTopic(movedTopic, 2, c.minISR, "CreateTime") // a move can leave no replica that the ISR could spare
 	x.makeTopic(transactedTopic, transactedPartitions, c.minISR, "CreateTime")
 	x.create(creation(tableTopic, 1, c.minISR, tableConfig...))
 	if c.backup != nil {

@@ -19,10 +19,14 @@ import (
 //
 // A follower's start can be above the leader's. The previous leader may have failed in the middle of a deletion, or
 // the follower has run its own retention: on a full disk, in version 0.2, or as a deposed leader that was cut off. Its
-// clock or its retention.ms may have been wrong, so the leader never deletes records because a follower has. It only
+// clock or its retention.ms may have been wrong, so the leader doesn't delete records because a follower has. It only
 // checks whether they have expired by its own retention. If they haven't, the follower lacks records. It leaves the ISR
 // as soon as the ISR can spare it, and copies the log again. It does that once per leader epoch (see recopy.go), so a
 // follower that keeps deleting too much stays out of the ISR.
+//
+// If min.insync.replicas requires every replica, the ISR can never spare that follower. Emptying its log would stop all
+// writes, and leave fewer copies than required. Its start would also become the partition's whenever it was elected. So
+// in that case alone, the leader adopts the follower's start. This usually completes an interrupted deletion.
 //
 // After all in-sync replicas have crashed, the controller may elect a replica that has missed a deletion. It makes that
 // replica catch up first; see [Manager.InheritStart].
@@ -103,6 +107,11 @@ func (p *Partition) HighestStart() int64 {
 	return highest
 }
 
+// needsAll reports whether all replicas are in sync, and min.insync.replicas requires all of them.
+func (p *Partition) needsAll() bool {
+	return len(p.isr) == len(p.replicas) && len(p.isr) <= p.minISR.Required(p.factor)
+}
+
 // CompareStarts returns the followers that are newly found to lack records. Call it before each Tick.
 func (p *Partition) CompareStarts(fx *Effects) (found []int32) {
 	for i := range p.followers {
@@ -135,9 +144,16 @@ func (r *Replica) compareStarts(now time.Time) error {
 	r.mu.Lock()
 	limit := min(r.core.HighestStart(), r.core.HighWatermark())
 	isLeader := r.core.Role() == Leader
+	mustAdopt := r.core.needsAll()
 	r.mu.Unlock()
 	if isLeader && limit > r.log.StartOffset() {
-		if err := r.log.ExpireBefore(now, limit); err != nil {
+		err := r.log.ExpireBefore(now, limit)
+		if err == nil && mustAdopt && limit > r.log.StartOffset() {
+			r.manager.logger.Warn().Str("topic", r.name).Int32("partition", r.partition).Int64("log_start", limit).
+				Msg("deleting records that a follower has deleted, because min.insync.replicas requires every replica. Unless a client asked for that, check the followers' clocks and retention settings")
+			err = r.log.AdvanceStart(limit)
+		}
+		if err != nil {
 			return err
 		}
 		r.announceStart()

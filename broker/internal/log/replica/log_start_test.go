@@ -96,18 +96,22 @@ func TestFollowerReportsWhyItCannotCopy(t *testing.T) {
 func TestLeaderKeepsRecordsThatFollowerHasDeleted(t *testing.T) {
 	for name, test := range map[string]struct {
 		isr    []int32
+		minISR metadata.MinInSync
 		later  time.Duration
 		start  int64
 		recopy bool
 	}{
 		"out of sync":          {isr: []int32{1}, recopy: true},
 		"in sync":              {isr: []int32{1, 2}},
+		"needed forever":       {isr: []int32{1, 2}, minISR: 2, start: 3},
+		"needed, but not back": {isr: []int32{1}, minISR: 2, recopy: true},
 		"expired on both logs": {isr: []int32{1}, later: 365 * 24 * time.Hour, start: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			change := led("orders", 0, 1, 1, 1)
 			change.ISR = test.isr
 			r := leaderWithRecords(t, change)
+			r.step(func(p *Partition, _ *Effects) { p.SetMinISR(test.minISR) })
 			fetch := partition.ReadRequest{Offset: 4, LogStart: 3, CurrentLeaderEpoch: 1}
 			r.ReadFollower(fetch, 2, 7)
 			for range lackingChecks {
