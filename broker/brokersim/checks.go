@@ -50,10 +50,6 @@ type partitionSeen struct {
 
 	deletable int64 // the highest offset that any DeleteRecords request has named
 	deletions []deletion
-	// lostProducers lists the nodes whose oldest producer snapshot was destroyed, until they agree with another replica again.
-	// If such a node is elected, forgetfulLeader is set: nothing on its disk describes the deleted batches' producers.
-	lostProducers   []int32
-	forgetfulLeader bool
 
 	firstSequences map[int64]int32 // by producer id, for producers that don't start at 0
 }
@@ -273,6 +269,9 @@ func (c *Cluster) settled(t *metadata.Topic, m *metadata.Partition) bool {
 	for _, id := range m.Replicas {
 		r, err := c.nodes[id].Replicas.Replica(t.ID, m.ID)
 		if err != nil || r.Log() == nil || r.Failure() != nil {
+			return false
+		}
+		if r.Log().Unproven() && len(m.Replicas) > 1 {
 			return false
 		}
 		if end < 0 {

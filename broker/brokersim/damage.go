@@ -2,7 +2,6 @@ package brokersim
 
 import (
 	"bytes"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -39,19 +38,8 @@ func (c *Cluster) flip(n *machine, kinds []string) {
 		if !slices.Equal(kinds, indexFiles) && !slices.Equal(kinds, snapshotFiles) {
 			c.damaged = append(c.damaged, damaged{n.id, tp})
 		}
-		if isOldestSnapshot(n, file) {
-			seen := c.checks.partition(tp)
-			seen.lostProducers = append(seen.lostProducers, n.id)
-		}
 		c.flipBit(n, file)
 	}
-}
-
-// isOldestSnapshot reports whether a file is a producer snapshot that can't be rebuilt from an older one.
-func isOldestSnapshot(n *machine, file string) bool {
-	names, err := n.disk.List(path.Dir(file))
-	snapshots := slices.DeleteFunc(names, func(name string) bool { return path.Ext(name) != ".snapshot" })
-	return err == nil && len(snapshots) > 0 && slices.Min(snapshots) == path.Base(file)
 }
 
 // flipEnd crashes a node and flips a bit near the end of a log: either in the last batch, or in the sync point, the

@@ -56,26 +56,6 @@ func (x *Client) deleteRecords() {
 		}
 		c.s.Sleep(c.s.Between(time.Millisecond, longestPause))
 	}
-	x.finishDeletions()
-}
-
-// finishDeletions repeats the last deletions in movedTopic. A partition of that topic may have so few replicas that none
-// can leave the ISR to copy the log again. Its replicas then disagree on the start until the deletion is repeated.
-func (x *Client) finishDeletions() {
-	if !x.c.losesDisks || x.c.minISR == 1 {
-		return // movedTopic needs only one replica in sync
-	}
-	for partition := range int32(2) {
-		tp := TopicPartition{movedTopic, partition}
-		seen := x.c.checks.partition(tp)
-		before := len(seen.deletions)
-		for try := 0; try < 30 && len(seen.deletions) == before; try++ {
-			if leader, ok := x.leader(tp); ok {
-				x.deleteBefore(leader, tp, seen.deletable)
-			}
-			x.c.s.Sleep(500 * time.Millisecond)
-		}
-	}
 }
 
 // expireTooMuch deletes the committed records on a replica that is cut off, as its own retention would with an outdated
@@ -124,10 +104,6 @@ func (c *Cluster) checkLogStarts() {
 			return
 		}
 		m := &topic.Partitions[tp.Partition]
-		seen := c.checks.partition(tp)
-		if slices.Contains(seen.lostProducers, m.Leader) {
-			seen.forgetfulLeader = true
-		}
 		var first *storage.Log
 		var firstNode int32
 		for id := int32(1); id <= guestID; id++ {
@@ -146,10 +122,7 @@ func (c *Cluster) checkLogStarts() {
 				first, firstNode = log, id
 			case log.EndOffset() == first.EndOffset() && log.LatestEpoch() == first.LatestEpoch():
 				c.stats.ComparedProducers++
-				here, there := log.Producers(), first.Producers()
-				if slices.Equal(here, there) {
-					seen.lostProducers = slices.DeleteFunc(seen.lostProducers, func(node int32) bool { return node == id || node == firstNode })
-				} else if !seen.forgetfulLeader {
+				if here, there := log.Producers(), first.Producers(); !slices.Equal(here, there) {
 					c.Fail("I17: at %v %d, node %d has the producers %+v, but node %d has %+v", tp, log.EndOffset(), id, here, firstNode, there)
 				}
 			}

@@ -81,6 +81,6 @@
 //     or a group (changes.go, chores.go).
 //   - I17: Once DeleteRecords has been acknowledged, no later leader offers those records, short of an unclean election,
 //     and no later point of the backup has them. In-sync replicas with the same end have the same producers and open
-//     transactions, unless one was elected after it had lost its oldest producer snapshot. A replica that expires too much
-//     doesn't move the leader's start. After healing, all replicas of every topic have the same start (deletions.go).
+//     transactions. A replica that expires too much doesn't move the leader's start. After healing, all replicas of every
+//     topic have the same start (deletions.go).
 package brokersim

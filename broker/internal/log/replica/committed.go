@@ -84,7 +84,8 @@ func (m *Manager) checkComplete(log *storage.Log, k key, replicas int) error {
 }
 
 // replaceUnproven fences a log whose segment inventory or producer snapshot is missing, so that it will be recopied. It
-// does nothing until there is another in-sync replica to copy from.
+// does nothing until there is another in-sync replica to copy from. If the log is the leader's, the first follower that
+// catches up takes over (see Partition.propose).
 func (r *Replica) replaceUnproven() {
 	if r.log != nil && r.log.Unproven() && r.Failure() == nil && r.replaceable() {
 		r.damaged(r.log.Fence(&storage.DamageError{File: r.log.Dir(), Offset: r.log.StartOffset(),
@@ -96,7 +97,7 @@ func (r *Replica) replaceUnproven() {
 //
 // missing is the first offset that the leader may not have. If any record from there on may have been committed, the
 // removed data is set aside rather than deleted.
-func (r *Replica) cut(offset int64, reset bool, missing int64) error {
+func (r *Replica) cut(offset int64, reset bool, missing int64, fx *Effects) error {
 	end := r.log.Reached()
 	r.mu.Lock()
 	committed := min(r.knownCommitted(), end)
@@ -120,6 +121,7 @@ func (r *Replica) cut(offset int64, reset bool, missing int64) error {
 	}
 	r.mu.Lock()
 	r.committed = min(r.committed, r.log.EndOffset())
+	r.core.Truncated(r.log.EndOffset(), fx)
 	r.mu.Unlock()
 	if dir != "" {
 		what := "the leader lacks committed records"

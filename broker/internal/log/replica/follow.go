@@ -109,6 +109,7 @@ func (r *Replica) Follow(asked FetchPoint, a *Followed) FollowResult {
 	fx := effectsPool.Get().(*Effects)
 	result, err := r.follow(asked, a, fx)
 	r.carryOut(fx)
+	r.replaceUnproven() // a truncation may have found the producer snapshots damaged
 	r.mu.Lock()
 	r.copyError = err
 	r.mu.Unlock()
@@ -245,38 +246,14 @@ func (r *Replica) truncate(a *Followed, fx *Effects) error {
 	}
 	r.manager.logger.Info().Str("topic", r.name).Int32("partition", r.partition).Int64("from", r.log.EndOffset()).Int64("to", target).
 		Int32("epoch", a.DivergingEpoch).Msg("truncating the log to match the leader")
-	var err error
 	if target < r.log.StartOffset() {
-		err = r.resetTo(target, target)
-	} else {
-		err = r.cut(target, false, target)
+		return r.startOver(target, target, fx)
 	}
-	if err != nil {
-		return err
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.core.Truncated(r.log.EndOffset(), fx)
-	return nil
+	return r.cut(target, false, target, fx)
 }
 
 // errStillInSync means that the log can't be emptied, because the replica is in the ISR.
 var errStillInSync = errors.New("replica: the log does not match the leader's, but the replica is in the ISR")
-
-// resetTo empties the log, unless the replica is in the ISR and holds committed records. missing is the first offset
-// that the leader may not have.
-//
-// This is only a last safeguard, and is weaker than mayBeElected: an eligible replica must be able to start over after
-// an unclean election.
-func (r *Replica) resetTo(offset, missing int64) error {
-	r.mu.Lock()
-	counts := slices.Contains(r.meta.ISR, r.manager.cfg.NodeID) && r.core.HighWatermark() > 0
-	r.mu.Unlock()
-	if counts {
-		return errStillInSync
-	}
-	return r.cut(offset, true, missing)
-}
 
 // restart handles OFFSET_OUT_OF_RANGE by emptying the log and continuing from the leader's log start offset. Usually
 // the leader has already deleted the records that this follower needs next. The other possibility is that the
@@ -291,15 +268,19 @@ func (r *Replica) restart(a *Followed, fx *Effects) error {
 	return r.startOver(a.LogStart, missing, fx)
 }
 
-// startOver empties the log and continues at the start of the leader's log.
-func (r *Replica) startOver(leaderStart, missing int64, fx *Effects) error {
-	if err := r.resetTo(max(leaderStart, 0), missing); err != nil {
-		return err
-	}
+// startOver empties the log and continues at offset, unless the replica is in the ISR and holds committed records.
+// missing is the first offset that the leader may not have.
+//
+// That check is only a last safeguard, and is weaker than mayBeElected: an eligible replica must be able to start over
+// after an unclean election.
+func (r *Replica) startOver(offset, missing int64, fx *Effects) error {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.core.Truncated(r.log.EndOffset(), fx)
-	return nil
+	counts := slices.Contains(r.meta.ISR, r.manager.cfg.NodeID) && r.core.HighWatermark() > 0
+	r.mu.Unlock()
+	if counts {
+		return errStillInSync
+	}
+	return r.cut(max(offset, 0), true, missing, fx)
 }
 
 // copyAnew empties a damaged log so that it can be recopied. It is called once the leader has verified its own log.
@@ -321,7 +302,7 @@ func (r *Replica) copyAnew(a *Followed, leader int32, fx *Effects) FollowResult 
 	if meta.UncleanEpoch > max(r.log.LatestEpoch(), 0) {
 		missing = a.LogStart
 	}
-	if err := r.cut(max(a.LogStart, 0), true, missing); err != nil {
+	if err := r.cut(max(a.LogStart, 0), true, missing, fx); err != nil {
 		return FollowBackOff // the directory failed: only a restart on a working disk helps
 	}
 	r.manager.logger.Warn().Str("topic", r.name).Int32("partition", r.partition).Int32("leader", leader).AnErr("failure", failure).

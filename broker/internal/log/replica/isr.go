@@ -269,6 +269,9 @@ func (p *Partition) propose(now time.Time, fx *Effects) {
 			isr = append(isr, Member{ID: f.id, BrokerEpoch: f.brokerEpoch})
 		}
 	}
+	if joins && p.unproven {
+		isr = isr[1:] // the follower may know producers that this log has lost, so they can't both be in sync
+	}
 	if changed {
 		p.proposeISR(isr, fx)
 	}

@@ -118,6 +118,7 @@ type Partition struct {
 	brokers    uint64    // counts calls to BrokersJoined; a change means that a refused proposal may now succeed
 	resigned   uint64    // brokers+1 when a fault made this replica resign, or 0; it resigns again only after a broker joins
 	lag        time.Duration
+	unproven   bool // the log may be incomplete, so the first follower that catches up takes over
 
 	// More leader state; see log_start.go.
 	start     int64 // start of the local log

@@ -122,6 +122,8 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	case "tick":
 		s.p.CompareStarts(&fx)
 		s.p.Tick(at(t, d), &fx)
+	case "unproven":
+		s.p.unproven = true
 	case "brokers":
 		s.p.BrokersJoined(at(t, d), &fx)
 	case "altered":

@@ -169,6 +169,7 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 	at := r.manager.clock.Now()
 	r.step(func(p *Partition, fx *Effects) {
 		if p.LeaderEpoch() == now.epoch {
+			p.unproven = r.log.Unproven()
 			p.FollowerFetched(replica, brokerEpoch, start, q.Offset, at, fx)
 			result.Incomplete = p.LacksFront(replica)
 		}
@@ -196,7 +197,8 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 	withheld := result.Slice.Size == 0 && q.Offset < result.End
 	if q.LogStart == partition.LacksProducers && result.Err == nil && !withheld {
 		producers, err := r.log.ProducersBefore(q.Offset)
-		if err != nil {
+		r.replaceUnproven() // if the snapshot was damaged, another replica should supply the producers
+		if err := errors.Join(err, r.Failure()); err != nil {
 			result.Slice.Release()
 			result.Slice = storage.Slice{}
 			result.Err = r.readError(err)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"path"
+	"sync/atomic"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
@@ -23,6 +24,9 @@ import (
 const (
 	// doubtfulName is an empty file that exists until [Log.Trust] is called.
 	doubtfulName = "doubtful"
+	// unprovenName is an empty file that exists while the log is [Log.Unproven]. Without it, the next inventory or
+	// producer snapshot would hide the loss from a later restart.
+	unprovenName = "unproven"
 	// incompleteName is a file that marks the log as damaged even if its segments look valid. It contains the reason, and
 	// exists until the log is emptied or repaired.
 	incompleteName = "incomplete"
@@ -32,7 +36,7 @@ const (
 const doubtAdvice = "After a power failure this is expected, and such a write was never acknowledged. If the disk has damaged it instead, " +
 	"its records are copied from another replica, or are lost if there is none"
 
-// writeFinding creates a marker file that flags a log as doubtful or incomplete.
+// writeFinding creates a marker file that flags a log as doubtful, unproven or incomplete.
 func writeFinding(disk vfs.FS, dir, name, text string, durably bool) error {
 	if durably {
 		return vfs.ReplaceFile(disk, dir, name, []byte(text))
@@ -59,14 +63,26 @@ func (l *Log) removeFinding(name string) error {
 
 // Doubt marks the log as possibly missing acknowledged records. It does nothing for a standalone log such as the
 // metadata log, whose length package quorum checks itself.
-func (l *Log) Doubt() error {
-	if l.env.directory == nil || l.doubtful.Swap(true) {
+func (l *Log) Doubt() error { return l.mark(&l.doubtful, doubtfulName) }
+
+// mark sets a flag and creates its marker file, unless the log is standalone.
+func (l *Log) mark(flag *atomic.Bool, name string) error {
+	if l.env.directory == nil || flag.Swap(true) {
 		return nil
 	}
-	if err := writeFinding(&l.fs, l.dir, doubtfulName, "", true); !errors.Is(err, vfs.ErrNoSpace) {
+	if err := writeFinding(&l.fs, l.dir, name, "", true); !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
 	return nil // a full disk must not prevent startup, and the file matters only after another crash
+}
+
+// unmark clears a flag and removes its marker file. It doesn't sync: if a crash restores the file, the log is just
+// compared or copied again.
+func (l *Log) unmark(flag *atomic.Bool, name string) error {
+	if !flag.Swap(false) || l.closed {
+		return nil
+	}
+	return l.removeFinding(name)
 }
 
 // Doubtful reports whether the log may be missing records that were acknowledged before it was opened. That includes
@@ -77,10 +93,7 @@ func (l *Log) Doubtful() bool { return l.doubtful.Load() }
 func (l *Log) Trust() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.doubtful.Swap(false) || l.closed {
-		return nil
-	}
-	return l.removeFinding(doubtfulName) // no sync needed: if a crash restores the file, the log is just compared again
+	return l.unmark(&l.doubtful, doubtfulName)
 }
 
 // Reached returns the offset that the log is known to have reached. That is EndOffset, unless damage hides

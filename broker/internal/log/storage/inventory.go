@@ -119,18 +119,18 @@ func (l *Log) loadInventory(start int64) error {
 		return nil
 	case err != nil || l.Damaged() != nil:
 		return err
-	case l.env.directory != nil && (mayLackSegment || lostProducers):
-		l.unproven.Store(true)
-		return l.Doubt()
+	case l.env.directory != nil && (l.Unproven() || mayLackSegment || lostProducers):
+		return errors.Join(l.mark(&l.unproven, unprovenName), l.Doubt())
 	case found || len(l.segments) == 1:
 		return nil
 	}
 	return l.takeInventory()
 }
 
-// Unproven reports whether the log was opened without proof that it is complete. Either it has no inventory file and
-// its offsets can't rule out a missing segment, or it has no snapshot of the producers in its removed segments. Usually
-// nothing is missing. The log is usable, but should be recopied from another replica if there is one.
+// Unproven reports whether the log lacks proof that it is complete. Either it was opened without an inventory file and
+// its offsets can't rule out a missing segment, or it has lost the snapshot of the producers in its removed segments.
+// A truncation or [Log.ProducersBefore] can discover the latter too. Usually nothing is missing. The log is usable, but
+// should be recopied from another replica if there is one. It stays unproven until then, even across restarts.
 func (l *Log) Unproven() bool { return l.unproven.Load() }
 
 // LostSegment describes a full segment that was missing or too short when the log was opened, or returns nil. The
@@ -142,11 +142,10 @@ func (l *Log) AcceptLoss() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lost.Store(nil)
-	l.unproven.Store(false)
 	if err := l.writeOffset(logStartName, l.start.Load(), true); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
-	return l.takeInventory()
+	return errors.Join(l.takeInventory(), l.unmark(&l.unproven, unprovenName))
 }
 
 // gapMayHideSegment reports whether a segment that is missing between two others would look like a gap left by compaction.

@@ -18,6 +18,7 @@ func (l *Log) load() error {
 		return err
 	}
 	l.doubtful.Store(slices.Contains(names, doubtfulName))
+	l.unproven.Store(slices.Contains(names, unprovenName))
 	var incomplete error
 	if slices.Contains(names, incompleteName) {
 		if incomplete, err = l.readIncomplete(); err != nil {
@@ -316,7 +317,12 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 	l.producers.clear()
 	from := l.segments[0].base // deleted batches count too, for as long as their segment exists
 	l.producers.partial = from > 0
-	for _, at := range l.snapshotsUpTo(offset) {
+	snapshots, err := l.listSnapshots()
+	if err != nil {
+		return err
+	}
+	snapshots = slices.DeleteFunc(snapshots, func(at int64) bool { return at < from || at > offset })
+	for _, at := range slices.Backward(snapshots) {
 		data, err := vfs.ReadSmallFile(&l.fs, l.path(segmentName(at, snapshotSuffix)), snapshotLimit)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
@@ -342,6 +348,11 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 		l.producers.partial = false
 		break
 	}
+	if l.producers.partial && len(snapshots) > 0 { // all of them are damaged
+		if err := l.mark(&l.unproven, unprovenName); err != nil {
+			return err
+		}
+	}
 	for i := l.segmentOf(from); i < len(l.segments) && l.segments[i].base < offset; i++ {
 		if err := l.replayProducers(l.segments[i], from, offset); err != nil {
 			return err
@@ -358,21 +369,16 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 	return nil
 }
 
-// snapshotsUpTo returns the offsets of the snapshots up to offset, newest first.
-func (l *Log) snapshotsUpTo(offset int64) []int64 {
+// listSnapshots returns the offsets of the producer snapshots, oldest first.
+func (l *Log) listSnapshots() (list []int64, err error) {
 	names, err := l.fs.List(l.dir)
-	if err != nil {
-		return nil
-	}
-	var list []int64
 	for _, name := range names {
-		if at, ok := parseSegmentName(name, snapshotSuffix); ok && at <= offset && at >= l.segments[0].base {
+		if at, ok := parseSegmentName(name, snapshotSuffix); ok {
 			list = append(list, at)
 		}
 	}
 	slices.Sort(list)
-	slices.Reverse(list)
-	return list
+	return list, err
 }
 
 var errDone = errors.New("storage: done")

@@ -68,7 +68,7 @@ type Log struct {
 	fenced   atomic.Pointer[fencedError]
 	damage   atomic.Pointer[DamageError]
 	lost     atomic.Pointer[DamageError] // a full segment was missing or too short at open; see LostSegment
-	unproven atomic.Bool                 // opened without its segment inventory or producer snapshot; see Unproven
+	unproven atomic.Bool                 // it has lost its segment inventory or producer snapshot; see Unproven
 	unread   atomic.Pointer[error]       // a persistent read error; see Unreadable
 	doubtful atomic.Bool                 // acknowledged records may be missing; see Doubtful
 	gaps     atomic.Bool                 // offsets may be missing, whatever the configuration says

@@ -55,3 +55,39 @@ func TestProducersBeforeIgnoresLaterBatches(t *testing.T) {
 		t.Errorf("the log's own producers have changed to %+v", l.Producers())
 	}
 }
+
+// Later snapshots are valid, but lack the lost producers. They must not make the log look complete.
+func TestLostProducersOutliveRestarts(t *testing.T) {
+	for name, hasNewerSnapshot := range map[string]bool{"found at the start": false, "found by a follower": true} {
+		t.Run(name, func(t *testing.T) {
+			disk := vfs.NewMem()
+			d := mustOpenDirectory(t, disk)
+			l := mustLog(t, d, "orders", 0, 1)
+			restart := func() {
+				mustSucceed(t, d.Close())
+				d = mustOpenDirectory(t, disk)
+				l = mustLog(t, d, "orders", 0, 1)
+			}
+			mustSucceed(t, errors.Join(l.ResetTo(5), l.AdoptProducers(encodeSnapshot(nil))))
+			if hasNewerSnapshot {
+				mustAppend(t, l, idempotentBatch(7, 0, 0, 1))
+			}
+			flipBit(t, disk, l.path(segmentName(5, snapshotSuffix)), 3, 1)
+			restart()
+			if hasNewerSnapshot {
+				_, err := l.ProducersBefore(5)
+				mustSucceed(t, err)
+			}
+			mustAppend(t, l, idempotentBatch(8, 0, 0, 1))
+			restart()
+			if !l.Unproven() || !l.Doubtful() {
+				t.Errorf("unproven %v, doubtful %v, want both", l.Unproven(), l.Doubtful())
+			}
+			mustSucceed(t, l.ResetTo(5))
+			restart()
+			if l.Unproven() {
+				t.Error("the emptied log is still unproven")
+			}
+		})
+	}
+}

@@ -284,20 +284,16 @@ func (l *Log) noteLastTimes(s *segment, f io.ReaderAt) error {
 // removeSnapshots removes the producer snapshots with from < offset < to. The removal is durable, because a snapshot
 // that reappeared after a power failure could describe batches that have since been replaced.
 func (l *Log) removeSnapshots(from, to int64) error {
-	names, err := l.fs.List(l.dir)
+	snapshots, err := l.listSnapshots()
 	if err != nil {
 		return err
 	}
 	l.snapshotAt = -1
 	removed := false
-	for _, name := range names {
-		at, ok := parseSegmentName(name, snapshotSuffix)
-		if !ok {
-			continue
-		}
+	for _, at := range snapshots {
 		if at <= from || at >= to {
 			l.snapshotAt = max(l.snapshotAt, at)
-		} else if err := l.fs.Remove(l.path(name)); err != nil {
+		} else if err := l.fs.Remove(l.path(segmentName(at, snapshotSuffix))); err != nil {
 			return err
 		} else {
 			removed = true
@@ -396,7 +392,6 @@ func (l *Log) restartAt(offset int64, keep string) error {
 		}
 	}
 	l.lost.Store(nil)
-	l.unproven.Store(false)
 	if err := l.removeSnapshots(-1, math.MaxInt64); err != nil {
 		return err
 	}
@@ -405,7 +400,7 @@ func (l *Log) restartAt(offset int64, keep string) error {
 	if err := l.fs.Remove(l.path(epochCheckpointName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := l.removeFinding(incompleteName); err != nil {
+	if err := errors.Join(l.removeFinding(incompleteName), l.unmark(&l.unproven, unprovenName)); err != nil {
 		return err
 	}
 	l.hiddenEnd = 0
