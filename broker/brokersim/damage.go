@@ -14,7 +14,7 @@ import (
 var (
 	segmentFiles    = []string{".log"}
 	indexFiles      = []string{".index", ".timeindex", ".txnindex"}
-	snapshotFiles   = []string{".snapshot"}
+	snapshotFiles   = []string{".snapshot", "producers-checkpoint"}
 	checkpointFiles = []string{"leader-epoch-checkpoint", "recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "partition.metadata",
 		"cleaner-offset-checkpoint", "removal-offset-checkpoint", "segments-checkpoint"}
 )

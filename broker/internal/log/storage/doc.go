@@ -21,6 +21,7 @@
 //	  cleaner-offset-checkpoint               offset below which the log is compacted
 //	  removal-offset-checkpoint               offset below which tombstones and markers may be missing
 //	  segments-checkpoint                     sizes of the full segments, see inventory.go
+//	  producers-checkpoint                    copy of the first producer snapshot, see producers_copy.go
 //	  doubtful, unproven, incomplete          problems found during recovery, see doubt.go
 //	  00000000000000000042.log                batches, starting at offset 42
 //	  00000000000000000042.index              offset -> position, sparse

@@ -76,15 +76,6 @@ func (l *Log) mark(flag *atomic.Bool, name string) error {
 	return nil // a full disk must not prevent startup, and the file matters only after another crash
 }
 
-// unmark clears a flag and removes its marker file. It doesn't sync: if a crash restores the file, the log is just
-// compared or copied again.
-func (l *Log) unmark(flag *atomic.Bool, name string) error {
-	if !flag.Swap(false) || l.closed {
-		return nil
-	}
-	return l.removeFinding(name)
-}
-
 // Doubtful reports whether the log may be missing records that were acknowledged before it was opened. That includes
 // any log that was found damaged when it was opened.
 func (l *Log) Doubtful() bool { return l.doubtful.Load() }
@@ -93,7 +84,10 @@ func (l *Log) Doubtful() bool { return l.doubtful.Load() }
 func (l *Log) Trust() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.unmark(&l.doubtful, doubtfulName)
+	if !l.doubtful.Swap(false) || l.closed {
+		return nil
+	}
+	return l.removeFinding(doubtfulName) // no sync needed: if a crash restores the file, the log is just compared again
 }
 
 // Reached returns the offset that the log is known to have reached. That is EndOffset, unless damage hides

@@ -142,10 +142,11 @@ func (l *Log) AcceptLoss() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lost.Store(nil)
+	l.unproven.Store(false)
 	if err := l.writeOffset(logStartName, l.start.Load(), true); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
-	return errors.Join(l.takeInventory(), l.unmark(&l.unproven, unprovenName))
+	return errors.Join(l.takeInventory(), l.removeFinding(unprovenName))
 }
 
 // gapMayHideSegment reports whether a segment that is missing between two others would look like a gap left by compaction.

@@ -1,9 +1,11 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"slices"
 	"strings"
 
@@ -19,11 +21,9 @@ func (l *Log) load() error {
 	}
 	l.doubtful.Store(slices.Contains(names, doubtfulName))
 	l.unproven.Store(slices.Contains(names, unprovenName))
-	var incomplete error
-	if slices.Contains(names, incompleteName) {
-		if incomplete, err = l.readIncomplete(); err != nil {
-			return err
-		}
+	incomplete, err := l.readIncomplete()
+	if err != nil {
+		return err
 	}
 	if err := l.loadCleaned(); err != nil {
 		return err
@@ -56,7 +56,7 @@ func (l *Log) load() error {
 	}
 	l.snapshotAt = newestSnapshot(snapshots)
 	if len(bases) == 0 {
-		if err := l.loadEmpty(start, snapshots); err != nil || incomplete == nil {
+		if err := l.loadEmpty(start); err != nil || incomplete == nil {
 			return err
 		}
 		_ = l.damaged(l.active(), 0, start, incomplete) // callers learn of the error from l.Damaged
@@ -105,17 +105,14 @@ func (l *Log) finishLoad(snapshots []int64) error {
 }
 
 // loadEmpty initializes a log that has no segments.
-func (l *Log) loadEmpty(start int64, snapshots []int64) error {
+func (l *Log) loadEmpty(start int64) error {
 	if err := l.fs.MkdirAll(l.dir); err != nil {
 		return err
 	}
 	l.unnamed = true
-	for _, at := range snapshots {
-		if err := l.fs.Remove(l.path(segmentName(at, snapshotSuffix))); err != nil {
-			return err
-		}
+	if err := l.removeSnapshots(-1, math.MaxInt64); err != nil {
+		return err
 	}
-	l.snapshotAt = -1
 	l.epochs.truncateEnd(0)
 	// The recovery point may be left over from segments that no longer exist.
 	if l.recoveryPoint > start {
@@ -323,20 +320,21 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 	}
 	snapshots = slices.DeleteFunc(snapshots, func(at int64) bool { return at < from || at > offset })
 	for _, at := range slices.Backward(snapshots) {
-		data, err := vfs.ReadSmallFile(&l.fs, l.path(segmentName(at, snapshotSuffix)), snapshotLimit)
+		name := segmentName(at, snapshotSuffix)
+		data, err := vfs.ReadSmallFile(&l.fs, l.path(name), snapshotLimit)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err != nil && !errors.Is(err, vfs.ErrTooLarge):
 			return err
 		}
-		var list []producer
-		if err == nil {
-			list, err = decodeSnapshot(data)
-		}
+		list, err := decodeSnapshot(data) // empty if the file is too large
 		if err != nil {
-			l.logger().Warn().Err(err).Int64("offset", at).Msg("ignoring a damaged producer snapshot: rebuilding the producer state from an older snapshot and the log")
-			continue
+			l.logger().Warn().Err(err).Int64("offset", at).Msg("ignoring a damaged producer snapshot: using its copy, or an older snapshot and the log")
+			spare, _ := vfs.ReadSmallFile(&l.fs, l.path(spareName), snapshotLimit) // a failed read won't decode either
+			if list, err = decodeSnapshot(bytes.TrimPrefix(spare, []byte(name))); err != nil {
+				continue
+			}
 		}
 		for _, p := range list {
 			l.producers.set(p)
@@ -417,12 +415,8 @@ func (l *Log) replayProducers(s *segment, from, to int64) error {
 // remaining snapshot, and those on segment boundaries, which a truncation may need.
 func (l *Log) pruneSnapshots(snapshots []int64) error {
 	end := l.end.Load()
-	newest := int64(-1)
-	for _, at := range snapshots {
-		if at <= end {
-			newest = at
-		}
-	}
+	upToEnd, _ := slices.BinarySearch(snapshots, end+1)
+	newest := newestSnapshot(snapshots[:upToEnd])
 	l.snapshotAt = max(newest, min(l.snapshotAt, end))
 	beyond := false
 	for _, at := range snapshots {

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -11,6 +12,10 @@ import (
 // transaction open. A replica that copies the log can't derive that state from the remaining batches. So it begins
 // with a snapshot from the leader. If a crash leaves a log without any valid snapshot, the log is copied again (see
 // [Log.Unproven]).
+
+// spareName is a second copy of the first segment's snapshot, preceded by that snapshot's name. Every other snapshot can
+// be rebuilt from the log, but the first is the only record of the producers in the removed segments.
+const spareName = "producers-checkpoint"
 
 // ProducersBefore encodes the producer state as it was before offset. It replays the batches since the previous snapshot,
 // so it may block appends while it reads the front of one segment.
@@ -73,9 +78,20 @@ func (l *Log) AdoptProducers(snapshot []byte) error {
 	return nil
 }
 
+// prepareFirstSnapshot must be called before the segments below base are removed. The caller holds mu.
+func (l *Log) prepareFirstSnapshot(base int64) error {
+	snapshot, err := l.producersBefore(base)
+	if err != nil {
+		return err
+	}
+	return l.storeFirstSnapshot(base, snapshot)
+}
+
 // storeFirstSnapshot durably stores the producer state at the base of the first segment. The caller holds mu.
 func (l *Log) storeFirstSnapshot(base int64, snapshot []byte) error {
-	if err := vfs.ReplaceFile(&l.fs, l.dir, segmentName(base, snapshotSuffix), snapshot); err != nil {
+	name := segmentName(base, snapshotSuffix)
+	spare := append([]byte(name), snapshot...)
+	if err := errors.Join(vfs.ReplaceFile(&l.fs, l.dir, spareName, spare), vfs.ReplaceFile(&l.fs, l.dir, name, snapshot)); err != nil {
 		return l.failed("store the producers of", err)
 	}
 	l.snapshotAt = max(l.snapshotAt, base)

@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
@@ -25,6 +26,7 @@ func TestEmptyLogWithADamagedSnapshotLacksProducers(t *testing.T) {
 	if err := vfs.ReplaceFile(disk, follower.Dir(), segmentName(5, snapshotSuffix), snapshot[:len(snapshot)-1]); err != nil {
 		t.Fatal(err)
 	}
+	mustSucceed(t, disk.Remove(follower.path(spareName)))
 
 	follower = mustOpen(t, disk, smallConfig())
 	if !follower.LacksProducers() {
@@ -73,6 +75,7 @@ func TestLostProducersOutliveRestarts(t *testing.T) {
 				mustAppend(t, l, idempotentBatch(7, 0, 0, 1))
 			}
 			flipBit(t, disk, l.path(segmentName(5, snapshotSuffix)), 3, 1)
+			flipBit(t, disk, l.path(spareName), 3, 1)
 			restart()
 			if hasNewerSnapshot {
 				_, err := l.ProducersBefore(5)
@@ -89,5 +92,28 @@ func TestLostProducersOutliveRestarts(t *testing.T) {
 				t.Error("the emptied log is still unproven")
 			}
 		})
+	}
+}
+
+func TestProducersSurviveDamageToTheFirstSnapshot(t *testing.T) {
+	for _, damagedFirst := range []bool{false, true} {
+		disk := vfs.NewMem()
+		l := mustOpen(t, disk, smallConfig())
+		mustAppend(t, l, idempotentBatch(7, 0, 0, 5))
+		mustSucceed(t, l.roll(5))
+		steps := []func(){
+			func() { mustSucceed(t, l.AdvanceStart(5)) },
+			func() { flipBit(t, disk, l.path(segmentName(5, snapshotSuffix)), 3, 1) },
+		}
+		if damagedFirst {
+			slices.Reverse(steps)
+		}
+		for _, step := range steps {
+			step()
+		}
+		mustSucceed(t, l.Close())
+		if got := mustOpen(t, disk, smallConfig()).Producers(); len(got) != 1 {
+			t.Errorf("damaged before the deletion: %v. The log has the producers %+v", damagedFirst, got)
+		}
 	}
 }

@@ -72,11 +72,7 @@ func (l *Log) ReclaimSpace(now time.Time, highWatermark int64) (freed int64, err
 		return 0, err
 	}
 	if len(pieces) > 0 {
-		snapshot, err := l.producersBefore(kept.base)
-		if err != nil {
-			return 0, err
-		}
-		if err := l.storeFirstSnapshot(kept.base, snapshot); err != nil {
+		if err := l.prepareFirstSnapshot(kept.base); err != nil {
 			return 0, err
 		}
 	}

@@ -392,6 +392,7 @@ func (l *Log) restartAt(offset int64, keep string) error {
 		}
 	}
 	l.lost.Store(nil)
+	l.unproven.Store(false)
 	if err := l.removeSnapshots(-1, math.MaxInt64); err != nil {
 		return err
 	}
@@ -400,7 +401,7 @@ func (l *Log) restartAt(offset int64, keep string) error {
 	if err := l.fs.Remove(l.path(epochCheckpointName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := errors.Join(l.removeFinding(incompleteName), l.unmark(&l.unproven, unprovenName)); err != nil {
+	if err := errors.Join(l.removeFinding(incompleteName), l.removeFinding(unprovenName)); err != nil {
 		return err
 	}
 	l.hiddenEnd = 0
@@ -465,11 +466,14 @@ func (l *Log) startAt(offset int64) error {
 	l.start.Store(offset)
 	l.deleted.Store(offset)
 	l.epochs.truncateStart(offset)
-	l.readMu.Lock()
-	keep := 0
-	for keep+1 < len(l.segments) && l.segments[keep+1].base <= offset {
-		keep++
+	keep := l.segmentOf(offset)
+	if keep > 0 {
+		// On a full disk, the snapshot from the segment's creation has to do.
+		if err := l.prepareFirstSnapshot(l.segments[keep].base); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+			return err
+		}
 	}
+	l.readMu.Lock()
 	removed := l.segments[:keep]
 	l.segments = append([]*segment(nil), l.segments[keep:]...)
 	l.readMu.Unlock()
