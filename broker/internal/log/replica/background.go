@@ -69,6 +69,9 @@ func (m *Manager) Retain() {
 	}
 	m.eachIntact("cannot free the space of expired records", func(r *Replica) error {
 		defer r.announceStart()
+		if p := r.fetched.Load(); p != nil {
+			defer p.mark() // an idle follower wouldn't tell the leader that its own retention has moved its start
+		}
 		freed, err := r.log.ReclaimSpace(now, r.HighWatermark())
 		if err == nil && freed > 0 {
 			m.logger.Info().Str("topic", r.name).Int32("partition", r.partition).Int64("bytes", freed).

@@ -119,7 +119,7 @@ func (l *Log) loadInventory(start int64) error {
 		return nil
 	case err != nil || l.Damaged() != nil:
 		return err
-	case l.env.directory != nil && (l.Unproven() || mayLackSegment || lostProducers):
+	case l.Unproven(), l.env.directory != nil && (mayLackSegment || lostProducers):
 		return errors.Join(l.mark(&l.unproven, unprovenName), l.Doubt())
 	case found || len(l.segments) == 1:
 		return nil

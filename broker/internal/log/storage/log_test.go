@@ -192,3 +192,16 @@ func TestReadsContinue(t *testing.T) {
 		}
 	}
 }
+
+// A follower passes its start as the limit. The gap after a segment must not move that start past the leader's.
+func TestRetentionStopsAtAGap(t *testing.T) {
+	cfg := smallConfig()
+	cfg.Delete = true
+	cfg.RetentionBytes = 0
+	l := mustOpen(t, vfs.NewMem(), cfg)
+	mustAppend(t, l, idempotentBatch(7, 0, 0, 5))
+	mustSucceed(t, l.roll(9))
+	if _, err := l.ApplyRetention(l.env.Now(), 6); err != nil || l.StartOffset() != 0 {
+		t.Errorf("the log starts at %d, with the error %v. Want 0", l.StartOffset(), err)
+	}
+}

@@ -19,12 +19,10 @@ func (l *Log) ApplyRetention(now time.Time, highWatermark int64) (removedSegment
 		return 0, nil
 	}
 	due := 0
-	size := int64(0)
-	for _, s := range l.segments {
-		size += s.size.Load()
-	}
+	size := l.Size()
 	for i, s := range l.segments {
-		if s.end.Load() > highWatermark || (s.size.Load() == 0 && i == len(l.segments)-1) {
+		next := l.segments[min(i+1, len(l.segments)-1)] // its base becomes the start, and may follow a compaction gap
+		if max(s.end.Load(), next.base) > highWatermark || (s.size.Load() == 0 && i == len(l.segments)-1) {
 			break
 		}
 		if s.size.Load() == 0 {

@@ -483,7 +483,7 @@ func (l *Log) startAt(offset int64) error {
 			return l.failed("remove a segment of", err)
 		}
 	}
-	if len(removed) > 0 {
+	if keep > 0 {
 		if err := l.removeSnapshots(-1, l.segments[0].base); err != nil {
 			return l.failed("remove a snapshot of", err)
 		}
