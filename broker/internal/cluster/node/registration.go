@@ -72,10 +72,11 @@ func (r *Registration) Epoch() int64 { return r.epoch.Load() }
 
 // Current reports whether this broker can be sure that it hasn't been replaced as leader without knowing it. This
 // works like a lease: the controller won't fence a running broker until a third of the session timeout after its last
-// heartbeat (see [Suspicions]). It assumes that all clocks run at the same rate.
+// heartbeat (see [Suspicions]). It assumes that all clocks run at the same rate. A broker that is stopping, or has
+// asked to be fenced, has given up the lease: the controller replaces it at once.
 func (r *Registration) Current() bool {
 	heard := r.heard.Load()
-	return heard != nil && r.cfg.Now().Sub(*heard) < r.cfg.Session/3
+	return heard != nil && !r.leaving.Load() && r.cfg.Now().Sub(*heard) < r.cfg.Session/3
 }
 
 // Run registers the broker and sends heartbeats until the node stops or the broker leaves.
@@ -183,6 +184,9 @@ func (r *Registration) beat() (*kmsg.BrokerHeartbeatResponse, error) {
 	request.CurrentMetadataOffset = r.cfg.Log.Published().Offset()
 	request.WantShutdown = r.leaving.Load()
 	request.WantFence = r.cfg.WantFence()
+	if request.WantFence {
+		r.heard.Store(nil)
+	}
 	response, err := r.cfg.Ask(request)
 	if errors.Is(err, kerr.StaleBrokerEpoch) {
 		r.epoch.Store(-1)
@@ -191,16 +195,10 @@ func (r *Registration) beat() (*kmsg.BrokerHeartbeatResponse, error) {
 		return nil, err
 	}
 	answer := response.(*kmsg.BrokerHeartbeatResponse)
-	r.hear(answer, sent)
-	return answer, nil
-}
-
-// hear renews the lease that Current checks, unless the response says that the broker is fenced. A fenced broker may
-// have been replaced as leader without knowing it yet.
-func (r *Registration) hear(answer *kmsg.BrokerHeartbeatResponse, sent time.Time) {
-	if !answer.IsFenced {
+	if !answer.IsFenced { // a fenced broker may have been replaced as leader without knowing it yet
 		r.heard.Store(&sent)
 	}
+	return answer, nil
 }
 
 // Leave asks the controller to make other brokers the leaders of all partitions that this one

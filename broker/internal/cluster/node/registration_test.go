@@ -53,12 +53,17 @@ func TestReplicasStartWithAnImageThatHoldsTheRegistration(t *testing.T) {
 func TestFencedBrokerMayBeBehind(t *testing.T) {
 	start := time.Now()
 	now := start
-	r := NewRegistration(RegistrationConfig{Session: 9 * time.Second, Runtime: scheduling.Runtime{Now: func() time.Time { return now }}})
+	hangs := false
+	r := NewRegistration(RegistrationConfig{Session: 9 * time.Second, Runtime: scheduling.Runtime{Now: func() time.Time { return now }},
+		Log: newTestLog(t, ignore), Request: &kmsg.BrokerRegistrationRequest{BrokerID: 1}, WantFence: func() bool { return hangs }})
 	step := func(after time.Duration, want bool, answer *kmsg.BrokerHeartbeatResponse) {
 		t.Helper()
 		now = start.Add(after)
 		if answer != nil {
-			r.hear(answer, now)
+			r.cfg.Ask = func(kmsg.Request) (kmsg.Response, error) { return answer, nil }
+			if _, err := r.beat(); err != nil {
+				t.Fatal(err)
+			}
 		}
 		if got := r.Current(); got != want {
 			t.Errorf("after %v: current is %v", after, got)
@@ -71,6 +76,14 @@ func TestFencedBrokerMayBeBehind(t *testing.T) {
 	step(6*time.Second, false, nil)
 	step(20*time.Second, false, &kmsg.BrokerHeartbeatResponse{IsFenced: true})
 	step(21*time.Second, true, &kmsg.BrokerHeartbeatResponse{IsCaughtUp: true})
+
+	// The controller doesn't wait for the lease of a broker that asks to be fenced, or to stop.
+	hangs = true
+	step(22*time.Second, false, &kmsg.BrokerHeartbeatResponse{IsFenced: true})
+	hangs = false
+	step(23*time.Second, true, &kmsg.BrokerHeartbeatResponse{IsCaughtUp: true})
+	r.leaving.Store(true)
+	step(24*time.Second, false, &kmsg.BrokerHeartbeatResponse{IsCaughtUp: true})
 }
 
 func TestLeaveWaitsForASlowControllerButNotForAMissingOne(t *testing.T) {
