@@ -113,7 +113,7 @@ func (p *Point) decideOpen(list []outcomes) error {
 			case state == kmsg.TransactionStatePrepareCommit:
 				delete(o.open, id)
 			case !known && damage != nil:
-				return fmt.Errorf("%s is damaged (%v), so it is unknown whether a transaction that is open at %s has committed: "+
+				return fmt.Errorf("%s is damaged (%w), so it is unknown whether a transaction that is open at %s has committed: "+
 					"put the object back, or choose another time", metadata.TransactionsTopic, damage, formatTime(p.Time))
 			}
 		}
