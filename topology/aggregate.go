@@ -296,10 +296,12 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 		n.Holds = prop.HoldsWindows
 		n.Detail = w.String() + ", emits on close"
 	}
-	if idle := t.idleOf(name, o); idle > 0 {
+	if n.ReadsClock {
+		if n.ClockIdleMS == 0 {
+			t.mistake(name, "the idle time is %v: it must be at least 1ms", *o.idle)
+		}
 		timing.BehindClock = slices.ContainsFunc(t.upstream(g.out.node), releasesByTheClock)
-		timing.Idle = idle
-		n.Windows.IdleMS = idle
+		n.Windows.IdleMS = n.ClockIdleMS
 		n.Clock = prop.ClockWhenIdle
 		n.Detail += " or when idle for " + o.idle.String()
 	}

@@ -14,7 +14,7 @@ import (
 
 // benchContext is a task that discards its output.
 type benchContext struct {
-	plan.Context // supplies the methods that benchmarks never call
+	plan.CallContext // supplies the methods that benchmarks never call
 
 	stores     map[string]plan.Store
 	commits    int64
@@ -33,7 +33,9 @@ func (c *benchContext) Tasks() int32                           { return 1 }
 func (c *benchContext) StreamTime() int64                      { return c.streamTime }
 func (c *benchContext) Commits() int64                         { return c.commits }
 func (c *benchContext) WallTime() int64                        { return 0 }
-func (c *benchContext) Progress() plan.Progress                { return plan.Progress{} }
+func (c *benchContext) Clock() plan.Clock                      { return plan.Clock{} }
+func (c *benchContext) WakeAt(int64)                           {}
+func (c *benchContext) AwaitClock(int64)                       {}
 func (c *benchContext) Changed()                               {}
 func (c *benchContext) CacheBytes() int                        { return 64 << 20 }
 func (c *benchContext) Dropped(string, plan.DropReason, error) { c.late++ }

@@ -28,10 +28,10 @@ func BenchmarkWindowsAndExpiry(b *testing.B) {
 	}{
 		{"count/plain", 1000, countTopology()},
 		{"count/ttl", 1000, countTopology(topology.TTL(time.Hour))},
-		{"count/wall-ttl", 1000, countTopology(topology.WallTTL(time.Hour))},
+		{"count/wall-ttl", 1000, countTopology(topology.TTL(time.Hour), topology.WallClock(0))},
 		{"count/ttl-expiring", 1000, countTopology(topology.TTL(ms))},
 		{"windows/tumbling", 1000, countsIn(day, onClose)},
-		{"windows/idle", 1000, countsIn(day, topology.OnWindowCloseOrIdle(time.Minute))},
+		{"windows/idle", 1000, countsIn(day, topology.OnWindowClose(), topology.WallClock(time.Minute))},
 		{"windows/days", 1000, countsIn(topology.Days(time.UTC), onClose)},
 		{"aggregate/sum", 100, aggregateTopology(func(sum int, v string) int { return sum + int(v[0]) })},
 		{"aggregate/quantiles", 100, aggregateTopology(func(q sketch.Quantiles, v string) sketch.Quantiles { q.Add(float64(v[0])); return q })},

@@ -187,6 +187,7 @@ func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator
 	o := plan.Operator{Name: n.Name, KindLabel: string(n.Kind), Topic: n.Topic, Detail: n.Detail, Windows: n.Windows, TTL: n.TTL, Formerly: n.Formerly, Chain: g.Nodes[n.Chain].Name}
 	o.Properties = n.Properties
 	o.Lookups = n.Lookups
+	o.ReadsClock = n.ReadsClock
 	o.Joins = joinsRecords(n)
 	o.WaitMS = n.Wait.Milliseconds()
 	o.Rules = n.Rules

@@ -22,13 +22,13 @@ type driver struct {
 	plan  *plan.Physical
 	tasks []*fakeTask
 	// cacheBytes is the cache of each task after the next restart.
-	cacheBytes int
-	output     []string
-	letters    []plan.Record
-	dropped    []string
-	offset     int64
-	wallTime   int64
-	progress   plan.Progress
+	cacheBytes        int
+	output            []string
+	letters           []plan.Record
+	dropped           []string
+	offset            int64
+	wallTime          int64
+	proven, available int64 // see plan.Clock
 	// These fields back the plan.Context methods.
 	interrupted, isolating bool
 	attempts, rowLimit     int
@@ -123,6 +123,7 @@ func (d *driver) try(topic string, records ...plan.Record) error {
 					return err
 				}
 				left = left[n:]
+				d.proven = d.wallTime // all records so far are processed
 				if err := task.processor.Punctuate(); err != nil {
 					return err
 				}
@@ -149,6 +150,7 @@ func (d *driver) settle() error {
 // commit flushes every task and stores its stream time.
 func (d *driver) commit() {
 	d.t.Helper()
+	d.proven = d.wallTime
 	for _, task := range d.tasks {
 		if err := task.processor.Flush(); err != nil {
 			d.t.Fatal(err)
@@ -203,12 +205,14 @@ func (f *fakeTask) Emit(sink int, r *plan.Record) error {
 	return nil
 }
 
-func (f *fakeTask) App() string                             { return "app" }
-func (f *fakeTask) Tasks() int32                            { return 1 }
-func (f *fakeTask) StreamTime() int64                       { return f.streamTime }
-func (f *fakeTask) Commits() int64                          { return f.commits }
-func (f *fakeTask) WallTime() int64                         { return f.d.wallTime }
-func (f *fakeTask) Progress() plan.Progress                 { return f.d.progress }
+func (f *fakeTask) App() string       { return "app" }
+func (f *fakeTask) Tasks() int32      { return 1 }
+func (f *fakeTask) StreamTime() int64 { return f.streamTime }
+func (f *fakeTask) Commits() int64    { return f.commits }
+func (f *fakeTask) WallTime() int64   { return f.d.wallTime }
+func (f *fakeTask) Clock() plan.Clock {
+	return plan.Clock{Proven: f.d.proven, Available: f.d.available}
+}
 func (f *fakeTask) Changed()                                { f.changed = true }
 func (f *fakeTask) CacheBytes() int                         { return f.d.cacheBytes }
 func (f *fakeTask) Interrupted() bool                       { return f.d.interrupted }
@@ -230,10 +234,11 @@ func (f *fakeTask) Approach(_ *plan.Record, eventTime int64) plan.Turn {
 }
 
 // These methods implement plan.CallContext, which operators need in order to pause their work for a commit.
-func (f *fakeTask) Calling(int64)   {}
-func (f *fakeTask) Start(plan.Call) { panic("the driver runs no calls") }
-func (f *fakeTask) Block(bool)      {}
-func (f *fakeTask) WakeAt(int64)    {}
+func (f *fakeTask) Calling(int64)    {}
+func (f *fakeTask) Start(plan.Call)  { panic("the driver runs no calls") }
+func (f *fakeTask) Block(bool)       {}
+func (f *fakeTask) AwaitClock(int64) {}
+func (f *fakeTask) WakeAt(int64)     {}
 
 func (f *fakeTask) Passed(int64)      {}
 func (f *fakeTask) Latest() plan.Turn { return plan.Turn{Time: plan.NoTime} }

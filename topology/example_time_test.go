@@ -39,11 +39,11 @@ func ExampleDays() {
 
 // The evening's last minute is reported 30 seconds after it ends, instead of waiting for the next morning's first
 // order.
-func ExampleOnWindowCloseOrIdle() {
+func ExampleWallClock_windows() {
 	t := topology.New()
 	orders := t.From(topology.NewTopic("orders", serde.String, serde.String))
 	minutes := orders.GroupByKey().Window(topology.Tumbling(time.Minute))
-	counts := minutes.Count("counts", topology.OnWindowCloseOrIdle(30*time.Second))
+	counts := minutes.Count("counts", topology.OnWindowClose(), topology.WallClock(30*time.Second))
 	counts.To(topology.NewTopic("report", serde.Windowed(serde.String, time.Minute), serde.Int64))
 	fmt.Println(t.Describe())
 	// Output:
@@ -60,24 +60,24 @@ func ExampleOnWindowCloseOrIdle() {
 	//  <nil>
 }
 
-// When a device has sent no heartbeat for a minute, a tombstone is written to the "status" topic.
-func ExampleWallTTL() {
+// Carts are deleted a day after their last update, even if no more records arrive.
+func ExampleWallClock() {
 	t := topology.New()
-	heartbeats := t.From(topology.NewTopic("heartbeats", serde.String, serde.String))
-	online := heartbeats.ToTable("online", topology.WallTTL(time.Minute))
-	online.To(topology.NewTopic("status", serde.String, serde.String))
+	updates := t.From(topology.NewTopic("updates", serde.String, serde.String))
+	carts := updates.ToTable("carts", topology.TTL(24*time.Hour), topology.WallClock(0))
+	carts.To(topology.NewTopic("current", serde.String, serde.String))
 	fmt.Println(t.Describe())
 	// Output:
-	// sub-topology 0: reads heartbeats; writes status
-	//   from      heartbeats               topic heartbeats
-	//   to-table  online                   <- heartbeats; store online; time-to-live 1m0s of wall time
-	//     stream  online.stream            <- online
-	//     to      online.stream.to.status  <- online.stream; topic status
+	// sub-topology 0: reads updates; writes current
+	//   from      updates                  topic updates
+	//   to-table  carts                    <- updates; store carts; time-to-live 24h0m0s of wall time
+	//     stream  carts.stream             <- carts
+	//     to      carts.stream.to.current  <- carts.stream; topic current
 	//
 	// two runs over the same input can differ only by
-	//   delayed or redriven records, which the app counts: heartbeats
-	//   nondeterministic features that the program uses: online (the clock)
-	//   intermediate table updates in these topics: status
+	//   delayed or redriven records, which the app counts: updates
+	//   nondeterministic features that the program uses: carts (the clock)
+	//   intermediate table updates in these topics: current
 	//  <nil>
 }
 

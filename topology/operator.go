@@ -215,6 +215,7 @@ func (t *Topology) withStore(n graph.Node, o *options, store state.Spec) graph.N
 	n.Durable = true
 	n.Store = &store
 	t.setFormerName(&n, o)
+	t.setClock(&n, o)
 	t.setTTL(&n, o)
 	t.setVersion(&n, o)
 	return n

@@ -43,9 +43,12 @@ type (
 		TableOption
 		WindowOption
 		AsyncOption
+		TimerOption
 	}
+	// TimerOption configures [NewTimers] and [Stream.Delay]. The options are [WallClock] and every [StoreOption].
+	TimerOption interface{ ofTimers() }
 	// TableOption configures [Stream.ToTable], [NewKeyValueStore] and aggregations without windows. The options are
-	// [TTL], [WallTTL] and every [StoreOption]. Aggregations also accept [AnyOrder].
+	// [TTL], [WallClock] and every [StoreOption]. Aggregations also accept [AnyOrder].
 	TableOption interface {
 		AggregateOption
 		ofTable()
@@ -53,7 +56,7 @@ type (
 	// AggregateOption configures [Grouped.Reduce] and [Grouped.Aggregate]. The options are [Merger] and every
 	// [TableOption].
 	AggregateOption interface{ ofAggregation() }
-	// WindowOption configures a windowed aggregation. The options are [OnWindowClose], [OnWindowCloseOrIdle],
+	// WindowOption configures a windowed aggregation. The options are [OnWindowClose], [WallClock],
 	// [Retention], [Merger], [AnyOrder] and every [StoreOption].
 	WindowOption interface{ ofWindow() }
 	// AsyncOption configures [Stream.MapValuesAsync] and [Stream.MapValuesBatched]. The options are [Concurrency],
@@ -73,6 +76,8 @@ func (option) ofRepartition() {}
 func (option) ofTable()       {}
 func (option) ofAggregation() {}
 func (option) ofWindow()      {}
+func (option) ofTimers()      {}
+func (option) ofClock()       {}
 func (option) ofAsync()       {}
 
 // options holds the settings of one operator.
@@ -102,7 +107,7 @@ type options struct {
 	callTimeout time.Duration
 	onClose     bool
 	idle        *time.Duration
-	ttl         *timeToLive
+	ttl         *time.Duration
 	retention   time.Duration
 	compacted   bool
 	appendTime  bool
@@ -197,7 +202,8 @@ func Permanent(topic string) StoreOption { return option(func(o *options) { o.pe
 //
 // A tumbling or hopping window closes when event time reaches its end plus the grace period. A sliding window closes
 // when event time passes that point. A session closes when event time passes its end plus the gap plus the grace
-// period. Results are emitted in window order, and by encoded key within each window.
+// period. Results are emitted in window order, and by encoded key within each window. To close windows
+// when the input stops, add [WallClock].
 func OnWindowClose() WindowOption { return option(func(o *options) { o.onClose = true }) }
 
 // Merger provides a function that combines two partial aggregates into one. Use it only if the result doesn't depend

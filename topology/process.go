@@ -110,6 +110,7 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 		n.State = prop.FromInputs
 		n.Keys = prop.ByKey
 		n.InPlace = true
+		n.ReadsClock = n.ReadsClock || s.t.graph.Nodes[id].ReadsClock
 		if store := s.t.graph.Nodes[id]; store.HasTimers() {
 			addTimers(&n, store.Clock == prop.WallTimers)
 		}
@@ -118,8 +119,10 @@ func (s flow) processor(second *flow, n graph.Node, given bool, stores []Process
 	for _, timer := range punctuations {
 		parts.Punctuations = append(parts.Punctuations, timer.timer)
 		timers = append(timers, timer.describe())
-		addTimers(&n, timer.timer.Wall)
-		n.Punctuates = n.Punctuates || !timer.timer.Wall
+		wall := timer.timer.WallIdle != nil
+		addTimers(&n, wall)
+		n.ReadsClock = n.ReadsClock || wall
+		n.Punctuates = n.Punctuates || !wall
 	}
 	if n.State == prop.FromInputs || n.HasTimers() {
 		n.Past = prop.AllPast
@@ -175,6 +178,7 @@ func (t *Topology) checkProcessor(operator string, stores []ProcessorStore, outp
 		if d := p.timer.Interval; d < time.Millisecond || d%time.Millisecond != 0 || p.timer.F == nil {
 			t.mistake(operator, "a punctuation runs every %v: it needs a positive interval in whole milliseconds, and a non-nil function", d)
 		}
+		t.checkIdle(operator, p.timer.WallIdle)
 	}
 }
 
@@ -307,30 +311,25 @@ func (o *Output[K, V]) ForwardRecord(c *ProcessorContext, r *Record[K, V]) error
 	return processor.SendRecord(&c.run, o, o.name, innerRecord(r))
 }
 
-// Punctuation is a function that a [Processor] runs periodically in each task. Create one with [EveryStreamTime] or
-// [EveryWallTime].
+// Punctuation is a function that a [Processor] runs periodically in each task. Create one with [Every].
 type Punctuation struct {
 	timer processor.Punctuation[ProcessorContext]
 }
 
-// EveryStreamTime runs f periodically in event time. Each task calls f after the processor's first record, and then
+// Every runs f periodically in event time. Each task calls f after the processor's first record, and then
 // after each record that advances [ProcessorContext.StreamTime] to or past the next multiple of interval since the
 // Unix epoch. f receives the stream time. If time jumps by several intervals, f runs only once. Restarts don't affect
 // the schedule. If f returns an error, the task stops.
-func EveryStreamTime(interval time.Duration, f func(*ProcessorContext, time.Time) error) Punctuation {
-	return Punctuation{processor.Punctuation[ProcessorContext]{Interval: interval, F: f}}
-}
-
-// EveryWallTime runs f periodically by the wall clock, beginning one interval after the task starts. f receives the
-// current time. If several intervals have elapsed, f runs only once. An idle task may check the clock only once a
-// second, so shorter intervals aren't guaranteed. If f returns an error, the task stops.
-func EveryWallTime(interval time.Duration, f func(*ProcessorContext, time.Time) error) Punctuation {
-	return Punctuation{processor.Punctuation[ProcessorContext]{Wall: true, Interval: interval, F: f}}
+//
+// With [WallClock], f instead runs by the wall clock, beginning one interval after the task starts. f then receives the
+// wall time up to which the task has processed its input. Intervals below 50 ms aren't guaranteed.
+func Every(interval time.Duration, f func(*ProcessorContext, time.Time) error, opts ...ClockOption) Punctuation {
+	return Punctuation{processor.Punctuation[ProcessorContext]{WallIdle: collect(opts).idle, Interval: interval, F: f}}
 }
 
 // describe returns a description such as "stream time every 1s".
 func (p Punctuation) describe() string {
-	if p.timer.Wall {
+	if p.timer.WallIdle != nil {
 		return fmt.Sprintf("wall time every %v", p.timer.Interval)
 	}
 	return fmt.Sprintf("stream time every %v", p.timer.Interval)

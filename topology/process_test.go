@@ -35,7 +35,7 @@ func counting(opts ...topology.Option) *topology.Topology {
 	p := top.From(in).Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{counts}, Outputs: []topology.ProcessorOutput{pairs, nulls},
 		Punctuations: []topology.Punctuation{
-			topology.EveryStreamTime(10*time.Millisecond, report("stream")), topology.EveryWallTime(time.Second, report("wall")),
+			topology.Every(10*time.Millisecond, report("stream")), topology.Every(time.Second, report("wall"), topology.WallClock(0)),
 		},
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
 			if !r.HasKey() || !r.HasValue() {
@@ -133,7 +133,7 @@ func TestProcessDoesNotHideFailures(t *testing.T) {
 				},
 			}
 			if timer {
-				p.Punctuations = []topology.Punctuation{topology.EveryStreamTime(time.Second, func(c *topology.ProcessorContext, _ time.Time) error {
+				p.Punctuations = []topology.Punctuation{topology.Every(time.Second, func(c *topology.ProcessorContext, _ time.Time) error {
 					_ = f(c)
 					return nil
 				})}
@@ -268,7 +268,7 @@ func TestProcessMistakes(t *testing.T) {
 	same := topology.NewOutput("out", serde.String, serde.String)
 	p := s.Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{store, store}, Outputs: []topology.ProcessorOutput{out, same, nil},
-		Punctuations: []topology.Punctuation{topology.EveryWallTime(time.Microsecond, nil)},
+		Punctuations: []topology.Punctuation{topology.Every(time.Microsecond, nil, topology.WallClock(0))},
 	}, topology.Named("code"))
 	p.Output(topology.NewOutput("stranger", serde.String, serde.String))
 	_, err := top.Build()

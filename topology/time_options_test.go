@@ -18,11 +18,10 @@ func countsIn(w topology.Windows, opts ...topology.WindowOption) *topology.Topol
 }
 
 func TestIdleTimeBeginsAgain(t *testing.T) {
-	d := newDriver(t, windowTopology(topology.Tumbling(10*ms), 10*ms, topology.OnWindowCloseOrIdle(100*ms)))
+	d := newDriver(t, windowTopology(topology.Tumbling(10*ms), 10*ms, topology.OnWindowClose(), topology.WallClock(100*ms)))
 	at := func(now int64, want ...string) {
 		t.Helper()
 		d.wallTime = now
-		d.progress.Complete = now
 		d.commit()
 		d.expect(want...)
 	}
@@ -31,7 +30,7 @@ func TestIdleTimeBeginsAgain(t *testing.T) {
 	at(1099)
 	d.restart()
 	at(1198)
-	d.progress.Available = 1200 // the end of an outage
+	d.available = 1200 // the end of an outage
 	at(1299)
 	at(1300, "out: a#0=#1 @1")
 	d.restart()
@@ -67,8 +66,10 @@ func TestMistakesInTimeOptions(t *testing.T) {
 		"the time zone is time.Local":   countsIn(topology.Months(time.Local)),
 		"use a day such as time.Monday": countsIn(topology.Weeks(time.UTC, 7)),
 		"plus a day plus grace, 48h":    countsIn(days, topology.Retention(time.Hour)),
-		"the idle time is 0s":           countsIn(days, topology.OnWindowCloseOrIdle(0)),
-		"the time-to-live is 0s":        countTopology(topology.WallTTL(0)),
+		"the idle time is -1s":          countTopology(topology.TTL(time.Hour), topology.WallClock(-time.Second)),
+		"add TTL or OnWindowClose":      countTopology(topology.WallClock(0)),
+		"the idle time is 0s":           countsIn(days, topology.OnWindowClose(), topology.WallClock(0)),
+		"the time-to-live is 0s":        countTopology(topology.TTL(0), topology.WallClock(0)),
 	} {
 		if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

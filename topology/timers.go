@@ -29,23 +29,15 @@ type Timers[K, V any] struct {
 //
 // A timer fires once event time passes it: either just before the processor receives a later record, or when the
 // watermark advances past it. The processor therefore reads its input in order, and a replay gives the same results
-// as a live run. While no records arrive, event time stands still and no timers fire.
+// as a live run. While no records arrive, event time stands still and no timers fire, unless you pass [WallClock].
 //
 // fire receives a record with the timer's key, value and time. It can use the processor's stores and outputs, and set
 // more timers. Records that it forwards carry the timer's time, and its errors are handled by the processor's
 // [OnError] policy. A processor's timers fire in time order. Within one Timers, ties are broken by encoded key.
-func NewTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...StoreOption) *Timers[K, V] {
+func NewTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...TimerOption) *Timers[K, V] {
 	o := collect(opts)
 	value = o.migrated(serdeOf[V](value)).(Serde[V])
 	return &Timers[K, V]{*o, processor.Timers[ProcessorContext, K, V]{Name: name, Key: serdeOf[K](key), Value: value, Fire: innerProcess(fire)}}
-}
-
-// NewWallTimers is like [NewTimers], but uses the wall clock. The timers fire within milliseconds of their due time,
-// even if no records arrive. Timers that came due while the app was stopped fire in order at startup.
-func NewWallTimers[K, V any](name string, key Serde[K], value Serde[V], fire func(*ProcessorContext, *Record[K, V]) error, opts ...StoreOption) *Timers[K, V] {
-	t := NewTimers(name, key, value, fire, opts...)
-	t.run.Wall = true
-	return t
 }
 
 // Set schedules the timer for a key, replacing any existing one. The time is rounded down to whole milliseconds. A
@@ -72,11 +64,11 @@ func (t *Timers[K, V]) runtime() processor.Store { return &t.run }
 
 func (t *Timers[K, V]) declare(top *Topology) int {
 	r := &t.run
-	return top.declareTimers(t, r.Name, &t.options, r.Wall, r.Fire != nil, r.Key, r.Value)
+	return top.declareTimers(t, r.Name, &t.options, r.Fire != nil, r.Key, r.Value)
 }
 
 // declareTimers adds the store that holds a set of timers, and returns its node ID.
-func (t *Topology) declareTimers(store ProcessorStore, name string, o *options, wall, given bool, key, value run.Format) int {
+func (t *Topology) declareTimers(store ProcessorStore, name string, o *options, given bool, key, value run.Format) int {
 	if id, known := t.stores[store]; known {
 		t.mistake(name, "two processors declare these timers, but they can fire in only one: give each processor its own")
 		return id
@@ -84,6 +76,7 @@ func (t *Topology) declareTimers(store ProcessorStore, name string, o *options, 
 	if !given {
 		t.mistake(name, "the function passed to these timers is nil")
 	}
+	wall := o.idle != nil
 	n := t.processorStoreNode(name, "timers", o, scheduleStore("timers", wall, key, value), key, value)
 	n.Holds = prop.HoldsTimers
 	n.Detail = clockText(wall)
@@ -124,26 +117,18 @@ func clockText(wall bool) string {
 //	reminders := orders.Delay("reminders", func(r *topology.Record[string, Order]) time.Time { return r.Time.Add(time.Hour) })
 //
 // Waiting records are kept on disk, in a store with the given name. If you need to cancel or replace them, use
-// [Timers] instead.
-func (s *Stream[K, V]) Delay[_ onUse](name string, until func(*Record[K, V]) time.Time, opts ...StoreOption) *Stream[K, V] {
-	return s.delay(name, false, until, opts)
-}
-
-// WallDelay is like [Stream.Delay], but uses the wall clock. Records are emitted within milliseconds of their due
-// time, even if no other records arrive.
-func (s *Stream[K, V]) WallDelay[_ onUse](name string, until func(*Record[K, V]) time.Time, opts ...StoreOption) *Stream[K, V] {
-	return s.delay(name, true, until, opts)
-}
-
+// [Timers] instead. With [WallClock], records are emitted even if no others arrive.
+//
 //go:noinline
-func (s *Stream[K, V]) delay[_ onUse](name string, wall bool, until func(*Record[K, V]) time.Time, opts []StoreOption) *Stream[K, V] {
-	op, in := s.out.delay(name, wall, until != nil, collect(opts))
+func (s *Stream[K, V]) Delay[_ onUse](name string, until func(*Record[K, V]) time.Time, opts ...TimerOption) *Stream[K, V] {
+	op, in := s.out.delay(name, until != nil, collect(opts))
 	encodable[K, V](in)
-	return &Stream[K, V]{in.at(op.add(deferred.Delay(inputOf[K, V](in, op.policy), wall, innerTime(until))))}
+	return &Stream[K, V]{in.at(op.add(deferred.Delay(inputOf[K, V](in, op.policy), innerTime(until))))}
 }
 
 // delay returns a Delay operator along with its store's serdes.
-func (s flow) delay(name string, wall, given bool, o *options) (*operator, flow) {
+func (s flow) delay(name string, given bool, o *options) (*operator, flow) {
+	wall := o.idle != nil
 	s.t.needs(given, name, "delay")
 	s = s.stored(name, o)
 	op := s.stateful(graph.Node{

@@ -28,7 +28,7 @@ func TestExtremeTimestamps(t *testing.T) {
 	operators := clocks()
 	operators["timers"] = func(top *topology.Topology) {
 		o := topology.NewOutput("ticks", serde.String, serde.String)
-		tick := topology.EveryStreamTime(10*ms, func(c *topology.ProcessorContext, at time.Time) error {
+		tick := topology.Every(10*ms, func(c *topology.ProcessorContext, at time.Time) error {
 			return o.Forward(c, "tick", strconv.FormatInt(at.UnixMilli(), 10))
 		})
 		p := topology.Processor[string, string]{Process: func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil },

@@ -29,7 +29,8 @@ func (s *Stream[K, V]) JoinTableWithin[T, R any](name string, table *Table[K, T]
 	in := s.out.stored(name, o)
 	op := in.stateful(graph.Node{
 		Name: name, Kind: "join-table-within", Types: in.types(), Routing: routedBy(timers.IndexOwner, in.key), Detail: fmt.Sprintf("waits %v", wait), Wait: wait,
-		Rewrite: timers.EntryValues(backlog.RowValues(in.value)),
+		ReadsClock: true,
+		Rewrite:    timers.EntryValues(backlog.RowValues(in.value)),
 		Properties: prop.Properties{
 			Role: prop.Step, Keys: prop.ByKey, Emits: prop.Records, Order: prop.TimeOrder, State: prop.Queue, Past: prop.NoPast,
 			Holds: prop.HoldsUnmatched, Time: prop.TaskTime, Clock: prop.ClockWhenIdle, Calls: prop.NoCalls,

@@ -22,6 +22,7 @@ type waitingTask struct {
 func (w *waitingTask) Calling(int64)     {}
 func (w *waitingTask) Start(c plan.Call) { w.calls = append(w.calls, c) }
 func (w *waitingTask) Block(bool)        {}
+func (w *waitingTask) AwaitClock(int64)  {}
 func (w *waitingTask) WakeAt(int64)      {}
 
 func (w *waitingTask) finishCalls() error {

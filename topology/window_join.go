@@ -16,7 +16,7 @@ import (
 //	rates := requests.LeftJoin("error-rates", errors, errorRate)
 //
 // Both tables must use [OnWindowClose], and have the same tumbling, hopping or calendar windows. Their grace periods may
-// differ. If both use [OnWindowCloseOrIdle], so does the join. Their topics must have the same number of partitions,
+// differ. If both use [WallClock], so does the join. Their topics must have the same number of partitions,
 // which the app checks at startup.
 //
 // The results wait for each other in a store with the given name. f runs when a window closes, and again for each query.

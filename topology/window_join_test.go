@@ -47,16 +47,16 @@ func TestJoinOfIdleWindows(t *testing.T) {
 	noon := time.Date(2026, time.March, 2, 12, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
 		windows topology.Windows
-		second  topology.WindowOption
+		second  []topology.WindowOption
 		want    []int64
 	}{
-		"tumbling":      {topology.Tumbling(time.Minute), topology.OnWindowCloseOrIdle(time.Minute), []int64{2}},
-		"hopping":       {topology.Hopping(3*time.Minute, time.Minute), topology.OnWindowCloseOrIdle(time.Minute), []int64{2, 2, 2}},
-		"only one side": {topology.Tumbling(time.Minute), topology.OnWindowClose(), nil},
+		"tumbling":      {topology.Tumbling(time.Minute), []topology.WindowOption{topology.OnWindowClose(), topology.WallClock(time.Minute)}, []int64{2}},
+		"hopping":       {topology.Hopping(3*time.Minute, time.Minute), []topology.WindowOption{topology.OnWindowClose(), topology.WallClock(time.Minute)}, []int64{2, 2, 2}},
+		"only one side": {topology.Tumbling(time.Minute), []topology.WindowOption{topology.OnWindowClose()}, nil},
 	} {
 		top := topology.New()
-		first := top.From(in).GroupByKey().Window(c.windows).Count("first", topology.OnWindowCloseOrIdle(time.Second))
-		second := top.From(other).GroupByKey().Window(c.windows.Grace(2*time.Minute)).Count("second", c.second)
+		first := top.From(in).GroupByKey().Window(c.windows).Count("first", topology.OnWindowClose(), topology.WallClock(time.Second))
+		second := top.From(other).GroupByKey().Window(c.windows.Grace(2*time.Minute)).Count("second", c.second...)
 		first.OuterJoin("both", second, func(a int64, _ bool, b int64, _ bool) int64 { return a + b }).To(sums)
 		d := streamtest.New(t, top, streamtest.StartAt(noon))
 		d.Input(in).Send("a", "", noon)
@@ -80,10 +80,10 @@ func TestJoinOfIdleWindowsWaitsForTheLongerGrace(t *testing.T) {
 	sums := topology.NewTopic("sums", serde.Windowed(serde.String, time.Minute), serde.Int64)
 	noon := time.Date(2026, time.March, 2, 12, 0, 0, 0, time.UTC)
 	minutes := topology.Tumbling(time.Minute)
-	idle := topology.OnWindowCloseOrIdle(30 * time.Second)
+	idle := []topology.WindowOption{topology.OnWindowClose(), topology.WallClock(30 * time.Second)}
 	top := topology.New()
-	first := top.From(in).GroupByKey().Window(minutes).Count("first", idle)
-	second := top.From(other).GroupByKey().Window(minutes.Grace(10*time.Minute)).Count("second", idle)
+	first := top.From(in).GroupByKey().Window(minutes).Count("first", idle...)
+	second := top.From(other).GroupByKey().Window(minutes.Grace(10*time.Minute)).Count("second", idle...)
 	first.LeftJoin("both", second, func(a, b int64, _ bool) int64 { return a + b }).To(sums)
 
 	d := streamtest.New(t, top, streamtest.StartAt(noon))

@@ -200,7 +200,7 @@ func (t *task) Tasks() int32                      { return 1 }
 func (t *task) StreamTime() int64                 { return t.streamTime }
 func (t *task) Commits() int64                    { return 0 }
 func (t *task) WallTime() int64                   { return 0 }
-func (t *task) Progress() plan.Progress           { return plan.Progress{} }
+func (t *task) Clock() plan.Clock                 { return plan.Clock{} }
 func (t *task) Changed()                          {}
 func (t *task) CacheBytes() int                   { return t.run.cacheBytes }
 func (t *task) Interrupted() bool                 { return false }

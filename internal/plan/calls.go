@@ -20,6 +20,9 @@ type CallContext interface {
 	Block(blocked bool)
 	// WakeAt requests a call to Processor.Punctuate no later than a wall time. Each punctuation clears all requests.
 	WakeAt(wall int64)
+	// AwaitClock requests a call to Processor.Punctuate as soon as possible after [Clock.Proven] has reached a time. The
+	// call can also come earlier. Each punctuation clears all requests.
+	AwaitClock(wall int64)
 }
 
 // Call is one attempt to do some work outside the task's goroutine.

@@ -73,11 +73,12 @@ type Context interface {
 	Marks(n int) []int64
 	// Commits returns how many commits the task has completed, across restarts.
 	Commits() int64
-	// WallTime returns the current time.
+	// WallTime returns the current time. It is for retries, timeouts of calls and timestamps. A deadline that decides a
+	// result must use Clock.
 	WallTime() int64
-	// Progress returns how far the app has processed the input upstream of the task. It is measured only if
-	// SubTopology.NeedsProgress reports true.
-	Progress() Progress
+	// Clock returns the wall time up to which the task has processed its input. It advances only if
+	// SubTopology.ReadsClock reports true.
+	Clock() Clock
 	// Dropped counts a record that an operator drops. err is the cause, or nil if the reason says it all.
 	Dropped(operator string, reason DropReason, err error)
 	// Changed tells the task that Processor.Punctuate has changed something, so that a commit is

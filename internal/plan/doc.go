@@ -27,7 +27,7 @@
 //
 //	the task calls   and the processor
 //	Process          stamps each record (Context.Advance), runs the operators and writes results (Context.Emit)
-//	Punctuate        closes windows and fires timers, according to Context.Watermark and Context.WallTime
+//	Punctuate        closes windows and fires timers, according to Context.Watermark and Context.Clock
 //	Flush            empties its caches into the stores and sinks, so that the task can commit
 //	Close            releases its resources, without flushing
 //

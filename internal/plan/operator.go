@@ -16,6 +16,8 @@ type Operator struct {
 	Inputs []string `json:"inputs"`
 	// Lookups is the number of trailing Inputs that the operator only looks up, without receiving their records.
 	Lookups int `json:"-"`
+	// ReadsClock is set if the operator has deadlines that follow [Context.Clock].
+	ReadsClock bool `json:"-"`
 	// Joins is set if the operator looks for a match for each stream record.
 	Joins bool `json:"-"`
 	// Topic is the topic that a source reads or a sink writes, or "".

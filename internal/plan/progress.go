@@ -1,20 +1,15 @@
 package plan
 
-import (
-	"slices"
-
-	"github.com/leatlog/leat/internal/plan/prop"
-)
+import "slices"
 
 // Progress tells a task what the app has proven from snapshots of its offsets. On its own, a task can't distinguish an
 // empty input from one whose records are still upstream or on the broker. Package progress computes these facts.
-//
-// Complete and Available are wall times in milliseconds since the Unix epoch, or 0 if unknown.
 type Progress struct {
-	// Complete is a time before which all input has been processed and committed, here and upstream.
-	Complete int64
-	// Available is the time since which the input topics have been reachable, at least until Complete.
-	Available int64
+	// Clock becomes the task's clock once the task has processed each source up to [InputProgress.ClockEnds]. It is zero
+	// until the first proof is complete. Clock.Reached is unused.
+	Clock Clock
+	// Greatest is the greatest watermark that any task upstream, or of this sub-topology, has committed.
+	Greatest int64
 	// Snapshots counts the offset snapshots so far. Each snapshot starts after the previous one has finished.
 	Snapshots int64
 	// PauseMS is the longest expected wait for the next snapshot.
@@ -33,7 +28,21 @@ type Progress struct {
 	Outputs []OutputProgress
 }
 
-// InputProgress is the [Progress] of one source. Due, Needed, Ends and Idle are indexed by partition.
+// Clock is the wall time up to which a task has processed its input, including input that was upstream in the app. It is
+// the only clock by which a deadline may take effect. Package task explains how it advances.
+//
+// The fields are in milliseconds since the Unix epoch, or 0 if unknown.
+type Clock struct {
+	// Proven comes from offset snapshots: the task has processed all input that was written before this time.
+	Proven int64
+	// Available is the time since which the input topics have been reachable, at least until Proven.
+	Available int64
+	// Reached comes from the records: the task's ordered sources have no unprocessed record from before this time. It
+	// advances between the records of a backlog, while Proven stands still.
+	Reached int64 `json:"-"`
+}
+
+// InputProgress is the [Progress] of one source. Due, Needed, ClockEnds, Ends and Idle are indexed by partition.
 type InputProgress struct {
 	// Due and Needed are offsets that let a task process records in order without waiting for a watermark. Suppose that
 	// Due is 100 and Needed is 130. Then no record from offset 130 on has to be processed before one of the first 100. So
@@ -43,6 +52,8 @@ type InputProgress struct {
 	// Withheld describes the results that upstream operators were still holding, such as open windows. They aren't in any
 	// topic yet, so the guarantee of Due and Needed doesn't cover them. Withheld.Time is unused.
 	Withheld Watermark
+	// ClockEnds are the offsets below which all input from before [Progress.Clock] has arrived.
+	ClockEnds []int64 `json:",omitempty"`
 	// Ends are the end offsets in the last snapshot. Idle marks the partitions that were idle in that snapshot.
 	Ends []int64
 	Idle []bool
@@ -80,9 +91,13 @@ type OutputProgress struct {
 	Complete int64
 }
 
-// NeedsProgress reports whether the sub-topology's tasks depend on [Progress]. They do if an operator follows wall time
-// while idle, or if a watermark must be able to advance past an idle source.
+// NeedsProgress reports whether the sub-topology's tasks depend on [Progress]. They do if an operator reads the clock, or
+// if a watermark must be able to advance past an idle source.
 func (s *SubTopology) NeedsProgress() bool {
-	return slices.ContainsFunc(s.Sources, func(source Source) bool { return source.Timed }) ||
-		slices.ContainsFunc(s.Operators, func(o Operator) bool { return o.Clock == prop.ClockWhenIdle })
+	return s.ReadsClock() || slices.ContainsFunc(s.Sources, func(source Source) bool { return source.Timed })
+}
+
+// ReadsClock reports whether any operator has deadlines that follow [Context.Clock].
+func (s *SubTopology) ReadsClock() bool {
+	return slices.ContainsFunc(s.Operators, func(o Operator) bool { return o.ReadsClock })
 }

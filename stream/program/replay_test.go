@@ -364,7 +364,7 @@ func TestReplayDoesNotWaitForTheClock(t *testing.T) {
 	c := newRecorded(t)
 	c.write("in", true, "10 a x", "20 b x", "70 a x", "200 b x")
 	top := topology.New()
-	top.From(text("in")).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minute", topology.OnWindowCloseOrIdle(time.Millisecond)).
+	top.From(text("in")).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minute", topology.OnWindowClose(), topology.WallClock(time.Millisecond)).
 		DropWindow().Repartition("again").InOrder().To(numbers("out"))
 	out, log, err := c.run(t.Context(), top, "--replay", "..")
 	c.must(err)

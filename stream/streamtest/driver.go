@@ -253,9 +253,8 @@ func (d *Driver) Now() time.Time { return d.now }
 // Advance moves the wall clock forward, fires any timers that are due, and commits.
 //
 // It doesn't advance event time, which only records can do. But a partition with no new records for 30 seconds
-// becomes idle, and stops holding windows open. The clock also drives [topology.OnWindowCloseOrIdle] and
-// [topology.WallTTL]. Both compare record timestamps with the clock (see [StartAt]), and wait until all input is
-// committed.
+// becomes idle, and stops holding windows open. The clock also drives the operators with [topology.WallClock].
+// They compare record timestamps with the clock (see [StartAt]), and wait until the earlier input is processed.
 //
 // The clock jumps, as if the app had been stopped. If an entity's timeout triggers further steps that set a second
 // timeout, those steps run at the new time, so the second timeout needs another Advance.

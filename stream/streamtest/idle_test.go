@@ -19,7 +19,7 @@ func TestIdleWindowsAgainstBatch(t *testing.T) {
 		topology.Tumbling(20 * s), topology.Hopping(20*s, 5*s), topology.Session(8 * s), topology.Sliding(8 * s), topology.Days(time.UTC),
 	} {
 		w = w.Grace(2 * s)
-		trials(t, w.String(), countWindows(w, topology.OnWindowCloseOrIdle(5*s)), func(t *testing.T, r trial) {
+		trials(t, w.String(), countWindows(w, topology.OnWindowClose(), topology.WallClock(5*s)), func(t *testing.T, r trial) {
 			batch := streamtest.New(t, countWindows(w, topology.OnWindowClose()))
 			in, batchIn := r.Driver.Input(lines), batch.Input(lines)
 			for range 60 {
@@ -49,7 +49,7 @@ func TestIdleWindowsAgainstBatch(t *testing.T) {
 func TestWaitingRecordsAreNotIdleness(t *testing.T) {
 	top := topology.New()
 	words := top.From(lines).GroupBy("words", func(line string) string { return line })
-	words.Window(topology.Tumbling(time.Minute)).Count("n", topology.OnWindowCloseOrIdle(time.Second)).To(windowCounts)
+	words.Window(topology.Tumbling(time.Minute)).Count("n", topology.OnWindowClose(), topology.WallClock(time.Second)).To(windowCounts)
 	d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.StartAt(epoch), streamtest.ManualCommit())
 	in := d.Input(lines)
 	in.Send("a", "word", at(1))
@@ -68,7 +68,7 @@ func TestPoliciesCoverResultsOfTheClock(t *testing.T) {
 	top := topology.New(topology.OnError(topology.Retry(2, time.Second).Then(topology.DeadLetter("failed"))))
 	minutes := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute))
 	attempts := 0
-	minutes.Count("n", topology.OnWindowCloseOrIdle(time.Second)).Stream().MapValuesRecord(func(*topology.Record[topology.WindowedKey[string], int64]) (int64, error) {
+	minutes.Count("n", topology.OnWindowClose(), topology.WallClock(time.Second)).Stream().MapValuesRecord(func(*topology.Record[topology.WindowedKey[string], int64]) (int64, error) {
 		attempts++
 		return 0, errors.New("unavailable")
 	}, topology.Named("report")).To(windowCounts)

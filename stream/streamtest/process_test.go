@@ -23,7 +23,7 @@ func delayed() (*topology.Topology, topology.Topic[string, string], topology.Top
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
 			return held.Put(c, r.Key, r.Value)
 		},
-		Punctuations: []topology.Punctuation{topology.EveryWallTime(10*time.Second, func(c *topology.ProcessorContext, now time.Time) error {
+		Punctuations: []topology.Punctuation{topology.Every(10*time.Second, func(c *topology.ProcessorContext, now time.Time) error {
 			var failed error
 			err := held.Scan(c, func(key, value string) bool {
 				begin, found, err := since.Get(c, key)
@@ -43,7 +43,7 @@ func delayed() (*topology.Topology, topology.Topic[string, string], topology.Top
 				return err
 			}
 			return failed
-		})},
+		}, topology.WallClock(0))},
 	})
 	p.Output(released).To(out)
 	return top, in, out

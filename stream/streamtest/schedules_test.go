@@ -86,7 +86,7 @@ func TestPunctuationsDoNotDependOnTheSchedule(t *testing.T) {
 	events.Process(topology.Processor[string, string]{
 		Process: func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil },
 		Outputs: []topology.ProcessorOutput{ticks},
-		Punctuations: []topology.Punctuation{topology.EveryStreamTime(10*time.Millisecond, func(c *topology.ProcessorContext, _ time.Time) error {
+		Punctuations: []topology.Punctuation{topology.Every(10*time.Millisecond, func(c *topology.ProcessorContext, _ time.Time) error {
 			return ticks.Forward(c, "tick", "")
 		})},
 	}).Output(ticks).To(topic("out"))

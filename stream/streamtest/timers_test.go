@@ -25,15 +25,18 @@ var (
 
 type timerRecord = topology.Record[string, int64]
 
+func clockIf(wall bool) []topology.TimerOption {
+	if wall {
+		return []topology.TimerOption{topology.WallClock(0)}
+	}
+	return nil
+}
+
 // timerTopology sets timers behind a repartition. A timer of an odd number of seconds sets another one, a second later.
 func timerTopology(wall bool, fail func(key string) error, opts ...topology.Option) *topology.Topology {
 	out := topology.NewOutput("fired", serde.String, serde.Int64)
-	newTimers := topology.NewTimers[string, int64]
-	if wall {
-		newTimers = topology.NewWallTimers[string, int64]
-	}
 	var timers *topology.Timers[string, int64]
-	timers = newTimers("timers", serde.String, serde.Int64, func(c *topology.ProcessorContext, r *timerRecord) error {
+	timers = topology.NewTimers("timers", serde.String, serde.Int64, func(c *topology.ProcessorContext, r *timerRecord) error {
 		if _, set, err := timers.When(c, r.Key); set || err != nil {
 			return fmt.Errorf("the timer is still set, or: %w", err)
 		}
@@ -48,7 +51,7 @@ func timerTopology(wall bool, fail func(key string) error, opts ...topology.Opti
 			}
 		}
 		return out.Forward(c, r.Key, r.Value)
-	})
+	}, clockIf(wall)...)
 	top := topology.New()
 	p := top.From(timerCommands).Repartition("again").Process(topology.Processor[string, int64]{
 		Stores: []topology.ProcessorStore{timers}, Outputs: []topology.ProcessorOutput{out},
@@ -214,11 +217,7 @@ func TestDelay(t *testing.T) {
 		top := topology.New()
 		source := top.From(timerCommands)
 		until := func(r *timerRecord) time.Time { return r.Time.Add(time.Duration(r.Value) * time.Second) }
-		delay := source.Delay[struct{}]
-		if wall {
-			delay = source.WallDelay
-		}
-		delayed := delay("delay", until)
+		delayed := source.Delay("delay", until, clockIf(wall)...)
 		delayed.To(timerResults)
 		all := delayed.GroupBy("all", func(int64) string { return "all" })
 		all.Window(topology.Tumbling(time.Second)).Count("counts")

@@ -49,12 +49,12 @@ func TestTopBy(t *testing.T) {
 func TestOperatorsBehindIdleWindows(t *testing.T) {
 	rankings := topology.NewTopic("rankings", serde.JSON[topology.Window](), serde.JSON[[]topology.KeyValue[string, int64]]())
 	daily := topology.NewTopic("daily", serde.Windowed(serde.String, 24*time.Hour), serde.Int64)
-	idle := topology.OnWindowCloseOrIdle(30 * time.Second)
+	idle := []topology.WindowOption{topology.OnWindowClose(), topology.WallClock(30 * time.Second)}
 	add := func(a, b int64) int64 { return a + b }
 	top := topology.New()
-	minutes := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).Count("minutes", idle)
+	minutes := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).Count("minutes", idle...)
 	minutes.Top("top", 9, cmp.Compare).To(rankings)
-	minutes.Rewindow(topology.Tumbling(time.Hour)).Reduce("hours", add, idle).Rewindow(topology.Tumbling(24*time.Hour)).Reduce("days", add, idle).To(daily)
+	minutes.Rewindow(topology.Tumbling(time.Hour)).Reduce("hours", add, idle...).Rewindow(topology.Tumbling(24*time.Hour)).Reduce("days", add, idle...).To(daily)
 	for _, step := range []time.Duration{5 * time.Second, 30 * time.Second, time.Hour} {
 		for _, start := range []time.Time{at(0), at(0).AddDate(0, 0, 5)} {
 			d := streamtest.New(t, top, streamtest.Partitions(4), streamtest.StartAt(start))

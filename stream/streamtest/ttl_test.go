@@ -12,13 +12,13 @@ import (
 )
 
 // expiringCounts keeps the same counts in an aggregation, a table and the store of a processor.
-func expiringCounts(ttl topology.TableOption) *topology.Topology {
+func expiringCounts(ttl ...topology.TableOption) *topology.Topology {
 	top := topology.New()
 	in := top.From(lines)
-	updates := in.GroupByKey().Count("count", ttl).Stream()
+	updates := in.GroupByKey().Count("count", ttl...).Stream()
 	updates.To(counts)
-	updates.ToTable("table", ttl)
-	store := topology.NewKeyValueStore("store", serde.String, serde.Int64, ttl)
+	updates.ToTable("table", ttl...)
+	store := topology.NewKeyValueStore("store", serde.String, serde.Int64, ttl...)
 	in.Process(topology.Processor[string, string]{
 		Stores: []topology.ProcessorStore{store},
 		Process: func(c *topology.ProcessorContext, r *topology.Record[string, string]) error {
@@ -38,8 +38,8 @@ func expiringCounts(ttl topology.TableOption) *topology.Topology {
 
 func TestTTLAgainstBatch(t *testing.T) {
 	const ttl = 20
-	for name, option := range map[string]topology.TableOption{"event": topology.TTL(ttl * time.Second), "wall": topology.WallTTL(ttl * time.Second)} {
-		trials(t, name, expiringCounts(option), func(t *testing.T, r trial) {
+	for name, opts := range map[string][]topology.TableOption{"event": {topology.TTL(ttl * time.Second)}, "wall": {topology.TTL(ttl * time.Second), topology.WallClock(0)}} {
+		trials(t, name, expiringCounts(opts...), func(t *testing.T, r trial) {
 			in := r.Driver.Input(lines)
 			want := map[string]int64{}
 			written := map[string]int{}

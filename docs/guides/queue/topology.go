@@ -47,7 +47,7 @@ func queueTopology(try func(id string, j Job, attempt int) error) *topology.Topo
 		done:   topology.NewOutput("done", serde.String, done.Value),
 		failed: topology.NewOutput("failed", serde.String, failed.Value),
 	}
-	w.waiting = topology.NewWallTimers("waiting", serde.String, serde.JSON[Result](), w.again)
+	w.waiting = topology.NewTimers("waiting", serde.String, serde.JSON[Result](), w.again, topology.WallClock(0))
 	work := t.From(jobs).Process(topology.Processor[string, Job]{
 		Process: w.take,
 		Stores:  []topology.ProcessorStore{w.waiting},

@@ -319,7 +319,7 @@ func (e *engine) poll() {
 		}
 		proven := tracker.Observe(snapshot)
 		// The end of a replay isn't the end of the real input, so wall time must not close windows or expire rows.
-		proven.Complete = 0
+		proven.Clock = plan.Clock{}
 		proven.ReplayEnded = e.phase >= draining
 		e.proven[sub] = proven
 	}

@@ -240,6 +240,13 @@ type Node struct {
 	// Awaited is set if this node, or a downstream node in the same sub-topology, holds back results until the watermark
 	// passes them.
 	Awaited bool
+	// ReadsClock is set if the node has deadlines that follow the task's clock, see run.Clock. ClockIdleMS is the idle time
+	// from the option WallClock. A processor's timers and punctuations each have their own.
+	ReadsClock  bool
+	ClockIdleMS int64
+	// InStep is set if the node gets each record while its task merges that record into the order of turns. So no record
+	// is held up on its way from the task's sources to the node.
+	InStep bool
 	// BeforeIdleWindows is set if the node is upstream of windows that close by wall time when the input is idle.
 	BeforeIdleWindows bool
 	// Rank breaks ties between turns with the same time. See plan.Operator.Rank and plan.Source.Rank.

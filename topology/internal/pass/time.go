@@ -76,7 +76,7 @@ func findOrdered(g *graph.Graph) {
 	}
 }
 
-// trackOrder sets Merged on each topic that feeds an ordered operator in the reading task. It also sets InSequence.
+// trackOrder sets Merged on each topic that feeds an ordered operator in the reading task. It also sets InSequence and InStep.
 // Package watermark explains the design.
 func trackOrder(g *graph.Graph) (problems []Problem) {
 	needed, sorted := map[int]bool{}, map[int]bool{}
@@ -99,7 +99,16 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 		}
 	}
 	paces := pacesOf(g)
+	isUnmerged := func(source int) bool { return !g.Nodes[source].Merged }
+	isOutOfStep := func(id int) bool {
+		return paceOfInputs(g, g.Nodes[id], paces) != merged || slices.ContainsFunc(g.SourcesOf(id), isUnmerged)
+	}
 	for _, n := range g.Nodes {
+		if n.ReadsClock && n.Role == prop.Store {
+			n.InStep = !slices.ContainsFunc(g.Readers(n.ID), isOutOfStep)
+		} else if n.ReadsClock {
+			n.InStep = !isOutOfStep(n.ID)
+		}
 		if n.Role == prop.Repartition {
 			n.InSequence, n.AsArrived = followsState(g, n, paces)
 		}

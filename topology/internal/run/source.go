@@ -106,7 +106,7 @@ func (s *source) prepareDecoder(n *graph.Node, t *Topic) {
 // fireBefore runs the callback and the timers that must precede a record. It reports whether they all finished.
 func (s *source) fireBefore(r *plan.Record, eventTime int64) (done bool, err error) {
 	if s.before != nil {
-		if done, err := s.before(r.Timestamp); !done || s.I.Timers.next == Never {
+		if done, err := s.before(r.Timestamp); !done || s.I.Timers.isEmpty() {
 			return done, err
 		}
 	}
@@ -243,7 +243,7 @@ func processRecord(index int, offset int64, s *source) (done bool, err error) {
 	case r.Time.UnixMilli() > s.allowed && r.Time.UnixMilli() > s.latest(): // reread the clock, since s.allowed may be outdated
 		err = s.refuse(&failure{site: s.ahead, err: s.aheadLimit.exceededBy(r.Time.UnixMilli())})
 	default:
-		if s.before != nil || i.Timers.next != Never {
+		if s.before != nil || !i.Timers.isEmpty() {
 			if done, err := s.fireBefore(i.record, s.advanceTo); !done {
 				i.record = nil
 				return false, err

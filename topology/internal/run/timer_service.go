@@ -12,7 +12,7 @@ import (
 // Never is the due time that means "no timer".
 const Never = math.MaxInt64
 
-// TimerQueue is a part of an operator whose timers are due at exact event times.
+// TimerQueue is a part of an operator whose timers are due at exact times, either in event time or by a [Clock].
 type TimerQueue interface {
 	// Due returns the time at which the first timer becomes due, or [Never]. An event-time timer becomes due 1 ms after
 	// its turn.
@@ -28,6 +28,8 @@ type TimerQueue interface {
 // before each record. When there are no records, the watermark fires the timers, in the same order across all
 // operators.
 //
+// Timers on the wall clock also fire before records and at punctuations, whenever their [Clock] has reached them.
+//
 // A million timers can be due at once, and firing them in one transaction would exhaust memory and time out. So, like
 // record processing, this work can yield to a commit after any step.
 type TimerService struct {
@@ -37,6 +39,8 @@ type TimerService struct {
 	// queues is in the order in which timers of the same time fire. No timer is due before next.
 	queues []rankedQueue
 	next   int64
+	// byClock has the queues whose timers follow the wall clock.
+	byClock []clockQueue
 	// isBounded is set if a rebuild has applied [Bounds] to any queue. A timer can then be due before the watermark
 	// reaches it.
 	isBounded bool
@@ -121,8 +125,15 @@ func (s *TimerService) fireBefore(r *plan.Record, eventTime int64) (done bool, e
 			return false, err
 		}
 	}
-	return true, nil
+	for {
+		if fired, err := s.fireFirstByClock(graph.None); !fired || err != nil || s.ctx.Interrupted() {
+			return !fired && err == nil, err
+		}
+	}
 }
+
+// isEmpty reports whether no timer can be due before a record.
+func (s *TimerService) isEmpty() bool { return s.next == Never && len(s.byClock) == 0 }
 
 // bound applies a rebuild's bounds to a node's queues.
 func (s *TimerService) bound(node int, b *Bounds) {
@@ -251,7 +262,10 @@ func (s *TimerService) punctuate() error {
 		s.unfinishedSince = 0
 		s.ctx.Changed() // commit again, because the last commit still reports unfinished work
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return s.awaitClocks()
 }
 
 // reportUnfinished tells the task about unfinished work before a commit. The work is treated like a call in flight,

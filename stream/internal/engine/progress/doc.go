@@ -6,7 +6,7 @@
 // committed offsets, and each partition's end offset. A [Snapshot] holds both, and everything else is computed from
 // snapshots:
 //
-//	[Tracker]            watermarks, idle partitions, and which records have waited long enough (see package watermark)
+//	[Tracker]            watermarks, idle partitions, which records have waited long enough, and how far the clock may advance
 //	[Wait]               whether the results include the records before a position
 //	[EndOfInput]         whether the app has processed all of its input
 //	[Snapshot.Waiting]   which topics and stores still hold unfinished records

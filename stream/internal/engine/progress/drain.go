@@ -170,10 +170,12 @@ func (t *Tracker) ObserveDraining(s *Snapshot, horizons Horizons) plan.Progress 
 	if horizon != t.progress.Horizon { // start over: earlier results ignored records that are now within the horizon
 		t.progress.Horizon = horizon
 		t.progress.Inputs = nil
-		t.rounds = nil
+		t.orderRounds = nil
 	}
-	p := t.Observe(s)
-	p.Complete = 0 // wall time must not close windows while records are postponed
+	t.Observe(s)
+	t.progress.Clock = plan.Clock{} // no deadline may overtake the postponed records, which a round takes for processed
+	t.clockRounds = nil
+	p := t.progress
 	if horizon > 0 {
 		t.limitDrain(s, p.Inputs)
 	}

@@ -44,7 +44,9 @@ func TestAnswersAgreeAboutUnreadOffsets(t *testing.T) {
 		e := NewEndOfInput(chain().plan, "app")
 		_, _ = e.Observe(s, true, asItIs)
 		ended, err := e.Observe(s, true, asItIs)
-		if complete := chain().Observe(s).Complete != 0; err != nil || ended == c.work || complete == c.work {
+		tracker := chain()
+		tracker.beforeClock = tracker.all // as if the task made calls
+		if complete := tracker.Observe(s).Clock.Proven != 0; err != nil || ended == c.work || complete == c.work {
 			t.Errorf("%s: end of input: %t (%v), complete for the tracker: %t, want %t", name, ended, err, complete, !c.work)
 		}
 		if waiting := s.Waiting([]deploy.Place{{Topic: between}}); len(waiting) > 0 != c.waits {
@@ -122,7 +124,7 @@ func TestDrainIgnoresUnreadInputButIsNotIdle(t *testing.T) {
 			t.Fatal("the snapshot, which others share, has changed")
 		}
 	}
-	if in := p.Inputs[0]; !slices.Equal(in.Due, []int64{4}) || slices.Contains(in.Idle, true) || p.Complete != 0 || p.Horizon != 0 {
+	if in := p.Inputs[0]; !slices.Equal(in.Due, []int64{4}) || slices.Contains(in.Idle, true) || p.Clock.Proven != 0 || p.Horizon != 0 {
 		t.Errorf("progress %+v", p)
 	}
 }

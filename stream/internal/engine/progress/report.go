@@ -45,7 +45,7 @@ func Fingerprint(p *plan.Physical, limits Limits) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintln(h, limits)
 	for _, sub := range p.SubTopologies {
-		fmt.Fprintln(h, sub.ID, sub.NeedsProgress(), sub.Graces)
+		fmt.Fprintln(h, sub.ID, sub.NeedsProgress(), sub.ReadsClock(), sub.Graces)
 		for _, s := range sub.Sources {
 			fmt.Fprintln(h, s.Name, s.Internal, s.Redrive, s.Timed, s.Ordered, s.Follows, s.Leaders, s.IdleTimeout, s.DisorderMS)
 		}
@@ -107,8 +107,6 @@ func DecodeReport(text []byte, p *plan.Physical, fingerprint uint64) (*Report, e
 type Receiver struct {
 	from  uint64
 	count int64
-	// last holds each sub-topology's latest progress.
-	last map[int]plan.Progress
 }
 
 // Take calls set for each sub-topology in a report.
@@ -117,9 +115,6 @@ type Receiver struct {
 // guarantee when the sender changes, so Take ignores the idle partitions in a new sender's first report.
 func (c *Receiver) Take(r *Report, set func(sub int, p plan.Progress)) {
 	c.count++
-	if c.last == nil {
-		c.last = map[int]plan.Progress{}
-	}
 	for sub, p := range r.Progress {
 		p.Snapshots = c.count
 		p.PauseMS = r.Next.Pause.Milliseconds()
@@ -129,11 +124,6 @@ func (c *Receiver) Take(r *Report, set func(sub int, p plan.Progress)) {
 				p.Inputs[i].Idle = nil
 			}
 		}
-		if p.Complete == 0 { // a new sender hasn't determined these yet
-			p.Complete = c.last[sub].Complete
-			p.Available = c.last[sub].Available
-		}
-		c.last[sub] = p
 		set(sub, p)
 	}
 	c.from = r.From

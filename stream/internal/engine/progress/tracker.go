@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
 )
 
 // Limits specifies how long tasks wait for a quiet input.
@@ -19,10 +20,6 @@ type Limits struct {
 
 // DefaultLimits apply unless the app configures its own.
 var DefaultLimits = Limits{Order: 100 * time.Millisecond, Idle: 30 * time.Second}
-
-// maxRounds limits the number of concurrent proofs of order, which show that no earlier record is still upstream.
-// Proofs overlap so that a new record's proof can start without waiting for the previous one to finish.
-const maxRounds = 16
 
 // Tracker turns snapshots into the [plan.Progress] of one sub-topology. Package watermark explains its proofs. It is not
 // safe for concurrent use.
@@ -39,11 +36,11 @@ type Tracker struct {
 	all, ordered [][]string
 	// merged lists the stages upstream of the ordered sources, followed by those sources themselves.
 	merged [][]string
-	// complete is the running round that will advance Progress.Complete, or nil. rounds holds the running proofs of
-	// order, oldest first.
-	complete *round
-	rounds   []*round
-	quiet    map[string][]quiet
+	// beforeClock lists the stages that must have committed their input before a task's clock may advance.
+	beforeClock [][]string
+	// orderRounds are the running proofs of order, and clockRounds those that will advance Progress.Clock.
+	orderRounds, clockRounds rounds
+	quiet                    map[string][]quiet
 	// written tracks the upstream repartition topics and the sub-topology's own outputs, by full name.
 	written map[string]*written
 	// available is the wall time since which the cluster has been reachable, or 0 during an outage.
@@ -68,26 +65,16 @@ type quiet struct {
 	idle    bool
 }
 
-// round follows the records that existed at one moment through the app, stage by stage. Once a stage has committed
-// its records, their results must lie below the next stage's end offsets, which become the new targets.
-type round struct {
-	first  *Snapshot
-	stages [][]string
-	// targets holds the end offsets that stages[0] must commit. It is nil until the round starts.
-	targets *Snapshot
-	// reached is the wall time at which stages[0] reached its targets, or 0.
-	reached int64
-	// withheld holds each repartition topic's watermark, merged over all snapshots that have served as targets. Only
-	// proofs of order use it.
-	withheld map[string]plan.Watermark
-}
-
 // NewTracker returns the tracker of a sub-topology.
 func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 	t := &Tracker{plan: p, app: app, sub: &p.SubTopologies[sub], limits: limits, quiet: map[string][]quiet{}}
 	t.all = p.Upstream(app, sub, func(plan.Source) bool { return true })
 	t.merged = p.Upstream(app, sub, func(s plan.Source) bool { return s.Ordered })
 	t.ordered = t.merged[:len(t.merged)-1] // omit the task's own sources: it can't commit them until the proof is done
+	t.beforeClock = t.all
+	if !readsClockBehindCalls(t.sub) { // each task checks its own sources, so it waits for no commit and for no other task
+		t.beforeClock = t.all[:len(t.all)-1]
+	}
 	t.written = map[string]*written{}
 	for _, s := range t.sub.Sources {
 		if s.Internal && s.Timed {
@@ -100,6 +87,16 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 		}
 	}
 	return t
+}
+
+// readsClockBehindCalls reports whether records pass an asynchronous call on their way to an operator that reads the
+// clock. Only a commit shows whether such calls have returned.
+func readsClockBehindCalls(sub *plan.SubTopology) bool {
+	behindCalls := map[string]bool{}
+	for _, o := range sub.Operators {
+		behindCalls[o.Name] = o.Holds == prop.HoldsCalls || slices.ContainsFunc(o.Inputs, func(name string) bool { return behindCalls[name] })
+	}
+	return slices.ContainsFunc(sub.Operators, func(o plan.Operator) bool { return o.ReadsClock && behindCalls[o.Name] })
 }
 
 // Topics returns the full names of the topics that a snapshot must have.
@@ -119,8 +116,8 @@ func (t *Tracker) Topics() []string {
 // restart.
 func (t *Tracker) Fail() {
 	clear(t.quiet)
-	t.complete = nil
-	t.rounds = nil
+	t.orderRounds = nil
+	t.clockRounds = nil
 	t.available = 0
 }
 
@@ -139,13 +136,6 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	t.idleAt = 0
 	if t.available == 0 {
 		t.available = snapshot.Ended // not Began, which may be during the outage
-	}
-	if t.complete != nil {
-		t.proveComplete(snapshot)
-	}
-	if t.complete == nil {
-		t.complete = &round{first: snapshot, stages: t.all, targets: snapshot}
-		t.proveComplete(snapshot)
 	}
 	inputs := make([]plan.InputProgress, len(t.sub.Sources))
 	copy(inputs, t.progress.Inputs)
@@ -172,7 +162,11 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 			in.Writers = t.written[topic].Writers
 		}
 	}
-	if proven := t.proveOrder(snapshot); proven != nil {
+	if t.sub.ReadsClock() {
+		t.proveClock(snapshot, inputs)
+	}
+	next := &round{first: snapshot, stages: t.ordered, withheld: map[string]plan.Watermark{}}
+	if proven := t.orderRounds.advance(next, snapshot, t.advanceOrder); proven != nil {
 		for i, s := range t.sub.Sources {
 			topic := s.FullName(t.app)
 			if s.Ordered {
@@ -189,40 +183,27 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 			t.progress.Outputs[i] = plan.OutputProgress{Watermark: w.Time, Complete: w.complete}
 		}
 	}
+	for _, w := range t.written {
+		t.progress.Greatest = max(t.progress.Greatest, w.Greatest)
+	}
 	t.progress.Snapshots++
 	t.progress.Inputs = inputs
 	t.progress.Ended = t.Ended
 	return t.progress
 }
 
-func (t *Tracker) proveComplete(snapshot *Snapshot) {
-	if r := t.complete; r.advance(snapshot) {
-		t.progress.Complete = r.first.fedUntil(t.all...)
-		t.progress.Available = t.available
-		t.complete = nil
+// proveClock tells the tasks how far they must read before their clocks may advance. Like a proof of order, it allows
+// producers Limits.Order to write their records.
+func (t *Tracker) proveClock(snapshot *Snapshot, inputs []plan.InputProgress) {
+	next := roundUntil(snapshot.fedUntil(t.all...)-t.limits.Order.Milliseconds(), snapshot, t.beforeClock)
+	proven := t.clockRounds.advance(next, snapshot, (*round).advance)
+	if proven == nil || proven.until == t.progress.Clock.Proven { // for the same time, the earlier offsets are enough
+		return
 	}
-}
-
-// proveOrder advances the proofs of order and starts another one. It returns the latest proof that is complete now, or nil.
-func (t *Tracker) proveOrder(snapshot *Snapshot) (proven *round) {
-	pending := t.rounds[:0]
-	for _, r := range t.rounds {
-		if t.advanceOrder(r, snapshot) {
-			proven = r
-		} else {
-			pending = append(pending, r)
-		}
+	t.progress.Clock = plan.Clock{Proven: max(0, proven.until), Available: t.available}
+	for i, s := range t.sub.Sources {
+		inputs[i].ClockEnds = snapshot.Ends(s.FullName(t.app))
 	}
-	clear(t.rounds[len(pending):]) // releases the snapshots of the completed proofs
-	t.rounds = pending
-	if len(t.rounds) < maxRounds {
-		r := &round{first: snapshot, stages: t.ordered, withheld: map[string]plan.Watermark{}}
-		if t.advanceOrder(r, snapshot) {
-			return r
-		}
-		t.rounds = append(t.rounds, r)
-	}
-	return proven
 }
 
 // advanceOrder advances one proof of order, and reports whether it is complete. The proof starts once producers and feeds have
@@ -262,34 +243,6 @@ func (t *Tracker) withheld(r *round, source plan.Source) (w plan.Watermark) {
 	}
 	w.Time = 0
 	return w
-}
-
-// advance reports whether the records have passed all stages.
-func (r *round) advance(snapshot *Snapshot) bool {
-	for len(r.stages) > 0 {
-		oldestCall := int64(0)
-		for _, topic := range r.stages[0] {
-			now, then := snapshot.Topics[topic], r.targets.Topics[topic]
-			for i, p := range now[:min(len(now), len(then))] {
-				if p.Behind(min(then[i].End, p.End)) { // the end offset drops if the topic is recreated
-					return false
-				}
-				if p.Calling != 0 && (oldestCall == 0 || p.Calling < oldestCall) {
-					oldestCall = p.Calling
-				}
-			}
-		}
-		// A committed record may still be waiting for an asynchronous call. The stage isn't finished until such calls have
-		// returned.
-		r.reached = cmp.Or(r.reached, snapshot.Ended)
-		if oldestCall != 0 && oldestCall <= r.reached {
-			return false
-		}
-		r.stages = r.stages[1:]
-		r.targets = snapshot
-		r.reached = 0
-	}
-	return true
 }
 
 // idleness finds the partitions that are idle at one snapshot.

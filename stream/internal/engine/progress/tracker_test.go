@@ -13,7 +13,7 @@ func chain() *Tracker {
 	repartition := plan.Topic{Name: "r", Internal: true}
 	return NewTracker(&plan.Physical{SubTopologies: []plan.SubTopology{
 		{ID: 0, Sources: []plan.Source{{Topic: plan.Topic{Name: "in"}, Timed: true}}, Sinks: []plan.Sink{{Topic: repartition, Feeds: []int{0}}}},
-		{ID: 1, Sources: []plan.Source{{Topic: repartition, Timed: true, Ordered: true}}},
+		{ID: 1, Sources: []plan.Source{{Topic: repartition, Timed: true, Ordered: true}}, Operators: []plan.Operator{{ReadsClock: true}}},
 	}}, "app", 1, Limits{Order: 100 * time.Millisecond, Idle: time.Second})
 }
 
@@ -24,24 +24,24 @@ func snapshotAt(now int64, in, behind Partition) *Snapshot {
 func TestProofOfOrder(t *testing.T) {
 	tracker := chain()
 	for _, step := range []struct {
-		now                   int64
-		in, between           Partition
-		due, needed, complete int64
+		now                int64
+		in, between        Partition
+		due, needed, clock int64
 	}{
 		{1000, Partition{End: 5}, Partition{End: 1}, -1, -1, 0},
-		{1099, Partition{Committed: 5, End: 5}, Partition{End: 3}, -1, -1, 0}, // producers have 1 ms left
-		{1100, Partition{Committed: 5, End: 7}, Partition{End: 3}, -1, -1, 0},
-		{1150, Partition{Committed: 7, End: 9, Calling: 1120}, Partition{End: 4}, -1, -1, 0},
-		{1160, Partition{Committed: 7, End: 9}, Partition{End: 6}, 1, 6, 0},
-		{1300, Partition{Committed: 9, End: 9}, Partition{Committed: 3, End: 8}, 6, 8, 1000},
+		{1099, Partition{Committed: 5, End: 5}, Partition{End: 3}, -1, -1, 999}, // producers have 1 ms left
+		{1100, Partition{Committed: 5, End: 7}, Partition{End: 3}, -1, -1, 999},
+		{1150, Partition{Committed: 7, End: 9, Calling: 1120}, Partition{End: 4}, -1, -1, 999},
+		{1160, Partition{Committed: 7, End: 9}, Partition{End: 6}, 1, 6, 1000},
+		{1300, Partition{Committed: 9, End: 9}, Partition{Committed: 3, End: 8}, 6, 8, 1200},
 	} {
 		p := tracker.Observe(snapshotAt(step.now, step.in, step.between))
 		due, needed := int64(-1), int64(-1)
 		if in := p.Inputs[0]; in.Due != nil {
 			due, needed = in.Due[0], in.Needed[0]
 		}
-		if due != step.due || needed != step.needed || p.Complete != step.complete {
-			t.Errorf("at %d: due %d, needed %d, complete %d, want %+v", step.now, due, needed, p.Complete, step)
+		if due != step.due || needed != step.needed || p.Clock.Proven != step.clock {
+			t.Errorf("at %d: due %d, needed %d, clock %d, want %+v", step.now, due, needed, p.Clock.Proven, step)
 		}
 	}
 }

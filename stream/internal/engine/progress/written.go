@@ -19,10 +19,10 @@ type written struct {
 	// stages lists the topics upstream of the writers.
 	stages [][]string
 	// handsOver is set if the topic passes event time on to other apps. In that case, complete is the wall time up to
-	// which the writers have processed all input, and completing is the round that will advance it, or nil.
+	// which the writers have processed all input, and completing has the rounds that will advance it.
 	handsOver  bool
 	complete   int64
-	completing *round
+	completing rounds
 	// remembered holds each writer's watermark at the previous snapshot.
 	remembered []int64
 	// idle is set if all writers are idle. unapplied is set if some reader has yet to commit the topic's watermark.
@@ -194,13 +194,8 @@ func (w *written) underWay() plan.Watermark {
 }
 
 func (w *written) proveComplete(s *Snapshot) {
-	if r := w.completing; r != nil && r.advance(s) {
-		w.complete = r.first.fedUntil(w.stages...)
-		w.completing = nil
-	}
-	if r := (&round{first: s, stages: w.stages, targets: s}); w.completing == nil && r.advance(s) {
-		w.complete = s.fedUntil(w.stages...)
-	} else if w.completing == nil {
-		w.completing = r
+	next := roundUntil(s.fedUntil(w.stages...), s, w.stages)
+	if proven := w.completing.advance(next, s, (*round).advance); proven != nil {
+		w.complete = proven.until
 	}
 }

@@ -55,7 +55,7 @@ type Config struct {
 	// Sparing limits how often the task publishes watermarks.
 	Sparing Sparing
 	// Hurry asks the owner to take offset snapshots more often. It is called while records wait for a snapshot to show
-	// that no earlier ones are coming; see [plan.InputProgress]. It can be nil.
+	// that no earlier ones are coming; see [plan.InputProgress]. Deadlines on the clock call it too. It can be nil.
 	Hurry func()
 	// SortBytes limits the memory for sorting each source, or is 0 for no limit. Further records go to Spill, which
 	// defaults to a [MemorySpill].

@@ -69,6 +69,7 @@ func (c taskContext) Approach(r *plan.Record, eventTime int64) plan.Turn {
 	}
 	turn := s.orderedInput().turnOf(r, eventTime)
 	c.t.time.reach(&turn)
+	c.t.approachClock(min(turn.Time, eventTime, r.Timestamp))
 	return turn
 }
 
@@ -109,9 +110,6 @@ func (c taskContext) Commits() int64 { return c.t.committed.Commits }
 
 // WallTime implements plan.Context.
 func (c taskContext) WallTime() int64 { return c.t.cfg.WallTime() }
-
-// Progress implements plan.Context.
-func (c taskContext) Progress() plan.Progress { return c.t.cfg.Progress() }
 
 // Dropped implements plan.Context.
 func (c taskContext) Dropped(operator string, reason plan.DropReason, err error) {

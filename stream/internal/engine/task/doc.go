@@ -42,6 +42,8 @@
 // no record is on its way (proof.go). If an earlier record is written after that, it runs late and is counted as out of
 // order. Where a fetch happens to end never affects the order.
 //
+// Deadlines on the wall clock wait for earlier records in much the same way, see clock.go.
+//
 // Package watermark describes event time across all tasks of an app, and package checkpoint describes what a task
 // stores with its offsets.
 package task

@@ -41,7 +41,7 @@ func openRepartition(p *partition, saved *checkpoint.Input) input {
 	// Use a sorter if the checkpoint has one, even if a deploy has removed the need for order. Only the sorter knows
 	// which records are already processed.
 	if p.spec.Ordered || saved.Sorter != nil {
-		return &sortingRepartitionInput{clock, openSortedQueue(p, saved.Sorter)}
+		return &sortingRepartitionInput{writersClock: clock, sortedQueue: openSortedQueue(p, saved.Sorter)}
 	}
 	return &repartitionInput{clock}
 }
@@ -148,6 +148,8 @@ func (in *repartitionInput) observe(p *plan.InputProgress) bool { return in.foll
 type sortingRepartitionInput struct {
 	*writersClock
 	*sortedQueue
+	// latestSorted is the greatest turn time among the records read so far.
+	latestSorted int64
 }
 
 var _ orderedInput = (*sortingRepartitionInput)(nil)
@@ -165,7 +167,9 @@ func (in *sortingRepartitionInput) readAhead() (input, error) {
 			continue
 		}
 		in.host.markDirty()
-		if err := in.sortNext(plan.StampOf(&in.buffer.records[0]), watermark.Input{}); err != nil {
+		stamp := plan.StampOf(&in.buffer.records[0])
+		in.latestSorted = max(in.latestSorted, stamp.Time)
+		if err := in.sortNext(stamp, watermark.Input{}); err != nil {
 			return nil, err
 		}
 	}

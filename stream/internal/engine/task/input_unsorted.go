@@ -201,6 +201,12 @@ func (in *sortingInput) mayPrecede(turn plan.Turn, isOwn bool) bool {
 	return in.isRecovering() || in.mayPrecedeFrom(least, turn)
 }
 
+// holdsOnlyAfter reports whether all sorted records wait for their own time to come, and that is after the given time.
+// A record whose turn is at the promise doesn't: it has fallen behind, and can have any earlier time.
+func (in *sortingInput) holdsOnlyAfter(time int64) bool {
+	return !in.isRecovering() && in.waiting.earliestTime() > max(time, in.time.Promise)
+}
+
 func (in *sortingInput) withheld() plan.Watermark {
 	return plan.Watermark{Expects: in.expectsStragglers()}
 }

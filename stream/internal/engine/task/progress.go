@@ -7,7 +7,7 @@ import (
 )
 
 // snapshots is what a task remembers about the offset snapshots that reach it as [plan.Progress]. They are the only
-// way in which it learns about other tasks: their watermarks, proofs of order, and which partitions are idle.
+// way in which it learns about other tasks: their watermarks, proofs of order and of the clock, and which partitions are idle.
 type snapshots struct {
 	// needed is false if nothing in the task depends on event time.
 	needed bool
@@ -42,8 +42,11 @@ func (t *Task) followProgress() error {
 	}
 	t.merge.offerProof(&p)
 
-	if t.observeInputs(&p) {
+	watermarksMoved := t.observeInputs(&p)
+	if watermarksMoved {
 		t.snapshots.ending = ending{}
+	}
+	if clockMoved := t.followClock(&p); clockMoved || watermarksMoved {
 		if err := t.punctuateForSnapshot(); err != nil {
 			return err
 		}

@@ -108,14 +108,15 @@ func (provisionalContext) Advance(r *plan.Record, _ int64) plan.Stamp { return p
 func (provisionalContext) Approach(*plan.Record, int64) plan.Turn {
 	return plan.Turn{Time: plan.NoTime}
 }
-func (provisionalContext) Passed(int64)            {}
-func (provisionalContext) Latest() plan.Turn       { return plan.Turn{Time: plan.NoTime} }
-func (provisionalContext) Progress() plan.Progress { return plan.Progress{} }
-func (provisionalContext) Interrupted() bool       { return false }
-func (provisionalContext) Calling(int64)           {}
-func (provisionalContext) Start(plan.Call)         {}
-func (provisionalContext) Block(bool)              {}
-func (provisionalContext) WakeAt(int64)            {}
+func (provisionalContext) Passed(int64)      {}
+func (provisionalContext) Latest() plan.Turn { return plan.Turn{Time: plan.NoTime} }
+func (provisionalContext) Clock() plan.Clock { return plan.Clock{} }
+func (provisionalContext) Interrupted() bool { return false }
+func (provisionalContext) Calling(int64)     {}
+func (provisionalContext) Start(plan.Call)   {}
+func (provisionalContext) Block(bool)        {}
+func (provisionalContext) AwaitClock(int64)  {}
+func (provisionalContext) WakeAt(int64)      {}
 
 func (c provisionalContext) Marks(n int) []int64 { return slices.Clone(c.taskContext.Marks(n)) }
 

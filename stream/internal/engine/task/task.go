@@ -32,6 +32,7 @@ type Task struct {
 	flushLimit int
 
 	time      eventTime
+	clock     clock
 	snapshots snapshots
 	drain     drain
 	deploys   deploys
@@ -141,6 +142,7 @@ func (t *Task) Start(isolating bool) (err error) {
 	t.wake = math.MaxInt64
 	t.punctuated = false
 	t.time = eventTimeAt(&t.committed)
+	t.clock = clock{}
 	t.snapshots = snapshots{needed: t.cfg.Sub.NeedsProgress() && t.cfg.Progress != nil}
 	t.drain.resetHorizon()
 	t.merge.awaited = nil

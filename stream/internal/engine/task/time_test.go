@@ -200,7 +200,7 @@ func TestLoadFirst(t *testing.T) {
 func TestResultsOfTheClockAreNotLate(t *testing.T) {
 	top := topology.New()
 	own := top.From(topic("events")).GroupByKey().Window(topology.Tumbling(50 * ms))
-	first := describe(own.Count("n", topology.OnWindowCloseOrIdle(10*idleTime)))
+	first := describe(own.Count("n", topology.OnWindowClose(), topology.WallClock(10*idleTime)))
 	all := first.Merge(top.From(topic("rows"))).GroupBy("all", func(string) string { return "all" })
 	describe(all.Window(topology.Tumbling(200*ms)).Count("windows", topology.OnWindowClose())).To(topic("out"))
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))

@@ -206,7 +206,7 @@ var obstacles = map[string]decisionCase{
 	"a rescale":                   {want: "rebuild n", program: func(r release) { r.count(r.read("rescaled")) }},
 	"StartLatest":                 {want: "refuse n", why: "StartLatest", program: func(r release) { r.count(r.read("in", topology.StartLatest())) }},
 	"calls":                       {want: "keep call, refuse n", why: "repeat its calls", program: func(r release) { r.count(r.read("in").MapValuesAsync("call", echoCall)) }},
-	"the clock":                   {want: "refuse n", why: "uses the clock", program: func(r release) { r.read("in").ToTable("n", topology.WallTTL(time.Hour), r.version) }},
+	"the clock":                   {want: "refuse n", why: "uses the clock", program: func(r release) { r.read("in").ToTable("n", topology.TTL(time.Hour), topology.WallClock(0), r.version) }},
 	"lookups in a compacted table": {want: "refuse n, keep rows", why: "is compacted", program: func(r release) {
 		r.count(r.read("in").JoinTable(r.read("compacted").ToTable("rows"), keepFirst))
 	}},

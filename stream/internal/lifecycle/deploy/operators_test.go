@@ -160,8 +160,8 @@ func TestChangesOfTimeOptions(t *testing.T) {
 		{countsIn(days), countsIn(topology.Days(time.FixedZone("JST", 9*3600))), deploy.Incompatible, "from days in UTC to days in JST"},
 		{countsIn(days), countsIn(topology.Tumbling(48 * time.Hour)), deploy.Incompatible, "to tumbling"},
 		{countsIn(topology.Weeks(time.UTC, time.Monday)), countsIn(topology.Weeks(time.UTC, time.Sunday)), deploy.Incompatible, "to weeks from Sunday"},
-		{countsIn(days, topology.OnWindowCloseOrIdle(time.Second)), countsIn(days, topology.OnWindowClose()), deploy.Safe, "idle time changed from 1s"},
-		{count(), count(topology.WallTTL(time.Second)), deploy.Safe, "from unlimited to 1s of wall time"},
+		{countsIn(days, topology.OnWindowClose(), topology.WallClock(time.Second)), countsIn(days, topology.OnWindowClose()), deploy.Safe, "idle time changed from 1s"},
+		{count(), count(topology.TTL(time.Second), topology.WallClock(0)), deploy.Safe, "from unlimited to 1s of wall time"},
 	} {
 		got := deploy.Compare(stored(t, manifestOf(t, c.old)), manifestOf(t, c.new))
 		if len(got) != 1 || got[0].Class != c.class || !strings.Contains(got[0].What, c.what) {

@@ -67,7 +67,7 @@ func (r *rig) join(expected ...topology.Expectation) {
 
 // retryBad lets the app send the records with the value "bad" round a loop, which takes half a minute.
 func (r *rig) retryBad(ofDone ...topology.Expectation) {
-	again := r.From(topic("failed"), topology.Feedback()).WallDelay("pause", func(*text) time.Time { return time.Now().Add(30 * second) })
+	again := r.From(topic("failed"), topology.Feedback()).Delay("pause", func(*text) time.Time { return time.Now().Add(30 * second) }, topology.WallClock(0))
 	branches := r.From(in).Merge(again).Branch(func(v string) bool { return v == "bad" })
 	branches[0].To(topic("failed"))
 	branches[1].Expect(ofDone...).To(out)

@@ -180,7 +180,7 @@ var unusualApps = []struct {
 		r.feed("in", 10, 2*second, func(i int) plan.Record { return inPartition(0, plain(i)) })
 	}},
 	{"records that are delayed for an hour", func(r *rig) {
-		r.From(in).WallDelay("later", func(t *text) time.Time { return t.Time.Add(time.Hour) }).To(out)
+		r.From(in).Delay("later", func(t *text) time.Time { return t.Time.Add(time.Hour) }, topology.WallClock(0)).To(out)
 		steady(r)
 	}},
 	{"only duplicates after the first records", func(r *rig) {

@@ -359,7 +359,7 @@ func (s *step) onStream(in *stream) *stream {
 		return in.Distinct(s.name, ms(s.Span), storeOptions[topology.StoreOption](s)...)
 	case model.Delay:
 		until := func(r *record) time.Time { return time.UnixMilli(s.Until(r.Value, r.Time.UnixMilli())) }
-		return in.Delay(s.name, until, storeOptions[topology.StoreOption](s)...)
+		return in.Delay(s.name, until, storeOptions[topology.TimerOption](s)...)
 	case model.Retime:
 		return s.retime(in)
 	case model.Process:

@@ -71,8 +71,10 @@ type processor struct {
 func (s *step) process(in *stream) *stream {
 	p := &processor{processorStore: s.built[s.Shares].store, outputs: [2]*output{newOutput("first").SameKeys(), newOutput("second").SameKeys()}}
 	var migrations []topology.StoreOption
+	var timerOptions []topology.TimerOption
 	for _, m := range s.migrations(2) {
 		migrations = append(migrations, m)
+		timerOptions = append(timerOptions, m)
 	}
 	switch {
 	case s.Shares > 0:
@@ -91,7 +93,7 @@ func (s *step) process(in *stream) *stream {
 			call := &call{processor: p, c: c, key: r.Key}
 			s.OnTimer(call, r.Value, r.Time.UnixMilli())
 			return call.err
-		}, migrations...).SameKeys()
+		}, timerOptions...).SameKeys()
 		stores = append(stores, p.timers[i])
 	}
 	port := func(port int) func(*topology.ProcessorContext, *record) error {

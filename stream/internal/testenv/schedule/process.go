@@ -131,7 +131,7 @@ func (p *process) poll(late bool) {
 		for sub := range p.known {
 			if measured := p.Cluster.Progress(sub); measured.Snapshots > 0 {
 				if w.opts.NoClock {
-					measured.Complete = 0
+					measured.Clock = plan.Clock{}
 				}
 				r.Progress[sub] = measured
 			}

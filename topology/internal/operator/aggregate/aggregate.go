@@ -50,8 +50,6 @@ type Windows struct {
 	Closing, Keep int64
 	// Retention is how long the store keeps rows.
 	Retention int64
-	// Idle is how long the input must be idle before windows close by wall time. Zero disables this.
-	Idle int64
 	// BehindClock is set if an upstream operator can emit records in response to wall time. Empty input topics then don't
 	// prove that the aggregation is idle.
 	BehindClock bool

@@ -14,12 +14,12 @@ import (
 // number, so records that are due at the same time keep their order. Rows use the same format as a [backlog.Backlog].
 //
 //go:noinline
-func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, V]) time.Time) run.Compile {
+func Delay[K, V any](spec run.Input[K, V], until func(*run.Record[K, V]) time.Time) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, V](i, n)
 		in := run.NewInlet(i, n, run.Erase(spec))
 		decode := run.NewDecoder(spec.Key, spec.Value)
-		s := timers.NewSchedule(i, n, wall)
+		s := timers.NewSchedule(i, n)
 		s.Start(n, 0)
 		s.OnFire = func(due int64, _, row []byte) error {
 			var r run.Record[K, V]
@@ -31,7 +31,7 @@ func Delay[K, V any](spec run.Input[K, V], wall bool, until func(*run.Record[K, 
 			if err != nil {
 				return s.Broken(err)
 			}
-			if !wall {
+			if !n.ReadsClock {
 				i.Stamp = i.Time.WithArrival(i.Stamp, &parsed.Stamp.Turn)
 			}
 			former := i.Resume(r.Headers)

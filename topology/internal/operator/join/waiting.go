@@ -52,6 +52,7 @@ func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any
 	j.read = backlog.QueuedReader(j.Queues, spec.Input)
 	i.Register(j)
 	i.Timers.Add(j, n, 0)
+	i.Timers.AddByClock(wallLimit{j.Queues, spec.Wait.Milliseconds(), j.emitQueue}, n, i.NewClock(n, 0))
 	return run.Ports{run.Sink[K, V](j.process), run.Sink[K, T](j.update)}
 }
 
@@ -170,14 +171,6 @@ func (j *waitingJoiner[K, V, T, R]) deadline(arrival int64) int64 {
 	return arrival + j.spec.Wait.Milliseconds() + 1
 }
 
-// expired reports whether a record's wait has run out in wall time. The app must also have processed all input up to
-// that time, because the row could be in the unread backlog.
-func (j *waitingJoiner[K, V, T, R]) expired(w *backlog.Queued) bool {
-	_, wallTime := w.Arrival()
-	limit := wallTime + j.spec.Wait.Milliseconds()
-	return j.ctx.WallTime() >= limit && j.ctx.Progress().Complete >= limit
-}
-
 // Follow implements run.Timed.
 func (j *waitingJoiner[K, V, T, R]) Follow(int64) {}
 
@@ -214,15 +207,29 @@ func (j *waitingJoiner[K, V, T, R]) Fire() error {
 	return err
 }
 
-func (j *waitingJoiner[K, V, T, R]) Punctuate() error {
-	return j.in.I.Timers.WorkOff(func() (bool, error) {
-		w, err := j.Oldest()
-		if w == nil || !j.expired(w) {
-			return false, err
-		}
-		_, err = j.emitQueue(w, true)
-		return true, err
-	})
+func (j *waitingJoiner[K, V, T, R]) Punctuate() error { return j.in.I.Timers.FireByClock(j.node) }
+func (j *waitingJoiner[K, V, T, R]) Flush() error     { return nil }
+
+// wallLimit is the run.TimerQueue that ends a record's wait by the wall clock, in case event time stands still.
+type wallLimit struct {
+	queues    *backlog.Queues
+	waitMS    int64
+	emitQueue func(w *backlog.Queued, giveUp bool) (waits bool, err error)
 }
 
-func (j *waitingJoiner[K, V, T, R]) Flush() error { return j.Punctuate() }
+func (l wallLimit) Due() (int64, error) {
+	w, err := l.queues.Oldest()
+	if w == nil {
+		return run.Never, err
+	}
+	_, arrival := w.Arrival()
+	return arrival + l.waitMS, nil
+}
+
+func (l wallLimit) Fire() error {
+	w, err := l.queues.Oldest()
+	if err == nil {
+		_, err = l.emitQueue(w, true)
+	}
+	return err
+}

@@ -99,8 +99,8 @@ type Parts[C any] struct {
 
 // Punctuation is a function that a processor runs regularly.
 type Punctuation[C any] struct {
-	// Wall is set if Interval is in wall time rather than event time.
-	Wall     bool
+	// WallIdle is nil if Interval is in event time. Otherwise it is the idle time from the option WallClock.
+	WallIdle *time.Duration
 	Interval time.Duration
 	F        func(*C, time.Time) error
 }
@@ -112,9 +112,8 @@ type processing[C any] struct {
 	in      *run.Inlet
 	context *C
 	c       *Context
-	// due holds each punctuation's next run time, in milliseconds. nextStream is the earliest of these among the
-	// event-time punctuations.
-	due        []int64
+	// ticks has the event-time punctuations. nextStream is the earliest time at which one of them is due.
+	ticks      []*tick[C]
 	nextStream int64
 	// punctuated is the time of the last event-time punctuation. The task saves it with each commit.
 	punctuated *int64
@@ -135,20 +134,23 @@ func WithSecondInput[C, K, A, B any](spec Processor[C, K, A], second run.Input[K
 }
 
 func start[C any](i *run.Instance, n *graph.Node, spec *Parts[C], input *run.AnyInput) *processing[C] {
-	p := &processing[C]{Parts: *spec, node: n, in: run.NewInlet(i, n, input), due: make([]int64, len(spec.Punctuations))}
+	p := &processing[C]{Parts: *spec, node: n, in: run.NewInlet(i, n, input)}
 	p.context, p.c = spec.NewContext()
 	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys, sharing: map[Store]bool{}}
-	for j, t := range spec.Punctuations {
-		if t.Wall {
-			p.due[j] = i.Ctx.WallTime() + t.Interval.Milliseconds()
-		} else {
-			p.punctuated = i.MarkOf(n)
-			if *p.punctuated >= 0 {
-				p.due[j] = t.after(*p.punctuated)
-			}
+	for _, punctuation := range spec.Punctuations {
+		t := &tick[C]{Punctuation: punctuation, p: p}
+		if t.WallIdle != nil {
+			t.due = i.Ctx.WallTime() + t.Interval.Milliseconds()
+			t.clock = i.NewClock(n, t.WallIdle.Milliseconds())
+			i.Timers.AddByClock(t, n, t.clock)
+			continue
+		}
+		p.ticks = append(p.ticks, t)
+		p.punctuated = i.MarkOf(n)
+		if *p.punctuated >= 0 {
+			t.due = t.after(*p.punctuated)
 		}
 	}
-	p.schedule()
 	i.Register(p)
 	for j, store := range spec.Stores {
 		table := store.open(i, i.Graph.Nodes[spec.StoreNodes[j]])
@@ -189,7 +191,7 @@ func processorSink[C, K, V any](p *processing[C], in *run.Inlet, f func(*C, *run
 		if p.in.I.Stamp.Time < p.nextStream {
 			return nil
 		}
-		return p.runPunctuations(false)
+		return p.runTicks()
 	}
 }
 
@@ -198,53 +200,61 @@ func (t Punctuation[C]) after(now int64) int64 {
 	return (now/t.Interval.Milliseconds() + 1) * t.Interval.Milliseconds()
 }
 
-// schedule recomputes when the next event-time punctuation is due.
-func (p *processing[C]) schedule() {
-	p.nextStream = math.MaxInt64
-	for j, t := range p.Punctuations {
-		if !t.Wall {
-			p.nextStream = min(p.nextStream, p.due[j])
-		}
-	}
+// tick is a punctuation in one task. If it follows the wall clock, it is a [run.TimerQueue].
+type tick[C any] struct {
+	Punctuation[C]
+	p *processing[C]
+	// due is the next run time, in milliseconds. clock is nil in event time.
+	due   int64
+	clock *run.Clock
 }
 
-// runPunctuations runs the wall-time or event-time punctuations that are due. Event-time punctuations run only after
-// one of the processor's own records, so the task's other inputs can't trigger them.
-func (p *processing[C]) runPunctuations(wall bool) error {
-	for j, t := range p.Punctuations {
-		now := p.in.I.Stamp.Time
-		if wall {
-			now = p.in.I.Ctx.WallTime()
-		}
-		if t.Wall != wall || now < p.due[j] {
-			continue
-		}
-		if wall {
-			p.due[j] = now + t.Interval.Milliseconds()
-		} else {
-			p.due[j] = t.after(now)
+func (t *tick[C]) Due() (int64, error) { return t.due, nil }
+
+func (t *tick[C]) Fire() error {
+	now := t.clock.Now()
+	t.due = now + t.Interval.Milliseconds()
+	return t.run(now)
+}
+
+// runTicks runs the event-time punctuations that are due. They run only after one of the processor's own records, so
+// the task's other inputs can't trigger them.
+func (p *processing[C]) runTicks() error {
+	now := p.in.I.Stamp.Time
+	p.nextStream = math.MaxInt64
+	for _, t := range p.ticks {
+		if now >= t.due {
+			t.due = t.after(now)
 			*p.punctuated = now
+			if err := t.run(now); err != nil {
+				return err
+			}
 		}
-		p.c.key = nil
-		p.c.now = run.At(now)
-		p.c.headers = nil
-		p.c.changed = false
-		err := t.F(p.context, p.c.now)
-		switch {
-		case p.c.failed != nil:
-			return p.c.failed
-		case err != nil:
-			return run.Broken(p.in.I, p.in.Operator, err)
-		case p.c.changed:
-			p.in.I.Ctx.Changed()
-		}
+		p.nextStream = min(p.nextStream, t.due)
 	}
-	p.schedule()
+	return nil
+}
+
+func (t *tick[C]) run(now int64) error {
+	p := t.p
+	p.c.key = nil
+	p.c.now = run.At(now)
+	p.c.headers = nil
+	p.c.changed = false
+	err := t.F(p.context, p.c.now)
+	switch {
+	case p.c.failed != nil:
+		return p.c.failed
+	case err != nil:
+		return run.Broken(p.in.I, p.in.Operator, err)
+	case p.c.changed:
+		p.in.I.Ctx.Changed()
+	}
 	return nil
 }
 
 func (p *processing[C]) Open() error      { return nil }
-func (p *processing[C]) Punctuate() error { return p.runPunctuations(true) }
+func (p *processing[C]) Punctuate() error { return p.in.I.Timers.FireByClock(p.node) }
 func (p *processing[C]) Flush() error     { return nil }
 
 // IsCurrentKey reports whether key equals the key of the record or timer being processed.

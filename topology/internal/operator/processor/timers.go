@@ -20,7 +20,6 @@ type Timers[C, K, V any] struct {
 	Name  string
 	Key   run.Serde[K]
 	Value run.Serde[V]
-	Wall  bool
 	Fire  func(*C, *run.Record[K, V]) error
 }
 
@@ -33,7 +32,7 @@ type timerTable struct {
 }
 
 func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
-	s := timers.NewSchedule(i, n, t.Wall)
+	s := timers.NewSchedule(i, n)
 	byKey := timers.KeyedIndex{Index: s.Index}
 	return &timerTable{s, n.Store.Name, byKey, func(context any, c *Context, processor *graph.Node, policy run.Policy) {
 		var in *run.Inlet
@@ -58,7 +57,7 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 			if err := byKey.Forget(id); err != nil {
 				return err
 			}
-			if !t.Wall {
+			if !n.ReadsClock {
 				i.Stamp = i.Time.WithKey(i.Stamp, string(id))
 			}
 			var r run.Record[K, V]

@@ -14,8 +14,8 @@ import (
 // windowedAggregation aggregates by key and tumbling, hopping or calendar window.
 type windowedAggregation struct {
 	*fold
-	cache             stores.WindowCache
-	size, grace, idle int64
+	cache       stores.WindowCache
+	size, grace int64
 	// watermark is the input's event time. The clock lags it while closed windows are waiting to be emitted.
 	watermark int64
 	// emitted counts the results of the current call to closeSome, which stops at closedAtOnce.
@@ -169,7 +169,7 @@ func (a *windowedAggregation) Follow(watermark int64) {
 // Hold implements run.Timed.
 func (a *windowedAggregation) Hold(w plan.Watermark) plan.Watermark {
 	w.Time = a.cache.Clock.Hold(w.Time)
-	w.Busy = w.Busy || (a.idle > 0 && len(a.cache.Pages) > 0)
+	w.Busy = w.Busy || (a.cache.Clock.ClosesWhenIdle() && len(a.cache.Pages) > 0)
 	if !a.onClose && len(a.cache.Dirty) > 0 {
 		w.Time = plan.NoTime
 	}
@@ -192,7 +192,7 @@ const closedAtOnce = 1024
 
 // closeSome emits closed windows, and reports whether it has left some for the next call.
 func (a *windowedAggregation) closeSome() (more bool, err error) {
-	now := max(a.cache.Clock.Time, a.watermark, a.cache.Clock.IdleLimit(a.idle))
+	now := max(a.cache.Clock.Time, a.watermark, a.cache.Clock.IdleLimit())
 	for a.emitted = 0; ; a.cache.DropFirst() {
 		p, err := a.cache.First()
 		if err != nil {

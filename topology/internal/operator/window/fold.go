@@ -180,7 +180,7 @@ func newWindowAggregation(i *run.Instance, n *graph.Node, w aggregate.Windows, f
 	}
 	a := &windowedAggregation{
 		fold: f, cache: stores.NewWindowCache(i, n, f.cells, w.Retention, w.Advance),
-		size: w.Size, grace: w.Grace, idle: w.Idle, watermark: plan.NoTime, calendar: w.Calendar, atomic: f.skips && w.Advance < w.Size,
+		size: w.Size, grace: w.Grace, watermark: plan.NoTime, calendar: w.Calendar, atomic: f.skips && w.Advance < w.Size,
 	}
 	i.Register(a)
 	return &a.cache.Clock, a.process

@@ -50,7 +50,7 @@ type slicedAggregation struct {
 	// of its key.
 	cache stores.WindowCache
 	// Windows start at multiples of advance, and are size milliseconds long.
-	size, advance, grace, idle, retention int64
+	size, advance, grace, retention int64
 	// watermark is the input's event time. The clock lags it while closed windows are waiting to be emitted.
 	watermark int64
 
@@ -71,7 +71,7 @@ type slicedAggregation struct {
 
 func newSlicedAggregation(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *slicedAggregation {
 	a := &slicedAggregation{
-		fold: f, size: w.Size, advance: slicing.Step(n.Windows), grace: w.Grace, idle: w.Idle, retention: w.Retention,
+		fold: f, size: w.Size, advance: slicing.Step(n.Windows), grace: w.Grace, retention: w.Retention,
 		watermark: plan.NoTime, index: i.Ctx.Store(n.IndexStore().Name),
 	}
 	kept := n.Store.Retention.Milliseconds()
@@ -243,7 +243,7 @@ func (a *slicedAggregation) next() int64 {
 func (a *slicedAggregation) Hold(w plan.Watermark) plan.Watermark {
 	clock := &a.cache.Clock
 	w.Time = clock.Hold(w.Time)
-	w.Busy = w.Busy || (a.idle > 0 && a.HasOpen())
+	w.Busy = w.Busy || (a.cache.Clock.ClosesWhenIdle() && a.HasOpen())
 	if a.HasOpen() {
 		w.Due = clock.When(a.closes(a.next()))
 		w.Time = min(w.Time, w.Due-1) // the window may be only partly emitted, so stay before it
@@ -266,7 +266,7 @@ func (a *slicedAggregation) Punctuate() error { return a.cache.I.Timers.WorkOff(
 // closeSome emits some results, and reports whether it has left others for the next call.
 func (a *slicedAggregation) closeSome() (more bool, err error) {
 	clock := &a.cache.Clock
-	now := max(clock.Time, a.watermark, clock.IdleLimit(a.idle))
+	now := max(clock.Time, a.watermark, clock.IdleLimit())
 	for work, enough := 0, min(closedAtOnce, a.cache.Limit/pieceBytes); ; work += len(a.group) {
 		page, err := a.cache.First()
 		if err != nil {

@@ -73,7 +73,6 @@ type spans struct {
 	stores.Rows
 	spilledSpans
 	fold *fold
-	idle int64 // see aggregate.Windows.Idle
 	kind state.Kind
 	// clock determines which windows are closed. It follows watermark, but waits for spilled windows to be loaded before
 	// it passes their closing time.
@@ -101,7 +100,7 @@ type spans struct {
 
 func newSpans(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *spans {
 	s := &spans{
-		Rows: stores.NewRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, idle: w.Idle, kind: n.Store.Kind,
+		Rows: stores.NewRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, kind: n.Store.Kind,
 		grace: w.Grace, closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf{},
 	}
 	s.spilledSpans = newSpilledSpans(i.Ctx.Store(n.IndexStore().Name), s.Limit)
@@ -141,7 +140,7 @@ func (s *spans) catchUp() { s.clock.SkipTo(min(s.watermark, s.horizon+s.closing)
 // Hold implements run.Timed.
 func (s *spans) Hold(w plan.Watermark) plan.Watermark {
 	w.Time = s.clock.Hold(w.Time)
-	w.Busy = w.Busy || (s.idle > 0 && (len(s.due) > 0 || s.horizon != noHorizon))
+	w.Busy = w.Busy || (s.clock.ClosesWhenIdle() && (len(s.due) > 0 || s.horizon != noHorizon))
 	if !s.fold.onClose && len(s.dirty) > 0 {
 		w.Time = plan.NoTime
 	}
@@ -323,7 +322,7 @@ func (s *spans) absorb(into, p *span) {
 func (s *spans) Punctuate() error {
 	return s.I.Timers.WorkOff(func() (more bool, err error) {
 		s.catchUp()
-		now := max(s.clock.Time, s.watermark, s.clock.IdleLimit(s.idle))
+		now := max(s.clock.Time, s.watermark, s.clock.IdleLimit())
 		if err := s.closeLoaded(now); err != nil || !s.closed(run.Window{End: s.horizon}, now) {
 			return false, err
 		}

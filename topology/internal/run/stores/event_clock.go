@@ -53,16 +53,15 @@ type EventClock struct {
 	// BehindClock is set if an upstream operator can emit records in response to wall time. IdleLimit must then wait for
 	// those records.
 	BehindClock bool
-	// active is set if a record has arrived since the wall time quietSince, see IdleLimit.
-	active     bool
-	quietSince int64
+	// wall is nil unless idle windows close by the wall clock.
+	wall *run.Clock
 }
 
 const clockRowSize = 3 * TimestampSize
 
 // NewEventClock returns a clock that keeps its time under a key of a store. The operator must call Open and Flush.
 func NewEventClock(i *run.Instance, n *graph.Node, store plan.Store, key []byte) EventClock {
-	c := EventClock{Lag: i.LagOf(n), Bounds: i.BoundsOf(n), i: i, node: n, store: store, Key: key, quietSince: i.Ctx.WallTime()}
+	c := EventClock{Lag: i.LagOf(n), Bounds: i.BoundsOf(n), i: i, node: n, store: store, Key: key}
 	c.Time = -1
 	c.Stored = -1
 	c.Actual = -1
@@ -70,6 +69,9 @@ func NewEventClock(i *run.Instance, n *graph.Node, store plan.Store, key []byte)
 	c.cutoff = -1
 	if n.Windows != nil {
 		c.grace = n.Windows.GraceMS
+	}
+	if n.ReadsClock {
+		c.wall = i.NewClock(n, n.ClockIdleMS)
 	}
 	return c
 }
@@ -235,27 +237,26 @@ func (c *EventClock) Flush() error {
 }
 
 // Arrived records that a record has reached the operator, so that it is not idle.
-func (c *EventClock) Arrived() { c.active = true }
+func (c *EventClock) Arrived() {
+	if c.wall != nil {
+		c.wall.Arrived()
+	}
+}
 
-// IdleLimit returns the time up to which windows should close because no record has arrived for idle milliseconds. It
-// returns -1 if the operator isn't idle, or if idle is 0. The operator calls it at each punctuation, and advances its
+// IdleLimit returns the time up to which windows should close because no record has arrived for the idle time. It
+// returns 0 or less if the operator isn't idle, or doesn't follow the wall clock. The operator calls it at each punctuation, and advances its
 // clock only as far as needed to close its open windows. That way, old input can still continue with the next window.
 //
 // Empty topics don't prove idleness if an upstream operator can emit records in response to wall time. Suppose that
 // minutes are rolled up into hours, and the process is suspended for a while. When it resumes, both are overdue, but
 // the hour must wait until every task has emitted its minutes. The input watermark is marked busy until then. A
 // longer idle time for the hours would only make the race less likely.
-func (c *EventClock) IdleLimit(idle int64) int64 {
-	if idle == 0 || (c.BehindClock && c.i.Time.InputBusy) {
+func (c *EventClock) IdleLimit() int64 {
+	if c.wall == nil || (c.BehindClock && c.i.Time.InputBusy) {
 		return -1
 	}
-	if c.active {
-		c.active = false
-		c.quietSince = c.i.Ctx.WallTime()
-	}
-	progress := c.i.Ctx.Progress()
-	if limit := progress.Complete - idle; limit >= max(c.quietSince, progress.Available) {
-		return limit
-	}
-	return -1
+	return c.wall.Idle()
 }
+
+// ClosesWhenIdle reports whether the operator follows the wall clock while it is idle.
+func (c *EventClock) ClosesWhenIdle() bool { return c.wall != nil }

@@ -11,7 +11,7 @@ import (
 )
 
 // expiry removes table rows whose time to live has passed. Operators ignore an expired row even before it is removed.
-// With an event-time TTL, each removal is a timer, so it is ordered deterministically among the updates.
+// Each removal is a timer. With an event-time TTL, it is therefore ordered deterministically among the updates.
 //
 // An index store has one entry per row, dated at or before the row's timestamp. Renewing a row doesn't touch the
 // index. When an entry comes due, it either removes its row, or is rescheduled for the row's current timestamp.
@@ -35,8 +35,8 @@ type expiry struct {
 	knownBytes int
 	// unread is the first table key that hasn't been indexed yet, or nil if the index is complete.
 	unread []byte
-	// wall and complete are the wall time and plan.Progress.Complete at the last punctuation.
-	wall, complete int64
+	// clock is nil for an event-time TTL.
+	clock *run.Clock
 	// position is nil for a wall-time TTL, and for a processor's store, which emits nothing.
 	position *run.ExpiryPosition
 }
@@ -51,24 +51,15 @@ func newExpiry(c *KeyValueCache, n *graph.Node) *expiry {
 // has passed.
 func (x *expiry) expired(timestamp int64) bool {
 	if x.ttl.Wall {
-		return timestamp <= max(min(x.cache.I.Time.Now(), x.wall), x.complete)-x.ttl.MS
+		return timestamp <= x.clock.Now()-x.ttl.MS
 	}
 	now := &x.cache.I.Stamp
 	fires := timestamp + x.ttl.MS - 1
 	return fires < now.Time || (fires == now.Time && x.cache.I.Time.Rank(x.node) < now.Rank && now.Rank != plan.LastRank)
 }
 
-func (x *expiry) readClock() {
-	ctx := x.cache.I.Ctx
-	if x.ttl.Wall {
-		x.wall = ctx.WallTime()
-		x.complete = ctx.Progress().Complete
-	}
-}
-
 // Open determines how much of the table the index covers.
 func (x *expiry) Open() error {
-	x.readClock()
 	coverage, err := x.index.Get(coverageKey, 8)
 	if err != nil {
 		return err
@@ -135,24 +126,20 @@ func (x *expiry) track(raw string, timestamp int64) error {
 
 // Punctuate completes the index, and removes expired rows whose removal doesn't have to be ordered.
 func (x *expiry) Punctuate() error {
-	x.readClock()
-	return x.cache.I.Timers.WorkOff(x.step)
+	if err := x.cache.I.Timers.WorkOff(x.step); err != nil {
+		return err
+	}
+	return x.cache.I.Timers.FireByClock(x.node)
 }
 
 func (x *expiry) step() (worked bool, err error) {
 	if x.unread != nil {
 		return true, x.readRows()
 	}
-	if !x.ttl.Wall { // the flush may have just indexed rows that are already due
-		if x.cache.eager {
-			return false, nil
-		}
-		return x.cache.I.Timers.FireIfPassed(x)
+	if x.ttl.Wall || x.cache.eager {
+		return false, nil
 	}
-	if due, err := x.index.Next(); err != nil || !x.expired(due) {
-		return false, err
-	}
-	return true, x.Fire()
+	return x.cache.I.Timers.FireIfPassed(x) // the flush may have just indexed rows that are already due
 }
 
 // Due implements [run.TimerQueue].
@@ -187,7 +174,7 @@ func (x *expiry) Fire() error {
 	case err != nil:
 		return err
 	case !e.Present:
-	case e.Timestamp <= timestamp || (x.ttl.Wall && x.expired(e.Timestamp)):
+	case e.Timestamp <= timestamp:
 		if !x.ttl.Wall {
 			c.I.Stamp = c.I.Time.WithKey(c.I.Time.Timer(x.node, timestamp+x.ttl.MS-1, 0), e.Raw)
 		}

@@ -46,7 +46,10 @@ func (c *KeyValueCache) register(n *graph.Node) {
 	if n.TTL.MS > 0 {
 		c.expiry = newExpiry(c, n)
 		c.I.Register(c.expiry) // parts run in reverse order of registration, so expiry runs after the cache
-		if !n.TTL.Wall {
+		if n.TTL.Wall {
+			c.expiry.clock = c.I.NewClock(n, n.ClockIdleMS)
+			c.I.Timers.AddByClock(c.expiry, n, c.expiry.clock)
+		} else {
 			c.I.Timers.Add(c.expiry, n, 0)
 		}
 		if !n.TTL.Wall && n.Role != prop.Store {

@@ -9,22 +9,24 @@ import (
 // A Schedule fires the entries of an [Index] when they are due. Timers and Delay are built on it. Times are in
 // milliseconds since the Unix epoch.
 //
-// The [run.TimerService] fires event-time entries. The Schedule fires wall-time entries itself.
+// The [run.TimerService] fires the entries.
 type Schedule struct {
 	*Index
-	Wall bool
+	// clock is nil if the entries are in event time.
+	clock *run.Clock
 	// OnFire handles a due entry. For an event-time entry, the current stamp already has the timer's time. OnFire must
 	// extend it to break ties, using [run.EventTime.WithKey] or [run.EventTime.WithArrival].
 	OnFire func(due int64, id, row []byte) error
+	// node has the store.
+	node *graph.Node
 	// owner is the operator that owns the timers. group distinguishes the operator's schedules.
 	owner *graph.Node
 	group int64
 }
 
-// NewSchedule returns the schedule in a node's store. wall selects wall time instead of event time. The operator must
-// set OnFire and call Start.
-func NewSchedule(i *run.Instance, n *graph.Node, wall bool) *Schedule {
-	return &Schedule{Index: NewIndex(i, n.Name, n.Store.Name), Wall: wall}
+// NewSchedule returns the schedule in a node's store. The operator must set OnFire and call Start.
+func NewSchedule(i *run.Instance, n *graph.Node) *Schedule {
+	return &Schedule{Index: NewIndex(i, n.Name, n.Store.Name), node: n}
 }
 
 // Start registers the schedule with the task. If owner has several schedules, group determines their firing order.
@@ -32,16 +34,20 @@ func (s *Schedule) Start(owner *graph.Node, group int64) {
 	s.owner = owner
 	s.group = group
 	s.i.Register(s)
-	if !s.Wall {
+	if s.node.ReadsClock {
+		s.clock = s.i.NewClock(owner, s.node.ClockIdleMS)
+		s.i.Timers.AddByClock(s, owner, s.clock)
+	} else {
 		s.i.Timers.Add(s, owner, group)
 	}
 }
 
 // Arm returns the due time to use for a new entry, and ensures that the schedule wakes up then. A time in the past is
-// moved up to the present.
+// moved up to the present. On the wall clock, the present is how far the operator has processed its input, so the entry
+// still waits for the rest of a backlog.
 func (s *Schedule) Arm(at int64) int64 {
-	if s.Wall {
-		at = max(at, s.i.Ctx.WallTime())
+	if s.clock != nil {
+		at = max(at, min(s.clock.Now()+1, s.i.Ctx.WallTime()))
 		s.i.Ctx.(plan.CallContext).WakeAt(at)
 		return at
 	}
@@ -56,7 +62,7 @@ func (s *Schedule) Arm(at int64) int64 {
 // Due implements [run.TimerQueue]. Event time must pass an entry's time, whereas wall time only has to reach it.
 func (s *Schedule) Due() (int64, error) {
 	due, err := s.Next()
-	if due != run.Never && !s.Wall {
+	if due != run.Never && s.clock == nil {
 		due++
 	}
 	return due, err
@@ -68,51 +74,23 @@ func (s *Schedule) Fire() error {
 	if err != nil || row == nil {
 		return err
 	}
-	s.i.Stamp = s.i.Time.Timer(s.owner, due, s.group)
-	if s.Wall {
-		s.i.Stamp = s.i.Time.Unordered()
+	if s.clock == nil {
+		s.i.Stamp = s.i.Time.Timer(s.owner, due, s.group)
 	}
 	return s.OnFire(due, id, row)
 }
 
-// Open implements [run.Stateful].
-func (s *Schedule) Open() error { return s.wake() }
-
-// wake requests a punctuation for the earliest wall-time entry.
-func (s *Schedule) wake() error {
-	due, err := s.Next()
-	if s.Wall && err == nil && due != run.Never {
-		s.i.Ctx.(plan.CallContext).WakeAt(due)
-	}
-	return err
-}
-
-// Punctuate fires the wall-time entries that are due.
-func (s *Schedule) Punctuate() error {
-	if !s.Wall {
-		return nil
-	}
-	err := s.i.Timers.WorkOff(func() (bool, error) {
-		if due, err := s.Next(); err != nil || due > s.i.Ctx.WallTime() {
-			return false, err
-		}
-		return true, s.i.Timers.Aside(s.owner.ID, s.Fire)
-	})
-	if err != nil {
-		return err
-	}
-	return s.wake()
-}
-
-// Flush implements [run.Stateful].
-func (s *Schedule) Flush() error { return nil }
+// Open implements [run.Stateful], as do Punctuate and Flush.
+func (s *Schedule) Open() error      { return nil }
+func (s *Schedule) Punctuate() error { return s.i.Timers.FireByClock(s.owner) }
+func (s *Schedule) Flush() error     { return nil }
 
 // Follow implements [run.Timed].
 func (s *Schedule) Follow(int64) {}
 
 // Hold implements [run.Timed].
 func (s *Schedule) Hold(w plan.Watermark) plan.Watermark {
-	if s.Wall {
+	if s.clock != nil {
 		return w
 	}
 	return run.HoldForTimers(s, w)
