@@ -20,10 +20,10 @@ import (
 
 // exempt has what the generator does not use, by the reason. A type stands for all its methods.
 var exempt = map[string]string{
-	"it asks for the clock by name":              "AppendTime EveryWallTime NewWallTimers OnWindowCloseOrIdle Stream.WallDelay WallTTL",
+	"it asks for the broker's clock":             "AppendTime",
 	"it asks for a cycle, which has no order":    "Feedback",
 	"its results depend on when the app starts":  "StartLatest",
-	"it sees or follows all keys of a task":      "EveryStreamTime KeyValueStore.Range KeyValueStore.Scan ProcessorContext",
+	"it sees or follows all keys of a task":      "KeyValueStore.Range ProcessorContext",
 	"it is a shorthand for GroupRows":            "Table.GroupBy",
 	"it is about state that outlives a run":      "Permanent",
 	"it repeats without end":                     "Temporary",

@@ -3,6 +3,36 @@ package main
 // runtimeMutants are bugs in stores, workers, deploys and entities.
 var runtimeMutants = []mutant{
 	{
+		name:     "bare-clock",
+		bug:      "Deadlines follow the wall clock without waiting for earlier input.",
+		caughtBy: test{pkg: "stream/internal/testenv/generate", name: "TestClockPrograms"},
+		edits: []edit{{
+			file: "stream/internal/engine/task/clock.go",
+			old:  "clock := c.t.clock.Clock",
+			new:  "$old; if $bug { clock.Proven = c.t.cfg.WallTime() }",
+		}},
+	},
+	{
+		name:     "clock-ignores-upstream",
+		bug:      "A task's clock waits for its own partitions, but not for the tasks upstream.",
+		caughtBy: test{pkg: "stream/internal/testenv/generate", name: "TestClockPrograms"},
+		edits: []edit{{
+			file: "stream/internal/engine/progress/tracker.go",
+			old:  "t.beforeClock = t.all[:len(t.all)-1]",
+			new:  "$old; if $bug { t.beforeClock = nil }",
+		}},
+	},
+	{
+		name:     "clock-ignores-records",
+		bug:      "A deadline takes effect after a backlog, instead of at its place among the records.",
+		caughtBy: test{pkg: "stream/internal/testenv/generate", name: "TestClockPrograms"},
+		edits: []edit{{
+			file: "stream/internal/engine/task/clock.go",
+			old:  "c.Reached = time",
+			new:  "if !$bug { $old }",
+		}},
+	},
+	{
 		name:     "store-checkpoint-ahead",
 		bug:      "A store's checkpoint is one record ahead of its contents.",
 		caughtBy: test{pkg: "internal/state/changelog", name: "TestStoreEqualsItsChangelog"},

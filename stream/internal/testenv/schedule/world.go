@@ -152,6 +152,32 @@ func (w *World) Write(topic string, partition int32, r plan.Record) {
 	w.apps[0].cluster.Append(client.Partition{Topic: topic, Partition: partition}, r)
 }
 
+// Now returns the time of the simulated clock.
+func (w *World) Now() time.Time { return w.now }
+
+// Suspend advances the clock while no process runs.
+func (w *World) Suspend(d time.Duration) { w.now = w.now.Add(d) }
+
+// Step advances the clock by a second, takes one snapshot, and lets each worker run out of work once.
+func (w *World) Step() {
+	w.settling = true
+	defer func() { w.settling = false }()
+	w.now = w.now.Add(time.Second)
+	for _, p := range w.processes {
+		p.poll(false)
+	}
+	for _, k := range w.workers {
+		k.drain()
+	}
+}
+
+// Restart restarts all processes, and discards their uncommitted work.
+func (w *World) Restart() {
+	for _, p := range w.processes {
+		p.workers[0].Crash()
+	}
+}
+
 func pick[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 
 func (w *World) oneIn(n int) bool { return w.random.IntN(n) == 0 }
