@@ -63,7 +63,7 @@ func (c *cluster) runUntil(p *topology.Plan, topic string, want map[string]strin
 		return maps.Equal(got, want)
 	})
 	for _, input := range inputs {
-		for partition, end := range must(c.client.EndOffsets(c.t.Context(), must(c.client.Partitions(c.t.Context(), input))(c.t)))(c.t) {
+		for partition, end := range must(c.client.ListOffsets(c.t.Context(), must(c.client.Partitions(c.t.Context(), input))(c.t), client.LatestOffset, false))(c.t) {
 			if err := app.Await(c.t.Context(), stream.Position{Topic: input, Partition: partition.Partition, Offset: end}); err != nil {
 				c.t.Fatal(err)
 			}

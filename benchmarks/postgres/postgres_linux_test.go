@@ -265,7 +265,7 @@ func (r rig) awaitProcessed(c *counter) {
 	r.must(err)
 	defer cluster.Close()
 	partition := client.Partition{Topic: c.topic}
-	ends, err := cluster.EndOffsets(r.Context(), []client.Partition{partition})
+	ends, err := cluster.ListOffsets(r.Context(), []client.Partition{partition}, client.LatestOffset, false)
 	r.must(err)
 	for ; !c.writer.Died(); time.Sleep(100 * time.Millisecond) {
 		offsets, err := cluster.CommittedSoFar(r.Context(), "app", []client.Partition{partition})

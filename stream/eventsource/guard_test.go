@@ -236,7 +236,7 @@ func TestDiffComparesStates(t *testing.T) {
 				all = append(all, topic.All()...)
 			}
 		}
-		found, err := c.admin.EndOffsets(c.ctx, all)
+		found, err := c.admin.ListOffsets(c.ctx, all, client.LatestOffset, false)
 		c.must(err)
 		return fmt.Sprint(found)
 	}

@@ -263,9 +263,9 @@ func (n *continuity) compareOnce(ctx context.Context, c *Client, left map[Partit
 			led = append(led, p)
 		}
 	}
-	ends := map[Partition]int64{}
+	var ends map[Partition]int64
 	if len(led) > 0 {
-		_, err = c.listOffsetsOnce(ctx, led, LatestOffset, false, ends)
+		ends, err = c.listOffsetsOnce(ctx, c.kgo, listRequest(led, LatestOffset, nil))
 	}
 	for p, end := range ends {
 		if end < left[p].end {

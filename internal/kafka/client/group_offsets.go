@@ -151,43 +151,37 @@ func (c *Client) CommittedSoFar(ctx context.Context, group string, partitions []
 // costs far more than fetching a few offsets. It skips partitions of other topics, sends no request if none remain,
 // and doesn't retry.
 func (c *Client) CommittedIn(ctx context.Context, group string, topics map[string]*Topic, of []Partition) (map[Partition]Offset, error) {
-	rg := kmsg.NewOffsetFetchRequestGroup()
-	rg.Group = group
-	for _, asked := range byTopic(slices.Values(of)) {
-		if topic := topics[asked.Topic]; topic != nil {
-			rg.Topics = append(rg.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: topic.Name, TopicID: topic.ID, Partitions: asked.Partitions})
-		}
-	}
-	if len(rg.Topics) == 0 {
+	of = slices.DeleteFunc(slices.Clone(of), func(p Partition) bool { return topics[p.Topic] == nil })
+	if len(of) == 0 {
 		return nil, nil
 	}
-	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Groups = append(req.Groups, rg)
-	resp, err := req.RequestWith(ctx, c.kgo)
+	resp, err := offsetsRequest(group, of, topics).RequestWith(ctx, c.kgo)
 	if err != nil {
 		return nil, fmt.Errorf("client: offsets of group %q: %w", group, c.closedOr(err))
 	}
 	return c.committed(resp)
 }
 
-func (c *Client) fetchOffsets(ctx context.Context, group string, partitions []Partition, stable bool) (map[Partition]Offset, error) {
-	req := kmsg.NewPtrOffsetFetchRequest()
-	req.RequireStable = stable
+// offsetsRequest returns a request for a group's offsets in the given partitions, or in all partitions if there are none.
+// It takes the topic IDs from topics.
+func offsetsRequest(group string, partitions []Partition, topics map[string]*Topic) *kmsg.OffsetFetchRequest {
 	rg := kmsg.NewOffsetFetchRequestGroup()
 	rg.Group = group
-	if c.cfg.Inspect && !stable {
-		health.AskForLastKnown(&rg)
-	}
-	for _, topic := range byTopic(slices.Values(partitions)) {
-		t := kmsg.NewOffsetFetchRequestGroupTopic()
-		t.Topic = topic.Topic
-		t.Partitions = topic.Partitions
+	for _, asked := range byTopic(slices.Values(partitions)) {
+		t := kmsg.OffsetFetchRequestGroupTopic{Topic: asked.Topic, Partitions: asked.Partitions}
+		if metadata := topics[t.Topic]; metadata != nil {
+			t.TopicID = metadata.ID
+		}
 		rg.Topics = append(rg.Topics, t)
 	}
+	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Groups = append(req.Groups, rg)
-	var offsets map[Partition]Offset
-	if err := c.patience().retry(ctx, func() (err error) {
-		offsets, err = c.committedOnce(ctx, req)
+	return req
+}
+
+func (c *Client) fetchOffsets(ctx context.Context, group string, partitions []Partition, stable bool) (offsets map[Partition]Offset, err error) {
+	if err := c.patience().retry(ctx, func() error {
+		offsets, err = c.committedOnce(ctx, group, partitions, stable)
 		return known(c.closedOr(err))
 	}); err != nil {
 		return nil, fmt.Errorf("client: offsets of group %q: %w", group, err)
@@ -195,24 +189,20 @@ func (c *Client) fetchOffsets(ctx context.Context, group string, partitions []Pa
 	return offsets, nil
 }
 
-func (c *Client) committedOnce(ctx context.Context, req *kmsg.OffsetFetchRequest) (map[Partition]Offset, error) {
+func (c *Client) committedOnce(ctx context.Context, group string, partitions []Partition, stable bool) (_ map[Partition]Offset, err error) {
 	// Look up the topic IDs ourselves. If kgo's own lookup can't reach a broker, kgo sends the request without IDs, and
 	// the coordinator replies that the topics don't exist.
-	topics := req.Groups[0].Topics
-	names := make([]string, len(topics))
-	for i := range topics {
-		names[i] = topics[i].Topic
-	}
-	if len(names) > 0 {
-		found, err := c.sharedTopics(ctx, names)
+	var topics map[string]*Topic
+	if len(partitions) > 0 {
+		topics, err = c.sharedTopics(ctx, byTopic(slices.Values(partitions)).Topics())
 		if err != nil {
 			return nil, err
 		}
-		for i := range topics {
-			if t, ok := found[topics[i].Topic]; ok {
-				topics[i].TopicID = t.ID
-			}
-		}
+	}
+	req := offsetsRequest(group, partitions, topics)
+	req.RequireStable = stable
+	if c.cfg.Inspect && !stable {
+		health.AskForLastKnown(&req.Groups[0])
 	}
 	resp, err := req.RequestWith(ctx, c.kgo)
 	if err != nil {

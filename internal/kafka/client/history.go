@@ -42,7 +42,7 @@ func (c *Client) CommittedFingerprintAt(ctx context.Context, p Partition, offset
 }
 
 func (c *Client) fingerprintAt(ctx context.Context, p Partition, offset int64, uncommitted bool) (fingerprint uint64, err error) {
-	topic := c.metadata.cached(p.Topic)
+	topic := c.metadata.topic(p.Topic)
 	err = c.patience().retry(ctx, func() error {
 		if topic == nil || int(p.Partition) >= len(topic.Partitions) {
 			topics, err := c.Topics(ctx, p.Topic)
@@ -64,13 +64,6 @@ func (c *Client) fingerprintAt(ctx context.Context, p Partition, offset int64, u
 		return err
 	})
 	return fingerprint, err
-}
-
-// cached returns the last known metadata of a topic, or nil.
-func (m *metadataCache) cached(name string) *Topic {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return m.topics[name]
 }
 
 // ID returns the topic ID, or zero if the brokers don't support topic IDs.

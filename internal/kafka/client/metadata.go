@@ -254,12 +254,11 @@ func (m *metadataCache) allAddresses() []string {
 	return slices.Collect(maps.Values(m.addresses))
 }
 
-// topic returns the last known metadata of a topic.
-func (m *metadataCache) topic(name string) (*Topic, bool) {
+// topic returns the last known metadata of a topic, or nil.
+func (m *metadataCache) topic(name string) *Topic {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	t, ok := m.topics[name]
-	return t, ok
+	return m.topics[name]
 }
 
 // name returns the name of a topic in a response. Newer response versions carry only the topic ID.
@@ -274,8 +273,8 @@ func (m *metadataCache) name(topic string, id [16]byte) string {
 
 // idOf returns a topic's ID, or zero if the brokers don't support topic IDs.
 func (c *Client) idOf(ctx context.Context, name string) ([16]byte, error) {
-	t, ok := c.metadata.topic(name)
-	if !ok {
+	t := c.metadata.topic(name)
+	if t == nil {
 		topics, err := c.Topics(ctx, name)
 		t = topics[name]
 		if err != nil || t == nil {

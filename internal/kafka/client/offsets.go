@@ -2,7 +2,9 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -23,16 +25,26 @@ const (
 // result.
 func (c *Client) ListOffsets(ctx context.Context, partitions []Partition, at int64, committed bool) (map[Partition]int64, error) {
 	offsets := make(map[Partition]int64, len(partitions))
-	todo := partitions
+	todo := slices.Clone(partitions)
 	for p := c.patience(); len(todo) > 0; {
-		failed, err := c.listOffsetsOnce(ctx, todo, at, committed, offsets)
-		if err == nil {
+		req := listRequest(todo, at, nil)
+		if committed {
+			req.IsolationLevel = 1
+		}
+		listed, err := c.listOffsetsOnce(ctx, c.kgo, req)
+		maps.Copy(offsets, listed)
+		todo = slices.DeleteFunc(todo, func(p Partition) bool { _, done := listed[p]; return done })
+		if err == nil || len(todo) == 0 {
 			break
 		}
-		if err := p.again(ctx, err); err != nil {
-			return offsets, fmt.Errorf("client: list offsets of %s: %w", failed[0], err)
+		if errors.Is(err, kerr.LeaderNotAvailable) { // find out whether the leader moved or the topic is gone
+			if topics, metaErr := c.topics(ctx, false, []string{todo[0].Topic}); metaErr == nil && topics[todo[0].Topic] == nil {
+				err = fmt.Errorf("partition %s: %w", todo[0], ErrUnknownTopic)
+			}
 		}
-		todo = failed
+		if err := p.again(ctx, err); err != nil {
+			return offsets, fmt.Errorf("client: list offsets: %w", err)
+		}
 	}
 	return offsets, nil
 }
@@ -45,13 +57,10 @@ func (c *Client) Bounds(ctx context.Context, partitions []Partition, committed b
 	return starts, ends, err
 }
 
-// listOffsetsOnce sends one request and stores the results in offsets. It returns the partitions that failed and the
-// first error.
-func (c *Client) listOffsetsOnce(ctx context.Context, partitions []Partition, at int64, committed bool, offsets map[Partition]int64) ([]Partition, error) {
+// listRequest returns a request for the partitions' offsets at a time. If topics has a partition's metadata, only the
+// leader with that epoch will answer.
+func listRequest(partitions []Partition, at int64, topics map[string]*Topic) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
-	if committed {
-		req.IsolationLevel = 1
-	}
 	for _, topic := range byTopic(slices.Values(partitions)) {
 		t := kmsg.NewListOffsetsRequestTopic()
 		t.Topic = topic.Topic
@@ -59,38 +68,39 @@ func (c *Client) listOffsetsOnce(ctx context.Context, partitions []Partition, at
 			p := kmsg.NewListOffsetsRequestTopicPartition()
 			p.Partition = partition
 			p.Timestamp = at
+			if metadata := topics[t.Topic]; metadata != nil {
+				p.CurrentLeaderEpoch = metadata.Partitions[partition].LeaderEpoch
+			}
 			t.Partitions = append(t.Partitions, p)
 		}
 		req.Topics = append(req.Topics, t)
 	}
-	resp, err := req.RequestWith(ctx, c.kgo)
+	return req
+}
+
+// listOffsetsOnce sends one request. It returns the offsets that were listed, and the first error. If a leader has moved
+// or a topic is gone, that error is kerr.LeaderNotAvailable.
+func (c *Client) listOffsetsOnce(ctx context.Context, to kmsg.Requestor, req *kmsg.ListOffsetsRequest) (offsets map[Partition]int64, first error) {
+	resp, err := req.RequestWith(ctx, to)
 	if err != nil {
-		return partitions, known(c.closedOr(err))
+		return nil, known(c.closedOr(err))
 	}
-	var failed []Partition
-	var first error
-	for i := range resp.Topics {
-		for j := range resp.Topics[i].Partitions {
-			rp := &resp.Topics[i].Partitions[j]
-			p := Partition{resp.Topics[i].Topic, rp.Partition}
+	offsets = map[Partition]int64{}
+	for _, topic := range resp.Topics {
+		for _, rp := range topic.Partitions {
+			p := Partition{topic.Topic, rp.Partition}
 			err := codeError(rp.ErrorCode)
+			if staleMetadata(rp.ErrorCode) {
+				err = kerr.LeaderNotAvailable
+			}
 			if err == nil {
 				offsets[p] = rp.Offset
-				continue
+			} else if first == nil {
+				first = fmt.Errorf("partition %s: %w", p, err)
 			}
-			if first == nil && staleMetadata(rp.ErrorCode) { // find out whether the leader moved or the topic is gone
-				err = kerr.LeaderNotAvailable
-				if topics, metaErr := c.topics(ctx, false, []string{p.Topic}); metaErr == nil && topics[p.Topic] == nil {
-					err = ErrUnknownTopic
-				}
-			}
-			if first == nil {
-				first = err
-			}
-			failed = append(failed, p)
 		}
 	}
-	return failed, first
+	return offsets, first
 }
 
 // ListOffset looks up one partition's offset by timestamp. See [Client.ListOffsets].

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -39,11 +38,7 @@ func (c *Client) Standing(ctx context.Context, group string, topics []string, wa
 }
 
 func (c *Client) standingOnce(ctx context.Context, group string, names []string, wanted func(string, PartitionState) bool) (s Standing, err error) {
-	req := kmsg.NewPtrOffsetFetchRequest()
-	asked := kmsg.NewOffsetFetchRequestGroup()
-	asked.Group = group
-	req.Groups = append(req.Groups, asked)
-	answer := kgoOf(c.kgo).RequestSharded(ctx, req)[0] // one group, so exactly one shard
+	answer := kgoOf(c.kgo).RequestSharded(ctx, offsetsRequest(group, nil, nil))[0] // one group, so exactly one shard
 	if answer.Err != nil {
 		return s, answer.Err
 	}
@@ -55,62 +50,37 @@ func (c *Client) standingOnce(ctx context.Context, group string, names []string,
 	if err != nil {
 		return s, err
 	}
-	requests := map[int32]*kmsg.ListOffsetsRequest{} // by leader
-	for _, name := range slices.Sorted(maps.Keys(s.Topics)) {
-		for i, p := range s.Topics[name].Partitions {
-			if !wanted(name, p) {
-				continue
-			} else if p.Leader < 0 {
-				return s, fmt.Errorf("partition %s-%d: %w", name, i, kerr.LeaderNotAvailable)
-			}
-			if requests[p.Leader] == nil {
-				requests[p.Leader] = kmsg.NewPtrListOffsetsRequest()
-			}
-			r := requests[p.Leader]
-			partition := kmsg.NewListOffsetsRequestTopicPartition()
-			if len(r.Topics) == 0 || r.Topics[len(r.Topics)-1].Topic != name {
-				r.Topics = append(r.Topics, kmsg.ListOffsetsRequestTopic{Topic: name})
-			}
-			partition.Partition = int32(i)
-			partition.Timestamp = LatestOffset
-			partition.CurrentLeaderEpoch = p.LeaderEpoch
-			r.Topics[len(r.Topics)-1].Partitions = append(r.Topics[len(r.Topics)-1].Partitions, partition)
-		}
-	}
-	s.Ends, err = c.askLeaders(ctx, requests)
+	s.Ends, err = c.EndOffsets(ctx, s.Topics, wanted)
 	return s, err
 }
 
-// askLeaders sends each request to its broker, all at once.
-func (c *Client) askLeaders(ctx context.Context, requests map[int32]*kmsg.ListOffsetsRequest) (map[Partition]int64, error) {
-	var (
-		offsets = map[Partition]int64{}
-		mu      sync.Mutex
-		asking  errgroup.Group
-	)
-	for leader, req := range requests {
-		asking.Go(func() error {
-			resp, err := req.RequestWith(ctx, c.Broker(leader))
-			if err != nil {
-				return err
+// EndOffsets returns the high watermarks of the wanted partitions. It asks the leaders that topics names, all at once, and
+// doesn't retry, so it fails if a leader has changed. On error, it returns a partial result.
+func (c *Client) EndOffsets(ctx context.Context, topics map[string]*Topic, wanted func(string, PartitionState) bool) (map[Partition]int64, error) {
+	byLeader := map[int32][]Partition{}
+	for name, topic := range topics {
+		for i, p := range topic.Partitions {
+			if !wanted(name, p) {
+				continue
+			} else if p.Leader < 0 {
+				return nil, fmt.Errorf("partition %s-%d: %w", name, i, kerr.LeaderNotAvailable)
 			}
+			byLeader[p.Leader] = append(byLeader[p.Leader], Partition{name, int32(i)})
+		}
+	}
+	var (
+		ends   = map[Partition]int64{}
+		mu     sync.Mutex
+		asking errgroup.Group
+	)
+	for leader, partitions := range byLeader {
+		asking.Go(func() error {
+			listed, err := c.listOffsetsOnce(ctx, c.Broker(leader), listRequest(partitions, LatestOffset, topics))
 			mu.Lock()
 			defer mu.Unlock()
-			for _, topic := range resp.Topics {
-				for _, p := range topic.Partitions {
-					at := Partition{topic.Topic, p.Partition}
-					err := codeError(p.ErrorCode)
-					if staleMetadata(p.ErrorCode) { // make it retriable; if the topic is gone, the retry omits it
-						err = kerr.LeaderNotAvailable
-					}
-					offsets[at] = p.Offset
-					if err != nil {
-						return fmt.Errorf("partition %s: %w", at, err)
-					}
-				}
-			}
-			return nil
+			maps.Copy(ends, listed)
+			return err
 		})
 	}
-	return offsets, asking.Wait()
+	return ends, asking.Wait()
 }

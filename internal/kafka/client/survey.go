@@ -17,16 +17,6 @@ import (
 
 // The methods in this file serve monitors, which prefer a quick and partial result to retries.
 
-// EndOffsets returns the partitions' high watermarks. On error, it returns a partial result.
-func (c *Client) EndOffsets(ctx context.Context, partitions []Partition) (map[Partition]int64, error) {
-	offsets := make(map[Partition]int64, len(partitions))
-	if len(partitions) == 0 {
-		return offsets, nil
-	}
-	_, err := c.listOffsetsOnce(ctx, partitions, LatestOffset, false, offsets)
-	return offsets, err
-}
-
 // OffsetsOfGroups returns the committed offsets of several groups, using one request per coordinator (KIP-709). It
 // doesn't wait for open transactions, and omits groups that the client may not describe. On error, it returns a
 // partial result.

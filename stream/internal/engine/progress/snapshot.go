@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
@@ -26,9 +27,11 @@ type Snapshot struct {
 	Topics map[string][]Partition
 	// IDs holds the ID of each requested topic that exists. The IDs are zero if the brokers don't support them.
 	IDs map[string][16]byte
+	// Metadata names the leaders that have reported the end offsets. It is nil if the snapshot isn't from a real cluster.
+	Metadata map[string]*client.Topic
 	// Fed holds a wall time for each topic that a [plan.Feed] writes. Everything that the external system contained at
 	// that time has been written to the topic. The value is 0 if the feed is down or has never caught up, and [FeedEnded]
-	// once its input has ended.
+	// once its input has ended. It is also 0 for an input topic whose producers may be failing over, see [Failovers].
 	Fed map[string]int64
 }
 

@@ -57,6 +57,7 @@ type reading struct {
 func (r reading) snapshot(ctx context.Context, c *client.Client, app string, q Query, now func() time.Time) (*progress.Snapshot, error) {
 	s := progress.NewSnapshot(r.began.UnixMilli())
 	topics := r.topics
+	s.Metadata = topics
 	committed := r.committed
 	if err := committed.Refusal(app); err != nil && !q.SkipUnreadable {
 		return nil, err
@@ -122,20 +123,14 @@ func (r reading) stableOffsets(ctx context.Context, c *client.Client, partitions
 	return stable, err
 }
 
-// Probe reads only the topics' end offsets. If none has moved since the earlier snapshot, it returns a copy of that
-// snapshot with the current time. Otherwise it returns nil.
+// Probe reads only the topics' end offsets. If neither they nor their leaders have changed since the earlier snapshot, it
+// returns a copy of that snapshot with the current time. Otherwise it returns nil.
 func Probe(ctx context.Context, c *client.Client, earlier *progress.Snapshot, topics []string, now func() time.Time) (*progress.Snapshot, error) {
 	s := *earlier
 	s.Began = now().UnixMilli()
-	var partitions []client.Partition
-	for topic := range s.IDs {
-		for i := 0; i < len(s.Topics[topic]) && slices.Contains(topics, topic); i++ {
-			partitions = append(partitions, client.Partition{Topic: topic, Partition: int32(i)})
-		}
-	}
-	ends, err := c.EndOffsets(ctx, partitions)
-	moved := func(p client.Partition) bool { return offsetOrUnknown(ends, p) != s.Topics[p.Topic][p.Partition].End }
-	if err != nil || slices.ContainsFunc(partitions, moved) {
+	ends, err := c.EndOffsets(ctx, s.Metadata, func(topic string, _ client.PartitionState) bool { return slices.Contains(topics, topic) })
+	moved := func(p client.Partition) bool { return ends[p] != s.Topics[p.Topic][p.Partition].End }
+	if err != nil || slices.ContainsFunc(slices.Collect(maps.Keys(ends)), moved) {
 		return nil, err
 	}
 	s.Ended = now().UnixMilli()

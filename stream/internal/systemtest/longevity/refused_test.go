@@ -74,7 +74,7 @@ func (s *site) contents() map[string]any {
 		if strings.HasPrefix(name, "__") { // the broker creates and writes these by itself
 			continue
 		}
-		found["ends of "+name], err = c.EndOffsets(ctx, topic.All())
+		found["ends of "+name], err = c.ListOffsets(ctx, topic.All(), client.LatestOffset, false)
 		must(s.t, err)
 		found["settings of "+name], err = c.TopicConfigs(ctx, name)
 		must(s.t, err)
