@@ -225,7 +225,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(p.whenSettled(func(ctx context.Context) { a.watchRecords(ctx, p) }))()
 	defer start(p.whenSettled(func(ctx context.Context) {
-		p.meter.Run(ctx, progress.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout}, p.wakeWorkers)
+		p.meter.Run(ctx, progress.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout, Failover: a.cfg.FailoverTimeout}, p.wakeWorkers)
 	}))()
 	defer start(p.whenSettled(func(ctx context.Context) {
 		p.watcher.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign, p.isAdmitted)

@@ -147,11 +147,20 @@ type Config struct {
 	// process is known to be dead; see LivenessListen and StateDir. Default: 10 seconds.
 	SessionTimeout time.Duration
 	// OrderDelay is how long a join or other ordered operator waits on a fully read input, in case an earlier record is
-	// still on its way. It should cover the difference in latency between your producers. Default: 100 ms.
+	// still on its way. It should cover the difference in latency between your producers. It needn't cover a broker's failure,
+	// see FailoverTimeout. Default: 100 ms.
 	OrderDelay time.Duration
 	// IdleTimeout is how long a fully read partition can stay silent before it counts as idle. An idle partition doesn't
 	// hold back watermarks, so windows close without it. Default: 30 seconds.
 	IdleTimeout time.Duration
+	// FailoverTimeout is how long the app waits for producers after an input partition's leader has gone silent, as when its
+	// machine loses power. Producers hold their records until a request times out, so joins, windows and timers that depend
+	// on the topic wait too. The time counts from the election of the new leader. After a clean stop, a crash of the broker's
+	// process or any other change of leader, the app waits 6 to 12 seconds, or FailoverTimeout if that is shorter.
+	//
+	// The default of 75 seconds covers the default settings of librdkafka, Java and franz-go. docs/concepts/time.md has
+	// producer settings that allow 15 seconds.
+	FailoverTimeout time.Duration
 	// StartTimeout is how long Run waits for the brokers at startup before it fails, so that a wrong address is noticed.
 	// Once running, the app waits out outages indefinitely. Default: 1 minute.
 	StartTimeout time.Duration
@@ -280,6 +289,7 @@ func (c *Config) completeOthers() error {
 	number(&wrong, "SessionTimeout", &c.SessionTimeout, 10*time.Second, 100*time.Millisecond)
 	number(&wrong, "OrderDelay", &c.OrderDelay, progress.DefaultLimits.Order, time.Nanosecond)
 	number(&wrong, "IdleTimeout", &c.IdleTimeout, progress.DefaultLimits.Idle, time.Nanosecond)
+	number(&wrong, "FailoverTimeout", &c.FailoverTimeout, progress.DefaultLimits.Failover, time.Nanosecond)
 	number(&wrong, "StartTimeout", &c.StartTimeout, time.Minute, time.Millisecond)
 	number(&wrong, "MemoryBytes", &c.MemoryBytes, budget.Default(), budget.Smallest)
 

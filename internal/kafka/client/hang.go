@@ -137,6 +137,24 @@ func isUnanswered(err error) bool {
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
+// IsSilent reports whether a broker neither answers nor refuses a connection within two seconds, like a machine without
+// power. It also returns true if the broker can't be called, because Kafka before 4.0 hides a failed broker's address.
+func (c *Client) IsSilent(ctx context.Context, broker int32) bool {
+	ctx, cancel := context.WithTimeout(ctx, suspectAfter)
+	defer cancel()
+	address := c.metadata.address(broker)
+	if address == "" {
+		brokers, err := c.Brokers(ctx)
+		i := slices.IndexFunc(brokers, func(b BrokerInfo) bool { return b.ID == broker })
+		if err != nil || i < 0 {
+			return true
+		}
+		address = hostPort(brokers[i].Host, brokers[i].Port)
+	}
+	_, err := c.callAddress(ctx, address)
+	return isUnanswered(err)
+}
+
 // lasts reports whether a silence still needs watching.
 func (w *hangWatch) lasts(address string, s *silence) bool {
 	w.mu.Lock()

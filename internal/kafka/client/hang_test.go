@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/rs/zerolog"
@@ -23,6 +24,7 @@ const frozenAddress = "frozen:9092"
 type frozenCluster struct {
 	healthy string
 	dropped atomic.Bool
+	refuses atomic.Bool
 	frozen  context.Context
 	thaw    context.CancelFunc
 	// dials counts the connections to the frozen broker, and warnings the client's warnings that name it.
@@ -55,6 +57,9 @@ func startFrozenCluster(t *testing.T) *frozenCluster {
 }
 
 func (f *frozenCluster) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if address == frozenAddress && f.refuses.Load() {
+		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	}
 	if address != frozenAddress || f.frozen.Err() != nil {
 		return new(net.Dialer).DialContext(ctx, network, f.healthy)
 	}
@@ -127,4 +132,22 @@ func TestOnlyKnownBrokerIsAwaited(t *testing.T) {
 	}
 	f.thaw()
 	must(t, <-reached)
+}
+
+func TestOnlyAnUnansweredBrokerIsSilent(t *testing.T) {
+	t.Parallel()
+	f := startFrozenCluster(t)
+	c := f.connect(t, f.healthy)
+	_, err := c.Topics(t.Context())
+	must(t, err)
+	if !c.IsSilent(t.Context(), 1) {
+		t.Error("the frozen broker isn't silent")
+	}
+	if !c.IsSilent(t.Context(), 7) {
+		t.Error("a broker that can't be called isn't silent")
+	}
+	f.thaw()
+	await.True(t, "the thawed broker isn't silent", func() bool { return !c.IsSilent(t.Context(), 1) })
+	f.refuses.Store(true)
+	await.True(t, "a broker that refuses connections isn't silent", func() bool { return !c.IsSilent(t.Context(), 1) })
 }

@@ -111,8 +111,9 @@
 //
 // At the end of the input, partitions become idle without waiting for the idle time, see [plan.Progress.Ended].
 //
-// The 100 ms allowance and the idle time are the only ways in which wall time enters this mechanism. A record that
-// arrives too late for either is counted, as out of order or as [plan.DropClosed].
+// The 100 ms allowance, the idle time and the wait after a leader's failure (progress.Failovers) are the only ways in
+// which wall time enters this mechanism. A record that arrives too late for them is counted, as out of order or
+// as [plan.DropClosed].
 //
 // # Added partitions
 //

@@ -7,6 +7,7 @@
 // snapshots:
 //
 //	[Tracker]            watermarks, idle partitions, which records have waited long enough, and how far the clock may advance
+//	[Failovers]          which input topics may have records on their way, because a leader has failed
 //	[Wait]               whether the results include the records before a position
 //	[EndOfInput]         whether the app has processed all of its input
 //	[Snapshot.Waiting]   which topics and stores still hold unfinished records

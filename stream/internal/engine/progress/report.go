@@ -25,6 +25,8 @@ type Report struct {
 	// Progress is keyed by sub-topology ID. It omits sub-topologies for which the snapshot was incomplete.
 	Progress map[int]plan.Progress
 	Offsets
+	// Failovers lists the input topics whose producers the app is waiting for.
+	Failovers []Failover `json:",omitempty"`
 	// Next describes the next snapshot.
 	Next Step
 	// Allowance is how long the sender may need to read the next snapshot. Receivers wait that much longer for the next report.

@@ -16,10 +16,12 @@ type Limits struct {
 	Order time.Duration
 	// Idle is how long a quiet partition holds back watermarks, unless its source sets its own idle timeout.
 	Idle time.Duration
+	// Failover is how long producers may need to leave a silent leader, see [Failovers].
+	Failover time.Duration
 }
 
 // DefaultLimits apply unless the app configures its own.
-var DefaultLimits = Limits{Order: 100 * time.Millisecond, Idle: 30 * time.Second}
+var DefaultLimits = Limits{Order: 100 * time.Millisecond, Idle: 30 * time.Second, Failover: 75 * time.Second}
 
 // Tracker turns snapshots into the [plan.Progress] of one sub-topology. Package watermark explains its proofs. It is not
 // safe for concurrent use.

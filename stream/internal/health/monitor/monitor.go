@@ -73,6 +73,7 @@ type Monitor struct {
 	reported   map[string][]status.Problem // problems that tasks and sink partitions report themselves, by reporter
 	workerOf   map[plan.TaskID]int
 	unreadable []status.Problem          // damaged batches; copy-on-write
+	failovers  []status.Problem          // see SetFailovers
 	checks     []func() []status.Problem // see AddCheck
 	catchUp    catchUp
 	crashes    crashes

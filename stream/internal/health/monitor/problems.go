@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
@@ -279,6 +280,19 @@ func (m *Monitor) SetUnreadable(partitions map[client.Partition]error) {
 	m.unreadable = problems
 }
 
+// SetFailovers replaces the pending failovers. Only the long waits for a silent broker are reported.
+func (m *Monitor) SetFailovers(failovers []progress.Failover) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.failovers = nil
+	for _, f := range failovers {
+		if f.Silent && !f.Until.IsZero() { // a partition that has no leader yet is reported as stuck instead
+			detail := fmt.Sprintf("broker %d went silent, so records may be on their way until %s", f.Broker, plan.TimeText(f.Until.UnixMilli()))
+			m.failovers = append(m.failovers, status.Problem{Kind: status.AwaitedProducers, Subject: f.Topic, Detail: detail})
+		}
+	}
+}
+
 // SetStreaks replaces a task's or sink partition's streaks of consecutive failures. Long streaks are reported as
 // problems.
 func (m *Monitor) SetStreaks(owner string, streaks ...plan.Streak) {
@@ -356,6 +370,7 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 	symptoms := m.symptoms
 	crashes := m.crashes
 	checks := m.checks
+	recent = append(recent, m.failovers...)
 	if m.deployWait != "" {
 		recent = append(recent, status.Problem{Kind: status.OtherVersion, Detail: m.deployWait})
 	}

@@ -94,7 +94,7 @@ func (w *watch) work(now time.Time) *symptom.Process {
 	w.mu.RLock()
 	work := &symptom.Process{
 		Joining: w.state == report.Rebalancing && w.deployWait == "", Resting: w.state == report.OutOfSpace,
-		DeployWait: w.deployWait, Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets,
+		DeployWait: w.deployWait, Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets, AwaitsProducers: len(w.failovers) > 0,
 	}
 	for _, id := range w.owned {
 		t := symptom.Task{ID: id, Failure: w.failures[id]}

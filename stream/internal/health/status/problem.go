@@ -62,6 +62,7 @@ const (
 	OutOfSpace           = "out-of-space"
 	PausedTasks          = "paused-tasks"
 	OtherVersion         = "other-version"
+	AwaitedProducers     = "awaited-producers"
 	LostRecords          = "lost-records"
 	DeadLetters          = "dead-letters"
 	UncountedDeadLetters = "uncounted-dead-letters"
@@ -213,6 +214,8 @@ var ProblemKinds = []ProblemKind{
 		"To continue, call `App.Resume` or restart the process."},
 	{OtherVersion, Hint, "A process has no tasks, because another version runs the app", "",
 		"This is normal during a deploy. Otherwise, stop one of the two versions. `leat app describe` shows which version has the tasks."},
+	{AwaitedProducers, Hint, "The app is waiting for the producers of topic {subject} to leave a silent broker", "",
+		"Joins, windows and timers will continue by themselves. To shorten such waits, lower the producers' timeouts, and then `Config.FailoverTimeout`."},
 	{LateRecords, Hint, "Operator {subject} has dropped {count}", "late record",
 		"Increase `Grace`, or handle the records with `Late`. If their partition had been idle, increase `IdleTimeout`. For a versioned table, keep a longer history. " +
 			"If the records are far behind, check the producers' clocks. If a record from the future made them late, reject such records with `MaxAhead`."},

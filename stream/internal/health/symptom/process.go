@@ -15,6 +15,8 @@ type Process struct {
 	Resting bool
 	// Paused is set if the program has paused the tasks.
 	Paused bool
+	// AwaitsProducers is set during the bounded wait after a leader has gone silent, in which input is expected to wait.
+	AwaitsProducers bool
 	// DeployWait says why a deploy leaves this process without tasks, or is "".
 	DeployWait string
 	Tasks      []Task

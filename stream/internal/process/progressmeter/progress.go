@@ -64,6 +64,7 @@ type loop struct {
 	receiver          progress.Receiver
 	lag               lagMeter
 	lagAt             time.Time
+	failovers         progress.Failovers
 
 	// These fields are used when this process reads its own snapshots. last is the latest snapshot, which finished at
 	// measuredAt. readAt is when the latest full snapshot began, not counting probes.
@@ -119,6 +120,9 @@ func (m *Meter) Run(ctx context.Context, limits progress.Limits, changed func())
 		trackers: map[int]*progress.Tracker{}, pace: progress.NewPace(m.cfg.Topics.Plan(), m.cfg.App, limits),
 	}
 	t.startTrackers(limits)
+	if len(t.trackers) > 0 { // otherwise nothing would wait
+		t.failovers = progress.NewFailovers(m.cfg.Topics.Plan(), limits)
+	}
 	t.series = plantopic.NewSeries(m.cfg.Client, m.cfg.App, m.cfg.Now, t.logFallback)
 	defer t.series.Close()
 	defer func() { t.reports.close() }()
@@ -211,6 +215,7 @@ func (t *loop) step(ctx context.Context) time.Duration {
 
 // forget discards the measurement state when this process stops reading its own snapshots.
 func (t *loop) forget() {
+	t.failovers.Forget()
 	if t.last != nil {
 		// This process's own snapshots have consumed its commit notifications, so raise one again. Otherwise a reporting
 		// process that only probes the inputs would miss those commits, and hold back watermarks for up to a minute.
@@ -247,7 +252,8 @@ func (t *loop) receive(r *progress.Report) {
 		t.lateAt = time.Now().Add(r.Next.Pause + t.allowance + reportsLateAfter)
 		t.logAloneAt = time.Time{}
 		t.heeds = r.Next.Heeds
-		t.signs.hurried.Store(false) // tasks that are still waiting will set it again
+		t.failovers.Pending = r.Failovers // in case this process takes over
+		t.signs.hurried.Store(false)      // tasks that are still waiting will set it again
 		t.cfg.Watcher.Follow(r.Topics)
 		t.take(r)
 	}
@@ -266,6 +272,7 @@ func (t *loop) take(r *progress.Report) {
 
 func (t *loop) observeLag(r *progress.Report) {
 	t.lagAt = time.Now()
+	t.cfg.Monitor.SetFailovers(r.Failovers)
 	t.lag.observe(r, t.cfg.Topics.Layout(), t.cfg.Monitor.Owned())
 }
 
@@ -287,11 +294,15 @@ func (t *loop) measure(ctx context.Context, probe bool) *progress.Report {
 	if ctx.Err() != nil {
 		return nil
 	}
-	r := &progress.Report{Program: t.program, From: t.identity, Topics: t.cfg.Watcher.Sum(), Progress: map[int]plan.Progress{}}
 	seen := s
+	isSilent := func(broker int32) bool { return t.cfg.Client.IsSilent(ctx, broker) }
+	if err == nil {
+		seen = t.failovers.Observe(s, t.measuredAt, isSilent)
+	}
+	r := &progress.Report{Program: t.program, From: t.identity, Topics: t.cfg.Watcher.Sum(), Progress: map[int]plan.Progress{}, Failovers: t.failovers.Pending}
 	var horizons progress.Horizons
 	if draining && err == nil {
-		seen, horizons = s.Draining(t.cfg.Topics.Plan(), t.cfg.App)
+		seen, horizons = seen.Draining(t.cfg.Topics.Plan(), t.cfg.App)
 	}
 	if t.cfg.Follower != nil && err == nil && len(t.trackers) > 0 {
 		seen = t.endAtCut(ctx, seen)
@@ -307,6 +318,7 @@ func (t *loop) measure(ctx context.Context, probe bool) *progress.Report {
 		t.cfg.Monitor.Log.Debug().Err(err).Msg("reading the offsets of the app failed; trying again")
 		t.cfg.Monitor.OffsetsFailed(err)
 		t.pace.Fail()
+		t.failovers.Fail(t.measuredAt, isSilent)
 		return nil
 	}
 	r.Allowance = t.readTimeout.Allowance()
@@ -330,7 +342,7 @@ func (t *loop) knowsCommits() bool {
 
 // read returns the next snapshot, and reports whether it includes the lag.
 func (t *loop) read(ctx context.Context, layout *assign.Layout, probe bool) (s *progress.Snapshot, withLag bool, err error) {
-	if probe && t.knowsCommits() {
+	if probe && t.knowsCommits() && len(t.failovers.Pending) == 0 { // a probe wouldn't notice that a broker is back
 		timedOut := false
 		err = t.probeTimeout.Try(ctx, outageAfter, func(ctx context.Context) (err error) {
 			s, err = plantopic.Probe(ctx, t.cfg.Client, t.last, t.pace.Inputs, t.cfg.Now)
