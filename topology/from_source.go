@@ -88,7 +88,7 @@ func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], 
 	eventTime := eventTimeFor[V](o, reader.Guards)
 	feed.Read = func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error {
 		return src.Read(ctx, from, &encodingOutput[K, V]{
-			Output: out, topic: topic, reader: code, nullValue: run.NullCheck[V](), buffer: []byte{}, eventTime: eventTime,
+			Output: out, topic: topic, reader: code, isTable: feed.Table, nullValue: run.NullCheck[V](), buffer: []byte{}, eventTime: eventTime,
 		})
 	}
 	t.addFeed(feed, reader, o)
@@ -196,6 +196,7 @@ type encodingOutput[K, V any] struct {
 	source.Output[[]byte, []byte]
 	topic     Topic[K, V]
 	reader    *run.Topic
+	isTable   bool
 	nullValue run.Nulls[V]
 	buffer    []byte // never nil, because nil stands for null
 	eventTime func(any, time.Time) (time.Time, bool)
@@ -221,7 +222,7 @@ func (o *encodingOutput[K, V]) check(record any, now time.Time) error {
 	if size := max(len(r.Key), len(r.Value)); size > maxCheckedBytes {
 		return fmt.Errorf("the record's key or value has %d bytes, and the limit is %d", size, maxCheckedBytes)
 	}
-	return o.reader.Check(&plan.Record{Key: r.Key, Value: r.Value, Headers: r.Headers, Timestamp: cmp.Or(r.Time, now).UnixMilli()}, now.UnixMilli())
+	return o.reader.Check(&plan.Record{Key: r.Key, Value: r.Value, Headers: r.Headers, Timestamp: cmp.Or(r.Time, now).UnixMilli()}, now.UnixMilli(), o.isTable)
 }
 
 func (o *encodingOutput[K, V]) Emit(r source.Record[K, V]) error {

@@ -45,15 +45,17 @@ func (t *Topic) Read(r *plan.Record) (eventTime int64, err error) {
 }
 
 // Check returns the error at which a task would stop if it read a record of a source's topic at the wall time now. It
-// returns nil if an error policy would drop the record.
-func (t *Topic) Check(r *plan.Record, now int64) error {
+// returns nil if an error policy is sure to drop the record. A table's row that is too far ahead is always an error, because
+// it would replace the key's good row in the topic.
+func (t *Topic) Check(r *plan.Record, now int64, isTable bool) error {
 	eventTime, err := t.Read(r)
 	policy := t.input.Policy
 	if err == nil && t.Ahead != nil && eventTime > t.Ahead.latest(now) {
 		err = t.Ahead.exceededBy(eventTime)
 		policy = t.Ahead.Policy
+		policy.Skip = policy.Skip && !isTable
 	}
-	if policy.Skip {
+	if policy.Skip && policy.PauseAfter == 0 {
 		return nil
 	}
 	return err

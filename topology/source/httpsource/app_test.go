@@ -79,10 +79,12 @@ func TestUnreadableRecordsAreRefusedUnlessAPolicyDropsThem(t *testing.T) {
 		return top.FromSource(name, s, hookTime, topology.ValueSerde[hook](picky{serde.JSON[hook]()}), topology.OnError(policy),
 			topology.MovesTime(func(h hook) bool { return h.Status[0] != '?' }), topology.MaxAhead(time.Hour, policy)).ToTable(name)
 	}
-	strict, lenient := newHooks(), newHooks()
+	strict, lenient, pausing, table := newHooks(), newHooks(), newHooks(), newHooks()
+	read("pausing", pausing, topology.Skip().PauseAfter(1))
+	top.TableFromSource("table", table, hookTime, topology.MaxAhead(time.Hour, topology.Skip()))
 	strictRows := read("strict", strict, topology.Fail())
 	lenientRows := read("lenient", lenient, topology.Skip())
-	app, _ := startApp(t, top, startBroker(t), strict, lenient)
+	app, _ := startApp(t, top, startBroker(t), strict, lenient, pausing, table)
 
 	now := time.Now()
 	for body, want := range map[string]string{
@@ -94,8 +96,10 @@ func TestUnreadableRecordsAreRefusedUnlessAPolicyDropsThem(t *testing.T) {
 		hookAt("a", "odd", now):                   "400 line 2: value: an odd status",
 	} {
 		expect(t, strict, want, hookAt("part", "stored", now)+"\n"+body)
+		expect(t, pausing, want, hookAt("part", "stored", now)+"\n"+body)
 		expect(t, lenient, "200 ", body)
 	}
+	expect(t, table, "MaxAhead", hookAt("a", "paid", now.Add(2*time.Hour)))
 	for _, s := range []*Source[string, hook]{strict, lenient} {
 		expect(t, s, "400 line 1: the record's key or value", hookAt("a", strings.Repeat("x", 500_000), now))
 		expect(t, s, "400 line 1: the record's key or value", hookAt(strings.Repeat("x", 500_001), "paid", now))

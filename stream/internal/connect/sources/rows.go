@@ -87,9 +87,17 @@ func (x *rowIndex) readToEnd(ctx context.Context, onlyCommitted bool) error {
 	if err != nil {
 		return err
 	}
-	for p, end := range ends {
+	// A rescale moves keys to higher partitions, and leaves their earlier rows behind. So higher partitions are read last.
+	count := int32(len(ends))
+	for partition := range count {
+		p := client.Partition{Topic: x.topic, Partition: partition}
+		end := ends[p]
 		err := x.client.ReadRange(ctx, p, x.read[p], end, onlyCommitted, func(r *plan.Record) error {
-			x.stage(r, x.describe(r))
+			row := x.describe(r)
+			if client.PartitionOf(r.Key, count) != partition { // compaction may have removed a later tombstone
+				row.hash++ // so the source's next row counts as a change
+			}
+			x.stage(r, row)
 			if x.batch.Bytes() < indexBatchBytes {
 				return nil
 			}

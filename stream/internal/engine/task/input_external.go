@@ -114,8 +114,7 @@ func (e *externalPartition) countEventTime(r *plan.Record, eventTime int64) {
 
 // warnOfClock reports an event time that a guard has kept from advancing the partition time.
 func (e *externalPartition) warnOfClock(r *plan.Record, eventTime int64, doubt watermark.Doubt) {
-	ahead := time.Duration(e.spec.Guards.AheadMS) * time.Millisecond
-	reason := fmt.Sprintf("more than %v after the timestamp of the record", ahead)
+	reason := "too far ahead of the record's timestamp, " + plan.TimeText(r.Timestamp)
 	if doubt == watermark.Unconfirmed {
 		jump := time.Duration(e.spec.Guards.JumpMS) * time.Millisecond
 		reason = fmt.Sprintf("more than %v after the time of the partition, and the next record has to confirm it", jump)

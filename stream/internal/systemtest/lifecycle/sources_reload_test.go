@@ -83,6 +83,28 @@ func TestRestartedSourceKeepsItsUnchangedRows(t *testing.T) {
 	c.want(c.changesSince(2), "c=C b=")
 }
 
+// The topic still has each key's row from before the rescale, in the key's previous partition.
+func TestTableSourceRevertsRowsAfterARescale(t *testing.T) {
+	t.Parallel()
+	c := newSourceCluster(t)
+	s := newScript()
+	const keys = "abcdefgh"
+	setAll := func(value string) {
+		for _, key := range keys {
+			s.add(emitEvent(string(key), value))
+		}
+		c.must(c.runToEnd(copyTable(s)))
+	}
+	setAll("active")
+	get(admin.Rescale(t.Context(), get(copyTable(s).Build())(t), c.config, admin.RescaleOptions{Partitions: 8}))(t)
+	setAll("blocked")
+	setAll("active")
+	rows := c.values(out.Name)
+	for _, key := range keys {
+		c.want(strings.Join(rows[string(key)], " "), "active blocked active")
+	}
+}
+
 // The deletions take several batches of the index, which is on disk.
 func TestReloadOfManyRows(t *testing.T) {
 	t.Parallel()
