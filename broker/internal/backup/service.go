@@ -27,7 +27,8 @@ func New(cfg Config) *Service {
 	cfg.Limits.fill()
 	s := &Service{cfg: cfg, wake: func() {}}
 	s.uploader.cfg = new(cfg)
-	s.uploader.cfg.Bucket = anchoredBucket{Bucket: cfg.Bucket, manifest: s.uploader.newest.Load}
+	s.uploader.bucket = anchoredBucket{Bucket: cfg.Bucket, manifest: s.uploader.newest.Load}
+	s.uploader.cfg.Bucket = s.uploader.bucket
 	s.uploader.receipts.cfg = &s.cfg
 	s.status = cfg.initialStatus()
 	return s

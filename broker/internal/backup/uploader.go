@@ -21,6 +21,8 @@ const (
 // restarts. It is safe for concurrent use.
 type uploader struct {
 	cfg *Config
+	// bucket is cfg.Bucket.
+	bucket anchoredBucket
 	// newest is the number of the backup's newest manifest, according to the last Prepare.
 	newest   atomic.Int64
 	receipts receiptBook
@@ -167,6 +169,9 @@ func (u *uploader) startUpload(id uint64) (*job[report], error) {
 // runUpload uploads this broker's share of a round.
 func (u *uploader) runUpload(s Store, r *round) (result report, err error) {
 	defer r.upload.release()
+	if err := u.bucket.check(s.Context); err != nil { // report a wrong location before this broker has records to upload
+		return report{}, err
+	}
 	result.StoredReceipt = u.receipts.add(r.plan.Receipt, r.id)
 	result.Partitions, err = r.upload.run(s, u.isFlushing.Load)
 	return result, err
