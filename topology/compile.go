@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
@@ -22,6 +23,9 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 		Schemas: slices.Clone(t.schemas), Recoders: maps.Clone(t.recoders), Exceptions: exceptionsOf(g), Dropped: t.droppedNames()}
 	p.Decoded = maps.Clone(t.decoded)
 	t.linkKeyedOutputs(g)
+	for _, n := range g.Nodes {
+		n.ToEntity = n.Role == prop.Sink && entityinfo.Commands.IsOfAny(t.entities, n.Topic)
+	}
 	for id := range g.SubTopologies {
 		p.SubTopologies = append(p.SubTopologies, t.subTopology(g, id))
 	}
@@ -83,7 +87,8 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			Partitioner: record.Partitioner(n.Partitioner), Keyed: n.Keyed && !n.FromChangelog, FromChangelog: n.FromChangelog,
 			Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || (n.ReadsTurns && n.Role == prop.Source), Ordered: n.Merged,
 			Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,
-			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, HasSnapshot: n.HasSnapshot, Written: pass.IsWritten(g, n), Meets: pass.Meets(g, n)})
+			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, HasSnapshot: n.HasSnapshot, Written: pass.IsWritten(g, n), Feedback: n.Feedback,
+			Meets: pass.Meets(g, n)})
 		if topic := t.code[n.Origin].Topic; n.Role == prop.Source && topic != nil {
 			s.Sources[len(s.Sources)-1].LimitsAhead = topic.Ahead != nil
 		}

@@ -51,6 +51,7 @@ func (s *encodedStore) declare(t *Topology) int {
 		if s.waits {
 			n.Holds = prop.HoldsTimers
 			n.Clock = prop.WallTimers
+			n.ReadsClock = true
 		}
 		n = t.withStore(n, &options{inMemory: s.spec.InMemory, permanent: s.spec.Topic}, s.spec)
 		t.stores[s] = t.add(n, run.Code{Compile: run.NoRecords})

@@ -9,8 +9,8 @@ import "github.com/leatlog/leat/internal/plan/entityinfo"
 // Approach and Punctuate take one small step per call, so that the task can commit between any two steps. The task
 // repeats the call until worked is false. Any error stops the task.
 type Agent interface {
-	// Approach does the work that must precede an input record with this timestamp.
-	Approach(timestamp int64) (worked bool, err error)
+	// Approach does the work that must precede an input record.
+	Approach(r *Record) (worked bool, err error)
 	// Punctuate does the work that is due by wall time. It is first called right after the task starts.
 	Punctuate() (worked bool, err error)
 	// Flush is called before each commit. It reports whether work is pending in the store.
@@ -20,6 +20,10 @@ type Agent interface {
 	// TakeDecisions returns what the processor has decided since the last call, or nil.
 	TakeDecisions() entityinfo.Decisions
 }
+
+// HeaderInputTime marks the records that an app writes to the commands topic of one of its own entities. The broker replaces
+// their timestamps with the append time, so the header keeps the original one, as decimal Unix milliseconds.
+const HeaderInputTime = "leat.input-time"
 
 // AgentContext is the [Context] of an [Agent].
 type AgentContext interface {

@@ -57,6 +57,9 @@ type InputProgress struct {
 	// Ends are the end offsets in the last snapshot. Idle marks the partitions that were idle in that snapshot.
 	Ends []int64
 	Idle []bool
+	// Aged has, for each partition of a source with a disorder bound, an event time that the partition reached at least the
+	// idle time ago. It is 0 unless deadlines on the clock wait for the source.
+	Aged []int64 `json:",omitempty"`
 	// DrainEnds are the offsets at which a drain stops reading an input topic, whatever the records' times are. It is nil
 	// until the drain has lasted for a moment.
 	DrainEnds []int64 `json:"-"`

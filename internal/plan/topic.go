@@ -60,6 +60,8 @@ type Source struct {
 	DisorderMS int64
 	// TakesOver is set if the source honors [Handover] headers. Written is set if this app also writes the topic.
 	TakesOver, Written bool
+	// Feedback is set if the source may close a cycle.
+	Feedback bool `json:"-"`
 	// Meets is set if an ordered operator merges this source with another one. A record marked [Handover.Early] is then
 	// ordered by its timestamp rather than by [Handover.Time]. Otherwise another app's result for the window from 12:00
 	// to 13:00 would be joined with the other source's rows from 12:00.

@@ -25,14 +25,14 @@ import (
 //	attempt  type  time  key  id    an index of the calls
 //	epoch                           an entityinfo.Epoch
 //
-// Suppose that a seat is held until 12:00, the cluster stores the payment at 11:59, and the app is down until 12:05.
-// By the app's clock, the hold would expire before the payment is read. An entity therefore measures time only by its
-// messages' append times. A timeout fires just before the first message that was appended at or after the deadline.
+// Suppose that a seat is held until 12:00, the payment is written at 11:59, and the app is down until 12:05. The payment
+// must come first, even if a stream has yet to turn it into a command. So a timeout fires at one of two places in the
+// commands topic, whichever comes first:
 //
-// If no message arrives, the task advances time by writing an empty message, called a tick, to its own partition. The
-// app's clock only determines when to send the tick. By the time the task reads the tick back, it has read every
-// earlier message, including messages in transactions that were still open. We could instead check the app's clock on
-// reaching the end of the partition, but the result would depend on two clocks, and a replay couldn't reproduce it.
+//   - At a tick. When the task's clock ([plan.Context.Clock]) has passed the deadline, all earlier input has arrived. The
+//     task records that by writing an empty message, called a tick, to its own partition. It could fire the timeout right
+//     away, but a replay couldn't reproduce that, and the app's clock might be ahead of the cluster's.
+//   - Before a message for the same key that is too late, because its [inputTime] is at or after the deadline.
 type agent struct {
 	*operator
 	c     *topology.ProcessorContext
@@ -142,16 +142,16 @@ func (a *agent) each(prefix string, f func(key, name string, row *pendingRow)) (
 	return err
 }
 
-// Approach fires one timeout that is due by timestamp. If none is due, it retries a parked message.
-func (a *agent) Approach(timestamp int64) (worked bool, err error) {
-	a.lead = max(a.lead, timestamp-a.ctx.WallTime())
-	switch first, err := a.due.first(a); {
+// Approach fires one timeout that must precede a record. If there is none, it retries a parked message.
+func (a *agent) Approach(r *plan.Record) (worked bool, err error) {
+	a.lead = max(a.lead, r.Timestamp-a.ctx.WallTime())
+	switch timeout, err := a.timeoutBefore(r); {
 	case err != nil:
 		return false, err
-	case first.due <= timestamp:
-		return true, a.fire(first)
+	case timeout.due != never:
+		return true, a.fire(timeout)
 	}
-	return a.retryParked(timestamp)
+	return a.retryParked(r.Timestamp)
 }
 
 // Punctuate starts and finishes calls, continues the audit, and sends a tick if one is needed. It does nothing during
@@ -173,26 +173,33 @@ func (a *agent) Punctuate() (worked bool, err error) {
 // tickAgain is how long a task waits to read its tick back before sending another.
 const tickAgain = time.Minute
 
-// tick sends a tick if the next timeout or retry appears to be due. Otherwise it schedules a wake-up for the due time.
+// tick sends a tick if the next timeout is due by the task's clock, or the next retry by the bare clock. Otherwise it
+// schedules a wake-up.
 func (a *agent) tick() error {
 	next, err := a.due.first(a)
-	if a.retryAt < next.due {
-		next = entry{due: a.retryAt, key: a.retryKey}
-	}
-	if err != nil || next.due == never {
+	if err != nil {
 		return err
 	}
-	now, at := a.ctx.WallTime(), next.due-a.lead
-	if a.tickID != "" && now >= a.tickedAt {
-		at = max(at, a.tickedAt+tickAgain.Milliseconds())
+	now := a.ctx.WallTime()
+	if again := a.tickedAt + tickAgain.Milliseconds(); a.tickID != "" && a.tickedAt <= now && now < again {
+		a.ctx.WakeAt(again)
+		return nil
 	}
-	if now < at {
-		a.ctx.WakeAt(at)
+	proven := max(0, a.ctx.Clock().Proven+a.lead)
+	if a.retryAt <= now+a.lead {
+		next.key = a.retryKey
+	} else if next.due > proven {
+		if next.due != never {
+			a.ctx.AwaitClock(next.due - a.lead)
+		}
+		if a.retryAt != never {
+			a.ctx.WakeAt(a.retryAt - a.lead)
+		}
 		return nil
 	}
 	a.tickID = strconv.FormatInt(now, 10)
 	a.tickedAt = now
-	return a.send(a.def.name, next.key, message{Kind: kindTick, ID: a.tickID}) // the key only routes the tick to this partition
+	return a.sendAt(time.UnixMilli(proven), a.def.name, next.key, message{Kind: kindTick, ID: a.tickID}) // the key only routes the tick to this partition
 }
 
 // ticked records that the tick in flight has been read back, and updates the clock skew estimate. If the app's clock
@@ -206,7 +213,12 @@ func (a *agent) ticked(id string, appended time.Time) {
 
 // send sends a message to an entity.
 func (a *agent) send(entity, key string, m message) error {
-	return a.peer(entity).ForwardRecord(a.c, &topology.Record[string, message]{Key: key, Value: m, Time: a.c.WallTime()})
+	return a.sendAt(a.c.WallTime(), entity, key, m)
+}
+
+// sendAt sends a message with the given [inputTime].
+func (a *agent) sendAt(at time.Time, entity, key string, m message) error {
+	return a.peer(entity).ForwardRecord(a.c, &topology.Record[string, message]{Key: key, Value: m, Time: at})
 }
 
 // Flush implements [plan.Agent].

@@ -30,7 +30,7 @@ const (
 	kindEvent   kind = "event"
 	kindOutcome kind = "outcome"
 	kindResult  kind = "result"  // a call's result
-	kindTick    kind = "tick"    // advances the entity's time; see [agent]
+	kindTick    kind = "tick"    // records the task's clock, or confirms a step; see [agent]
 	kindDiscard kind = "discard" // discards the parked message or call with the same ID
 	// These kinds appear only in the agent's store, never in the commands topic.
 	kindTimeout kind = "timeout"

@@ -29,7 +29,9 @@ type handling struct {
 	// resent is set if the caller sent this command again because the reply was lost. See resentHeader.
 	resent bool
 	// now is the decision time: a message's append time, a timeout's deadline, or a parked message's retry time.
-	now      time.Time
+	now time.Time
+	// input is the [inputTime] that the decision's messages inherit.
+	input    time.Time
 	history  plan.Store
 	remember outcomes
 
@@ -49,7 +51,7 @@ func (a *agent) begin(key string, m *message, now time.Time) (h *handling, err e
 	if err := a.enterEpoch(); err != nil {
 		return nil, err
 	}
-	h = &handling{agent: a, key: key, message: m, now: now}
+	h = &handling{agent: a, key: key, message: m, now: now, input: now}
 	h.history, err = a.def.history.In(a.c)
 	if err != nil {
 		return nil, err
@@ -72,6 +74,7 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	if err != nil {
 		return err
 	}
+	h.input = time.UnixMilli(inputTime(r.Headers, r.Time.UnixMilli()))
 	h.noteCaller(r)
 	if isSealed(h.call) && !sealMatches(h.call, h.key, h.message.Digest) {
 		h.call = []byte("forged") // hide the reply from the caller whose call ID was copied
@@ -347,7 +350,7 @@ func (h *handling) conclude(r reply, effects []effect) error {
 	if m.Kind != kindCommand || h.peer(m.Entity) == nil {
 		return h.answerCaller(r)
 	}
-	return h.send(m.Entity, m.Key, message{
+	return h.sendAt(h.input, m.Entity, m.Key, message{
 		Kind: kindOutcome, ID: ownID(m.ID), Cause: m.ID, Type: m.Type, Data: m.Data, Entity: h.def.name, Key: h.key, Outcome: &r, Metadata: m.Metadata,
 	})
 }
@@ -458,11 +461,11 @@ func (h *handling) write(e effect, r *reply) error {
 		return h.history.Put(eventKey(h.key, v.Version), e.encoded, v.Time.UnixMilli())
 	case Sent:
 		if e.message.Kind == kindOutcome {
-			return h.send(h.def.name, h.key, e.message)
+			return h.sendAt(h.input, h.def.name, h.key, e.message)
 		}
-		return h.send(h.def.targets[reflect.TypeOf(v.Command)].name, v.Key, e.message)
+		return h.sendAt(h.input, h.def.targets[reflect.TypeOf(v.Command)].name, v.Key, e.message)
 	case delivery:
-		return h.send(v.entity, v.key, e.message)
+		return h.sendAt(h.input, v.entity, v.key, e.message)
 	case Timer:
 		return h.setTimeout(v.After, e.message)
 	case Called:

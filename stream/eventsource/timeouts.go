@@ -2,8 +2,12 @@ package eventsource
 
 import (
 	"cmp"
+	"encoding/json"
+	"slices"
+	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
@@ -54,6 +58,54 @@ func (h *handling) removeTimeout(name string) (*pendingRow, error) {
 		return nil, err
 	}
 	return row, cmp.Or(h.due.remove(h.agent, entry{row.Due.UnixMilli(), h.key, name}), h.delete(timeoutKey(h.key, name)))
+}
+
+// inputTime returns the time that decides whether a message meets a deadline. For a message that the app derived from its
+// input, that is the input's time. For a tick, it is the task's clock. For all others, it is the append time.
+func inputTime(headers []plan.Header, appended int64) int64 {
+	header, _ := plan.FindHeader(headers, plan.HeaderInputTime)
+	if ms, err := strconv.ParseInt(string(header), 10, 64); err == nil {
+		return min(max(0, ms), appended)
+	}
+	return appended
+}
+
+// timeoutBefore returns the earliest timeout that must fire before a record; see [agent]. Its time is [never] if there is none.
+func (a *agent) timeoutBefore(r *plan.Record) (entry, error) {
+	none := entry{due: never}
+	until := inputTime(r.Headers, r.Timestamp)
+	first, err := a.due.first(a)
+	if err != nil || first.due > until {
+		return none, err
+	}
+	var m struct {
+		Kind kind   `json:"kind"`
+		Name string `json:"name"`
+	}
+	switch malformed := json.Unmarshal(r.Value, &m); {
+	case m.Kind == kindTick && m.Name == "":
+		return first, nil
+	case malformed != nil, m.Kind == kindTick, m.Kind == kindRead: // no handler runs, so the timeout can keep waiting
+		return none, nil
+	case first.key == string(r.Key):
+		return first, nil
+	}
+	var due []entry
+	err = a.each(entityinfo.RowKey(entityinfo.TimeoutRow, string(r.Key)), func(key, name string, row *pendingRow) {
+		if e := (entry{row.Due.UnixMilli(), key, name}); e.due <= until && !a.due.hidden[a.due.keyOf(e)] {
+			due = append(due, e)
+		}
+	})
+	if err != nil {
+		return none, err
+	}
+	slices.SortStableFunc(due, func(a, b entry) int { return cmp.Compare(a.due, b.due) })
+	for _, e := range due { // a timeout that has fired and is parked still has its row, but isn't in the index
+		if indexed, err := a.get(a.due.keyOf(e)); err != nil || indexed != nil {
+			return e, err
+		}
+	}
+	return none, nil
 }
 
 // fire handles a timeout that is due. The timeout's row is kept until its handler has succeeded, so that if the key

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // Do is a command that does what a test needs, and records its text.
@@ -94,6 +95,65 @@ func TestNamedTimeouts(t *testing.T) {
 
 	eventsource.Given(t, d.entity).When(Do{Text: "a", Set: waits{"x": time.Second}, Cancel: "y"}).
 		Then(eventsource.Timer{Name: "x", After: time.Second, Timeout: Ring{"x"}}, eventsource.Cancelled{Name: "y"}, Noted{"a"})
+}
+
+// The payments are still upstream when the deadlines pass, so their commands are appended an hour too late.
+func TestTimeoutsWaitForInputUpstream(t *testing.T) {
+	payments := topology.NewTopic("payments", serde.String, serde.String)
+	pay := eventsource.Command{ID: "paid", Data: Do{Text: "paid", Cancel: "expired"}}
+	for _, path := range []string{"stream", "stream and saga", "saga", "events"} {
+		t.Run(path, func(t *testing.T) {
+			orders := newDiary(nil)
+			saga := eventsource.New[int]("saga").Sends[Do](orders).Event(func(int, Noted) int { return 0 }).
+				Command(func(_ int, d *eventsource.Decision, c Do) error {
+					if path == "events" {
+						return d.Record(Noted{})
+					}
+					d.Send(d.Key, c)
+					return nil
+				})
+			top := topology.New()
+			eventsource.Add(top, orders, saga)
+			commands := top.From(payments).MapValues(func(string) eventsource.Command { return pay })
+			switch path {
+			case "stream":
+				commands.To(orders.Commands())
+			case "events":
+				top.From(saga.Events()).MapValues(func(eventsource.Event) eventsource.Command { return pay }).To(orders.Commands())
+				fallthrough
+			default:
+				commands.To(saga.Commands())
+			}
+			driver := streamtest.New(t, top, streamtest.ManualCommit(), streamtest.Partitions(1))
+			d := diary{&script{Driver: driver, t: t}, orders, driver.Output(orders.Events())}
+			sendPayment := func(key string) {
+				if path == "saga" || path == "events" {
+					d.Input(saga.Commands()).Send(key, pay, d.Now())
+				} else {
+					d.Input(payments).Send(key, "", d.Now())
+				}
+			}
+			for _, key := range []string{"early", "late", "never", "overtaken"} {
+				d.do(key, Do{Text: "set", Set: waits{"expired": time.Minute}})
+			}
+			d.Commit()
+			d.notes.Read()
+
+			sendPayment("early")
+			d.Advance(time.Hour)
+			sendPayment("late")
+			d.sendRaw("early", `{"kind":"read"}`)
+			d.do("overtaken", Do{Text: "from a client", Cancel: "expired"})
+			d.Commit()
+			got := map[string][]string{}
+			for _, r := range d.notes.Read() {
+				got[r.Key] = append(got[r.Key], r.Value.Data.(Noted).Text)
+			}
+			if want := "map[early:[paid] late:[expired paid] never:[expired] overtaken:[expired from a client]]"; fmt.Sprint(got) != want {
+				t.Errorf("the notes are %v, want %s", got, want)
+			}
+		})
+	}
 }
 
 // Only the earliest timeouts are kept in memory.
@@ -211,5 +271,56 @@ func TestTimeoutsKeepTheirPlaceInAnOutage(t *testing.T) {
 	})
 	if got := strings.Join(notes, ", "); got != "set, hold, in time, expired, late, by a tick" {
 		t.Errorf("the notes are %s (%v)", got, err)
+	}
+}
+
+// The second run ends with its input, which must not cut short the timeouts that were already due.
+func TestPaymentDuringAnOutageMeetsTheDeadline(t *testing.T) {
+	const wait = time.Second
+	c := newCluster(t)
+	c.createTopic("payments", nil)
+	payments := topology.NewTopic("payments", serde.String, serde.String)
+	orders := newDiary(nil)
+	newApp := func() *stream.App {
+		top := topology.New()
+		eventsource.Add(top, orders)
+		top.From(payments).MapValues(func(id string) eventsource.Command {
+			return eventsource.Command{ID: id, Data: Do{Text: "paid", Cancel: "expired"}}
+		}).To(orders.Commands())
+		plan, err := top.Build()
+		c.must(err)
+		app, err := stream.New(plan, c.config)
+		c.must(err)
+		return app
+	}
+	client, stop := c.startApp(orders, newApp())
+	_, _, err := client.State(c.ctx, "early") // the app has set up its topics
+	c.must(err)
+	stop()
+
+	commands, err := stream.NewWriter(c.config, orders.Commands())
+	c.must(err)
+	defer commands.Close()
+	payer, err := stream.NewWriter(c.config, payments)
+	c.must(err)
+	defer payer.Close()
+	placed := time.Now()
+	want := map[string]string{"early": "placed, paid", "late": "placed, expired, paid", "never": "placed, expired"}
+	for key := range want {
+		c.must(commands.Write(c.ctx, key, eventsource.Command{ID: "place", Data: Do{Text: "placed", Set: waits{"expired": wait}}}))
+	}
+	c.must(payer.WriteRecords(c.ctx, &topology.Record[string, string]{Key: "early", Value: "1", Time: placed}))
+	stored := time.Now()
+	await.True(t, "the deadlines", func() bool { return time.Since(stored) > wait })
+	c.must(payer.Write(c.ctx, "late", "2"))
+
+	client, _ = c.startApp(orders, newApp())
+	await.True(t, "the app", func() bool { return c.app.Ready() == nil })
+	c.must(c.app.EndInput(c.ctx))
+	for key := range want {
+		notes, _, err := client.State(c.ctx, key)
+		if got := strings.Join(notes, ", "); got != want[key] || err != nil {
+			t.Errorf("key %s has the notes %s, want %s (%v)", key, got, want[key], err)
+		}
 	}
 }

@@ -109,6 +109,8 @@ type Node struct {
 	// Feedback is set for a Source that is part of a cycle: it reads results derived from its own records. Operators
 	// can't wait for such a source.
 	Feedback bool
+	// ToEntity is set for a sink that writes the commands topic of one of the program's entities.
+	ToEntity bool
 	// Partitions is the number of partitions of the repartition topic, or 0 if the app chooses it.
 	Partitions int32
 	// KeepsValues is set if the operator forwards records immediately, with their values unchanged, and passes only

@@ -61,7 +61,7 @@ type Instance struct {
 	retractors     []*retractor
 	collectedSinks map[string]*collectedSink
 	// before holds the callbacks registered with BeforeRecords, by source.
-	before map[int]func(timestamp int64) (bool, error)
+	before map[int]func(*plan.Record) (bool, error)
 }
 
 // New compiles a sub-topology's operators. It works from downstream to upstream, because each operator needs its
@@ -130,11 +130,11 @@ func (i *Instance) AfterFlush(f func() error) {
 	i.afterFlush = append(i.afterFlush, func() error { return inOperator(node, f) })
 }
 
-// BeforeRecords registers f to run before each of a source's records, with the record's timestamp. If f returns
+// BeforeRecords registers f to run before each of a source's records. If f returns
 // false, the task offers the record again, possibly after a commit.
-func (i *Instance) BeforeRecords(source int, f func(timestamp int64) (done bool, err error)) {
+func (i *Instance) BeforeRecords(source int, f func(*plan.Record) (done bool, err error)) {
 	if i.before == nil {
-		i.before = map[int]func(int64) (bool, error){}
+		i.before = map[int]func(*plan.Record) (bool, error){}
 	}
 	i.before[source] = f
 }

@@ -3,6 +3,7 @@ package run
 import (
 	"errors"
 	"fmt"
+	"strconv"
 
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
@@ -18,7 +19,12 @@ func writeTopic(in *Inlet, to int, stamps *stamper) func(AnyRecord) error {
 	if stamps != nil && stamps.handover == nil {
 		appendValue = in.ValueEncoder(stamps.node.Inputs[0])
 	}
+	toEntity := in.I.Graph.Nodes[in.node].ToEntity
 	return encodeRecords(in, appendValue, func(r AnyRecord, out *plan.Record) error {
+		if toEntity {
+			own := plan.Header{Key: plan.HeaderInputTime, Value: strconv.AppendInt(nil, out.Timestamp, 10)}
+			out.Headers = append([]plan.Header{own}, out.Headers...) // the first one counts, if the input had one too
+		}
 		if stamps != nil {
 			stamps.add(out)
 		}

@@ -41,7 +41,7 @@ type source struct {
 	// keyOnly is the scratch record that forSerdes returns for a partial aggregate.
 	keyOnly plan.Record
 	// before is the callback registered with [Instance.BeforeRecords], or nil.
-	before func(timestamp int64) (bool, error)
+	before func(*plan.Record) (bool, error)
 }
 
 // decodedRecord is a source's most recently decoded record. The source decodes all records into the same memory.
@@ -106,7 +106,7 @@ func (s *source) prepareDecoder(n *graph.Node, t *Topic) {
 // fireBefore runs the callback and the timers that must precede a record. It reports whether they all finished.
 func (s *source) fireBefore(r *plan.Record, eventTime int64) (done bool, err error) {
 	if s.before != nil {
-		if done, err := s.before(r.Timestamp); !done || s.I.Timers.isEmpty() {
+		if done, err := s.before(r); !done || s.I.Timers.isEmpty() {
 			return done, err
 		}
 	}

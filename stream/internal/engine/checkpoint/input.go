@@ -25,8 +25,8 @@ type Input struct {
 	// Reached is the partition's watermark if the source has [plan.Source.Follows], and otherwise 0. The topic's idle
 	// partitions advance to the time that its active partitions have reached.
 	Reached int64 `cbor:"5,keyasint,omitzero" unit:"time"`
-	// Seen is the greatest event time read from the partition if the source has [plan.Source.Leads], and otherwise 0.
-	// It includes records that are still waiting for their turn.
+	// Seen is the greatest event time read from the partition if the source has [plan.Source.Leads] or a disorder bound,
+	// and otherwise 0. It includes records that are still waiting for their turn.
 	Seen int64 `cbor:"6,keyasint,omitzero" unit:"time"`
 	// Postponed is nonzero if the task has deliberately stopped reading the partition. During a drain, it is the event
 	// time from which records are left unprocessed. It is [UntilNextProgram] if this run will read no further.

@@ -40,6 +40,8 @@ type Tracker struct {
 	merged [][]string
 	// beforeClock lists the stages that must have committed their input before a task's clock may advance.
 	beforeClock [][]string
+	// holdsClock is set if deadlines on the clock, here or downstream, wait for the sub-topology's records.
+	holdsClock bool
 	// orderRounds are the running proofs of order, and clockRounds those that will advance Progress.Clock.
 	orderRounds, clockRounds rounds
 	quiet                    map[string][]quiet
@@ -65,6 +67,19 @@ type quiet struct {
 	drained bool
 	since   int64
 	idle    bool
+	aging   aging
+}
+
+// aging samples a partition's time, to find the event time for which stragglers have had long enough.
+type aging struct {
+	// sample is the partition time at the wall time sampledAt. aged is the sample before it.
+	sample, sampledAt, aged int64
+}
+
+func (a *aging) observe(partitionTime, now, wait int64) {
+	if now-a.sampledAt >= wait {
+		*a = aging{sample: partitionTime, sampledAt: now, aged: a.sample}
+	}
 }
 
 // NewTracker returns the tracker of a sub-topology.
@@ -73,10 +88,15 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 	t.all = p.Upstream(app, sub, func(plan.Source) bool { return true })
 	t.merged = p.Upstream(app, sub, func(s plan.Source) bool { return s.Ordered })
 	t.ordered = t.merged[:len(t.merged)-1] // omit the task's own sources: it can't commit them until the proof is done
-	t.beforeClock = t.all
-	if !readsClockBehindCalls(t.sub) { // each task checks its own sources, so it waits for no commit and for no other task
-		t.beforeClock = t.all[:len(t.all)-1]
+	if t.sub.ReadsClock() {
+		t.beforeClock = p.BeforeClock(app, sub)
 	}
+	if readsClockBehindCalls(t.sub) { // otherwise each task checks its own sources, without waiting for a commit
+		t.beforeClock = append(t.beforeClock, t.all[len(t.all)-1])
+	}
+	t.holdsClock = slices.ContainsFunc(p.SubTopologies, func(s plan.SubTopology) bool {
+		return s.ReadsClock() && (s.ID == sub || slices.Contains(slices.Concat(p.BeforeClock(app, s.ID)...), t.sub.Sources[0].FullName(app)))
+	})
 	t.written = map[string]*written{}
 	for _, s := range t.sub.Sources {
 		if s.Internal && s.Timed {
@@ -103,7 +123,7 @@ func readsClockBehindCalls(sub *plan.SubTopology) bool {
 
 // Topics returns the full names of the topics that a snapshot must have.
 func (t *Tracker) Topics() []string {
-	topics := slices.Concat(t.all...)
+	topics := slices.Concat(slices.Concat(t.all, t.beforeClock)...)
 	for _, s := range t.sub.Sources {
 		topics = append(topics, s.Leaders...)
 	}
@@ -151,10 +171,14 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 		idle.update(s)
 		in.Ends = nil
 		in.Idle = nil
+		in.Aged = nil
 		in.Reached = idle.reached(s)
 		for n, p := range snapshot.Topics[topic] { // a truncated log can end below the committed offset
 			in.Ends = append(in.Ends, max(p.End, p.Committed))
 			in.Idle = append(in.Idle, t.quiet[topic][n].idle)
+			if s.DisorderMS > 0 {
+				in.Aged = append(in.Aged, t.quiet[topic][n].aging.aged)
+			}
 		}
 		in.Lead, in.Rising = snapshot.lead(s.Leaders)
 		if s.Follows && !slices.Contains(in.Idle, false) {
@@ -197,7 +221,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 // proveClock tells the tasks how far they must read before their clocks may advance. Like a proof of order, it allows
 // producers Limits.Order to write their records.
 func (t *Tracker) proveClock(snapshot *Snapshot, inputs []plan.InputProgress) {
-	next := roundUntil(snapshot.fedUntil(t.all...)-t.limits.Order.Milliseconds(), snapshot, t.beforeClock)
+	next := roundUntil(snapshot.fedUntil(slices.Concat(t.all, t.beforeClock)...)-t.limits.Order.Milliseconds(), snapshot, t.beforeClock)
 	proven := t.clockRounds.advance(next, snapshot, (*round).advance)
 	if proven == nil || proven.until == t.progress.Clock.Proven { // for the same time, the earlier offsets are enough
 		return
@@ -287,7 +311,10 @@ func (d idleness) update(s plan.Source) {
 		q := &partitions[i]
 		drained := (sorted || (!p.Behind(p.End) && p.Unread != Postponed)) && p.Calling == 0
 		if !drained || !q.drained || q.end != p.End {
-			*q = quiet{end: p.End, drained: drained, since: quietSince}
+			*q = quiet{end: p.End, drained: drained, since: quietSince, aging: q.aging}
+		}
+		if d.holdsClock && s.DisorderMS > 0 {
+			q.aging.observe(in.Seen, fedUntil, max(wait, s.DisorderMS))
 		}
 		q.idle = drained && !expectsMore && fedUntil-q.since >= wait
 		if drained && !expectsMore && !q.idle {

@@ -46,6 +46,35 @@ func TestProofOfOrder(t *testing.T) {
 	}
 }
 
+// The end offset includes the records of an open transaction, which no task can read yet.
+func TestClockWaitsForAnOpenTransaction(t *testing.T) {
+	tracker := chain()
+	for _, now := range []int64{1000, 60000} {
+		if p := tracker.Observe(snapshotAt(now, Partition{Committed: 3, Stable: 3, End: 5}, Partition{})); p.Clock.Proven != 0 {
+			t.Errorf("at %d, the clock has passed the open transaction: %+v", now, p.Clock)
+		}
+	}
+	p := tracker.Observe(snapshotAt(61000, Partition{Committed: 6, Stable: 6, End: 9}, Partition{End: 2})) // the next one is open
+	if p.Clock.Proven != 59900 || p.Inputs[0].ClockEnds[0] != 2 {
+		t.Errorf("after the transaction, the progress is %+v", p)
+	}
+}
+
+// A record that circles forever must hold the clock back for one lap only.
+func TestClockWaitsForOneLapOfACycle(t *testing.T) {
+	loop := plan.Topic{Name: "in"}
+	tracker := NewTracker(&plan.Physical{SubTopologies: []plan.SubTopology{{
+		Sources: []plan.Source{{Topic: loop, Feedback: true}}, Sinks: []plan.Sink{{Topic: loop}}, Operators: []plan.Operator{{ReadsClock: true}},
+	}}}, "app", 0, Limits{})
+	if p := tracker.Observe(snapshotAt(1000, Partition{End: 1}, Partition{})); p.Clock.Proven != 0 {
+		t.Errorf("the clock doesn't wait for the record's next lap: %+v", p)
+	}
+	p := tracker.Observe(snapshotAt(2000, Partition{Committed: 1, End: 2}, Partition{}))
+	if p.Clock.Proven != 1000 || p.Inputs[0].ClockEnds[0] != 2 {
+		t.Errorf("after one lap, the progress is %+v", p)
+	}
+}
+
 func TestIdleTimeBeginsAgain(t *testing.T) {
 	tracker := chain()
 	expect := func(now int64, in Partition, want bool) {

@@ -99,7 +99,7 @@ func (e *externalPartition) saveTimes(reached, seen int64) checkpoint.Input {
 	if e.spec.Follows {
 		saved.Reached = max(0, reached)
 	}
-	if e.spec.Leads {
+	if e.spec.Leads || e.spec.DisorderMS > 0 {
 		saved.Seen = seen
 	}
 	return saved

@@ -19,6 +19,9 @@ type unsortedClock struct {
 	idle bool
 	// floor is the time to which idleness has advanced the watermark. It never affects turns.
 	floor int64
+	// aged is the latest [plan.InputProgress.Aged] that applies, or 0. nextAged applies once the input has read up to
+	// nextAgedEnd, because stragglers may be among those records.
+	aged, nextAged, nextAgedEnd int64
 	// disorderMS is the bound for the records from the offset changeAt on. Earlier records keep time.Disorder,
 	// because they must get the same turns if they are read again.
 	disorderMS int64
@@ -142,7 +145,8 @@ func (c *unsortedClock) leastUnread() int64 { return max(c.time.Promise, c.floor
 // expectsStragglers reports whether records from before the partition time are still likely to be written. If so,
 // having read to the end of the partition isn't enough: ordered records must wait until it is idle.
 func (c *unsortedClock) expectsStragglers() bool {
-	if c.idle {
+	standsStill := c.aged > 0 && c.aged >= c.time.Time
+	if c.idle || standsStill {
 		return false
 	}
 	otherAppIsCatchingUp := c.time.Behind && !c.spec.Written
@@ -157,18 +161,32 @@ func (c *unsortedClock) watermarkAt(least, horizon int64) plan.Watermark {
 }
 
 // observe stops waiting for stragglers when the partition has become idle, which releases the waiting records.
+//
+// A partition never becomes idle if records keep arriving while its time stands still. Deadlines on the clock would wait
+// forever for its last records. So the wait also ends for the times that the partition reached an idle time ago.
 func (c *unsortedClock) observe(p *plan.InputProgress) bool {
 	c.learnLoadedUntil(p)
 	end, ok := c.endIn(p)
-	isAtEnd := ok && c.buffer.offset() == end
-	if c.idle || !isAtEnd || !c.isIdleIn(p) {
+	if c.idle || !ok {
 		return false
 	}
 	if c.cut.isSorted() {
 		return false // a rebuild would close windows that the serving program hasn't reached, and nobody would emit them
 	}
-	c.idle = true
-	c.floor = max(c.floor, c.time.Time)
+	if aged, _ := c.offsetIn(p.Aged); c.nextAged == c.aged && aged > c.aged {
+		c.nextAged = aged
+		c.nextAgedEnd = end
+	}
+	switch {
+	case c.buffer.offset() == end && c.isIdleIn(p):
+		c.idle = true
+		c.floor = max(c.floor, c.time.Time)
+	case c.nextAged > c.aged && c.buffer.offset() >= c.nextAgedEnd:
+		c.aged = c.nextAged
+		c.floor = max(c.floor, min(c.aged, c.time.Time))
+	default:
+		return false
+	}
 	c.host.markDirty()
 	return true
 }

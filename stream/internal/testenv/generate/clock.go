@@ -299,13 +299,14 @@ func (r *clockRun) live() {
 
 const clockError = 50 * time.Minute
 
-// longestWait returns how long the deadlines may take after the last heartbeat. They must not wait for a record from a
-// wrong clock. But if its source has Disorder, a task that merges that source with other input doesn't process the
-// following heartbeats before the record's time. Nor can a downstream task tell that the source has processed them.
-func (c ClockCase) longestWait() time.Duration {
+// longestWait returns how long the deadlines may take after the last heartbeat.
+//
+// A record from a wrong clock carries its partition's time along. The following heartbeats are then ordered after the records
+// of all other partitions, up to that time. They must wait for those if a source has Disorder and its time keeps advancing.
+func (c ClockCase) longestWait(timeAdvances bool) time.Duration {
 	steps := slices.Concat(c.Chains...)
-	isOneTask := len(c.Chains) == 1 && len(steps) == 1
-	if c.WrongClock && slices.Contains(steps, viaDisorder) && !isOneTask {
+	mergesPartitions := len(c.Chains) > 1 || (c.Partitions > 1 && slices.Contains(steps, viaRepartition))
+	if c.WrongClock && slices.Contains(steps, viaDisorder) && mergesPartitions && timeAdvances {
 		return clockError + 3*time.Minute
 	}
 	return 3 * time.Minute
@@ -314,15 +315,15 @@ func (c ClockCase) longestWait() time.Duration {
 // await runs the app until it has emitted the required results. In half of the runs, the input never pauses meanwhile.
 func (r *clockRun) await(required []string) {
 	keepsWriting := r.random.IntN(2) == 0 && r.Feature != byWindows // windows wait until their input is idle
-	sorts := slices.Contains(slices.Concat(r.Chains...), viaDisorder)
+	timeAdvances := keepsWriting && slices.Contains(slices.Concat(r.Chains...), viaDisorder) && r.random.IntN(2) == 0
 	began := r.world.Now()
-	for r.world.Now().Sub(began) < r.longestWait() && r.world.Err() == nil && len(without(required, r.results())) > 0 {
+	for r.world.Now().Sub(began) < r.longestWait(timeAdvances) && r.world.Err() == nil && len(without(required, r.results())) > 0 {
 		if !keepsWriting {
 			r.world.Settle(10 * time.Second)
 			continue
 		}
 		at := began // event time stands still, so only the clock can pass the deadlines
-		if sorts {  // a sorter releases its last records only when event time advances
+		if timeAdvances {
 			at = r.world.Now()
 		}
 		for topic := range r.Chains {

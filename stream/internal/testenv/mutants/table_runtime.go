@@ -18,7 +18,7 @@ var runtimeMutants = []mutant{
 		caughtBy: test{pkg: "stream/internal/testenv/generate", name: "TestClockPrograms"},
 		edits: []edit{{
 			file: "stream/internal/engine/progress/tracker.go",
-			old:  "t.beforeClock = t.all[:len(t.all)-1]",
+			old:  "t.beforeClock = p.BeforeClock(app, sub)",
 			new:  "$old; if $bug { t.beforeClock = nil }",
 		}},
 	},
@@ -30,6 +30,16 @@ var runtimeMutants = []mutant{
 			file: "stream/internal/engine/task/clock.go",
 			old:  "c.Reached = time",
 			new:  "if !$bug { $old }",
+		}},
+	},
+	{
+		name:     "timeout-by-bare-clock",
+		bug:      "An entity's timeout doesn't wait for input that is upstream in the app.",
+		caughtBy: test{pkg: "stream/eventsource", name: "TestTimeoutsWaitForInputUpstream"},
+		edits: []edit{{
+			file: "stream/eventsource/agent.go",
+			old:  "proven := max(0, a.ctx.Clock().Proven+a.lead)",
+			new:  "$old; if $bug { proven = now }",
 		}},
 	},
 	{

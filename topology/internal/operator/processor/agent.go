@@ -56,11 +56,11 @@ func (a *agentRunner) TakeDecisions() entityinfo.Decisions {
 	return a.agent.TakeDecisions()
 }
 
-// approach lets the agent finish any work that must precede a record with this timestamp. It returns false if the
+// approach lets the agent finish any work that must precede a record. It returns false if the
 // task interrupts it first.
-func (a *agentRunner) approach(timestamp int64) (done bool, err error) {
+func (a *agentRunner) approach(r *plan.Record) (done bool, err error) {
 	for {
-		worked, err := a.step(func() (bool, error) { return a.agent.Approach(timestamp) })
+		worked, err := a.step(func() (bool, error) { return a.agent.Approach(r) })
 		if err != nil || !worked || a.c.i.Ctx.Interrupted() {
 			return err == nil && !worked, err
 		}
