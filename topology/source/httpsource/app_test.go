@@ -79,7 +79,8 @@ func TestUnreadableRecordsAreRefusedUnlessAPolicyDropsThem(t *testing.T) {
 		return top.FromSource(name, s, hookTime, topology.ValueSerde[hook](picky{serde.JSON[hook]()}), topology.OnError(policy),
 			topology.MovesTime(func(h hook) bool { return h.Status[0] != '?' }), topology.MaxAhead(time.Hour, policy)).ToTable(name)
 	}
-	strict, lenient, pausing, table := newHooks(), newHooks(), newHooks(), newHooks()
+	strict, lenient := newHooks(), newHooks()
+	pausing, table := newHooks(), newHooks()
 	read("pausing", pausing, topology.Skip().PauseAfter(1))
 	top.TableFromSource("table", table, hookTime, topology.MaxAhead(time.Hour, topology.Skip()))
 	strictRows := read("strict", strict, topology.Fail())
