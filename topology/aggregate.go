@@ -300,7 +300,7 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 		if n.ClockIdleMS == 0 {
 			t.mistake(name, "the idle time is %v: it must be at least 1ms", *o.idle)
 		}
-		timing.BehindClock = slices.ContainsFunc(t.upstream(g.out.node), releasesByTheClock)
+		timing.BehindClock = slices.ContainsFunc(t.graph.Upstream(t.graph.Nodes[g.out.node]), releasesByTheClock)
 		n.Windows.IdleMS = n.ClockIdleMS
 		n.Clock = prop.ClockWhenIdle
 		n.Detail += " or when idle for " + o.idle.String()

@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/plan/prop"
@@ -54,19 +53,6 @@ func (t *Topology) checkIdle(operator string, idle *time.Duration) {
 	if idle != nil && *idle < 0 {
 		t.mistake(operator, "the idle time is %v: it must not be negative", *idle)
 	}
-}
-
-// upstream returns the nodes whose records can reach a node, including that node.
-func (t *Topology) upstream(node int) []*graph.Node {
-	nodes := []*graph.Node{t.graph.Nodes[node]}
-	for j := 0; j < len(nodes); j++ {
-		for _, input := range nodes[j].Senders() {
-			if before := t.graph.Nodes[input]; !slices.Contains(nodes, before) {
-				nodes = append(nodes, before)
-			}
-		}
-	}
-	return nodes
 }
 
 // closesWhenIdle reports whether a node has windows with [WallClock].

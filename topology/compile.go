@@ -140,22 +140,11 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 }
 
 // feedsOf returns the indexes of the sources upstream of a sink node, or nil if the sink doesn't track event time.
-func feedsOf(g *graph.Graph, part *graph.SubTopology, sink *graph.Node) (feeds []int) {
+func feedsOf(g *graph.Graph, part *graph.SubTopology, sink *graph.Node) []int {
 	if !sink.Timed {
 		return nil
 	}
-	seen := map[int]bool{}
-	for next := slices.Clone(sink.Senders()); len(next) > 0; next = next[1:] {
-		switch id, source := next[0], slices.Index(part.Sources, next[0]); {
-		case seen[id]:
-		case source >= 0:
-			feeds = append(feeds, source)
-		default:
-			next = append(next, g.Nodes[id].Senders()...)
-		}
-		seen[next[0]] = true
-	}
-	return feeds
+	return g.SourceIndexes(part, sink, (*graph.Node).Senders)
 }
 
 func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {

@@ -58,7 +58,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 	o.migrations = nil
 	o.onClose = true
 	o.discardsClosed = t.windows.origin.options.discardsClosed
-	if before := s.t.upstream(s.node); slices.ContainsFunc(before, closesWhenIdle) {
+	if before := s.t.graph.Upstream(s.t.graph.Nodes[s.node]); slices.ContainsFunc(before, closesWhenIdle) {
 		o.idle = new(time.Duration(before[slices.IndexFunc(before, closesWhenIdle)].Windows.IdleMS) * time.Millisecond)
 	}
 	starts := &windowedFlow{out: candidates, windows: Windows{size: windows.advance, advance: windows.advance, calendar: windows.calendar}}

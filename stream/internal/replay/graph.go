@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/state"
 )
 
@@ -159,32 +160,21 @@ func (n *node) markInputs() {
 
 // upstream returns the given operators and everything upstream of them.
 func upstream(last ...*node) []*node {
-	found := slices.Clone(last)
-	for i := 0; i < len(found); i++ {
-		for _, before := range slices.Concat(found[i].flows, found[i].tables, found[i].stores) {
-			if !slices.Contains(found, before) {
-				found = append(found, before)
-			}
-		}
-	}
-	return found
+	return walk.From(last, func(n *node) []*node { return slices.Concat(n.flows, n.tables, n.stores) })
 }
 
 // isLoop reports whether a topic's records can flow back into the same topic. If so, another producer must write its
 // first records.
 func (g *graph) isLoop(topic string) bool {
-	for topics, i := []string{topic}, 0; i < len(topics); i++ {
-		for _, n := range upstream(g.writers[topics[i]]...) {
-			switch {
-			case n.Role != prop.Source:
-			case n.Topic == topic:
-				return true
-			case !slices.Contains(topics, n.Topic):
-				topics = append(topics, n.Topic)
+	inputsOf := func(output string) (inputs []string) {
+		for _, n := range upstream(g.writers[output]...) {
+			if n.Role == prop.Source {
+				inputs = append(inputs, n.Topic)
 			}
 		}
+		return inputs
 	}
-	return false
+	return slices.Contains(walk.From(inputsOf(topic), inputsOf), topic)
 }
 
 // feed makes an input read the replay's own results instead of the recorded topic.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 )
 
 // EventTime returns a function that maps turn time (see plan.Turn) to the event time up to which a node's input is
@@ -16,17 +17,16 @@ import (
 // at the same turn.
 func (g *Graph) EventTime(id int) func(now int64) int64 {
 	var lagging []func(int64) int64
-	seen := map[int]bool{}
-	for next := g.timeInputs(id); len(next) > 0; next = next[1:] {
-		switch n := g.Nodes[next[0]]; {
-		case seen[n.ID], n.Holds == prop.HoldsRecords: // a delay restamps each record with its release time
+	walk.From(g.timeInputs(id), func(input int) []int {
+		switch n := g.Nodes[input]; {
+		case n.Holds == prop.HoldsRecords: // a delay restamps each record with its release time
 		case n.Behind != nil || n.Wait > 0:
-			lagging = append(lagging, n.lagOfResults(g.EventTime(n.ID)))
+			lagging = append(lagging, n.lagOfResults(g.EventTime(input)))
 		default:
-			next = append(next, g.timeInputs(n.ID)...)
+			return g.timeInputs(input)
 		}
-		seen[next[0]] = true
-	}
+		return nil
+	})
 	if len(lagging) == 0 {
 		return nil
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/state"
 )
 
@@ -444,6 +445,28 @@ func (g *Graph) Receivers(id int) (list []*Node) {
 		}
 	}
 	return list
+}
+
+// Upstream returns the nodes whose records can reach n, nearest first. It begins with n itself.
+func (g *Graph) Upstream(n *Node) []*Node {
+	return walk.From([]*Node{n}, func(n *Node) (senders []*Node) {
+		for _, id := range n.Senders() {
+			senders = append(senders, g.Nodes[id])
+		}
+		return senders
+	})
+}
+
+// SourceIndexes returns the positions in part.Sources of the sources upstream of n. inputs selects the edges to follow.
+func (g *Graph) SourceIndexes(part *SubTopology, n *Node, inputs func(*Node) []int) (indexes []int) {
+	walk.From(inputs(n), func(id int) []int {
+		if index := slices.Index(part.Sources, id); index >= 0 {
+			indexes = append(indexes, index)
+			return nil
+		}
+		return inputs(g.Nodes[id])
+	})
+	return indexes
 }
 
 // SourcesOf returns the sources and repartitions whose records reach a node within its sub-topology.

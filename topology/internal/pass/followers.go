@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -57,18 +58,14 @@ func Upstream(g *graph.Graph, n *graph.Node) []int { return nodesBefore(g, n.Sen
 
 // nodesBefore returns the given nodes and everything upstream of them. A timer can be fired by any input that its
 // task merges, so if byTimers is set, those inputs count as upstream of a node with timers.
-func nodesBefore(g *graph.Graph, ids []int, byTimers bool) (found []int) {
-	for next := slices.Clone(ids); len(next) > 0; next = next[1:] {
-		if slices.Contains(found, next[0]) {
-			continue
-		}
-		n := g.Nodes[next[0]]
-		found, next = append(found, n.ID), append(next, n.Senders()...)
+func nodesBefore(g *graph.Graph, ids []int, byTimers bool) []int {
+	return walk.From(ids, func(id int) []int {
+		n := g.Nodes[id]
 		if byTimers && firesTimers(n) {
-			next = append(next, mergedWith(g, n)...)
+			return slices.Concat(n.Senders(), mergedWith(g, n))
 		}
-	}
-	return found
+		return n.Senders()
+	})
 }
 
 // sourcesBefore returns the sources at or upstream of the given nodes. See nodesBefore for byTimers.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -77,18 +78,14 @@ func paceOfInputs(g *graph.Graph, n *graph.Node, paces map[int]pace) pace {
 
 // checkCycles reports sources that read their own results without the Feedback option.
 func checkCycles(g *graph.Graph) (problems []Problem) {
+	readersOf := func(from *graph.Node) []*graph.Node {
+		return slices.DeleteFunc(slices.Clone(g.Nodes), func(n *graph.Node) bool {
+			reads := slices.Contains(n.Inputs, from.ID) || feeds(from, n)
+			return !reads || n.MergedInto != graph.None
+		})
+	}
 	for _, source := range g.Nodes {
-		seen := map[int]bool{}
-		for next := []int{source.ID}; len(next) > 0 && source.Role == prop.Source && !seen[source.ID]; next = next[1:] {
-			for _, n := range g.Nodes {
-				unvisited := !seen[n.ID] && n.MergedInto == graph.None
-				if unvisited && (slices.Contains(n.Inputs, next[0]) || feeds(g.Nodes[next[0]], n)) {
-					seen[n.ID] = true
-					next = append(next, n.ID)
-				}
-			}
-		}
-		if seen[source.ID] {
+		if source.Role == prop.Source && slices.Contains(walk.From(readersOf(source), readersOf), source) {
 			problems = append(problems, At(source, fmt.Sprintf("results of its records are written to topic %q again, so their order would depend on timing: "+
 				"write them to another topic, or give From the option Feedback if the loop is what you want", source.Topic)))
 		}

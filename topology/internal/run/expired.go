@@ -40,14 +40,9 @@ func KeepsExpiredIn(g *graph.Graph, n *graph.Node) []string {
 	if len(expiring(g, n)) == 0 {
 		return nil
 	}
-	for next, j := []int{n.ID}, 0; j < len(next); j++ {
-		if topics := g.Nodes[next[j]].DeadLetters(); len(topics) > 0 {
+	for _, before := range g.Upstream(n) {
+		if topics := before.DeadLetters(); len(topics) > 0 {
 			return topics[:1]
-		}
-		for _, sender := range g.Nodes[next[j]].Senders() {
-			if !slices.Contains(next, sender) {
-				next = append(next, sender)
-			}
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -40,17 +41,8 @@ func (i *Instance) feedsLaterRebuild(table *graph.Node) bool {
 	if table.Store == nil || table.Emits != prop.Rows {
 		return false
 	}
-	for next, j := []*graph.Node{table}, 0; j < len(next); j++ {
-		if i.rebuiltIn(next[j]) > i.rebuiltIn(table) {
-			return true
-		}
-		for _, reader := range i.Graph.Receivers(next[j].ID) {
-			if !slices.Contains(next, reader) {
-				next = append(next, reader)
-			}
-		}
-	}
-	return false
+	downstream := walk.From([]*graph.Node{table}, func(n *graph.Node) []*graph.Node { return i.Graph.Receivers(n.ID) })
+	return slices.ContainsFunc(downstream, func(n *graph.Node) bool { return i.rebuiltIn(n) > i.rebuiltIn(table) })
 }
 
 // asNewUpdate makes all downstream stores accept a table's updates, even if a record in flight caused them. A kept table

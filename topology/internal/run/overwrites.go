@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -29,24 +30,21 @@ func Overwrites(g *graph.Graph, code []Code, operator int) string {
 	}
 	var places []string
 	update := getsUpdates(operator)
-	for next, j := []int{operator}, 0; j < len(next); j++ {
-		switch n := g.Nodes[next[j]]; {
+	walk.From([]*graph.Node{g.Nodes[operator]}, func(n *graph.Node) []*graph.Node {
+		switch {
 		case isTable(n):
 			if update || (n.Past == prop.LatestRow && n.Store.Kind == state.KeyValue) {
 				places = append(places, "table "+n.Name)
 			}
 		case n.Role != prop.Sink:
-			for _, reader := range g.Receivers(n.ID) {
-				if !slices.Contains(next, reader.ID) {
-					next = append(next, reader.ID)
-				}
-			}
+			return g.Receivers(n.ID)
 		case n.Durable && (update || n.Upserts):
 			places = append(places, "sink "+n.Name)
 		case !n.Durable && (update || n.Compacted):
 			places = append(places, "topic "+n.Topic)
 		}
-	}
+		return nil
+	})
 	slices.Sort(places)
 	return strings.Join(slices.Compact(places), ",")
 }

@@ -106,7 +106,7 @@ func newStamper(i *Instance, n *graph.Node) *stamper {
 	}
 	s := &stamper{i: i, node: n, latest: plan.Turn{Time: plan.NoTime}, handover: h}
 	if n.InSequence {
-		s.sources = i.sourcesOf(n)
+		s.sources = i.Graph.SourceIndexes(i.part, n, func(n *graph.Node) []int { return n.Inputs })
 		if merging, ok := i.Ctx.(mergingContext); ok && len(s.sources) < len(i.part.Sources) {
 			s.merging = merging
 		}

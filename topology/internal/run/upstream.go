@@ -1,11 +1,6 @@
 package run
 
-import (
-	"slices"
-
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/topology/internal/graph"
-)
+import "github.com/leatlog/leat/internal/plan"
 
 // mergingContext is a [plan.Context] whose sources can stand at different turns, as they do after a deploy has brought
 // them into one task.
@@ -23,22 +18,4 @@ func (s *stamper) behindUpstream() (_ plan.Turn, outOfOrder bool) {
 		return behind, outOfOrder
 	}
 	return s.i.Time.behind(s.merging.LatestOf(s.sources))
-}
-
-// sourcesOf returns the indexes of the task's sources upstream of a node.
-func (i *Instance) sourcesOf(n *graph.Node) (sources []int) {
-	seen := map[int]bool{}
-	for queue := slices.Clone(n.Inputs); len(queue) > 0; queue = queue[1:] {
-		from := i.Graph.Nodes[queue[0]]
-		index := slices.Index(i.part.Sources, from.ID)
-		switch {
-		case seen[from.ID]:
-		case index >= 0:
-			sources = append(sources, index)
-		default:
-			queue = append(queue, from.Inputs...)
-		}
-		seen[from.ID] = true
-	}
-	return sources
 }

@@ -178,14 +178,9 @@ func (m *Manifest) StateByInput(waiting []Place) map[string][]string {
 
 // inputsReadAgain returns the input topics upstream of an operator, except those whose offsets a reset preserves.
 func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
-	seen := map[string]bool{}
-	for next := []string{operator}; len(next) > 0; next = next[1:] {
-		if from := find(m.Operators, next[0]); from != nil && !seen[from.Name] {
-			seen[from.Name] = true
-			next = append(next, from.Inputs...)
-			if from.Role == prop.Source && !m.Continues(from.Topic) {
-				topics = append(topics, from.Topic)
-			}
+	for _, from := range m.walk([]string{operator}, func(o *ManifestOperator) []string { return o.Inputs }) {
+		if from.Role == prop.Source && !m.Continues(from.Topic) {
+			topics = append(topics, from.Topic)
 		}
 	}
 	return topics

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
@@ -115,19 +116,15 @@ type app struct {
 }
 
 // reachedTopics returns the given topics, and those to which some apps pass their records on.
-func reachedTopics(first []string, apps []*app) (reached []string) {
-	for next := slices.Clone(first); len(next) > 0; next = next[1:] {
-		if slices.Contains(reached, next[0]) {
-			continue
-		}
-		reached = append(reached, next[0])
+func reachedTopics(first []string, apps []*app) []string {
+	return walk.From(first, func(topic string) (outputs []string) {
 		for _, a := range apps {
 			if a.manifest != nil {
-				next = append(next, a.manifest.RepeatsFrom(next[0]).PassedOn...)
+				outputs = append(outputs, a.manifest.RepeatsFrom(topic).PassedOn...)
 			}
 		}
-	}
-	return reached
+		return outputs
+	})
 }
 
 // harmFrom describes what repeated records in some topics would do to the app, or returns "".

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
@@ -76,11 +77,8 @@ func findKept(plans ...*deploy.Manifest) kept {
 	}
 	reach := func(from ...string) kept {
 		reached := kept{}
-		for next := slices.Clone(from); len(next) > 0; next = next[1:] {
-			if !reached[next[0]] {
-				reached[next[0]] = true
-				next = append(next, links[next[0]]...)
-			}
+		for _, part := range walk.From(from, func(part string) []string { return links[part] }) {
+			reached[part] = true
 		}
 		return reached
 	}
