@@ -161,11 +161,7 @@ func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*Manife
 	if first := cmp.Or(found...); first.why != "" {
 		return first
 	}
-	var accepted []string
-	for _, earlier := range candidates[:slices.Index(candidates, o)+1] {
-		accepted = append(accepted, earlier.Name)
-	}
-	return c.checkCurrentRows(accepted)
+	return c.checkCurrentRows(namesOf(candidates[:slices.Index(candidates, o)+1]))
 }
 
 // checkUpstreamStore checks another store that a candidate depends on. If the candidate receives its results, isFeeder is set,

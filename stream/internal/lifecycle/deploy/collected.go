@@ -37,11 +37,7 @@ func (c *comparison) isRollback() bool { return c.new.ranBefore(c.old) && !c.old
 
 // feedersOf returns the operators that write an output, and all that feed them.
 func (m *Manifest) feedersOf(place string) []*ManifestOperator {
-	var names []string
-	for _, sink := range m.sinksOf(place) {
-		names = append(names, sink.Name)
-	}
-	return m.walk(names, m.feeders)
+	return m.walk(namesOf(m.sinksOf(place)), m.feeders)
 }
 
 // versionsBefore compares the versions upstream of an output. Only the new program has the added versions, and only the old

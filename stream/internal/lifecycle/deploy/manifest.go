@@ -553,10 +553,13 @@ func (o ManifestOperator) name() string { return o.Name }
 
 // topic returns the topic with the same name and role as t, or nil.
 func (m *Manifest) topic(t ManifestTopic) *ManifestTopic {
-	for i := range m.Topics {
-		if m.Topics[i].Topic == t.Topic && m.Topics[i].Role == t.Role {
-			return &m.Topics[i]
-		}
+	return findFunc(m.Topics, func(own ManifestTopic) bool { return own.Topic == t.Topic && own.Role == t.Role })
+}
+
+// findFunc returns the first item that matches, or nil.
+func findFunc[T any](list []T, matches func(T) bool) *T {
+	if i := slices.IndexFunc(list, matches); i >= 0 {
+		return &list[i]
 	}
 	return nil
 }

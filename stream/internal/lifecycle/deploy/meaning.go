@@ -70,14 +70,11 @@ func (m *Manifest) behind(name string) []*ManifestOperator {
 // reached returns the named operator and those downstream of it, but doesn't continue past an operator for which
 // isLast is true.
 func (m *Manifest) reached(name string, isLast func(*ManifestOperator) bool) []*ManifestOperator {
-	return m.walk([]string{name}, func(o *ManifestOperator) (names []string) {
+	return m.walk([]string{name}, func(o *ManifestOperator) []string {
 		if isLast(o) {
 			return nil
 		}
-		for _, r := range m.receivers(o.Name) {
-			names = append(names, r.Name)
-		}
-		return names
+		return namesOf(m.receivers(o.Name))
 	})
 }
 

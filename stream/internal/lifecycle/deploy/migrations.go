@@ -25,22 +25,14 @@ func (c *comparison) storedContents(was, now *ManifestStore) contents {
 	stored := was.contents()
 	stored.types = slices.Clone(was.Types)
 	for i, t := range was.Types {
-		if wanted, found := typeWithRole(now.Types, t.Role); found && !t.HasTags() {
+		wanted := findFunc(now.Types, func(other plan.StoredType) bool { return other.Role == t.Role })
+		if wanted != nil && !t.HasTags() {
 			version := t.Current()
-			version.Number = c.storedVersion(was, now, t, wanted)
+			version.Number = c.storedVersion(was, now, t, *wanted)
 			stored.types[i] = plan.StoredType{Role: t.Role, Key: t.Key, Versions: []plan.TypeVersion{version}}
 		}
 	}
 	return stored
-}
-
-func typeWithRole(types []plan.StoredType, role string) (plan.StoredType, bool) {
-	for _, t := range types {
-		if t.Role == role {
-			return t, true
-		}
-	}
-	return plan.StoredType{}, false
 }
 
 // storedVersion returns the number that the new program uses for the values that the previous one has written.

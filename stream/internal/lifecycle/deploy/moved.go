@@ -42,15 +42,16 @@ func (m *Manifest) passageOf(p Place) passage {
 	return found
 }
 
-func (p passage) names() (names []string) {
-	for _, o := range p.operators {
+// namesOf returns the names of some operators.
+func namesOf(operators []*ManifestOperator) (names []string) {
+	for _, o := range operators {
 		names = append(names, o.Name)
 	}
 	return names
 }
 
 // inputs returns the input topics whose records can wait in the place.
-func (p passage) inputs() []string { return p.feedOf(p.names()...).topics }
+func (p passage) inputs() []string { return p.feedOf(namesOf(p.operators)...).topics }
 
 // aggregates reports whether the place holds aggregates rather than the original records.
 func (p passage) aggregates() bool {
@@ -294,7 +295,7 @@ func (p passage) functions(other *Manifest) (front, behind []function) {
 	for _, o := range p.operators {
 		behind = append(behind, describe(p.reached(o.Name, computes))...)
 	}
-	return describe(p.walk(p.names(), func(o *ManifestOperator) []string {
+	return describe(p.walk(namesOf(p.operators), func(o *ManifestOperator) []string {
 		if computes(o) {
 			return nil
 		}

@@ -34,10 +34,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 	if c.history == nil {
 		return because("this comparison has no access to the input topics").unless("use the program's --plan")
 	}
-	var names []string
-	for _, o := range rebuilt {
-		names = append(names, o.Name)
-	}
+	names := namesOf(rebuilt)
 	replayed := c.new.walk(names, c.new.dependencies)
 	var found []obstacle
 	for _, o := range replayed {

@@ -169,10 +169,5 @@ func (l *Ledger) KeepsForRollback(changelog string) (until time.Time, ok bool) {
 
 // storeOfPrevious returns the retired store that the previous program used under a name, or nil.
 func (l *Ledger) storeOfPrevious(name string) *ManifestStore {
-	for i := range l.RetiredStores {
-		if s := &l.RetiredStores[i]; s.isReplaceable() && s.Changelog == l.Previous.Changelogs[name] {
-			return s
-		}
-	}
-	return nil
+	return findFunc(l.RetiredStores, func(s ManifestStore) bool { return s.isReplaceable() && s.Changelog == l.Previous.Changelogs[name] })
 }

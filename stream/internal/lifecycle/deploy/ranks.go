@@ -51,21 +51,11 @@ func keepRanks(program, earlier []plan.Rank) []plan.Rank {
 	}
 	for i := range ranks {
 		steps := int32(i-open) + 1
-		if was := findRank(earlier, ranks[i].Name); was != nil && was.Rank-last >= steps {
+		if was := findFunc(earlier, func(r plan.Rank) bool { return r.Name == ranks[i].Name }); was != nil && was.Rank-last >= steps {
 			spread(i, (was.Rank-last)/steps)
 			spread(i+1, was.Rank-last)
 		}
 	}
 	spread(len(ranks), plan.RankGap)
 	return ranks
-}
-
-// findRank returns the named rank, or nil.
-func findRank(ranks []plan.Rank, name string) *plan.Rank {
-	for i := range ranks {
-		if ranks[i].Name == name {
-			return &ranks[i]
-		}
-	}
-	return nil
 }

@@ -44,9 +44,7 @@ func (c *comparison) feedersOfCatchUps() (names []string) {
 		if c.new.followsRows(o) {
 			continue
 		}
-		for _, from := range c.new.walk([]string{o.Name}, c.new.feeders) {
-			names = append(names, from.Name)
-		}
+		names = append(names, namesOf(c.new.walk([]string{o.Name}, c.new.feeders))...)
 	}
 	return names
 }

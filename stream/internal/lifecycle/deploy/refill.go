@@ -78,10 +78,7 @@ func (c *comparison) canRefill() bool {
 			return false
 		}
 	}
-	needHistory := slices.Concat(c.withAction(Replay), c.withAction(CatchUp))
-	for _, output := range c.republished {
-		needHistory = append(needHistory, output.Name)
-	}
+	needHistory := slices.Concat(c.withAction(Replay), c.withAction(CatchUp), namesOf(c.republished))
 	replayed := c.new.walk(needHistory, c.new.dependencies)
 	isUnfit := func(table *ManifestOperator) bool {
 		return slices.Contains(replayed, table) || !c.hasUsableChangelog(table)

@@ -20,14 +20,14 @@ func (c *comparison) rollupRules() {
 			c.add(class, now.Name, "", "rule "+rule+" "+fmt.Sprintf(format, arguments...), "")
 		}
 		for _, rule := range now.Rules {
-			if former := findRule(was.Rules, rule.Name); former == nil {
+			if former := findFunc(was.Rules, hasName(rule.Name)); former == nil {
 				tell(New, rule.Name, "is new: each of its results begins with its next complete window")
 			} else {
 				compareRule(&rule, former, tell)
 			}
 		}
 		for _, rule := range was.Rules {
-			if findRule(now.Rules, rule.Name) == nil {
+			if !slices.ContainsFunc(now.Rules, hasName(rule.Name)) {
 				tell(Safe, rule.Name, "was removed: its results get stale markers, and only its totals get a last sample for the open windows")
 			}
 		}
@@ -85,12 +85,6 @@ func (m *Manifest) Rewound(from Commits) (time int64) {
 	return max(time, checkpoint.RewoundUnknown)
 }
 
-// findRule returns the named rule, or nil.
-func findRule(rules []rollupinfo.Rule, name string) *rollupinfo.Rule {
-	for i := range rules {
-		if rules[i].Name == name {
-			return &rules[i]
-		}
-	}
-	return nil
+func hasName(name string) func(rollupinfo.Rule) bool {
+	return func(rule rollupinfo.Rule) bool { return rule.Name == name }
 }
