@@ -37,6 +37,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/net/peer"
 	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/internal/sealed"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // Broker is a running broker. All methods are safe for concurrent use.
@@ -199,12 +200,10 @@ func (b *Broker) Done() <-chan struct{} { return b.failed }
 
 // Err returns the error that made the broker fail, or nil if it hasn't failed.
 func (b *Broker) Err() error {
-	select {
-	case <-b.failed:
+	if wake.IsClosed(b.failed) {
 		return b.err
-	default:
-		return nil
 	}
+	return nil
 }
 
 // fail records the broker's first fatal error and closes the Done channel.

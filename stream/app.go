@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/connect/sources"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
@@ -113,10 +114,7 @@ func (a *App) onState(from, to State) {
 		a.monitor.Log.Info().Int("tasks", len(a.monitor.Owned())).Str("queries", cmp.Or(a.QueryAddress(), query.Off)).Msg(message)
 	}
 	if from == Rebalancing {
-		select {
-		case a.rebalanced <- struct{}{}:
-		default:
-		}
+		wake.Up(a.rebalanced)
 	}
 	if a.cfg.OnState != nil {
 		a.cfg.OnState(from, to)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
@@ -249,10 +250,7 @@ func (g *globalTables) TopicsChecked(topics map[string]*client.Topic) {
 			continue
 		}
 		g.sizes[name] = len(t.Partitions)
-		select {
-		case g.grown <- struct{}{}:
-		default:
-		}
+		wake.Up(g.grown)
 	}
 }
 

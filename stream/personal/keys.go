@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // A vault's topic contains three kinds of records, in addition to the records described in unique.go:
@@ -121,10 +122,7 @@ func (k *keys) person(id string) *person {
 func (k *keys) discard(names ...string) {
 	for _, name := range names {
 		k.leftovers[name] = true
-		select {
-		case k.found <- struct{}{}:
-		default:
-		}
+		wake.Up(k.found)
 	}
 }
 

@@ -60,6 +60,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/terminal"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/maintenance"
@@ -139,12 +140,7 @@ type Running struct {
 // Don't wait for it in a function passed to [Serve]. During a rolling deploy, tasks may not start until the previous
 // version stops, and the previous version won't be stopped until that function has returned.
 func (r *Running) AwaitReady(ctx context.Context) error {
-	select {
-	case <-r.ready:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return wake.Await(ctx, r.ready)
 }
 
 // Go runs f on its own goroutine alongside the topology, and cancels ctx when the program stops. If f returns an

@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
@@ -175,10 +176,5 @@ func (r *Running) newApp(ctx context.Context, v version, c *cluster, w *web) (er
 }
 
 func (r *Running) hasBeenReady() bool {
-	select {
-	case <-r.ready:
-		return true
-	default:
-		return false
-	}
+	return wake.IsClosed(r.ready)
 }

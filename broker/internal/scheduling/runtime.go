@@ -6,6 +6,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // Runtime provides time and goroutines. All fields are required and safe for concurrent use.
@@ -29,10 +31,7 @@ func Real(stopped context.Context, start func(f func())) Runtime {
 		Wait: func(begin func(wake func())) bool {
 			woken := make(chan struct{}, 1)
 			begin(func() {
-				select {
-				case woken <- struct{}{}:
-				default:
-				}
+				wake.Up(woken)
 			})
 			select {
 			case <-woken:

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // Dialer opens a connection to a broker, like [net.Dialer.DialContext].
@@ -239,10 +240,8 @@ func (c *Client) closedOr(err error) error {
 	if err == nil {
 		return nil
 	}
-	select {
-	case <-c.closed:
+	if wake.IsClosed(c.closed) {
 		return ErrClosed
-	default:
 	}
 	if errors.Is(err, kgo.ErrClientClosed) {
 		return ErrClosed

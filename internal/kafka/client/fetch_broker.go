@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // A partition can't be added to a fetch that is already waiting at the broker. So fetches wait only briefly while
@@ -68,10 +69,7 @@ func newBrokerFetcher(f *Fetcher, id int32) *brokerFetcher {
 // touchLocked marks a partition's cursors as changed, so that the next request reconsiders them.
 func (b *brokerFetcher) touchLocked(p Partition) {
 	b.touched[p] = struct{}{}
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	wake.Up(b.wake)
 }
 
 func (b *brokerFetcher) run() {

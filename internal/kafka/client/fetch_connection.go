@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // fetchConnection is one fetcher's connection to one broker. It is not safe for concurrent use.
@@ -35,10 +37,8 @@ func (n *fetchConnection) fetch(ctx context.Context, req *kmsg.FetchRequest) (*k
 
 func (n *fetchConnection) requestor() (_ kmsg.Requestor, err error) {
 	c := n.client
-	select {
-	case <-c.closed:
+	if wake.IsClosed(c.closed) {
 		return nil, ErrClosed
-	default:
 	}
 	if n.shared {
 		return c.Broker(n.broker), nil

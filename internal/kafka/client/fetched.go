@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // Fetched is the part of a fetch response that belongs to one partition: whole batches, an error, or
@@ -242,8 +243,5 @@ func (q *Inbox) put(f *Fetched) {
 	q.mu.Lock()
 	q.list = append(q.list, f)
 	q.mu.Unlock()
-	select {
-	case q.ready <- struct{}{}:
-	default:
-	}
+	wake.Up(q.ready)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // ErrOtherProtocol means that a group has refused a member, because the others have another [GroupConfig.Protocol].
@@ -111,10 +112,7 @@ func (g *Group) MemberID() string {
 
 // Rejoin requests a new assignment, for example because topics have changed.
 func (g *Group) Rejoin() {
-	select {
-	case g.rejoin <- struct{}{}:
-	default:
-	}
+	wake.Up(g.rejoin)
 }
 
 // errRejoin ends a generation because the group is rebalancing.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // ReadToEnd reads a partition from the given offset to its current end offset, which it returns. It includes records
@@ -90,10 +91,8 @@ func (c *Client) ReadOf(ctx context.Context, topic [16]byte, cfg FetcherConfig, 
 	}
 	var records Records
 	for {
-		select {
-		case <-inbox.Ready():
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := wake.Await(ctx, inbox.Ready()); err != nil {
+			return err
 		}
 		for _, fetched := range inbox.Take(nil) {
 			for more := true; more; more = !fetched.Done() {

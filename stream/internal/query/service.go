@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/httpguard"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/entity/replies"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
@@ -226,12 +227,7 @@ func (q *Service) Close() {
 }
 
 func (q *Service) isClosed() bool {
-	select {
-	case <-q.closed:
-		return true
-	default:
-		return false
-	}
+	return wake.IsClosed(q.closed)
 }
 
 // rows answers a Request with a page or with a redirect to the owner of the task.

@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pglogrepl"
 	"golang.org/x/sync/semaphore"
+
+	"github.com/leatlog/leat/internal/wake"
 )
 
 const (
@@ -145,10 +147,7 @@ func (l *lead) publish(b batch) {
 		}
 	}
 	if slices.ContainsFunc(b.events, func(e event) bool { return e.change != nil }) {
-		select {
-		case l.changed <- struct{}{}:
-		default:
-		}
+		wake.Up(l.changed)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // Errors returned when a gate aborts a login.
@@ -256,10 +257,7 @@ func (t *Ticket) Leave() {
 	defer t.gate.mu.Unlock()
 	t.gate.remove(t)
 	if t.gate.count < t.gate.limits.places {
-		select {
-		case t.gate.vacant <- struct{}{}:
-		default:
-		}
+		wake.Up(t.gate.vacant)
 	}
 }
 

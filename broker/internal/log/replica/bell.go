@@ -1,5 +1,7 @@
 package replica
 
+import "github.com/leatlog/leat/internal/wake"
+
 // Bell wakes a goroutine.
 type Bell interface {
 	// Ring wakes the current call to Wait, or the next one if nobody is waiting. It doesn't block.
@@ -14,10 +16,7 @@ type channelBell chan struct{}
 func newChannelBell() Bell { return make(channelBell, 1) }
 
 func (b channelBell) Ring() {
-	select {
-	case b <- struct{}{}:
-	default:
-	}
+	wake.Up(b)
 }
 
 func (b channelBell) Wait() { <-b }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // cleanBufferBytes is the size of the cleaner's read and write buffers.
@@ -82,10 +84,8 @@ func (c *Cleaner) Stats() CleanerStats {
 func (c *Cleaner) pace(l *Log, bytes int) error {
 	c.bytesRead.Add(int64(bytes))
 	c.wait(l, bytes)
-	select {
-	case <-c.stop:
+	if wake.IsClosed(c.stop) {
 		return ErrStopped
-	default:
 	}
 	if l.fs.isDeleted() {
 		return ErrClosed

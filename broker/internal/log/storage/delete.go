@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // A deleted log's directory is renamed to <log>.<32 hex digits>-delete, as in Kafka. The first 24 digits come from
@@ -161,10 +163,8 @@ func (r *remover) remove(dirs []string) {
 	env := &r.directory.env
 	for _, dir := range dirs {
 		env.Sleep(removalPause, r.stop)
-		select {
-		case <-r.stop:
+		if wake.IsClosed(r.stop) {
 			return
-		default:
 		}
 		if err := env.FS.RemoveAll(dir); err != nil {
 			env.Logger.Warn().Err(err).Str("directory", dir).Msg("cannot remove a deleted log: remove the directory to free its space")

@@ -24,6 +24,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // Meta describes a node to the others. Its JSON encoding must fit in 512 bytes.
@@ -220,10 +222,7 @@ func (g *Gossip) SetMeta(m Meta) {
 	if same {
 		return
 	}
-	select {
-	case g.meta <- struct{}{}:
-	default:
-	}
+	wake.Up(g.meta)
 }
 
 // SetKeys replaces the keys of a node that started with keys. There must be at least one.

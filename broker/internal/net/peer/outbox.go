@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/leatlog/leat/internal/wake"
 )
 
 const (
@@ -51,10 +53,7 @@ func (o *outbox) put(message []byte) {
 		o.bytes += len(message)
 	}
 	o.mu.Unlock()
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	wake.Up(o.wake)
 }
 
 // take appends the next frames to buffer. There are none if the outbox is empty.
@@ -123,10 +122,7 @@ func (o *outbox) run() {
 		}
 		p = redial{}
 		reported = ""
-		select {
-		case o.wake <- struct{}{}: // messages may be in the queue already
-		default:
-		}
+		wake.Up(o.wake) // messages may be in the queue already
 		err = o.serve(conn)
 		conn.Close()
 		o.client.cfg.Logger.Debug().Int32("node", o.node).AnErr("reason", err).Msg("connection to a node ended")

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
@@ -254,10 +255,8 @@ func (t *Topic) readToEnd(ctx context.Context) (none struct{}, err error) {
 			t.update(func() { t.completeAt = began })
 			return none, nil
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return none, ctx.Err()
+		if err := wake.Await(ctx, changed); err != nil {
+			return none, err
 		}
 	}
 }

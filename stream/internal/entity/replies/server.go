@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 )
 
@@ -142,10 +143,7 @@ func (l *listener) Send(r worker.Reply) {
 	}
 	l.queued = append(l.queued, frame{Reply: &r})
 	l.bytes += len(r.Call) + len(r.Value)
-	select {
-	case l.ready <- struct{}{}:
-	default:
-	}
+	wake.Up(l.ready)
 }
 
 func (l *listener) take() []frame {

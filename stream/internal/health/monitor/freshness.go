@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/report"
@@ -57,9 +58,7 @@ func (f *freshness) AwaitApplied(ctx context.Context, p client.Partition, offset
 		if moved == nil {
 			return applied, true
 		}
-		select {
-		case <-moved:
-		case <-ctx.Done():
+		if wake.Await(ctx, moved) != nil {
 			return applied, false
 		}
 	}

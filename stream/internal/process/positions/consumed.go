@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/topics"
@@ -53,10 +54,7 @@ func (c *Consumed) add(topic string, id [16]byte) {
 		return
 	}
 	c.ids[topic] = id
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
+	wake.Up(c.changed)
 }
 
 func (c *Consumed) all() map[string][16]byte {

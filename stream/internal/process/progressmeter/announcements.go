@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
@@ -55,10 +56,7 @@ func (a *announcements) committed(p client.Partition, commit checkpoint.Commit) 
 		a.unsent[p.Topic] = map[int32]int64{}
 	}
 	a.unsent[p.Topic][p.Partition] = number
-	select {
-	case a.due <- struct{}{}:
-	default:
-	}
+	wake.Up(a.due)
 }
 
 // takeUnsent returns the encoded announcement for the other processes, or nil if there is nothing new.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -40,10 +41,7 @@ type signs struct {
 
 func (s *signs) give(sign *atomic.Bool) {
 	if !sign.Load() && !sign.Swap(true) {
-		select {
-		case s.given <- struct{}{}:
-		default:
-		}
+		wake.Up(s.given)
 	}
 }
 

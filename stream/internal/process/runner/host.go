@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 )
 
@@ -18,12 +19,7 @@ type job chan struct{}
 func (j job) Wait() { <-j }
 
 func (j job) Done() bool {
-	select {
-	case <-j:
-		return true
-	default:
-		return false
-	}
+	return wake.IsClosed(j)
 }
 
 func (h host) Start(work func()) worker.Job {

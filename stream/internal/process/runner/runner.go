@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
@@ -164,10 +165,7 @@ func (r *Runner) post(f func()) {
 
 // WakeUp interrupts the worker's current or next sleep.
 func (r *Runner) WakeUp() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	wake.Up(r.wake)
 }
 
 // do runs f on the worker's goroutine, cutting the current time slice short. wait blocks until f has run, or until

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/topics"
@@ -88,10 +89,7 @@ func (d *Damages) Unreadable(reader any, damage *client.UnreadableError) (skip b
 		d.cfg.Monitor.Unreadable(damage.Topic, damage.First, damage.Last, damage)
 		return true, nil
 	}
-	select {
-	case d.found <- struct{}{}:
-	default:
-	}
+	wake.Up(d.found)
 	return false, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
@@ -95,10 +96,7 @@ func (w *Watcher) Follow(sum uint64) {
 
 // CheckNow triggers an immediate check of the topics.
 func (w *Watcher) CheckNow() {
-	select {
-	case w.differs <- struct{}{}:
-	default:
-	}
+	wake.Up(w.differs)
 }
 
 // deletedAfter is the number of consecutive checks after which a missing topic counts as deleted. A broker that has just
