@@ -89,10 +89,8 @@ func WithTrace(headers []Header, t TraceContext) []Header {
 
 // WithDefaultTrace adds the trace context t to a copy of headers. If they already have one, it returns them unchanged.
 func WithDefaultTrace(headers []Header, t TraceContext) []Header {
-	for _, h := range headers {
-		if h.Key == HeaderTraceParent {
-			return headers
-		}
+	if _, found := FindHeader(headers, HeaderTraceParent); found {
+		return headers
 	}
 	return WithTrace(headers, t)
 }

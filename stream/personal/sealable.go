@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/internal/plan/shape"
@@ -62,10 +63,5 @@ func hasAny(t reflect.Type) bool {
 			types = append(types, f.Type)
 		}
 	}
-	for _, name := range types {
-		if name[strings.LastIndexAny(name, "*] ")+1:] == "any" {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(types, func(name string) bool { return name[strings.LastIndexAny(name, "*] ")+1:] == "any" })
 }

@@ -2,6 +2,8 @@ package coordinator
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -148,11 +150,7 @@ func (r *Runtime) Close() {
 func (r *Runtime) Partitions() []int32 {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	list := make([]int32, 0, len(r.hosts))
-	for p := range r.hosts {
-		list = append(list, p)
-	}
-	return list
+	return slices.Collect(maps.Keys(r.hosts))
 }
 
 // Count returns the number of partitions that this node leads.

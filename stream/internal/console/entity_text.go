@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -48,10 +49,7 @@ func fields(most int, text string) (all []field) {
 }
 
 func pathOf(d *jsontext.Decoder) string {
-	var parts []string
-	for part := range d.StackPointer().Tokens() {
-		parts = append(parts, part)
-	}
+	parts := slices.Collect(d.StackPointer().Tokens())
 	return lastRunes(strings.Join(parts, "."), 60)
 }
 

@@ -288,12 +288,7 @@ func within(all, some []int32) []int32 {
 func removesReplica(was, next []int32) bool { return !containsAll(next, was) }
 
 func containsAll(set, ids []int32) bool {
-	for _, id := range ids {
-		if !slices.Contains(set, id) {
-			return false
-		}
-	}
-	return true
+	return len(withoutAll(ids, set)) == 0
 }
 
 func without(ids []int32, id int32) []int32 {

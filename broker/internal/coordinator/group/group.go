@@ -1,6 +1,8 @@
 package group
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -110,17 +112,9 @@ func (g *group) become(s State, now time.Time) {
 
 // sorted returns the members in the order in which they joined.
 func (g *group) sorted() []*member {
-	list := make([]*member, 0, len(g.members))
-	for _, m := range g.members {
-		list = append(list, m)
-	}
-	slices.SortFunc(list, func(a, b *member) int {
-		if a.order != b.order {
-			return int(a.order - b.order)
-		}
-		return strings.Compare(a.id, b.id)
+	return slices.SortedFunc(maps.Values(g.members), func(a, b *member) int {
+		return cmp.Or(cmp.Compare(a.order, b.order), strings.Compare(a.id, b.id))
 	})
-	return list
 }
 
 func (g *group) add(m *member) {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -141,11 +142,7 @@ func (s *Shard) fetch(groupID string, partitions []metadata.TopicPartition, all 
 		g = newGroup(groupID)
 	}
 	if all {
-		partitions = make([]metadata.TopicPartition, 0, len(g.offsets))
-		for p := range g.offsets {
-			partitions = append(partitions, p)
-		}
-		slices.SortFunc(partitions, metadata.TopicPartition.Compare)
+		partitions = slices.SortedFunc(maps.Keys(g.offsets), metadata.TopicPartition.Compare)
 	}
 	list := make([]PartitionOffset, 0, len(partitions))
 	for _, p := range partitions {

@@ -2,6 +2,7 @@ package group
 
 import (
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -152,11 +153,7 @@ func (s *Shard) expireGroup(g *group, now time.Time) coordinator.Result {
 		return s.expireConsumers(g, now)
 	}
 	removed := false
-	for id, until := range g.pending {
-		if !until.After(now) {
-			delete(g.pending, id)
-		}
-	}
+	maps.DeleteFunc(g.pending, func(_ string, until time.Time) bool { return !until.After(now) })
 	if !g.joinBy.IsZero() && !g.joinBy.After(now) {
 		return s.joinTimeout(g, now)
 	}

@@ -2,6 +2,7 @@ package group
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -100,17 +101,9 @@ func (s *Shard) dropPending(g *group, p metadata.TopicPartition) {
 // committed returns, in sorted order, the partitions for which the group has a committed offset or a pending
 // transactional offset.
 func (g *group) committed() []metadata.TopicPartition {
-	list := make([]metadata.TopicPartition, 0, len(g.offsets)+len(g.unstable))
-	for p := range g.offsets {
-		list = append(list, p)
-	}
-	for p := range g.unstable {
-		if _, ok := g.offsets[p]; !ok {
-			list = append(list, p)
-		}
-	}
+	list := slices.AppendSeq(slices.Collect(maps.Keys(g.offsets)), maps.Keys(g.unstable))
 	slices.SortFunc(list, metadata.TopicPartition.Compare)
-	return list
+	return slices.Compact(list)
 }
 
 // transactionalCommitter checks whether a transaction may commit offsets for the group, and returns the group ID. Old

@@ -1,9 +1,12 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -225,19 +228,10 @@ func (m *Manager) Schedule(at time.Time, expire func()) (cancel func()) {
 // Each calls f for every replica, sorted by topic and partition.
 func (m *Manager) Each(f func(*Replica)) {
 	m.mu.RLock()
-	list := make([]*Replica, 0, len(m.replicas))
-	for _, r := range m.replicas {
-		list = append(list, r)
-	}
+	list := slices.Collect(maps.Values(m.replicas))
 	m.mu.RUnlock()
 	slices.SortFunc(list, func(a, b *Replica) int {
-		if a.name != b.name {
-			if a.name < b.name {
-				return -1
-			}
-			return 1
-		}
-		return int(a.partition) - int(b.partition)
+		return cmp.Or(strings.Compare(a.name, b.name), cmp.Compare(a.partition, b.partition))
 	})
 	for _, r := range list {
 		f(r)

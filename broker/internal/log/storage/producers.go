@@ -1,8 +1,10 @@
 package storage
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -320,25 +322,11 @@ func (l *Log) replayProducer(b record.Batch) (done completedTxn, ended bool, err
 // expire removes producers that have been idle for the given time.
 func (s *producers) expire(now time.Time, idle time.Duration) {
 	limit := now.Add(-idle).UnixMilli()
-	for id, p := range s.byID {
-		if p.txnStart < 0 && max(p.timestamp, p.seen) <= limit {
-			delete(s.byID, id)
-		}
-	}
+	maps.DeleteFunc(s.byID, func(_ int64, p *producer) bool { return p.txnStart < 0 && max(p.timestamp, p.seen) <= limit })
 }
 
 func (s *producers) clear() { *s = producers{} }
 
 func (s *producers) sorted() []*producer {
-	list := make([]*producer, 0, len(s.byID))
-	for _, p := range s.byID {
-		list = append(list, p)
-	}
-	slices.SortFunc(list, func(a, b *producer) int {
-		if a.id < b.id {
-			return -1
-		}
-		return 1
-	})
-	return list
+	return slices.SortedFunc(maps.Values(s.byID), func(a, b *producer) int { return cmp.Compare(a.id, b.id) })
 }

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"path"
 	"slices"
-	"sort"
 	"strings"
 	"sync"
 	"time"
@@ -193,7 +193,7 @@ func (m *Mem) removeTree(d *memDir, base string) {
 		return
 	}
 	if sub, ok := node.(*memDir); ok {
-		for _, name := range sortedNames(sub.entries) {
+		for _, name := range slices.Sorted(maps.Keys(sub.entries)) {
 			m.removeTree(sub, name)
 		}
 	}
@@ -254,16 +254,7 @@ func (m *Mem) List(dir string) ([]string, error) {
 	if err != nil {
 		return nil, pathError("list", dir, err)
 	}
-	return sortedNames(d.entries), nil
-}
-
-func sortedNames(entries map[string]memNode) []string {
-	names := make([]string, 0, len(entries))
-	for name := range entries {
-		names = append(names, name)
-	}
-	sort.Strings(names)
-	return names
+	return slices.Sorted(maps.Keys(d.entries)), nil
 }
 
 // Stat implements FS. All times are zero.
@@ -417,7 +408,7 @@ func (m *Mem) String() string {
 }
 
 func describe(b *strings.Builder, prefix string, d *memDir) {
-	for _, name := range sortedNames(d.entries) {
+	for _, name := range slices.Sorted(maps.Keys(d.entries)) {
 		switch node := d.entries[name].(type) {
 		case *memDir:
 			describe(b, prefix+name+"/", node)

@@ -55,9 +55,7 @@ func (c *crasher) entries(d *memDir) map[string]memNode {
 		return e
 	}
 	e := make(map[string]memNode, len(d.durable))
-	for name, node := range d.durable {
-		e[name] = node
-	}
+	maps.Copy(e, d.durable)
 	c.dirs[d] = e
 	return e
 }
@@ -69,7 +67,7 @@ func (c *crasher) dir(d *memDir) *memDir {
 	out := newMemDir()
 	c.made[d] = out
 	entries := c.entries(d)
-	for _, name := range sortedNames(entries) {
+	for _, name := range slices.Sorted(maps.Keys(entries)) {
 		var node memNode
 		switch n := entries[name].(type) {
 		case *memDir:

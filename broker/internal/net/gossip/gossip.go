@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -205,12 +206,7 @@ func (g *Gossip) Address() string {
 func (g *Gossip) Members() []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	list := make([]Member, 0, len(g.members))
-	for _, m := range g.members {
-		list = append(list, m)
-	}
-	slices.SortFunc(list, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
-	return list
+	return slices.SortedFunc(maps.Values(g.members), func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 }
 
 // SetMeta updates this node's description. The change reaches other nodes asynchronously.

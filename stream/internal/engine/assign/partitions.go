@@ -176,12 +176,7 @@ func (l *Layout) fillGroup(s *plan.SubTopology, group []int, app string) bool {
 }
 
 func (l *Layout) known(s *plan.SubTopology, app string) bool {
-	for _, source := range s.Sources {
-		if l.Partitions[source.FullName(app)] == 0 && !source.Redrive {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(s.Sources, func(source plan.Source) bool { return l.Partitions[source.FullName(app)] == 0 && !source.Redrive })
 }
 
 // taskCount is the largest number of partitions among the sources.

@@ -2,6 +2,7 @@ package startup
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -82,12 +83,9 @@ func (r *Result) FromReset(topic state.LogID) bool {
 
 // isRebuilt reports whether a changelog was written by a rebuild.
 func (r *Result) isRebuilt(changelog state.LogID) bool {
-	for _, s := range r.topics.Manifest().Stores {
-		if s.Rebuild != "" && r.ids.LastID(s.Changelog) == changelog {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.topics.Manifest().Stores, func(s deploy.ManifestStore) bool {
+		return s.Rebuild != "" && r.ids.LastID(s.Changelog) == changelog
+	})
 }
 
 // IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see deploy.Ledger.Renewed.

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -9,10 +10,7 @@ import (
 
 // DefaultRestart returns the default of stream.Config.RestartTask.
 func DefaultRestart(p *plan.Physical) func(report.TaskFailure) bool {
-	hasEntities := false
-	for i := range p.SubTopologies {
-		hasEntities = hasEntities || p.SubTopologies[i].Answers()
-	}
+	hasEntities := slices.ContainsFunc(p.SubTopologies, func(s plan.SubTopology) bool { return s.Answers() })
 	return func(f report.TaskFailure) bool {
 		return f.For < time.Minute || (hasEntities && !p.Of(f.Task).Answers())
 	}
