@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -47,9 +48,7 @@ func StartCluster(t testing.TB, n int, opts ...Option) *Cluster {
 			b.config.DataDir = filepath.Join(b.config.DataDir, fmt.Sprint("node-", i))
 		}
 		b.config.Gossip = gossip[i]
-		if b.config.BootstrapExpect == 0 {
-			b.config.BootstrapExpect = n
-		}
+		b.config.BootstrapExpect = cmp.Or(b.config.BootstrapExpect, n)
 		if i > 0 {
 			b.config.Join = gossip[:1]
 		}

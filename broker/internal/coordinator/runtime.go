@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -90,9 +91,7 @@ type host struct {
 }
 
 func NewRuntime(cfg Config) *Runtime {
-	if cfg.MaxBatch == 0 {
-		cfg.MaxBatch = defaultMaxBatch
-	}
+	cfg.MaxBatch = cmp.Or(cfg.MaxBatch, defaultMaxBatch)
 	return &Runtime{cfg: cfg, hosts: map[int32]*host{}}
 }
 

@@ -122,9 +122,7 @@ func New(cfg Config) (*Client, error) {
 			return nil, fmt.Errorf("client: bootstrap address %q: %w: use HOST:PORT", address, err)
 		}
 	}
-	if cfg.ClientID == "" {
-		cfg.ClientID = "leat"
-	}
+	cfg.ClientID = cmp.Or(cfg.ClientID, "leat")
 	if cfg.RetryTimeout <= 0 {
 		cfg.RetryTimeout = 30 * time.Second
 	}

@@ -2,6 +2,7 @@ package changelog
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -58,12 +59,8 @@ func newLogged(cfg loggedConfig) (*logged, error) {
 	if cfg.Append == nil && !cfg.Spec.NoChangelog {
 		return nil, fmt.Errorf("changelog: store %q has a changelog and loggedConfig.Append is nil: set it or set Spec.NoChangelog", cfg.Spec.Name)
 	}
-	if cfg.CheckpointBytes == 0 {
-		cfg.CheckpointBytes = defaultCheckpointBytes
-	}
-	if cfg.CheckpointInterval == 0 {
-		cfg.CheckpointInterval = defaultCheckpointInterval
-	}
+	cfg.CheckpointBytes = cmp.Or(cfg.CheckpointBytes, defaultCheckpointBytes)
+	cfg.CheckpointInterval = cmp.Or(cfg.CheckpointInterval, defaultCheckpointInterval)
 	if cfg.CheckpointBytes < 0 || cfg.CheckpointInterval < 0 {
 		return nil, fmt.Errorf("changelog: store %q: checkpoints every %d bytes and %v: neither may be negative",
 			cfg.Spec.Name, cfg.CheckpointBytes, cfg.CheckpointInterval)

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -72,8 +73,6 @@ func (b *Backup) lateProblem() Problem {
 	if age, ok := b.Age(); ok {
 		p.Title = fmt.Sprintf("The backup is late: a restore would lose the last %v", age.Round(time.Second))
 	}
-	if p.Detail == "" {
-		p.Detail = "No broker knows the reason. Read the active controller's log."
-	}
+	p.Detail = cmp.Or(p.Detail, "No broker knows the reason. Read the active controller's log.")
 	return p
 }

@@ -1,6 +1,7 @@
 package pgsource
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"strings"
@@ -45,9 +46,7 @@ func parseConfig(url string) (*pgxpool.Config, error) {
 	c := config.ConnConfig
 	maps.DeleteFunc(c.RuntimeParams, func(name, _ string) bool { return sessionSettings[strings.ToLower(name)] != "" })
 	maps.Copy(c.RuntimeParams, sessionSettings)
-	if c.ConnectTimeout == 0 {
-		c.ConnectTimeout = answerTimeout
-	}
+	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, answerTimeout)
 	if c.ValidateConnect == nil {
 		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary // finds the primary among several hosts
 	}

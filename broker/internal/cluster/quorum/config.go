@@ -33,6 +33,7 @@
 package quorum
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -148,23 +149,13 @@ func (c *Config) validate() error {
 	if len(c.Voters) == 0 {
 		c.Voters = []Replica{{c.NodeID, c.Directory}}
 	}
-	if c.ElectionTicks == 0 {
-		c.ElectionTicks = 10
-	}
+	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
 	if c.ElectionTicks < 2 {
 		return fmt.Errorf("quorum: election ticks %d: must be 2 or more", c.ElectionTicks)
 	}
-	if c.SnapshotEntries == 0 {
-		c.SnapshotEntries = 10_000
-	}
-	if c.SnapshotBytes == 0 {
-		c.SnapshotBytes = 20 << 20
-	}
-	if c.KeepEntries == 0 {
-		c.KeepEntries = 2000
-	}
-	if c.MaxEntryBytes == 0 {
-		c.MaxEntryBytes = defaultMaxEntryBytes
-	}
+	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, 10_000)
+	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, 20<<20)
+	c.KeepEntries = cmp.Or(c.KeepEntries, 2000)
+	c.MaxEntryBytes = cmp.Or(c.MaxEntryBytes, defaultMaxEntryBytes)
 	return nil
 }

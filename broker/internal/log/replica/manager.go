@@ -148,27 +148,17 @@ func NewManager(cfg Config) (*Manager, error) {
 	if cfg.Directory == nil {
 		return nil, errors.New("replica: Config.Directory is required")
 	}
-	if cfg.FlushInterval == 0 {
-		cfg.FlushInterval = time.Second
-	}
-	if cfg.RetentionInterval == 0 {
-		cfg.RetentionInterval = 5 * time.Minute
-	}
-	if cfg.CleanerInterval == 0 {
-		cfg.CleanerInterval = 15 * time.Second
-	}
+	cfg.FlushInterval = cmp.Or(cfg.FlushInterval, time.Second)
+	cfg.RetentionInterval = cmp.Or(cfg.RetentionInterval, 5*time.Minute)
+	cfg.CleanerInterval = cmp.Or(cfg.CleanerInterval, 15*time.Second)
 	if cfg.FlushInterval < 0 {
 		return nil, fmt.Errorf("replica: flush interval %v: must be positive", cfg.FlushInterval)
 	}
 	cfg.Verify.fill()
 	cfg.Clock.fill()
 	cfg.fill()
-	if cfg.Lag == 0 {
-		cfg.Lag = DefaultLag
-	}
-	if cfg.CheckpointInterval == 0 {
-		cfg.CheckpointInterval = DefaultCheckpointInterval
-	}
+	cfg.Lag = cmp.Or(cfg.Lag, DefaultLag)
+	cfg.CheckpointInterval = cmp.Or(cfg.CheckpointInterval, DefaultCheckpointInterval)
 	m := &Manager{cfg: cfg, clock: cfg.Clock, logger: cfg.Logger, defaults: cfg.TopicDefaults, committer: cfg.Committer,
 		deadlines: NewDeadlines(cfg.Clock), cleaner: storage.NewCleaner(cfg.Cleaner), offset: -1, deleted: map[metadata.UUID]bool{}, replicas: map[key]*Replica{}, fetchers: map[int32]*fetcher{},
 		unpacker: newUnpacker(), committedBefore: map[key]int64{}}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -24,9 +25,7 @@ const (
 )
 
 func (c *VerifyConfig) fill() {
-	if c.Interval == 0 {
-		c.Interval = DefaultVerifyInterval
-	}
+	c.Interval = cmp.Or(c.Interval, DefaultVerifyInterval)
 	if c.BytesPerSecond <= 0 {
 		c.BytesPerSecond = DefaultVerifyBytesPerSecond
 	}

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -80,12 +81,8 @@ const removalPause = 5 * time.Millisecond
 
 // fill sets the defaults of JournalBytes, JournalLogs, BulkBytes, Go and Sleep.
 func (e *Env) fill() {
-	if e.JournalBytes == 0 {
-		e.JournalBytes = 1 << 20
-	}
-	if e.JournalLogs == 0 {
-		e.JournalLogs = DefaultJournalLogs
-	}
+	e.JournalBytes = cmp.Or(e.JournalBytes, 1<<20)
+	e.JournalLogs = cmp.Or(e.JournalLogs, DefaultJournalLogs)
 	if e.BulkBytes == 0 || e.BulkBytes > journaledBytes {
 		e.BulkBytes = journaledBytes
 	}

@@ -5,6 +5,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -165,9 +166,7 @@ func (t *Topic) findOrCreate(ctx context.Context) (*client.Topic, error) {
 			return nil, ctx.Err()
 		}
 		topic := client.NewTopic{Name: t.cfg.Name, Partitions: 1, Replication: t.cfg.Cluster.ReplicationFactor, Config: t.cfg.Settings}
-		if topic.Replication == 0 {
-			topic.Replication = -1
-		}
+		topic.Replication = cmp.Or(topic.Replication, -1)
 		if err := plantopic.Create(ctx, t.Client, topic); err != nil && !errors.Is(err, client.ErrTopicExists) {
 			return nil, err
 		}

@@ -1,6 +1,7 @@
 package savepoint
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -304,9 +305,7 @@ func (s *save) add(name string, k kind, app string, whole bool) {
 		t = &topic{Name: name, ID: found.ID[:], Kind: other}
 		s.index.Topics = append(s.index.Topics, t)
 	}
-	if t.App == "" {
-		t.App = app
-	}
+	t.App = cmp.Or(t.App, app)
 	if slices.Index(kinds, k) < slices.Index(kinds, t.Kind) {
 		t.Kind = k
 		t.App = app
