@@ -161,27 +161,23 @@ func (c *comparison) hasCrossedTable(was, now *ManifestStore) bool {
 	if before == nil || after.Past != prop.LatestRow || c.new.canBeFilled(after) || after.CopyOf != "" {
 		return false
 	}
-	upstreamBefore, downstreamBefore := c.old.functionsAround(before)
-	upstream, downstream := c.new.functionsAround(after)
-	movedDown := upstream < upstreamBefore && downstream > downstreamBefore
-	movedUp := upstream > upstreamBefore && downstream < downstreamBefore
-	return movedDown || movedUp
+	return slices.ContainsFunc(moves(c.old.functionsAround(before), c.new.functionsAround(after)), move.isSuspected)
 }
 
-// functionsAround counts the stateless operators upstream of a table, and those that transform its rows downstream.
-func (m *Manifest) functionsAround(table *ManifestOperator) (upstream, downstream int) {
+// functionsAround lists the stateless operators upstream of a table, and those that transform its rows downstream.
+func (m *Manifest) functionsAround(table *ManifestOperator) (s sides) {
 	for _, o := range m.walk(table.senders(), (*ManifestOperator).senders) {
 		if o.isFunction() {
-			upstream++
+			s.upstream = append(s.upstream, function{KindLabel: o.KindLabel})
 		}
 	}
 	keepsTable := func(o *ManifestOperator) bool { return o.isFunction() && o.passesRows() && o.Emits != prop.Updates }
 	for _, o := range m.reached(table.Name, func(o *ManifestOperator) bool { return o != table && !keepsTable(o) }) {
 		if keepsTable(o) {
-			downstream++
+			s.downstream = append(s.downstream, function{KindLabel: o.KindLabel})
 		}
 	}
-	return upstream, downstream
+	return s
 }
 
 // repartitionedInput returns an input topic that used to feed a store directly, but that the new program repartitions

@@ -3,7 +3,6 @@ package deploy
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -363,29 +362,21 @@ func (r route) checkQueueStays() obstacle {
 // so you can filter out a record on which the app is stuck. But if one side of the place loses an operator and the other
 // gains one, it may have moved.
 func (r route) checkFunctions() obstacle {
-	before := r.sidesOf(r.was)
-	after := r.sidesOf(r.now)
-	movedDown := hasMore(before.upstream, after.upstream) && hasMore(after.downstream, before.downstream)
-	movedUp := hasMore(after.upstream, before.upstream) && hasMore(before.downstream, after.downstream)
+	before, lookupsBefore := r.sidesOf(r.was)
+	after, lookups := r.sidesOf(r.now)
 	switch {
-	case movedDown || movedUp:
+	case slices.ContainsFunc(moves(before, after), move.isSuspected):
 		return because("an operator seems to have moved to its other side").
 			unless("if you removed one operator and added an unrelated one, deploy these changes one after the other")
-	case lacks(before.lookups, after.lookups):
+	case lacks(lookupsBefore, lookups):
 		return because("a new lookup would join its records against rows from their future")
 	}
 	return obstacle{}
 }
 
-// sides counts the stateless operators on both sides of a place, and lists the tables that are looked up downstream.
-type sides struct {
-	upstream, downstream map[placedFunction]int
-	lookups              []string
-}
-
 // sidesOf describes the operators through which the waiting records reach the kept stores and outputs. If there are
-// none, an output is being replaced, and all operators count.
-func (r route) sidesOf(p passage) sides {
+// none, an output is being replaced, and all operators count. It also returns the tables that are looked up downstream.
+func (r route) sidesOf(p passage) (s sides, lookups []string) {
 	var writers []string
 	kept := r.keptReaders(p)
 	for _, o := range r.recipients(p) {
@@ -393,24 +384,18 @@ func (r route) sidesOf(p passage) sides {
 			writers = append(writers, slices.Concat(p.writersOf(o)...)...)
 		}
 	}
-	s := sides{upstream: map[placedFunction]int{}, downstream: map[placedFunction]int{}}
 	downstream := p.downstream()
 	for _, o := range p.walk(writers, (*ManifestOperator).senders) {
-		functions := s.upstream
+		functions := &s.upstream
 		if slices.Contains(downstream, o) {
-			functions = s.downstream
-			s.lookups = append(s.lookups, p.feedOf(o.Inputs[len(o.senders()):]...).tables...)
+			functions = &s.downstream
+			lookups = append(lookups, p.feedOf(o.Inputs[len(o.senders()):]...).tables...)
 		}
 		if o.isFunction() {
-			functions[o.asFunction()]++
+			*functions = append(*functions, function{KindLabel: o.KindLabel, identity: o.asFunction().name})
 		}
 	}
-	return s
-}
-
-// hasMore reports whether some function occurs more often in a than in b.
-func hasMore(a, b map[placedFunction]int) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(a)), func(f placedFunction) bool { return a[f] > b[f] })
+	return s, lookups
 }
 
 // checkSkippable checks that everything that the rebuild has written can skip the waiting records.

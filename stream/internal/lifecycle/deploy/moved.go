@@ -237,22 +237,15 @@ func (p passage) paths(topics []string) map[string]pathCount {
 // side loses an operator and the other gains one, that counts as a possible move. Aggregations are exempt, because
 // their two sides carry different records.
 func movedFunction(was, now passage) (why, instead string) {
-	type side struct{ was, now []function }
-	var front, behind side
-	front.was, behind.was = was.functions(now.Manifest)
-	front.now, behind.now = now.functions(was.Manifest)
-	for _, move := range []struct {
-		from, to side
-		outcome  string
-	}{{front, behind, "see the waiting records twice"}, {behind, front, "miss the waiting records"}} {
+	for _, move := range moves(was.functions(now.Manifest), now.functions(was.Manifest)) {
 		for _, f := range move.from.was {
 			if slices.Contains(move.to.now, f) && !slices.Contains(move.from.now, f) && !slices.Contains(move.to.was, f) {
 				return fmt.Sprintf("operator %q has moved and would %s", f.name, move.outcome), keepOrder
 			}
 		}
-		if lost, gained := without(move.from.was, move.from.now), without(move.to.now, move.to.was); len(lost) > 0 && len(gained) > 0 && !now.aggregates() {
+		if move.isSuspected() && !now.aggregates() {
 			return fmt.Sprintf("one side of it has lost a %s and the other has gained a %s, which would %s if it is the same operator",
-				lost[0].KindLabel, gained[0].KindLabel, move.outcome), "if the two changes are unrelated, deploy them one after the other"
+				move.lost()[0].KindLabel, move.gained()[0].KindLabel, move.outcome), "if the two changes are unrelated, deploy them one after the other"
 		}
 	}
 	return "", ""
@@ -261,15 +254,43 @@ func movedFunction(was, now passage) (why, instead string) {
 // function is an operator without a store of its own.
 type function struct {
 	name, KindLabel string
-	tables          string // the stores that it looks up
+	// identity tells apart functions of one kind, for example by the stores that they look up. It may be empty.
+	identity string
 }
+
+// sides lists the functions on both sides of a place that keeps records, such as a topic, a queue or a table.
+type sides struct{ upstream, downstream []function }
+
+// side lists the functions on one side of such a place, before and after a deploy.
+type side struct{ was, now []function }
+
+// move is one direction in which a deploy can move a function across such a place.
+type move struct {
+	from, to side
+	// outcome says what a function that has moved would do to the records that wait in the place.
+	outcome string
+}
+
+// moves returns the move downstream and the move upstream.
+func moves(was, now sides) []move {
+	upstream := side{was.upstream, now.upstream}
+	downstream := side{was.downstream, now.downstream}
+	return []move{{upstream, downstream, "see the waiting records twice"}, {downstream, upstream, "miss the waiting records"}}
+}
+
+func (m move) lost() []function   { return without(m.from.was, m.from.now) }
+func (m move) gained() []function { return without(m.to.now, m.to.was) }
+
+// isSuspected reports whether one side has lost a function and the other has gained one. Leat can't see inside functions,
+// so it has to assume that they are the same.
+func (m move) isSuspected() bool { return len(m.lost()) > 0 && len(m.gained()) > 0 }
 
 // without returns the functions in list that have no counterpart in other. It ignores names, because a default name
 // can change when another operator is added.
 func without(list, other []function) []function {
 	list = slices.Clone(list)
 	for _, f := range other {
-		if i := slices.IndexFunc(list, func(g function) bool { return g.KindLabel == f.KindLabel && g.tables == f.tables }); i >= 0 {
+		if i := slices.IndexFunc(list, func(g function) bool { return g.KindLabel == f.KindLabel && g.identity == f.identity }); i >= 0 {
 			list = slices.Delete(list, i, i+1)
 		}
 	}
@@ -278,7 +299,7 @@ func without(list, other []function) []function {
 
 // functions returns the stateless operators upstream and downstream of the passage, as far as the nearest table,
 // aggregation or stream join. It omits Peek, and operators that feed no store or topic common to both plans.
-func (p passage) functions(other *Manifest) (front, behind []function) {
+func (p passage) functions(other *Manifest) (s sides) {
 	computes := func(o *ManifestOperator) bool {
 		return o.Store != "" && !o.onlyHolds() && !slices.Contains(p.operators, o)
 	}
@@ -287,20 +308,21 @@ func (p passage) functions(other *Manifest) (front, behind []function) {
 		for _, o := range operators {
 			if o.isFunction() && !slices.Contains(p.operators, o) && slices.Contains(leading, o) {
 				tables := p.feedOf(o.Inputs[len(o.senders()):]...).tables
-				list = append(list, function{name: o.Name, KindLabel: o.KindLabel, tables: fmt.Sprint(tables)})
+				list = append(list, function{name: o.Name, KindLabel: o.KindLabel, identity: fmt.Sprint(tables)})
 			}
 		}
 		return list
 	}
 	for _, o := range p.operators {
-		behind = append(behind, describe(p.reached(o.Name, computes))...)
+		s.downstream = append(s.downstream, describe(p.reached(o.Name, computes))...)
 	}
-	return describe(p.walk(namesOf(p.operators), func(o *ManifestOperator) []string {
+	s.upstream = describe(p.walk(namesOf(p.operators), func(o *ManifestOperator) []string {
 		if computes(o) {
 			return nil
 		}
 		return o.senders()
-	})), behind
+	}))
+	return s
 }
 
 // leadingTo returns the operators that feed a store or topic common to m and other.

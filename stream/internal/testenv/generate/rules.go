@@ -233,15 +233,26 @@ func (o *oracle) isOutdated(id int) bool {
 
 // isCrossed reports whether functions appear to have moved across a table, from upstream to downstream or vice versa.
 func (o *oracle) isCrossed(id int) bool {
-	before := func(g graph) int {
-		return len(where(g.upstream(id), func(from int) bool { return !g.is(from, model.From, model.Peek, model.Distinct) && !g.isQueue(from) }))
+	before := func(g graph) []int {
+		return where(g.upstream(id), func(from int) bool { return !g.is(from, model.From, model.Peek, model.Distinct) && !g.isQueue(from) })
 	}
-	after := func(g graph) int {
-		return len(reach(func(from int) []int {
+	after := func(g graph) []int {
+		return reach(func(from int) []int {
 			return where(g.receivers(from), g.isA(model.FilterTable, model.MapTable, model.MapRows, model.JoinTables))
-		}, id))
+		}, id)
 	}
-	return (before(o.new)-before(o.old))*(after(o.new)-after(o.old)) < 0
+	// hasMore reports whether some kind of function occurs more often on a side of the table in a than in b.
+	hasMore := func(side func(graph) []int, a, b graph) bool {
+		return slices.ContainsFunc(side(a), func(one int) bool {
+			count := func(g graph) int {
+				return len(where(side(g), func(other int) bool { return g.is(other, a.steps[one].Op) && g.steps[other].Left == a.steps[one].Left }))
+			}
+			return count(a) > count(b)
+		})
+	}
+	movedDown := hasMore(before, o.old, o.new) && hasMore(after, o.new, o.old)
+	movedUp := hasMore(before, o.new, o.old) && hasMore(after, o.old, o.new)
+	return movedDown || movedUp
 }
 
 func (o *oracle) hasOtherWindows(id int) bool {
