@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/net/server"
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -35,10 +36,7 @@ func (b *Broker) followLimits(s *server.Server) {
 		apply()
 	}
 	b.limitsKnown.Store(true)
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	stop := background.Go(context.Background(), func(ctx context.Context) {
 		for {
 			changed := make(chan struct{})
 			known := applied
@@ -51,10 +49,9 @@ func (b *Broker) followLimits(s *server.Server) {
 				return
 			}
 		}
-	}()
+	})
 	b.started("limits", func(context.Context) error {
-		cancel()
-		<-done
+		stop()
 		return nil
 	})
 }

@@ -8,11 +8,11 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/leatlog/leat/broker/internal/access/login"
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/scram"
 	"github.com/leatlog/leat/internal/security/certs"
 )
@@ -130,12 +130,9 @@ func (b *Broker) newTokens(s saslSettings) (*login.Tokens, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: sasl.oauthbearer.jwks.endpoint.url: %w", ErrConfig, err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var refreshing sync.WaitGroup
-	refreshing.Go(func() { keys.Refresh(ctx, s.KeySetRefresh) })
+	stop := background.Go(context.Background(), func(ctx context.Context) { keys.Refresh(ctx, s.KeySetRefresh) })
 	b.started("keys of tokens", func(context.Context) error {
-		cancel()
-		refreshing.Wait()
+		stop()
 		return nil
 	})
 	return &login.Tokens{Keys: keys, Issuer: s.Issuer, Audiences: s.Audiences, UserClaim: s.UserClaim, Skew: *s.ClockSkew}, nil

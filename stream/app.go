@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
@@ -278,13 +279,7 @@ func (a *App) runMember(ctx context.Context, p *process) {
 
 // start calls run on a new goroutine. stop cancels run's context and waits for it to return.
 func start(run func(context.Context)) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { run(ctx) })
-	return func() {
-		cancel()
-		running.Wait()
-	}
+	return background.Go(context.Background(), run)
 }
 
 // Pause suspends record processing and operator timers in this process until you call [App.Resume]. You can call it

@@ -19,6 +19,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/security/httpguard"
 )
@@ -100,11 +101,8 @@ func (r *Receiver) Serve(ctx context.Context, l net.Listener, h http.Handler) er
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetHTTP2(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
-	idle, stop := context.WithCancel(ctx)
-	var reporting sync.WaitGroup
-	defer reporting.Wait()
+	stop := background.Go(ctx, r.ReportIdle)
 	defer stop()
-	reporting.Go(func() { r.ReportIdle(idle) })
 	return httpguard.Serve(ctx, server, l) // senders repeat the requests that the end of ctx interrupts
 }
 

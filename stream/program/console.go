@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream/console"
 	builtin "github.com/leatlog/leat/stream/internal/console"
@@ -46,16 +46,10 @@ func (o *options) serveConsole(ctx context.Context, built *topology.Plan, r *Run
 	r.ConsoleURL = "http://" + l.Addr().String()
 	r.log.Info().Str("console", r.ConsoleURL).Msg("serving the web console")
 	server := &http.Server{Handler: pages, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 128 << 10}
-	ctx, cancel := context.WithCancel(ctx)
-	var serving sync.WaitGroup
-	serving.Go(func() {
+	return background.Go(ctx, func(ctx context.Context) {
 		defer pages.Close()
 		if err := httpguard.Serve(ctx, server, l); err != nil {
 			r.log.Warn().Err(err).Msg("the web console has stopped")
 		}
-	})
-	return func() {
-		cancel()
-		serving.Wait()
-	}, nil
+	}), nil
 }

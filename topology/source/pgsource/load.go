@@ -9,13 +9,13 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/topology/source"
 )
@@ -146,9 +146,7 @@ func (r *reader) takeSnapshot(ctx context.Context, tx pgx.Tx) (pglogrepl.LSN, er
 // warnOfOpenTransactions reports a problem unless stop is called soon. The server creates a slot only once its open
 // transactions have ended.
 func (m *member) warnOfOpenTransactions(ctx context.Context, host source.Host) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var warning sync.WaitGroup
-	warning.Go(func() {
+	return background.Go(ctx, func(ctx context.Context) {
 		if !pause.For(ctx, answerTimeout) {
 			return
 		}
@@ -157,10 +155,6 @@ func (m *member) warnOfOpenTransactions(ctx context.Context, host source.Host) (
 		<-ctx.Done()
 		m.warnOfReload(host, nil)
 	})
-	return func() {
-		cancel()
-		warning.Wait()
-	}
 }
 
 func (r *reader) copyRows(ctx context.Context, tx pgx.Tx, t *table) error {

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
 )
 
@@ -39,12 +39,8 @@ func (r *reader) runYielding(ctx context.Context, tx pgx.Tx, work func() error) 
 	if err := tx.QueryRow(ctx, query).Scan(&own.pid, &own.started); err != nil {
 		return fmt.Errorf("identify the snapshot's session: %w", err)
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	defer cancel()
 	var hasYielded atomic.Bool
-	watching.Go(func() {
+	stop := background.Go(ctx, func(ctx context.Context) {
 		for delay := yieldInterval; pause.For(ctx, delay); delay = watchInterval {
 			err := r.db.endOnceBlocking(ctx, own, &hasYielded)
 			if err == nil || ctx.Err() != nil {
@@ -53,6 +49,7 @@ func (r *reader) runYielding(ctx context.Context, tx pgx.Tx, work func() error) 
 			r.db.log.Warn("can't check whether a snapshot blocks other sessions; trying again", "error", err)
 		}
 	})
+	defer stop()
 	err := work()
 	if hasYielded.Load() {
 		return errYielded

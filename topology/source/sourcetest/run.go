@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/topology/source"
 )
 
@@ -138,15 +139,11 @@ func open(ctx context.Context, src any, host source.Host) error {
 
 // watch runs a source's Watch method, if it has one, until stop is called.
 func watch(ctx context.Context, src any, host source.Host) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var watching sync.WaitGroup
-	if w, ok := src.(source.Watcher); ok {
-		watching.Go(func() { w.Watch(ctx, host) })
-	}
-	return func() {
-		cancel()
-		watching.Wait()
-	}
+	return background.Go(ctx, func(ctx context.Context) {
+		if w, ok := src.(source.Watcher); ok {
+			w.Watch(ctx, host)
+		}
+	})
 }
 
 func (r *Run[K, V]) update(change func(*State[K, V])) {

@@ -12,10 +12,10 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
@@ -129,21 +129,19 @@ func (s *Sinks) Start() (stop func()) {
 	if len(s.all) == 0 {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var wait sync.WaitGroup
-	wait.Go(func() {
+	assign := func(ctx context.Context) {
 		for pause.For(ctx, assignInterval) {
 			s.runOnly(s.owned())
 		}
-	})
-	wait.Go(func() {
+	}
+	measure := func(ctx context.Context) {
 		for pause.For(ctx, checkInterval) {
 			_ = s.measure(ctx) // the client logs outages
 		}
-	})
+	}
+	stopLoops := background.Go(context.Background(), assign, measure)
 	return func() {
-		cancel()
-		wait.Wait()
+		stopLoops()
 		s.runOnly(s.owned())
 		s.drain()
 		s.runOnly(nil)

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
@@ -72,15 +72,13 @@ type writer struct {
 }
 
 func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
-	ctx, cancel := context.WithCancel(context.Background())
-	var wait sync.WaitGroup
 	w := &writer{
-		sinkTopic: t, cfg: s.cfg, partition: p, size: batchSize{limit: maxBatch}, stop: func() { cancel(); wait.Wait() },
+		sinkTopic: t, cfg: s.cfg, partition: p, size: batchSize{limit: maxBatch},
 		log: s.cfg.Monitor.Log.With().Str("sink", t.Operator).Int32("partition", p.Partition).Logger(),
 	}
 	w.position.Store(-1)
 	w.streak.Operator = t.Operator
-	wait.Go(func() {
+	w.stop = background.Go(context.Background(), func(ctx context.Context) {
 		defer w.endStreak()
 		defer w.cfg.Damages.Passed(w)
 		for ctx.Err() == nil {

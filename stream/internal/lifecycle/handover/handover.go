@@ -13,12 +13,12 @@ package handover
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
@@ -244,17 +244,11 @@ func (h *Handover) observeAsCandidate(ctx context.Context, view member.View, was
 }
 
 func (h *Handover) beginPreparation(ctx context.Context, after time.Duration) {
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() {
+	h.stopPreparing = background.Go(ctx, func(ctx context.Context) {
 		if err := h.prepare(ctx, after); err != nil && ctx.Err() == nil {
 			h.cfg.Monitor.Fail(err)
 		}
 	})
-	h.stopPreparing = func() {
-		cancel()
-		running.Wait()
-	}
 }
 
 func (h *Handover) endPreparation() {

@@ -10,9 +10,9 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
@@ -142,18 +142,12 @@ func (c *Candidate) Copy(ctx context.Context) error {
 			if err := json.Unmarshal(userData, &share); err != nil || len(share) == 0 {
 				return false, err
 			}
-			assigned, cancel := context.WithCancel(ctx)
-			var copying sync.WaitGroup
-			copying.Go(func() {
+			stopCopying = background.Go(ctx, func(assigned context.Context) {
 				err := cp.keepCopying(assigned, share)
 				if assigned.Err() == nil {
 					fail(err)
 				}
 			})
-			stopCopying = func() {
-				cancel()
-				copying.Wait()
-			}
 			return false, nil
 		},
 		Lost: func(error) { stopCopying() },

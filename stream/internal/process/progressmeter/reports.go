@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
@@ -60,10 +61,7 @@ func (m *Meter) openReports(program, identity uint64, leads bool) *reports {
 		program: program, identity: identity, in: make(chan *progress.Report, 1), out: make(chan *progress.Report, 1),
 	}
 	r.rings.given = make(chan struct{}, 1)
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { r.run(ctx) })
-	r.stop = func() { cancel(); running.Wait() }
+	r.stop = background.Go(context.Background(), r.run)
 	return r
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/wake"
@@ -55,21 +56,14 @@ type Damages struct {
 // Watch returns a [Damages] and starts its background goroutine. Call stop to end it.
 func Watch(cfg Config) (_ *Damages, stop func()) {
 	d := &Damages{cfg: cfg, found: make(chan struct{}, 1), waiting: make(map[any]*client.UnreadableError)}
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() {
+	stop = background.Go(context.Background(), func(ctx context.Context) {
 		defer d.noteStalls(nil)
-		for {
-			select {
-			case <-d.found:
-			case <-ctx.Done():
-				return
-			}
+		for wake.Await(ctx, d.found) == nil {
 			for d.check(ctx) && pause.For(ctx, skipsInterval) {
 			}
 		}
 	})
-	return d, func() { cancel(); running.Wait() }
+	return d, stop
 }
 
 // Started signals that the process has loaded its global tables. Tools can now query it directly, so it stops writing

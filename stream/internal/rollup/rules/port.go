@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/metrics"
@@ -151,10 +152,7 @@ func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address
 	}
 	p.receiver = receiver
 	p.retire()
-	ctx, stop := context.WithCancel(ctx)
-	var reporting sync.WaitGroup
-	reporting.Go(func() { receiver.ReportIdle(ctx) })
-	p.retire = func() { stop(); reporting.Wait() }
+	p.retire = background.Go(ctx, receiver.ReportIdle)
 	url := "http://" + address.String()
 	mux := receiver.Handler()
 	if config.KeyStore != "" {

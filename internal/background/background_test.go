@@ -1,0 +1,26 @@
+package background
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestStopWaitsForAllFunctions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var returned atomic.Int32
+		slowToStop := func(ctx context.Context) {
+			<-ctx.Done()
+			<-time.After(time.Minute)
+			returned.Add(1)
+		}
+		stop := Go(t.Context(), slowToStop, slowToStop)
+		stop()
+		if n := returned.Load(); n != 2 {
+			t.Errorf("stop returned after %d of 2 functions", n)
+		}
+		stop()
+	})
+}
