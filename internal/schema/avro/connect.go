@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+
+	"github.com/leatlog/leat/internal/schema/exact"
 )
 
 // Kafka Connect's JSON and Avro converters represent the same values. This file translates the JSON into Avro data,
@@ -20,7 +22,7 @@ var nullType = &Type{Kind: Null}
 
 // ParseConnect parses the "schema" member of a record written by Kafka Connect's JsonConverter.
 func ParseConnect(text []byte) (*Type, error) {
-	tree, err := decodeJSON(string(text))
+	tree, err := exact.JSONTree(text)
 	if err != nil {
 		return nil, err
 	}

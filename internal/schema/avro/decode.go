@@ -376,7 +376,7 @@ func (o Options) defaultField(f goField) *Field {
 	if isStringMap(goType) {
 		g.Type.Branches = []*Type{nullType, {Kind: Map, items: guess(goType.Elem(), 0)}}
 	}
-	g.standard, _ = decodeJSON(f.standard) // invalid JSON is handled below
+	g.standard, _ = exact.JSONTree([]byte(f.standard)) // invalid JSON is handled below
 	_, quoted := g.standard.(string)
 	isNull := f.standard == "null" && (goType != f.goType || o.Columns)
 	isBareText := (goType.Kind() == reflect.String || isByteSlice(goType)) && !quoted && !isNull

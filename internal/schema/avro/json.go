@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/leatlog/leat/internal/schema/exact"
 )
 
 // maxJSON limits the size of one value's JSON, in bytes. Field names can make the JSON much larger than the Avro data.
@@ -183,7 +185,7 @@ func (t *Type) FromJSON(text []byte) ([]byte, error) {
 }
 
 func (t *Type) fromJSON(text []byte, d dialect) ([]byte, error) {
-	tree, err := decodeJSON(string(text))
+	tree, err := exact.JSONTree(text)
 	if err != nil {
 		return nil, err
 	}

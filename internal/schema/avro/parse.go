@@ -2,13 +2,14 @@ package avro
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/leatlog/leat/internal/schema/exact"
 )
 
 // Parse parses schemas and returns the type of the last one. The earlier schemas define the named types that it
@@ -20,7 +21,7 @@ import (
 func Parse(texts ...string) (t *Type, err error) {
 	p := parser{named: map[string]*Type{}}
 	for _, text := range texts {
-		tree, err := decodeJSON(comments.ReplaceAllString(text, "$1"))
+		tree, err := exact.JSONTree([]byte(comments.ReplaceAllString(text, "$1")))
 		if err != nil {
 			return nil, err
 		}
@@ -41,14 +42,6 @@ func Parse(texts ...string) (t *Type, err error) {
 // comments matches the comments that Apache Avro's Java library allows. It also captures string literals, so that
 // comment markers inside them are preserved.
 var comments = regexp.MustCompile(`(?s)("(?:[^"\\]|\\.)*")|//[^\n]*|/\*.*?\*/`)
-
-// decodeJSON decodes the first JSON value in text, using json.Number for numbers.
-func decodeJSON(text string) (tree any, err error) {
-	d := json.NewDecoder(strings.NewReader(text))
-	d.UseNumber()
-	err = d.Decode(&tree)
-	return tree, err
-}
 
 // object is a decoded JSON object. Its methods return zero values for attributes that are missing or have another type.
 type object map[string]any

@@ -1,6 +1,7 @@
 package exact
 
 import (
+	"bytes"
 	"encoding"
 	"encoding/json"
 	"encoding/json/jsontext"
@@ -92,4 +93,13 @@ func decodesItself(pointer any) bool {
 		return true
 	}
 	return false
+}
+
+// JSONTree decodes the first JSON value in text into maps, slices and scalars. Numbers become [json.Number], because a
+// float64 would round large integers.
+func JSONTree(text []byte) (tree any, err error) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	err = d.Decode(&tree)
+	return tree, err
 }

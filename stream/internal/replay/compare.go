@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/schema/exact"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -322,9 +323,7 @@ func (c *comparison) decode(r *row) any {
 	var value any
 	var err error
 	if c.isJSON(r) {
-		d := json.NewDecoder(bytes.NewReader(r.Value))
-		d.UseNumber()
-		err = d.Decode(&value)
+		value, err = exact.JSONTree(r.Value)
 	} else {
 		_, value, err = c.codec.Decode(&r.Record)
 	}

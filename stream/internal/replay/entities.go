@@ -1,7 +1,6 @@
 package replay
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -15,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/statekey"
+	"github.com/leatlog/leat/internal/schema/exact"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/entity/eventlog"
@@ -173,9 +173,6 @@ func (r *replay) countState(s *summary, key string, f *folding) {
 }
 
 func parseJSON(data []byte) reflect.Value {
-	var tree any
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.UseNumber()
-	_ = d.Decode(&tree) // can't fail: data comes from a JSON encoder
+	tree, _ := exact.JSONTree(data) // can't fail: data comes from a JSON encoder
 	return reflect.ValueOf(tree)
 }

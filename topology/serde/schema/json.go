@@ -164,10 +164,7 @@ func (c *jsonCodec) checkKey(t *schemas.Type, data []byte) error {
 	if strictly(data) == nil {
 		return nil
 	}
-	var whole any
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.UseNumber()
-	err := d.Decode(&whole)
+	whole, err := exact.JSONTree(data)
 	if err == nil {
 		removeEmpty(whole)
 		data, err = json.Marshal(whole)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/shape"
+	"github.com/leatlog/leat/internal/schema/exact"
 )
 
 // mismatch is the result of comparing two values. field is "" unless a particular field differs.
@@ -50,7 +51,7 @@ func decodeStandard(t plan.TypeVersion, encoded []byte) (any, shape.Shape, error
 	basic := shape.Shape{Type: t.Serde}
 	switch {
 	case t.Shape.JSON:
-		value, err := decodeJSON(encoded)
+		value, err := exact.JSONTree(encoded)
 		return value, t.Shape, err
 	case t.Serde == "string":
 		return string(encoded), basic, nil
@@ -79,12 +80,5 @@ func decodeWith(serde any, encoded []byte) (_ any, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return decodeJSON(text)
-}
-
-func decodeJSON(text []byte) (value any, err error) {
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.UseNumber()
-	err = d.Decode(&value)
-	return value, err
+	return exact.JSONTree(text)
 }
