@@ -93,12 +93,7 @@ func (h *handle) take() vfs.File {
 	if h.file == nil {
 		return nil
 	}
-	if h.next != nil {
-		h.next.previous = h.previous
-		h.previous.next = h.next
-		h.next = nil
-		h.previous = nil
-	}
+	h.leaveIdleList()
 	h.users++
 	return h.file
 }
@@ -161,13 +156,18 @@ func (c *FileCache) evict() vfs.File {
 	return nil
 }
 
-func (h *handle) detach() vfs.File {
+// leaveIdleList removes the handle from the cache's list of idle files, if it is there. The caller holds the cache's lock.
+func (h *handle) leaveIdleList() {
 	if h.next != nil {
 		h.next.previous = h.previous
 		h.previous.next = h.next
 		h.next = nil
 		h.previous = nil
 	}
+}
+
+func (h *handle) detach() vfs.File {
+	h.leaveIdleList()
 	f := h.file
 	h.file = nil
 	h.cache.open--
