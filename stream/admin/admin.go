@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/process/member"
 )
 
 func connect(cfg stream.Config) (*client.Client, error) {
@@ -42,4 +43,12 @@ func connect(cfg stream.Config) (*client.Client, error) {
 func codec(cfg stream.Config) record.Codec {
 	codec, _ := record.ParseCodec(cmp.Or(cfg.Compression, record.CodecSnappy.String()))
 	return codec
+}
+
+// connectToApp returns a client for an operation that needs Config.AppID.
+func connectToApp(cfg stream.Config) (*client.Client, error) {
+	if err := member.CheckAppID(cfg.AppID); err != nil {
+		return nil, err
+	}
+	return connect(cfg)
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
-	"github.com/leatlog/leat/stream/internal/process/member"
 )
 
 // PruneOptions configures [Prune].
@@ -42,10 +41,7 @@ type PruneReport struct {
 // If Prune fails, repeat it. The current version can run and restart meanwhile, but a deploy has to finish the prune
 // first. The error is [stream.ErrNoApp] if the cluster has no such app.
 func Prune(ctx context.Context, cfg stream.Config, options PruneOptions) (*PruneReport, error) {
-	if err := member.CheckAppID(cfg.AppID); err != nil {
-		return nil, err
-	}
-	c, err := connect(cfg)
+	c, err := connectToApp(cfg)
 	if err != nil {
 		return nil, err
 	}

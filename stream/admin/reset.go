@@ -9,7 +9,6 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/reset"
-	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -59,10 +58,7 @@ type ResetOptions struct {
 //
 // Reset returns [stream.ErrNoApp] if the cluster holds no data for the app.
 func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*ResetReport, error) {
-	if err := member.CheckAppID(cfg.AppID); err != nil {
-		return nil, err
-	}
-	c, err := connect(cfg)
+	c, err := connectToApp(cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/connect/sources"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
-	"github.com/leatlog/leat/stream/internal/process/member"
 )
 
 // RestartSource discards the saved position of one source in a stopped app. Use it to recover from
@@ -16,10 +15,7 @@ import (
 // When the app next starts, a table source reloads its rows, and emits those that differ. A stream source keeps its records
 // and rereads everything that the external system still holds, which can produce duplicates.
 func RestartSource(ctx context.Context, cfg stream.Config, name string) error {
-	if err := member.CheckAppID(cfg.AppID); err != nil {
-		return err
-	}
-	c, err := connect(cfg)
+	c, err := connectToApp(cfg)
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/stream/internal/topics/declared"
 	"github.com/leatlog/leat/topology"
 )
@@ -36,10 +35,7 @@ type CreateTopicsReport struct {
 // entity's events topic has been lost, CreateTopics returns [stream.ErrTopicLost] and creates nothing. It also
 // refuses to replace a deleted input of the app's last run with an empty topic, unless cfg.AcceptLostRecords is set.
 func CreateTopics(ctx context.Context, p *topology.Plan, cfg stream.Config, options CreateTopicsOptions) (*CreateTopicsReport, error) {
-	if err := member.CheckAppID(cfg.AppID); err != nil {
-		return nil, err
-	}
-	c, err := connect(cfg)
+	c, err := connectToApp(cfg)
 	if err != nil {
 		return nil, err
 	}
