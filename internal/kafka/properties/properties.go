@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // Default is the address of a broker on this machine.
@@ -61,7 +63,7 @@ func Resolve(bootstrap, config, profile string, getenv func(string) string) (Con
 		c.Registry = RegistryFrom(getenv)
 	}
 	for _, servers := range []string{bootstrap, strings.Join(c.Bootstrap, ","), getenv("KAFKA_BOOTSTRAP_SERVERS"), Default} {
-		c.Bootstrap = list(servers)
+		c.Bootstrap = metadata.SplitList(servers)
 		if len(c.Bootstrap) > 0 {
 			break
 		}
@@ -147,7 +149,7 @@ var tuning = []string{
 
 // connection reads the settings of the connection.
 func connection(s *settings) (c Connection, err error) {
-	c.Bootstrap = list(s.get("bootstrap.servers"))
+	c.Bootstrap = metadata.SplitList(s.get("bootstrap.servers"))
 	protocol := strings.ToUpper(s.get("security.protocol"))
 	if protocol == "" {
 		protocol = "PLAINTEXT" // as in Kafka
@@ -176,15 +178,4 @@ func connection(s *settings) (c Connection, err error) {
 		}
 	}
 	return c, nil
-}
-
-// list splits a comma-separated list.
-func list(text string) (items []string) {
-	for item := range strings.SplitSeq(text, ",") {
-		item = strings.TrimSpace(item)
-		if item != "" {
-			items = append(items, item)
-		}
-	}
-	return items
 }

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // reference matches a config provider placeholder: ${provider:key} or ${provider:path:key}.
@@ -16,7 +18,7 @@ var reference = regexp.MustCompile(`\$\{([^}:]+):(?:([^}]*):)?([^}:]*)\}`)
 // (KIP-297).
 func provide(values map[string]string) error {
 	lookUps := make(map[string]func(path, key string) (string, error))
-	for _, name := range list(values["config.providers"]) {
+	for _, name := range metadata.SplitList(values["config.providers"]) {
 		class := "config.providers." + name + ".class"
 		switch values[class][strings.LastIndexByte(values[class], '.')+1:] {
 		case "EnvVarConfigProvider":

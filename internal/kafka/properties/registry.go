@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // Registry holds the settings for connecting to a Schema Registry. It is convertible to serde.Registry, which
@@ -50,7 +52,7 @@ func registry(values map[string]string) *Registry {
 		}
 	}
 	s := newSettings(own)
-	r := &Registry{URLs: list(s.get("url"))}
+	r := &Registry{URLs: metadata.SplitList(s.get("url"))}
 	if len(r.URLs) == 0 {
 		return nil
 	}

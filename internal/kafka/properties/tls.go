@@ -15,6 +15,8 @@ import (
 
 	"github.com/youmark/pkcs8"
 	"software.sslmate.com/src/go-pkcs12"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 var versions = map[string]uint16{"TLSv1": tls.VersionTLS10, "TLSv1.1": tls.VersionTLS11, "TLSv1.2": tls.VersionTLS12, "TLSv1.3": tls.VersionTLS13}
@@ -22,7 +24,7 @@ var versions = map[string]uint16{"TLSv1": tls.VersionTLS10, "TLSv1.1": tls.Versi
 // tlsConfig reads the settings that begin with "ssl.".
 func tlsConfig(s *settings) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
-	if enabled := list(s.get("ssl.enabled.protocols")); len(enabled) > 0 {
+	if enabled := metadata.SplitList(s.get("ssl.enabled.protocols")); len(enabled) > 0 {
 		var known []uint16
 		for _, name := range enabled {
 			if versions[name] == 0 {
