@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 )
 
 // Loss says which records an input topic no longer has. The zero value means that the topic is complete.
@@ -110,33 +111,29 @@ const (
 // wrongOperators follows an input's defect downstream, and returns the operators that would compute wrong results.
 func (m *Manifest) wrongOperators(topic string, initial defect) map[string]bool {
 	type visit struct {
-		operator string
+		operator *ManifestOperator
 		defect   defect
 	}
-	seen := map[visit]bool{}
-	wrong := map[string]bool{}
-	var follow func(from *ManifestOperator, d defect)
-	follow = func(from *ManifestOperator, d defect) {
-		if seen[visit{from.Name, d}] {
-			return
+	var sources []visit
+	for i := range m.Operators {
+		if o := &m.Operators[i]; o.Role == prop.Source && o.Topic == topic {
+			sources = append(sources, visit{o, initial})
 		}
-		seen[visit{from.Name, d}] = true
-		if d == wrongResults {
-			wrong[from.Name] = true
+	}
+	wrong := map[string]bool{}
+	walk.From(sources, func(from visit) (next []visit) {
+		if from.defect == wrongResults {
+			wrong[from.operator.Name] = true
 		}
 		for i := range m.Operators {
 			to := &m.Operators[i]
-			isWritten := to.Role == prop.Store && slices.Contains(from.Inputs, to.Name)
-			if isWritten || slices.Contains(to.Inputs, from.Name) {
-				follow(to, d.after(to))
+			isWritten := to.Role == prop.Store && slices.Contains(from.operator.Inputs, to.Name)
+			if isWritten || slices.Contains(to.Inputs, from.operator.Name) {
+				next = append(next, visit{to, from.defect.after(to)})
 			}
 		}
-	}
-	for i := range m.Operators {
-		if o := &m.Operators[i]; o.Role == prop.Source && o.Topic == topic {
-			follow(o, initial)
-		}
-	}
+		return next
+	})
 	return wrong
 }
 

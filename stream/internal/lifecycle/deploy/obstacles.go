@@ -104,10 +104,8 @@ func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
 			return because("store %q includes records of the recreated %s", from.Store, listOf("topic", former))
 		}
 	}
-	for _, gap := range c.new.Gaps(c.lossesOfReadInputs()) {
-		if gap.Operator == o.Name {
-			return obstacle{why: gap.Why}
-		}
+	if gap := c.new.checkNoGap(o, c.lossesOfReadInputs()); gap.why != "" {
+		return gap
 	}
 	was := c.inherited(o)
 	missing := c.missingUntil(o)
