@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // followLimits applies the limits that clients have set for this node or for all nodes (KIP-226), now and after each change.
@@ -42,12 +43,10 @@ func (b *Broker) followLimits(s *server.Server) {
 			known := applied
 			b.node.Log.When(func(image *metadata.Image) bool { return !maps.Equal(image.Limits(b.cfg.NodeID), known) }, 0,
 				func(*metadata.Image) { close(changed) })
-			select {
-			case <-changed:
-				apply() // not in the callback, which must not block on DNS lookups
-			case <-ctx.Done():
+			if !wake.Await(ctx, changed) {
 				return
 			}
+			apply() // not in the callback, which must not block on DNS lookups
 		}
 	})
 	b.started("limits", func(context.Context) error {

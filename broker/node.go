@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // startNode starts the controller, the replicas and the coordinators. The replicas open when the
@@ -167,10 +168,7 @@ func (b *Broker) leave(ctx context.Context) {
 		defer close(left)
 		b.node.Registration.Leave()
 	})
-	select {
-	case <-left:
-	case <-ctx.Done():
-	}
+	wake.Await(ctx, left)
 }
 
 func (b *Broker) resign(ctx context.Context) {

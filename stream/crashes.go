@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
@@ -78,12 +79,7 @@ func (a *App) keepIntent(ctx context.Context, p *process) {
 		}
 	}
 	a.writeIntent(ctx, p, plantopic.Running)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-a.rebalanced:
-		}
+	for wake.Await(ctx, a.rebalanced) {
 		if slices.Contains(a.monitor.Owned(), plan.TaskID{}) { // only the first task's owner writes, to avoid duplicates
 			a.writeIntent(ctx, p, plantopic.Running)
 		}

@@ -139,5 +139,8 @@ func awaitWorkers(ctx context.Context, wait func()) error {
 		defer close(done)
 		wait()
 	}()
-	return wake.Await(ctx, done)
+	if !wake.Await(ctx, done) {
+		return ctx.Err()
+	}
+	return nil
 }

@@ -12,13 +12,13 @@ func Up(c chan<- struct{}) {
 	}
 }
 
-// Await waits until c is signaled or closed. It returns ctx's error if ctx ends first.
-func Await(ctx context.Context, c <-chan struct{}) error {
+// Await waits until c is signaled or closed, or until ctx ends. It reports whether the signal has come.
+func Await(ctx context.Context, c <-chan struct{}) bool {
 	select {
 	case <-c:
-		return nil
+		return true
 	case <-ctx.Done():
-		return ctx.Err()
+		return false
 	}
 }
 

@@ -140,7 +140,10 @@ type Running struct {
 // Don't wait for it in a function passed to [Serve]. During a rolling deploy, tasks may not start until the previous
 // version stops, and the previous version won't be stopped until that function has returned.
 func (r *Running) AwaitReady(ctx context.Context) error {
-	return wake.Await(ctx, r.ready)
+	if !wake.Await(ctx, r.ready) {
+		return ctx.Err()
+	}
+	return nil
 }
 
 // Go runs f on its own goroutine alongside the topology, and cancels ctx when the program stops. If f returns an

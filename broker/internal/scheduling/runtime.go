@@ -33,12 +33,7 @@ func Real(stopped context.Context, start func(f func())) Runtime {
 			begin(func() {
 				wake.Up(woken)
 			})
-			select {
-			case <-woken:
-				return true
-			case <-stopped.Done():
-				return false
-			}
+			return wake.Await(stopped, woken)
 		},
 	}
 }

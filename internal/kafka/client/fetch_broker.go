@@ -79,10 +79,7 @@ func (b *brokerFetcher) run() {
 	for f.ctx.Err() == nil {
 		req := b.next()
 		if req == nil {
-			select {
-			case <-b.wake:
-			case <-f.ctx.Done():
-			}
+			wake.Await(f.ctx, b.wake)
 			continue
 		}
 		sent := time.Now()

@@ -91,8 +91,8 @@ func (c *Client) ReadOf(ctx context.Context, topic [16]byte, cfg FetcherConfig, 
 	}
 	var records Records
 	for {
-		if err := wake.Await(ctx, inbox.Ready()); err != nil {
-			return err
+		if !wake.Await(ctx, inbox.Ready()) {
+			return ctx.Err()
 		}
 		for _, fetched := range inbox.Take(nil) {
 			for more := true; more; more = !fetched.Done() {

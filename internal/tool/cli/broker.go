@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/tool/command"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // shutdownTimeout bounds a clean shutdown.
@@ -192,10 +193,7 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 	}
 	fmt.Fprintf(out, "leat broker ready: node %d, clients %s, admin %s, data %s, cluster %s, console %s\n",
 		b.NodeID(), b.Addr(), admin, config.DataDir, b.ClusterID(), pages)
-	select {
-	case <-ctx.Done():
-	case <-b.Done():
-	}
+	wake.Await(ctx, b.Done())
 	stopping, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	err = b.Shutdown(stopping)

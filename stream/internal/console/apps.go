@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -122,10 +123,7 @@ func (s *session) apps(ctx context.Context, now *snapshot) []appRow {
 	}
 	done := v.done
 	v.mu.Unlock()
-	select {
-	case <-done:
-	case <-ctx.Done():
-	}
+	wake.Await(ctx, done)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	rows := slices.Clone(v.rows)

@@ -11,6 +11,8 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // session holds a database's connections to one server. It lasts while this process runs any of the sources, so a failed
@@ -122,12 +124,10 @@ func (s *session) await(ctx context.Context, st *step, work func(context.Context
 			close(st.done)
 		})
 	})
-	select {
-	case <-st.done:
-		return nil
-	case <-ctx.Done():
+	if !wake.Await(ctx, st.done) {
 		return context.Cause(ctx)
 	}
+	return nil
 }
 
 // awaitServer waits until s.server is known, and has proved to have the history of all sources.

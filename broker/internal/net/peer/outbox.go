@@ -101,12 +101,7 @@ func (o *outbox) run() {
 	ctx := o.client.ctx
 	var p redial
 	reported := ""
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-o.wake:
-		}
+	for wake.Await(ctx, o.wake) {
 		if !p.wait(ctx) {
 			return
 		}

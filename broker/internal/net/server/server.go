@@ -48,6 +48,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/access/login"
 	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // ErrClosed is returned by [Server.Serve] after [Server.Shutdown].
@@ -315,10 +316,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.goroutine.Wait()
 		close(done)
 	}()
-	select {
-	case <-done:
+	if wake.Await(ctx, done) {
 		return nil
-	case <-ctx.Done():
 	}
 	for _, c := range conns {
 		c.close(ctx.Err())

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/report"
@@ -227,10 +228,7 @@ func (s *session) waitIfPaused() {
 	if err := s.commit(); err != nil {
 		s.interrupt(err)
 	}
-	select {
-	case <-*resumed:
-	case <-s.reading.Done():
-	}
+	wake.Await(s.reading, *resumed)
 }
 
 // commitAfter commits if possible, unless the last commit was less than age ago.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/topology/source"
 )
 
@@ -98,12 +99,10 @@ func (s *session) pollIndex() error {
 	}
 	patience, cancel := context.WithDeadline(s.reading, t.openedAt.Add(indexPatience))
 	defer cancel()
-	select {
-	case <-t.filled:
-		return s.awaitIndex()
-	case <-patience.Done():
+	if !wake.Await(patience, t.filled) {
 		return nil
 	}
+	return s.awaitIndex()
 }
 
 // writeRow writes a row, unless the table already has it or a newer one.

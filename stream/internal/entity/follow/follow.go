@@ -254,8 +254,8 @@ func (t *Topic) readToEnd(ctx context.Context) (none struct{}, err error) {
 			t.update(func() { t.completeAt = began })
 			return none, nil
 		}
-		if err := wake.Await(ctx, changed); err != nil {
-			return none, err
+		if !wake.Await(ctx, changed) {
+			return none, ctx.Err()
 		}
 	}
 }

@@ -58,7 +58,7 @@ func (f *freshness) AwaitApplied(ctx context.Context, p client.Partition, offset
 		if moved == nil {
 			return applied, true
 		}
-		if wake.Await(ctx, moved) != nil {
+		if !wake.Await(ctx, moved) {
 			return applied, false
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/lifecycle/cutover"
 	"github.com/leatlog/leat/stream/internal/lifecycle/drain"
@@ -277,12 +278,10 @@ func (h *Handover) BeforeStop(ctx context.Context) (isServing bool) {
 	}
 	m.Reassign()
 	for view.IsServing() && (view.Self.Status != transition.Stopping || view.Census.IsChanging()) {
-		select {
-		case <-changed:
-			view, changed = m.View()
-		case <-ctx.Done():
+		if !wake.Await(ctx, changed) {
 			return false
 		}
+		view, changed = m.View()
 	}
 	return view.IsServing()
 }

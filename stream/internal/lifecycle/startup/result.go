@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -48,12 +49,7 @@ type settled struct {
 
 // AwaitSettled waits until the topics of the app exist, and reports whether that happened before ctx ended.
 func (r *Result) AwaitSettled(ctx context.Context) bool {
-	select {
-	case <-r.ready:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return wake.Await(ctx, r.ready)
 }
 
 // IsSettled reports whether Settle has succeeded, which means that the app's topics exist.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // ErrClosed is returned by [Requests.Fresh] after [Requests.Close].
@@ -60,12 +61,10 @@ func (r *Requests[T]) Fresh(ctx context.Context) (value T, err error) {
 	}
 	next := r.next
 	r.mu.Unlock()
-	select {
-	case <-next.known:
-		return next.value, next.err
-	case <-ctx.Done():
+	if !wake.Await(ctx, next.known) {
 		return value, ctx.Err()
 	}
+	return next.value, next.err
 }
 
 // run sends requests as long as someone wants one.

@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
@@ -61,10 +62,7 @@ func (m *Member) AwaitCensus(ctx context.Context) {
 	if !isJoining {
 		return
 	}
-	select {
-	case <-changed:
-	case <-ctx.Done():
-	}
+	wake.Await(ctx, changed)
 }
 
 // Status returns the status that the process will report at the next census.

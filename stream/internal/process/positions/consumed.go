@@ -73,10 +73,7 @@ func (c *Consumed) Run(ctx context.Context) {
 			pause.For(ctx, consumedTimeout)
 			continue
 		}
-		select {
-		case <-c.changed:
-		case <-ctx.Done():
-		}
+		wake.Await(ctx, c.changed)
 	}
 	if err := c.markNewlyConsumed(context.WithoutCancel(ctx), marked); err != nil {
 		c.log.Warn().Err(err).Msg("writing to the plan topic failed, so the next start may not notice if the app's offsets have expired")

@@ -58,7 +58,7 @@ func Watch(cfg Config) (_ *Damages, stop func()) {
 	d := &Damages{cfg: cfg, found: make(chan struct{}, 1), waiting: make(map[any]*client.UnreadableError)}
 	stop = background.Go(context.Background(), func(ctx context.Context) {
 		defer d.noteStalls(nil)
-		for wake.Await(ctx, d.found) == nil {
+		for wake.Await(ctx, d.found) {
 			for d.check(ctx) && pause.For(ctx, skipsInterval) {
 			}
 		}
