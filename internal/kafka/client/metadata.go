@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // Topic is the metadata of a topic.
@@ -113,9 +115,7 @@ const autoCreatePoll = 50 * time.Millisecond
 // auto.create.topics.enable is off, brokers silently ignore that request, so AutoCreateTopic waits until ctx is done
 // and returns [ErrUnknownTopic].
 func (c *Client) AutoCreateTopic(ctx context.Context, name string) (*Topic, error) {
-	ticker := time.NewTicker(autoCreatePoll)
-	defer ticker.Stop()
-	for {
+	for range pause.Every(ctx, autoCreatePoll) {
 		topics, err := c.topics(ctx, true, []string{name})
 		if err != nil && ctx.Err() == nil {
 			return nil, err
@@ -123,12 +123,8 @@ func (c *Client) AutoCreateTopic(ctx context.Context, name string) (*Topic, erro
 		if t, ok := topics[name]; ok {
 			return t, nil
 		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return nil, fmt.Errorf("client: topic %q: %w, and the cluster did not create it: create it first or set auto.create.topics.enable", name, ErrUnknownTopic)
-		}
 	}
+	return nil, fmt.Errorf("client: topic %q: %w, and the cluster did not create it: create it first or set auto.create.topics.enable", name, ErrUnknownTopic)
 }
 
 // sharedTopics looks up topic metadata, sharing one request among concurrent callers. Producers and fetchers bypass
