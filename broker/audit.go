@@ -26,10 +26,7 @@ func (b *Broker) openAudit() error {
 		}))
 	}
 	b.audit = audit.New(logger)
-	b.started("audit log", func(context.Context) error {
-		b.audit.Flush()
-		return nil
-	})
+	b.started("audit log", neverFails(b.audit.Flush))
 	return b.metrics.registry.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "leat", Name: "authorization_denied_total",
 		Help: "Number of operations that were denied because the client lacks the permission."}, func() float64 { return float64(b.audit.Denials()) }))
 }

@@ -248,6 +248,14 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 	return b.closeErr
 }
 
+// neverFails adapts a stop function that needs no deadline and has no error to report.
+func neverFails(stop func()) func(context.Context) error {
+	return func(context.Context) error {
+		stop()
+		return nil
+	}
+}
+
 // started registers a part that Shutdown stops.
 func (b *Broker) started(name string, stop func(ctx context.Context) error) {
 	b.parts = append(b.parts, part{name, stop})

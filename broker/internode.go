@@ -71,10 +71,7 @@ func (b *Broker) startPeers(context.Context) error {
 	b.peers = peer.NewClient(peer.Config{Self: b.self(), Address: b.membership.Address, ClusterID: b.membership.ClusterID, Logger: b.logger,
 		Keys: b.nodeSecurity.keys, TLS: b.nodeSecurity.tls,
 		Lineage: b.lineage, Judged: b.obeyVerdict})
-	b.started("connections to nodes", func(context.Context) error {
-		b.peers.Close()
-		return nil
-	})
+	b.started("connections to nodes", neverFails(b.peers.Close))
 	return nil
 }
 

@@ -49,10 +49,7 @@ func (b *Broker) followLimits(s *server.Server) {
 			apply() // not in the callback, which must not block on DNS lookups
 		}
 	})
-	b.started("limits", func(context.Context) error {
-		stop()
-		return nil
-	})
+	b.started("limits", neverFails(stop))
 }
 
 // applyLimits applies the configured limits, overridden by changes. If it returns an error, the limits are unchanged.

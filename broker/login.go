@@ -131,10 +131,7 @@ func (b *Broker) newTokens(s saslSettings) (*login.Tokens, error) {
 		return nil, fmt.Errorf("%w: sasl.oauthbearer.jwks.endpoint.url: %w", ErrConfig, err)
 	}
 	stop := background.Go(context.Background(), func(ctx context.Context) { keys.Refresh(ctx, s.KeySetRefresh) })
-	b.started("keys of tokens", func(context.Context) error {
-		stop()
-		return nil
-	})
+	b.started("keys of tokens", neverFails(stop))
 	return &login.Tokens{Keys: keys, Issuer: s.Issuer, Audiences: s.Audiences, UserClaim: s.UserClaim, Skew: *s.ClockSkew}, nil
 }
 

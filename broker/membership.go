@@ -60,10 +60,7 @@ func (b *Broker) startMembership(ctx context.Context) error {
 		return err
 	}
 	b.membership.Start()
-	b.started("membership", func(context.Context) error {
-		b.membership.Close()
-		return nil
-	})
+	b.started("membership", neverFails(b.membership.Close))
 	if err := b.awaitCluster(ctx, known); err != nil {
 		return err
 	}
