@@ -5,6 +5,7 @@ package badger
 import (
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -38,10 +39,7 @@ func unlockFile(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_UN)
 // isResourceError reports whether err was caused by running out of file descriptors, memory or disk space. It also
 // matches on the message, because Badger doesn't wrap all errors.
 func isResourceError(err error) bool {
-	for _, number := range []syscall.Errno{unix.EMFILE, unix.ENFILE, unix.ENOMEM, unix.ENOSPC, unix.EDQUOT} {
-		if errors.Is(err, number) || strings.Contains(err.Error(), number.Error()) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc([]syscall.Errno{unix.EMFILE, unix.ENFILE, unix.ENOMEM, unix.ENOSPC, unix.EDQUOT}, func(number syscall.Errno) bool {
+		return errors.Is(err, number) || strings.Contains(err.Error(), number.Error())
+	})
 }

@@ -1,6 +1,7 @@
 package handler
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -54,10 +55,7 @@ func fetch(h *Handler, ctx context.Context, request *wire.Request, respond wire.
 		h.followers.fetch(ctx, request, respond, body)
 		return
 	}
-	limit := h.Config.FetchMaxBytes
-	if limit == 0 {
-		limit = maxFetchBytes
-	}
+	limit := cmp.Or(h.Config.FetchMaxBytes, maxFetchBytes)
 	if t, ok := h.throttle(metadata.FetchQuota, request); ok {
 		if t.postpone(ctx, request, respond, fetch) {
 			return

@@ -108,8 +108,7 @@ func staleMetadata(code int16) bool {
 
 // known wraps a Kafka error from kadm or kgo in the matching sentinel error from this package.
 func known(err error) error {
-	var k *kerr.Error
-	if errors.As(err, &k) {
+	if k, ok := errors.AsType[*kerr.Error](err); ok {
 		return codeError(k.Code)
 	}
 	return err

@@ -2,6 +2,7 @@
 package properties
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"maps"
@@ -150,10 +151,7 @@ var tuning = []string{
 // connection reads the settings of the connection.
 func connection(s *settings) (c Connection, err error) {
 	c.Bootstrap = metadata.SplitList(s.get("bootstrap.servers"))
-	protocol := strings.ToUpper(s.get("security.protocol"))
-	if protocol == "" {
-		protocol = "PLAINTEXT" // as in Kafka
-	}
+	protocol := cmp.Or(strings.ToUpper(s.get("security.protocol")), "PLAINTEXT") // as in Kafka
 	switch protocol {
 	case "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL":
 	default:

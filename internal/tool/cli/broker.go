@@ -183,10 +183,7 @@ func run(ctx context.Context, out io.Writer, config broker.Config) error {
 		}
 		return err
 	}
-	admin := b.AdminAddr()
-	if admin == "" {
-		admin = "none"
-	}
+	admin := cmp.Or(b.AdminAddr(), "none")
 	pages := "none"
 	if config.AdminHandler != nil {
 		pages = consoleURL(b)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -153,12 +154,7 @@ func guessFormat(b []byte) string {
 
 // isText reports whether b is UTF-8 without the control characters that are typical of binary data.
 func isText(b []byte) bool {
-	for _, c := range b {
-		if c < '\a' {
-			return false
-		}
-	}
-	return utf8.Valid(b)
+	return !slices.ContainsFunc(b, func(c byte) bool { return c < '\a' }) && utf8.Valid(b)
 }
 
 func int64At(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }

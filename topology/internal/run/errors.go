@@ -32,8 +32,7 @@ func Broken(i *Instance, operator string, err error) error {
 	if errors.Is(err, plan.ErrTemporary) { // a store's serde can fail temporarily
 		e.RetryAfter = time.Second
 	}
-	var row *RowError
-	if errors.As(err, &row) {
+	if row, ok := errors.AsType[*RowError](err); ok {
 		e.Key = row.Key
 	}
 	return e

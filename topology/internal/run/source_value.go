@@ -112,10 +112,9 @@ func decodesItself(t reflect.Type, seen map[reflect.Type]bool) bool {
 		return false
 	}
 	seen[t] = true
-	for _, decoder := range []reflect.Type{reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[json.UnmarshalerFrom](), reflect.TypeFor[encoding.TextUnmarshaler]()} {
-		if reflect.PointerTo(t).Implements(decoder) {
-			return true
-		}
+	decoders := []reflect.Type{reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[json.UnmarshalerFrom](), reflect.TypeFor[encoding.TextUnmarshaler]()}
+	if slices.ContainsFunc(decoders, reflect.PointerTo(t).Implements) {
+		return true
 	}
 	switch t.Kind() {
 	case reflect.Struct:

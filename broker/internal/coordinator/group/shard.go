@@ -49,8 +49,7 @@ func errorOf(err error) *kerr.Error {
 	if errors.Is(err, coordinator.ErrTransactionEnded) {
 		return kerr.CoordinatorLoadInProgress // the client retries, and the transaction is verified again
 	}
-	var code *kerr.Error
-	if errors.As(err, &code) {
+	if code, ok := errors.AsType[*kerr.Error](err); ok {
 		switch code {
 		case kerr.NotEnoughReplicas, kerr.NotEnoughReplicasAfterAppend, kerr.UnknownTopicOrPartition, kerr.RequestTimedOut:
 			return kerr.CoordinatorNotAvailable

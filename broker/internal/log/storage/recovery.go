@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
@@ -366,10 +367,8 @@ func (r *recovery) keepTail(f io.ReaderAt, size int64) bool {
 		if vfs.ReadFull(f, b, size) != nil {
 			return false
 		}
-		for _, c := range b {
-			if c != 0 {
-				return false
-			}
+		if slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) {
+			return false
 		}
 		size += int64(len(b))
 		blank -= int64(len(b))

@@ -188,8 +188,7 @@ func (m *Monitor) Seldom(what string, tell func(times int)) {
 
 // Unreadable reports unreadable offsets that are being skipped because an administrator ran `leat app skip`.
 func (m *Monitor) Unreadable(topic string, first, last int64, err error) {
-	var where *client.UnreadableError
-	if errors.As(err, &where) {
+	if where, ok := errors.AsType[*client.UnreadableError](err); ok {
 		m.Metrics.Lost.WithLabelValues(topic, strconv.Itoa(int(where.Partition))).Add(float64(last - first + 1))
 	}
 	m.incidents.note(time.Now(), status.LostRecords, topic, last-first+1, err)

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
 // Action is what a deploy does with a store.
@@ -189,12 +190,9 @@ func (c *comparison) resumesMidway(topic string) bool {
 	if c.history == nil {
 		return false
 	}
-	for _, commit := range c.history.Commits[topic] {
-		if commit.Offset > 0 && commit.Checkpoint.TopicID != [16]byte{} {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.history.Commits[topic], func(commit checkpoint.Commit) bool {
+		return commit.Offset > 0 && commit.Checkpoint.TopicID != [16]byte{}
+	})
 }
 
 // canBeFilled reports whether an operator's store can be computed from other tables' current rows, without rereading
