@@ -28,11 +28,7 @@ type Topic struct {
 
 // All returns the topic's partitions in order.
 func (t *Topic) All() []Partition {
-	all := make([]Partition, len(t.Partitions))
-	for i := range all {
-		all[i] = Partition{t.Name, int32(i)}
-	}
-	return all
+	return PartitionRange(t.Name, 0, int32(len(t.Partitions)))
 }
 
 // PartitionState is the metadata of a partition.
@@ -75,6 +71,14 @@ func (c *Client) TopicNames(ctx context.Context) (names []string, err error) {
 		return c.closedOr(err)
 	})
 	return names, err
+}
+
+// PartitionRange returns a topic's partitions with the numbers [first, end).
+func PartitionRange(topic string, first, end int32) (partitions []Partition) {
+	for number := first; number < end; number++ {
+		partitions = append(partitions, Partition{topic, number})
+	}
+	return partitions
 }
 
 // Partitions returns all partitions of the named topics in order, or [ErrUnknownTopic].

@@ -129,9 +129,7 @@ func (set *Set) Manifest() *deploy.Manifest {
 // PartitionsOf returns the partitions that the layout has for some topics.
 func (set *Set) PartitionsOf(topics ...string) (partitions []client.Partition) {
 	for _, topic := range topics {
-		for i := range set.Layout().Partitions[topic] {
-			partitions = append(partitions, client.Partition{Topic: topic, Partition: i})
-		}
+		partitions = append(partitions, client.PartitionRange(topic, 0, set.Layout().Partitions[topic])...)
 	}
 	return partitions
 }

@@ -60,9 +60,7 @@ func (s *server) readView(ctx context.Context) (*view, error) {
 	}
 	var partitions []client.Partition
 	for _, topic := range s.topics {
-		for i := range snapshot.Topics[topic] {
-			partitions = append(partitions, client.Partition{Topic: topic, Partition: int32(i)})
-		}
+		partitions = append(partitions, client.PartitionRange(topic, 0, int32(len(snapshot.Topics[topic])))...)
 	}
 	offsets, err := s.cfg.Client.CommittedSoFar(ctx, s.cfg.App, partitions)
 	if err != nil {

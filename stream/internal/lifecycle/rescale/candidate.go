@@ -275,7 +275,7 @@ func (c *Candidate) Verify(ctx context.Context) (outcome transition.Outcome, err
 // parents returns all partitions of the changelogs that are copied.
 func (c *Candidate) parents() (partitions []client.Partition) {
 	for _, s := range c.proposal.work.Stores {
-		partitions = append(partitions, partitionsOf(s.Topic, 0, s.From)...)
+		partitions = append(partitions, client.PartitionRange(s.Topic, 0, s.From)...)
 	}
 	return partitions
 }

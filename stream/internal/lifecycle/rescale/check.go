@@ -56,7 +56,7 @@ func (r *rescale) check(ctx context.Context) error {
 	}
 	var found []error
 	for _, s := range r.work.Stores {
-		found = append(found, r.checkRows(ctx, s, partitionsOf(s.Topic, 0, s.From)...))
+		found = append(found, r.checkRows(ctx, s, client.PartitionRange(s.Topic, 0, s.From)...))
 	}
 	return errors.Join(found...)
 }
@@ -86,7 +86,7 @@ func (r *rescale) checkInFlight(ctx context.Context, committed plantopic.Offsets
 	var found []error
 	for _, s := range r.work.Sources {
 		if r.isInternal(s) {
-			found = append(found, r.checkComplete(ctx, partitionsOf(s.Topic, 0, s.From), committed))
+			found = append(found, r.checkComplete(ctx, client.PartitionRange(s.Topic, 0, s.From), committed))
 		}
 	}
 	for _, s := range r.work.Stores {
@@ -171,7 +171,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 		}
 	}
 	source := r.planned(s)
-	for _, p := range partitionsOf(s.Topic, 0, int32(len(topics[s.Topic].Partitions))) {
+	for _, p := range client.PartitionRange(s.Topic, 0, int32(len(topics[s.Topic].Partitions))) {
 		o := committed[p]
 		switch saved := o.Checkpoint; {
 		case saved.IsForOtherTopic(topics[s.Topic].ID):

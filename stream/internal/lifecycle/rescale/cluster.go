@@ -8,14 +8,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 )
 
-// partitionsOf returns a topic's partitions in the range [first, end).
-func partitionsOf(topic string, first, end int32) (partitions []client.Partition) {
-	for p := first; p < end; p++ {
-		partitions = append(partitions, client.Partition{Topic: topic, Partition: p})
-	}
-	return partitions
-}
-
 // ends returns the ends of partitions, in their order. They include the records of open transactions.
 func (r *rescale) ends(ctx context.Context, partitions []client.Partition) (ends []int64, err error) {
 	found, err := r.Client.ListOffsets(ctx, partitions, client.LatestOffset, false)

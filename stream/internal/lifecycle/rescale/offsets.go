@@ -19,7 +19,7 @@ func (r *rescale) noteOffsets(ctx context.Context) error {
 	}
 	r.work.Since = r.Now().UnixMilli()
 	for _, s := range r.work.Sources {
-		s.Ends, err = r.ends(ctx, partitionsOf(s.Topic, 0, s.From))
+		s.Ends, err = r.ends(ctx, client.PartitionRange(s.Topic, 0, s.From))
 		if err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func (r *rescale) noteOffsets(ctx context.Context) error {
 // parentCommits returns the parents' commits, ready to be split. Every attempt finds the same commits, because the app is
 // held and only the rescale's last step replaces them.
 func (r *rescale) parentCommits(ctx context.Context, s *source, committed plantopic.Offsets) (commits []checkpoint.Commit, err error) {
-	parents := partitionsOf(s.Topic, 0, s.From)
+	parents := client.PartitionRange(s.Topic, 0, s.From)
 	begins, err := plantopic.BeginsAt(ctx, r.Client, r.App, slices.DeleteFunc(slices.Clone(parents), func(p client.Partition) bool {
 		_, known := committed[p]
 		return known
@@ -118,7 +118,7 @@ func (r *rescale) shareInput(ctx context.Context, s *source, parent int32, befor
 // moveRecords copies a repartition topic's unprocessed records to their new partitions, and points the tasks' offsets
 // at the copies. Copies left by an interrupted attempt lie before those offsets, so they are never read.
 func (r *rescale) moveRecords(ctx context.Context, s *source) error {
-	all := partitionsOf(s.Topic, 0, r.work.To)
+	all := client.PartitionRange(s.Topic, 0, r.work.To)
 	begins, err := r.ends(ctx, all)
 	if err != nil {
 		return err

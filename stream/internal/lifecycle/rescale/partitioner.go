@@ -3,6 +3,7 @@ package rescale
 import (
 	"context"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/topics/keys"
@@ -20,7 +21,7 @@ func (r *rescale) usesOtherPartitioner(ctx context.Context, s plan.Source, parti
 	if s.Partitioner != record.KafkaHash {
 		return true, nil
 	}
-	all := partitionsOf(s.FullName(r.App), 0, partitions)
+	all := client.PartitionRange(s.FullName(r.App), 0, partitions)
 	starts, ends, err := r.Client.Bounds(ctx, all, true)
 	if err != nil {
 		return false, err

@@ -101,7 +101,7 @@ func (r *rescale) copyRows(ctx context.Context, s *store) error {
 
 // deleteCopies writes a tombstone for each row of the new partitions.
 func (r *rescale) deleteCopies(ctx context.Context, s *store) error {
-	for _, p := range partitionsOf(s.Topic, s.From, r.work.To) {
+	for _, p := range client.PartitionRange(s.Topic, s.From, r.work.To) {
 		err := r.eachRecord(ctx, p, 0, client.LatestOffset, func(record *plan.Record) error {
 			if record.Value == nil {
 				return nil

@@ -134,10 +134,7 @@ func (v *verifier) read(ctx context.Context, from map[client.Partition]int64, ta
 // committedEnds returns the offsets up to which a changelog is committed. A transaction's offsets can be visible a moment
 // before its records are, so the last stable offsets aren't enough.
 func (v *verifier) committedEnds(ctx context.Context, changelog string, partitions int32, commits deploy.Commits) (map[client.Partition]int64, error) {
-	var all []client.Partition
-	for i := range partitions {
-		all = append(all, client.Partition{Topic: changelog, Partition: i})
-	}
+	all := client.PartitionRange(changelog, 0, partitions)
 	ends, err := v.client.ListOffsets(ctx, all, client.LatestOffset, true)
 	if err != nil {
 		return nil, err

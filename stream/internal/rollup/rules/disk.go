@@ -141,10 +141,8 @@ func (d *disk) tidy(ctx context.Context, f *File) error {
 		return err
 	}
 	var partitions []client.Partition
-	for name, topic := range topics {
-		for number := range topic.Partitions {
-			partitions = append(partitions, client.Partition{Topic: name, Partition: int32(number)})
-		}
+	for _, topic := range topics {
+		partitions = append(partitions, topic.All()...)
 	}
 	if len(partitions) == 0 {
 		return nil
