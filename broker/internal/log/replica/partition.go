@@ -148,12 +148,10 @@ func NewPartition(self int32, end int64) *Partition {
 	return &Partition{self: self, leader: -1, leaderEpoch: -1, partitionEpoch: -1, lag: DefaultLag, end: end, synced: end}
 }
 
-// Role, Leader, LeaderEpoch and PartitionEpoch return the state of the partition. Unknown values
-// are -1.
-func (p *Partition) Role() Role            { return p.role }
-func (p *Partition) Leader() int32         { return p.leader }
-func (p *Partition) LeaderEpoch() int32    { return p.leaderEpoch }
-func (p *Partition) PartitionEpoch() int32 { return p.partitionEpoch }
+// Role, Leader and LeaderEpoch return the state of the partition. Unknown values are -1.
+func (p *Partition) Role() Role         { return p.role }
+func (p *Partition) Leader() int32      { return p.leader }
+func (p *Partition) LeaderEpoch() int32 { return p.leaderEpoch }
 
 // HighWatermark returns the offset below which all records are durable on all in-sync replicas.
 func (p *Partition) HighWatermark() int64 { return p.high }
@@ -510,9 +508,6 @@ func (p *Partition) changed() {
 	clear(p.watchers)
 	p.watchers = p.watchers[:0]
 }
-
-// Waiters returns the number of registered waiters.
-func (p *Partition) Waiters() int { return len(p.waiters) - p.removed + len(p.tails) }
 
 // Expire answers the parked appends and deletions whose deadline has passed with REQUEST_TIMED_OUT. They aren't undone,
 // as in Kafka.

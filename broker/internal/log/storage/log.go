@@ -282,12 +282,6 @@ func (l *Log) Size() int64 {
 	return size
 }
 
-func (l *Log) Segments() int {
-	l.readMu.RLock()
-	defer l.readMu.RUnlock()
-	return len(l.segments)
-}
-
 // active returns the segment that is being appended to. The caller holds mu or readMu.
 func (l *Log) active() *segment { return l.segments[len(l.segments)-1] }
 

@@ -193,13 +193,6 @@ func (s *Server) SetLimits(limits Limits) {
 
 func (s *Server) uptime() time.Duration { return time.Since(s.started) }
 
-// Connections returns the number of open connections.
-func (s *Server) Connections() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.count
-}
-
 // Serve accepts connections until the listener fails or the server shuts down, and then closes the listener. name is
 // the listener name that brokers advertise (see wire.Conn). A connection that implements peerConn is treated as
 // coming from another node.
