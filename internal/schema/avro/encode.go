@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/reflection"
 	"github.com/leatlog/leat/internal/schema/exact"
 )
 
@@ -292,14 +293,7 @@ func (e encoders) mapAsRecord(b binding) (encode, error) {
 
 // pointerTo returns a pointer to v, or to a copy if v isn't addressable, so that methods with pointer receivers can
 // be called.
-func pointerTo(v reflect.Value) reflect.Value {
-	if v.CanAddr() {
-		return v.Addr()
-	}
-	copied := reflect.New(v.Type())
-	copied.Elem().Set(v)
-	return copied
-}
+func pointerTo(v reflect.Value) reflect.Value { return reflection.Addressable(v).Addr() }
 
 // scalarEncoder returns a function that encodes a scalar Go type, or an error if the type doesn't match the schema.
 func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error), error) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/leatlog/leat/internal/reflection"
 	"github.com/leatlog/leat/topology/internal/pgmap"
 )
 
@@ -37,7 +38,7 @@ func (c columnType) text(v reflect.Value) ([]byte, error) {
 	if !v.IsValid() {
 		return nil, nil
 	}
-	v = addressable(v)
+	v = reflection.Addressable(v)
 	pointer := v.Addr().Interface() // a pointer has both the value-receiver and pointer-receiver methods
 	if valuer, ok := pointer.(driver.Valuer); ok {
 		value, err := valuer.Value()
@@ -122,15 +123,6 @@ func (c columnType) scalarText(v reflect.Value, pointer any) ([]byte, error) {
 
 func isBytes(t reflect.Type) bool {
 	return (t.Kind() == reflect.Slice || t.Kind() == reflect.Array) && t.Elem() == reflect.TypeFor[byte]()
-}
-
-func addressable(v reflect.Value) reflect.Value {
-	if v.CanAddr() {
-		return v
-	}
-	copied := reflect.New(v.Type()).Elem()
-	copied.Set(v)
-	return copied
 }
 
 func (c columnType) numberText(v reflect.Value) []byte {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/reflection"
 )
 
 // Difference locates a difference between two values. It contains nothing of their data, not even map keys.
@@ -147,8 +149,8 @@ func (c *comparison) equalAt(s step, a, b reflect.Value) bool {
 }
 
 func (c *comparison) equalStructs(a, b reflect.Value) bool {
-	a = addressable(a)
-	b = addressable(b)
+	a = reflection.Addressable(a)
+	b = reflection.Addressable(b)
 	if isNumber(a.Type()) {
 		return fmt.Sprint(a.Addr().Interface()) == fmt.Sprint(b.Addr().Interface())
 	}
@@ -254,16 +256,6 @@ func isNumber(t reflect.Type) bool {
 		return t.Name() == "Decimal"
 	}
 	return false
-}
-
-// addressable returns v, or a shallow copy if v has no address.
-func addressable(v reflect.Value) reflect.Value {
-	if v.CanAddr() {
-		return v
-	}
-	duplicate := reflect.New(v.Type()).Elem()
-	duplicate.Set(v)
-	return duplicate
 }
 
 // exposed returns an addressable field as if it were exported, so that a number's methods can be called.
