@@ -62,6 +62,15 @@ func (c *Client) Topics(ctx context.Context, names ...string) (topics map[string
 	return topics, err
 }
 
+// Topic returns one topic's metadata, or [ErrUnknownTopic].
+func (c *Client) Topic(ctx context.Context, name string) (*Topic, error) {
+	topics, err := c.Topics(ctx, name)
+	if err == nil && topics[name] == nil {
+		return nil, ErrUnknownTopic
+	}
+	return topics[name], err
+}
+
 // TopicNames returns the sorted names of all topics that the client may describe. Unlike [Client.Topics], it doesn't
 // cache their metadata.
 func (c *Client) TopicNames(ctx context.Context) (names []string, err error) {

@@ -93,14 +93,11 @@ func (w *Writer) WriteToAll(ctx context.Context, r record.Record) error {
 
 // Partitions returns the number of partitions that the topic has now. Later writes use all of them.
 func (w *Writer) Partitions(ctx context.Context) (int, error) {
-	topics, err := w.client.Topics(ctx, w.topic)
+	topic, err := w.client.Topic(ctx, w.topic)
 	if err != nil {
 		return 0, err
 	}
-	if topics[w.topic] == nil {
-		return 0, ErrUnknownTopic
-	}
-	count := len(topics[w.topic].Partitions)
+	count := len(topic.Partitions)
 	return count, w.awaitPartitions(ctx, int32(count))
 }
 
@@ -204,12 +201,8 @@ func (w *Writer) find(ctx context.Context) (*limits, error) {
 	if l := w.limits.Load(); l != nil {
 		return l, nil
 	}
-	topics, err := w.client.Topics(ctx, w.topic)
-	if err != nil {
+	if _, err := w.client.Topic(ctx, w.topic); err != nil {
 		return nil, err
-	}
-	if topics[w.topic] == nil {
-		return nil, ErrUnknownTopic
 	}
 	w.client.Outlast() // the cluster is reachable, so wait out any later outage
 	l := w.client.limitsOf(ctx, w.topic)[w.topic]

@@ -121,14 +121,11 @@ func (u *undeletion) commit(ctx context.Context) error {
 	if u.copy.Name == "" {
 		return nil
 	}
-	topics, err := u.Topics(ctx, u.copy.Name)
+	copied, err := u.Topic(ctx, u.copy.Name)
 	if err != nil {
 		return err
 	}
-	if topics[u.copy.Name] == nil {
-		return client.ErrUnknownTopic
-	}
-	u.copy.ID = topics[u.copy.Name].ID
+	u.copy.ID = copied.ID
 	for _, group := range slices.Sorted(maps.Keys(u.commits)) {
 		commits := u.commits[group]
 		if err := u.apps.TranslateCheckpoints(commits, u.copy); err != nil {

@@ -134,13 +134,9 @@ func eachDeadLetter(ctx context.Context, c *client.Client, topic string, from []
 }
 
 func partitionsOf(ctx context.Context, c *client.Client, name string) (topic *client.Topic, partitions []client.Partition, err error) {
-	topics, err := c.Topics(ctx, name)
+	topic, err = c.Topic(ctx, name)
 	if err != nil {
 		return nil, nil, err
-	}
-	topic = topics[name]
-	if topic == nil {
-		return nil, nil, client.ErrUnknownTopic
 	}
 	return topic, topic.All(), nil
 }
@@ -163,12 +159,9 @@ type redrive struct {
 func (r *redrive) redrivenKey() string { return plantopic.RedrivenKey(r.report.App, r.report.Topic) }
 
 func (r *redrive) run(ctx context.Context) error {
-	topics, err := r.client.Topics(ctx, r.report.Topic)
+	topic, err := r.client.Topic(ctx, r.report.Topic)
 	if err != nil {
 		return err
-	}
-	if topics[r.report.Topic] == nil {
-		return client.ErrUnknownTopic
 	}
 	if !r.options.DryRun {
 		if err := r.openProducer(ctx); err != nil {
@@ -176,7 +169,7 @@ func (r *redrive) run(ctx context.Context) error {
 		}
 		defer r.producer.Close()
 	}
-	if err := r.readProgress(ctx, topics[r.report.Topic].ID); err != nil {
+	if err := r.readProgress(ctx, topic.ID); err != nil {
 		return err
 	}
 	shared, err := r.decodeShared()

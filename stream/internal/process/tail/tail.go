@@ -74,13 +74,9 @@ func OpenInKeyOrder(ctx context.Context, c *client.Client, topic string, at int6
 }
 
 func open(ctx context.Context, c *client.Client, topic string, at int64, inKeyOrder bool, only []int32) (*Tail, error) {
-	topics, err := c.Topics(ctx, topic)
+	found, err := c.Topic(ctx, topic)
 	if err != nil {
 		return nil, err
-	}
-	found := topics[topic]
-	if found == nil {
-		return nil, client.ErrUnknownTopic
 	}
 	partitions := found.All()
 	ends, err := c.ListOffsets(ctx, partitions, client.LatestOffset, true)
