@@ -171,7 +171,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 		}
 	}
 	source := r.planned(s)
-	for _, p := range client.PartitionRange(s.Topic, 0, int32(len(topics[s.Topic].Partitions))) {
+	for _, p := range topics[s.Topic].All() {
 		o := committed[p]
 		switch saved := o.Checkpoint; {
 		case saved.IsForOtherTopic(topics[s.Topic].ID):

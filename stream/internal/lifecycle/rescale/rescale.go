@@ -105,11 +105,9 @@ func (r *rescale) storeOf(changelog string) *store {
 func (r *rescale) isInternal(s *source) bool { return r.Plan.Input(s.Topic) == nil }
 
 // topics returns the topics that get more partitions.
-func (r *rescale) topics() (names []string) {
+func (r *rescale) topics() []string {
+	names := r.changelogs()
 	for _, s := range r.work.Sources {
-		names = append(names, s.Topic)
-	}
-	for _, s := range r.work.Stores {
 		names = append(names, s.Topic)
 	}
 	for _, e := range r.entities() {
