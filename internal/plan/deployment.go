@@ -92,12 +92,8 @@ func (r Recomputed) Awaits(l *Letter) bool {
 }
 
 func (r Recomputed) hasReadGeneration(generation int64) bool {
-	for _, unread := range r.Unread {
-		if unread.First <= generation && generation <= unread.Last {
-			return false
-		}
-	}
-	return generation < r.Generation
+	isUnread := slices.ContainsFunc(r.Unread, func(g Generations) bool { return g.First <= generation && generation <= g.Last })
+	return !isUnread && generation < r.Generation
 }
 
 // Turns holds turns by full topic name and partition.
