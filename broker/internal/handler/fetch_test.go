@@ -301,6 +301,25 @@ func TestFetchWithSession(t *testing.T) {
 	}
 }
 
+func TestListOffsetsRevealsUnreplicatedRecords(t *testing.T) {
+	b := startBroker(t, vfs.NewMem(), nil)
+	defer b.stop()
+	b.create("orders", 1)
+	b.mustProduce("orders", 0, "a")
+	withSilentFollower := led("orders", 0, 1, 0, 1)
+	withSilentFollower.Partition.ISR = []int32{1, 2}
+	b.apply(withSilentFollower)
+	b.produce("orders", 1, 0, produced("b"))
+	for replica, want := range map[int32]int64{-1: 1, -4: 2} {
+		r := kmsg.NewPtrListOffsetsRequest()
+		r.ReplicaID = replica
+		r.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "orders", Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}}}}
+		if got := b.send(r, 11).result().(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]; got.Offset != want {
+			t.Errorf("replica %d: got %+v, want the offset %d", replica, got, want)
+		}
+	}
+}
+
 func TestOtherOffsetAPIs(t *testing.T) {
 	b := startBroker(t, vfs.NewMem(), nil)
 	defer b.stop()

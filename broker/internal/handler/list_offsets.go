@@ -14,6 +14,8 @@ import (
 // ListOffsets (key 2), versions 1 to 11: by time, by largest timestamp (KIP-734), earliest local
 // and latest tiered offset (KIP-405, KIP-1005). There is no tiered storage, so the earliest local
 // offset is the earliest one, and there is no latest tiered one.
+//
+// As in Kafka, a replica ID below -1 makes the latest offset the end of the log, including unreplicated records.
 
 // listSince maps each special timestamp to the first ListOffsets version that supports it.
 var listSince = map[int64]int16{-1: 1, -2: 1, -3: 7, -4: 8, -5: 9, -6: 11}
@@ -54,6 +56,9 @@ func (h *Handler) listed(body *kmsg.ListOffsetsRequest, image *metadata.Image) *
 			seen[key] = true
 			if err == nil {
 				listed, err = partition.ListOffset(p.Timestamp, body.IsolationLevel == 1, p.CurrentLeaderEpoch)
+			}
+			if wantsLogEnd := p.Timestamp == -1 && body.ReplicaID < -1; wantsLogEnd && err == nil {
+				_, listed.Offset, err = partition.EpochEnd(p.CurrentLeaderEpoch, listed.LeaderEpoch)
 			}
 			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition,
 				ErrorCode: errorCode(err), Offset: listed.Offset, Timestamp: listed.Timestamp, LeaderEpoch: listed.LeaderEpoch})

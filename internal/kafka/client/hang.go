@@ -133,12 +133,16 @@ func isUnanswered(err error) bool {
 	if failure, ok := errors.AsType[net.Error](err); ok && failure.Timeout() {
 		return true
 	}
-	causes := []error{context.Canceled, kgo.ErrClientClosed, net.ErrClosed, io.ErrClosedPipe, syscall.EHOSTUNREACH}
-	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+	_, unresolved := errors.AsType[*net.DNSError](err)
+	causes := []error{context.Canceled, kgo.ErrClientClosed, net.ErrClosed, io.ErrClosedPipe, syscall.EHOSTUNREACH, syscall.ENETUNREACH}
+	return unresolved || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 // IsSilent reports whether a broker neither answers nor refuses a connection within two seconds, like a machine without
 // power. It also returns true if the broker can't be called, because Kafka before 4.0 hides a failed broker's address.
+//
+// No other error proves that producers have noticed the failure. For example, a proxy closes new connections to a dead
+// broker, while the producers' connections still hang.
 func (c *Client) IsSilent(ctx context.Context, broker int32) bool {
 	ctx, cancel := context.WithTimeout(ctx, suspectAfter)
 	defer cancel()
@@ -152,7 +156,7 @@ func (c *Client) IsSilent(ctx context.Context, broker int32) bool {
 		address = hostPort(brokers[i].Host, brokers[i].Port)
 	}
 	_, err := c.callAddress(ctx, address)
-	return isUnanswered(err)
+	return err != nil && !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.ECONNRESET)
 }
 
 // lasts reports whether a silence still needs watching.

@@ -24,7 +24,8 @@ const frozenAddress = "frozen:9092"
 type frozenCluster struct {
 	healthy string
 	dropped atomic.Bool
-	refuses atomic.Bool
+	// refusal holds the error with which dialing the frozen broker fails, if any.
+	refusal atomic.Pointer[error]
 	frozen  context.Context
 	thaw    context.CancelFunc
 	// dials counts the connections to the frozen broker, and warnings the client's warnings that name it.
@@ -57,8 +58,8 @@ func startFrozenCluster(t *testing.T) *frozenCluster {
 }
 
 func (f *frozenCluster) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if address == frozenAddress && f.refuses.Load() {
-		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	if err := f.refusal.Load(); address == frozenAddress && err != nil {
+		return nil, &net.OpError{Op: "dial", Err: *err}
 	}
 	if address != frozenAddress || f.frozen.Err() != nil {
 		return new(net.Dialer).DialContext(ctx, network, f.healthy)
@@ -148,6 +149,12 @@ func TestOnlyAnUnansweredBrokerIsSilent(t *testing.T) {
 	}
 	f.thaw()
 	await.True(t, "the thawed broker isn't silent", func() bool { return !c.IsSilent(t.Context(), 1) })
-	f.refuses.Store(true)
+	for _, err := range []error{&net.DNSError{IsNotFound: true}, syscall.ENETUNREACH, io.EOF} {
+		f.refusal.Store(&err)
+		if !c.IsSilent(t.Context(), 1) {
+			t.Errorf("%#v counts as an answer", err)
+		}
+	}
+	f.refusal.Store(new(error(syscall.ECONNREFUSED)))
 	await.True(t, "a broker that refuses connections isn't silent", func() bool { return !c.IsSilent(t.Context(), 1) })
 }

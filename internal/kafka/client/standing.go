@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,7 +19,21 @@ type Standing struct {
 	// Topics holds the requested topics that exist. Ends holds the high watermarks of the selected partitions.
 	Topics map[string]*Topic
 	Ends   map[Partition]int64
+	// Appended holds the [LogEnd] of the partitions for which it was requested.
+	Appended map[Partition]int64
 }
+
+// EndKind selects one of a partition's end offsets. Its value is the replica ID in a ListOffsets request.
+type EndKind int32
+
+const (
+	// HighWatermark is the end of the records that all in-sync replicas have.
+	HighWatermark EndKind = -1
+	// LogEnd also includes the records that followers have yet to copy. Nobody can read those, and they are lost if the leader
+	// fails. Kafka returns it for any other ID than -1, but gives -2 and -3 further meanings. Servers that ignore the ID, like
+	// Leat 0.2, return the high watermark.
+	LogEnd EndKind = -4
+)
 
 // Standing reads a group's committed offsets, and then the end offsets of the wanted partitions. Every record written
 // together with the committed offsets is guaranteed to be below those end offsets.
@@ -27,9 +42,11 @@ type Standing struct {
 // and report an end offset from before the commit. The caller would wrongly conclude that it has read everything. So
 // the leaders and their epochs are taken from the broker that just returned the offsets, which must be part of the
 // working cluster. A deposed leader rejects requests with a newer epoch.
-func (c *Client) Standing(ctx context.Context, group string, topics []string, wanted func(topic string, p PartitionState) bool) (s Standing, err error) {
+//
+// appendedOf selects the topics for [Standing.Appended], which cost another request to each leader.
+func (c *Client) Standing(ctx context.Context, group string, topics []string, wanted func(topic string, p PartitionState) bool, appendedOf ...string) (s Standing, err error) {
 	if err := c.patience().retry(ctx, func() error {
-		s, err = c.standingOnce(ctx, group, topics, wanted)
+		s, err = c.standingOnce(ctx, group, topics, wanted, appendedOf...)
 		return known(c.closedOr(err))
 	}); err != nil {
 		return Standing{}, fmt.Errorf("client: offsets of group %q and the ends of its topics: %w", group, err)
@@ -37,7 +54,7 @@ func (c *Client) Standing(ctx context.Context, group string, topics []string, wa
 	return s, nil
 }
 
-func (c *Client) standingOnce(ctx context.Context, group string, names []string, wanted func(string, PartitionState) bool) (s Standing, err error) {
+func (c *Client) standingOnce(ctx context.Context, group string, names []string, wanted func(string, PartitionState) bool, appendedOf ...string) (s Standing, err error) {
 	answer := kgoOf(c.kgo).RequestSharded(ctx, offsetsRequest(group, nil, nil))[0] // one group, so exactly one shard
 	if answer.Err != nil {
 		return s, answer.Err
@@ -50,13 +67,19 @@ func (c *Client) standingOnce(ctx context.Context, group string, names []string,
 	if err != nil {
 		return s, err
 	}
-	s.Ends, err = c.EndOffsets(ctx, s.Topics, wanted)
+	// Read the log ends first, so that healthy followers have time to copy those records before the high watermarks are read.
+	s.Appended, err = c.EndOffsets(ctx, LogEnd, s.Topics, func(topic string, p PartitionState) bool {
+		return slices.Contains(appendedOf, topic) && wanted(topic, p)
+	})
+	if err == nil {
+		s.Ends, err = c.EndOffsets(ctx, HighWatermark, s.Topics, wanted)
+	}
 	return s, err
 }
 
-// EndOffsets returns the high watermarks of the wanted partitions. It asks the leaders that topics names, all at once, and
+// EndOffsets returns the end offsets of the wanted partitions. It asks the leaders that topics names, all at once, and
 // doesn't retry, so it fails if a leader has changed. On error, it returns a partial result.
-func (c *Client) EndOffsets(ctx context.Context, topics map[string]*Topic, wanted func(string, PartitionState) bool) (map[Partition]int64, error) {
+func (c *Client) EndOffsets(ctx context.Context, kind EndKind, topics map[string]*Topic, wanted func(string, PartitionState) bool) (map[Partition]int64, error) {
 	byLeader := map[int32][]Partition{}
 	for name, topic := range topics {
 		for i, p := range topic.Partitions {
@@ -75,7 +98,9 @@ func (c *Client) EndOffsets(ctx context.Context, topics map[string]*Topic, wante
 	)
 	for leader, partitions := range byLeader {
 		asking.Go(func() error {
-			listed, err := c.listOffsetsOnce(ctx, c.Broker(leader), listRequest(partitions, LatestOffset, topics))
+			req := listRequest(partitions, LatestOffset, topics)
+			req.ReplicaID = int32(kind)
+			listed, err := c.listOffsetsOnce(ctx, c.Broker(leader), req)
 			mu.Lock()
 			defer mu.Unlock()
 			maps.Copy(ends, listed)

@@ -80,8 +80,8 @@ func TestStandingTakesNoEndFromAReplacedLeader(t *testing.T) {
 		mu.Lock()
 		behind, attempts = true, 0
 		mu.Unlock()
-		s, err := c.Standing(t.Context(), "g", []string{"t", "missing"}, func(string, client.PartitionState) bool { return true })
-		if p := (client.Partition{Topic: "t"}); err != nil || s.Committed[p].Offset != 2 || s.Ends[p] != 3 || len(s.Topics) != 1 {
+		s, err := c.Standing(t.Context(), "g", []string{"t", "missing"}, func(string, client.PartitionState) bool { return true }, "t")
+		if p := (client.Partition{Topic: "t"}); err != nil || s.Appended[p] != 3 || s.Committed[p].Offset != 2 || s.Ends[p] != 3 || len(s.Topics) != 1 {
 			t.Fatalf("got %+v, %v", s, err)
 		}
 		mu.Lock()

@@ -111,7 +111,7 @@ func (s *session) survey() (*snapshot, error) {
 	)
 	start := func(result *error, load func() error) { parts.Go(func() { *result = s.console.contain(load) }) }
 	start(&endsErr, func() (err error) {
-		now.ends, err = s.client.EndOffsets(ctx, topics, func(_ string, p client.PartitionState) bool { return s.client.Reachable(p.Leader) })
+		now.ends, err = s.client.EndOffsets(ctx, client.HighWatermark, topics, func(_ string, p client.PartitionState) bool { return s.client.Reachable(p.Leader) })
 		return err
 	})
 	start(&groupsErr, func() error { return now.loadGroups(ctx, s.client) })

@@ -8,6 +8,9 @@ import (
 // Clock is an operator's view of [plan.Context.Clock]. It adds the idle time from the option WallClock. Every deadline on
 // the wall clock that decides a result is compared with a Clock. Times are in milliseconds.
 type Clock struct {
+	// Repeats is set for a periodic punctuation. It always runs with the present time, so it holds no overdue results.
+	Repeats bool
+
 	ctx  plan.Context
 	idle int64
 	// inStep is the node's InStep, without which [plan.Clock.Reached] doesn't apply to it. reached is the last value seen.
@@ -27,6 +30,8 @@ func (i *Instance) NewClock(n *graph.Node, idle int64) *Clock {
 //
 // Records that are older than the idle time keep the operator from being idle, as long as their times advance. Otherwise
 // the deadlines in old data would be due as soon as they were set.
+//
+// Now changes the clock's state: it notes the records' progress, which can restart the idle time.
 func (c *Clock) Now() int64 {
 	if reached := c.ctx.Clock().Reached; c.inStep && reached > c.reached {
 		c.reached = reached
@@ -39,6 +44,7 @@ func (c *Clock) Now() int64 {
 func (c *Clock) Arrived() { c.active = true }
 
 // Idle returns the time up to which deadlines are due without a further record, or 0 while the operator isn't idle.
+// It changes the clock's state: if the input has been active since the last call, the idle time restarts now.
 func (c *Clock) Idle() int64 {
 	if c.active {
 		c.active = false
@@ -107,6 +113,20 @@ func (s *TimerService) fireFirstByClock(node int) (fired bool, err error) {
 		s.at.Stamp = s.time.Unordered()
 		return first.Fire()
 	})
+}
+
+// ClockDue implements plan.Holder.
+func (i *Instance) ClockDue() (earliest int64) {
+	for _, q := range i.Timers.byClock {
+		due, err := q.Due()
+		if err != nil { // hold everything back; the next punctuation will report the error
+			return 1
+		}
+		if due != Never && !q.clock.Repeats {
+			earliest = plan.EarlierDue(earliest, max(1, due))
+		}
+	}
+	return earliest
 }
 
 // awaitClocks requests a punctuation for the next timer of each queue that follows a clock.

@@ -20,6 +20,9 @@ const (
 	// afterStall is how long a leader needs for the requests that have queued up while it was slow or suspended. It is also
 	// the shortest snapshot that counts as a stall.
 	afterStall = time.Second
+	// handoverWithin is much less than a cluster needs to replace a silent leader, which is 9 seconds by default. So a leader
+	// that is replaced this soon after its last answer has handed over or closed its connections, even if its address is gone by now.
+	handoverWithin = 3 * time.Second
 )
 
 // Failover is a wait for the producers of an input topic, which may still hold records that they had sent to a broker.
@@ -41,17 +44,24 @@ type Failover struct {
 // until 12:01:00, and meanwhile the partition looks empty. So Failovers treats the topic like one whose feed is down (see
 // [Snapshot.Fed]), which holds back proofs of order, idleness and the clock, here and downstream.
 //
+// A silent follower hides records too. The leader has appended a payment at 11:59:57, but the high watermark stands still
+// until the follower leaves the ISR. So the topic counts as fed only until the last snapshot whose appended records are visible.
+//
 // Each process decides for itself while it takes snapshots, and otherwise copies Pending from the reports. It is not safe
 // for concurrent use.
 type Failovers struct {
 	// Pending lists the waits that haven't ended. Observe replaces the slice, so a [Report] can share it.
 	Pending []Failover
+	// Topics lists the watched topics. Snapshots should have [Snapshot.Appended] for them.
+	Topics []string
 
 	timeout time.Duration
-	topics  []string
-	// last is the previous snapshot's metadata, or nil. lastTook is how long the recent snapshots took at most.
-	last     map[string]*client.Topic
-	lastTook time.Duration
+	// visible tracks each partition's high watermark as it follows the end of the leader's log.
+	visible map[client.Partition]Freshness
+	// last is the previous snapshot's metadata, or nil, and lastBegan is when it began. lastTook is how long the recent snapshots took at most.
+	last      map[string]*client.Topic
+	lastBegan time.Time
+	lastTook  time.Duration
 }
 
 // NewFailovers returns the failovers of the topics that other programs write. The app's own writers need no wait, because
@@ -61,7 +71,7 @@ func NewFailovers(p *plan.Physical, limits Limits) Failovers {
 	for _, sub := range p.SubTopologies {
 		for _, s := range sub.Sources {
 			if !s.Internal && !s.Redrive && p.FeedOf(s.Name) == nil {
-				f.topics = append(f.topics, s.Name)
+				f.Topics = append(f.Topics, s.Name)
 			}
 		}
 	}
@@ -79,19 +89,24 @@ func (f *Failovers) Fail(now time.Time, isSilent func(broker int32) bool) {
 // Observe takes the next snapshot, which finished at now. It returns a copy in which the topics with a pending failover
 // expect more records.
 func (f *Failovers) Observe(s *Snapshot, now time.Time, isSilent func(broker int32) bool) *Snapshot {
-	took := time.Duration(s.Ended-s.Began) * time.Millisecond
-	stalled := took > max(afterStall, 2*f.lastTook) // a cluster that is often slow must not hold back the app forever
-	f.begin(s.Metadata, stalled, now, isSilent)
-	f.last = s.Metadata
-	f.lastTook = max(took, f.lastTook*3/4)
-
 	held := *s
 	held.Fed = map[string]int64{}
 	maps.Copy(held.Fed, s.Fed)
+	resumed := f.awaitFollowers(&held)
+	took := time.Duration(s.Ended-s.Began) * time.Millisecond
+	stalled := took > max(afterStall, 2*f.lastTook) // a cluster that is often slow must not hold back the app forever
+	if f.last != nil && !stalled && time.UnixMilli(s.Ended).Sub(f.lastBegan) < handoverWithin {
+		isSilent = func(int32) bool { return false }
+	}
+	f.begin(s.Metadata, stalled || resumed, now, isSilent)
+	f.last = s.Metadata
+	f.lastBegan = time.UnixMilli(s.Began)
+	f.lastTook = max(took, f.lastTook*3/4)
+
 	var pending []Failover
 	for _, w := range f.Pending {
 		wait := min(w.Wait, f.timeout)
-		if !slices.ContainsFunc(partitionsOf(s.Metadata, w.Topic), func(p client.PartitionState) bool { return lacks(p, w.Broker) }) {
+		if isBack(partitionsOf(s.Metadata, w.Topic), w.Broker) {
 			// The broker is back, and answers the producers. But TCP may pause for as long again before it resends a request.
 			wait = min(wait, afterMove+now.Sub(w.Since))
 		}
@@ -105,6 +120,23 @@ func (f *Failovers) Observe(s *Snapshot, now time.Time, isSilent func(broker int
 	}
 	f.Pending = pending
 	return &held
+}
+
+// awaitFollowers lowers s.Fed for the topics with records that are appended but not yet visible. It reports whether
+// replication has resumed after a stall, during which producers were blocked.
+func (f *Failovers) awaitFollowers(s *Snapshot) (resumed bool) {
+	visible := make(map[client.Partition]Freshness, len(s.Appended))
+	for p, appended := range s.Appended {
+		v := f.visible[p]
+		wasStalled := !v.goalAt.IsZero() && f.lastBegan.Sub(v.goalAt) >= afterStall
+		v.goal = min(v.goal, appended) // a new leader may lack the records
+		until := v.Observe(Partition{Committed: s.Topics[p.Topic][p.Partition].End, End: appended}, time.UnixMilli(s.Began))
+		s.Fed[p.Topic] = min(s.fedUntil([]string{p.Topic}), max(0, until.UnixMilli()))
+		resumed = resumed || (wasStalled && v.goalAt.After(f.lastBegan))
+		visible[p] = v
+	}
+	f.visible = visible
+	return resumed
 }
 
 // begin starts a wait for each broker that has lost the lead of an input partition, or may have stalled a snapshot.
@@ -127,7 +159,7 @@ func (f *Failovers) begin(metadata map[string]*client.Topic, stalled bool, now t
 			w.Wait = f.timeout
 		}
 	}
-	for _, topic := range f.topics {
+	for _, topic := range f.Topics {
 		before := partitionsOf(f.last, topic)
 		for i, p := range partitionsOf(metadata, topic) {
 			switch {
@@ -152,6 +184,12 @@ func (f *Failovers) begin(metadata map[string]*client.Topic, stalled bool, now t
 // lacks reports whether a broker has a replica of the partition that is down or out of sync.
 func lacks(p client.PartitionState, broker int32) bool {
 	return slices.Contains(p.Replicas, broker) && (p.Leader < 0 || !slices.Contains(p.ISR, broker))
+}
+
+// isBack reports whether a broker has replicas of some partitions, and all of them are in sync.
+func isBack(partitions []client.PartitionState, broker int32) bool {
+	return slices.ContainsFunc(partitions, func(p client.PartitionState) bool { return slices.Contains(p.Replicas, broker) }) &&
+		!slices.ContainsFunc(partitions, func(p client.PartitionState) bool { return lacks(p, broker) })
 }
 
 // partitionsOf returns a topic's partitions, or nil if the topic doesn't exist.

@@ -2,8 +2,10 @@ package progress
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
 // round follows the records that existed at one moment through the app, stage by stage. Once a stage has committed
@@ -16,6 +18,8 @@ type round struct {
 	reached int64
 	// until is the wall time before which all input has passed the stages when the round ends. It is 0 in a proof of order.
 	until int64
+	// clocked has the source topics of each sub-topology whose pending timers limit until, see [round.stayBeforeTimers].
+	clocked [][]string
 	// Only proofs of order use first and withheld. first is the snapshot whose records wait for the proof. withheld holds
 	// each repartition topic's watermark, merged over all snapshots that have served as targets.
 	first    *Snapshot
@@ -48,11 +52,30 @@ func (r *round) advance(snapshot *Snapshot) bool {
 		if oldestCall != 0 && oldestCall <= r.reached {
 			return false
 		}
+		r.stayBeforeTimers(snapshot)
 		r.stages = r.stages[1:]
 		r.targets = snapshot
 		r.reached = 0
 	}
 	return true
+}
+
+// stayBeforeTimers keeps until before the timers on the wall clock that the finished stage has yet to fire.
+//
+// Suppose that a record is delayed until 11:59, and that the app is down from 11:58 to 12:02. The record isn't in any topic, so
+// the round passes its stage at once. But a window downstream must not close at 12:00 without it. So this round proves only
+// 11:58:59.999. A later round will find that the timer has fired, and follow its result.
+func (r *round) stayBeforeTimers(snapshot *Snapshot) {
+	for _, sources := range r.clocked {
+		for _, topic := range sources {
+			for task := range snapshot.Topics[topic] {
+				timers, _ := snapshot.latestTask(sources, task).Promises.For(checkpoint.ClockTimers)
+				if timers.Due != 0 && slices.Contains(r.stages[0], topic) {
+					r.until = min(r.until, timers.Due-1)
+				}
+			}
+		}
+	}
 }
 
 // rounds holds running rounds, oldest first. They overlap so that a new record's proof can start without waiting for the

@@ -29,9 +29,12 @@ type Snapshot struct {
 	IDs map[string][16]byte
 	// Metadata names the leaders that have reported the end offsets. It is nil if the snapshot isn't from a real cluster.
 	Metadata map[string]*client.Topic
+	// Appended holds the ends of the leaders' logs for some partitions, see [client.LogEnd]. A log can lose its
+	// unreplicated records, so nothing may wait for a task to reach these offsets.
+	Appended map[client.Partition]int64
 	// Fed holds a wall time for each topic that a [plan.Feed] writes. Everything that the external system contained at
 	// that time has been written to the topic. The value is 0 if the feed is down or has never caught up, and [FeedEnded]
-	// once its input has ended. It is also 0 for an input topic whose producers may be failing over, see [Failovers].
+	// once its input has ended. [Failovers] adds the input topics that have records on their way.
 	Fed map[string]int64
 }
 
@@ -126,6 +129,17 @@ func (s *Snapshot) Promised(topic string, sources []string, writers int) []plan.
 		}
 	}
 	return promised
+}
+
+// latestTask returns the task-wide part of a task's newest checkpoint. sources are the topics that the task reads.
+func (s *Snapshot) latestTask(sources []string, task int) *checkpoint.Task {
+	latest := &checkpoint.Task{}
+	for _, source := range sources {
+		if partitions := s.Topics[source]; task < len(partitions) && partitions[task].Checkpoint.Task.Commits > latest.Commits {
+			latest = &partitions[task].Checkpoint.Task
+		}
+	}
+	return latest
 }
 
 // Ends returns a topic's end offsets, by partition.

@@ -42,12 +42,14 @@ type Tracker struct {
 	beforeClock [][]string
 	// holdsClock is set if deadlines on the clock, here or downstream, wait for the sub-topology's records.
 	holdsClock bool
+	// clocked has the source topics of each other sub-topology whose timers hold back this one's clock.
+	clocked [][]string
 	// orderRounds are the running proofs of order, and clockRounds those that will advance Progress.Clock.
 	orderRounds, clockRounds rounds
 	quiet                    map[string][]quiet
 	// written tracks the upstream repartition topics and the sub-topology's own outputs, by full name.
 	written map[string]*written
-	// available is the wall time since which the cluster has been reachable, or 0 during an outage.
+	// available is the wall time since which producers have been able to write all input, or 0 while they may be unable to.
 	available int64
 	last      int64 // when the last snapshot finished
 	progress  plan.Progress
@@ -94,9 +96,17 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 	if readsClockBehindCalls(t.sub) { // otherwise each task checks its own sources, without waiting for a commit
 		t.beforeClock = append(t.beforeClock, t.all[len(t.all)-1])
 	}
-	t.holdsClock = slices.ContainsFunc(p.SubTopologies, func(s plan.SubTopology) bool {
-		return s.ReadsClock() && (s.ID == sub || slices.Contains(slices.Concat(p.BeforeClock(app, s.ID)...), t.sub.Sources[0].FullName(app)))
-	})
+	for _, other := range p.SubTopologies {
+		if !other.ReadsClock() {
+			continue
+		}
+		waitsForThis := other.ID == sub || slices.Contains(slices.Concat(p.BeforeClock(app, other.ID)...), t.sub.Sources[0].FullName(app))
+		t.holdsClock = t.holdsClock || waitsForThis
+		if !waitsForThis { // otherwise the clocks in a cycle would wait for each other
+			stages := p.Upstream(app, other.ID, func(plan.Source) bool { return true })
+			t.clocked = append(t.clocked, stages[len(stages)-1])
+		}
+	}
 	t.written = map[string]*written{}
 	for _, s := range t.sub.Sources {
 		if s.Internal && s.Timed {
@@ -212,6 +222,9 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	for _, w := range t.written {
 		t.progress.Greatest = max(t.progress.Greatest, w.Greatest)
 	}
+	if snapshot.fedUntil(slices.Concat(t.all, t.beforeClock)...) == 0 { // an input is down, so the clock's idle times restart as they do after Fail
+		t.available = 0
+	}
 	t.progress.Snapshots++
 	t.progress.Inputs = inputs
 	t.progress.Ended = t.Ended
@@ -222,6 +235,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 // producers Limits.Order to write their records.
 func (t *Tracker) proveClock(snapshot *Snapshot, inputs []plan.InputProgress) {
 	next := roundUntil(snapshot.fedUntil(slices.Concat(t.all, t.beforeClock)...)-t.limits.Order.Milliseconds(), snapshot, t.beforeClock)
+	next.clocked = t.clocked
 	proven := t.clockRounds.advance(next, snapshot, (*round).advance)
 	if proven == nil || proven.until == t.progress.Clock.Proven { // for the same time, the earlier offsets are enough
 		return
@@ -309,7 +323,8 @@ func (d idleness) update(s plan.Source) {
 		in := &p.Checkpoint.Input
 		sorted := in.Unsorted != nil && in.ReadUntil() > p.Committed && in.ReadUntil() == p.End // the sorter releases its last records only once the partition is idle
 		q := &partitions[i]
-		drained := (sorted || (!p.Behind(p.End) && p.Unread != Postponed)) && p.Calling == 0
+		isRead := sorted || (!p.Behind(p.End) && p.Unread != Postponed)
+		drained := isRead && p.Calling == 0 && fedUntil != 0 // senders need the whole idle time to retry once a topic is back
 		if !drained || !q.drained || q.end != p.End {
 			*q = quiet{end: p.End, drained: drained, since: quietSince, aging: q.aging}
 		}

@@ -188,3 +188,33 @@ func TestPromisesThatNoLongerHold(t *testing.T) {
 		}
 	}
 }
+
+func TestIdleTimeBeginsWhenAnInputIsBack(t *testing.T) {
+	tracker := chain()
+	observe := func(now, fed int64) plan.Progress {
+		s := snapshotAt(now, Partition{}, Partition{})
+		s.Fed = map[string]int64{"in": fed}
+		return tracker.Observe(s)
+	}
+	observe(1000, 1000)
+	observe(2000, 0)
+	observe(8000, 0)
+	if p := observe(9000, 9000); p.Inputs[0].Idle[0] || p.Clock.Available != 9000 {
+		t.Errorf("when the source is back: %+v", p)
+	}
+	if p := observe(10_000, 10_000); !p.Inputs[0].Idle[0] || p.Clock.Available != 9000 {
+		t.Errorf("after the idle time: %+v", p)
+	}
+}
+
+func TestClockStaysBeforeUpstreamTimers(t *testing.T) {
+	p := chain().plan
+	p.SubTopologies[0].Operators = []plan.Operator{{ReadsClock: true}}
+	upstream, downstream := NewTracker(p, "app", 0, Limits{}), NewTracker(p, "app", 1, Limits{})
+	for due, want := range map[int64]int64{0: 9000, 5000: 4999, 9000: 8999, 9001: 9000} {
+		s := snapshotAt(9000, writer(checkpoint.ClockTimers, plan.Watermark{}, plan.Watermark{Due: due}), Partition{})
+		if own, got := upstream.Observe(s).Clock.Proven, downstream.Observe(s).Clock.Proven; own != 9000 || got != want {
+			t.Errorf("with a timer at %d, its own clock is at %d, and the downstream clock at %d, want %d", due, own, got, want)
+		}
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
 // written tracks the tasks that write one repartition topic or output topic. Each task commits a single watermark for
@@ -101,12 +100,7 @@ func (d idleness) writers(topic string) *written {
 // revoke resets those of a sub-topology's committed watermarks that are no longer valid.
 func (d idleness) revoke(promised []plan.Watermark, sub writingSub) {
 	for i := range promised {
-		latest := &checkpoint.Task{}
-		for _, source := range sub.sources {
-			if partitions := d.snapshot.Topics[source]; i < len(partitions) && partitions[i].Checkpoint.Task.Commits > latest.Commits {
-				latest = &partitions[i].Checkpoint.Task
-			}
-		}
+		latest := d.snapshot.latestTask(sub.sources, i)
 		if latest.Promises != nil && latest.Graces != d.sub.Graces { // the task may have windows to close, see plan.GracesOf
 			promised[i] = plan.Watermark{Time: plan.NoTime, Busy: true}
 		}

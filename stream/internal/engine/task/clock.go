@@ -36,25 +36,30 @@ type clock struct {
 const goalsPerBacklog = 16
 
 // offer adds a proof to the goals, unless it is already known.
-func (c *clock) offer(p *plan.Progress) {
+//
+// A proof may come from a process whose wall clock is ahead. If it claims 12:05 at 12:00, it says nothing about the input
+// of the next five minutes, even once they have passed. So offer caps its time at now.
+func (c *clock) offer(p *plan.Progress, now int64) {
 	if p.Clock.Proven == 0 || p.Clock.Proven == c.offered {
 		return
 	}
 	c.offered = p.Clock.Proven
 	if n := len(c.goals); n >= 2 {
-		age := c.offered - c.goals[0].Clock.Proven
+		age := min(c.offered, now) - c.goals[0].Clock.Proven
 		if c.goals[n-1].Clock.Proven-c.goals[n-2].Clock.Proven <= age/goalsPerBacklog {
 			c.goals = c.goals[:n-1]
 		}
 	}
-	c.goals = append(c.goals, *p)
+	goal := *p
+	goal.Clock.Proven = min(goal.Clock.Proven, now)
+	c.goals = append(c.goals, goal)
 }
 
 // followClock advances the clock to the latest goal that all sources have reached, and reports whether there was one.
 func (t *Task) followClock(latest *plan.Progress) bool {
 	c := &t.clock
 	c.greatest = latest.Greatest
-	c.offer(latest)
+	c.offer(latest, t.cfg.WallTime())
 	for i := len(c.goals) - 1; i >= 0; i-- {
 		goal := &c.goals[i]
 		if !slices.ContainsFunc(t.merge.sources, func(s *source) bool { return s.lacks(goal) }) {
@@ -106,6 +111,14 @@ func (t *Task) approachClock(time int64) {
 
 // latestWaiting returns the latest turn time for which a source's records may be waiting while the running source's head
 // overtakes them.
+//
+// Suppose that it is 12:00, and that a record stamped 12:50 has carried an upstream partition's time along. A payment from 11:59
+// that follows it then has the turn 12:50. In a repartition topic, three values can reveal that, depending on how far the
+// payment has come:
+//
+//   - latestSorted, if the payment is waiting in this task's sorter.
+//   - writers.Time, if all writers have reached 12:50, so that whatever they still send has such a turn.
+//   - greatest, if only one task has, possibly several repartitions upstream, while the others keep the watermark low.
 func (t *Task) latestWaiting(s *source) int64 {
 	if in, ok := s.input.(*sortingRepartitionInput); ok {
 		return max(in.latestSorted, in.writers.Time, t.clock.greatest)
@@ -116,7 +129,7 @@ func (t *Task) latestWaiting(s *source) int64 {
 	return s.input.watermark(noHorizon).Time
 }
 
-// Clock implements plan.Context. A proof may come from a process whose wall clock is ahead, so Clock caps its time.
+// Clock implements plan.Context. It caps the proven time, because the wall clock may have been set back since the proof.
 func (c taskContext) Clock() plan.Clock {
 	clock := c.t.clock.Clock
 	clock.Proven = min(clock.Proven, c.t.cfg.WallTime())

@@ -38,7 +38,18 @@ func (t *Task) promises() (all checkpoint.Promises) {
 			all = all.With(t.sinks[i].topic, t.promise(i))
 		}
 	}
+	if due := t.clockDue(); due != 0 {
+		all = all.With(checkpoint.ClockTimers, plan.Watermark{Due: due})
+	}
 	return all
+}
+
+// clockDue returns the wall time of the earliest timer on the clock for which downstream tasks may have to wait, or 0.
+func (t *Task) clockDue() int64 {
+	if holder, ok := t.processor.(plan.Holder); ok && t.repartitionsUpdates() {
+		return holder.ClockDue()
+	}
+	return 0
 }
 
 // promise returns the watermark to commit for a sink's topic. After a restart, the operators' watermark can be lower
@@ -122,6 +133,9 @@ func (t *Task) hasPausedEnough() bool {
 // urgencyOfPromises returns how soon the task must commit its output watermarks. If only their times have advanced,
 // the commit can wait for a pause. Any other change must be committed at once.
 func (t *Task) urgencyOfPromises() urgency {
+	if committed, _ := t.committed.Promises.For(checkpoint.ClockTimers); committed.Due != t.clockDue() {
+		return atOnce
+	}
 	result := withNextCommit
 	for i := range t.sinks {
 		if !t.sinks[i].promises {

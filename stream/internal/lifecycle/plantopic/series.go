@@ -40,6 +40,8 @@ type seriesBase struct {
 	topics    map[string]*client.Topic
 	encoded   map[client.Partition]client.Offset
 	committed Offsets
+	// appended isn't reread. An incremental read asks every follower, so a silent one causes a complete read.
+	appended map[client.Partition]int64
 }
 
 // Commits tells a [Series] what is known about an app's commits without asking the cluster.
@@ -84,7 +86,7 @@ func (r *Series) Read(ctx context.Context, q Query, commits Commits) (*progress.
 	if continues && !r.isPaused() {
 		err := r.update(ctx, commits)
 		if err == nil {
-			return reading{began, r.base.topics, r.base.committed, r.watch.Ends()}.snapshot(ctx, r.client, r.app, q, r.now)
+			return reading{began, r.base.topics, r.base.committed, r.watch.Ends(), r.base.appended}.snapshot(ctx, r.client, r.app, q, r.now)
 		}
 		if !errors.Is(err, client.ErrOffsetOutOfRange) { // out of range only means that the app has purged records since the last read
 			r.fallBack(err)
@@ -100,10 +102,10 @@ func (r *Series) Read(ctx context.Context, q Query, commits Commits) (*progress.
 		if err := r.watch.Reset(standing); err != nil {
 			r.fallBack(err)
 		} else {
-			r.base = &seriesBase{at: began, asked: q.topics(), topics: standing.Topics, encoded: standing.Committed, committed: committed}
+			r.base = &seriesBase{at: began, asked: q.topics(), topics: standing.Topics, encoded: standing.Committed, committed: committed, appended: standing.Appended}
 		}
 	}
-	return reading{began, standing.Topics, committed, standing.Ends}.snapshot(ctx, r.client, r.app, q, r.now)
+	return reading{began, standing.Topics, committed, standing.Ends, standing.Appended}.snapshot(ctx, r.client, r.app, q, r.now)
 }
 
 // isPaused reports whether all reads must be complete for now.

@@ -16,6 +16,8 @@ import (
 type Query struct {
 	// Ends lists the topics whose end offsets are needed. Lag lists the topics whose lag is needed.
 	Ends, Lag []string
+	// Appended lists those of Ends for which [progress.Snapshot.Appended] is needed.
+	Appended []string
 	// SkipOffline leaves the offsets of partitions without a leader unknown, instead of waiting for one.
 	SkipOffline bool
 	// SkipUnreadable treats unreadable checkpoints as empty instead of failing. Only the offsets are then reliable.
@@ -29,7 +31,7 @@ func (q Query) topics() []string {
 func (q Query) standing(ctx context.Context, c *client.Client, app string) (client.Standing, error) {
 	return c.Standing(ctx, app, q.topics(), func(topic string, p client.PartitionState) bool {
 		return slices.Contains(q.Ends, topic) && (p.Leader >= 0 || !q.SkipOffline)
-	})
+	}, q.Appended...)
 }
 
 // ReadSnapshot reads all of an app's committed offsets, followed by the offsets that q asks for.
@@ -42,15 +44,15 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 	if err != nil {
 		return nil, err
 	}
-	return reading{began, standing.Topics, SalvageOffsets(standing.Committed), standing.Ends}.snapshot(ctx, c, app, q, now)
+	return reading{began, standing.Topics, SalvageOffsets(standing.Committed), standing.Ends, standing.Appended}.snapshot(ctx, c, app, q, now)
 }
 
 // reading has the committed offsets and the ends for a snapshot.
 type reading struct {
-	began     time.Time
-	topics    map[string]*client.Topic
-	committed Offsets
-	ends      map[client.Partition]int64
+	began          time.Time
+	topics         map[string]*client.Topic
+	committed      Offsets
+	ends, appended map[client.Partition]int64
 }
 
 // snapshot reads the further offsets that the lag needs, and builds the snapshot.
@@ -58,6 +60,7 @@ func (r reading) snapshot(ctx context.Context, c *client.Client, app string, q Q
 	s := progress.NewSnapshot(r.began.UnixMilli())
 	topics := r.topics
 	s.Metadata = topics
+	s.Appended = r.appended
 	committed := r.committed
 	if err := committed.Refusal(app); err != nil && !q.SkipUnreadable {
 		return nil, err
@@ -123,12 +126,13 @@ func (r reading) stableOffsets(ctx context.Context, c *client.Client, partitions
 	return stable, err
 }
 
-// Probe reads only the topics' end offsets. If neither they nor their leaders have changed since the earlier snapshot, it
-// returns a copy of that snapshot with the current time. Otherwise it returns nil.
+// Probe reads only the ends of the leaders' logs, which also show records that aren't replicated yet. If neither they nor
+// their leaders have changed since the earlier snapshot, it returns a copy of that snapshot with the current time. Otherwise
+// it returns nil.
 func Probe(ctx context.Context, c *client.Client, earlier *progress.Snapshot, topics []string, now func() time.Time) (*progress.Snapshot, error) {
 	s := *earlier
 	s.Began = now().UnixMilli()
-	ends, err := c.EndOffsets(ctx, s.Metadata, func(topic string, _ client.PartitionState) bool { return slices.Contains(topics, topic) })
+	ends, err := c.EndOffsets(ctx, client.LogEnd, s.Metadata, func(topic string, _ client.PartitionState) bool { return slices.Contains(topics, topic) })
 	moved := func(p client.Partition) bool { return ends[p] != s.Topics[p.Topic][p.Partition].End }
 	if err != nil || slices.ContainsFunc(slices.Collect(maps.Keys(ends)), moved) {
 		return nil, err

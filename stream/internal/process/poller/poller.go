@@ -49,6 +49,7 @@ func New(c *client.Client, app string, now func() time.Time) *Poller {
 		for q := range p.queries {
 			all.Ends = append(all.Ends, q.Ends...)
 			all.Lag = append(all.Lag, q.Lag...)
+			all.Appended = append(all.Appended, q.Appended...)
 		}
 		p.mu.Unlock()
 		var s *progress.Snapshot

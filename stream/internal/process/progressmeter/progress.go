@@ -354,7 +354,7 @@ func (t *loop) read(ctx context.Context, layout *assign.Layout, probe bool) (s *
 			return s, false, nil
 		}
 	}
-	q := plantopic.Query{Ends: slices.Clone(t.readsOf(layout).topics), SkipOffline: true}
+	q := plantopic.Query{Ends: slices.Clone(t.readsOf(layout).topics), Appended: t.failovers.Topics, SkipOffline: true}
 	for _, tracker := range t.trackers {
 		q.Ends = append(q.Ends, tracker.Topics()...)
 	}

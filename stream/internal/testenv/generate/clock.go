@@ -43,6 +43,8 @@ const (
 	byDelay       clockFeature = "delay"
 	byWindows     clockFeature = "windows"
 	byWaitingJoin clockFeature = "waiting join"
+	// byDelayedWindows delays each heartbeat by Limit, and counts it in the next window, downstream of a repartition.
+	byDelayedWindows clockFeature = "delayed windows"
 )
 
 type clockStep string
@@ -56,14 +58,14 @@ const (
 // WithClock returns the case of a seed.
 func WithClock(seed uint64) ClockCase {
 	random := rand.New(rand.NewPCG(seed, 0xc10c))
-	features := []clockFeature{byTimers, byTTL, byPunctuation, byDelay, byWindows, byWaitingJoin}
+	features := []clockFeature{byTimers, byTTL, byPunctuation, byDelay, byWindows, byWaitingJoin, byDelayedWindows}
 	c := ClockCase{
 		Seed: seed, Feature: features[seed%uint64(len(features))], Partitions: 1 + random.Int32N(3),
 		Limit: time.Duration(1+random.IntN(5)) * time.Second, Idle: time.Duration(random.IntN(2)) * 2 * time.Second,
 		Chains: make([][]clockStep, 1+random.IntN(2)),
 	}
 	switch c.Feature {
-	case byWindows:
+	case byWindows, byDelayedWindows:
 		c.Idle += time.Millisecond
 	case byWaitingJoin:
 		c.Chains = make([][]clockStep, 2)
@@ -177,12 +179,19 @@ func (c ClockCase) feature(inputs []*stream) *stream {
 		return delayed.MapValuesRecord(func(r *record) (string, error) {
 			return heartbeat{sensor: r.Key, time: r.Time.Add(-c.Limit).UnixMilli()}.String(), nil
 		})
+	case byDelayedWindows:
+		delayed := in.Delay("delay", func(r *record) time.Time { return r.Time.Add(c.Limit) }, topology.WallClock(0))
+		in = delayed.SelectKey(func(value string) string { return strings.Fields(value)[0] }).Repartition("delayed")
+		fallthrough
 	default:
 		counts := in.GroupByKey().Window(topology.Tumbling(c.Limit)).Count("counts", topology.OnWindowClose(), clock)
 		return counts.Stream().Process(topology.Processor[topology.WindowedKey[string], int64]{
 			Outputs: []topology.ProcessorOutput{out},
 			Process: func(p *topology.ProcessorContext, r *topology.Record[topology.WindowedKey[string], int64]) error {
 				window := heartbeat{sensor: r.Key.Key, time: r.Key.Start}
+				if c.Feature == byDelayedWindows {
+					window.time -= c.Limit.Milliseconds()
+				}
 				return out.Forward(p, window.sensor, fmt.Sprint(window, " ", r.Value))
 			},
 		}).Output(out)
@@ -197,7 +206,7 @@ func (c ClockCase) expect(sent []heartbeat) (required, allowed []string) {
 		result := h.String()
 		switch c.Feature {
 		case byDelay:
-		case byWindows:
+		case byWindows, byDelayedWindows:
 			inWindow := func(o heartbeat) bool { return o.sensor == h.sensor && o.time/limit == h.time/limit }
 			if slices.IndexFunc(sent, inWindow) < i {
 				continue
@@ -314,7 +323,7 @@ func (c ClockCase) longestWait(timeAdvances bool) time.Duration {
 
 // await runs the app until it has emitted the required results. In half of the runs, the input never pauses meanwhile.
 func (r *clockRun) await(required []string) {
-	keepsWriting := r.random.IntN(2) == 0 && r.Feature != byWindows // windows wait until their input is idle
+	keepsWriting := r.random.IntN(2) == 0 && r.Feature != byWindows && r.Feature != byDelayedWindows // windows wait until their input is idle
 	timeAdvances := keepsWriting && slices.Contains(slices.Concat(r.Chains...), viaDisorder) && r.random.IntN(2) == 0
 	began := r.world.Now()
 	for r.world.Now().Sub(began) < r.longestWait(timeAdvances) && r.world.Err() == nil && len(without(required, r.results())) > 0 {

@@ -142,6 +142,7 @@ func start[C any](i *run.Instance, n *graph.Node, spec *Parts[C], input *run.Any
 		if t.WallIdle != nil {
 			t.due = i.Ctx.WallTime() + t.Interval.Milliseconds()
 			t.clock = i.NewClock(n, t.WallIdle.Milliseconds())
+			t.clock.Repeats = true
 			i.Timers.AddByClock(t, n, t.clock)
 			continue
 		}

@@ -88,10 +88,16 @@ func (s *Schedule) Flush() error     { return nil }
 // Follow implements [run.Timed].
 func (s *Schedule) Follow(int64) {}
 
-// Hold implements [run.Timed].
+// Hold implements [run.Timed]. An entry on the clock may be waiting for the end of a backlog. If it was due at 11:59, the
+// backlog's later records must not close a window at 12:00 before it has fired.
 func (s *Schedule) Hold(w plan.Watermark) plan.Watermark {
-	if s.clock != nil {
-		return w
+	held := run.HoldForTimers(s, w)
+	if s.clock == nil {
+		return held
 	}
-	return run.HoldForTimers(s, w)
+	if held.Due <= s.i.Ctx.WallTime() {
+		w.Time = held.Time
+		w.Busy = held.Busy // or the watermark would skip this task once its input is idle
+	}
+	return w
 }
