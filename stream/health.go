@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
@@ -35,35 +34,8 @@ const (
 )
 
 // Health is a snapshot of an [App]'s progress and problems in this process. The query port serves it as JSON at
-// /health.
-type Health struct {
-	App   string `json:"app"`
-	State State  `json:"state"`
-	// Problems lists what needs attention in this process, most urgent first. The leat_stream_problem metric, the console
-	// and the leat command show the same list. Only the process that owns the first task reports dead letters.
-	Problems []report.Problem `json:"problems"`
-	// CatchUp reports progress through a backlog. It is nil unless the backlog has lasted for several seconds.
-	CatchUp *report.CatchUp `json:"catch_up,omitempty"`
-	// Rebuild is the progress of the rebuild in which this process takes part, or nil.
-	Rebuild *report.Rebuild `json:"rebuild,omitempty"`
-	// WaitsForOthers is set while another version of the program has all tasks. This process is either prepared to take over,
-	// or its version has been superseded.
-	WaitsForOthers bool `json:"waits_for_others,omitempty"`
-	// Paused is set between [App.Pause] and [App.Resume].
-	Paused bool `json:"paused"`
-	// MissingTopics are deleted topics that the App reads or writes.
-	MissingTopics []string `json:"missing_topics,omitempty"`
-	// Tasks describes the tasks assigned to this process, sorted by ID.
-	Tasks []report.TaskHealth `json:"tasks"`
-	// Standbys describes the standby replicas that this process maintains, sorted by task.
-	Standbys []report.StandbyHealth `json:"standbys,omitempty"`
-	// Sources are the sources that run in this process. One process runs all of an app's sources.
-	Sources []report.SourceHealth `json:"sources,omitempty"`
-	// Sinks describes the sink partitions that this process writes, in sorted order. See topology.Stream.ToSink.
-	Sinks []report.SinkHealth `json:"sinks,omitempty"`
-	// LastError is the last error that was passed to Config.OnError, nil if there was none. The App may have recovered from it.
-	LastError *report.HealthError `json:"last_error,omitempty"`
-}
+// /health. See [report.Health] for the fields.
+type Health = report.Health
 
 // State returns the App's current lifecycle state.
 func (a *App) State() State { return a.monitor.State() }
@@ -71,7 +43,7 @@ func (a *App) State() State { return a.monitor.State() }
 // Health returns the current health of the App in this process. While the process rebuilds stores, that includes the
 // rebuild's problems and progress.
 func (a *App) Health() Health {
-	h := Health(a.monitor.Health())
+	h := a.monitor.Health()
 	if rebuild := a.runningRebuild(); rebuild != nil {
 		inner := rebuild.Health()
 		for _, p := range inner.Problems {
@@ -126,7 +98,7 @@ func (a *App) Ready() error {
 }
 
 // addHealth fills in the fields of h that the monitor doesn't track itself.
-func (a *App) addHealth(h *monitor.Health) {
+func (a *App) addHealth(h *Health) {
 	h.Paused = a.isPaused()
 	if s := a.rebuildStanding.Load(); s != nil {
 		h.Rebuild = new(s.Report)

@@ -26,7 +26,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/lifecycle/handover"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
@@ -363,7 +362,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	p.queries, err = query.Start(query.Config{
 		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
 		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Rebuild: a.rebuildQueries, Process: p.member.Process, Listener: cfg.tuning().QueryListener,
-		Startup: p.startup, Health: func() monitor.Health { return monitor.Health(a.Health()) }, CopyOf: p.guard.CopyOf,
+		Startup: p.startup, Health: a.Health, CopyOf: p.guard.CopyOf,
 		Lifecycle: p.deployer.Lifecycle(), Program: p.deployer.Program(), Entrance: a.entrance,
 	})
 	if err != nil {

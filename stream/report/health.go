@@ -8,6 +8,37 @@ import (
 	"time"
 )
 
+// Health is a snapshot of an app's progress and problems in this process. The query port serves it as JSON at
+// /health.
+type Health struct {
+	App   string `json:"app"`
+	State State  `json:"state"`
+	// Problems lists what needs attention in this process, most urgent first. The leat_stream_problem metric, the console
+	// and the leat command show the same list. Only the process that owns the first task reports dead letters.
+	Problems []Problem `json:"problems"`
+	// CatchUp reports progress through a backlog. It is nil unless the backlog has lasted for several seconds.
+	CatchUp *CatchUp `json:"catch_up,omitempty"`
+	// Rebuild is the progress of the rebuild in which this process takes part, or nil.
+	Rebuild *Rebuild `json:"rebuild,omitempty"`
+	// WaitsForOthers is set while another version of the program has all tasks. This process is either prepared to take over,
+	// or its version has been superseded.
+	WaitsForOthers bool `json:"waits_for_others,omitempty"`
+	// Paused is set between App.Pause and App.Resume.
+	Paused bool `json:"paused"`
+	// MissingTopics are deleted topics that the app reads or writes.
+	MissingTopics []string `json:"missing_topics,omitempty"`
+	// Tasks describes the tasks assigned to this process, sorted by ID.
+	Tasks []TaskHealth `json:"tasks"`
+	// Standbys describes the standby replicas that this process maintains, sorted by task.
+	Standbys []StandbyHealth `json:"standbys,omitempty"`
+	// Sources are the sources that run in this process. One process runs all of an app's sources.
+	Sources []SourceHealth `json:"sources,omitempty"`
+	// Sinks describes the sink partitions that this process writes, in sorted order. See topology.Stream.ToSink.
+	Sinks []SinkHealth `json:"sinks,omitempty"`
+	// LastError is the last error that was passed to Config.OnError, nil if there was none. The app may have recovered from it.
+	LastError *HealthError `json:"last_error,omitempty"`
+}
+
 // State is an app's lifecycle state in this process. Its text form is in lower case, such as "running" or
 // "out-of-space".
 type State uint8

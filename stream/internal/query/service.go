@@ -79,7 +79,7 @@ type Config struct {
 	Rebuild func(store string) *Service
 	// Process returns the id of this process, and Health its complete health.
 	Process func() string
-	Health  func() monitor.Health
+	Health  func() report.Health
 	// Lifecycle has the app's record, and Program is this program's ID in it.
 	Lifecycle transition.Log
 	Program   string

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -43,7 +42,7 @@ func (q *Service) status(w http.ResponseWriter, _ *http.Request) {
 // shortError cuts the text of an error, which can quote a large record.
 func shortError(text string) string { return fmt.Sprintf("%.2000s", text) }
 
-func taskStatus(h *monitor.Health) []status.Task {
+func taskStatus(h *report.Health) []status.Task {
 	tasks := []status.Task{}
 	for _, t := range h.Tasks {
 		task := status.Task{ID: t.Task, State: status.TaskRunning, Lag: t.Lag}
@@ -76,7 +75,7 @@ func taskStatus(h *monitor.Health) []status.Task {
 
 // withhold hides the error messages in h. It replaces the structs instead of modifying them, because they are shared
 // with the app.
-func withhold(h *monitor.Health) {
+func withhold(h *report.Health) {
 	hide := func(f **report.FailureHealth) {
 		if *f != nil {
 			*f = &report.FailureHealth{Error: status.WithheldText, Attempts: (*f).Attempts, RetryAt: (*f).RetryAt}

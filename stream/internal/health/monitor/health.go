@@ -6,32 +6,14 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
 )
 
-// Health is a snapshot of a process's condition. See stream.Health for the fields.
-type Health struct {
-	App            string                 `json:"app"`
-	State          report.State           `json:"state"`
-	Problems       []status.Problem       `json:"problems"`
-	CatchUp        *report.CatchUp        `json:"catch_up,omitempty"`
-	Rebuild        *report.Rebuild        `json:"rebuild,omitempty"`
-	WaitsForOthers bool                   `json:"waits_for_others,omitempty"`
-	Paused         bool                   `json:"paused"`
-	MissingTopics  []string               `json:"missing_topics,omitempty"`
-	Tasks          []report.TaskHealth    `json:"tasks"`
-	Standbys       []report.StandbyHealth `json:"standbys,omitempty"`
-	Sources        []report.SourceHealth  `json:"sources,omitempty"`
-	Sinks          []report.SinkHealth    `json:"sinks,omitempty"`
-	LastError      *report.HealthError    `json:"last_error,omitempty"`
-}
-
 // Health returns the present health.
-func (m *Monitor) Health() Health {
+func (m *Monitor) Health() report.Health {
 	m.mu.RLock()
-	h := Health{App: m.cfg.App, State: m.state, CatchUp: m.catchUp.current(), WaitsForOthers: m.waits, LastError: m.lastError, Tasks: []report.TaskHealth{}}
+	h := report.Health{App: m.cfg.App, State: m.state, CatchUp: m.catchUp.current(), WaitsForOthers: m.waits, LastError: m.lastError, Tasks: []report.TaskHealth{}}
 	m.mu.RUnlock()
 	for _, id := range m.Owned() {
 		h.Tasks = append(h.Tasks, m.taskHealth(id))

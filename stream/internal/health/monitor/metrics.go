@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/health/status"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const metricPrefix = "leat_stream_"
@@ -61,7 +62,7 @@ type Metrics struct {
 
 // newMetrics creates an app's metrics, and registers them with r unless r is nil. The metrics of problems and rollups
 // are read from health and flow at each scrape. All metrics get the prefix leat_stream_ and the label app.
-func newMetrics(r prometheus.Registerer, app string, health func() Health, flow *flow) (*Metrics, error) {
+func newMetrics(r prometheus.Registerer, app string, health func() report.Health, flow *flow) (*Metrics, error) {
 	registry := prometheus.NewRegistry()
 	own := prometheus.WrapRegistererWith(prometheus.Labels{"app": app}, prometheus.WrapRegistererWithPrefix(metricPrefix, registry))
 	own.MustRegister(problemMetric(health), rollupMetrics{flow})
@@ -181,7 +182,7 @@ func (m *Metrics) addTo(s *status.Status) error {
 }
 
 // problemMetric is the metric leat_stream_problem. It calls the function at each scrape, so it always agrees with the health.
-type problemMetric func() Health
+type problemMetric func() report.Health
 
 var problemDesc = prometheus.NewDesc("problem", "1 for each problem that this process currently reports.", []string{"kind", "subject", "severity"}, nil)
 

@@ -33,7 +33,7 @@ type Config struct {
 
 	Plan *plan.Physical
 	// AddHealth, if not nil, fills in the health fields that other parts of the app own.
-	AddHealth func(*Health)
+	AddHealth func(*report.Health)
 	// AddWork, if not nil, adds the work in other parts of the app that should be checked for stalls.
 	AddWork func(*symptom.Process)
 }

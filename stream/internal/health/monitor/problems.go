@@ -359,7 +359,7 @@ func (m *Monitor) isReported(p status.Problem) bool {
 }
 
 // problems returns all of the process's problems. The other fields of h must already be filled in.
-func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
+func (m *Monitor) problems(now time.Time, h *report.Health) []status.Problem {
 	recent := slices.DeleteFunc(m.incidents.problems(now), func(p status.Problem) bool {
 		return p.Kind == status.LateRecords && m.readsLate(p.Subject)
 	})
@@ -382,7 +382,7 @@ func (m *Monitor) problems(now time.Time, h *Health) []status.Problem {
 		return slices.ContainsFunc(reported, incidentKey{p.Kind, p.Subject}.matches)
 	})
 	recent = append(recent, crashes.problems(now)...)
-	present := status.Explain(slices.Concat(symptoms, h.standstills(), unreadable, reported, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
+	present := status.Explain(slices.Concat(symptoms, standstills(h), unreadable, reported, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
 	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.IsSilenced)))
 	if m.isRebuild() {
 		status.AdviseForRebuild(problems)
@@ -406,7 +406,7 @@ func (m *Monitor) readsLate(operator string) bool {
 }
 
 // standstills returns a problem for each part of the process that is known to need human intervention.
-func (h *Health) standstills() (problems []status.Problem) {
+func standstills(h *report.Health) (problems []status.Problem) {
 	add := func(kind, subject string, count int64, detail string) {
 		problems = append(problems, status.Problem{Kind: kind, Subject: subject, Count: count, Detail: detail})
 	}

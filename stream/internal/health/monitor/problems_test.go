@@ -19,7 +19,7 @@ import (
 )
 
 // newMonitor returns a monitor and its log. The topology reads the late records of the operator "handled".
-func newMonitor(t *testing.T, add func(*Health)) (*Monitor, *strings.Builder) {
+func newMonitor(t *testing.T, add func(*report.Health)) (*Monitor, *strings.Builder) {
 	log := &strings.Builder{}
 	p := &plan.Physical{SubTopologies: []plan.SubTopology{{Operators: []plan.Operator{{Properties: prop.Properties{Role: prop.LateOutput}, Inputs: []string{"handled"}}}}}}
 	m, err := New(Config{App: "app", Log: zerolog.New(log), Plan: p, AddHealth: add})
@@ -65,7 +65,7 @@ func TestLateRecordsAreSummedUp(t *testing.T) {
 }
 
 func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
-	m, _ := newMonitor(t, func(h *Health) {
+	m, _ := newMonitor(t, func(h *report.Health) {
 		paused := &report.FailureHealth{Error: "down", PausedBy: "db"}
 		h.Paused = true
 		h.MissingTopics = []string{"gone"}
