@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
 	"github.com/leatlog/leat/stream/internal/process/member"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // RedriveOptions configures [Redrive].
@@ -19,29 +20,8 @@ type RedriveOptions struct {
 	Discard bool
 }
 
-// RedriveReport counts the dead letters that [Redrive] found, by outcome.
-type RedriveReport struct {
-	App   string `json:"app"`
-	Topic string `json:"topic"`
-	// Redriven counts the dead letters that were queued for reprocessing, or discarded.
-	Redriven int64 `json:"redriven"`
-	// Expired counts the dead letters that are too old for at least one operator: their window has closed, or they
-	// predate the history that the operator keeps. For example, suppose that a record feeds an all-time total and an
-	// hourly count whose hour has closed. The total receives the record once, but it remains a dead letter for the
-	// hourly count. Expired is a forecast, since each operator only decides when the record arrives.
-	Expired int64 `json:"expired"`
-	// Incomplete counts the dead letters that can't be reprocessed, because a source rejected their input, or because
-	// neither the stream's serde nor JSON could encode the failed record. They remain dead letters.
-	Incomplete int64 `json:"incomplete"`
-	// Others counts other apps' dead letters, and records that aren't dead letters.
-	Others int64 `json:"others"`
-	// Overwrites counts the redriven records that will reach a destination that keeps only each key's last value. It is
-	// keyed by destination, such as "table prices". If the key has been updated since the failure, the redriven record
-	// will overwrite the newer value.
-	Overwrites map[string]int64 `json:"overwrites,omitempty"`
-	// ExpiredAt breaks down Expired by operator.
-	ExpiredAt map[string]int64 `json:"expired_at,omitempty"`
-}
+// RedriveReport counts the dead letters that [Redrive] found, by outcome. See [report.Redrive] for the fields.
+type RedriveReport report.Redrive
 
 // Warnings describes Overwrites and ExpiredAt in plain sentences. Use DryRun to see the warnings before anything is
 // overwritten.
@@ -72,11 +52,11 @@ func Redrive(ctx context.Context, cfg stream.Config, topic string, options Redri
 	if err := member.CheckAppID(cfg.AppID); err != nil {
 		return nil, err
 	}
-	report, err := redrive.Run(ctx, c, redrive.Options{
+	counts, err := redrive.Run(ctx, c, redrive.Options{
 		App: cfg.AppID, Topic: topic, DryRun: options.DryRun, Discard: options.Discard, Codec: codec(cfg), Replication: cmp.Or(cfg.ReplicationFactor, -1), Now: time.Now,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("stream: redrive topic %q for app %q: %w", topic, cfg.AppID, err)
 	}
-	return new(RedriveReport(report)), nil
+	return new(RedriveReport(counts)), nil
 }

@@ -75,5 +75,5 @@ func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*Reset
 	if err != nil {
 		return nil, fmt.Errorf("stream: reset app %q: %w", cfg.AppID, err)
 	}
-	return newResetReport(report), nil
+	return (*ResetReport)(report), nil
 }

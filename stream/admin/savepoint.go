@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/savepoint"
 	"github.com/leatlog/leat/stream/internal/process/member"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // SaveOptions configures [Save].
@@ -31,23 +32,11 @@ type SaveOptions struct {
 	DryRun bool
 }
 
-// SavedTopic describes one topic in a savepoint.
-type SavedTopic struct {
-	Topic string `json:"topic"`
-	// Kind is "changelog", "repartition", "sink", "permanent", "vault", "input", "dead letters" or "other".
-	Kind string `json:"kind"`
-	// Records is the number of saved records, and Bytes is their compressed size.
-	Records int64 `json:"records"`
-	Bytes   int64 `json:"bytes"`
-}
+// SavedTopic describes one topic in a savepoint. See [report.SavedTopic] for the fields.
+type SavedTopic = report.SavedTopic
 
-// SaveReport describes what a [Save] does.
-type SaveReport struct {
-	Apps   []string     `json:"apps"`
-	Topics []SavedTopic `json:"topics"`
-	// Warnings describes anything that the savepoint omits, and names each vault whose encryption keys it contains.
-	Warnings []string `json:"warnings,omitempty"`
-}
+// SaveReport describes what a [Save] does. See [report.Save] for the fields.
+type SaveReport = report.Save
 
 // Save writes a savepoint of an app to a new or empty directory. The savepoint contains:
 //
@@ -75,13 +64,13 @@ func Save(ctx context.Context, cfg stream.Config, dir string, options SaveOption
 		return nil, err
 	}
 	defer saving.Client.Close()
-	report, err := savepoint.Save(ctx, saving, savepoint.Scope{
+	saved, err := savepoint.Save(ctx, saving, savepoint.Scope{
 		Retire: options.Retire, WholeTopics: options.WholeTopics, WholeCluster: options.WholeCluster, Apps: options.Apps, Topics: options.Topics,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("stream: save app %q: %w", cfg.AppID, err)
 	}
-	return &SaveReport{Apps: report.Apps, Topics: savedTopics(report.Topics), Warnings: report.Warnings}, nil
+	return &saved, nil
 }
 
 // RestoreOptions configures [Restore].
@@ -90,35 +79,14 @@ type RestoreOptions struct {
 	DryRun bool
 }
 
-// RestoreReport describes what a [Restore] does.
-type RestoreReport struct {
-	Apps []string `json:"apps"`
-	// Saved is when the savepoint was taken.
-	Saved time.Time `json:"saved"`
-	// Moved is set if the savepoint was taken on another cluster. Repeated is set if it was already restored on this
-	// cluster, in which case nothing changes and the remaining fields are empty.
-	Moved    bool `json:"moved"`
-	Repeated bool `json:"repeated,omitempty"`
-	// Deleted lists the internal topics whose current state is discarded. Written lists the topics that are filled from
-	// the savepoint.
-	Deleted []string     `json:"deleted"`
-	Written []SavedTopic `json:"written"`
-	// Mirrored lists the topics that another tool has copied to this cluster. Restore has located and verified the app's
-	// position in each.
-	Mirrored []string `json:"mirrored,omitempty"`
-	// Kept lists the stores that aren't rewound, because they belong to an entity or are connected to one.
-	Kept []string `json:"kept,omitempty"`
-	// Outputs lists the destinations that may receive duplicate results, such as "topic totals" and "sink orders".
-	Outputs []string `json:"outputs,omitempty"`
-	// Warnings are the consequences that a user should confirm, each as a sentence.
-	Warnings []string `json:"warnings,omitempty"`
-}
+// RestoreReport describes what a [Restore] does. See [report.Restore] for the fields.
+type RestoreReport = report.Restore
 
 // Restore loads the savepoint in dir, so that the stopped app will resume from it. cfg needs the connection settings,
 // and AppID is optional. See docs/guides/savepoints.md.
 //
 // On the cluster where the savepoint was taken, the app returns to the saved state and reprocesses all later input.
-// Outputs keep their records, so they may receive duplicates. A dry run lists them in [RestoreReport.Outputs].
+// Outputs keep their records, so they may receive duplicates. A dry run lists them in [report.Restore.Outputs].
 // If another app would count the duplicates, cfg.AcceptDuplicatesIn must name it. Entities and vaults aren't rewound.
 //
 // On another cluster, Restore creates the app's topics and writes the saved records. If an input topic already holds
@@ -134,14 +102,11 @@ func Restore(ctx context.Context, cfg stream.Config, dir string, options Restore
 		return nil, err
 	}
 	defer restoring.Client.Close()
-	r, err := savepoint.Restore(ctx, restoring)
+	restored, err := savepoint.Restore(ctx, restoring)
 	if err != nil {
 		return nil, fmt.Errorf("stream: restore the savepoint in %s: %w", dir, err)
 	}
-	return &RestoreReport{
-		Apps: r.Apps, Saved: r.Saved, Moved: r.Moved, Repeated: r.Repeated, Deleted: r.Deleted, Written: savedTopics(r.Written),
-		Mirrored: r.Mirrored, Kept: r.Kept, Outputs: r.Outputs, Warnings: r.Warnings,
-	}, nil
+	return &restored, nil
 }
 
 func savepointConfig(cfg stream.Config, dir string, dryRun bool) (savepoint.Config, error) {
@@ -154,11 +119,4 @@ func savepointConfig(cfg stream.Config, dir string, dryRun bool) (savepoint.Conf
 		ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1), Now: time.Now, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
 		Connect: func() (*client.Client, error) { return connect(cfg) },
 	}, err
-}
-
-func savedTopics(reports []savepoint.TopicReport) (topics []SavedTopic) {
-	for _, r := range reports {
-		topics = append(topics, SavedTopic(r))
-	}
-	return topics
 }

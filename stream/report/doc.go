@@ -1,6 +1,7 @@
-// Package report defines the types that a running app uses to report its health and errors.
+// Package report defines the types that a running app uses to report its health and errors, and the results of
+// package admin's operations.
 //
-// You receive these values from package stream, through App.Health, App.Run, queries and the callbacks in Config.
+// You receive an app's values from package stream, through App.Health, App.Run, queries and the callbacks in Config.
 // Match a specific error with [errors.As]:
 //
 //	var failed *report.OperatorError

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // redriveBatch is the number of dead letters in one transaction.
@@ -40,17 +41,8 @@ type Options struct {
 	CheckWrite func(topic string) error
 }
 
-// Report counts the dead letters that a redrive has handled. See admin.RedriveReport for the fields.
-type Report struct {
-	App        string           `json:"app"`
-	Topic      string           `json:"topic"`
-	Redriven   int64            `json:"redriven"`
-	Expired    int64            `json:"expired"`
-	Incomplete int64            `json:"incomplete"`
-	Others     int64            `json:"others"`
-	Overwrites map[string]int64 `json:"overwrites,omitempty"`
-	ExpiredAt  map[string]int64 `json:"expired_at,omitempty"`
-}
+// Report counts the dead letters that a redrive has handled.
+type Report report.Redrive
 
 // Warnings describes the letters that would overwrite newer values or arrive too late.
 func (r Report) Warnings() []string { return append(r.Risks(), r.ExpiryWarnings()...) }

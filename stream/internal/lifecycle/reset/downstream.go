@@ -5,14 +5,15 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
+	"github.com/leatlog/leat/stream/report"
 )
 
 const downstreamRemedy = "start a version that writes to a new topic with --reset, and then point that app at the new topic and reset it too; " +
 	"or, if both apps can be recomputed in full, first reset that app, and delete and recreate the topics in between"
 
-// checkDownstream refuses a reset that would make another app count results twice, and fills in [Report.Downstream].
+// checkDownstream refuses a reset that would make another app count results twice, and fills in [report.Reset.Downstream].
 func (r *reset) checkDownstream(ctx context.Context) (err error) {
-	hasOffsets := slices.ContainsFunc(r.report.Inputs, func(in Input) bool { return in.From >= 0 })
+	hasOffsets := slices.ContainsFunc(r.report.Inputs, func(in report.ResetInput) bool { return in.From >= 0 })
 	if hasOffsets && len(r.report.Outputs) == 0 { // without offsets, nobody knows what the app has read
 		return nil
 	}

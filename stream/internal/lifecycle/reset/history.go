@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
-// findInexact fills in [Report.Inexact].
+// findInexact fills in [report.Reset.Inexact].
 func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic, committed plantopic.Offsets) error {
 	if r.manifest == nil {
 		return nil

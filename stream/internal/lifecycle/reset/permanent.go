@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // Entities and Permanent stores survive a reset, so each input record must still reach them exactly once. A reset
@@ -121,7 +122,7 @@ func (r *reset) risksOfRepeats(ctx context.Context, committed plantopic.Offsets)
 	}
 	for _, s := range r.manifest.RetiredStores {
 		holdsUserRows := s.Permanent && len(s.Types) > 0
-		repeats := func(in Input) bool {
+		repeats := func(in report.ResetInput) bool {
 			return in.To < in.From && slices.Contains(r.manifest.LastInputs(s.Name), in.Topic)
 		}
 		if !holdsUserRows || !slices.ContainsFunc(r.report.Inputs, repeats) {
@@ -142,7 +143,7 @@ func (r *reset) risksOfRepeats(ctx context.Context, committed plantopic.Offsets)
 // risksOfQueuedRedrives returns a risk for each redrive topic with unread letters. The reset deletes those topics, which
 // is harmless only if the app will read all of its input again.
 func (r *reset) risksOfQueuedRedrives(ctx context.Context, committed plantopic.Offsets) (risks []string, err error) {
-	if !slices.ContainsFunc(r.report.Inputs, Input.skipsBeginning) {
+	if !slices.ContainsFunc(r.report.Inputs, skipsBeginning) {
 		return nil, nil
 	}
 	var queues []deploy.Place

@@ -7,42 +7,21 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/report"
 )
 
-// Report describes what a reset does. admin.ResetReport documents the fields.
-type Report struct {
-	App         string
-	Inputs      []Input
-	Deleted     []string
-	Unwritten   []string
-	Outputs     []string
-	Inexact     []string
-	Sources     []string
-	DeadLetters []string
-	Downstream  []string
-}
-
-// Input describes how a reset affects one input partition. admin.ResetInput documents the fields.
-type Input struct {
-	Topic     string
-	Partition int32
-	From      int64
-	To        int64
-	Feeds     []string
-	Emptied   []string
-	Resized   bool
-	Cut       bool
-}
+// Report describes what a reset does.
+type Report report.Reset
 
 // mayRepeat reports whether the app may have processed some of the records that it will read. From may have expired,
 // or have been deleted along with a predecessor of the topic.
-func (in Input) mayRepeat() bool { return in.To < in.From || in.From < 0 }
+func mayRepeat(in report.ResetInput) bool { return in.To < in.From || in.From < 0 }
 
 // skipsBeginning reports whether the partition has had records that the app won't read after the reset.
-func (in Input) skipsBeginning() bool { return in.To > 0 || in.Cut }
+func skipsBeginning(in report.ResetInput) bool { return in.To > 0 || in.Cut }
 
 // ReadsAgain reports whether the app may read records that it has processed before.
-func (r *Report) ReadsAgain() bool { return slices.ContainsFunc(r.Inputs, Input.mayRepeat) }
+func (r *Report) ReadsAgain() bool { return slices.ContainsFunc(r.Inputs, mayRepeat) }
 
 // Warnings returns the consequences of the reset that a user should confirm, each as a sentence.
 func (r *Report) Warnings() (warnings []string) {
@@ -51,7 +30,7 @@ func (r *Report) Warnings() (warnings []string) {
 			"the app will write results again that it has written before, to "+strings.Join(r.Outputs, ", "))
 	}
 	for _, in := range r.Inputs {
-		if len(in.Feeds) > 0 && in.skipsBeginning() {
+		if len(in.Feeds) > 0 && skipsBeginning(in) {
 			warnings = append(warnings, fmt.Sprintf("the state of %s will lack the first records of topic %s, "+
 				"and windows that may be incomplete will be left out", strings.Join(in.Feeds, ", "), in.Topic))
 		}
@@ -78,7 +57,7 @@ func (r *Report) Warnings() (warnings []string) {
 	return slices.Compact(warnings)
 }
 
-// lostHistory describes [Input.Emptied] and [Report.Inexact], with one sentence per topic.
+// lostHistory describes [report.ResetInput.Emptied] and [report.Reset.Inexact], with one sentence per topic.
 func (r *Report) lostHistory() (losses []string) {
 	for _, in := range r.Inputs {
 		if len(in.Emptied) > 0 {

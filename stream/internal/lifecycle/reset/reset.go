@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // Config configures [Run].
@@ -40,7 +41,7 @@ type Config struct {
 
 // Run resets a stopped app. If it fails or is interrupted, call it again.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
-	r := &reset{cfg: cfg, report: Report{App: cfg.App, Deleted: []string{}}}
+	r := &reset{cfg: cfg, report: Report{App: cfg.App, Inputs: []report.ResetInput{}, Deleted: []string{}}}
 	app := offline.App{ID: cfg.App, Client: cfg.Client, Log: cfg.Log, AtLeastOnce: cfg.AtLeastOnce}
 	if !cfg.DryRun {
 		if err := app.FinishCleanUp(ctx, transition.Prune); err != nil {
@@ -175,7 +176,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	}
 	for _, p := range partitions {
 		topic := topics[p.Topic]
-		input := Input{Topic: p.Topic, Partition: p.Partition, From: -1}
+		input := report.ResetInput{Topic: p.Topic, Partition: p.Partition, From: -1}
 		previous, isCommitted := committed[p]
 		if isCommitted {
 			input.From = previous.Offset
@@ -340,12 +341,12 @@ func (r *reset) rewind() (offline.Rewind, error) {
 	work.Sources = map[string]offline.Fate{}
 	maps.Copy(work.Sources, r.replaced.Sources)
 	for source, upstream := range r.topicsUpstream() {
-		inputs := slices.DeleteFunc(slices.Clone(r.report.Inputs), func(in Input) bool { return !slices.Contains(upstream, in.Topic) })
+		inputs := slices.DeleteFunc(slices.Clone(r.report.Inputs), func(in report.ResetInput) bool { return !slices.Contains(upstream, in.Topic) })
 		switch {
-		case !slices.ContainsFunc(inputs, Input.mayRepeat):
-		case !slices.ContainsFunc(inputs, Input.skipsBeginning):
+		case !slices.ContainsFunc(inputs, mayRepeat):
+		case !slices.ContainsFunc(inputs, skipsBeginning):
 			work.Sources[source] = offline.Discard
-		case slices.ContainsFunc(inputs, func(in Input) bool { return len(in.Feeds) > 0 }):
+		case slices.ContainsFunc(inputs, func(in report.ResetInput) bool { return len(in.Feeds) > 0 }):
 			work.Sources[source] = offline.Expire
 		default:
 			work.Sources[source] = offline.Keep

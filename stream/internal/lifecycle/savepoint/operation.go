@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // A restore commits the app's present manifest, from which a later attempt or a reset can tell what is kept. The saved
@@ -41,7 +42,7 @@ func newRestore(cfg Config) *restore {
 }
 
 // Restore restores a savepoint's apps to the cluster, or completes an interrupted restore.
-func Restore(ctx context.Context, cfg Config) (RestoreReport, error) {
+func Restore(ctx context.Context, cfg Config) (report.Restore, error) {
 	r := newRestore(cfg)
 	err := r.run(ctx)
 	return r.report, err

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
@@ -17,24 +16,14 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/report"
 )
-
-// RestoreReport describes what a restore did. See admin.RestoreReport for the fields.
-type RestoreReport struct {
-	Apps              []string
-	Saved             time.Time
-	Moved, Repeated   bool
-	Written           []TopicReport
-	Mirrored, Deleted []string
-	Kept, Outputs     []string
-	Warnings          []string
-}
 
 // restore is a Restore in progress.
 type restore struct {
 	Config
 	*index
-	report RestoreReport
+	report report.Restore
 	// cluster is the id of the cluster, and found has its topics.
 	cluster string
 	found   map[string]*client.Topic

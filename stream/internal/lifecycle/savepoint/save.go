@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // Config has what both a save and a restore need.
@@ -51,24 +52,9 @@ type Scope struct {
 	Apps, Topics                      []string
 }
 
-// TopicReport describes one saved topic. See admin.SavedTopic for the fields.
-type TopicReport struct {
-	Topic   string `json:"topic"`
-	Kind    string `json:"kind"`
-	Records int64  `json:"records"`
-	Bytes   int64  `json:"bytes"`
-}
-
-func (t *topic) report() TopicReport {
+func (t *topic) report() report.SavedTopic {
 	records, bytes := t.size()
-	return TopicReport{t.Name, string(t.Kind), records, bytes}
-}
-
-// SaveReport describes a savepoint's contents. See admin.SaveReport for the fields.
-type SaveReport struct {
-	Apps     []string
-	Topics   []TopicReport
-	Warnings []string
+	return report.SavedTopic{Topic: t.Name, Kind: string(t.Kind), Records: records, Bytes: bytes}
 }
 
 // save is a Save in progress.
@@ -106,19 +92,19 @@ type topicKey struct {
 }
 
 // Save writes a savepoint.
-func Save(ctx context.Context, cfg Config, scope Scope) (report SaveReport, err error) {
+func Save(ctx context.Context, cfg Config, scope Scope) (saved report.Save, err error) {
 	s := &save{Config: cfg, Scope: scope, vaults: map[topicKey]*vaultScan{}, copies: map[partKey]*partCopy{}}
 	if err := s.run(ctx); err != nil {
-		return report, err
+		return saved, err
 	}
 	for _, a := range s.index.Apps {
-		report.Apps = append(report.Apps, a.ID)
+		saved.Apps = append(saved.Apps, a.ID)
 	}
 	for _, t := range s.index.Topics {
-		report.Topics = append(report.Topics, t.report())
+		saved.Topics = append(saved.Topics, t.report())
 	}
-	report.Warnings = s.warnings
-	return report, nil
+	saved.Warnings = s.warnings
+	return saved, nil
 }
 
 func (s *save) warn(format string, arguments ...any) {
