@@ -245,9 +245,8 @@ func (l *Log) endOfFile(name string, base int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	w := windows.Get().(*window)
+	w := windowOn(f)
 	defer windows.Put(w)
-	w.reset(f)
 	end := base
 	for position := int64(0); position < size; {
 		h, err := w.header(position, size)

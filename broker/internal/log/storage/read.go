@@ -161,9 +161,8 @@ func (l *Log) findIn(s *segment, offset, limit int64, maxBytes int, atLeastOne b
 			s.file.release()
 		}
 	}()
-	w := windows.Get().(*window)
+	w := windowOn(f)
 	defer windows.Put(w)
-	w.reset(f)
 	position, ok := l.hints.get(s.base, offset)
 	if !ok {
 		if position, err = l.lookup(s, w, offset, size); err != nil {
@@ -360,10 +359,13 @@ var scratches = sync.Pool{New: func() any {
 	return &b
 }}
 
-func (w *window) reset(f io.ReaderAt) {
+// windowOn returns an empty window on a file. The caller must put it back into windows.
+func windowOn(f io.ReaderAt) *window {
+	w := windows.Get().(*window)
 	w.file = f
 	w.at = 0
 	w.valid = 0
+	return w
 }
 
 // header returns the batch header at position, in a segment of the given size. The header is valid until the next

@@ -232,9 +232,8 @@ func (l *Log) positionOf(s *segment, f io.ReaderAt, offset, size int64) (int64, 
 		s.maxTime.Store(timestamp)
 		s.maxOffset.Store(s.base + int64(relative))
 	}
-	w := windows.Get().(*window)
+	w := windowOn(f)
 	defer windows.Put(w)
-	w.reset(f)
 	first, err := w.header(0, size)
 	if err != nil {
 		return 0, err

@@ -165,9 +165,8 @@ func (l *Log) entryBefore(s *segment, position int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	w := windows.Get().(*window)
+	w := windowOn(f)
 	defer windows.Put(w)
-	w.reset(f)
 	if h, err := w.header(int64(at), size); err != nil || h.LastOffset() != s.base+int64(relative) {
 		return 0, nil
 	}
@@ -191,9 +190,8 @@ func (l *Log) noteHeaders(wanted map[int64]*recentBatches, s *segment, position,
 	if s != l.active() {
 		size = min(size, s.size.Load())
 	}
-	w := windows.Get().(*window)
+	w := windowOn(f)
 	defer windows.Put(w)
-	w.reset(f)
 	for position < size {
 		h, err := w.header(position, size)
 		if errors.Is(err, errBadHeader) {

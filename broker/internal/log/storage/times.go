@@ -2,6 +2,7 @@ package storage
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -38,30 +39,15 @@ func (l *Log) loadTimes(s *segment) error {
 }
 
 // headerOf returns a copy of the first batch header whose last offset is at or after offset.
-func (l *Log) headerOf(s *segment, offset int64) (record.Batch, error) {
-	f, err := s.file.acquire()
-	if err != nil {
-		return nil, err
+func (l *Log) headerOf(s *segment, offset int64) (found record.Batch, err error) {
+	err = l.eachHeader(s, offset, func(h record.Batch, _ int64) (more bool, err error) {
+		found = slices.Clone(h)
+		return false, nil
+	})
+	if err == nil && found == nil {
+		return nil, l.damaged(s, s.size.Load(), offset, fmt.Errorf("%w: 0 bytes left", errBadHeader))
 	}
-	defer s.file.release()
-	w := windows.Get().(*window)
-	defer windows.Put(w)
-	w.reset(f)
-	size := s.size.Load()
-	position, err := l.lookup(s, w, offset, size)
-	if err != nil {
-		return nil, err
-	}
-	for {
-		h, err := w.header(position, size)
-		if err != nil {
-			return nil, l.unreadable(s, position, offset, err)
-		}
-		if h.LastOffset() >= offset {
-			return append(record.Batch(nil), h...), nil
-		}
-		position += int64(h.Size())
-	}
+	return found, err
 }
 
 // eachHeader calls visit with each batch's header and position, starting with the batch that contains offset, until
@@ -72,9 +58,8 @@ func (l *Log) eachHeader(s *segment, offset int64, visit func(h record.Batch, po
 		return err
 	}
 	defer s.file.release()
-	w := windows.Get().(*window)
+	w := windowOn(f)
 	defer windows.Put(w)
-	w.reset(f)
 	size := s.size.Load()
 	position, err := l.lookup(s, w, offset, size)
 	for more := true; more && err == nil && position < size; {

@@ -132,9 +132,8 @@ func (l *Log) reopen(s *segment) error {
 	}
 	defer s.file.release()
 	if s.size.Load() > 0 {
-		w := windows.Get().(*window)
+		w := windowOn(f)
 		defer windows.Put(w)
-		w.reset(f)
 		first, err := w.header(0, s.size.Load())
 		if err != nil {
 			return l.unreadable(s, 0, s.base, err)
@@ -153,9 +152,8 @@ func (l *Log) boundary(s *segment, offset int64) (position, end int64, err error
 		return 0, 0, err
 	}
 	defer s.file.release()
-	w := windows.Get().(*window)
+	w := windowOn(f)
 	defer windows.Put(w)
-	w.reset(f)
 	if position, err = l.lookup(s, w, offset-1, size); err != nil {
 		return 0, 0, err
 	}
@@ -264,9 +262,8 @@ func (l *Log) noteLastTimes(s *segment, f io.ReaderAt) error {
 		_, at := indexEntry(last)
 		position = int64(at)
 	}
-	w := windows.Get().(*window)
+	w := windowOn(f)
 	defer windows.Put(w)
-	w.reset(f)
 	for size := s.size.Load(); position < size; {
 		h, err := w.header(position, size)
 		if err != nil {
