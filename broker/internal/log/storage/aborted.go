@@ -132,6 +132,14 @@ func (l *Log) remakeAborted(s *segment) error {
 	return errors.Join(err, vfs.WriteFile(&l.fs, l.path(segmentName(s.base, abortedSuffix)), encodeAborted(s.aborted), true))
 }
 
+// truncateAborted forgets the aborted transactions whose markers are at or after end.
+func (s *segment) truncateAborted(end int64) {
+	for n := len(s.aborted); n > 0 && s.aborted[n-1].lastOffset >= end; n-- {
+		s.aborted = s.aborted[:n-1]
+		s.abortedDirty = true
+	}
+}
+
 // AbortedTxn is an aborted transaction, as Fetch responses list them.
 type AbortedTxn struct {
 	ProducerID  int64

@@ -120,7 +120,12 @@ func (l *Log) loadEmpty(start int64) error {
 			return err
 		}
 	}
-	s, err := l.createSegment(start, false)
+	return l.beginAt(start, false)
+}
+
+// beginAt creates the first segment of a log that has none. If durably is true, it also syncs the directory.
+func (l *Log) beginAt(start int64, durably bool) error {
+	s, err := l.createSegment(start, durably)
 	if err != nil {
 		return err
 	}

@@ -273,10 +273,7 @@ func (l *Log) scanLast(s *segment, f io.ReaderAt, r *recovery) error {
 	if err := l.loadAborted(s); err != nil {
 		return err
 	}
-	for n := len(s.aborted); n > 0 && s.aborted[n-1].lastOffset >= r.offset; n-- {
-		s.aborted = s.aborted[:n-1]
-		s.abortedDirty = true
-	}
+	s.truncateAborted(r.offset)
 	next := r.offset
 	end, bad, err := scan(f, r.position, r.fileSize, func(b record.Batch, position int64) error {
 		if base := b.BaseOffset(); base < next || (base > next && !l.MayHaveGaps()) {

@@ -240,10 +240,7 @@ func (l *Log) truncateDerived(s *segment, f io.ReaderAt, end int64) error {
 			return l.damaged(s, position, end, bad)
 		}
 	}
-	for n := len(s.aborted); n > 0 && s.aborted[n-1].lastOffset >= end; n-- {
-		s.aborted = s.aborted[:n-1]
-		s.abortedDirty = true
-	}
+	s.truncateAborted(end)
 	l.epochs.truncateEnd(end)
 	if err := l.removeSnapshots(end, math.MaxInt64); err != nil {
 		return err
@@ -412,16 +409,7 @@ func (l *Log) restartAt(offset int64, keep string) error {
 		return err
 	}
 	l.deleted.Store(offset)
-	s, err := l.createSegment(offset, true)
-	if err != nil {
-		return err
-	}
-	s.created = l.env.Now().UnixMilli()
-	l.segments = append(l.segments, s)
-	l.start.Store(offset)
-	l.end.Store(offset)
-	l.setSynced(offset)
-	return nil
+	return l.beginAt(offset, true)
 }
 
 // AdvanceStart durably moves the log start offset forward, and removes the segments below it. It does nothing if
