@@ -365,17 +365,11 @@ func fence(ctx context.Context, s *command.Session, id string) error {
 
 // abortInPartition aborts a transaction in one partition (KIP-664).
 func abortInPartition(ctx context.Context, s *command.Session, a *hangingFlags) error {
-	if err := checkCoordinators(ctx, s, a); err != nil {
-		return err
-	}
-	p, err := findProducer(ctx, s, a)
+	p, owner, err := findOpen(ctx, s, a)
 	if err != nil {
 		return err
 	}
-	at := client.Partition{Topic: p.Topic, Partition: p.Partition}
-	if owner, err := ownerOf(ctx, s, p); err != nil {
-		return err
-	} else if owner != nil && !a.force {
+	if owner != nil && !a.force {
 		return fmt.Errorf("the transaction does not hang: it belongs to transactional id %q, whose coordinator aborts it after %v; "+
 			"`leat txn abort %s` aborts it now in all partitions, and --force only in this one",
 			owner.TxnID, time.Duration(owner.TimeoutMillis)*time.Millisecond, owner.TxnID)
@@ -383,20 +377,13 @@ func abortInPartition(ctx context.Context, s *command.Session, a *hangingFlags) 
 	if err := endTransaction(ctx, s, p, false); err != nil {
 		return err
 	}
-	return s.Report(map[string]any{"aborted": p}, "aborted the transaction of producer %d, epoch %d, that started at offset %d of %s",
-		p.ProducerID, p.Epoch, *p.Start, at)
+	return s.Report(map[string]any{"aborted": p}, "aborted the transaction of producer %d, epoch %d, that started at offset %d of %s-%d",
+		p.ProducerID, p.Epoch, *p.Start, p.Topic, p.Partition)
 }
 
 // commitInPartition commits a transaction in one partition.
 func commitInPartition(ctx context.Context, s *command.Session, a *hangingFlags) error {
-	if err := checkCoordinators(ctx, s, a); err != nil {
-		return err
-	}
-	p, err := findProducer(ctx, s, a)
-	if err != nil {
-		return err
-	}
-	owner, err := ownerOf(ctx, s, p)
+	p, owner, err := findOpen(ctx, s, a)
 	if err != nil {
 		return err
 	}
@@ -409,6 +396,18 @@ func commitInPartition(ctx context.Context, s *command.Session, a *hangingFlags)
 	}
 	return s.Report(map[string]any{"committed": p}, "committed the transaction of producer %d, epoch %d, that started at offset %d of %s-%d",
 		p.ProducerID, p.Epoch, *p.Start, p.Topic, p.Partition)
+}
+
+// findOpen returns the producer of the open transaction that the flags select, and the result of [ownerOf].
+func findOpen(ctx context.Context, s *command.Session, a *hangingFlags) (p producerJSON, owner *kadm.DescribedTransaction, err error) {
+	if err := checkCoordinators(ctx, s, a); err != nil {
+		return p, nil, err
+	}
+	p, err = findProducer(ctx, s, a)
+	if err == nil {
+		owner, err = ownerOf(ctx, s, p)
+	}
+	return p, owner, err
 }
 
 // checkCoordinators returns an error if a coordinator is offline. Its transactions would look as if they were hanging.
