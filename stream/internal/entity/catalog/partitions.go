@@ -118,9 +118,9 @@ func RecordSplit(ctx context.Context, c *client.Client, entity string, from, to 
 		return nil
 	}
 	name := entityinfo.Events.Of(entity)
-	topics, err := c.Topics(ctx, name)
-	if err != nil || topics[name] == nil {
-		return errors.Join(err, client.ErrUnknownTopic)
+	topic, err := c.Topic(ctx, name)
+	if err != nil {
+		return err
 	}
 	growth, err := findSplits(ctx, c, name, from, to)
 	if err != nil {
@@ -132,7 +132,7 @@ func RecordSplit(ctx context.Context, c *client.Client, entity string, from, to 
 	next.Program.Partitions = int(to)
 	splits := &next.Program.Splits
 	if len(splits.Lineage) == 0 { // otherwise keep the old ID, which shows whether the earlier offsets are valid
-		splits.TopicID = plantopic.TopicID(topics[name].ID)
+		splits.TopicID = plantopic.TopicID(topic.ID)
 	}
 	splits.Lineage = append(slices.Clip(splits.Lineage), growth)
 	_, err = Replace(ctx, c, entity, last, next)

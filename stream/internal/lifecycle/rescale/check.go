@@ -161,9 +161,9 @@ func (r *rescale) checkComplete(ctx context.Context, partitions []client.Partiti
 
 // checkUnread returns a [refusal] if an input's unread records can't be divided among the new tasks.
 func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopic.Offsets) error {
-	topics, err := r.Client.Topics(ctx, s.Topic)
-	if err != nil || topics[s.Topic] == nil {
-		return errors.Join(err, client.ErrUnknownTopic)
+	topic, err := r.Client.Topic(ctx, s.Topic)
+	if err != nil {
+		return err
 	}
 	if feed := r.Plan.FeedOf(s.Topic); feed != nil && !r.isRunning {
 		if err := offline.AbortFeed(ctx, r.Client, r.App, feed.Name); err != nil {
@@ -171,10 +171,10 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 		}
 	}
 	source := r.planned(s)
-	for _, p := range topics[s.Topic].All() {
+	for _, p := range topic.All() {
 		o := committed[p]
 		switch saved := o.Checkpoint; {
-		case saved.IsForOtherTopic(topics[s.Topic].ID):
+		case saved.IsForOtherTopic(topic.ID):
 			return refusal{fmt.Sprintf("topic %s was deleted and created again since the app ran", s.Topic), r.resetAdvice()}
 		case saved.Input.Split.Inherits(p.Partition), p.Partition < saved.Input.Split.From && o.Offset < saved.Input.Split.End:
 			return refusal{fmt.Sprintf("the app has not processed the records of %s from before its last rescale", p), r.catchUpAdvice()}
