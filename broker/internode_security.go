@@ -2,16 +2,15 @@ package broker
 
 import (
 	"bytes"
-	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/security/certs"
 )
 
@@ -89,21 +88,5 @@ func (b *Broker) followKeys(keys [][]byte) {
 
 // every calls step at the given interval until the broker shuts down.
 func (b *Broker) every(name string, interval time.Duration, step func()) {
-	stop := make(chan struct{})
-	var running sync.WaitGroup
-	running.Go(func() {
-		for ticks := time.Tick(interval); ; {
-			select {
-			case <-ticks:
-				step()
-			case <-stop:
-				return
-			}
-		}
-	})
-	b.started(name, func(context.Context) error {
-		close(stop)
-		running.Wait()
-		return nil
-	})
+	b.started(name, neverFails(background.Every(interval, func(time.Time) { step() })))
 }

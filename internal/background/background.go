@@ -4,6 +4,7 @@ package background
 import (
 	"context"
 	"sync"
+	"time"
 )
 
 // Go calls each function on a goroutine of its own. stop cancels their context, which also ends with ctx, and waits for them
@@ -18,4 +19,19 @@ func Go(ctx context.Context, functions ...func(context.Context)) (stop func()) {
 		cancel()
 		running.Wait()
 	}
+}
+
+// Every calls step at each tick of the interval, on a goroutine of its own. The first call comes after one interval. stop works
+// as for [Go].
+func Every(interval time.Duration, step func(now time.Time)) (stop func()) {
+	return Go(context.Background(), func(ctx context.Context) {
+		for ticks := time.Tick(interval); ; {
+			select {
+			case now := <-ticks:
+				step(now)
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
 }

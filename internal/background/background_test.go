@@ -24,3 +24,16 @@ func TestStopWaitsForAllFunctions(t *testing.T) {
 		stop()
 	})
 }
+
+func TestEveryStepsUntilItIsStopped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var steps atomic.Int32
+		stop := Every(time.Second, func(time.Time) { steps.Add(1) })
+		<-time.After(2500 * time.Millisecond)
+		stop()
+		<-time.After(time.Minute)
+		if n := steps.Load(); n != 2 {
+			t.Errorf("there were %d steps, want 2", n)
+		}
+	})
+}

@@ -86,7 +86,7 @@ type Backend struct {
 	// spills and merges are semaphores that limit how many runs are written concurrently.
 	spills, merges chan struct{}
 
-	stop, watched chan struct{} // stop ends watch, which then closes watched
+	stopWatching func()
 
 	mu     sync.Mutex
 	open   map[string]*engine // the open stores; an entry is nil while its store is still opening
@@ -114,13 +114,13 @@ func New(config Config) (*Backend, error) {
 		return nil, errors.Join(fmt.Errorf("badger: lock %s: %w: another process uses this state directory: "+
 			"stop it or choose another directory", path, err), lock.Close())
 	}
-	b := &Backend{config: config, lock: lock, open: map[string]*engine{}, stop: make(chan struct{}), watched: make(chan struct{})}
+	b := &Backend{config: config, lock: lock, open: map[string]*engine{}}
 	b.closedAt = map[string]time.Time{}
 	b.createdAt = time.Now()
 	spills, merges := b.writers()
 	b.spills = make(chan struct{}, spills)
 	b.merges = make(chan struct{}, merges)
-	go b.watch()
+	b.stopWatching = b.watch()
 	return b, nil
 }
 
@@ -137,8 +137,7 @@ func (b *Backend) Close() error {
 	}
 	b.closed = true
 	b.mu.Unlock()
-	close(b.stop)
-	<-b.watched // the watcher may still be suspending stores, so wait for it
+	b.stopWatching() // this waits for the watcher, which may still be suspending stores
 	return errors.Join(unlockFile(b.lock), b.lock.Close())
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/state"
 )
 
@@ -20,21 +21,13 @@ func (b *Backend) Room() error {
 	return nil
 }
 
-// watch checks the disk until the backend is closed.
-func (b *Backend) watch() {
-	defer close(b.watched)
-	ticker := time.NewTicker(watchInterval)
-	defer ticker.Stop()
+// watch checks the disk until stop is called.
+func (b *Backend) watch() (stop func()) {
 	var activity diskActivity
-	for {
-		select {
-		case <-b.stop:
-			return
-		case now := <-ticker.C:
-			b.checkSpace()
-			b.isReadingDisk.Store(activity.isReading(now))
-		}
-	}
+	return background.Every(watchInterval, func(now time.Time) {
+		b.checkSpace()
+		b.isReadingDisk.Store(activity.isReading(now))
+	})
 }
 
 // checkSpace compares the free space with the reserve, and suspends the stores if there is too little.

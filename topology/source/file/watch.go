@@ -1,9 +1,11 @@
 package file
 
 import (
+	"context"
 	"os"
-	"sync"
-	"time"
+
+	"github.com/leatlog/leat/internal/background"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // watchGrowth keeps looking at the files' sizes while a pass is busy. A pass can spend minutes on a backlog, or waiting for the
@@ -12,15 +14,8 @@ import (
 // The function stop ends the watch, and marks the cursors of the files that have grown since they were listed.
 func watchGrowth(files []*diskFile) (stop func()) {
 	grown := map[*diskFile]bool{}
-	done := make(chan struct{})
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		for {
-			select {
-			case <-done:
-				return
-			case <-time.After(pollInterval):
-			}
+	stopWatching := background.Go(context.Background(), func(ctx context.Context) {
+		for pause.For(ctx, pollInterval) {
 			for _, f := range files {
 				if f.cursor != nil && !grown[f] && f.hasGrown() {
 					grown[f] = true
@@ -29,8 +24,7 @@ func watchGrowth(files []*diskFile) (stop func()) {
 		}
 	})
 	return func() {
-		close(done)
-		watching.Wait()
+		stopWatching()
 		for f := range grown {
 			f.cursor.Behind = true
 			f.cursor.Settled = false

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/background"
 )
 
 const (
@@ -40,27 +42,16 @@ var enforced = struct {
 // its own limit or its own GOGC.
 func (b Budget) Enforce(log zerolog.Logger) (stop func()) {
 	adjust(int64(b))
-	done := make(chan struct{})
-	var running sync.WaitGroup
-	running.Go(func() {
-		ticker := time.NewTicker(checkInterval)
-		defer ticker.Stop()
-		for warned := (time.Time{}); ; {
-			select {
-			case <-done:
-				return
-			case now := <-ticker.C:
-				if total, limit := adjust(0); limit > total && now.Sub(warned) >= warnInterval {
-					warned = now
-					log.Warn().Int64("budget", total).Int64("needed", limit).
-						Msg("the process needs more memory than its budget: raise Config.MemoryBytes, run more processes, or set Config.StateDir if it is empty")
-				}
-			}
+	var warned time.Time
+	stopChecking := background.Every(checkInterval, func(now time.Time) {
+		if total, limit := adjust(0); limit > total && now.Sub(warned) >= warnInterval {
+			warned = now
+			log.Warn().Int64("budget", total).Int64("needed", limit).
+				Msg("the process needs more memory than its budget: raise Config.MemoryBytes, run more processes, or set Config.StateDir if it is empty")
 		}
 	})
 	return func() {
-		close(done)
-		running.Wait()
+		stopChecking()
 		adjust(-int64(b))
 	}
 }
