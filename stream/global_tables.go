@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/wake"
@@ -47,8 +47,7 @@ type globalTables struct {
 	sizes  map[string]int // partition counts as of the last call to TopicsChecked
 	grown  chan struct{}  // signals that topics may have new partitions
 	tick   *time.Ticker
-	stop   context.CancelFunc
-	done   sync.WaitGroup
+	stop   func() // see background.Go
 }
 
 // globalFeed reads one partition of a global table. next is the next offset to apply, and target is the partition's
@@ -60,10 +59,9 @@ type globalFeed struct {
 
 // openGlobalTables reads the topics to their ends. Then it starts a goroutine that follows them.
 func openGlobalTables(ctx context.Context, cfg globalConfig) (*globalTables, error) {
-	follow, stop := context.WithCancel(context.Background())
 	g := &globalTables{
 		cfg: cfg, tables: make(map[string]*task.Global), intake: intake.New(cfg.Fetcher, cfg.Damages),
-		feeds: make(map[client.Partition]*globalFeed), sizes: make(map[string]int), grown: make(chan struct{}, 1), stop: stop,
+		feeds: make(map[client.Partition]*globalFeed), sizes: make(map[string]int), grown: make(chan struct{}, 1), stop: func() {},
 		tick: time.NewTicker(time.Second),
 	}
 	if len(cfg.Topics) == 0 {
@@ -72,7 +70,7 @@ func openGlobalTables(ctx context.Context, cfg globalConfig) (*globalTables, err
 	if err := g.restore(ctx); err != nil {
 		return nil, errors.Join(err, g.Close())
 	}
-	g.done.Go(func() {
+	g.stop = background.Go(context.Background(), func(follow context.Context) {
 		for g.await(follow) == nil {
 			if err := g.apply(follow); err != nil && follow.Err() == nil {
 				cfg.Monitor.Fail(err)
@@ -267,7 +265,6 @@ func (g *globalTables) Readers() map[string]state.Reader {
 func (g *globalTables) Close() error {
 	g.stop()
 	g.tick.Stop()
-	g.done.Wait()
 	g.cfg.Fetcher.Close()
 	g.intake.Close()
 	var failed []error

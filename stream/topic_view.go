@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
@@ -48,8 +48,7 @@ type follower struct {
 	recode plan.Recoder
 	// invalid is the latest error from decoding a record's key. It is cleared when the topic is reloaded.
 	invalid error
-	stop    context.CancelFunc
-	done    sync.WaitGroup
+	stop    func() // see background.Go
 
 	tail    atomic.Pointer[tail.Tail]
 	problem atomic.Pointer[error]
@@ -131,8 +130,7 @@ func (f *follower) open(ctx context.Context) (err error) {
 	if err := f.load(ctx); err != nil {
 		return err
 	}
-	ctx, f.stop = context.WithCancel(context.Background())
-	f.done.Go(func() { f.follow(ctx) })
+	f.stop = background.Go(context.Background(), f.follow)
 	return nil
 }
 
@@ -140,7 +138,6 @@ func (f *follower) close() {
 	if f.stop != nil {
 		f.stop()
 	}
-	f.done.Wait()
 	if t := f.tail.Load(); t != nil {
 		t.Close()
 	}

@@ -22,12 +22,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
@@ -84,8 +84,7 @@ type Vault struct {
 	// heartbeats coalesces concurrent lease renewals. renewed is when the current lease began.
 	heartbeats *coalesce.Requests[struct{}]
 	renewed    atomic.Pointer[time.Time]
-	stop       context.CancelFunc
-	done       sync.WaitGroup
+	stop       func() // see background.Go
 }
 
 // OpenVault opens the vault whose keys are stored in topic, creating the topic if it is new. It fails if the topic's
@@ -121,13 +120,12 @@ func OpenVault(ctx context.Context, config stream.Config, topic string, options 
 	v.listed = &rescue.Vault{Topic: topic, ID: v.topic.ID, App: config.AppID, Cluster: cluster, Check: v.topic.Check, Loss: v.topic.Loss, WriteCopy: v.writeCopy}
 	v.listed.Register()
 	v.heartbeats = coalesce.New(0, v.heartbeat)
-	background, stop := context.WithCancel(context.Background())
-	v.stop = stop
+	v.stop = func() {}
 	if _, err := v.heartbeats.Fresh(ctx); err != nil {
 		v.Close()
 		return nil, fmt.Errorf("personal: open the vault: %w", err)
 	}
-	v.done.Go(func() { v.maintain(background) })
+	v.stop = background.Go(context.Background(), v.maintain)
 	return v, nil
 }
 
@@ -231,7 +229,6 @@ func (v *Vault) Erase(ctx context.Context, person string) error {
 // keys stay in memory, so that the process's running app can still serve them to an export.
 func (v *Vault) Close() {
 	v.stop()
-	v.done.Wait()
 	v.heartbeats.Close()
 	v.renewed.Store(nil)
 	v.topic.Close()

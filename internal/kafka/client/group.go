@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/wake"
 )
@@ -407,16 +408,13 @@ func (g *Group) lead(ctx context.Context, joined []kmsg.JoinGroupResponseMember)
 
 // assign calls Assign and sends heartbeats meanwhile. On a slow cluster, Assign's requests can outlast the session.
 func (g *Group) assign(ctx context.Context, members []Member) ([]Assignment, error) {
-	var beating sync.WaitGroup
-	defer beating.Wait()
-	beat, stop := context.WithCancel(ctx)
-	defer stop()
-	beating.Go(func() {
+	stop := background.Go(ctx, func(beat context.Context) {
 		// Keep sending heartbeats even if another rebalance starts, or the session would expire. Errors can be ignored here,
 		// because SyncGroup will report them.
 		for errors.Is(g.heartbeat(beat), errRejoin) {
 		}
 	})
+	defer stop()
 	return g.cfg.Assign(ctx, members)
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
@@ -58,8 +59,7 @@ type Topic struct {
 	log       zerolog.Logger
 	writer    *client.Writer
 	syncs     *coalesce.Requests[struct{}]
-	stop      context.CancelFunc
-	done      sync.WaitGroup
+	stop      func() // see background.Go
 
 	mu      sync.Mutex
 	next    int64         // the offset of the first record that is not applied
@@ -140,10 +140,7 @@ func (t *Topic) open(ctx context.Context) error {
 		return err
 	}
 	t.Client.Outlast()
-	following, stop := context.WithCancel(context.Background())
-	t.stop = stop
-	t.done.Go(func() { t.follow(following, found.ID) })
-	t.done.Go(func() { t.watch(following) })
+	t.stop = background.Go(context.Background(), func(ctx context.Context) { t.follow(ctx, found.ID) }, t.watch)
 	if err := t.Sync(ctx); err != nil || !hasCatalog {
 		return err
 	}
@@ -285,7 +282,6 @@ func (t *Topic) explain(err error) error {
 func (t *Topic) Close() {
 	t.syncs.Close()
 	t.stop()
-	t.done.Wait()
 	if t.writer != nil {
 		t.writer.Close()
 	}
