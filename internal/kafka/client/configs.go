@@ -53,17 +53,19 @@ func (r Resource) String() string {
 	return "broker " + r.name
 }
 
-// ConfigEntry is one setting of a resource.
+// ConfigEntry is one setting of a resource. The leat command prints it as JSON.
 type ConfigEntry struct {
 	// Name is the setting's Kafka name. Value is empty if the setting is sensitive.
-	Name, Value string
+	Name  string `json:"name"`
+	Value string `json:"value"`
 	// Default is true if the value is inherited rather than set on this resource.
-	Default bool
+	Default bool `json:"default,omitempty"`
 	// Source is the origin of the value: "topic", "group", "broker", "all brokers", "broker's start" or "default".
-	Source string
+	Source string `json:"source"`
 	// ReadOnly settings can only be changed by restarting the broker. A topic's protection is the exception: it
 	// is marked so that mirrors don't copy it.
-	ReadOnly, Sensitive bool
+	ReadOnly  bool `json:"read_only,omitempty"`
+	Sensitive bool `json:"sensitive,omitempty"`
 }
 
 var configSources = map[kmsg.ConfigSource]string{

@@ -19,12 +19,12 @@ func TestChangeTopics(t *testing.T) {
 	if out := l.Run("", "topic", "alter", topic, "--config", "retention.ms=123456", "--unset", "max.message.bytes"); !strings.Contains(out, "changed topic") {
 		t.Errorf("alter says %q", out)
 	}
-	settings := func(args ...string) map[string]settingJSON {
-		var list []settingJSON
+	settings := func(args ...string) map[string]client.ConfigEntry {
+		var list []client.ConfigEntry
 		if err := json.Unmarshal([]byte(l.Run("", append(args, "--json")...)), &list); err != nil {
 			t.Fatal(err)
 		}
-		byName := make(map[string]settingJSON)
+		byName := make(map[string]client.ConfigEntry)
 		for _, s := range list {
 			byName[s.Name] = s
 		}

@@ -15,21 +15,11 @@ import (
 	"github.com/leatlog/leat/internal/tool/command"
 )
 
-// settingJSON is a setting in JSON output.
-type settingJSON struct {
-	Name      string `json:"name"`
-	Value     string `json:"value"`
-	Default   bool   `json:"default,omitempty"`
-	Source    string `json:"source"`
-	ReadOnly  bool   `json:"read_only,omitempty"`
-	Sensitive bool   `json:"sensitive,omitempty"` // the cluster hides its value
-}
-
-func settingViews(entries []client.ConfigEntry) []settingJSON {
-	views := []settingJSON{}
+func settingViews(entries []client.ConfigEntry) []client.ConfigEntry {
+	views := []client.ConfigEntry{}
 	for _, e := range entries {
-		readOnly := e.ReadOnly && !metadata.IsLeatSetting(e.Name)
-		views = append(views, settingJSON{e.Name, e.Value, e.Default, e.Source, readOnly, e.Sensitive})
+		e.ReadOnly = e.ReadOnly && !metadata.IsLeatSetting(e.Name)
+		views = append(views, e)
 	}
 	return views
 }

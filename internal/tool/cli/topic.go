@@ -59,13 +59,13 @@ func topicCreate(c *command.Connection) *cobra.Command {
 
 // topicJSON is a topic in JSON output.
 type topicJSON struct {
-	Name       string          `json:"name"`
-	ID         string          `json:"id,omitempty"`
-	Internal   bool            `json:"internal,omitempty"`
-	Protected  bool            `json:"protected,omitempty"`  // only in a description
-	Size       *int64          `json:"size_bytes,omitempty"` // counting one replica per partition
-	Partitions []partitionJSON `json:"partitions"`
-	Config     []settingJSON   `json:"config,omitempty"`
+	Name       string               `json:"name"`
+	ID         string               `json:"id,omitempty"`
+	Internal   bool                 `json:"internal,omitempty"`
+	Protected  bool                 `json:"protected,omitempty"`  // only in a description
+	Size       *int64               `json:"size_bytes,omitempty"` // counting one replica per partition
+	Partitions []partitionJSON      `json:"partitions"`
+	Config     []client.ConfigEntry `json:"config,omitempty"`
 }
 
 type partitionJSON struct {
