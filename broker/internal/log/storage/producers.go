@@ -177,15 +177,20 @@ func (p *producer) setEpoch(epoch int16) {
 	}
 }
 
+// remember appends b to batches[:count], and returns the new count. If batches is full, it drops the oldest one.
+func remember(batches *[rememberedBatches]producerBatch, count int, b record.Batch) int {
+	if count == rememberedBatches {
+		copy(batches[:], batches[1:])
+		count--
+	}
+	batches[count] = producerBatch{lastSequence: b.LastSequence(), offsetDelta: b.LastOffsetDelta(), lastOffset: b.LastOffset(), timestamp: b.MaxTimestamp()}
+	return count + 1
+}
+
 // append updates the state after a data batch.
 func (p *producer) append(b record.Batch) {
 	p.setEpoch(b.ProducerEpoch())
-	if p.count == rememberedBatches {
-		copy(p.batches[:], p.batches[1:])
-		p.count--
-	}
-	p.batches[p.count] = producerBatch{lastSequence: b.LastSequence(), offsetDelta: b.LastOffsetDelta(), lastOffset: b.LastOffset(), timestamp: b.MaxTimestamp()}
-	p.count++
+	p.count = int8(remember(&p.batches, int(p.count), b))
 	p.timestamp = b.MaxTimestamp()
 	if b.IsTransactional() && p.txnStart < 0 {
 		p.txnStart = b.BaseOffset()

@@ -57,12 +57,7 @@ func (r *recentBatches) note(h record.Batch) {
 	if h.ProducerEpoch() != r.producer.epoch || h.BaseSequence() == record.NoSequence {
 		return
 	}
-	if r.count == rememberedBatches {
-		copy(r.batches[:], r.batches[1:])
-		r.count--
-	}
-	r.batches[r.count] = producerBatch{lastSequence: h.LastSequence(), offsetDelta: h.LastOffsetDelta(), lastOffset: h.LastOffset(), timestamp: h.MaxTimestamp()}
-	r.count++
+	r.count = remember(&r.batches, r.count, h)
 }
 
 // settle adds the collected batches to the producer's state, as far as they form an unbroken sequence up to the
