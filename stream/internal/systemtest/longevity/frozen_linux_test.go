@@ -59,8 +59,9 @@ func TestFrozenBrokersOnKafka(t *testing.T) {
 // These are the settings that docs/concepts/time.md recommends.
 var (
 	tunedLibrdkafka = []string{"socket.timeout.ms=5000", "request.timeout.ms=5000", "socket.connection.setup.timeout.ms=3000", "topic.metadata.refresh.interval.ms=3000"}
-	tunedJava       = []string{"request.timeout.ms=5000", "socket.connection.setup.timeout.ms=3000", "socket.connection.setup.timeout.max.ms=3000", "metadata.max.age.ms=3000"}
-	tunedFranz      = []kgo.Opt{
+	tunedJava       = []string{"request.timeout.ms=5000", "socket.connection.setup.timeout.ms=3000", "socket.connection.setup.timeout.max.ms=3000", "metadata.max.age.ms=3000",
+		"reconnect.backoff.ms=2000", "reconnect.backoff.max.ms=2000"}
+	tunedFranz = []kgo.Opt{
 		kgo.ProduceRequestTimeout(3 * time.Second), kgo.RequestTimeoutOverhead(time.Second), kgo.DialTimeout(time.Second),
 		kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(3 * time.Second),
 	}
