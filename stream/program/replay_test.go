@@ -372,6 +372,18 @@ func TestReplayDoesNotWaitForTheClock(t *testing.T) {
 	hasTexts(t, log, `"minute" uses the clock`)
 }
 
+func TestReplayReleasesDelaysOnTheClockUpToItsNewestRecord(t *testing.T) {
+	c := newRecorded(t)
+	c.write("in", true, "10 a early", "200 a last")
+	top := topology.New()
+	due := func(r *topology.Record[string, string]) time.Time { return r.Time.Add(time.Minute) }
+	top.From(text("in")).Delay("delay", due, topology.WallClock(0)).To(text("out"))
+	out, _, err := c.run(t.Context(), top, "--replay", "..")
+	if err != nil || !strings.Contains(out, "early") || strings.Contains(out, "last") {
+		t.Errorf("the replay printed %q, and returned %v", out, err)
+	}
+}
+
 func TestReplayPrintsAndHasNoEffects(t *testing.T) {
 	c := newRecorded(t)
 	c.write("in", true, "10 a x", "20 a bad", "30 a flaky", "70 a x")

@@ -307,6 +307,7 @@ func (e *engine) poll() {
 	now := time.Now().UnixMilli()
 	for sub, tracker := range e.trackers {
 		snapshot := progress.NewSnapshot(now)
+		var newest int64
 		for _, topic := range tracker.Topics() {
 			for i := range e.layout.Partitions[topic] {
 				p := client.Partition{Topic: topic, Partition: i}
@@ -314,12 +315,17 @@ func (e *engine) poll() {
 				if e.own[topic] && e.phase <= reading {
 					end++ // pretend that another record is coming, so that the partition doesn't go idle
 				}
-				snapshot.Add(topic, e.committed[p].Offset, e.committed.Checkpoint(p), end)
+				saved := e.committed.Checkpoint(p)
+				snapshot.Add(topic, e.committed[p].Offset, saved, end)
+				newest = max(newest, saved.Task.StreamTime)
 			}
 		}
 		proven := tracker.Observe(snapshot)
-		// The end of a replay isn't the end of the real input, so wall time must not close windows or expire rows.
+		// The end of a replay isn't the end of the real input, so the clock stops at the newest record's time.
 		proven.Clock = plan.Clock{}
+		if e.phase >= ending {
+			proven.Clock.Proven = newest
+		}
 		proven.ReplayEnded = e.phase >= draining
 		e.proven[sub] = proven
 	}
