@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
 // written tracks the tasks that write one repartition topic or output topic. Each task commits a single watermark for
@@ -84,6 +85,10 @@ func (d idleness) writers(topic string) *written {
 		}
 		own := d.snapshot.Promised(topic, sub.sources, tasks)
 		d.revoke(own, sub)
+		for i := range own { // a timer on the clock holds a result like any other, so idleness must not carry the watermark past it
+			timers, _ := d.snapshot.latestTask(sub.sources, i).Promises.For(checkpoint.ClockTimers)
+			own[i].Due = plan.EarlierDue(own[i].Due, timers.Due)
+		}
 		for i := range min(len(own), len(promised)) {
 			promised[i] = promised[i].Merge(own[i])
 		}

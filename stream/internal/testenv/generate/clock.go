@@ -45,6 +45,9 @@ const (
 	byWaitingJoin clockFeature = "waiting join"
 	// byDelayedWindows delays each heartbeat by Limit, and counts it in the next window, downstream of a repartition.
 	byDelayedWindows clockFeature = "delayed windows"
+	// byEventWindows is like byDelayedWindows, but uses timers, and only a busy partition's event time closes the windows.
+	// The other partitions become idle while their timers are still waiting for the clock.
+	byEventWindows clockFeature = "delayed windows in event time"
 )
 
 type clockStep string
@@ -58,7 +61,7 @@ const (
 // WithClock returns the case of a seed.
 func WithClock(seed uint64) ClockCase {
 	random := rand.New(rand.NewPCG(seed, 0xc10c))
-	features := []clockFeature{byTimers, byTTL, byPunctuation, byDelay, byWindows, byWaitingJoin, byDelayedWindows}
+	features := []clockFeature{byTimers, byTTL, byPunctuation, byDelay, byWindows, byWaitingJoin, byDelayedWindows, byEventWindows}
 	c := ClockCase{
 		Seed: seed, Feature: features[seed%uint64(len(features))], Partitions: 1 + random.Int32N(3),
 		Limit: time.Duration(1+random.IntN(5)) * time.Second, Idle: time.Duration(random.IntN(2)) * 2 * time.Second,
@@ -67,6 +70,8 @@ func WithClock(seed uint64) ClockCase {
 	switch c.Feature {
 	case byWindows, byDelayedWindows:
 		c.Idle += time.Millisecond
+	case byEventWindows:
+		c.Idle += 3 * time.Second
 	case byWaitingJoin:
 		c.Chains = make([][]clockStep, 2)
 	default: // a wrong clock closes windows and ends a join's wait in event time too
@@ -105,12 +110,15 @@ func (c ClockCase) build() *topology.Topology {
 		if slices.Contains(chain, viaDisorder) {
 			opts = append(opts, topology.Disorder(700*time.Millisecond))
 		}
+		if c.Feature == byEventWindows {
+			opts = append(opts, topology.IdleTimeout(time.Second))
+		}
 		in := top.From(topology.NewTopic(clockTopic(i), serde.String, serde.String), opts...)
 		for j, step := range chain {
 			name := fmt.Sprint("step-", i, "-", j)
 			switch step {
 			case viaRepartition:
-				in = in.SelectKey(func(value string) string { return strings.Fields(value)[0] }).Repartition(name)
+				in = bySensor(in, name)
 			case viaCall:
 				in = in.MapValuesAsync(name, func(_ context.Context, r *record) (string, error) { return r.Value, nil })
 			}
@@ -134,15 +142,7 @@ func (c ClockCase) feature(inputs []*stream) *stream {
 	out := newOutput("silent")
 	switch c.Feature {
 	case byTimers:
-		timers := topology.NewTimers("timers", serde.String, serde.String, func(p *topology.ProcessorContext, r *record) error {
-			return out.Forward(p, r.Key, r.Value)
-		}, clock)
-		return in.Process(topology.Processor[string, string]{
-			Stores: []topology.ProcessorStore{timers}, Outputs: []topology.ProcessorOutput{out},
-			Process: func(p *topology.ProcessorContext, r *record) error {
-				return timers.Set(p, r.Key, r.Time.Add(c.Limit), r.Value)
-			},
-		}).Output(out)
+		return c.setTimers(in, func(r *record) string { return r.Key })
 	case byPunctuation:
 		last := topology.NewKeyValueStore("last", serde.String, serde.Int64)
 		scan := func(p *topology.ProcessorContext, now time.Time) error {
@@ -181,21 +181,44 @@ func (c ClockCase) feature(inputs []*stream) *stream {
 		})
 	case byDelayedWindows:
 		delayed := in.Delay("delay", func(r *record) time.Time { return r.Time.Add(c.Limit) }, topology.WallClock(0))
-		in = delayed.SelectKey(func(value string) string { return strings.Fields(value)[0] }).Repartition("delayed")
-		fallthrough
+		return countWindows(bySensor(delayed, "delayed"), c.Limit, c.Limit, clock)
+	case byEventWindows:
+		delayed := c.setTimers(in, func(r *record) string { return r.Value })
+		return countWindows(bySensor(delayed, "delayed"), c.Limit, c.Limit)
 	default:
-		counts := in.GroupByKey().Window(topology.Tumbling(c.Limit)).Count("counts", topology.OnWindowClose(), clock)
-		return counts.Stream().Process(topology.Processor[topology.WindowedKey[string], int64]{
-			Outputs: []topology.ProcessorOutput{out},
-			Process: func(p *topology.ProcessorContext, r *topology.Record[topology.WindowedKey[string], int64]) error {
-				window := heartbeat{sensor: r.Key.Key, time: r.Key.Start}
-				if c.Feature == byDelayedWindows {
-					window.time -= c.Limit.Milliseconds()
-				}
-				return out.Forward(p, window.sensor, fmt.Sprint(window, " ", r.Value))
-			},
-		}).Output(out)
+		return countWindows(in, c.Limit, 0, clock)
 	}
+}
+
+func bySensor(in *stream, name string) *stream {
+	return in.SelectKey(func(value string) string { return strings.Fields(value)[0] }).Repartition(name)
+}
+
+// setTimers emits each heartbeat after Limit, unless a later one with the same timer key has replaced it.
+func (c ClockCase) setTimers(in *stream, timerKey func(*record) string) *stream {
+	out := newOutput("fired")
+	timers := topology.NewTimers("timers", serde.String, serde.String, func(p *topology.ProcessorContext, r *record) error {
+		return out.Forward(p, r.Key, r.Value)
+	}, topology.WallClock(c.Idle))
+	return in.Process(topology.Processor[string, string]{
+		Stores: []topology.ProcessorStore{timers}, Outputs: []topology.ProcessorOutput{out},
+		Process: func(p *topology.ProcessorContext, r *record) error {
+			return timers.Set(p, timerKey(r), r.Time.Add(c.Limit), r.Value)
+		},
+	}).Output(out)
+}
+
+// countWindows emits each sensor's final counts. It names the windows by their start before the given delay.
+func countWindows(in *stream, size, delay time.Duration, opts ...topology.WindowOption) *stream {
+	out := newOutput("counted")
+	counts := in.GroupByKey().Window(topology.Tumbling(size)).Count("counts", append(opts, topology.OnWindowClose())...)
+	return counts.Stream().Process(topology.Processor[topology.WindowedKey[string], int64]{
+		Outputs: []topology.ProcessorOutput{out},
+		Process: func(p *topology.ProcessorContext, r *topology.Record[topology.WindowedKey[string], int64]) error {
+			window := heartbeat{sensor: r.Key.Key, time: r.Key.Start - delay.Milliseconds()}
+			return out.Forward(p, window.sensor, fmt.Sprint(window, " ", r.Value))
+		},
+	}).Output(out)
 }
 
 // expect returns the results that a run must have, and all that it may have. Any other result means that a deadline has
@@ -206,7 +229,7 @@ func (c ClockCase) expect(sent []heartbeat) (required, allowed []string) {
 		result := h.String()
 		switch c.Feature {
 		case byDelay:
-		case byWindows, byDelayedWindows:
+		case byWindows, byDelayedWindows, byEventWindows:
 			inWindow := func(o heartbeat) bool { return o.sensor == h.sensor && o.time/limit == h.time/limit }
 			if slices.IndexFunc(sent, inWindow) < i {
 				continue
@@ -325,6 +348,10 @@ func (c ClockCase) longestWait(timeAdvances bool) time.Duration {
 func (r *clockRun) await(required []string) {
 	keepsWriting := r.random.IntN(2) == 0 && r.Feature != byWindows && r.Feature != byDelayedWindows // windows wait until their input is idle
 	timeAdvances := keepsWriting && slices.Contains(slices.Concat(r.Chains...), viaDisorder) && r.random.IntN(2) == 0
+	if r.Feature == byEventWindows {
+		keepsWriting = true
+		timeAdvances = true
+	}
 	began := r.world.Now()
 	for r.world.Now().Sub(began) < r.longestWait(timeAdvances) && r.world.Err() == nil && len(without(required, r.results())) > 0 {
 		if !keepsWriting {

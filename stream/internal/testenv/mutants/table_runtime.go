@@ -23,6 +23,16 @@ var runtimeMutants = []mutant{
 		}},
 	},
 	{
+		name:     "idleness-passes-clock-timer",
+		bug:      "A window closes because an upstream task is idle, although that task has an earlier timer on the clock.",
+		caughtBy: test{pkg: "stream/internal/testenv/generate", name: "TestClockPrograms"},
+		edits: []edit{{
+			file: "stream/internal/engine/progress/written.go",
+			old:  "own[i].Due = plan.EarlierDue(own[i].Due, timers.Due)",
+			new:  "if !$bug { $old }",
+		}},
+	},
+	{
 		name:     "clock-ignores-records",
 		bug:      "A deadline takes effect after a backlog, instead of at its place among the records.",
 		caughtBy: test{pkg: "stream/internal/testenv/generate", name: "TestClockPrograms"},
