@@ -132,8 +132,8 @@ func (c *Cluster) awaitCurrentBackup() {
 		if n := c.activeController(); n != nil {
 			status := n.Backup.Status()
 			obstacle = status.Obstacle
-			if c.recoveries() > 0 && !hasMoved && strings.Contains(obstacle, "give it an unused backup.url") {
-				// The quorum's survivor has missed a round, so it can't show that it is up to date. The operator follows the advice.
+			if !hasMoved && strings.Contains(obstacle, "give it an unused backup.url") && c.mayLackReceipts() {
+				// The cluster can't show that it is up to date, so the operator follows the advice.
 				c.Say("the backup moves to an empty bucket")
 				c.backup.objects = objects{}
 				hasMoved = true
@@ -148,6 +148,23 @@ func (c *Cluster) awaitCurrentBackup() {
 		}
 	}
 	c.Fail("I15: the backup hasn't become current in %v without faults: %s%s", healTime, obstacle, c.describe())
+}
+
+// mayLackReceipts reports whether faults may have destroyed all receipts for the newest manifest. A recovered quorum's
+// survivor may have missed that round. Otherwise at least two brokers had the receipt, and both must have lost it since.
+func (c *Cluster) mayLackReceipts() bool {
+	manifests, _ := c.backup.objects.List(context.Background(), manifestFolder, "") // objects never fail
+	if len(manifests) == 0 {
+		return false
+	}
+	newest := c.backup.publications[manifests[len(manifests)-1].Name]
+	losses := 0
+	for id := int32(1); id <= guestID; id++ {
+		if c.nodes[id].lostReceiptsAt > newest.roundBegan {
+			losses++
+		}
+	}
+	return c.recoveries() > 0 || losses >= 2
 }
 
 // rehearse keeps restoring random points while the cluster runs. Half of the restores read a snapshot, from which every

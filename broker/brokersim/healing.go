@@ -29,14 +29,15 @@ func (c *Cluster) heal() {
 		c.backup.faults = bucketFaults{}
 	}
 	for id := int32(1); id <= nodeCount; id++ {
-		c.finishMove(c.nodes[id])
 		c.revive(id)
 	}
-	c.finishMove(c.nodes[guestID])
 	c.reviveGuest()
 }
 
 func (c *Cluster) calmDown() {
+	for id := int32(1); id <= guestID; id++ {
+		c.finishMove(c.nodes[id])
+	}
 	clear(c.net.cut)
 	c.net.loss = 0
 	c.net.slow = 0
@@ -84,7 +85,6 @@ func (c *Cluster) minority(wrong func() bool) {
 			c.revive(other)
 		}
 	}
-	c.finishMove(c.nodes[guestID])
 	c.reviveGuest()
 	if c.backup != nil && c.s.Chance(500) {
 		c.backup.faults = bucketFaults{down: true} // no producer may depend on the bucket

@@ -58,6 +58,9 @@ func (c *Cluster) loseLastSegments(n *machine) {
 func (c *Cluster) spoil(n *machine, file string) {
 	n.lostFile = true
 	n.needsSpace = true
+	if path.Base(file) == "backup-receipts.json" {
+		n.lostReceiptsAt = c.s.now
+	}
 	if tp, ok := partitionOf(strings.TrimPrefix(path.Dir(file), "data/")); ok && strings.Count(file, "/") == 2 {
 		c.damaged = append(c.damaged, damaged{n.id, tp})
 	}

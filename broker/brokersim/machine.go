@@ -59,6 +59,7 @@ type machine struct {
 	// A node of a restored cluster first writes its metadata, and then downloads its replicas. See lost_cluster.go.
 	needsSeed, needsReplicas bool
 	downloadsAfter           time.Duration
+	lostReceiptsAt           time.Duration // when the backup's receipts were last damaged or wiped
 	bucket                   *bucketClient // of the latest process, or nil
 	starting                 *process      // a process that is not in a cluster yet
 	*process                               // nil while it is down or starting

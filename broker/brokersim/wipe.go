@@ -15,6 +15,7 @@ func (c *Cluster) wipe(n *machine) {
 	c.Say("node %d is wiped", n.id)
 	n.kill(true)
 	n.disk = vfs.NewMem()
+	n.lostReceiptsAt = c.s.now
 	n.directory, _ = metadata.NewUUID(reader{c.s})
 }
 
