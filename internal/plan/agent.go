@@ -1,6 +1,10 @@
 package plan
 
-import "github.com/leatlog/leat/internal/plan/entityinfo"
+import (
+	"strconv"
+
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+)
 
 // An Agent is the part of a library's processor that acts without an input record. For example, the agent in package
 // eventsource fires timeouts, retries parked messages and makes calls. An agent keeps its pending work in one store,
@@ -24,6 +28,11 @@ type Agent interface {
 // HeaderInputTime marks the records that an app writes to the commands topic of one of its own entities. The broker replaces
 // their timestamps with the append time, so the header keeps the original one, as decimal Unix milliseconds.
 const HeaderInputTime = "leat.input-time"
+
+// InputTimeHeader returns a [HeaderInputTime] with the given time.
+func InputTimeHeader(ms int64) Header {
+	return Header{Key: HeaderInputTime, Value: strconv.AppendInt(nil, ms, 10)}
+}
 
 // AgentContext is the [Context] of an [Agent].
 type AgentContext interface {

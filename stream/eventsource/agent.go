@@ -216,9 +216,11 @@ func (a *agent) send(entity, key string, m message) error {
 	return a.sendAt(a.c.WallTime(), entity, key, m)
 }
 
-// sendAt sends a message with the given [inputTime].
+// sendAt sends a message with the given [inputTime]. Its timestamp is the present time, because that decides whether the
+// message is too old to deduplicate.
 func (a *agent) sendAt(at time.Time, entity, key string, m message) error {
-	return a.peer(entity).ForwardRecord(a.c, &topology.Record[string, message]{Key: key, Value: m, Time: at})
+	headers := []topology.Header{plan.InputTimeHeader(at.UnixMilli())}
+	return a.peer(entity).ForwardRecord(a.c, &topology.Record[string, message]{Key: key, Value: m, Time: a.c.WallTime(), Headers: headers})
 }
 
 // Flush implements [plan.Agent].

@@ -3,7 +3,7 @@ package run
 import (
 	"errors"
 	"fmt"
-	"strconv"
+	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
@@ -21,9 +21,8 @@ func writeTopic(in *Inlet, to int, stamps *stamper) func(AnyRecord) error {
 	}
 	toEntity := in.I.Graph.Nodes[in.node].ToEntity
 	return encodeRecords(in, appendValue, func(r AnyRecord, out *plan.Record) error {
-		if toEntity {
-			own := plan.Header{Key: plan.HeaderInputTime, Value: strconv.AppendInt(nil, out.Timestamp, 10)}
-			out.Headers = append([]plan.Header{own}, out.Headers...) // the first one counts, if the input had one too
+		if toEntity { // an entity has already set the header, and the first one counts
+			out.Headers = append(slices.Clip(out.Headers), plan.InputTimeHeader(out.Timestamp))
 		}
 		if stamps != nil {
 			stamps.add(out)
