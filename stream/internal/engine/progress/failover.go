@@ -20,9 +20,6 @@ const (
 	// afterStall is how long a leader needs for the requests that have queued up while it was slow or suspended. It is also
 	// the shortest snapshot that counts as a stall.
 	afterStall = time.Second
-	// handoverWithin is much less than a cluster needs to replace a silent leader, which is 9 seconds by default. So a leader
-	// that is replaced this soon after its last answer has handed over or closed its connections, even if its address is gone by now.
-	handoverWithin = 3 * time.Second
 )
 
 // Failover is a wait for the producers of an input topic, which may still hold records that they had sent to a broker.
@@ -95,9 +92,6 @@ func (f *Failovers) Observe(s *Snapshot, now time.Time, isSilent func(broker int
 	resumed := f.awaitFollowers(&held)
 	took := time.Duration(s.Ended-s.Began) * time.Millisecond
 	stalled := took > max(afterStall, 2*f.lastTook) // a cluster that is often slow must not hold back the app forever
-	if f.last != nil && !stalled && time.UnixMilli(s.Ended).Sub(f.lastBegan) < handoverWithin {
-		isSilent = func(int32) bool { return false }
-	}
 	f.begin(s.Metadata, stalled || resumed, now, isSilent)
 	f.last = s.Metadata
 	f.lastBegan = time.UnixMilli(s.Began)

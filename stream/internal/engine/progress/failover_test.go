@@ -99,11 +99,11 @@ func TestFailoverWaits(t *testing.T) {
 			w.in = lostLeader
 			w.in.Replicas = []int32{2, 3, 4}
 		}, 75},
-		"a clean stop whose address vanishes": {func(w *failoverWorld) {
+		"a silent leader that is replaced at once": {func(w *failoverWorld) {
 			w.look(98, 98)
 			w.silent = []int32{1}
 			w.in = lostLeader
-		}, 6},
+		}, 75},
 		"a follower that has blocked producers": {func(w *failoverWorld) {
 			w.appended = 1
 			w.look(90, 90)
