@@ -44,7 +44,7 @@ func (p *Point) Readers(topic *metadata.Topic, cluster string) ([]Reader, error)
 	if after == nil {
 		before, after = p, p
 	}
-	readers, err := after.lastCommits(topic.Name, before)
+	readers, err := after.lastCommits(topic, before)
 	if after != p && p.leadsTo(after) {
 		return readers, err
 	}
@@ -111,7 +111,8 @@ func (p *Point) searchDeletion(points []point, topic metadata.UUID, cluster stri
 }
 
 // lastCommits replays the offsets topic. It takes a tombstone that is newer than the point before for the topic's deletion.
-func (p *Point) lastCommits(name string, before *Point) ([]Reader, error) {
+func (p *Point) lastCommits(topic *metadata.Topic, before *Point) ([]Reader, error) {
+	name := topic.Name
 	offsets, exists := p.Image.Topic(metadata.OffsetsTopic)
 	if !exists {
 		return nil, nil
@@ -120,6 +121,7 @@ func (p *Point) lastCommits(name string, before *Point) ([]Reader, error) {
 	_, hasSuccessor := p.Image.Topic(name)
 	readers := map[string]Reader{} // by the record key
 	isDeleted := map[string]bool{}
+	isSucceeded := map[string]bool{} // a successor may have come and gone between two points, but its commits have its ID
 	laterFates := sync.OnceValues(func() (map[position]fate, error) { return p.newestFates(offsets, name) })
 	err := p.readAll(offsets, func(partition int32, r *record.Record, f fate) error {
 		if !group.IsOffset(r.Key) {
@@ -138,8 +140,14 @@ func (p *Point) lastCommits(name string, before *Point) ([]Reader, error) {
 		}
 		key := string(r.Key)
 		_, end, _ := before.Range(offsets.ID, partition)
+		isOtherTopic := commit != nil && commit.TopicID != (metadata.UUID{}) && commit.TopicID != topic.ID
 		switch {
-		case f == fateAborted, isDeleted[key] && hasSuccessor:
+		case f == fateAborted, isDeleted[key] && hasSuccessor, isSucceeded[key]:
+		case isOtherTopic && r.Offset >= end:
+			isSucceeded[key] = true
+			if !isDeleted[key] && int(in.Partition) < len(topic.Partitions) { // compaction may have removed the original's commit
+				readers[key] = Reader{Group: id, Partition: in.Partition}
+			}
 		case f == fateUnknown:
 			readers[key] = Reader{Group: id, Partition: in.Partition}
 		case commit != nil:
