@@ -100,9 +100,12 @@ func (t trend) old() bool {
 // period's minimum still fluctuates by the number of records that arrive between two samples. The growth must exceed
 // that number. It is measured from the second period, because the first may include the app's start, when there was
 // no backlog.
+//
+// A rush of two periods can raise four minimums, if the backlog had a few records before it and is still large after
+// it. So the backlog must have been significant in the second period, and must not be shrinking in the last one.
 func (t trend) grows(scale int) bool {
 	period := scales[scale]
-	if len(t) < periods*period {
+	if len(t) < periods*period || t.shrinks(period-1) {
 		return false
 	}
 	excused := 0
@@ -127,7 +130,8 @@ func (t trend) grows(scale int) bool {
 		leasts = append(leasts, least)
 	}
 	betweenSamples := (recent[len(recent)-1].end - recent[0].end) / int64(len(recent)-1)
-	return 2*excused < periods*period && leasts[periods-1]-leasts[1] > betweenSamples
+	isSignificant := leasts[1] > betweenSamples && leasts[periods-1]-leasts[1] > betweenSamples
+	return isSignificant && 2*excused < periods*period
 }
 
 // shrinks reports whether the backlog is now smaller than in each of the given number of preceding samples.

@@ -39,6 +39,25 @@ func TestReaderWithSlowStepsThatKeepsUpDoesNotFallBehind(t *testing.T) {
 	}
 }
 
+// The app is so busy that no sample finds its backlog empty. For one minute, it receives three times what it can process.
+func TestRushInABusyAppDoesNotFallBehind(t *testing.T) {
+	const usual, capacity = 40, 50
+	for begin := int64(120); begin < 150; begin++ {
+		random := rand.New(rand.NewPCG(1, uint64(begin)))
+		var end, done int64
+		if at := fallsBehindAt(func(second int64) (int64, int64) {
+			end += usual
+			if second >= begin && second < begin+60 {
+				end += 3*capacity - usual
+			}
+			done = min(done+capacity, end-1-random.Int64N(10))
+			return end, done
+		}); at > 0 {
+			t.Errorf("with a rush at second %d, it falls behind at second %d", begin, at)
+		}
+	}
+}
+
 func TestSlowReaderFallsBehind(t *testing.T) {
 	var got []int64
 	for _, percent := range []int64{50, 80, 95, 100} {
