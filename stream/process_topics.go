@@ -122,10 +122,6 @@ func (w workerTopics) Bounds(ctx context.Context, p client.Partition) (changelog
 }
 
 func (w workerTopics) Processed(p client.Partition, before int64) {
-	kept := w.parts.startup.Deployment().KeptRedrives
-	if _, isKept := kept[p.Topic]; isKept {
-		before = min(before, kept.At(p.Topic, p.Partition))
-	}
 	w.parts.purger.processed(p, before)
 }
 

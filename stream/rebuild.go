@@ -54,9 +54,6 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	if _, err := follower.Poll(ctx); err != nil { // fails if the cutover has happened, in which case the list may include newer rebuilds
 		earlier = nil
 	}
-	if err := a.rebuildLetters(p).CreateTopic(ctx, pending); err != nil {
-		return err
-	}
 	app, err := newApp(pruned, a.rebuildConfig(follower.App()))
 	if err != nil {
 		return err
@@ -78,13 +75,6 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 	})
 	p.rebuild = r
 	return nil
-}
-
-func (a *App) rebuildLetters(p *process) rebuild.Letters {
-	return rebuild.Letters{
-		Client: p.client, App: a.cfg.AppID, DeadLetters: status.NewGraph(a.plan, a.cfg.AppID).DeadLetters,
-		Replication: a.cfg.ReplicationFactor, Log: a.monitor.Log,
-	}
 }
 
 // rebuildConfig returns the App's configuration without the parts that two apps in one process can't share.
@@ -155,11 +145,7 @@ func (a *App) removeRebuilds(ctx context.Context, p *process) error {
 		ids = append(ids, p.rebuild.earlier...)
 	}
 	for _, id := range ids {
-		err := a.rebuildLetters(p).Return(ctx, id)
-		if err == nil {
-			err = rebuild.Remove(ctx, p.client, a.cfg.AppID, id)
-		}
-		failed = append(failed, err)
+		failed = append(failed, rebuild.Remove(ctx, p.client, a.cfg.AppID, id))
 	}
 	if a.cfg.StateDir != "" {
 		failed = append(failed, os.RemoveAll(filepath.Join(a.cfg.StateDir, rebuildDirectory)))

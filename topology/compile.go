@@ -104,11 +104,11 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	deadLetters := map[string]int{}
 	letters := func(n *graph.Node) {
 		for _, topic := range slices.Concat(n.DeadLetters(), run.KeepsExpiredIn(g, n), run.RedrivesThrough(g, n)) {
-			if _, known := deadLetters[topic]; known || (g.WithoutEffects && n.RebuildLetters == "") {
+			if _, known := deadLetters[topic]; known || g.WithoutEffects {
 				continue
 			}
 			deadLetters[topic] = len(s.Sinks)
-			s.Sinks = append(s.Sinks, plan.Sink{Topic: plan.Topic{Name: cmp.Or(n.RebuildLetters, topic)}, Operator: n.Name, DeadLetter: !g.WithoutEffects})
+			s.Sinks = append(s.Sinks, plan.Sink{Topic: plan.Topic{Name: topic}, Operator: n.Name, DeadLetter: true})
 		}
 	}
 	for _, source := range part.Sources {

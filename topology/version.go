@@ -116,11 +116,6 @@ func (t *Topology) planRebuild(whole *graph.Graph, scope plan.RebuildScope) *pla
 		return isNamed(n.ID) || (n.Role == prop.SideOutput && isNamed(n.Inputs[0]))
 	})
 	g.WithoutEffects = true
-	for _, n := range g.Nodes {
-		if slices.Contains(scope.KeepsLetters, n.Name) {
-			n.RebuildLetters = scope.LettersTopic
-		}
-	}
 	p := t.plan(g)
 	return &plan.Physical{SubTopologies: p.SubTopologies, Declared: p.Declared, Schemas: p.Schemas, Dropped: p.Dropped}
 }

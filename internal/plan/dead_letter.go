@@ -34,9 +34,10 @@ const (
 	HeaderExpires = "leat.expires"
 	// HeaderExpired is set if a redrive came too late for the operator. The dead letter can't be redriven again.
 	HeaderExpired = "leat.expired"
-	// HeaderGeneration is [Letter.FailedIn], such as "3,5". It is left out if it is just 0. HeaderRollback is [Letter.OnlyFor].
+	// HeaderGeneration is [Letter.FailedIn]. It is left out if it is 0.
 	HeaderGeneration = "leat.generation"
-	HeaderRollback   = "leat.rollback"
+	// headerRollback marks the dead letters that Leat 0.2 wrote in a rollback. They can't be redriven.
+	headerRollback = "leat.rollback"
 	// HeaderID identifies a sink's dead letter, so that a redrive can skip duplicates. Sinks write outside transactions,
 	// and can write the same letter twice.
 	HeaderID = "leat.id"

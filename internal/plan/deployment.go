@@ -27,8 +27,6 @@ type Deployment struct {
 	InputStart func(store string) int64
 	// Recomputed has the operators whose store or output a rebuild has filled, by name.
 	Recomputed map[string]Recomputed
-	// KeptRedrives has the offsets from which processed records must stay in the redrive topics, so that a rollback can repeat them.
-	KeptRedrives Offsets
 	// Ranks decide which source or timer goes first when event times are equal. They are sorted by Number.
 	Ranks []Rank
 	// Rebuilt says how far the adopted rebuilds had advanced in their ordered sources. A record with an earlier turn is
@@ -52,20 +50,6 @@ type Recomputed struct {
 	// Unread lists the earlier generations whose dead letters no rebuild has read. A rollback reads only the input since
 	// the deploy that it undoes.
 	Unread []Generations
-	// Rollbacks lists the rollbacks in which the operator's rows have caught up, oldest first.
-	Rollbacks []Rollback
-}
-
-// Rollback describes a deploy that has brought the previous program back.
-type Rollback struct {
-	Generation int64 `json:"generation"`
-	// FirstUndone is the first generation in which the newer version ran.
-	FirstUndone int64 `json:"first_undone"`
-}
-
-// Undoes reports whether the newer version ran in a generation.
-func (r Rollback) Undoes(generation int64) bool {
-	return r.FirstUndone <= generation && generation < r.Generation
 }
 
 // Generations is a range of generations, including both ends.
@@ -75,25 +59,11 @@ type Generations struct {
 }
 
 // HasRead reports whether the operator must skip a redriven record, because a rebuild has dealt with it. l may be nil.
-//
-// Suppose that a record fails in generation 3, and again when it is redriven in generation 4. A rollback of generation 4
-// repeats that redrive for the stores that catch up. They must therefore skip the second letter, although they accept
-// the letters from generation 3.
 func (r Recomputed) HasRead(l *Letter) bool {
-	return l != nil && slices.ContainsFunc(l.FailedIn, r.hasReadGeneration)
-}
-
-// Awaits reports whether the operator is one of those that a letter with [Letter.OnlyFor] is meant for.
-func (r Recomputed) Awaits(l *Letter) bool {
-	hasMissed := func(generation int64) bool {
-		return !slices.ContainsFunc(r.Rollbacks, func(own Rollback) bool { return own.Generation == generation })
+	if l == nil || l.FailedIn >= r.Generation {
+		return false
 	}
-	return !r.HasRead(l) && !slices.ContainsFunc(l.OnlyFor, hasMissed)
-}
-
-func (r Recomputed) hasReadGeneration(generation int64) bool {
-	isUnread := slices.ContainsFunc(r.Unread, func(g Generations) bool { return g.First <= generation && generation <= g.Last })
-	return !isUnread && generation < r.Generation
+	return !slices.ContainsFunc(r.Unread, func(g Generations) bool { return g.First <= l.FailedIn && l.FailedIn <= g.Last })
 }
 
 // Turns holds turns by full topic name and partition.

@@ -10,18 +10,12 @@ import (
 // is "".
 func RebuildApp(app, rebuild string) string { return app + "-rebuild-" + rebuild }
 
-// RebuildLetters returns the topic in which a rebuild keeps dead letters until the app has adopted it.
-func RebuildLetters(app, rebuild string) string { return RebuildApp(app, rebuild) + "-letters" }
-
 // RebuildScope says which part of a program a rebuild runs.
 type RebuildScope struct {
 	// Operators must include everything upstream of its members, as far as the tables in Changelogs.
 	Operators  []string
 	Changelogs []ChangelogInput
 	Collectors []Collector
-	// KeepsLetters lists the Operators that write their dead letters to LettersTopic. All others drop them.
-	KeepsLetters []string
-	LettersTopic string
 }
 
 var rebuildApp = regexp.MustCompile(`^(.+)-rebuild-[0-9a-f]{8}$`)

@@ -169,7 +169,7 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 		{"send commands to the app's entities", with("Write", "Alter"), topic, literal, commands},
 		{"get the replies to these commands", with("Read", ""), topic, literal, replies},
 		{"write dead letters, and count the pending ones", with("Write Read DescribeConfigs", ""), topic, literal, letters},
-		{"process dead letters again after a redrive or a rollback", with("Create Read Write Delete", "Alter DescribeConfigs"), topic, literal, m.RedriveTopics()},
+		{"process dead letters again after a redrive", with("Create Read Write Delete", "Alter DescribeConfigs"), topic, literal, m.RedriveTopics()},
 		{"keep the plan and the state", with(own, "Delete Alter"), topic, literal, kept},
 		{"share progress between the app's processes", with("Create Read Write DescribeConfigs", "Delete"), topic, literal, []string{plan.ProgressTopic(m.App)}},
 		{"keep events and other permanent state, which a reset does not delete", with(own, "Alter"), topic, literal, permanent},

@@ -183,8 +183,6 @@ type Node struct {
 	DeadLetter string
 	// AheadDeadLetter is the topic for records of a Source whose event time is too far ahead, or "".
 	AheadDeadLetter string
-	// RebuildLetters takes the place of both topics in a rebuild. If it is "", the rebuild drops the node's dead letters.
-	RebuildLetters string
 	// CollectsRejectsOf is [plan.Collector.Filters] for a collector in a rebuild.
 	CollectsRejectsOf []string
 	// Windows describes the operator's windows. It is nil if the operator isn't windowed.

@@ -59,7 +59,9 @@ func (f *failure) deadLetter() *plan.Record {
 		l.add(plan.HeaderOverwrites, overwrites)
 	}
 	f.addExpiry(l)
-	l.added = append(l.added, f.history().Headers()...)
+	if generation := f.history().FailedIn; generation > 0 {
+		l.addNumber(plan.HeaderGeneration, generation)
+	}
 	l.addNumber(plan.HeaderTimestamp, l.record.Timestamp)
 	l.record.Headers = append(slices.Clip(l.record.Headers), l.added...)
 	l.record.Timestamp = i.Ctx.WallTime()
@@ -131,25 +133,8 @@ func (f *failure) history() *plan.Letter {
 	if stamp.RebuiltIn != 0 {
 		return stamp.Letter.FailedAgain(f.Operator, stamp.RebuiltIn-1)
 	}
-	return stamp.Letter.FailedAgain(f.Operator, i.Generation())
+	return stamp.Letter.FailedAgain(f.Operator, i.generation())
 }
 
 // isUndecoded reports whether the record has failed at its source, so that [current.Stamp] still belongs to another record.
 func (f *failure) isUndecoded() bool { return f.encode == nil && f.I.record != nil }
-
-// needsLetter reports whether the failed record becomes a dead letter. In a rebuild, that applies only to the records that a store
-// loses while it catches up. The rebuild may also read earlier input, which the copied rows already cover.
-func (f *failure) needsLetter() bool {
-	i := f.I
-	switch {
-	case f.Policy.DeadLetter == "":
-		return false
-	case !i.Graph.WithoutEffects:
-		return true
-	case i.Graph.Nodes[f.node].RebuildLetters == "":
-		return false
-	case f.isUndecoded():
-		return i.Ctx.Advance(i.record, plan.NoTime).RebuiltIn == 0
-	}
-	return i.Stamp.RebuiltIn == 0
-}

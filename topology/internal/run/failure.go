@@ -69,7 +69,7 @@ func (f *failure) handle() error {
 		return paused
 	}
 	f.recordLoss()
-	if !f.needsLetter() {
+	if f.Policy.DeadLetter == "" || f.I.Graph.WithoutEffects {
 		f.I.Drop(f.Operator, plan.DropError, err)
 		return nil
 	}

@@ -97,7 +97,7 @@ func newOutlet(i *Instance, n *graph.Node, records *RecordType) *AnyOutlet {
 		if i.feedsLaterRebuild(n) {
 			to = i.asNewUpdate(to)
 		}
-		if i.mayLeaveRoute(n) {
+		if mayLeaveRoute(n) {
 			to = i.onlyOnLettersRoute(n.ID, reader.node, to)
 		}
 		ids = append(ids, reader.node)
@@ -126,9 +126,6 @@ func (i *Instance) connect(reader reader, records *RecordType) func(AnyRecord) e
 	to := reader.sink.Process
 	if reader.inlet != nil && i.Ctx.Isolating() {
 		to = reader.inlet.guarded(to)
-	}
-	if len(i.recomputed(reader.node).Rollbacks) > 0 {
-		to = i.endingAudience(reader.node, to)
 	}
 	skips := i.skipRule(reader.node)
 	if skips == nil {

@@ -13,7 +13,7 @@ import (
 // function and rebuilds the total, which then includes the order. The stream still lacks it. So a redrive must pass the
 // order to the stream, but not to the total.
 //
-// Each dead letter therefore names the generations in which its record has failed. A redrive copies that into the
+// Each dead letter therefore names the generation in which its record first failed. A redrive copies that into the
 // record's stamp, which travels through repartition topics and queues, and the operators that were rebuilt later skip the
 // record. Tasks decide this, because a letter may already be waiting in a redrive topic when the rebuild is adopted.
 //
@@ -38,8 +38,8 @@ func (i *Instance) skipsRedriven(id int) bool {
 	return true
 }
 
-// Generation returns the app's current generation.
-func (i *Instance) Generation() int64 {
+// generation returns the app's current generation.
+func (i *Instance) generation() int64 {
 	if i.Time.deployment == nil {
 		return 0
 	}

@@ -100,14 +100,14 @@ func (r redriver) open(source int, deadLetter *plan.Record) (process func() (int
 	}
 	timestamp, wrongTime := strconv.ParseInt(string(about[plan.HeaderTimestamp]), 10, 64)
 	redrives, wrongCount := strconv.Atoi(string(about[plan.HeaderRedrives]))
-	letter, wrongGeneration := plan.ParseLetter(about)
-	if err := errors.Join(wrongTime, wrongCount, wrongGeneration); err != nil {
+	if err := errors.Join(wrongTime, wrongCount); err != nil {
 		return nil, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
 	}
-	r.Redrive = &Redrive{operator: id, redrives: redrives + 1, letter: letter, deadLetter: deadLetter}
-	if !r.routeOf(letter).isNeededAt(id) {
-		return r.dropUnneeded, nil
+	letter, err := plan.ParseLetter(about)
+	if err != nil {
+		return nil, err
 	}
+	r.Redrive = &Redrive{operator: id, redrives: redrives + 1, letter: letter, deadLetter: deadLetter}
 	record := *deadLetter
 	record.Headers = own
 	record.Timestamp = timestamp
@@ -176,16 +176,8 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 		if r.skipsRedriven(input.node) {
 			return 1, nil
 		}
-		r.Stamp.Letter = r.letterAfter(input.node)
 		return 1, inOperator(input.node, send)
 	}, err
-}
-
-// dropUnneeded counts a rollback's letter whose stores have all been rebuilt or removed since. As with any letter
-// that a store skips, keepIfInDoubt may then write it back.
-func (r redriver) dropUnneeded() (processed int, err error) {
-	r.Ctx.Dropped(r.Redrive.letter.Operator, plan.DropRebuilt, nil)
-	return 1, nil
 }
 
 // giveBack returns a dead letter that can't be redriven to a dead-letter topic, with reason as its new error.
@@ -205,9 +197,6 @@ func (r redriver) giveBack(deadLetter *plan.Record, reason error) error {
 			h.Value = []byte(reason.Error())
 		}
 		returned.Headers = append(returned.Headers, h)
-	}
-	if letter, err := plan.ParseLetter(about); err == nil { // damaged headers stay as they are
-		returned.Headers = plan.WithLetter(returned.Headers, letter.FailedAgain(operator, r.Generation()))
 	}
 	if err := r.Ctx.Emit(r.letterSink(operator), &returned); err != nil {
 		return err

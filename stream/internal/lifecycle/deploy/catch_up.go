@@ -19,7 +19,8 @@ import (
 // decideStores returns a comparison that has a decision for each store.
 //
 // If the previous program returns, its stores can either catch up or be recomputed. A rollback prefers to catch up. A version
-// that was itself rolled back prefers to start afresh, because somebody may have fixed its functions in the meantime.
+// that was itself rolled back prefers to start afresh, because somebody may have fixed its functions in the meantime. But it
+// doesn't migrate rows that lack records which the rollback has skipped, if its own retired rows can catch up.
 //
 // Suppose that a retired total feeds a JoinForeign with a kept table. The join can't catch up, because the kept table's past
 // is unknown. As a last resort, only the total catches up, and the join is refilled from both tables' rows.
@@ -100,6 +101,8 @@ func (c *comparison) shortfall() (worst shortfall) {
 		case d.Action == Refuse:
 			return refusesStore
 		case d.Action == StartEmpty && d.obstacle.why != "":
+			worst = lacksHistory
+		case d.Action == Migrate && c.old.lacksAcceptedRecords(o.Store):
 			worst = lacksHistory
 		}
 	}
@@ -341,7 +344,7 @@ func (m *Manifest) isCaughtUp(store string) bool {
 	return m.isRebuilt(store) && find(m.Stores, store).replacement.catchesUp
 }
 
-// findLostInCatchUp counts the records that a store has lost while catching up, given the rebuild's failures. The store
+// findLostInCatchUp describes the records that a store lacks after catching up, given the rebuild's failures. The store
 // includes the records that only the newer version has dropped, so a later rebuild must not drop them either.
 func (c *comparison) findLostInCatchUp(o *ManifestOperator, failed Failures) *Finding {
 	inputs := c.new.inputsFeeding(o)
@@ -349,11 +352,24 @@ func (c *comparison) findLostInCatchUp(o *ManifestOperator, failed Failures) *Fi
 		since := c.old.Previous.timeIn(inputs...)
 		failed = failed.where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last >= since })
 	}
-	f := &Finding{Failed: Failures{}, MissedUntil: plan.NoTime}
-	f.Failed.add(c.old.Previous.Failed[o.Store])
+	previous := c.old.Previous
+	known := c.new.failuresBefore(o, c.history.Commits)
+	f := &Finding{Failed: Failures{}, MissedUntil: plan.NoTime, Lost: failed.beyond(known), Skipped: failed.total()}
+	f.Failed.add(previous.Failed[o.Store])
 	f.Failed.add(failed)
-	f.Lost = failed.beyond(c.new.failuresBefore(o, c.history.Commits))
+	redrives := c.new.redrivesInto(o)
+	f.MissedRedrives = len(redrives) > 0 && !previous.Redriven.isCurrent(c.history.Commits, redrives...)
+
+	// Malformed records fail in both versions. If the counts differ, the other version may have accepted a skipped record.
+	failedSinceDeploy := known.total() - previous.FailureCounts[o.Store]
+	f.SkippedAccepted = f.Skipped > 0 && (f.Lost > 0 || f.Skipped != failedSinceDeploy)
 	return f
+}
+
+// lacksAcceptedRecords reports whether a store may lack records that a replaced version of the app had processed.
+func (m *Manifest) lacksAcceptedRecords(store string) bool {
+	f := m.entry(storePlace(store)).Verified
+	return f != nil && f.lacksAcceptedRecords()
 }
 
 // includesRetiredRecords reports whether a rollback has recomputed a store from all records that its retired rows include. Other

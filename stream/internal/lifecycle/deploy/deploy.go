@@ -229,7 +229,6 @@ func (m *Manifest) backfilledIn(s *ManifestStore, commits Commits) int64 {
 func (m *Manifest) Deployment() *plan.Deployment {
 	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Ranks: m.Ranks, Rebuilt: m.RebuiltTurns}
 	d.Recomputed = m.recomputed()
-	d.KeptRedrives = m.keptRedrives()
 	d.Preloaded = m.Preloaded()
 	m.addInFlight(d)
 	for _, c := range m.Corrections { // corrections run first, because they bypass the caches that a backfill can fill

@@ -76,9 +76,8 @@ type Entry struct {
 	// have finished that deploy's backfills.
 	Rebuilt    Coverage `json:"rebuilt,omitempty"`
 	Generation int64    `json:"generation,omitempty"`
-	// Unread and Rollbacks are set for a store that has caught up, see [plan.Recomputed].
-	Unread    []plan.Generations `json:"unread,omitempty"`
-	Rollbacks []plan.Rollback    `json:"rollbacks,omitempty"`
+	// Unread is set for a store that has caught up, see [plan.Recomputed].
+	Unread []plan.Generations `json:"unread,omitempty"`
 	// MissedUntil is the latest event time at which the place may have missed a record, or plan.NoTime. It accounts for
 	// results omitted by upstream joins and sessions that were added in the same deploy.
 	MissedUntil int64 `json:"missed_until"`

@@ -46,6 +46,9 @@ func (f Failures) lastBeyond(known Failures) (last int64) {
 	return last
 }
 
+// total returns the number of failures.
+func (f Failures) total() int64 { return f.beyond(nil) }
+
 // add includes further failures. It merges their spans, to keep the ledger small.
 func (f Failures) add(further Failures) {
 	for origin, spans := range further {

@@ -516,6 +516,9 @@ func (m *Manifest) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, (*withoutMethods)(m)); err != nil {
 		return err
 	}
+	if err := m.convertLedger(data); err != nil {
+		return err
+	}
 	m.linkOperators()
 	for _, stores := range [][]ManifestStore{m.Stores, m.RetiredStores} {
 		for i := range stores {

@@ -227,6 +227,9 @@ func (c *comparison) migrated(d *Decision, o *ManifestOperator) {
 	}
 	c.kept(d, was, now)
 	d.Why = clauses(d.Why, c.effects(o))
+	if c.old.lacksAcceptedRecords(o.Store) {
+		d.Why += "; its rows may lack records that failed in their last rollback or rebuild, which only another rebuild would include"
+	}
 }
 
 // migratedVersion returns [ManifestStore.Migrated] for the rows that a store will have after the deploy.

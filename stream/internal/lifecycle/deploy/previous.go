@@ -37,6 +37,8 @@ type PreviousProgram struct {
 	Unfinished []string `json:"unfinished,omitempty"`
 	// Failed has the records that each retired store lacks because of errors.
 	Failed map[string]Failures `json:"failed,omitempty"`
+	// FailureCounts says how many records had ever failed upstream of each retired store, including those that a rebuild has made up for.
+	FailureCounts map[string]int64 `json:"failure_counts,omitempty"`
 	// Overwritten lists the outputs for which the handover has adopted collected results. The tasks may still be sending them.
 	Overwritten []string `json:"overwritten,omitempty"`
 	// Redriven says where the program stopped in the redrive topics that lead to the retired stores.
@@ -115,6 +117,9 @@ func (s succession) previousProgram() *PreviousProgram {
 		failed.add(old.knownFailures(o, old.entry(storePlace(o.Store)), s.commits))
 		if len(failed) > 0 {
 			p.Failed = merged(p.Failed, map[string]Failures{o.Store: failed})
+		}
+		if count := old.failuresBefore(o, s.commits).total(); count > 0 {
+			p.FailureCounts = merged(p.FailureCounts, map[string]int64{o.Store: count})
 		}
 		p.Redriven = merged(p.Redriven, s.commits.cut(old.redrivesInto(o)...))
 		if s.new.leavesSnapshot(o.Store) {

@@ -55,17 +55,11 @@ type Rebuild struct {
 
 	// compared is the comparison that has asked for the rebuild.
 	compared *comparison
-	// keepsLetters is [plan.RebuildScope.KeepsLetters].
-	keepsLetters []string
 }
 
 // Scope returns the argument for [plan.Physical.ForRebuild].
 func (r *Rebuild) Scope() plan.RebuildScope {
-	scope := plan.RebuildScope{Operators: r.Operators, Changelogs: r.Changelogs, Collectors: r.Collectors, KeepsLetters: r.keepsLetters}
-	if len(r.keepsLetters) > 0 {
-		scope.LettersTopic = plan.RebuildLetters(r.compared.new.App, r.ID)
-	}
-	return scope
+	return plan.RebuildScope{Operators: r.Operators, Changelogs: r.Changelogs, Collectors: r.Collectors}
 }
 
 // Pin ties a store in a rebuild to the serving program's store.
@@ -231,7 +225,6 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	r.Closing = c.windowPins(last)
 	r.LoadFirst = c.loadFirst
 	r.Seeds = c.seeds(replayed)
-	r.keepsLetters = c.feedersOfCatchUps()
 	return r
 }
 

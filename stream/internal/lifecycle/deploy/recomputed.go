@@ -26,7 +26,7 @@ func (m *Manifest) recomputed() map[string]plan.Recomputed {
 		for _, writer := range writers {
 			if e.Generation > all[writer].Generation {
 				doubt := m.doubtAbout(find(m.Operators, writer), e.Generation)
-				all[writer] = plan.Recomputed{Generation: e.Generation, Doubt: doubt, Unread: e.Unread, Rollbacks: e.Rollbacks}
+				all[writer] = plan.Recomputed{Generation: e.Generation, Doubt: doubt, Unread: e.Unread}
 			}
 		}
 	}
@@ -42,6 +42,16 @@ func (m *Manifest) unreadAfterCatchUp(store string) []plan.Generations {
 		served.First = retired.Generation
 	}
 	return append(slices.Clip(retired.Unread), served)
+}
+
+// redrivesInto returns the redrive topics whose records can reach an operator.
+func (m *Manifest) redrivesInto(o *ManifestOperator) (topics []string) {
+	for _, topic := range m.topicsBefore(o) {
+		if slices.Contains(m.Redrives, topic) {
+			topics = append(topics, plan.RedriveTopic(m.App, topic))
+		}
+	}
+	return topics
 }
 
 // followsRows reports whether an operator's store mirrors other tables' rows. Each update replaces the previous one, so

@@ -182,11 +182,10 @@ func (s succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 	}
 	if s.new.isCaughtUp(o.Store) {
 		retired := s.old.entryOfPrevious(o.Store)
-		e.Rebuilt = cmp.Or(retired.Rebuilt, AllRecords) // a record that fails while the store catches up keeps a dead letter
+		e.Rebuilt = cmp.Or(retired.Rebuilt, AllRecords) // until the verification finds a skipped record
 		e.Ranges = retired.Ranges
 		e.HadOtherTTL = retired.HadOtherTTL
 		e.Unread = s.old.unreadAfterCatchUp(o.Store)
-		e.Rollbacks = append(slices.Clip(retired.Rollbacks), plan.Rollback{Generation: s.generation, FirstUndone: s.old.Previous.Generation + 1})
 	}
 	return e
 }
@@ -231,7 +230,6 @@ func (s succession) kept(was, complete Entry) Entry {
 	e.Verified = was.Verified
 	e.Generation = was.Generation
 	e.Unread = was.Unread
-	e.Rollbacks = was.Rollbacks
 	e.MissedUntil = was.MissedUntil
 	e.Ranges = nil
 	for _, r := range was.Ranges {

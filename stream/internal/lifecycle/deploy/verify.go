@@ -26,6 +26,13 @@ type Finding struct {
 	// those that the app had processed.
 	Failed Failures `json:"failed,omitempty"`
 	Lost   int64    `json:"lost,omitempty"`
+	// Skipped counts the records that failed while the store caught up. SkippedAccepted is set if the undone version may have
+	// accepted some of them.
+	Skipped         int64 `json:"skipped,omitempty"`
+	SkippedAccepted bool  `json:"skipped_accepted,omitempty"`
+	// MissedRedrives is set if the undone version has processed redriven dead letters. Those from before its deploy are neither
+	// in the retired rows nor in the input on which the store has caught up.
+	MissedRedrives bool `json:"missed_redrives,omitempty"`
 	// Rows is nil if there was no comparable store.
 	Rows *rowdiff.Counts `json:"rows,omitempty"`
 	// Withheld explains why an output doesn't receive the results that were collected in the store, or is "".
@@ -38,6 +45,10 @@ func (f *Finding) keepsAllRows() bool {
 	return f.Rows != nil && !f.Rows.IsSample && f.Rows.Overwritten() == 0
 }
 
+func (f *Finding) lacksAcceptedRecords() bool {
+	return f.Lost > 0 || f.SkippedAccepted || f.MissedRedrives
+}
+
 // describe returns one line about a store, or "" if there is nothing to say.
 func (f *Finding) describe(store string) string {
 	var rows, lost string
@@ -46,6 +57,15 @@ func (f *Finding) describe(store string) string {
 	}
 	if f.Lost > 0 {
 		lost = fmt.Sprintf("lacks %d records that only failed in the rebuild", f.Lost)
+	}
+	if f.Skipped > f.Lost {
+		lost = clauses(lost, fmt.Sprintf("has skipped %d records on which this version fails", f.Skipped))
+	}
+	if f.MissedRedrives {
+		lost = clauses(lost, "may lack the dead letters that were redriven since this version last ran")
+	}
+	if f.SkippedAccepted || f.MissedRedrives {
+		lost += " (to include them, deploy the other version again, or fix this one and raise the store's topology.Version)"
 	}
 	if f.MissedUntil != plan.NoTime {
 		lost = clauses(lost, fmt.Sprintf("the windows until %s keep their previous results, because some of their records fail now "+
@@ -91,7 +111,7 @@ func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verifi
 			f.Lost = 0
 		}
 		v.Findings[o.Store] = f
-		v.LacksRecords = v.LacksRecords || f.Lost > 0 || f.MissedUntil != plan.NoTime
+		v.LacksRecords = v.LacksRecords || f.lacksAcceptedRecords() || f.MissedUntil != plan.NoTime
 		if line := f.describe(o.Store); line != "" {
 			v.Summary = append(v.Summary, line)
 		}
@@ -261,6 +281,9 @@ func (m *Manifest) adoptFindings(findings map[string]*Finding) {
 	for store, f := range findings {
 		e := m.entry(storePlace(store))
 		e.Verified = f
+		if f.Skipped > 0 {
+			e.Rebuilt = SomeRecords
+		}
 		e.MissedUntil = max(e.MissedUntil, f.MissedUntil)
 		m.put(e)
 		if f.Withheld != "" {

@@ -14,9 +14,6 @@ import (
 // [Beginning], with the offset of each partition's first waiting letter.
 func RedrivenKey(app, topic string) string { return app + "/redriven/" + topic }
 
-// SharedLettersKey returns the key of the note that lists the dead letters whose records have also failed in a rollback.
-func SharedLettersKey(app string) string { return app + "/shared-letters" }
-
 // ReadRedriven returns an app's redrive progress, by dead-letter topic.
 func ReadRedriven(ctx context.Context, c *client.Client, app string) (map[string]string, error) {
 	notes := map[string]string{}

@@ -26,7 +26,7 @@ func List(ctx context.Context, c *client.Client, app string) (ids []string, err 
 }
 
 // Remove deletes a rebuild's group and topics, except for the changelogs that the app has adopted. It fails
-// while the rebuild still has processes, and can be repeated after any failure. Call [Letters.Return] first.
+// while the rebuild still has processes, and can be repeated after any failure.
 func Remove(ctx context.Context, c *client.Client, app, id string) error {
 	rebuildApp := plan.RebuildApp(app, id)
 	topics, found, err := topicsOf(ctx, c, rebuildApp)
@@ -42,7 +42,7 @@ func Remove(ctx context.Context, c *client.Client, app, id string) error {
 	}
 	adopted := owner.OwnTopics()
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return slices.Contains(adopted, topic) })
-	if err := offline.DeleteTopics(ctx, c, append(topics, plan.ProgressTopic(rebuildApp), plan.RebuildLetters(app, id))...); err != nil {
+	if err := offline.DeleteTopics(ctx, c, append(topics, plan.ProgressTopic(rebuildApp))...); err != nil {
 		return err
 	}
 	return offline.DeleteTopics(ctx, c, plan.ManifestTopicName(rebuildApp)) // delete the plan last, because a retry needs it to find the other topics

@@ -2,7 +2,6 @@
 package redrive
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -68,16 +67,12 @@ func (r Report) Risks() (warnings []string) {
 // Run redrives the dead letters that haven't been redriven yet. If it fails, the report counts the letters read so
 // far.
 func Run(ctx context.Context, c *client.Client, o Options) (Report, error) {
-	r := newRedrive(c, o)
-	err := r.run(ctx)
-	return r.report, err
-}
-
-func newRedrive(c *client.Client, o Options) *redrive {
 	if o.CheckWrite == nil {
 		o.CheckWrite = func(string) error { return nil }
 	}
-	return &redrive{client: c, options: o, targets: make(map[string]*client.ProducerTopic), report: Report{App: o.App, Topic: o.Topic}}
+	r := &redrive{client: c, options: o, targets: make(map[string]*client.ProducerTopic), report: Report{App: o.App, Topic: o.Topic}}
+	err := r.run(ctx)
+	return r.report, err
 }
 
 // WriterOf returns the app that has written the dead letters of a topic.
@@ -144,8 +139,6 @@ type redrive struct {
 	handled  map[string]bool                  // the letter IDs already handled, to skip duplicates; loaded on first use
 	forecast *forecast                        // loaded on first use
 	report   Report
-	// sharedNote is the value under [plantopic.SharedLettersKey], or nil.
-	sharedNote []byte
 }
 
 func (r *redrive) redrivenKey() string { return plantopic.RedrivenKey(r.report.App, r.report.Topic) }
@@ -164,23 +157,14 @@ func (r *redrive) run(ctx context.Context) error {
 	if err := r.readProgress(ctx, topic.ID); err != nil {
 		return err
 	}
-	shared, err := r.decodeShared()
-	if err != nil {
-		return err
-	}
-	return r.takeAll(ctx, func(letter *plan.Record) bool {
-		relabel(shared, letter)
-		return true
-	})
+	return r.takeAll(ctx)
 }
 
-// takeAll takes the waiting letters, and commits the progress. prepare may replace a letter's headers, or return false to skip it.
-func (r *redrive) takeAll(ctx context.Context, prepare func(*plan.Record) (keeps bool)) error {
+// takeAll takes the waiting letters, and commits the progress.
+func (r *redrive) takeAll(ctx context.Context) error {
 	reached, err := eachDeadLetter(ctx, r.client, r.report.Topic, slices.Clone(r.redriven.Offsets), func(partition int32, letter *plan.Record) error {
-		if prepare(letter) {
-			if err := r.take(ctx, partition, letter); err != nil {
-				return err
-			}
+		if err := r.take(ctx, partition, letter); err != nil {
+			return err
 		}
 		for int(partition) >= len(r.redriven.Offsets) { // partitions can be added at any time
 			r.redriven.Offsets = append(r.redriven.Offsets, 0)
@@ -222,14 +206,11 @@ func (r *redrive) openProducer(ctx context.Context) error {
 	return err
 }
 
-// readProgress reads how far the topic with this ID was redriven, and which letters are shared.
+// readProgress reads how far the topic with this ID was redriven.
 func (r *redrive) readProgress(ctx context.Context, topicID [16]byte) error {
 	id := plantopic.TopicID(topicID)
 	planTopic := plan.ManifestTopicName(r.report.App)
 	_, err := eachDeadLetter(ctx, r.client, planTopic, nil, func(_ int32, record *plan.Record) error {
-		if string(record.Key) == plantopic.SharedLettersKey(r.report.App) {
-			r.sharedNote = bytes.Clone(record.Value)
-		}
 		if string(record.Key) != r.redrivenKey() {
 			return nil
 		}
@@ -434,12 +415,7 @@ func (r *redrive) commit(ctx context.Context) error {
 	if r.options.DryRun {
 		return nil
 	}
-	return r.commitNote(ctx, r.redrivenKey(), r.redriven)
-}
-
-// commitNote writes a note to the plan topic, and commits the transaction.
-func (r *redrive) commitNote(ctx context.Context, key string, note any) error {
-	value, err := json.Marshal(note)
+	value, err := json.Marshal(r.redriven)
 	if err != nil {
 		return err
 	}
@@ -450,7 +426,7 @@ func (r *redrive) commitNote(ctx context.Context, key string, note any) error {
 	if err := r.producer.Flush(ctx); err != nil { // without transactions, the letters must be stored before the progress
 		return err
 	}
-	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(key), value, nil); err != nil {
+	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(r.redrivenKey()), value, nil); err != nil {
 		return err
 	}
 	if err := r.producer.Flush(ctx); err != nil {

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
@@ -109,23 +108,12 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal 
 	if isRehearsal {
 		return nil, nil
 	}
-	if err := d.keepMissedRedrives(ctx, &v); err != nil {
-		return nil, err
-	}
 	if err := d.createBeforeManifest(ctx, &v); err != nil {
 		return nil, err
 	}
 	d.logConsequences(&v)
 	d.verified = v
 	return v.encoded, nil
-}
-
-// keepMissedRedrives saves the dead letters that a rollback has to redrive again. After the commit, the app may delete them.
-func (d *Deployer) keepMissedRedrives(ctx context.Context, v *verdict) error {
-	if v.rebuild == nil || v.rebuild.Scope().LettersTopic == "" {
-		return nil
-	}
-	return redrive.KeepMissed(ctx, d.client, v.rebuild.MissedRedrives(v.commits), v.rebuild.Scope().LettersTopic)
 }
 
 // createBeforeManifest creates the topics that must exist when a manifest is recorded. Without its changelog, a store

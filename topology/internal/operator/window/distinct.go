@@ -20,9 +20,8 @@ type distinct struct {
 	// is in the entry.
 	spare  stores.Cell[struct{}, []byte]
 	within int64
-	// instance and node locate the operator.
+	// instance has the current record's stamp.
 	instance *run.Instance
-	node     int
 }
 
 // Distinct forwards a record, and then drops records with the same key for a period of event time. within is the
@@ -62,7 +61,6 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 func newDistinct(i *run.Instance, n *graph.Node, within int64) (*stores.EventClock, func(raw []byte, eventTime int64) (bool, error)) {
 	d := &distinct{WindowCache: stores.NewWindowCache(i, n, stores.NewCellType[struct{}](nil, serde.Bytes), 2*within, within), within: within}
 	d.instance = i
-	d.node = n.ID
 	i.Register(d)
 	return &d.Clock, d.admit
 }
@@ -83,58 +81,46 @@ func (d *distinct) admit(raw []byte, eventTime int64) (bool, error) {
 	if d.instance.Stamp.Letter != nil {
 		return d.admitRedriven(raw, row, min(eventTime, now))
 	}
-	if row.latest != never && now-row.latest.time < d.within {
+	if row.latest != never && now-row.latest < d.within {
 		return false, nil
 	}
-	return true, d.remember(raw, distinctRow{latest: admission{now, d.instance.Generation()}, redriven: never})
+	return true, d.remember(raw, distinctRow{latest: now, redriven: never})
 }
 
 // admitRedriven judges a dead letter by its own time. Two letters that are a day apart aren't duplicates, although they return
 // together, and neither says anything about today's records.
-//
-// If a rollback repeats the record, the undone version may have admitted this very record. That admission doesn't count.
 func (d *distinct) admitRedriven(raw []byte, row distinctRow, eventTime int64) (bool, error) {
-	for _, earlier := range [...]admission{row.latest, row.redriven} {
-		isNear := earlier != never && max(earlier.time-eventTime, eventTime-earlier.time) < d.within
-		if isNear && !d.instance.IsUndone(d.node, earlier.generation) {
+	for _, earlier := range [...]int64{row.latest, row.redriven} {
+		if earlier != never && max(earlier-eventTime, eventTime-earlier) < d.within {
 			return false, nil
 		}
 	}
-	row.redriven = admission{eventTime, d.instance.Generation()}
-	if row.latest.time < eventTime {
-		row.latest = row.redriven
-	}
-	return true, d.remember(raw, row)
+	return true, d.remember(raw, distinctRow{latest: max(row.latest, eventTime), redriven: eventTime})
 }
 
-// admission says at which event time a key was admitted, and in which of the app's generations.
-type admission struct{ time, generation int64 }
+const never = plan.NoTime
 
-var never = admission{time: plan.NoTime}
-
-// distinctRow holds a key's latest admission by event time, and the last admission of a dead letter since then.
+// distinctRow holds the event times of a key's latest admission, and of the last admission of a dead letter since then.
 //
-// The stored row's timestamp is latest.time. Its value has the other fields as varints, without any defaults at the end.
-type distinctRow struct{ latest, redriven admission }
+// The stored row's timestamp is latest. Its value is empty, or has redriven between two unused varints, in which Leat 0.2
+// stored generations.
+type distinctRow struct{ latest, redriven int64 }
 
-func (r distinctRow) value() (value []byte) {
-	if r.latest.generation > 0 || r.redriven != never {
-		value = varint.Append(value, r.latest.generation)
+func (r distinctRow) value() []byte {
+	if r.redriven == never {
+		return nil
 	}
-	if r.redriven != never {
-		value = varint.Append(value, r.redriven.time, r.redriven.generation)
-	}
-	return value
+	return varint.Append(nil, 0, r.redriven, 0)
 }
 
 func parseDistinctRow(e *stores.Entry) (distinctRow, error) {
-	row := distinctRow{latest: admission{time: e.Timestamp}, redriven: never}
+	row := distinctRow{latest: e.Timestamp, redriven: never}
 	in := varint.Reader{Rest: cellOf(e).Value}
 	if in.More() {
-		row.latest.generation = in.Int()
+		in.Int()
 	}
 	if in.More() {
-		row.redriven = admission{in.Int(), in.Int()}
+		row.redriven = in.Int()
 	}
 	if in.Failed {
 		return row, fmt.Errorf("the row of key %q is truncated", e.Raw)
@@ -172,7 +158,7 @@ func (d *distinct) remember(raw []byte, row distinctRow) error {
 		return err
 	}
 	cellOf(e).Value = row.value()
-	d.Changed(e, true, row.latest.time)
+	d.Changed(e, true, row.latest)
 	return nil
 }
 
