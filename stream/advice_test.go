@@ -245,7 +245,7 @@ var remedies = map[string]func(a *advised){
 			top.From(textTopic(a.in), topology.PartitionedBy(topology.OtherHash)).GroupByKey().Count("n").To(topology.NewTopic(out, serde.String, serde.Int64))
 			return build(a.t, top)
 		}
-		a.refusal(program(a.out), "write the table to a new topic")
+		a.refusal(program(a.out), "write to a new topic")
 		second := a.topic("second", 1)
 		a.results = a.reader(second)
 		a.round(program(second), 2)

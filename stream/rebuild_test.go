@@ -400,7 +400,7 @@ func TestRebuildIfTheInputsDoNotExplainAStore(t *testing.T) {
 		r.run(planOf(t, func(from func(string) texts) { from(r.in).To(textTopic(r.events)) }))
 		r.produce(r.in, row("k", "b", 2))
 		r.run(program(topology.Version(1).FromNow(), 1))
-		r.refusal(program(topology.Version(1).FromNow(), 2), "raise the version of that store too")
+		r.refusal(program(topology.Version(1).FromNow(), 2), "to rebuild that store too")
 		r.run(program(topology.Version(2), 2))
 		r.expect(r.rows, "k=ab k=b")
 	})

@@ -169,7 +169,7 @@ func TestWindowedTableKeepsTheWindowsThatItsStoreHasExpired(t *testing.T) {
 	r.run(program(time.Hour, 2, "x"))
 	start := binary.BigEndian.AppendUint64(nil, uint64(minute(60)*1000))
 	r.expect(r.rows, fmt.Sprintf("gone%s= k%[1]s=a", start))
-	r.refusal(program(time.Minute, 2, "x"), "write the table to a new topic")
+	r.refusal(program(time.Minute, 2, "x"), "write to a new topic")
 }
 
 func TestRollbackOfLongerWindowsRepeatsNoResult(t *testing.T) {

@@ -150,7 +150,7 @@ func TestAddedFieldIsVerifiedBeforeTheProcessIsReady(t *testing.T) {
 
 	wrong := r.start(totaling[countAndLast](r.rebuilding, "v", 2, topology.Version(1)), nil)
 	r.flowUntil("the deploy is refused", func() bool { return wrong.State() == stream.Failed || wrong.Ready() == nil })
-	r.expectFailure(wrong, `1 changed (field "N")`, "topology.Migrate(2", "add topology.Version(2)")
+	r.expectFailure(wrong, `1 changed (field "N")`, "topology.Migrate(2", "the option topology.Version(2)")
 
 	right := r.start(totaling[countAndTop](r.rebuilding, "v", 1, topology.Version(1)), nil)
 	r.flowUntilReady(right)

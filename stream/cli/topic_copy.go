@@ -66,7 +66,7 @@ func remedyForOwnTopic(app string, manifest *deploy.Manifest, topic string) stri
 	case isOwn:
 		return fmt.Sprintf("recompute it with `leat app reset %s`", app)
 	case isFeed:
-		return deploy.RereadAdvice(feed)
+		return deploy.Reread(feed).String()
 	case isRedrive, topic == plan.ManifestTopicName(app), topic == plan.ProgressTopic(app):
 		return "start the app, which will continue without it or say what else it needs"
 	}

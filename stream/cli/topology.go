@@ -90,10 +90,13 @@ func showPlan(ctx context.Context, s *command.Session, app string, program *depl
 		}
 		return s.Print(running, func(w io.Writer) { fmt.Fprint(w, running) })
 	}
-	compared, err := plantopic.Compare(ctx, s.Client, running, program, plantopic.CompareOptions{})
-	if err == nil {
-		err = downstream.Compare(ctx, s.Client, compared, nil)
-	}
+	compared, err := deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+		compared, err := plantopic.Compare(ctx, s.Client, running, edited, plantopic.CompareOptions{})
+		if err != nil {
+			return nil, err
+		}
+		return compared, downstream.Compare(ctx, s.Client, compared, nil)
+	})
 	if err == nil {
 		err = plantopic.CompareHistory(ctx, s.Client, compared)
 	}

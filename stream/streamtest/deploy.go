@@ -98,7 +98,8 @@ func (d *Driver) misreadEvents(next *plan.Physical) (found []deploy.Difference) 
 	for _, e := range next.Entities {
 		for _, r := range slices.Concat(d.cluster.Log[entityinfo.Events.Of(e.Name)]...) {
 			if err := e.Code.CheckEvent(r.Value); err != nil {
-				found = append(found, deploy.Difference{Class: deploy.Incompatible, Operator: e.Name, What: err.Error(), Do: "use Upgrade, StoredName or Removed"})
+				found = append(found, deploy.Difference{Class: deploy.Incompatible, Operator: e.Name, What: err.Error(),
+					Choices: []deploy.Choice{deploy.Manual("use Upgrade, StoredName or Removed").Keeping()}})
 				break
 			}
 		}

@@ -107,7 +107,7 @@ func TestRebuildWithAnotherTimeToLive(t *testing.T) {
 	a.deploy(expiringShops{"counts", 10, 2, 1}.build(), "")
 
 	// A replay would bring shop a back, and the kept table would never delete it again.
-	expectRefusal(expiringShops{"counts", 10, 2, 2}, "raise the version of that store too")
+	expectRefusal(expiringShops{"counts", 10, 2, 2}, `give "counts" the option topology.Version(3)`)
 	a.deploy(expiringShops{"counts", 10, 3, 2}.build(), "")
 	a.sell(12, "c", "tea")
 	a.expectReport("b=1 c=1")

@@ -32,7 +32,7 @@ func TestRefillMustNotDropRows(t *testing.T) {
 	}
 	a := newAccounts(t, sumFrom(0, topology.Version(1)))
 	a.report = sumFrom(6, topology.Version(2))
-	expectAdvice(t, a.Deploy(a.program(1)), `add topology.Version(2).FromRetained() to "sum"`)
+	expectAdvice(t, a.Deploy(a.program(1)), `add topology.Version(2).FromRetained() to "all"`)
 	a.report = sumFrom(6, topology.Version(2).FromRetained())
 	a.deploy(1)
 }

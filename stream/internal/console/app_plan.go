@@ -67,7 +67,7 @@ func planPage(ctx context.Context, r *request) (any, error) {
 	case uploaded == nil || uploaded.id != id || uploaded.manifest.App != d.App:
 		d.Mistake, err = r.mistake(invalid("the console no longer has this plan: upload it again"))
 	default:
-		d.Comparison = deploy.NewComparison(d.Running, uploaded.manifest, &deploy.History{})
+		d.Comparison, err = d.compareWith(uploaded.manifest)
 	}
 	return d, err
 }
@@ -100,5 +100,13 @@ func comparePlan(ctx context.Context, r *request) (result any, next string, err 
 	}
 	uploaded := &uploadedPlan{rand.Text(), m}
 	r.uploadedPlan.Store(uploaded)
-	return deploy.NewComparison(d.Running, m, &deploy.History{}), link("apps", d.App, "plan") + "?new=" + uploaded.id, nil
+	compared, err := d.compareWith(m)
+	return compared, link("apps", d.App, "plan") + "?new=" + uploaded.id, err
+}
+
+// compareWith compares a program with the running one. It assumes that the inputs are complete.
+func (d planData) compareWith(program *deploy.Manifest) (*deploy.Comparison, error) {
+	return deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+		return deploy.NewComparison(d.Running, edited, &deploy.History{}), nil
+	})
 }

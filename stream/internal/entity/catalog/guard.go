@@ -259,10 +259,10 @@ func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since 
 				return nil
 			}
 			failed[h.Type] = true
-			found = append(found, deploy.Difference{Class: deploy.Incompatible, Operator: g.Entity.Name, What: what, Do: fmt.Sprintf(
-				"%v has such an event at offset %d (%v): keep the type as it was, and convert it to a new one with Upgrade; "+
-					"give a renamed type a method StoredName, and a renamed field a json tag; or declare a field that is no longer needed with Removed",
-				p, r.Offset, misread)})
+			found = append(found, g.refusal(what,
+				deploy.Manual("keep the type as it was, and convert it to a new one with Upgrade").
+					Noting(fmt.Sprintf("%v has such an event at offset %d: %v", p, r.Offset, misread)).Keeping(),
+				deploy.Manual("give a renamed type a method StoredName, and a renamed field a json tag").If("only a name has changed")))
 			if len(found) == len(types) || len(found) == maxFound {
 				return errEnough
 			}
@@ -317,8 +317,8 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 		err := g.Entity.CheckStored(types[i], message)
 		what, _ := g.Entity.Change(types[i])
 		if err != nil {
-			misread[place] = deploy.Difference{Class: deploy.Incompatible, Operator: g.Entity.Name, What: what, Do: fmt.Sprintf(
-				"one is waiting in %s (%v): keep the type and its function until none is left, or declare a field that is no longer needed with Removed", place, err)}
+			misread[place] = g.refusal(what, deploy.Manual("keep the type and its function until none is left").
+				Noting(fmt.Sprintf("one is waiting in %s: %v", place, err)).To("finish the waiting messages", deploy.KeepsData))
 		}
 	}
 	for _, t := range topics {
@@ -345,4 +345,11 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 		}
 	}
 	return found, nil
+}
+
+// refusal returns the difference for a stored type that the program would misread.
+func (g *Guard) refusal(what string, choices ...deploy.Choice) deploy.Difference {
+	removed := deploy.Manual("declare it with Removed").If("a field is no longer needed")
+	removed.Cost = deploy.LosesSomeData
+	return deploy.Difference{Class: deploy.Incompatible, Operator: g.Entity.Name, What: what, Choices: append(choices, removed)}
 }

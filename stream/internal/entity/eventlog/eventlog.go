@@ -232,7 +232,7 @@ func (im *importing) check(ctx context.Context, last catalog.Entry, lines io.Rea
 	if err != nil {
 		return nil, err
 	} else if len(misread) > 0 {
-		return nil, fmt.Errorf("this program would misread what is stored: %s: %s", misread[0].What, misread[0].Do)
+		return nil, fmt.Errorf("this program would misread what is stored: %v", misread[0])
 	}
 	if im.recreates {
 		program.Splits = catalog.Splits{} // all of a key's events will be in its present partition

@@ -295,10 +295,10 @@ func (c *comparison) checkDistantFilters(sink *ManifestOperator) obstacle {
 
 // explained returns a clause that begins with "because", and includes the remedy.
 func (o obstacle) explained() string {
-	if o.remedy == "" {
+	if o.remedy == nil {
 		return "because " + o.why
 	}
-	return fmt.Sprintf("because %s (%s)", o.why, o.remedy)
+	return fmt.Sprintf("because %s (%s)", o.why, o.remedy.Edits[0])
 }
 
 // effectOfCollection says what an output will receive from its collector, or why its results can't be collected.

@@ -37,8 +37,10 @@ type Difference struct {
 	Operator string `json:"operator"`
 	// What describes the difference.
 	What string `json:"what"`
-	// Do is advice for the user, or "".
+	// Do is a hint for a difference that doesn't refuse the deploy, or "".
 	Do string `json:"do,omitempty"`
+	// Choices lists the ways to resolve a refusal. See [Advised].
+	Choices []Choice `json:"choices,omitempty"`
 	// Topics lists the affected internal topics.
 	Topics []string `json:"topics,omitempty"`
 	// Dropped is set for a removed store that the program declares as dropped. Its waiting records may be abandoned.
@@ -48,8 +50,8 @@ type Difference struct {
 	forgetsWaiting bool
 	// supersedesWaiting is set if nothing needs the records that the change gives up.
 	supersedesWaiting bool
-	// instead suggests a code change that would preserve the waiting records, or is "".
-	instead string
+	// instead lists the code changes that would preserve the waiting records.
+	instead []Choice
 	// needsManualDrain is set if the change makes the running processes fail, so they won't drain when they stop.
 	needsManualDrain bool
 	// movesWaiting is set for an incompatible change whose remedy, a rescale, preserves the waiting records.
@@ -59,8 +61,8 @@ type Difference struct {
 	store string
 	// cause is the same for all stores that are refused for one reason, and "" for other differences.
 	cause string
-	// onlyFollows is set if the advice for another store with that cause settles this one too.
-	onlyFollows bool
+	// depth counts the operators upstream of such a store.
+	depth int
 	// isRoutine hides the difference unless it causes a refusal.
 	isRoutine bool
 	// resumption is set for an output that was removed earlier and is being re-added.
@@ -69,15 +71,6 @@ type Difference struct {
 	hashedInput *ManifestTopic
 	// leftovers lists the places whose records cause the incompatibility, see [Difference.Leftovers].
 	leftovers []Place
-}
-
-// String returns the difference on one line.
-func (d Difference) String() string {
-	line := fmt.Sprintf("%s: operator %q: %s", d.Class, d.Operator, d.What)
-	if d.Do != "" {
-		line += ": " + d.Do
-	}
-	return line
 }
 
 // Compare returns the differences between the deployed plan and the new one. Stores come first, then repartition
@@ -157,6 +150,12 @@ func (c *comparison) add(class Class, operator, topic, what, do string) {
 	c.found = append(c.found, d)
 }
 
+// refuse adds an incompatible difference, and returns it.
+func (c *comparison) refuse(operator, what string, choices ...Choice) *Difference {
+	c.found = append(c.found, Difference{Class: Incompatible, Operator: operator, What: what, Choices: choices})
+	return &c.found[len(c.found)-1]
+}
+
 // hideFrom marks the differences from an index on as routine.
 func (c *comparison) hideFrom(first int) {
 	for i := first; i < len(c.found); i++ {
@@ -188,12 +187,13 @@ func (c *comparison) repartitions() {
 		switch {
 		case was.Partitions == 0 || now.Partitions == 0 || was.Partitions == now.Partitions:
 		case now.Role == "sink": // there is no state downstream, but a key's new records could overtake those waiting in its old partition
-			c.partitions(Safe, name, now.Topic, was, &now, "")
+			c.partitions(Safe, name, now.Topic, was, &now)
 			d := &c.found[len(c.found)-1]
 			d.forgetsWaiting = true
 			d.needsManualDrain = true
 		default:
-			c.partitions(Incompatible, name, now.Topic, was, &now, c.resizedRepartition(now.Topic, was.Partitions, now.Partitions))
+			c.partitions(Incompatible, name, now.Topic, was, &now)
+			c.found[len(c.found)-1].Choices = c.resizedRepartition(now.Topic, was.Partitions, now.Partitions)
 			c.found[len(c.found)-1].movesWaiting = true
 		}
 	}
@@ -219,9 +219,9 @@ func (t ManifestTopic) internalName() string {
 }
 
 // partitions compares the number of partitions of a topic.
-func (c *comparison) partitions(class Class, name, internal string, was, now *ManifestTopic, do string) {
+func (c *comparison) partitions(class Class, name, internal string, was, now *ManifestTopic) {
 	if was.Partitions != 0 && now.Partitions != 0 {
-		c.changed(class, now.Operator, internal, name+": its partition count", was.Partitions, now.Partitions, do)
+		c.changed(class, now.Operator, internal, name+": its partition count", was.Partitions, now.Partitions, "")
 	}
 }
 
@@ -234,7 +234,7 @@ func (c *comparison) topics() {
 			c.told = append(c.told, was.Operator)
 			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its keys", was.Key, now.Key, "")
 			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its values", was.Value, now.Value, "")
-			c.partitions(Safe, "topic "+now.Topic, "", was, &now, "")
+			c.partitions(Safe, "topic "+now.Topic, "", was, &now)
 		} else {
 			what := fmt.Sprintf("topic %s is now %s", now.Topic, verb[now.Role])
 			if tables := c.backfilledFrom(now.Operator); tables != nil && find(c.new.Operators, now.Operator).Role == prop.Sink {

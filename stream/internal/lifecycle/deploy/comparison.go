@@ -71,8 +71,8 @@ func NewComparison(running, program *Manifest, history *History) *Comparison {
 func (c *Comparison) RefuseHistory(topic string) {
 	c.Amend([]Difference{{
 		Class: Incompatible, Operator: topic,
-		What: fmt.Sprintf("topic %s already has records, which WithHistory could duplicate", topic),
-		Do:   "write to a new topic",
+		What:    fmt.Sprintf("topic %s already has records, which WithHistory could duplicate", topic),
+		Choices: []Choice{Manual("write to a new topic").To("avoid duplicates", KeepsData)},
 	}})
 }
 

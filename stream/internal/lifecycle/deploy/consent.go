@@ -67,7 +67,7 @@ func (c *comparison) checkLosses(rebuilt []*ManifestOperator) obstacle {
 		if loss := cmp.Or(c.checkFeedFields(o), facts.checkComplete(o)); loss.why != "" {
 			loss.isLoss = !c.followsKeptTable(rebuilt[0], rebuilt)
 			loss.loser = c.new.originOfHistory(o, rebuilt)
-			loss.remedy = cmp.Or(loss.remedy, c.separateDeploysAdvice(loss.loser, rebuilt))
+			loss.remedy = cmp.Or(loss.remedy, c.separateDeploys(loss.loser, rebuilt))
 			return loss
 		}
 	}
@@ -85,15 +85,15 @@ func (m *Manifest) originOfHistory(o *ManifestOperator, rebuilt []*ManifestOpera
 	return o
 }
 
-// separateDeploysAdvice returns "" unless an unchanged store would lose history only because a new Distinct is upstream of it.
-func (c *comparison) separateDeploysAdvice(loser *ManifestOperator, rebuilt []*ManifestOperator) string {
+// separateDeploys returns nil unless an unchanged store would lose history only because a new Distinct is upstream of it.
+func (c *comparison) separateDeploys(loser *ManifestOperator, rebuilt []*ManifestOperator) *Choice {
 	for _, from := range c.new.walk([]string{loser.Name}, c.new.feeders) {
 		isNew := from.Past == prop.OwnResults && find(c.old.Stores, from.Store) == nil
 		if isNew && slices.Contains(rebuilt, from) && loser.Store != "" && c.whyOutdated(loser) == "" {
-			return fmt.Sprintf("to keep all data, first deploy only the new operator %q, and then the other changes", from.Name)
+			return new(Manual("first deploy only the new operator %q, and then the other changes", from.Name).To("keep all data", KeepsData))
 		}
 	}
-	return ""
+	return nil
 }
 
 // withCurrentRows returns a copy of the comparison in which the tables that o looks up don't count as compacted. Using their
@@ -145,26 +145,26 @@ func (c *comparison) inputSize(o *ManifestOperator) (all, gone int64) {
 	return all, gone
 }
 
-// costOfRetained returns a parenthesis about what FromRetained would discard from a store, or "".
+// costOfRetained says what FromRetained would discard from a store, or is "".
 func (c *comparison) costOfRetained(o *ManifestOperator) string {
 	all, gone := c.inputSize(o)
 	switch {
 	case o.Past == prop.InWindows:
-		return " (windows whose input is incomplete get no further result)"
+		return "windows whose input is incomplete get no further result"
 	case gone > 0:
-		return fmt.Sprintf(" (this discards about %d of its %d input records)", gone, all)
+		return fmt.Sprintf("this discards about %d of its %d input records", gone, all)
 	}
 	return ""
 }
 
-// costOfEmptying returns a parenthesis about what FromNow would discard from a store, or "".
+// costOfEmptying says what FromNow would discard from a store, or is "".
 func (c *comparison) costOfEmptying(o *ManifestOperator) string {
 	all, _ := c.inputSize(o)
 	switch {
 	case o.Past == prop.InWindows:
-		return " (this discards its open windows)"
+		return "this discards its open windows"
 	case all > 0:
-		return fmt.Sprintf(" (this discards all of its input, about %d records)", all)
+		return fmt.Sprintf("this discards all of its input, about %d records", all)
 	}
 	return ""
 }

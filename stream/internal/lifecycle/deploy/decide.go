@@ -306,11 +306,11 @@ func (c *comparison) decideHistory(output *ManifestOperator) {
 		return
 	}
 	if found := c.tryReplay(output); found.why != "" {
-		do := "remove WithHistory, so that the output begins with the next record"
+		choices := []Choice{NewEdit(RemoveHistory, output.Name, 0).To("begin with the next record", KeepsData)}
 		if found.isLoss {
-			do += "; or add topology.Version(1).FromRetained() beside it, to use the records that are left"
+			choices = append(choices, NewEdit(AddFromRetained, output.Name, c.nextVersion(output)).To("use the records that are left", KeepsData))
 		}
-		c.add(Incompatible, output.Name, "", "its history can't be recomputed, because "+found.why, do)
+		c.refuse(output.Name, "its history can't be recomputed, because "+found.why, choices...)
 		return
 	}
 	c.republished = append(c.republished, output)

@@ -116,7 +116,13 @@ func (c decisionCase) compare(t *testing.T, next release) *deploy.Comparison {
 		t.Fatalf("the manifest doesn't survive its encoding: %v", err)
 	}
 	next.isNext = true
-	return deploy.NewComparison(stored, manifest(next), historyOf(running))
+	compared, err := deploy.Advised(manifest(next), func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+		return deploy.NewComparison(stored, edited, historyOf(running)), nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return compared
 }
 
 func (c decisionCase) run(t *testing.T) {
@@ -139,7 +145,7 @@ func (c decisionCase) run(t *testing.T) {
 	for advice, next := range map[string]release{
 		"Version(2).FromNow()":        {version: second.FromNow()},
 		"Version(2).FromRetained()":   {version: second.FromRetained()},
-		"keep the deployed versions":  {version: topology.Version(1)},
+		"only to new records":         {version: topology.Version(1)},
 		cmp.Or(c.advice, "no advice"): {version: second, isAdvised: true},
 	} {
 		if !strings.Contains(text, advice) {
@@ -304,7 +310,7 @@ var obstacles = map[string]decisionCase{
 	"a store upstream starts from now": {want: "refuse n, start rows", why: `"rows" starts from now`, program: func(r release) {
 		r.count(r.read("in").ToTable("rows", topology.Version(changed(r, 1, 2)).FromNow()).Stream())
 	}},
-	"a store upstream has started from now": {want: "refuse n, keep rows", why: "lacks its earlier records", advice: "raise the version of that store",
+	"a store upstream has started from now": {want: "refuse n, keep rows", why: "lacks its earlier records", advice: `give "rows" the option topology.Version(2)`,
 		program: func(r release) { r.count(r.read("in").ToTable("rows", topology.Version(advised(r, 1, 2))).Stream()) },
 		past:    func(m *deploy.Manifest) { m.Entries = []deploy.Entry{{Place: "store rows", MissedUntil: 1}} }},
 	"tasks with more partitions": {want: "refuse n", why: "different partition counts", program: func(r release) {

@@ -11,7 +11,7 @@ import (
 )
 
 // This file compares two definitions of a store. Here, Incompatible only means that the store can't be kept as it is,
-// and Do says how it could be kept. decide.go chooses what happens then.
+// and the choices say how it could be kept. decide.go chooses what happens then.
 
 // redefinition returns the first change after which a store can't be kept.
 func (c *comparison) redefinition(was, now *ManifestStore) (Difference, bool) {
@@ -35,7 +35,7 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	if was.Layout == now.Layout && (was.Fold == now.Fold || c.migrates(was, now)) {
 		changed(Safe, "the operator", was.KindLabel, now.KindLabel, "")
 	} else if was.Layout == now.Layout {
-		changed(Incompatible, "the operator", was.KindLabel, now.KindLabel, was.migrateAdvice())
+		changes.refuse(now.Operator, fmt.Sprintf("the operator changed from %s to %s", was.KindLabel, now.KindLabel), was.waysToMigrate()...)
 	} else {
 		changed(Incompatible, "the operator", was.KindLabel, now.KindLabel, "")
 	}
@@ -47,11 +47,11 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	}
 	changes.inputs(was, now)
 	if topic := c.partlySkippedInput(was, now); topic != "" {
-		changes.add(Incompatible, now.Operator, "", "it lacks the earlier records of topic "+topic+", in which the app resumes", was.migrateAdvice())
+		changes.refuse(now.Operator, "it lacks the earlier records of topic "+topic+", in which the app resumes", was.waysToMigrate()...)
 	}
 	if c.hasCrossedTable(was, now) {
-		changes.add(Incompatible, now.Operator, "", "a function seems to have moved to the other side of this table",
-			"if you removed one function and added an unrelated one, deploy these changes one after the other")
+		changes.refuse(now.Operator, "a function seems to have moved to the other side of this table",
+			Manual("deploy these changes one after the other").If("you removed one function and added an unrelated one"))
 	}
 	if topic := c.repartitionedInput(was); topic != "" {
 		changes.add(Incompatible, now.Operator, "", "PartitionedBy moves the keys of topic "+topic+" to other partitions", "")
@@ -80,24 +80,19 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	return changes.found
 }
 
-// migrateAdvice shows the line of code that keeps a store's state, or is "" if the store's values can't be migrated.
-func (s *ManifestStore) migrateAdvice() string {
-	if isHelper := s.Suffix != ""; isHelper {
-		return ""
+// waysToMigrate returns the choice that keeps a store's state with a migration, or nil if its values can't be migrated.
+func (s *ManifestStore) waysToMigrate() []Choice {
+	if isHelper := s.Suffix != ""; isHelper || len(s.valueTypes()) == 0 {
+		return nil
 	}
-	for _, t := range s.Types {
-		if !t.Key {
-			return fmt.Sprintf("to keep the state, add topology.Migrate(%d, func(old Previous) Current {...}) to %q", s.nextMigration(), s.Operator)
-		}
-	}
-	return ""
+	return []Choice{NewEdit(AddMigration, s.Operator, s.nextMigration()).Keeping()}
 }
 
 // inputs compares a store's previous and new inputs. By adding a migration, the user asserts that the state is valid
 // for the new inputs.
 func (c *comparison) inputs(was, now *ManifestStore) {
 	o := find(c.new.Operators, now.Operator)
-	redefined := func(what, do string) { c.add(Incompatible, now.Operator, "", what, do) }
+	redefined := func(what string, choices ...Choice) { c.refuse(now.Operator, what, choices...) }
 	isVouchedFor := c.migrates(was, now)
 	before, after := c.old.feedsOf(was), c.new.feedsOf(now)
 	for i := range min(len(before), len(after)) {
@@ -119,15 +114,15 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 		switch {
 		case areTables && !slices.Equal(a.tables, b.tables):
 			redefined(fmt.Sprintf("%s used to be the rows of %s, but is now %s", part, listOf("store", a.tables), listOf("store", b.tables)),
-				"if a table was renamed, undo that or give it Formerly")
+				Manual("undo that or give it Formerly").If("a table was renamed"))
 		case areTables && a.rows != b.rows && len(c.new.derivedFrom(o)) > 0:
-			redefined(fmt.Sprintf("%s used to be the rows of %s, but is now %s", part, a.rows, b.rows), "")
+			redefined(fmt.Sprintf("%s used to be the rows of %s, but is now %s", part, a.rows, b.rows))
 		case areTables: // changes are reported for the upstream tables themselves
 		case topicsDiffer && !isVouchedFor:
-			redefined(from, was.migrateAdvice())
+			redefined(from, was.waysToMigrate()...)
 		case keysDiffer && !isVouchedFor:
 			redefined(fmt.Sprintf("it holds %s, but would now receive %s", a.keys, b.keys),
-				clauses("if a GroupBy was renamed, give it Formerly", was.migrateAdvice()))
+				slices.Insert(was.waysToMigrate(), 0, Manual("give it Formerly").If("a GroupBy was renamed"))...)
 		case !slices.Equal(a.topics, b.topics):
 			c.add(Safe, now.Operator, "", from, "")
 		}

@@ -348,9 +348,9 @@ func (c *comparison) findBackfills() {
 	})
 	for _, b := range c.backfills {
 		for _, operator := range b.Unreached {
-			c.add(Incompatible, operator, "", fmt.Sprintf("it is new, but the rows of store %q reach it only through a topic "+
+			c.refuse(operator, fmt.Sprintf("it is new, but the rows of store %q reach it only through a topic "+
 				"whose other readers would receive them twice", b.Store),
-				"give it a separate join, using the Named option")
+				Manual("give it a separate join, using the Named option").To("fill it", KeepsData))
 		}
 	}
 }

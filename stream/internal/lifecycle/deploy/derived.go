@@ -107,7 +107,7 @@ func (c *comparison) staleOutputs() {
 		case was != nil && (startsOver || was.Table != c.new.tableOf(place)):
 			d.What = "this output was re-added, and will receive every row of a table that starts over or that it didn't hold before"
 		case was != nil:
-			d.What = "this output was re-added, and will receive every row of its table" + missedRecords
+			d.What = reAddedOutput + ", but has missed the records since its removal"
 			d.resumption = &resumption{c.old.Cuts[was.End], c.new.topicsBefore(o)}
 		case !c.old.hasPlace(place), isSink && !hasTopic:
 			continue
@@ -127,16 +127,19 @@ func (c *comparison) staleOutputs() {
 func (c *comparison) refuseStale(sink *ManifestOperator, d Difference) {
 	d.Class = Incompatible
 	d.Operator = sink.Name
-	d.Do = "stale rows could remain in the output: " + newOutputAdvice
+	d.Choices = []Choice{newOutput(sink.Name, "stale rows could remain in the output")}
 	if sink.Calls == prop.NoCalls {
 		d.leftovers = allRecordsOf(sink.Name, sink.Topic)
 	}
 	c.found = append(c.found, d)
 }
 
-const newOutputAdvice = "write the table to a new topic, or to a sink with a new name and an empty target"
+// newOutput returns the choice to replace an output that can't be corrected. note may be "".
+func newOutput(sink, note string) Choice {
+	return NewEdit(ReplaceOutput, sink, 0).Noting(note).To("get the right results", KeepsData)
+}
 
-const missedRecords = ", but has missed the records since its removal"
+const reAddedOutput = "this output was re-added, and will receive every row of its table"
 
 // resumption is the cut at which a re-added output ended, and the topics that feed the output now.
 type resumption struct {
@@ -148,8 +151,8 @@ type resumption struct {
 func (d *Difference) Resumes(commits Commits) {
 	if r := d.resumption; r != nil && r.end.isCurrent(commits, r.topics...) {
 		d.Class = New
-		d.What = strings.TrimSuffix(d.What, missedRecords)
-		d.Do = ""
+		d.What = reAddedOutput
+		d.Choices = nil
 		d.leftovers = nil
 	}
 }

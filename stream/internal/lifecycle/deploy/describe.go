@@ -36,10 +36,9 @@ func (c *comparison) stores() {
 		}
 		if was != nil && was.Partitions != 0 && now.Partitions != 0 && was.Partitions != now.Partitions {
 			what := fmt.Sprintf("its partition count changed from %d to %d", was.Partitions, now.Partitions)
-			c.addForStore(Incompatible, now, what, c.grownInput(was, now))
+			c.refuseStore(now, what, c.grownInput(was, now)...)
 		}
 	}
-	c.markFollowers(c.found)
 	for i := range c.old.Stores {
 		was := &c.old.Stores[i]
 		c.told = append(c.told, was.Operator)
@@ -53,6 +52,13 @@ func (c *comparison) stores() {
 func (c *comparison) addForStore(class Class, s *ManifestStore, what, do string) *Difference {
 	c.found = append(c.found, Difference{Class: class, Operator: s.Operator, What: fmt.Sprintf("store %q: %s", s.Name, what), Do: do, store: s.Name})
 	return &c.found[len(c.found)-1]
+}
+
+// refuseStore adds a refusal that concerns a store, and returns it.
+func (c *comparison) refuseStore(s *ManifestStore, what string, choices ...Choice) *Difference {
+	d := c.addForStore(Incompatible, s, what, "")
+	d.Choices = choices
+	return d
 }
 
 // clauses joins the texts that aren't empty.
@@ -80,9 +86,9 @@ func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 	d.Why = cmp.Or(d.Why, unchanged)
 	for _, topic := range c.returningInputs(*was) {
 		if c.history != nil && !c.hasRead(topic) {
-			c.addForStore(Incompatible, now,
+			c.refuseStore(now,
 				fmt.Sprintf("it already includes records from topic %s, and would count them twice because the app's offsets there are gone", topic),
-				"read only the new input, from a topic or source that the app has never used; or start once with --reset")
+				Manual("read only the new input, from a topic or source that the app has never used").Keeping(), resetOnStart)
 		}
 	}
 }
@@ -211,11 +217,11 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 		difference.instead = c.waysOut(d, o)
 	}
 	if c.isLoadedTable(o) {
-		c.addForStore(Incompatible, now, "it would start empty, and its source won't send the existing rows again", reloadTableAdvice)
+		c.refuseStore(now, "it would start empty, and its source won't send the existing rows again", reloadTable)
 	}
 	if first := c.newDelay(o); first != nil && c.new.hasWindows(now) {
-		c.addForStore(Incompatible, now, fmt.Sprintf("it is new, and so is %q, which would have delayed earlier records into its first windows", first.Name),
-			fmt.Sprintf("add the windows in a later deploy, when %q has run for longer than its delays", first.Name))
+		c.refuseStore(now, fmt.Sprintf("it is new, and so is %q, which would have delayed earlier records into its first windows", first.Name),
+			Manual("add the windows in a later deploy, when %q has run for longer than its delays", first.Name).To("get complete windows", KeepsData))
 	}
 }
 
@@ -227,8 +233,7 @@ func (c *comparison) retainedHint(d *Decision, o *ManifestOperator) string {
 	case find(c.old.Stores, loser.Store) != nil:
 		return fmt.Sprintf(" (store %q would have to be rebuilt too)", loser.Store)
 	}
-	version, operator := c.versionToAdd(o)
-	return fmt.Sprintf(" (to include the retained records, add topology.Version(%d).FromRetained() to %q)", version, operator)
+	return fmt.Sprintf(" (to include the retained records, %v)", c.raise(o, AddFromRetained))
 }
 
 // newDelay returns a new operator upstream of o that delays records by an unpredictable time, or nil.
@@ -242,88 +247,107 @@ func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {
 }
 
 func (c *comparison) refused(d *Decision, o *ManifestOperator) {
-	do := c.waysOut(d, o)
+	choices := c.waysOut(d, o)
 	if loser := d.obstacle.loser; loser != nil && c.existed(loser) && !slices.Contains(c.new.sharingHistory(o), loser) {
-		do = c.waysOut(d, loser) // this store's own consent wouldn't help
+		choices = c.waysOut(d, loser) // this store's own consent wouldn't help
 		d.Why += fmt.Sprintf("; it must be rebuilt together with store %q", loser.Store)
 	}
 	if d.obstacle.why != "" {
 		d.Why += "; it can't be rebuilt exactly, because " + d.obstacle.why
 	}
-	refusal := c.addForStore(Incompatible, find(c.new.Stores, o.Store), d.Why, do)
+	refusal := c.refuseStore(find(c.new.Stores, o.Store), d.Why, choices...)
 	refusal.cause = d.obstacle.why
+	refusal.depth = c.new.depth(o)
 }
 
-// waysOut shows a line of code for each way to deploy an outdated store that can't be rebuilt exactly.
-func (c *comparison) waysOut(d *Decision, o *ManifestOperator) string {
-	now := find(c.new.Stores, o.Store)
+// waysOut lists the ways to deploy an outdated store that can't be rebuilt exactly.
+func (c *comparison) waysOut(d *Decision, o *ManifestOperator) []Choice {
 	if c.followsRenamedFeed(o) { // keeping the state would count the input twice
-		return "follow the advice for its source"
+		return []Choice{Manual("follow the advice for its source").To("count the input once", KeepsData)}
 	}
-	if entityinfo.IsStatesFormat(now.Value) { // a state that lacks an event would be wrong forever
-		return clauses(d.obstacle.remedy, fmt.Sprintf("undo the change, or compute it from all events with `leat app reset %s`", c.new.App))
+	if entityinfo.IsStatesFormat(find(c.new.Stores, o.Store).Value) { // a state that lacks an event would be wrong forever
+		return append(d.obstacle.choices(), Manual("undo the change").Keeping(), resetApp(c.new.App))
 	}
-	var retained, fromNow string
-	version, operator := c.versionToAdd(o)
+	choices := append(d.obstacle.choices(), c.waysToKeep(o)...)
 	if d.obstacle.isLoss {
-		retained = fmt.Sprintf("to rebuild it from the retained records and the current table rows, add topology.Version(%d).FromRetained() to %q%s",
-			version, operator, c.costOfRetained(o))
+		retained := c.raise(o, AddFromRetained).Noting(c.costOfRetained(o))
+		choices = append(choices, retained.To("rebuild it from the retained records and the current table rows", LosesSomeData))
 	}
-	switch {
+	switch fromNow := c.raise(o, AddFromNow); {
 	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:
-		fromNow = "undo the change, or add the new operator under another name"
+		return append(choices, Manual("undo the change, or add the new operator under another name").Keeping())
 	case c.isLoadedTable(o):
-		fromNow = reloadTableAdvice
+		return append(choices, reloadTable)
 	case c.new.canBeFilled(o):
-		fromNow = fmt.Sprintf("to empty it and its outputs, and fill them again from the current rows, add topology.Version(%d).FromNow() to %q", version, operator)
+		return append(choices, fromNow.To("empty it and its outputs, and fill them again from the current rows", RecomputesData))
 	default:
-		fromNow = fmt.Sprintf("to start from now with an empty store, add topology.Version(%d).FromNow() to %q%s", version, operator, c.costOfEmptying(o))
+		return append(choices, fromNow.Noting(c.costOfEmptying(o)).To("start from now with an empty store", LosesAllData))
 	}
-	return clauses(d.obstacle.remedy, c.keepAdvice(o), retained, fromNow)
 }
 
-// keepAdvice says how to deploy without replacing an outdated store's contents, or is "".
-func (c *comparison) keepAdvice(o *ManifestOperator) string {
-	now := find(c.new.Stores, o.Store)
-	was := c.old.anyStore(o.Store)
+// waysToKeep lists the ways to deploy without replacing an outdated store's contents.
+func (c *comparison) waysToKeep(o *ManifestOperator) (choices []Choice) {
+	was, now := c.definitions(o)
 	if was == nil {
-		return ""
+		return nil
 	}
-	if c.new.ranBefore(c.old) && !c.old.Previous.WasUndone {
-		return "to keep the state, stay with the newer program, or add a topology.Migrate to it that converts the rows back"
+	if c.isRollback() {
+		return []Choice{Manual("stay with the newer program, or add a topology.Migrate to it that converts the rows back").Keeping()}
 	}
 	change, isRedefined := c.redefinition(was, now)
 	if isRedefined || find(c.old.Stores, o.Store) == nil {
-		return change.Do
+		return change.Choices
 	}
-	if !c.hasNewVersion(was, now) {
-		return c.upstreamAdvice(was, now)
+	if slices.Equal(was.ownVersions(), now.ownVersions()) && !c.new.canBeFilled(o) { // the change is upstream
+		choices = was.waysToMigrate()
 	}
-	return clauses("to apply the change only to new records, keep the deployed versions", c.upstreamAdvice(was, now))
+	if edits := c.deployedVersions(o); edits != nil && c.hasNewVersion(was, now) {
+		choices = append(choices, Choice{Goal: "apply the change only to new records", Cost: KeepsData, Edits: edits})
+	}
+	return choices
 }
 
-// versionToAdd returns the version that makes FromNow or FromRetained apply to o's store, and the operator that needs it.
-// A foreign-key join compiles to several operators, but the user knows only one name and declares only one version.
-func (c *comparison) versionToAdd(o *ManifestOperator) (version int, operator string) {
-	declared := find(c.new.Stores, o.Store).durableName()
-	for _, part := range c.new.storeOperators() {
-		store := find(c.new.Stores, part.Store)
-		if store.durableName() != declared {
-			continue
+// deployedVersions returns the edits that restore the versions with which an operator's store was computed.
+func (c *comparison) deployedVersions(o *ManifestOperator) (edits []Edit) {
+	feeders := c.new.walk([]string{o.Name}, c.new.feeders)
+	if c.migrates(c.definitions(o)) { // a migration covers the changes upstream
+		feeders = feeders[:1]
+	}
+	for _, from := range feeders {
+		deployed := cmp.Or(find(c.old.Operators, from.Name), &ManifestOperator{}).version().Number
+		edit := NewEdit(SetVersion, c.new.declaredName(from), deployed).Noting("as in the deployed program")
+		if deployed != from.version().Number && from.CopyOf == "" && !slices.Contains(edits, edit) {
+			edits = append(edits, edit)
 		}
+	}
+	return edits
+}
+
+// raise returns the edit that gives an operator's store a version with which an option, such as FromNow, takes effect.
+func (c *comparison) raise(o *ManifestOperator, kind EditKind) Edit {
+	var version int
+	for _, part := range c.new.partsOf(o) {
 		version = max(version, c.nextVersion(part))
-		if store.Suffix == "" {
-			operator = part.Name
-		}
 	}
-	return version, operator
+	return NewEdit(kind, c.new.declaredName(o), version)
 }
 
-// upstreamAdvice says how to keep a store although a version upstream has changed, or is "" if that isn't the case.
-func (c *comparison) upstreamAdvice(was, now *ManifestStore) string {
-	o := find(c.new.Operators, now.Operator)
-	if !slices.Equal(was.ownVersions(), now.ownVersions()) || c.new.canBeFilled(o) {
-		return ""
+// groupedRowsSuffix ends the name of the operator that holds the store of a table's GroupBy.
+const groupedRowsSuffix = ".rows"
+
+// declaredName returns the name by which the user knows an operator, or the one whose helper it is.
+func (m *Manifest) declaredName(o *ManifestOperator) string {
+	for _, part := range m.partsOf(o) {
+		if s := find(m.Stores, part.Store); s != nil && s.Suffix == "" {
+			return strings.TrimSuffix(part.Name, groupedRowsSuffix)
+		}
 	}
-	return was.migrateAdvice()
+	return o.Name
+}
+
+// resetOnStart is the choice to reset the app with the new program.
+var resetOnStart = Command("start once with %s", "--reset").To("delete the state and process all input again", RecomputesData)
+
+func resetApp(app string) Choice {
+	return Command("start the app over with `%s`", "leat app reset "+app).To("recompute all state from the input", RecomputesData)
 }

@@ -44,8 +44,7 @@ func (c *comparison) removed(was *ManifestStore) {
 	}
 	c.decisions[was.Name] = &Decision{Action: Drop, Store: was.Name, Why: clauses("removed", takeover, leftover)}
 	if why != "" && !d.Dropped {
-		d = c.addForStore(Incompatible, was, "it was removed, but couldn't be rebuilt later, because "+why,
-			fmt.Sprintf("if the operator was renamed, give it Formerly(%q); to give up the state, %s", was.durableName(), was.dropAdvice()))
+		d = c.refuseStore(was, "it was removed, but couldn't be rebuilt later, because "+why, was.keepName(), was.drop().To("give up the state", LosesAllData))
 		d.leftovers = []Place{{was.Operator, was.Changelog, was}}
 	}
 }
@@ -77,14 +76,17 @@ func (c *comparison) pruneAdvice(topic string) string {
 	return fmt.Sprintf("delete topic %s with `leat app prune %s` once you no longer want to roll back", topic, c.new.App)
 }
 
-// dropAdvice shows the line of code that gives up a store.
-func (s *ManifestStore) dropAdvice() string {
-	return fmt.Sprintf("add t.Dropped(%q) to the topology", s.durableName())
+// drop returns the edit that gives up a store.
+func (s *ManifestStore) drop() Edit { return NewEdit(AddDropped, s.durableName(), 0) }
+
+// keepName returns the choice for a store that only seems to have been removed.
+func (s *ManifestStore) keepName() Choice {
+	return NewEdit(AddFormerly, s.durableName(), 0).If("the operator was renamed")
 }
 
-// replaceAdvice says how to replace an operator whose records wait for a time. The old operator must keep its input
+// replaceWithoutGap returns the choice to replace an operator whose records wait for a time. The old operator must keep its input
 // until it is dropped. If an hourly count lost its input at 12:40, it would emit 40 minutes as the hour's final result.
-func (s *ManifestStore) replaceAdvice() string {
-	return "keep the old operator unchanged, and run the new one beside it, with a new name and its own output; " +
-		"once readers have switched to that output, remove the old operator and " + s.dropAdvice()
+func (s *ManifestStore) replaceWithoutGap() Choice {
+	return Manual("keep the old operator unchanged, and run the new one beside it, with a new name and its own output; "+
+		"once readers have switched to that output, remove the old operator and %v", s.drop()).To("replace the operator without a gap", KeepsData)
 }

@@ -76,7 +76,7 @@ func (c *comparison) checkExpiry(o *ManifestOperator, rebuilt []*ManifestOperato
 		return obstacle{}
 	}
 	if !slices.Contains(rebuilt, o) && c.new.hadOtherTTL(o.Store, c.old) {
-		return because("the rows of store %q have had another time-to-live", o.Store).unless("raise the version of that store too")
+		return because("the rows of store %q have had another time-to-live", o.Store).or(c.rebuildToo(o))
 	}
 	was := c.expiredIn(o)
 	if was != nil && was.TTL != find(c.new.Stores, o.Store).TTL && c.new.needsExactTimers(o, rebuilt) {

@@ -60,9 +60,10 @@ func (f FeedFormat) missingField(input *ManifestTopic) string {
 	return ""
 }
 
-// RereadAdvice says how to make a source read its input again without counting it twice.
-func RereadAdvice(source string) string {
-	return fmt.Sprintf("to read the input again, provided that all of it still exists, give source %q a new name and start once with --reset", source)
+// Reread returns the choice to make a source read its input again without counting it twice.
+func Reread(source string) Choice {
+	edits := []Edit{Manual("give source %q a new name", source), resetOnStart.Edits[0]}
+	return Choice{Goal: "read the input again, provided that all of it still exists", Cost: RecomputesData, Edits: edits}
 }
 
 // AssumeFeedFormats sets [ManifestTopic.Formats] where no feed runs, as in a test. It assumes that the previous program's feeds
@@ -86,8 +87,8 @@ func (m *Manifest) UnreadableFeeds() (found []Difference) {
 		if i := slices.IndexFunc(changes, func(change shape.Change) bool { return change.Check == shape.Never }); i >= 0 {
 			found = append(found, Difference{
 				Class: Incompatible, Operator: input.Operator,
-				What: fmt.Sprintf("the program can't read the records that source %q has stored in topic %s: %s", input.Feed, input.Topic, changes[i].Text),
-				Do:   clauses("to keep these records, keep their types and convert them in a later operator", RereadAdvice(input.Feed)),
+				What:    fmt.Sprintf("the program can't read the records that source %q has stored in topic %s: %s", input.Feed, input.Topic, changes[i].Text),
+				Choices: []Choice{Manual("keep their types and convert them in a later operator").To("keep these records", KeepsData), Reread(input.Feed)},
 			})
 		}
 	}
@@ -104,12 +105,12 @@ func (c *comparison) feeds() {
 		}
 		if was := c.old.topic(*now); was != nil {
 			if field := (FeedFormat{Types: was.Types}).missingField(now); field != "" {
-				c.add(Safe, now.Operator, "", fmt.Sprintf("field %q will be empty in the records that source %q has already read", field, now.Feed), RereadAdvice(now.Feed))
+				c.add(Safe, now.Operator, "", fmt.Sprintf("field %q will be empty in the records that source %q has already read", field, now.Feed), Reread(now.Feed).String())
 			}
 		} else if former := c.formerFeed(now); former != "" {
-			c.add(Incompatible, now.Operator, "", fmt.Sprintf("source %q replaces source %q, and would repeat any input that both of them read", now.Feed, former),
-				fmt.Sprintf("to continue where the source was, keep the name %q; to delete the state and read the input again, use a name that the app has never used and start once with --reset; "+
-					"to declare that the new source has none of the old one's input, add t.Dropped(%[1]q) to the topology", former))
+			c.refuse(now.Operator, fmt.Sprintf("source %q replaces source %q, and would repeat any input that both of them read", now.Feed, former),
+				Manual("keep the name %q", former).To("continue where the source was", KeepsData), Reread(now.Feed),
+				NewEdit(AddDropped, former, 0).If("the new source has none of the old one's input"))
 		}
 	}
 }
@@ -152,14 +153,14 @@ func (c *comparison) isLoadedTable(o *ManifestOperator) bool {
 	return slices.ContainsFunc(c.new.Topics, func(t ManifestTopic) bool { return t.FillsTable && t.Feed == o.Store && c.hasRead(t.Topic) })
 }
 
-const reloadTableAdvice = "to load the table again, give its source a name that the app has never used"
+var reloadTable = Manual("give its source a name that the app has never used").To("load the table again", RecomputesData)
 
 // checkFeedFields checks that the feeds' records have all fields that a changed operator might use.
 func (c *comparison) checkFeedFields(o *ManifestOperator) obstacle {
 	for _, input := range c.new.feedsBefore(o) {
 		for _, format := range input.Formats {
 			if field := format.missingField(input); field != "" && !c.computesAsBefore(o, input) {
-				return because("source %q has stored its earlier records without field %q", input.Feed, field).unless(RereadAdvice(input.Feed))
+				return because("source %q has stored its earlier records without field %q", input.Feed, field).or(Reread(input.Feed))
 			}
 		}
 	}

@@ -114,7 +114,7 @@ func (r route) judgeReAdded() {
 func (r route) requireEmpty(o obstacle) {
 	r.found = append(r.found, Difference{
 		Class: Safe, Operator: r.place.Operator, Topics: []string{r.place.Topic}, forgetsWaiting: true, isRoutine: true,
-		What: fmt.Sprintf("%v must be drained, because %s", r.place, o.why), instead: o.remedy,
+		What: fmt.Sprintf("%v must be drained, because %s", r.place, o.why), instead: o.choices(),
 	})
 }
 
@@ -127,7 +127,9 @@ func (r route) supersede() {
 	for i := range r.found {
 		if d := &r.found[i]; d.Abandons(r.place) && d.Class != Incompatible {
 			d.supersedesWaiting = true
-			d.Do = strings.TrimSuffix(d.Do, mustFinishWaiting)
+			if d.forgetsWaiting {
+				d.Do = "" // nothing has to finish them
+			}
 		}
 	}
 	r.inFlight[r.place.Topic] = plan.InFlight{Superseded: true}
@@ -318,11 +320,11 @@ func (r route) checkReaders() obstacle {
 		return obstacle{}
 	}
 	if why, instead := divertedInput(r.was, r.now); why != "" {
-		return obstacle{why: why, remedy: instead}
+		return obstacle{why: why}.unless(instead)
 	}
 	isKeptOrRepartition := func(place string) bool { return slices.Contains(after, place) || !r.new.hasPlace(place) }
 	if why, instead := movedPlaceAmong(r.was, r.now, isKeptOrRepartition); why != "" {
-		return obstacle{why: why, remedy: instead}
+		return obstacle{why: why}.unless(instead)
 	}
 	isAdded := func(o *ManifestOperator) bool { return r.new.isAdded(o, r.old) }
 	if r.startsOver() && slices.ContainsFunc(r.recipients(r.now), isAdded) {
@@ -414,7 +416,7 @@ func (r route) checkSkippable() obstacle {
 		}
 		if o.mixesRecords() && slices.ContainsFunc(r.new.storeOperators(), isFed) {
 			return because("store %q needs its records, and would pass them on to a rebuilt store that already includes them", o.Store).
-				unless(fmt.Sprintf("raise the topology.Version of %q, so that it is rebuilt too", o.Name))
+				or(r.rebuildToo(o))
 		}
 	}
 	return obstacle{}

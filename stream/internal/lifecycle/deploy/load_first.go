@@ -13,9 +13,9 @@ import (
 func (c *comparison) ignoredLoadFirst() {
 	for _, input := range c.new.Topics {
 		if c.addsLoadFirst(input) && c.wasReadInTimeOrder(input.Topic) {
-			c.add(Incompatible, input.Operator, "",
+			c.refuse(input.Operator,
 				fmt.Sprintf("LoadFirst would have no effect, even in a rebuild, because the app has already read topic %s without it", input.Topic),
-				"to delete the state and process all input again, start once with --reset; to keep the current results, remove LoadFirst")
+				Manual("remove LoadFirst").To("keep the current results", KeepsData), resetOnStart)
 		}
 	}
 }

@@ -236,10 +236,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 		return strings.Compare(a.Topic+" "+a.Role, b.Topic+" "+b.Role)
 	})
 	slices.SortStableFunc(m.Operators, func(a, b ManifestOperator) int { return strings.Compare(a.Name, b.Name) })
-	for i := range m.Stores {
-		s := &m.Stores[i]
-		s.Versions = versionsOf(m.walk([]string{s.Operator}, m.feeders))
-	}
+	m.noteVersions()
 	m.noteCollected(p.Rebuilds)
 	m.sortOwn()
 	return m

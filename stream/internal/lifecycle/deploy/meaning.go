@@ -62,6 +62,11 @@ func (m *Manifest) walk(first []string, next func(*ManifestOperator) []string) (
 	return reached
 }
 
+// depth counts the operators that o depends on, so it grows on the way downstream.
+func (m *Manifest) depth(o *ManifestOperator) int {
+	return len(m.walk([]string{o.Name}, m.dependencies))
+}
+
 // behind returns the named operator and everything downstream of it.
 func (m *Manifest) behind(name string) []*ManifestOperator {
 	return m.reached(name, func(*ManifestOperator) bool { return false })

@@ -113,15 +113,15 @@ func UndeleteAdvice(topic string) string {
 	return fmt.Sprintf("topic %s was deleted after the app's last start: if the cluster has a backup, undo that with `leat backup copy URL %[1]s %[1]s`", topic)
 }
 
-// grownInput returns the advice for a store whose partition count has changed.
-func (c *comparison) grownInput(was, now *ManifestStore) string {
+// grownInput returns the choices for a store whose partition count has changed.
+func (c *comparison) grownInput(was, now *ManifestStore) (choices []Choice) {
 	for _, t := range c.new.Topics {
 		if t.Role == "source" && slices.Contains(now.Sources, t.Topic) && t.Partitions == now.Partitions {
-			advice := c.new.MorePartitions(t.Topic, was.Partitions, now.Partitions).Afterwards()
 			if c.new.isRecreated(t.Topic, "source", c.old) && c.old.ReadsUsersTopic(t.Topic) {
-				advice = UndeleteAdvice(t.Topic) + "; or, to keep the new topic: " + advice
+				choices = append(choices, Manual("%s", UndeleteAdvice(t.Topic)).Keeping())
 			}
-			return fmt.Sprintf("topic %s has a different partition count, so keys and their state are in different partitions: %s", t.Topic, advice)
+			advice := c.new.MorePartitions(t.Topic, was.Partitions, now.Partitions).Afterwards()
+			return append(choices, Manual("%s", advice).To("follow the new partition count of topic "+t.Topic, KeepsData))
 		}
 	}
 	for _, t := range c.new.Repartitions {
@@ -129,18 +129,18 @@ func (c *comparison) grownInput(was, now *ManifestStore) string {
 			return c.resizedRepartition(t.Topic, was.Partitions, now.Partitions)
 		}
 	}
-	return fmt.Sprintf("start the app over with `leat app reset %s`", c.new.App)
+	return []Choice{resetApp(c.new.App)}
 }
 
-// resizedRepartition returns the advice for a repartition topic whose partition count would change.
-func (c *comparison) resizedRepartition(topic string, from, to int32) string {
-	do := fmt.Sprintf("give the repartition the option Partitions(%d)", from)
+// resizedRepartition returns the choices for a repartition topic whose partition count would change.
+func (c *comparison) resizedRepartition(topic string, from, to int32) (choices []Choice) {
 	more := c.new.MorePartitions(topic, from, to)
 	if more.NoRescale == "" && !more.Permanent {
-		do = more.Rescale() + ", or " + do
+		choices = append(choices, Manual("%s", more.Rescale()).Keeping())
 	}
+	choices = append(choices, Manual("give the repartition the option Partitions(%d)", from).To("keep the partition count", KeepsData))
 	if !more.Permanent {
-		do += fmt.Sprintf(", or start the app over with `leat app reset %s`", c.new.App)
+		choices = append(choices, resetApp(c.new.App))
 	}
-	return do
+	return choices
 }

@@ -120,7 +120,7 @@ func (p passage) tablesLookedUp() (tables []string) {
 // emptying p.
 func (c *comparison) needsEmpty(p Place, operator, why, instead string) {
 	c.found = append(c.found, Difference{
-		Class: Safe, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: instead,
+		Class: Safe, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: obstacle{}.unless(instead).choices(),
 		What: fmt.Sprintf("%v must be empty, because %s", p, why), Do: mustFinishWaiting,
 	})
 }

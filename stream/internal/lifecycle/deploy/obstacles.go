@@ -12,8 +12,10 @@ import (
 
 // obstacle is a reason why some stores can't be rebuilt exactly. The zero value means that there is no obstacle.
 type obstacle struct {
-	// why is a clause that can follow "because". remedy says how to remove the obstacle, or is "".
-	why, remedy string
+	// why is a clause that can follow "because".
+	why string
+	// remedy removes the obstacle. It may be nil.
+	remedy *Choice
 	// isLoss is set if records or their fields are missing and nothing else is wrong, so that FromRetained would help.
 	isLoss bool
 	// loser is the operator that would lose history, or nil.
@@ -24,9 +26,31 @@ func because(format string, arguments ...any) obstacle {
 	return obstacle{why: fmt.Sprintf(format, arguments...)}
 }
 
-func (o obstacle) unless(remedy string) obstacle {
-	o.remedy = remedy
+// unless adds a remedy that keeps all data, and that the user has to carry out by hand. text may be "".
+func (o obstacle) unless(text string) obstacle {
+	if text == "" {
+		return o
+	}
+	return o.or(Manual("%s", text).To("keep all data", KeepsData))
+}
+
+// or adds a remedy.
+func (o obstacle) or(remedy Choice) obstacle {
+	o.remedy = &remedy
 	return o
+}
+
+// choices returns the remedy, if there is one.
+func (o obstacle) choices() []Choice {
+	if o.remedy == nil {
+		return nil
+	}
+	return []Choice{*o.remedy}
+}
+
+// rebuildToo returns the choice to rebuild a store that the deploy would otherwise keep.
+func (c *comparison) rebuildToo(o *ManifestOperator) Choice {
+	return c.raise(o, SetVersion).To("rebuild that store too", KeepsData)
 }
 
 // obstacleFor returns the first obstacle to rebuilding the stores and outputs of some operators together.
@@ -94,7 +118,7 @@ func (c *comparison) checkScratchCopy(o *ManifestOperator) obstacle {
 	if o.Store == "" || !c.old.entry(storePlace(o.Store)).hasMissedInput() || o.Forgets() || c.new.canBeFilled(o) {
 		return obstacle{}
 	}
-	return because("store %q lacks its earlier records", o.Store).unless("raise the version of that store too")
+	return because("store %q lacks its earlier records", o.Store).or(c.rebuildToo(o))
 }
 
 // checkComplete checks that the inputs still have all records that a rebuilt operator needs.
@@ -260,7 +284,7 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 	// table output still receives it as a correction, but a stream output could miss it.
 	stopsEmitting := !o.Final() && len(c.new.outputsOf(o).streams) > 0
 	if stopsEmitting || c.old.Pins(c.new, o.Store) == nil || closesEarlier(was.Windows, o.Windows) {
-		return because("some records that wait in store %q would never get a result", o.Store).unless(was.replaceAdvice())
+		return because("some records that wait in store %q would never get a result", o.Store).or(was.replaceWithoutGap())
 	}
 	// If a join upstream is widened, its results come later than before, and can belong to a window that has been emitted.
 	// The window's output is unaffected, but a store downstream would be rebuilt from an incomplete window.
@@ -269,7 +293,7 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 		before := c.old.predecessor(c.new, from.Store)
 		hasNewWindows := before == nil || before.Windows.String() != from.Windows.String()
 		if feedsRebuilt && from.Final() && hasNewWindows {
-			return because("the new windows of %q could reach store %q after it has closed its own", from.Name, o.Store).unless(was.replaceAdvice())
+			return because("the new windows of %q could reach store %q after it has closed its own", from.Name, o.Store).or(was.replaceWithoutGap())
 		}
 	}
 	return obstacle{}

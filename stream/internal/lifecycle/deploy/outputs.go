@@ -227,11 +227,11 @@ func (c *comparison) correctedOutputs() {
 			}
 			output := c.new.describeOutputs([]*ManifestOperator{sink})
 			if why := c.whyNotCorrectable(table, sink, previous); why != "" {
-				do := newOutputAdvice
+				var note string
 				if table.Past == prop.InWindows && sink.Calls == prop.NoCalls && sink.Output.WindowsOf == "" {
-					do += "; to fill the new topic with past windows too, add topology.WithHistory()"
+					note = "to fill the new topic with past windows too, add topology.WithHistory()"
 				}
-				c.add(Incompatible, sink.Name, "", fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, table.Store, why), do)
+				c.refuse(sink.Name, fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, table.Store, why), newOutput(sink.Name, note))
 			}
 		}
 	}
@@ -265,8 +265,8 @@ func (c *comparison) checkOpenWindows(o *ManifestOperator) {
 		}
 		if writers := c.new.sinksOf(c.old.place(sink)); len(writers) > 0 && !slices.ContainsFunc(writers, isResent) {
 			output := c.old.describeOutputs([]*ManifestOperator{sink})
-			c.add(Incompatible, sink.Name, "", fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, o.Store, why),
-				"write to a new topic with topology.WithHistory(), or to a sink with a new name and an empty target")
+			c.refuse(sink.Name, fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, o.Store, why),
+				newOutput(sink.Name, "give the new topic topology.WithHistory()"))
 		}
 	}
 }

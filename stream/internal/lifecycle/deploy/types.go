@@ -68,8 +68,7 @@ type typeComparison struct {
 func (c typeComparison) compare(was, now contents) {
 	changed := func(what, a, b string) {
 		if a != b {
-			c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", what, a, b),
-				"if only the name of the serde has changed, give it its old name with serde.WithName")
+			c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", what, a, b), keepSerdeName)
 		}
 	}
 	if len(was.types) == 0 || len(now.types) == 0 { // raw bytes have no types to compare
@@ -101,23 +100,23 @@ func (c typeComparison) compare(was, now contents) {
 
 // misreads reports that the new program can't read the stored data. For a topic, that matters only if it has unread
 // records, which package plantopic checks.
-func (c typeComparison) misreads(what, do string) {
-	if !c.drains {
-		c.add(Incompatible, c.operator, c.topic, c.prefix+what, do)
-		return
+func (c typeComparison) misreads(what string, choices ...Choice) {
+	d := Difference{Class: Incompatible, Operator: c.operator, Topics: TopicsOf([]Place{{Topic: c.topic}}), What: c.prefix + what, Choices: choices}
+	if c.drains {
+		d = Difference{Class: Safe, Operator: d.Operator, Topics: d.Topics, What: d.What, Do: mustFinishWaiting, forgetsWaiting: true, instead: choices}
 	}
-	c.add(Safe, c.operator, c.topic, c.prefix+what, mustFinishWaiting)
-	d := &c.found[len(c.found)-1]
-	d.forgetsWaiting = true
-	d.instead = do
+	c.found = append(c.found, d)
 }
+
+// keepSerdeName is the choice for a serde that only seems to have changed.
+var keepSerdeName = Manual("give it its old name with serde.WithName").If("only the name of the serde has changed")
 
 func (c typeComparison) keys(was, now plan.TypeVersion, role string) {
 	if encoding(was.Serde) != encoding(now.Serde) {
-		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde), "keep the previous serde")
+		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde), Manual("keep the previous serde").Keeping())
 	} else if text, _ := shape.Summarize(shape.Compare(was.Shape, now.Shape, false)); text != "" {
 		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
-			"a key's bytes decide its partition and its row, so keys cannot be migrated: keep the previous key type")
+			Manual("keep the previous key type").Noting("a key's bytes decide its partition and its row, so keys cannot be migrated").Keeping())
 	}
 }
 
@@ -125,7 +124,7 @@ func (c typeComparison) keys(was, now plan.TypeVersion, role string) {
 // version, so no migration can convert them.
 func (c typeComparison) untaggedValues(was, now plan.StoredType) {
 	if was.HasTags() || was.Current().Number != now.Current().Number {
-		c.misreads(fmt.Sprintf("the migrations of its %s have changed", now.Role), "")
+		c.misreads(fmt.Sprintf("the migrations of its %s have changed", now.Role))
 		return
 	}
 	c.version(now.Role, was.Current(), now.Current(), now.Current().Number)
@@ -143,7 +142,7 @@ func (c typeComparison) values(was, now plan.StoredType) {
 			keep += fmt.Sprintf(" or replace it with topology.Version(%d)", last)
 		}
 		c.misreads(fmt.Sprintf("its %s can have version %d, but this program knows only versions up to %d", role, last, next),
-			fmt.Sprintf("%s, and to return to an earlier type, add Migrate(%d, ...) that converts back", keep, last+1))
+			Manual("%s, and to return to an earlier type, add Migrate(%d, ...) that converts back", keep, last+1).Keeping())
 		return
 	}
 	for _, old := range was.Versions {
@@ -152,7 +151,7 @@ func (c typeComparison) values(was, now plan.StoredType) {
 			continue
 		}
 		c.misreads(fmt.Sprintf("its %s can have version %d, which this program cannot read", role, old.Number),
-			fmt.Sprintf("give the operator the option Migrate(%d, ...), which converts them", old.Number+1))
+			Manual("give the operator the option Migrate(%d, ...), which converts them", old.Number+1).Keeping())
 	}
 	if next > last && !slices.ContainsFunc(c.found[before:], func(d Difference) bool { return d.Class != Safe || d.forgetsWaiting }) {
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sits %s are migrated from version %d to %d", c.prefix, role, last, next), "")
@@ -166,23 +165,23 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 	changes := shape.Compare(was.Shape, now.Shape, migrated)
 	text, misreads := shape.Summarize(changes)
 	addsField := slices.ContainsFunc(changes, func(change shape.Change) bool { return change.Field != "" && !change.Misreads })
+	migrate := NewEdit(AddMigration, c.operator, max(current+1, c.nextMigration))
 	switch otherSerde := encoding(was.Serde) != encoding(now.Serde); {
 	case otherSerde && migrated:
 		c.misreads(fmt.Sprintf("version %d of its %s was written as %s, but the migration reads it as %s", now.Number, role, was.Serde, now.Serde),
-			fmt.Sprintf("pass the previous serde to MigrateFrom(%d, ...)", now.Number+1))
+			Manual("pass the previous serde to MigrateFrom(%d, ...)", now.Number+1).Keeping())
 	case otherSerde:
 		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde),
-			fmt.Sprintf("give the operator the option topology.MigrateFrom(%d, ...) with the previous serde, or use serde.WithName if only the name has changed", max(current+1, c.nextMigration)))
+			keepSerdeName, migrate.Noting(fmt.Sprintf("or topology.MigrateFrom(%d, ...) with the previous serde, if that isn't its type's default", migrate.Version)).Keeping())
 	case misreads && migrated:
 		c.misreads(fmt.Sprintf("the old type in Migrate(%d, ...) does not match the type that wrote version %d of its %s: %s", now.Number+1, now.Number, role, text),
-			"restore that type's original fields")
+			Manual("restore that type's original fields").Keeping())
 	case migrated:
 	case misreads && c.returns && c.drains && onlyAddsFields(now.Shape, was.Shape):
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe newer version's fields are ignored in the %s that still wait: %s", c.prefix, role, text), "")
 	case misreads || (addsField && !c.takesNewFields):
 		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
-			fmt.Sprintf("to keep the state, copy the previous type and add topology.Migrate(%d, func(old Previous) Current {...}) to %q",
-				max(current+1, c.nextMigration), c.operator))
+			migrate.Noting("Previous is a copy of the previous type").Keeping())
 	case text != "":
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe type of its %s has changed, but can read what is stored: %s", c.prefix, role, text), "")
 	}

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -123,8 +124,28 @@ func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verifi
 		}
 	}
 	c.verifyCollected(&v, rebuilt, rows)
-	c.markFollowers(v.Refusals)
+	v.Refusals = c.advised(v.Refusals, v.Findings)
 	return v
+}
+
+// advised completes the choices of a verification's refusals. It assumes that an edited program's rebuild has the same findings.
+func (c *comparison) advised(refusals []Difference, findings map[string]*Finding) []Difference {
+	verified := Comparison{Running: c.old, Program: c.new, Differences: refusals}
+	_ = verified.advise(func(edited *Manifest) (*Comparison, error) { // this function never fails
+		again := NewComparison(c.old, edited, c.history)
+		again.Differences = slices.DeleteFunc(again.Differences, func(d Difference) bool { return d.leftovers != nil })
+		if again.Rebuild == nil {
+			return again, nil
+		}
+		other := again.Rebuild.compared
+		for _, o := range other.storesWith(verifiedActions...) {
+			if refusal, isRefused := other.judgeFinding(o, cmp.Or(findings[o.Store], &Finding{})); isRefused {
+				again.Differences = append(again.Differences, refusal)
+			}
+		}
+		return again, nil
+	})
+	return verified.Differences
 }
 
 // describeExpiredInput returns "" unless a windowed store is rebuilt without its oldest input. Retention goes on until
@@ -153,14 +174,13 @@ func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference
 	if consents || c.inherited(o) == nil || c.new.isCaughtUp(o.Store) || c.includesRetiredRecords(o, f.Failed) {
 		return Difference{}, false
 	}
-	d := Difference{Class: Incompatible, Operator: o.Name, store: o.Store}
-	version, operator := c.versionToAdd(o)
-	keep := c.keepAdvice(o)
+	d := Difference{Class: Incompatible, Operator: o.Name, store: o.Store, depth: c.new.depth(o)}
+	d.Choices = c.waysToKeep(o)
 	isUnchanged := c.decisions[o.Store].onlyForOutput
 	if isUnchanged {
-		keep = fmt.Sprintf("to keep the store, and write only future windows to the new output, add topology.DiscardClosed() to %q", o.Name)
+		d.Choices = []Choice{Manual("add topology.DiscardClosed() to %q", o.Name).To("keep the store, and write only future windows to the new output", KeepsData)}
 	}
-	var accept string
+	var accept Choice
 	switch {
 	case f.Lost > 0:
 		d.cause = fmt.Sprintf("%d records that the app had processed fail in this program", f.Lost)
@@ -168,24 +188,19 @@ func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference
 		if f.Rows != nil {
 			d.What += "; " + f.Rows.String()
 		}
-		accept = fmt.Sprintf("to discard those %d records, add topology.Version(%d).FromRetained() to %q", f.Lost, version, operator)
+		accept = c.raise(o, AddFromRetained).To(fmt.Sprintf("discard those %d records", f.Lost), LosesSomeData)
 	case f.overwritesRows(o) && (isUnchanged || c.changesOnlyTypes(o)):
 		d.cause = "no Version was raised, but the rebuild gives different results"
 		d.What = fmt.Sprintf("store %q: %s: %v; a function or the input's format may have changed since they were computed", o.Store, d.cause, f.Rows)
-		accept = fmt.Sprintf("to overwrite those %d rows, add topology.Version(%d) to %q", f.Rows.Overwritten(), version, operator)
+		accept = c.raise(o, SetVersion).To(fmt.Sprintf("overwrite those %d rows", f.Rows.Overwritten()), LosesSomeData)
 	default:
 		return Difference{}, false
 	}
-	d.Do = clauses(c.drainFirstAdvice(), keep, "to rebuild it from all records, make the program handle their earlier formats", accept)
-	return d, true
-}
-
-// drainFirstAdvice returns "" unless the previous stores lack records that are still in flight, and which the rebuild includes.
-func (c *comparison) drainFirstAdvice() string {
-	if c.recordsLeft == 0 {
-		return ""
+	d.Choices = append(d.Choices, Manual("make the program handle their earlier formats").To("rebuild it from all records", RecomputesData), accept)
+	if c.recordsLeft > 0 { // the rebuild includes those records, but the previous store doesn't
+		d.Choices = slices.Insert(d.Choices, 0, drainFirst.If("the records that were left in flight may be the only cause"))
 	}
-	return "the program that you are replacing has left records in flight, which may be the only cause: to rule that out, run it with --drain"
+	return d, true
 }
 
 // changesOnlyTypes reports whether a rebuilt store should get the same results as before: its operator and everything

@@ -32,6 +32,24 @@ func versionsOf(operators []*ManifestOperator) (versions []Version) {
 	return versions
 }
 
+// noteVersions derives [ManifestStore.Versions] from the operators.
+func (m *Manifest) noteVersions() {
+	for i := range m.Stores {
+		s := &m.Stores[i]
+		s.Versions = versionsOf(m.walk([]string{s.Operator}, m.feeders))
+	}
+}
+
+// partsOf returns the operators that share o's options. A foreign-key join compiles to several operators, but the user knows
+// only one name and declares only one version.
+func (m *Manifest) partsOf(o *ManifestOperator) []*ManifestOperator {
+	if o.Store == "" {
+		return []*ManifestOperator{o}
+	}
+	declared := find(m.Stores, o.Store).durableName()
+	return slices.DeleteFunc(m.storeOperators(), func(part *ManifestOperator) bool { return find(m.Stores, part.Store).durableName() != declared })
+}
+
 // ownVersions returns the versions declared on the store's own operator, as opposed to upstream.
 func (s *ManifestStore) ownVersions() []Version {
 	return slices.DeleteFunc(slices.Clone(s.Versions), func(v Version) bool { return v.Of != s.Name })

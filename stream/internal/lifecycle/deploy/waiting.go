@@ -105,10 +105,16 @@ func (d *Difference) Loses(p Place, why string) {
 		d.What += ", although " + why + ", whose results will never be written or counted downstream"
 		return
 	}
+	d.Do = ""
+	d.Choices = slices.Concat(d.Choices, d.instead, []Choice{p.finish()})
+	if p.Drains() && d.Class != Incompatible { // a drain needs no edit
+		d.Choices = append([]Choice{p.finish()}, d.instead...)
+	}
 	if d.Class == Orphaned {
-		d.Do = p.removalAdvice()
-	} else {
-		d.Do = d.changeAdvice(p)
+		d.Choices = p.waysToRemove()
+	}
+	if d.needsManualDrain {
+		why += ", and newer records with the same keys could reach the target first"
 	}
 	d.Class = Incompatible
 	d.What += ", but " + why
@@ -122,42 +128,29 @@ func UnstickAdvice(topic string) string {
 	return "if that program fails on a record, first deploy only the fixed function"
 }
 
-// finishAdvice explains how to finish processing the records waiting in p.
-func (p Place) finishAdvice() string {
+// finish returns the choice to finish processing the records waiting in p.
+func (p Place) finish() Choice {
+	const goal = "finish the waiting records"
 	switch {
 	case p.Drains():
-		return "stop the app, and run the program that you are replacing with --drain (Config.Drain) until it ends " +
-			"(" + UnstickAdvice(p.Topic) + ")"
+		return drainFirst.Noting(UnstickAdvice(p.Topic)).To(goal, KeepsData)
 	case p.Store.neverEmpties():
-		return p.Store.replaceAdvice()
+		return p.Store.replaceWithoutGap()
 	}
-	return "the updates are waiting for a time limit, so first deploy a program that keeps the operator with UntilTimeLimit(0), " +
-		"and run it until the previous limit has passed"
+	return Manual("first deploy a program that keeps the operator with UntilTimeLimit(0), and run it until the previous limit has passed").To(goal, KeepsData)
 }
 
-// removalAdvice lists the ways to remove a place in which records wait.
-func (p Place) removalAdvice() string {
+// drainFirst lets the previous program finish its records in flight.
+var drainFirst = Command("stop the app, and run the program that you are replacing with %s (Config.Drain) until it ends", "--drain")
+
+// waysToRemove lists the ways to remove a place in which records wait.
+func (p Place) waysToRemove() []Choice {
+	const giveUp = "give up the waiting records"
 	if p.Store == nil {
-		return "if the operator was renamed, keep the name of its topic (see Formerly); otherwise " + p.finishAdvice() +
-			fmt.Sprintf("; to give up the records, add t.Dropped(%q) to the topology", p.Operator)
+		renamed := Manual("keep the name of its topic (see Formerly)").If("the operator was renamed")
+		return []Choice{renamed, p.finish(), NewEdit(AddDropped, p.Operator, 0).To(giveUp, LosesSomeData)}
 	}
-	renamed := fmt.Sprintf("if the operator was renamed, give it Formerly(%q)", p.Store.durableName())
-	giveUp := "to give up the waiting records, " + p.Store.dropAdvice()
-	if p.Store.neverEmpties() {
-		return renamed + "; " + giveUp + "; to replace the operator without a gap, " + p.finishAdvice()
-	}
-	return renamed + "; otherwise " + p.finishAdvice() + "; " + giveUp
-}
-
-// changeAdvice lists the ways to change a place in which records wait.
-func (d *Difference) changeAdvice(p Place) string {
-	switch {
-	case d.needsManualDrain:
-		return "newer records with the same keys could reach the target first: " + p.finishAdvice()
-	case d.instead != "":
-		return d.instead + "; or " + p.finishAdvice()
-	}
-	return p.finishAdvice()
+	return []Choice{p.Store.keepName(), p.finish(), p.Store.drop().To(giveUp, LosesSomeData)}
 }
 
 // StateByInput maps each input topic to the operators whose state is computed from it. A queue or an internal topic

@@ -46,7 +46,7 @@ func (c *comparison) resizedOutputs() {
 			Operator: t.Operator,
 			What: fmt.Sprintf("topic %s holds keys for windows of %s, which its readers couldn't tell from keys for windows of %s",
 				t.Topic, oldSize, newSize),
-			Do:        "write to a new topic; to allow later resizes, use serde.Calendar for the new topic's keys",
+			Choices:   []Choice{newOutput(t.Operator, "to allow later resizes, use serde.Calendar for the new topic's keys")},
 			leftovers: allRecordsOf(t.Operator, t.Topic),
 		})
 	}

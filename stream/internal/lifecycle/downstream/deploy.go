@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
-const deployRemedy = "write the results to a new topic, and then point that app at it and give its store a higher topology.Version with FromNow; " +
+const newTopicNote = "then point that app at it and give its store a higher topology.Version with FromNow; " +
 	"to let it follow corrections from now on, make it read the topic with ToTable"
 
 // Compare adds a difference for each app that a deploy's corrections may harm, or that would prevent its rollback.
@@ -25,10 +25,10 @@ func warnOfRollback(ctx context.Context, c *client.Client, compared *deploy.Comp
 	rewrite := Rewrite{App: compared.App, Topics: compared.RewrittenByRollback(), Accepted: accepted}
 	found, err := rewrite.Find(ctx, c)
 	for _, f := range found {
-		if f.Accept != "" {
+		if f.Accept != nil {
 			compared.Amend([]deploy.Difference{{
 				Class: deploy.Warning, Operator: writerOf(compared.Running, f.Topic), What: deploy.Irreversible + ": " + f.What,
-				Do: "for a rollback " + f.Accept + " to this deploy",
+				Do: "for a rollback " + f.Accept.String() + " to this deploy",
 			}})
 		}
 	}
@@ -44,9 +44,9 @@ func checkCorrections(ctx context.Context, c *client.Client, compared *deploy.Co
 	found, err := rewrite.Find(ctx, c)
 	for _, f := range found {
 		d := deploy.Difference{Class: deploy.Safe, Operator: writerOf(compared.Program, f.Topic), What: f.What}
-		if f.Accept != "" {
+		if f.Accept != nil {
 			d.Class = deploy.Incompatible
-			d.Do = deployRemedy + "; " + f.Accept
+			d.Choices = []deploy.Choice{deploy.NewEdit(deploy.ReplaceOutput, d.Operator, 0).Noting(newTopicNote).To("leave that app unharmed", deploy.KeepsData), *f.Accept}
 		}
 		compared.Amend([]deploy.Difference{d})
 	}

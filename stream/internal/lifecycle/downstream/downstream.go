@@ -48,8 +48,8 @@ func TopicsAmong(outputs []string) (topics []string) {
 type Finding struct {
 	// What describes the harm, and Topic is the first of the rewritten topics that can cause it.
 	What, Topic string
-	// Accept says how to go ahead anyway. It is "" if the finding is only a warning.
-	Accept string
+	// Accept is the way to go ahead anyway. It is nil if the finding is only a warning.
+	Accept *deploy.Choice
 }
 
 // Check returns an error if a command must not carry out the rewrite, and otherwise the warnings. remedy says how the
@@ -61,7 +61,7 @@ func (r Rewrite) Check(ctx context.Context, c *client.Client, remedy string) (wa
 	}
 	var refusals []error
 	for _, f := range found {
-		if f.Accept == "" {
+		if f.Accept == nil {
 			warnings = append(warnings, f.What)
 		} else {
 			refusals = append(refusals, fmt.Errorf("%s: %s; %s", f.What, remedy, f.Accept))
@@ -98,7 +98,8 @@ func (r Rewrite) Find(ctx context.Context, c *client.Client) (found []Finding, e
 		if slices.Contains(r.Accepted, other.id) {
 			f.What += ", which you have accepted"
 		} else {
-			f.Accept = fmt.Sprintf("to go ahead anyway, add --accept-duplicates-in %s (Config.AcceptDuplicatesIn)", other.id)
+			consent := deploy.Command("add %s (Config.AcceptDuplicatesIn)", "--accept-duplicates-in "+other.id)
+			f.Accept = new(consent.To("go ahead anyway", deploy.LosesSomeData))
 		}
 		found = append(found, f)
 	}

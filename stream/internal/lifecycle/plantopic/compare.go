@@ -185,8 +185,8 @@ func findAbandoned(ctx context.Context, c *client.Client, compared *deploy.Compa
 		if !empty {
 			compared.Differences = append(compared.Differences, deploy.Difference{
 				Class: deploy.Incompatible, Operator: t.Operator, Topics: []string{t.Topic},
-				What: fmt.Sprintf("it was re-added, but topic %s still has the records that were dropped with it", t.Topic),
-				Do:   "give the operator a new name",
+				What:    fmt.Sprintf("it was re-added, but topic %s still has the records that were dropped with it", t.Topic),
+				Choices: []deploy.Choice{deploy.Manual("give the operator a new name").To("leave those records behind", deploy.KeepsData)},
 			})
 		}
 	}

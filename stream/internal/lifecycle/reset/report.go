@@ -45,7 +45,7 @@ func (r *Report) Warnings() (warnings []string) {
 	warnings = slices.Concat(warnings, r.lostHistory(), r.Downstream)
 	for _, name := range r.Sources {
 		warnings = append(warnings, fmt.Sprintf("topics %s and %s will stay, so earlier records won't reflect corrected input, new fields or new keys; %s",
-			plan.FeedTopic(r.App, name), plan.PositionTopic(r.App, name), deploy.RereadAdvice(name)))
+			plan.FeedTopic(r.App, name), plan.PositionTopic(r.App, name), deploy.Reread(name)))
 	}
 	for _, name := range r.Unwritten {
 		warnings = append(warnings, "the reset deletes records in "+name+" that may not have reached the sink's target")

@@ -224,6 +224,12 @@ func (v *verdict) deriveFromManifest() (err error) {
 
 // comparePlans compares two manifests, including the checks that need the program's code.
 func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifest, admitted bool) (*deploy.Comparison, error) {
+	return deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+		return c.compareOnce(ctx, old, edited, admitted)
+	})
+}
+
+func (c *Checker) compareOnce(ctx context.Context, old, program *deploy.Manifest, admitted bool) (*deploy.Comparison, error) {
 	options := plantopic.CompareOptions{Admitted: admitted, AtLeastOnce: c.cfg.AtLeastOnce, Truncations: c.truncationsOf}
 	compared, err := plantopic.Compare(ctx, c.client, old, program, options)
 	if err != nil {

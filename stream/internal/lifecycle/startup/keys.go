@@ -143,11 +143,16 @@ func (k *keyCheck) nextKeys(ctx context.Context, s plan.Source, partitions int32
 	return next
 }
 
+// keysMeet is the goal of the choices for misplaced keys.
+const keysMeet = "send each key to one task"
+
 func resizedInput(s plan.Source) deploy.Difference {
 	return deploy.Difference{
 		Class: deploy.Incompatible, Operator: s.Operator,
 		What: fmt.Sprintf("topic %s has records from before it got more partitions, so a key's state would be split between two tasks", s.Name),
-		Do:   "put a Repartition after this source, or add topology.PartitionedBy(topology.OtherHash) to its From",
+		Choices: []deploy.Choice{
+			deploy.Manual("put a Repartition after this source, or add topology.PartitionedBy(topology.OtherHash) to its From").To(keysMeet, deploy.KeepsData),
+		},
 	}
 }
 
@@ -172,7 +177,7 @@ func (k *keyCheck) otherPartitioners(group []plan.Source, partitioners map[strin
 			Class: deploy.Incompatible, Operator: s.Operator,
 			What: fmt.Sprintf("the producers of topic %s use another partitioner than those of topic %s, so most records with the same key would not meet",
 				s.Name, group[at].FullName(k.app)),
-			Do: fmt.Sprintf("add topology.PartitionedBy(topology.%s) to this From", partitionerNames[by]),
+			Choices: []deploy.Choice{deploy.Manual("add topology.PartitionedBy(topology.%s) to this From", partitionerNames[by]).To(keysMeet, deploy.KeepsData)},
 		})
 	}
 	return found

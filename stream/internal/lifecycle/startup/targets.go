@@ -114,8 +114,12 @@ func (c *Cut) judgeBacklog(ctx context.Context, isHeld bool) ([]deploy.Differenc
 	if backlog.AddsOrder {
 		d.Class = deploy.Incompatible
 		d.What = backlog.String() + ", so the rebuilt stores would receive records out of order"
-		d.Do = "keep the previous version running during the deploy, or let it catch up first; if it can't run, let the stores start " +
-			"empty with FromNow, and rebuild them with a higher topology.Version once the app has caught up"
+		d.Do = ""
+		d.Choices = []deploy.Choice{
+			deploy.Manual("keep the previous version running during the deploy, or let it catch up first").To("keep the order", deploy.KeepsData),
+			deploy.Manual("let the stores start empty with FromNow, and rebuild them with a higher topology.Version once the app has caught up").
+				To("do without that version", deploy.RecomputesData),
+		}
 	}
 	return []deploy.Difference{d}, nil
 }

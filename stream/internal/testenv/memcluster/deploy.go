@@ -100,9 +100,19 @@ func (c *Cluster) Compare(p *plan.Physical) (*Deploy, error) {
 	}
 	program := deploy.NewManifest(p, c.app, layout.Partitions)
 	program.AssumeFeedFormats(c.Manifest, history.Commits)
-	d := &Deploy{serving: c, Comparison: deploy.NewComparison(c.Manifest, program, history)}
+	var d *Deploy
+	_, err = deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+		attempt := &Deploy{serving: c, Comparison: deploy.NewComparison(c.Manifest, edited, history)}
+		attempt.settleDifferences(history.Commits)
+		if edited == program {
+			d = attempt
+		}
+		return attempt.Comparison, nil
+	})
+	if err != nil {
+		return nil, err
+	}
 	d.next = New(p.WithRebuilds(d.Program.Rebuilds()), c.app, layout, sizes)
-	d.settleDifferences(history.Commits)
 	d.WarnIfIrreversible(history)
 	return d, nil
 }
