@@ -70,7 +70,7 @@ func (m *Manifest) adoptCollected(old *Manifest) (list []Correction) {
 		if m.collects(sink, old) {
 			s := m.collectorStore(sink)
 			m.RetiredStores = append(m.RetiredStores, s)
-			m.put(Entry{Place: storePlace(s.Name), Rebuilt: SomeRecords, Generation: m.Generation + 1, MissedUntil: plan.NoTime, End: UnknownCut})
+			m.put(Entry{Place: storePlace(s.Name), Rebuilt: SomeRecords, Generation: m.Generation + 1, MissedUntil: plan.NoTime, End: Forgotten})
 			list = append(list, Correction{Store: s.Name, Previous: s.Name, Output: m.place(sink), IsCollected: true})
 		}
 	}

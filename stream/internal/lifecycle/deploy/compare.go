@@ -65,8 +65,6 @@ type Difference struct {
 	depth int
 	// isRoutine hides the difference unless it causes a refusal.
 	isRoutine bool
-	// resumption is set for an output that was removed earlier and is being re-added.
-	resumption *resumption
 	// hashedInput is the result of [Difference.NeedsKafkaHash].
 	hashedInput *ManifestTopic
 	// leftovers lists the places whose records cause the incompatibility, see [Difference.Leftovers].

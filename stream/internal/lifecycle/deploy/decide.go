@@ -251,18 +251,17 @@ func (c *comparison) decideWithoutReplay(o *ManifestOperator) {
 }
 
 // hasMissedRecords reports whether an outdated store may lack the effects of some records. It returns false only for
-// a store that was removed and then re-added unchanged, with none of its input processed in between.
+// a store that was removed and then re-added unchanged, with none of its input processed in between. See [Ledger].
 func (c *comparison) hasMissedRecords(o *ManifestOperator) bool {
 	was := find(c.old.RetiredStores, o.Store)
 	e := c.old.retired(storePlace(o.Store))
-	if was == nil || e == nil || c.history == nil {
+	if was == nil || e == nil || !c.hasMissedNothing(o) {
 		return true
 	}
 	now := find(c.new.Stores, o.Store)
 	_, isRedefined := c.redefinition(was, now)
 	isOtherInput := func(topic string) bool { return !e.reads(topic, c.new.inputID(topic)) }
-	continues := !slices.ContainsFunc(c.new.inputsFeeding(o), isOtherInput) && c.old.Cuts[e.End].isCurrent(c.history.Commits, c.new.topicsBefore(o)...)
-	return isRedefined || c.hasNewVersion(was, now) || c.whyMixed(o) != "" || !continues
+	return isRedefined || c.hasNewVersion(was, now) || c.whyMixed(o) != "" || slices.ContainsFunc(c.new.inputsFeeding(o), isOtherInput)
 }
 
 // hasSomethingToLose reports whether starting an operator's store empty would lose state or give wrong results.

@@ -251,7 +251,7 @@ var obstacles = map[string]decisionCase{
 	}},
 	"a removed topic": {want: "rebuild n", why: "without the removed topic gone", program: func(r release) { r.count(r.read("in")) },
 		past: func(m *deploy.Manifest) {
-			m.Entries = []deploy.Entry{{Place: "store n", MissedUntil: plan.NoTime, Ranges: []deploy.Range{{Topic: "gone", Until: deploy.UnknownCut}}}}
+			m.Entries = []deploy.Entry{{Place: "store n", MissedUntil: plan.NoTime, Inputs: []deploy.Input{{Topic: "gone", IsFormer: true}}}}
 		}},
 	"DropEmpty is added": {want: "refill groups, refill n, keep rows", program: func(r release) {
 		groups := r.read("truncated").ToTable("rows").GroupBy("groups", strings.ToUpper)

@@ -139,8 +139,8 @@ func (c *comparison) partlySkippedInput(was, now *ManifestStore) string {
 	}
 	for _, topic := range c.new.inputsFeeding(o) {
 		isAway := c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) == nil
-		isOfTopic := func(r Range) bool { return r.Topic == topic }
-		if isAway && c.resumesMidway(topic) && !slices.ContainsFunc(c.old.entry(storePlace(was.Name)).Ranges, isOfTopic) {
+		isOfTopic := func(in Input) bool { return in.Topic == topic }
+		if isAway && c.resumesMidway(topic) && !slices.ContainsFunc(c.old.entry(storePlace(was.Name)).Inputs, isOfTopic) {
 			return topic
 		}
 	}

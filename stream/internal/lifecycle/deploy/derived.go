@@ -106,9 +106,10 @@ func (c *comparison) staleOutputs() {
 			continue
 		case was != nil && (startsOver || was.Table != c.new.tableOf(place)):
 			d.What = "this output was re-added, and will receive every row of a table that starts over or that it didn't hold before"
+		case was != nil && c.hasMissedNothing(o):
+			continue
 		case was != nil:
-			d.What = reAddedOutput + ", but has missed the records since its removal"
-			d.resumption = &resumption{c.old.Cuts[was.End], c.new.topicsBefore(o)}
+			d.What = "this output was re-added, and will receive every row of its table, but has missed the records since its removal"
 		case !c.old.hasPlace(place), isSink && !hasTopic:
 			continue
 		case lacks(c.new.tablesIn(place), c.old.tablesIn(place)):
@@ -138,25 +139,3 @@ func (c *comparison) refuseStale(sink *ManifestOperator, d Difference) {
 func newOutput(sink, note string) Choice {
 	return NewEdit(ReplaceOutput, sink, 0).Noting(note).To("get the right results", KeepsData)
 }
-
-const reAddedOutput = "this output was re-added, and will receive every row of its table"
-
-// resumption is the cut at which a re-added output ended, and the topics that feed the output now.
-type resumption struct {
-	end    Cut
-	topics []string
-}
-
-// Resumes accepts a re-added output if it has missed no records since it was removed. The app must not be running.
-func (d *Difference) Resumes(commits Commits) {
-	if r := d.resumption; r != nil && r.end.isCurrent(commits, r.topics...) {
-		d.Class = New
-		d.What = reAddedOutput
-		d.Choices = nil
-		d.leftovers = nil
-	}
-}
-
-// NeedsCommits reports whether the verdict depends on the app's committed offsets. If so, pass them to
-// [Difference.Resumes].
-func (d Difference) NeedsCommits() bool { return d.resumption != nil }

@@ -82,9 +82,9 @@ func inputsMissingFrom(now, was Entry, o *ManifestOperator) (topics []string) {
 	if isHelper := o.Emits == prop.Changes; isHelper {
 		return nil
 	}
-	for _, r := range was.Ranges {
-		if !now.reads(r.Topic, r.TopicID) {
-			topics = append(topics, r.Topic)
+	for _, in := range was.Inputs {
+		if !now.reads(in.Topic, in.TopicID) {
+			topics = append(topics, in.Topic)
 		}
 	}
 	slices.Sort(topics)

@@ -14,15 +14,15 @@ import (
 // Ledger is an app's history: which input each store includes, and what each output holds. The rest of a [Manifest]
 // describes only the program.
 //
-// Suppose that a store counts the topics a and b. One deploy removes b at offset 40, and a later deploy removes the store
-// when a is at offset 900. The ledger then says:
+// Suppose that a store counts the topics a and b. One deploy removes b, and a later deploy removes the store when a is at
+// offset 900. The ledger then says:
 //
-//	cut 1:    b 40
-//	cut 2:    a 900
-//	store n:  a from its beginning, b from its beginning until cut 1; ended at cut 2
+//	last cut:  a 900
+//	store n:   includes a, and the former input b; ended at the last cut
 //
-// So a program that re-adds the store can keep it only if the app is still at offset 900, and a rebuild from a alone
-// would lose records.
+// So a rollback can keep the store if the app is still at offset 900, and a rebuild from a alone would lose records. Once
+// another deploy retires anything, the ledger forgets where the store has ended. A program that brings its name back then
+// has to recompute it.
 //
 // [Manifest.Succeed] writes the ledger at each deploy. Nothing updates it in between, because a store that is in use
 // always extends to the app's committed offsets.
@@ -33,8 +33,9 @@ type Ledger struct {
 	// Entries describe the current and retired stores, and every output that the app has written. They are sorted by
 	// place. An index has no entry, because it shares its main store's history.
 	Entries []Entry `json:"entries,omitempty"`
-	// Cuts holds the offsets that the entries refer to.
-	Cuts map[CutID]Cut `json:"cuts,omitempty"`
+	// LastCut has the app's offsets at the last deploy that has retired a store or an output. It covers the inputs and the
+	// repartition topics upstream of them, because a retired place lacks the records that were still in flight.
+	LastCut Cut `json:"last_cut,omitempty"`
 	// RetiredStores and RetiredRepartitions describe what earlier plans used and this plan doesn't. Their topics still exist,
 	// so a later plan that reuses a name will find the old contents.
 	RetiredStores       []ManifestStore `json:"retired_stores,omitempty"`
@@ -81,13 +82,14 @@ type Entry struct {
 	// MissedUntil is the latest event time at which the place may have missed a record, or plan.NoTime. It accounts for
 	// results omitted by upstream joins and sessions that were added in the same deploy.
 	MissedUntil int64 `json:"missed_until"`
-	// End is the cut at which a deploy retired the place, or NoCut while it is in use. The cut also covers the
-	// repartition topics upstream, because the place lacks the records that were still in flight.
-	End CutID `json:"end,omitempty"`
+	// End says when a deploy has retired the place.
+	End End `json:"end,omitempty"`
 
-	// Ranges is the input that a store includes. Held is set if records were waiting in the store when it was retired.
-	Ranges []Range `json:"ranges,omitempty"`
-	Held   bool    `json:"held,omitempty"`
+	// Inputs lists the topics whose records a store includes. BeganLate is set if it lacks the earlier records of one of them.
+	Inputs    []Input `json:"ranges,omitempty"`
+	BeganLate bool    `json:"began_late,omitempty"`
+	// Held is set if records were waiting in the store when it was retired.
+	Held bool `json:"held,omitempty"`
 	// HadOtherTTL is set if the store has kept its rows through a change of its time-to-live. A replay would give other rows.
 	HadOtherTTL bool `json:"had_other_ttl,omitempty"`
 	// FormerNames lists the removed stores whose open windows the store has taken over. See renamed.go.
@@ -121,31 +123,30 @@ const (
 	SomeRecords Coverage = "some"
 )
 
-// Range is a part of an input topic that a store includes.
-type Range struct {
+// Input is a topic whose records a store includes.
+type Input struct {
 	Topic string `json:"topic"`
 	// TopicID is the topic's [ManifestTopic.ID].
 	TopicID string `json:"topic_id,omitempty"`
-	// From is NoCut if the range begins where a new app would have begun to read. Until is NoCut if the range is open: it
-	// extends to the entry's End, or to the app's committed offsets.
-	From  CutID `json:"from,omitempty"`
-	Until CutID `json:"until,omitempty"`
+	// IsFormer is set if the topic has been recreated, or no longer feeds the store.
+	IsFormer bool `json:"former,omitempty"`
 }
 
-func (r Range) isOpen() bool { return r.Until == NoCut }
-
-// isOf reports whether the range belongs to a topic. If either ID is missing, the name decides.
-func (r Range) isOf(topic, id string) bool {
-	return r.Topic == topic && (r.TopicID == id || r.TopicID == "" || id == "")
+// is reports whether the input is a topic. If either ID is missing, the name decides.
+func (in Input) is(topic, id string) bool {
+	return in.Topic == topic && (in.TopicID == id || in.TopicID == "" || id == "")
 }
 
-// CutID is a key in [Ledger.Cuts], or one of the two constants.
-type CutID int
+// End says how much the ledger knows about where a store or an output has ended.
+type End int
 
-// The IDs that have no offsets.
+// The values of End.
 const (
-	NoCut      CutID = 0
-	UnknownCut CutID = -1
+	InUse End = 0
+	// AtLastCut means that the place has the results of exactly the records before [Ledger.LastCut].
+	AtLastCut End = 1
+	// Forgotten means that the place is retired, and can't continue where it has ended.
+	Forgotten End = -1
 )
 
 // Cut holds the app's committed offsets at one deploy, by topic and partition. If a topic is missing, its offsets are
@@ -168,21 +169,21 @@ func (c Commits) cut(topics ...string) Cut {
 	return cut
 }
 
-// matches reports whether two cuts are known to have the same offsets in some topics.
-func (c Cut) matches(other Cut, topics []string) bool {
-	for _, topic := range topics {
-		offsets, isKnown := c[topic]
-		otherOffsets, isOtherKnown := other[topic]
-		if !isKnown || !isOtherKnown || !slices.Equal(offsets, otherOffsets) {
-			return false
-		}
-	}
-	return c != nil && other != nil
-}
-
 // isCurrent reports whether the app still stands exactly at the cut in some topics.
 func (c Cut) isCurrent(commits Commits, topics ...string) bool {
-	return c.matches(commits.cut(topics...), topics)
+	now := commits.cut(topics...)
+	hasMoved := func(topic string) bool {
+		offsets, isKnown := c[topic]
+		return !isKnown || !slices.Equal(offsets, now[topic])
+	}
+	return c != nil && !slices.ContainsFunc(topics, hasMoved)
+}
+
+// hasMissedNothing reports whether the deploy brings back an operator's store or output, and the app hasn't processed any of
+// its input since it was retired.
+func (c *comparison) hasMissedNothing(o *ManifestOperator) bool {
+	endedAtCut := c.old.entry(c.new.place(o)).End == AtLastCut
+	return endedAtCut && c.history != nil && c.old.LastCut.isCurrent(c.history.Commits, c.new.topicsBefore(o)...)
 }
 
 func storePlace(name string) string { return "store " + name }
@@ -201,29 +202,11 @@ func (e Entry) awaitedBackfill() int64 {
 }
 
 // hasMissedInput reports whether a store is known to lack records that the app has processed.
-func (e Entry) hasMissedInput() bool {
-	return e.MissedUntil != plan.NoTime || slices.ContainsFunc(e.Ranges, func(r Range) bool { return r.From > NoCut })
-}
+func (e Entry) hasMissedInput() bool { return e.MissedUntil != plan.NoTime || e.BeganLate }
 
-// reads reports whether a store has an open range in a topic.
+// reads reports whether a topic feeds a store, or fed it when it was retired.
 func (e Entry) reads(topic, id string) bool {
-	return slices.ContainsFunc(e.Ranges, func(r Range) bool { return r.isOpen() && r.isOf(topic, id) })
-}
-
-// withCuts returns a copy of the entry in which replace has been applied to every reference to a stored cut.
-func (e Entry) withCuts(replace func(CutID) CutID) Entry {
-	apply := func(id *CutID) {
-		if *id > NoCut {
-			*id = replace(*id)
-		}
-	}
-	apply(&e.End)
-	e.Ranges = slices.Clone(e.Ranges)
-	for i := range e.Ranges {
-		apply(&e.Ranges[i].From)
-		apply(&e.Ranges[i].Until)
-	}
-	return e
+	return slices.ContainsFunc(e.Inputs, func(in Input) bool { return !in.IsFormer && in.is(topic, id) })
 }
 
 // put adds or replaces an entry. Manifests are copied shallowly, so it leaves the previous slice unchanged.
@@ -234,28 +217,6 @@ func (l *Ledger) put(e Entry) {
 }
 
 func byPlace(a, b Entry) int { return strings.Compare(a.Place, b.Place) }
-
-// addCut stores a cut under a new ID. It leaves the previous map unchanged.
-func (l *Ledger) addCut(cut Cut) CutID {
-	id := NoCut + 1
-	for used := range l.Cuts {
-		id = max(id, used+1)
-	}
-	l.Cuts = merged(l.Cuts, map[CutID]Cut{id: cut})
-	return id
-}
-
-// dropUnusedCuts removes the cuts that no entry refers to.
-func (l *Ledger) dropUnusedCuts() {
-	used := map[CutID]Cut{}
-	for _, e := range l.Entries {
-		e.withCuts(func(id CutID) CutID {
-			used[id] = l.Cuts[id]
-			return id
-		})
-	}
-	l.Cuts = merged(nil, used)
-}
 
 // merged returns a new map with the contents of both, or nil if they are empty. If a key is in both, newer wins.
 func merged[K comparable, V any](older, newer map[K]V) map[K]V {
@@ -281,11 +242,8 @@ func (m *Manifest) entry(place string) Entry {
 	if isInUse {
 		e.Table = described.Table
 	}
-	if !slices.ContainsFunc(e.Ranges, Range.isOpen) {
-		for _, r := range described.Ranges {
-			r.From = UnknownCut
-			e.Ranges = append(slices.Clip(e.Ranges), r)
-		}
+	if !slices.ContainsFunc(e.Inputs, func(in Input) bool { return !in.IsFormer }) {
+		e.Inputs = slices.Concat(e.Inputs, described.Inputs)
 	}
 	return e
 }
@@ -299,7 +257,7 @@ func (m *Manifest) completeEntry(o *ManifestOperator) Entry {
 		return e
 	}
 	for _, topic := range m.inputsFeeding(o) {
-		e.Ranges = append(e.Ranges, Range{Topic: topic, TopicID: m.inputID(topic)})
+		e.Inputs = append(e.Inputs, Input{Topic: topic, TopicID: m.inputID(topic)})
 	}
 	return e
 }
@@ -335,7 +293,7 @@ func (m *Manifest) outputEntries() (entries []Entry) {
 
 // retired returns the entry of a store or an output that the app no longer writes, or nil.
 func (l *Ledger) retired(place string) *Entry {
-	if e := find(l.Entries, place); e != nil && e.End != NoCut {
+	if e := find(l.Entries, place); e != nil && e.End != InUse {
 		return e
 	}
 	return nil
@@ -360,9 +318,9 @@ func (l *Ledger) AwaitsBackfill(store string) bool {
 
 // LastInputs returns the input topics that feed a store, or that fed it when it was retired.
 func (m *Manifest) LastInputs(store string) (topics []string) {
-	for _, r := range m.entry(storePlace(store)).Ranges {
-		if r.isOpen() {
-			topics = append(topics, r.Topic)
+	for _, in := range m.entry(storePlace(store)).Inputs {
+		if !in.IsFormer {
+			topics = append(topics, in.Topic)
 		}
 	}
 	return topics

@@ -74,12 +74,7 @@ func (h *history) read(topic string, offset int64) {
 }
 
 func (h *history) compare(j job) *deploy.Comparison {
-	compared := deploy.NewComparison(h.manifest, h.describe(j), &deploy.History{Commits: h.commits})
-	for i := range compared.Differences {
-		compared.Differences[i].Resumes(h.commits)
-	}
-	compared.Class = deploy.ClassOf(compared.Differences)
-	return compared
+	return deploy.NewComparison(h.manifest, h.describe(j), &deploy.History{Commits: h.commits})
 }
 
 func (h *history) deploy(j job) {
@@ -110,8 +105,7 @@ func TestLedgerFollowsAnInputThatLeavesAndReturns(t *testing.T) {
 	h.read("in", 10)
 	h.read("more", 40)
 	h.deploy(job{inputs: "in"})
-	ranges := entryOf(t, h.manifest, "store n").Ranges
-	if len(ranges) != 2 || ranges[0] != (deploy.Range{Topic: "in"}) || !reflect.DeepEqual(h.manifest.Cuts[ranges[1].Until], deploy.Cut{"more": {40}}) {
+	if got := entryOf(t, h.manifest, "store n").Inputs; !slices.Equal(got, []deploy.Input{{Topic: "in"}, {Topic: "more", IsFormer: true}}) {
 		t.Fatalf("the ledger is %+v", h.manifest.Ledger)
 	}
 	if got := h.compare(job{inputs: "in", version: 2}); got.Class != deploy.Rebuilt || !strings.Contains(got.String(), "without the removed topic more") {
@@ -119,7 +113,7 @@ func TestLedgerFollowsAnInputThatLeavesAndReturns(t *testing.T) {
 	}
 
 	h.deploy(job{inputs: "in more"})
-	if got := entryOf(t, h.manifest, "store n").Ranges; !slices.Equal(got, []deploy.Range{{Topic: "in"}, {Topic: "more"}}) || len(h.manifest.Cuts) > 0 {
+	if got := entryOf(t, h.manifest, "store n").Inputs; !slices.Equal(got, []deploy.Input{{Topic: "in"}, {Topic: "more"}}) {
 		t.Fatalf("the ledger is %+v", h.manifest.Ledger)
 	}
 	h.deploy(job{inputs: "in more", version: 2})
@@ -133,13 +127,13 @@ func TestLedgerKeepsAReplacedStoreUntilItIsPruned(t *testing.T) {
 	h.read("in", 20)
 	h.deploy(job{inputs: "in", version: 2})
 	m := h.manifest
-	end := m.Cuts[entryOf(t, m, "store "+m.RetiredStores[0].Name).End]
-	if !reflect.DeepEqual(m.Ledger, before) || !reflect.DeepEqual(end, deploy.Cut{"in": {10}}) {
+	end := entryOf(t, m, "store "+m.RetiredStores[0].Name).End
+	if !reflect.DeepEqual(m.Ledger, before) || end != deploy.AtLastCut || !reflect.DeepEqual(m.LastCut, deploy.Cut{"in": {10}}) {
 		t.Fatalf("after a restart, the ledger is %+v", m.Ledger)
 	}
 	unused := m.UnusedTopics()
 	m.Forget(func(topic string) bool { return !slices.Contains(unused, topic) })
-	if len(m.Entries) != 1 || len(m.Cuts) > 0 {
+	if len(m.Entries) != 1 {
 		t.Errorf("after a prune, the ledger is %+v", m.Ledger)
 	}
 }
@@ -148,7 +142,7 @@ func TestOutputResumesOnlyWhereItEnded(t *testing.T) {
 	with := job{inputs: "in", outputs: "out"}
 	without := job{inputs: "in"}
 	move := func(h *history) { // the copy has only unread records
-		h.manifest.Translate(h.commits, committedAt(0), map[string]deploy.TopicCopy{"in": {}})
+		h.manifest.Translate(map[string]deploy.TopicCopy{"in": {}})
 		h.read("in", 0)
 	}
 	for name, c := range map[string]struct {
@@ -156,7 +150,7 @@ func TestOutputResumesOnlyWhereItEnded(t *testing.T) {
 		resumes bool
 	}{
 		"at once":      {func(*history) {}, true},
-		"after a move": {move, true},
+		"after a move": {then: move},
 		"after input":  {func(h *history) { h.read("in", 11) }, true},
 		"after input and a move": {then: func(h *history) {
 			h.read("in", 11)
@@ -186,17 +180,50 @@ func TestOutputResumesOnlyWhereItEnded(t *testing.T) {
 	}
 }
 
-// Both ledgers use the same ID for different cuts.
-func TestKeptStoreBringsItsCuts(t *testing.T) {
-	ledger := func(place string, offset int64) deploy.Ledger {
-		return deploy.Ledger{Entries: []deploy.Entry{{Place: place, End: 1}}, Cuts: map[deploy.CutID]deploy.Cut{1: {"in": {offset}}}}
+// The store "n" is removed, and so is "other" in the next deploy. Undoing both must not let "n" continue as if it were complete.
+func TestOnlyTheLastRetiredStoreContinues(t *testing.T) {
+	both := counting(t, []string{"n", "other", "kept"})
+	both.Succeed(both.FirstPredecessor(nil), nil)
+	second := deployAt(t, 10, both, counting(t, []string{"other", "kept"})).Program
+	third := deployAt(t, 20, second, counting(t, []string{"kept"})).Program
+
+	undone := deployAt(t, 20, third, counting(t, []string{"other", "kept"})).Program
+	if e := entryOf(t, undone, "store n"); e.End != deploy.Forgotten {
+		t.Errorf("the ledger still knows where store n has ended: %+v", e)
 	}
-	m := &deploy.Manifest{Ledger: ledger("store rewound", 5)}
-	m.KeepStores(new(ledger("store kept", 9)), func(store string) bool { return store == "kept" })
-	for place, want := range map[string]int64{"store rewound": 5, "store kept": 9} {
-		if got := m.Cuts[entryOf(t, m, place).End]["in"]; !slices.Equal(got, []int64{want}) {
-			t.Errorf("%s ends at %v", place, got)
-		}
+	undoneTwice := deployAt(t, 20, undone, counting(t, []string{"n", "other", "kept"}))
+	if !rebuilds(undoneTwice, "n") || undoneTwice.Rebuild.Seeds.Has("n") || rebuilds(undoneTwice, "other") {
+		t.Errorf("want only store n to be recomputed, from all input:\n%v", undoneTwice)
+	}
+}
+
+func TestLedgerOfLeat02IsConverted(t *testing.T) {
+	m, err := deploy.DecodeManifest([]byte(`{"format": 3, "app": "app", "ledger": {
+		"cuts": {"1": {"in": [10]}, "2": {"in": [20]}, "3": {"more": [5]}},
+		"entries": [
+			{"place": "store caught-up", "rebuilt": "all", "generation": 3, "missed_until": -1,
+				"unread": [{"first": 0, "last": 1}], "rollbacks": [{"generation": 3, "first_undone": 2}]},
+			{"place": "store first", "missed_until": -1, "end": 1},
+			{"place": "store kept", "missed_until": -1, "ranges": [{"topic": "in", "from": 1}, {"topic": "more", "until": 3}]},
+			{"place": "store last", "missed_until": -1, "end": 2}]}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := deploy.Ledger{LastCut: deploy.Cut{"in": {20}}, Entries: []deploy.Entry{
+		{Place: "store caught-up", MissedUntil: plan.NoTime, Rebuilt: deploy.SomeRecords, Generation: 3},
+		{Place: "store first", MissedUntil: plan.NoTime, End: deploy.Forgotten},
+		{Place: "store kept", MissedUntil: plan.NoTime, BeganLate: true, Inputs: []deploy.Input{{Topic: "in"}, {Topic: "more", IsFormer: true}}},
+		{Place: "store last", MissedUntil: plan.NoTime, End: deploy.AtLastCut},
+	}}
+	if !reflect.DeepEqual(m.Ledger, want) {
+		t.Errorf("the ledger is %+v", m.Ledger)
+	}
+	encoded, err := m.Encode()
+	if err == nil {
+		m, err = deploy.DecodeManifest(encoded)
+	}
+	if err != nil || !reflect.DeepEqual(m.Ledger, want) {
+		t.Errorf("after another start, the ledger is %+v: %v", m, err)
 	}
 }
 

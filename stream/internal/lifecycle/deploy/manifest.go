@@ -36,7 +36,7 @@ var ErrOldManifest = fmt.Errorf("%w, because Leat 0.1 wrote it: run the app with
 //	 "stores":    [{"name", "operator", "operator_kind", "layout", "holds", "suffix", "kind", "key", "value", "window_size_ms",
 //	                "retention_ms", "windows", "ttl", "changelog", "permanent", "partitions", "sources", "types"}],
 //	 "repartitions": [{"topic", "operator", "key", "value", "partitions", "partials", "combined", "types"}],
-//	 "ledger":    {"generation", "entries", "cuts", "retired_stores", "retired_repartitions"}}
+//	 "ledger":    {"generation", "entries", "last_cut", "retired_stores", "retired_repartitions"}}
 //
 // Serdes and topics have their full names, and durations are in milliseconds. Lists are sorted, so that
 // equal plans give equal bytes.
@@ -355,7 +355,7 @@ func (m *Manifest) Forget(exists func(topic string) bool) {
 	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
 		if t.Role == "sink" && goneTopic(t) {
 			m.Renew(t.Topic)
-			m.Entries = slices.DeleteFunc(m.Entries, func(e Entry) bool { return e.Place == "topic "+t.Topic && e.End != NoCut })
+			m.Entries = slices.DeleteFunc(m.Entries, func(e Entry) bool { return e.Place == "topic "+t.Topic && e.End != InUse })
 		}
 	}
 	m.Stores = slices.DeleteFunc(m.Stores, gone)
@@ -366,7 +366,6 @@ func (m *Manifest) Forget(exists func(topic string) bool) {
 		store, isStore := e.store()
 		return isStore && m.anyStore(store) == nil
 	})
-	m.dropUnusedCuts()
 }
 
 // Renew records that sink topics were deleted on purpose.

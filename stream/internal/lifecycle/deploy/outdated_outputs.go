@@ -206,7 +206,7 @@ func (c *comparison) forgottenDeletions() {
 		}
 		e := c.old.retired(c.new.place(sink))
 		isRecent := e.EndedAt == 0 || c.history.Now.Sub(time.Unix(e.EndedAt, 0)) < TombstoneRetention
-		if !isRecent && !c.old.Cuts[e.End].isCurrent(c.history.Commits, c.new.topicsBefore(sink)...) {
+		if !isRecent && !c.hasMissedNothing(sink) {
 			c.refuseStale(sink, Difference{What: "this output was removed more than a week ago, and its table has forgotten which rows it has deleted since"})
 		}
 	}
@@ -216,7 +216,7 @@ func (c *comparison) forgottenDeletions() {
 func (s succession) endOutput(e *Entry) {
 	unfinished := s.old.unfinishedCorrections(e.Place, s.commits)
 	if len(unfinished) > 0 {
-		e.End = UnknownCut // the output still has outdated rows, so it can't simply continue
+		e.End = Forgotten // the output still has outdated rows, so it can't simply continue
 	}
 	e.Changelogs = s.old.changelogsBehind(e.Place)
 	for _, b := range unfinished {

@@ -102,12 +102,14 @@ func (m *Manifest) soleTable(place string) string {
 func (m *Manifest) previousTable(place string, old *Manifest) *ManifestStore {
 	table := m.soleTable(place)
 	if output := old.retired(place); output != nil { // a rollback re-adds the table and its output
-		if m.isCaughtUp(table) && output.Table == table && output.End == old.entryOfPrevious(table).End {
+		if output.End != AtLastCut || output.Table != table {
+			return nil
+		}
+		if m.isCaughtUp(table) && old.entryOfPrevious(table).End == AtLastCut {
 			return old.storeOfPrevious(table)
 		}
-		was := find(old.RetiredStores, output.Table)
-		if was != nil && was.Name == table && m.isReplaced(table) && old.endedWithItsTable(output) {
-			return was
+		if m.isReplaced(table) && old.entry(storePlace(table)).End == AtLastCut {
+			return find(old.RetiredStores, table)
 		}
 		return nil
 	}
@@ -121,15 +123,6 @@ func (m *Manifest) previousTable(place string, old *Manifest) *ManifestStore {
 		return was
 	}
 	return nil
-}
-
-// endedWithItsTable reports whether a retired output holds exactly the rows of the retired store that filled it.
-func (m *Manifest) endedWithItsTable(output *Entry) bool {
-	table := m.retired(storePlace(output.Table))
-	if table == nil || table.End == UnknownCut {
-		return false
-	}
-	return table.End == output.End || m.Cuts[table.End].matches(m.Cuts[output.End], m.LastInputs(output.Table))
 }
 
 // corrections returns the corrections that the deploy from old to m needs, without their generation.

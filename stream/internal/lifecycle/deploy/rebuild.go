@@ -121,7 +121,8 @@ func NeedsHistory(running, program *Manifest) bool {
 		return true // the app may still have offsets there
 	}
 	c := &comparison{old: running, new: program.withChangelogsOf(running)}
-	if slices.ContainsFunc(c.new.storeOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.sinks(), c.readsTombstones) {
+	isReAdded := func(sink *ManifestOperator) bool { return running.retired(program.place(sink)) != nil }
+	if slices.ContainsFunc(c.new.storeOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.sinks(), isReAdded) {
 		return true
 	}
 	if slices.ContainsFunc(c.new.sinks(), c.wantsCollection) || slices.ContainsFunc(c.new.storeOperators(), c.discardsClosedWindows) {

@@ -49,7 +49,7 @@ func (m *Manifest) WithCopies(changelogs []string, id string) *Manifest {
 		original.Name = next.retiredName(&original)
 		next.RetiredStores = append(next.RetiredStores, original)
 		if !original.isIndex() { // like any retired store, it needs an entry, but nothing can ever resume it
-			next.put(Entry{Place: storePlace(original.Name), MissedUntil: plan.NoTime, End: UnknownCut})
+			next.put(Entry{Place: storePlace(original.Name), MissedUntil: plan.NoTime, End: Forgotten})
 		}
 	}
 	next.sortOwn()

@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -16,7 +15,6 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.Ranks = keepRanks(m.Ranks, old.Ranks)
 	m.Ledger = Ledger{
 		Generation:   old.Generation,
-		Cuts:         old.Cuts,
 		Compacted:    merged(old.Compacted, m.Compacted),
 		Renewed:      old.Renewed.Union(commits.renewed()),
 		FormerFields: m.formerFields(old, commits),
@@ -33,7 +31,11 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	m.continueInFlight(old, commits, m.Generation+1)
 
 	s := succession{old: old, new: m, commits: commits, generation: m.Generation + 1, backfilled: old.backfilled(commits)}
-	s.cut = m.addCut(Cut{})
+	m.LastCut = old.LastCut
+	if topics := s.retiredTopics(); len(topics) > 0 {
+		s.replacesCut = true
+		m.LastCut = commits.cut(topics...)
+	}
 	m.Previous = s.previousProgram()
 	s.retireStores()
 	s.retireTopics()
@@ -41,7 +43,6 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	corrects := m.continueCorrections(old, commits)
 	resends := m.continueRestore(old)
 	m.sortOwn()
-	m.dropUnusedCuts()
 
 	cutsOver := corrects || resends || len(m.ReplacedChangelogs()) > 0
 	isNew := func(e Entry) bool { return e.Generation == s.generation }
@@ -66,14 +67,17 @@ type succession struct {
 	commits  Commits
 	// generation is the deploy's number, should it need one. backfilled is the last generation whose backfills are done.
 	generation, backfilled int64
-	// cut is the deploy's cut. It has only the topics that were passed to cutIn.
-	cut CutID
+	// replacesCut is set if the deploy retires a store or an output.
+	replacesCut bool
 }
 
-// cutIn records the present offsets of some topics, and returns the cut that has them.
-func (s succession) cutIn(topics ...string) CutID {
-	maps.Copy(s.new.Cuts[s.cut], s.commits.cut(topics...))
-	return s.cut
+// retiredTopics returns the topics upstream of the stores and outputs that this deploy retires.
+func (s succession) retiredTopics() (topics []string) {
+	removed := slices.DeleteFunc(s.old.sinks(), func(sink *ManifestOperator) bool { return s.new.hasPlace(s.old.place(sink)) })
+	for _, o := range slices.Concat(s.new.retires(s.old), removed) {
+		topics = append(topics, s.old.topicsBefore(o)...)
+	}
+	return topics
 }
 
 // previous returns a place's entry from before the deploy, brought up to date with the tasks' backfills.
@@ -88,14 +92,15 @@ func (s succession) previous(place string) Entry {
 // ended returns the entry of a place that the app doesn't write after this deploy.
 func (s succession) ended(place string) Entry {
 	e := s.previous(place)
-	if e.End != NoCut {
+	if e.End != InUse {
+		if s.replacesCut {
+			e.End = Forgotten
+		}
 		return e
 	}
-	e.End = UnknownCut // a reset or a restore can leave a store without its operator
-	for i := range s.old.Operators {
-		if o := &s.old.Operators[i]; s.old.place(o) == place {
-			e.End = s.cutIn(s.old.topicsBefore(o)...)
-		}
+	e.End = AtLastCut
+	if !s.old.hasPlace(place) { // a reset or a restore can leave a store without its operator
+		e.End = Forgotten
 	}
 	if store, isStore := e.store(); isStore {
 		e.Held = s.commits.hold(store)
@@ -183,7 +188,8 @@ func (s succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 	if s.new.isCaughtUp(o.Store) {
 		retired := s.old.entryOfPrevious(o.Store)
 		e.Rebuilt = cmp.Or(retired.Rebuilt, AllRecords) // until the verification finds a skipped record
-		e.Ranges = retired.Ranges
+		e.Inputs = retired.Inputs
+		e.BeganLate = retired.BeganLate
 		e.HadOtherTTL = retired.HadOtherTTL
 		e.Unread = s.old.unreadAfterCatchUp(o.Store)
 	}
@@ -203,27 +209,17 @@ func (s succession) added(o *ManifestOperator, e Entry) Entry {
 
 	store := find(m.Stores, o.Store)
 	inheritsRows := store != nil && (store.Permanent || m.canBeFilled(o))
-	for i := range e.Ranges {
-		r := &e.Ranges[i]
-		r.From = s.beginning(r.Topic)
-		if inheritsRows && r.From != NoCut {
-			r.From = UnknownCut
-		}
-	}
+	e.BeganLate = !inheritsRows && slices.ContainsFunc(e.Inputs, s.isUnderWay)
 	return e
 }
 
-// beginning returns the [Range.From] for a range that begins with this deploy.
-func (s succession) beginning(topic string) CutID {
-	isUnread := !s.commits.HasRead(topic) || len(s.commits.cut(topic)[topic]) == 0
-	if isUnread || s.new.isRecreated(topic, "source", s.old) {
-		return NoCut
-	}
-	return s.cutIn(topic)
+// isUnderWay reports whether the app has already processed some of an input's records.
+func (s succession) isUnderWay(in Input) bool {
+	hasAdvanced := s.commits.HasRead(in.Topic) && len(s.commits.cut(in.Topic)[in.Topic]) > 0
+	return hasAdvanced && !s.new.isRecreated(in.Topic, "source", s.old)
 }
 
-// kept amends a complete entry for a place that keeps its contents. A range stays open, or is reopened, if its topic
-// continues exactly where the range ends. Any other input gets a new range.
+// kept amends a complete entry for a place that keeps its contents.
 func (s succession) kept(was, complete Entry) Entry {
 	e := complete
 	e.Rebuilt = was.Rebuilt
@@ -231,30 +227,12 @@ func (s succession) kept(was, complete Entry) Entry {
 	e.Generation = was.Generation
 	e.Unread = was.Unread
 	e.MissedUntil = was.MissedUntil
-	e.Ranges = nil
-	for _, r := range was.Ranges {
-		if r.isOpen() {
-			r.Until = was.End
-		}
-		id := s.new.inputID(r.Topic)
-		isAtEnd := r.isOpen() || s.old.Cuts[r.Until].isCurrent(s.commits, r.Topic)
-		switch {
-		case complete.reads(r.Topic, r.TopicID) && isAtEnd:
-			r.Until = NoCut
-			if id != "" {
-				r.TopicID = id
-			}
-		case r.isOpen() && !r.isOf(r.Topic, id): // the topic was recreated, and the app's offsets went with it
-			r.Until = UnknownCut
-		case r.isOpen():
-			r.Until = s.cutIn(r.Topic)
-		}
-		e.Ranges = append(e.Ranges, r)
-	}
-	for _, r := range complete.Ranges {
-		if !e.reads(r.Topic, r.TopicID) {
-			r.From = s.beginning(r.Topic)
-			e.Ranges = append(e.Ranges, r)
+	isLate := func(in Input) bool { return !was.reads(in.Topic, in.TopicID) && s.isUnderWay(in) }
+	e.BeganLate = was.BeganLate || slices.ContainsFunc(complete.Inputs, isLate)
+	for _, in := range was.Inputs {
+		if !complete.reads(in.Topic, in.TopicID) {
+			in.IsFormer = true
+			e.Inputs = append(e.Inputs, in)
 		}
 	}
 	return e

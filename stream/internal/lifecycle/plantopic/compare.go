@@ -99,20 +99,9 @@ func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.C
 			return err
 		}
 	}
-	var commits deploy.Commits
-	if slices.ContainsFunc(compared.Differences, deploy.Difference.NeedsCommits) {
-		if commits, err = ReadCommits(ctx, c, running.App, o.Admitted && running.Structure() != compared.Program.Structure()); err != nil {
-			return err
-		}
-	}
 	compared.Differences, err = withoutHarmless(ctx, c, running.App, compared.Differences)
 	if err != nil {
 		return err
-	}
-	for i := range compared.Differences {
-		if former == formerStopped {
-			compared.Differences[i].Resumes(commits)
-		}
 	}
 	return findLosses(ctx, c, running, compared.Differences, former)
 }

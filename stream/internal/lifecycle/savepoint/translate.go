@@ -56,16 +56,8 @@ func (x *index) translate(a *app, c copies) (*app, error) {
 		}
 	}
 	m.EndsAtRecreation = c.byTopic(m.EndsAtRecreation)
-	m.Translate(a.commits(), out.commits(), copied)
+	m.Translate(copied)
 	return out, nil
-}
-
-func (a *app) commits() deploy.Commits {
-	commits := deploy.Commits{}
-	for _, o := range a.Offsets {
-		commits.Add(o.Topic, o.Partition, o.Offset, o.saved)
-	}
-	return commits
 }
 
 // all translates a topic's offsets, which are indexed by partition.

@@ -103,7 +103,7 @@ func (c *Cluster) Compare(p *plan.Physical) (*Deploy, error) {
 	var d *Deploy
 	_, err = deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
 		attempt := &Deploy{serving: c, Comparison: deploy.NewComparison(c.Manifest, edited, history)}
-		attempt.settleDifferences(history.Commits)
+		attempt.settleDifferences()
 		if edited == program {
 			d = attempt
 		}
@@ -118,15 +118,12 @@ func (c *Cluster) Compare(p *plan.Physical) (*Deploy, error) {
 }
 
 // settleDifferences resolves the differences that depend on the app's records, as plantopic.Compare does.
-func (d *Deploy) settleDifferences(commits deploy.Commits) {
+func (d *Deploy) settleDifferences() {
 	c := d.serving
 	d.Differences = slices.DeleteFunc(d.Differences, func(difference deploy.Difference) bool {
 		leftovers := difference.Leftovers()
 		return leftovers != nil && !slices.ContainsFunc(deploy.TopicsOf(leftovers), c.hasRecords)
 	})
-	for i := range d.Differences {
-		d.Differences[i].Resumes(commits)
-	}
 	if d.Rebuild != nil {
 		for _, topic := range d.Rebuild.Outputs {
 			if c.hasRecords(topic) {
