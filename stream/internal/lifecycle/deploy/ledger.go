@@ -55,9 +55,6 @@ type Ledger struct {
 	// Renewed lists the sink topics that were deleted on purpose, as in a reset. Their targets are expected to hold
 	// records that are no longer in the cluster.
 	Renewed checkpoint.NameSet `json:"renewed,omitempty"`
-	// EndsAtRecreation is set if deleting an input topic also deleted the app's committed offsets. It holds each
-	// changelog's end offsets at that time, so state below those offsets came from the deleted topic.
-	EndsAtRecreation map[string][]int64 `json:"ends_at_recreation,omitempty"`
 	// Corrections lists the outputs that may still hold outdated rows.
 	Corrections []Correction `json:"corrections,omitempty"`
 	// Restore is the zero value unless the app has continued on a restored cluster.

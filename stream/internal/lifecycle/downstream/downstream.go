@@ -197,7 +197,7 @@ func rereadTopics(ctx context.Context, c *client.Client, id string) (topics []st
 		if !commits[0].Checkpoint.Reset.FedState {
 			continue
 		}
-		written, err := plantopic.FirstWritten(ctx, c, id, []string{topic}, nil)
+		written, err := plantopic.FirstWritten(ctx, c, id, []string{topic})
 		if err != nil {
 			return nil, err
 		}

@@ -148,7 +148,7 @@ func areEmpty(ctx context.Context, c *client.Client, app string, places []deploy
 	queues := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store != nil })
 	stores := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store == nil })
 	if len(stores) > 0 {
-		if written, err := FirstWritten(ctx, c, app, deploy.TopicsOf(stores), nil); err != nil || written != "" {
+		if written, err := FirstWritten(ctx, c, app, deploy.TopicsOf(stores)); err != nil || written != "" {
 			return false, err
 		}
 	}

@@ -1,6 +1,7 @@
 package plantopic
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -22,19 +23,25 @@ func MarkConsumed(ctx context.Context, c *client.Client, app, topic string, id [
 	return Write(ctx, c, app, ConsumedKey(app, topic), []byte(TopicID(id)), now)
 }
 
-// FirstConsumed returns the first of the inputs that is marked as consumed and hasn't been recreated since, or "".
-func FirstConsumed(ctx context.Context, c *client.Client, app string, inputs []string) (string, error) {
+// FirstConsumed returns the first of the inputs that is marked as consumed and hasn't been recreated since, or "". isAnyRecreated
+// is set if an input has been recreated since it was marked.
+func FirstConsumed(ctx context.Context, c *client.Client, app string, inputs []string) (first string, isAnyRecreated bool, err error) {
 	topics, err := c.Topics(ctx, append([]string{plan.ManifestTopicName(app)}, inputs...)...)
 	if err != nil {
-		return "", err
+		return "", false, err
 	}
 	for _, name := range inputs {
-		consumed, err := ConsumedID(ctx, c, app, name)
-		if t := topics[name]; err != nil || (t != nil && consumed == TopicID(t.ID)) {
-			return name, err
+		switch consumed, err := ConsumedID(ctx, c, app, name); {
+		case err != nil:
+			return "", false, err
+		case consumed == "" || topics[name] == nil:
+		case consumed == TopicID(topics[name].ID):
+			first = cmp.Or(first, name)
+		default:
+			isAnyRecreated = true
 		}
 	}
-	return "", nil
+	return first, isAnyRecreated, nil
 }
 
 // ConsumedID returns the ID that an input had when the app last marked it as consumed, or "".

@@ -130,7 +130,7 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *d
 			return err
 		}
 		own = slices.Sorted(maps.Keys(topics))
-		written, err := FirstWritten(ctx, c, app, own, nil)
+		written, err := FirstWritten(ctx, c, app, own)
 		if err == nil && written != "" {
 			h, err = ReadHistory(ctx, c, app) // another process may have started the app in the meantime
 		}

@@ -95,7 +95,7 @@ func checkHistoryOutputs(ctx context.Context, c *client.Client, compared *deploy
 	if r == nil || len(r.Outputs) == 0 {
 		return nil
 	}
-	written, err := FirstWritten(ctx, c, compared.App, r.Outputs, nil)
+	written, err := FirstWritten(ctx, c, compared.App, r.Outputs)
 	if err != nil || written == "" {
 		return err
 	}

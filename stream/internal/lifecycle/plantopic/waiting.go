@@ -30,19 +30,13 @@ func InspectPlaces(ctx context.Context, c *client.Client, s *progress.Snapshot, 
 	return s
 }
 
-// FirstWritten returns the first of the named topics that contains a committed record, or "". from optionally gives
-// the offsets at which to start looking, by topic and partition. Unreadable offsets count as records.
-func FirstWritten(ctx context.Context, c *client.Client, app string, names []string, from map[string][]int64) (string, error) {
+// FirstWritten returns the first of the named topics that contains a committed record, or "". Unreadable offsets count as records.
+func FirstWritten(ctx context.Context, c *client.Client, app string, names []string) (string, error) {
 	s, err := ReadSnapshot(ctx, c, app, Query{Ends: names}, time.Now)
 	if err != nil {
 		return "", err
 	}
-	s = s.Edit(names, func(topic string, i int, p *progress.Partition) {
-		p.Committed = 0
-		if i < len(from[topic]) {
-			p.Committed = from[topic][i]
-		}
-	})
+	s = s.Edit(names, func(_ string, _ int, p *progress.Partition) { p.Committed = 0 })
 	for _, name := range names {
 		if s, _ = Inspect(ctx, c, s, name); s.Exists(name) && s.HasRecords(name) {
 			return name, ctx.Err()

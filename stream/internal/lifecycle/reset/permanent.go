@@ -112,7 +112,7 @@ func (r *reset) risksOfRepeats(ctx context.Context, committed plantopic.Offsets)
 			withoutOffsets = append(withoutOffsets, t.Topic)
 		}
 	}
-	forgotten, err := plantopic.FirstConsumed(ctx, r.cfg.Client, r.cfg.App, withoutOffsets)
+	forgotten, _, err := plantopic.FirstConsumed(ctx, r.cfg.Client, r.cfg.App, withoutOffsets)
 	if err != nil {
 		return nil, err
 	}

@@ -383,7 +383,7 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 	case !positioned && records == 0:
 		return nil
 	}
-	written, err := plantopic.FirstWritten(ctx, r.Client, r.apps[0].ID, []string{t.Name}, nil)
+	written, err := plantopic.FirstWritten(ctx, r.Client, r.apps[0].ID, []string{t.Name})
 	switch {
 	case err != nil:
 		return err

@@ -55,7 +55,6 @@ func (x *index) translate(a *app, c copies) (*app, error) {
 			copied[t.Name] = deploy.TopicCopy{OriginalID: base64.RawURLEncoding.EncodeToString(t.ID), ID: base64.RawURLEncoding.EncodeToString(id[:])}
 		}
 	}
-	m.EndsAtRecreation = c.byTopic(m.EndsAtRecreation)
 	m.Translate(copied)
 	return out, nil
 }
@@ -64,17 +63,6 @@ func (x *index) translate(a *app, c copies) (*app, error) {
 func (c copies) all(topic string, offsets []int64) (translated []int64) {
 	for i, offset := range offsets {
 		translated = append(translated, c.to(client.Partition{Topic: topic, Partition: int32(i)}, offset))
-	}
-	return translated
-}
-
-// byTopic returns a copy of offsets in which the copied topics' entries are translated.
-func (c copies) byTopic(offsets map[string][]int64) map[string][]int64 {
-	translated := maps.Clone(offsets)
-	for topic := range offsets {
-		if _, copied := c.ids[topic]; copied {
-			translated[topic] = c.all(topic, offsets[topic])
-		}
 	}
 	return translated
 }

@@ -34,13 +34,12 @@ type Checker struct {
 
 // NewChecker returns a Checker for a program that isn't going to start. A starting process uses [Deployer.Checker].
 func NewChecker(cfg Config) *Checker {
-	e := newEnv(cfg)
-	return newChecker(e, newResult(e))
+	return newChecker(newEnv(cfg))
 }
 
-func newChecker(e *env, result *Result) *Checker {
+func newChecker(e *env) *Checker {
 	return &Checker{
-		env: e, history: &History{env: e, result: result}, keys: &keyCheck{env: e, lineages: e.cfg.Lineages}, times: &inputTimes{e},
+		env: e, history: &History{e}, keys: &keyCheck{env: e, lineages: e.cfg.Lineages}, times: &inputTimes{e},
 		backlog: drain.NewBacklog(e.client, e.app, e.topics), verifier: newVerifier(e),
 	}
 }
@@ -202,9 +201,6 @@ func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy
 		if err := c.times.leaveOutTruncated(ctx, old, mine, commits); err != nil {
 			return v, err
 		}
-	}
-	if err := c.history.noteRecreation(ctx, old, mine); err != nil {
-		return v, err
 	}
 	v.previous = old
 	v.commits = commits

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
@@ -43,10 +42,16 @@ func (h *History) CheckOffsets(ctx context.Context) error {
 func (h *History) checkNeverCommitted(ctx context.Context) error {
 	changelogs := h.guardedChangelogs()
 	startOver := fmt.Sprintf("start the app over with `leat app reset %s`", h.app)
+	inputs, _, _ := h.topics.Plan().Topics(h.app)
+	inputs = slices.DeleteFunc(inputs, h.topics.Internal)
+	consumed, isAnyRecreated, err := plantopic.FirstConsumed(ctx, h.client, h.app, inputs)
+	if err != nil {
+		return err
+	}
 	// Existing state normally proves that the app has committed offsets. But if an input was recreated, its offsets may
-	// rightly have been deleted with it, so skip this check.
-	if len(changelogs) > 0 && !h.inputChanged() {
-		written, err := plantopic.FirstWritten(ctx, h.client, h.app, changelogs, h.result.lastSettled().endsAtRecreation)
+	// rightly have been deleted with it. The input's mark shows that until the app has committed in the new topic.
+	if len(changelogs) > 0 && !isAnyRecreated && !h.inputChanged() {
+		written, err := plantopic.FirstWritten(ctx, h.client, h.app, changelogs)
 		if err != nil {
 			return err
 		}
@@ -54,11 +59,8 @@ func (h *History) checkNeverCommitted(ctx context.Context) error {
 			return fmt.Errorf("%w: changelog %s has records: %s", ErrOffsetsForgotten, written, startOver)
 		}
 	}
-	inputs, _, _ := h.topics.Plan().Topics(h.app)
-	inputs = slices.DeleteFunc(inputs, h.topics.Internal)
-	consumed, err := plantopic.FirstConsumed(ctx, h.client, h.app, inputs)
-	if err != nil || consumed == "" {
-		return err
+	if consumed == "" {
+		return nil
 	}
 	if len(changelogs) > 0 {
 		return fmt.Errorf("%w: the app has read topic %s before: %s", ErrOffsetsForgotten, consumed, startOver)
@@ -104,42 +106,4 @@ func (h *History) hasNoOffsets(ctx context.Context, lookUp offsetLookup) (bool, 
 		}
 	}
 	return len(all) == 0, err
-}
-
-// noteRecreation records in the new manifest that the app's offsets are missing because an input was recreated.
-//
-// This process can tell that from the topic IDs in the old manifest. But the new manifest has the new IDs. If another
-// process starts before this one commits, it would conclude that the offsets had expired.
-//
-// A flag wouldn't work, because nothing clears it at the first commit, so it would also hide offsets that expire much
-// later. Instead, EndsAtRecreation stores the changelogs' end offsets. Only state written after those offsets implies
-// a commit.
-func (h *History) noteRecreation(ctx context.Context, old, mine *deploy.Manifest) (err error) {
-	ends := old.EndsAtRecreation
-	if h.inputChanged() {
-		if ends, err = h.endsOf(ctx, h.guardedChangelogs()); err != nil {
-			return err
-		}
-	}
-	if len(ends) == 0 {
-		return nil
-	}
-	none, err := h.hasNoOffsets(ctx, h.client.CommittedSoFar)
-	if none {
-		mine.EndsAtRecreation = ends
-	}
-	return err
-}
-
-// endsOf returns the named topics' end offsets, omitting topics that don't exist.
-func (h *History) endsOf(ctx context.Context, names []string) (map[string][]int64, error) {
-	s, err := plantopic.ReadSnapshot(ctx, h.client, h.app, plantopic.Query{Ends: names}, h.cfg.Now)
-	if err != nil || len(s.IDs) == 0 {
-		return nil, err
-	}
-	ends := make(map[string][]int64)
-	for name := range s.IDs {
-		ends[name] = s.Ends(name)
-	}
-	return ends, nil
 }

@@ -18,7 +18,6 @@ import (
 // has set them. It changes nothing in the cluster, and is safe for concurrent use.
 type History struct {
 	*env
-	result *Result
 }
 
 // checkHistory returns an error unless the app's state is consistent with its committed offsets.
@@ -126,7 +125,7 @@ func (h *History) offsetReplaced(ctx context.Context, topic string, changelogs [
 	if err != nil || !committed.HasForeign(topic) {
 		return false, err
 	}
-	written, err := plantopic.FirstWritten(ctx, h.client, h.app, changelogs, nil)
+	written, err := plantopic.FirstWritten(ctx, h.client, h.app, changelogs)
 	if err != nil || written == "" {
 		return false, err
 	}
@@ -146,7 +145,6 @@ func (h *History) compareHistory(ctx context.Context, compared *deploy.Compariso
 		return err
 	}
 	h.ids.RanWith(compared.Running)
-	h.result.settled.Store(&settled{endsAtRecreation: compared.Running.EndsAtRecreation})
 	err := h.checkSetByOthers(ctx)
 	if err == nil {
 		err = h.CheckOffsets(ctx)

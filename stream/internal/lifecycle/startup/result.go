@@ -40,11 +40,9 @@ func newResult(e *env) *Result {
 // settled is what [Deployer.Settle] has found. It is immutable.
 type settled struct {
 	beginnings plantopic.Beginnings
-	// endsAtRecreation holds the changelogs' end offsets from when an input was recreated. See noteRecreation.
-	endsAtRecreation map[string][]int64
-	resets           ResetTopics
-	renewed          checkpoint.NameSet // sink topics that were deliberately replaced
-	restore          deploy.Restore
+	resets     ResetTopics
+	renewed    checkpoint.NameSet // sink topics that were deliberately replaced
+	restore    deploy.Restore
 }
 
 // AwaitSettled waits until the topics of the app exist, and reports whether that happened before ctx ended.

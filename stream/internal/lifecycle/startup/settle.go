@@ -58,10 +58,9 @@ type Deployer struct {
 // app's topics to foundIDs, which may keep the map.
 func NewDeployer(cfg Config, creator *topics.Creator, foundIDs func(map[string]state.LogID)) *Deployer {
 	e := newEnv(cfg)
-	result := newResult(e)
 	return &Deployer{
-		env: e, checker: newChecker(e, result), entities: &entityGuards{env: e, creator: creator},
-		creator: creator, result: result, foundIDs: foundIDs, busy: semaphore.NewWeighted(1),
+		env: e, checker: newChecker(e), entities: &entityGuards{env: e, creator: creator},
+		creator: creator, result: newResult(e), foundIDs: foundIDs, busy: semaphore.NewWeighted(1),
 	}
 }
 
@@ -201,7 +200,7 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 		d.result.origin = v.record.Origin.ID
 	}
 	d.result.setDeployment(*v.deployment)
-	now := settled{endsAtRecreation: v.manifest.EndsAtRecreation, renewed: v.manifest.Renewed, restore: v.manifest.Restore}
+	now := settled{renewed: v.manifest.Renewed, restore: v.manifest.Restore}
 	if before != nil {
 		now.beginnings = before.beginnings
 		now.resets = before.resets
