@@ -1,9 +1,7 @@
 package stream_test
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -34,9 +32,8 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		add func(checked, all texts)
-		// partly is set if the second record also misses a window. by is the operator that decides, if that is not "old".
+		// partly is set if the second record also misses a window.
 		partly, slow bool
-		by           string
 	}{
 		"tumbling": {add: count(topology.Tumbling(ten), topology.OnWindowClose())},
 		"hopping":  {add: count(topology.Hopping(ten, time.Second)), partly: true},
@@ -51,7 +48,7 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 		}},
 		"join":            {add: func(checked, all texts) { checked.Join("old", all, topology.Within(ten), pair) }},
 		"versioned table": {add: func(checked, _ texts) { checked.ToVersionedTable("old", ten) }},
-		"lookup": {by: "rows", add: func(checked, all texts) {
+		"lookup": {add: func(checked, all texts) {
 			checked.JoinTable(all.ToVersionedTable("rows", ten), pair, topology.Named("old")).GroupByKey().Count("joined")
 		}},
 	} {
@@ -88,13 +85,6 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 			if c.partly {
 				expired = append(expired, "bad 101")
 			}
-			forecast := map[string]int64{cmp.Or(c.by, "old"): int64(len(expired))}
-			eventually(t, func() error {
-				if r := redrive(admin.RedriveOptions{DryRun: true}); !maps.Equal(r.ExpiredAt, forecast) || r.Redriven+r.Expired != 2 || len(r.Warnings()) != 1 {
-					return fmt.Errorf("the forecast is %+v", r)
-				}
-				return nil
-			})
 			if c.slow {
 				app.stopped()
 				redrive(admin.RedriveOptions{})
@@ -126,7 +116,7 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 			results.values("bad 1", "bad 101")
 			for range 2 { // they stay after a further redrive, too
 				letters.values(expired...)
-				if r := redrive(admin.RedriveOptions{}); r.Redriven != 0 || r.Expired != int64(len(expired)) || r.ExpiredAt["old"] != r.Expired {
+				if r := redrive(admin.RedriveOptions{}); r.Redriven != 0 || r.Expired != int64(len(expired)) || r.ExpiredAt["old"] != r.Expired || len(r.Warnings()) != 1 {
 					t.Fatalf("the next redrive finds %+v", r)
 				}
 			}

@@ -287,7 +287,7 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 	sliced := n.Mergeable && o.onClose && w.kind != sessionWindows && w.advance < w.size
 	n.Mergeable = n.Mergeable && w.kind == timeWindows // sessions and sliding windows need each record to find their bounds
 	n.Behind = timing.Behind
-	n.Expires = timing.Expires
+	n.Expires = true
 	n.Past = prop.InWindows
 	n.Time = prop.Watermark
 	n.Windows = w.plan(o.onClose)

@@ -159,7 +159,7 @@ func (e expected) complaint(n *graph.Node) string {
 			return "MatchedAtLeast doesn't apply here: put it after the join of a stream, or use RecordsEvery or PassedAtLeast"
 		}
 	case plan.LateAtMost:
-		if n.Expires == nil || e.message != "" {
+		if !n.Expires || e.message != "" {
 			return "LateAtMost doesn't apply here: put it after an aggregation in windows, a join of two streams or a versioned table"
 		}
 	default:
@@ -230,7 +230,7 @@ const defaultLateShare = 0.25
 // A group's aggregations have the same windows, so one Late stream covers them all.
 func (t *Topology) dropsLateRecords(n *graph.Node) bool {
 	hasNode := func(group *windowedFlow) bool { return slices.Contains(group.aggregations, n.ID) }
-	return n.Past == prop.InWindows && n.Expires != nil && !slices.ContainsFunc(t.lateReaders, hasNode)
+	return n.Past == prop.InWindows && n.Expires && !slices.ContainsFunc(t.lateReaders, hasNode)
 }
 
 func (t *Topology) checkExpectations(g *graph.Graph) (problems []pass.Problem) {

@@ -45,12 +45,6 @@ func (w JoinWindows) describe() string {
 	return fmt.Sprintf("from %v before to %v after, grace %v", w.before, w.after, w.grace)
 }
 
-// expires returns the event time at which a record's potential matches begin to expire. input is 0 for the first
-// stream and 1 for the second.
-func (w JoinWindows) expires(timestamp int64, input int) int64 {
-	return timestamp + (max([]time.Duration{w.after, w.before}[input], 0) + w.grace).Milliseconds() + 1
-}
-
 // complaint returns what is wrong with the windows, or "".
 func (w JoinWindows) complaint() string {
 	whole := func(d time.Duration) bool { return d%time.Millisecond == 0 }
@@ -134,7 +128,7 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	a.also(b, &op.node)
 	encodable[K, A](a)
 	encodable[K, B](b)
-	op.node.Expires = within.expires
+	op.node.Expires = true
 	if behind := spec.Behind(); behind > 0 {
 		op.node.Behind = func(eventTime int64) int64 { return eventTime - behind }
 	}

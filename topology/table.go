@@ -135,8 +135,7 @@ func (t *Topology) setHistory(n *graph.Node) {
 		t.complain(n.Name, millisecondsComplaint("history", n.Store.Retention))
 		n.Layout = ""
 		n.Detail = fmt.Sprintf("history %v", n.Store.Retention)
-		history := n.Store.Retention.Milliseconds()
-		n.Expires = func(timestamp int64, _ int) int64 { return timestamp + history + 1 }
+		n.Expires = true
 	}
 }
 

@@ -29,9 +29,6 @@ const (
 	// HeaderOverwrites lists the places in which a redrive can replace a newer value: "table prices,topic totals,sink
 	// orders".
 	HeaderOverwrites = "leat.overwrites"
-	// HeaderExpires maps operators to the watermark at which a redrive becomes too late for them. It is JSON, such as
-	// {"counts":1700000060000}.
-	HeaderExpires = "leat.expires"
 	// HeaderExpired is set if a redrive came too late for the operator. The dead letter can't be redriven again.
 	HeaderExpired = "leat.expired"
 	// HeaderGeneration is [Letter.FailedIn]. It is left out if it is 0.

@@ -165,10 +165,10 @@ dead-letter topic, and its leat.redrives header counts the attempts.
 
 Dead letters are older than the records that the app has processed since. If they flow into a table, a
 compacted topic or an upserting sink, they can overwrite newer values. In that case the command warns you
-and asks for confirmation. It also asks if rolling back the last deploy would lose the redriven records.
+and asks for confirmation.
 
 A dead letter can also be too late for an operator, for example because its window has closed. It then
-remains a dead letter for that operator until you discard it. --dry-run shows how many are affected.
+remains a dead letter for that operator until you discard it.
 
 The command skips dead letters that have already been redriven. The app doesn't have to be running.`,
 		Example: "  leat app redrive orders-dead-letters --dry-run\n  leat app redrive orders-dead-letters",
@@ -223,7 +223,7 @@ func printRedrive(w io.Writer, report *admin.RedriveReport, options admin.Redriv
 	}
 	fmt.Fprintf(w, "%d dead letters "+done+"\n", report.Redriven, report.App)
 	if report.Expired > 0 {
-		fmt.Fprintf(w, "%d more are too late for some operators; a redrive still passes them to all others, unless they are already marked as expired\n", report.Expired)
+		fmt.Fprintf(w, "%d more came too late for some operators in an earlier redrive, and remain until you drop them with --discard\n", report.Expired)
 	}
 	if report.Incomplete > 0 && options.Discard {
 		fmt.Fprintf(w, "%d more were discarded, which did not contain the original record\n", report.Incomplete)

@@ -50,10 +50,9 @@ type Redrive struct {
 	Topic string `json:"topic"`
 	// Redriven counts the dead letters that were queued for reprocessing, or discarded.
 	Redriven int64 `json:"redriven"`
-	// Expired counts the dead letters that are too old for at least one operator: their window has closed, or they
-	// predate the history that the operator keeps. For example, suppose that a record feeds an all-time total and an
-	// hourly count whose hour has closed. The total receives the record once, but it remains a dead letter for the
-	// hourly count. Expired is a forecast, since each operator only decides when the record arrives.
+	// Expired counts the dead letters that an earlier redrive has delivered too late for an operator: their window had closed,
+	// or they predate the history that the operator keeps. For example, suppose that a record feeds an all-time total and an
+	// hourly count whose hour has closed. The total receives the record once, but it remains a dead letter for the hourly count.
 	Expired int64 `json:"expired"`
 	// Incomplete counts the dead letters that can't be reprocessed, because a source rejected their input, or because
 	// neither the stream's serde nor JSON could encode the failed record. They remain dead letters.

@@ -45,7 +45,7 @@ type letterTopic struct {
 	Incomplete int `json:"incomplete"`
 	// Warnings lists the places where reprocessing could overwrite newer values, or be lost in a rollback.
 	Warnings []string `json:"warnings,omitempty"`
-	// Expiries warns about operators for which the dead letters are now too late.
+	// Expiries warns about operators for which the dead letters have come too late.
 	Expiries []string `json:"expiries,omitempty"`
 	// More is set if counting stopped at countedDeadLetters.
 	More bool `json:"more"`

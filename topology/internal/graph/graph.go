@@ -124,9 +124,9 @@ type Node struct {
 	// Behind maps the input's event time to the event time up to which the operator's output is complete. It is nil if
 	// the operator adds no lag. See [Graph.EventTime].
 	Behind func(eventTime int64) int64
-	// Expires returns the event time at which a record with the given timestamp becomes too old to take full effect,
-	// because its window has closed or the table history it needs has expired. It is nil if records never become too old.
-	Expires func(timestamp int64, input int) int64
+	// Expires is set if a record can be too old to take full effect, because its window has closed or the table history it
+	// needs has expired.
+	Expires bool
 	// OutsideOfModel lists the operator's options that can make two runs differ, such as AnyOrder, so that Describe can
 	// show them. It omits options that the node's properties already reveal, such as wall-clock timers.
 	OutsideOfModel []string

@@ -58,7 +58,9 @@ func (f *failure) deadLetter() *plan.Record {
 	if overwrites := Overwrites(i.Graph, i.code, f.node); overwrites != "" {
 		l.add(plan.HeaderOverwrites, overwrites)
 	}
-	f.addExpiry(l)
+	if _, isExpired := f.err.(expiredError); isExpired {
+		l.add(plan.HeaderExpired, "true")
+	}
 	if generation := f.history().FailedIn; generation > 0 {
 		l.addNumber(plan.HeaderGeneration, generation)
 	}

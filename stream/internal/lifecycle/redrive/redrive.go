@@ -43,13 +43,13 @@ type Options struct {
 // Report counts the dead letters that a redrive has handled.
 type Report report.Redrive
 
-// Warnings describes the letters that would overwrite newer values or arrive too late.
+// Warnings describes the letters that would overwrite newer values, or have arrived too late.
 func (r Report) Warnings() []string { return append(r.Risks(), r.ExpiryWarnings()...) }
 
-// ExpiryWarnings returns a warning for each operator that some letters will reach too late.
+// ExpiryWarnings returns a warning for each operator that some letters have reached too late.
 func (r Report) ExpiryWarnings() (warnings []string) {
 	for _, operator := range slices.Sorted(maps.Keys(r.ExpiredAt)) {
-		warnings = append(warnings, fmt.Sprintf("%d of the dead letters come too late for operator %s, because its windows have closed, its history has passed or a store has been rebuilt, "+
+		warnings = append(warnings, fmt.Sprintf("%d of the dead letters came too late for operator %s, because its windows had closed, its history had passed or a store had been rebuilt, "+
 			"and stay dead letters until you discard them", r.ExpiredAt[operator], printable.String(operator)))
 	}
 	return warnings
@@ -137,7 +137,6 @@ type redrive struct {
 	targets  map[string]*client.ProducerTopic // by source topic
 	open     int                              // number of dead letters in the open transaction
 	handled  map[string]bool                  // the letter IDs already handled, to skip duplicates; loaded on first use
-	forecast *forecast                        // loaded on first use
 	report   Report
 }
 
@@ -245,9 +244,7 @@ func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) err
 			return err
 		}
 	}
-	if err := r.count(ctx, about, partition, complete); err != nil {
-		return err
-	}
+	r.count(about, complete)
 	if r.options.DryRun || r.options.Discard {
 		return nil
 	}
@@ -283,42 +280,22 @@ func (r *redrive) keep(ctx context.Context, partition int32, letter *plan.Record
 	return to.Append(partition, letter.Timestamp, letter.Key, letter.Value, letter.Headers)
 }
 
-// count adds one of the app's letters to the report. partition identifies the task that wrote the letter.
-func (r *redrive) count(ctx context.Context, about map[string][]byte, partition int32, complete bool) error {
+// count adds one of the app's letters to the report.
+func (r *redrive) count(about map[string][]byte, complete bool) {
 	switch {
 	case !complete && about[plan.HeaderExpired] == nil:
 		r.report.Incomplete++
-		return nil
 	case r.options.Discard:
 		r.report.Redriven++
-		return nil
 	case !complete:
 		r.report.Expired++
 		countIn(&r.report.ExpiredAt, string(about[plan.HeaderOperator]))
-		return nil
-	}
-	if r.forecast == nil {
-		var err error
-		r.forecast, err = r.readForecast(ctx)
-		if err != nil {
-			return err
-		}
-	}
-	operators := r.forecast.tooLateFor(about[plan.HeaderExpires], partition)
-	if len(operators) > 0 {
-		r.report.Expired++
-	} else {
+	default:
 		r.report.Redriven++
-	}
-	for _, operator := range operators {
-		countIn(&r.report.ExpiredAt, operator)
-	}
-	if places := about[plan.HeaderOverwrites]; places != nil {
-		for place := range strings.SplitSeq(string(places), ",") {
+		for place := range strings.FieldsFuncSeq(string(about[plan.HeaderOverwrites]), func(r rune) bool { return r == ',' }) {
 			countIn(&r.report.Overwrites, place)
 		}
 	}
-	return nil
 }
 
 // countIn increments the count for a name taken from a letter's headers. Anyone who can write to the topic controls

@@ -76,15 +76,6 @@ func (w Windows) Behind(eventTime int64) int64 {
 	return FirstWindow(open, w.Size, w.Advance)
 }
 
-// Expires returns the time at which the earliest window that contains timestamp closes.
-func (w Windows) Expires(timestamp int64, _ int) int64 {
-	if w.Sessions || w.Sliding {
-		return timestamp + w.Closing + 1
-	}
-	_, closes := w.pane(timestamp)
-	return closes
-}
-
 // FirstWindow returns the start of the first tumbling or hopping window that contains a timestamp.
 func FirstWindow(timestamp, size, advance int64) int64 {
 	return max(0, timestamp-size+advance) / advance * advance
