@@ -16,6 +16,9 @@ func RedrivenKey(app, topic string) string { return app + "/redriven/" + topic }
 
 // ReadRedriven returns an app's redrive progress, by dead-letter topic.
 func ReadRedriven(ctx context.Context, c *client.Client, app string) (map[string]string, error) {
+	if found, err := c.Topics(ctx, plan.ManifestTopicName(app)); err != nil || len(found) == 0 {
+		return nil, err
+	}
 	notes := map[string]string{}
 	err := c.ReadCommitted(ctx, client.Partition{Topic: plan.ManifestTopicName(app)}, 0, client.LatestOffset, func(r *plan.Record) error {
 		if topic, ok := strings.CutPrefix(string(r.Key), RedrivenKey(app, "")); ok {

@@ -49,22 +49,20 @@ func (c *Counter) Update(ctx context.Context, cl *client.Client) error {
 
 // firstWaiting returns the id of the topic, and for each partition the offset at which a redrive would begin.
 func (c *Counter) firstWaiting(ctx context.Context, cl *client.Client) (id [16]byte, offsets []int64, err error) {
-	topic, partitions, err := partitionsOf(ctx, cl, c.Topic)
+	topic, err := cl.Topic(ctx, c.Topic)
 	if err != nil {
 		return id, nil, err
 	}
-	starts, err := cl.ListOffsets(ctx, partitions, client.EarliestOffset, false)
+	starts, err := cl.ListOffsets(ctx, topic.All(), client.EarliestOffset, false)
 	if err != nil {
 		return id, nil, err
 	}
-	r := &redrive{client: cl, report: Report{App: c.App, Topic: c.Topic}}
-	if err := r.readProgress(ctx, topic.ID); err != nil {
+	offsets, err = readProgress(ctx, cl, c.App, topic)
+	if err != nil {
 		return id, nil, err
 	}
-	offsets = make([]int64, len(partitions))
-	copy(offsets, r.redriven.Offsets)
-	for i, p := range partitions {
-		offsets[i] = max(offsets[i], starts[p])
+	for p, start := range starts {
+		offsets[p.Partition] = max(offsets[p.Partition], start)
 	}
 	return topic.ID, offsets, nil
 }

@@ -98,10 +98,11 @@ func WriterOf(ctx context.Context, c *client.Client, topic string) (string, erro
 
 // eachDeadLetter calls each with the committed records of a topic from some offsets on. It returns the offsets that it has reached.
 func eachDeadLetter(ctx context.Context, c *client.Client, topic string, from []int64, each func(partition int32, r *plan.Record) error) ([]int64, error) {
-	_, partitions, err := partitionsOf(ctx, c, topic)
+	found, err := c.Topic(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
+	partitions := found.All()
 	starts, ends, err := c.Bounds(ctx, partitions, true)
 	if err != nil {
 		return nil, err
@@ -120,14 +121,6 @@ func eachDeadLetter(ctx context.Context, c *client.Client, topic string, from []
 	return reached, nil
 }
 
-func partitionsOf(ctx context.Context, c *client.Client, name string) (topic *client.Topic, partitions []client.Partition, err error) {
-	topic, err = c.Topic(ctx, name)
-	if err != nil {
-		return nil, nil, err
-	}
-	return topic, topic.All(), nil
-}
-
 // redrive is a Run in progress.
 type redrive struct {
 	client   *client.Client
@@ -140,8 +133,6 @@ type redrive struct {
 	report   Report
 }
 
-func (r *redrive) redrivenKey() string { return plantopic.RedrivenKey(r.report.App, r.report.Topic) }
-
 func (r *redrive) run(ctx context.Context) error {
 	topic, err := r.client.Topic(ctx, r.report.Topic)
 	if err != nil {
@@ -153,7 +144,9 @@ func (r *redrive) run(ctx context.Context) error {
 		}
 		defer r.producer.Close()
 	}
-	if err := r.readProgress(ctx, topic.ID); err != nil {
+	r.redriven.ID = plantopic.TopicID(topic.ID)
+	r.redriven.Offsets, err = readProgress(ctx, r.client, r.report.App, topic)
+	if err != nil {
 		return err
 	}
 	return r.takeAll(ctx)
@@ -205,30 +198,13 @@ func (r *redrive) openProducer(ctx context.Context) error {
 	return err
 }
 
-// readProgress reads how far the topic with this ID was redriven.
-func (r *redrive) readProgress(ctx context.Context, topicID [16]byte) error {
-	id := plantopic.TopicID(topicID)
-	planTopic := plan.ManifestTopicName(r.report.App)
-	_, err := eachDeadLetter(ctx, r.client, planTopic, nil, func(_ int32, record *plan.Record) error {
-		if string(record.Key) != r.redrivenKey() {
-			return nil
-		}
-		r.redriven = plantopic.Beginning{}
-		if record.Value == nil {
-			return nil
-		}
-		if err := json.Unmarshal(record.Value, &r.redriven); err != nil {
-			return fmt.Errorf("the progress of the last redrive, at offset %d of topic %q, is invalid: %w", record.Offset, planTopic, err)
-		}
-		return nil
-	})
-	if errors.Is(err, client.ErrUnknownTopic) {
-		err = nil // a dry run for an app without a plan topic
+// readProgress returns the offsets at which a redrive of an app's dead letters in a topic would begin.
+func readProgress(ctx context.Context, c *client.Client, app string, topic *client.Topic) ([]int64, error) {
+	notes, err := plantopic.ReadRedriven(ctx, c, app)
+	if err != nil {
+		return nil, err
 	}
-	if r.redriven.ID != id {
-		r.redriven = plantopic.Beginning{ID: id}
-	}
-	return err
+	return plantopic.DecodeRedriven(notes[topic.Name], topic.Name, topic.ID, len(topic.Partitions))
 }
 
 // take counts a dead letter in the report and redrives it if possible.
@@ -403,7 +379,7 @@ func (r *redrive) commit(ctx context.Context) error {
 	if err := r.producer.Flush(ctx); err != nil { // without transactions, the letters must be stored before the progress
 		return err
 	}
-	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(r.redrivenKey()), value, nil); err != nil {
+	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(plantopic.RedrivenKey(r.report.App, r.report.Topic)), value, nil); err != nil {
 		return err
 	}
 	if err := r.producer.Flush(ctx); err != nil {
