@@ -1,5 +1,4 @@
-// Package drain tells when a running app has finished the work that the next version can't take over. A [Drain]
-// watches the records in flight, and a [Backlog] watches the unread input.
+// Package drain tells when a running app has finished the work that the next version can't take over.
 package drain
 
 import (

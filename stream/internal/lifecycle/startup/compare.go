@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
-	"github.com/leatlog/leat/stream/internal/lifecycle/drain"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/report"
@@ -25,7 +24,6 @@ type Checker struct {
 	history  *History
 	keys     *keyCheck
 	times    *inputTimes
-	backlog  *drain.Backlog
 	verifier *verifier
 
 	// atStart is what [Deployer.Prepare] has found. It doesn't change afterwards.
@@ -40,7 +38,7 @@ func NewChecker(cfg Config) *Checker {
 func newChecker(e *env) *Checker {
 	return &Checker{
 		env: e, history: &History{e}, keys: &keyCheck{env: e, lineages: e.cfg.Lineages}, times: &inputTimes{e},
-		backlog: drain.NewBacklog(e.client, e.app, e.topics), verifier: newVerifier(e),
+		verifier: newVerifier(e),
 	}
 }
 

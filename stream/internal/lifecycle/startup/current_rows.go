@@ -3,9 +3,15 @@ package startup
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/rebuild"
 )
 
 // unreadUpdates returns a refusal for each compacted topic whose current rows a rebuild needs, but may not find before
@@ -18,11 +24,11 @@ func (c *Checker) unreadUpdates(ctx context.Context, pending *deploy.Rebuild) (r
 		if slices.Contains(slices.Concat(pending.LoadToEnd, pending.Seeds.Resumed, pending.NewInputs), topic) {
 			continue
 		}
-		ends, err := c.backlog.StableEnds(ctx, topic)
+		isRead, err := c.awaitRead(ctx, topic)
 		if err != nil {
 			return nil, fmt.Errorf("look for unread updates in topic %s: %w", topic, err)
 		}
-		if !c.backlog.AwaitRead(ctx, ends, caughtUpWithin+c.cfg.CommitInterval) {
+		if !isRead {
 			refusals = append(refusals, deploy.Difference{
 				Class: deploy.Incompatible, Operator: c.topics.Plan().Input(topic).Operator,
 				What: fmt.Sprintf("the app has unread updates in topic %s, and compaction may have removed the rows that they replace", topic),
@@ -34,4 +40,24 @@ func (c *Checker) unreadUpdates(ctx context.Context, pending *deploy.Rebuild) (r
 		}
 	}
 	return refusals, ctx.Err()
+}
+
+// awaitRead reports whether the app soon reads all records that a topic has now, apart from those that it can't read.
+func (c *Checker) awaitRead(ctx context.Context, topic string) (bool, error) {
+	starts, ends, err := c.client.Bounds(ctx, c.topics.PartitionsOf(topic), true)
+	if err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, caughtUpWithin+c.cfg.CommitInterval)
+	defer cancel()
+	for range pause.Every(ctx, rebuild.PollInterval) {
+		committed, _ := plantopic.ReadOffsets(ctx, c.client, c.app) // after a failure, the next attempt decides
+		maps.DeleteFunc(ends, func(p client.Partition, end int64) bool {
+			return max(starts[p], committed[p].FirstUnread()) >= end || committed[p].Checkpoint.Input.Postponed == checkpoint.UntilNextProgram
+		})
+		if len(ends) == 0 {
+			return true, nil
+		}
+	}
+	return false, nil
 }

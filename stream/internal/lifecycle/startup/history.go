@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -34,23 +33,21 @@ func (h *History) checkSetByOthers(ctx context.Context) error {
 	if h.cfg.AcceptLostRecords {
 		return nil
 	}
-	if err := h.checkKeptInputs(ctx); err != nil {
-		return err
-	}
-	mine := h.topics.Manifest()
-	feeds := mine.StateByInput(nil)
-	if len(feeds) == 0 {
-		return nil
-	}
 	committed, err := plantopic.ReadOffsets(ctx, h.client, h.app)
 	if err != nil {
 		return err
 	}
-	for _, topic := range slices.Sorted(maps.Keys(feeds)) {
-		if !committed.HasForeign(topic) {
+	mine := h.topics.Manifest()
+	feeds := mine.StateByInput(nil)
+	for _, input := range mine.Topics {
+		topic := input.Topic
+		if input.Role != "source" || !committed.HasForeign(topic) {
 			continue
 		}
-		replaced, err := h.offsetReplaced(ctx, topic, recomputableChangelogs(mine, feeds[topic]))
+		if err := h.checkKeptInput(ctx, topic); err != nil {
+			return err
+		}
+		replaced, err := h.offsetReplaced(ctx, recomputableChangelogs(mine, feeds[topic]))
 		if err != nil {
 			return err
 		}
@@ -82,49 +79,31 @@ func recomputableChangelogs(m *deploy.Manifest, operators []string) (changelogs 
 	return changelogs
 }
 
-// checkKeptInputs returns an error if another program has set an offset in the input of a Permanent store. A reset can't
-// repair that, because it keeps both the store and the offset.
-func (h *History) checkKeptInputs(ctx context.Context) error {
-	mine := h.topics.Manifest()
-	for _, input := range mine.Topics {
-		if input.Role != "source" {
-			continue
-		}
-		var names, changelogs []string
-		for _, s := range mine.StoresOfKeptInput(input.Topic) {
-			if s.Changelog != "" {
-				names = append(names, s.Name)
-				changelogs = append(changelogs, s.Changelog)
-			}
-		}
-		replaced, err := h.offsetReplaced(ctx, input.Topic, changelogs)
-		if err != nil {
-			return err
-		}
-		if replaced {
-			return &report.HistoryError{
-				What: fmt.Sprintf("another program has set the offsets of topic %s, which feeds the stores %q, "+
-					"and a reset can't recompute a Permanent store", input.Topic, names),
-				Do: "if you know their previous values, set the offsets back with the program that changed them; " +
-					"then start once with --accept-lost-records " +
-					"(Config.AcceptLostRecords); the stores keep their contents, so an earlier offset will count records twice, " +
-					"and a later one will skip records",
-			}
+// checkKeptInput returns an error if another program's offset in a topic affects a Permanent store. A reset can't repair that,
+// because it keeps both the store and the offset.
+func (h *History) checkKeptInput(ctx context.Context, topic string) error {
+	var names, changelogs []string
+	for _, s := range h.topics.Manifest().StoresOfKeptInput(topic) {
+		if s.Changelog != "" {
+			names = append(names, s.Name)
+			changelogs = append(changelogs, s.Changelog)
 		}
 	}
-	return nil
+	if replaced, err := h.offsetReplaced(ctx, changelogs); err != nil || !replaced {
+		return err
+	}
+	return &report.HistoryError{
+		What: fmt.Sprintf("another program has set the offsets of topic %s, which feeds the stores %q, "+
+			"and a reset can't recompute a Permanent store", topic, names),
+		Do: "if you know their previous values, set the offsets back with the program that changed them; " +
+			"then start once with --accept-lost-records " +
+			"(Config.AcceptLostRecords); the stores keep their contents, so an earlier offset will count records twice, " +
+			"and a later one will skip records",
+	}
 }
 
-// offsetReplaced reports whether another program has set one of a topic's offsets while the given changelogs already
-// held state.
-func (h *History) offsetReplaced(ctx context.Context, topic string, changelogs []string) (bool, error) {
-	if len(changelogs) == 0 {
-		return false, nil
-	}
-	committed, err := plantopic.ReadOffsets(ctx, h.client, h.app)
-	if err != nil || !committed.HasForeign(topic) {
-		return false, err
-	}
+// offsetReplaced reports whether some changelogs already held state when another program set an offset.
+func (h *History) offsetReplaced(ctx context.Context, changelogs []string) (bool, error) {
 	written, err := plantopic.FirstWritten(ctx, h.client, h.app, changelogs)
 	if err != nil || written == "" {
 		return false, err
