@@ -207,10 +207,10 @@ func TestDrainReadsOnlyTheInputThatRecordsNeed(t *testing.T) {
 func TestResetReadsAgainWhatFedTheState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	want := map[string]int64{"orders": 2, "called": 2, "customers": 0, "counted": 0, "processed": 0, "delayed": 0}
+	feedsState := map[string]bool{"orders": false, "called": false, "customers": true, "counted": true, "processed": true, "delayed": true}
 	name := map[string]string{}
 	out := c.topic("out", 1)
-	for topic := range want {
+	for topic := range feedsState {
 		name[topic] = c.topic(topic, 1)
 		c.produce(name[topic], keyed(0, 3)...)
 	}
@@ -232,13 +232,14 @@ func TestResetReadsAgainWhatFedTheState(t *testing.T) {
 	}
 	app.stopped()
 	c.drain(p)
-	report, err := admin.Reset(t.Context(), c.appConfig(), admin.ResetOptions{Time: time.UnixMilli(2)})
-	if err != nil {
-		t.Fatal(err)
+	if _, err := admin.Reset(t.Context(), c.appConfig(), admin.ResetOptions{Offset: 2}); err == nil || !strings.Contains(err.Error(), "leave out --to") {
+		t.Errorf("a partial reset: %v", err)
 	}
-	for topic, offset := range want {
-		if got := c.committedOffset(name[topic]); got != offset {
-			t.Errorf("the app continues topic %s at %d, want %d", topic, got, offset)
+	report := must(admin.Reset(t.Context(), c.appConfig(), admin.ResetOptions{}))(t)
+	for topic, want := range feedsState {
+		in := report.Inputs[slices.IndexFunc(report.Inputs, func(in admin.ResetInput) bool { return in.Topic == name[topic] })]
+		if offset := c.committedOffset(in.Topic); offset != 0 || (len(in.Feeds) > 0) != want {
+			t.Errorf("topic %s feeds %q, and the app continues it at %d", topic, in.Feeds, offset)
 		}
 	}
 	if warnings := report.Warnings(); len(warnings) != 1 || !strings.HasSuffix(warnings[0], "to topic "+out) {

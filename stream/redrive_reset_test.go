@@ -49,7 +49,10 @@ func (h *letterHistory) queueRedrive() {
 // reset accepts that a store loses expired input, but follows the advice for queued redrives.
 func (h *letterHistory) reset(offset int64) {
 	cfg := h.appConfig()
-	options := admin.ResetOptions{Offset: offset}
+	var options admin.ResetOptions
+	if !h.hasStore {
+		options.Offset = offset
+	}
 	if _, err := admin.Reset(h.t.Context(), cfg, options); err != nil && strings.Contains(err.Error(), "redriven dead letters") {
 		h.runRejecting(h.sent)
 	}

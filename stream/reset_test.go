@@ -81,18 +81,19 @@ func TestReset(t *testing.T) {
 		}
 	}
 
-	// The count needs all retained records, even if the options name a later time.
+	// The count needs all retained records.
 	start := must(c.client.ListOffset(t.Context(), client.Partition{Topic: in}, client.EarliestOffset))(t)
 	c.produce(in, lines("w", 50)...)
-	for _, options := range []admin.ResetOptions{{}, {Time: time.UnixMilli(40)}} {
-		report, err := admin.Reset(t.Context(), cfg, options)
-		if err != nil || len(report.Inputs) != 1 || report.Inputs[0].To != start {
-			t.Fatalf("%+v: %+v, %v", options, report, err)
-		}
-		app := c.start(p, onDisk(mine))
-		newCounts().reach(r, 50, "w")
-		app.stopped()
+	if _, err := admin.Reset(t.Context(), cfg, admin.ResetOptions{Time: time.UnixMilli(40)}); err == nil || !strings.Contains(err.Error(), "leave out --to") {
+		t.Errorf("with a time: %v", err)
 	}
+	report, err := admin.Reset(t.Context(), cfg, admin.ResetOptions{})
+	if err != nil || len(report.Inputs) != 1 || report.Inputs[0].To != start {
+		t.Fatalf("%+v, %v", report, err)
+	}
+	app := c.start(p, onDisk(mine))
+	newCounts().reach(r, 50, "w")
+	app.stopped()
 }
 
 // deleteAllRecords empties a topic, as retention would.
@@ -209,9 +210,11 @@ func TestRepeatedResetStillReadsWhatFedTheState(t *testing.T) {
 	c.awaitOffset(counted, 3)
 	c.awaitOffset(stored, 3)
 	app.stopped()
-	options := admin.ResetOptions{Offset: 2}
 	for steps := 1; steps <= 9; steps++ {
-		interruptReset(t, c.appConfig(), options, steps)
+		interruptReset(t, c.appConfig(), admin.ResetOptions{}, steps)
+		if _, err := admin.Reset(t.Context(), c.appConfig(), admin.ResetOptions{Offset: 2}); err == nil || !strings.Contains(err.Error(), "leave out --to") {
+			t.Fatalf("a partial reset after %d steps: %v", steps, err)
+		}
 	}
 	if a, b := c.committedOffset(counted), c.committedOffset(stored); a != 0 || b != 0 {
 		t.Errorf("the app continues at the offsets %d and %d, want 0", a, b)

@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/stream/admin"
 )
 
-// This example previews the consequences of rewinding a stopped app by one day, and then resets it.
+// This example previews the consequences of rewinding a stopped app without state by one day, and then resets it.
 func ExampleReset() {
 	ctx := context.Background()
 	config := stream.Config{AppID: "orders", Bootstrap: []string{"127.0.0.1:9092"}}

@@ -15,9 +15,8 @@ import (
 // ResetOptions selects where an app starts reading after a [Reset]. By default, it starts at the beginning of its
 // inputs.
 //
-// Time and Offset apply only to inputs that feed no state. Other inputs are always read from the beginning, because
-// the reset deletes the state computed from them. Otherwise a customer table would be missing every customer who
-// hasn't changed since Time.
+// Time and Offset are refused if the reset deletes state, or records that wait in the app. Otherwise a customer table
+// would be missing every customer who hasn't changed since Time.
 type ResetOptions struct {
 	// Time starts each partition at the first record with this timestamp or a later one. If there is no such record, the
 	// partition starts at its end.

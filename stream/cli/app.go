@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -39,8 +38,8 @@ the affected outputs and asks for confirmation first.
 minutes ago). A time selects the first record at or after that time, or the end of the partition if there
 is no such record.
 
---to doesn't apply to inputs that feed state, such as a table or a count. They are always read from the
-start, so that the state is recomputed in full.
+--to is only for apps without state. A table or a count needs all of its input, so such an app is always
+reset to the start.
 
 If an input has lost its oldest records, the app will skip the windows that may be incomplete. If any other
 results depend on records that retention or compaction has removed, the reset is refused.
@@ -85,7 +84,7 @@ func resetApp(ctx context.Context, s *command.Session, cfg stream.Config, option
 		}
 		out := s.Cmd.ErrOrStderr()
 		if len(report.Warnings()) > 0 {
-			printResetNotes(out, report)
+			printWarnings(out, report.Warnings())
 			if !terminal.Confirm(ctx, s.Cmd.InOrStdin(), out, "Reset the app?") {
 				return fmt.Errorf("nothing was changed, because %s: use --yes to reset the app anyway", report.Warnings()[0])
 			}
@@ -99,16 +98,6 @@ func resetApp(ctx context.Context, s *command.Session, cfg stream.Config, option
 		return err
 	}
 	return s.Print(report, func(w io.Writer) { printReset(w, report, options.DryRun, !asked) })
-}
-
-// printResetNotes prints a note for each input that ignores --to, followed by the reset's warnings.
-func printResetNotes(w io.Writer, report *admin.ResetReport) {
-	for _, in := range report.Inputs {
-		if in.Partition == 0 && len(in.Feeds) > 0 {
-			fmt.Fprintf(w, "note: topic %s feeds the state of %s, so --to doesn't apply to it\n", in.Topic, strings.Join(in.Feeds, ", "))
-		}
-	}
-	printWarnings(w, report.Warnings())
 }
 
 // resetOptions parses the value of --to.
@@ -125,7 +114,7 @@ func resetOptions(to string, now time.Time) (options admin.ResetOptions, err err
 	return options, err
 }
 
-func printReset(w io.Writer, report *admin.ResetReport, dryRun, withNotes bool) {
+func printReset(w io.Writer, report *admin.ResetReport, dryRun, withWarnings bool) {
 	command.Row(w, "INPUT", "PARTITION", "FROM", "TO")
 	for _, in := range report.Inputs {
 		command.Row(w, in.Topic, in.Partition, command.Known(in.From), in.To)
@@ -142,8 +131,8 @@ func printReset(w io.Writer, report *admin.ResetReport, dryRun, withNotes bool) 
 		command.Row(w, name)
 	}
 	fmt.Fprintln(w)
-	if withNotes {
-		printResetNotes(w, report)
+	if withWarnings {
+		printWarnings(w, report.Warnings())
 	}
 	fmt.Fprintln(w, result)
 }

@@ -155,7 +155,7 @@ func TestApp(t *testing.T) {
 		t.Errorf("lag %d after a dry run", lag)
 	}
 	l.Refused("to topic "+in+"-counts: use --yes", "app", "reset", id)
-	l.Refused("will write results again", "app", "reset", id, "--to", "100") // the count needs all records
+	l.Refused("leave out --to", "app", "reset", id, "--to", "100") // the count needs all records
 	l.deleteOneRecord(in)
 	l.Refused("topic "+in+` has lost its oldest records, so `, "app", "reset", id, "--yes")
 	l.Refused(`store "words"`, "app", "reset", id, "--yes")

@@ -32,8 +32,7 @@ type ResetInput struct {
 	// From is the committed offset before the reset, or -1 if there is none. To is the new offset.
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
-	// Feeds lists the operators whose state is computed from the topic. If there are any, the topic is reread from the
-	// beginning.
+	// Feeds lists the operators whose state is computed from the topic.
 	Feeds []string `json:"feeds,omitempty"`
 	// Emptied lists the stores that lose their data from this partition. The app won't reread the partition, because it
 	// also feeds a Permanent store.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -165,7 +166,12 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	if err != nil {
 		return err
 	}
-	targets, err := r.targets(ctx, partitions, state)
+	if skipsInput := r.cfg.Offset > 0 || !r.cfg.Time.IsZero(); skipsInput && len(state) > 0 {
+		topic := slices.Min(slices.Collect(maps.Keys(state)))
+		return fmt.Errorf("the reset deletes the state of %s, which needs all records of topic %s: leave out --to (ResetOptions.Time and Offset)",
+			strings.Join(state[topic], ", "), topic)
+	}
+	targets, err := r.targets(ctx, partitions)
 	if err != nil {
 		return err
 	}
@@ -295,35 +301,24 @@ func (r *reset) waiting(ctx context.Context, places []deploy.Place, committed pl
 	return waiting, ctx.Err()
 }
 
-// targets returns the app's new starting offsets. state maps each input to the stateful operators that it feeds.
-func (r *reset) targets(ctx context.Context, partitions []client.Partition, state map[string][]string) (map[client.Partition]int64, error) {
+// targets returns the app's new starting offsets.
+func (r *reset) targets(ctx context.Context, partitions []client.Partition) (map[client.Partition]int64, error) {
 	if len(partitions) == 0 {
 		return nil, nil
 	}
-	starts, ends, err := r.cfg.Client.Bounds(ctx, partitions, false)
-	if err != nil {
-		return nil, err
+	at, ends, err := r.cfg.Client.Bounds(ctx, partitions, false)
+	if err == nil && !r.cfg.Time.IsZero() {
+		at, err = r.cfg.Client.ListOffsets(ctx, partitions, r.cfg.Time.UnixMilli(), false)
 	}
-	at := make(map[client.Partition]int64, len(partitions))
-	if !r.cfg.Time.IsZero() {
-		if at, err = r.cfg.Client.ListOffsets(ctx, partitions, r.cfg.Time.UnixMilli(), false); err != nil {
-			return nil, err
+	for p, offset := range at {
+		switch {
+		case r.cfg.Time.IsZero():
+			at[p] = min(max(offset, r.cfg.Offset), ends[p])
+		case offset < 0: // all records are older than cfg.Time
+			at[p] = ends[p]
 		}
 	}
-	for _, p := range partitions {
-		to := r.cfg.Offset
-		if !r.cfg.Time.IsZero() {
-			to = at[p]
-			if to < 0 { // all records are older than cfg.Time
-				to = ends[p]
-			}
-		}
-		if len(state[p.Topic]) > 0 {
-			to = 0
-		}
-		at[p] = min(max(to, starts[p]), ends[p])
-	}
-	return at, nil
+	return at, err
 }
 
 // rewind describes the reset's work for whoever finishes it.

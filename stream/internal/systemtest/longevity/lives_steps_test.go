@@ -301,6 +301,11 @@ func (l *life) startOver(offset int64) {
 	unchanged := l.unchanged()
 	dryRun := l.config("dry-run", newLine(0))
 	announced, err := admin.Reset(l.t.Context(), dryRun, options)
+	if offset > 0 && says(err, "leave out --to") { // the app has state
+		l.refused(err)
+		options.Offset = 0
+		announced, err = admin.Reset(l.t.Context(), dryRun, options)
+	}
 	if l.losesState && err == nil {
 		l.t.Fatal("the reset would silently lose the records of a removed input")
 	}
