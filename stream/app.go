@@ -221,6 +221,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer start(p.whenSettled(func(ctx context.Context) { a.removeUnusedStores(ctx, p) }))()
 	defer start(func(ctx context.Context) { a.watchDiskReads(ctx, p) })()
 	defer start(p.whenSettled(p.deployer.FollowRetention))()
+	defer start(p.whenSettled(func(ctx context.Context) { a.awaitCatchUp(ctx, p) }))()
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(p.whenSettled(func(ctx context.Context) { a.watchRecords(ctx, p) }))()
 	defer start(p.whenSettled(func(ctx context.Context) {

@@ -200,6 +200,8 @@ type Config struct {
 	// AcceptDuplicatesIn names other apps that may count this app's results twice. A reset, a restore or a deploy's
 	// corrections write results again, so they are refused if an app that isn't listed here aggregates those results.
 	// A deploy's consent also covers its rollback.
+	//
+	// It also names the operators whose calls a reset or a restore may repeat.
 	AcceptDuplicatesIn []string
 
 	// RestartTask decides what happens when a task fails with an error that no operator's error policy has handled (see

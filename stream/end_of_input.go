@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -21,7 +22,7 @@ import (
 //
 // First, it waits for finite sources to end and for other sources to catch up. If a source keeps failing, EndInput
 // returns the source's error. If another process is running the sources, EndInput waits for that process to leave.
-// After a deploy, it also waits until the tables' outputs have been corrected or filled.
+// After a deploy, a reset or a restore, it also waits until the tables' outputs have been corrected or filled.
 //
 // Next, every fully read partition immediately counts as idle. Watermarks advance to the latest event time in any
 // partition, and windows that close by then emit their final results.
@@ -58,11 +59,14 @@ func (a *App) endInput(ctx context.Context, p *process) error {
 	if err := a.awaitCleanup(ctx, p); err != nil {
 		return err
 	}
-	if err := a.awaitCorrections(ctx, p); err != nil {
+	if err := a.awaitCorrections(ctx, p, p.startup.Deployment().BeforeInput()); err != nil {
 		return err
 	}
 	defer p.meter.EndInput()()
 	defer start(func(ctx context.Context) { a.reportOpenTransactions(ctx, p) })()
+	if err := a.awaitCorrections(ctx, p, p.startup.Deployment()); err != nil {
+		return err
+	}
 	atRest := func() bool {
 		return a.State() == Running && !slices.ContainsFunc(p.runners, func(r *runner.Runner) bool { return !r.AtRest() })
 	}
@@ -105,15 +109,15 @@ func (a *App) awaitCleanup(ctx context.Context, p *process) error {
 	return nil
 }
 
-// awaitCorrections waits until all of the app's tasks have corrected their outputs after a deploy.
-func (a *App) awaitCorrections(ctx context.Context, p *process) error {
+// awaitCorrections waits until all of the app's tasks have finished a deployment's backfills.
+func (a *App) awaitCorrections(ctx context.Context, p *process, d *plan.Deployment) error {
 	topics := progress.NewEndOfInput(a.plan, a.cfg.AppID).Topics
-	for len(p.startup.Deployment().Backfills) > 0 {
+	for len(d.Backfills) > 0 {
 		s, err := p.poller.Ends(ctx, topics)
 		if a.process.Load() != p || a.State() == Stopping {
 			return cmp.Or(ctx.Err(), ErrNotRunning)
 		}
-		if err != nil || !s.HasBackfills(a.plan, a.cfg.AppID, p.startup.Deployment()) {
+		if err != nil || !s.HasBackfills(a.plan, a.cfg.AppID, d) {
 			return err
 		}
 		if !pause.For(ctx, 100*time.Millisecond) {

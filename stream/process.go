@@ -100,6 +100,8 @@ type process struct {
 	handover     *handover.Handover
 	// targets holds the [task.Config.Targets] of the current handover, or nil.
 	targets atomic.Pointer[plan.Offsets]
+	// hasCaughtUp lets the corrections after a reset or a restore begin, see [App.awaitCatchUp].
+	hasCaughtUp atomic.Bool
 	// includedBySuccessor replaces included while another version has taken over.
 	includedBySuccessor *included.Tracker
 	// rebuild is nil unless the process has started with stores to rebuild.
@@ -168,7 +170,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	p.atEnd(p.positions.Close)
 	p.poller.Complete = func(s *progress.Snapshot) *progress.Snapshot {
 		if a.cfg.Drain { // unlike the drain at a stop, this one has time to finish the corrections
-			return s.Correcting(a.plan, a.cfg.AppID, p.startup.Deployment())
+			return s.Correcting(a.plan, a.cfg.AppID, p.startup.Deployment().BeforeInput())
 		}
 		return s.Backfilling(a.plan, a.cfg.AppID, p.startup.Deployment())
 	}
@@ -423,7 +425,7 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 		App: cfg.AppID, Plan: p.topics.Plan(), ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
 		Now: cfg.tuning().Now, Pause: pause.For, Topics: workerTopics{&p.topicParts}, Observer: m, Failpoint: a.failpoint,
-		Hurry: p.meter.Hurry, FromReset: p.startup.FromReset, Announce: p.announce,
+		Hurry: p.meter.Hurry, FromReset: p.startup.FromReset, Announce: p.announce, HasCaughtUp: p.hasCaughtUp.Load,
 		Drain: cfg.Drain, Targets: p.currentTargets, Cut: cut, Deployment: p.startup.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
 		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning().DiskTimeout},
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),

@@ -99,6 +99,9 @@ type Backfill struct {
 	CopiesTo string
 	// Resend is set if the store keeps its closed windows for the output. Unchanged rows are then sent too.
 	Resend *Resend
+	// AwaitsInput is set after a reset or a restore. The table may still lack rows that the output rightly has, so the
+	// backfill begins only when the app has caught up with its input. Such backfills come last, and never block.
+	AwaitsInput bool
 	// Collected is set if no table has the rows. Store and Previous then both stand for the store that a rebuild has collected them in.
 	Collected *Collected
 }
@@ -125,6 +128,16 @@ func (b *Backfill) startsAt(o Operator) bool {
 // BackfillsIn returns the backfills of one of a sub-topology's tasks.
 func (d *Deployment) BackfillsIn(sub *SubTopology, partition int32) []Backfill {
 	return slices.DeleteFunc(d.BackfillsOf(sub), func(b Backfill) bool { return b.Collected != nil && partition >= b.Collected.Partitions })
+}
+
+// BeforeInput returns a copy of d without the backfills that have [Backfill.AwaitsInput]. d may be nil.
+func (d *Deployment) BeforeInput() *Deployment {
+	if d == nil {
+		return nil
+	}
+	rest := *d
+	rest.Backfills = slices.DeleteFunc(slices.Clone(d.Backfills), func(b Backfill) bool { return b.AwaitsInput })
+	return &rest
 }
 
 // Blocks reports whether a task must finish a backfill before it reads input.

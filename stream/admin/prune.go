@@ -128,11 +128,9 @@ func (p pruner) reasonToKeep(ctx context.Context, manifest *deploy.Manifest, top
 	if until, isKept := manifest.KeepsForRollback(topic); isKept && time.Now().Before(until) && !p.options.IncludeRecent {
 		return fmt.Sprintf("a rollback would need it: prune again after %s, or add --include-recent", until.Format(time.RFC3339)), nil
 	}
-	if manifest.CorrectsWith(topic) {
-		commits, err := plantopic.ReadCommits(ctx, p.app.Client, p.app.ID, false)
-		if err != nil || manifest.IsCuttingOver(commits) {
-			return "the app is still comparing it with a rebuilt store: run the app, and prune again later", err
-		}
+	commits, err := plantopic.ReadCommits(ctx, p.app.Client, p.app.ID, false)
+	if err != nil || manifest.CorrectsWith(topic, commits) {
+		return "the app still needs it to correct an output: run the app, and prune again later", err
 	}
 	if !slices.Contains(manifest.SinkTopics(), topic) {
 		return "", nil

@@ -34,6 +34,8 @@ type ResetOptions struct {
 // records, so they will receive duplicate results. To preview the consequences, do a dry run and read
 // [ResetReport.Warnings]. cfg needs AppID and the connection settings.
 //
+// Once the app has caught up, it deletes the rows that its tables no longer have from their keyed outputs.
+//
 // Reset discards the dead letters whose input the app will read again, and logs their number. If such a record still
 // fails, it causes a new letter.
 //
@@ -46,10 +48,12 @@ type ResetOptions struct {
 //     offsets have expired or were changed by another program, or because a deploy has removed it but not its topic.
 //   - Redriven dead letters haven't been processed yet, and the app won't read all of its input again.
 //   - A store includes records from an input that an earlier deploy has removed.
+//   - A keyed output has results from an input topic that was deleted or recreated.
 //   - Results depend on records that retention or compaction has removed. Windowed operators are an exception: if an
 //     input has lost its oldest records, they skip the windows that may be incomplete.
 //
-// Reset also refuses to make another app count results twice, unless cfg.AcceptDuplicatesIn names that app.
+// Reset also refuses to make another app count results twice, or an operator repeat its calls, unless
+// cfg.AcceptDuplicatesIn names that app or operator.
 //
 // If Reset fails or is interrupted, call it again. It has either changed nothing, or it is committed, in which case
 // the app's next start will finish it too. You don't need to delete state directories, because the app ignores

@@ -87,7 +87,8 @@ type RestoreReport = report.Restore
 //
 // On the cluster where the savepoint was taken, the app returns to the saved state and reprocesses all later input.
 // Outputs keep their records, so they may receive duplicates. A dry run lists them in [report.Restore.Outputs].
-// If another app would count the duplicates, cfg.AcceptDuplicatesIn must name it. Entities and vaults aren't rewound.
+// If another app would count the duplicates, or an operator would repeat its calls, cfg.AcceptDuplicatesIn must name it.
+// Once the app has caught up, its tables' keyed outputs lose their outdated rows. Entities and vaults aren't rewound.
 //
 // On another cluster, Restore creates the app's topics and writes the saved records. If an input topic already holds
 // records, they must be an exact copy of the original, and Restore locates the app's position among them. Sink

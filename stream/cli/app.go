@@ -31,8 +31,8 @@ func appReset(c *command.Connection) *cobra.Command {
 		Use:   "reset APP",
 		Short: "Restart a stopped app with empty state",
 		Long: `Delete a stopped app's state, so that it reprocesses its inputs from --to the next time it starts.
-Records already written to output topics are not deleted, so results may appear twice. The command lists
-the affected outputs and asks for confirmation first.
+Outputs receive results a second time, and a table's keyed output loses its outdated rows once the app has
+caught up. The command lists the affected outputs and asks for confirmation first.
 
 --to accepts "start", an offset, a date or time (2026-01-31T15:04:05Z), or a duration (1h30m means 90
 minutes ago). A time selects the first record at or after that time, or the end of the partition if there
@@ -47,7 +47,7 @@ results depend on records that retention or compaction has removed, the reset is
 If a reset is interrupted, run the command again. If it has already changed anything, the app's next start
 will also finish it.
 
-To remove an app for good, reset it, and then delete its group and the topic APP-plan.`,
+To remove an app for good, reset it, and then delete its group and the topics APP-plan and APP-rebuild-*.`,
 		Example: "  leat app reset orders --dry-run\n  leat app reset orders --to 2026-01-31",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -66,7 +66,8 @@ To remove an app for good, reset it, and then delete its group and the topic APP
 	}
 	cmd.Flags().StringVar(&to, "to", "start", "where to read the inputs from: start, an offset, a time, or a duration before now")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
-	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil, "go ahead even if this downstream `APP` will count results twice")
+	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil,
+		"go ahead even if the downstream app with this `NAME` will count results twice, or this operator will repeat its calls")
 	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "reset the app even if its state can't be recomputed exactly")
 	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
 	return cmd

@@ -84,7 +84,7 @@ func appRestore(c *command.Connection) *cobra.Command {
 
 On the cluster where the savepoint was taken, the app rolls back to the saved state and reprocesses all input
 since then. The command lists the outputs that will receive duplicate results, and asks for confirmation first.
-Entities and vaults are not rolled back.
+A table's keyed output loses its outdated rows once the app has caught up. Entities and vaults are not rolled back.
 
 On any other cluster, the command creates the app's topics and writes the saved records to them. If an input
 has already been mirrored to that cluster, the command locates the app's position in the copy. It refuses to
@@ -123,7 +123,8 @@ If a restore is interrupted, run the command again. The app won't start until th
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the savepoint, and show what would change")
 	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
-	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil, "go ahead even if this downstream `APP` will count results twice")
+	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil,
+		"go ahead even if the downstream app with this `NAME` will count results twice, or this operator will repeat its calls")
 	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "restore the app even if its input has lost records since the savepoint was taken")
 	return cmd
 }

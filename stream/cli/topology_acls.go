@@ -186,7 +186,7 @@ func permissionsOf(m *deploy.Manifest, also others) []permission {
 		{"read topics outside the topology", with("Read", ""), topic, literal, also.read},
 	}
 	all = slices.Concat(all, sourcePermissions(m, with(own+" Delete", "Alter")))
-	if len(m.Rebuilds()) > 0 || also.admin { // a rescale names its copies like the changelogs of a rebuild
+	if len(m.Rebuilds()) > 0 || len(m.KeyedOutputs()) > 0 || also.admin { // rescales, resets and restores name their copies like a rebuild's changelogs
 		all = append(all, rebuildPermissions(m)...)
 	}
 	for i := range all {

@@ -61,7 +61,8 @@ func AddFlags(set *flag.FlagSet) *Flags {
 		"a table will be reloaded, and a stream may receive duplicates", storeIn(&f.restartSource))
 	set.BoolVar(&f.acceptLost, "accept-lost-records", false,
 		"continue even if the cluster has lost records that the app needs or has processed (Config.AcceptLostRecords)")
-	f.define(set, "accept-duplicates-in", "reset, restore or deploy even if this downstream `APP` will count results twice (Config.AcceptDuplicatesIn)",
+	f.define(set, "accept-duplicates-in", "reset, restore or deploy even if the downstream app with this `NAME` will count results twice, "+
+		"or this operator will repeat its calls (Config.AcceptDuplicatesIn)",
 		appendTo(&f.acceptDuplicatesIn))
 
 	f.define(set, "save", "write a savepoint of the app to the new directory `DIR` and exit; with an embedded broker, this includes all topics", storeIn(&f.save))

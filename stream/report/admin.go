@@ -14,6 +14,8 @@ type Reset struct {
 	// Outputs lists the destinations that will receive duplicate results, such as "topic totals" and "sink orders". If
 	// the app hasn't run since its last reset, its outputs are unknown, and the only entry is "all of its outputs".
 	Outputs []string `json:"outputs,omitempty"`
+	// Corrected lists the keyed outputs from which the app will delete its outdated rows, once it has caught up.
+	Corrected []string `json:"corrected,omitempty"`
 	// Inexact explains which stores and outputs can't be recomputed exactly, because an input has lost records or
 	// was removed.
 	Inexact []string `json:"inexact,omitempty"`
@@ -21,7 +23,8 @@ type Reset struct {
 	Sources []string `json:"sources,omitempty"`
 	// DeadLetters lists the app's dead-letter topics. The reset discards the letters whose input will be read again.
 	DeadLetters []string `json:"dead_letters,omitempty"`
-	// Downstream describes the other apps that will count results twice with your consent, or that couldn't be checked.
+	// Downstream describes the calls that will be repeated with your consent, the other apps that will count results twice,
+	// and those that couldn't be checked.
 	Downstream []string `json:"downstream,omitempty"`
 }
 

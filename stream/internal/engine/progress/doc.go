@@ -10,6 +10,7 @@
 //	[Failovers]          which input topics may have records on their way, because a leader has failed
 //	[Wait]               whether the results include the records before a position
 //	[EndOfInput]         whether the app has processed all of its input
+//	[CatchUp]            whether the tables have caught up after a reset or a restore
 //	[Snapshot.Waiting]   which topics and stores still hold unfinished records
 //	[Partition.Lag]      how many offsets are left
 //	[Freshness]          the time up to which a task has processed all input

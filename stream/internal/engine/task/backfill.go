@@ -97,7 +97,12 @@ func (t *Task) Correcting() string {
 }
 
 // CanCorrect reports whether [Task.Correct] has work to do now.
-func (t *Task) CanCorrect() bool { return t.Correcting() != "" && t.blocked == 0 }
+func (t *Task) CanCorrect() bool {
+	return t.Correcting() != "" && t.blocked == 0 && t.isDue(t.deploys.backfills[0])
+}
+
+// isDue reports whether a backfill may run, apart from those that precede it.
+func (t *Task) isDue(b plan.Backfill) bool { return !b.AwaitsInput || t.cfg.HasCaughtUp() }
 
 // Correct advances the corrections by about budget rows. The owner calls it once per time slice, however much input is
 // waiting. Errors are handled like those of [Task.Process].
@@ -154,7 +159,7 @@ func (c taskContext) Deployment() *plan.Deployment { return c.t.cfg.Deployment }
 
 // HasBackfill implements plan.DeployedContext.
 func (c taskContext) HasBackfill(store string) bool {
-	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool { return b.Store == store })
+	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool { return b.Store == store && c.t.isDue(b) })
 }
 
 // IsFilling implements plan.FillingContext.

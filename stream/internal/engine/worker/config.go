@@ -24,8 +24,9 @@ type Config struct {
 	// These fields are documented in stream.Config. No defaults are applied here.
 	CommitInterval, TransactionTimeout, CheckpointInterval time.Duration
 	AcceptLostRecords, Drain                               bool
-	// Targets can be nil, see [task.Config].
-	Targets func() plan.Offsets
+	// Targets and HasCaughtUp can be nil, see [task.Config].
+	Targets     func() plan.Offsets
+	HasCaughtUp func() bool
 	// Cut is nil unless the app is a rebuild, see [task.Config].
 	Cut         func() *task.Cut
 	RestartTask func(report.TaskFailure) bool

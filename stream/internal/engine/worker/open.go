@@ -255,6 +255,7 @@ func (t *Task) create() (err error) {
 	cfg.Sparing = w.cfg.Sparing
 	cfg.Drain = w.cfg.Drain || w.draining
 	cfg.Targets = w.cfg.Targets
+	cfg.HasCaughtUp = w.cfg.HasCaughtUp
 	cfg.Cut = w.cfg.Cut
 	for _, p := range t.Sources {
 		cfg.Partitions = append(cfg.Partitions, t.layout.Partitions[p.Topic])

@@ -48,6 +48,8 @@ type Correction struct {
 	Refilters bool `json:"refilters,omitempty"`
 	// IsFirst is set if closed windows go to an output that the app has never written.
 	IsFirst bool `json:"is_first,omitempty"`
+	// AwaitsInput is [plan.Backfill.AwaitsInput]. Generation is then 0 until the app's next start, see rewound_outputs.go.
+	AwaitsInput bool `json:"awaits_input,omitempty"`
 	// IsCollected is set if no table has the rows. Store and Previous then name the retired store in which a rebuild has collected them.
 	IsCollected bool `json:"is_collected,omitempty"`
 }
@@ -61,7 +63,7 @@ func (c Correction) isPending(m *Manifest, commits Commits) bool {
 	if c.IsCollected {
 		s = find(m.RetiredStores, c.Store)
 	}
-	return s != nil && m.backfilledIn(s, commits) < c.Generation
+	return c.isUnassigned() || (s != nil && m.backfilledIn(s, commits) < c.Generation)
 }
 
 // partitionsOf returns the partition count of a topic that the app reads, or 0 if the topic has been deleted.
@@ -71,17 +73,17 @@ func (m *Manifest) partitionsOf(topic string) int32 {
 
 // IsCuttingOver reports whether the app has adopted a rebuild, but hasn't caught up with it or corrected all outputs yet.
 func (m *Manifest) IsCuttingOver(commits Commits) bool {
-	isPending := func(c Correction) bool { return c.isPending(m, commits) }
+	isPending := func(c Correction) bool { return !c.AwaitsInput && c.isPending(m, commits) }
 	hasEarlierRecords := func(t ManifestTopic) bool { return len(t.stillInFlight(commits)) > 0 }
 	isBehind := slices.ContainsFunc(m.Repartitions, hasEarlierRecords)
 	return isBehind || m.awaitsFirstCommit(commits) || slices.ContainsFunc(m.Corrections, isPending)
 }
 
-// CorrectsWith reports whether a correction may still need a retired changelog.
-func (m *Manifest) CorrectsWith(changelog string) bool {
+// CorrectsWith reports whether a correction still needs a retired changelog.
+func (m *Manifest) CorrectsWith(changelog string, commits Commits) bool {
 	return slices.ContainsFunc(m.Corrections, func(c Correction) bool {
-		previous := find(m.RetiredStores, c.Previous)
-		return previous != nil && previous.Changelog == changelog
+		previous := m.anyStore(c.Previous)
+		return previous != nil && previous.Changelog == changelog && (c.isPending(m, commits) || m.IsCuttingOver(commits))
 	})
 }
 
@@ -91,7 +93,7 @@ func (m *Manifest) continueCorrections(old *Manifest, commits Commits) (needsGen
 		if previous := old.anyStore(c.Previous); previous != nil {
 			c.Previous = m.nameAfterDeploy(previous) // the name changes if m uses it again
 		}
-		if c.isPending(old, commits) && (!c.IsCollected || m.canSend(c, old)) {
+		if !c.AwaitsInput && c.isPending(old, commits) && (!c.IsCollected || m.canSend(c, old)) {
 			m.Corrections = append(m.Corrections, c)
 		}
 	}
@@ -185,9 +187,9 @@ func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
 	if c.IsCollected {
 		return c.collectedBackfill(m)
 	}
-	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: c.Output, Receivers: map[string]bool{}}
+	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: c.Output, AwaitsInput: c.AwaitsInput, Receivers: map[string]bool{}}
 	s := find(m.Stores, c.Store)
-	if s == nil {
+	if s == nil || c.isUnassigned() {
 		return b, false
 	}
 	if previous := m.anyStore(c.Previous); previous != nil {

@@ -65,20 +65,6 @@ func allRecordsOf(operator, topic string) []Place {
 	return []Place{{operator, topic, &ManifestStore{}}} // a non-nil store makes all records count, not just unread ones
 }
 
-// TableOutputs lists the outputs that receive a table's rows, such as "topic totals" and "sink orders".
-func (m *Manifest) TableOutputs() (outputs []string) {
-	for i := range m.Operators {
-		switch o := &m.Operators[i]; {
-		case o.Role != prop.Sink || m.tablesIn(m.place(o)) == nil:
-		case find(m.Repartitions, m.topicOf(*o)) != nil:
-			outputs = append(outputs, "sink "+o.Name)
-		default:
-			outputs = append(outputs, m.place(o))
-		}
-	}
-	return outputs
-}
-
 // staleOutputs refuses to backfill an output that may still hold rows from an earlier plan. A backfill sends the
 // table's current rows, but wouldn't delete the stale ones. This applies if the output was re-added and can't catch
 // up, if it used to receive a different table, or if its table starts over.

@@ -20,7 +20,7 @@
 //	CatchUp   the previous program's rows, and later input  catch_up.go
 //
 // outputs.go, resend.go and mapped_tables.go decide what each output must receive from a store. If no store has its
-// results, collected.go lets the rebuild compute them.
+// results, collected.go lets the rebuild compute them. rewound_outputs.go applies the same corrections after a reset or a restore.
 //
 // There are three ways to walk upstream from an operator. For a join of orders with a table of customers:
 //

@@ -33,6 +33,11 @@ func (m *Manifest) mappedTable(sink *ManifestOperator) *ManifestOperator {
 	return nil
 }
 
+// passesTombstones reports whether a table can delete one of a sink's rows by its own key.
+func (m *Manifest) passesTombstones(sink *ManifestOperator) bool {
+	return !sink.Output.NoDeletes && !slices.ContainsFunc(m.pathTo(sink), (*ManifestOperator).ChangesKey)
+}
+
 // correctedFrom returns all sinks that can receive a [Correction] from a table.
 func (m *Manifest) correctedFrom(table *ManifestOperator) []*ManifestOperator {
 	mapped := slices.DeleteFunc(m.sinks(), func(sink *ManifestOperator) bool { return m.mappedTable(sink) != table })
@@ -47,9 +52,8 @@ func (m *Manifest) mappedCorrections(table, sink *ManifestOperator, old *Manifes
 	if !isCorrectable || !c.hasOutdatedResults(sink) || c.choosesFor(sink, plan.FromNow) {
 		return nil
 	}
-	passesTombstones := !sink.Output.NoDeletes && !slices.ContainsFunc(m.pathTo(sink), (*ManifestOperator).ChangesKey)
 	was := m.predecessorIn(place, table.Store, old)
-	if was != nil && m.isRebuilt(table.Store) && passesTombstones && c.whyNotCorrectable(table, sink, was) == "" {
+	if was != nil && m.isRebuilt(table.Store) && m.passesTombstones(sink) && c.whyNotCorrectable(table, sink, was) == "" {
 		list = append(list, Correction{Store: table.Store, Output: place, Previous: m.nameAfterDeploy(was)})
 	}
 	return append(list, Correction{Store: table.Store, Output: place})

@@ -17,7 +17,7 @@ import (
 // merges two tasks, a task starts its unfinished generation over, so all of that generation must be safe to repeat.
 func (m *Manifest) lastBlocking(backfills []plan.Backfill) (generation int64) {
 	for _, b := range backfills {
-		if b.Resend == nil && b.Collected == nil && !m.onlyUpdatesOutputs(b) {
+		if b.Resend == nil && b.Collected == nil && !b.AwaitsInput && !m.onlyUpdatesOutputs(b) {
 			generation = max(generation, b.Generation)
 		}
 	}
@@ -70,7 +70,8 @@ func (m *Manifest) withUnfinished(corrections []Correction, old *Manifest, commi
 			}
 			isRenamed := find(m.Stores, b.Store) == nil
 			hasLeft := old.writesRowsTo(b.Store, c.Output) && !m.writesRowsTo(b.Store, c.Output)
-			if (isRenamed || hasLeft) && !slices.Contains(all, inherited) {
+			needsHeir := (isRenamed || hasLeft) && !b.AwaitsInput
+			if needsHeir && !slices.Contains(all, inherited) {
 				all = append(all, inherited)
 			}
 		}

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -55,6 +56,17 @@ func (m *Manifest) WrittenOutputs() (places []string) {
 		places = append(places, e.Place)
 	}
 	return places
+}
+
+// Callers names the operators that call other systems for the records of some inputs. Sinks don't count. m may be nil.
+func (m *Manifest) Callers(inputs []string) (names []string) {
+	for _, o := range cmp.Or(m, &Manifest{}).Operators {
+		makesCalls := o.Calls == prop.ForEffects || o.Calls == prop.ForAnswers
+		if makesCalls && o.Role != prop.Sink && m.GetsRecordsOf(o.Name, inputs) {
+			names = append(names, o.Name)
+		}
+	}
+	return names
 }
 
 // Repeats says what happens in an app if one of its inputs receives records a second time.

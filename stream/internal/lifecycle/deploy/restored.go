@@ -54,13 +54,18 @@ func (m *Manifest) Convergences(old *Manifest) map[string]Convergence {
 
 // resentTables returns the tables whose rows a sink receives again after a restore.
 func (m *Manifest) resentTables(sink *ManifestOperator, old *Manifest) []*ManifestOperator {
-	if sink.Calls != prop.ForEffects || !m.isKeyed(sink) || !old.hasPlace(m.place(sink)) {
+	if sink.Calls != prop.ForEffects || !old.hasPlace(m.place(sink)) {
 		return nil
 	}
-	c := &comparison{old: old, new: m}
+	return slices.DeleteFunc(m.tablesOfKeyed(sink), func(table *ManifestOperator) bool { return find(old.Stores, table.Store) == nil })
+}
+
+// tablesOfKeyed returns the tables that can send their rows to a sink again. It returns nil unless the sink's output is keyed.
+func (m *Manifest) tablesOfKeyed(sink *ManifestOperator) []*ManifestOperator {
+	c := &comparison{old: m, new: m}
 	canResend := func(table *ManifestOperator) bool {
 		switch {
-		case find(old.Stores, table.Store) == nil || !slices.Contains(m.correctedFrom(table), sink):
+		case !m.isKeyed(sink) || !slices.Contains(m.correctedFrom(table), sink):
 			return false
 		case sink.Output.WindowsOf == table.Store || m.mappedTable(sink) == table:
 			return true

@@ -17,6 +17,14 @@ func (m *Manifest) lasting() Ledger {
 	for _, e := range m.outputEntries() {
 		l.put(Entry{Place: e.Place, MissedUntil: plan.NoTime, End: Forgotten, Table: e.Table, Window: e.Window})
 	}
+	for _, c := range m.Corrections {
+		if c.isUnassigned() {
+			l.Corrections = append(l.Corrections, c)
+		}
+	}
+	for _, s := range m.WrittenRows() {
+		l.put(m.entry(storePlace(s.Name)))
+	}
 	return l
 }
 
@@ -28,6 +36,10 @@ func (m *Manifest) Replace(later *Manifest) {
 	m.Renewed = m.pastSinks().Union(lasting.Renewed)
 	m.Compacted = merged(lasting.Compacted, m.Compacted)
 	m.Restore = lasting.Restore
+	m.Corrections = slices.Concat(m.Corrections, lasting.Corrections)
+	for _, s := range later.WrittenRows() {
+		m.retire(s)
+	}
 	for _, written := range lasting.Entries {
 		saved := m.entry(written.Place)
 		e := written

@@ -52,13 +52,14 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	retiresStore := len(m.retires(old)) > 0 // a rollback must tell the dead letters from before this deploy from later ones
 	if cutsOver || retiresStore || slices.ContainsFunc(m.Entries, hasPast) {
 		m.Generation = s.generation
-		return
-	}
-	for i, e := range m.Entries {
-		if isNew(e) { // the whole app is new, so there is nothing to backfill
-			m.Entries[i].Generation = 0
+	} else {
+		for i, e := range m.Entries {
+			if isNew(e) { // the whole app is new, so there is nothing to backfill
+				m.Entries[i].Generation = 0
+			}
 		}
 	}
+	m.continueRewind(old, commits)
 }
 
 // succession writes one deploy into the new manifest's ledger.

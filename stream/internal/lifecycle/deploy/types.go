@@ -192,10 +192,11 @@ func onlyAddsFields(was, now shape.Shape) bool {
 }
 
 // LastingFormats returns the part of a manifest that describes data which survives a reset: the Permanent stores that
-// hold the user's types, including retired ones, and what the ledger says about inputs and outputs. It returns nil if
-// there is nothing to remember.
+// hold the user's types, including retired ones, the [Manifest.WrittenRows], and what the ledger says about inputs and outputs.
+// It returns nil if there is nothing to remember.
 func (m *Manifest) LastingFormats() *Manifest {
 	stores := slices.DeleteFunc(slices.Concat(m.Stores, m.RetiredStores), func(s ManifestStore) bool { return !s.Permanent || len(s.Types) == 0 })
+	stores = append(stores, m.WrittenRows()...)
 	ledger := m.lasting()
 	if len(stores) == 0 && reflect.ValueOf(ledger).IsZero() {
 		return nil

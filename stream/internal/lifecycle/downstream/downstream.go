@@ -1,4 +1,5 @@
-// Package downstream keeps a reset, a restore or a deploy from making other apps count results twice.
+// Package downstream keeps a reset, a restore or a deploy from making other apps count results twice, and the first two
+// from repeating calls.
 //
 // It reads the manifests of the cluster's apps, and follows the repeated results from app to app until an operator
 // accumulates them; see [deploy.Manifest.RepeatsFrom]. It can't see other Kafka consumers, or apps whose plan topics the
@@ -30,7 +31,9 @@ const concurrentReads = 8
 type Rewrite struct {
 	App    string
 	Topics []string
-	// Accepted lists the apps in which the user accepts duplicates.
+	// Callers names the operators that will repeat their calls.
+	Callers []string
+	// Accepted lists the apps and operators in which the user accepts duplicates.
 	Accepted []string
 }
 
@@ -60,6 +63,14 @@ func (r Rewrite) Check(ctx context.Context, c *client.Client, remedy string) (wa
 		return nil, err
 	}
 	var refusals []error
+	for _, name := range r.Callers {
+		if what := fmt.Sprintf("operator %q will repeat its calls", name); slices.Contains(r.Accepted, name) {
+			warnings = append(warnings, what+", which you have accepted")
+		} else {
+			refusals = append(refusals, fmt.Errorf("%s: to avoid that, deploy the program that you want instead, because a deploy repeats no calls; "+
+				"to go ahead anyway, add --accept-duplicates-in %s (Config.AcceptDuplicatesIn)", what, name))
+		}
+	}
 	for _, f := range found {
 		if f.Accept == nil {
 			warnings = append(warnings, f.What)

@@ -120,13 +120,17 @@ func (op *Operation) SaveProgress(ctx context.Context, detail any) error {
 	return op.Save(ctx, work)
 }
 
-// DeleteObsolete deletes the topics in op.Obsolete, and waits until they are gone.
+// DeleteObsolete deletes the topics in op.Obsolete, and waits until they are gone. It first copies the keys that the
+// app's outputs will need.
 func (op *Operation) DeleteObsolete(ctx context.Context) error {
 	if len(op.Obsolete) == 0 {
 		return nil
 	}
 	topics, err := op.app.Client.Topics(ctx, op.Obsolete...)
 	if err != nil {
+		return err
+	}
+	if err := op.keepWrittenRows(ctx, topics); err != nil {
 		return err
 	}
 	if err := op.Step(ctx, "deleting topics"); err != nil {

@@ -30,8 +30,8 @@ type CompareOptions struct {
 func Compare(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.Comparison, error) {
 	var structure uint64
 	if running.IsRecorded() {
-		structure = running.Structure() // before forgetDeleted, so that it matches the running processes
-		if err := forgetDeleted(ctx, c, running); err != nil {
+		structure = running.Structure() // before ForgetDeleted, so that it matches the running processes
+		if err := ForgetDeleted(ctx, c, running); err != nil {
 			return nil, err
 		}
 	}
@@ -217,9 +217,9 @@ func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Compar
 	return nil
 }
 
-// forgetDeleted removes stores and repartitions from m if their topics have been deleted. A broker may not have heard
+// ForgetDeleted removes stores and repartitions from m if their topics have been deleted. A broker may not have heard
 // of a new topic yet, so each missing topic is confirmed with the controller.
-func forgetDeleted(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
+func ForgetDeleted(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
 	names := m.OwnTopics()
 	if len(names) == 0 {
 		return nil

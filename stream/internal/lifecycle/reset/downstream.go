@@ -1,6 +1,7 @@
 package reset
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -11,13 +12,20 @@ import (
 const downstreamRemedy = "start a version that writes to a new topic with --reset, and then point that app at the new topic and reset it too; " +
 	"or, if both apps can be recomputed in full, first reset that app, and delete and recreate the topics in between"
 
-// checkDownstream refuses a reset that would make another app count results twice, and fills in [report.Reset.Downstream].
+// checkDownstream refuses a reset that would repeat calls, or make another app count results twice. It fills in
+// [report.Reset.Downstream].
 func (r *reset) checkDownstream(ctx context.Context) (err error) {
-	hasOffsets := slices.ContainsFunc(r.report.Inputs, func(in report.ResetInput) bool { return in.From >= 0 })
-	if hasOffsets && len(r.report.Outputs) == 0 { // without offsets, nobody knows what the app has read
-		return nil
+	var repeated []string
+	for _, in := range r.report.Inputs {
+		if mayRepeat(in) && (r.manifest == nil || !r.manifest.Continues(in.Topic)) {
+			repeated = append(repeated, in.Topic)
+		}
 	}
-	rewrite := downstream.Rewrite{App: r.cfg.App, Topics: downstream.TopicsAmong(r.repeatedOutputs()), Accepted: r.cfg.AcceptDuplicatesIn}
+	rewrite := downstream.Rewrite{App: r.cfg.App, Callers: cmp.Or(r.cfg.Next, r.manifest).Callers(repeated), Accepted: r.cfg.AcceptDuplicatesIn}
+	hasOffsets := slices.ContainsFunc(r.report.Inputs, func(in report.ResetInput) bool { return in.From >= 0 })
+	if !hasOffsets || len(r.report.Outputs) > 0 { // without offsets, nobody knows what the app has read
+		rewrite.Topics = downstream.TopicsAmong(r.repeatedOutputs())
+	}
 	r.report.Downstream, err = rewrite.Check(ctx, r.cfg.Client, downstreamRemedy)
 	return err
 }

@@ -18,6 +18,7 @@ import (
 // findInexact fills in [report.Reset.Inexact].
 func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic, committed plantopic.Offsets) error {
 	if r.manifest == nil {
+		r.findLostSinceReset()
 		return nil
 	}
 	var reread []string
@@ -32,6 +33,7 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 	if err != nil {
 		return err
 	}
+	var all []deploy.Gap
 	for _, topic := range slices.Sorted(maps.Keys(losses)) {
 		loss := losses[topic]
 		gaps := slices.DeleteFunc(r.manifest.Gaps(map[string]deploy.Loss{topic: loss}), func(gap deploy.Gap) bool {
@@ -39,11 +41,13 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 		})
 		if len(gaps) > 0 && !r.isIntact(ctx, topics[topic], committed) {
 			r.report.Inexact = append(r.report.Inexact, describeGaps(gaps))
+			all = append(all, gaps...)
 		}
 	}
 	if gaps := r.manifest.GapsFromRemovedInputs(); len(gaps) > 0 {
 		r.report.Inexact = append(r.report.Inexact, describeGaps(gaps))
 	}
+	r.findLastCopies(all, topics)
 	return ctx.Err()
 }
 

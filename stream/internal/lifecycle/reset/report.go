@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -26,8 +27,11 @@ func (r *Report) ReadsAgain() bool { return slices.ContainsFunc(r.Inputs, mayRep
 // Warnings returns the consequences of the reset that a user should confirm, each as a sentence.
 func (r *Report) Warnings() (warnings []string) {
 	if len(r.Outputs) > 0 {
-		warnings = append(warnings, "outdated results will stay in the outputs, and "+
+		warnings = append(warnings, "outdated results will stay unless a table has a keyed output, and "+
 			"the app will write results again that it has written before, to "+strings.Join(r.Outputs, ", "))
+	}
+	if len(r.Corrected) > 0 {
+		warnings = append(warnings, offline.DeletesRows(r.Corrected))
 	}
 	for _, in := range r.Inputs {
 		if len(in.Feeds) > 0 && skipsBeginning(in) {

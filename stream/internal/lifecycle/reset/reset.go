@@ -66,6 +66,8 @@ type reset struct {
 	manifest *deploy.Manifest // the deployed plan, or nil if the app hasn't run since the last reset
 	offsets  plantopic.Offsets
 	report   Report
+	// corrected lists the outputs that the app will correct.
+	corrected []deploy.KeyedOutput
 	// replaced is the work of an interrupted reset that this one replaces, or the zero value.
 	replaced offline.Rewind
 	// scratchPlan is the plan topic if the app is a rebuild, which a reset removes altogether.
@@ -143,6 +145,9 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 		return err
 	}
 	if err := r.chooseOffsets(ctx, partitions, topics, committed); err != nil {
+		return err
+	}
+	if err := r.planCorrections(ctx, topics, committed); err != nil {
 		return err
 	}
 	if err := r.findInexact(ctx, topics, committed); err != nil {

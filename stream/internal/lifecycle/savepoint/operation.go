@@ -111,12 +111,12 @@ func (r *restore) run(ctx context.Context) error {
 	return op.Finish(ctx, r.finish)
 }
 
-// checkDownstream refuses a restore that would make another app count results twice.
+// checkDownstream refuses a restore that would repeat calls, or make another app count results twice.
 func (r *restore) checkDownstream(ctx context.Context) error {
-	if r.report.Moved { // the first copies are on another cluster
-		return nil
+	rewrite := downstream.Rewrite{App: r.apps[0].ID, Callers: r.callers(), Accepted: r.AcceptDuplicatesIn}
+	if !r.report.Moved { // otherwise the first copies are on another cluster
+		rewrite.Topics = downstream.TopicsAmong(r.report.Outputs)
 	}
-	rewrite := downstream.Rewrite{App: r.apps[0].ID, Topics: downstream.TopicsAmong(r.report.Outputs), Accepted: r.AcceptDuplicatesIn}
 	warnings, err := rewrite.Check(ctx, r.Client, "to undo a deploy without repeating a stream's results, deploy the previous program instead")
 	r.report.Warnings = append(r.report.Warnings, warnings...)
 	return err
@@ -154,7 +154,7 @@ func (r *restore) noteArguments() (err error) {
 // commit commits the restore of one app.
 func (r *restore) commit(ctx context.Context, a *app) (*offline.Operation, error) {
 	now := r.present[a.ID]
-	change := offline.Change{Kind: transition.Restore, Manifest: now.Record.Manifest, Origin: r.origin, Work: r.workOf(a), Detail: r.progress}
+	change := offline.Change{Kind: transition.Restore, Manifest: now.encoded, Origin: r.origin, Work: r.workOf(a), Detail: r.progress}
 	return now.Commit(ctx, change)
 }
 

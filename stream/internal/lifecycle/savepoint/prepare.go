@@ -87,6 +87,7 @@ func (r *restore) prepare(ctx context.Context) (err error) {
 		refusals = append(refusals, r.prepareTopic(ctx, t))
 	}
 	for _, a := range r.apps {
+		refusals = append(refusals, r.planCorrections(ctx, a))
 		r.findDeleted(a)
 	}
 	return errors.Join(refusals...)
@@ -134,7 +135,7 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 	if err != nil {
 		return fmt.Errorf("app %q: %w", a.ID, err)
 	}
-	now := &present{Basis: basis, manifest: basis.Manifest}
+	now := &present{Basis: basis, manifest: basis.Manifest, encoded: basis.Record.Manifest}
 	now.lasting, err = plantopic.LastingFormatsOf(basis.Record)
 	if err != nil {
 		return err
@@ -185,6 +186,7 @@ func (r *restore) announce() {
 			o := now.Offsets[p]
 			advanced = advanced || (!r.report.Moved && !r.kept[p.Topic] && was != fmt.Sprint(o.Offset, o.Metadata))
 		}
+		now.hasAdvanced = advanced
 		if advanced {
 			r.progress.Rewound[a.ID] = max(r.progress.Rewound[a.ID], a.plan().Rewound(now.decoded.ByTopic()))
 		}
@@ -193,12 +195,6 @@ func (r *restore) announce() {
 			r.report.Outputs = append(r.report.Outputs, "all outputs of app "+a.ID)
 		} else if advanced {
 			r.report.Outputs = append(r.report.Outputs, outputs...)
-			if tables := slices.DeleteFunc(a.plan().TableOutputs(), func(o string) bool { return !slices.Contains(outputs, o) }); len(tables) > 0 {
-				r.warn("rows that the app has changed or deleted since the save are not rolled back in %s until their keys are updated again: "+
-					"even if the program is unchanged, a row that existed only briefly can remain; "+
-					"for an exact copy, deploy the program with a new topic or sink for the table, "+
-					"which will receive all of its rows", strings.Join(tables, ", "))
-			}
 		}
 		for _, m := range []*deploy.Manifest{a.plan(), now.manifest} {
 			for _, s := range m.Stores {
@@ -232,6 +228,9 @@ func (r *restore) findDeleted(a *app) {
 		own = append(own, plan.RedriveTopic(a.ID, name))
 	}
 	own = slices.DeleteFunc(own, func(name string) bool { return r.found[name] == nil || r.kept[name] })
+	for _, s := range now.manifest.WrittenRows() {
+		own = slices.DeleteFunc(own, func(name string) bool { return name == s.Changelog })
+	}
 	for _, t := range r.replaced {
 		if t.App == a.ID { // even if it doesn't exist yet, because a reset may have to clean up after this restore
 			own = append(own, t.Name)
@@ -300,6 +299,7 @@ func (r *restore) checkInput(ctx context.Context, t *topic, now *client.Topic) e
 		return err
 	}
 	refuse := func(what string) error {
+		r.incomplete = append(r.incomplete, t.Name)
 		if r.AcceptLostRecords {
 			r.warn("%s", what)
 			return nil

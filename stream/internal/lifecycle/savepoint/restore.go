@@ -40,6 +40,8 @@ type restore struct {
 	// replaced lists the internal topics to recreate, and filled lists the other topics to write. rewound lists the
 	// dead-letter topics to rewind on the same cluster.
 	replaced, filled, rewound []*topic
+	// incomplete lists the inputs that lack records which the apps have to read again.
+	incomplete []string
 	// places maps each partition's stored offsets to their new values.
 	places map[client.Partition]*places
 	ids    map[string][16]byte
@@ -52,9 +54,12 @@ type present struct {
 	*offline.Basis
 	manifest *deploy.Manifest // never nil
 	lasting  *deploy.Manifest // what a reset keeps of the manifest, or nil
+	encoded  []byte           // the manifest that the restore commits
 	// decoded holds the decoded offsets. Unreadable checkpoints are tolerated, because a restore is one way to replace
 	// them.
 	decoded plantopic.Offsets
+	// hasAdvanced is set if the app may have processed records since the save.
+	hasAdvanced bool
 	// obsolete lists the topics that the restore deletes or replaces.
 	obsolete []string
 }

@@ -282,7 +282,11 @@ func (c *Checker) withoutPlan(ctx context.Context, commits deploy.Commits, admit
 		return c.topics.Manifest(), c.checkOnlyPlanIsLost(ctx, commits)
 	}
 	saved, err := plantopic.LastingFormatsOf(v.record)
-	return v.manifest.FirstPredecessor(saved), err
+	if err != nil {
+		return nil, err
+	}
+	predecessor := v.manifest.FirstPredecessor(saved)
+	return predecessor, plantopic.ForgetDeleted(ctx, c.client, predecessor)
 }
 
 // checkOnlyPlanIsLost returns an error unless an app whose plan is gone can continue from its stores and offsets.

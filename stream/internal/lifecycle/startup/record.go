@@ -136,6 +136,10 @@ func (d *Deployer) logConsequences(v *verdict) {
 	if v.manifest.RestoredTo != "" {
 		d.log.Info().Msg("the cluster was restored from a backup, and the app continues from that instant")
 	}
+	if outputs := v.manifest.UncorrectedOutputs(v.previous, v.commits); len(outputs) > 0 {
+		d.log.Warn().Strs("outputs", outputs).Msg("these outputs keep their outdated rows, because their tables' keys, partitions or inputs " +
+			"differ from those before the reset or restore: for an exact copy, write the table to a new topic or sink")
+	}
 	d.logStarts(v.manifest)
 	if previous := v.manifest.Previous; v.restructures && previous != nil && len(previous.Unfinished) > 0 {
 		d.log.Warn().Strs("stores", previous.Unfinished).

@@ -41,6 +41,9 @@ func (l *life) save(options admin.SaveOptions) string {
 func (l *life) restore(dir string) *admin.RestoreReport {
 	unchanged := l.unchanged()
 	announced, err := admin.Restore(l.t.Context(), l.config("dry-run", newLine(0)), dir, admin.RestoreOptions{DryRun: true})
+	if l.acceptsCalls(err) {
+		announced, err = admin.Restore(l.t.Context(), l.config("dry-run", newLine(0)), dir, admin.RestoreOptions{DryRun: true})
+	}
 	l.must(err)
 	unchanged()
 	l.say("announced: %+v", *announced)
@@ -100,6 +103,7 @@ func (l *life) undoWithSavepoint(step func()) {
 			}
 		}
 	}
+	outdated := l.keyedTables()
 	announced := l.restore(dir)
 	l.program = program
 	if l.resets == resets {
@@ -111,6 +115,7 @@ func (l *life) undoWithSavepoint(step func()) {
 	l.write()
 	if l.partitions == partitions {
 		l.startAll()
+		l.awaitConvergence(outdated)
 	} else {
 		l.startWithPartitions(l.partitions)
 	}

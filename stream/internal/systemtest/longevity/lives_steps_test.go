@@ -316,6 +316,10 @@ func (l *life) startOver(offset int64) {
 		dryRun.AcceptLostRecords = true
 		announced, err = admin.Reset(l.t.Context(), dryRun, options)
 	}
+	if l.acceptsCalls(err) {
+		dryRun.AcceptDuplicatesIn = l.settings.AcceptDuplicatesIn
+		announced, err = admin.Reset(l.t.Context(), dryRun, options)
+	}
 	l.must(err)
 	unchanged()
 	l.say("announced: %+v", *announced)
@@ -323,6 +327,10 @@ func (l *life) startOver(offset int64) {
 		l.checkAnnounced(announced.Outputs, nil)
 	}
 
+	outdated := l.keyedTables()
+	if len(l.program.Deploys) > 0 || l.inputsHaveGrown() { // a deploy may have left rows that no changelog knows, and keys may move
+		outdated = nil
+	}
 	options.DryRun = false
 	l.must(l.command("reset", 8, func(ctx context.Context, cfg stream.Config) error {
 		cfg.AcceptLostRecords = dryRun.AcceptLostRecords
@@ -356,6 +364,7 @@ func (l *life) startOver(offset int64) {
 	if manifest := l.manifest(); l.truncated && manifest != nil {
 		l.program = l.program.AfterReset(manifest)
 	}
+	l.awaitConvergence(outdated)
 }
 
 func (l *life) inputsHaveGrown() bool {

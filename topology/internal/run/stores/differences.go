@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"fmt"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
@@ -94,7 +95,12 @@ func (d Differences) emitOne(cell AnyCell, key, was, now []byte) error {
 	if was != nil && now != nil && d.Cells.isSame(was[TimestampSize:], now[TimestampSize:]) {
 		return nil
 	}
-	if err := d.Cells.DecodeKey(cell, raw); err != nil {
+	err = d.Cells.DecodeKey(cell, raw)
+	if err != nil && now == nil { // the program's own serde may have changed its encoding
+		d.I.Ctx.Warn(d.Operator, fmt.Errorf("the output keeps an outdated row, which you must delete by hand, because its key %q can't be decoded: %w", raw, err))
+		return nil
+	}
+	if err != nil {
 		return d.Broken(run.Wrap("stored key", err))
 	}
 	if now != nil {

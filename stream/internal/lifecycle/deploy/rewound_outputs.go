@@ -1,0 +1,212 @@
+package deploy
+
+import (
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/state"
+)
+
+// A reset or a restore rewinds an app's tables, but not its keyed outputs. Suppose that a bad version has written the keys a
+// and x, and that the right table has a and b. Only the bad version's changelog knows about x. So:
+//
+//  1. The command records a [Correction] for the output, and copies the changelog's keys before it deletes that topic. The
+//     copy is a retired store. Any program may start next, so the correction is still unassigned.
+//  2. The next start assigns the correction to the table that now feeds the output.
+//  3. Once the app has caught up, each task compares its table with the copy. It sends a and b again, and deletes x.
+//
+// If another command, a deploy or a rescale comes first, the unfinished corrections are assigned again.
+
+// isUnassigned reports whether the app hasn't started since a reset or a restore recorded the correction.
+func (c Correction) isUnassigned() bool { return c.AwaitsInput && c.Generation == 0 }
+
+// KeyedOutput is an output that is corrected after a reset or a restore.
+type KeyedOutput struct {
+	// Place identifies the output, Operator writes it, and Name is a text such as "sink totals".
+	Place, Operator, Name string
+	// Inputs are the topics on which its rows depend. FormerInputs are those that were removed or recreated.
+	Inputs, FormerInputs []string
+	HasWindows           bool
+}
+
+// KeyedOutputs returns the keyed outputs that hold the rows of tables. It relies on [ManifestTopic.Compacted].
+func (m *Manifest) KeyedOutputs() (outputs []KeyedOutput) {
+	for _, sink := range m.sinks() {
+		output := KeyedOutput{Place: m.place(sink), Operator: sink.Name, Name: m.describeOutputs([]*ManifestOperator{sink})}
+		output.Inputs = m.feedOf(namesOf(m.walk(sink.Inputs, m.dependencies))...).topics
+		tables := m.tablesOfKeyed(sink)
+		for _, table := range tables {
+			output.FormerInputs = append(output.FormerInputs, m.formerInputs(table)...)
+			output.HasWindows = table.Windows != nil
+		}
+		if len(tables) > 0 {
+			outputs = append(outputs, output)
+		}
+	}
+	return outputs
+}
+
+// CopyID returns the [ManifestStore.Rebuild] of the store that keeps a replaced changelog's keys. It depends only on the topic,
+// so whoever finishes the command knows which topics to copy.
+func CopyID(changelog string, topicID [16]byte) string {
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(append(topicID[:], changelog...)))
+}
+
+// Rewind records the corrections that some outputs will need after a reset or a restore. commits are the app's offsets before
+// that command, and topicIDs has the existing topics that it may delete.
+func (m *Manifest) Rewind(outputs []KeyedOutput, commits Commits, topicIDs map[string][16]byte) {
+	list := m.unfinishedRewind(commits)
+	for _, output := range outputs {
+		for _, c := range m.writersOfRows(output.Place, commits) {
+			was := m.anyStore(c.Previous)
+			if id, isDeleted := topicIDs[was.Changelog]; isDeleted && was.isReplaceable() {
+				list = append(list, Correction{Store: c.Store, Output: c.Output, Previous: m.addCopy(*was, c.Store, id)})
+			}
+		}
+		if !slices.ContainsFunc(list, func(c Correction) bool { return c.Output == output.Place }) {
+			list = append(list, Correction{Output: output.Place})
+		}
+	}
+	m.Corrections = slices.DeleteFunc(m.Corrections, func(c Correction) bool { return c.AwaitsInput })
+	for _, c := range list {
+		m.Corrections = append(m.Corrections, Correction{Store: c.Store, Output: c.Output, Previous: c.Previous, AwaitsInput: true})
+	}
+}
+
+// writersOfRows returns a correction for each store whose keys an output may hold. Previous names that store.
+func (m *Manifest) writersOfRows(place string, commits Commits) (list []Correction) {
+	for _, sink := range m.sinksOf(place) {
+		for _, table := range m.tablesOfKeyed(sink) {
+			if m.canDeleteRows(sink) {
+				list = append(list, Correction{Store: table.Store, Output: place, Previous: table.Store})
+			}
+		}
+	}
+	if removed := m.retired(place); removed != nil {
+		for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
+			if slices.Contains(slices.Collect(maps.Values(removed.Changelogs)), s.Changelog) {
+				list = append(list, Correction{Store: s.Name, Output: place, Previous: s.Name})
+			}
+		}
+	}
+	for _, c := range m.Corrections {
+		isFromDeploy := !c.AwaitsInput && !c.IsCollected
+		if isFromDeploy && c.Output == place && m.anyStore(c.Previous) != nil && c.isPending(m, commits) {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+func (m *Manifest) canDeleteRows(sink *ManifestOperator) bool {
+	return sink.Output.WindowsOf != "" || m.passesTombstones(sink)
+}
+
+// addCopy adds the retired store that will keep the keys of an earlier version of a table, and returns its name.
+func (m *Manifest) addCopy(was ManifestStore, table string, topicID [16]byte) string {
+	copied := was
+	copied.Rebuild = CopyID(was.Changelog, topicID)
+	copied.Name = table + ".before-" + copied.Rebuild
+	copied.Changelog = plan.ChangelogTopic(m.App, state.Spec{Name: table, Rebuild: copied.Rebuild})
+	m.retire(copied)
+	m.put(Entry{Place: storePlace(copied.Name), MissedUntil: plan.NoTime, End: Forgotten, Inputs: m.entry(storePlace(was.Name)).Inputs})
+	return copied.Name
+}
+
+func (m *Manifest) retire(s ManifestStore) {
+	if m.anyStore(s.Name) == nil {
+		m.RetiredStores = append(m.RetiredStores, s)
+	}
+}
+
+// WrittenRows returns the copies that [Manifest.Rewind] has added or kept. They outlast the command.
+func (m *Manifest) WrittenRows() []ManifestStore {
+	return slices.DeleteFunc(slices.Concat(m.Stores, m.RetiredStores), func(s ManifestStore) bool {
+		return !slices.ContainsFunc(m.Corrections, func(c Correction) bool { return c.isUnassigned() && c.Previous == s.Name })
+	})
+}
+
+// unfinishedRewind returns the corrections that an earlier reset or restore still needs.
+func (m *Manifest) unfinishedRewind(commits Commits) []Correction {
+	return slices.DeleteFunc(slices.Clone(m.Corrections), func(c Correction) bool { return !c.AwaitsInput || !c.isPending(m, commits) })
+}
+
+// continueRewind adds the corrections that a reset or a restore still needs. A task runs its backfills by generation, and a
+// deploy's backfills may have to precede the input. So these corrections always have the last generation to themselves.
+func (m *Manifest) continueRewind(old *Manifest, commits Commits) {
+	unfinished := old.unfinishedRewind(commits)
+	isOutdated := func(c Correction) bool {
+		was := m.anyStore(c.Previous)
+		now := find(m.Stores, c.Store)
+		isRescaled := was != nil && now != nil && was.Partitions != now.Partitions
+		return c.isUnassigned() || c.Generation < m.Generation || isRescaled
+	}
+	if !slices.ContainsFunc(unfinished, isOutdated) {
+		m.Corrections = append(m.Corrections, unfinished...)
+		return
+	}
+	generation := m.Generation + 1
+	for _, earlier := range unfinished {
+		for _, c := range m.assign(earlier, old) {
+			c.Generation = generation
+			c.AwaitsInput = true
+			if !slices.Contains(m.Corrections, c) {
+				m.Corrections = append(m.Corrections, c)
+			}
+			m.Generation = generation
+		}
+	}
+}
+
+// assign returns the corrections with which the program carries out one that was made for an earlier program.
+func (m *Manifest) assign(earlier Correction, old *Manifest) (list []Correction) {
+	was := old.anyStore(earlier.Previous)
+	sinks := m.sinksOf(earlier.Output)
+	for _, sink := range sinks {
+		tables := m.tablesOfKeyed(sink)
+		heir := slices.IndexFunc(tables, func(table *ManifestOperator) bool { return table.Store == earlier.Store })
+		if heir < 0 && len(sinks) == 1 { // a key that is missing from any of the sink's tables is looked up in their result
+			heir = 0
+		}
+		for i, table := range tables {
+			allRows := Correction{Store: table.Store, Output: earlier.Output, Refilters: sink.Output.WindowsOf != ""}
+			isCompared := i == heir && was != nil && m.canDeleteRows(sink) && m.canCompare(was, table, old)
+			if isCompared {
+				differences := allRows
+				differences.Previous = was.Name
+				differences.FormerKeys = was.deletesRows()
+				list = append(list, differences)
+			}
+			if !isCompared || len(tables) > 1 {
+				list = append(list, allRows)
+			}
+		}
+	}
+	return list
+}
+
+// canCompare reports whether a row is outdated if a copy has it, but the same partition of a table doesn't.
+func (m *Manifest) canCompare(was *ManifestStore, table *ManifestOperator, old *Manifest) bool {
+	now := find(m.Stores, table.Store)
+	hasOwnPartitioner := func(input ManifestTopic) bool { return input.Partitioner != record.KafkaHash }
+	mayMove := !slices.Equal(was.Sources, now.Sources) && slices.ContainsFunc(m.Topics, hasOwnPartitioner)
+	lacksInput := len(inputsMissingFrom(m.completeEntry(table), old.entry(storePlace(was.Name)), table)) > 0
+	keepsWindows := was.Windows != nil && lacksInput
+	return m.hasSameRowKeys(was, now, old) && !mayMove && !keepsWindows
+}
+
+// UncorrectedOutputs returns the outputs in which m, after [Manifest.Succeed], can't delete the rows that a reset or a
+// restore has made outdated.
+func (m *Manifest) UncorrectedOutputs(old *Manifest, commits Commits) (outputs []string) {
+	for _, earlier := range old.unfinishedRewind(commits) {
+		isAssigned := func(c Correction) bool { return c.Output == earlier.Output && c.Previous == earlier.Previous }
+		if earlier.Previous != "" && !slices.ContainsFunc(m.Corrections, isAssigned) && m.hasPlace(earlier.Output) {
+			outputs = append(outputs, m.describeOutputs(m.sinksOf(earlier.Output)))
+		}
+	}
+	return slices.Compact(outputs)
+}

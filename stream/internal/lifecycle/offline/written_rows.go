@@ -1,0 +1,96 @@
+package offline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+)
+
+// KeyedOutputs returns [deploy.Manifest.KeyedOutputs], including the topics that only the cluster knows to be compacted. found
+// has the cluster's topics.
+func KeyedOutputs(ctx context.Context, c *client.Client, m *deploy.Manifest, found map[string]*client.Topic) ([]deploy.KeyedOutput, error) {
+	for i, t := range m.Topics {
+		if t.Role != "sink" || found[t.Topic] == nil {
+			continue
+		}
+		configs, err := c.TopicConfigs(ctx, t.Topic)
+		if err != nil && !errors.Is(err, client.ErrNotAuthorized) {
+			return nil, err
+		}
+		m.Topics[i].Compacted = strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact")
+	}
+	return m.KeyedOutputs(), nil
+}
+
+// DeletesRows announces the corrections of some outputs.
+func DeletesRows(outputs []string) string {
+	return "once the app has caught up, it will delete the rows that it has written but no longer has from " + strings.Join(outputs, ", ")
+}
+
+// LastCopy says what a correction will do to an output if an input has lost records.
+func LastCopy(output, input string) string {
+	return fmt.Sprintf("%s may have the last copy of results from records that are gone from topic %s, and the app will delete "+
+		"the rows that only those records have produced, and lower or replace the others", output, input)
+}
+
+// keepWrittenRows fills the [deploy.Manifest.WrittenRows] from the changelogs that are about to be deleted. If it is repeated,
+// it appends the same records again, which does no harm.
+func (op *Operation) keepWrittenRows(ctx context.Context, obsolete map[string]*client.Topic) error {
+	lasting, err := plantopic.LastingFormatsOf(op.Record())
+	if err != nil || lasting == nil || op.Out == nil {
+		return err
+	}
+	for _, store := range lasting.WrittenRows() {
+		for _, changelog := range obsolete {
+			// The app's own user can write the manifest, so it must not direct this command to another app's topics.
+			areOwn := plan.IsOwnTopic(op.app.ID, changelog.Name) && plan.IsOwnTopic(op.app.ID, store.Changelog)
+			if !areOwn || store.Rebuild != deploy.CopyID(changelog.Name, changelog.ID) {
+				continue
+			}
+			if err := op.copyRows(ctx, changelog, store); err != nil {
+				return fmt.Errorf("keep the keys of topic %s: %w", changelog.Name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// copyRows copies a changelog. The copy isn't compacted, so it never forgets a deleted key.
+func (op *Operation) copyRows(ctx context.Context, changelog *client.Topic, to deploy.ManifestStore) error {
+	if err := op.Step(ctx, "keeping the keys of topic "+changelog.Name); err != nil {
+		return err
+	}
+	c := op.app.Client
+	created := client.NewTopic{Name: to.Changelog, Partitions: int32(len(changelog.Partitions)), Config: plantopic.Config("delete")}
+	created.Replication = int16(len(changelog.Partitions[0].Replicas))
+	if _, err := CreateTopic(ctx, c, created); err != nil {
+		return err
+	}
+	starts, ends, err := c.Bounds(ctx, changelog.All(), true)
+	if err != nil {
+		return err
+	}
+	for _, p := range changelog.All() {
+		err := c.ReadRange(ctx, p, starts[p], ends[p], true, func(r *plan.Record) error {
+			if to.Windows == nil { // only a window's value can decide its key in an output
+				r.Value = []byte{0}
+			}
+			if err := op.Out.Write(ctx, to.Changelog, r, r.Value, p.Partition); err != nil || !op.Out.IsFullAfter(r) {
+				return err
+			}
+			return op.Out.Commit(ctx)
+		})
+		if _, isDamaged := errors.AsType[*client.UnreadableError](err); isDamaged { // a reset must be able to replace such a changelog
+			op.app.Log.Warn().Err(err).Msg("a changelog is damaged, so its table's outputs may keep some outdated rows")
+		} else if err != nil {
+			return err
+		}
+	}
+	return op.Out.Commit(ctx)
+}

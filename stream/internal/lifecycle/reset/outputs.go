@@ -1,0 +1,69 @@
+package reset
+
+import (
+	"context"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+)
+
+// planCorrections records which keyed outputs the app will correct, and spares the topics that it needs for that.
+func (r *reset) planCorrections(ctx context.Context, topics map[string]*client.Topic, committed plantopic.Offsets) error {
+	if r.manifest == nil {
+		return nil
+	}
+	outputs, err := offline.KeyedOutputs(ctx, r.cfg.Client, r.manifest, topics)
+	if err != nil {
+		return err
+	}
+	// If an input isn't read again, the table won't get its rows back.
+	r.corrected = slices.DeleteFunc(outputs, func(o deploy.KeyedOutput) bool { return slices.ContainsFunc(o.Inputs, r.manifest.Continues) })
+	ids := map[string][16]byte{}
+	if r.basis.Unfinished.Kind != transition.Restore { // otherwise the changelogs may already be those of the savepoint
+		for _, name := range r.report.Deleted {
+			ids[name] = topics[name].ID
+		}
+	}
+	r.manifest.Rewind(r.corrected, committed.ByTopic(), ids)
+	r.lastingFormats = r.manifest.LastingFormats()
+	for _, s := range r.manifest.WrittenRows() {
+		r.report.Deleted = slices.DeleteFunc(r.report.Deleted, func(name string) bool { return name == s.Changelog })
+	}
+	for _, o := range r.corrected {
+		r.report.Corrected = append(r.report.Corrected, o.Name)
+	}
+	return nil
+}
+
+// findLastCopies adds the keyed outputs whose input is gone to [report.Reset.Inexact]. gaps are the stores and outputs that
+// can't be recomputed exactly. Windows whose input has expired or was replaced keep their results, so they need no consent.
+func (r *reset) findLastCopies(gaps []deploy.Gap, topics map[string]*client.Topic) {
+	for _, o := range r.corrected {
+		isGone := func(topic string) bool {
+			wasReplaced := topics[topic] == nil || slices.Contains(o.FormerInputs, topic) || r.ranWithOtherTopic(topics[topic])
+			isWrong := func(gap deploy.Gap) bool { return gap.Operator == o.Operator && gap.Topic == topic }
+			mayLackRecords := wasReplaced && !o.HasWindows && !r.hasEvents(topic) // an import has verified the events
+			return mayLackRecords || slices.ContainsFunc(gaps, isWrong)
+		}
+		inputs := slices.Concat(o.Inputs, o.FormerInputs)
+		if i := slices.IndexFunc(inputs, isGone); i >= 0 {
+			r.report.Inexact = append(r.report.Inexact, offline.LastCopy(o.Name, inputs[i]))
+		}
+	}
+}
+
+// findLostSinceReset adds to [report.Reset.Inexact] if retention has overtaken an earlier reset before the app could start.
+func (r *reset) findLostSinceReset() {
+	if r.lastingFormats == nil || len(r.lastingFormats.WrittenRows()) == 0 {
+		return
+	}
+	for _, in := range r.report.Inputs {
+		if len(in.Feeds) > 0 && in.From >= 0 && in.To > in.From {
+			r.report.Inexact = append(r.report.Inexact, offline.LastCopy("a keyed output", in.Topic))
+		}
+	}
+}

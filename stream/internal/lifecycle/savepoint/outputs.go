@@ -1,0 +1,73 @@
+package savepoint
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+)
+
+// planCorrections records in an app's present manifest which keyed outputs it will correct after the restore.
+func (r *restore) planCorrections(ctx context.Context, a *app) error {
+	now := r.present[a.ID]
+	if r.report.Moved || now.Manifest == nil || now.isGivenUp() { // any corrections are already recorded
+		return nil
+	}
+	saved, err := offline.KeyedOutputs(ctx, r.Client, a.plan(), r.found)
+	if err != nil {
+		return err
+	}
+	current, err := offline.KeyedOutputs(ctx, r.Client, now.manifest, r.found)
+	if err != nil {
+		return err
+	}
+	var outputs []deploy.KeyedOutput
+	var names []string
+	var refusals []error
+	for _, o := range slices.Concat(saved, current) {
+		isRewound := now.hasAdvanced && !slices.ContainsFunc(o.Inputs, func(topic string) bool { return r.kept[topic] })
+		lost := slices.IndexFunc(o.Inputs, func(topic string) bool { return slices.Contains(r.incomplete, topic) })
+		keepsWindows := o.HasWindows && lost >= 0
+		if !isRewound || keepsWindows || slices.Contains(names, o.Name) {
+			continue
+		}
+		outputs = append(outputs, o)
+		names = append(names, o.Name)
+		if lost >= 0 && r.AcceptLostRecords {
+			r.warn("%s", offline.LastCopy(o.Name, o.Inputs[lost]))
+		} else if lost >= 0 {
+			refusals = append(refusals, errors.New(offline.LastCopy(o.Name, o.Inputs[lost])))
+		}
+	}
+	if len(names) > 0 {
+		r.warn("%s", offline.DeletesRows(names))
+	}
+	ids := map[string][16]byte{}
+	for name, t := range r.found {
+		if !r.kept[name] {
+			ids[name] = t.ID
+		}
+	}
+	now.manifest.Rewind(outputs, now.decoded.ByTopic(), ids)
+	now.lasting = now.manifest.LastingFormats()
+	now.encoded, err = now.manifest.Encode()
+	return errors.Join(append(refusals, err)...)
+}
+
+// callers names the operators that will repeat their calls.
+func (r *restore) callers() (names []string) {
+	for _, a := range r.apps {
+		now := r.present[a.ID]
+		program := a.plan()
+		if !program.IsRecorded() { // the app was saved directly after a reset
+			program = now.manifest
+		}
+		inputs := (&app{Manifest: program}).sources()
+		if now.hasAdvanced {
+			names = append(names, program.Callers(slices.DeleteFunc(inputs, func(topic string) bool { return r.kept[topic] }))...)
+		}
+	}
+	return names
+}

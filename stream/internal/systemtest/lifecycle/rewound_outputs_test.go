@@ -1,0 +1,161 @@
+package lifecycle_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+var keyedOut = topology.NewTopic(out.Name, serde.String, serde.String, topology.Compacted())
+
+// grouped concatenates the letters of each group in a store.
+func grouped(store string, groupOf func(string) string) *topology.Topology {
+	t := topology.New()
+	t.From(in).GroupBy("groups", groupOf).Reduce(store, func(a, b string) string { return a + b }).To(keyedOut)
+	return t
+}
+
+func byLetter() *topology.Topology { return grouped("letters", strings.ToLower) }
+
+// withBug puts capitals in groups of their own.
+func withBug() *topology.Topology {
+	return grouped("letters", func(letter string) string { return letter })
+}
+
+// expectRows checks the output's rows, and that none of them has been deleted in between.
+func (c *cluster) expectRows(want string) {
+	c.Helper()
+	var rows []string
+	values := c.values(out.Name)
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		last := values[key][len(values[key])-1]
+		if last == "" {
+			continue
+		}
+		rows = append(rows, key+"="+last)
+		if slices.Contains(values[key], "") {
+			c.Errorf("key %s was deleted in between: %q", key, values[key])
+		}
+	}
+	if got := strings.Join(rows, " "); got != want {
+		c.Fatalf("the output has %s, want %s", got, want)
+	}
+}
+
+func TestKeyedOutputConvergesAfterARewind(t *testing.T) {
+	t.Parallel()
+	rewinds := map[string]func(c *cluster, savepoint string){
+		"reset": func(c *cluster, _ string) { c.reset() },
+		"interrupted restore": func(c *cluster, savepoint string) {
+			c.interrupt(func(ctx context.Context, cfg stream.Config) error {
+				_, err := admin.Restore(ctx, cfg, savepoint, admin.RestoreOptions{})
+				return err
+			}, func(int) {})
+		},
+		"one after another": func(c *cluster, savepoint string) {
+			c.reset()
+			c.restore(savepoint)
+			get(admin.Prune(c.Context(), c.config, admin.PruneOptions{IncludeRecent: true}))(c)
+			c.config.Drain = true // the app starts, but doesn't catch up
+			p := c.start(byLetter())
+			<-p.ctx.Done()
+			c.must(p.stop())
+			c.config.Drain = false
+			c.reset()
+		},
+	}
+	for name, rewind := range rewinds {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t).create(2, in.Name).create(1, out.Name)
+			c.write(client.Partition{Topic: out.Name}, rawRecord("foreign", "row", 1))
+			c.send("ab")
+			c.run(byLetter())
+			savepoint := c.save(admin.SaveOptions{})
+			c.send("AcD")
+			c.run(withBug())
+			rewind(c, savepoint)
+			c.run(byLetter())
+			c.expectRows("a=aA b=b c=c d=D foreign=row")
+
+			pruned := get(admin.Prune(c.Context(), c.config, admin.PruneOptions{}))(c)
+			if len(pruned.Deleted) == 0 || len(pruned.Kept) > 0 {
+				t.Errorf("the copies aren't pruned: %+v", pruned)
+			}
+			c.run(byLetter())
+		})
+	}
+}
+
+func TestResetAsksBeforeItDeletesTheLastCopy(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("ab")
+	lost := c.inputEnds()
+	c.send("B")
+	c.run(byLetter())
+	c.must(c.client.DeleteRecords(c.Context(), lost))
+	c.wantError(c.tryReset(0), "topic out may have the last copy")
+
+	c.config.AcceptLostRecords = true
+	c.reset()
+	c.run(grouped("renamed", strings.ToLower))
+	c.expectRows("b=B")
+}
+
+func TestResetKeepsWindowsWhoseInputHasExpired(t *testing.T) {
+	t.Parallel()
+	hours := func(group string) *topology.Topology {
+		eventTime := func(value string) time.Time { return time.Unix(60*int64(get(strconv.Atoi(value))(t)), 0) }
+		top := topology.New()
+		top.From(in, topology.EventTime(eventTime)).GroupBy("all", func(string) string { return group }).
+			Window(topology.Tumbling(time.Hour)).Count("hours").Stream().
+			Map(func(k topology.WindowedKey[string], n int64) (string, string) {
+				return fmt.Sprint(k.Key, k.Start/time.Hour.Milliseconds()), fmt.Sprint(n)
+			}).To(keyedOut)
+		return top
+	}
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.sendMinutes(0, 10, 70)
+	c.run(hours("bad"))
+	lost := c.inputEnds()
+	c.sendMinutes(0, 80, 90, 130, 190)
+	c.run(hours("bad"))
+	c.must(c.client.DeleteRecords(c.Context(), lost))
+	c.reset()
+	c.run(hours("good"))
+	c.expectRows("bad0=1 bad1=3 good2=1 good3=1")
+}
+
+func TestRepeatingCallsNeedsConsent(t *testing.T) {
+	t.Parallel()
+	mails := func() *topology.Topology {
+		top := topology.New()
+		top.From(in).MapValuesAsync("mail", func(_ context.Context, r *topology.Record[string, string]) (string, error) { return r.Value, nil })
+		return top
+	}
+	c := newCluster(t).create(1, in.Name)
+	c.write(client.Partition{Topic: in.Name}, plan.Record{Key: []byte("ann"), Value: []byte("hello")})
+	c.run(mails())
+	savepoint := c.save(admin.SaveOptions{})
+	c.send("b")
+	c.run(mails())
+	c.wantError(c.tryReset(0), `operator "mail" will repeat its calls`)
+	c.wantError(c.tryRestore(savepoint), "--accept-duplicates-in mail")
+
+	c.config.AcceptDuplicatesIn = []string{"mail"}
+	c.restore(savepoint)
+	c.reset()
+}
