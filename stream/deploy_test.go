@@ -235,14 +235,16 @@ func TestResetReadsAgainWhatFedTheState(t *testing.T) {
 	if _, err := admin.Reset(t.Context(), c.appConfig(), admin.ResetOptions{Offset: 2}); err == nil || !strings.Contains(err.Error(), "leave out --to") {
 		t.Errorf("a partial reset: %v", err)
 	}
-	report := must(admin.Reset(t.Context(), c.appConfig(), admin.ResetOptions{}))(t)
+	accepting := c.appConfig()
+	accepting.AcceptDuplicatesIn = []string{"call"}
+	report := must(admin.Reset(t.Context(), accepting, admin.ResetOptions{}))(t)
 	for topic, want := range feedsState {
 		in := report.Inputs[slices.IndexFunc(report.Inputs, func(in admin.ResetInput) bool { return in.Topic == name[topic] })]
 		if offset := c.committedOffset(in.Topic); offset != 0 || (len(in.Feeds) > 0) != want {
 			t.Errorf("topic %s feeds %q, and the app continues it at %d", topic, in.Feeds, offset)
 		}
 	}
-	if warnings := report.Warnings(); len(warnings) != 1 || !strings.HasSuffix(warnings[0], "to topic "+out) {
+	if warnings := report.Warnings(); len(warnings) != 2 || !strings.HasSuffix(warnings[0], "to topic "+out) || !strings.Contains(warnings[1], `"call"`) {
 		t.Errorf("warnings: %q", warnings)
 	}
 }

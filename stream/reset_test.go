@@ -180,7 +180,9 @@ func TestForgottenOffsetsEndAnAppWithoutState(t *testing.T) {
 			!strings.Contains(err.Error(), "its last regular stop was at") {
 			t.Fatalf("err = %v", err)
 		}
-		must(admin.Reset(t.Context(), c.appConfig(), admin.ResetOptions{Time: time.UnixMilli(1500)}))(t)
+		accepting := c.appConfig()
+		accepting.AcceptDuplicatesIn = []string{in + ".peek"} // without offsets, nobody knows which calls were made
+		must(admin.Reset(t.Context(), accepting, admin.ResetOptions{Time: time.UnixMilli(1500)}))(t)
 		app = c.start(p, configure)
 		c.awaitOffset(in, 2)
 		app.stopped()
