@@ -9,9 +9,9 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-func countingHours(name string, clean func(string) string) *topology.Topology {
+func countingHours(name string, clean func(string) string, opts ...topology.WindowOption) *topology.Topology {
 	top := topology.New()
-	counts := top.From(pageViews).GroupBy("by-page", clean).Window(topology.Tumbling(time.Hour).Grace(0)).Count(name, topology.OnWindowClose())
+	counts := top.From(pageViews).GroupBy("by-page", clean).Window(topology.Tumbling(time.Hour).Grace(0)).Count(name, append(opts, topology.OnWindowClose())...)
 	counts.Stream().SelectKey(func(int64) string { return "all" }).To(pageCounts)
 	return top
 }
@@ -38,17 +38,19 @@ func settle(d *streamtest.Driver) {
 	d.Commit()
 }
 
-func TestRenamedOperatorTakesOverTheOpenWindows(t *testing.T) {
-	dropping := countingHours("renamed", strings.Clone)
-	dropping.Dropped("hours")
+func TestRenamedOperatorKeepsItsOpenWindowsWithFormerly(t *testing.T) {
+	formerly := topology.Formerly("hours")
 	for name, programs := range map[string][]*topology.Topology{
-		"renamed":     {countingHours("renamed", strings.Clone)},
-		"dropped":     {dropping},
-		"twice":       {countingHours("renamed", strings.Clone), countingHours("again", strings.Clone)},
-		"rolled back": {countingHours("renamed", strings.Clone), countingHours("hours", strings.Clone)},
+		"renamed":     {countingHours("renamed", strings.Clone, formerly)},
+		"rebuilt":     {countingHours("renamed", strings.Clone, formerly, topology.Version(2))},
+		"twice":       {countingHours("renamed", strings.Clone, formerly), countingHours("again", strings.Clone, formerly)},
+		"rolled back": {countingHours("renamed", strings.Clone, formerly), countingHours("hours", strings.Clone)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d, out := viewedHours(t)
+			if err := d.Deploy(countingHours("renamed", strings.Clone)); err == nil || !strings.Contains(err.Error(), `Formerly("hours")`) {
+				t.Fatalf("a rename without Formerly ends with %v", err)
+			}
 			for _, program := range programs {
 				mustDeploy(t, d, program)
 			}

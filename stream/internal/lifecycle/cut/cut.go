@@ -427,7 +427,7 @@ func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds 
 	}
 	bounds := slices.Repeat([]plan.Bounds{common}, max(tasks, int(was.Partitions))) // the topics may not exist yet
 	for i := range bounds {
-		bounds[i].Closed = pin.Closed(p.commits.OfTask(was.Sources, i).Task)
+		bounds[i].Closed = p.commits.OfTask(was.Sources, i).Task.Closed.Of(was.Name)
 	}
 	return bounds
 }

@@ -172,7 +172,7 @@ func (c *comparison) takesOverFinalResults(o *ManifestOperator) bool {
 
 // effects warns if a rebuilt store's results can cover the same time as earlier ones.
 func (c *comparison) effects(o *ManifestOperator) string {
-	was := c.old.predecessor(c.new, o.Store)
+	was := find(c.old.Stores, o.Store)
 	hasOtherWindows := was != nil && o.Final() && was.Windows.String() != o.Windows.String()
 	isSuccessor := was == nil && o.Final() && c.takesOverFinalResults(o)
 	if hasOtherWindows || isSuccessor {

@@ -37,12 +37,7 @@ func (c *comparison) removed(was *ManifestStore) {
 	if isSetAside {
 		leftover = "its state is set aside until `leat app prune`"
 	}
-	var takeover string
-	if heir := c.heirOf(was); heir != nil {
-		d.supersedesWaiting = true
-		takeover = fmt.Sprintf("%q takes over its open windows", heir.Name)
-	}
-	c.decisions[was.Name] = &Decision{Action: Drop, Store: was.Name, Why: clauses("removed", takeover, leftover)}
+	c.decisions[was.Name] = &Decision{Action: Drop, Store: was.Name, Why: clauses("removed", leftover)}
 	if why != "" && !d.Dropped {
 		d = c.refuseStore(was, "it was removed, but couldn't be rebuilt later, because "+why, was.keepName(), was.drop().To("give up the state", LosesAllData))
 		d.leftovers = []Place{{was.Operator, was.Changelog, was}}

@@ -89,8 +89,6 @@ type Entry struct {
 	Held bool `json:"held,omitempty"`
 	// HadOtherTTL is set if the store has kept its rows through a change of its time-to-live. A replay would give other rows.
 	HadOtherTTL bool `json:"had_other_ttl,omitempty"`
-	// FormerNames lists the removed stores whose open windows the store has taken over. See renamed.go.
-	FormerNames []string `json:"former_names,omitempty"`
 	// Verified is set if the store was recomputed from its input, or has caught up, in that Generation.
 	Verified *Finding `json:"verified,omitempty"`
 

@@ -134,7 +134,7 @@ func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Find
 	}
 	f := &Finding{Failed: Failures{}, MissedUntil: plan.NoTime}
 	f.Failed.add(failed)
-	was := c.inherited(o)
+	was := find(c.old.Stores, o.Store)
 	previous := o
 	known := c.new.failuresBefore(o, c.history.Commits)
 	if was != nil {

@@ -131,7 +131,7 @@ func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
 	if gap := c.new.checkNoGap(o, c.lossesOfReadInputs()); gap.why != "" {
 		return gap
 	}
-	was := c.inherited(o)
+	was := find(c.old.Stores, o.Store)
 	missing := c.missingUntil(o)
 	if was == nil || missing == plan.NoTime {
 		return obstacle{}
@@ -276,7 +276,7 @@ func (c *comparison) checkAdoptable(o *ManifestOperator) obstacle {
 
 // checkFinalResults checks that a rebuilt store will emit every result that the previous store still owes.
 func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
-	was := c.inherited(o)
+	was := find(c.old.Stores, o.Store)
 	if was == nil || was.Holds == prop.HoldsNothing {
 		return obstacle{}
 	}
@@ -290,7 +290,7 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 	// The window's output is unaffected, but a store downstream would be rebuilt from an incomplete window.
 	feedsRebuilt := slices.ContainsFunc(c.new.behind(o.Name)[1:], func(later *ManifestOperator) bool { return slices.Contains(rebuilt, later) })
 	for _, from := range c.new.walk(o.senders(), (*ManifestOperator).senders) {
-		before := c.old.predecessor(c.new, from.Store)
+		before := find(c.old.Stores, from.Store)
 		hasNewWindows := before == nil || before.Windows.String() != from.Windows.String()
 		if feedsRebuilt && from.Final() && hasNewWindows {
 			return because("the new windows of %q could reach store %q after it has closed its own", from.Name, o.Store).or(was.replaceWithoutGap())

@@ -11,7 +11,6 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
 // Rebuild describes the run that recomputes some stores before a deploy takes over.
@@ -67,18 +66,6 @@ type Pin struct {
 	Serving *ManifestStore
 	// MustMatch is unset if the corrections would make up for results that have fallen due in only one of the stores.
 	MustMatch bool
-	// formerNames is the serving store's [Entry.FormerNames].
-	formerNames []string
-}
-
-// Closed returns the end of the last window that a serving task has closed. If the task hasn't committed since the store was
-// renamed, its checkpoint still has an earlier name.
-func (p Pin) Closed(task checkpoint.Task) int64 {
-	end := task.Closed.Of(p.Serving.Name)
-	for _, name := range p.formerNames {
-		end = max(end, task.Closed.Of(name))
-	}
-	return end
 }
 
 // Subjects names the stores that the rebuild fills, and the operators whose results it collects.
@@ -404,7 +391,7 @@ func (m *Manifest) ReplacedChangelogs() (topics []string) {
 // must not close windows that are still open in the returned store. m is the serving program's manifest, and program
 // is the new one.
 func (m *Manifest) Pins(program *Manifest, store string) *ManifestStore {
-	was := m.predecessor(program, store)
+	was := find(m.Stores, store)
 	now := find(program.Stores, store)
 	if was == nil || now == nil || !m.hasWindows(was) || !program.hasWindows(now) || areOfJoin(was.Windows) != areOfJoin(now.Windows) {
 		return nil
@@ -421,10 +408,7 @@ func (c *comparison) windowPins(names []string) map[string]Pin {
 			continue
 		}
 		isCorrected := areOfJoin(was.Windows) && c.hasSameKeys(was, o) && !c.new.needsExactTimers(o, c.new.named(names))
-		pins[o.Name] = Pin{
-			Serving: was, MustMatch: was.Holds != prop.HoldsNothing && !isCorrected,
-			formerNames: c.old.entry(storePlace(was.Name)).FormerNames,
-		}
+		pins[o.Name] = Pin{Serving: was, MustMatch: was.Holds != prop.HoldsNothing && !isCorrected}
 	}
 	return pins
 }

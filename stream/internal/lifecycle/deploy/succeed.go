@@ -168,7 +168,6 @@ func (s succession) enterPlaces() {
 			e.Window = was.Window
 		}
 		e.FrozenUntil = s.frozenUntil(e.Place)
-		e.FormerNames = m.formerNames(o.Store, s.old)
 		m.put(e)
 	}
 }

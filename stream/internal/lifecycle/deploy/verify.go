@@ -171,7 +171,7 @@ func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference
 	if c.decisions[o.Store].Action == Refill {
 		consents = len(c.choosers(o, plan.FromRetained)) > 0
 	}
-	if consents || c.inherited(o) == nil || c.new.isCaughtUp(o.Store) || c.includesRetiredRecords(o, f.Failed) {
+	if consents || find(c.old.Stores, o.Store) == nil || c.new.isCaughtUp(o.Store) || c.includesRetiredRecords(o, f.Failed) {
 		return Difference{}, false
 	}
 	d := Difference{Class: Incompatible, Operator: o.Name, store: o.Store, depth: c.new.depth(o)}

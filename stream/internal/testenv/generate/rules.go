@@ -360,7 +360,7 @@ func (o *oracle) checkRemoved(id int) {
 	o.exemptIf(g.sharesStore(id), sharedStore)
 	switch {
 	case len(o.Next.Dropped[id]) > 0, o.isSetAside(id), g.canBeFilled(id), g.is(id, model.Async):
-	case g.waitsForTime(id) && !o.hasHeir(id):
+	case g.waitsForTime(id):
 		o.exemptIf(!o.state().Waits[id], mayBeEmpty)
 		o.refuse(NeedsDropped, id)
 	case !o.isReplayable(g, []int{id}) || !o.hasHistory(g, []int{id}):

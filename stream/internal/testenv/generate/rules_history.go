@@ -73,9 +73,8 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 	if !overlap(g.sources(id), o.Truncated) {
 		return false
 	}
-	was := o.inherited(id)
-	hasSessions := o.old.has(was) && g.steps[id].Windows.Kind == model.Session
-	if hasSessions || o.old.keepsAllWindows(was) {
+	hasSessions := o.old.has(id) && g.steps[id].Windows.Kind == model.Session
+	if hasSessions || o.old.keepsAllWindows(id) {
 		return true
 	}
 	var margin int64
@@ -103,7 +102,7 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 			sampledUntil = max(sampledUntil, t.At, t.Time)
 		}
 	}
-	if lostUntil == o.At && o.old.has(was) {
+	if lostUntil == o.At && o.old.has(id) {
 		return true
 	}
 	o.exemptIf(max(lostUntil, sampledUntil)+margin >= o.At, nearTruncation)

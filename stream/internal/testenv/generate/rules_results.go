@@ -98,11 +98,10 @@ func (o *oracle) checkOpenWindows(output int) {
 		return o.old.senders(id)
 	}, output)
 	for _, id := range o.new.all(o.isRebuilt) {
-		was := o.predecessor(id)
-		if !slices.Contains(direct, was) {
+		if !slices.Contains(direct, id) {
 			continue
 		}
-		if o.old.is(was, model.JoinStreams) && o.old.isFinal(was) && o.new.isFinal(id) && o.sharesWay(id, output) {
+		if o.old.is(id, model.JoinStreams) && o.old.isFinal(id) && o.new.isFinal(id) && o.sharesWay(id, output) {
 			o.refuse(NeedsOutput, output)
 		}
 		if o.old.steps[id].Windows.Kind != model.Session {
@@ -121,16 +120,15 @@ func (o *oracle) checkOpenWindows(output int) {
 
 // maySplitSessions reports whether a rebuilt step has sessions, and a store or a version upstream of it changes.
 func (o *oracle) maySplitSessions(id int) bool {
-	was := o.predecessor(id)
-	if o.old.steps[was].Windows.Kind != model.Session {
+	if o.old.steps[id].Windows.Kind != model.Session {
 		return false
 	}
-	before, after := reach(o.old.inputs, o.old.inputs(was)...), reach(o.new.inputs, o.new.inputs(id)...)
+	before, after := reach(o.old.inputs, o.old.inputs(id)...), reach(o.new.inputs, o.new.inputs(id)...)
 	if slices.ContainsFunc(after, o.isReplaced) || slices.ContainsFunc(after, o.migrates) || !slices.Equal(o.old.versions(before), o.new.versions(after)) {
 		return true
 	}
 	hasOtherSteps := len(except(before, after))+len(except(after, before)) > 0
-	o.exemptIf(hasOtherSteps || (was == id && o.hasOtherInputs(id)), "steps without a version change upstream of rebuilt sessions")
+	o.exemptIf(hasOtherSteps || o.hasOtherInputs(id), "steps without a version change upstream of rebuilt sessions")
 	return false
 }
 
@@ -156,7 +154,7 @@ func (o *oracle) record() {
 		case model.Start:
 			o.recordStart(id)
 		case model.Rebuild:
-			o.exemptIf(o.old.isFinal(o.predecessor(id)) && o.hasOtherDelay(id), otherWindows)
+			o.exemptIf(o.old.isFinal(id) && o.hasOtherDelay(id), otherWindows)
 			mayOwe := o.old.isFinal(id) && o.hasOtherWindows(id) && !g.is(id, model.JoinStreams)
 			o.exemptIf(mayOwe && slices.ContainsFunc(g.downstream(id), g.hasStore), otherWindows)
 		}
@@ -165,7 +163,6 @@ func (o *oracle) record() {
 	o.recordCatchUps()
 	o.recordTTLs()
 	d.CaughtUp = o.CaughtUp
-	d.Replaces = o.replacements()
 	d.Seeded = except(o.seeded(), o.CaughtUp)
 	d.Keyed = g.all(g.isResent)
 	d.Converged = o.converged
@@ -182,7 +179,7 @@ func (o *oracle) hasOtherDelay(id int) bool {
 		return where(g.upstream(last), func(from int) bool { return g.isWindowed(from) || g.usesTimers(from) })
 	}
 	now := delaying(o.new, id)
-	return !slices.Equal(delaying(o.old, o.predecessor(id)), now) || slices.ContainsFunc(now, o.hasOtherWindows)
+	return !slices.Equal(delaying(o.old, id), now) || slices.ContainsFunc(now, o.hasOtherWindows)
 }
 
 func (o *oracle) recordStart(id int) {

@@ -18,8 +18,7 @@ func (o *oracle) checkLostRecords() {
 	before := o.state()
 	after := model.RunDeploys(o.Next.Deploys, o.Next.Program, o.Processed)
 	knowsFailures := len(o.running.latest) == 0 || before.Failures == 0 // a deploy under load can add some
-	hasHistory := func(id int) bool { return o.old.hasState(o.inherited(id)) }
-	for _, id := range except(where(rebuilt, hasHistory), o.acceptingLoss(where(rebuilt, o.usesRetained))) {
+	for _, id := range except(where(rebuilt, o.old.hasState), o.acceptingLoss(where(rebuilt, o.usesRetained))) {
 		isPlainTable := g.is(id, model.Aggregate, model.ToTable) && !g.isWindowed(id) && g.steps[id].Fold == o.old.steps[id].Fold
 		isPredictable := isPlainTable && g.steps[id].TTL == 0 && knowsFailures && !o.returns
 		switch {
@@ -34,11 +33,10 @@ func (o *oracle) checkLostRecords() {
 }
 
 func (o *oracle) hasNewFailures(store int, before, after model.Outcome) bool {
-	was := o.inherited(store)
-	known := slices.Clone(before.Lacks[was])
+	known := slices.Clone(before.Lacks[store])
 	for _, failure := range after.Lacks[store] {
 		i := slices.Index(known, failure)
-		if i < 0 || !slices.Contains(reach(o.old.inputs, was), failure.Step) || o.mayHaveSwitchedLater(failure) {
+		if i < 0 || !slices.Contains(reach(o.old.inputs, store), failure.Step) || o.mayHaveSwitchedLater(failure) {
 			return true
 		}
 		known = slices.Delete(known, i, i+1)

@@ -1,7 +1,6 @@
 package generate
 
 import (
-	"cmp"
 	"maps"
 	"reflect"
 	"slices"
@@ -142,8 +141,8 @@ func (d LoadedDeploy) MayOwe() []int {
 	rebuilt := g.all(d.isRebuilt)
 	var owing []int
 	for _, join := range where(reach(g.inputs, rebuilt...), g.isA(model.JoinStreams)) {
-		if was := cmp.Or(d.deploy.Replaces[join], join); d.old.isFinal(was) && !d.correctsJoin(join, was) {
-			owing = append(owing, was)
+		if d.old.isFinal(join) && !d.correctsJoin(join) {
+			owing = append(owing, join)
 		}
 	}
 	for _, table := range where(reach(g.senders, rebuilt...), g.expires) {
@@ -159,12 +158,12 @@ func (d LoadedDeploy) MayOwe() []int {
 }
 
 // correctsJoin reports whether the corrections after a cutover include all results that an outer join's predecessor still owes.
-func (d LoadedDeploy) correctsJoin(join, was int) bool {
+func (d LoadedDeploy) correctsJoin(join int) bool {
 	g := d.new
 	rekeyings := func(g graph, last int) []int {
 		return where(g.upstream(last), g.isA(model.SelectKey, model.Map, model.FlatMap, model.DropWindow, model.GroupBy, model.Regroup, model.JoinForeign))
 	}
-	before, after := rekeyings(d.old, was), rekeyings(g, join)
+	before, after := rekeyings(d.old, join), rekeyings(g, join)
 	hasSameKeys := slices.Equal(before, after) && slices.Equal(d.old.versions(before), g.versions(after))
 	return hasSameKeys && d.isRebuilt(join) && !g.needsEachTimer(join, g.all(d.isRebuilt))
 }

@@ -27,8 +27,6 @@ type Deploy struct {
 	Actions map[int]Action
 	// CaughtUp lists the rebuilt steps that continue with the state that they had before the last deploy.
 	CaughtUp []int
-	// Replaces maps each rebuilt step that continues a removed step's final results to that step.
-	Replaces map[int]int
 	// Seeded lists the kept Distinct steps upstream of them. Only the rebuild sees these in their earlier state.
 	Seeded []int
 	// Replayed is the input from which steps are rebuilt.
@@ -113,10 +111,7 @@ func (m *machine) deploy(d Deploy, next Program) {
 
 	owed := make([][]Record, len(next))
 	for id, was := range m.nodes {
-		if removed, isRenamed := d.Replaces[id]; isRenamed {
-			was = m.nodes[removed]
-		}
-		if d.Actions[id] == Rebuild && d.From[was.id].Op != Absent {
+		if d.Actions[id] == Rebuild && d.From[id].Op != Absent {
 			owed[id] = was.owedBy(scratch.nodes[id])
 			scratch.nodes[id].closedEarlier = was.lastClosed()
 			if d.Lagging {
