@@ -181,7 +181,7 @@ var acceptedDeploys = map[string]decisionCase{
 	"the stores downstream, but not those upstream": {want: "rebuild groups, keep rows, rebuild sizes", program: func(r release) {
 		r.read("in").ToTable("rows").MapValues(strings.ToUpper, r.version).GroupRows("groups", swapRow).Count("sizes")
 	}},
-	"a function that moves behind its table, while another takes its place": {want: "rebuild rows", why: "other side of this table", program: func(r release) {
+	"a function that moves behind its table, while another takes its place": {want: "rebuild rows", why: "moved to its other side", program: func(r release) {
 		if r.isNext {
 			r.read("in").Filter(func(v string) bool { return v != "" }).ToTable("rows").MapValues(strings.ToUpper)
 		} else {

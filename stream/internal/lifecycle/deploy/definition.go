@@ -49,9 +49,8 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	if topic := c.partlySkippedInput(was, now); topic != "" {
 		changes.refuse(now.Operator, "it lacks the earlier records of topic "+topic+", in which the app resumes", was.waysToMigrate()...)
 	}
-	if c.hasCrossedTable(was, now) {
-		changes.refuse(now.Operator, "a function seems to have moved to the other side of this table",
-			Manual("deploy these changes one after the other").If("you removed one function and added an unrelated one"))
+	if crossed := c.checkTableSides(was, now); crossed.why != "" {
+		changes.refuse(now.Operator, crossed.why, crossed.choices()...)
 	}
 	if topic := c.repartitionedInput(was); topic != "" {
 		changes.add(Incompatible, now.Operator, "", "PartitionedBy moves the keys of topic "+topic+" to other partitions", "")
@@ -147,32 +146,23 @@ func (c *comparison) partlySkippedInput(was, now *ManifestStore) string {
 	return ""
 }
 
-// hasCrossedTable reports whether a stateless operator seems to have moved from upstream of a table to downstream, or
-// the reverse. If a conversion to cents moves from before ToTable to after it, the stored rows would be converted
-// twice.
-func (c *comparison) hasCrossedTable(was, now *ManifestStore) bool {
+// checkTableSides applies [checkSides] to a table that holds its input's latest records.
+func (c *comparison) checkTableSides(was, now *ManifestStore) obstacle {
 	before := find(c.old.Operators, was.Operator)
 	after := find(c.new.Operators, now.Operator)
 	if before == nil || after.Past != prop.LatestRow || c.new.canBeFilled(after) || after.CopyOf != "" {
-		return false
+		return obstacle{}
 	}
-	return slices.ContainsFunc(moves(c.old.functionsAround(before), c.new.functionsAround(after)), move.isSuspected)
+	return checkSides(c.old.functionsAround(before), c.new.functionsAround(after))
 }
 
-// functionsAround lists the stateless operators upstream of a table, and those that transform its rows downstream.
-func (m *Manifest) functionsAround(table *ManifestOperator) (s sides) {
-	for _, o := range m.walk(table.senders(), (*ManifestOperator).senders) {
-		if o.isFunction() {
-			s.upstream = append(s.upstream, function{KindLabel: o.KindLabel})
-		}
+// functionsAround lists the functions upstream of a table, and those that transform its rows downstream.
+func (m *Manifest) functionsAround(table *ManifestOperator) sides {
+	p := passage{m, []*ManifestOperator{table}}
+	endsTable := func(o *ManifestOperator) bool {
+		return o != table && (!o.isFunction() || !o.passesRows() || o.Emits == prop.Updates)
 	}
-	keepsTable := func(o *ManifestOperator) bool { return o.isFunction() && o.passesRows() && o.Emits != prop.Updates }
-	for _, o := range m.reached(table.Name, func(o *ManifestOperator) bool { return o != table && !keepsTable(o) }) {
-		if keepsTable(o) {
-			s.downstream = append(s.downstream, function{KindLabel: o.KindLabel})
-		}
-	}
-	return s
+	return p.sidesOf(append(m.walk(table.senders(), (*ManifestOperator).senders), slices.DeleteFunc(p.reachedUntil(endsTable), endsTable)...))
 }
 
 // repartitionedInput returns an input topic that used to feed a store directly, but that the new program repartitions

@@ -319,12 +319,9 @@ func (r route) checkReaders() obstacle {
 	if r.was.operators == nil {
 		return obstacle{}
 	}
-	if why, instead := divertedInput(r.was, r.now); why != "" {
-		return obstacle{why: why}.unless(instead)
-	}
 	isKeptOrRepartition := func(place string) bool { return slices.Contains(after, place) || !r.new.hasPlace(place) }
-	if why, instead := movedPlaceAmong(r.was, r.now, isKeptOrRepartition); why != "" {
-		return obstacle{why: why}.unless(instead)
+	if found := r.now.checkRoutes(r.was, isKeptOrRepartition); found.why != "" {
+		return found
 	}
 	isAdded := func(o *ManifestOperator) bool { return r.new.isAdded(o, r.old) }
 	if r.startsOver() && slices.ContainsFunc(r.recipients(r.now), isAdded) {
@@ -361,24 +358,20 @@ func (r route) checkQueueStays() obstacle {
 }
 
 // checkFunctions checks the stateless operators on the way to the kept stores and outputs. Adding or removing some is fine,
-// so you can filter out a record on which the app is stuck. But if one side of the place loses an operator and the other
-// gains one, it may have moved.
+// so you can filter out a record on which the app is stuck.
 func (r route) checkFunctions() obstacle {
-	before, lookupsBefore := r.sidesOf(r.was)
-	after, lookups := r.sidesOf(r.now)
-	switch {
-	case slices.ContainsFunc(moves(before, after), move.isSuspected):
-		return because("an operator seems to have moved to its other side").
-			unless("if you removed one operator and added an unrelated one, deploy these changes one after the other")
-	case lacks(lookupsBefore, lookups):
+	before, lookupsBefore := r.functionsOnTheWay(r.was)
+	after, lookups := r.functionsOnTheWay(r.now)
+	found := checkSides(before, after)
+	if found.why == "" && lacks(lookupsBefore, lookups) {
 		return because("a new lookup would join its records against rows from their future")
 	}
-	return obstacle{}
+	return found
 }
 
-// sidesOf describes the operators through which the waiting records reach the kept stores and outputs. If there are
+// functionsOnTheWay describes the operators through which the waiting records reach the kept stores and outputs. If there are
 // none, an output is being replaced, and all operators count. It also returns the tables that are looked up downstream.
-func (r route) sidesOf(p passage) (s sides, lookups []string) {
+func (r route) functionsOnTheWay(p passage) (_ sides, lookups []string) {
 	var writers []string
 	kept := r.keptReaders(p)
 	for _, o := range r.recipients(p) {
@@ -386,18 +379,9 @@ func (r route) sidesOf(p passage) (s sides, lookups []string) {
 			writers = append(writers, slices.Concat(p.writersOf(o)...)...)
 		}
 	}
-	downstream := p.downstream()
-	for _, o := range p.walk(writers, (*ManifestOperator).senders) {
-		functions := &s.upstream
-		if slices.Contains(downstream, o) {
-			functions = &s.downstream
-			lookups = append(lookups, p.feedOf(o.Inputs[len(o.senders()):]...).tables...)
-		}
-		if o.isFunction() {
-			*functions = append(*functions, function{KindLabel: o.KindLabel, identity: o.asFunction().name})
-		}
-	}
-	return s, lookups
+	way := p.walk(writers, (*ManifestOperator).senders)
+	isElsewhere := func(o *ManifestOperator) bool { return !slices.Contains(way, o) }
+	return p.sidesOf(way), p.lookedUpBy(slices.DeleteFunc(p.downstream(), isElsewhere)...)
 }
 
 // checkSkippable checks that everything that the rebuild has written can skip the waiting records.

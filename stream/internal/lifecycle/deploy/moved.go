@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -74,11 +75,9 @@ func (c *comparison) movedOperators() {
 			continue
 		}
 		c.addedLookups(p, was, now)
-		for _, check := range []func(was, now passage) (why, instead string){divertedInput, movedPlace, movedFunction} {
-			if why, instead := check(was, now); why != "" {
-				c.needsEmpty(p, now.operators[0].Name, why, instead)
-				break
-			}
+		found := cmp.Or(now.checkRoutes(was, func(string) bool { return true }), checkSides(was.nearestFunctions(c.new), now.nearestFunctions(c.old)))
+		if found.why != "" {
+			c.needsEmpty(p, now.operators[0].Name, found)
 		}
 	}
 }
@@ -100,11 +99,7 @@ func (c *comparison) addedLookups(p Place, was, now passage) {
 
 // tablesLookedUp returns the stores that are looked up downstream of the passage. A copy counts as its original.
 func (p passage) tablesLookedUp() (tables []string) {
-	for _, first := range p.operators {
-		for _, o := range p.behind(first.Name) {
-			tables = append(tables, p.feedOf(o.Inputs[len(o.senders()):]...).tables...)
-		}
-	}
+	tables = p.lookedUpBy(p.downstream()...)
 	for _, o := range p.Operators {
 		for i := range tables {
 			if o.CopyOf != "" && o.Store == tables[i] {
@@ -116,27 +111,47 @@ func (p passage) tablesLookedUp() (tables []string) {
 	return slices.Compact(tables)
 }
 
-// needsEmpty adds a difference that is safe only if no records are waiting in p. instead suggests an alternative to
-// emptying p.
-func (c *comparison) needsEmpty(p Place, operator, why, instead string) {
+// lookedUpBy returns the stores that some operators look up.
+func (m *Manifest) lookedUpBy(operators ...*ManifestOperator) (tables []string) {
+	for _, o := range operators {
+		tables = append(tables, m.feedOf(o.Inputs[len(o.senders()):]...).tables...)
+	}
+	return tables
+}
+
+// needsEmpty adds a difference that is safe only if no records are waiting in p.
+func (c *comparison) needsEmpty(p Place, operator string, o obstacle) {
 	c.found = append(c.found, Difference{
-		Class: Safe, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: obstacle{}.unless(instead).choices(),
-		What: fmt.Sprintf("%v must be empty, because %s", p, why), Do: mustFinishWaiting,
+		Class: Safe, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: o.choices(),
+		What: fmt.Sprintf("%v must be empty, because %s", p, o.why), Do: mustFinishWaiting,
 	})
 }
 
-// divertedInput detects an input topic that used to feed the place, and is now routed elsewhere.
-func divertedInput(was, now passage) (why, instead string) {
+// checkRoutes checks that the records which wait in a passage reach the same stores, outputs and repartitions as they would
+// have in the previous program. matters selects the places whose side must not change.
+//
+// It counts the paths through the passage and the paths around it. Adding or removing a branch changes only one count, while
+// a move changes both.
+func (p passage) checkRoutes(was passage, matters func(place string) bool) obstacle {
 	for _, topic := range was.inputs() {
-		if !now.aggregates() && !slices.Contains(now.inputs(), topic) && lacks(was.placesFedBy(topic), now.placesFedBy(topic)) {
-			return fmt.Sprintf("the records of topic %s now take a different route, which the waiting records would miss", topic),
-				"keep the previous route until the waiting records have been processed"
+		if !p.aggregates() && !slices.Contains(p.inputs(), topic) && lacks(was.placesFedBy(topic), p.placesFedBy(topic)) {
+			return because("the records of topic %s now take a different route, which the waiting records would miss", topic).
+				unless("keep the previous route until the waiting records have been processed")
 		}
 	}
-	return "", ""
+	const keepOrder = "keep the order of the operators"
+	before, after := was.paths(was.inputs()), p.paths(was.inputs())
+	for _, place := range slices.Sorted(maps.Keys(after)) {
+		switch a, b := before[place], after[place]; {
+		case !matters(place):
+		case b.through > a.through && b.around < a.around:
+			return because("%s has moved and would see the waiting records twice", place).unless(keepOrder)
+		case b.through < a.through && b.around > a.around:
+			return because("%s has moved and would miss the waiting records", place).unless(keepOrder)
+		}
+	}
+	return obstacle{}
 }
-
-const keepOrder = "keep the order of the operators"
 
 // placesFedBy returns the stores and topics that the records of an input topic reach.
 func (m *Manifest) placesFedBy(topic string) (places []string) {
@@ -168,27 +183,6 @@ func (m *Manifest) durablePlace(o *ManifestOperator) string {
 		return "topic " + m.topicOf(*o)
 	}
 	return m.place(o)
-}
-
-// movedPlace detects a store, output or repartition that has moved to the other side of a passage. It counts the
-// paths through the passage and the paths around it. Adding or removing a branch changes only one count, while a move
-// changes both.
-func movedPlace(was, now passage) (why, instead string) {
-	return movedPlaceAmong(was, now, func(string) bool { return true })
-}
-
-func movedPlaceAmong(was, now passage, matters func(place string) bool) (why, instead string) {
-	before, after := was.paths(was.inputs()), now.paths(was.inputs())
-	for _, place := range slices.Sorted(maps.Keys(after)) {
-		switch a, b := before[place], after[place]; {
-		case !matters(place):
-		case b.through > a.through && b.around < a.around:
-			return place + " has moved and would see the waiting records twice", keepOrder
-		case b.through < a.through && b.around > a.around:
-			return place + " has moved and would miss the waiting records", keepOrder
-		}
-	}
-	return "", ""
 }
 
 // pathCount counts the paths to an operator that lead through a passage, and those that bypass it.
@@ -231,98 +225,81 @@ func (p passage) paths(topics []string) map[string]pathCount {
 	return byPlace
 }
 
-// movedFunction detects a stateless operator that has moved to the other side of a passage.
+// sides lists the stateless operators on both sides of something that keeps records: a topic, a queue or a table.
+type sides struct {
+	upstream, downstream []function
+	// areUnlike is set for an aggregation, whose two sides carry different records.
+	areUnlike bool
+}
+
+// function describes a stateless operator. name is "" unless the user has chosen it, because a default name changes with the
+// operator's position.
+type function struct{ name, kind, lookups string }
+
+// sidesOf sorts the functions among some operators by their side of the passage.
+func (p passage) sidesOf(operators []*ManifestOperator) (s sides) {
+	s.areUnlike = p.aggregates()
+	downstream := p.downstream()
+	for _, o := range operators {
+		f := function{name: o.asFunction().name, kind: o.KindLabel, lookups: fmt.Sprint(p.lookedUpBy(o))}
+		switch {
+		case !o.isFunction() || slices.Contains(p.operators, o):
+		case slices.Contains(downstream, o):
+			s.downstream = append(s.downstream, f)
+		default:
+			s.upstream = append(s.upstream, f)
+		}
+	}
+	return s
+}
+
+// checkSides checks that no function can have changed sides. If a conversion to cents moved from before a Delay or a table to
+// after it, the stored records would be converted twice. If it moved the other way, they wouldn't be converted at all.
 //
-// Names aren't enough to tell, because most such operators have default names that change when they move. So if one
-// side loses an operator and the other gains one, that counts as a possible move. Aggregations are exempt, because
-// their two sides carry different records.
-func movedFunction(was, now passage) (why, instead string) {
-	for _, move := range moves(was.functions(now.Manifest), now.functions(was.Manifest)) {
-		for _, f := range move.from.was {
-			if slices.Contains(move.to.now, f) && !slices.Contains(move.from.now, f) && !slices.Contains(move.to.was, f) {
-				return fmt.Sprintf("operator %q has moved and would %s", f.name, move.outcome), keepOrder
-			}
-		}
-		if move.isSuspected() && !now.aggregates() {
-			return fmt.Sprintf("one side of it has lost a %s and the other has gained a %s, which would %s if it is the same operator",
-				move.lost()[0].KindLabel, move.gained()[0].KindLabel, move.outcome), "if the two changes are unrelated, deploy them one after the other"
-		}
+// Leat can't see inside functions. So if one side has lost a function and the other has gained one, it assumes the worst.
+func checkSides(was, now sides) obstacle {
+	if mayHaveMovedDownstream(was, now) || mayHaveMovedDownstream(now, was) {
+		return because("a function may have moved to its other side").
+			or(Manual("deploy these changes one after the other").If("you removed one function and added an unrelated one"))
 	}
-	return "", ""
+	return obstacle{}
 }
 
-// function is an operator without a store of its own.
-type function struct {
-	name, KindLabel string
-	// identity tells apart functions of one kind, for example by the stores that they look up. It may be empty.
-	identity string
+// mayHaveMovedDownstream reports whether a named function is upstream in one program and downstream in the other, or whether
+// the upstream side has lost any function while the downstream side has gained one.
+func mayHaveMovedDownstream(from, to sides) bool {
+	hasMoved := func(f function) bool { return f.name != "" && slices.Contains(to.downstream, f) }
+	isSuspected := !to.areUnlike && hasMore(from.upstream, to.upstream) && hasMore(to.downstream, from.downstream)
+	return isSuspected || slices.ContainsFunc(from.upstream, hasMoved)
 }
 
-// sides lists the functions on both sides of a place that keeps records, such as a topic, a queue or a table.
-type sides struct{ upstream, downstream []function }
-
-// side lists the functions on one side of such a place, before and after a deploy.
-type side struct{ was, now []function }
-
-// move is one direction in which a deploy can move a function across such a place.
-type move struct {
-	from, to side
-	// outcome says what a function that has moved would do to the records that wait in the place.
-	outcome string
-}
-
-// moves returns the move downstream and the move upstream.
-func moves(was, now sides) []move {
-	upstream := side{was.upstream, now.upstream}
-	downstream := side{was.downstream, now.downstream}
-	return []move{{upstream, downstream, "see the waiting records twice"}, {downstream, upstream, "miss the waiting records"}}
-}
-
-func (m move) lost() []function   { return without(m.from.was, m.from.now) }
-func (m move) gained() []function { return without(m.to.now, m.to.was) }
-
-// isSuspected reports whether one side has lost a function and the other has gained one. Leat can't see inside functions,
-// so it has to assume that they are the same.
-func (m move) isSuspected() bool { return len(m.lost()) > 0 && len(m.gained()) > 0 }
-
-// without returns the functions in list that have no counterpart in other. It ignores names, because a default name
-// can change when another operator is added.
-func without(list, other []function) []function {
-	list = slices.Clone(list)
+// hasMore reports whether some kind of function occurs more often in list than in other.
+func hasMore(list, other []function) bool {
+	available := map[function]int{}
 	for _, f := range other {
-		if i := slices.IndexFunc(list, func(g function) bool { return g.KindLabel == f.KindLabel && g.identity == f.identity }); i >= 0 {
-			list = slices.Delete(list, i, i+1)
-		}
+		f.name = ""
+		available[f]++
 	}
-	return list
+	return slices.ContainsFunc(list, func(f function) bool {
+		f.name = ""
+		available[f]--
+		return available[f] < 0
+	})
 }
 
-// functions returns the stateless operators upstream and downstream of the passage, as far as the nearest table,
-// aggregation or stream join. It omits Peek, and operators that feed no store or topic common to both plans.
-func (p passage) functions(other *Manifest) (s sides) {
-	computes := func(o *ManifestOperator) bool {
-		return o.Store != "" && !o.onlyHolds() && !slices.Contains(p.operators, o)
-	}
-	leading := p.leadingTo(other)
-	describe := func(operators []*ManifestOperator) (list []function) {
-		for _, o := range operators {
-			if o.isFunction() && !slices.Contains(p.operators, o) && slices.Contains(leading, o) {
-				tables := p.feedOf(o.Inputs[len(o.senders()):]...).tables
-				list = append(list, function{name: o.Name, KindLabel: o.KindLabel, identity: fmt.Sprint(tables)})
-			}
-		}
-		return list
-	}
-	for _, o := range p.operators {
-		s.downstream = append(s.downstream, describe(p.reached(o.Name, computes))...)
-	}
-	s.upstream = describe(p.walk(namesOf(p.operators), func(o *ManifestOperator) []string {
+// nearestFunctions returns the functions around the passage, as far as the nearest table, aggregation or stream join. It
+// omits those that feed no store or topic common to both plans.
+func (p passage) nearestFunctions(other *Manifest) sides {
+	computes := func(o *ManifestOperator) bool { return o.hasState() && !slices.Contains(p.operators, o) }
+	upstream := p.walk(namesOf(p.operators), func(o *ManifestOperator) []string {
 		if computes(o) {
 			return nil
 		}
 		return o.senders()
-	}))
-	return s
+	})
+	leading := p.leadingTo(other)
+	isUnused := func(o *ManifestOperator) bool { return !slices.Contains(leading, o) }
+	return p.sidesOf(slices.DeleteFunc(append(upstream, p.reachedUntil(computes)...), isUnused))
 }
 
 // leadingTo returns the operators that feed a store or topic common to m and other.

@@ -57,10 +57,8 @@ func (m *Manifest) wiring(other *Manifest) (lines []string) {
 			for _, later := range m.placesBehind(o.Name) {
 				lines = append(lines, fmt.Sprint(p, " before ", later))
 			}
-			for _, later := range m.behind(o.Name) { // an added lookup would give waiting records rows from their future
-				for _, table := range m.feedOf(later.Inputs[len(later.senders()):]...).tables {
-					lines = append(lines, fmt.Sprint(p, " looks up ", table))
-				}
+			for _, table := range m.lookedUpBy(m.behind(o.Name)...) { // an added lookup would give waiting records rows from their future
+				lines = append(lines, fmt.Sprint(p, " looks up ", table))
 			}
 		}
 	}

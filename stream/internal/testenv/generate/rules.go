@@ -241,11 +241,19 @@ func (o *oracle) isCrossed(id int) bool {
 			return where(g.receivers(from), g.isA(model.FilterTable, model.MapTable, model.MapRows, model.JoinTables))
 		}, id)
 	}
+	lookedUp := func(g graph, step int) []int {
+		if !g.is(step, model.JoinTable) {
+			return nil
+		}
+		return g.tables(g.inputs(step)[1])
+	}
 	// hasMore reports whether some kind of function occurs more often on a side of the table in a than in b.
 	hasMore := func(side func(graph) []int, a, b graph) bool {
 		return slices.ContainsFunc(side(a), func(one int) bool {
 			count := func(g graph) int {
-				return len(where(side(g), func(other int) bool { return g.is(other, a.steps[one].Op) && g.steps[other].Left == a.steps[one].Left }))
+				return len(where(side(g), func(other int) bool {
+					return g.is(other, a.steps[one].Op) && g.steps[other].Left == a.steps[one].Left && slices.Equal(lookedUp(g, other), lookedUp(a, one))
+				}))
 			}
 			return count(a) > count(b)
 		})
