@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // Resource is a topic, a group, a broker or the defaults of all brokers. Each has its own configuration.
@@ -163,6 +165,12 @@ func (c *Client) TopicConfigs(ctx context.Context, topics ...string) (map[string
 		}
 	}
 	return out, nil
+}
+
+// TombstoneRetention returns the delete.retention.ms among a topic's settings. If they lack it, the result is the zero value and false.
+func TombstoneRetention(settings map[string]ConfigEntry) (_ record.TombstoneRetention, isKnown bool) {
+	ms, err := strconv.ParseInt(settings["delete.retention.ms"].Value, 10, 64)
+	return record.TombstoneRetention(ms), err == nil
 }
 
 // TopicConfig returns the settings of a topic, ordered by name.

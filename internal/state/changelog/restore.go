@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
@@ -21,9 +22,9 @@ type Bounds struct {
 	Log state.LogID
 	// Start is the first offset, and End the offset after the last committed record.
 	Start, End int64
-	// Time is when the offsets were looked up. TombstoneRetention is the minimum time for which the
-	// changelog keeps tombstones. Both are in ms, and 0 if unknown.
-	Time, TombstoneRetention int64
+	// Time is when the offsets were looked up, in Unix milliseconds. It is 0 if the caller has no clock.
+	Time               int64
+	TombstoneRetention record.TombstoneRetention
 }
 
 // Reason says where a restore began, and why.
@@ -68,8 +69,8 @@ type restorer struct {
 	// asOf is when end was looked up. resumedAsOf is the time in the checkpoint from which the restore began. It is 0
 	// if there was none, or once the end is reached.
 	asOf, resumedAsOf int64
-	// retention is Bounds.TombstoneRetention, or 0 if the store never deletes a row.
-	retention int64
+	// retention is Bounds.TombstoneRetention, unless the store never deletes a row.
+	retention record.TombstoneRetention
 	// hasAdded is set once Add has applied a record.
 	hasAdded bool
 
@@ -90,8 +91,9 @@ func newRestorer(spec state.Spec, engine state.Engine, bounds Bounds) (*restorer
 		return nil, fmt.Errorf("changelog: restore store %q: the changelog's offsets are %d to %d", spec.Name, bounds.Start, bounds.End)
 	}
 	r := &restorer{spec: spec, engine: engine, log: bounds.Log, asOf: bounds.Time, end: bounds.End, epoch: -1, newest: -1}
-	if spec.Kind != state.Events {
-		r.retention = bounds.TombstoneRetention
+	r.retention = bounds.TombstoneRetention
+	if spec.Kind == state.Events {
+		r.retention = record.TombstonesForever
 	}
 	position, found := engine.Position()
 	switch {
@@ -136,7 +138,7 @@ func whyNoMatch(saved, current state.LogID) Reason {
 
 // outlastsTombstones reports whether compaction may by now have removed a tombstone that was needed since a given time.
 func (r *restorer) outlastsTombstones(since, now int64) bool {
-	return since > 0 && r.retention > 0 && now-since >= r.retention
+	return r.asOf != 0 && r.retention.MayHaveExpired(time.Duration(now-since)*time.Millisecond)
 }
 
 // Reason returns where the restore began, and why.

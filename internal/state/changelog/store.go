@@ -150,7 +150,7 @@ func (s *Store) CheckAge(now time.Time) error {
 	hasRows := r.reason == FromCheckpoint || r.hasAdded
 	if hasRows && r.outlastsTombstones(r.tombstonesSince(), now.UnixMilli()) {
 		return fmt.Errorf("%w (%v): if this happens again, raise the topic's delete.retention.ms",
-			ErrOutlasted, time.Duration(r.retention)*time.Millisecond)
+			ErrOutlasted, r.retention)
 	}
 	return nil
 }

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -29,10 +29,10 @@ type Creator struct {
 	replication int16
 	acceptsLoss bool
 
-	// tombstones holds each changelog's tombstone retention in milliseconds. It needs a lock because topics are created
+	// tombstones holds each changelog's tombstone retention. It needs a lock because topics are created
 	// while standbys are running.
 	tombstonesMu sync.Mutex
-	tombstones   map[string]int64
+	tombstones   map[string]record.TombstoneRetention
 }
 
 // NewCreator returns a Creator whose new topics have the given replication factor. acceptsLoss lets the app use
@@ -40,36 +40,30 @@ type Creator struct {
 func NewCreator(set *Set, replication int16, acceptsLoss bool, log zerolog.Logger) *Creator {
 	return &Creator{
 		app: set.app, client: set.client, topics: set, ids: set.ids, log: log,
-		replication: replication, acceptsLoss: acceptsLoss, tombstones: make(map[string]int64),
+		replication: replication, acceptsLoss: acceptsLoss, tombstones: make(map[string]record.TombstoneRetention),
 	}
 }
 
-// TombstoneRetention returns how many milliseconds a changelog keeps its tombstones, or 0 if the app may not read that
-// setting. It asks the cluster unless [Creator.CreateInternal] or an earlier call has done so.
-func (c *Creator) TombstoneRetention(ctx context.Context, topic string) (int64, error) {
+// TombstoneRetention is like [plantopic.ReadTombstoneRetention], but asks the cluster only if neither [Creator.CreateInternal]
+// nor an earlier call has done so.
+func (c *Creator) TombstoneRetention(ctx context.Context, topic string) (record.TombstoneRetention, error) {
 	c.tombstonesMu.Lock()
-	ms, isKnown := c.tombstones[topic]
+	retention, isKnown := c.tombstones[topic]
 	c.tombstonesMu.Unlock()
 	if isKnown {
-		return ms, nil
+		return retention, nil
 	}
-	found, err := c.client.TopicConfigs(ctx, topic)
-	if err != nil && !errors.Is(err, client.ErrNotAuthorized) { // settleConfigs warns of the missing permission
-		return 0, err
+	retention, err := plantopic.ReadTombstoneRetention(ctx, c.client, topic)
+	if err == nil {
+		c.noteTombstoneRetention(topic, retention)
 	}
-	return c.noteTombstoneRetention(topic, found[topic]), nil
+	return retention, err
 }
 
-// noteTombstoneRetention records and returns the tombstone retention in a topic's settings, or 0 if they lack it.
-func (c *Creator) noteTombstoneRetention(topic string, settings map[string]client.ConfigEntry) int64 {
-	ms, err := strconv.ParseInt(settings["delete.retention.ms"].Value, 10, 64)
-	if err != nil {
-		ms = 0
-	}
+func (c *Creator) noteTombstoneRetention(topic string, retention record.TombstoneRetention) {
 	c.tombstonesMu.Lock()
 	defer c.tombstonesMu.Unlock()
-	c.tombstones[topic] = ms
-	return ms
+	c.tombstones[topic] = retention
 }
 
 // PlanTopic describes the topic that contains the plan of the app.

@@ -101,7 +101,9 @@ func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) e
 			}
 		}
 		// Use the previous value even if it was just raised, because compaction may already have removed tombstones.
-		c.noteTombstoneRetention(t.Name, found[t.Name])
+		if retention, isKnown := client.TombstoneRetention(found[t.Name]); isKnown {
+			c.noteTombstoneRetention(t.Name, retention)
+		}
 	}
 	protected := slices.DeleteFunc(names, func(topic string) bool { return !c.topics.Plan().IsProtected(topic) })
 	plantopic.Protect(ctx, c.client, c.log, protected...)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/shape"
@@ -189,9 +188,6 @@ func (m *Manifest) resumesAppending(sink *ManifestOperator, old *Manifest) bool 
 	return sink.AppendOnly || len(m.tablesWrittenTo(sink)) == 0
 }
 
-// TombstoneRetention is how long a changelog remembers that a key was deleted.
-const TombstoneRetention = 7 * 24 * time.Hour
-
 // readsTombstones reports whether a sink is re-added, and relies on a changelog's tombstones to catch up.
 func (c *comparison) readsTombstones(sink *ManifestOperator) bool {
 	deletes := func(correction Correction) bool { return find(c.new.Stores, correction.Store).deletesRows() }
@@ -204,10 +200,8 @@ func (c *comparison) forgottenDeletions() {
 		if c.history == nil || !c.readsTombstones(sink) {
 			continue
 		}
-		e := c.old.retired(c.new.place(sink))
-		isRecent := e.EndedAt == 0 || c.history.Now.Sub(time.Unix(e.EndedAt, 0)) < TombstoneRetention
-		if !isRecent && !c.hasMissedNothing(sink) {
-			c.refuseStale(sink, Difference{What: "this output was removed more than a week ago, and its table has forgotten which rows it has deleted since"})
+		if slices.Contains(c.history.LostTombstones, c.new.place(sink)) && !c.hasMissedNothing(sink) {
+			c.refuseStale(sink, Difference{What: "this output was removed so long ago that its table may have forgotten which rows it has deleted since"})
 		}
 	}
 }

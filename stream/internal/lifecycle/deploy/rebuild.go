@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
@@ -86,12 +85,11 @@ type History struct {
 	Commits     Commits
 	// Starts has the first retained offset of each input partition.
 	Starts plan.Offsets
-	// LostTombstones lists the compacted inputs that may have dropped tombstones which [Ledger.Previous] never read.
+	// LostTombstones lists the compacted inputs that may have dropped tombstones which [Ledger.Previous] never read. It also
+	// lists the places of the removed outputs whose tables' changelogs may have dropped tombstones since the removal.
 	LostTombstones []string
 	// AtLeastOnce is set if the program runs without transactions.
 	AtLeastOnce bool
-	// Now is the wall time.
-	Now time.Time
 	// The remaining fields are by input topic. Records counts the retained offsets that the app has processed.
 	Losses      map[string]Loss
 	Truncations map[string][]Truncation

@@ -16,9 +16,9 @@ const (
 	noBound = "9223372036854775807"
 	// maxRowBytes is the maximum size of a batch in internal topics. Managed clusters allow no larger value.
 	maxRowBytes = 8 << 20
-	// tombstoneRetention is the time for which compaction keeps the deletion of a key. A process that was away for
+	// tombstoneRetention is the time in milliseconds for which compaction keeps the deletion of a key. A process that was away for
 	// longer rebuilds its stores, because it may have missed deletions.
-	tombstoneRetention = "604800000" // deploy.TombstoneRetention
+	tombstoneRetention = 7 * 24 * 60 * 60 * 1000
 )
 
 // Settings for internal topics. They are explicit because a cluster's defaults could delete records, reject them or
@@ -37,7 +37,7 @@ var (
 		"compression.type":  "producer",
 		// Keep segments small, because the broker never compacts or deletes the active segment.
 		"segment.bytes":       "52428800",
-		"delete.retention.ms": tombstoneRetention,
+		"delete.retention.ms": strconv.Itoa(tombstoneRetention),
 	}
 )
 

@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -23,7 +22,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	if err != nil {
 		return nil, err
 	}
-	h := &deploy.History{Now: time.Now(), Commits: commits, AtLeastOnce: o.AtLeastOnce, Truncations: map[string][]deploy.Truncation{}}
+	h := &deploy.History{Commits: commits, AtLeastOnce: o.AtLeastOnce, Truncations: map[string][]deploy.Truncation{}}
 	var inputs []string
 	for _, t := range slices.Concat(running.Topics, program.Topics) {
 		if t.Role == "source" && !slices.Contains(inputs, t.Topic) {
@@ -42,7 +41,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 			}
 		}
 	}
-	h.LostTombstones, err = lostTombstones(ctx, c, running.Previous, h.Losses)
+	h.LostTombstones, err = lostTombstones(ctx, c, running, h.Losses)
 	if err != nil {
 		return nil, err
 	}

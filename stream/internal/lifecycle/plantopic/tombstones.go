@@ -2,31 +2,60 @@ package plantopic
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"strconv"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
-// lostTombstones returns [deploy.History.LostTombstones]. previous may be nil.
-func lostTombstones(ctx context.Context, c *client.Client, previous *deploy.PreviousProgram, losses map[string]deploy.Loss) (topics []string, err error) {
-	if previous == nil {
-		return nil, nil
+// ReadTombstoneRetention returns the shortest tombstone retention among some of an app's changelogs.
+//
+// If the app may not read a changelog's setting, the value that it has created the changelog with applies, and every start
+// warns of the missing permission. Treating the setting as unknown would keep the app from ever restoring a store.
+func ReadTombstoneRetention(ctx context.Context, c *client.Client, changelogs ...string) (record.TombstoneRetention, error) {
+	settings, err := c.TopicConfigs(ctx, changelogs...)
+	if err != nil && !errors.Is(err, client.ErrNotAuthorized) {
+		return 0, fmt.Errorf("check how long the topics %v keep their tombstones: %w", changelogs, err)
 	}
-	for topic := range previous.Inputs {
-		if !losses[topic].Compacted {
+	shortest := record.TombstonesForever
+	for _, topic := range changelogs {
+		retention, isKnown := client.TombstoneRetention(settings[topic])
+		if !isKnown {
+			retention = tombstoneRetention
+		}
+		shortest = min(shortest, retention)
+	}
+	return shortest, nil
+}
+
+// lostTombstones returns [deploy.History.LostTombstones].
+func lostTombstones(ctx context.Context, c *client.Client, running *deploy.Manifest, losses map[string]deploy.Loss) (lost []string, _ error) {
+	isGone := func(changelog string) bool { return !slices.Contains(running.OwnTopics(), changelog) }
+	for _, output := range running.Entries {
+		retention, err := ReadTombstoneRetention(ctx, c, slices.DeleteFunc(slices.Collect(maps.Values(output.Changelogs)), isGone)...)
+		if err != nil {
+			return nil, err
+		}
+		if retention.MayHaveExpired(time.Since(time.Unix(output.EndedAt, 0))) {
+			lost = append(lost, output.Place)
+		}
+	}
+	for topic, loss := range losses {
+		if !loss.Compacted || running.Previous == nil || running.Previous.Inputs[topic] == nil {
 			continue
 		}
-		configs, err := c.TopicConfigs(ctx, topic)
+		settings, err := c.TopicConfigs(ctx, topic)
 		if err != nil {
 			return nil, fmt.Errorf("check how long topic %s keeps its tombstones: %w", topic, err)
 		}
-		retentionMS, err := strconv.ParseInt(configs[topic]["delete.retention.ms"].Value, 10, 64)
-		if isUnknown := err != nil; isUnknown || time.Since(previous.ReplacedAt).Milliseconds() >= retentionMS {
-			topics = append(topics, topic)
+		if retention, _ := client.TombstoneRetention(settings[topic]); retention.MayHaveExpired(time.Since(running.Previous.ReplacedAt)) {
+			lost = append(lost, topic)
 		}
 	}
-	return topics, nil
+	return lost, nil
 }

@@ -9,14 +9,15 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // The candidates copy the changelogs as members of a consumer group, and commit each transaction's records together with
@@ -38,8 +39,6 @@ const (
 	idleCommitInterval = time.Minute
 	// leaveTimeout limits how long leaving the group can delay a stop.
 	leaveTimeout = 2 * time.Second
-	// kafkaTombstoneRetention is assumed for a changelog whose settings are unknown.
-	kafkaTombstoneRetention = 24 * time.Hour
 )
 
 // progress says how far a changelog partition has been copied. It is stored as the group's offset in that partition.
@@ -195,7 +194,7 @@ type copier struct {
 	// copied includes the records in the open transaction.
 	copied map[client.Partition]*progress
 	// tombstoneRetention is the shortest one among the changelogs.
-	tombstoneRetention time.Duration
+	tombstoneRetention record.TombstoneRetention
 	committedAt        time.Time
 }
 
@@ -221,7 +220,8 @@ func (cp *copier) copyShare(ctx context.Context, share []client.Partition) (err 
 		return err
 	}
 	defer cp.out.Close()
-	if err := cp.readTombstoneRetention(ctx); err != nil {
+	cp.tombstoneRetention, err = plantopic.ReadTombstoneRetention(ctx, r.Client, r.changelogs()...)
+	if err != nil {
 		return err
 	}
 	cp.copied, err = cp.readProgress(ctx, r.Client.CommittedOffsets, share)
@@ -241,24 +241,6 @@ func (cp *copier) copyShare(ctx context.Context, share []client.Partition) (err 
 		}
 	}
 	return ctx.Err()
-}
-
-func (cp *copier) readTombstoneRetention(ctx context.Context) error {
-	settings, err := cp.proposal.Client.TopicConfigs(ctx, cp.proposal.changelogs()...)
-	if err != nil && !errors.Is(err, client.ErrNotAuthorized) {
-		return err
-	}
-	var retentions []time.Duration
-	for _, topic := range cp.proposal.changelogs() {
-		retention := kafkaTombstoneRetention
-		if ms, err := strconv.ParseInt(settings[topic]["delete.retention.ms"].Value, 10, 64); err == nil {
-			const year = 365 * 24 * 3600 * 1000 // longer settings could overflow
-			retention = time.Duration(min(ms, year)) * time.Millisecond
-		}
-		retentions = append(retentions, retention)
-	}
-	cp.tombstoneRetention = slices.Min(retentions)
-	return nil
 }
 
 // begin checks a partition's rows, and commits its first progress. That commit precedes all records, so a copy that has
@@ -342,7 +324,7 @@ func (cp *copier) copyUntil(ctx context.Context, ends map[client.Partition]int64
 		return nil
 	}
 	return r.Client.Read(ctx, client.FetcherConfig{ReadCommitted: true}, client.ResetFail, maps.Clone(unread), func(p client.Partition, records *client.Records) error {
-		if r.Now().Sub(cp.copied[p].completeAt) > cp.tombstoneRetention {
+		if cp.tombstoneRetention.MayHaveExpired(r.Now().Sub(cp.copied[p].completeAt)) {
 			return cp.unusable(fmt.Sprintf("it has fallen behind by more than delete.retention.ms (%v), and may have missed deletions in %s", cp.tombstoneRetention, p))
 		}
 		isFull, err := cp.write(ctx, p, records.Records)

@@ -70,7 +70,7 @@ type work struct {
 	Done int    `json:"done"`
 	Next cursor `json:"next"`
 	// Since is no later than the start of the current store's copy, in Unix milliseconds. It shows whether an interrupted
-	// copy is too old to resume; see copyLife.
+	// copy is too old to resume; see [rescale.copyRows].
 	Since int64 `json:"since"`
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // rows determines which key owns each record in a changelog.
@@ -74,18 +75,20 @@ func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32,
 	return nil
 }
 
-// copyLife is the age at which an interrupted copy starts over instead of resuming. After a long pause, compaction
-// may have removed the tombstone for a row that was already copied. Changelogs keep tombstones for a week, but
-// Kafka's default is only a day.
-const copyLife = 12 * time.Hour
-
 // copyRows copies the records of each parent to the new partitions of its family.
+//
+// After a long interruption, compaction may have removed the tombstone for a row that was already copied. So a copy starts
+// over once it has used up half of the tombstone retention, which leaves the other half for finishing it.
 func (r *rescale) copyRows(ctx context.Context, s *store) error {
-	if now := r.Now().UnixMilli(); now-r.work.Since > copyLife.Milliseconds() {
+	retention, err := plantopic.ReadTombstoneRetention(ctx, r.Client, s.Topic)
+	if err != nil {
+		return err
+	}
+	if now := r.Now(); retention.MayHaveExpired(2 * now.Sub(time.UnixMilli(r.work.Since))) {
 		if err := r.deleteCopies(ctx, s); err != nil {
 			return err
 		}
-		r.work.Since = now
+		r.work.Since = now.UnixMilli()
 		r.work.Next = cursor{}
 	}
 	return r.eachRow(ctx, s, func(parent int32, record *plan.Record, owner plan.Owner) error {

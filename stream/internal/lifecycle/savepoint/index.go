@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/durable"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
@@ -127,8 +128,8 @@ type topic struct {
 	Settings map[string]string `json:"settings"`
 	Parts    []*part           `json:"partitions"`
 
-	// tombstoneMillis is the topic's delete.retention.ms, which only a save needs.
-	tombstoneMillis int64
+	// tombstones is only set during a save.
+	tombstones record.TombstoneRetention
 }
 
 // part is a partition of a topic.

@@ -108,7 +108,8 @@ func (s *save) extendCopy(ctx context.Context, t *topic, i int, c *partCopy) err
 		if err := s.appendTo(ctx, t, i, c); err != nil {
 			return err
 		}
-		if !hasGrown || t.hasTombstonesSince(previous, s.Now()) {
+		mayMissDeletions := hasGrown && t.isCompacted() && t.tombstones.MayHaveExpired(s.Now().Sub(previous))
+		if !mayMissDeletions {
 			return nil
 		}
 	}
@@ -127,12 +128,6 @@ func (s *save) appendTo(ctx context.Context, t *topic, i int, c *partCopy) error
 		return err
 	}
 	return s.checkRetention(ctx, t, i)
-}
-
-// hasTombstonesSince reports whether a topic is sure to have all tombstones that were written after some time. Otherwise a
-// pass could miss the deletion of a row that an earlier pass has copied.
-func (t *topic) hasTombstonesSince(since, now time.Time) bool {
-	return !t.isCompacted() || now.Sub(since).Milliseconds() < t.tombstoneMillis
 }
 
 // complete does everything for which the apps needn't pause. It copies the remaining topics, and finishes all files.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -373,9 +372,6 @@ func (s *save) vaultUsers(ctx context.Context, t *client.Topic) ([]string, error
 // essential lists the topic settings that are always saved, even if they are just this cluster's defaults.
 var essential = []string{"cleanup.policy", "max.message.bytes", "message.timestamp.type", "retention.bytes", "retention.ms"}
 
-// defaultTombstoneMillis is Kafka's default for delete.retention.ms. It applies if a cluster doesn't reveal the setting.
-const defaultTombstoneMillis = 24 * 60 * 60 * 1000
-
 func (s *save) noteSettings(ctx context.Context) error {
 	var names []string
 	for _, t := range s.index.Topics {
@@ -383,10 +379,7 @@ func (s *save) noteSettings(ctx context.Context) error {
 	}
 	all, err := s.Client.TopicConfigs(ctx, names...)
 	for _, t := range s.index.Topics {
-		t.tombstoneMillis = defaultTombstoneMillis
-		if millis, err := strconv.ParseInt(all[t.Name]["delete.retention.ms"].Value, 10, 64); err == nil {
-			t.tombstoneMillis = millis
-		}
+		t.tombstones, _ = client.TombstoneRetention(all[t.Name])
 		t.Settings = map[string]string{}
 		for name, e := range all[t.Name] {
 			aboutBrokers := name == "min.insync.replicas" || strings.HasSuffix(name, ".throttled.replicas") || strings.HasPrefix(name, "remote.")

@@ -3,11 +3,11 @@ package positions
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // A compacted topic keeps tombstones only for delete.retention.ms, which is one day by default. If an app is stopped
@@ -43,7 +43,7 @@ func (f *Finder) checkDeletions(ctx context.Context, p client.Partition, offset 
 }
 
 // firstGap returns the offset from which compaction can have removed deletions, or -1. It also returns how long the topic keeps them.
-func (f *Finder) firstGap(ctx context.Context, p client.Partition, offset int64, away time.Duration) (int64, time.Duration, error) {
+func (f *Finder) firstGap(ctx context.Context, p client.Partition, offset int64, away time.Duration) (int64, record.TombstoneRetention, error) {
 	end, err := f.cfg.Client.ListOffset(ctx, p, client.LatestOffset)
 	if err != nil || end <= offset {
 		return -1, 0, err
@@ -52,15 +52,15 @@ func (f *Finder) firstGap(ctx context.Context, p client.Partition, offset int64,
 	if err != nil || !strings.Contains(configs[p.Topic]["cleanup.policy"].Value, "compact") {
 		return -1, 0, err
 	}
-	ms, err := strconv.ParseInt(configs[p.Topic]["delete.retention.ms"].Value, 10, 64)
-	if err != nil || away.Milliseconds() <= ms {
-		return -1, 0, err
+	retention, _ := client.TombstoneRetention(configs[p.Topic])
+	if !retention.MayHaveExpired(away) {
+		return -1, 0, nil
 	}
 	topics, err := f.cfg.Client.Topics(ctx, p.Topic)
 	if t := topics[p.Topic]; err != nil || t == nil || int(p.Partition) >= len(t.Partitions) {
 		return -1, 0, err
 	}
-	retention := time.Duration(ms) * time.Millisecond
-	gap, err := f.cfg.Client.FirstGap(ctx, client.Peek{Topic: topics[p.Topic], Partition: p.Partition, From: offset, To: end}, f.cfg.Now().Add(-retention))
+	expiredUntil := f.cfg.Now().Add(-time.Duration(retention) * time.Millisecond)
+	gap, err := f.cfg.Client.FirstGap(ctx, client.Peek{Topic: topics[p.Topic], Partition: p.Partition, From: offset, To: end}, expiredUntil)
 	return gap, retention, err
 }

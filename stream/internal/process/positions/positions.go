@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
@@ -40,7 +41,7 @@ type Config struct {
 	Startup  *startup.Result
 	// CheckOffsets is [startup.History.CheckOffsets], and TombstoneRetention is [topics.Creator.TombstoneRetention].
 	CheckOffsets       func(context.Context) error
-	TombstoneRetention func(ctx context.Context, topic string) (int64, error)
+	TombstoneRetention func(ctx context.Context, topic string) (record.TombstoneRetention, error)
 	// Follower is nil unless the app is a rebuild.
 	Follower *rebuild.Follower
 	// These fields are copied from stream.Config.

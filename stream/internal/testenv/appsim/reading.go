@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokersim"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
@@ -55,8 +56,9 @@ func (t appTopics) Positions(ctx context.Context, _ plan.TaskID, partitions []ka
 // losing leadership. Cluster faults can cause this too, but only once in hundreds of runs.
 func (t appTopics) Bounds(ctx context.Context, p kafka.Partition) (bounds changelog.Bounds, err error) {
 	if earlier, ok := t.app.reportedEnds[p]; ok && !t.app.c.Healed() && t.s.Chance(100) {
-		return changelog.Bounds{End: earlier}, nil
+		return changelog.Bounds{End: earlier, TombstoneRetention: record.TombstonesForever}, nil
 	}
+	bounds.TombstoneRetention = record.TombstonesForever
 	err = t.client.Insist(ctx, func() (err error) {
 		bounds.End, err = t.client.HighWatermark(fromKafka(p))
 		return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
@@ -197,7 +198,7 @@ func (c *Cluster) position(p client.Partition) worker.Position {
 }
 
 func (c *Cluster) Bounds(_ context.Context, p client.Partition) (changelog.Bounds, error) {
-	return changelog.Bounds{End: c.end(p)}, nil
+	return changelog.Bounds{End: c.end(p), TombstoneRetention: record.TombstonesForever}, nil
 }
 
 func (c *Cluster) Progress(sub int) plan.Progress    { return c.progress[sub] }
