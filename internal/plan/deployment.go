@@ -111,6 +111,17 @@ func (b *Backfill) ID() uint32 {
 	return crc32.ChecksumIEEE(fmt.Append(nil, b.Generation, b.Store, b.CopiesTo, b.Corrects, b.Previous != nil))
 }
 
+// TemporaryStores returns the stores that a task needs only until it has finished the backfill.
+func (b *Backfill) TemporaryStores() (stores []state.Spec) {
+	if b.Previous != nil {
+		stores = append(stores, *b.Previous)
+	}
+	if b.Resend != nil && b.Resend.Survey != nil {
+		stores = append(stores, *b.Resend.Survey)
+	}
+	return stores
+}
+
 // BackfillsOf returns the backfills of a sub-topology.
 func (d *Deployment) BackfillsOf(sub *SubTopology) []Backfill {
 	return slices.DeleteFunc(slices.Clone(d.Backfills), func(b Backfill) bool {

@@ -1,6 +1,9 @@
 package plan
 
-import "github.com/leatlog/leat/internal/plan/shape"
+import (
+	"github.com/leatlog/leat/internal/plan/shape"
+	"github.com/leatlog/leat/state"
+)
 
 // Output describes what a sink operator writes, so that a deploy can tell whether the existing rows are outdated.
 type Output struct {
@@ -24,6 +27,12 @@ type Resend struct {
 	FrozenUntil int64
 	// Refilters is set if the filters on the way to the output may once have accepted rows that they now reject.
 	Refilters bool
+	// Survey is a temporary local store, in which a task notes the output's rows before it sends any. It is nil if each
+	// window is known to have its own row, and with InOrder.
+	Survey *state.Spec
+	// NeedsAllWindows is set if a filter may have kept some windows from the output. Such a window's row may hold the result of
+	// an expired window, which no survey can find. So rows are only deleted if the store has all windows.
+	NeedsAllWindows bool
 	// InOrder is set if a new output receives final results. Until the scan has reached the open windows, the output gets
 	// its results only from the scan. So it receives each window once and in order, and readers can add the results up.
 	InOrder bool

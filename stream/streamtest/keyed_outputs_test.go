@@ -212,6 +212,79 @@ func TestEarlierWindowNeverReplacesTheLatest(t *testing.T) {
 	}
 }
 
+// Only hours 1 and 5 share their rows, which no rule about neighbors or calendars would find.
+func TestVanishedWindowNeverDeletesAnotherWindowsRow(t *testing.T) {
+	hours := map[int64]bool{}
+	job := hourlyJob{options: onlyFinal, write: func(counts *hourlyCounts) {
+		counts.Stream().Map(func(k shopHour, n int64) (string, int64) {
+			hours[k.Start/time.Hour.Milliseconds()] = true
+			if k.Start == 5*time.Hour.Milliseconds() {
+				k.Start = time.Hour.Milliseconds()
+			}
+			return byShopAndHour(k, n)
+		}).To(shopReport)
+	}}
+	a := startShops(t, job)
+	a.sell(5, "b", "tea", "tea")
+	a.sell(7, "c", "tea")
+	written := len(a.records(shopReport.Name))
+	a.deploy(job.fixed().build(), "if its keys include the window")
+	a.expectReport("a1=2 a2=3 b1=2 b2=1 c3=1")
+	if got := slices.Sorted(maps.Keys(hours)); !slices.Equal(got, []int64{1, 2, 3, 5}) || len(a.records(shopReport.Name)) != written {
+		t.Errorf("the function has seen the hours %v, and the report has grown from %d to %d records", got, written, len(a.records(shopReport.Name)))
+	}
+}
+
+func TestRejectedWindowNeverDeletesAnotherWindowsRow(t *testing.T) {
+	busiest := func(least int64, version int) hourlyJob {
+		return hourlyJob{options: onlyFinal, write: func(hours *hourlyCounts) {
+			busy := hours.Stream().Filter(func(n int64) bool { return n >= least }, topology.Version(version))
+			busy.Map(func(k shopHour, n int64) (string, int64) { return k.Key, n }).To(shopReport)
+		}}
+	}
+	a := startShops(t, busiest(1, 1))
+	a.sell(4, "a", "tea")
+	a.sell(6, "c", "tea")
+	a.deploy(busiest(3, 2).build(), "no row is deleted unless you add FromRetained")
+	a.expectReport("a=3")
+}
+
+// The store starts from now, so it lacks the first hours, as if they had expired.
+func TestFilterAfterMissingWindowsDeletesRowsOnlyWithConsent(t *testing.T) {
+	program := func(least int64, opts ...topology.Option) *topology.Topology {
+		fromNow := []topology.WindowOption{topology.OnWindowClose(), topology.Version(2).FromNow()}
+		return hourlyJob{options: fromNow, write: func(hours *hourlyCounts) {
+			hours.Stream().Filter(func(n int64) bool { return n >= least }, opts...).Map(byShopAndHour).To(shopReport)
+		}}.build()
+	}
+	a := startShops(t, hourlyJob{options: onlyFinal})
+	a.deploy(program(1), "start hours")
+	a.sell(5, "a", "tea")
+	a.sell(7, "a", "tea")
+	const older = "a1=2 a2=3 b1=1 b2=1"
+	a.deploy(program(2, topology.Version(2)), "no row is deleted unless you add FromRetained")
+	a.expectReport(strings.Replace(older, " b1", " a5=1 b1", 1))
+	a.deploy(program(2, topology.Version(3).FromRetained()), "correct topic report")
+	a.expectReport(older)
+}
+
+func TestSurveyIsRepeatedAfterACrash(t *testing.T) {
+	const hours = 3000
+	job := hourlyJob{options: onlyFinal}
+	a := reportingApp{streamtest.New(t, job.build(), streamtest.ManualCommit()), t}
+	for hour := range int64(hours) {
+		a.sell(hour, "a", "test")
+	}
+	a.sell(hours, "a", "tea")
+	a.Commit()
+	if err := a.Deploy(job.fixed().build()); err != nil {
+		t.Fatal(err)
+	}
+	a.Crash()
+	a.Commit()
+	a.expectReport("")
+}
+
 func TestNewAndReAddedOutputsReceiveClosedWindows(t *testing.T) {
 	without := hourlyJob{options: onlyFinal, write: func(hours *hourlyCounts) { hours.Stream().Map(byShopAndHour).To(shopEvents) }}
 	with := hourlyJob{options: onlyFinal}

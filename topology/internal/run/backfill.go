@@ -45,6 +45,14 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 	if b.Collected != nil {
 		return i.collectedSinks[b.Store].send(from, limit)
 	}
+	if s := i.surveyFor(b); s != nil && !s.isComplete {
+		return i.advanceSurvey(s, b, from, limit)
+	}
+	return i.scan(b, from, limit)
+}
+
+// scan is [Instance.Backfill] for a table's rows.
+func (i *Instance) scan(b *plan.Backfill, from []byte, limit int) (rows int, next []byte, err error) {
 	var table RowSource
 	i.backfill = make([]route, len(i.nodes.byID))
 	i.Correcting = !i.Time.deployment.Blocks(*b)

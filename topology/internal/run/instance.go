@@ -60,6 +60,8 @@ type Instance struct {
 	// retractors exist only in a rebuild. collectedSinks exist only after a cutover, and are keyed by store name.
 	retractors     []*retractor
 	collectedSinks map[string]*collectedSink
+	// survey belongs to the latest correction that has needed one.
+	survey *survey
 	// before holds the callbacks registered with BeforeRecords, by source.
 	before map[int]func(*plan.Record) (bool, error)
 }

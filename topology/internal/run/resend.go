@@ -12,17 +12,21 @@ import (
 // The user's functions decide which of the output's rows belong to a window, and a Map drops tombstones. So the store
 // emits a window several times, and the Resender tells the sink what to do with the records that arrive:
 //
-//  1. [Resender.Protect] emits the same value for other windows, and only notes the rows. If a Map leaves the hour out
-//     of the key, the output holds each shop's latest hour, which an earlier hour must neither replace nor delete.
-//  2. The store emits the window's value, which the sink writes.
-//  3. [Resender.Retract] emits its previous value, and deletes the rows that step 2 hasn't replaced.
+//  1. In a first pass over all windows, [Resender.Survey] only notes their rows. See survey.go.
+//  2. In the second pass, the store emits a window's value, which the sink writes.
+//  3. [Resender.Retract] then emits the window's previous value, and deletes the rows that step 2 hasn't replaced.
 type Resender struct {
 	plan.Resend
-	i    *Instance
-	step resendStep
-	// protected and written hold the current window's rows, by their keys in the output.
-	protected, written map[string]bool
-	// arrived is set once a retraction has reached the sink, and failure if the sink couldn't write the tombstone.
+	// LacksWindows is set if some windows have expired, or aren't corrected.
+	LacksWindows bool
+	i            *Instance
+	step         resendStep
+	// survey is nil if the correction needs none.
+	survey *survey
+	// window is the current window's key in the store. written holds its rows, by their keys in the output.
+	window  []byte
+	written map[string]bool
+	// arrived is set once a retraction has reached the sink, and failure if the sink has an error that must stop the task.
 	arrived bool
 	failure error
 	warned  map[error]bool
@@ -32,7 +36,8 @@ type resendStep uint8
 
 const (
 	writing resendStep = iota
-	protecting
+	surveyingPrevious
+	surveyingCurrent
 	retracting
 )
 
@@ -45,6 +50,8 @@ type WindowSource interface {
 var (
 	errSharedRow = errors.New("past windows aren't corrected, because several windows share one of the output's rows: " +
 		"include the window in the key, or save space by giving the aggregation the option DiscardClosed")
+	errUnknownRow = errors.New("the output may keep rows that the program no longer computes, because they could belong to expired windows: " +
+		"if the key includes the window, raise the output's Version with FromRetained")
 	errNoDeletes = errors.New("the output may keep rows that the program no longer computes, because its target can't delete rows: delete them by hand")
 )
 
@@ -53,21 +60,15 @@ func (i *Instance) resendWindows(table WindowSource, b *plan.Backfill, from []by
 	if b.Previous != nil {
 		previous = i.Ctx.Store(b.Previous.Name)
 	}
-	i.Resender = &Resender{Resend: *b.Resend, i: i, protected: map[string]bool{}, written: map[string]bool{}, warned: map[error]bool{}}
+	i.Resender = &Resender{Resend: *b.Resend, i: i, survey: i.surveyFor(b), written: map[string]bool{}, warned: map[error]bool{}}
 	defer func() { i.Resender = nil }()
 	return table.Resend(i.Resender, previous, from, stop)
 }
 
-// NextWindow forgets the previous window's rows.
-func (r *Resender) NextWindow() {
-	clear(r.protected)
+// NextWindow begins the window with the given key in the store.
+func (r *Resender) NextWindow(key []byte) {
+	r.window = key
 	clear(r.written)
-}
-
-// Protect keeps the current window away from the rows that emit leads to.
-func (r *Resender) Protect(emit func() error) error {
-	_, err := r.try(protecting, emit)
-	return err
 }
 
 // Retraction is the outcome of [Resender.Retract].
@@ -102,7 +103,7 @@ func (r *Resender) try(step resendStep, emit func() error) (failure, fatal error
 func (r *Resender) IsTrying() bool { return r != nil && r.step != writing }
 
 // SkipsFilters reports whether filters must pass the current record on. r may be nil.
-func (r *Resender) SkipsFilters() bool { return r.IsTrying() && (r.Refilters || r.step == protecting) }
+func (r *Resender) SkipsFilters() bool { return r != nil && r.step == retracting && r.Refilters }
 
 func (r *Resender) warn(operator string, err error) {
 	if !r.warned[err] {
@@ -132,27 +133,47 @@ func (s keyedSink) process(record AnyRecord) error {
 		return err
 	case err != nil: // the record will fail again, at the place where the error policy applies to it
 		return s.write(record)
-	case r.step == protecting:
-		r.protected[row] = true
+	case r.IsSurveying() && !s.records.hasValue(record):
 		return nil
+	case r.IsSurveying():
+		r.failure = r.survey.note(r.step, row, r.window)
+		if r.survey.sharesRows {
+			r.warn(s.Operator, errSharedRow)
+		}
+		return r.failure
 	}
 	r.arrived = true
 	isRetraction := r.step == retracting
-	switch {
-	case r.protected[row]:
-		r.warn(s.Operator, errSharedRow)
-		return nil
-	case isRetraction && r.written[row]:
-		return nil
-	case s.topic.NoDeletes && (isRetraction || !s.records.hasValue(record)):
-		r.warn(s.Operator, errNoDeletes)
-		return nil
+	if isRetraction || !s.records.hasValue(record) {
+		if mayDelete, err := s.mayDelete(r, row); !mayDelete {
+			r.failure = err
+			return err
+		}
 	}
 	r.written[row] = true
 	if isRetraction {
 		return s.delete(r, record)
 	}
 	return s.write(record)
+}
+
+// mayDelete reports whether the current window may delete a row.
+func (s keyedSink) mayDelete(r *Resender, row string) (bool, error) {
+	if r.step == retracting && r.written[row] {
+		return false, nil
+	}
+	isTaken, err := r.survey.belongsToOther(row, r.window)
+	switch {
+	case err != nil || isTaken:
+		return false, err
+	case s.topic.NoDeletes:
+		r.warn(s.Operator, errNoDeletes)
+		return false, nil
+	case r.NeedsAllWindows && r.LacksWindows:
+		r.warn(s.Operator, errUnknownRow)
+		return false, nil
+	}
+	return true, nil
 }
 
 // awaitsScan reports whether a new result must be left to a scan that hasn't reached its window. See [plan.Resend.InOrder].

@@ -13,7 +13,8 @@ import (
 
 // A previous store is a table's store from before a rebuild. A task compares it with the rebuilt store to correct the
 // table's outputs; see [plan.Backfill.Previous]. It is restored like any other store, but never written. The exception is a
-// store of [plan.Collected] results, from which the task deletes each row that the output no longer needs.
+// store of [plan.Collected] results, from which the task deletes each row that the output no longer needs. The store for
+// a [plan.Resend.Survey] is opened and removed in the same way.
 
 // storeFiles is a [state.Backend] that can manage the files of closed stores.
 type storeFiles interface {
@@ -22,22 +23,24 @@ type storeFiles interface {
 	Remove(task, store string) error
 }
 
-// comparisons returns a task's backfills that need a previous store. deployment may be nil.
-func (c *Config) comparisons(id plan.TaskID, deployment *plan.Deployment) []plan.Backfill {
+// backfillsIn returns a task's backfills. deployment may be nil.
+func (c *Config) backfillsIn(id plan.TaskID, deployment *plan.Deployment) []plan.Backfill {
 	if deployment == nil {
 		return nil
 	}
-	return slices.DeleteFunc(deployment.BackfillsIn(c.Plan.Of(id), id.Partition), func(b plan.Backfill) bool { return b.Previous == nil })
+	return deployment.BackfillsIn(c.Plan.Of(id), id.Partition)
 }
 
 // WithPreviousStores returns a task's sub-topology, plus the previous stores that the task still needs if it resumes at
 // the given positions.
 func (c *Config) WithPreviousStores(id plan.TaskID, deployment *plan.Deployment, positions map[client.Partition]Position) *plan.SubTopology {
 	sub := c.Plan.Of(id)
-	for _, b := range c.comparisons(id, deployment) {
-		if !c.hasBackfilled(id, b.Generation, positions) && !slices.Contains(sub.Stores, *b.Previous) {
-			sub = new(*sub)
-			sub.Stores = append(slices.Clip(sub.Stores), *b.Previous)
+	for _, b := range c.backfillsIn(id, deployment) {
+		for _, spec := range b.TemporaryStores() {
+			if !c.hasBackfilled(id, b.Generation, positions) && !slices.Contains(sub.Stores, spec) {
+				sub = new(*sub)
+				sub.Stores = append(slices.Clip(sub.Stores), spec)
+			}
 		}
 	}
 	return sub
@@ -62,7 +65,10 @@ func (c *Config) hasBackfilled(id plan.TaskID, generation int64, positions map[c
 // SetAsidePreviousStores saves a restore of the previous stores among needed, if the previous program has left their
 // files under the tables' own names. Call it before opening the rebuilt stores, which would clear those files.
 func (c *Config) SetAsidePreviousStores(ctx context.Context, id plan.TaskID, deployment *plan.Deployment, needed []state.Spec) error {
-	for _, b := range c.comparisons(id, deployment) {
+	for _, b := range c.backfillsIn(id, deployment) {
+		if b.Previous == nil {
+			continue
+		}
 		files, hasFiles := c.Backend(*b.Previous).(storeFiles)
 		if !hasFiles || !slices.Contains(needed, *b.Previous) || b.Previous.ValueFormat == plan.FormerKeys || b.Collected != nil {
 			continue
@@ -85,9 +91,11 @@ func (c *Config) SetAsidePreviousStores(ctx context.Context, id plan.TaskID, dep
 // RemovePreviousStores removes the files of a task's previous stores, except for those in needed. They must be closed.
 func (c *Config) RemovePreviousStores(id plan.TaskID, deployment *plan.Deployment, needed []state.Spec) error {
 	var failed []error
-	for _, b := range c.comparisons(id, deployment) {
-		if files, hasFiles := c.Backend(*b.Previous).(storeFiles); hasFiles && !slices.Contains(needed, *b.Previous) {
-			failed = append(failed, files.Remove(id.String(), b.Previous.Name))
+	for _, b := range c.backfillsIn(id, deployment) {
+		for _, spec := range b.TemporaryStores() {
+			if files, hasFiles := c.Backend(spec).(storeFiles); hasFiles && !slices.Contains(needed, spec) {
+				failed = append(failed, files.Remove(id.String(), spec.Name))
+			}
 		}
 	}
 	return errors.Join(failed...)

@@ -44,8 +44,9 @@ type Correction struct {
 	// FormerKeys is set if the output may also hold keys that Previous has deleted, see [plan.FormerKeys]. Previous can
 	// then be Store itself.
 	FormerKeys bool `json:"former_keys,omitempty"`
-	// Refilters is [plan.Resend.Refilters].
-	Refilters bool `json:"refilters,omitempty"`
+	// [plan.Resend] documents these two fields.
+	Refilters       bool `json:"refilters,omitempty"`
+	NeedsAllWindows bool `json:"needs_all_windows,omitempty"`
 	// IsFirst is set if closed windows go to an output that the app has never written.
 	IsFirst bool `json:"is_first,omitempty"`
 	// AwaitsInput is [plan.Backfill.AwaitsInput]. Generation is then 0 until the app's next start, see rewound_outputs.go.
@@ -203,7 +204,7 @@ func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
 	for _, sink := range m.correctedFrom(find(m.Operators, s.Operator)) {
 		if m.place(sink) == c.Output {
 			if sink.Output.WindowsOf == s.Name {
-				b.Resend = c.resend(m)
+				b.Resend = c.resend(m, b.ID())
 			}
 			for _, o := range m.pathTo(sink) {
 				b.Receivers[o.Name] = true

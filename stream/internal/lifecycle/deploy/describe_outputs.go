@@ -176,6 +176,9 @@ func (c *comparison) resentWindows(table, sink *ManifestOperator, correction Cor
 	case hasRows && (isRebuilt || isUnknown):
 		text += "; " + staleRowsText
 	}
+	if correction.NeedsAllWindows {
+		text += "; if older windows have expired, no row is deleted unless you add FromRetained"
+	}
 	return text
 }
 

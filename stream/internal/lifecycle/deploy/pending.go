@@ -64,6 +64,7 @@ func (m *Manifest) withUnfinished(corrections []Correction, old *Manifest, commi
 	for _, c := range corrections {
 		for _, b := range old.unfinishedCorrections(c.Output, commits) {
 			inherited := Correction{Store: c.Store, Output: c.Output, Refilters: b.Resend != nil && b.Resend.Refilters}
+			inherited.NeedsAllWindows = b.Resend != nil && b.Resend.NeedsAllWindows
 			if b.Previous != nil {
 				inherited.FormerKeys = b.Previous.ValueFormat == plan.FormerKeys
 				inherited.Previous = m.nameAfterDeploy(old.anyStore(strings.TrimSuffix(b.Previous.Name, formerKeysSuffix)))

@@ -1,9 +1,12 @@
 package deploy
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/state"
 )
 
 // A windowed store with a keyed output keeps its closed windows for as long as their input is retained. This file
@@ -56,11 +59,19 @@ func (m *Manifest) windowCorrections(table, sink *ManifestOperator, old *Manifes
 		return []Correction{c}
 	}
 	c.Refilters = c.Refilters || !was.hasValuesOf(now) // a filter could misread the previous values
+	mayFilter := func(o *ManifestOperator) bool { return o.Emits == prop.Subset || o.Emits == prop.MappedRows }
+	mayLackWindows := c.Refilters && (!old.hasPlace(place) || slices.ContainsFunc(old.pathsTo(place), mayFilter))
+	c.NeedsAllWindows = mayLackWindows && m.mayShareRows(sink) && !(&comparison{old: old, new: m}).mayOverwrite(sink)
 	c.FormerKeys = old.retired(place) != nil && was.deletesRows()
 	if c.FormerKeys || !isSameStore {
 		c.Previous = m.nameAfterDeploy(was)
 	}
 	return []Correction{c}
+}
+
+// mayShareRows reports whether the user's code chooses the row for a window's result, so that several windows may get the same one.
+func (m *Manifest) mayShareRows(sink *ManifestOperator) bool {
+	return !sink.writesTopic() || windowSizeOf(m.writtenTopic(sink)) == "" || slices.ContainsFunc(m.pathTo(sink), (*ManifestOperator).ChangesKey)
 }
 
 // hasValuesOf reports whether two stores have the same aggregate and value type.
@@ -133,11 +144,18 @@ func (m *Manifest) isEmptyAgain(sink *ManifestOperator, old *Manifest) bool {
 	return m.isRecreated(sink.Topic, "sink", old) || m.isRedirected(sink, old)
 }
 
-// resend returns the [plan.Backfill.Resend] for a correction from a store that keeps its closed windows.
-func (c Correction) resend(m *Manifest) *plan.Resend {
+// resend returns the [plan.Backfill.Resend] for a correction from a store that keeps its closed windows. id identifies the backfill.
+func (c Correction) resend(m *Manifest, id uint32) *plan.Resend {
 	w := find(m.Stores, c.Store).Windows
 	closesWholeWindows := w != nil && w.OnClose && !areSessions(w) && w.Kind != plan.SlidingWindows
-	return &plan.Resend{FrozenUntil: m.entry(c.Output).FrozenUntil, Refilters: c.Refilters, InOrder: c.IsFirst && closesWholeWindows}
+	r := &plan.Resend{
+		FrozenUntil: m.entry(c.Output).FrozenUntil, Refilters: c.Refilters, NeedsAllWindows: c.NeedsAllWindows,
+		InOrder: c.IsFirst && closesWholeWindows,
+	}
+	if !r.InOrder && slices.ContainsFunc(m.sinksOf(c.Output), m.mayShareRows) {
+		r.Survey = &state.Spec{Name: fmt.Sprintf("survey.%08x", id), NoChangelog: true}
+	}
+	return r
 }
 
 // lacksClosedWindows reports whether an existing store has discarded closed windows that one of its outputs now needs.

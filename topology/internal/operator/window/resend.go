@@ -3,7 +3,6 @@ package window
 import (
 	"cmp"
 	"fmt"
-	"time"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -18,11 +17,13 @@ func (s *storedWindows) Resend(r *run.Resender, previous plan.Store, from []byte
 		return hasCaughtUp || stop(key)
 	}
 	partialUntil, hasPartial := s.I.PartialUntil(s.node)
+	r.LacksWindows = hasPartial || r.FrozenUntil > 0 || s.clock.Cutoff() >= 0
 	cell := s.Cells.NewEntry().Cell
 	return s.EachPair(previous, s.skipExpired(from, s.clock.Cutoff()), ends, func(key, was, now []byte) error {
 		w, raw, isWindow := s.split(key)
 		isPartial := hasPartial && w.Start <= partialUntil
-		if !isWindow || isPartial || s.closes(w) <= r.FrozenUntil {
+		keepsResult := isPartial || s.closes(w) <= r.FrozenUntil
+		if !isWindow || (keepsResult && !r.IsSurveying()) {
 			return nil
 		}
 		// An open window can have a provisional row. But if a span has just closed, its row may not be stored yet.
@@ -34,7 +35,15 @@ func (s *storedWindows) Resend(r *run.Resender, previous plan.Store, from []byte
 		if err := cmp.Or(err, s.Cells.DecodeKey(cell, raw)); err != nil {
 			return s.Broken(err)
 		}
-		return resentWindow{s, r, cell, w, timestamp}.send(was, now)
+		r.NextWindow(key)
+		resent := resentWindow{s, r, cell, w, timestamp}
+		switch {
+		case !r.IsSurveying():
+			return resent.send(was, now)
+		case keepsResult:
+			return resent.survey(was, nil)
+		}
+		return resent.survey(was, now)
 	})
 }
 
@@ -67,17 +76,26 @@ type resentWindow struct {
 	timestamp int64
 }
 
+// survey notes the output's rows for the previous row was and the current row now. A missing row is nil.
+func (w resentWindow) survey(was, now []byte) error {
+	if was != nil && !w.resender.Refilters { // otherwise today's functions don't tell what the output has received
+		if err := w.resender.Survey(false, w.emitter(was)); err != nil {
+			return err
+		}
+	}
+	if now == nil {
+		return nil
+	}
+	return w.resender.Survey(true, w.emitter(now))
+}
+
 // send replaces the results of the row was with those of the row now. A missing row is nil.
 func (w resentWindow) send(was, now []byte) error {
-	w.resender.NextWindow()
 	if now != nil {
 		if _, err := w.Decode(w.cell, now); err != nil {
 			return w.Broken(err)
 		}
-		if err := w.protectOthers(now); err != nil {
-			return err
-		}
-		if err := w.emitter(w.window, now)(); err != nil {
+		if err := w.emitter(now)(); err != nil {
 			return err
 		}
 	}
@@ -87,13 +105,13 @@ func (w resentWindow) send(was, now []byte) error {
 	if was == nil {
 		return nil
 	}
-	byValue, err := w.retract(was)
+	byValue, err := w.resender.Retract(w.emitter(was))
 	if err != nil || byValue.Failure == nil {
 		return err
 	}
 	// The previous value has another type. A tombstone needs no value, but doesn't get past a Map.
 	for _, standIn := range [][]byte{nil, now, zeroValue} {
-		if retraction, err := w.retract(standIn); err != nil || retraction.Arrived {
+		if retraction, err := w.resender.Retract(w.emitter(standIn)); err != nil || retraction.Arrived {
 			return err
 		}
 	}
@@ -107,46 +125,9 @@ func (w resentWindow) send(was, now []byte) error {
 // zeroValue stands for a row with the zero value. A real row is never empty, because it has a timestamp.
 var zeroValue = []byte{}
 
-func (w resentWindow) retract(row []byte) (run.Retraction, error) {
-	if err := w.protectOthers(row); err != nil {
-		return run.Retraction{}, err
-	}
-	return w.resender.Retract(w.emitter(w.window, row))
-}
-
-// calendarCycle is 28 years, after which dates fall on the same weekdays again.
-const calendarCycle = (28*365 + 7) * 24 * time.Hour
-
-// protectOthers protects the output's rows that this window shares with others. The neighbors reveal a key that has no
-// time or a coarser one. The distant window reveals a key that recurs, such as the hour of the day.
-func (w resentWindow) protectOthers(row []byte) error {
-	if w.resender.InOrder { // no later window has been written yet
-		return nil
-	}
-	length := max(w.window.End-w.window.Start, w.windows.Size)
-	shifts := [...]int64{-length, length, calendarCycle.Milliseconds()}
-	if w.windows.Calendar != nil {
-		shifts[0] = -1
-		shifts[1] = w.window.End - w.window.Start
-	}
-	for _, shift := range shifts {
-		other := run.Window{Start: w.window.Start + shift, End: w.window.End + shift}
-		if other.Start < 0 {
-			continue
-		}
-		if w.windows.Calendar != nil {
-			other = w.windows.Calendar.Window(other.Start)
-		}
-		if err := w.resender.Protect(w.emitter(other, row)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// emitter returns a function that emits a row as the result of some window, or a tombstone if row is nil. It decodes the
+// emitter returns a function that emits a row as the window's result, or a tombstone if row is nil. It decodes the
 // row anew, because a function downstream may have modified the value.
-func (w resentWindow) emitter(as run.Window, row []byte) func() error {
+func (w resentWindow) emitter(row []byte) func() error {
 	return func() error {
 		w.Cells.ClearValue(w.cell)
 		if len(row) > 0 {
@@ -154,6 +135,6 @@ func (w resentWindow) emitter(as run.Window, row []byte) func() error {
 				return err
 			}
 		}
-		return w.emitAny(w.cell, as, row != nil, w.timestamp+as.Start-w.window.Start)
+		return w.emitAny(w.cell, w.window, row != nil, w.timestamp)
 	}
 }
