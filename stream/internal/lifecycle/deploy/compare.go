@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/prop"
 )
 
 // Class rates how a difference between two plans affects the app's existing state and topics.
@@ -235,11 +234,6 @@ func (c *comparison) topics() {
 			c.partitions(Safe, "topic "+now.Topic, "", was, &now)
 		} else {
 			what := fmt.Sprintf("topic %s is now %s", now.Topic, verb[now.Role])
-			if tables := c.backfilledFrom(now.Operator); tables != nil && find(c.new.Operators, now.Operator).Role == prop.Sink {
-				what += ", beginning with the rows of " + listOf("store", tables)
-			} else if c.resumesStream(now) {
-				what += ", but will lack the results that the app has computed since it last wrote there"
-			}
 			if now.Role == "source" && c.hasRead(now.Topic) {
 				what += ", resuming where an earlier program stopped"
 			}
@@ -252,15 +246,6 @@ func (c *comparison) topics() {
 			c.add(Safe, was.Operator, "", fmt.Sprintf("topic %s is no longer %s", was.Topic, verb[was.Role]), "")
 		}
 	}
-}
-
-// resumesStream reports whether t is a stream output that an earlier deploy removed, and that won't be backfilled.
-func (c *comparison) resumesStream(t ManifestTopic) bool {
-	if t.Role != "sink" || c.old.retired("topic "+t.Topic) == nil {
-		return false
-	}
-	writer := find(c.new.Operators, t.Operator)
-	return writer != nil && !writer.WithHistory && !c.new.collects(writer, c.old) && writer.Output.WindowsOf == "" && len(c.new.tablesWrittenTo(writer)) == 0
 }
 
 // operators compares the remaining operators, which have no durable state.

@@ -51,7 +51,7 @@ func (c *comparison) classOf(sink *ManifestOperator, action Action) (Class, bool
 	if action == Correct || c.new.collects(sink, c.old) {
 		return Rebuilt, true
 	}
-	return Safe, c.wantsCollection(sink) || (c.existedBefore(sink) && c.new.whyRefilled(sink, c.old) != "")
+	return Safe, c.wantsCollection(sink) || c.new.whyRefilled(sink, c.old) != ""
 }
 
 // whyAffected says why a deploy concerns an output. It returns "" if it doesn't, or if that depends on a refused store.
