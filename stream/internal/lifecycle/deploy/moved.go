@@ -234,14 +234,14 @@ type sides struct {
 
 // function describes a stateless operator. name is "" unless the user has chosen it, because a default name changes with the
 // operator's position.
-type function struct{ name, kind, lookups string }
+type function struct{ name, KindLabel, lookups string }
 
 // sidesOf sorts the functions among some operators by their side of the passage.
 func (p passage) sidesOf(operators []*ManifestOperator) (s sides) {
 	s.areUnlike = p.aggregates()
 	downstream := p.downstream()
 	for _, o := range operators {
-		f := function{name: o.asFunction().name, kind: o.KindLabel, lookups: fmt.Sprint(p.lookedUpBy(o))}
+		f := function{name: o.asFunction().name, KindLabel: o.KindLabel, lookups: fmt.Sprint(p.lookedUpBy(o))}
 		switch {
 		case !o.isFunction() || slices.Contains(p.operators, o):
 		case slices.Contains(downstream, o):

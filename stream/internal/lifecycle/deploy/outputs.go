@@ -77,10 +77,10 @@ func (m *Manifest) pathsTo(place string) (operators []*ManifestOperator) {
 func (m *Manifest) outputVersions(place string) []Version { return versionsOf(m.pathsTo(place)) }
 
 // rowFunctions returns the kinds of the operators that filter or map a table's rows on their way to an output.
-func (m *Manifest) rowFunctions(place string) (kinds []string) {
+func (m *Manifest) rowFunctions(place string) (kinds []function) {
 	for _, o := range m.pathsTo(place) {
 		if o.isFunction() {
-			kinds = append(kinds, o.KindLabel)
+			kinds = append(kinds, function{KindLabel: o.KindLabel})
 		}
 	}
 	return kinds
