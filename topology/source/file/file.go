@@ -4,7 +4,9 @@
 //	sales := t.FromSource("sales", file.CSV[Sale]("sales-*.csv.gz").KeyBy(Sale.Shop))
 //
 // A pattern has the syntax of [path/filepath.Match]. In addition, ** stands for any number of directories, and {a,b} for
-// either name. Files that are compressed with gzip are decompressed. The source remembers how far it has read each file,
+// either name. As in a shell, wildcards don't match the dot at the start of a hidden file's or directory's name.
+//
+// Files that are compressed with gzip are decompressed. The source remembers how far it has read each file,
 // so a later run reads only new files and new lines. If the topology sets EventTime, a stream merges its files by that
 // time. A table is loaded again if one of its files is replaced or removed. See docs/guides/files.md.
 package file

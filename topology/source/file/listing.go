@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -34,7 +35,33 @@ func validatePattern(pattern string) error {
 // covers reports whether a path matches the pattern, or did so before it was rotated.
 func (o options) covers(path string) bool {
 	pattern := filepath.Clean(o.pattern)
-	return doublestar.PathMatchUnvalidated(pattern, path) || doublestar.PathMatchUnvalidated(pattern, logOf(path))
+	return matches(pattern, path) || matches(pattern, logOf(path))
+}
+
+var (
+	// hiddenName matches the start of a name that begins with a dot, in a path with slashes.
+	hiddenName = regexp.MustCompile(`(?:^|/)\.`)
+	// alternatives matches a pattern's innermost {a,b}, with the text before and after it.
+	alternatives = regexp.MustCompile(`^(|.*[^\\])\{([^{}]*)\}(.*)$`)
+)
+
+// isHidden reports whether a file or one of its directories is hidden.
+func isHidden(path string) bool { return hiddenName.MatchString(filepath.ToSlash(path)) }
+
+// matches reports whether a path matches a pattern. As in a shell, no wildcard matches the dot at the start of a name.
+func matches(pattern, path string) bool {
+	if isMatch := doublestar.PathMatchUnvalidated(pattern, path); !isMatch || !isHidden(path) {
+		return isMatch
+	}
+	if parts := alternatives.FindStringSubmatch(pattern); parts != nil {
+		return slices.ContainsFunc(strings.Split(parts[2], ","), func(choice string) bool { return matches(parts[1]+choice+parts[3], path) })
+	}
+	// Only a wildcard would also accept another character in place of the dot, or in front of it.
+	isUnderWildcard := func(dot []int) bool {
+		before, after := path[:dot[1]-1], path[dot[1]:]
+		return doublestar.PathMatchUnvalidated(pattern, before+"\x00"+after) || doublestar.PathMatchUnvalidated(pattern, before+"\x00."+after)
+	}
+	return !slices.ContainsFunc(hiddenName.FindAllStringIndex(filepath.ToSlash(path), -1), isUnderWildcard)
 }
 
 // listing collects the files that a scan considers.
@@ -56,7 +83,7 @@ func (t *tracker) list() (*listing, error) {
 	pattern := filepath.Clean(t.pattern)
 	includesRotated := t.follow && !t.table
 	if includesRotated && filepath.Base(pattern) != "**" {
-		pattern = filepath.Join(filepath.Dir(pattern), "*")
+		pattern = filepath.Join(filepath.Dir(pattern), "{*,.*}")
 	}
 	paths, err := l.glob(pattern)
 	if err != nil {
@@ -64,6 +91,7 @@ func (t *tracker) list() (*listing, error) {
 	}
 	for _, path := range paths {
 		switch {
+		case isHidden(path) && !t.covers(path): // a glob lets [a-z.] match a leading dot
 		case !includesRotated:
 			err = l.add(path, logOf(path), stageOf(path))
 		case t.covers(path):
@@ -94,7 +122,7 @@ func (t *tracker) list() (*listing, error) {
 }
 
 func (l *listing) glob(pattern string) ([]string, error) {
-	var opts []doublestar.GlobOption
+	opts := []doublestar.GlobOption{doublestar.WithNoHidden()}
 	if strings.Contains(pattern, "**") {
 		opts = append(opts, doublestar.WithNoFollow()) // links to directories can form a loop
 	}

@@ -116,8 +116,11 @@ func awaitReturn(absent []*cursor) {
 
 func (t *tracker) coversCursor(c *cursor) bool { return t.covers(c.Path) || t.covers(c.log()) }
 
-// isExcluded reports whether the user has changed the pattern so that it leaves out the cursor's file.
-func (t *tracker) isExcluded(c *cursor) bool { return t.patternChanged && !t.coversCursor(c) }
+// isExcluded reports whether the pattern no longer covers the cursor's file. Either the user has changed the pattern, or the
+// cursor is from Leat 0.2, whose wildcards matched hidden files.
+func (t *tracker) isExcluded(c *cursor) bool {
+	return (t.patternChanged || isHidden(c.Path)) && !t.coversCursor(c)
+}
 
 // lostCursors returns the cursors of the files whose loss is a current problem.
 func (t *tracker) lostCursors() []*cursor {
