@@ -47,12 +47,19 @@ type column struct {
 	PlaceInKey int
 	Generated  bool
 	Large      bool // values of this type are routinely stored out of line (TOAST)
+	// IsInexact is set if values with different text can be equal. IsCastReference is set if the column is in a foreign key,
+	// and has another type than the column that it refers to.
+	IsInexact, IsCastReference bool
 }
 
 // selectColumns lists a table's columns. It ignores a deferrable primary key, because two rows can then have the same
-// key in the middle of a transaction.
+// key in the middle of a transaction. It recognizes types by their output functions, which domains inherit.
 const selectColumns = `SELECT attname, attnum, atttypid, a.xmin::text,
-		attnum = ANY (conkey) IS TRUE, coalesce(array_position(conkey, attnum), 0), attgenerated <> '', typstorage IN ('x', 'e')
+		attnum = ANY (conkey) IS TRUE, coalesce(array_position(conkey, attnum), 0), attgenerated <> '', typstorage IN ('x', 'e'),
+		typoutput = 'bpcharout'::regproc OR EXISTS (SELECT FROM pg_proc WHERE oid = typoutput AND proname = 'citextout')
+			OR EXISTS (SELECT FROM pg_collation WHERE oid = a.attcollation AND NOT collisdeterministic),
+		EXISTS (SELECT FROM pg_constraint f JOIN pg_attribute r ON r.attrelid = f.confrelid AND r.attnum = f.confkey[array_position(f.conkey, a.attnum)]
+			WHERE f.conrelid = a.attrelid AND (r.atttypid, r.atttypmod, r.attcollation) <> (a.atttypid, a.atttypmod, a.attcollation))
 	FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid
 		LEFT JOIN pg_constraint ON conrelid = attrelid AND contype = 'p' AND NOT condeferrable
 	WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum`
@@ -168,6 +175,11 @@ func (r *reader) readCatalog(ctx context.Context) (*table, error) {
 		}
 		if err := t.readFields(ctx, tx, r.mapping); err != nil {
 			return err
+		}
+		if i := slices.IndexFunc(t.fields, field.isInexactKey); i >= 0 && !r.exactKeys {
+			return fmt.Errorf("table %s: key column %q is citext, char(n) or has a nondeterministic collation, so a join could miss rows "+
+				"that differ only in case or padding: change it and the columns that refer to it to text, or pass pgsource.ExactKeys() "+
+				"if equal keys are always spelled the same or your key type's Scan method normalizes them", t.name, t.fields[i].column.Name)
 		}
 		return tx.QueryRow(ctx, selectPublication, r.publication, t.oid).Scan(&t.publication.version, &t.publication.membership, &t.publication.owner)
 	})

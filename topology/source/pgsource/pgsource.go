@@ -84,7 +84,7 @@ func Inserts[Row any](url, table string, opts ...Option) source.Source[string, R
 // Option is an option of [Table] or [Inserts].
 type Option func(*options)
 
-type options struct{ allowsSynchronous, onlyNewRows bool }
+type options struct{ allowsSynchronous, onlyNewRows, exactKeys bool }
 
 // AllowSynchronous lets the app read the database although synchronous_standby_names could select it, as '*' does. By
 // default, the app refuses that. If the server does select it, each commit in the database can take a second longer, and
@@ -95,6 +95,14 @@ func AllowSynchronous() Option { return func(o *options) { o.allowsSynchronous =
 // rows are copied in one transaction, which must not take longer than ten minutes. In either case, a source that starts over after
 // a gap emits the later inserts that the slot has kept.
 func OnlyNewRows() Option { return func(o *options) { o.onlyNewRows = true } }
+
+// ExactKeys lets the source read a key that PostgreSQL doesn't compare byte by byte: citext, char(n), or text with a
+// nondeterministic collation. By default the source refuses such a key, because Leat does compare bytes. A join wouldn't
+// find "Ann" for "ann", or the char(5) value "ab   " for "ab".
+//
+// Pass the option if equal keys are always spelled the same, or if nothing is joined or grouped by them. Otherwise, also read the
+// key and all columns that refer to it into a type whose Scan method normalizes the text.
+func ExactKeys() Option { return func(o *options) { o.exactKeys = true } }
 
 // declaration is the part of a source that doesn't depend on its type parameters.
 type declaration struct {

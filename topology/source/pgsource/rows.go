@@ -72,6 +72,12 @@ type field struct {
 	parse    parser
 }
 
+// isInexactKey reports whether a join on the field could miss rows that PostgreSQL finds. If a foreign key has the same type as
+// the key that it refers to, the question is left to that key's source.
+func (f field) isInexactKey() bool {
+	return f.column.IsInexact && (f.inKey || f.column.IsCastReference)
+}
+
 // bind matches the program's fields with the table's columns.
 func (m mapping) bind(columns []column, types map[string]pgmap.Type) ([]field, error) {
 	key, err := m.keyColumns(columns)
