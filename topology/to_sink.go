@@ -24,7 +24,7 @@ import (
 // the topology keeps running.
 //
 // [OnError] also applies to records that the target rejects. With [Fail], a rejected record blocks its partition
-// until the target accepts it.
+// until the target accepts it. A row that only conflicts with another row blocks nothing; see [sink.Batch.Defer].
 func (s *Stream[K, V]) ToSink[_ onUse](name string, target sink.Target[K, V], opts ...SerdeOption) {
 	toSink(s.out, name, target, opts)
 }
@@ -77,7 +77,7 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 	}
 	node := s.t.add(n, run.Code{Topic: topic})
 	s.t.targets[node] = &plan.Target{
-		Position: target.Position, Write: typed.write, Close: typed.close, Serdes: typed.topic,
+		Position: target.Position, Write: typed.write, Close: typed.close, RowKey: typed.rowKey, Serdes: typed.topic,
 		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, PauseAfter: policy.PauseAfter, DeadLetter: policy.DeadLetter,
 	}
 	if ordered, ok := target.(sink.Ordered); ok {
@@ -101,7 +101,7 @@ type typedTarget[K, V any] struct {
 }
 
 func (t typedTarget[K, V]) write(ctx context.Context, encoded plan.SinkBatch) error {
-	b := sink.Batch[K, V]{Partition: encoded.Partition, From: encoded.From, To: encoded.To, Repeated: encoded.Repeated}
+	b := sink.Batch[K, V]{Partition: encoded.Partition, From: encoded.From, To: encoded.To, Repeated: encoded.Repeated, Defer: encoded.Defer}
 	b.Records = make([]sink.Record[K, V], len(encoded.Records))
 	for i := range encoded.Records {
 		var err error
@@ -124,6 +124,18 @@ func (t typedTarget[K, V]) decode(raw *plan.Record) (sink.Record[K, V], error) {
 		Key: r.Key, Value: r.Value, Null: !r.HasValue(), Time: r.Time, Offset: raw.Offset,
 		Provisional: plan.IsProvisional(raw.Headers),
 	}, nil
+}
+
+func (t typedTarget[K, V]) rowKey(raw *plan.Record) (string, error) {
+	table, ok := t.target.(sink.Table[K, V])
+	if !ok {
+		return fmt.Sprintf("%q", raw.Key), nil
+	}
+	r, err := t.decode(raw)
+	if err != nil {
+		return "", err
+	}
+	return table.RowKey(r.Key, r.Value)
 }
 
 func (t typedTarget[K, V]) sweep(ctx context.Context, once sink.Partition, kept func(keep func([]plan.Record) error) error) (int64, error) {

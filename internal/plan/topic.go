@@ -156,6 +156,8 @@ type Target struct {
 	Position func(ctx context.Context, p sink.Partition) (int64, error)
 	Write    func(ctx context.Context, b SinkBatch) error
 	Close    func() error
+	// RowKey identifies the row that a record replaces, if the target upserts.
+	RowKey func(*Record) (string, error)
 	// TopicIDs is nil unless the target is a sink.Lister.
 	TopicIDs func(ctx context.Context, p sink.Partition) ([]string, error)
 	// Sweep is nil unless the target is a sink.Sweeper.
@@ -183,6 +185,7 @@ type SinkBatch struct {
 	From, To  int64
 	Repeated  bool
 	Records   []Record
+	Defer     func(offset int64, cause error) error
 }
 
 // Codec decodes a source's or sink's records outside a task, using the program's serdes and functions. It allocates for

@@ -239,9 +239,10 @@ type StandbyStore struct {
 type SinkHealth struct {
 	Sink      string `json:"sink"`
 	Partition int32  `json:"partition"`
-	// Position is the next offset to write, or -1 until the target has answered.
+	// Position is the first offset that the target lacks, or -1 until the target has answered. It stays at a record that
+	// conflicts with another row, although the later records are written.
 	Position int64 `json:"position"`
-	// Lag is the number of offsets not yet written to the target. It is measured every second.
+	// Lag is the number of offsets from Position to the partition's end. It is measured every second.
 	Lag int64 `json:"lag"`
 	// WaitsFor describes the records that a sink.Ordered target must receive before this partition can continue. It is usually empty.
 	WaitsFor string `json:"waits_for,omitempty"`

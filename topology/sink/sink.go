@@ -141,6 +141,12 @@ type Batch[K, V any] struct {
 	Repeated bool
 	// Records may be empty, because not every offset holds a committed record. The target may retain the slice.
 	Records []Record[K, V]
+	// Defer lets an [Upserter] leave out a record that conflicts with another row, as in a unique column. Call it with the
+	// record's offset before you commit, and never concurrently. If it returns an error, store nothing and return that error.
+	//
+	// The app retries the row's latest record later, in a batch whose From equals To. After a failure, such a batch can also
+	// repeat records that were stored. Defer is nil for an [Ordered] target, and for one that stores no position.
+	Defer func(offset int64, cause error) error
 }
 
 // Record is a record of a [Batch].

@@ -68,6 +68,9 @@ func Insert[K, V, R any](url, table string, row func(K, V) R, options ...Option)
 // the result's key columns. The key columns must therefore depend only on the record's key, unless you pass
 // [NoDeletes]. Upsert tests this with synthetic arguments, so that Topology.Build can report a violation. If the
 // problem only shows up with a real record, the sink pauses and reports it then.
+//
+// If a change violates a unique, exclusion or foreign key constraint, the sink continues with the later records, and
+// retries the row's latest value afterwards.
 func Upsert[K, V, R any](url, table string, row func(K, V) R, options ...Option) sink.Target[K, V] {
 	return newTarget(url, table, row, true, options)
 }
@@ -220,6 +223,6 @@ func (t *target[K, V, R]) Write(ctx context.Context, b sink.Batch[K, V]) error {
 		if err := t.table.advance(ctx, tx, b.Partition, b.From, b.To); err != nil {
 			return err
 		}
-		return t.store(ctx, tx, b.Records)
+		return t.store(ctx, tx, b)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -53,16 +54,16 @@ func (types columnTypes) texts(row reflect.Value, of columns) (texts [][]byte, e
 	return texts, nil
 }
 
-func (t *target[K, V, R]) store(ctx context.Context, tx pgx.Tx, records []sink.Record[K, V]) error {
-	if len(records) == 0 {
+func (t *target[K, V, R]) store(ctx context.Context, tx pgx.Tx, b sink.Batch[K, V]) error {
+	if len(b.Records) == 0 {
 		return nil
 	}
 	types, err := t.table.describe(ctx, tx)
 	if err != nil {
 		return err
 	}
-	changes := make([]change, len(records))
-	for i, r := range records {
+	changes := make([]change, len(b.Records))
+	for i, r := range b.Records {
 		row, err := t.rows.of(r)
 		if err != nil {
 			return err
@@ -71,28 +72,53 @@ func (t *target[K, V, R]) store(ctx context.Context, tx pgx.Tx, records []sink.R
 		if r.Null {
 			needed = t.table.keys
 		}
-		changes[i].delete = r.Null
+		changes[i] = change{offset: r.Offset, delete: r.Null}
 		changes[i].values, err = types.texts(row, needed)
 		if err != nil {
 			return err
 		}
 	}
 	if t.upsert {
-		return t.table.apply(ctx, tx.Conn().PgConn(), types, changes)
+		return t.table.apply(ctx, tx.Conn().PgConn(), types, changes, b.Defer)
 	}
 	return t.table.copy(ctx, tx.Conn().PgConn(), changes)
 }
 
 // change is a row to write, or the key of a row to delete.
 type change struct {
+	offset int64
 	values [][]byte
 	delete bool
 }
 
-// apply sends one statement per change, all in one round trip. It avoids named prepared statements, which would
-// outlive the transaction on a PgBouncer connection.
-func (t table) apply(ctx context.Context, conn *pgconn.PgConn, types columnTypes, changes []change) error {
+// apply makes the changes, except for those that conflict with other rows. It finds those by halving, and passes them to
+// deferRow, which may be nil.
+func (t table) apply(ctx context.Context, conn *pgconn.PgConn, types columnTypes, changes []change, deferRow func(int64, error) error) error {
+	cause := t.tryAll(ctx, conn, types, changes)
+	if deferRow == nil || !isConflict(cause) {
+		return cause
+	}
+	if err := conn.Exec(ctx, "ROLLBACK TO changes; RELEASE changes").Close(); err != nil {
+		return err
+	}
+	if len(changes) == 1 {
+		return deferRow(changes[0].offset, cause)
+	}
+	half := len(changes) / 2
+	if err := t.apply(ctx, conn, types, changes[:half], deferRow); err != nil {
+		return err
+	}
+	return t.apply(ctx, conn, types, changes[half:], deferRow)
+}
+
+// tryAll sends one statement per change, all in one round trip. If it fails, the savepoint "changes" remains. It checks
+// deferrable constraints only at the end, so that two rows can swap their values.
+//
+// It avoids named prepared statements, which would outlive the transaction on a PgBouncer connection.
+func (t table) tryAll(ctx context.Context, conn *pgconn.PgConn, types columnTypes, changes []change) error {
 	var batch pgconn.Batch
+	batch.ExecParams("SAVEPOINT changes", nil, nil, nil, nil)
+	batch.ExecParams("SET CONSTRAINTS ALL DEFERRED", nil, nil, nil, nil)
 	upsert, remove := t.upsert(), t.delete(types)
 	for i, c := range changes {
 		switch {
@@ -104,6 +130,8 @@ func (t table) apply(ctx context.Context, conn *pgconn.PgConn, types columnTypes
 			batch.ExecParams(upsert, c.values, nil, nil, nil)
 		}
 	}
+	batch.ExecParams("SET CONSTRAINTS ALL IMMEDIATE", nil, nil, nil, nil)
+	batch.ExecParams("RELEASE changes", nil, nil, nil, nil)
 	return conn.ExecBatch(ctx, &batch).Close()
 }
 
@@ -130,6 +158,13 @@ func (t table) copy(ctx context.Context, conn *pgconn.PgConn, rows []change) err
 
 // whileParsing matches the error context that PostgreSQL reports when it can't parse a value.
 var whileParsing = regexp.MustCompile(`(?m)^(COPY .*, line \d+, column |unnamed portal parameter )`)
+
+// isConflict reports whether err is a violation that a change to another row could resolve: of ON DELETE RESTRICT, a
+// foreign key, a unique constraint or an exclusion constraint.
+func isConflict(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && slices.Contains([]string{"23001", "23503", "23505", "23P01"}, e.Code)
+}
 
 // isInvalidRow reports whether err was caused by a row: a data exception, a constraint violation, or a value that
 // doesn't fit its column or an index.

@@ -133,9 +133,9 @@ func (w *writer) writeDecoded(ctx context.Context, batch *client.Records, end in
 }
 
 // write writes records and advances the target's position to the given offset. If a batch is too large or contains a
-// rejected record, write splits it in half.
+// rejected record, write splits it in half. A retry passes records from before the position, which then stays where it is.
 func (w *writer) write(ctx context.Context, records []plan.Record, to int64) error {
-	if to <= w.position.Load() {
+	if len(records) == 0 && to <= w.position.Load() {
 		return nil
 	}
 	if len(records) == 1 {
@@ -147,7 +147,7 @@ func (w *writer) write(ctx context.Context, records []plan.Record, to int64) err
 		}
 	}
 	half := len(records) / 2
-	if err := w.write(ctx, records[:half], records[half].Offset); err != nil {
+	if err := w.write(ctx, records[:half], max(records[half].Offset, w.position.Load())); err != nil {
 		return err
 	}
 	return w.write(ctx, records[half:], to)
@@ -195,6 +195,9 @@ func (w *writer) drop(ctx context.Context, r plan.Record, to int64, cause error)
 		}
 	}
 	w.cfg.Monitor.Dropped(w.Operator, reason, cause)
+	if err := w.noteLatest(&r, false, nil); err != nil {
+		return err
+	}
 	return w.store(ctx, nil, to)
 }
 
@@ -242,13 +245,18 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 	if err := w.announce(ctx, to); err != nil {
 		return err
 	}
-	from := w.position.Load()
-	if from == w.metadata.Begin {
-		from = 0
-	}
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	if err := w.writeTraced(w.log.WithContext(ctx), from, to, records); err != nil {
+	from := w.position.Load()
+	batch := plan.SinkBatch{Partition: w.id, From: w.inTarget(from), To: w.inTarget(to), Repeated: to <= w.repeat.until, Records: records}
+	deferred := map[int64]error{}
+	if w.server == nil && !w.inGroup {
+		batch.Defer = func(offset int64, cause error) error {
+			deferred[offset] = cause
+			return w.allowDeferral(ctx, offset, to, cause)
+		}
+	}
+	if err := w.writeTraced(w.log.WithContext(ctx), batch); err != nil {
 		// Shrink future batches if their size may have caused the failure. For an ordered target, only a timeout counts. Such
 		// a target always receives the same batch again, so it must split large batches itself.
 		mayBeTooLarge := w.server == nil || ctx.Err() != nil
@@ -258,18 +266,34 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 		return err
 	}
 	w.size.stored(len(records))
-	if len(records) > 0 {
+	for i := range records {
+		cause, waits := deferred[records[i].Offset]
+		if err := w.noteLatest(&records[i], waits, cause); err != nil {
+			return err
+		}
+	}
+	if len(records) > len(deferred) {
 		w.endStreak()
+	}
+	if len(records) > 0 && to > from {
 		w.metadata.Last = checkpoint.WitnessOf(&records[len(records)-1])
 	}
 	w.position.Store(to)
 	w.cfg.Damages.Passed(w)
-	w.cfg.Monitor.Metrics.SinkRecords.WithLabelValues(w.Operator).Add(float64(len(records)))
+	w.cfg.Monitor.Metrics.SinkRecords.WithLabelValues(w.Operator).Add(float64(len(records) - len(deferred)))
 	w.recovered()
 	if w.inGroup {
 		return w.commit(ctx)
 	}
 	return nil
+}
+
+// inTarget converts an offset to the target's position; see [checkpoint.Sink.Begin].
+func (w *writer) inTarget(offset int64) int64 {
+	if offset == w.metadata.Begin {
+		return 0
+	}
+	return offset
 }
 
 func (w *writer) reportStreak() {

@@ -40,7 +40,7 @@ func (w *writer) readCommitted(ctx context.Context, topic [16]byte) (int64, chec
 // findPosition returns the offset at which the writer continues. It fails the app if it cannot tell which records the target has.
 func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 	w.formers = map[string]int64{}
-	_, w.metadata, err = w.readCommitted(ctx, w.topic)
+	w.committed, w.metadata, err = w.readCommitted(ctx, w.topic)
 	if err != nil {
 		return 0, err
 	}
@@ -97,10 +97,10 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 	m := &w.metadata
 	*m = checkpoint.Sink{
 		Topic: m.Topic, Limit: shared, Branch: "-" + rand.Text()[:8], Begin: shared, Others: m.Others + 1, Former: m.Reached(position),
-		RestoredTo: m.RestoredTo,
+		RestoredTo: m.RestoredTo, ConflictsEnd: min(m.ConflictsEnd, shared),
 	}
 	w.id.TopicID = m.ID()
-	w.purgeTo = 0
+	w.retried = span{}
 	return shared, nil
 }
 

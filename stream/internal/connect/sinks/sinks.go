@@ -35,7 +35,7 @@ const (
 	assignInterval = 100 * time.Millisecond
 	// drainTimeout is how long a stopping app waits for its targets.
 	drainTimeout = 5 * time.Second
-	// measureTimeout limits the lookup of the sink topics' end offsets.
+	// measureTimeout limits the lookup of the sink topics' end offsets, and each attempt to trim one.
 	measureTimeout = 5 * time.Second
 )
 
@@ -203,7 +203,7 @@ func (s *Sinks) drain() {
 	err := s.measure(ctx)
 	for _, w := range s.running() {
 		h := w.health()
-		for h.Lag > 0 && h.Failure == nil && pause.For(ctx, 10*time.Millisecond) {
+		for h.Lag > 0 && w.failure.Load() == nil && pause.For(ctx, 10*time.Millisecond) {
 			h = w.health()
 		}
 		w.stop()

@@ -12,15 +12,14 @@ import (
 // A batch contains records from many traces, but a span belongs to only one. Span links wouldn't show in each trace
 // when its row was stored. So each trace gets its own span that covers the whole write. The target receives the last
 // span's context.
-func (w *writer) writeTraced(ctx context.Context, from, to int64, records []plan.Record) (err error) {
-	batch := plan.SinkBatch{Partition: w.id, From: from, To: to, Repeated: to <= w.repeat.until, Records: records}
+func (w *writer) writeTraced(ctx context.Context, batch plan.SinkBatch) (err error) {
 	if w.cfg.Tracer == nil {
 		return w.Target.Write(ctx, batch)
 	}
 	inSpan := ctx
 	seen := map[report.TraceContext]bool{}
-	for i := range records {
-		parent, sampled := plan.SampledTraceOf(records[i].Headers)
+	for _, r := range batch.Records {
+		parent, sampled := plan.SampledTraceOf(r.Headers)
 		if !sampled || seen[parent] {
 			continue
 		}
@@ -28,7 +27,7 @@ func (w *writer) writeTraced(ctx context.Context, from, to int64, records []plan
 		var end func(error)
 		inSpan, _, end = w.cfg.Tracer.Start(ctx, plan.Step{
 			Kind: plan.WriteStep, Parent: parent, App: w.cfg.App, Operator: w.Operator,
-			Topic: w.partition.Topic, Partition: w.partition.Partition, Offset: records[i].Offset, Records: len(records),
+			Topic: w.partition.Topic, Partition: w.partition.Partition, Offset: r.Offset, Records: len(batch.Records),
 		})
 		defer func() { end(err) }()
 	}

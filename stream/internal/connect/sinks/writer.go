@@ -1,6 +1,7 @@
 package sinks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,10 +29,10 @@ const (
 	// less often, but at least every idleCheckInterval.
 	checkInterval     = time.Second
 	idleCheckInterval = 30 * time.Second
-	// retention is the least time for which written records stay in their topic. A target can lose its last
-	// transactions, for example in a failover, and then needs them again.
-	retention = 10 * time.Minute
 )
+
+// failureBackoff spaces out the attempts after a failure or a conflict.
+var failureBackoff = pause.Backoff{First: 100 * time.Millisecond, Longest: 10 * time.Second}
 
 // writer writes one partition to a target. Only the target knows what it has stored, so the writer reads the position
 // again after every failure.
@@ -43,8 +44,11 @@ type writer struct {
 	stop      func()
 
 	position, end atomic.Int64
-	failure       atomic.Pointer[report.FailureHealth]
-	waitsFor      atomic.Pointer[string]
+	// oldestConflict is at most the offset of the oldest deferred record. It is noOffset if no record waits.
+	oldestConflict atomic.Int64
+	// failure blocks the partition, whereas conflict only concerns some of its rows.
+	failure, conflict atomic.Pointer[report.FailureHealth]
+	waitsFor          atomic.Pointer[string]
 
 	// Until the writer has stopped, only its goroutine uses the remaining fields.
 	topic     [16]byte
@@ -63,9 +67,12 @@ type writer struct {
 	// positions under previous topic IDs.
 	beyondEnd bool
 	formers   map[string]int64
-	// The records before purgeTo are deleted at purgeAt.
-	purgeTo int64
-	purgeAt time.Time
+	// The writer has deleted the records before trimmed, and will look for more at trimAt.
+	trimmed int64
+	trimAt  time.Time
+	// retried spans all records that the writer has retried. It ends at the position of the last retry.
+	retried   span
+	conflicts conflicts
 	// Only ordered sinks use these. round is nil between two rounds.
 	round  *round
 	repeat repeat
@@ -77,6 +84,7 @@ func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 		log: s.cfg.Monitor.Log.With().Str("sink", t.Operator).Int32("partition", p.Partition).Logger(),
 	}
 	w.position.Store(-1)
+	w.oldestConflict.Store(noOffset)
 	w.streak.Operator = t.Operator
 	w.stop = background.Go(context.Background(), func(ctx context.Context) {
 		defer w.endStreak()
@@ -85,15 +93,18 @@ func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 			if err := w.follow(ctx); errors.Is(err, errMoved) {
 				pause.For(ctx, assignInterval) // avoid spinning while waiting to be stopped
 			} else {
-				w.backOff(ctx, err, pause.Backoff{First: 100 * time.Millisecond, Longest: 10 * time.Second})
+				w.backOff(ctx, err, failureBackoff)
 			}
 		}
 	})
 	return w
 }
 
+// delivered returns the offset before which no record waits for the target.
+func (w *writer) delivered() int64 { return min(w.position.Load(), w.oldestConflict.Load()) }
+
 func (w *writer) health() report.SinkHealth {
-	h := report.SinkHealth{Sink: w.Operator, Partition: w.partition.Partition, Position: w.position.Load(), Failure: w.failure.Load()}
+	h := report.SinkHealth{Sink: w.Operator, Partition: w.partition.Partition, Position: w.delivered(), Failure: cmp.Or(w.failure.Load(), w.conflict.Load())}
 	h.Lag = max(0, w.end.Load()-max(0, h.Position))
 	if waitsFor := w.waitsFor.Load(); waitsFor != nil {
 		h.WaitsFor = *waitsFor
@@ -111,11 +122,16 @@ func (w *writer) backOff(ctx context.Context, err error, backoff pause.Backoff) 
 		attempts += f.Attempts
 	}
 	wait := backoff.Retry(attempts, err, rand.Float64())
-	failure := &report.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: time.Now().Add(wait)}
+	w.failure.Store(w.reportFailure(err, attempts, time.Now().Add(wait)))
+	pause.For(ctx, wait)
+}
+
+// reportFailure counts and logs a failure, and describes it for the sink's health.
+func (w *writer) reportFailure(err error, attempts int, retryAt time.Time) *report.FailureHealth {
+	failure := &report.FailureHealth{Error: err.Error(), Attempts: attempts, RetryAt: retryAt}
 	if errors.Is(err, plan.ErrPaused) {
 		failure.PausedBy = w.Operator
 	}
-	w.failure.Store(failure)
 	w.cfg.Monitor.Metrics.SinkErrors.WithLabelValues(w.Operator).Inc()
 	w.cfg.Monitor.Report(w.explain(err))
 	// Log only the first failure, because the monitor logs when a lasting failure begins and ends. A paused sink is the
@@ -125,7 +141,7 @@ func (w *writer) backOff(ctx context.Context, err error, backoff pause.Backoff) 
 			w.log.Warn().Err(err).Int("times", times).Msg("a sink has failed and will retry; its records are kept")
 		})
 	}
-	pause.For(ctx, wait)
+	return failure
 }
 
 func (w *writer) explain(err error) error {
@@ -138,6 +154,7 @@ func (w *writer) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	w.trim(ctx) // a short run may end before the first check
 	inbox := client.NewInbox()
 	cursor := w.cfg.Fetcher.OpenOf(topic, w.partition, w.position.Load(), client.ResetFail, inbox)
 	defer cursor.Close()
@@ -153,13 +170,14 @@ func (w *writer) follow(ctx context.Context) error {
 			if w.server != nil {
 				w.raiseFloorEarly(ctx)
 			}
-			if time.Since(checkedAt) >= min(checkedAt.Sub(writtenAt)/2, idleCheckInterval) {
+			err = w.retryConflicts(ctx)
+			if err == nil && time.Since(checkedAt) >= min(checkedAt.Sub(writtenAt)/2, idleCheckInterval) {
 				checkedAt = time.Now()
 				err = w.check(ctx)
 			}
 		case <-inbox.Ready():
 			writtenAt = time.Now()
-			if err = w.writeFetched(ctx, inbox.Take(nil)); err == nil && w.position.Load() != w.committed {
+			if err = w.writeFetched(ctx, inbox.Take(nil)); err == nil && w.delivered() != w.committed {
 				err = w.commit(ctx)
 			}
 		}
@@ -185,7 +203,8 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 	}
 	if w.topic != topic {
 		w.topic = topic
-		w.purgeTo = 0
+		w.trimmed = 0
+		w.retried = span{}
 		w.round = nil
 	}
 	w.tasks = w.cfg.Topics.TaskCount(w.sub)
@@ -194,6 +213,7 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 		return topic, err
 	}
 	w.position.Store(position)
+	w.resumeConflicts()
 	w.repeat = repeat{until: w.metadata.Order.Sending}
 	w.opened = true
 	w.beyondEnd = false
@@ -212,8 +232,8 @@ func (w *writer) stored(ctx context.Context) (int64, error) {
 	return max(position, w.metadata.Begin), err
 }
 
-// commit copies the position to the consumer group, where tools and waiting readers can see it. The writer itself
-// uses that copy only if the target stores no position.
+// commit copies [writer.delivered] to the consumer group, where tools and waiting readers can see it. The writer itself
+// uses that copy only if the target stores no position, or has deferred records.
 //
 // A process that wakes up after a suspension must not overwrite its successor's commit or resume from it. If the
 // group has removed the process, the commit fails. If the process has rejoined, the ownership checks stop it.
@@ -221,7 +241,7 @@ func (w *writer) commit(ctx context.Context) error {
 	if !w.isOwner() {
 		return errMoved
 	}
-	position := w.position.Load()
+	position := w.delivered()
 	metadata, err := w.metadata.Encode()
 	if err != nil {
 		return err
@@ -253,27 +273,8 @@ func (w *writer) check(ctx context.Context) error {
 	if expected := w.position.Load(); position != expected {
 		return fmt.Errorf("the position in the target has changed from %d to %d", expected, position)
 	}
-	if now := w.cfg.Now(); now.After(w.purgeAt) {
-		w.purge(ctx, min(w.purgeTo, position))
-		w.purgeTo = position
-		w.purgeAt = now.Add(retention)
-	}
+	w.trim(ctx)
 	return nil
-}
-
-// purge deletes the records before an offset. The request identifies the topic only by name, so purge first checks
-// that it hasn't been recreated.
-func (w *writer) purge(ctx context.Context, before int64) {
-	if before == 0 {
-		return
-	}
-	current, err := w.cfg.TopicIDs.ID(ctx, w.id.Topic)
-	if err == nil && current.Topic == w.topic {
-		err = w.cfg.Client.DeleteRecords(ctx, map[client.Partition]int64{w.partition: before})
-	}
-	if err != nil && ctx.Err() == nil {
-		w.log.Warn().Err(err).Msg("could not delete delivered records, so the sink's topic will keep growing")
-	}
 }
 
 // handleLoss fails the app if err means that records are gone, or skips them with Config.AcceptLostRecords. It returns the

@@ -36,6 +36,9 @@ type Sink struct {
 	Order SinkOrder `cbor:"8,keyasint,omitzero"`
 	// RestoredTo is the checksum of a restored cluster's ID, once the writer has compared the target with that cluster.
 	RestoredTo NameSum `cbor:"9,keyasint,omitzero"`
+	// ConflictsEnd is set while the target lacks records that it has deferred. They lie between the committed offset and
+	// this one, although the target's position may be past them.
+	ConflictsEnd int64 `cbor:"10,keyasint,omitzero" unit:"offset"`
 }
 
 // SinkOrder holds an ordered sink's progress. The partition's next writer resumes from it, and other writers that

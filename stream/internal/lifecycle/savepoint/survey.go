@@ -182,7 +182,7 @@ func readNotes(ctx context.Context, c *client.Client, id string) (map[string]str
 		name, ok := strings.CutPrefix(string(r.Key), id+"/")
 		switch name, _, _ = strings.Cut(name, "/"); {
 		case !ok, plantopic.IsLifecycleKey(id, string(r.Key)), plantopic.IsOldKey(id, string(r.Key)):
-		case name == "stalls", name == "intent", name == "skip", name == "consumed":
+		case name == "stalls", name == "intent", name == "skip", name == "consumed", name == "delivered":
 		case r.Value == nil:
 			delete(notes, string(r.Key))
 		default:
