@@ -125,6 +125,8 @@ type Input struct {
 	TopicID string `json:"topic_id,omitempty"`
 	// IsFormer is set if the topic has been recreated, or no longer feeds the store.
 	IsFormer bool `json:"former,omitempty"`
+	// IsPassed is set if the app has gone on reading a former input for other operators.
+	IsPassed bool `json:"passed,omitempty"`
 }
 
 // is reports whether the input is a topic. If either ID is missing, the name decides.

@@ -116,6 +116,9 @@ func TestLedgerFollowsAnInputThatLeavesAndReturns(t *testing.T) {
 	if got := entryOf(t, h.manifest, "store n").Inputs; !slices.Equal(got, []deploy.Input{{Topic: "in"}, {Topic: "more"}}) {
 		t.Fatalf("the ledger is %+v", h.manifest.Ledger)
 	}
+	if entryOf(t, h.manifest, "store n").BeganLate {
+		t.Error("the store seems to lack records, although its input has continued where it had stopped")
+	}
 	h.deploy(job{inputs: "in more", version: 2})
 }
 

@@ -227,11 +227,15 @@ func (s succession) kept(was, complete Entry) Entry {
 	e.Generation = was.Generation
 	e.Unread = was.Unread
 	e.MissedUntil = was.MissedUntil
-	isLate := func(in Input) bool { return !was.reads(in.Topic, in.TopicID) && s.isUnderWay(in) }
+	isLate := func(in Input) bool {
+		continues := func(before Input) bool { return before.is(in.Topic, in.TopicID) && !before.IsPassed }
+		return !slices.ContainsFunc(was.Inputs, continues) && s.isUnderWay(in)
+	}
 	e.BeganLate = was.BeganLate || slices.ContainsFunc(complete.Inputs, isLate)
 	for _, in := range was.Inputs {
 		if !complete.reads(in.Topic, in.TopicID) {
 			in.IsFormer = true
+			in.IsPassed = in.IsPassed || s.new.topic(ManifestTopic{Topic: in.Topic, Role: "source"}) != nil
 			e.Inputs = append(e.Inputs, in)
 		}
 	}
