@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -87,24 +89,11 @@ func DeleteTopics(ctx context.Context, c *client.Client, names ...string) error 
 	if len(names) == 0 {
 		return nil
 	}
-	// An interrupted command's delete request may still be in flight, causing ErrUnknownTopic. That error can mask
-	// others, so retry the topics one by one.
-	if err := c.DeleteTopics(ctx, names...); errors.Is(err, client.ErrUnknownTopic) {
-		for _, name := range names {
-			if err := c.DeleteTopics(ctx, name); err != nil && !errors.Is(err, client.ErrUnknownTopic) {
-				return err
-			}
-		}
-	} else if err != nil {
+	topics, err := c.Topics(ctx, names...)
+	if err != nil {
 		return err
 	}
-	for pause.For(ctx, poll) {
-		topics, err := c.Topics(ctx, names...)
-		if err != nil || len(topics) == 0 {
-			return err
-		}
-	}
-	return ctx.Err()
+	return DeleteByID(ctx, c, slices.Collect(maps.Values(topics))...)
 }
 
 // CreateTopic creates a topic as an app would, unless it exists, and waits until the cluster lists it.
