@@ -21,24 +21,13 @@ type Rebuild struct {
 	serving, own *deploy.Manifest
 	plan         *plan.Physical
 	inputs       []string
-	// lacksInput is [deploy.Rebuild.LacksInput].
-	lacksInput bool
-	// loadFirst lists the inputs whose current rows precede all other input. See [deploy.Rebuild.LoadToEnd] for
-	// loadToEnd.
-	loadFirst, loadToEnd []string
-	// lookedUp is [deploy.Rebuild.LookedUp].
-	lookedUp []string
-	seeds    deploy.Seeds
-	// changelogs and newInputs list the inputs that the serving program doesn't read, see unread_inputs.go.
-	changelogs, newInputs []string
+	pending      *deploy.Rebuild
 	// idleMS has each input's idle time.
 	idleMS map[string]int64
 	// timed lists the stores that depend on event time. feeds describes what is upstream of each such store and each
 	// repartition topic, by name.
 	timed []*deploy.ManifestStore
 	feeds map[string]feed
-	// expiring is [deploy.Rebuild.Expiring], and closing is [deploy.Rebuild.Closing].
-	expiring, closing map[string]deploy.Pin
 }
 
 // feed lists the topics and the timed stores that are upstream of a store or a topic.
@@ -62,7 +51,7 @@ func Plan(program *plan.Physical, app string, r *deploy.Rebuild, partitions map[
 // New describes a rebuild that runs a plan from [Plan]. idle is the app's idle time.
 func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, idle time.Duration) *Rebuild {
 	app := plan.RebuildApp(serving.App, pending.ID)
-	r := &Rebuild{serving: serving, own: deploy.NewManifest(p, app, nil), plan: p, idleMS: map[string]int64{}, feeds: map[string]feed{}}
+	r := &Rebuild{serving: serving, pending: pending, own: deploy.NewManifest(p, app, nil), plan: p, idleMS: map[string]int64{}, feeds: map[string]feed{}}
 	for _, sub := range p.SubTopologies {
 		for _, source := range sub.Sources {
 			if !source.Internal {
@@ -81,21 +70,12 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 			r.feeds[o.Store] = feed{topics, stores}
 		}
 	}
-	r.lacksInput = pending.LacksInput
-	r.changelogs = pending.ChangelogTopics()
-	r.newInputs = pending.NewInputs
-	r.lookedUp = pending.LookedUp
-	r.seeds = pending.Seeds
-	r.loadFirst = pending.LoadFirst
-	r.loadToEnd = pending.LoadToEnd
-	r.expiring = pending.Expiring
-	r.closing = pending.Closing
 	return r
 }
 
 // FirstOffset returns the offset before which the rebuild needs no records of a partition.
 func (r *Rebuild) FirstOffset(topic string, partition int32) int64 {
-	start, _ := r.seeds.Start(topic, partition)
+	start, _ := r.pending.Seeds.Start(topic, partition)
 	return start.Offset
 }
 
@@ -108,10 +88,10 @@ func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
 	isDropped := func(p deploy.Place) bool { return slices.Contains(r.own.Dropped, p.Operator) } // a dropped topic needn't drain
 	places = slices.DeleteFunc(r.serving.RepartitionPlaces(), isDropped)
 	topics = slices.Concat(r.inputs, deploy.TopicsOf(places))
-	for _, pin := range r.closing {
+	for _, pin := range r.pending.Closing {
 		topics = append(topics, pin.Serving.Sources...)
 	}
-	for _, pin := range r.expiring {
+	for _, pin := range r.pending.Expiring {
 		topics = append(topics, pin.Serving.Sources...)
 	}
 	slices.Sort(topics)
@@ -161,7 +141,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed pl
 	topics, places := r.ServingTopics()
 	cut := &task.Cut{
 		Inputs: map[string][]checkpoint.Commit{}, Bounds: map[string][]plan.Bounds{}, Ends: map[string][]int64{},
-		Step: checkpoint.Step{Cut: 1}, Included: r.seeds.Included, CurrentRows: r.loadFirst,
+		Step: checkpoint.Step{Cut: 1}, Included: r.pending.Seeds.Included, CurrentRows: r.pending.LoadFirst,
 	}
 	p := &Position{Cut: cut, Rebuild: r, served: served, rebuilt: rebuilt, commits: commitsIn(served, topics)}
 	p.placeInUnreadInputs(isFinal, missed)
@@ -174,7 +154,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed pl
 	cut.Drained = isFinal || p.mayFinishEarly()
 	for _, topic := range r.inputs {
 		cut.Inputs[topic] = p.limitsIn(topic)
-		if slices.Contains(r.lookedUp, topic) {
+		if slices.Contains(r.pending.LookedUp, topic) {
 			cut.Inputs[topic] = p.extend(topic, cut.Inputs[topic], missed)
 		}
 		for partition := 0; cut.Drained && partition < len(p.commits[topic]); partition++ {
@@ -204,7 +184,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed pl
 // mayFinishEarly reports whether the rebuild may finish at a cut that can still move. If the next cut may add a record from
 // 12:01, finishing now could process 12:05 too soon. That is harmless only if the serving program has done the same.
 func (p *Position) mayFinishEarly() bool {
-	if p.ServingHasRecords || len(p.newInputs) > 0 {
+	if p.ServingHasRecords || len(p.pending.NewInputs) > 0 {
 		return false
 	}
 	hasUnread := func(group plan.MergedInputs) bool {
@@ -226,7 +206,7 @@ func (p *Position) unreadIn(topic string) (partitions []int32) {
 // limitsIn returns the commits that the rebuild must reach in an input. They are the serving program's, unless the
 // rebuild loads all rows that the topic had when the rebuild began.
 func (p *Position) limitsIn(topic string) []checkpoint.Commit {
-	if !slices.Contains(p.loadToEnd, topic) {
+	if !slices.Contains(p.pending.LoadToEnd, topic) {
 		return p.commits[topic]
 	}
 	limits := slices.Clone(p.commits[topic])
@@ -275,10 +255,10 @@ func (p *Position) FirstCheckpoint(topic string, partition int32) checkpoint.Che
 	}
 	first := served.Checkpoint.ForReplay()
 	first.Input.Shift = served.Checkpoint.Input.Shift
-	if start, isResumed := p.seeds.Start(topic, partition); isResumed {
+	if start, isResumed := p.pending.Seeds.Start(topic, partition); isResumed {
 		first = start.Checkpoint(plan.FirstRank(p.plan.Input(topic).Rank))
 	}
-	if slices.Contains(p.loadFirst, topic) && served.Offset > first.Input.LoadedUntil() {
+	if slices.Contains(p.pending.LoadFirst, topic) && served.Offset > first.Input.LoadedUntil() {
 		first.Input.Clock = &checkpoint.Clock{Time: watermark.NoRecords, LoadedUntil: served.Offset}
 	}
 	return first
@@ -365,7 +345,7 @@ func (p *Position) Complete() bool {
 
 // Outcome returns what the app has to record when it adopts a complete rebuild.
 func (p *Position) Outcome() deploy.Outcome {
-	return deploy.Outcome{CoversAll: !p.lacksInput && !p.hasFailedRecords(), LatestTurns: p.latestTurns(), Preloaded: p.preloaded()}
+	return deploy.Outcome{CoversAll: !p.pending.LacksInput && !p.hasFailedRecords(), LatestTurns: p.latestTurns(), Preloaded: p.preloaded()}
 }
 
 // hasFailedRecords reports whether any of the rebuild's tasks has dropped a record after an error.
@@ -408,7 +388,7 @@ func (p *Position) latestTurns() plan.Turns {
 // bounds returns, for each partition, how far a rebuilt store may close its windows. finishes is set once the store
 // has received all of its records, so that its event time can advance to the cut.
 func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds {
-	pin := p.closing[s.Operator]
+	pin := p.pending.Closing[s.Operator]
 	was := pin.Serving
 	common := plan.Bounds{Pinned: was != nil, Finish: finishes}
 	if finishes {
@@ -464,7 +444,7 @@ func (p *Position) watermark(f feed) int64 {
 		for _, served := range p.servedExpiry(s) {
 			least = min(least, served.next-1)
 		}
-		if s.Holds == prop.HoldsWindows && p.closing[s.Operator].Serving != nil {
+		if s.Holds == prop.HoldsWindows && p.pending.Closing[s.Operator].Serving != nil {
 			for _, b := range p.bounds(s, false) {
 				least = min(least, b.Closed+s.Windows.GraceMS)
 			}
@@ -495,7 +475,7 @@ func (p *Position) CheckSeamless() error {
 		if err := p.checkExpiry(s); err != nil {
 			return err
 		}
-		pin := p.closing[s.Operator]
+		pin := p.pending.Closing[s.Operator]
 		if !pin.MustMatch {
 			continue
 		}

@@ -41,7 +41,7 @@ func expiryOf(task checkpoint.Task, store string) expiry {
 
 // servedExpiry returns the serving program's position in each partition of a table, or nil if the table isn't pinned.
 func (p *Position) servedExpiry(s *deploy.ManifestStore) (partitions []expiry) {
-	pin, isPinned := p.expiring[s.Operator]
+	pin, isPinned := p.pending.Expiring[s.Operator]
 	if !isPinned {
 		return nil
 	}
@@ -65,7 +65,7 @@ func (e expiry) pin(b plan.Bounds) plan.Bounds {
 
 // checkExpiry returns an error if adopting the rebuild would lose or repeat the expiry of one of a table's rows.
 func (p *Position) checkExpiry(s *deploy.ManifestStore) error {
-	pin := p.expiring[s.Operator]
+	pin := p.pending.Expiring[s.Operator]
 	if !pin.MustMatch {
 		return nil
 	}

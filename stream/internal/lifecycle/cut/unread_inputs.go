@@ -14,10 +14,10 @@ import (
 //     end that another process has seen, so the rebuild must not take any steps before the cut is final.
 //   - In an input that only an earlier rebuild has read, it stands where that rebuild has stopped.
 func (p *Position) placeInUnreadInputs(isFinal bool, targets plan.Offsets) {
-	for _, topic := range p.changelogs {
+	for _, topic := range p.pending.ChangelogTopics() {
 		p.commits[topic] = commitsAt(p.served.Ends(topic))
 	}
-	for _, topic := range p.newInputs {
+	for _, topic := range p.pending.NewInputs {
 		limits := readableEnds(p.served.Topics[topic])
 		if isFinal {
 			clear(limits)
@@ -45,7 +45,7 @@ func commitsAt(offsets []int64) (commits []checkpoint.Commit) {
 // preloaded returns the rebuild's offsets in the new inputs.
 func (p *Position) preloaded() plan.Offsets {
 	offsets := plan.Offsets{}
-	for _, topic := range p.newInputs {
+	for _, topic := range p.pending.NewInputs {
 		for i, at := range p.rebuilt.Topics[topic] {
 			offsets.Set(topic, int32(i), at.Committed)
 		}
