@@ -380,7 +380,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		Keys: keys.Watches(a.plan, m.FoundPartitioner, m.FoundSplitKeys), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
 	}
 	if a.follower != nil {
-		for topic := range a.follower.Retraced() { // its older records would look misplaced
+		for topic := range a.follower.Rebuild().Retraced { // its older records would look misplaced
 			delete(shared.Keys, topic)
 		}
 	}

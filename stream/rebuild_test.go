@@ -1,6 +1,7 @@
 package stream_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"strconv"
@@ -412,21 +413,26 @@ func TestRebuildFailsBeforeItIsReadyIfInputExpires(t *testing.T) {
 	wait := sync.OnceFunc(func() { close(reached); <-expired })
 	program := func(version int, before func()) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
-			from(r.in).MapValues(func(v string) string { before(); return v }, topology.Version(version)).ToTable("table")
+			from(r.in).MapValues(func(v string) string { before(); return "" }, topology.Version(version)).ToTable("table")
 		})
 	}
-	r.produce(r.in, row("k", "a", 1))
+	const records = 32 // more than the rebuild fetches ahead
+	for range records {
+		value := make([]byte, 256<<10)
+		rand.Read(value)
+		r.produce(r.in, row("k", string(value), 1))
+	}
 	r.run(program(1, func() {}))
 	r.start(program(1, func() {}), nil).reach(stream.Running)
 	next := r.start(program(2, wait), nil)
 	<-reached
 	first := client.Partition{Topic: r.in, Partition: client.PartitionOf([]byte("k"), 2)}
-	err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{first: 1})
+	err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{first: records})
 	close(expired)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := next.wait(); !strings.Contains(fmt.Sprint(err), "has lost its oldest records") {
+	if err := next.wait(); !strings.Contains(fmt.Sprint(err), "before they were read again") {
 		t.Fatalf("the process has ended with %v", err)
 	}
 }

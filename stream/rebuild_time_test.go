@@ -385,6 +385,44 @@ func TestFromRetainedJoinsAgainstCurrentRows(t *testing.T) {
 	r.awaitRows(r.rows, map[string]string{"k": "1Rome2Rome3Rome4Oslo5Rome"}) // order 4 is new, and joins in time order
 }
 
+// compactFirstRecord does at once what compaction would do to a replaced record. The topic's policy must be "compact,delete".
+func (r *rebuilding) compactFirstRecord(p client.Partition) {
+	ctx := r.t.Context()
+	err := r.client.DeleteRecords(ctx, map[client.Partition]int64{p: 1})
+	if err == nil {
+		err = r.client.AlterConfigs(ctx, client.TopicResource(p.Topic), map[string]string{"cleanup.policy": "compact"})
+	}
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// The table is joined again after a repartition, so the compiler copies it.
+func TestFromRetainedJoinsAgainstAllRowsOfAKeptTable(t *testing.T) {
+	r := newRebuilding(t)
+	customers := r.topic("customers", 2)
+	program := func(version topology.VersionOption, options ...topology.TableOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			table := from(customers).ToTable("customers", options...)
+			from(r.in).JoinTable(table, concatenate).Map(func(_, v string) (string, string) { return "shop", v }).Repartition("by-shop").
+				JoinTable(table, concatenate).GroupByKey().Reduce("all", concatenate, version).To(textTopic(r.rows))
+		})
+	}
+	r.produce(customers, row("k", "Oslo", minute(0)), row("shop", "!", minute(0)))
+	r.produce(r.in, row("k", "1", minute(1)))
+	r.run(program(topology.Version(1)))
+	r.produce(customers, row("k", "Rome", minute(2)))
+	r.run(program(topology.Version(1)))
+	r.deleteAllRecords(customers)
+
+	next := topology.Version(2).FromRetained()
+	r.refusal(program(next, topology.TTL(time.Hour)), "its current rows can't stand in")
+	r.expectPlan(program(next), `join the current rows of store "customers"`)
+	r.produce(r.in, row("k", "2", minute(3)))
+	r.run(program(next))
+	r.awaitRows(r.rows, map[string]string{"shop": "1Rome!2Rome!"})
+}
+
 // Compaction has removed the customer's first row, and the app hasn't read the second one.
 func TestFromRetainedWithAnUnreadUpdate(t *testing.T) {
 	slow.Test(t)
@@ -412,10 +450,7 @@ func TestFromRetainedWithAnUnreadUpdate(t *testing.T) {
 			r.produce(r.in, row("k", "1", minute(1)))
 			r.run(previous)
 			r.produce(customers, row("k", "Rome", minute(60)))
-			firstRow := map[client.Partition]int64{{Topic: customers, Partition: client.PartitionOf([]byte("k"), 2)}: 1}
-			if err := r.client.DeleteRecords(t.Context(), firstRow); err != nil {
-				t.Fatal(err)
-			}
+			r.compactFirstRecord(client.Partition{Topic: customers, Partition: client.PartitionOf([]byte("k"), 2)})
 
 			next := program(test.tableVersion, topology.Version(2).FromRetained())
 			if test.remedyVersion > 0 {

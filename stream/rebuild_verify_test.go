@@ -222,9 +222,7 @@ func TestRebuildLoadsARowThatIsReplacedMeanwhile(t *testing.T) {
 	loading.stopped()
 	r.produce(customers, row("k", "Rome", 3))
 	r.run(previous)
-	if err := r.client.DeleteRecords(t.Context(), map[client.Partition]int64{{Topic: customers}: 1}); err != nil {
-		t.Fatal(err)
-	}
+	r.compactFirstRecord(client.Partition{Topic: customers})
 	r.run(program(serde.String, next))
 	r.awaitRows(r.rows, map[string]string{"k": "1Rome"})
 }
@@ -248,9 +246,9 @@ func TestWindowsAreCorrectedAlthoughTheirInputExpiresDuringTheRebuild(t *testing
 	next := r.start(program(2), nil)
 	r.awaitReady(next)
 	id := plan.RebuildApp(r.prefix+"app", must(rebuild.List(t.Context(), r.client, r.prefix+"app"))(t)[0])
-	await.True(t, "the rebuild has read its input, and has recorded where it began", func() bool {
+	await.True(t, "the rebuild has read its input", func() bool {
 		read := must(plantopic.ReadOffsets(t.Context(), r.client, id))(t)[client.Partition{Topic: r.in}].Offset
-		return read == 3 && must(plantopic.ReadTruncations(t.Context(), r.client, id))(t) != nil
+		return read == 3
 	})
 	r.deleteAllRecords(r.in)
 	old.stop()

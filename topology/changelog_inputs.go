@@ -44,7 +44,7 @@ func (t *Topology) withChangelogInputs(whole *graph.Graph, inputs []plan.Changel
 	}
 	for _, id := range e.g.Order() {
 		n := e.g.Nodes[id]
-		for _, input := range n.Inputs {
+		for _, input := range n.Senders() {
 			n.FromChangelog = n.FromChangelog || e.g.Nodes[input].FromChangelog
 		}
 	}

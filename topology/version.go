@@ -26,10 +26,10 @@ type VersionOption interface {
 	// Each store that would lose history needs its own FromRetained. On a stateless operator, the option accepts such a
 	// loss only if there is just one store downstream, apart from the tables that are derived from it.
 	//
-	// A compacted topic retains only its current rows. So if you join orders with a table of prices from such a topic,
-	// the rebuild joins all past orders with today's prices. The deploy is refused where current rows can't stand in
-	// for past ones: if the table is versioned, has a time-to-live or combines several topics, or if the rebuild also
-	// aggregates the compacted topic as a stream.
+	// A compacted topic retains only its current rows, and a table can have rows whose records have expired. If you join
+	// orders with such a table of prices, the rebuild joins all past orders with all of today's prices. The deploy is
+	// refused where current rows can't stand in for past ones: if the table is versioned or has a time-to-live, if it
+	// combines a compacted topic with others, or if the rebuild also aggregates the table's updates as a stream.
 	//
 	// FromRetained affects only the deploy that adds the store or raises the version to this number.
 	FromRetained() VersionOption

@@ -22,6 +22,11 @@ type Deployment struct {
 	Blocking int64
 	// Began maps each windowed store that a deploy added to the event time at which the store started.
 	Began map[string]int64
+	// Incomplete returns new entries for Began, if the records that reach one of the app's topics lack some input up to an event
+	// time. It can be nil.
+	Incomplete func(topic string, until int64) map[string]int64
+	// NeedsAllOf lists the inputs whose records a task must not skip while it is recomputing results.
+	NeedsAllOf []string
 	// InputStart returns the event time before which retention has deleted a windowed store's input, or NoTime. The answer
 	// changes while tasks run, but only decides when closed windows expire. InputStart is nil if no input ever expires.
 	InputStart func(store string) int64
@@ -158,6 +163,11 @@ func (d *Deployment) Blocks(b Backfill) bool { return b.Generation <= d.Blocking
 type DeployedContext interface {
 	// Deployment does not change while the task runs.
 	Deployment() *Deployment
+	// Began returns a store's entry in [Deployment.Began], or a later time if the task has since had to skip input.
+	Began(store string) (time int64, found bool)
+	// NoteTime says that the current input record counts at an event time that [Context.Advance] didn't receive. A later deploy
+	// then knows which windows need the record.
+	NoteTime(time int64)
 	// HasBackfill reports whether the task has yet to finish a backfill from a store.
 	HasBackfill(store string) bool
 	// IsRebuild reports whether the task computes stores that another app's task will adopt.

@@ -101,6 +101,18 @@ func WatermarkHeaders(time int64) []Header {
 	return []Header{{Key: HeaderTime, Value: appendTimeHeader(nil, kindWatermark, time, 0, 0)}}
 }
 
+// GapHeaders returns the headers for a gap record, which is a watermark record that promises nothing. It says that the
+// writer lacks input records with event times up to until.
+func GapHeaders(until int64) []Header {
+	return []Header{{Key: HeaderTime, Value: appendTimeHeader(nil, kindWatermark, NoTime, 0, until)}}
+}
+
+// GapOf returns the time in a gap record, and false for any other watermark record.
+func GapOf(watermark *Record) (until int64, ok bool) {
+	h, _ := parseTimeHeader(watermark)
+	return h.offset, h.time == NoTime
+}
+
 // WatermarkRecordOf returns the time of a watermark record, and false for any other record of a repartition topic.
 func WatermarkRecordOf(r *Record) (time int64, ok bool) {
 	if r.Key != nil || r.Value != nil {

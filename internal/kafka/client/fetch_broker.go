@@ -399,7 +399,7 @@ func (p *Cursor) acceptLocked(rp *kmsg.FetchResponseTopicPartition, committed bo
 	p.damaged = 0
 	if len(raw) > 0 {
 		p.batch = int(record.SizeOf(raw))
-		d := &Fetched{HighWatermark: end, raw: raw, from: p.offset, next: next, size: len(raw)}
+		d := &Fetched{HighWatermark: end, LogStart: rp.LogStartOffset, raw: raw, from: p.offset, next: next, size: len(raw)}
 		if committed && len(rp.AbortedTransactions) > 0 {
 			d.aborted = slices.Clone(rp.AbortedTransactions) // other cursors may share the response
 			slices.SortFunc(d.aborted, func(x, y kmsg.FetchResponseTopicPartitionAbortedTransaction) int {

@@ -20,6 +20,8 @@ type Fetched struct {
 	// HighWatermark is the end of the readable records at the time of the fetch. With ReadCommitted, this is the last
 	// stable offset. It is -1 after a fatal error.
 	HighWatermark int64
+	// LogStart is the partition's first offset at the time of the fetch, or at most 0 if that is unknown.
+	LogStart int64
 	// Err is set if the fetch failed. Any error other than an [*UnreadableError] stops the cursor.
 	Err error
 
@@ -37,6 +39,9 @@ type Fetched struct {
 	pieceBytes int
 	incomplete bool
 }
+
+// From returns the offset that was requested. It is beyond the previous End if the [Reset] policy has skipped records.
+func (f *Fetched) From() int64 { return f.from }
 
 // End returns the offset after the last batch.
 func (f *Fetched) End() int64 { return f.next }

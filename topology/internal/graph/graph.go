@@ -261,7 +261,7 @@ type Node struct {
 	// is set if this version of the program actually writes partial aggregates.
 	Aggregation int
 	Combined    bool
-	// FromChangelog is set in a rebuild for a Source that reads a changelog, and for all nodes downstream of it.
+	// FromChangelog is set in a rebuild for a Source that reads a changelog, and for all nodes that its records reach.
 	FromChangelog bool
 	// Compacted is set for a Sink whose topic is declared as compacted.
 	Compacted bool

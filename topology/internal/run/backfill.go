@@ -150,11 +150,11 @@ func (c *current) PassesRows(n *graph.Node) bool {
 	return c.backfill != nil && c.backfill[n.ID] == passesRows
 }
 
-// PartialUntil returns the start of the last window that is incomplete because it began before a deploy added the
-// node. It returns false if there is no such window.
+// PartialUntil returns the start of the last window that is incomplete, because it began before a deploy added the
+// node, or because its input is gone. It returns false if there is no such window. The result can grow while the task runs.
 func (i *Instance) PartialUntil(n *graph.Node) (int64, bool) {
-	if d := i.Time.deployment; d != nil {
-		if began, found := d.Began[n.Store.Name]; found {
+	if deployed := i.Time.deployed; deployed != nil {
+		if began, found := deployed.Began(n.Store.Name); found {
 			return n.Windows.PartialUntil(began), true
 		}
 	}

@@ -24,6 +24,8 @@ type Checkpoint struct {
 	Changelogs ChangelogEnds `cbor:"5,keyasint,omitzero"`
 	Provenance Provenance    `cbor:"6,keyasint,omitzero"`
 	Reset      Reset         `cbor:"7,keyasint,omitzero"`
+	// Timeline is still current in an older checkpoint. Read it with [Commit.Timeline].
+	Timeline Timeline `cbor:"8,keyasint,omitzero"`
 }
 
 // Initial returns the checkpoint of a partition in which no task has committed. Use it instead of the zero value,

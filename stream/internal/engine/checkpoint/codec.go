@@ -36,9 +36,17 @@ var ErrTooLarge = errors.New("the checkpoint is too large")
 
 // Encode returns the metadata to commit with the offset.
 func (c Checkpoint) Encode() (string, error) {
-	metadata, err := taskFormat.encode(c.addToTimes(-c.Task.StreamTime))
+	stored, err := store(c.addToTimes(-c.Task.StreamTime))
 	if err != nil {
 		return "", err
+	}
+	metadata, err := taskFormat.encode(stored)
+	if err != nil {
+		return "", err
+	}
+	if t := c.Timeline; len(metadata) > MaxSize && (len(t.Points) > 1 || t.Ahead != nil) {
+		c.Timeline = Timeline{Points: []Point{t.End()}, Gap: t.Gap}
+		return c.Encode()
 	}
 	if len(metadata) > MaxSize && len(c.Input.Failures) > fewestSpans {
 		c.Input.Failures = c.Input.Failures.mergedTo(fewestSpans)
@@ -68,8 +76,12 @@ func Decode(metadata string) (Checkpoint, error) {
 	if metadata == Withheld {
 		return Initial(), ErrWithheld
 	}
-	var c Checkpoint
-	if err := taskFormat.decode(metadata, &c); err != nil {
+	var stored storedCheckpoint
+	if err := taskFormat.decode(metadata, &stored); err != nil {
+		return Initial(), err
+	}
+	c, err := stored.load()
+	if err != nil {
 		return Initial(), err
 	}
 	if split := c.Input.Split; !split.isValid() {
@@ -79,6 +91,49 @@ func Decode(metadata string) (Checkpoint, error) {
 		return Initial(), fmt.Errorf("%w: its unsorted input has no clock", ErrDamaged)
 	}
 	return c.addToTimes(c.Task.StreamTime), nil
+}
+
+// storedCheckpoint is a checkpoint whose timeline follows the topic ID, in the same byte string. Leat 0.2 ignores those bytes,
+// and drops them when it commits. It would refuse a new field, and so stop during a rolling upgrade.
+type storedCheckpoint struct {
+	Checkpoint
+	IDAndTimeline []byte `cbor:"1,keyasint,omitzero"`
+}
+
+// store stores each point as its difference from the previous one, which takes half the space.
+func store(c Checkpoint) (storedCheckpoint, error) {
+	stored := storedCheckpoint{Checkpoint: c}
+	stored.Timeline = Timeline{}
+	t := c.Timeline.Clone()
+	hasTimeline := len(t.Points) > 0 || t.Gap != Gap{}
+	if hasTimeline || c.TopicID != [16]byte{} {
+		stored.IDAndTimeline = c.TopicID[:]
+	}
+	if !hasTimeline {
+		return stored, nil
+	}
+	for i := len(t.Points) - 1; i > 0; i-- {
+		t.Points[i].Offset -= t.Points[i-1].Offset
+		t.Points[i].Time -= t.Points[i-1].Time
+	}
+	encoded, err := encoder.Marshal(t)
+	stored.IDAndTimeline = append(stored.IDAndTimeline, encoded...)
+	return stored, err
+}
+
+func (s storedCheckpoint) load() (Checkpoint, error) {
+	c := s.Checkpoint
+	encoded := s.IDAndTimeline[copy(c.TopicID[:], s.IDAndTimeline):]
+	if len(encoded) == 0 {
+		return c, nil
+	}
+	err := unmarshal(encoded, &c.Timeline)
+	points := c.Timeline.Points
+	for i := 1; i < len(points); i++ {
+		points[i].Offset += points[i-1].Offset
+		points[i].Time += points[i-1].Time
+	}
+	return c, err
 }
 
 // addToTimes shifts the two times that usually equal the stream time. They are stored relative to the stream time, so
@@ -186,7 +241,11 @@ func (f format) decode(metadata string, value any) error {
 	if err != nil {
 		return err
 	}
-	err = decoder.Unmarshal(payload, value)
+	return unmarshal(payload, value)
+}
+
+func unmarshal(payload []byte, value any) error {
+	err := decoder.Unmarshal(payload, value)
 	if _, unknown := errors.AsType[*cbor.UnknownFieldError](err); unknown {
 		return fmt.Errorf("%w (it has a field that this program doesn't know)", ErrNewer)
 	}

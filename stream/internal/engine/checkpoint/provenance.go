@@ -17,8 +17,8 @@ type Provenance struct {
 	// Offset is a copy of the offset that the task committed. If the two differ, another program has changed the offset
 	// since. It is nil if a restore or a rescale computed the offset.
 	Offset *int64 `cbor:"5,keyasint,omitzero" unit:"offset"`
-	// LostUntil is an upper bound for the event times of the records that the partition had lost by the last reset. It is
-	// 0 if no loss is known.
+	// LostUntil is set only if Leat 0.2 has reset the app. It is an upper bound for the event times of the records that the
+	// partition had lost by then, see [Commit.Timeline].
 	LostUntil int64 `cbor:"6,keyasint,omitzero" unit:"time"`
 }
 

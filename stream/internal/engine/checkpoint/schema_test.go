@@ -166,6 +166,15 @@ func TestWorstCaseFits(t *testing.T) {
 	c.Input.Failures = slices.Repeat(c.Input.Failures, mostSpans)
 	c.Changelogs = slices.Repeat(c.Changelogs, stores)
 
+	c.Timeline.Points = slices.Repeat(c.Timeline.Points, mostPoints)
+
+	repartition := c // only a repartition topic has writers, and only an input has a timeline's points
+	repartition.Timeline = Timeline{Gap: c.Timeline.Gap}
+	repartition.Input.Unsorted = nil
+	repartition.Input.Split = Split{}
+	encode(t, repartition)
+	c.Input.Writers = nil
+
 	rescaled := c // an input has either a sorter or a past
 	rescaled.Input.Sorter = nil
 	rescaled.Input.Split.Past = slices.Repeat(c.Input.Split.Past, maxPast)

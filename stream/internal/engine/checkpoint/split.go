@@ -169,6 +169,8 @@ func (r Rescale) SplitInput(parent Commit, heir int32, end int64) Commit {
 	c.Input.Sorter = nil
 	c.Provenance.Offset = nil
 	c.Provenance.Last = Witness{}
+	c.Provenance.Cut = false
+	c.Timeline = Timeline{Gap: c.Timeline.Gap}
 	c.Work.CallingSince = LongAgo
 	return Commit{Offset: 0, LeaderEpoch: -1, Checkpoint: c}
 }

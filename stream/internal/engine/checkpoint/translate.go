@@ -26,6 +26,7 @@ type Copy struct {
 func (c Checkpoint) Translate(partition int32, to Copy) Checkpoint {
 	c.TopicID = to.TopicID
 	c.Input = c.Input.translate(partition, to)
+	c.Timeline = c.Timeline.translate(partition, to)
 	c.Changelogs = nil // the changelogs are copied too, so their previous ends mean nothing
 	c.Provenance.Cluster = SumOf(to.Cluster)
 	c.Provenance.Cut = c.Provenance.Cut || to.Cut

@@ -98,6 +98,9 @@ func (t *Task) Prepare() (err error) {
 		return nil
 	}
 	defer t.recoverTo(&err)
+	if err := t.announceGaps(); err != nil {
+		return err
+	}
 	t.calling = 0 // operators with unfinished work report it again during the flush
 	if err := t.processor.Flush(); err != nil {
 		return t.wrap(err)
@@ -136,7 +139,7 @@ func (t *Task) Offsets(dst []Offset) []Offset {
 func (s *source) hasBegun() bool { return s.exists && s.input.position() >= 0 }
 
 func (s *source) differsFromCommitted(o *Offset) bool {
-	if !s.hasCommit || o.Offset != s.start || s.hasFiredTimer {
+	if !s.hasCommit || o.Offset != s.start || s.hasFiredTimer || s.timeline.Gap != s.committed.Timeline.Gap {
 		return true
 	}
 	return !o.Checkpoint.Input.Equal(s.committed.Input) || !o.Checkpoint.Work.Equal(s.committed.Work)
@@ -171,7 +174,8 @@ func (t *Task) saveSource(s *source, taskWide checkpoint.Task) Offset {
 			WantedHorizon: t.drain.wanted,
 			Deployed:      t.deploys.current,
 		},
-		Input: s.input.save(),
+		Input:    s.input.save(),
+		Timeline: s.timeline.Clone(),
 	}
 	if t.mayLag(s) {
 		saved.Task.LatestTurn = shortened(s.latestTurn)

@@ -57,6 +57,7 @@ func (c taskContext) Advance(r *plan.Record, eventTime int64) plan.Stamp {
 	if t.running.isInCopiedRows(r.Offset, stamp.Turn) {
 		stamp.RebuiltIn = plan.FirstGeneration
 	}
+	t.running.lastStamped = checkpoint.Point{Offset: r.Offset, Time: stamp.Time}
 	t.time.streamTime = max(t.time.streamTime, stamp.Time)
 	return stamp
 }

@@ -110,6 +110,8 @@ type host interface {
 	punctuateSoon()
 	hurry()
 	warn(operator string, err error)
+	// noticeGap is called when the gap in a partition's timeline has grown.
+	noticeGap()
 }
 
 // partition is the state that all kinds of input share. It outlives them, and each of them embeds it.
@@ -134,6 +136,9 @@ type partition struct {
 	step checkpoint.Step
 	// failed counts the records that have been dropped after errors.
 	failed checkpoint.Failures
+	// timeline is the next checkpoint's. announcedGap is the time up to which downstream tasks know of its gap.
+	timeline     checkpoint.Timeline
+	announcedGap int64
 	// times has statistics for diagnosis. No result depends on them.
 	times symptom.Times
 

@@ -101,12 +101,17 @@ func (c *writersClock) tryApply(update writersUpdate) bool {
 // readWatermarkRecord reads the first buffered record if it is a watermark record, and reports whether it was.
 func (c *writersClock) readWatermarkRecord() bool {
 	time, ok := plan.WatermarkRecordOf(&c.buffer.records[0])
-	if ok {
-		c.writers.Time = max(c.writers.Time, time)
-		c.buffer.skip(1)
-		c.host.markDirty()
+	if !ok {
+		return false
 	}
-	return ok
+	if until, isGap := plan.GapOf(&c.buffer.records[0]); isGap {
+		c.timeline.Gap = c.timeline.Gap.With(checkpoint.Gap{Kind: checkpoint.Midway, Until: until})
+		c.host.noticeGap()
+	}
+	c.writers.Time = max(c.writers.Time, time)
+	c.buffer.skip(1)
+	c.host.markDirty()
+	return true
 }
 
 func (c *writersClock) postponeHead(time int64) bool { return c.awaitHorizon(time, c.writers.Time) }

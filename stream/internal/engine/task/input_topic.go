@@ -199,10 +199,11 @@ func (in *topicInput) turnOf(r *plan.Record, eventTime int64) plan.Turn {
 
 func (in *topicInput) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	in.countEventTime(r, eventTime)
-	if in.isLoadedFirst(r) {
-		eventTime = plan.NoTime
+	after, doubt := in.time, watermark.NoDoubt
+	if !in.isLoadedFirst(r) {
+		after, doubt = in.time.After(eventTime, r.Timestamp, in.spec.Guards)
 	}
-	after, doubt := in.time.After(eventTime, r.Timestamp, in.spec.Guards)
+	in.noteTime(r, eventTime, after.Time)
 	if after.Time > in.time.Time {
 		in.times.Reach(eventTime, r.Offset)
 	}

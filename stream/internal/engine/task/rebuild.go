@@ -30,11 +30,17 @@ func (c *Cut) ReadUntil(topic string, partition int32) int64 {
 	return c.of(topic, partition).readUntil()
 }
 
-func (c *Cut) of(topic string, partition int32) (own partitionCut) {
+// Commit returns the serving program's commit in an input partition.
+func (c *Cut) Commit(topic string, partition int32) checkpoint.Commit {
 	if commits := c.Inputs[topic]; int(partition) < len(commits) {
-		own.offset = commits[partition].Offset
-		own.input = commits[partition].Checkpoint.Input
+		return commits[partition]
 	}
+	return checkpoint.Commit{Checkpoint: checkpoint.Initial()}
+}
+
+func (c *Cut) of(topic string, partition int32) partitionCut {
+	served := c.Commit(topic, partition)
+	own := partitionCut{offset: served.Offset, input: served.Checkpoint.Input}
 	if bookmarks := c.Included[topic]; int(partition) < len(bookmarks) {
 		own.included = &bookmarks[partition]
 	}

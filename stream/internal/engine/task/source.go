@@ -19,6 +19,8 @@ type source struct {
 	committed checkpoint.Checkpoint
 	hasCommit bool
 
+	// lastStamped has the offset and the stamp time of the last record that the operators have received.
+	lastStamped checkpoint.Point
 	// latestTurn is how far the source's records and the timers downstream have advanced. It is valid only if [Task.mayLag]
 	// says so. hasFiredTimer is set if such a timer has fired since the last commit.
 	latestTurn    plan.Turn
@@ -81,6 +83,11 @@ func (s *source) reopen() {
 	s.postponed = 0
 	s.step = s.committed.Input.Step
 	s.failed = s.committed.Input.Failures
+	s.timeline = checkpoint.Commit{Offset: s.start, Checkpoint: s.committed}.Timeline()
+	s.announcedGap = plan.NoTime
+	if s.committed.Task.Commits > 0 {
+		s.announcedGap = s.timeline.Gap.Until
+	}
 	s.proof = plan.Progress{}
 	s.fetchedAtIdleStep = 0
 	s.mustRefetch = false

@@ -37,6 +37,7 @@ type Task struct {
 	drain     drain
 	deploys   deploys
 	rebuild   rebuild
+	gaps      gaps
 	failures  failures
 	tallies   []tally
 	operatorStatus
@@ -152,6 +153,10 @@ func (t *Task) Start(isolating bool) (err error) {
 			t.committed.Promises = nil // the committed watermarks don't account for this partition
 		}
 	}
+	if err := t.checkGaps(); err != nil {
+		return err
+	}
+	t.noticeGap()
 	t.startBackfills()
 	t.startTallies()
 	processor, err := t.cfg.Sub.New(taskContext{t})
@@ -215,7 +220,7 @@ func (t *Task) nextSource() (*source, error) {
 		}
 		return nil, nil
 	}
-	return s, nil
+	return s, t.announceGaps()
 }
 
 // run processes up to limit records from a source, for as long as the merge keeps choosing it, and then punctuates.

@@ -217,6 +217,7 @@ func TestOffsetsCoverWhatRan(t *testing.T) {
 	f.CaughtUp(1)
 	f.process(t, 1)
 	want := []Offset{{"in0", 6, 7, withClock(savedAt(10, 1))}, {"in1", 3, 2, savedAt(10, 1)}}
+	want[0].Checkpoint.Timeline = checkpoint.Timeline{First: 5, Points: []checkpoint.Point{{Offset: 6, Time: 10}}}
 	if got := f.Offsets(nil); !reflect.DeepEqual(got, want) {
 		t.Errorf("offsets = %v, want %v", got, want)
 	}
@@ -232,7 +233,9 @@ func TestOffsetsCoverWhatRan(t *testing.T) {
 		t.Errorf("after the commit: dirty %v, %v", f.Dirty(), err)
 	}
 	// Nothing has moved: what a timer does counts as a commit all the same.
-	if got := f.Offsets(nil); !reflect.DeepEqual(got, []Offset{{"in0", 9, 7, withClock(savedAt(20, 2))}}) {
+	want = []Offset{{"in0", 9, 7, withClock(savedAt(20, 2))}}
+	want[0].Checkpoint.Timeline = checkpoint.Timeline{First: 5, Points: []checkpoint.Point{{Offset: 6, Time: 10}, {Offset: 7, Time: 20}}}
+	if got := f.Offsets(nil); !reflect.DeepEqual(got, want) {
 		t.Errorf("offsets = %v", got)
 	}
 }

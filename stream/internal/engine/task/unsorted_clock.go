@@ -79,6 +79,7 @@ func (c *unsortedClock) adoptDeclaredDisorder(boundAtPosition, neverRead int64) 
 func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.Stamp, watermark.Input) {
 	after := c.time
 	if c.isLoadedFirst(r) {
+		c.noteTime(r, eventTime, after.Time)
 		return plan.Stamp{Turn: c.turnAt(plan.NoTime, r)}, after
 	}
 	if r.Offset >= c.changeAt {
@@ -91,6 +92,7 @@ func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.
 		handover = &h
 	}
 	reading := after.Read(eventTime, r.Timestamp, c.spec.Guards, handover)
+	c.noteTime(r, eventTime, after.Time)
 	if reading.HandedOver && c.spec.Meets {
 		delayEarlyRecord(&reading, handover, r.Timestamp)
 	}

@@ -206,6 +206,9 @@ type Chunk struct {
 	LeaderEpoch int32
 	// CaughtUp reports whether the partition had no further records at the last fetch.
 	CaughtUp bool
+	// Start is the partition's first offset at the last fetch, or 0. The offsets in the range [SkippedFrom, SkippedTo) were deleted
+	// before they could be fetched for this chunk.
+	Start, SkippedFrom, SkippedTo int64
 }
 
 // Producer writes output, changelogs and offsets. It returns the same errors as [client.Producer].

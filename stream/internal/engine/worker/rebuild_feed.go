@@ -38,7 +38,8 @@ func (f *rebuildFeed) Next() (*Chunk, error) {
 		return nil, nil
 	}
 	below := sort.Search(len(rest.Records), func(i int) bool { return rest.Records[i].Offset >= limit })
-	part := &Chunk{Records: rest.Records[:below], Next: limit, LeaderEpoch: -1, CaughtUp: true}
+	part := &Chunk{Records: rest.Records[:below], Next: limit, LeaderEpoch: -1, CaughtUp: true, SkippedFrom: rest.SkippedFrom, SkippedTo: rest.SkippedTo}
+	rest.SkippedTo = 0
 	rest.Records = rest.Records[below:]
 	f.next = limit
 	return part, nil

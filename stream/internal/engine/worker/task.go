@@ -202,7 +202,13 @@ func (t *Task) fill(source int) error {
 		if err != nil {
 			return fmt.Errorf("task %s: source %q: %w", t.ID, t.Sub.Sources[source].Operator, err)
 		}
+		if chunk != nil && chunk.SkippedFrom < chunk.SkippedTo {
+			if err := t.Operators.Skip(source, chunk.SkippedFrom, chunk.SkippedTo); err != nil {
+				return err
+			}
+		}
 		if chunk != nil {
+			t.Operators.Trim(source, chunk.Start)
 			t.Operators.Add(source, chunk.Records, chunk.Next, chunk.LeaderEpoch)
 			t.behind[source] = !chunk.CaughtUp
 			if chunk.CaughtUp {

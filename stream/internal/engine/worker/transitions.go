@@ -135,7 +135,8 @@ func (w *Worker) describe(err error) *failure {
 
 // explains reports whether a failure is of this kind. Several causes can explain one failure.
 func (c cause) explains(f *failure) bool {
-	final := errors.As(f.err, new(unrecoverable)) || errors.As(f.err, new(*report.LostRecordsError))
+	final := errors.As(f.err, new(unrecoverable)) || errors.As(f.err, new(*report.LostRecordsError)) ||
+		errors.As(f.err, new(*task.OvertakenError))
 	switch c {
 	case fenced:
 		return errors.Is(f.err, client.ErrFenced)

@@ -246,17 +246,18 @@ func readableEnds(partitions []progress.Partition) []int64 {
 	return ends
 }
 
-// FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition, at the current cut.
+// FirstCheckpoint returns the checkpoint with which the rebuild starts at an offset of an input partition, at the current cut.
 // The rebuild orders the records as the serving program did, unless it has to use a table's current rows.
-func (p *Position) FirstCheckpoint(topic string, partition int32) checkpoint.Checkpoint {
-	served := checkpoint.Commit{Checkpoint: checkpoint.Initial()}
-	if commits := p.Cut.Inputs[topic]; int(partition) < len(commits) {
-		served = commits[partition]
-	}
+func (p *Position) FirstCheckpoint(topic string, partition int32, offset int64) checkpoint.Checkpoint {
+	served := p.Cut.Commit(topic, partition)
 	first := served.Checkpoint.ForReplay()
 	first.Input.Shift = served.Checkpoint.Input.Shift
-	if start, isResumed := p.pending.Seeds.Start(topic, partition); isResumed {
+	start, isResumed := p.pending.Seeds.Start(topic, partition)
+	if isResumed {
 		first = start.Checkpoint(plan.FirstRank(p.plan.Input(topic).Rank))
+	}
+	if !isResumed || offset > start.Offset {
+		first.Timeline.Gap = p.commits.GapBefore(topic, partition, offset)
 	}
 	if slices.Contains(p.pending.LoadFirst, topic) && served.Offset > first.Input.LoadedUntil() {
 		first.Input.Clock = &checkpoint.Clock{Time: watermark.NoRecords, LoadedUntil: served.Offset}
@@ -345,20 +346,15 @@ func (p *Position) Complete() bool {
 
 // Outcome returns what the app has to record when it adopts a complete rebuild.
 func (p *Position) Outcome() deploy.Outcome {
-	return deploy.Outcome{CoversAll: !p.pending.LacksInput && !p.hasFailedRecords(), LatestTurns: p.latestTurns(), Preloaded: p.preloaded()}
-}
-
-// hasFailedRecords reports whether any of the rebuild's tasks has dropped a record after an error.
-func (p *Position) hasFailedRecords() bool {
+	outcome := deploy.Outcome{CoversAll: !p.pending.LacksInput, LatestTurns: p.latestTurns(), Preloaded: p.preloaded()}
 	topics, _ := p.OwnTopics()
 	for _, topic := range topics {
 		for _, at := range p.rebuilt.Topics[topic] {
-			if len(at.Checkpoint.Input.Failures) > 0 {
-				return true
-			}
+			outcome.CoversAll = outcome.CoversAll && len(at.Checkpoint.Input.Failures) == 0
+			outcome.HasGaps = outcome.HasGaps || at.Checkpoint.Timeline.Gap.Kind != checkpoint.NoGap
 		}
 	}
-	return false
+	return outcome
 }
 
 func (p *Position) latestTurns() plan.Turns {

@@ -3,6 +3,7 @@ package deploy
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -337,6 +338,12 @@ func (s Seeds) AddTo(d *plan.Deployment) {
 	}
 	d.Backfills = slices.Concat(s.Copies, s.Fills, d.Backfills)
 	d.Began = merged(d.Began, s.Began)
+	incomplete := d.Incomplete
+	d.Incomplete = func(topic string, until int64) map[string]int64 { // a store can't catch up if it lacks records from after its rows
+		stores := incomplete(topic, until)
+		maps.DeleteFunc(stores, func(store string, _ int64) bool { return s.Has(store) })
+		return stores
+	}
 }
 
 // isCaughtUp reports whether this deploy rebuilds a store from the previous program's rows.

@@ -312,6 +312,9 @@ func (c *comparison) effectOfCollection(one collection, action Action) (Action, 
 			text += ", joined with the current rows of topic " + topic
 		}
 	}
+	for _, store := range c.storesLoadedFor(one.sink) {
+		text += fmt.Sprintf(", joined with the current rows of store %q", store)
+	}
 	filters, kept := c.fixedFilters(one.sink)
 	added, removed := c.versionsBefore(one.sink)
 	switch {

@@ -134,6 +134,9 @@ func (c *comparison) collectedTables() (tables []rowdiff.Table) {
 
 // verifyCollected adds a finding for each output whose collected results could replace better ones.
 func (c *comparison) verifyCollected(v *Verification, rebuilt Commits, rows map[string]rowdiff.Counts) {
+	wasOvertaken := func(topic string) bool {
+		return c.history.Losses[topic].Beginning && rebuilt.hasGap(topic, checkpoint.Midway)
+	}
 	for _, sink := range c.collectedSinks() {
 		store := c.new.collectorStore(sink).Name
 		var found obstacle
@@ -141,6 +144,8 @@ func (c *comparison) verifyCollected(v *Verification, rebuilt Commits, rows map[
 		case rows[store].Contested > 0:
 			found = because("several partitions write the same row, so an old result could replace a newer one").
 				unless("key the stream like the rows, add a Repartition, and " + laterAdvice(sink))
+		case slices.ContainsFunc(c.new.inputsOf(sink), wasOvertaken):
+			found = because("retention has overtaken the rebuild, so an old result could replace a newer one").unless(laterAdvice(sink))
 		case lost > 0 && c.hasRows(sink) && !c.mayOverwrite(sink):
 			found = because("%d records that the app had processed fail in this program", lost).
 				unless("to do without them, " + laterAdvice(sink) + ".FromRetained()")

@@ -30,14 +30,9 @@ func (m *Manifest) isLookedUp(source *ManifestOperator, replayed []*ManifestOper
 // checkCurrentRows checks that each topic whose current rows are needed can be loaded first. All of a deploy's stores
 // share one rebuild, so it also considers the stores and outputs that are already part of it.
 func (c *comparison) checkCurrentRows(operators []string) obstacle {
-	operators = slices.Clone(operators)
-	for i := range c.new.Operators {
-		o := &c.new.Operators[i]
-		d := c.decisions[o.Store]
-		isRebuilt := d != nil && (d.Action == Replay || d.Action == CatchUp)
-		if isRebuilt || slices.Contains(c.republished, o) || slices.Contains(c.collectedSinks(), o) {
-			operators = append(operators, o.Name)
-		}
+	operators = slices.Concat(operators, c.replayedEnds())
+	if _, found := c.keptLookups(operators); found.why != "" {
+		return found
 	}
 	replayed := c.new.walk(operators, c.new.dependencies)
 	for _, source := range replayed {
@@ -51,6 +46,11 @@ func (c *comparison) checkCurrentRows(operators []string) obstacle {
 		}
 	}
 	return obstacle{}
+}
+
+// replayedEnds returns the operators whose stores and outputs the rebuild computes from the input, by the decisions so far.
+func (c *comparison) replayedEnds() []string {
+	return namesOf(slices.Concat(c.storesWith(Replay, CatchUp), c.republished, c.collectedSinks()))
 }
 
 // needsTimeOrder reports whether an operator's results could change if an upstream source were loaded first.

@@ -111,6 +111,8 @@ func (m *Manifest) continueCorrections(old *Manifest, commits Commits) (needsGen
 type Outcome struct {
 	// CoversAll is set if the rebuild had all input, and no record failed in it.
 	CoversAll bool
+	// HasGaps is set if the rebuild has found records missing, perhaps more than the deploy had foreseen.
+	HasGaps bool
 	// Preloaded has the offsets at which the rebuild has stopped in [Rebuild.NewInputs].
 	Preloaded plan.Offsets
 	// LatestTurns says how far the rebuild's tasks have advanced in their ordered sources, by the app's topic names.

@@ -60,8 +60,8 @@ func historyOf(m *deploy.Manifest) *deploy.History {
 		Commits: deploy.Commits{},
 		Losses:  map[string]deploy.Loss{"compacted": {Compacted: true}, "truncated": {Beginning: true}, "just-truncated": {Beginning: true}},
 		Truncations: map[string][]deploy.Truncation{
-			"truncated":      {{LostUntil: 90 * minute, Retained: plan.NoTime}},
-			"just-truncated": {{LostUntil: 610 * minute, Retained: plan.NoTime}},
+			"truncated":      {{Gap: checkpoint.Gap{Kind: checkpoint.AtStart, Until: 90 * minute}}},
+			"just-truncated": {{Gap: checkpoint.Gap{Kind: checkpoint.AtStart, Until: 610 * minute}}},
 		},
 	}
 	inputs := map[string]checkpoint.Input{

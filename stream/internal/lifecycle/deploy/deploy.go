@@ -40,10 +40,7 @@ func (c Commits) Add(topic string, partition int32, offset int64, saved checkpoi
 
 // Has reports whether a partition has a commit. An offset of 0 counts only if a task has committed it.
 func (c Commits) Has(topic string, partition int32) bool {
-	if int(partition) >= len(c[topic]) {
-		return false
-	}
-	commit := c[topic][partition]
+	commit := c.at(topic, partition)
 	return commit.Offset > 0 || commit.Checkpoint.Task.Commits > 0
 }
 
@@ -228,6 +225,7 @@ func (m *Manifest) backfilledIn(s *ManifestStore, commits Commits) int64 {
 // Deployment returns the deploy history in the form that tasks need. Call it after [Manifest.Succeed].
 func (m *Manifest) Deployment() *plan.Deployment {
 	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Ranks: m.Ranks, Rebuilt: m.RebuiltTurns}
+	d.Incomplete = m.incomplete
 	d.Recomputed = m.recomputed()
 	d.Preloaded = m.Preloaded()
 	m.addInFlight(d)

@@ -117,7 +117,7 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	now := find(c.new.Stores, o.Store)
 	var records int64
 	var reads, compacted []string
-	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
+	for _, from := range c.rebuiltOperators([]string{o.Name}) {
 		if from.Role == prop.Source {
 			if c.isNewInput(from.Topic) {
 				reads = append(reads, "all of the new input "+from.Topic)
@@ -148,6 +148,9 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	}
 	for _, topic := range compacted {
 		cost += "; " + c.compactionCaveat(o, topic)
+	}
+	for _, store := range c.storesLoadedFor(o) {
+		cost += fmt.Sprintf("; past records join the current rows of store %q", store)
 	}
 	for _, input := range c.new.feedsBefore(o) {
 		if !input.Reloads && !c.isUnreadInput(input.Topic) {

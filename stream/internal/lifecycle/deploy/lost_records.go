@@ -192,10 +192,9 @@ func (c *comparison) asTruncation(o *ManifestOperator, origin string, until int6
 		topics = c.new.inputsOf(o)
 	}
 	truncated := *c
-	truncated.history = &History{Commits: c.history.Commits, Losses: map[string]Loss{}, Truncations: map[string][]Truncation{}}
+	truncated.history = &History{Commits: c.history.Commits, Losses: map[string]Loss{}, Truncations: lostUntil(until, topics)}
 	for _, topic := range topics {
 		truncated.history.Losses[topic] = Loss{Beginning: true}
-		truncated.history.Truncations[topic] = []Truncation{{LostUntil: until, Retained: plan.NoTime}}
 	}
 	missed = truncated.missingUntil(o)
 	return missed, missed != plan.NoTime && truncated.checkComplete(o).why == ""

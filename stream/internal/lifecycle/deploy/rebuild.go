@@ -38,7 +38,7 @@ type Rebuild struct {
 	LookedUp []string `json:"-"`
 	// LacksInput is set if records that the app has read may be gone.
 	LacksInput bool `json:"-"`
-	// LoadFirst lists the compacted inputs whose current rows the rebuild loads before all other input.
+	// LoadFirst lists the compacted inputs and the changelogs whose current rows the rebuild loads before all other input.
 	LoadFirst []string `json:"load_first,omitempty"`
 	// LoadToEnd is the subset of LoadFirst that is loaded even beyond the app's offsets. If the app hasn't read a customer's
 	// new address, compaction may still have removed the old one. Reading further is only safe if the app adopts none of
@@ -205,6 +205,10 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 			}
 		}
 	}
+	for _, table := range c.loadedTables() {
+		c.loadFirst = append(c.loadFirst, find(c.old.Stores, table.Store).Changelog)
+		r.LacksInput = true
+	}
 	slices.Sort(r.Inputs)
 	r.Retraced = c.retracedAmong(r.Inputs)
 	r.Expiring = c.expiryPins(last)
@@ -224,6 +228,9 @@ func (c *comparison) changelogID(action Action) string {
 		} else if d != nil && slices.Contains([]Action{Migrate, Refill, CatchUp}, d.Action) {
 			step = fmt.Appendln(step, s.Name, d.Action)
 		}
+	}
+	for _, table := range c.loadedTables() {
+		step = fmt.Appendln(step, table.Store)
 	}
 	for _, sink := range c.collectedSinks() {
 		filters, _ := c.fixedFilters(sink)

@@ -95,9 +95,14 @@ func (c *comparison) needsPastOfRefillTable(o *ManifestOperator) bool {
 
 // hasUsableChangelog reports whether a table's present changelog holds the rows that the table will have after the deploy.
 func (c *comparison) hasUsableChangelog(table *ManifestOperator) bool {
-	was := find(c.old.Stores, table.Store)
 	d := c.decisions[table.Store]
-	if was == nil || d == nil || d.Action != Keep || d.Why != "" || was.Kind != state.KeyValue.String() {
+	return d != nil && d.Action == Keep && d.Why == "" && c.isReadable(table)
+}
+
+// isReadable reports whether a rebuild can take a table's rows from its changelog.
+func (c *comparison) isReadable(table *ManifestOperator) bool {
+	was := find(c.old.Stores, table.Store)
+	if was == nil || was.Changelog == "" || was.Kind != state.KeyValue.String() {
 		return false
 	}
 	isAlsoInput := find(c.new.Topics, was.Changelog) != nil // a plan reads each topic once
@@ -105,9 +110,15 @@ func (c *comparison) hasUsableChangelog(table *ManifestOperator) bool {
 	return !isAlsoInput && isPartitionedAlike
 }
 
+// tablesFromChangelogs returns the tables whose rows the rebuild reads from their changelogs, instead of computing them.
+func (c *comparison) tablesFromChangelogs() []*ManifestOperator {
+	tables, _ := c.refillPaths(c.withAction(Refill))
+	return append(tables, c.loadedTables()...)
+}
+
 // rebuiltOperators returns the operators that the rebuild runs in order to fill some stores and outputs.
 func (c *comparison) rebuiltOperators(last []string) []*ManifestOperator {
-	tables, _ := c.refillPaths(c.withAction(Refill))
+	tables := c.tablesFromChangelogs()
 	return c.new.walk(last, func(o *ManifestOperator) []string {
 		if slices.Contains(tables, o) {
 			return nil
@@ -118,7 +129,7 @@ func (c *comparison) rebuiltOperators(last []string) []*ManifestOperator {
 
 // changelogInputs returns [Rebuild.Changelogs].
 func (c *comparison) changelogInputs() (inputs []plan.ChangelogInput) {
-	tables, _ := c.refillPaths(c.withAction(Refill))
+	tables := c.tablesFromChangelogs()
 	for _, o := range c.new.storeOperators() {
 		was, now := c.definitions(o)
 		in := plan.ChangelogInput{Store: o.Store, Migrates: now.isMigrated && now.replacement != nil, EmitsRows: slices.Contains(tables, o)}

@@ -161,7 +161,10 @@ func (c *comparison) describeExpiredInput(o *ManifestOperator) string {
 
 // storesWith returns the operators whose stores get one of some actions.
 func (c *comparison) storesWith(actions ...Action) []*ManifestOperator {
-	return slices.DeleteFunc(c.new.storeOperators(), func(o *ManifestOperator) bool { return !slices.Contains(actions, c.decisions[o.Store].Action) })
+	return slices.DeleteFunc(c.new.storeOperators(), func(o *ManifestOperator) bool {
+		d := c.decisions[o.Store]
+		return d == nil || !slices.Contains(actions, d.Action)
+	})
 }
 
 // judgeFinding refuses a store that would be worse than its predecessor, unless the program consents. A store that catches

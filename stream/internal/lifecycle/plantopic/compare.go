@@ -8,15 +8,13 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
 // CompareOptions are the options of [Compare].
 type CompareOptions struct {
-	// Truncations describes the partitions of an input that have lost their oldest records. It is nil if the caller
-	// lacks the program's code, without which event times can't be read.
-	Truncations func(ctx context.Context, topic string, commits []checkpoint.Commit) ([]deploy.Truncation, error)
+	// Pending is the rebuild that the caller is running for this deploy, or nil.
+	Pending *deploy.Rebuild
 	// Admitted is set if no program with another structure can commit, because the app is held or the caller's program is
 	// already the recorded one.
 	Admitted bool

@@ -22,7 +22,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	if err != nil {
 		return nil, err
 	}
-	h := &deploy.History{Commits: commits, AtLeastOnce: o.AtLeastOnce, Truncations: map[string][]deploy.Truncation{}}
+	h := &deploy.History{Commits: commits, AtLeastOnce: o.AtLeastOnce}
 	var inputs []string
 	for _, t := range slices.Concat(running.Topics, program.Topics) {
 		if t.Role == "source" && !slices.Contains(inputs, t.Topic) {
@@ -33,22 +33,22 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	if err != nil {
 		return nil, err
 	}
-	for topic, loss := range h.Losses {
-		if loss.Beginning && o.Truncations != nil {
-			h.Truncations[topic], err = o.Truncations(ctx, topic, commits[topic])
-			if err != nil {
-				return nil, fmt.Errorf("find the time from which topic %s is complete: %w", topic, err)
-			}
-		}
-	}
 	h.LostTombstones, err = lostTombstones(ctx, c, running, h.Losses)
 	if err != nil {
 		return nil, err
 	}
-	h.Starts, err = readStarts(ctx, c, inputs)
+	h.Starts, err = ReadStarts(ctx, c, inputs)
 	if err != nil {
 		return nil, err
 	}
+	var rebuilt deploy.Commits
+	if o.Pending != nil {
+		rebuilt, err = ReadCommits(ctx, c, plan.RebuildApp(app, o.Pending.ID), false)
+		if err != nil {
+			return nil, err
+		}
+	}
+	h.FindTruncations(o.Pending, rebuilt)
 	h.Records = countProcessed(h.Starts, commits)
 	if running.IsRecorded() { // otherwise the deploy creates the plan topic, which would change the incarnation
 		h.Incarnation, err = readIncarnation(ctx, c, app)
@@ -57,8 +57,8 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	return h, err
 }
 
-// readStarts returns the first retained offset of each input partition.
-func readStarts(ctx context.Context, c *client.Client, inputs []string) (plan.Offsets, error) {
+// ReadStarts returns the first retained offset of each input partition.
+func ReadStarts(ctx context.Context, c *client.Client, inputs []string) (plan.Offsets, error) {
 	topics, err := c.Topics(ctx, inputs...)
 	if err != nil {
 		return nil, err

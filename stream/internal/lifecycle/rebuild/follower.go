@@ -79,8 +79,8 @@ func (f *Follower) App() string { return f.app }
 // Stages returns [cut.Rebuild.Stages].
 func (f *Follower) Stages() [][]string { return f.rebuild.Stages() }
 
-// Seeds returns the rows with which the rebuild's stores begin.
-func (f *Follower) Seeds() deploy.Seeds { return f.cfg.Rebuild.Seeds }
+// Rebuild returns the rebuild's description.
+func (f *Follower) Rebuild() *deploy.Rebuild { return f.cfg.Rebuild }
 
 // Cut implements [task.Config.Cut].
 func (f *Follower) Cut() *task.Cut {
@@ -95,8 +95,8 @@ func (f *Follower) FirstOffset(p client.Partition) int64 {
 	return f.rebuild.FirstOffset(p.Topic, p.Partition)
 }
 
-// FirstCheckpoint returns the checkpoint with which the rebuild starts in an input partition.
-func (f *Follower) FirstCheckpoint(ctx context.Context, p client.Partition) (checkpoint.Checkpoint, error) {
+// FirstCheckpoint returns the checkpoint with which the rebuild starts at an offset of an input partition.
+func (f *Follower) FirstCheckpoint(ctx context.Context, p client.Partition, offset int64) (checkpoint.Checkpoint, error) {
 	position := f.position.Load()
 	if position == nil {
 		var err error
@@ -104,11 +104,8 @@ func (f *Follower) FirstCheckpoint(ctx context.Context, p client.Partition) (che
 			return checkpoint.Checkpoint{}, err
 		}
 	}
-	return position.FirstCheckpoint(p.Topic, p.Partition), nil
+	return position.FirstCheckpoint(p.Topic, p.Partition, offset), nil
 }
-
-// Retraced returns [deploy.Rebuild.Retraced].
-func (f *Follower) Retraced() map[string]int32 { return f.cfg.Rebuild.Retraced }
 
 // Retrace returns the split with which the rebuild starts in a retraced input, see [checkpoint.Split.Retrace]. Call it
 // after FirstCheckpoint.
@@ -118,11 +115,6 @@ func (f *Follower) Retrace(p client.Partition, starts []int64) (checkpoint.Split
 		return served, fmt.Errorf("the app has begun to sort topic %s, so the rebuild can't read it as planned: start the process again", p.Topic)
 	}
 	return served.Retrace(p.Partition, starts, slices.Contains(f.cfg.Rebuild.LoadFirst, p.Topic)), nil
-}
-
-// ServingCommits returns the serving app's committed offsets.
-func (f *Follower) ServingCommits(ctx context.Context) (deploy.Commits, error) {
-	return plantopic.ReadCommits(ctx, f.cfg.Client, f.cfg.Serving.App, false)
 }
 
 // EndsOfNewInputs returns how far the inputs that the serving program doesn't read can be read now.

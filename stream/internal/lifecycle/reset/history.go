@@ -89,19 +89,24 @@ func describeGaps(gaps []deploy.Gap) string {
 		strings.Join(reasons, " and "), strings.Join(slices.Compact(places), ", "))
 }
 
-// lostUntil returns the time, in Unix milliseconds, up to which records may be missing when a partition is reread
-// from offset start. last is the partition's commit before the reset. See [checkpoint.Provenance.LostUntil].
-func lostUntil(last checkpoint.Commit, topic *client.Topic, start int64) int64 {
-	saved := last.Checkpoint
-	if start == 0 && !saved.Provenance.Cut {
-		return 0
+// timelineAfterReset returns the timeline with which the app rereads a partition from offset start. If that partition feeds state,
+// the timeline's gap describes the records before start.
+func timelineAfterReset(last checkpoint.Commit, topic *client.Topic, start int64, fedState bool) (timeline checkpoint.Timeline) {
+	var readUntil int64
+	if last.Unreadable == nil && !last.Checkpoint.IsForOtherTopic(topic.ID) {
+		timeline = last.Timeline()
+		readUntil = timeline.End().Offset
 	}
-	isValid := last.Unreadable == nil && !last.SetByOthers() && !saved.IsForOtherTopic(topic.ID)
-	if !isValid || last.Offset < start { // the lost records' times are unknown, so assume that they extend to the present
-		return time.Now().UnixMilli()
+	if last.Checkpoint.IsFor(topic.ID) && !last.SetByOthers() && !timeline.Gap.IsOpen {
+		readUntil = max(readUntil, last.Offset)
 	}
-	if saved.Input.Clock == nil {
-		return saved.Provenance.LostUntil
+	timeline.Gap = checkpoint.Gap{}
+	if fedState && (start > 0 || last.Checkpoint.Provenance.Cut) {
+		timeline.Gap = timeline.Before(start, timeline.End().Time)
 	}
-	return max(saved.Provenance.LostUntil, saved.Input.Clock.Time.Time)
+	if fedState && start > readUntil {
+		timeline.Gap.Kind = checkpoint.AtStart
+		timeline.Gap.IsOpen = true
+	}
+	return timeline
 }

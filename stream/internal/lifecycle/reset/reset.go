@@ -242,9 +242,7 @@ func rewoundCommit(previous checkpoint.Commit, topic *client.Topic, offset int64
 		fresh.Provenance.Cluster = previous.Checkpoint.Provenance.Cluster
 	}
 	fresh.Reset.FedState = fedState
-	if fedState {
-		fresh.Provenance.LostUntil = lostUntil(previous, topic, offset)
-	}
+	fresh.Timeline = timelineAfterReset(previous, topic, offset, fedState)
 	return checkpoint.Commit{Offset: offset, LeaderEpoch: -1, Checkpoint: fresh}
 }
 

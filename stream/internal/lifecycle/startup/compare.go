@@ -23,7 +23,6 @@ type Checker struct {
 	*env
 	history  *History
 	keys     *keyCheck
-	times    *inputTimes
 	verifier *verifier
 
 	// atStart is what [Deployer.Prepare] has found. It doesn't change afterwards.
@@ -36,10 +35,7 @@ func NewChecker(cfg Config) *Checker {
 }
 
 func newChecker(e *env) *Checker {
-	return &Checker{
-		env: e, history: &History{e}, keys: &keyCheck{env: e, lineages: e.cfg.Lineages}, times: &inputTimes{e},
-		verifier: newVerifier(e),
-	}
+	return &Checker{env: e, history: &History{e}, keys: &keyCheck{env: e, lineages: e.cfg.Lineages}, verifier: newVerifier(e)}
 }
 
 // Compare compares the plan with the one that the app ran last, as Prepare would. It changes nothing.
@@ -146,6 +142,8 @@ type verdict struct {
 	differences  []deploy.Difference
 	manifest     *deploy.Manifest
 	deployment   *plan.Deployment
+	// needsAllOf is [plan.Deployment.NeedsAllOf].
+	needsAllOf []string
 	// previous is the manifest from which this one takes over, and commits are the offsets at that moment.
 	previous *deploy.Manifest
 	commits  deploy.Commits
@@ -196,15 +194,17 @@ func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy
 	mine.NoteAcceptedDuplicates(old, c.cfg.AcceptDuplicatesIn)
 	mine.NoteHandoverTime(c.cfg.Now())
 	if admitted {
-		if err := c.times.leaveOutTruncated(ctx, old, mine, commits); err != nil {
-			return v, err
-		}
+		c.leaveOutTruncated(old, mine, commits)
 	}
 	v.previous = old
 	v.commits = commits
+	if !c.cfg.AcceptLostRecords {
+		v.needsAllOf = mine.NeedsAllOf(commits.LacksRecordsOf)
+	}
 	err = v.deriveFromManifest()
-	if c.cfg.Follower != nil {
-		c.cfg.Follower.Seeds().AddTo(v.deployment)
+	if f := c.cfg.Follower; f != nil {
+		v.deployment.NeedsAllOf = mine.NeedsAllOf(f.Rebuild().AcceptsLossIn)
+		f.Rebuild().Seeds.AddTo(v.deployment)
 	}
 	return v, err
 }
@@ -212,6 +212,7 @@ func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy
 // deriveFromManifest sets the fields that follow from v.manifest.
 func (v *verdict) deriveFromManifest() (err error) {
 	v.deployment = v.manifest.Deployment()
+	v.deployment.NeedsAllOf = v.needsAllOf
 	v.encoded, err = v.manifest.Encode()
 	return err
 }
@@ -224,7 +225,7 @@ func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifes
 }
 
 func (c *Checker) compareOnce(ctx context.Context, old, program *deploy.Manifest, admitted bool) (*deploy.Comparison, error) {
-	options := plantopic.CompareOptions{Admitted: admitted, AtLeastOnce: c.cfg.AtLeastOnce, Truncations: c.truncationsOf}
+	options := plantopic.CompareOptions{Admitted: admitted, AtLeastOnce: c.cfg.AtLeastOnce, Pending: c.atStart.rebuild}
 	compared, err := plantopic.Compare(ctx, c.client, old, program, options)
 	if err != nil {
 		return nil, err

@@ -21,7 +21,7 @@ func (c *Checker) unreadUpdates(ctx context.Context, pending *deploy.Rebuild) (r
 		return nil, nil
 	}
 	for _, topic := range pending.LoadFirst {
-		if slices.Contains(slices.Concat(pending.LoadToEnd, pending.Seeds.Resumed, pending.NewInputs), topic) {
+		if slices.Contains(slices.Concat(pending.LoadToEnd, pending.Seeds.Resumed, pending.NewInputs, pending.ChangelogTopics()), topic) {
 			continue
 		}
 		isRead, err := c.awaitRead(ctx, topic)

@@ -83,12 +83,9 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal 
 	if err != nil {
 		return nil, err
 	}
-	v, err := d.checker.judge(ctx, r, commits, true)
+	v, err := d.judgeHeld(ctx, r, commits)
 	if err != nil {
 		return nil, err
-	}
-	if isUnexpected := v.rebuild != nil && !d.IsRebuilding(); isUnexpected || !d.checker.hasChangelogsOf(v) {
-		return nil, errOtherRebuild
 	}
 	if err := d.entities.recheckEntities(ctx); err != nil {
 		return nil, err
@@ -98,6 +95,9 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal 
 	}
 	if v.rebuild != nil {
 		outcome, err := finishRebuild()
+		if err == nil && outcome.HasGaps { // only now is it certain what the rebuild has read
+			v, err = d.judgeHeld(ctx, r, commits)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -114,6 +114,16 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal 
 	d.logConsequences(&v)
 	d.verified = v
 	return v.encoded, nil
+}
+
+// judgeHeld compares the program with a held app, and checks that the deploy still needs the rebuild that this process runs.
+func (d *Deployer) judgeHeld(ctx context.Context, r transition.Record, commits deploy.Commits) (verdict, error) {
+	v, err := d.checker.judge(ctx, r, commits, true)
+	isUnexpected := v.rebuild != nil && !d.IsRebuilding()
+	if err == nil && (isUnexpected || !d.checker.hasChangelogsOf(v)) {
+		return v, errOtherRebuild
+	}
+	return v, err
 }
 
 // createBeforeManifest creates the topics that must exist when a manifest is recorded. Without its changelog, a store

@@ -51,7 +51,7 @@ func (in *Intake) Ready() <-chan struct{} { return in.inbox.Ready() }
 
 // Add starts fetching p at offset from. topic is the expected topic ID. Several feeds may read the same partition.
 func (in *Intake) Add(p client.Partition, topic [16]byte, from int64, reset client.Reset) *Feed {
-	f := &Feed{intake: in, Partition: p, next: from, cursor: in.fetcher.OpenOf(topic, p, from, reset, in.inbox)}
+	f := &Feed{intake: in, Partition: p, next: from, fetchedUntil: from, cursor: in.fetcher.OpenOf(topic, p, from, reset, in.inbox)}
 	in.feeds[f.cursor] = f
 	return f
 }
@@ -90,6 +90,8 @@ type Feed struct {
 	held    int               // bytes used by the decoded records and any partly decoded batch
 	share   int               // this feed's share of the fetch buffer at the last decode
 	chunk   worker.Chunk
+	// fetchedUntil is the offset at which the next fetch should begin.
+	fetchedUntil int64
 	// unreadable is set if the batch after the current chunk can't be read.
 	unreadable *client.UnreadableError
 }
@@ -111,7 +113,10 @@ func (f *Feed) Next() (*worker.Chunk, error) {
 	}
 	f.next = f.records.Next
 	r := f.records
-	f.chunk = worker.Chunk{Records: r.Records, Next: r.Next, LeaderEpoch: r.LeaderEpoch, CaughtUp: len(f.backlog) == 0 && r.Next >= f.End}
+	f.chunk.Records = r.Records
+	f.chunk.Next = r.Next
+	f.chunk.LeaderEpoch = r.LeaderEpoch
+	f.chunk.CaughtUp = len(f.backlog) == 0 && r.Next >= f.End
 	return &f.chunk, nil
 }
 
@@ -132,6 +137,7 @@ func (f *Feed) meetDamage() (*worker.Chunk, error) {
 		f.next = damage.Last + 1
 		f.pause = 0
 	}
+	f.fetchedUntil = f.next
 	f.cursor = f.cursor.Reopen(f.next, f.pause)
 	in.feeds[f.cursor] = f
 	if !skip {
@@ -163,7 +169,7 @@ func (f *Feed) decode() (moved bool, err error) {
 		first := f.backlog[0]
 		moved = true
 		if err = first.Err; err == nil {
-			f.End = first.HighWatermark
+			f.noteOffsets(first)
 			err = first.DecodeWithin(f.records, want, room)
 		}
 		if err != nil && !errors.As(err, &f.unreadable) {
@@ -176,6 +182,19 @@ func (f *Feed) decode() (moved bool, err error) {
 		}
 	}
 	return moved, nil
+}
+
+// noteOffsets records where the partition begins and ends, and whether retention has overtaken the feed.
+func (f *Feed) noteOffsets(fetched *client.Fetched) {
+	f.End = fetched.HighWatermark
+	f.chunk.Start = fetched.LogStart
+	if fetched.From() > f.fetchedUntil {
+		if f.chunk.SkippedTo == 0 {
+			f.chunk.SkippedFrom = f.fetchedUntil
+		}
+		f.chunk.SkippedTo = fetched.From()
+	}
+	f.fetchedUntil = fetched.End()
 }
 
 // hold tells the fetcher how much memory the feed needs now.

@@ -171,7 +171,7 @@ func (f *Finder) committedPositions(ctx context.Context, id plan.TaskID, partiti
 		startsRebuild := !ok && f.cfg.Follower != nil
 		if err == nil && startsRebuild && !s.Internal {
 			o.Offset = max(o.Offset, f.cfg.Follower.FirstOffset(p))
-			o.Checkpoint, err = f.cfg.Follower.FirstCheckpoint(ctx, p)
+			o.Checkpoint, err = f.cfg.Follower.FirstCheckpoint(ctx, p, o.Offset)
 		}
 		if preloaded := f.cfg.Startup.Deployment().Preloaded.At(p.Topic, p.Partition); ok && !setByOthers && preloaded > o.Offset {
 			o = o.SkipTo(preloaded)

@@ -15,8 +15,8 @@ import (
 // An added partition without a checkpoint would look empty, so other tasks wouldn't wait for its inherited records. Each
 // original partition's task therefore commits its heirs' first positions along with its own, and the heirs wait for that.
 func (f *Finder) retrace(ctx context.Context, p client.Partition, at worker.Position) (_ worker.Position, err error) {
-	original, isRetraced := f.cfg.Follower.Retraced()[p.Topic]
-	_, isResumed := f.cfg.Follower.Seeds().Start(p.Topic, p.Partition)
+	original, isRetraced := f.cfg.Follower.Rebuild().Retraced[p.Topic]
+	_, isResumed := f.cfg.Follower.Rebuild().Seeds.Start(p.Topic, p.Partition)
 	if !isRetraced || isResumed {
 		return at, nil
 	}
@@ -37,7 +37,7 @@ func (f *Finder) retrace(ctx context.Context, p client.Partition, at worker.Posi
 		if err != nil {
 			return at, err
 		}
-		first, err := f.cfg.Follower.FirstCheckpoint(ctx, heir)
+		first, err := f.cfg.Follower.FirstCheckpoint(ctx, heir, starts[n])
 		if err != nil {
 			return at, err
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -70,7 +71,7 @@ func TestWindowsLeaveOutWhatUpstreamWindowsLack(t *testing.T) {
 		countIn(countIn(s, "minutes", topology.Tumbling(time.Minute)), "seconds", topology.Tumbling(time.Second)).To(out)
 		countIn(other, "complete", topology.Tumbling(time.Minute)).To(out)
 	})
-	lost := map[string][]deploy.Truncation{in.Name: {{LostUntil: 70_000, Retained: plan.NoTime}}}
+	lost := map[string][]deploy.Truncation{in.Name: {{Gap: checkpoint.Gap{Kind: checkpoint.AtStart, Until: 70_000}}}}
 	manifest.LeaveOutTruncated(&deploy.Manifest{}, lost)
 	want := map[string]int64{"minutes": 70_000, "seconds": 119_999}
 	if got := manifest.Deployment().Began; !maps.Equal(got, want) {

@@ -97,7 +97,7 @@ func changeAfterRetention(l *life) {
 		return
 	}
 	l.mixed = true
-	for range 3 { // Leat estimates a partition's start from its first records
+	for range 3 { // so that the truncation leaves some records
 		l.produce(l.feed.Fence())
 	}
 	for _, id := range l.sources() {
@@ -184,11 +184,11 @@ func newVersion(l *life) {
 	l.prefersLoad = false
 }
 
-// usesCurrentRows reports whether the rebuild joins past records with the rows that a compacted topic has when the
-// rebuild begins. The model doesn't know that moment, so the topic must not change during the deploy.
+// usesCurrentRows reports whether the rebuild joins past records with the rows that a compacted topic or a kept table has
+// when the rebuild begins. The model doesn't know that moment, so the input must not change during the deploy.
 func usesCurrentRows(next generate.Case) bool {
 	deploys := next.Deploys
-	return len(deploys) > 0 && len(deploys[len(deploys)-1].LoadedFirst) > 0
+	return len(deploys) > 0 && len(deploys[len(deploys)-1].LoadedFirst)+len(deploys[len(deploys)-1].LoadedTables) > 0
 }
 
 // canFail reports whether further input could cause a dead letter.

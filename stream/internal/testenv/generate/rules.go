@@ -315,6 +315,9 @@ func (o *oracle) tryReplay(rebuilt []int) bool {
 	if !o.isReplayable(g, rebuilt) || slices.ContainsFunc(replayed, o.isStarted) || slices.ContainsFunc(rebuilt, o.isNarrowed) {
 		return false
 	}
+	if _, canLoad := o.keptLookups(rebuilt); !canLoad {
+		return false
+	}
 	if o.lacksCurrentRows(rebuilt) || overlap(replayed, o.seeded()) || o.needsMigratedRows(rebuilt) || o.hasOtherDeadlines(rebuilt) {
 		return false
 	}

@@ -66,9 +66,38 @@ func (o *oracle) lacksCurrentRows(added []int) bool {
 	})
 }
 
-// lacksWindows reports whether retention has removed records from the windows in a store. Leat has to estimate the
-// times of the lost records, so the oracle can predict Leat's decision only if those times are very recent or far in the
-// past. It exempts the cases in between.
+// keptLookups returns the kept tables that have outlived their input, and whose current rows the rebuild loads if some steps
+// are added to it. canLoad is false if it also looks up such a table whose current rows aren't enough.
+func (o *oracle) keptLookups(added []int) (tables []int, canLoad bool) {
+	g := o.new
+	rebuilt := slices.Concat(added, g.all(o.isRebuilt))
+	outlives := func(id int) bool {
+		lacksInput := g.isTable(id) && g.hasState(id) && !g.forgets(id) && overlap(reach(g.inputs, id), o.Truncated)
+		return lacksInput && !o.isReplaced(id) && !slices.Contains(rebuilt, id) && !o.isOutdated(id)
+	}
+	fed := reach(g.senders, except(rebuilt, where(rebuilt, g.canBeFilled))...)
+	isLoaded := func(id int) bool {
+		isPlain := g.steps[id].TTL == 0 && g.shapes[id].windows.Kind == "" && !g.is(id, model.ToVersionedTable)
+		return isPlain && !slices.Contains(fed, id) && outlives(id)
+	}
+	upstream := func(id int) []int {
+		if isLoaded(id) {
+			return nil
+		}
+		return g.inputs(id)
+	}
+	replayed := reach(upstream, rebuilt...)
+	var lookups []int
+	for _, id := range replayed {
+		lookups = append(lookups, except(upstream(id), g.senders(id))...)
+	}
+	tables = where(replayed, isLoaded)
+	return tables, !slices.ContainsFunc(except(reach(upstream, lookups...), tables), outlives)
+}
+
+// lacksWindows reports whether retention has removed records from the windows in a store. Leat's timeline is
+// coarse, so the oracle can predict Leat's decision only if the lost records are very recent or far in the past. It exempts the
+// cases in between.
 func (o *oracle) lacksWindows(g graph, id int) bool {
 	if !overlap(g.sources(id), o.Truncated) {
 		return false
@@ -88,24 +117,16 @@ func (o *oracle) lacksWindows(g graph, id int) bool {
 		isCalendar := s.Windows.Kind != "" && s.Windows.Size == 0
 		o.exemptIf(isCalendar || s.MovesTime || g.is(from, model.Top, model.TopBy), nearTruncation)
 	}
-	const sample = 3
-	var lostUntil, sampledUntil int64
-	sampled := map[Place]int{} // after a move, even a partition that was empty counts as truncated
+	var lostUntil int64
 	for _, t := range model.Turns(g.steps, o.Written) {
-		at := Place{t.Source, t.Partition}
-		switch {
-		case !slices.Contains(g.sources(id), t.Source), !slices.Contains(o.Truncated, t.Source):
-		case !slices.Contains(o.Retained, t.Event):
-			lostUntil = t.At
-		case sampled[at] < sample:
-			sampled[at]++
-			sampledUntil = max(sampledUntil, t.At, t.Time)
+		if slices.Contains(g.sources(id), t.Source) && slices.Contains(o.Truncated, t.Source) && !slices.Contains(o.Retained, t.Event) {
+			lostUntil = max(lostUntil, t.At, min(t.Time, o.At-1))
 		}
 	}
 	if lostUntil == o.At && o.old.has(id) {
 		return true
 	}
-	o.exemptIf(max(lostUntil, sampledUntil)+margin >= o.At, nearTruncation)
+	o.exemptIf(lostUntil+(o.At-lostUntil)/4+margin >= o.At, nearTruncation)
 	return false
 }
 

@@ -167,6 +167,7 @@ func (o *oracle) record() {
 	d.Keyed = g.all(g.isResent)
 	d.Converged = o.converged
 	d.LoadedFirst = where(o.Compacted, o.usesCurrentRows)
+	d.LoadedTables, _ = o.keptLookups(nil)
 	if o.Truncated == nil {
 		d.Unexpired = where(o.old.all(o.old.keepsAllWindows), g.has)
 	}

@@ -84,7 +84,7 @@ func (d LoadedDeploy) dependsOnCut(id int) bool {
 	}
 	differsInRebuild := func(from int) bool { return g.hasStore(from) && !d.isRebuilt(from) && !d.isReproducible(from) }
 	upstream := reach(g.inputs, id)
-	return overlap(upstream, d.deploy.LoadedFirst) || slices.ContainsFunc(upstream, differsInRebuild)
+	return overlap(upstream, slices.Concat(d.deploy.LoadedFirst, d.deploy.LoadedTables)) || slices.ContainsFunc(upstream, differsInRebuild)
 }
 
 // isReproducible reports whether the retained input and the present functions lead to a kept store's state.

@@ -180,7 +180,7 @@ func (c *Cluster) Positions(_ context.Context, _ plan.TaskID, partitions []clien
 		if c.Rebuild != nil && !position.Committed {
 			position.Offset = c.Rebuild.steering.FirstOffset(p.Topic, p.Partition)
 			anyTime := time.Unix(0, 0) // only watermarks depend on the time
-			position.Checkpoint = c.Rebuild.Position(anyTime).FirstCheckpoint(p.Topic, p.Partition)
+			position.Checkpoint = c.Rebuild.Position(anyTime).FirstCheckpoint(p.Topic, p.Partition, position.Offset)
 		} else if c.Deployment != nil && c.Deployment.Preloaded.At(p.Topic, p.Partition) > position.Offset {
 			skipped := checkpoint.Commit{Checkpoint: position.Checkpoint}.SkipTo(c.Deployment.Preloaded.At(p.Topic, p.Partition))
 			position = worker.Position{Offset: skipped.Offset, Checkpoint: skipped.Checkpoint}

@@ -33,6 +33,8 @@ type Deploy struct {
 	Replayed []Event
 	// LoadedFirst lists the sources whose replayed records precede all others, so that lookups find the current rows.
 	LoadedFirst []int
+	// LoadedTables lists the kept tables that the rebuild sees with their current rows, instead of computing them.
+	LoadedTables []int
 	// Corrected lists the outputs that are corrected to match their table's rows.
 	Corrected []int
 	// Keyed lists the outputs for which a store keeps closed windows. Converged lists the outputs in which all windows must match.
@@ -104,6 +106,14 @@ func (m *machine) deploy(d Deploy, next Program) {
 		complete[id].LoadFirst = true
 	}
 	scratch := newMachine(complete)
+	for _, id := range d.LoadedTables {
+		table := scratch.nodes[id]
+		table.receive = func(int, Record) {}
+		table.rows = maps.Clone(m.nodes[id].rows)
+		for _, row := range m.nodes[id].tableRows() {
+			table.emit(row)
+		}
+	}
 	scratch.replay(complete, Turns(complete, d.Replayed), m.retired, d.CaughtUp, d.Seeded)
 	m.retired = m.retire()
 	scratch.fireBefore(m.now)

@@ -305,6 +305,7 @@ func SendRecord[K, V any](c *Context, output any, name string, r *run.Record[K, 
 	if err != nil {
 		return fmt.Errorf("cannot forward a record to output %q: %w", name, err)
 	}
+	c.i.Time.Note(timestamp)
 	rounded := *r
 	rounded.Time = run.At(timestamp)
 	return Send(c, output, name, &rounded)

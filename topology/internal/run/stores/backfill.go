@@ -72,14 +72,10 @@ func (c *KeyValueCache) leaveToFlush(raw []byte) bool {
 	return true
 }
 
-// WithoutPartial returns an emitter that leaves out the windows which had begun before a deploy added their operator.
+// WithoutPartial returns an emitter that leaves out incomplete windows, see [run.Instance.PartialUntil].
 func WithoutPartial(i *run.Instance, n *graph.Node, emit Emitter) Emitter {
-	until, some := i.PartialUntil(n)
-	if !some {
-		return emit
-	}
 	return func(c AnyCell, w run.Window, present bool, timestamp int64) error {
-		if w.Start > until {
+		if until, some := i.PartialUntil(n); !some || w.Start > until {
 			return emit(c, w, present, timestamp)
 		}
 		i.Ctx.Dropped(n.Name, plan.DropPartial, nil)

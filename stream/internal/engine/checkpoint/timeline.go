@@ -1,0 +1,233 @@
+package checkpoint
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+)
+
+// Timeline records how far event time had come at which offset of an input partition. Once retention has deleted the
+// oldest records, it tells which windows they belonged to.
+//
+// Suppose that it has the points (100, 3:20) and (200, 4:50), and that the partition now begins at offset 130. No deleted
+// record is later than 4:50, so the hours from 5:00 on can be recomputed. Fewer points make that bound later, but never wrong.
+//
+// The timeline outlives a reset, so it can extend beyond the committed offset. Unlike the other parts of a checkpoint, it is
+// modified in place. Call [Timeline.Clone] first.
+type Timeline struct {
+	// Points is sorted by offset and by time. No record that the app has read before a point's Offset is later than its Time,
+	// apart from those in Ahead.
+	Points []Point `cbor:"1,keyasint,omitzero"`
+	// Ahead has the records that are later than the partition time, for example because of a wrong clock. It is sorted by time.
+	// Such a record counts once event time has reached it, so one from the year 2099 doesn't make all windows incomplete.
+	Ahead []Point `cbor:"2,keyasint,omitzero"`
+	// First is the first offset that the app has read, or -1 if a move to another cluster has renumbered it.
+	First int64 `cbor:"3,keyasint,omitzero" unit:"offset"`
+	// Gap describes the records that a rebuild, or an app that was reset, has had to do without. It is also set in the repartition
+	// topics downstream of them.
+	Gap Gap `cbor:"4,keyasint,omitzero"`
+}
+
+// Point is an offset with an event time.
+type Point struct {
+	_      struct{} `cbor:",toarray"`
+	Offset int64    `unit:"offset"`
+	Time   int64    `unit:"time"`
+}
+
+// Gap describes deleted records.
+type Gap struct {
+	Kind GapKind `cbor:"1,keyasint,omitzero"`
+	// Until is the latest event time among them, or plan.NoTime.
+	Until int64 `cbor:"2,keyasint,omitzero" unit:"time"`
+	// IsOpen is set if the timeline doesn't cover all of them. The next record's time will then take the place of Until.
+	IsOpen bool `cbor:"3,keyasint,omitzero"`
+}
+
+// GapKind says where records are missing.
+type GapKind uint8
+
+// The kinds of gap, from least to most harmful.
+const (
+	NoGap GapKind = iota
+	// BeforeFirst means that the records were deleted before the app began, so none of its results has ever included them.
+	BeforeFirst
+	// AtStart means that the partition has lost its beginning.
+	AtStart
+	// Midway means that retention has overtaken a reader that had already begun.
+	Midway
+)
+
+// With returns the gap that covers both.
+func (g Gap) With(other Gap) Gap {
+	if g.Kind <= BeforeFirst {
+		return other
+	}
+	return Gap{Kind: max(g.Kind, other.Kind), Until: max(g.Until, other.Until), IsOpen: g.IsOpen || other.IsOpen}
+}
+
+const (
+	// mostPoints and mostAhead limit a timeline to about 400 bytes.
+	mostPoints, mostAhead = 40, 4
+	// finestShare keeps most records from adding a point. The newest point covers this share of the median point's age.
+	finestShare = 512
+)
+
+// Timeline returns a copy of the commit's timeline. Leat 0.2 kept none, so all records that it has read count as being from
+// the partition time at its last commit.
+func (c Commit) Timeline() Timeline {
+	t := c.Checkpoint.Timeline.Clone()
+	provenance := c.Checkpoint.Provenance
+	read := Point{Offset: *cmp.Or(provenance.Offset, &c.Offset), Time: cmp.Or(provenance.LostUntil, plan.NoTime)}
+	if clock := c.Checkpoint.Input.Clock; clock != nil {
+		read.Time = max(read.Time, clock.Time.Time)
+	}
+	if len(t.Points) == 0 && read.Time != plan.NoTime && (read.Offset > 0 || provenance.Cut) {
+		t.Points = []Point{read}
+		t.First = -1
+	}
+	return t
+}
+
+// Clone returns a copy that shares no memory.
+func (t Timeline) Clone() Timeline {
+	t.Points = slices.Clone(t.Points)
+	t.Ahead = append([]Point(nil), t.Ahead...)
+	return t
+}
+
+// End returns the offset after the last record that the app has ever read, and the time there.
+func (t *Timeline) End() Point {
+	if len(t.Points) == 0 {
+		return Point{Time: plan.NoTime}
+	}
+	return t.Points[len(t.Points)-1]
+}
+
+// covering returns the index of the first point that covers all records before an offset, or len(t.Points).
+func (t *Timeline) covering(offset int64) int {
+	i, _ := slices.BinarySearchFunc(t.Points, offset, func(p Point, offset int64) int { return cmp.Compare(p.Offset, offset) })
+	return i
+}
+
+// Before describes the records before an offset. reached is how far event time has come in the whole topic.
+func (t *Timeline) Before(offset, reached int64) Gap {
+	if len(t.Points) == 0 {
+		return Gap{Kind: BeforeFirst, Until: plan.NoTime}
+	}
+	gap := Gap{Kind: AtStart, Until: t.Points[min(t.covering(offset), len(t.Points)-1)].Time}
+	if offset <= t.First {
+		gap.Kind = BeforeFirst
+	}
+	for _, record := range t.Ahead {
+		if record.Offset < offset && record.Time <= reached {
+			gap.Until = max(gap.Until, record.Time)
+		}
+	}
+	return gap
+}
+
+// Passed returns a time that the records before an offset are known to have reached, or plan.NoTime.
+func (t *Timeline) Passed(offset int64) int64 {
+	if i := t.covering(offset + 1); i > 0 {
+		return t.Points[i-1].Time
+	}
+	return plan.NoTime
+}
+
+// Note adds a record, given the partition time after it. Records must be noted in offset order, but may be noted again.
+func (t *Timeline) Note(offset, partitionTime int64) {
+	n := len(t.Points)
+	end := t.End()
+	next := Point{Offset: offset + 1, Time: max(end.Time, partitionTime)}
+	switch {
+	case n == 0:
+		t.First = offset
+		t.Points = []Point{next}
+	case offset < end.Offset: // the program may assign other times than when it first read the record
+		t.raise(Point{Offset: offset, Time: partitionTime})
+	case next.Time == end.Time, n > 1 && next.Time-t.Points[n-2].Time <= (next.Time-t.Points[n/2].Time)/finestShare:
+		t.Points[n-1] = next
+	default:
+		t.Points[n-1].Offset = offset // include any transaction markers in between
+		t.Points = append(t.Points, next)
+		t.thin()
+	}
+	for len(t.Ahead) > 0 && t.Ahead[0].Time <= partitionTime {
+		t.raise(t.Ahead[0])
+		t.Ahead = t.Ahead[1:]
+	}
+}
+
+// raise makes the points account for a record.
+func (t *Timeline) raise(record Point) {
+	for i := t.covering(record.Offset + 1); i < len(t.Points) && t.Points[i].Time < record.Time; i++ {
+		t.Points[i].Time = record.Time
+	}
+}
+
+// NoteAhead adds that a noted record has a time beyond the partition time. To stay small, it merges the two such records whose
+// times are closest for their distance.
+func (t *Timeline) NoteAhead(record Point, partitionTime int64) {
+	i, _ := slices.BinarySearchFunc(t.Ahead, record, func(a, b Point) int { return cmp.Compare(a.Time, b.Time) })
+	t.Ahead = slices.Insert(t.Ahead, i, record)
+	if len(t.Ahead) <= mostAhead {
+		return
+	}
+	i = cheapest(len(t.Ahead), func(i int) float64 {
+		return float64(t.Ahead[i].Time-t.Ahead[i-1].Time) / float64(t.Ahead[i].Time-partitionTime)
+	})
+	t.Ahead[i].Offset = min(t.Ahead[i].Offset, t.Ahead[i-1].Offset)
+	t.Ahead = slices.Delete(t.Ahead, i-1, i)
+}
+
+// thin removes surplus points other than the first and the last. It keeps the points before a pause, which a quiet partition needs,
+// and more of the recent ones, in case a topic loses most of its records at once.
+func (t *Timeline) thin() {
+	for len(t.Points) > mostPoints {
+		newest := t.End().Time
+		i := cheapest(len(t.Points)-1, func(i int) float64 {
+			return float64(t.Points[i+1].Time-t.Points[i-1].Time) / math.Sqrt(float64(newest-t.Points[i].Time+1))
+		})
+		t.Points = slices.Delete(t.Points, i, i+1)
+	}
+}
+
+// cheapest returns the index from 1 to n-1 that has the least cost.
+func cheapest(n int, cost func(i int) float64) int {
+	best := 1
+	least := math.Inf(1)
+	for i := 1; i < n; i++ {
+		if c := cost(i); c < least {
+			best = i
+			least = c
+		}
+	}
+	return best
+}
+
+// Forget removes the points that are no longer needed, now that the partition begins at an offset.
+func (t *Timeline) Forget(start int64) {
+	if len(t.Points) > 1 && t.Points[1].Offset <= start {
+		t.Points = slices.Delete(t.Points, 0, t.covering(start+1)-1)
+	}
+}
+
+// translate returns the timeline for a copy of the partition. A point whose records are all left behind doesn't tell whether
+// later ones are too, so it is dropped. A mirror's offsets are exact only for unread records.
+func (t Timeline) translate(partition int32, to Copy) Timeline {
+	copied := Timeline{First: -1, Gap: t.Gap}
+	for i, p := range t.Points {
+		p.Offset = to.Offset(partition, p.Offset)
+		if isExact := p.Offset > 0 && !to.Mirrored; isExact || i == len(t.Points)-1 {
+			copied.Points = append(copied.Points, p)
+		}
+	}
+	for _, record := range t.Ahead {
+		record.Offset = to.Offset(partition, record.Offset+1) - 1
+		copied.Ahead = append(copied.Ahead, record)
+	}
+	return copied
+}

@@ -1,0 +1,73 @@
+package deploy
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan/prop"
+)
+
+// Suppose that an app keeps a table of users, and that retention has deleted last year's sign-ups. A rebuild that computed its
+// own table from that topic would find no row for most users. So it loads the app's table from its changelog, before all other
+// input, and joins against those current rows. That is only exact for recent records, so it takes FromRetained.
+
+// outlivingTables returns the tables that the deploy keeps, and that have rows which their retained input wouldn't give.
+func (c *comparison) outlivingTables() []*ManifestOperator {
+	if c.history == nil {
+		return nil
+	}
+	truncated := map[string]Loss{}
+	for topic, loss := range c.history.Losses {
+		truncated[topic] = Loss{Beginning: loss.Beginning}
+	}
+	gaps := c.new.Gaps(truncated)
+	return slices.DeleteFunc(c.storesWith(Keep, Migrate), func(o *ManifestOperator) bool {
+		lacksInput := slices.ContainsFunc(gaps, func(gap Gap) bool { return gap.Operator == o.Name }) || len(c.missingInputs(o)) > 0
+		return !lacksInput || !o.hasRows() || o.CopyOf != "" || c.whyOutdated(o) != ""
+	})
+}
+
+// keptLookups returns the outliving tables whose current rows a rebuild loads in order to run some operators. It returns an
+// obstacle if the rebuild looks up such a table, but can't use its current rows.
+func (c *comparison) keptLookups(last []string) (tables []*ManifestOperator, found obstacle) {
+	outliving := c.outlivingTables()
+	needHistory := slices.DeleteFunc(c.new.named(last), c.new.canBeFilled)
+	fed := c.new.walk(namesOf(needHistory), c.new.feeders)
+	var lookups []string
+	upstream := func(o *ManifestOperator) []string {
+		if slices.Contains(tables, o) {
+			return nil
+		}
+		return c.new.dependencies(o)
+	}
+	c.new.walk(last, func(o *ManifestOperator) []string {
+		isPlain := slices.Contains(outliving, o) && o.Time == prop.Timeless && c.isReadable(o)
+		if isPlain && !slices.Contains(fed, o) && !slices.Contains(last, o.Name) {
+			tables = append(tables, o)
+			return nil
+		}
+		lookups = append(lookups, o.Inputs[len(o.senders()):]...)
+		return upstream(o)
+	})
+	for _, o := range c.new.walk(lookups, upstream) {
+		if slices.Contains(outliving, o) && !slices.Contains(tables, o) && !slices.Contains(last, o.Name) {
+			return tables, because("store %q has rows whose input is gone, and its current rows can't stand in for the past ones", o.Store)
+		}
+	}
+	return tables, obstacle{}
+}
+
+// storesLoadedFor names the loaded tables that an operator depends on.
+func (c *comparison) storesLoadedFor(o *ManifestOperator) (stores []string) {
+	for _, table := range c.loadedTables() {
+		if slices.Contains(c.rebuiltOperators([]string{o.Name}), table) {
+			stores = append(stores, table.Store)
+		}
+	}
+	return stores
+}
+
+// loadedTables returns the outliving tables that the deploy's rebuild loads.
+func (c *comparison) loadedTables() []*ManifestOperator {
+	tables, _ := c.keptLookups(c.replayedEnds())
+	return tables
+}
