@@ -146,12 +146,13 @@ func TestOuterJoinIsWidened(t *testing.T) {
 	r.run(joining(10 * time.Minute))
 	r.expect(r.events, "long-unpaid=false paid=true")
 
-	r.refusal(joining(5*time.Minute), "would never get a result")
-	r.expectPlan(joining(20*time.Minute), "overlap")
+	r.expectPlan(joining(20*time.Minute), "whose whole window the store still covers")
 	pay("paid-late", 111)
+	order("covered", 120)
+	pay("covered", 135)
 	order("last", 200)
 	r.run(joining(20 * time.Minute))
-	r.expect(r.events, "paid-late=true prepaid=true unpaid=false")
+	r.expect(r.events, "covered=true paid-late=false prepaid=false unpaid=false")
 }
 
 func TestWindowedTableKeepsTheWindowsThatItsStoreHasExpired(t *testing.T) {

@@ -15,6 +15,9 @@ import (
 
 // JoinWindows defines how close in event time two records must be for [Stream.Join] to pair them. Create one with
 // [Within]. The zero value pairs only records with equal timestamps. Durations must be whole milliseconds.
+//
+// A deploy that changes the window keeps the join's store. A narrower window applies at once, and a wider one only to
+// records whose whole window the store still covers.
 type JoinWindows struct{ before, after, grace time.Duration }
 
 // Within joins records whose timestamps differ by at most d.

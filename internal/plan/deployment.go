@@ -27,6 +27,8 @@ type Deployment struct {
 	Incomplete func(topic string, until int64) map[string]int64
 	// NeedsAllOf lists the inputs whose records a task must not skip while it is recomputing results.
 	NeedsAllOf []string
+	// ChangedJoins has the stream joins that have kept their stores through a change of their terms, by store.
+	ChangedJoins map[string]JoinChange
 	// InputStart returns the event time before which retention has deleted a windowed store's input, or NoTime. The answer
 	// changes while tasks run, but only decides when closed windows expire. InputStart is nil if no input ever expires.
 	InputStart func(store string) int64

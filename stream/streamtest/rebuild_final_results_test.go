@@ -90,17 +90,18 @@ func TestOuterJoinEmitsTheResultsThatFellDueInItsRebuild(t *testing.T) {
 }
 
 func TestEachBranchReceivesAnOwedPairOnce(t *testing.T) {
-	program := func(within time.Duration) *topology.Topology {
+	program := func(version int) *topology.Topology {
 		top := topology.New()
-		lengths := top.From(pageViews).LeftJoin("bought", top.From(shopSales), topology.Within(within), func(_, item string, _ bool) int64 { return int64(len(item)) })
+		sales := top.From(shopSales).Filter(func(string) bool { return version > 1 }, topology.Version(version))
+		lengths := top.From(pageViews).LeftJoin("bought", sales, topology.Within(20*time.Minute), func(_, item string, _ bool) int64 { return int64(len(item)) })
 		branches := lengths.Branch(func(n int64) bool { return n > 0 })
 		branches[0].To(pageCounts)
 		branches[1].To(shopEvents)
 		return top
 	}
-	d := streamtest.New(t, program(10*time.Minute))
+	d := streamtest.New(t, program(1))
 	d.Input(shopSales).Send("ann", "tea", minute(1))
 	d.Input(pageViews).Send("ann", "home", minute(16))
-	mustDeploy(t, d, program(20*time.Minute))
+	mustDeploy(t, d, program(2))
 	expectNewCounts(t, d.Output(pageCounts), 3)
 }

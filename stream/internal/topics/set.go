@@ -31,7 +31,7 @@ type Config struct {
 // Set describes the topics that an app's plan uses, and how their partitions map to tasks.
 //
 // The layout is nil until [Set.LayOut] has succeeded. After that it can be replaced, but is never modified. All methods
-// except [Set.UseRebuilds] and [Set.AssumePartitions] are safe for concurrent use.
+// except [Set.UseRebuilds], [Set.UseDeployment] and [Set.AssumePartitions] are safe for concurrent use.
 type Set struct {
 	app    string
 	plan   *plan.Physical
@@ -63,6 +63,11 @@ func NewSet(cfg Config) *Set {
 // UseRebuilds points the plan's stores at the changelogs of rebuilds, see [plan.Physical.WithRebuilds]. Call it only
 // before other goroutines use the Set.
 func (set *Set) UseRebuilds(rebuilds map[string]string) { set.plan = set.plan.WithRebuilds(rebuilds) }
+
+// UseDeployment applies [plan.Physical.WithChangedJoins] to the plan. Call it right after [Set.UseRebuilds].
+func (set *Set) UseDeployment(d *plan.Deployment) {
+	set.plan = set.plan.WithChangedJoins(d.ChangedJoins)
+}
 
 // AssumePartitions makes [Set.LayOut] use the partition counts that a rescale is going to give some topics. Call it only
 // before other goroutines use the Set.

@@ -155,8 +155,20 @@ func (c *current) PassesRows(n *graph.Node) bool {
 func (i *Instance) PartialUntil(n *graph.Node) (int64, bool) {
 	if deployed := i.Time.deployed; deployed != nil {
 		if began, found := deployed.Began(n.Store.Name); found {
-			return n.Windows.PartialUntil(began), true
+			windows := n.Windows
+			if change, isChanged := i.JoinChange(n); isChanged && began <= change.At { // the earliest records keep the window that they had
+				windows = &plan.Windows{BeforeMS: change.First.BeforeMS, AfterMS: change.First.AfterMS}
+			}
+			return windows.PartialUntil(began), true
 		}
 	}
 	return 0, false
+}
+
+// JoinChange returns a stream join's entry in [plan.Deployment.ChangedJoins].
+func (i *Instance) JoinChange(n *graph.Node) (change plan.JoinChange, found bool) {
+	if d := i.Time.deployment; d != nil {
+		change, found = d.ChangedJoins[n.Store.Name]
+	}
+	return change, found
 }

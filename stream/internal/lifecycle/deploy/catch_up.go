@@ -176,6 +176,8 @@ func (c *comparison) checkUpstreamStore(o *ManifestOperator, isFeeder bool, cand
 	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)
 	switch {
 	case slices.ContainsFunc(upstream, isCandidate):
+	case isFeeder && c.hasOtherUnmatched(o):
+		return because("the deploy has also changed which records join %q emits as unmatched", o.Name)
 	case isFeeder && hasSnapshot(o) && c.whyOutdated(o) == "":
 		return c.checkRetiredRows(o)
 	case !isFeeder && !slices.ContainsFunc(upstream, hasSnapshot):

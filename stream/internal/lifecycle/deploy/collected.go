@@ -117,7 +117,9 @@ func laterAdvice(sink *ManifestOperator) string {
 // obstacleToCollecting returns the first reason why a rebuild can't compute an output's results. stores lists the stores
 // that would have to join the rebuild for this output.
 func (c *comparison) obstacleToCollecting(sink *ManifestOperator, stores []*ManifestOperator) obstacle {
-	isInUse := func(o *ManifestOperator) bool { return c.existedBefore(o) && c.decisions[o.Store].Action != Replay }
+	isInUse := func(o *ManifestOperator) bool {
+		return c.existedBefore(o) && c.decisions[o.Store].Action != Replay && c.whyJoinDiffers(o) == ""
+	}
 	switch {
 	case c.history != nil && c.history.AtLeastOnce:
 		return because("a rebuild needs transactions").unless("remove Config.Guarantee, and " + laterAdvice(sink))

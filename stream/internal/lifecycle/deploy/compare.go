@@ -17,7 +17,7 @@ type Class string
 const (
 	// Safe: the app continues as before.
 	Safe Class = "safe"
-	// Warning: the deploy is allowed, but puts a later rollback or redrive at risk.
+	// Warning: the deploy is allowed, but delays results, or puts a later rollback or redrive at risk.
 	Warning Class = "warning"
 	// New: something starts empty.
 	New Class = "new"
@@ -96,6 +96,7 @@ func (c *comparison) differences() []Difference {
 	c.topics()
 	c.operators()
 	c.rollupRules()
+	c.delayedOutputs()
 	c.outputs = c.outputDecisions()
 	return c.found
 }
@@ -179,7 +180,7 @@ func (c *comparison) repartitions() {
 		c.told = append(c.told, was.Operator)
 		name := now.internalName()
 		c.changed(Safe, now.Operator, now.Topic, name+": the operator's name", was.Operator, now.Operator, "")
-		typeComparison{comparison: c, operator: now.Operator, topic: now.Topic, prefix: name + ": ", drains: true, takesNewFields: true}.
+		typeComparison{comparison: c, operator: now.Operator, topic: now.Topic, prefix: name + ": ", drains: true, takesNewFields: true, dropsFields: c.returns}.
 			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
 		switch {
 		case was.Partitions == 0 || now.Partitions == 0 || was.Partitions == now.Partitions:

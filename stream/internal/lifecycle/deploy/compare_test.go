@@ -120,13 +120,16 @@ func TestCompare(t *testing.T) {
 		{"emission", store(rate, func(s *deploy.ManifestStore) { s.Windows.OnClose = false }), []string{`incompatible: operator "rate": store "rate": emission on close`}},
 		{"longer retention", store(rate, func(s *deploy.ManifestStore) { s.RetentionMS++ }), []string{`safe: operator "rate": store "rate": the retention changed from 1m5s to 1m5.001s`}},
 		{"shorter retention", store(rate, func(s *deploy.ManifestStore) { s.RetentionMS-- }), []string{`safe: operator "rate": store "rate": the retention`}},
-		{"join windows", store(joined, func(s *deploy.ManifestStore) { s.Windows.AfterMS = 2000 }), []string{`incompatible: operator "joined": store "joined": the window changed from join within 1s before and 1s after to join within 1s before and 2s after`}},
+		{"join windows", store(joined, func(s *deploy.ManifestStore) { s.Windows.AfterMS = 2000 }), []string{
+			`safe: operator "joined": store "joined": the window changed from join within 1s before and 1s after to join within 1s before and 2s after`,
+			`safe: operator "joined": store "joined": the wider window applies only to records whose whole window the store still covers`,
+		}},
 		{"join windows with other rows", store(joined, func(s *deploy.ManifestStore) { s.WindowSizeMS = 750 }), nil},
 		{"left join windows", func(old, new *deploy.Manifest) {
 			old.Stores[joined].Windows.OnClose = true
 			new.Stores[joined].Windows.OnClose = true
-			new.Stores[joined].Windows.AfterMS = 2000
-		}, []string{`incompatible: operator "joined": store "joined": the window`}},
+			new.Stores[joined].Windows.AfterMS = 500
+		}, []string{`safe: operator "joined": store "joined": the window`}},
 		{"renamed with Formerly", func(_, new *deploy.Manifest) {
 			new.Stores[totals].Operator = "sums"
 			new.Operators[6].Name = "sums"

@@ -225,7 +225,7 @@ func (c *comparison) assign(action Action, operators []*ManifestOperator) {
 	for _, o := range operators {
 		if d := c.decisions[o.Store]; d != nil {
 			d.Action = action
-			d.Why = cmp.Or(d.Why, fmt.Sprintf("follows %q", c.firstBefore(o, operators).Name))
+			d.Why = cmp.Or(d.Why, c.whyJoinDiffers(o), fmt.Sprintf("follows %q", c.firstBefore(o, operators).Name))
 		}
 	}
 }

@@ -174,6 +174,30 @@ func hoursOf(s *textStream, opts ...topology.WindowOption) {
 }
 
 var acceptedDeploys = map[string]decisionCase{
+	"a wider join before a total": {want: "keep join, keep n", why: "only to records whose whole window the store still covers", program: func(r release) {
+		r.read("truncated").LeftJoin("join", r.read("other"), topology.Within(changed(r, time.Minute, time.Hour)), keepLeft).GroupByKey().Count("n")
+	}},
+	"a wider join before a rebuilt and a kept total": {want: "rebuild join, keep kept, rebuild n", why: "a rebuild needs its results", program: func(r release) {
+		pairs := r.read("in").Join("join", r.read("other"), topology.Within(changed(r, time.Minute, time.Hour)), keepFirst)
+		pairs.GroupByKey().Count("kept")
+		r.count(pairs)
+	}},
+	"a left join before an ordered total": {want: "keep join, keep n", why: "the results in topic out can be delayed", program: func(r release) {
+		var pairs *textStream
+		if r.isNext {
+			pairs = r.read("in").LeftJoin("join", r.read("other"), topology.Within(time.Minute), keepLeft)
+		} else {
+			pairs = r.read("in").Join("join", r.read("other"), topology.Within(time.Minute), keepFirst)
+		}
+		pairs.GroupByKey().Reduce("n", keepFirst).To(r.output())
+	}},
+	"a new delay": {want: "start n", why: `wait for the watermark in operator n`, program: func(r release) {
+		s := r.read("in")
+		if r.isNext {
+			s = s.Delay("n", func(r *topology.Record[string, string]) time.Time { return r.Time.Add(time.Minute) })
+		}
+		s.To(r.output())
+	}},
 	"nothing changes": {want: "keep n", program: func(r release) { r.read("in").GroupByKey().Count("n") }},
 	"a migration": {want: "migrate n", program: func(r release) {
 		r.read("truncated").GroupByKey().Count("n", changed(r, nil, []topology.TableOption{topology.Migrate(2, keepCount)})...)
@@ -318,16 +342,13 @@ var obstacles = map[string]decisionCase{
 		s.Merge(r.read("wide")).To(r.output())
 		r.count(s)
 	}},
-	"a narrower outer join": {want: "refuse n", why: "would never get a result", advice: "run the new one beside it", program: func(r release) {
-		left, right := r.read("in"), r.read("other")
-		left.LeftJoin(advised(r, "n", "m"), right, topology.Within(changed(r, time.Hour, time.Minute)), keepLeft, r.version)
-		if r.isAdvised {
-			left.LeftJoin("n", right, topology.Within(time.Hour), keepLeft)
-		}
+	"a narrower outer join with a new version": {want: "refuse n", why: "two results, or none", advice: "change only the join", program: func(r release) {
+		within := topology.Within(changed(r, time.Hour, time.Minute))
+		r.read("in").LeftJoin("n", r.read("other"), within, keepLeft, advised(r, r.version, topology.Version(1))).To(r.output())
 	}},
-	"a wider join before final windows": {want: "refuse join, keep n, keep total", why: "has closed its own", keepsVersion: true, program: func(r release) {
-		pairs := r.read("in").LeftJoin("join", r.read("other"), topology.Within(changed(r, time.Minute, time.Hour)), keepLeft, r.version)
-		pairs.GroupByKey().Window(topology.Tumbling(time.Hour)).Count("n", topology.OnWindowClose()).DropWindow().GroupByKey().Count("total")
+	"longer windows before final windows": {want: "refuse first, keep n, keep total", why: "has closed its own", keepsVersion: true, program: func(r release) {
+		first := r.read("in").GroupByKey().Window(topology.Tumbling(changed(r, time.Minute, time.Hour))).Count("first", topology.OnWindowClose(), r.version)
+		first.DropWindow().GroupByKey().Window(topology.Tumbling(time.Hour)).Count("n", topology.OnWindowClose()).DropWindow().GroupByKey().Count("total")
 	}},
 	"a removed store without its input": {want: "drop n", advice: `t.Dropped("n")`, program: func(r release) {
 		s := r.read("truncated")

@@ -32,15 +32,22 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	o := find(c.new.Operators, now.Operator)
 
 	changed(Safe, "the operator's name", was.Operator, now.Operator, "")
-	if was.Layout == now.Layout && (was.Fold == now.Fold || c.migrates(was, now)) {
+	isJoin := areJoins(was, now) // see joins.go
+	hasSameLayout := was.Layout == now.Layout || isJoin
+	if hasSameLayout && (was.Fold == now.Fold || c.migrates(was, now)) {
 		changed(Safe, "the operator", was.KindLabel, now.KindLabel, "")
-	} else if was.Layout == now.Layout {
+	} else if hasSameLayout {
 		changes.refuse(now.Operator, fmt.Sprintf("the operator changed from %s to %s", was.KindLabel, now.KindLabel), was.waysToMigrate()...)
 	} else {
 		changed(Incompatible, "the operator", was.KindLabel, now.KindLabel, "")
 	}
-	changed(Incompatible, "the window", was.Windows.String(), now.Windows.String(), "")
-	changed(Incompatible, "the layout", was.Layout, now.Layout, "")
+	if isJoin {
+		changed(Safe, "the window", was.Windows.String(), now.Windows.String(), "")
+		changes.joins(was, now)
+	} else {
+		changed(Incompatible, "the window", was.Windows.String(), now.Windows.String(), "")
+		changed(Incompatible, "the layout", was.Layout, now.Layout, "")
+	}
 	changed(Incompatible, "the kind", was.Kind, now.Kind, "")
 	if entityinfo.IsStatesFormat(now.Value) && was.Value != now.Value {
 		changes.add(Incompatible, now.Operator, "", "its entity's state type, Version or upgrades have changed", "")
@@ -55,11 +62,15 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	if topic := c.repartitionedInput(was); topic != "" {
 		changes.add(Incompatible, now.Operator, "", "PartitionedBy moves the keys of topic "+topic+" to other partitions", "")
 	}
-	// A queue or a Permanent store isn't computed from the input, so zero is the right value for a field that is added.
-	typeComparison{comparison: changes, operator: now.Operator, takesNewFields: o.onlyHolds() || !now.isReplaceable(), nextMigration: was.nextMigration()}.
+	// The values in a queue, a join or a Permanent store aren't computed from the input, so zero is right for a field that is added.
+	takesNewFields := o.onlyHolds() || isJoin || !now.isReplaceable()
+	typeComparison{comparison: changes, operator: now.Operator, takesNewFields: takesNewFields, dropsFields: isJoin, nextMigration: was.nextMigration()}.
 		compare(c.storedContents(was, now), now.contents())
 
-	if a, b := was.Windows, now.Windows; a != nil && b != nil {
+	a, b := was.Windows, now.Windows
+	if isJoin {
+		changed(Safe, "the grace", duration(a.GraceMS), duration(b.GraceMS), "")
+	} else if a != nil && b != nil {
 		if a.OnClose || areSessions(a) { // a growing session deletes its earlier row, but only if it emits updates
 			changed(Incompatible, "emission on close", a.OnClose, b.OnClose, "")
 		} else {

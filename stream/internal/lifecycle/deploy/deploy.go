@@ -237,6 +237,9 @@ func (m *Manifest) Deployment() *plan.Deployment {
 	generations := map[int64]bool{}
 	added := map[string]int64{}
 	for _, e := range m.Entries {
+		if store, isStore := e.store(); isStore && e.Join != (plan.JoinChange{}) {
+			d.ChangedJoins = merged(d.ChangedJoins, map[string]plan.JoinChange{store: e.Join})
+		}
 		if generation := e.awaitedBackfill(); generation > 0 {
 			generations[generation] = true
 			added[e.Place] = generation

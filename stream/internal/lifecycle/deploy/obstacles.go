@@ -280,14 +280,23 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 	if was == nil || was.Holds == prop.HoldsNothing {
 		return obstacle{}
 	}
+	if areJoins(was, find(c.new.Stores, o.Store)) {
+		return cmp.Or(c.checkJoinResults(was, o, rebuilt), c.checkWindowsUpstream(was, o, rebuilt))
+	}
 	// If the deploy removes OnWindowClose, a window that is open now would be emitted only if it is updated again. A
 	// table output still receives it as a correction, but a stream output could miss it.
 	stopsEmitting := !o.Final() && len(c.new.outputsOf(o).streams) > 0
-	if stopsEmitting || c.old.Pins(c.new, o.Store) == nil || closesEarlier(was.Windows, o.Windows) {
+	// A rebuild can keep fixed windows open, but sessions close for each record separately.
+	if stopsEmitting || c.old.Pins(c.new, o.Store) == nil || o.Windows.GapMS < was.Windows.GapMS {
 		return because("some records that wait in store %q would never get a result", o.Store).or(was.replaceWithoutGap())
 	}
-	// If a join upstream is widened, its results come later than before, and can belong to a window that has been emitted.
-	// The window's output is unaffected, but a store downstream would be rebuilt from an incomplete window.
+	return c.checkWindowsUpstream(was, o, rebuilt)
+}
+
+// checkWindowsUpstream checks that a store with final results receives its input as early as before. If a join upstream is
+// widened, its results come later, and can belong to a window that has been emitted. The window's output is unaffected, but a
+// store downstream would be rebuilt from an incomplete window.
+func (c *comparison) checkWindowsUpstream(was *ManifestStore, o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
 	feedsRebuilt := slices.ContainsFunc(c.new.behind(o.Name)[1:], func(later *ManifestOperator) bool { return slices.Contains(rebuilt, later) })
 	for _, from := range c.new.walk(o.senders(), (*ManifestOperator).senders) {
 		before := find(c.old.Stores, from.Store)
@@ -297,15 +306,6 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 		}
 	}
 	return obstacle{}
-}
-
-// closesEarlier reports whether new windows would already have closed for records that the previous ones still hold. A
-// rebuild can keep fixed windows open, but sessions and joins close for each record separately.
-func closesEarlier(was, now *plan.Windows) bool {
-	if areOfJoin(was) {
-		return now.BeforeMS < was.BeforeMS || now.AfterMS < was.AfterMS || now.GraceMS < was.GraceMS
-	}
-	return now.GapMS < was.GapMS
 }
 
 // hasOtherKeys reports whether a store's key type or windows have changed.

@@ -243,6 +243,7 @@ func (c *comparison) changelogID(action Action) string {
 //
 //   - existing stores downstream, because they were computed from its previous results;
 //   - new stores upstream, because they would otherwise start empty although the rebuilt store includes their past;
+//   - joins upstream whose stores would differ from the rebuild's. The other stores downstream of those can stay;
 //   - stores that only make sense together with it, see [Manifest.beginTogether].
 func (c *comparison) rebuiltWith(first *ManifestOperator) []*ManifestOperator {
 	m := c.new
@@ -251,12 +252,13 @@ func (c *comparison) rebuiltWith(first *ManifestOperator) []*ManifestOperator {
 		rebuilt := together[i]
 		partners := m.beginTogether(rebuilt)
 		upstream := m.walk([]string{rebuilt.Name}, m.dependencies)
+		hasOtherResults := c.whyJoinDiffers(rebuilt) == ""
 		for _, o := range m.storeOperators() {
 			if slices.Contains(together, o) {
 				continue
 			}
-			isDownstream := c.followsRebuilds(o) && slices.Contains(m.walk([]string{o.Name}, m.feeders), rebuilt)
-			isNewUpstream := find(c.old.Stores, o.Store) == nil && slices.Contains(upstream, o)
+			isDownstream := hasOtherResults && c.followsRebuilds(o) && slices.Contains(m.walk([]string{o.Name}, m.feeders), rebuilt)
+			isNewUpstream := slices.Contains(upstream, o) && (find(c.old.Stores, o.Store) == nil || c.whyJoinDiffers(o) != "")
 			if isDownstream || isNewUpstream || slices.Contains(partners, o) {
 				together = append(together, o)
 			}

@@ -10,7 +10,8 @@ import (
 // needs the keys that the Distinct had seen at that deploy. The Distinct has moved on by then, and the week's input may be gone.
 //
 // So the deploy copies the Distinct into a new changelog, like a migration that converts nothing. The retired changelog is a
-// snapshot. A rollback's rebuild continues from the snapshot, while the app keeps its own Distinct.
+// snapshot. A rollback's rebuild continues from the snapshot, while the app keeps its own Distinct. The same goes for a stream
+// join, whose store is bounded by its window too.
 
 // takeSnapshots adds the copies to a rebuild. All other stores must already have their new changelogs.
 func (c *comparison) takeSnapshots(r *Rebuild) {
@@ -25,7 +26,8 @@ func (c *comparison) takeSnapshots(r *Rebuild) {
 	}
 	for _, o := range c.old.walk(retired, c.old.feeders) {
 		was, now := c.definitions(o)
-		if was == nil || now == nil || o.mixesRecords() || !now.isReplaceable() || c.decisions[o.Store].Action != Keep {
+		isBounded := !o.mixesRecords() || areOfJoin(o.Windows)
+		if was == nil || now == nil || !isBounded || !now.isReplaceable() || c.decisions[o.Store].Action != Keep {
 			continue
 		}
 		now.setRebuild(c.new.App, r.ID)
@@ -60,7 +62,7 @@ func (c *comparison) warmsUpForOutput(o *ManifestOperator) bool {
 	needsResults := func(later *ManifestOperator) bool {
 		return slices.Contains(c.new.sinks(), later) && c.wantsCollection(later)
 	}
-	if !slices.ContainsFunc(c.new.behind(o.Name), needsResults) {
+	if o.mixesRecords() || !slices.ContainsFunc(c.new.behind(o.Name), needsResults) {
 		return false
 	}
 	missing := c.new.latestMissing(o, c.history.Truncations)

@@ -163,6 +163,7 @@ func (s succession) enterPlaces() {
 		default:
 			e = s.kept(was, e)
 			e.HadOtherTTL = m.hadOtherTTL(o.Store, s.old)
+			s.keepJoin(o, &e)
 		}
 		if e.Window == "" { // the topic still has the earlier keys
 			e.Window = was.Window
@@ -191,6 +192,8 @@ func (s succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 		e.Inputs = retired.Inputs
 		e.BeganLate = retired.BeganLate
 		e.HadOtherTTL = retired.HadOtherTTL
+		e.Join = retired.Join
+		e.FormerTypes = retired.FormerTypes
 		e.Unread = s.old.unreadAfterCatchUp(o.Store)
 	}
 	return e

@@ -61,6 +61,8 @@ type typeComparison struct {
 	drains bool
 	// takesNewFields is set if it is acceptable for existing values to have zero in a newly added field.
 	takesNewFields bool
+	// dropsFields is set if it is acceptable to ignore a field of the existing values.
+	dropsFields bool
 	// nextMigration is the lowest version to suggest for a migration.
 	nextMigration int
 }
@@ -177,8 +179,8 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 		c.misreads(fmt.Sprintf("the old type in Migrate(%d, ...) does not match the type that wrote version %d of its %s: %s", now.Number+1, now.Number, role, text),
 			Manual("restore that type's original fields").Keeping())
 	case migrated:
-	case misreads && c.returns && c.drains && onlyAddsFields(now.Shape, was.Shape):
-		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe newer version's fields are ignored in the %s that still wait: %s", c.prefix, role, text), "")
+	case misreads && c.dropsFields && onlyAddsFields(now.Shape, was.Shape):
+		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe removed fields are ignored in the %s that still wait: %s", c.prefix, role, text), "")
 	case misreads || (addsField && !c.takesNewFields):
 		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
 			migrate.Noting("Previous is a copy of the previous type").Keeping())

@@ -234,20 +234,22 @@ func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
 		slices.Sort(lines)
 		return lines
 	}
-	hasOtherType := func(from *ManifestOperator) bool {
-		was := find(c.old.Stores, from.Store)
-		if was == nil {
-			return false
-		}
-		types := &comparison{old: c.old, new: c.new}
-		now := find(c.new.Stores, from.Store)
-		typeComparison{comparison: types}.compare(c.storedContents(was, now), now.contents())
-		return ClassOf(types.found) == Incompatible
-	}
 	feeders := c.new.walk([]string{o.Name}, c.new.feeders)
 	isMigrated := func(from *ManifestOperator) bool { return slices.Contains(c.storesWith(Migrate), from) }
-	return slices.ContainsFunc(feeders, hasOtherType) && !slices.ContainsFunc(feeders, isMigrated) &&
+	return slices.ContainsFunc(feeders, c.hasOtherType) && !slices.ContainsFunc(feeders, isMigrated) &&
 		slices.Equal(describe(c.old, find(c.old.Stores, o.Store).Operator), describe(c.new, o.Name))
+}
+
+// hasOtherType reports whether the values in an operator's existing store change their type, without a migration.
+func (c *comparison) hasOtherType(o *ManifestOperator) bool {
+	was := find(c.old.Stores, o.Store)
+	if was == nil {
+		return false
+	}
+	types := &comparison{old: c.old, new: c.new}
+	now := find(c.new.Stores, o.Store)
+	typeComparison{comparison: types}.compare(c.storedContents(was, now), now.contents())
+	return ClassOf(types.found) == Incompatible
 }
 
 // Tables describes the rebuilt stores whose rows can be compared with their predecessors', and the collectors' stores.

@@ -145,6 +145,7 @@ func (d *Deployer) Prepare(ctx context.Context) error {
 func (d *Deployer) startWith(ctx context.Context, v verdict) error {
 	d.checker.atStart = v
 	d.topics.UseRebuilds(v.manifest.Rebuilds())
+	d.topics.UseDeployment(v.deployment)
 	d.program = programID(d.topics.Plan(), d.app)
 	d.result.setDeployment(*v.deployment)
 	return d.lookUpIDs(ctx)

@@ -57,6 +57,7 @@ func runInMemory(t *testing.T, seeds []uint64, returns func(m memoryLife, edit i
 			m.process(l.feed.Next(portion / 4))
 			m.carryOut(m.proposeMigration(m.facts()), m.facts())
 			m.changeTTL(portion / 8)
+			m.changeJoin(portion / 8)
 			m.process(l.feed.Rest())
 		})
 	}
@@ -133,6 +134,23 @@ func (m memoryLife) changeTTL(portion int) {
 	if m.oneIn(2) {
 		deploys = [][]generate.Edit{{generate.ChangeTTL, generate.RaiseAfterTTL}}
 	}
+	m.deployEach(deploys, portion)
+}
+
+// changeJoin gives a stream join another window or kind twice, if the program has such a join. It may raise a version at the
+// same time or in between, and then rolls back.
+func (m memoryLife) changeJoin(portion int) {
+	if !m.program.HasStreamJoin() {
+		return
+	}
+	second := [][]generate.Edit{{generate.ChangeJoin}, {generate.RaiseVersion}, {generate.ChangeJoin, generate.RaiseVersion}}[m.IntN(3)]
+	m.deployEach([][]generate.Edit{{generate.ChangeJoin}, second, {generate.ChangeJoin}}, portion)
+	m.process(m.feed.Next(portion))
+	m.edit(len(m.program.Deploys) > 0)
+}
+
+// deployEach makes one deploy for each list of edits, with a portion of the input before each.
+func (m memoryLife) deployEach(deploys [][]generate.Edit, portion int) {
 	for _, edits := range deploys {
 		m.process(m.feed.Next(portion))
 		p := m.propose(m.program.Program, m.facts(), 6, func(e *generate.Editor, _ int) (what []string) {

@@ -33,7 +33,8 @@ func (l *life) noteFirstAttempt(got *deploy.Comparison, p *proposal) {
 		l.note(fmt.Sprintf("migration of all stores: replaces others %v, refused %v", len(p.Actions) > 0, len(p.Refusals) > 0))
 		return
 	}
-	if slices.Contains(p.what, string(generate.ChangeTTL)) || slices.Contains(p.what, string(generate.RaiseAfterTTL)) {
+	includes := func(edit generate.Edit) bool { return slices.Contains(p.what, string(edit)) }
+	if includes(generate.ChangeTTL) || includes(generate.RaiseAfterTTL) || includes(generate.ChangeJoin) {
 		l.note(fmt.Sprintf("%s: refused %v", strings.Join(p.what, " and "), len(p.Refusals) > 0))
 		return
 	}

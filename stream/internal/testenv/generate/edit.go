@@ -39,6 +39,8 @@ const (
 	// These two also have their own step.
 	ChangeTTL     Edit = "time-to-live"
 	RaiseAfterTTL Edit = "version after a time-to-live"
+	// ChangeJoin changes a stream join's window or kind. It has its own step too.
+	ChangeJoin Edit = "join"
 )
 
 // Edits lists all edits. Edits that rarely apply are listed twice, to make them more likely.
@@ -194,6 +196,8 @@ func (e *Editor) Apply(edit Edit) {
 		at(func(id int) bool {
 			return e.p[id].Windows.Size > 0 || g.is(id, model.JoinStreams, model.JoinForeign, model.JoinTables)
 		}, e.redefine)
+	case ChangeJoin:
+		at(g.isA(model.JoinStreams), e.changeJoin)
 	case AddBranch:
 		e.addBranch()
 	case AddHistory:
@@ -307,6 +311,19 @@ func (e *Editor) redefine(id int) {
 	default:
 		s.Left = !s.Left
 		s.Outer = false
+	}
+}
+
+// changeJoin gives a stream join another window, another kind, or both.
+func (e *Editor) changeJoin(id int) {
+	changesKind := e.oneIn(2)
+	if changesKind {
+		s := &e.p[id]
+		s.Left = !s.Left || e.oneIn(2)
+		s.Outer = s.Left && e.oneIn(2)
+	}
+	if !changesKind || e.oneIn(2) {
+		e.redefine(id)
 	}
 }
 

@@ -88,7 +88,7 @@ func (c Case) Predict(next Case, facts Facts) Prediction {
 	for _, id := range except(o.old.all(o.old.hasStore), o.new.all(o.new.hasStore)) {
 		o.checkRemoved(id)
 	}
-	for _, id := range o.new.all(o.new.waitsForTime) {
+	for _, id := range where(o.old.all(o.old.waitsForTime), o.new.has) {
 		o.checkMoves(id)
 	}
 	for _, id := range o.new.all(o.new.isA(model.To)) {
@@ -228,7 +228,8 @@ func (o *oracle) isOutdated(id int) bool {
 		return true
 	}
 	was, now := o.old.steps[id], o.new.steps[id]
-	return o.hasOtherInputs(id) || o.hasOtherWindows(id) || was.Fold != now.Fold || was.Left != now.Left || !slices.Equal(before, after)
+	isRedefined := !o.new.is(id, model.JoinStreams) && (o.hasOtherWindows(id) || was.Fold != now.Fold || was.Left != now.Left)
+	return o.hasOtherInputs(id) || isRedefined || !slices.Equal(before, after)
 }
 
 // isCrossed reports whether functions appear to have moved across a table, from upstream to downstream or vice versa.
@@ -302,8 +303,12 @@ func (o *oracle) tryRebuild(first int) bool { return o.tryReplay(o.rebuiltWith(f
 func (o *oracle) rebuiltWith(first int) []int {
 	g := o.new
 	return reach(func(id int) []int {
-		follows := func(later int) bool { return o.old.hasState(later) && !o.isStarted(later) && !o.migrates(later) }
-		isNew := func(earlier int) bool { return g.hasStore(earlier) && !o.old.has(earlier) }
+		follows := func(later int) bool {
+			return !o.differsIfRebuilt(id) && o.old.hasState(later) && !o.isStarted(later) && !o.migrates(later)
+		}
+		isNew := func(earlier int) bool {
+			return (g.hasStore(earlier) && !o.old.has(earlier)) || o.differsIfRebuilt(earlier)
+		}
 		return slices.Concat(g.together(id), where(g.downstream(id), follows), where(reach(g.inputs, id), isNew))
 	}, first)
 }
@@ -312,7 +317,8 @@ func (o *oracle) rebuiltWith(first int) []int {
 func (o *oracle) tryReplay(rebuilt []int) bool {
 	g := o.new
 	replayed := reach(g.inputs, rebuilt...)
-	if !o.isReplayable(g, rebuilt) || slices.ContainsFunc(replayed, o.isStarted) || slices.ContainsFunc(rebuilt, o.isNarrowed) {
+	losesResults := func(id int) bool { return o.isNarrowed(id) || o.missesOrRepeats(id, rebuilt) }
+	if !o.isReplayable(g, rebuilt) || slices.ContainsFunc(replayed, o.isStarted) || slices.ContainsFunc(rebuilt, losesResults) {
 		return false
 	}
 	if _, canLoad := o.keptLookups(rebuilt); !canLoad {
@@ -343,13 +349,12 @@ func (o *oracle) tryReplay(rebuilt []int) bool {
 	return true
 }
 
-// isNarrowed reports whether the deploy shortens the join window or session gap of a step that emits results when its
+// isNarrowed reports whether the deploy shortens the session gap of a step that emits results when its
 // windows close. That would lose pending results.
 func (o *oracle) isNarrowed(id int) bool {
 	was, now := o.old.steps[id], o.new.steps[id]
 	hasShorterGap := was.Windows.Kind == model.Session && now.Windows.Size < was.Windows.Size
-	isShorter := hasShorterGap || now.Before < was.Before || now.After < was.After
-	return o.old.isFinal(id) && isShorter
+	return o.old.isFinal(id) && hasShorterGap
 }
 
 // isReplayable reports whether the given steps and all steps upstream of them can run in a rebuild. It doesn't check
@@ -384,7 +389,7 @@ func (o *oracle) checkRemoved(id int) {
 // checkMoves predicts a refusal if a function moves from one side of a step to the other while the step holds records
 // back. Those records would skip the function, or pass through it twice.
 func (o *oracle) checkMoves(id int) {
-	if o.isReplaced(id) || !o.old.has(id) {
+	if o.isReplaced(id) {
 		return
 	}
 	check := func(lost, gained []int) {

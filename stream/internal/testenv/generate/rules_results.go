@@ -15,6 +15,7 @@ const (
 	sharedStore    = "a store that processors share"
 	mayBeEmpty     = "a refusal that depends on whether a store is empty"
 	rowsAsStream   = "a table's rows are sent to a stream or through Suppress"
+	aheadOfTurns   = "windows start from now, and records can be ahead of their turns"
 	otherTable     = "an output gets another table or format"
 )
 
@@ -162,6 +163,7 @@ func (o *oracle) record() {
 	d := model.Deploy{From: o.old.steps, At: o.At, Actions: o.Actions, Replayed: o.replayed(), Corrected: o.corrected}
 	o.recordCatchUps()
 	o.recordTTLs()
+	o.recordJoins()
 	d.CaughtUp = o.CaughtUp
 	d.Seeded = except(o.seeded(), o.CaughtUp)
 	d.Keyed = g.all(g.isResent)
@@ -180,7 +182,13 @@ func (o *oracle) hasOtherDelay(id int) bool {
 		return where(g.upstream(last), func(from int) bool { return g.isWindowed(from) || g.usesTimers(from) })
 	}
 	now := delaying(o.new, id)
-	return !slices.Equal(delaying(o.old, id), now) || slices.ContainsFunc(now, o.hasOtherWindows)
+	return !slices.Equal(delaying(o.old, id), now) || slices.ContainsFunc(now, o.hasOtherWindows) || slices.ContainsFunc(now, o.hasOtherTerms)
+}
+
+// mayBeAhead reports whether a step can emit records whose event times are later than their turns.
+func (g graph) mayBeAhead(id int) bool {
+	s := g.steps[id]
+	return s.Op == model.Retime || s.Ahead > 0 || s.Jump > 0 || s.MovesTime || g.usesTimers(id)
 }
 
 func (o *oracle) recordStart(id int) {
@@ -199,8 +207,7 @@ func (o *oracle) recordStart(id int) {
 		first := o.At + 1
 		for _, from := range reach(g.senders, id) {
 			s := g.steps[from]
-			isAhead := s.Op == model.Retime || s.Ahead > 0 || s.Jump > 0 || s.MovesTime || g.usesTimers(from)
-			o.exemptIf(isAhead, "windows start from now, and records can be ahead of their turns")
+			o.exemptIf(g.mayBeAhead(from), aheadOfTurns)
 			if o.isStarted(from) && s.Windows.Kind == model.Session {
 				first += s.Windows.Size
 			} else if o.isStarted(from) {

@@ -41,6 +41,7 @@ func (o *oracle) chooseDecisions() {
 	ranBefore := o.ranBefore()
 	isRollback := ranBefore && !o.running.previous.wasUndone
 	o.Next.previous = previousProgram{wasUndone: isRollback, startedLate: o.running.startedLate, migrations: o.running.Migrations, dropped: o.running.Dropped}
+	o.Next.previous.resizedAt = o.running.resizedAt
 	attempt := func(catchesUp, refillsDerived bool) *oracle {
 		trial := *o
 		trial.Actions = map[int]model.Action{}
@@ -100,10 +101,10 @@ func (o *oracle) isCaughtUp(id int) bool { return slices.Contains(o.CaughtUp, id
 // seeded returns the steps that catch up, and the stores that feed them.
 func (o *oracle) seeded() []int { return where(reach(o.new.senders, o.CaughtUp...), o.new.hasStore) }
 
-// hasSnapshot reports whether a step is a Distinct that the last deploy has kept upstream of a retired store.
+// hasSnapshot reports whether a step is a Distinct or a stream join that the last deploy has kept upstream of a retired store.
 func (o *oracle) hasSnapshot(id int) bool {
 	g := o.new
-	return g.is(id, model.Distinct) && !o.wasRetired(id) && slices.ContainsFunc(where(g.downstream(id), g.hasState), o.wasRetired)
+	return g.is(id, model.Distinct, model.JoinStreams) && !o.wasRetired(id) && slices.ContainsFunc(where(g.downstream(id), g.hasState), o.wasRetired)
 }
 
 func (o *oracle) decideCatchUps(refillsDerived bool) {
@@ -127,7 +128,7 @@ func (o *oracle) decideCatchUps(refillsDerived bool) {
 func (o *oracle) canCatchUp(id int) bool {
 	g := o.new
 	feeders := reach(g.senders, id)
-	if slices.Contains(o.Unfinished, id) || !o.isReplayable(g, feeders) || o.isNarrowed(id) {
+	if slices.Contains(o.Unfinished, id) || !o.isReplayable(g, feeders) || o.isNarrowed(id) || o.missesOrRepeats(id, o.CaughtUp) {
 		return false
 	}
 	for _, from := range except(where(reach(g.inputs, id), g.hasStore), o.CaughtUp) {
@@ -135,7 +136,9 @@ func (o *oracle) canCatchUp(id int) bool {
 		switch {
 		case overlap(reach(g.inputs, from), o.CaughtUp):
 			return false
-		case isFeeder && (!g.is(from, model.Distinct) || o.isOutdated(from)):
+		case isFeeder && (!g.is(from, model.Distinct, model.JoinStreams) || o.isOutdated(from)):
+			return false
+		case isFeeder && o.hasOtherUnmatched(from):
 			return false
 		case !isFeeder && (slices.ContainsFunc(reach(g.inputs, from), o.hasSnapshot) || !o.hasHistory(g, []int{from})):
 			return false

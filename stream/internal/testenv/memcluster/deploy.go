@@ -171,9 +171,11 @@ func (d *Deploy) Adopt(rebuilt deploy.Outcome) *Cluster {
 	if d.Rebuild != nil {
 		d.Program.Adopt(rebuilt, d.Running, commits)
 	}
-	next := d.next
+	deployment := d.Program.Deployment()
+	d.next.plan = d.next.plan.WithChangedJoins(deployment.ChangedJoins)
+	next := d.next.View(d.next.limits) // the trackers must follow that plan
 	next.Manifest = d.Program
-	next.Deployment = d.Program.Deployment()
+	next.Deployment = deployment
 	next.committed = d.serving.committed
 	next.newPartitions = d.serving.newPartitions
 	next.share(d.serving.Log)

@@ -10,14 +10,16 @@ type retirement struct {
 	at     int64
 	nodes  []*node
 	timers []*timer
-	// passed has a copy of each node's field of that name.
+	// passed and join have a copy of each node's fields of those names.
 	passed []map[string]int64
+	join   []joinState
 }
 
 func (m *machine) retire() retirement {
 	r := retirement{at: m.now, nodes: slices.Clone(m.nodes), timers: slices.Clone(m.timers)}
 	for _, n := range m.nodes {
 		r.passed = append(r.passed, maps.Clone(n.passed))
+		r.join = append(r.join, n.join.clone())
 	}
 	return r
 }
@@ -47,9 +49,11 @@ func (m *machine) replay(p Program, turns []Turn, retired retirement, caughtUp, 
 		m.nodes[id] = retired.nodes[id]
 		m.nodes[id].published = len(m.nodes[id].emitted)
 	}
+	m.connect(p)
 	for _, id := range seeded {
 		m.nodes[id].passed = retired.passed[id]
+		m.nodes[id].join = retired.join[id]
+		m.nodes[id].awaitPartners()
 	}
-	m.connect(p)
 	m.run(turns[before:])
 }

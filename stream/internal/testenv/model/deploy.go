@@ -27,7 +27,7 @@ type Deploy struct {
 	Actions map[int]Action
 	// CaughtUp lists the rebuilt steps that continue with the state that they had before the last deploy.
 	CaughtUp []int
-	// Seeded lists the kept Distinct steps upstream of them. Only the rebuild sees these in their earlier state.
+	// Seeded lists the kept Distinct steps and stream joins upstream of them. Only the rebuild sees these in their earlier state.
 	Seeded []int
 	// Replayed is the input from which steps are rebuilt.
 	Replayed []Event
@@ -57,6 +57,8 @@ type Outcome struct {
 	Stale []map[string][]string
 	// Waits is set if a timer is pending, and HasRows if the step has stored a row.
 	Waits, HasRows []bool
+	// EventTimes has the time up to which each step's input is complete.
+	EventTimes []int64
 	// Lacks has the failed records that each step's state is missing. Failures counts all failures, including those in rebuilds.
 	Lacks    [][]Failure
 	Failures int
@@ -84,6 +86,7 @@ func RunDeploys(deploys []Deploy, last Program, input []Event) Outcome {
 	o := Outcome{Failures: m.failures}
 	for _, n := range m.nodes {
 		o.Emitted = append(o.Emitted, n.emitted)
+		o.EventTimes = append(o.EventTimes, n.eventTime(m.now))
 		o.Lacks = append(o.Lacks, n.lacks)
 		o.Causes = append(o.Causes, n.causes)
 		o.Stale = append(o.Stale, n.stale)
@@ -98,7 +101,7 @@ func (m *machine) deploy(d Deploy, next Program) {
 	m.cause = Cause{At: d.At}
 	complete := slices.Clone(next)
 	for id := range complete {
-		if !slices.Contains(d.CaughtUp, id) {
+		if !slices.Contains(d.CaughtUp, id) && !slices.Contains(d.Seeded, id) {
 			complete[id].CompleteFrom = 0
 		}
 	}
@@ -131,6 +134,13 @@ func (m *machine) deploy(d Deploy, next Program) {
 	}
 	m.timers = slices.DeleteFunc(m.timers, func(t *timer) bool { return d.Actions[t.step] != Keep || next[t.step].Op == Absent })
 	m.timers = append(m.timers, slices.DeleteFunc(scratch.timers, func(t *timer) bool { return d.Actions[t.step] != Rebuild })...)
+	var changedJoins []*node
+	for id, n := range m.nodes {
+		if d.Actions[id] == Keep && n.HasOtherTerms(next[id]) {
+			n.endTerms(next[id])
+			changedJoins = append(changedJoins, n)
+		}
+	}
 	for id := range m.nodes {
 		switch {
 		case d.Actions[id] == Rebuild:
@@ -140,6 +150,9 @@ func (m *machine) deploy(d Deploy, next Program) {
 		}
 	}
 	m.connect(next)
+	for _, n := range changedJoins {
+		n.awaitPartners()
+	}
 
 	for id, n := range m.nodes {
 		isEmpty := d.Actions[id] == Start || d.Actions[id] == Refill

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 )
@@ -68,53 +67,6 @@ func (n *node) joinTableWithin() func(int, Record) {
 			r.created = true
 			queues[r.Key] = append(queues[r.Key], waiting{r, n.set(timer{at: n.now + n.Span, fire: func() { release(r.Key, true) }})})
 		}
-	}
-}
-
-// joinStreams joins each record with the other stream's earlier records within the join window, in event time order.
-// Left and outer joins emit an unmatched record once any possible match would be late.
-func (n *node) joinStreams() func(int, Record) {
-	type kept struct {
-		Record
-		alone *timer
-	}
-	var sides [2][]kept
-	return func(port int, r Record) {
-		before := n.Before
-		after := n.After
-		result := func(partner string) string { return n.joined(r.Value, partner) }
-		if port == 1 {
-			before = n.After
-			after = n.Before
-			result = func(partner string) string { return n.joined(partner, r.Value) }
-		}
-		alone := result("")
-		if r.Key == "" && alone != "" {
-			n.emit(r.with("", alone))
-		}
-		if r.Key == "" || r.Value == "" || n.reached(r, r.Time+n.Grace+1) {
-			return
-		}
-		for _, partner := range sides[1-port] {
-			if partner.Key == r.Key && r.Time-before <= partner.Time && partner.Time <= r.Time+after {
-				n.cancel(partner.alone)
-				alone = ""
-				p := pair{Record: Record{Key: r.Key, Value: result(partner.Value), Time: max(r.Time, partner.Time), created: true}}
-				p.times[port] = r.Time
-				p.times[1-port] = partner.Time
-				n.pairs = append(n.pairs, p)
-				n.emit(p.Record)
-			}
-		}
-		k := kept{Record: r}
-		closes := r.Time + max(after, 0) + n.Grace + 1
-		if alone != "" && r.Time >= n.CompleteFrom {
-			k.alone = n.set(timer{at: n.closing(closes), rank: [3]int64{closes, r.Time, int64(port)}, key: r.Key, fire: func() {
-				n.emit(Record{Key: r.Key, Value: alone, Time: r.Time, created: true})
-			}})
-		}
-		sides[port] = append(sides[port], k)
-		slices.SortStableFunc(sides[port], func(a, b kept) int { return cmp.Compare(a.Time, b.Time) })
 	}
 }
 

@@ -233,6 +233,7 @@ type node struct {
 	lacks []Failure
 	// causes has the cause of each record that a To step has emitted.
 	causes []Cause
+	join   joinState
 	// pairs holds a stream join's matches. stale holds a To step's entry in [Outcome.Stale].
 	pairs []pair
 	stale map[string][]string
@@ -381,7 +382,7 @@ func (n *node) operator() func(port int, r Record) {
 	case JoinTableWithin:
 		return n.joinTableWithin()
 	case JoinStreams:
-		return n.joinStreams()
+		return n.joinStreams
 	case JoinTables:
 		return n.joinTables()
 	case JoinForeign:

@@ -17,6 +17,17 @@ type buckets struct {
 	// bucket is the bucket length in use. stored is the length recorded in the store, or 0. span is how long a record
 	// stays available to join partners.
 	bucket, stored, span int64
+	// firstKept is the earliest start that hadn't expired when the store was opened, and lastRow is the start of its last row.
+	firstKept, lastRow int64
+}
+
+// earliestRow returns a lower bound for the start of a record's row. It matters only in a bucket that has just been merged,
+// which can begin in the expired past, and already has rows that must come first.
+func (b *buckets) earliestRow(timestamp int64) int64 {
+	if b.lastRow <= timestamp {
+		return max(b.lastRow, min(b.firstKept, timestamp))
+	}
+	return min(b.firstKept, timestamp)
 }
 
 var bucketKey = statekey.WindowKey(nil, stores.ClockRowStart, []byte{'b'})

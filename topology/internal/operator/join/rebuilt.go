@@ -11,8 +11,8 @@ import (
 
 // A left or outer join owes each record a result, even across a rebuild.
 //
-// Suppose that a deploy widens the join from 10 to 20 minutes, and an order's payment came 15 minutes before the
-// order. The previous join hasn't emitted the order, because it is still waiting for a partner. The rebuilt join has
+// Suppose that a deploy fixes a filter that has rejected an order's payment. The previous join hasn't emitted the
+// order, because it is still waiting for a partner. The rebuilt join has
 // paired the two, but a rebuild emits nothing. The order would be lost, so the task emits such pairs when it starts.
 //
 // A rebuild can also give up on a record before the previous join has. Suppose that an unpaid order is due at 12:10, and the
@@ -65,7 +65,7 @@ func emitOverdue[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 		return nil
 	}
 	for _, r := range *s.mine(rows) {
-		end := s.deadline(r.timestamp, 0)
+		end := j.history.end(r.timestamp, s.second)
 		if r.joined || end < firstEnd || end+j.spec.Grace >= j.cache.Clock.Time {
 			continue
 		}

@@ -14,17 +14,22 @@ const maxCountedBytes = 4 << 20
 
 var errEnoughRows = errors.New("the scan has read enough rows")
 
-// Open reads the clock row and the buckets. A left or outer join also reads all records that wait for a partner.
+// Open reads the clock row, the buckets and the terms. A left or outer join also reads all records that wait for a partner.
 func (j *streamJoiner[K, A, B, R]) Open() error {
 	if err := j.openBuckets(&j.cache); err != nil {
 		return err
 	}
+	if err := j.openTerms(); err != nil {
+		return err
+	}
+	j.firstKept = j.cache.Clock.Cutoff() + 1
 	read := 0
 	for from := []byte(nil); ; {
 		err := stores.EachRow(j.cache.I, j.cache.Operator, j.cache.Store, from, j.cache.Clock.Key, func(key, stored []byte) error {
 			start, raw, _ := statekey.SplitWindowKey(key)
 			if len(j.cache.Pages) == 0 || j.cache.Pages[len(j.cache.Pages)-1].Start != start {
 				j.cache.Pages = append(j.cache.Pages, stores.NewPage(start, false))
+				j.lastRow = start
 			}
 			read += len(key) + len(stored)
 			if read > maxCountedBytes && !j.spec.emitsUnmatched() { // only the pages are still needed, so skip to the next one

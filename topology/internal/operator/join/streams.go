@@ -67,6 +67,9 @@ type streamJoiner[K, A, B, R any] struct {
 	spare stores.Cell[K, *joinRows[A, B]]
 	spec  StreamJoin[K, A, B, R]
 	buckets
+	// history decides which window applies to a record. hasNewTerms is set until it has been stored.
+	history     termsHistory
+	hasNewTerms bool
 	// borrowsValues is [graph.Graph.BorrowsValues]. If it is set, a waiting record is kept only in its encoded form.
 	borrowsValues bool
 
@@ -150,8 +153,13 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 }
 
 // deadline returns the last moment at which a record can find a partner that is not late.
-func (s *joinSide[K, A, B, X, Y, R]) deadline(timestamp, grace int64) int64 {
-	return timestamp + max(s.after, 0) + grace
+func (j *streamJoiner[K, A, B, R]) deadline(timestamp int64, isSecond bool) int64 {
+	return j.history.end(timestamp, isSecond) + j.spec.Grace
+}
+
+// isClosed reports whether the join has stopped waiting for a record's partners.
+func (j *streamJoiner[K, A, B, R]) isClosed(timestamp int64, isSecond bool) bool {
+	return j.deadline(timestamp, isSecond) < j.cache.Clock.Time || j.history.wasClosed(timestamp, isSecond)
 }
 
 func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) error {
@@ -160,7 +168,7 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	late := j.cache.Clock.Reached(closes)
 	// Even a record that isn't late can miss its partners: if its partition was idle, the watermark has advanced without
 	// it.
-	pastDeadline := s.deadline(r.Time.UnixMilli(), j.spec.Grace) < j.cache.Clock.Time
+	pastDeadline := j.isClosed(r.Time.UnixMilli(), s.second)
 	switch {
 	case s.in.NoValue(r):
 		return s.in.Drop(plan.DropNullValue)
@@ -226,7 +234,7 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	if !joined && s.only == nil {
 		j.pendingDrops[e.Page.Start]++
 	} else if !joined {
-		deadline := s.deadline(r.Time.UnixMilli(), j.spec.Grace)
+		deadline := j.deadline(r.Time.UnixMilli(), s.second)
 		j.due.Push(dueRecord{deadline, r.Time.UnixMilli(), s.second, e.Page.Start, e.Raw})
 		if j.due[0].deadline == deadline {
 			i.Timers.Announce(j.cache.Clock.When(deadline + 1))
@@ -281,6 +289,7 @@ func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*stores.En
 	if len(j.overflow) > 0 {
 		start += j.overflow[fullKey{first, string(j.raw)}]
 	}
+	start = max(start, j.earliestRow(timestamp))
 	for {
 		e, err := j.cache.Find(j.cache.PageAt(start), j.raw, &j.spare)
 		if err != nil {
@@ -302,9 +311,8 @@ func (j *streamJoiner[K, A, B, R]) rowFor(timestamp int64, size int) (*stores.En
 func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) (joined, missed bool, err error) {
 	from := max(0, r.Time.UnixMilli()-s.before)
 	to := r.Time.UnixMilli() + s.after
-	now := j.cache.Clock.Time
-	first, _ := slices.BinarySearchFunc(j.cache.Pages, from/j.bucket*j.bucket, stores.PageOrder)
-	for at := first; at < len(j.cache.Pages) && j.cache.Pages[at].Start/j.bucket*j.bucket <= to; at++ {
+	firstPage, _ := slices.BinarySearchFunc(j.cache.Pages, from/j.bucket*j.bucket, stores.PageOrder)
+	for at := firstPage; at < len(j.cache.Pages) && j.cache.Pages[at].Start/j.bucket*j.bucket <= to; at++ {
 		p := j.cache.Pages[at]
 		e := p.Entries[string(j.raw)]
 		if e == nil && !p.MayBeStored(j.raw) {
@@ -322,12 +330,21 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 		j.renewLease(rows, len(partners))
 		for k := range partners {
 			partner := &partners[k]
+			first, second := r.Time.UnixMilli(), partner.timestamp
+			if s.second {
+				first, second = second, first
+			}
+			if !j.history.pairs(first, second) {
+				continue
+			}
+			wasEmittedAlone := !partner.joined && s.partnersWait && j.isClosed(partner.timestamp, !s.second)
+			if wasEmittedAlone || j.history.wasClosed(partner.timestamp, !s.second) {
+				missed = true
+				continue
+			}
 			if !partner.joined {
 				if !s.partnersWait {
 					j.pendingDrops[p.Start]--
-				} else if partner.timestamp+max(s.before, 0)+j.spec.Grace < now {
-					missed = true // the partner was already emitted as unmatched
-					continue
 				}
 				partner.joined = true
 				changed = true
@@ -355,8 +372,8 @@ func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, 
 	}
 	for _, r := range *s.mine(rows) {
 		// Skip records whose deadline has passed, because they were emitted before the last flush.
-		if deadline := s.deadline(r.timestamp, j.spec.Grace); !r.joined && deadline >= j.cache.Clock.Time {
-			j.due.Push(dueRecord{deadline, r.timestamp, s.second, start, raw})
+		if !r.joined && !j.isClosed(r.timestamp, s.second) {
+			j.due.Push(dueRecord{j.deadline(r.timestamp, s.second), r.timestamp, s.second, start, raw})
 		}
 	}
 }
@@ -464,7 +481,7 @@ func (j *streamJoiner[K, A, B, R]) Flush() error {
 		j.cache.DropFirst()
 		maps.DeleteFunc(j.overflow, func(k fullKey, _ int64) bool { return k.start <= start-j.bucket })
 	}
-	if err := j.flushRows(); err != nil {
+	if err := run.InOrder(j.flushRows, j.flushTerms); err != nil {
 		return err
 	}
 	return j.flushBuckets(&j.cache)

@@ -167,6 +167,15 @@ func (c *EventClock) Observe(time int64) {
 	c.Actual = max(c.Actual, time)
 }
 
+// Rewind sets the clock back to a time, if it has passed that time. Expired rows don't return.
+func (c *EventClock) Rewind(time int64) {
+	if time < c.Time {
+		c.Time = time
+		c.Actual = min(c.Actual, time)
+		c.storedActual = -1 // the row must be written even if only Time has changed
+	}
+}
+
 // SkipTo advances the clock without a record. The watermark does this in every task, however little input there is,
 // so SkipTo requests a commit only when rows will expire. Closing a window doesn't need its own commit: either it
 // emits a result, or it can safely be repeated after a restart.

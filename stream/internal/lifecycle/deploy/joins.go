@@ -1,0 +1,113 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/shape"
+)
+
+// A stream join's store holds recent input, and nothing that was computed from it. So it is kept if the join's window, its kind
+// or the fields of its inputs change. The operator itself applies the change to the records that follow.
+//
+// For a while, such a store differs from the one that a rebuild would compute. This file keeps the two from being mixed.
+
+func (s *ManifestStore) joinTerms() plan.JoinTerms { return s.Windows.JoinTerms(s.Layout) }
+
+// areJoins reports whether two stores, which may be nil, both belong to stream joins.
+func areJoins(was, now *ManifestStore) bool {
+	return was != nil && now != nil && areOfJoin(was.Windows) && areOfJoin(now.Windows)
+}
+
+// joins lists the changes to a stream join's terms, and checks that the program can read the fields that it once dropped.
+func (c *comparison) joins(was, now *ManifestStore) {
+	a, b := was.Windows, now.Windows
+	if b.BeforeMS > a.BeforeMS || b.AfterMS > a.AfterMS {
+		c.add(Safe, now.Operator, "", "the wider window applies only to records whose whole window the store still covers", "")
+	}
+	if was.Layout != now.Layout {
+		c.add(Safe, now.Operator, "", "the new kind of join decides whether the waiting records are emitted or counted as dropped", "")
+	}
+	hasOtherType := func(change shape.Change) bool { return change.Misreads && change.Field == "" }
+	for _, former := range c.old.entry(storePlace(was.Name)).FormerTypes {
+		if !c.migrates(was, now) && slices.ContainsFunc(now.changesSince(former), hasOtherType) {
+			c.add(Incompatible, now.Operator, "", "its "+former.Role+" may still have a removed field, which returns with another type", "give the field another name")
+		}
+	}
+}
+
+// changesSince compares a former type with the store's type in the same role.
+func (s *ManifestStore) changesSince(former plan.StoredType) []shape.Change {
+	t := findFunc(s.Types, func(t plan.StoredType) bool { return t.Role == former.Role })
+	return shape.Compare(former.Current().Shape, cmp.Or(t, &former).Current().Shape, false)
+}
+
+// keepJoin records in a kept store's entry how the deploy changes its stream join.
+func (s succession) keepJoin(o *ManifestOperator, e *Entry) {
+	was, now := s.old.anyStore(o.Store), find(s.new.Stores, o.Store)
+	if !areJoins(was, now) {
+		return
+	}
+	previous := s.old.entry(e.Place)
+	e.Join = previous.Join
+	if was.joinTerms() != now.joinTerms() {
+		e.Join = cmp.Or(e.Join, plan.JoinChange{First: was.joinTerms(), At: plan.NoTime})
+	}
+	if was.Windows.String() != now.Windows.String() {
+		e.Join.At = s.commits.reached(s.new.topicsBefore(o))
+	}
+	if now.isMigrated && !s.new.leavesSnapshot(o.Store) { // a migration encodes all records again
+		return
+	}
+	e.FormerTypes = slices.Clip(previous.FormerTypes)
+	for _, t := range was.Types {
+		if _, dropsField := shape.Summarize(now.changesSince(t)); dropsField {
+			e.FormerTypes = append(e.FormerTypes, t)
+		}
+	}
+}
+
+// mixesWindows reports whether a join's store may have waiting records that were joined under another window than the new one.
+func (c *comparison) mixesWindows(was, now *ManifestStore) bool {
+	if was.Windows.String() != now.Windows.String() {
+		return true
+	}
+	change := c.old.entry(storePlace(was.Name)).Join
+	wasResized := change != plan.JoinChange{} && change.At != plan.NoTime
+	return wasResized && c.history != nil && c.closedUntil(was) < change.At+max(0, was.Windows.BeforeMS)+max(0, was.Windows.AfterMS)
+}
+
+// whyJoinDiffers explains how a join's store would differ from a recomputed one, although the deploy could keep it. Otherwise
+// it returns "". Whatever is rebuilt from such a join's results must continue with the recomputed store.
+func (c *comparison) whyJoinDiffers(o *ManifestOperator) string {
+	was, now := c.definitions(o)
+	switch {
+	case !areJoins(was, now) || c.migrates(was, now) || c.whyOutdated(o) != "":
+		return ""
+	case c.mixesWindows(was, now) || was.Layout != now.Layout:
+		return "the join has changed, and a rebuild needs its results"
+	case c.hasOtherType(o):
+		return "its records have other fields, and a rebuild needs its results"
+	}
+	return ""
+}
+
+// hasOtherUnmatched reports whether a join's snapshot would catch up to other unmatched records than the app still has to emit.
+func (c *comparison) hasOtherUnmatched(o *ManifestOperator) bool {
+	was, now := c.definitions(o)
+	return areJoins(was, now) && (was.Windows.OnClose || o.Final()) && was.joinTerms() != now.joinTerms()
+}
+
+// checkJoinResults is [comparison.checkFinalResults] for a stream join. Under another window, the rebuild gives up on other
+// records than the app has. That is harmless only if all of the join's results end in stores that are rebuilt too.
+func (c *comparison) checkJoinResults(was *ManifestStore, o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
+	now := find(c.new.Stores, o.Store)
+	closesOtherRecords := c.mixesWindows(was, now) || !o.Final() || now.Windows.GraceMS < was.Windows.GraceMS
+	if closesOtherRecords && (len(c.new.outputsOf(o).streams) > 0 || c.new.needsExactTimers(o, rebuilt)) {
+		return because("join %q is changing, so its records could get two results, or none", o.Name).
+			unless(fmt.Sprintf("change only the join at first, and make the other changes when event time has advanced by %v since", duration(now.RetentionMS)))
+	}
+	return obstacle{}
+}

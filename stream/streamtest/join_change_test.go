@@ -1,0 +1,247 @@
+package streamtest_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+var (
+	joinOrders   = topology.NewTopic("orders", serde.String, serde.String)
+	joinPayments = topology.NewTopic("payments", serde.String, serde.String)
+	joinResults  = topology.NewTopic("results", serde.String, serde.String)
+	joinTotals   = topology.NewTopic("totals", serde.String, serde.Int64)
+)
+
+// paidJoin joins orders with payments. Its results look like "order+payment", and its durations are in minutes.
+type paidJoin struct {
+	kind                 string
+	before, after, grace time.Duration
+}
+
+func (j paidJoin) add(top *topology.Topology, opts ...topology.StoreOption) *topology.Stream[string, string] {
+	orders, payments := top.From(joinOrders), top.From(joinPayments)
+	within := topology.Within(j.after * time.Minute).Before(j.before * time.Minute).Grace(j.grace * time.Minute)
+	switch j.kind {
+	case "left":
+		return orders.LeftJoin("paid", payments, within, func(a, b string, _ bool) string { return a + "+" + b }, opts...)
+	case "outer":
+		return orders.OuterJoin("paid", payments, within, func(a string, _ bool, b string, _ bool) string { return a + "+" + b }, opts...)
+	}
+	return orders.Join("paid", payments, within, func(a, b string) string { return a + "+" + b }, opts...)
+}
+
+func (j paidJoin) topology(opts ...topology.StoreOption) *topology.Topology {
+	top := topology.New()
+	j.add(top, opts...).To(joinResults)
+	return top
+}
+
+// sendAt sends records such as "a12", an order with the key "a" at minute 12. A capital letter makes it a payment.
+func sendAt(d *streamtest.Driver, records string) {
+	for _, r := range strings.Fields(records) {
+		var at int64
+		_, _ = fmt.Sscan(r[1:], &at)
+		topic := joinOrders
+		if r != strings.ToLower(r) {
+			topic = joinPayments
+		}
+		d.Input(topic).Send(strings.ToLower(r[:1]), r, minute(at))
+	}
+}
+
+func joinedSoFar(d *streamtest.Driver) (results []string) {
+	for _, r := range d.Output(joinResults).Read() {
+		if r.Key != "z" { // that key only advances the time
+			results = append(results, r.Value)
+		}
+	}
+	slices.Sort(results)
+	return results
+}
+
+func TestAJoinKeepsItsRows(t *testing.T) {
+	for name, c := range map[string]struct {
+		was, now            paidJoin
+		before, after, want string
+	}{
+		"wider": {paidJoin{"left", 10, 10, 0}, paidJoin{"left", 60, 60, 0},
+			"a100 B100 z120 Z120", "A125 b130 c130 C150 d170 D220", "a100+ b130+ c130+ d170+D220"},
+		"longer": {paidJoin{"left", 0, 10, 0}, paidJoin{"left", 0, 60, 0},
+			"a100 b115 c115 z120 Z120", "A125 B150", "a100+ b115+B150 c115+"},
+		"much longer": {paidJoin{"left", 0, 10, 0}, paidJoin{"left", 0, 600, 0}, "a100 z120 Z120", "b121 z122 B500", "a100+ b121+B500"},
+		"narrower": {paidJoin{"outer", 60, 60, 0}, paidJoin{"outer", 10, 10, 0},
+			"a50 b70 C80 d115 z120 Z120", "B121 D122", "+B121 +C80 a50+ b70+ d115+D122"},
+		"inner to left": {paidJoin{"inner", 10, 10, 0}, paidJoin{"left", 10, 10, 0}, "a115 A116 b117 c118 z120 Z120", "C121", "a115+A116 b117+ c118+C121"},
+		"left to a wider inner": {paidJoin{"left", 0, 10, 0}, paidJoin{"inner", 0, 60, 0},
+			"a100 b115 z120 Z120", "A121 B150", "a100+ b115+B150"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := streamtest.New(t, c.was.topology())
+			sendAt(d, c.before)
+			mustDeploy(t, d, c.now.topology())
+			for _, r := range strings.Fields(c.after + " z2000 Z2000") {
+				sendAt(d, r)
+				d.Restart()
+			}
+			expect(t, joinedSoFar(d), strings.Fields(c.want)...)
+		})
+	}
+}
+
+func TestNoRecordGetsResultsThatExcludeEachOther(t *testing.T) {
+	for seed := range uint64(20) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		kinds := []string{"inner", "left", "outer"}[seed%2:]
+		anyJoin := func() paidJoin {
+			minutes := []time.Duration{0, 3, 10, 40}
+			return paidJoin{kinds[random.IntN(len(kinds))], minutes[random.IntN(4)], minutes[random.IntN(4)], minutes[random.IntN(2)]}
+		}
+		d := streamtest.New(t, anyJoin().topology(), streamtest.Partitions(2), streamtest.ManualCommit())
+		var orders []string
+		for now := 100; now < 200; now += 1 + random.IntN(3) {
+			r := fmt.Sprint(string("abcdeABCDE"[random.IntN(10)]), now)
+			sendAt(d, r)
+			if r == strings.ToLower(r) {
+				orders = append(orders, r)
+			}
+			for random.IntN(3) > 0 {
+				[]func(){d.Commit, d.Commit, d.Crash, func() { mustDeploy(t, d, anyJoin().topology()) }}[random.IntN(4)]()
+			}
+		}
+		sendAt(d, "z2000 Z2000")
+		settle(d)
+		d.EndInput()
+		results := joinedSoFar(d)
+		partners := map[string][]string{}
+		for _, result := range results {
+			order, payment, _ := strings.Cut(result, "+")
+			partners[order] = append(partners[order], payment)
+			partners[payment] = append(partners[payment], order)
+		}
+		for r, found := range partners {
+			isRepeated := len(slices.Compact(slices.Clone(found))) < len(found)
+			isAlsoUnmatched := len(found) > 1 && slices.Contains(found, "")
+			if r != "" && (isRepeated || isAlsoUnmatched) {
+				t.Errorf("seed %d: %s has several results in %q", seed, r, results)
+			}
+		}
+		for _, order := range orders {
+			if kinds[0] != "inner" && partners[order] == nil {
+				t.Errorf("seed %d: %s has no result", seed, order)
+			}
+		}
+	}
+}
+
+// The overdue order must reach its hour, although the watermark that the join's task has committed is far beyond that hour.
+func TestWindowsAwaitTheResultsOfANarrowedJoin(t *testing.T) {
+	program := func(after time.Duration) *topology.Topology {
+		top := topology.New()
+		paidJoin{"left", 0, after, 0}.add(top).GroupBy("all", func(string) string { return "all" }).
+			Window(topology.Tumbling(time.Hour)).Count("hours", topology.OnWindowClose()).DropWindow().To(joinTotals)
+		return top
+	}
+	d := streamtest.New(t, program(600), streamtest.Partitions(2))
+	sendAt(d, "a10 b20 c30 z500 Z500")
+	settle(d)
+	mustDeploy(t, d, program(10))
+	settle(d)
+	expectNewCounts(t, d.Output(joinTotals), 3)
+}
+
+func TestARebuildDoesNotReopenAJoinsWindows(t *testing.T) {
+	wide := paidJoin{"left", 0, 60, 0}
+	d := streamtest.New(t, paidJoin{"left", 0, 10, 0}.topology())
+	sendAt(d, "a100 z120 Z120")
+	for range 2 { // together with the wider window, and right after it
+		if err := d.Deploy(wide.topology(topology.Version(2))); err == nil || !strings.Contains(err.Error(), "change only the join") {
+			t.Fatalf("got %v, want a refusal", err)
+		}
+		mustDeploy(t, d, wide.topology())
+	}
+	sendAt(d, "z200 Z200")
+	mustDeploy(t, d, wide.topology(topology.Version(2)))
+	sendAt(d, "z300 Z300")
+	expect(t, joinedSoFar(d), "a100+")
+}
+
+func lastTotal(d *streamtest.Driver, key string) (total int64) {
+	for _, r := range d.Output(joinTotals).Read() {
+		if r.Key == key {
+			total = r.Value
+		}
+	}
+	return total
+}
+
+func TestARebuiltTotalContinuesWithARebuiltJoin(t *testing.T) {
+	program := func(after time.Duration, version int) *topology.Topology {
+		top := topology.New()
+		paidJoin{"left", 0, after, 0}.add(top).GroupByKey().Count("total", topology.Version(version)).To(joinTotals)
+		return top
+	}
+	d := streamtest.New(t, program(10, 1))
+	sendAt(d, "a10 a100 z120 Z120")
+	mustDeploy(t, d, program(60, 1))
+	mustDeploy(t, d, program(60, 2))
+	sendAt(d, "z300 Z300")
+	if got := lastTotal(d, "a"); got != 2 {
+		t.Errorf("the total is %d, want 2", got)
+	}
+}
+
+// shopTotals adds up a number for each result of a left join whose orders have the type O.
+func shopTotals[O any](number func(O) int64, opts ...topology.AggregateOption) *topology.Topology {
+	top := topology.New()
+	top.From(topology.NewTopic("orders", serde.String, serde.JSON[O]())).
+		LeftJoin("paid", top.From(joinPayments), topology.Within(10*time.Minute), func(o O, _ string, _ bool) int64 { return number(o) }).
+		GroupByKey().Aggregate("total", func(sum, n int64) int64 { return sum + n }, opts...).To(joinTotals)
+	return top
+}
+
+func TestANewFieldAndAMigratedTotalAreRolledBack(t *testing.T) {
+	type order struct{ Cents int64 }
+	type tipped struct{ Cents, Tip int64 }
+	previous := shopTotals(func(o order) int64 { return o.Cents })
+	next := shopTotals(func(o tipped) int64 { return 100*o.Cents + o.Tip }, topology.Migrate(2, func(n int64) int64 { return 100 * n }))
+	d := streamtest.New(t, previous)
+	place := func(cents, at int64) {
+		d.Input(topology.NewTopic("orders", serde.String, serde.JSON[tipped]())).Send("a", tipped{cents, 1}, minute(at))
+	}
+	place(1, 10)
+	place(2, 100)
+	mustDeploy(t, d, next)
+	place(4, 200)
+	sendAt(d, "Z200")
+	if got := lastTotal(d, "a"); got != 300 {
+		t.Errorf("the migrated total is %d, want 300", got)
+	}
+	mustDeploy(t, d, previous)
+	sendAt(d, "A201")
+	if got := lastTotal(d, "a"); got != 7 {
+		t.Errorf("the total is %d after the rollback, want 7", got)
+	}
+}
+
+func TestARemovedFieldCannotReturnWithAnotherType(t *testing.T) {
+	type noted struct{ Cents, Note int64 }
+	type plain struct{ Cents int64 }
+	type texted struct {
+		Cents int64
+		Note  string
+	}
+	d := streamtest.New(t, shopTotals(func(o noted) int64 { return o.Cents }))
+	d.Input(topology.NewTopic("orders", serde.String, serde.JSON[noted]())).Send("a", noted{1, 1}, minute(1))
+	mustDeploy(t, d, shopTotals(func(o plain) int64 { return o.Cents }))
+	if d.Deploy(shopTotals(func(o texted) int64 { return o.Cents })) == nil {
+		t.Error("the join would fail on its stored order")
+	}
+}
