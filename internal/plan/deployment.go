@@ -115,7 +115,11 @@ type Backfill struct {
 
 // ID identifies the backfill in a task's checkpoint.
 func (b *Backfill) ID() uint32 {
-	return crc32.ChecksumIEEE(fmt.Append(nil, b.Generation, b.Store, b.CopiesTo, b.Corrects, b.Previous != nil))
+	id := fmt.Append(nil, b.Generation, b.Store, b.CopiesTo, b.Corrects, b.Previous != nil)
+	if b.AwaitsInput && b.Previous != nil { // each of several resets in a row leaves its own store
+		id = append(id, b.Previous.Name...)
+	}
+	return crc32.ChecksumIEEE(id)
 }
 
 // TemporaryStores returns the stores that a task needs only until it has finished the backfill.

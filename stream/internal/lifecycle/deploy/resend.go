@@ -59,14 +59,19 @@ func (m *Manifest) windowCorrections(table, sink *ManifestOperator, old *Manifes
 		return []Correction{c}
 	}
 	c.Refilters = c.Refilters || !was.hasValuesOf(now) // a filter could misread the previous values
-	mayFilter := func(o *ManifestOperator) bool { return o.Emits == prop.Subset || o.Emits == prop.MappedRows }
-	mayLackWindows := c.Refilters && (!old.hasPlace(place) || slices.ContainsFunc(old.pathsTo(place), mayFilter))
+	mayLackWindows := c.Refilters && old.mayFilter(place)
 	c.NeedsAllWindows = mayLackWindows && m.mayShareRows(sink) && !(&comparison{old: old, new: m}).mayOverwrite(sink)
 	c.FormerKeys = old.retired(place) != nil && was.deletesRows()
 	if c.FormerKeys || !isSameStore {
 		c.Previous = m.nameAfterDeploy(was)
 	}
 	return []Correction{c}
+}
+
+// mayFilter reports whether the program may have kept some of a table's rows from an output.
+func (m *Manifest) mayFilter(place string) bool {
+	filters := func(o *ManifestOperator) bool { return o.Emits == prop.Subset || o.Emits == prop.MappedRows }
+	return !m.hasPlace(place) || slices.ContainsFunc(m.pathsTo(place), filters)
 }
 
 // mayShareRows reports whether the user's code chooses the row for a window's result, so that several windows may get the same one.

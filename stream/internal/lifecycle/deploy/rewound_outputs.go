@@ -31,6 +31,8 @@ type KeyedOutput struct {
 	// Inputs are the topics on which its rows depend. FormerInputs are those that were removed or recreated.
 	Inputs, FormerInputs []string
 	HasWindows           bool
+	// LosesRows is false if the output can only receive its current rows again.
+	LosesRows bool
 }
 
 // KeyedOutputs returns the keyed outputs that hold the rows of tables. It relies on [ManifestTopic.Compacted].
@@ -38,6 +40,7 @@ func (m *Manifest) KeyedOutputs() (outputs []KeyedOutput) {
 	for _, sink := range m.sinks() {
 		output := KeyedOutput{Place: m.place(sink), Operator: sink.Name, Name: m.describeOutputs([]*ManifestOperator{sink})}
 		output.Inputs = m.feedOf(namesOf(m.walk(sink.Inputs, m.dependencies))...).topics
+		output.LosesRows = m.canDeleteRows(sink)
 		tables := m.tablesOfKeyed(sink)
 		for _, table := range tables {
 			output.FormerInputs = append(output.FormerInputs, m.formerInputs(table)...)
@@ -73,7 +76,9 @@ func (m *Manifest) Rewind(outputs []KeyedOutput, commits Commits, topicIDs map[s
 	}
 	m.Corrections = slices.DeleteFunc(m.Corrections, func(c Correction) bool { return c.AwaitsInput })
 	for _, c := range list {
-		m.Corrections = append(m.Corrections, Correction{Store: c.Store, Output: c.Output, Previous: c.Previous, AwaitsInput: true})
+		m.Corrections = append(m.Corrections, Correction{
+			Store: c.Store, Output: c.Output, Previous: c.Previous, AwaitsInput: true, NeedsAllWindows: c.NeedsAllWindows || m.mayFilter(c.Output),
+		})
 	}
 }
 
@@ -174,6 +179,7 @@ func (m *Manifest) assign(earlier Correction, old *Manifest) (list []Correction)
 		}
 		for i, table := range tables {
 			allRows := Correction{Store: table.Store, Output: earlier.Output, Refilters: sink.Output.WindowsOf != ""}
+			allRows.NeedsAllWindows = allRows.Refilters && earlier.NeedsAllWindows && m.mayShareRows(sink)
 			isCompared := i == heir && was != nil && m.canDeleteRows(sink) && m.canCompare(was, table, old)
 			if isCompared {
 				differences := allRows

@@ -28,9 +28,20 @@ func KeyedOutputs(ctx context.Context, c *client.Client, m *deploy.Manifest, fou
 	return m.KeyedOutputs(), nil
 }
 
+// LosingRows names the outputs from which the corrections delete rows.
+func LosingRows(outputs []deploy.KeyedOutput) (names []string) {
+	for _, o := range outputs {
+		if o.LosesRows {
+			names = append(names, o.Name)
+		}
+	}
+	return names
+}
+
 // DeletesRows announces the corrections of some outputs.
 func DeletesRows(outputs []string) string {
-	return "once the app has caught up, it will delete the rows that it has written but no longer has from " + strings.Join(outputs, ", ")
+	return "once the app has caught up, it will delete the rows that it has written but no longer has from " + strings.Join(outputs, ", ") +
+		", unless a table's key type, window or partition count has changed"
 }
 
 // LastCopy says what a correction will do to an output if an input has lost records.

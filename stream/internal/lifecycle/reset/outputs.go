@@ -33,9 +33,7 @@ func (r *reset) planCorrections(ctx context.Context, topics map[string]*client.T
 	for _, s := range r.manifest.WrittenRows() {
 		r.report.Deleted = slices.DeleteFunc(r.report.Deleted, func(name string) bool { return name == s.Changelog })
 	}
-	for _, o := range r.corrected {
-		r.report.Corrected = append(r.report.Corrected, o.Name)
-	}
+	r.report.Corrected = offline.LosingRows(r.corrected)
 	return nil
 }
 

@@ -24,24 +24,22 @@ func (r *restore) planCorrections(ctx context.Context, a *app) error {
 		return err
 	}
 	var outputs []deploy.KeyedOutput
-	var names []string
 	var refusals []error
 	for _, o := range slices.Concat(saved, current) {
 		isRewound := now.hasAdvanced && !slices.ContainsFunc(o.Inputs, func(topic string) bool { return r.kept[topic] })
 		lost := slices.IndexFunc(o.Inputs, func(topic string) bool { return slices.Contains(r.incomplete, topic) })
 		keepsWindows := o.HasWindows && lost >= 0
-		if !isRewound || keepsWindows || slices.Contains(names, o.Name) {
+		if !isRewound || keepsWindows || slices.ContainsFunc(outputs, func(other deploy.KeyedOutput) bool { return other.Place == o.Place }) {
 			continue
 		}
 		outputs = append(outputs, o)
-		names = append(names, o.Name)
 		if lost >= 0 && r.AcceptLostRecords {
 			r.warn("%s", offline.LastCopy(o.Name, o.Inputs[lost]))
 		} else if lost >= 0 {
 			refusals = append(refusals, errors.New(offline.LastCopy(o.Name, o.Inputs[lost])))
 		}
 	}
-	if len(names) > 0 {
+	if names := offline.LosingRows(outputs); len(names) > 0 {
 		r.warn("%s", offline.DeletesRows(names))
 	}
 	ids := map[string][16]byte{}

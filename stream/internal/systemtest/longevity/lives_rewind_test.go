@@ -6,7 +6,10 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/testenv/generate"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // This file contains what resets and restores have in common.
@@ -25,39 +28,110 @@ func (l *life) acceptsCalls(err error) bool {
 	return true
 }
 
-// keyedTables returns what the stopped app has written to the keyed outputs of its tables.
-func (l *life) keyedTables() map[int][]generate.Stored {
-	written := l.allStored()
-	maps.DeleteFunc(written, func(id int, _ []generate.Stored) bool { return !l.program.HasKeyedTable(id) })
-	return written
+// domains is a further branch, like watchTime. It counts users by their domain, and writes the counts to a compacted topic.
+type domains struct {
+	*life
+	name string
+	// users has each user's domain.
+	users map[string]string
+	sent  int64
 }
 
-// awaitConvergence waits until the rows from before a reset or a restore make no difference to the keyed outputs. The results that
-// count are compared with the model later.
-func (l *life) awaitConvergence(before map[int][]generate.Stored) {
-	maps.DeleteFunc(before, func(id int, _ []generate.Stored) bool { return !l.program.HasKeyedTable(id) })
-	if len(before) == 0 {
-		return
+// undoBadRows lets a version with a bug write wrong keys, and undoes that with a restore, and then with a reset.
+func undoBadRows(l *life) {
+	l.names++
+	d := &domains{life: l, name: fmt.Sprint(l.prefix, "domains", l.names), users: map[string]string{}}
+	for _, suffix := range []string{"-in", "-out"} {
+		l.must(l.client.CreateTopics(l.t.Context(), client.NewTopic{Name: d.name + suffix, Partitions: tallyPartitions, Replication: -1, Config: keepsAll}))
 	}
-	l.note("keyed outputs converge")
-	l.settle()
-	for id, earlier := range before {
-		l.await(l.topic(id)+" has lost its outdated rows", func() bool {
-			counted := l.stored(id)
-			got := latestRows(slices.Concat(earlier, counted[len(l.past[id]):]))
-			l.differs = fmt.Errorf("it has %q, want %q", got, latestRows(counted))
-			return maps.Equal(got, latestRows(counted))
-		})
-	}
-}
+	l.must(l.deploy(d.version(false)))
+	d.signUp(func() {})
+	d.awaitCounts()
 
-func latestRows(records []generate.Stored) map[string]string {
-	rows := map[string]string{}
-	for _, r := range records {
-		rows[string(r.Key)] = string(r.Value)
-		if r.Value == nil {
-			delete(rows, string(r.Key))
+	l.undoWithSavepoint(d.runWithBug)
+	d.signUp(func() { restart(l) }) // the corrections may be unfinished
+	d.awaitCounts()
+
+	if l.feed.Compacted() == nil {
+		d.runWithBug()
+		l.stopAll()
+		l.program = d.version(false)
+		l.startOver(0)
+		d.signUp(func() { restart(l) })
+		d.awaitCounts()
+	}
+
+	next := l.program
+	next.Extend = func(top *topology.Topology) {
+		for _, suffix := range []string{"-users", "-groups", ""} {
+			top.Dropped(d.name + suffix)
 		}
 	}
+	l.must(l.deploy(next))
+	l.program.Extend = nil
+}
+
+func (d *domains) version(hasBug bool) generate.Case {
+	domainOf := func(domain string) string {
+		if hasBug {
+			return "@" + domain
+		}
+		return domain
+	}
+	next := d.program
+	next.Extend = func(top *topology.Topology) {
+		top.From(topology.NewTopic(d.name+"-in", serde.String, serde.String)).ToTable(d.name+"-users").
+			GroupBy(d.name+"-groups", domainOf).DropEmpty().Count(d.name).
+			MapValues(func(n int64) string { return fmt.Sprint(n) }).
+			To(topology.NewTopic(d.name+"-out", serde.String, serde.String, topology.Compacted()))
+	}
+	return next
+}
+
+// signUp writes new users while an operation runs.
+func (d *domains) signUp(operation func()) {
+	var records []inputRecord
+	for range loadSize / 2 {
+		d.sent++
+		r := keyedRecord(d.name+"-in", tallyPartitions, fmt.Sprint("user", d.sent), d.sent)
+		r.Value = fmt.Append(nil, "domain", d.IntN(5))
+		d.users[string(r.Key)] = string(r.Value)
+		records = append(records, r)
+	}
+	d.whileFlowing(records, false, operation)
+}
+
+func (d *domains) runWithBug() {
+	d.must(d.deploy(d.version(true)))
+	d.signUp(func() {})
+	d.await("the output has a wrong key", func() bool {
+		return slices.ContainsFunc(slices.Collect(maps.Keys(d.counts())), func(key string) bool { return key[0] == '@' })
+	})
+}
+
+func (d *domains) counts() map[string]string {
+	rows := map[string]string{}
+	for _, r := range d.read(d.name+"-out", nil) {
+		rows[string(r.Key)] = string(r.Value)
+	}
+	maps.DeleteFunc(rows, func(_, value string) bool { return value == "" })
 	return rows
+}
+
+// awaitCounts waits until the output is right, and checks that no domain was deleted on the way.
+func (d *domains) awaitCounts() {
+	want := map[string]int{}
+	for _, domain := range d.users {
+		want[domain]++
+	}
+	d.await("the keyed output has converged", func() bool {
+		got := d.counts()
+		d.differs = fmt.Errorf("the output has %v, and should have %v", got, want)
+		return fmt.Sprint(got) == fmt.Sprint(want)
+	})
+	for _, r := range d.read(d.name+"-out", nil) {
+		if len(r.Value) == 0 && want[string(r.Key)] > 0 {
+			d.t.Fatalf("the row of %s was deleted in between", r.Key)
+		}
+	}
 }

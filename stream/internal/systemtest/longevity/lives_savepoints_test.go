@@ -103,7 +103,6 @@ func (l *life) undoWithSavepoint(step func()) {
 			}
 		}
 	}
-	outdated := l.keyedTables()
 	announced := l.restore(dir)
 	l.program = program
 	if l.resets == resets {
@@ -115,7 +114,6 @@ func (l *life) undoWithSavepoint(step func()) {
 	l.write()
 	if l.partitions == partitions {
 		l.startAll()
-		l.awaitConvergence(outdated)
 	} else {
 		l.startWithPartitions(l.partitions)
 	}

@@ -65,6 +65,7 @@ var steps = []step{
 	{name: "keyed-stream", run: changeKeyedStream},
 	{name: "save-while-running", run: saveWhileRunning},
 	{name: "rescale-while-running", run: rescaleWhileRunning, needs: generate.Growth},
+	{name: "undo-bad-rows", run: undoBadRows},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
@@ -327,10 +328,6 @@ func (l *life) startOver(offset int64) {
 		l.checkAnnounced(announced.Outputs, nil)
 	}
 
-	outdated := l.keyedTables()
-	if len(l.program.Deploys) > 0 || l.inputsHaveGrown() { // a deploy may have left rows that no changelog knows, and keys may move
-		outdated = nil
-	}
 	options.DryRun = false
 	l.must(l.command("reset", 8, func(ctx context.Context, cfg stream.Config) error {
 		cfg.AcceptLostRecords = dryRun.AcceptLostRecords
@@ -364,7 +361,6 @@ func (l *life) startOver(offset int64) {
 	if manifest := l.manifest(); l.truncated && manifest != nil {
 		l.program = l.program.AfterReset(manifest)
 	}
-	l.awaitConvergence(outdated)
 }
 
 func (l *life) inputsHaveGrown() bool {

@@ -38,13 +38,3 @@ func checkLastResults(to int, written, emitted []model.Record, from shape) error
 	}
 	return nil
 }
-
-// HasKeyedTable reports whether a step writes an unwindowed table to a keyed output, and no repartition or queue lies in between.
-// Such an output must lose its outdated rows after a reset or a restore.
-func (c Case) HasKeyedTable(id int) bool {
-	g := graphOf(c.Program)
-	if !g.isKeyed(id) || g.shapes[g.inputs(id)[0]].kind != aTable {
-		return false
-	}
-	return g.hasState(g.inputs(id)[0]) && !g.is(g.inputs(id)[0], model.Suppress)
-}
