@@ -94,7 +94,10 @@ func (m *Manifest) continueCorrections(old *Manifest, commits Commits) (needsGen
 		if previous := old.anyStore(c.Previous); previous != nil {
 			c.Previous = m.nameAfterDeploy(previous) // the name changes if m uses it again
 		}
-		if !c.AwaitsInput && c.isPending(old, commits) && (!c.IsCollected || m.canSend(c, old)) {
+		if c.AwaitsInput { // see continueRewind
+			continue
+		}
+		if c.isPending(old, commits) && (!c.IsCollected || m.canSend(c, old)) {
 			m.Corrections = append(m.Corrections, c)
 		}
 	}

@@ -64,7 +64,8 @@ func (r Rewrite) Check(ctx context.Context, c *client.Client, remedy string) (wa
 	}
 	var refusals []error
 	for _, name := range r.Callers {
-		if what := fmt.Sprintf("operator %q will repeat its calls", name); slices.Contains(r.Accepted, name) {
+		what := fmt.Sprintf("operator %q will repeat its calls", name)
+		if slices.Contains(r.Accepted, name) {
 			warnings = append(warnings, what+", which you have accepted")
 		} else {
 			refusals = append(refusals, fmt.Errorf("%s: to avoid that, deploy the program that you want instead, because a deploy repeats no calls; "+

@@ -121,6 +121,7 @@ func TestCommandsFreezeAtEveryStep(t *testing.T) {
 			for step := slow.Size(test.riskiest, 1); step <= slow.Size(test.riskiest, 100); step++ {
 				c := newCluster(t).create(1, in.Name, out.Name)
 				sealed.Edit(&c.config).OwnerTimeout = time.Millisecond
+				c.config.AcceptDuplicatesIn = []string{"extra.peek"}
 				c.send("a")
 				c.run(program())
 				dir := c.save(admin.SaveOptions{})
