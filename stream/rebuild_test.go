@@ -303,9 +303,9 @@ func TestWaysOutIfTheInputIsIncomplete(t *testing.T) {
 		version topology.VersionOption
 		want    string
 	}{
-		"keep the deployed versions":         {topology.Version(1), "abC"},
-		"topology.Version(2).FromRetained()": {topology.Version(2).FromRetained(), "BC"},
-		"topology.Version(2).FromNow()":      {topology.Version(2).FromNow(), "C"},
+		"to apply the change only to new records": {topology.Version(1), "abC"},
+		"topology.Version(2).FromRetained()":      {topology.Version(2).FromRetained(), "BC"},
+		"topology.Version(2).FromNow()":           {topology.Version(2).FromNow(), "C"},
 	} {
 		t.Run(test.want, func(t *testing.T) {
 			r := newRebuilding(t)

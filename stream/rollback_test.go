@@ -157,6 +157,9 @@ func (a *revenueApp) roll(old *running, edit revenueEdit) *running {
 	return next
 }
 
+// needsDrain is a part of the note for [deploy.RollbackNeedsDrain].
+const needsDrain = "with --drain before such a rollback"
+
 func (r *rebuilding) planSays(p *topology.Plan, text string) bool {
 	return strings.Contains(must(admin.ComparePlan(r.t.Context(), p, r.appConfig()))(r.t).String(), text)
 }
@@ -352,7 +355,7 @@ func TestDerivedTableChangesAfterACrash(t *testing.T) {
 	doubled := a.program(topology.Migrate(2, func(letters string) string { return letters + letters }), topology.Version(1))
 	a.produce(a.in, row("k", "a", minute(1)))
 	a.run(first)
-	if a.planSays(second, deploy.IrreversibleAfterCrash) {
+	if a.planSays(second, needsDrain) {
 		t.Errorf("the plan doubts the rollback:\n%v", must(admin.ComparePlan(t.Context(), second, a.appConfig()))(t))
 	}
 	a.run(second)
@@ -375,7 +378,7 @@ func TestPlanWarnsOfRollbacksBehindAKeptAggregation(t *testing.T) {
 	r.eachMinute(0, 2)
 	r.run(program(topology.Version(1)))
 	second := program(topology.Version(2).FromNow())
-	if !r.planSays(second, deploy.IrreversibleAfterCrash) {
+	if !r.planSays(second, needsDrain) {
 		t.Error("the plan doesn't say that a rollback needs a drain")
 	}
 	r.expire(1)
@@ -438,7 +441,7 @@ func TestRollbackSkipsTheRecordsInARemovedJoin(t *testing.T) {
 	a := newJoinedTotal(t, false)
 	plain := a.program(false)
 	joined := a.program(true)
-	if a.planSays(joined, deploy.IrreversibleAfterCrash) {
+	if a.planSays(joined, needsDrain) {
 		t.Error("the plan doubts the rollback")
 	}
 	a.run(joined)

@@ -14,8 +14,9 @@ type Choice struct {
 	// If is a condition that only the user can judge, such as "the operator was renamed". It is "" if the choice always applies.
 	If string `json:"if,omitempty"`
 	// Goal says what the edits achieve, such as "keep the state".
-	Goal  string `json:"goal"`
-	Cost  Cost   `json:"cost"`
+	Goal string `json:"goal"`
+	Cost Cost   `json:"cost"`
+	// Edits is empty if the first choices for the earlier refusals resolve this one too.
 	Edits []Edit `json:"edits"`
 }
 
@@ -135,6 +136,9 @@ func (e Edit) String() string {
 
 // String returns the choice as a sentence.
 func (c Choice) String() string {
+	if len(c.Edits) == 0 {
+		return "the first advice above resolves this too"
+	}
 	var edits []string
 	for _, e := range c.Edits {
 		edits = append(edits, e.String())

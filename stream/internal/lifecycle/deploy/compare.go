@@ -29,6 +29,19 @@ const (
 	Incompatible Class = "incompatible"
 )
 
+// Reason is a kind of refusal.
+type Reason string
+
+// The reasons.
+const (
+	InexactRebuild Reason = "inexact rebuild"
+	LostRecords    Reason = "lost records"
+	NoHistory      Reason = "no history"
+	StaleOutput    Reason = "stale output"
+	Removed        Reason = "removed"
+	MovedOperator  Reason = "moved operator"
+)
+
 // Difference is one difference between the deployed plan and the new one.
 type Difference struct {
 	Class Class `json:"class"`
@@ -38,6 +51,10 @@ type Difference struct {
 	What string `json:"what"`
 	// Do is a hint for a difference that doesn't refuse the deploy, or "".
 	Do string `json:"do,omitempty"`
+	// Reason classifies the most common refusals, and is "" for the others.
+	Reason Reason `json:"reason,omitempty"`
+	// Cause is the same for all stores that are refused for one cause, such as an incomplete input. It is "" for other differences.
+	Cause string `json:"cause,omitempty"`
 	// Choices lists the ways to resolve a refusal. See [Advised].
 	Choices []Choice `json:"choices,omitempty"`
 	// Topics lists the affected internal topics.
@@ -58,9 +75,7 @@ type Difference struct {
 	// store names the store whose [Decision] already describes this difference, or is "". If the difference is
 	// incompatible, that decision is shown as a refusal.
 	store string
-	// cause is the same for all stores that are refused for one reason, and "" for other differences.
-	cause string
-	// depth counts the operators upstream of such a store.
+	// depth counts the operators upstream of a refused store.
 	depth int
 	// isRoutine hides the difference unless it causes a refusal.
 	isRoutine bool

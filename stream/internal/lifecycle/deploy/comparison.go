@@ -25,6 +25,8 @@ type Comparison struct {
 	// Refusal is set if no program can continue from the app's current state in the cluster. It gives the reason and the
 	// remedy.
 	Refusal string `json:"refusal,omitempty"`
+	// Rollback is "" unless the deploy is accepted, and replaces a program that could return.
+	Rollback Rollback `json:"rollback,omitempty"`
 	// Rebuild is nil unless the deploy recomputes stores.
 	Rebuild *Rebuild `json:"rebuild,omitempty"`
 	// Missing lists the commands that create the missing topics for the program's outputs and global tables.

@@ -309,7 +309,7 @@ func (c *comparison) decideHistory(output *ManifestOperator) {
 		if found.isLoss {
 			choices = append(choices, NewEdit(AddFromRetained, output.Name, c.nextVersion(output)).To("use the records that are left", KeepsData))
 		}
-		c.refuse(output.Name, "its history can't be recomputed, because "+found.why, choices...)
+		c.refuse(output.Name, "its history can't be recomputed, because "+found.why, choices...).Reason = NoHistory
 		return
 	}
 	c.republished = append(c.republished, output)

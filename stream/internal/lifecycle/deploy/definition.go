@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
 )
@@ -37,7 +38,7 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	if hasSameLayout && (was.Fold == now.Fold || c.migrates(was, now)) {
 		changed(Safe, "the operator", was.KindLabel, now.KindLabel, "")
 	} else if hasSameLayout {
-		changes.refuse(now.Operator, fmt.Sprintf("the operator changed from %s to %s", was.KindLabel, now.KindLabel), was.waysToMigrate()...)
+		changes.refuse(now.Operator, fmt.Sprintf("the operator changed from %s to %s", was.KindLabel, now.KindLabel), was.migration())
 	} else {
 		changed(Incompatible, "the operator", was.KindLabel, now.KindLabel, "")
 	}
@@ -54,7 +55,7 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	}
 	changes.inputs(was, now)
 	if topic := c.partlySkippedInput(was, now); topic != "" {
-		changes.refuse(now.Operator, "it lacks the earlier records of topic "+topic+", in which the app resumes", was.waysToMigrate()...)
+		changes.refuse(now.Operator, "it lacks the earlier records of topic "+topic+", in which the app resumes", was.migration())
 	}
 	if crossed := c.checkTableSides(was, now); crossed.why != "" {
 		changes.refuse(now.Operator, crossed.why, crossed.choices()...)
@@ -90,12 +91,14 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	return changes.found
 }
 
-// waysToMigrate returns the choice that keeps a store's state with a migration, or nil if its values can't be migrated.
-func (s *ManifestStore) waysToMigrate() []Choice {
-	if isHelper := s.Suffix != ""; isHelper || len(s.valueTypes()) == 0 {
-		return nil
-	}
-	return []Choice{NewEdit(AddMigration, s.Operator, s.nextMigration()).Keeping()}
+// migration returns the choice to keep a store's state with a Migrate option.
+func (s *ManifestStore) migration() Choice {
+	return NewEdit(AddMigration, s.Operator, s.nextMigration()).Keeping()
+}
+
+// hasUsersValues reports whether a store's values have a type that a program can name, as a migration must.
+func (s *ManifestStore) hasUsersValues() bool {
+	return slices.ContainsFunc(s.valueTypes(), func(t plan.StoredType) bool { return t.Current().Serde != plan.TotalFormat })
 }
 
 // inputs compares a store's previous and new inputs. By adding a migration, the user asserts that the state is valid
@@ -129,10 +132,10 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 			redefined(fmt.Sprintf("%s used to be the rows of %s, but is now %s", part, a.rows, b.rows))
 		case areTables: // changes are reported for the upstream tables themselves
 		case topicsDiffer && !isVouchedFor:
-			redefined(from, was.waysToMigrate()...)
+			redefined(from, was.migration())
 		case keysDiffer && !isVouchedFor:
 			redefined(fmt.Sprintf("it holds %s, but would now receive %s", a.keys, b.keys),
-				slices.Insert(was.waysToMigrate(), 0, Manual("give it Formerly").If("a GroupBy was renamed"))...)
+				Manual("give it Formerly").If("a GroupBy was renamed"), was.migration())
 		case !slices.Equal(a.topics, b.topics):
 			c.add(Safe, now.Operator, "", from, "")
 		}

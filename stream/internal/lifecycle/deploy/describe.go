@@ -259,7 +259,8 @@ func (c *comparison) refused(d *Decision, o *ManifestOperator) {
 		d.Why += "; it can't be rebuilt exactly, because " + d.obstacle.why
 	}
 	refusal := c.refuseStore(find(c.new.Stores, o.Store), d.Why, choices...)
-	refusal.cause = d.obstacle.why
+	refusal.Reason = InexactRebuild
+	refusal.Cause = d.obstacle.why
 	refusal.depth = c.new.depth(o)
 }
 
@@ -298,16 +299,17 @@ func (c *comparison) waysToKeep(o *ManifestOperator) (choices []Choice) {
 		return []Choice{Manual("stay with the newer program, or add a topology.Migrate to it that converts the rows back").Keeping()}
 	}
 	change, isRedefined := c.redefinition(was, now)
-	if isRedefined || find(c.old.Stores, o.Store) == nil {
-		return change.Choices
+	choices = change.Choices
+	if !isRedefined && find(c.old.Stores, o.Store) != nil {
+		if slices.Equal(was.ownVersions(), now.ownVersions()) && !c.new.canBeFilled(o) { // the change is upstream
+			choices = append(choices, was.migration())
+		}
+		if edits := c.deployedVersions(o); edits != nil && c.hasNewVersion(was, now) {
+			choices = append(choices, Choice{Goal: "apply the change only to new records", Cost: KeepsData, Edits: edits})
+		}
 	}
-	if slices.Equal(was.ownVersions(), now.ownVersions()) && !c.new.canBeFilled(o) { // the change is upstream
-		choices = was.waysToMigrate()
-	}
-	if edits := c.deployedVersions(o); edits != nil && c.hasNewVersion(was, now) {
-		choices = append(choices, Choice{Goal: "apply the change only to new records", Cost: KeepsData, Edits: edits})
-	}
-	return choices
+	takesMigration := o.CopyOf == "" && len(c.new.partsOf(o)) == 1 && was.hasUsersValues() && now.hasUsersValues()
+	return slices.DeleteFunc(choices, func(choice Choice) bool { return choice.Edits[0].Kind == AddMigration && !takesMigration })
 }
 
 // deployedVersions returns the edits that restore the versions with which an operator's store was computed.

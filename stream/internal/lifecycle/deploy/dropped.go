@@ -40,6 +40,7 @@ func (c *comparison) removed(was *ManifestStore) {
 	c.decisions[was.Name] = &Decision{Action: Drop, Store: was.Name, Why: clauses("removed", leftover)}
 	if why != "" && !d.Dropped {
 		d = c.refuseStore(was, "it was removed, but couldn't be rebuilt later, because "+why, was.keepName(), was.drop().To("give up the state", LosesAllData))
+		d.Reason = Removed
 		d.leftovers = []Place{{was.Operator, was.Changelog, was}}
 	}
 }

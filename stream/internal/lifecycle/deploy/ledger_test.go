@@ -242,7 +242,7 @@ func TestNoRollbackIsPlannedToMissingStores(t *testing.T) {
 	running := deploy.NewManifest(plan.Open(built), "app", nil)
 	running.Forget(func(topic string) bool { return !strings.HasSuffix(topic, "-changelog") })
 	compared := deploy.NewComparison(running, deploy.NewManifest(plan.Open(built), "app", nil), &deploy.History{Commits: deploy.Commits{}})
-	compared.WarnIfIrreversible(nil)
+	compared.JudgeRollback(nil)
 	if text := compared.String(); strings.Contains(text, deploy.Irreversible) {
 		t.Error(text)
 	}

@@ -188,7 +188,7 @@ func (c *comparison) checkMigratedCopy(o *ManifestOperator, rebuilt []*ManifestO
 		return obstacle{}
 	}
 	return because("store %q is migrated in the same deploy", o.Store).
-		unless("give the stores downstream a topology.Migrate too, and make other changes in a later deploy")
+		or(Manual("make them in a later deploy").If("you have made other changes besides the migration"))
 }
 
 // checkUnconverted checks that no kept store would receive waiting records that a table has emitted before its migration.

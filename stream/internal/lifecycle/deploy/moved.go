@@ -122,7 +122,7 @@ func (m *Manifest) lookedUpBy(operators ...*ManifestOperator) (tables []string) 
 // needsEmpty adds a difference that is safe only if no records are waiting in p.
 func (c *comparison) needsEmpty(p Place, operator string, o obstacle) {
 	c.found = append(c.found, Difference{
-		Class: Safe, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: o.choices(),
+		Class: Safe, Reason: MovedOperator, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: o.choices(),
 		What: fmt.Sprintf("%v must be empty, because %s", p, o.why), Do: mustFinishWaiting,
 	})
 }

@@ -16,6 +16,8 @@ type obstacle struct {
 	why string
 	// remedy removes the obstacle. It may be nil.
 	remedy *Choice
+	// onlyPostpones is set if the remedy is a manual step that leaves any other obstacle in place.
+	onlyPostpones bool
 	// isLoss is set if records or their fields are missing and nothing else is wrong, so that FromRetained would help.
 	isLoss bool
 	// loser is the operator that would lose history, or nil.
@@ -31,6 +33,7 @@ func (o obstacle) unless(text string) obstacle {
 	if text == "" {
 		return o
 	}
+	o.onlyPostpones = true
 	return o.or(Manual("%s", text).To("keep all data", KeepsData))
 }
 
@@ -84,7 +87,12 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 		}
 	}
 	found = append(found, c.checkCurrentRows(names), c.checkLosses(rebuilt))
-	return cmp.Or(found...)
+	first := cmp.Or(found...)
+	isOther := func(o obstacle) bool { return o.why != "" && o.why != first.why }
+	if first.onlyPostpones && slices.ContainsFunc(found, isOther) {
+		first.remedy = nil // the user would only find the next obstacle
+	}
+	return first
 }
 
 // checkReplayable checks that an operator's results depend on nothing but its input records.

@@ -224,7 +224,7 @@ func (c *comparison) correctedOutputs() {
 				if table.Past == prop.InWindows && sink.Calls == prop.NoCalls && sink.Output.WindowsOf == "" {
 					note = "to fill the new topic with past windows too, add topology.WithHistory()"
 				}
-				c.refuse(sink.Name, fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, table.Store, why), newOutput(sink.Name, note))
+				c.refuse(sink.Name, fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, table.Store, why), newOutput(sink.Name, note)).Reason = StaleOutput
 			}
 		}
 	}
@@ -259,7 +259,7 @@ func (c *comparison) checkOpenWindows(o *ManifestOperator) {
 		if writers := c.new.sinksOf(c.old.place(sink)); len(writers) > 0 && !slices.ContainsFunc(writers, isResent) {
 			output := c.old.describeOutputs([]*ManifestOperator{sink})
 			c.refuse(sink.Name, fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, o.Store, why),
-				newOutput(sink.Name, "give the new topic topology.WithHistory()"))
+				newOutput(sink.Name, "give the new topic topology.WithHistory()")).Reason = StaleOutput
 		}
 	}
 }

@@ -48,7 +48,7 @@ func byCause(differences []Difference) (groups [][]*Difference) {
 
 // belongsTo reports whether a difference is a refusal with the same cause as a group of refusals.
 func (d *Difference) belongsTo(group []*Difference) bool {
-	causeOf := func(d *Difference) string { return cmp.Or(d.cause, d.Operator+": "+d.What) }
+	causeOf := func(d *Difference) string { return cmp.Or(d.Cause, d.Operator+": "+d.What) }
 	return d.Class == Incompatible && causeOf(d) == causeOf(group[0])
 }
 
@@ -67,7 +67,7 @@ func Advised(program *Manifest, compare func(*Manifest) (*Comparison, error)) (*
 //
 // compare must repeat the comparison for an edited program.
 func (c *Comparison) advise(compare func(edited *Manifest) (*Comparison, error)) error {
-	a := adviser{Comparison: c, compare: compare, comparisonsLeft: mostComparisons}
+	a := adviser{Comparison: c, compare: compare}
 	groups := byCause(c.Differences)
 	for i, group := range groups {
 		a.later = groups[i+1:]
@@ -85,18 +85,16 @@ func (c *Comparison) advise(compare func(edited *Manifest) (*Comparison, error))
 
 func (c Choice) isUnconditional() bool { return c.If == "" }
 
-// mostComparisons limits the search for edits, in case a program has many stores and no way out.
-const mostComparisons = 200
-
 // adviser holds the state of [Comparison.advise], which handles one cause after the other.
 type adviser struct {
 	*Comparison
 	compare func(*Manifest) (*Comparison, error)
 	// made has the edits in the first choices for the earlier causes. later has the causes that will get choices of their own.
-	made            []Edit
-	later           [][]*Difference
-	comparisonsLeft int
-	err             error
+	made  []Edit
+	later [][]*Difference
+	// triesLeft limits the search for one choice's edits, in case a program has many stores and no way out.
+	triesLeft int
+	err       error
 }
 
 // choicesFor returns the choices that really resolve a cause, with the lowest cost and the fewest edits first. If no choice
@@ -104,9 +102,10 @@ type adviser struct {
 func (a *adviser) choicesFor(group []*Difference) (choices []Choice) {
 	refusal := group[0]
 	if a.made != nil && !slices.ContainsFunc(a.refusalsAfter(a.made), refusal.belongsTo) {
-		choices = append(choices, Manual("follow the first advice above").Keeping())
+		choices = append(choices, Choice{Goal: keepState, Cost: KeepsData})
 	}
 	for _, choice := range refusal.Choices {
+		a.triesLeft = 10 + 2*len(a.Program.Stores)
 		if completed, ok := a.complete(choice, refusal); ok {
 			choices = append(choices, completed)
 		}
@@ -121,10 +120,14 @@ func (a *adviser) choicesFor(group []*Difference) (choices []Choice) {
 // complete adds edits to a choice until the comparison has no refusal left, apart from the later causes. It prefers edits with
 // the same goal, and then those with the lowest cost. It returns false if the choice is a dead end.
 func (a *adviser) complete(choice Choice, original *Difference) (Choice, bool) {
+	if a.triesLeft == 0 || a.err != nil {
+		return Choice{}, false
+	}
+	a.triesLeft--
 	edits := slices.Concat(a.made, choice.Edits)
 	left := slices.DeleteFunc(a.refusalsAfter(edits), func(group []*Difference) bool { return slices.ContainsFunc(a.later, group[0].belongsTo) })
-	if len(left) == 0 || a.comparisonsLeft < 0 {
-		return choice, a.comparisonsLeft >= 0
+	if len(left) == 0 {
+		return choice, true
 	}
 	refusal := left[0][0]
 	preference := func(next Choice) int {
@@ -171,11 +174,9 @@ func (a *adviser) refusalsAfter(edits []Edit) [][]*Difference {
 	for _, e := range edits {
 		e.apply(&edited, a.Running)
 	}
-	a.comparisonsLeft--
 	compared, err := a.compare(&edited)
 	if err != nil {
 		a.err = err
-		a.comparisonsLeft = -1
 		return nil
 	}
 	isTrusted := func(choice Choice) bool {

@@ -9,73 +9,116 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
-// Irreversible begins each warning from [Comparison.WarnIfIrreversible].
+// Rollback is the verdict on starting the previous program again after a deploy. It assumes that the input since the deploy is
+// still retained, and that the app hasn't been rescaled or pruned.
+type Rollback string
+
+// The verdicts, from best to worst.
+const (
+	RollbackWorks Rollback = "works"
+	// RollbackNeedsDrain works too, but only if the programs finish their records in flight, as they normally do at a stop.
+	RollbackNeedsDrain Rollback = "needs drain"
+	// RollbackIncomplete is accepted, but a store starts empty, or an output keeps the newer program's results.
+	RollbackIncomplete Rollback = "incomplete"
+	// RollbackRefused is refused while the newer program is running.
+	RollbackRefused Rollback = "refused"
+)
+
+// Irreversible begins the warnings for [RollbackIncomplete] and [RollbackRefused].
 const Irreversible = "starting the previous program won't undo this deploy"
 
-// IrreversibleAfterCrash begins the warning for a deploy that can be undone only if its program finishes its work in progress.
-const IrreversibleAfterCrash = "if this program crashes or gets stuck, a rollback may be refused"
+// NeedsRollbackVerdict reports whether the deploy is accepted, and replaces a program that could return.
+func (c *Comparison) NeedsRollbackVerdict() bool {
+	if !c.Running.IsRecorded() || c.Running.hasLostStore() || ClassOf(c.Differences) == Incompatible {
+		return false
+	}
+	isRollback := c.Program.ranBefore(c.Running) && !c.Running.Previous.WasUndone
+	return !isRollback && c.Running.programID() != c.Program.programID()
+}
 
-// WarnIfIrreversible adds a warning for each reason why a rollback would be refused or lose state. It finds them by recording the
-// deploy in a copy of the ledger, and comparing the two programs in reverse. history is the comparison's, and may be nil.
-func (c *Comparison) WarnIfIrreversible(history *History) {
-	if !c.Running.IsRecorded() || ClassOf(c.Differences) == Incompatible || c.Running.programID() == c.Program.programID() {
+// JudgeRollback sets c.Rollback, and explains any verdict but the best. It records the deploy in a copy of the ledger, and
+// then judges the previous program like any other that replaces a running one. history may be nil.
+func (c *Comparison) JudgeRollback(history *History) {
+	if !c.NeedsRollbackVerdict() {
 		return
 	}
-	if c.Program.ranBefore(c.Running) && !c.Running.Previous.WasUndone {
-		return // this deploy is itself the rollback
-	}
-	if c.Running.hasLostStore() {
-		return // the manifest no longer describes a whole program
-	}
-	later := *cmp.Or(history, &History{})
-	deployed := c.recordedCopy(later.Commits)
-	later.Commits = later.Commits.advanced(deployed)
-	later.LostTombstones = nil
-	previous := *c.Running
-	previous.Ledger = Ledger{}
-	reverse := NewComparison(deployed, &previous, &later)
+	reverse := c.reversed(history, c.Program.LeftInFlight)
+	deployed, previous := reverse.Running, reverse.Program
 	c.rewrittenByRollback = reverse.RewrittenTopics()
+	drainer, whyDrain := reverse.whyNeedsDrain()
+	reverse.JudgeLosses(FormerRunning(deployed.Structure() != previous.Structure()), nil)
 
-	var warned []string
-	warn := func(operator, why string) {
-		if !slices.Contains(warned, operator) {
-			warned = append(warned, operator)
-			c.Differences = append(c.Differences, Difference{Class: Warning, Operator: operator, What: Irreversible + ": " + why})
-		}
-	}
-	for _, d := range reverse.Differences {
-		losesRecords := func(p Place) bool { return !p.Drains() && !d.Dropped && d.Abandons(p) }
-		if d.Class == Incompatible {
-			warn(d.Operator, d.What)
-		} else if slices.ContainsFunc(deployed.Places(), losesRecords) {
-			warn(d.Operator, d.What+", but records may be waiting in it")
-		}
-	}
+	c.Rollback = RollbackWorks
 	for _, d := range reverse.Decisions {
 		if d.Action == StartEmpty && d.obstacle.why != "" && find(previous.Stores, d.Store).isReplaceable() {
-			warn(find(previous.Stores, d.Store).Operator, "its store would start empty, because "+d.obstacle.why)
+			c.WarnOfRollback(RollbackIncomplete, find(previous.Stores, d.Store).Operator, "its store would start empty, because "+d.obstacle.why)
 		}
 	}
 	for _, sink := range previous.sinks() {
-		if previous.needsCollector(sink) && deployed.collects(sink, c.Running) && !reverse.Program.collects(sink, deployed) {
-			warn(sink.Name, "the output would keep this program's results, until you raise its topology.Version")
+		if previous.needsCollector(sink) && deployed.collects(sink, c.Running) && !previous.collects(sink, deployed) {
+			c.WarnOfRollback(RollbackIncomplete, sink.Name, "the output would keep this program's results, until you raise its topology.Version")
 		}
+	}
+	for _, d := range Refusals(reverse.Differences) {
+		c.WarnOfRollback(RollbackRefused, d.Operator, d.What)
 	}
 	for _, was := range previous.Entities {
 		if t, found := deployed.eventUnknownTo(was); found {
-			warn(was.Name, "that program can't read the "+t.String()+" once this one has recorded it")
+			c.WarnOfRollback(RollbackRefused, was.Name, "that program can't read the "+t.String()+" once this one has recorded it")
 		}
 	}
-	if operator, why := reverse.whyNeedsCleanStop(); why != "" && len(warned) == 0 {
-		c.Differences = append(c.Differences, Difference{
-			Class: Warning, Operator: operator, What: IrreversibleAfterCrash + ": " + why, Do: "to have another way back, take a savepoint first",
-		})
+	if c.Rollback != RollbackWorks {
+		return
+	}
+	if whyDrain != "" {
+		c.noteDrain(drainer, "if this program is killed or stuck, run it with --drain before such a rollback, because "+whyDrain)
+	}
+	if refused := Refusals(c.reversed(history, TopicsOf(c.PlacesToNote())).Differences); refused != nil {
+		c.noteDrain(refused[0].Operator, "for that, it must finish its records in flight before this deploy; "+
+			"if a kill or a quiet partition prevents this, the log will warn you")
 	}
 }
 
-// whyNeedsCleanStop returns the first reason why a deploy can be refused if the running program stops in the middle of its
+func (c *Comparison) noteDrain(operator, hint string) {
+	c.Rollback = RollbackNeedsDrain
+	c.Differences = append(c.Differences, Difference{Class: Safe, Operator: operator, What: "starting the previous program will undo this deploy", Do: hint})
+}
+
+// WarnOfRollback sets the verdict, and adds a warning with the reason.
+func (c *Comparison) WarnOfRollback(verdict Rollback, operator, why string) {
+	c.Rollback = verdict
+	c.Differences = append(c.Differences, Difference{Class: Warning, Operator: operator, What: Irreversible + ": " + why})
+}
+
+// reversed returns the comparison that a rollback would make, if the running program leaves records in some topics.
+func (c *Comparison) reversed(history *History, leftInFlight []string) *Comparison {
+	later := *cmp.Or(history, &History{})
+	deployed := *c.Program
+	deployed.LeftInFlight = leftInFlight
+	deployed.Stores = slices.Clone(deployed.Stores)
+	deployed.Repartitions = slices.Clone(deployed.Repartitions)
+	for i := range deployed.Repartitions {
+		deployed.Repartitions[i].InFlight = nil
+	}
+	deployed.Succeed(c.Running, later.Commits)
+	later.Commits = later.Commits.advanced(&deployed)
+	later.LostTombstones = nil
+
+	previous := *c.Running
+	previous.Ledger = Ledger{}
+	previous.Topics = slices.Clone(previous.Topics)
+	for i, t := range previous.Topics {
+		if now := c.Program.topic(t); now != nil { // a recorded manifest lacks the facts that each start reads from the cluster
+			previous.Topics[i].Compacted = now.Compacted
+			previous.Topics[i].Formats = now.Formats
+		}
+	}
+	return NewComparison(deployed.withChangelogsOf(&deployed), &previous, &later)
+}
+
+// whyNeedsDrain returns the first reason why a deploy can be refused if the running program stops in the middle of its
 // work. why is "" if there is none.
-func (c *Comparison) whyNeedsCleanStop() (operator, why string) {
+func (c *Comparison) whyNeedsDrain() (operator, why string) {
 	for _, d := range c.Differences {
 		if !d.Dropped && slices.ContainsFunc(c.Running.DrainablePlaces(), d.Abandons) {
 			return d.Operator, d.What
@@ -95,20 +138,8 @@ func (c *Comparison) whyNeedsCleanStop() (operator, why string) {
 	return "", ""
 }
 
-// RewrittenByRollback returns the [Comparison.RewrittenTopics] of the rollback that [Comparison.WarnIfIrreversible] has predicted.
+// RewrittenByRollback returns the [Comparison.RewrittenTopics] of the rollback that [Comparison.JudgeRollback] has predicted.
 func (c *Comparison) RewrittenByRollback() []string { return c.rewrittenByRollback }
-
-// recordedCopy returns the manifest that the deploy would record.
-func (c *Comparison) recordedCopy(commits Commits) *Manifest {
-	m := *c.Program
-	m.Stores = slices.Clone(m.Stores)
-	m.Repartitions = slices.Clone(m.Repartitions)
-	for i := range m.Repartitions {
-		m.Repartitions[i].InFlight = nil
-	}
-	m.Succeed(c.Running, commits)
-	return m.withChangelogsOf(&m)
-}
 
 // advanced returns the commits after a program has finished its backfills, and has read one more record in each partition.
 func (c Commits) advanced(m *Manifest) Commits {

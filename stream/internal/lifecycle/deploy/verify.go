@@ -177,7 +177,7 @@ func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference
 	if consents || find(c.old.Stores, o.Store) == nil || c.new.isCaughtUp(o.Store) || c.includesRetiredRecords(o, f.Failed) {
 		return Difference{}, false
 	}
-	d := Difference{Class: Incompatible, Operator: o.Name, store: o.Store, depth: c.new.depth(o)}
+	d := Difference{Class: Incompatible, Reason: LostRecords, Operator: o.Name, store: o.Store, depth: c.new.depth(o)}
 	d.Choices = c.waysToKeep(o)
 	isUnchanged := c.decisions[o.Store].onlyForOutput
 	if isUnchanged {
@@ -186,15 +186,15 @@ func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference
 	var accept Choice
 	switch {
 	case f.Lost > 0:
-		d.cause = fmt.Sprintf("%d records that the app had processed fail in this program", f.Lost)
-		d.What = fmt.Sprintf("store %q: the rebuild would lose history, because %s (its log has the errors)", o.Store, d.cause)
+		d.Cause = fmt.Sprintf("%d records that the app had processed fail in this program", f.Lost)
+		d.What = fmt.Sprintf("store %q: the rebuild would lose history, because %s (its log has the errors)", o.Store, d.Cause)
 		if f.Rows != nil {
 			d.What += "; " + f.Rows.String()
 		}
 		accept = c.raise(o, AddFromRetained).To(fmt.Sprintf("discard those %d records", f.Lost), LosesSomeData)
 	case f.overwritesRows(o) && (isUnchanged || c.changesOnlyTypes(o)):
-		d.cause = "no Version was raised, but the rebuild gives different results"
-		d.What = fmt.Sprintf("store %q: %s: %v; a function or the input's format may have changed since they were computed", o.Store, d.cause, f.Rows)
+		d.Cause = "no Version was raised, but the rebuild gives different results"
+		d.What = fmt.Sprintf("store %q: %s: %v; a function or the input's format may have changed since they were computed", o.Store, d.Cause, f.Rows)
 		accept = c.raise(o, SetVersion).To(fmt.Sprintf("overwrite those %d rows", f.Rows.Overwritten()), LosesSomeData)
 	default:
 		return Difference{}, false

@@ -77,9 +77,58 @@ func (d Difference) CanAwaitDrain(p Place) bool {
 	return p.Drains() && d.Class != Incompatible && !d.needsManualDrain && !d.Dropped
 }
 
-// AwaitsDrain adds a note that p will be checked after the old processes have stopped. If p has records now, the note
+// Former says what a new program can expect from the processes of the old one.
+type Former int
+
+const (
+	// FormerStopped means that the old program can commit nothing more.
+	FormerStopped Former = iota
+	// formerWillDrain means that the old program will try to drain before the new one takes over.
+	formerWillDrain
+	// formerRuns means that the new program would get tasks without a drain.
+	formerRuns
+)
+
+// FormerRunning describes an old program that is running. Set restructures if the programs' structures differ, so that the new
+// one needs a handover.
+func FormerRunning(restructures bool) Former {
+	if restructures {
+		return formerWillDrain
+	}
+	return formerRuns
+}
+
+// AbandonedPlaces returns the running program's places whose waiting records the deploy would lose.
+func (c *Comparison) AbandonedPlaces() []Place {
+	return slices.DeleteFunc(c.Running.Places(), func(p Place) bool { return c.Abandoning(p) == nil })
+}
+
+// Abandoning returns the first difference that abandons a place, or nil.
+func (c *Comparison) Abandoning(p Place) *Difference {
+	return findFunc(c.Differences, func(d Difference) bool { return d.Abandons(p) })
+}
+
+// JudgeLosses marks a difference as incompatible if it abandons a place in which records are waiting.
+//
+// While the old program is running, even an empty place counts, because it may no longer be empty when that program
+// stops. The exception is a place that the old program will drain. The new program rechecks such a place during the
+// handover.
+func (c *Comparison) JudgeLosses(former Former, waiting []Place) {
+	for _, p := range c.AbandonedPlaces() {
+		switch d := c.Abandoning(p); {
+		case former == formerWillDrain && d.CanAwaitDrain(p):
+			d.awaitsDrain(p, slices.Contains(waiting, p))
+		case slices.Contains(waiting, p):
+			d.Loses(p, "unfinished records wait in it")
+		case former != FormerStopped && d.Class != Incompatible:
+			d.Loses(p, "the app is running and can leave unfinished records in it (a process counts until its session ends)")
+		}
+	}
+}
+
+// awaitsDrain adds a note that p will be checked after the old processes have stopped. If p has records now, the note
 // is shown even for a routine change, because the old program may be stuck on one of them.
-func (d *Difference) AwaitsDrain(p Place, hasRecords bool) {
+func (d *Difference) awaitsDrain(p Place, hasRecords bool) {
 	if d.isRoutine && hasRecords {
 		d.isRoutine = false
 		d.Do = UnstickAdvice(p.Topic)
@@ -112,6 +161,7 @@ func (d *Difference) Loses(p Place, why string) {
 	}
 	if d.Class == Orphaned {
 		d.Choices = p.waysToRemove()
+		d.Reason = Removed
 	}
 	if d.needsManualDrain {
 		why += ", and newer records with the same keys could reach the target first"
@@ -150,7 +200,11 @@ func (p Place) waysToRemove() []Choice {
 		renamed := Manual("keep the name of its topic (see Formerly)").If("the operator was renamed")
 		return []Choice{renamed, p.finish(), NewEdit(AddDropped, p.Operator, 0).To(giveUp, LosesSomeData)}
 	}
-	return []Choice{p.Store.keepName(), p.finish(), p.Store.drop().To(giveUp, LosesSomeData)}
+	finish := p.finish()
+	if p.Store.neverEmpties() {
+		finish.If = "another operator replaces it"
+	}
+	return []Choice{p.Store.keepName(), finish, p.Store.drop().To(giveUp, LosesSomeData)}
 }
 
 // StateByInput maps each input topic to the operators whose state is computed from it. A queue or an internal topic

@@ -2,6 +2,7 @@ package downstream
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -26,10 +27,8 @@ func warnOfRollback(ctx context.Context, c *client.Client, compared *deploy.Comp
 	found, err := rewrite.Find(ctx, c)
 	for _, f := range found {
 		if f.Accept != nil {
-			compared.Amend([]deploy.Difference{{
-				Class: deploy.Warning, Operator: writerOf(compared.Running, f.Topic), What: deploy.Irreversible + ": " + f.What,
-				Do: "for a rollback " + f.Accept.String() + " to this deploy",
-			}})
+			why := fmt.Sprintf("%s; to allow a rollback, %v to this deploy", f.What, f.Accept.Edits[0])
+			compared.WarnOfRollback(deploy.RollbackRefused, writerOf(compared.Running, f.Topic), why)
 		}
 	}
 	return err

@@ -50,7 +50,14 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 			return nil, err
 		}
 	}
-	err := settleDifferences(ctx, c, compared, o, structure != compared.Program.Structure())
+	var serving int
+	var err error
+	if !o.Admitted && running != nil && len(compared.Differences) > 0 {
+		if serving, err = CountServing(ctx, c, compared.App); err != nil {
+			return nil, err
+		}
+	}
+	err = settleDifferences(ctx, c, compared, serving > 0, structure != compared.Program.Structure())
 	if err == nil {
 		err = findRedriven(ctx, c, compared)
 	}
@@ -63,45 +70,51 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 	if err == nil && deploy.ClassOf(compared.Differences) != deploy.Incompatible {
 		err = noteInFlight(ctx, c, compared)
 	}
-	if err == nil && !o.Admitted {
-		err = warnIfIrreversible(ctx, c, compared, history)
+	if serving > 0 { // a running program finishes its records in flight before it hands over
+		compared.Program.LeftInFlight = nil
+	}
+	if err == nil && !o.Admitted && compared.NeedsRollbackVerdict() {
+		err = judgeRollback(ctx, c, compared, history, o)
 	}
 	compared.Class = deploy.ClassOf(compared.Differences)
 	return compared, err
 }
 
-// warnIfIrreversible assumes that a running program will finish its records in flight before it hands over.
-func warnIfIrreversible(ctx context.Context, c *client.Client, compared *deploy.Comparison, history *deploy.History) error {
-	if len(compared.Program.LeftInFlight) > 0 {
-		serving, err := CountServing(ctx, c, compared.App)
-		if err != nil {
-			return err
-		}
-		if serving > 0 {
-			compared.Program.LeftInFlight = nil
-		}
+// judgeRollback calls [deploy.Comparison.JudgeRollback]. A rollback can need the history even if the deploy doesn't, as when it
+// brings back a removed input. There is no verdict if the program isn't allowed to read that history.
+func judgeRollback(ctx context.Context, c *client.Client, compared *deploy.Comparison, history *deploy.History, o CompareOptions) (err error) {
+	if history == nil && deploy.NeedsHistory(compared.Program, compared.Running) {
+		history, err = readRebuildHistory(ctx, c, compared.Running, compared.Program, o)
 	}
-	compared.WarnIfIrreversible(history)
-	return nil
+	if errors.Is(err, client.ErrNotAuthorized) {
+		return nil
+	}
+	if err == nil {
+		compared.JudgeRollback(history)
+	}
+	return err
 }
 
 // settleDifferences classifies the differences whose effect depends on the app's offsets and records.
-func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.Comparison, o CompareOptions, restructures bool) (err error) {
+func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.Comparison, isRunning, restructures bool) (err error) {
 	running := compared.Running
 	if running == nil || len(compared.Differences) == 0 {
 		return nil
 	}
-	former := formerStopped
-	if !o.Admitted {
-		if former, err = findFormer(ctx, c, running.App, restructures); err != nil {
-			return err
-		}
+	former := deploy.FormerStopped
+	if isRunning {
+		former = deploy.FormerRunning(restructures)
 	}
 	compared.Differences, err = withoutHarmless(ctx, c, running.App, compared.Differences)
-	if err != nil {
+	if err != nil || len(compared.AbandonedPlaces()) == 0 {
 		return err
 	}
-	return findLosses(ctx, c, running, compared.Differences, former)
+	waiting, err := Waiting(ctx, c, running.App, compared.AbandonedPlaces())
+	if err != nil {
+		return fmt.Errorf("look for records that wait in the app: %w", err)
+	}
+	compared.JudgeLosses(former, waiting)
+	return nil
 }
 
 // withoutHarmless removes the differences whose [deploy.Difference.Leftovers] are all empty.
@@ -113,31 +126,6 @@ func withoutHarmless(ctx context.Context, c *client.Client, app string, all []de
 		return harmless
 	})
 	return kept, err
-}
-
-// formerProgram says what a new program can expect from the processes of the old one.
-type formerProgram int
-
-const (
-	// formerStopped means that the old program can commit nothing more.
-	formerStopped formerProgram = iota
-	// formerWillDrain means that the old program will try to drain before the new one takes over.
-	formerWillDrain
-	// formerRuns means that the new program would get tasks without a drain.
-	formerRuns
-)
-
-// findFormer checks the app's group to see whether the previous program is still running, and whether it will drain.
-// Set restructures if the programs' structures differ, so that the new one needs a handover.
-func findFormer(ctx context.Context, c *client.Client, app string, restructures bool) (formerProgram, error) {
-	serving, err := CountServing(ctx, c, app)
-	switch {
-	case err != nil || serving == 0:
-		return formerStopped, err
-	case restructures:
-		return formerWillDrain, nil
-	}
-	return formerRuns, nil
 }
 
 // areEmpty reports whether all of the places are empty. A store must have no records at all, and a topic no unread
@@ -161,8 +149,7 @@ func areEmpty(ctx context.Context, c *client.Client, app string, places []deploy
 func findAbandoned(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	for _, t := range compared.Running.RetiredRepartitions {
 		place := deploy.Place{Operator: t.Operator, Topic: t.Topic}
-		isChanged := slices.ContainsFunc(compared.Differences, func(d deploy.Difference) bool { return d.Abandons(place) })
-		if !isChanged || !slices.Contains(compared.Program.OwnTopics(), t.Topic) {
+		if compared.Abandoning(place) == nil || !slices.Contains(compared.Program.OwnTopics(), t.Topic) {
 			continue
 		}
 		empty, err := areEmpty(ctx, c, compared.App, []deploy.Place{place})
@@ -243,34 +230,4 @@ func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) 
 	}
 	offsets, err := DecodeOffsets(app, fetched)
 	return offsets.ByTopic(), err
-}
-
-// findLosses marks a difference as incompatible if it abandons a store or topic in which records are waiting.
-//
-// While the old program is running, even an empty place counts, because it may no longer be empty when that program
-// stops. The exception is a place that the old program will drain. The new program rechecks such a place during the
-// handover.
-func findLosses(ctx context.Context, c *client.Client, old *deploy.Manifest, differences []deploy.Difference, former formerProgram) error {
-	first := func(p deploy.Place) int {
-		return slices.IndexFunc(differences, func(d deploy.Difference) bool { return d.Abandons(p) })
-	}
-	abandoned := slices.DeleteFunc(old.Places(), func(p deploy.Place) bool { return first(p) < 0 })
-	if len(abandoned) == 0 {
-		return nil
-	}
-	waiting, err := Waiting(ctx, c, old.App, abandoned)
-	if err != nil {
-		return fmt.Errorf("look for records that wait in the app: %w", err)
-	}
-	for _, p := range abandoned {
-		switch d := &differences[first(p)]; {
-		case former == formerWillDrain && d.CanAwaitDrain(p):
-			d.AwaitsDrain(p, slices.Contains(waiting, p))
-		case slices.Contains(waiting, p):
-			d.Loses(p, "unfinished records wait in it")
-		case former != formerStopped && d.Class != deploy.Incompatible:
-			d.Loses(p, "the app is running and can leave unfinished records in it (a process counts until its session ends)")
-		}
-	}
-	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -244,8 +243,9 @@ func (l *life) carryOut(p *proposal) {
 		l.leaveOut("no edit fits")
 	}
 	for round := 0; p != nil && round < mostRefusals; round++ {
-		l.checkPlan(p)
+		compared := l.checkPlan(p)
 		if len(p.Refusals) == 0 {
+			l.lastPlan = compared
 			l.cutOver(p)
 			l.handover = lastHandover(l.manifest())
 			return
@@ -295,19 +295,25 @@ func (l *life) introduce(p *proposal) {
 }
 
 // checkPlan compares the output of --plan with the prediction.
-func (l *life) checkPlan(p *proposal) {
+func (l *life) checkPlan(p *proposal) *deploy.Comparison {
 	l.introduce(p)
 	l.createTopics()
-	var got deploy.Comparison
+	var got *deploy.Comparison
 	// The results of windows that emit updates are complete before the app has committed that the windows are closed.
 	l.await("the app has closed the windows that lack records", func() bool {
-		compared, err := admin.ComparePlan(l.t.Context(), l.build(p.Next), l.config("plan", newLine(0)))
-		l.must(err)
-		got = l.decodeComparison(compared)
-		l.differs = errors.Join(checkRefusals(&got, p.Prediction), checkActions(&got, p.Prediction))
+		got = l.comparePlan(p.Next)
+		l.differs = errors.Join(checkRefusals(got, p.Prediction), checkActions(got, p.Prediction))
 		return !says(l.differs, "may have lost records until")
 	})
-	l.checkComparison(&got, p)
+	l.checkComparison(got, p)
+	l.checkFirstAdvice(got, p, l.comparePlan)
+	return got
+}
+
+func (l *life) comparePlan(next generate.Case) *deploy.Comparison {
+	compared, err := admin.ComparePlan(l.t.Context(), l.build(next), l.config("plan", newLine(0)))
+	l.must(err)
+	return new(l.decodeComparison(compared))
 }
 
 // decodeComparison converts the result of admin.ComparePlan to its internal form.
@@ -339,14 +345,8 @@ func checkRefusals(got *deploy.Comparison, want generate.Prediction) error {
 		if d.Class != deploy.Incompatible {
 			continue
 		}
-		isPredicted := false
-		for reason := range want.Refusals {
-			if strings.Contains(d.What, string(reason)) {
-				isPredicted = true
-				delete(missing, reason)
-			}
-		}
-		if !isPredicted {
+		delete(missing, d.Reason)
+		if _, isPredicted := want.Refusals[d.Reason]; !isPredicted {
 			return fmt.Errorf("the model doesn't predict this refusal: %v", d)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/testenv/generate"
 	"github.com/leatlog/leat/stream/internal/testenv/memcluster"
 	"github.com/leatlog/leat/stream/streamtest"
@@ -121,6 +122,9 @@ func (m memoryLife) edit(returns bool) {
 	} else {
 		p = m.proposeEdits(facts, generate.Edits...)
 	}
+	if p != nil {
+		m.checkFirstAdvice(m.compareAfterRetention(p.Next), p, m.compareAfterRetention)
+	}
 	m.carryOut(p, facts)
 }
 
@@ -171,20 +175,40 @@ func (m memoryLife) facts() generate.Facts {
 func (m memoryLife) carryOut(p *proposal, facts generate.Facts) {
 	for round := 0; p != nil && round < mostRefusals; round++ {
 		m.introduce(p)
-		compared, err := m.memory().Compare(plan.Open(m.build(p.Next)))
-		m.must(err)
-		m.checkComparison(compared.Comparison, p)
-		m.checkWasWarned(compared.Comparison, p, facts)
+		compared := m.compare(p.Next)
+		m.checkComparison(compared, p)
+		m.checkFirstAdvice(compared, p, m.compare)
+		m.checkVerdict(p, facts)
 		if len(p.Refusals) == 0 {
-			m.lastPlan = compared.Comparison
+			m.lastPlan = compared
 			m.deploy(p, facts)
 			return
 		}
-		if p.Refusals[generate.LosesRecords] != nil && !says(m.driver.Deploy(p.Next.Build("")), string(generate.LosesRecords)) {
+		if p.Refusals[generate.LosesRecords] != nil && !says(m.driver.Deploy(p.Next.Build("")), "the rebuild would lose history") {
 			m.t.Fatal("the verification hasn't refused the rebuild")
 		}
 		p = m.proposeWaysOut(p, facts)
 	}
+}
+
+func (m memoryLife) compare(next generate.Case) *deploy.Comparison {
+	compared, err := m.memory().Compare(plan.Open(m.build(next)))
+	m.must(err)
+	return compared.Comparison
+}
+
+// compareAfterRetention pretends that all inputs have lost their oldest records, which leads to many more refusals.
+func (m memoryLife) compareAfterRetention(next generate.Case) *deploy.Comparison {
+	running := m.memory().Manifest
+	history := &deploy.History{Commits: m.memory().Offsets(), Losses: map[string]deploy.Loss{}}
+	for _, t := range running.Topics {
+		history.Losses[t.Topic] = deploy.Loss{Beginning: t.Role == "source"}
+	}
+	compared, err := deploy.Advised(m.compare(next).Program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+		return deploy.NewComparison(running, edited, history), nil
+	})
+	m.must(err)
+	return compared
 }
 
 // deploy cuts over at the fence, or somewhere in a load if the model can tell the results.

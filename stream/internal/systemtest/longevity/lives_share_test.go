@@ -1,6 +1,7 @@
 package longevity
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -19,11 +20,8 @@ const (
 	refusedEdit  = "first attempt: refused"
 )
 
-// beforeCause and specifics match the parts of a refusal that differ between two programs with the same problem.
-var (
-	beforeCause = regexp.MustCompile(`^.*because `)
-	specifics   = regexp.MustCompile(`"[^"]*"|\S*\d\S*`)
-)
+// specifics matches the parts of a cause that differ between two programs with the same problem.
+var specifics = regexp.MustCompile(`"[^"]*"|\S*\d\S*`)
 
 func (l *life) noteFirstAttempt(got *deploy.Comparison, p *proposal) {
 	if slices.Contains(p.what, wayOut) || slices.Contains(p.what, string(generate.Break)) {
@@ -50,7 +48,7 @@ func (l *life) noteFirstAttempt(got *deploy.Comparison, p *proposal) {
 	}
 	l.note(refusedEdit)
 	l.note("refused edit: " + p.what[0])
-	cause := beforeCause.ReplaceAllString(got.Differences[first].What, "")
+	cause := cmp.Or(got.Differences[first].Cause, string(got.Differences[first].Reason))
 	l.note("refused because: " + specifics.ReplaceAllString(cause, "X"))
 }
 

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/slow"
@@ -25,7 +24,12 @@ func undoAfterLoss(l *life) {
 		}
 		l.write()
 		l.fence()
-		l.carryOut(l.proposeRollback(l.facts()))
+		facts := l.facts()
+		p := l.proposeRollback(facts)
+		if p != nil && p.Next.IsRollback() && len(facts.Unfinished) == 0 {
+			l.checkWasRefusalPredicted(l.comparePlan(p.Next))
+		}
+		l.carryOut(p)
 	}
 }
 
@@ -49,10 +53,6 @@ func unfinishedSteps(m *deploy.Manifest) (steps []int) {
 	return steps
 }
 
-func (l *life) wasWarned(warning string) bool {
-	return slices.ContainsFunc(l.lastPlan.Differences, func(d deploy.Difference) bool { return strings.HasPrefix(d.What, warning) })
-}
-
 // Each life edits its program twice, undoes the second edit, and deploys it again.
 func TestRollbacksInMemory(t *testing.T) {
 	runInMemory(t, seeds(t, slow.Rounds(3, 15)), returnsTwice)
@@ -60,26 +60,35 @@ func TestRollbacksInMemory(t *testing.T) {
 
 func returnsTwice(_ memoryLife, edit int) bool { return edit >= 2 }
 
-// checkWasWarned checks that a rollback is refused, or would be after a crash, only if the plan of the deploy before it has said so.
-func (l *life) checkWasWarned(rollback *deploy.Comparison, p *proposal, facts generate.Facts) {
-	if !p.Next.IsRollback() || len(facts.Unfinished) > 0 {
+// checkWasRefusalPredicted checks that the rollback of a running program is refused if, and only if, its plan has said so.
+func (l *life) checkWasRefusalPredicted(rollback *deploy.Comparison) {
+	l.note("rollback: " + string(l.lastPlan.Rollback))
+	if isRefused := deploy.ClassOf(rollback.Differences) == deploy.Incompatible; isRefused != (l.lastPlan.Rollback == deploy.RollbackRefused) {
+		l.t.Fatalf("the last deploy's verdict on a rollback was %q, but the rollback's plan is:\n%v", l.lastPlan.Rollback, rollback)
+	}
+}
+
+// checkVerdict checks that a rollback turns out exactly as the plan of the deploy before it has said.
+func (m memoryLife) checkVerdict(p *proposal, facts generate.Facts) {
+	if !p.Next.IsRollback() || len(facts.Unfinished) > 0 || slices.Contains(p.what, wayOut) {
 		return
 	}
 	if len(p.CaughtUp) > 0 && slices.Contains(slices.Collect(maps.Values(p.Actions)), model.Refill) {
-		l.note("rollback: with a catch-up and a refill")
+		m.note("rollback: with a catch-up and a refill")
 	}
-	if l.wasWarned(deploy.Irreversible) {
-		l.note(fmt.Sprintf("rollback: warned, refused %v", len(p.Refusals) > 0))
-		return
-	}
-	if len(p.Refusals) > 0 {
-		l.t.Fatal("the rollback is refused, although the last deploy's plan had no warning")
-	}
+	rollback := m.compare(p.Next)
 	needsDrain := slices.ContainsFunc(rollback.Differences, func(d deploy.Difference) bool {
 		return !d.Dropped && slices.ContainsFunc(rollback.Running.DrainablePlaces(), d.Abandons)
 	})
-	l.note(fmt.Sprintf("rollback: needs a drain %v", needsDrain))
-	if needsDrain && !l.wasWarned(deploy.IrreversibleAfterCrash) {
-		l.t.Fatal("the rollback would be refused after a crash, although the last deploy's plan had no warning")
+	if needsDrain && m.lastPlan.Rollback == deploy.RollbackWorks {
+		m.t.Fatal("the rollback would be refused after a crash, although the last deploy's plan didn't say so")
+	}
+	rollback.JudgeLosses(deploy.FormerRunning(true), nil)
+	m.checkWasRefusalPredicted(rollback)
+	startsEmpty := func(d deploy.Decision) bool { return d.Action == deploy.StartEmpty }
+	keepsResults := func(d deploy.Decision) bool { return d.Action == deploy.Continue }
+	isIncomplete := slices.ContainsFunc(rollback.Decisions, startsEmpty) || slices.ContainsFunc(rollback.Outputs, keepsResults)
+	if m.lastPlan.Rollback == deploy.RollbackIncomplete && !isIncomplete {
+		m.t.Fatalf("the rollback is complete, although the last deploy's plan had a warning:\n%v", rollback)
 	}
 }

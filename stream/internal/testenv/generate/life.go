@@ -41,6 +41,8 @@ type Life struct {
 	// Extend, if set, adds operators that the model doesn't know.
 	Extend func(*topology.Topology) `json:"-"`
 	History
+	// advisedMigrations has the options that [Editor.Follow] has added, by step.
+	advisedMigrations map[int]topology.SerdeOption
 	// hasCopies is set in an edited case if the compiler copies a table into a later stage.
 	hasCopies bool
 
@@ -282,11 +284,11 @@ func targetOf[K, V any](s *step, key topology.Serde[K], value topology.Serde[V])
 // migrations returns the options for [Life.Migrations], numbered from first. The migrations leave values unchanged,
 // so they don't affect the results.
 func (s *step) migrations(first int) (list []topology.SerdeOption) {
-	if !s.storesStrings() {
-		return nil
-	}
-	for i := range s.Migrations {
+	for i := 0; i < s.Migrations && s.storesStrings(); i++ {
 		list = append(list, topology.Migrate(first+i, func(v string) string { return v }))
+	}
+	if advised := s.advisedMigrations[s.id]; advised != nil {
+		list = append(list, advised)
 	}
 	return list
 }

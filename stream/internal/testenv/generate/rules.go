@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/testenv/model"
 )
 
@@ -26,18 +27,18 @@ type Facts struct {
 	KeepsChangelogs bool
 }
 
-// Reason is a reason for refusing a deploy. Its value is a substring of the error message.
-type Reason string
+// Reason is a reason for refusing a deploy.
+type Reason = deploy.Reason
 
 // The reasons.
 const (
-	NotExact     Reason = "it can't be rebuilt exactly"
-	NoHistory    Reason = "its history can't be recomputed"
-	NeedsOutput  Reason = "that can't be corrected"
-	NeedsDropped Reason = "removed, but"
-	MovedAcross  Reason = "must be empty, because"
+	NotExact     = deploy.InexactRebuild
+	NoHistory    = deploy.NoHistory
+	NeedsOutput  = deploy.StaleOutput
+	NeedsDropped = deploy.Removed
+	MovedAcross  = deploy.MovedOperator
 	// LosesRecords is found by verifying the rebuild, so --plan doesn't show it.
-	LosesRecords Reason = "the rebuild would lose history"
+	LosesRecords = deploy.LostRecords
 )
 
 // Prediction says what a deploy must do.

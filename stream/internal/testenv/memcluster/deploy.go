@@ -113,7 +113,7 @@ func (c *Cluster) Compare(p *plan.Physical) (*Deploy, error) {
 		return nil, err
 	}
 	d.next = New(p.WithRebuilds(d.Program.Rebuilds()), c.app, layout, sizes)
-	d.WarnIfIrreversible(history)
+	d.JudgeRollback(history)
 	return d, nil
 }
 
@@ -131,15 +131,10 @@ func (d *Deploy) settleDifferences() {
 			}
 		}
 	}
-	isRefusedAnyway := deploy.ClassOf(d.Differences) == deploy.Incompatible
-	for _, p := range c.Snapshot(time.Time{}).Waiting(c.Manifest.Places()) {
-		if i := slices.IndexFunc(d.Differences, func(difference deploy.Difference) bool { return difference.Abandons(p) }); i >= 0 {
-			if !isRefusedAnyway && d.Differences[i].CanAwaitDrain(p) {
-				d.NeedsDrain = true
-			}
-			d.Differences[i].Loses(p, "unfinished records wait in it")
-		}
-	}
+	waiting := c.Snapshot(time.Time{}).Waiting(d.AbandonedPlaces())
+	canAwaitDrain := func(p deploy.Place) bool { return d.Abandoning(p).CanAwaitDrain(p) }
+	d.NeedsDrain = deploy.ClassOf(d.Differences) != deploy.Incompatible && slices.ContainsFunc(waiting, canAwaitDrain)
+	d.JudgeLosses(deploy.FormerStopped, waiting)
 	d.Class = deploy.ClassOf(d.Differences)
 	if d.Class == deploy.Incompatible {
 		return

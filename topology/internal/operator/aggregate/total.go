@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/bits"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -154,7 +155,7 @@ func (t Total) MarshalText() ([]byte, error) {
 type TotalSerde struct{}
 
 // Name implements Serde.
-func (TotalSerde) Name() string { return "total" }
+func (TotalSerde) Name() string { return plan.TotalFormat }
 
 // Append implements Serde.
 func (TotalSerde) Append(dst []byte, t Total) ([]byte, error) {

@@ -1,0 +1,120 @@
+package generate
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/testenv/model"
+	"github.com/leatlog/leat/topology"
+)
+
+// Follow makes the edits that a comparison advises, in the editor's copy of the refused program. The model can't predict the
+// resulting case, so it is only fit for another comparison. Follow returns an error if the generator can't express an edit.
+func (e *Editor) Follow(refused Case, compared *deploy.Comparison, edits []deploy.Edit) (Case, error) {
+	next := refused
+	next.Sinks = nil // a trial build must not replace the sinks' targets
+	next.advisedMigrations = map[int]topology.SerdeOption{}
+	var dropped []string
+	var replaced, versioned []int
+	for _, edit := range edits {
+		if edit.Kind == deploy.AddDropped {
+			dropped = append(dropped, edit.Operator)
+			continue
+		}
+		id := refused.stepOfOperator(compared.Program, edit.Operator)
+		if id < 0 {
+			return next, fmt.Errorf("no step can take the edit: %s", edit.Text)
+		}
+		how := &e.p[id].How
+		switch edit.Kind {
+		case deploy.AddMigration:
+			from, to := valueSerde(compared.Running, edit.Operator), valueSerde(compared.Program, edit.Operator)
+			next.advisedMigrations[id] = migration(edit.Version, from, to)
+			if next.advisedMigrations[id] == nil {
+				return next, fmt.Errorf("the generator lacks a migration from %s to %s", from, to)
+			}
+		case deploy.RemoveHistory:
+			how.History = false
+		case deploy.ReplaceOutput:
+			replaced = append(replaced, id)
+		default:
+			if slices.Contains(versioned, id) {
+				return next, fmt.Errorf("the operators of step %d share a version", id)
+			}
+			versioned = append(versioned, id)
+			how.Version = edit.Version
+			how.Past = map[deploy.EditKind]model.Past{deploy.AddFromNow: model.FromNow, deploy.AddFromRetained: model.FromRetained}[edit.Kind]
+		}
+	}
+	for _, id := range replaced {
+		e.rename(id)
+	}
+	if !e.isValid() {
+		return next, fmt.Errorf("the program has no room for %d new outputs", len(replaced))
+	}
+	next.Program = e.p
+	next.Extend = func(t *topology.Topology) {
+		if refused.Extend != nil {
+			refused.Extend(t)
+		}
+		for _, name := range dropped {
+			t.Dropped(name)
+		}
+	}
+	return next, nil
+}
+
+// stepOfOperator returns the step that has built an operator, or -1. An output is recognized by its topic. Any other operator
+// without a name is recognized by its version, which an [Editor] never gives to two steps.
+func (c Case) stepOfOperator(m *deploy.Manifest, name string) int {
+	at := slices.IndexFunc(m.Operators, func(o deploy.ManifestOperator) bool { return o.Name == name })
+	for id, s := range c.Program {
+		isNamed := name == stepName(id) || strings.HasPrefix(name, stepName(id)+"-")
+		writes := s.Op == model.To && at >= 0 && (strings.HasSuffix(m.Operators[at].Topic, c.Topic(id)) || strings.HasSuffix(name, c.Topic(id)))
+		if c.Has(id) && (isNamed || writes) {
+			return id
+		}
+	}
+	return slices.IndexFunc(c.Program, func(s model.Step) bool {
+		return at >= 0 && s.How.Version > 1 && s.How.Version == m.Operators[at].Version
+	})
+}
+
+// valueSerde returns the name of the serde for the values in an operator's store.
+func valueSerde(m *deploy.Manifest, operator string) (name string) {
+	for _, s := range m.Stores {
+		for _, t := range s.Types {
+			if s.Operator == operator && !t.Key {
+				name = t.Current().Serde
+			}
+		}
+	}
+	return name
+}
+
+// migration returns a Migrate option between the types of two default serdes, or nil if it doesn't know one of them.
+func migration(version int, from, to string) topology.SerdeOption {
+	switch from {
+	case "string":
+		return migrationFrom[string](version, to)
+	case "int64":
+		return migrationFrom[int64](version, to)
+	case "float64":
+		return migrationFrom[float64](version, to)
+	}
+	return nil
+}
+
+func migrationFrom[Old any](version int, to string) topology.SerdeOption {
+	switch to {
+	case "string":
+		return topology.Migrate(version, func(Old) string { return "" })
+	case "int64":
+		return topology.Migrate(version, func(Old) int64 { return 0 })
+	case "float64":
+		return topology.Migrate(version, func(Old) float64 { return 0 })
+	}
+	return nil
+}
