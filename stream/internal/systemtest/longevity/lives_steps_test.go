@@ -66,6 +66,7 @@ var steps = []step{
 	{name: "save-while-running", run: saveWhileRunning},
 	{name: "rescale-while-running", run: rescaleWhileRunning, needs: generate.Growth},
 	{name: "undo-bad-rows", run: undoBadRows},
+	{name: "overtaken-by-retention", run: overtakeByRetention},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
