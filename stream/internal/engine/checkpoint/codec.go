@@ -46,6 +46,7 @@ func (c Checkpoint) Encode() (string, error) {
 	}
 	if t := c.Timeline; len(metadata) > MaxSize && (len(t.Points) > 1 || t.Ahead != nil) {
 		c.Timeline = Timeline{Points: []Point{t.End()}, Gap: t.Gap}
+		c.Provenance.LostUntil = 0 // the timeline includes it
 		return c.Encode()
 	}
 	if len(metadata) > MaxSize && len(c.Input.Failures) > fewestSpans {
@@ -105,7 +106,7 @@ func store(c Checkpoint) (storedCheckpoint, error) {
 	stored := storedCheckpoint{Checkpoint: c}
 	stored.Timeline = Timeline{}
 	t := c.Timeline.Clone()
-	hasTimeline := len(t.Points) > 0 || t.Gap != Gap{}
+	hasTimeline := t.Points != nil || t.Ahead != nil || t.First != 0 || t.Gap != Gap{}
 	if hasTimeline || c.TopicID != [16]byte{} {
 		stored.IDAndTimeline = c.TopicID[:]
 	}

@@ -42,8 +42,9 @@ type Gap struct {
 	Kind GapKind `cbor:"1,keyasint,omitzero"`
 	// Until is the latest event time among them, or plan.NoTime.
 	Until int64 `cbor:"2,keyasint,omitzero" unit:"time"`
-	// IsOpen is set if the timeline doesn't cover all of them. The next record's time will then take the place of Until.
-	IsOpen bool `cbor:"3,keyasint,omitzero"`
+	// Unknown is nonzero if the timeline doesn't cover all of them. It is the wall time at which they were found missing. The
+	// next record's time will then raise Until, but no further than that.
+	Unknown int64 `cbor:"3,keyasint,omitzero" unit:"time"`
 }
 
 // GapKind says where records are missing.
@@ -65,7 +66,7 @@ func (g Gap) With(other Gap) Gap {
 	if g.Kind <= BeforeFirst {
 		return other
 	}
-	return Gap{Kind: max(g.Kind, other.Kind), Until: max(g.Until, other.Until), IsOpen: g.IsOpen || other.IsOpen}
+	return Gap{Kind: max(g.Kind, other.Kind), Until: max(g.Until, other.Until), Unknown: max(g.Unknown, other.Unknown)}
 }
 
 const (
@@ -84,7 +85,8 @@ func (c Commit) Timeline() Timeline {
 	if clock := c.Checkpoint.Input.Clock; clock != nil {
 		read.Time = max(read.Time, clock.Time.Time)
 	}
-	if len(t.Points) == 0 && read.Time != plan.NoTime && (read.Offset > 0 || provenance.Cut) {
+	hasRead := read.Offset > 0 || provenance.Cut
+	if len(t.Points) == 0 && hasRead && read.Time != plan.NoTime {
 		t.Points = []Point{read}
 		t.First = -1
 	}
@@ -94,7 +96,7 @@ func (c Commit) Timeline() Timeline {
 // Clone returns a copy that shares no memory.
 func (t Timeline) Clone() Timeline {
 	t.Points = slices.Clone(t.Points)
-	t.Ahead = append([]Point(nil), t.Ahead...)
+	t.Ahead = slices.Clone(t.Ahead)
 	return t
 }
 
@@ -218,11 +220,12 @@ func (t *Timeline) Forget(start int64) {
 // translate returns the timeline for a copy of the partition. A point whose records are all left behind doesn't tell whether
 // later ones are too, so it is dropped. A mirror's offsets are exact only for unread records.
 func (t Timeline) translate(partition int32, to Copy) Timeline {
-	copied := Timeline{First: -1, Gap: t.Gap}
+	copied := Timeline{Gap: t.Gap}
 	for i, p := range t.Points {
 		p.Offset = to.Offset(partition, p.Offset)
 		if isExact := p.Offset > 0 && !to.Mirrored; isExact || i == len(t.Points)-1 {
 			copied.Points = append(copied.Points, p)
+			copied.First = -1
 		}
 	}
 	for _, record := range t.Ahead {

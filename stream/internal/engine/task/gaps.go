@@ -32,7 +32,7 @@ func (t *Task) Skip(source int, from, to int64) error {
 	switch {
 	case s.spec.Internal:
 		return nil
-	case t.cfg.Cut != nil && s.inherits():
+	case t.cfg.Cut != nil && (s.inherits() || t.cfg.Cut() == nil):
 		known = &checkpoint.Timeline{}
 	case t.cfg.Cut != nil:
 		known = new(t.cfg.Cut().Commit(s.topic, s.number).Timeline())
@@ -41,7 +41,9 @@ func (t *Task) Skip(source int, from, to int64) error {
 	}
 	gap := known.Before(to, known.End().Time)
 	gap.Kind = checkpoint.Midway
-	gap.IsOpen = to > max(known.End().Offset, s.cut.offset)
+	if to > max(known.End().Offset, s.cut.offset) {
+		gap.Unknown = t.cfg.WallTime()
+	}
 	s.timeline.Gap = s.timeline.Gap.With(gap)
 	t.noticeGap()
 	t.markDirty()
@@ -166,9 +168,9 @@ func (c taskContext) NoteTime(time int64) {
 
 // noteTime adds a record of the task's own partition to the timeline. partitionTime is the time after the record.
 func (p *partition) noteTime(r *plan.Record, eventTime, partitionTime int64) {
-	if gap := &p.timeline.Gap; gap.IsOpen && partitionTime != plan.NoTime && eventTime != plan.NoTime {
-		gap.IsOpen = false
-		gap.Until = max(gap.Until, partitionTime+p.spec.DisorderMS)
+	if gap := &p.timeline.Gap; gap.Unknown != 0 && partitionTime != plan.NoTime && eventTime != plan.NoTime {
+		gap.Until = max(gap.Until, min(gap.Unknown, partitionTime+p.spec.DisorderMS))
+		gap.Unknown = 0
 		p.host.noticeGap()
 	}
 	if p.inherits() {

@@ -97,7 +97,7 @@ func timelineAfterReset(last checkpoint.Commit, topic *client.Topic, start int64
 		timeline = last.Timeline()
 		readUntil = timeline.End().Offset
 	}
-	if last.Checkpoint.IsFor(topic.ID) && !last.SetByOthers() && !timeline.Gap.IsOpen {
+	if last.Checkpoint.IsFor(topic.ID) && !last.SetByOthers() && timeline.Gap.Unknown == 0 {
 		readUntil = max(readUntil, last.Offset)
 	}
 	timeline.Gap = checkpoint.Gap{}
@@ -106,7 +106,7 @@ func timelineAfterReset(last checkpoint.Commit, topic *client.Topic, start int64
 	}
 	if fedState && start > readUntil {
 		timeline.Gap.Kind = checkpoint.AtStart
-		timeline.Gap.IsOpen = true
+		timeline.Gap.Unknown = time.Now().UnixMilli()
 	}
 	return timeline
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -256,11 +257,29 @@ func (r *restore) finalManifest(a *app) *deploy.Manifest {
 	return m
 }
 
+// keepTimeline adds to a saved offset what the app has learned since the save, so that tasks leave out the windows whose records
+// they can't read again. now is the partition's present commit.
+func (r *restore) keepTimeline(o *offset, now checkpoint.Commit) error {
+	saved := o.saved
+	saved.Timeline = now.Timeline()
+	if !now.Checkpoint.IsFor(saved.TopicID) || saved.Timeline.End().Offset <= o.Offset {
+		return nil
+	}
+	saved.Timeline.Gap = o.saved.Timeline.Gap
+	if slices.Contains(r.incomplete, o.Topic) { // the user has accepted the loss, whose extent the task will find
+		saved.Timeline.Gap = saved.Timeline.Gap.With(checkpoint.Gap{Kind: checkpoint.AtStart, Until: plan.NoTime})
+	}
+	return o.setCheckpoint(saved)
+}
+
 // commitOffsets replaces all offsets of an app that are not kept.
 func (r *restore) commitOffsets(ctx context.Context, a *app) error {
 	offsets := map[client.Partition]client.Offset{}
 	rewound := r.progress.Rewound[a.ID]
 	for _, o := range a.Offsets {
+		if err := r.keepTimeline(&o, r.present[a.ID].decoded[o.partition()]); err != nil {
+			return err
+		}
 		if t := r.topic(o.Topic); rewound > 0 && t != nil && !t.Kind.isOwn() {
 			saved := o.saved
 			saved.Task.Rewound = max(saved.Task.Rewound, rewound)

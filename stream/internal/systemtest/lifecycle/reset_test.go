@@ -77,6 +77,41 @@ func TestResetLeavesOutIncompleteWindows(t *testing.T) {
 	c.expectHours("second", grace, "3:2 4:1")
 }
 
+func TestRestoreLeavesOutIncompleteWindows(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.sendMinutes(0, 10, 70)
+	c.expectHours("v", 0, "0:1")
+	dir := c.save(admin.SaveOptions{})
+	c.sendMinutes(0, 80, 130)
+	lost := c.inputEnds()
+	c.sendMinutes(0, 140, 190, 250)
+	c.expectHours("v", 0, "0:1 1:2 2:2 3:1")
+
+	c.must(c.client.DeleteRecords(c.Context(), lost))
+	c.config.AcceptLostRecords = true
+	c.restore(dir)
+	c.config.AcceptLostRecords = false
+	c.expectHours("v", 0, "0:1 1:2 2:2 3:1 3:1")
+}
+
+func TestRetentionOvertakesTheResetOfATotal(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("a")
+	c.run(joined())
+	c.reset()
+	c.must(c.client.DeleteRecords(c.Context(), c.inputEnds()))
+	c.send("b")
+	c.wantError(c.try(joined()), "start once with --accept-lost-records")
+	c.config.AcceptLostRecords = true
+	c.run(joined())
+	c.config.AcceptLostRecords = false
+	c.send("c")
+	c.run(joined())
+	c.expect(c.values(out.Name), "a b bc")
+}
+
 // If no record is retained, only the checkpoints tell which windows are incomplete.
 func TestRepeatedResetRemembersWhatAMoveHasCut(t *testing.T) {
 	t.Parallel()
