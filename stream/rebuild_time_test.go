@@ -424,6 +424,39 @@ func TestFromRetainedJoinsAgainstAllRowsOfAKeptTable(t *testing.T) {
 	r.awaitRows(r.rows, map[string]string{"shop": "1Rome!2Rome!"})
 }
 
+func TestKeptTableGrowsDuringARebuild(t *testing.T) {
+	slow.Test(t)
+	r := newRebuilding(t)
+	users := r.topic("users", 2)
+	program := func(version int) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(r.in).JoinTable(from(users).ToTable("users"), concatenate).GroupBy("by-nothing", everything).
+				Sum("views", func(string) int64 { return int64(version) }, topology.Version(version).FromRetained()).
+				MapValues(func(n int64) string { return fmt.Sprint(n) }).To(textTopic(r.rows))
+		})
+	}
+	views := 0
+	signUpUntil := func(what string, done func() bool) {
+		await.True(t, what, func() bool {
+			views++
+			first := row(strconv.Itoa(views), "v", minute(views))
+			r.produce(users, first)
+			r.produce(r.in, first)
+			return done()
+		})
+	}
+	old := r.start(program(1), nil)
+	signUpUntil("there are some users", func() bool { return views == 5 })
+	r.awaitRows(r.rows, map[string]string{"all": "5"})
+	r.deleteAllRecords(users)
+
+	next := r.start(program(2), nil)
+	signUpUntil("the rebuild has followed for a while", func() bool { return next.Ready() == nil && views >= 30 })
+	r.awaitRows(r.rows, map[string]string{"all": strconv.Itoa(views)})
+	old.stop()
+	r.awaitRows(r.rows, map[string]string{"all": strconv.Itoa(2 * views)})
+}
+
 // Compaction has removed the customer's first row, and the app hasn't read the second one.
 func TestFromRetainedWithAnUnreadUpdate(t *testing.T) {
 	slow.Test(t)

@@ -13,7 +13,7 @@ type Cut struct {
 	Inputs map[string][]checkpoint.Commit
 	// Included says which input records are already part of the rows that the rebuild copies from retired stores.
 	Included map[string][]checkpoint.Bookmark
-	// CurrentRows lists the compacted inputs whose rows precede all other input.
+	// CurrentRows lists the compacted inputs and the changelogs whose rows precede all other input.
 	CurrentRows []string
 	// Bounds limits event time, by store and partition.
 	Bounds map[string][]plan.Bounds
@@ -146,6 +146,19 @@ func (t *Task) followCut() {
 func (s *source) extendLoad() {
 	if in, ok := s.input.(*topicInput); ok && s.ownPosition() < in.loadedUntil {
 		in.loadedUntil = max(in.loadedUntil, s.cut.offset)
+	}
+}
+
+// awaitRowsFor makes a chunk of input wait for the rows that the serving program has written to the changelogs that the task
+// loads. A proof of order isn't enough, because it may date from before that program had processed the chunk.
+func (t *Task) awaitRowsFor(reader *source, chunk []plan.Record) {
+	if t.rebuild.cut == nil || len(chunk) == 0 || reader.spec.FromChangelog {
+		return
+	}
+	for _, s := range t.merge.sources {
+		if s.spec.FromChangelog && slices.Contains(t.rebuild.cut.CurrentRows, s.topic) {
+			s.loadUntil = s.cut.offset
+		}
 	}
 }
 

@@ -32,6 +32,8 @@ type source struct {
 	inFlight []plan.InFlight
 	// target is the offset up to which a drain must read the partition, or 0.
 	target int64
+	// loadUntil is the offset up to which a rebuild must read this changelog before any other source continues, or 0.
+	loadUntil int64
 	// proof is the proof of order that an ordered source is using, see proof.go.
 	proof plan.Progress
 	// fetchedAtIdleStep is how far the source had been fetched when the task last skipped idle partitions. It is used to
@@ -146,6 +148,7 @@ func (t *Task) Needs(source int) bool {
 // is the last record's leader epoch. The caller must not change the records until Needs returns true again. An empty
 // chunk only advances the position, for example past transaction markers.
 func (t *Task) Add(source int, records []plan.Record, next int64, epoch int32) {
+	t.awaitRowsFor(t.sources[source], records)
 	buffer := &t.sources[source].buffer
 	before := buffer.end
 	buffer.add(records, next, epoch)

@@ -262,6 +262,9 @@ func (p *Position) FirstCheckpoint(topic string, partition int32, offset int64) 
 	if slices.Contains(p.pending.LoadFirst, topic) && served.Offset > first.Input.LoadedUntil() {
 		first.Input.Clock = &checkpoint.Clock{Time: watermark.NoRecords, LoadedUntil: served.Offset}
 	}
+	if slices.Contains(p.pending.LoadFirst, topic) && p.plan.Input(topic).FromChangelog { // its later rows have no place in time either
+		first.Input.Clock = &checkpoint.Clock{Time: watermark.NoRecords, LoadedUntil: math.MaxInt64}
+	}
 	return first
 }
 

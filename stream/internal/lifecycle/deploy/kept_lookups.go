@@ -8,7 +8,8 @@ import (
 
 // Suppose that an app keeps a table of users, and that retention has deleted last year's sign-ups. A rebuild that computed its
 // own table from that topic would find no row for most users. So it loads the app's table from its changelog, before all other
-// input, and joins against those current rows. That is only exact for recent records, so it takes FromRetained.
+// input, and joins against those current rows. A row that changes meanwhile applies as soon as it is read. So the results
+// differ from those in time order, and take FromRetained.
 
 // outlivingTables returns the tables that the deploy keeps, and that have rows which their retained input wouldn't give.
 func (c *comparison) outlivingTables() []*ManifestOperator {
