@@ -120,7 +120,7 @@ func TestStatesAreRightOrRefused(t *testing.T) {
 	unrebuildable := c.runReport(func(t *topology.Topology) {
 		first.States("renamed", t.From(first.Events(), topology.StartLatest()))
 	}, func(ctx context.Context, _ *stream.App) { <-ctx.Done() })
-	if unrebuildable == nil || !strings.Contains(unrebuildable.Error(), "compute it from all events with `leat app reset report`") {
+	if unrebuildable == nil || !strings.Contains(unrebuildable.Error(), "start the app over with `leat app reset report`") {
 		t.Errorf("the start has ended with %v", unrebuildable)
 	}
 	_, err = admin.Reset(c.ctx, config, admin.ResetOptions{})

@@ -85,8 +85,12 @@ var instructions = map[EditKind]string{
 	ReplaceOutput:   "make %[1]q write to a new topic, or to a sink with a new name and an empty target",
 }
 
+// groupedRowsSuffix ends the name of the operator that holds the store of a table's GroupBy.
+const groupedRowsSuffix = ".rows"
+
 // NewEdit returns an edit that concerns one operator. version is 0 if the kind has none.
 func NewEdit(kind EditKind, operator string, version int) Edit {
+	operator = strings.TrimSuffix(operator, groupedRowsSuffix) // the user knows only the GroupBy
 	return Edit{Kind: kind, Operator: operator, Version: version, Text: fmt.Sprintf(instructions[kind], operator, version)}
 }
 
@@ -226,14 +230,15 @@ func (m *Manifest) addMigration(o *ManifestOperator, version int, running *Manif
 		return now
 	}
 	for _, part := range m.storeOperators() {
-		if was := running.anyStore(part.Store); was != nil && (part == o || (part.CopyOf != "" && part.CopyOf == o.Store)) {
+		isCopy := part.CopyOf != "" && part.CopyOf == o.Store
+		if was := running.anyStore(part.Store); was != nil && (part == o || isCopy) {
 			now := find(m.Stores, part.Store)
 			now.Types = migrated(was.Types, now.Types, !now.Permanent)
 		}
 	}
 	for i, t := range m.Repartitions {
 		was := running.anyRepartition(t.Topic)
-		if was != nil && t.Operator == o.Name {
+		if was != nil && t.Operator == strings.TrimSuffix(o.Name, groupedRowsSuffix) {
 			m.Repartitions[i].Types = migrated(was.Types, t.Types, false)
 		} else if was != nil && was.Combined && t.mergingStore() == o.Store {
 			partials := was.Types[len(was.Types)-1:]

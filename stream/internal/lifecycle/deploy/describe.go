@@ -277,7 +277,8 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) []Choice {
 		retained := c.raise(o, AddFromRetained).Noting(c.costOfRetained(o))
 		choices = append(choices, retained.To("rebuild it from the retained records and the current table rows", LosesSomeData))
 	}
-	switch fromNow := c.raise(o, AddFromNow); {
+	fromNow := c.raise(o, AddFromNow)
+	switch {
 	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:
 		return append(choices, Manual("undo the change, or add the new operator under another name").Keeping())
 	case c.isLoadedTable(o):
@@ -296,10 +297,10 @@ func (c *comparison) waysToKeep(o *ManifestOperator) (choices []Choice) {
 		return nil
 	}
 	if c.isRollback() {
-		return []Choice{Manual("stay with the newer program, or add a topology.Migrate to it that converts the rows back").Keeping()}
+		choices = append(choices, Manual("add a topology.Migrate to it that converts the rows back").If("you can stay with the newer program"))
 	}
 	change, isRedefined := c.redefinition(was, now)
-	choices = change.Choices
+	choices = append(choices, change.Choices...)
 	if !isRedefined && find(c.old.Stores, o.Store) != nil {
 		if slices.Equal(was.ownVersions(), now.ownVersions()) && !c.new.canBeFilled(o) { // the change is upstream
 			choices = append(choices, was.migration())
@@ -337,14 +338,11 @@ func (c *comparison) raise(o *ManifestOperator, kind EditKind) Edit {
 	return NewEdit(kind, c.new.declaredName(o), version)
 }
 
-// groupedRowsSuffix ends the name of the operator that holds the store of a table's GroupBy.
-const groupedRowsSuffix = ".rows"
-
 // declaredName returns the name by which the user knows an operator, or the one whose helper it is.
 func (m *Manifest) declaredName(o *ManifestOperator) string {
 	for _, part := range m.partsOf(o) {
 		if s := find(m.Stores, part.Store); s != nil && s.Suffix == "" {
-			return strings.TrimSuffix(part.Name, groupedRowsSuffix)
+			return part.Name
 		}
 	}
 	return o.Name

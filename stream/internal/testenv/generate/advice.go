@@ -16,8 +16,9 @@ func (e *Editor) Follow(refused Case, compared *deploy.Comparison, edits []deplo
 	next := refused
 	next.Sinks = nil // a trial build must not replace the sinks' targets
 	next.advisedMigrations = map[int]topology.SerdeOption{}
+	next.advisedGroupings = map[int][]topology.RepartitionOption{}
 	var dropped []string
-	var replaced, versioned []int
+	var replaced []int
 	for _, edit := range edits {
 		if edit.Kind == deploy.AddDropped {
 			dropped = append(dropped, edit.Operator)
@@ -27,25 +28,32 @@ func (e *Editor) Follow(refused Case, compared *deploy.Comparison, edits []deplo
 		if id < 0 {
 			return next, fmt.Errorf("no step can take the edit: %s", edit.Text)
 		}
-		how := &e.p[id].How
+		isGrouping := e.p[id].Op == model.Regroup && edit.Operator == stepName(id)
 		switch edit.Kind {
 		case deploy.AddMigration:
 			from, to := valueSerde(compared.Running, edit.Operator), valueSerde(compared.Program, edit.Operator)
-			next.advisedMigrations[id] = migration(edit.Version, from, to)
-			if next.advisedMigrations[id] == nil {
+			option := migration(edit.Version, from, to)
+			if option == nil {
 				return next, fmt.Errorf("the generator lacks a migration from %s to %s", from, to)
 			}
+			if isGrouping {
+				next.advisedGroupings[id] = append(next.advisedGroupings[id], option)
+			} else {
+				next.advisedMigrations[id] = option
+			}
 		case deploy.RemoveHistory:
-			how.History = false
+			e.p[id].How.History = false
 		case deploy.ReplaceOutput:
 			replaced = append(replaced, id)
 		default:
-			if slices.Contains(versioned, id) {
-				return next, fmt.Errorf("the operators of step %d share a version", id)
+			advised := e.p[id]
+			advised.How.Version = edit.Version
+			advised.How.Past = map[deploy.EditKind]model.Past{deploy.AddFromNow: model.FromNow, deploy.AddFromRetained: model.FromRetained}[edit.Kind]
+			if isGrouping {
+				next.advisedGroupings[id] = append(next.advisedGroupings[id], (&step{Step: &advised}).version())
+			} else {
+				e.p[id] = advised
 			}
-			versioned = append(versioned, id)
-			how.Version = edit.Version
-			how.Past = map[deploy.EditKind]model.Past{deploy.AddFromNow: model.FromNow, deploy.AddFromRetained: model.FromRetained}[edit.Kind]
 		}
 	}
 	for _, id := range replaced {
@@ -86,7 +94,7 @@ func (c Case) stepOfOperator(m *deploy.Manifest, name string) int {
 func valueSerde(m *deploy.Manifest, operator string) (name string) {
 	for _, s := range m.Stores {
 		for _, t := range s.Types {
-			if s.Operator == operator && !t.Key {
+			if strings.TrimSuffix(s.Operator, ".rows") == operator && !t.Key {
 				name = t.Current().Serde
 			}
 		}

@@ -230,6 +230,9 @@ func (s *step) repartitionOptions() (list []topology.RepartitionOption) {
 	if s.choose(4) == 1 {
 		list = append(list, topology.KeySerde(serde.String), topology.ValueSerde(serde.String))
 	}
+	if s.Op == model.Regroup {
+		return append(list, s.advisedGroupings[s.id]...)
+	}
 	for _, m := range s.migrations(2) {
 		list = append(list, m)
 	}

@@ -42,7 +42,9 @@ type Life struct {
 	Extend func(*topology.Topology) `json:"-"`
 	History
 	// advisedMigrations has the options that [Editor.Follow] has added, by step.
+	// advisedGroupings has those for the GroupRows in a Regroup step, which has a store of its own.
 	advisedMigrations map[int]topology.SerdeOption
+	advisedGroupings  map[int][]topology.RepartitionOption
 	// hasCopies is set in an edited case if the compiler copies a table into a later stage.
 	hasCopies bool
 
