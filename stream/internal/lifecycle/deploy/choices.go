@@ -140,17 +140,22 @@ func (e Edit) String() string {
 
 // String returns the choice as a sentence.
 func (c Choice) String() string {
-	if len(c.Edits) == 0 {
+	switch {
+	case len(c.Edits) == 0:
 		return "the first advice above resolves this too"
+	case c.If != "":
+		return "if " + c.If + ", " + c.Steps()
 	}
-	var edits []string
+	return "to " + c.Goal + ", " + c.Steps()
+}
+
+// Steps returns the instructions for the choice's edits.
+func (c Choice) Steps() string {
+	var steps []string
 	for _, e := range c.Edits {
-		edits = append(edits, e.String())
+		steps = append(steps, e.String())
 	}
-	if c.If != "" {
-		return "if " + c.If + ", " + strings.Join(edits, "; and ")
-	}
-	return "to " + c.Goal + ", " + strings.Join(edits, "; and ")
+	return strings.Join(steps, "; and ")
 }
 
 // Advice returns the difference's hint and choices as sentences.

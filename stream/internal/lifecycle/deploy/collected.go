@@ -300,7 +300,7 @@ func (o obstacle) explained() string {
 	if o.remedy == nil {
 		return "because " + o.why
 	}
-	return fmt.Sprintf("because %s (%s)", o.why, o.remedy.Edits[0])
+	return fmt.Sprintf("because %s (%s)", o.why, o.remedy.Steps())
 }
 
 // effectOfCollection says what an output will receive from its collector, or why its results can't be collected.

@@ -27,7 +27,7 @@ func warnOfRollback(ctx context.Context, c *client.Client, compared *deploy.Comp
 	found, err := rewrite.Find(ctx, c)
 	for _, f := range found {
 		if f.Accept != nil {
-			why := fmt.Sprintf("%s; to allow a rollback, %v to this deploy", f.What, f.Accept.Edits[0])
+			why := fmt.Sprintf("%s; to allow a rollback, %s to this deploy", f.What, f.Accept.Steps())
 			compared.WarnOfRollback(deploy.RollbackRefused, writerOf(compared.Running, f.Topic), why)
 		}
 	}
