@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -60,43 +61,41 @@ func (c Commits) hasGap(topic string, kind checkpoint.GapKind) bool {
 	return slices.ContainsFunc(c[topic], func(one checkpoint.Commit) bool { return one.Checkpoint.Timeline.Gap.Kind >= kind })
 }
 
-// TruncationsAtReset returns the truncated partitions, by topic, that an app is about to reread after a reset.
-func (c Commits) TruncationsAtReset() map[string][]Truncation {
+// RewoundInputs returns the inputs whose state a reset has deleted, and that the app has yet to read again.
+func (c Commits) RewoundInputs() []string {
+	return slices.DeleteFunc(slices.Collect(maps.Keys(c)), func(topic string) bool {
+		return !slices.ContainsFunc(c[topic], func(one checkpoint.Commit) bool { return one.Checkpoint.Reset.FedState })
+	})
+}
+
+// Truncations describes, by topic, what a recomputation lacks if the partitions begin at some offsets. reread has its own commits
+// so far. The records that it has already read aren't lost.
+func (c Commits) Truncations(starts plan.Offsets, reread Commits) map[string][]Truncation {
 	lost := map[string][]Truncation{}
-	for topic, partitions := range c {
-		for partition, commit := range partitions {
-			if !commit.Checkpoint.Reset.FedState {
-				continue
+	for topic := range starts {
+		reached := c.latestTime(topic)
+		for i := range int32(max(len(starts[topic]), len(c[topic]))) {
+			start := starts.At(topic, i)
+			own := reread.at(topic, i)
+			gap := own.Checkpoint.Timeline.Gap
+			if own.Checkpoint.Task.Commits == 0 || own.Offset < start {
+				gap = c.GapBefore(topic, i, start)
 			}
-			if gap := c.GapBefore(topic, int32(partition), commit.Offset); gap.Kind != checkpoint.NoGap {
-				lost[topic] = append(lost[topic], Truncation{gap, c.latestTime(topic)})
+			if gap.Kind != checkpoint.NoGap {
+				lost[topic] = append(lost[topic], Truncation{gap, reached})
 			}
 		}
 	}
 	return lost
 }
 
-// FindTruncations sets h.Truncations from the other fields. If the deploy's rebuild has begun, pending is that rebuild and
-// rebuilt has its commits. Only the records that the rebuild hasn't read then count as lost.
-func (h *History) FindTruncations(pending *Rebuild, rebuilt Commits) {
-	h.Truncations = map[string][]Truncation{}
-	for topic, loss := range h.Losses {
-		if !loss.Beginning {
-			continue
-		}
-		isReadInFull := pending != nil && !slices.Contains(pending.Seeds.Resumed, topic)
-		for i := range int32(max(len(h.Starts[topic]), len(h.Commits[topic]))) {
-			start := h.Starts.At(topic, i)
-			own := rebuilt.at(topic, i)
-			gap := own.Checkpoint.Timeline.Gap
-			if hasReadOn := isReadInFull && own.Checkpoint.Task.Commits > 0 && own.Offset >= start; !hasReadOn {
-				gap = h.Commits.GapBefore(topic, i, start)
-			}
-			if gap.Kind != checkpoint.NoGap {
-				h.Truncations[topic] = append(h.Truncations[topic], Truncation{gap, h.Commits.latestTime(topic)})
-			}
-		}
-		if h.Truncations[topic] == nil {
+// FindTruncations sets h.Truncations, and clears the losses that come too late to affect a rebuild with some commits.
+func (h *History) FindTruncations(rebuilt Commits) {
+	h.Truncations = h.Commits.Truncations(h.Starts, rebuilt)
+	for topic := range h.Starts {
+		loss := h.Losses[topic]
+		if !loss.Beginning || h.Truncations[topic] == nil {
+			delete(h.Truncations, topic)
 			h.Losses[topic] = Loss{Compacted: loss.Compacted}
 		}
 	}

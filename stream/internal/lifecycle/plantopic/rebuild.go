@@ -47,8 +47,11 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 		if err != nil {
 			return nil, err
 		}
+		for _, topic := range o.Pending.Seeds.Resumed { // the rebuild hasn't read these from their beginning
+			delete(rebuilt, topic)
+		}
 	}
-	h.FindTruncations(o.Pending, rebuilt)
+	h.FindTruncations(rebuilt)
 	h.Records = countProcessed(h.Starts, commits)
 	if running.IsRecorded() { // otherwise the deploy creates the plan topic, which would change the incarnation
 		h.Incarnation, err = readIncarnation(ctx, c, app)

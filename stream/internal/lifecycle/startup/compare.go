@@ -194,7 +194,9 @@ func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy
 	mine.NoteAcceptedDuplicates(old, c.cfg.AcceptDuplicatesIn)
 	mine.NoteHandoverTime(c.cfg.Now())
 	if admitted {
-		c.leaveOutTruncated(old, mine, commits)
+		if err := c.leaveOutTruncated(ctx, old, mine, commits); err != nil {
+			return v, err
+		}
 	}
 	v.previous = old
 	v.commits = commits

@@ -15,12 +15,18 @@ import (
 // leaveOutTruncated makes a rebuild, or an app that was reset, skip the windows whose input retention has partly
 // deleted. Recomputing them would replace correct results with wrong ones. The tasks themselves deal with records that are
 // deleted later.
-func (c *Checker) leaveOutTruncated(old, mine *deploy.Manifest, commits deploy.Commits) {
-	lost := commits.TruncationsAtReset()
+func (c *Checker) leaveOutTruncated(ctx context.Context, old, mine *deploy.Manifest, commits deploy.Commits) error {
+	var lost map[string][]deploy.Truncation
 	var seeds deploy.Seeds
 	if f := c.cfg.Follower; f != nil {
 		lost = f.Rebuild().Truncations()
 		seeds = f.Rebuild().Seeds
+	} else if rewound := commits.RewoundInputs(); len(rewound) > 0 {
+		starts, err := plantopic.ReadStarts(ctx, c.client, rewound)
+		if err != nil {
+			return err
+		}
+		lost = commits.Truncations(starts, nil)
 	}
 	for _, o := range mine.LeaveOutTruncated(old, lost) {
 		if !seeds.Has(o.Store) {
@@ -29,6 +35,7 @@ func (c *Checker) leaveOutTruncated(old, mine *deploy.Manifest, commits deploy.C
 				Msg("an input has lost its oldest records, so the windows that begin at or before this time are left out and keep their previous results")
 		}
 	}
+	return nil
 }
 
 // inputStartInterval is how often a process looks up how far retention has advanced.
