@@ -13,7 +13,7 @@
 //  1. A survey reads the app's offsets, and then the ends of its topics.
 //  2. Each volatile partition's file is extended up to that end. A topic is volatile if the app can make its records
 //     disappear, by compaction or by deleting what it has processed.
-//  3. The offsets are read again. If they are the same, the files and the survey describe one moment.
+//  3. The survey is repeated. If no app has advanced, the files and the earlier survey describe one moment.
 //
 // Suppose that the first pass copies a changelog up to offset 1,000. Meanwhile the app replaces the row at offset 900 with
 // one at 1,050, and compaction removes the older one before the pass gets there. The file then lacks the row, but the

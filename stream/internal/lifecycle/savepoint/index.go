@@ -215,7 +215,7 @@ func createFile(name string) (*os.File, error) {
 	return os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 }
 
-// readIndex reads the index of a savepoint. Its error wraps os.ErrNotExist if there is none.
+// readIndex reads the index of a savepoint.
 func readIndex(dir string) (*index, error) {
 	content, err := os.ReadFile(filepath.Join(dir, indexFile))
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -89,14 +88,11 @@ func (s *save) catchUp(ctx context.Context) (advanced []string, err error) {
 			return advanced, nil
 		}
 		previous = took
-		if err := s.survey(ctx); err != nil {
-			return nil, err
-		}
 	}
 }
 
 // copyWhilePaused pauses each app that advances, beginning with the given ones, and makes passes until none does.
-func (s *save) copyWhilePaused(ctx context.Context, advanced []string) error {
+func (s *save) copyWhilePaused(ctx context.Context, advanced []string) (err error) {
 	pauses := map[string]*offline.Pause{}
 	s.Log.Info().Strs("apps", advanced).Msg("save: pausing to copy the last changes")
 	defer func(began time.Time) {
@@ -117,13 +113,12 @@ func (s *save) copyWhilePaused(ctx context.Context, advanced []string) error {
 			defer end()
 			pauses[id] = p
 			s.Log.Debug().Str("app", id).Msg("save: the app has been told to pause")
+			if err := s.survey(ctx); err != nil {
+				return err
+			}
 		}
 		if !pause.For(ctx, passInterval) {
 			return ctx.Err()
-		}
-		err := s.survey(ctx)
-		if err != nil {
-			return err
 		}
 		advanced, err = s.pass(ctx)
 		if err != nil {
@@ -166,114 +161,79 @@ func (s *save) pass(ctx context.Context) (advanced []string, err error) {
 		return nil, err
 	}
 	s.Log.Debug().Msg("save: checking that no app has advanced")
-	advanced, err = s.findAdvanced(ctx)
-	if err == nil && len(advanced) == 0 {
-		err = s.loss
-	}
-	return advanced, err
+	return s.findAdvanced(ctx)
 }
 
-// findAdvanced returns the apps for which the last survey is outdated.
-func (s *save) findAdvanced(ctx context.Context) ([]string, error) {
-	advanced := map[string]bool{}
-	for _, saved := range s.index.Apps {
-		if unchanged, err := s.isUnchanged(ctx, saved); err != nil {
+// findAdvanced repeats the survey, and returns the apps that have advanced since the last one. If there are none, it keeps
+// the earlier findings, because those describe the copies.
+func (s *save) findAdvanced(ctx context.Context) (advanced []string, err error) {
+	before := s.findings
+	if err := s.survey(ctx); err != nil {
+		return nil, err
+	}
+	if !s.hasSameContents(&before.index) {
+		return []string{s.App}, nil
+	}
+	for _, a := range before.Apps {
+		if unchanged, err := s.isUnchanged(ctx, a, &before); err != nil {
 			return nil, err
 		} else if !unchanged {
-			advanced[saved.ID] = true
+			advanced = append(advanced, a.ID)
 		}
 	}
-	changed, err := s.findChangedTopic(ctx)
-	if err != nil {
-		return nil, err
+	if len(advanced) > 0 {
+		return advanced, nil
 	}
-	if changed != "" {
-		advanced[s.App] = true
-	} else if err := s.findAdvancedEdges(ctx, advanced); err != nil {
-		return nil, err
-	}
-	return slices.Sorted(maps.Keys(advanced)), nil
+	s.findings = before
+	return nil, s.loss
 }
 
-// isUnchanged reports whether an app's plan topic and its tasks' offsets are as the last survey has found them. Each of a
-// task's commits changes its offsets, because their checkpoints count the commits.
-func (s *save) isUnchanged(ctx context.Context, saved *app) (bool, error) {
-	now, _, err := s.readApp(ctx, saved.ID)
-	if err != nil || !now.hasSameState(saved) {
-		return false, err
+// hasSameContents reports whether two indexes list the same apps, topics and partitions.
+func (x *index) hasSameContents(y *index) bool {
+	sameApp := func(a, b *app) bool { return a.ID == b.ID }
+	sameTopic := func(a, b *topic) bool { return a.Name == b.Name && a.id() == b.id() && len(a.Parts) == len(b.Parts) }
+	return slices.EqualFunc(x.Apps, y.Apps, sameApp) && slices.EqualFunc(x.Topics, y.Topics, sameTopic)
+}
+
+// isUnchanged reports whether an app is still as an earlier survey has found it. Each of a task's commits changes its
+// offsets, because their checkpoints count the commits.
+func (s *save) isUnchanged(ctx context.Context, saved *app, before *findings) (bool, error) {
+	now := *s.index.Apps[slices.Index(before.Apps, saved)]
+	if !now.hasSameState(saved) {
+		return false, nil
+	}
+	for _, t := range before.Topics {
+		if isOutdated, err := s.isOutdatedBy(ctx, saved.ID, t); err != nil || isOutdated {
+			return false, err
+		}
 	}
 	// A transaction's records can become visible before its offsets, so wait for the transactions that are ending.
 	committed, err := s.Client.CommittedOffsets(ctx, saved.ID, nil)
 	if err != nil {
 		return false, err
 	}
-	now.Offsets, err = s.selectOffsets(now, committed)
+	now.Offsets, err = s.selectOffsets(&now, committed)
 	return err == nil && now.hasSameState(saved), err
 }
 
-// findChangedTopic returns a topic of the savepoint that has been created, deleted or expanded since the last survey, or "".
-func (s *save) findChangedTopic(ctx context.Context) (string, error) {
-	names := slices.Clone(s.absent)
-	for _, t := range s.index.Topics {
-		names = append(names, t.Name)
-	}
-	found, err := s.Client.Topics(ctx)
-	if err != nil {
-		return "", err
-	}
-	for _, name := range names {
-		before, now := s.found[name], found[name]
-		if before == nil && now == nil {
-			continue
-		}
-		if before == nil || now == nil || now.ID != before.ID || len(now.Partitions) != len(before.Partitions) {
-			return name, nil
-		}
-	}
-	return "", nil
-}
-
-// findAdvancedEdges marks the apps whose sources or sinks have made the last survey outdated. The tasks' offsets don't show that.
+// isOutdatedBy reports whether an app's source or sink has changed a topic since the earlier survey that has found it. The
+// tasks' offsets don't show that.
 //
 // A source commits its records and its position together. So its topics must end where they did, without an open transaction.
 // A sink may continue, as long as it hasn't deleted records that the savepoint needs.
-func (s *save) findAdvancedEdges(ctx context.Context, advanced map[string]bool) error {
-	for _, t := range s.index.Topics {
-		if app := s.fed[t.Name]; app != "" {
-			if hasMoved, err := s.hasOtherEnds(ctx, t); err != nil {
-				return err
-			} else if hasMoved {
-				advanced[app] = true
-			}
-		}
-		if t.Kind != sink {
-			continue
-		}
-		starts, err := s.Client.ListOffsets(ctx, s.found[t.Name].All(), client.EarliestOffset, false)
-		if err != nil {
-			return err
-		}
-		for p, start := range starts {
-			if start > t.Parts[p.Partition].From {
-				advanced[t.App] = true
-			}
+func (s *save) isOutdatedBy(ctx context.Context, app string, before *topic) (bool, error) {
+	now := s.topic(before.Name)
+	if before.Kind == sink && before.App == app {
+		return !slices.EqualFunc(before.Parts, now.Parts, func(was, is *part) bool { return is.Start <= was.From }), nil
+	}
+	if s.fed[before.Name] != app {
+		return false, nil
+	}
+	stable, err := s.Client.ListOffsets(ctx, s.found[before.Name].All(), client.LatestOffset, true)
+	for i, was := range before.Parts {
+		if now.Parts[i].End != was.End || stable[before.partition(i)] != was.End {
+			return true, err
 		}
 	}
-	return nil
-}
-
-// hasOtherEnds reports whether a topic has grown since the last survey, or has an open transaction.
-func (s *save) hasOtherEnds(ctx context.Context, t *topic) (bool, error) {
-	for _, committed := range []bool{true, false} {
-		ends, err := s.Client.ListOffsets(ctx, s.found[t.Name].All(), client.LatestOffset, committed)
-		if err != nil {
-			return false, err
-		}
-		for p, end := range ends {
-			if end != t.Parts[p.Partition].End {
-				return true, nil
-			}
-		}
-	}
-	return false, nil
+	return false, err
 }

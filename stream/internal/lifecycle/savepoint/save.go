@@ -77,9 +77,8 @@ type findings struct {
 	skips  plantopic.Skips
 	whole  map[string]bool // topics that are saved in full
 	events map[string]bool // entities' event topics
-	// absent lists the topics that would be saved if they existed. fed maps each topic that a source writes to its app.
-	absent []string
-	fed    map[string]string
+	// fed maps each topic that a source writes to its app.
+	fed map[string]string
 	// loss is set if records that an app needs seem to be lost. That is only certain if the app hasn't advanced since.
 	loss     error
 	warnings []string
@@ -115,13 +114,14 @@ func (s *save) run(ctx context.Context) error {
 	if err := s.survey(ctx); err != nil {
 		return err
 	}
-	complete, leftovers, err := s.inspectDir()
+	if s.loss != nil { // an app also deletes records as it advances
+		if _, err := s.findAdvanced(ctx); err != nil {
+			return err
+		}
+	}
+	leftovers, err := s.findLeftovers()
 	if err != nil || s.DryRun {
 		return err
-	}
-	if complete != nil {
-		s.index = *complete
-		return s.retire(ctx)
 	}
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return err
@@ -148,31 +148,19 @@ func (s *save) run(ctx context.Context) error {
 	return s.index.write(s.Dir)
 }
 
-// inspectDir examines the target directory. If it already holds an identical savepoint, inspectDir returns its index.
-// Otherwise it returns the files left by an interrupted save. Any other content is an error.
-func (s *save) inspectDir() (complete *index, leftovers []string, err error) {
+// findLeftovers returns the files that an interrupted save has left in the directory. Any other content is an error.
+func (s *save) findLeftovers() (leftovers []string, err error) {
 	entries, err := os.ReadDir(s.Dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, nil, err
+		return nil, err
 	}
 	for _, e := range entries {
+		if !strings.HasSuffix(e.Name(), partSuffix) && e.Name() != indexFile+".new" {
+			return nil, fmt.Errorf("directory %s has another savepoint or other files, such as %s: name a new one", s.Dir, e.Name())
+		}
 		leftovers = append(leftovers, e.Name())
-		if strings.HasSuffix(e.Name(), partSuffix) || e.Name() == indexFile+".new" {
-			continue
-		}
-		if complete, err = readIndex(s.Dir); err == nil && s.isSameAs(complete) {
-			return complete, nil, complete.verify(context.Background(), s.Dir)
-		}
-		return nil, nil, fmt.Errorf("directory %s has another savepoint or other files, such as %s: name a new one", s.Dir, e.Name())
 	}
-	return nil, leftovers, nil
-}
-
-func (x *index) isSameAs(y *index) bool {
-	sameRange := func(a, b *part) bool { return a.From == b.From && a.End == b.End }
-	return x.Retired == y.Retired && slices.EqualFunc(x.Apps, y.Apps, (*app).isSameAs) && slices.EqualFunc(x.Topics, y.Topics, func(a, b *topic) bool {
-		return a.Name == b.Name && a.id() == b.id() && slices.EqualFunc(a.Parts, b.Parts, sameRange)
-	})
+	return leftovers, nil
 }
 
 func (a *app) isSameAs(b *app) bool {

@@ -64,13 +64,7 @@ func (s *save) survey(ctx context.Context) (err error) {
 	if err := s.noteSettings(ctx); err != nil {
 		return err
 	}
-	if err := s.noteRanges(ctx); err != nil || s.loss == nil {
-		return err
-	}
-	if advanced, err := s.findAdvanced(ctx); err != nil || len(advanced) > 0 { // an app deletes records as it advances
-		return err
-	}
-	return s.loss
+	return s.noteRanges(ctx)
 }
 
 // findApps returns the ids of the apps to save.
@@ -296,7 +290,6 @@ func (s *save) isRunning(ctx context.Context, app string) (bool, error) {
 func (s *save) add(name string, k kind, app string, whole bool) {
 	found := s.found[name]
 	if found == nil {
-		s.absent = append(s.absent, name)
 		return
 	}
 	t := s.topic(name)

@@ -108,7 +108,7 @@ func TestMoveKeepsTheResults(t *testing.T) {
 				return err
 			}
 			old.interrupt(save, func(int) { c.wantError(c.tryRestore(dir), "there is no complete savepoint") })
-			c.must(save(c.Context(), old.config))
+			c.wantError(save(c.Context(), old.config), "has another savepoint")
 			c.interrupt(func(ctx context.Context, cfg stream.Config) error {
 				_, err := admin.Restore(ctx, cfg, dir, admin.RestoreOptions{})
 				return err
