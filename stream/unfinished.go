@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
-	"github.com/leatlog/leat/stream/internal/lifecycle/savepoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
@@ -60,8 +59,6 @@ func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offli
 			App: app.ID, Plan: a.plan, Client: app.Client, Log: app.Log, Codec: a.cfg.codec(), Now: time.Now,
 			SaveInterval: rescale.SaveInterval, SenderDelay: rescale.SenderDelay,
 		}, basis)
-	case transition.Restore:
-		return savepoint.Resume(ctx, savepoint.Config{App: app.ID, Client: app.Client, Log: app.Log, Now: time.Now}, basis)
 	}
 	return basis.Unfinished.Refusal()
 }

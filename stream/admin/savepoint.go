@@ -95,7 +95,7 @@ type RestoreReport = report.Restore
 // targets receive each record once.
 //
 // Restore runs all checks before it changes anything. If it fails after that point or is interrupted, call it again.
-// A starting process also finishes it, if it can read dir. If the savepoint is gone, restore another one or call [Reset].
+// The app won't start until then. If the savepoint is gone, restore another one or call [Reset].
 // You don't need to delete state directories.
 func Restore(ctx context.Context, cfg stream.Config, dir string, options RestoreOptions) (*RestoreReport, error) {
 	restoring, err := savepointConfig(cfg, dir, options.DryRun)

@@ -45,7 +45,7 @@ func (a App) Read(ctx context.Context) (*Basis, error) {
 	return &Basis{History: h, app: a}, err
 }
 
-// ReadStopped returns the basis for a command, or an error if the app is running.
+// ReadStopped returns the basis for a command, or an error if the app is running or has an unfinished prune.
 func (a App) ReadStopped(ctx context.Context) (*Basis, error) {
 	b, err := a.Read(ctx)
 	if err != nil {
@@ -55,6 +55,9 @@ func (a App) ReadStopped(ctx context.Context) (*Basis, error) {
 		if err := a.checkStopped(ctx); err != nil {
 			return nil, err
 		}
+	}
+	if b.Unfinished.Kind == transition.Prune {
+		return nil, b.Unfinished.Refusal()
 	}
 	b.Offsets, err = b.readOffsets(ctx)
 	return b, err

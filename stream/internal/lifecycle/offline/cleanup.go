@@ -9,8 +9,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
-// Any command can finish a reset or a prune, because their remaining work needs neither the app's program nor any files.
-
 // Rewind is a reset's [plantopic.Work.Detail].
 type Rewind struct {
 	// Offsets holds the new offsets by topic and partition.
@@ -69,17 +67,4 @@ func (op *Operation) rewind(ctx context.Context) error {
 		return err
 	}
 	return op.Out.ReplaceOffsets(ctx, op.app.ID, offsets, nil)
-}
-
-// FinishCleanUp finishes the app's unfinished operation if it has one of the kinds, which [CleanUp] must support.
-func (a App) FinishCleanUp(ctx context.Context, kinds ...transition.Kind) error {
-	b, err := a.Read(ctx)
-	if err != nil || !slices.Contains(kinds, b.Unfinished.Kind) {
-		return err
-	}
-	op, err := b.TakeOver(ctx)
-	if err != nil {
-		return err
-	}
-	return op.Finish(ctx, CleanUp)
 }

@@ -183,11 +183,6 @@ func (r *rescale) run(ctx context.Context) error {
 	if err != nil || len(r.work.Sources) == 0 {
 		return err
 	}
-	if !r.DryRun {
-		if err := r.target().FinishCleanUp(ctx, transition.Prune); err != nil {
-			return err
-		}
-	}
 	// There is work to do, so the app must be stopped. It may have been running until now, so prepare again.
 	if basis, err = r.target().ReadStopped(ctx); err != nil {
 		return err

@@ -44,11 +44,6 @@ type Config struct {
 func Run(ctx context.Context, cfg Config) (*Report, error) {
 	r := &reset{cfg: cfg, report: Report{App: cfg.App, Inputs: []report.ResetInput{}, Deleted: []string{}}}
 	app := offline.App{ID: cfg.App, Client: cfg.Client, Log: cfg.Log, AtLeastOnce: cfg.AtLeastOnce}
-	if !cfg.DryRun {
-		if err := app.FinishCleanUp(ctx, transition.Prune); err != nil {
-			return nil, err
-		}
-	}
 	err := r.prepare(ctx, app)
 	if err == nil && !cfg.DryRun {
 		err = r.run(ctx)

@@ -2,7 +2,6 @@ package savepoint
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 
@@ -22,10 +21,6 @@ import (
 
 // progress is a restore's [plantopic.Work.Detail].
 type progress struct {
-	// Dir is the savepoint's absolute path. The next two fields pass the command's settings on to the next owner.
-	Dir               string `json:"dir"`
-	AcceptLostRecords bool   `json:"accept_lost_records,omitempty"`
-	ReplicationFactor int16  `json:"replication_factor"`
 	// Created lists the topics that the restore creates even though no app owns them.
 	Created []string `json:"created,omitempty"`
 	// Rewound holds each app's checkpoint.Task.Rewound, which is derived from offsets that the restore replaces.
@@ -34,37 +29,14 @@ type progress struct {
 	Manifests map[string][]byte `json:"manifests,omitempty"`
 }
 
-func newRestore(cfg Config) *restore {
-	return &restore{
+// Restore restores a savepoint's apps to the cluster, or completes an interrupted restore.
+func Restore(ctx context.Context, cfg Config) (report.Restore, error) {
+	r := &restore{
 		Config: cfg, present: map[string]*present{}, places: map[client.Partition]*places{}, ids: map[string][16]byte{}, cut: map[string]bool{},
 		progress: progress{Rewound: map[string]int64{}},
 	}
-}
-
-// Restore restores a savepoint's apps to the cluster, or completes an interrupted restore.
-func Restore(ctx context.Context, cfg Config) (report.Restore, error) {
-	r := newRestore(cfg)
 	err := r.run(ctx)
 	return r.report, err
-}
-
-// Resume takes over an app's unfinished restore, and finishes it. The directory and settings come from the operation.
-func Resume(ctx context.Context, cfg Config, basis *offline.Basis) error {
-	r := newRestore(cfg)
-	if err := r.loadProgress(basis.Unfinished); err != nil {
-		return err
-	}
-	r.Dir = r.progress.Dir
-	r.ReplicationFactor = r.progress.ReplicationFactor
-	err := r.open(ctx)
-	if err == nil && r.ID != basis.Record.Origin.Savepoint {
-		err = errors.New("the directory now has another savepoint")
-	}
-	if err != nil {
-		r.Log.Warn().Err(err).Str("directory", r.Dir).Msg("this process can't finish the restore")
-		return basis.Unfinished.Refusal()
-	}
-	return r.resume(ctx, basis)
 }
 
 func (r *restore) run(ctx context.Context) error {
@@ -76,34 +48,37 @@ func (r *restore) run(ctx context.Context) error {
 		return err
 	}
 	isOurs := first.Record.Origin.Savepoint == r.ID && !first.Copied
-	switch {
-	case isOurs && first.Unfinished.Kind == transition.Restore:
-		if err := r.loadProgress(first.Unfinished); err != nil {
+	wasInterrupted := isOurs && first.Unfinished.Kind == transition.Restore
+	if wasInterrupted {
+		r.work = first.Unfinished.Work
+		if err := first.Unfinished.DecodeDetail(&r.progress); err != nil {
 			return err
 		}
-		return r.resume(ctx, first)
-	case isOurs && r.report.Moved && first.Unfinished.Kind != transition.Move:
+	} else if isOurs && r.report.Moved && first.Unfinished.Kind != transition.Move {
 		r.report.Repeated = true
 		return nil
 	}
-	if err := r.finishCleanUps(ctx); err != nil {
-		return err
+	if isCopied := r.progress.Manifests != nil; isCopied {
+		return r.takeOverAndRelease(ctx, first)
 	}
-	if err := r.prepare(ctx); err != nil {
-		return fmt.Errorf("nothing was changed: %w", err)
+	err = r.prepare(ctx)
+	if err == nil && !wasInterrupted {
+		err = r.checkDownstream(ctx)
 	}
-	if err := r.checkDownstream(ctx); err != nil {
+	if err == nil && !r.DryRun {
+		err = offline.CheckDeletable(ctx, r.Client, r.report.Deleted) // for all apps, before the first commit
+	}
+	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	if r.DryRun {
 		return nil
 	}
-	if err := offline.CheckDeletable(ctx, r.Client, r.report.Deleted); err != nil { // for all apps, before the first commit
-		return fmt.Errorf("nothing was changed: %w", err)
-	}
-	if err := r.noteArguments(); err != nil {
+	dir, err := filepath.Abs(r.Dir)
+	if err != nil {
 		return err
 	}
+	r.work.Command = plantopic.RestoreCommand(dir)
 	op, err := r.commit(ctx, r.apps[0])
 	if err != nil {
 		return err
@@ -122,77 +97,24 @@ func (r *restore) checkDownstream(ctx context.Context) error {
 	return err
 }
 
-// finishCleanUps finishes the apps' resets and prunes. A restore can't replace them, because it keeps parts of an app.
-func (r *restore) finishCleanUps(ctx context.Context) error {
-	if r.DryRun {
-		return nil
-	}
-	for _, a := range r.apps {
-		if err := r.target(a.ID).FinishCleanUp(ctx, transition.Reset, transition.Prune); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (r *restore) loadProgress(u plantopic.Unfinished) error {
-	r.work = u.Work
-	err := u.DecodeDetail(&r.progress)
-	r.AcceptLostRecords = r.AcceptLostRecords || r.progress.AcceptLostRecords
-	return err
-}
-
-// noteArguments tells the next owner how the restore was called.
-func (r *restore) noteArguments() (err error) {
-	r.progress.AcceptLostRecords = r.AcceptLostRecords
-	r.progress.ReplicationFactor = r.ReplicationFactor
-	r.progress.Dir, err = filepath.Abs(r.Dir)
-	r.work.Command = plantopic.RestoreCommand(r.progress.Dir)
-	return err
-}
-
-// commit commits the restore of one app.
+// commit commits the restore of one app, in place of any earlier attempt.
 func (r *restore) commit(ctx context.Context, a *app) (*offline.Operation, error) {
 	now := r.present[a.ID]
-	change := offline.Change{Kind: transition.Restore, Manifest: now.encoded, Origin: r.origin, Work: r.workOf(a), Detail: r.progress}
-	return now.Commit(ctx, change)
-}
-
-// workOf returns the work for an app's own record. It omits the other apps' topics, which a reset of this app must spare.
-func (r *restore) workOf(a *app) plantopic.Work {
 	work := r.work
-	work.Obsolete = r.present[a.ID].obsolete
-	return work
+	work.Obsolete = now.obsolete // omit the other apps' topics, which a reset of this app must spare
+	return now.Commit(ctx, offline.Change{Kind: transition.Restore, Manifest: now.encoded, Origin: r.origin, Work: work, Detail: r.progress})
 }
 
-func (r *restore) resume(ctx context.Context, first *offline.Basis) error {
-	isCopied := r.progress.Manifests != nil
-	switch {
-	case r.DryRun && isCopied:
+// takeOverAndRelease finishes an attempt that has copied everything.
+func (r *restore) takeOverAndRelease(ctx context.Context, first *offline.Basis) error {
+	if r.DryRun {
 		return nil
-	case r.DryRun:
-		return r.prepare(ctx)
-	}
-	if err := r.noteArguments(); err != nil {
-		return err
 	}
 	op, err := first.TakeOver(ctx)
 	if err != nil {
 		return err
 	}
-	if isCopied {
-		return op.Finish(ctx, r.releaseApps)
-	}
-	return op.Finish(ctx, func(ctx context.Context, op *offline.Operation) error {
-		if err := r.prepare(ctx); err != nil {
-			return err
-		}
-		op.Work = r.workOf(r.apps[0])
-		if err := op.SaveProgress(ctx, r.progress); err != nil {
-			return err
-		}
-		return r.finish(ctx, op)
-	})
+	return op.Finish(ctx, r.releaseApps)
 }
 
 // finish does the work of a restore that is prepared, and is committed for its first app.

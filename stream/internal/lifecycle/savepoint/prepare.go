@@ -55,11 +55,7 @@ func (r *restore) open(ctx context.Context) (err error) {
 }
 
 // prepare compares the savepoint with the cluster. Each attempt does so again, to see how far the last one has come.
-func (r *restore) prepare(ctx context.Context) (err error) {
-	r.found, err = r.Client.Topics(ctx)
-	if err != nil {
-		return err
-	}
+func (r *restore) prepare(ctx context.Context) error {
 	for _, a := range r.apps {
 		if err := r.readPresent(ctx, a); err != nil {
 			return err
@@ -131,6 +127,9 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 	basis, err := r.target(a.ID).ReadStopped(ctx)
 	if err == nil {
 		err = basis.CheckReplaceable()
+	}
+	if err == nil && basis.Unfinished.Kind == transition.Reset { // the parts that a restore keeps may be half deleted
+		err = basis.Unfinished.Refusal()
 	}
 	if err != nil {
 		return fmt.Errorf("app %q: %w", a.ID, err)

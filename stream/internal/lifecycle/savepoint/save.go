@@ -247,9 +247,6 @@ func (s *save) retire(ctx context.Context) error {
 
 // retireApp retires an app, unless it has run since it was saved. It returns the move, or nil if the app was already retired.
 func (s *save) retireApp(ctx context.Context, saved *app) (*offline.Operation, error) {
-	if err := s.target(saved.ID).FinishCleanUp(ctx, transition.Prune); err != nil {
-		return nil, err
-	}
 	now, basis, err := s.readApp(ctx, saved.ID)
 	if err != nil {
 		return nil, err

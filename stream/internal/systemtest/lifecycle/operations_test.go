@@ -133,6 +133,9 @@ func TestCommandsFreezeAtEveryStep(t *testing.T) {
 				}
 				var before string
 				wasFrozen, err := c.freeze(test.prepare(c, dir), step, func(func()) {
+					if name == "restore" && step > stepsBeforeCommit { // a process can't finish a restore
+						c.restore(dir)
+					}
 					c.send("c")
 					c.run(program())
 					c.expect(c.values(out.Name), want)
@@ -188,6 +191,21 @@ func TestResetDoesNotWaitForAKilledResetsTransaction(t *testing.T) {
 	c.expect(c.values(out.Name), "a a")
 }
 
+func TestRestoreAsksToFinishAReset(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("a")
+	c.run(joined())
+	dir := c.save(admin.SaveOptions{})
+	c.abortAt(resetting, stepsBeforeCommit+2)
+	c.wantError(c.tryRestore(dir), "run `leat app reset shop` again")
+	c.reset()
+	c.restore(dir)
+	c.send("b")
+	c.run(joined())
+	c.expect(c.values(out.Name), "a ab")
+}
+
 func TestProcessWaitsForALiveCommand(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -221,6 +239,7 @@ func TestPruneRightAfterARestore(t *testing.T) {
 	if !hasUnusedTopic() {
 		t.Fatal("the interrupted prune has no work left")
 	}
+	c.wantError(resetting(t.Context(), c.config), "run `leat app prune shop` again")
 	c.send("b")
 	c.run(spread("again"))
 	c.expect(c.values(out.Name), "a ab")

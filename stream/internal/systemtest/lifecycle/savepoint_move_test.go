@@ -114,9 +114,7 @@ func TestMoveKeepsTheResults(t *testing.T) {
 				return err
 			}, func(steps int) {
 				if steps > stepsBeforeCommit {
-					c.must(os.Rename(dir, dir+".away"))
 					c.refuses(sorted(&target{}), "`leat app restore "+dir+"` again")
-					c.must(os.Rename(dir+".away", dir))
 				}
 			})
 			if !c.restore(dir).Repeated {
