@@ -57,24 +57,20 @@ type offset struct {
 	Offset    int64  `json:"offset"`
 	Metadata  string `json:"metadata"`
 
-	// decode sets these from Metadata. An offset has either a task's checkpoint or a sink's, or is unreadable.
-	saved      checkpoint.Checkpoint
-	sink       checkpoint.Sink
-	unreadable error
+	// decode sets these from Metadata. An offset has either a task's checkpoint or a sink's.
+	saved checkpoint.Checkpoint
+	sink  checkpoint.Sink
 }
 
-func (o *offset) decode() {
+func (o *offset) decode() error {
 	var taskErr, sinkErr error
 	o.saved, taskErr = checkpoint.Decode(o.Metadata)
 	o.sink, sinkErr = checkpoint.DecodeSink(o.Metadata)
-	o.unreadable = errors.Join(taskErr, sinkErr)
+	return errors.Join(taskErr, sinkErr)
 }
 
-// setCheckpoint replaces a task's checkpoint. An unreadable one stays as it is, so the app will still refuse to start.
+// setCheckpoint replaces a task's checkpoint.
 func (o *offset) setCheckpoint(c checkpoint.Checkpoint) (err error) {
-	if o.unreadable != nil {
-		return nil
-	}
 	o.saved = c
 	o.Metadata, err = c.Encode()
 	return err
@@ -234,7 +230,9 @@ func readIndex(dir string) (*index, error) {
 	}
 	for _, a := range x.Apps {
 		for i := range a.Offsets {
-			a.Offsets[i].decode()
+			if err := a.Offsets[i].decode(); err != nil {
+				return nil, fmt.Errorf("app %q can't continue from this savepoint, because %w: use the version of Leat that wrote it", a.ID, err)
+			}
 		}
 	}
 	return x, nil

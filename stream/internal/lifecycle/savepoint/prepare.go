@@ -47,9 +47,6 @@ func (r *restore) open(ctx context.Context) (err error) {
 	}
 	for _, a := range r.apps {
 		r.report.Apps = append(r.report.Apps, a.ID)
-		if err := r.checkReadable(a); err != nil {
-			return err
-		}
 	}
 	return nil
 }
@@ -87,24 +84,6 @@ func (r *restore) prepare(ctx context.Context) error {
 		r.findDeleted(a)
 	}
 	return errors.Join(refusals...)
-}
-
-// checkReadable refuses an app whose checkpoints come from another version of Leat.
-//
-// The savepoint may be the only copy of entities, Permanent stores and vault keys, so the user can still have its
-// records and offsets restored. The checkpoints then stay unreadable, which keeps the app from starting until a reset.
-func (r *restore) checkReadable(a *app) error {
-	i := slices.IndexFunc(a.Offsets, func(o offset) bool { return o.unreadable != nil })
-	if i < 0 {
-		return nil
-	}
-	problem := fmt.Errorf("app %q can't continue from this savepoint, because %w", a.ID, a.Offsets[i].unreadable)
-	if r.AcceptLostRecords {
-		r.warn("%v: run `leat app reset %s` after the restore", problem, a.ID)
-		return nil
-	}
-	return fmt.Errorf("%w: use the version that wrote it; or, to recover its entities, Permanent stores and vault keys "+
-		"but give up its other state, restore it with --accept-lost-records and then run `leat app reset %s`", problem, a.ID)
 }
 
 // isSameCluster reports whether the savepoint was taken on this cluster, or on the one from whose backup this

@@ -136,9 +136,8 @@ func (s *save) selectOffsets(a *app, committed map[client.Partition]client.Offse
 			continue
 		}
 		o := offset{Topic: p.Topic, Partition: p.Partition, Offset: committed[p].Offset, Metadata: committed[p].Metadata}
-		o.decode()
-		if o.unreadable != nil {
-			return nil, plantopic.RefuseCheckpoint(a.ID, p, o.unreadable)
+		if err := o.decode(); err != nil {
+			return nil, plantopic.RefuseCheckpoint(a.ID, p, err)
 		}
 		if !o.saved.IsForOtherTopic(t.ID) {
 			offsets = append(offsets, o)

@@ -153,17 +153,12 @@ func TestOlderRollupNeedsAReset(t *testing.T) {
 	s.awaitResults(100, 130, restartedTotal, `gauges:queue_length:max1m{job="api"} 120: 930`)
 }
 
-func TestOlderSavepointStillRecoversEntities(t *testing.T) {
+func TestSavepointWithOlderCheckpointsIsRefused(t *testing.T) {
 	t.Parallel()
 	savepoint := filepath.Join(extract(t, readableData), "savepoints", "service")
 	editIndex(t, savepoint, withOlderCheckpoints)
 	s := newSite(t, t.TempDir())
-	s.wantRefusal(s.command(t.Context(), "service", "--restore", savepoint, "--yes"), "--accept-lost-records")
-	must(t, s.command(t.Context(), "service", "--restore", savepoint, "--yes", "--accept-lost-records"))
-	s.resetAfterRefusal("service")
-
-	defer s.start("service")()
-	s.finishDeposits()
+	s.wantRefusal(s.command(t.Context(), "service", "--restore", savepoint, "--yes"), "use the version of Leat that wrote it")
 }
 
 // editIndex changes the JSON of a savepoint's index, and corrects its checksum.
