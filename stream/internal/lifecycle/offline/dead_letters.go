@@ -62,31 +62,39 @@ func (op *Operation) discardRepeatedLetters(ctx context.Context, rewind Rewind) 
 	}
 	notes := map[string][]byte{}
 	for name, topic := range topics {
-		offsets, err := plantopic.DecodeRedriven(before[name], name, topic.ID, len(topic.Partitions))
+		sift := func(p client.Partition, from, end int64) (int64, error) {
+			return op.siftLetters(ctx, rewind, p, from, end)
+		}
+		notes[plantopic.RedrivenKey(op.app.ID, name)], err = MoveRedrives(ctx, op.app.Client, topic, before[name], sift)
 		if err != nil {
 			return nil, err
 		}
-		for _, p := range topic.All() {
-			offsets[p.Partition], err = op.siftLetters(ctx, rewind, p, offsets[p.Partition])
-			if err != nil {
-				return nil, err
-			}
-		}
-		note, err := json.Marshal(plantopic.Beginning{ID: plantopic.TopicID(topic.ID), Offsets: offsets})
-		if err != nil {
-			return nil, err
-		}
-		notes[plantopic.RedrivenKey(op.app.ID, name)] = note
 	}
 	return notes, nil
 }
 
-// siftLetters applies the fates to one partition's letters, and returns the new offset of its first waiting letter.
-func (op *Operation) siftLetters(ctx context.Context, rewind Rewind, p client.Partition, firstWaiting int64) (int64, error) {
-	end, err := op.app.Client.ListOffset(ctx, p, client.LatestOffset)
+// MoveRedrives returns the successor of a note with a topic's redrive progress. It calls move with the offsets between which a
+// partition's letters are waiting, and move returns where they will begin.
+func MoveRedrives(ctx context.Context, c *client.Client, topic *client.Topic, note string, move func(p client.Partition, from, end int64) (int64, error)) ([]byte, error) {
+	offsets, err := plantopic.DecodeRedriven(note, topic.Name, topic.ID, len(topic.Partitions))
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
+	ends, err := c.ListOffsets(ctx, topic.All(), client.LatestOffset, false)
+	if err != nil {
+		return nil, err
+	}
+	for p, end := range ends {
+		offsets[p.Partition], err = move(p, offsets[p.Partition], end)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return json.Marshal(plantopic.Beginning{ID: plantopic.TopicID(topic.ID), Offsets: offsets})
+}
+
+// siftLetters applies the fates to one partition's letters, and returns the new offset of its first waiting letter.
+func (op *Operation) siftLetters(ctx context.Context, rewind Rewind, p client.Partition, firstWaiting, end int64) (int64, error) {
 	eachWaiting := func(each func(*plan.Record, Fate) error) error {
 		return op.app.Client.ReadCommitted(ctx, p, firstWaiting, end, func(letter *plan.Record) error {
 			_, about := plan.SplitDeadLetter(letter.Headers)
@@ -97,7 +105,7 @@ func (op *Operation) siftLetters(ctx context.Context, rewind Rewind, p client.Pa
 		})
 	}
 	counts := map[Fate]int{}
-	err = eachWaiting(func(_ *plan.Record, fate Fate) error {
+	err := eachWaiting(func(_ *plan.Record, fate Fate) error {
 		counts[fate]++
 		return nil
 	})

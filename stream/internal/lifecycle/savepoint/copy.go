@@ -3,7 +3,6 @@ package savepoint
 import (
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -13,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
@@ -349,62 +349,41 @@ func (r *restore) fillVault(ctx context.Context, t *topic) error {
 // rewindLetters restores the set of dead letters that were waiting at the time of the save. Later letters come from
 // records that the app will reprocess, so redriving them would count those records twice. Redrive progress is just an
 // offset, so rewindLetters moves it to the topic's end and appends the letters that should still be waiting.
-func (r *restore) rewindLetters(ctx context.Context, t *topic) error {
-	ends, err := r.Client.ListOffsets(ctx, r.found[t.Name].All(), client.LatestOffset, false)
+func (r *restore) rewindLetters(ctx context.Context, a *app, t *topic) error {
+	key := plantopic.RedrivenKey(a.ID, t.Name)
+	waitedFrom, err := plantopic.DecodeRedriven(a.Notes[key], t.Name, t.id(), len(t.Parts))
 	if err != nil {
 		return err
 	}
-	for _, a := range r.apps {
-		notes, err := readNotes(ctx, r.Client, a.ID)
-		if err != nil {
-			return err
-		}
-		key := plantopic.RedrivenKey(a.ID, t.Name)
-		unchanged := len(ends) == len(t.Parts)
-		before, err := plantopic.DecodeRedriven(a.Notes[key], t.Name, t.id(), len(ends))
-		if err != nil {
-			return err
-		}
-		now, err := plantopic.DecodeRedriven(notes[key], t.Name, t.id(), len(ends))
-		if err != nil {
-			return err
-		}
-		for i, p := range t.Parts {
-			unchanged = unchanged && p.End == ends[t.partition(i)] && before[i] == now[i]
-		}
-		if unchanged {
-			continue
-		}
-		progress := plantopic.Beginning{ID: plantopic.TopicID(t.id())}
-		for i := range len(ends) {
-			p := t.partition(i)
-			appendIf := func(kept bool, from int64) func(*plan.Record) error {
-				return func(letter *plan.Record) error {
-					_, about := plan.SplitDeadLetter(letter.Headers)
-					if source, _, _ := plan.RouteOf(about); letter.Offset < from || string(about[plan.HeaderApp]) != a.ID || r.kept[source] != kept {
-						return nil
-					}
-					return r.out.AppendLetter(ctx, p, letter)
+	now, err := plantopic.ReadRedriven(ctx, r.Client, a.ID)
+	if err != nil {
+		return err
+	}
+	note, err := offline.MoveRedrives(ctx, r.Client, r.found[t.Name], now[t.Name], func(p client.Partition, from, end int64) (int64, error) {
+		appendIf := func(isKept bool, first int64) func(*plan.Record) error {
+			return func(letter *plan.Record) error {
+				_, about := plan.SplitDeadLetter(letter.Headers)
+				if source, _, _ := plan.RouteOf(about); letter.Offset < first || string(about[plan.HeaderApp]) != a.ID || r.kept[source] != isKept {
+					return nil
 				}
+				return r.out.AppendLetter(ctx, p, letter)
 			}
-			if i < len(t.Parts) {
-				err = eachSaved(r.Dir, t.Parts[i], appendIf(false, before[i]))
-			}
-			if err == nil && len(r.kept) > 0 {
-				err = r.Client.ReadCommitted(ctx, p, now[i], ends[p], appendIf(true, 0))
-			}
-			if err != nil {
-				return err
-			}
-			progress.Offsets = append(progress.Offsets, ends[p])
 		}
-		note, err := json.Marshal(progress)
-		if err == nil {
-			err = r.out.WriteNote(ctx, a.ID, key, note)
+		if i := int(p.Partition); i < len(t.Parts) {
+			if isUnchanged := from == waitedFrom[i] && end == t.Parts[i].End; isUnchanged {
+				return from, nil
+			}
+			if err := eachSaved(r.Dir, t.Parts[i], appendIf(false, waitedFrom[i])); err != nil {
+				return 0, err
+			}
 		}
-		if err != nil {
-			return err
-		}
+		return end, r.Client.ReadCommitted(ctx, p, from, end, appendIf(true, from))
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.out.WriteNote(ctx, a.ID, key, note); err != nil {
+		return err
 	}
 	return r.out.Commit(ctx)
 }

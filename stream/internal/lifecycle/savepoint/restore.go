@@ -100,7 +100,9 @@ func (r *restore) copyAll(ctx context.Context, op *offline.Operation, others []*
 		steps = append(steps, step{"writing topic " + t.Name, func(ctx context.Context) error { return r.writeTopic(ctx, t) }})
 	}
 	for _, t := range r.rewound {
-		steps = append(steps, step{"rewinding the dead letters in topic " + t.Name, func(ctx context.Context) error { return r.rewindLetters(ctx, t) }})
+		for _, a := range r.apps {
+			steps = append(steps, step{"rewinding the dead letters in topic " + t.Name, func(ctx context.Context) error { return r.rewindLetters(ctx, a, t) }})
+		}
 	}
 	steps = append(steps, step{"changing the settings of new topics", r.applySettings}, step{"committing the offsets", r.commitPositions})
 	for _, s := range steps {

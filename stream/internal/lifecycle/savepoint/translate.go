@@ -120,45 +120,36 @@ func (x *index) translateOffset(o *offset, id [16]byte, shift int64, c copies) (
 
 // translateNotes translates where the sources began, and how far dead letters were redriven.
 func (x *index) translateNotes(a *app, c copies) error {
-	// Both kinds of note are JSON objects with a topic ID and offsets.
-	translate := func(name string, note json.RawMessage) (json.RawMessage, error) {
-		var fields map[string]json.RawMessage
-		var b plantopic.Beginning
-		id, copied := c.ids[name]
-		if !copied {
-			return note, nil
-		}
-		if err := cmp.Or(json.Unmarshal(note, &fields), json.Unmarshal(note, &b)); err != nil {
-			return nil, fmt.Errorf("the stored position of app %q in topic %s is damaged: %w", a.ID, name, err)
-		}
-		if b.ID != plantopic.TopicID(x.topic(name).id()) {
-			return note, nil
-		}
-		fields["id"], _ = json.Marshal(plantopic.TopicID(id))
-		fields["offsets"], _ = json.Marshal(c.all(name, b.Offsets))
-		return json.Marshal(fields)
-	}
 	for key, note := range a.Notes {
+		var byTopic plantopic.Beginnings
+		var redriven plantopic.Beginning
+		var translated any
 		var err error
-		translated := json.RawMessage(note)
 		if name, ok := strings.CutPrefix(key, plantopic.RedrivenKey(a.ID, "")); ok {
-			translated, err = translate(name, translated)
+			err = json.Unmarshal([]byte(note), &redriven)
+			translated = x.translateBeginning(name, redriven, c)
 		} else if key == plantopic.BeginningsKey(a.ID) {
-			var byTopic map[string]json.RawMessage
-			err = json.Unmarshal(translated, &byTopic)
-			for name, beginning := range byTopic {
-				if err == nil {
-					byTopic[name], err = translate(name, beginning)
-				}
+			err = json.Unmarshal([]byte(note), &byTopic)
+			for name, b := range byTopic {
+				byTopic[name] = x.translateBeginning(name, b, c)
 			}
-			if err == nil {
-				translated, err = json.Marshal(byTopic)
-			}
+			translated = byTopic
+		} else {
+			continue
 		}
-		if err != nil {
-			return err
+		encoded, encodingErr := json.Marshal(translated)
+		if err := cmp.Or(err, encodingErr); err != nil {
+			return fmt.Errorf("the stored position %s is damaged: %w", key, err)
 		}
-		a.Notes[key] = string(translated)
+		a.Notes[key] = string(encoded)
 	}
 	return nil
+}
+
+func (x *index) translateBeginning(topic string, b plantopic.Beginning, c copies) plantopic.Beginning {
+	id, copied := c.ids[topic]
+	if !copied || b.ID != plantopic.TopicID(x.topic(topic).id()) {
+		return b
+	}
+	return plantopic.Beginning{ID: plantopic.TopicID(id), Offsets: c.all(topic, b.Offsets)}
 }
