@@ -195,7 +195,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 			}
 		} else {
 			input.Feeds = state[p.Topic]
-			input.Resized = previous.Checkpoint.Input.Split.From > 0
+			input.Resized = r.isResized(topic, previous)
 			input.Cut = previous.Checkpoint.Provenance.Cut
 			next = rewoundCommit(previous, topic, targets[p], len(input.Feeds) > 0)
 			next.Checkpoint.Task.Rewound = max(rolledUpUntil, previous.Checkpoint.Task.Rewound)
@@ -212,7 +212,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	default:
 		r.report.Outputs = r.manifest.Outputs()
 	}
-	return r.findResized(ctx, topics)
+	return nil
 }
 
 // keptCommit returns the commit for a partition whose offset stays where it is. The checkpoint stays too, unless it is

@@ -1,37 +1,23 @@
 package reset
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/stream/internal/topics"
 )
 
-// findResized marks the inputs that determine how state is partitioned and that appear to hold records from before
-// partitions were added. Rereading such a topic would split a key between two tasks: one for its older records, and
-// one for its newer records.
-func (r *reset) findResized(ctx context.Context, found map[string]*client.Topic) error {
-	resized := map[string]bool{}
-	for _, in := range r.report.Inputs {
-		partitions := int32(len(found[in.Topic].Partitions))
-		if in.Partition > 0 || partitions == 1 || len(in.Feeds) == 0 || r.manifest == nil ||
-			!slices.ContainsFunc(r.manifest.Stores, func(s deploy.ManifestStore) bool { return slices.Contains(s.Sources, in.Topic) }) {
-			continue
-		}
-		oldest, err := topics.OldestKeys(ctx, r.cfg.Client, in.Topic, partitions, func(p client.Partition) int64 { return r.offsets[p].Offset })
-		if err != nil && ctx.Err() != nil { // other errors are ignored, because a reset may be the way to skip unreadable input
-			return err
-		}
-		resized[in.Topic] = oldest.MayBeResized()
+// isResized reports whether an input determines how state is partitioned, and has gained partitions. Rereading such a topic
+// would split a key between two tasks: one for its older records, and one for its newer records.
+func (r *reset) isResized(topic *client.Topic, previous checkpoint.Commit) bool {
+	hasFewerPartitions := func(s deploy.ManifestStore) bool {
+		return slices.Contains(s.Sources, topic.Name) && s.Partitions > 0 && int(s.Partitions) < len(topic.Partitions)
 	}
-	for i := range r.report.Inputs {
-		in := &r.report.Inputs[i]
-		in.Resized = (in.Resized || resized[in.Topic]) && !r.hasEvents(in.Topic)
-	}
-	return nil
+	needsRescale := r.manifest != nil && slices.ContainsFunc(r.manifest.Stores, hasFewerPartitions)
+	wasRescaled := previous.Checkpoint.Input.Split.From > 0
+	return (needsRescale || wasRescaled) && !r.hasEvents(topic.Name)
 }
 
 // hasEvents reports whether topic holds an entity's events. Added partitions do no harm to such a topic, because a

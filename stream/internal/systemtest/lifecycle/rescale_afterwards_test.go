@@ -116,7 +116,6 @@ func TestReadingTheInputAgain(t *testing.T) {
 	r.awaitRows(func(string) string { return "abcd" })
 }
 
-// Without a rescale, only the keys show that the partitions were added.
 func TestResetNoticesAddedPartitions(t *testing.T) {
 	r := newRescaleRig(t)
 	r.build(func(events, _ func() *text) *text { return events().GroupByKey().Reduce("all", join).Stream() })
