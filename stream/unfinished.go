@@ -57,7 +57,7 @@ func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offli
 	case transition.Rescale:
 		return rescale.Resume(ctx, rescale.Config{
 			App: app.ID, Plan: a.plan, Client: app.Client, Log: app.Log, Codec: a.cfg.codec(), Now: time.Now,
-			SaveInterval: rescale.SaveInterval, SenderDelay: rescale.SenderDelay,
+			SenderDelay: rescale.SenderDelay,
 		}, basis)
 	}
 	return basis.Unfinished.Refusal()

@@ -68,7 +68,7 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options R
 		App: cfg.AppID, Plan: plan.Open(p).For(cfg.AppID), Client: c, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(),
 		Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,
 		ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg), Now: time.Now,
-		SaveInterval: rescale.SaveInterval, SenderDelay: rescale.SenderDelay,
+		SenderDelay: rescale.SenderDelay,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("stream: rescale app %q to %d partitions: %w", cfg.AppID, options.Partitions, err)

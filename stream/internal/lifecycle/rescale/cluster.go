@@ -23,7 +23,7 @@ func (r *rescale) eachRecord(ctx context.Context, p client.Partition, from, to i
 		if err := each(record); err != nil || r.out == nil || !r.out.IsFullAfter(record) {
 			return err
 		}
-		return r.endTransaction(ctx)
+		return r.out.Commit(ctx)
 	})
 }
 

@@ -34,33 +34,23 @@ const (
 	passInterval  = 50 * time.Millisecond
 	retryInterval = time.Second
 	// commitInterval limits the length of a transaction. idleCommitInterval is how often an idle copier renews
-	// [progress.completeAt].
+	// [progress.CompleteAt].
 	commitInterval     = 500 * time.Millisecond
 	idleCommitInterval = time.Minute
 	// leaveTimeout limits how long leaving the group can delay a stop.
 	leaveTimeout = 2 * time.Second
 )
 
-// progress says how far a changelog partition has been copied. It is stored as the group's offset in that partition.
+// progress says how far a changelog partition has been copied. It is stored as the group's offset in that partition, whose
+// metadata has the exported fields.
 type progress struct {
 	// next is the offset of the first record that the copy lacks.
 	next int64
-	// completeAt is a time at which the copy lacked none of the tombstones that it needed. If the copy then pauses for
+	// CompleteAt is a time at which the copy lacked none of the tombstones that it needed. If the copy then pauses for
 	// longer than the changelog keeps its tombstones, it may keep a deleted row forever.
-	completeAt time.Time
-	// copyTopic is the ID of the topic that has the copy.
-	copyTopic string
-}
-
-// storedProgress is the metadata of the group's offsets.
-type storedProgress struct {
 	CompleteAt time.Time `json:"complete_at"`
-	CopyTopic  string    `json:"copy_topic"`
-}
-
-func (p *progress) encode() (client.Offset, error) {
-	metadata, err := json.Marshal(storedProgress{CompleteAt: p.completeAt, CopyTopic: p.copyTopic})
-	return client.Offset{Offset: p.next, LeaderEpoch: -1, Metadata: string(metadata)}, err
+	// CopyTopic is the ID of the topic that has the copy.
+	CopyTopic string `json:"copy_topic"`
 }
 
 // fetchOffsets is a method of [client.Client] that returns a group's offsets.
@@ -78,12 +68,12 @@ func (c *Candidate) readProgress(ctx context.Context, fetch fetchOffsets, partit
 	}
 	all := map[client.Partition]*progress{}
 	for p, o := range offsets {
-		var stored storedProgress
+		stored := progress{next: o.Offset}
 		if err := json.Unmarshal([]byte(o.Metadata), &stored); err != nil {
 			return nil, c.unusable(fmt.Sprintf("another program has set the offset of group %s in %s", c.group(), p))
 		}
 		if stored.CopyTopic == ids[p.Topic] {
-			all[p] = &progress{next: o.Offset, completeAt: stored.CompleteAt, copyTopic: stored.CopyTopic}
+			all[p] = &stored
 		}
 	}
 	return all, nil
@@ -271,7 +261,7 @@ func (cp *copier) begin(ctx context.Context, p client.Partition) error {
 	if err != nil {
 		return err
 	}
-	cp.copied[p] = &progress{next: start, completeAt: r.Now(), copyTopic: ids[p.Topic]}
+	cp.copied[p] = &progress{next: start, CompleteAt: r.Now(), CopyTopic: ids[p.Topic]}
 	return cp.commit(ctx)
 }
 
@@ -296,7 +286,7 @@ func (cp *copier) pass(ctx context.Context, share []client.Partition) error {
 		return err
 	}
 	for _, p := range share {
-		cp.copied[p].completeAt = began
+		cp.copied[p].CompleteAt = began
 	}
 	if !hasNews && r.Now().Sub(cp.committedAt) < idleCommitInterval {
 		return nil
@@ -324,7 +314,7 @@ func (cp *copier) copyUntil(ctx context.Context, ends map[client.Partition]int64
 		return nil
 	}
 	return r.Client.Read(ctx, client.FetcherConfig{ReadCommitted: true}, client.ResetFail, maps.Clone(unread), func(p client.Partition, records *client.Records) error {
-		if cp.tombstoneRetention.MayHaveExpired(r.Now().Sub(cp.copied[p].completeAt)) {
+		if cp.tombstoneRetention.MayHaveExpired(r.Now().Sub(cp.copied[p].CompleteAt)) {
 			return cp.unusable(fmt.Sprintf("it has fallen behind by more than delete.retention.ms (%v), and may have missed deletions in %s", cp.tombstoneRetention, p))
 		}
 		isFull, err := cp.write(ctx, p, records.Records)
@@ -371,15 +361,16 @@ func (cp *copier) write(ctx context.Context, p client.Partition, records []plan.
 	return isFull, nil
 }
 
-func (cp *copier) commit(ctx context.Context) (err error) {
+func (cp *copier) commit(ctx context.Context) error {
 	offsets := map[client.Partition]client.Offset{}
 	for p, copied := range cp.copied {
-		offsets[p], err = copied.encode()
+		metadata, err := json.Marshal(copied)
 		if err != nil {
 			return err
 		}
+		offsets[p] = client.Offset{Offset: copied.next, LeaderEpoch: -1, Metadata: string(metadata)}
 	}
-	err = cp.out.CommitAsMember(ctx, cp.member, offsets)
+	err := cp.out.CommitAsMember(ctx, cp.member, offsets)
 	cp.committedAt = cp.proposal.Now()
 	return err
 }

@@ -87,8 +87,8 @@
 // # Interruptions
 //
 // A rescale commits the new partition counts before it changes any of the app's topics, see package offline. The operation
-// records the completed steps and the end offsets from before the first copy. Every step can be repeated, and steps that
-// read a changelog resume where they stopped. A step begins only after the previous one has been recorded. That
+// records the completed steps and the end offsets from before the first copy. An interrupted step is repeated from
+// its beginning. A step begins only after the previous one has been recorded. That
 // matters most for the tombstones: once they are written, compaction may remove the rows that a repeated copy would
 // need.
 //

@@ -42,18 +42,11 @@ type Config struct {
 	TransactionBytes int
 	// SenderDelay is how long the senders of commands may need to notice added partitions.
 	SenderDelay time.Duration
-	// SaveInterval is the minimum time between progress records within a step. They should be rare, because the app has
-	// to read past them at every start.
-	SaveInterval time.Duration
 }
 
-// The values for a [Config] outside of tests.
-const (
-	// SaveInterval limits the work that is repeated after an interruption.
-	SaveInterval = 30 * time.Second
-	// SenderDelay covers a client, which looks for new partitions every two seconds, and an app, which does so every five.
-	SenderDelay = 8 * time.Second
-)
+// SenderDelay is the [Config.SenderDelay] outside of tests. It covers a client, which looks for new partitions every two seconds,
+// and an app, which does so every five.
+const SenderDelay = 8 * time.Second
 
 // Report lists the rescaled topics and any warnings. See admin.RescaleReport.
 type Report struct {
@@ -66,18 +59,11 @@ type work struct {
 	To      int32     `json:"to"`
 	Sources []*source `json:"sources"`
 	Stores  []*store  `json:"stores"`
-	// Done is the number of completed steps. Next is the changelog position at which the current step resumes.
-	Done int    `json:"done"`
-	Next cursor `json:"next"`
+	// Done is the number of completed steps.
+	Done int `json:"done"`
 	// Since is no later than the start of the current store's copy, in Unix milliseconds. It shows whether an interrupted
-	// copy is too old to resume; see [rescale.copyRows].
+	// copy is too old to build on; see [rescale.copyRows].
 	Since int64 `json:"since"`
-}
-
-// cursor is the position of a record in a topic.
-type cursor struct {
-	Partition int32 `json:"partition"`
-	Offset    int64 `json:"offset"`
 }
 
 // source is a topic whose readers are split.
@@ -128,9 +114,8 @@ type rescale struct {
 	// isRunning is set if the app's tasks and sources may be running. The checks must not disturb them.
 	isRunning bool
 
-	op    *offline.Operation
-	out   *offline.Writer
-	saved time.Time // when the progress was last saved
+	op  *offline.Operation
+	out *offline.Writer
 }
 
 // Run rescales a stopped app in place, or completes a rescale that was interrupted. If there is nothing to do, the app may be running.
@@ -140,18 +125,17 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	return Report{Topics: r.topics(), Warnings: r.warnings}, err
 }
 
-// Resume takes over an app's unfinished rescale, and finishes it. It ignores cfg.Partitions.
+// Resume takes over an app's unfinished rescale, and finishes it. cfg.Partitions can be 0.
 func Resume(ctx context.Context, cfg Config, basis *offline.Basis) error {
 	r := &rescale{Config: cfg}
-	if err := basis.Unfinished.DecodeDetail(&r.work); err != nil {
-		return err
-	}
-	r.Partitions = r.work.To
 	return r.resume(ctx, basis)
 }
 
 func (r *rescale) resume(ctx context.Context, basis *offline.Basis) error {
-	if r.work.To != r.Partitions {
+	if err := basis.Unfinished.DecodeDetail(&r.work); err != nil {
+		return err
+	}
+	if r.Partitions != 0 && r.Partitions != r.work.To {
 		return basis.Unfinished.Refusal()
 	}
 	r.useManifest(basis.Manifest)
@@ -174,7 +158,11 @@ func (r *rescale) run(ctx context.Context) error {
 		return err
 	}
 	if basis.Unfinished.Kind == transition.Rescale && !basis.Copied {
-		return r.resumeIfAbandoned(ctx, basis)
+		// The app's processes finish the work themselves. Taking it away from them would prolong their pause.
+		if err := offline.CheckStopped(ctx, r.Client, r.App); err != nil {
+			return err
+		}
+		return r.resume(ctx, basis)
 	}
 	err = r.prepareBesideApp(ctx, basis)
 	if errors.Is(err, transition.ErrConflict) {
@@ -202,32 +190,6 @@ func (r *rescale) run(ctx context.Context) error {
 		return err
 	}
 	return op.Finish(ctx, r.runSteps)
-}
-
-// resumeIfAbandoned finishes a committed rescale. A rollout often starts another process just as the app's own processes
-// are doing that. Taking the work away from them would prolong the pause, so it waits for them instead.
-func (r *rescale) resumeIfAbandoned(ctx context.Context, basis *offline.Basis) error {
-	group, err := plantopic.DescribeGroup(ctx, r.Client, r.App)
-	if err != nil {
-		return err
-	}
-	if len(group.Members) > 0 && !r.DryRun {
-		basis, err = r.target().AwaitOwner(ctx, offline.OwnerTimeout)
-		if err != nil {
-			return err
-		}
-		if basis.Unfinished.Kind != transition.Rescale {
-			return r.run(ctx)
-		}
-	}
-	if err := basis.Unfinished.DecodeDetail(&r.work); err != nil {
-		return err
-	}
-	err = r.resume(ctx, basis)
-	if errors.Is(err, transition.ErrConflict) && len(group.Members) > 0 {
-		return r.run(ctx)
-	}
-	return err
 }
 
 func (r *rescale) useManifest(m *deploy.Manifest) {
@@ -320,7 +282,6 @@ func (r *rescale) steps() []step {
 func (r *rescale) runSteps(ctx context.Context, op *offline.Operation) error {
 	r.op = op
 	r.out = op.Out
-	r.saved = r.Now()
 	for steps := r.steps(); r.work.Done < len(steps); {
 		s := steps[r.work.Done]
 		if err := op.Step(ctx, s.what); err != nil {
@@ -329,7 +290,6 @@ func (r *rescale) runSteps(ctx context.Context, op *offline.Operation) error {
 		err := s.run(ctx)
 		if err == nil {
 			r.work.Done++
-			r.work.Next = cursor{}
 			err = r.save(ctx)
 		}
 		if err != nil {
@@ -344,19 +304,10 @@ func (r *rescale) save(ctx context.Context) error {
 	if err := r.out.Commit(ctx); err != nil {
 		return err
 	}
-	r.saved = r.Now()
 	if err := r.op.SaveProgress(ctx, r.work); err != nil || r.Failpoint == nil {
 		return err
 	}
 	return r.Failpoint()
-}
-
-// endTransaction commits in the middle of a step.
-func (r *rescale) endTransaction(ctx context.Context) error {
-	if r.Now().Sub(r.saved) < r.SaveInterval {
-		return r.out.Commit(ctx)
-	}
-	return r.save(ctx)
 }
 
 // addPartitions grows the topics to the new partition count.

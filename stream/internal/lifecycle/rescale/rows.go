@@ -50,22 +50,18 @@ func (s *rows) ownerOf(p client.Partition, record *plan.Record) (owner plan.Owne
 	return owner, nil
 }
 
-// eachRow calls each for every record in the changelog's original partitions. It resumes where the
-// previous attempt stopped.
+// eachRow calls each for every record in the changelog's original partitions.
 func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32, record *plan.Record, owner plan.Owner) error) error {
 	rows := r.rowsOf(s)
-	next := &r.work.Next
 	if rows.routing.IfWaiting {
 		return nil // checkInFlight has verified that no records are waiting in the store
 	}
-	for ; next.Partition < s.From; *next = (cursor{Partition: next.Partition + 1}) {
-		p := client.Partition{Topic: s.Topic, Partition: next.Partition}
-		err := r.eachRecord(ctx, p, next.Offset, client.LatestOffset, func(record *plan.Record) error {
+	for _, p := range client.PartitionRange(s.Topic, 0, s.From) {
+		err := r.eachRecord(ctx, p, 0, client.LatestOffset, func(record *plan.Record) error {
 			owner, err := rows.ownerOf(p, record)
 			if err != nil {
 				return err
 			}
-			next.Offset = record.Offset + 1
 			return each(p.Partition, record, owner)
 		})
 		if err != nil {
@@ -77,8 +73,8 @@ func (r *rescale) eachRow(ctx context.Context, s *store, each func(parent int32,
 
 // copyRows copies the records of each parent to the new partitions of its family.
 //
-// After a long interruption, compaction may have removed the tombstone for a row that was already copied. So a copy starts
-// over once it has used up half of the tombstone retention, which leaves the other half for finishing it.
+// After a long interruption, compaction may have removed the tombstone for a row that was already copied. So the earlier
+// copies are deleted once they have used up half of the tombstone retention, which leaves the other half for finishing.
 func (r *rescale) copyRows(ctx context.Context, s *store) error {
 	retention, err := plantopic.ReadTombstoneRetention(ctx, r.Client, s.Topic)
 	if err != nil {
@@ -89,7 +85,6 @@ func (r *rescale) copyRows(ctx context.Context, s *store) error {
 			return err
 		}
 		r.work.Since = now.UnixMilli()
-		r.work.Next = cursor{}
 	}
 	return r.eachRow(ctx, s, func(parent int32, record *plan.Record, owner plan.Owner) error {
 		switch heir := r.heir(s.From, parent, owner.Key); {

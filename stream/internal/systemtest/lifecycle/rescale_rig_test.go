@@ -288,10 +288,7 @@ func (r *rescaleRig) interrupt(n int) bool {
 // interruptEverywhere rescales the app with an interruption at each failpoint of each step.
 func (r *rescaleRig) interruptEverywhere() {
 	r.Helper()
-	type savedStep struct {
-		Done int
-		Next struct{ Partition, Offset int }
-	}
+	type savedStep struct{ Done int }
 	interruptions := 0
 	last := savedStep{}
 	for n := 1; r.interrupt(n); n++ {
