@@ -294,6 +294,7 @@ func TestInterruptedRestoreOfTwoApps(t *testing.T) {
 	}
 	c.send("b")
 	as(c, "second").run(joined())
+	c.restore(dir)
 	c.run(joined())
 	c.send("c")
 	as(c, "second").run(joined())
