@@ -133,50 +133,15 @@ func (r *restore) write(ctx context.Context, p client.Partition, record *plan.Re
 	return r.out.Commit(ctx)
 }
 
-// noteSinks saves each sink partition's current checkpoint in r.origin, because the restore is about to replace the
-// offsets that hold it. It also carries over the checkpoints that an earlier restore saved there.
-func (r *restore) noteSinks() error {
-	r.sinks = map[client.Partition]checkpoint.Sink{}
-	r.origin.Sinks = map[string]string{}
-	for _, t := range r.Topics {
-		now := r.present[t.App]
-		for i := 0; i < len(t.Parts) && t.Kind == sink && now != nil; i++ {
-			p := t.partition(i)
-			for _, text := range []string{now.Record.Origin.Sinks[p.String()], now.Offsets[p].Metadata} {
-				saved, err := checkpoint.DecodeSink(text)
-				if err != nil {
-					what := fmt.Sprintf("the sink that reads %s could write records twice, because %v", p, err)
-					if !r.AcceptLostRecords {
-						return fmt.Errorf("%s: to restore the app anyway, add --accept-lost-records", what)
-					}
-					r.warn("%s", what)
-				} else if saved.IsFor(t.id()) {
-					r.origin.Sinks[p.String()] = text
-					r.sinks[p] = saved
-				}
-			}
-		}
-	}
-	return nil
-}
-
-// formerOf returns a sink partition's checkpoint from before the restore. The sink's target may already have the
-// records below its Limit. For other topics, formerOf returns the zero value.
-func (r *restore) formerOf(t *topic, p client.Partition) (former checkpoint.Sink) {
-	if t.Kind != sink {
-		return former
-	}
+// formerOf returns a sink partition's saved checkpoint. The sink's target may already have the records below its Limit.
+// For other topics, formerOf returns the zero value.
+func (r *restore) formerOf(t *topic, p client.Partition) checkpoint.Sink {
 	for _, o := range r.readers(t) {
-		if o.Partition == p.Partition && o.sink.IsFor(t.id()) {
-			former = o.sink
+		if t.Kind == sink && o.Partition == p.Partition && o.sink.IsFor(t.id()) {
+			return o.sink
 		}
 	}
-	// On the same cluster, the sink may have continued since the save.
-	if now, valid := r.sinks[p]; valid && (former.Topic == "" || now.ID() == former.ID()) {
-		now.Limit = max(now.Limit, former.Limit)
-		return now
-	}
-	return former
+	return checkpoint.Sink{}
 }
 
 // findInMirror translates the stored offsets for a partition that was copied by a mirroring tool.

@@ -60,9 +60,6 @@ func (r *restore) prepare(ctx context.Context) error {
 	}
 	r.origin = offline.NewOrigin()
 	r.origin.Savepoint = r.ID
-	if err := r.noteSinks(); err != nil {
-		return err
-	}
 	if !r.report.Moved {
 		var plans []*deploy.Manifest
 		for _, a := range r.apps {

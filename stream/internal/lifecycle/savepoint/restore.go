@@ -36,8 +36,6 @@ type restore struct {
 	origin   *transition.Origin
 	work     plantopic.Work
 	progress progress
-	// sinks is origin.Sinks, decoded.
-	sinks map[client.Partition]checkpoint.Sink
 	// replaced lists the internal topics to recreate, and filled lists the other topics to write. rewound lists the
 	// dead-letter topics to rewind on the same cluster.
 	replaced, filled, rewound []*topic

@@ -31,9 +31,6 @@ type Origin struct {
 	ID [16]byte `json:"id"`
 	// Savepoint is the restored savepoint's ID, or "" after a reset.
 	Savepoint string `json:"savepoint,omitempty"`
-	// Sinks holds the last checkpoint of each sink partition whose topic the restore has replaced. If the savepoint is
-	// restored again, they say which of its records the targets have already received.
-	Sinks map[string]string `json:"sinks,omitempty"`
 }
 
 // Operation is a change that has begun, and is neither finished nor abandoned.

@@ -221,8 +221,8 @@ func TestEntitiesAreNotRewound(t *testing.T) {
 	}
 }
 
-// The target gets the waiting records after the save. The first restore deletes the offset that shows this.
-func TestRepeatedRestoreKnowsWhatTheTargetHas(t *testing.T) {
+// The target gets the waiting records after the save, so they count as results since then.
+func TestRestoreAnnouncesRecordsThatWaitedForASink(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name)
 	to := &switchable{}
@@ -232,11 +232,13 @@ func TestRepeatedRestoreKnowsWhatTheTargetHas(t *testing.T) {
 	dir := c.save(admin.SaveOptions{})
 	to.down.Store(false)
 	c.run(to.topology())
-	c.restore(dir)
+	if outputs := c.restore(dir).Outputs; !slices.Equal(outputs, []string{"sink rows"}) {
+		t.Errorf("the restore has announced repeats in %q", outputs)
+	}
 	c.restore(dir)
 	c.send("c")
 	c.run(to.topology())
-	c.expect(valuesIn(&to.target), "a b c")
+	c.expect(valuesIn(&to.target), "a b a b c")
 }
 
 // A reset or a restore can delete the manifest. The app must still know that it has written to the target before.

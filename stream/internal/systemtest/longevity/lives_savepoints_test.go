@@ -64,7 +64,6 @@ func (l *life) undoWithSavepoint(step func()) {
 	l.stopAll()
 	dir := l.save(admin.SaveOptions{WholeTopics: l.oneIn(4)})
 	kept := l.allStored()
-	ends := l.ends()
 	program := l.program
 	mark := l.feed.Mark()
 	resets := l.resets
@@ -83,8 +82,7 @@ func (l *life) undoWithSavepoint(step func()) {
 	l.expire()
 	l.checkSoFar()
 
-	// A target that was behind at the save has caught up since, and must not get those records again. But a reset deletes the proof that
-	// the position of the target counts these very records. Then only those count that its writer had announced at the save.
+	// A target that was behind at the save has caught up since. It must not get the records again that its writer had announced by then.
 	for id, target := range l.whole.Sinks {
 		stored := target.Stored()
 		if l.resets > resets {
@@ -92,12 +90,8 @@ func (l *life) undoWithSavepoint(step func()) {
 		}
 		for _, r := range stored[atSave.stored[id]:] {
 			p := client.Partition{Topic: plan.SinkTopic(l.app, l.topic(id)), Partition: r.Partition}
-			known := checkpoint.Sink{Limit: ends[p]}
-			if l.resets > resets {
-				var err error
-				known, err = checkpoint.DecodeSink(offsets[p].Metadata)
-				l.must(err)
-			}
+			known, err := checkpoint.DecodeSink(offsets[p].Metadata)
+			l.must(err)
 			if r.Offset < known.Limit {
 				kept[id] = append(kept[id], r)
 			}

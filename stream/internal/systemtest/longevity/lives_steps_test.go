@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/replay"
 	"github.com/leatlog/leat/stream/internal/testenv/generate"
 )
@@ -482,13 +483,20 @@ func (l *life) disturbSave() zerolog.Hook {
 	})
 }
 
-// savedEnds returns the end offsets of a savepoint's topics at the saved moment.
+// savedEnds returns the end offsets of a savepoint's topics at the saved moment. A sink's topic counts only as far as
+// its writer had announced, because the restore writes the other records again.
 func (l *life) savedEnds(dir string) map[client.Partition]int64 {
 	var index struct {
 		Savepoint struct {
 			Topics []struct {
-				Name       string
+				Name, Kind string
 				Partitions []struct{ End int64 }
+			}
+			Apps []struct {
+				Offsets []struct {
+					Topic, Metadata string
+					Partition       int32
+				}
 			}
 		}
 	}
@@ -498,7 +506,17 @@ func (l *life) savedEnds(dir string) map[client.Partition]int64 {
 	ends := map[client.Partition]int64{}
 	for _, t := range index.Savepoint.Topics {
 		for i, p := range t.Partitions {
+			if t.Kind == "sink" {
+				p.End = 0
+			}
 			ends[client.Partition{Topic: t.Name, Partition: int32(i)}] = p.End
+		}
+	}
+	for _, o := range index.Savepoint.Apps[0].Offsets {
+		saved, err := checkpoint.DecodeSink(o.Metadata)
+		l.must(err)
+		if saved.Topic != "" {
+			ends[client.Partition{Topic: o.Topic, Partition: o.Partition}] = saved.Limit
 		}
 	}
 	return ends
