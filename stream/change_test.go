@@ -232,7 +232,7 @@ func TestWindowsBehindANewJoin(t *testing.T) {
 		})), "app", nil)
 	}
 	next := manifest(true)
-	next.Succeed(manifest(false), deploy.Commits{"a": {{Offset: 1, Checkpoint: checkpoint.Checkpoint{Task: checkpoint.Task{Commits: 1, StreamTime: 5000}}}}})
+	next = deploy.NewChange(manifest(false), next).Succeed(deploy.Commits{"a": {{Offset: 1, Checkpoint: checkpoint.Checkpoint{Task: checkpoint.Task{Commits: 1, StreamTime: 5000}}}}}).Manifest()
 	if began := next.Deployment().Began["seconds"]; began != 65_000 {
 		t.Errorf("the windows begin after %d", began)
 	}

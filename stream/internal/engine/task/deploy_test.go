@@ -28,7 +28,7 @@ func (w *world) deploy(top *topology.Topology) {
 	for p, o := range w.committed {
 		commits.Add(p.topic, p.n, o.Offset, o.Checkpoint)
 	}
-	next.manifest.Succeed(w.manifest, commits)
+	next.manifest = deploy.NewChange(w.manifest, next.manifest).Succeed(commits).Manifest()
 	w.manifest = next.manifest
 	w.deployment = next.manifest.Deployment()
 	w.plan = next.plan

@@ -25,11 +25,11 @@ import (
 //
 // Suppose that a retired total feeds a JoinForeign with a kept table. The join can't catch up, because the kept table's past
 // is unknown. As a last resort, only the total catches up, and the join is refilled from both tables' rows.
-func decideStores(running, program *Manifest, history *History) *comparison {
-	ranBefore := program.ranBefore(running)
-	isRollback := ranBefore && !running.Previous.WasUndone
+func decideStores(change *Change, history *History) *comparison {
+	ranBefore := change.ranBefore()
+	isRollback := change.isRollback()
 	attempt := func(catchesUp, refillsDerived bool) *comparison {
-		c := &comparison{old: running, new: program, history: history, inFlight: map[string]plan.InFlight{}}
+		c := &comparison{Change: change, history: history, inFlight: map[string]plan.InFlight{}}
 		c.returns = isRollback || catchesUp
 		c.catchesUp = catchesUp
 		c.refillsDerived = refillsDerived
@@ -186,8 +186,8 @@ func (c *comparison) checkUpstreamStore(o *ManifestOperator, isFeeder bool, cand
 	return because("it needs the past results of store %q", o.Store)
 }
 
-func (m *Manifest) checkNoGap(o *ManifestOperator, losses map[string]Loss) obstacle {
-	for _, gap := range m.Gaps(losses) {
+func (d *Description) checkNoGap(o *ManifestOperator, losses map[string]Loss) obstacle {
+	for _, gap := range d.Gaps(losses) {
 		if gap.Operator == o.Name {
 			return obstacle{why: gap.Why}
 		}
@@ -197,7 +197,7 @@ func (m *Manifest) checkNoGap(o *ManifestOperator, losses map[string]Loss) obsta
 
 // checkRetiredRows checks that an operator's retired store and its index hold the results of exactly the input before the
 // previous program's bookmarks.
-func (c *comparison) checkRetiredRows(o *ManifestOperator) obstacle {
+func (c *Change) checkRetiredRows(o *ManifestOperator) obstacle {
 	if slices.Contains(c.old.Previous.Unfinished, o.Store) {
 		return because("records were still on their way to store %q when it was retired", o.Store)
 	}
@@ -247,8 +247,8 @@ func (c *comparison) isStoreOfPrevious(was *ManifestStore) bool {
 
 // mayStartAgain reports whether a version that was rolled back may start one of its own stores empty, as it did the first time.
 // If that version has crashed with records in flight, the store can't catch up.
-func (c *comparison) mayStartAgain(o *ManifestOperator) bool {
-	return c.new.ranBefore(c.old) && c.old.Previous.WasUndone && c.old.entry(storePlace(o.Store)).hasMissedInput()
+func (c *Change) mayStartAgain(o *ManifestOperator) bool {
+	return c.ranBefore() && c.old.Previous.WasUndone && c.old.entry(storePlace(o.Store)).hasMissedInput()
 }
 
 // setsAside reports whether a rollback may remove one of the running program's stores, sinks or repartitions without declaring
@@ -287,7 +287,7 @@ func (c *comparison) seeds(replayed []*ManifestOperator) Seeds {
 		retired := c.old.storeOfPrevious(s.Name).spec()
 		retired.Name = s.Name + ".retired"
 		b := plan.Backfill{Generation: plan.FirstGeneration, Store: o.Store, Previous: retired, CopiesTo: s.Name}
-		if c.new.leavesSnapshot(s.Name) { // the copy that the app will adopt has taken the store's name
+		if c.leavesSnapshot(s.Name) { // the copy that the app will adopt has taken the store's name
 			b.Store = plan.ScratchStore(s.Name)
 			b.CopiesTo = b.Store
 		}
@@ -346,11 +346,6 @@ func (s Seeds) AddTo(d *plan.Deployment) {
 		maps.DeleteFunc(stores, func(store string, _ int64) bool { return s.Has(store) })
 		return stores
 	}
-}
-
-// isCaughtUp reports whether this deploy rebuilds a store from the previous program's rows.
-func (m *Manifest) isCaughtUp(store string) bool {
-	return m.isRebuilt(store) && find(m.Stores, store).replacement.catchesUp
 }
 
 // findLostInCatchUp describes the records that a store lacks after catching up, given the rebuild's failures. The store

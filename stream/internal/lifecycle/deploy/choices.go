@@ -183,9 +183,8 @@ func (d Difference) format(beforeAdvice, separator string) string {
 	return text
 }
 
-// apply makes an edit in a program's manifest, as far as a manifest can express it. m must have its own lists of operators,
-// stores and repartitions.
-func (e Edit) apply(m, running *Manifest) {
+// apply makes an edit in a program's manifest, as far as a manifest can express it.
+func (e Edit) apply(m draft, running *Manifest) {
 	o := cmp.Or(find(m.Operators, e.Operator+groupedRowsSuffix), find(m.Operators, e.Operator))
 	switch e.Kind {
 	case AddDropped:
@@ -209,19 +208,19 @@ func (e Edit) showsInManifest() bool {
 }
 
 // setVersion declares a version on an operator. If the operator compiles to several, only one of them carries the version.
-func (m *Manifest) setVersion(o *ManifestOperator, version int, past plan.Past) {
-	for _, part := range m.partsOf(o) {
+func (d draft) setVersion(o *ManifestOperator, version int, past plan.Past) {
+	for _, part := range d.partsOf(o) {
 		if part.Version > 1 {
 			o = part
 		}
 	}
 	o.Version = version
 	o.VersionPast = past
-	m.noteVersions()
+	d.noteVersions()
 }
 
 // addMigration declares a migration from the deployed types, in an operator's store and wherever else it encodes those types.
-func (m *Manifest) addMigration(o *ManifestOperator, version int, running *Manifest) {
+func (d draft) addMigration(o *ManifestOperator, version int, running *Manifest) {
 	migrated := func(was, now []plan.StoredType, isUniform bool) []plan.StoredType {
 		now = slices.Clone(now)
 		for i, t := range now {
@@ -234,20 +233,20 @@ func (m *Manifest) addMigration(o *ManifestOperator, version int, running *Manif
 		}
 		return now
 	}
-	for _, part := range m.storeOperators() {
+	for _, part := range d.storeOperators() {
 		isCopy := part.CopyOf != "" && part.CopyOf == o.Store
 		if was := running.anyStore(part.Store); was != nil && (part == o || isCopy) {
-			now := find(m.Stores, part.Store)
+			now := find(d.Stores, part.Store)
 			now.Types = migrated(was.Types, now.Types, !now.Permanent)
 		}
 	}
-	for i, t := range m.Repartitions {
+	for i, t := range d.Repartitions {
 		was := running.anyRepartition(t.Topic)
 		if was != nil && t.Operator == strings.TrimSuffix(o.Name, groupedRowsSuffix) {
-			m.Repartitions[i].Types = migrated(was.Types, t.Types, false)
+			d.Repartitions[i].Types = migrated(was.Types, t.Types, false)
 		} else if was != nil && was.Combined && t.mergingStore() == o.Store {
 			partials := was.Types[len(was.Types)-1:]
-			m.Repartitions[i].Types = migrated(partials, t.Types, true)
+			d.Repartitions[i].Types = migrated(partials, t.Types, true)
 		}
 	}
 }

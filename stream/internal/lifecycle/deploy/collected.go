@@ -23,26 +23,23 @@ type collection struct {
 }
 
 // isKeyed reports whether a deploy may send an output's results again, because they replace the earlier ones.
-func (m *Manifest) isKeyed(sink *ManifestOperator) bool {
-	return (sink.Output.Keyed || m.writtenTopic(sink).Compacted) && !sink.Output.KeepsPast
+func (d *Description) isKeyed(sink *ManifestOperator) bool {
+	return (sink.Output.Keyed || d.writtenTopic(sink).Compacted) && !sink.Output.KeepsPast
 }
 
 // needsCollector reports whether a keyed output can only be corrected by computing its results again.
-func (m *Manifest) needsCollector(sink *ManifestOperator) bool {
-	return m.isKeyed(sink) && sink.Output.WindowsOf == "" && len(m.tablesWrittenTo(sink)) == 0 && m.mappedTable(sink) == nil
+func (d *Description) needsCollector(sink *ManifestOperator) bool {
+	return d.isKeyed(sink) && sink.Output.WindowsOf == "" && len(d.tablesWrittenTo(sink)) == 0 && d.mappedTable(sink) == nil
 }
 
-// isRollback reports whether the deploy undoes the last one.
-func (c *comparison) isRollback() bool { return c.new.ranBefore(c.old) && !c.old.Previous.WasUndone }
-
 // feedersOf returns the operators that write an output, and all that feed them.
-func (m *Manifest) feedersOf(place string) []*ManifestOperator {
-	return m.walk(namesOf(m.sinksOf(place)), m.feeders)
+func (d *Description) feedersOf(place string) []*ManifestOperator {
+	return d.walk(namesOf(d.sinksOf(place)), d.feeders)
 }
 
 // versionsBefore compares the versions upstream of an output. Only the new program has the added versions, and only the old
 // program has the removed versions.
-func (c *comparison) versionsBefore(sink *ManifestOperator) (added, removed []Version) {
+func (c *Change) versionsBefore(sink *ManifestOperator) (added, removed []Version) {
 	place := c.new.place(sink)
 	was := c.withoutRestated(versionsOf(c.old.feedersOf(place)))
 	now := c.withoutRestated(versionsOf(c.new.feedersOf(place)))
@@ -50,7 +47,7 @@ func (c *comparison) versionsBefore(sink *ManifestOperator) (added, removed []Ve
 }
 
 // choosesFor reports whether this deploy introduces FromNow or FromRetained on an output's sink, or upstream of it.
-func (c *comparison) choosesFor(sink *ManifestOperator, past plan.Past) bool {
+func (c *Change) choosesFor(sink *ManifestOperator, past plan.Past) bool {
 	added, _ := c.versionsBefore(sink)
 	return !c.isRollback() && slices.ContainsFunc(c.new.feedersOf(c.new.place(sink)), func(o *ManifestOperator) bool {
 		isIntroduced := slices.Contains(added, o.version()) || !c.existedBefore(sink)
@@ -59,15 +56,11 @@ func (c *comparison) choosesFor(sink *ManifestOperator, past plan.Past) bool {
 }
 
 // hasOutdatedResults reports whether an output lacks results, or has some that the new program would compute differently.
-func (c *comparison) hasOutdatedResults(sink *ManifestOperator) bool {
+func (c *Change) hasOutdatedResults(sink *ManifestOperator) bool {
 	place := c.new.place(sink)
-	isReplaced := func(o *ManifestOperator) bool {
-		d := c.decisions[o.Store]
-		hasOtherRows := c.new.isReplaced(o.Store) && !c.new.leavesSnapshot(o.Store)
-		return hasOtherRows || (d != nil && d.Action != Keep)
-	}
+	isReplaced := func(o *ManifestOperator) bool { return c.isReplaced(o.Store) && !c.leavesSnapshot(o.Store) }
 	added, removed := c.versionsBefore(sink)
-	return len(added)+len(removed) > 0 || c.new.whyRefilled(sink, c.old) != "" || slices.ContainsFunc(c.new.feedersOf(place), isReplaced)
+	return len(added)+len(removed) > 0 || c.whyRefilled(sink) != "" || slices.ContainsFunc(c.new.feedersOf(place), isReplaced)
 }
 
 // wantsCollection reports whether the rebuild should collect an output's results. A rollback restores only the outputs that
@@ -81,7 +74,11 @@ func (c *comparison) wantsCollection(sink *ManifestOperator) bool {
 	case sink.WithHistory && !c.existedBefore(sink):
 		return false
 	}
-	return c.hasOutdatedResults(sink) && !c.choosesFor(sink, plan.FromNow)
+	isNotKept := func(o *ManifestOperator) bool {
+		return c.decisions[o.Store] != nil && c.decisions[o.Store].Action != Keep
+	}
+	isOutdated := c.hasOutdatedResults(sink) || slices.ContainsFunc(c.new.feedersOf(c.new.place(sink)), isNotKept)
+	return isOutdated && !c.choosesFor(sink, plan.FromNow)
 }
 
 // decideCollections sets c.collections. If an output looks up a new table, that table joins the rebuild too.
@@ -157,7 +154,7 @@ func (c *comparison) checkStoreBefore(sink, o *ManifestOperator) obstacle {
 	if was == nil {
 		return obstacle{}
 	}
-	if o.Past == prop.InWindows && c.hasRows(sink) && c.hasOtherKeys(was, find(c.new.Stores, o.Store)) {
+	if o.Past == prop.InWindows && c.hasRows(sink) && hasOtherKeys(was, find(c.new.Stores, o.Store)) {
 		return because("the key type or the window of store %q has changed", o.Store).unless("write to a new topic or table")
 	}
 	if !c.isRecomputed(o) && (o.Past == prop.AllPast || c.whyOutdated(o) != "") {
@@ -167,15 +164,15 @@ func (c *comparison) checkStoreBefore(sink, o *ManifestOperator) obstacle {
 }
 
 // hasRows reports whether an output may hold results that the app has written, perhaps through a sink with another name.
-func (c *comparison) hasRows(sink *ManifestOperator) bool {
+func (c *Change) hasRows(sink *ManifestOperator) bool {
 	destination := c.new.writtenTopic(sink).Destination
 	wroteThere := func(t ManifestTopic) bool { return destination != "" && t.Destination == destination }
 	wasWritten := c.existedBefore(sink) || c.old.retired(c.new.place(sink)) != nil
-	return (wasWritten && !c.new.isEmptyAgain(sink, c.old)) || slices.ContainsFunc(slices.Concat(c.old.Repartitions, c.old.RetiredRepartitions), wroteThere)
+	return (wasWritten && !c.isEmptyAgain(sink)) || slices.ContainsFunc(slices.Concat(c.old.Repartitions, c.old.RetiredRepartitions), wroteThere)
 }
 
 // mayOverwrite reports whether results from incomplete input may replace an output's rows.
-func (c *comparison) mayOverwrite(sink *ManifestOperator) bool {
+func (c *Change) mayOverwrite(sink *ManifestOperator) bool {
 	return c.choosesFor(sink, plan.FromRetained) || (c.isRollback() && c.existedBefore(sink))
 }
 
@@ -227,9 +224,9 @@ func (c *comparison) checkLatestRetained(sink *ManifestOperator) obstacle {
 }
 
 // filtersBefore returns the filters whose records reach an output through nothing but stateless steps, repartitions and Distincts.
-func (m *Manifest) filtersBefore(place string) (filters []*ManifestOperator) {
-	for _, sink := range m.sinksOf(place) {
-		m.walk(sink.senders(), func(o *ManifestOperator) []string {
+func (d *Description) filtersBefore(place string) (filters []*ManifestOperator) {
+	for _, sink := range d.sinksOf(place) {
+		d.walk(sink.senders(), func(o *ManifestOperator) []string {
 			isStatelessStep := o.Role == prop.Step && o.State == prop.Stateless
 			if !isStatelessStep && o.Role != prop.Repartition && o.Past != prop.OwnResults {
 				return nil
@@ -278,9 +275,9 @@ func (c *comparison) fixedFilters(sink *ManifestOperator) (names []string, _ obs
 	return names, obstacle{}
 }
 
-// checkDistantFilters returns an obstacle if a filter has a new Version, but isn't among [Manifest.filtersBefore]. Its rejected
+// checkDistantFilters returns an obstacle if a filter has a new Version, but isn't among [Description.filtersBefore]. Its rejected
 // records never reach the collector, which therefore can't tell their rows.
-func (c *comparison) checkDistantFilters(sink *ManifestOperator) obstacle {
+func (c *Change) checkDistantFilters(sink *ManifestOperator) obstacle {
 	if c.isRollback() || sink.Output.NoDeletes {
 		return obstacle{}
 	}

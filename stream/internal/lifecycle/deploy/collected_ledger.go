@@ -16,37 +16,37 @@ import (
 // with a correction that empties it into the output.
 
 // noteCollected sets Collected from the result of [Manifest.Rebuilds].
-func (m *Manifest) noteCollected(rebuilds map[string]string) {
-	m.Collected = nil
-	for _, sink := range m.sinks() {
-		if place := m.place(sink); rebuilds[place] != "" {
-			m.Collected = merged(m.Collected, map[string]string{place: rebuilds[place]})
+func (d draft) noteCollected(rebuilds map[string]string) {
+	d.Collected = nil
+	for _, sink := range d.sinks() {
+		if place := d.place(sink); rebuilds[place] != "" {
+			d.Collected = merged(d.Collected, map[string]string{place: rebuilds[place]})
 		}
 	}
 }
 
-// collects reports whether the deploy from old to m collects a sink's results.
-func (m *Manifest) collects(sink *ManifestOperator, old *Manifest) bool {
-	id := m.Collected[m.place(sink)]
-	return id != "" && id != old.Collected[m.place(sink)]
+// collects reports whether the deploy collects a sink's results.
+func (c *Change) collects(sink *ManifestOperator) bool {
+	id := c.new.Collected[c.new.place(sink)]
+	return id != "" && id != c.old.Collected[c.new.place(sink)]
 }
 
 // collectorStore describes the store in which a sink's results were last collected.
-func (m *Manifest) collectorStore(sink *ManifestOperator) ManifestStore {
-	id := m.Collected[m.place(sink)]
+func (d *Description) collectorStore(sink *ManifestOperator) ManifestStore {
+	id := d.Collected[d.place(sink)]
 	s := ManifestStore{
-		Name:     fmt.Sprintf("results.%08x", crc32.ChecksumIEEE([]byte(m.place(sink)+id))),
+		Name:     fmt.Sprintf("results.%08x", crc32.ChecksumIEEE([]byte(d.place(sink)+id))),
 		Operator: sink.Name, KindLabel: sink.KindLabel, Holds: prop.HoldsNothing, Kind: state.KeyValue.String(),
 		Layout: plan.CollectedFormat, Key: plan.CollectedFormat, Value: plan.CollectedFormat, Rebuild: id,
 	}
-	s.Changelog = plan.ChangelogTopic(m.App, state.Spec{Name: s.Name, Rebuild: id})
-	m.walk(sink.senders(), func(o *ManifestOperator) []string {
-		topic := m.topicOf(*o)
+	s.Changelog = plan.ChangelogTopic(d.App, state.Spec{Name: s.Name, Rebuild: id})
+	d.walk(sink.senders(), func(o *ManifestOperator) []string {
+		topic := d.topicOf(*o)
 		if topic == "" {
 			return o.senders()
 		}
 		s.Sources = append(s.Sources, topic)
-		s.Partitions = max(s.Partitions, m.partitionsOf(topic))
+		s.Partitions = max(s.Partitions, d.partitionsOf(topic))
 		return nil
 	})
 	slices.Sort(s.Sources)
@@ -65,13 +65,13 @@ func (c *comparison) addCollectors(r *Rebuild) (sinks []string) {
 }
 
 // adoptCollected records the stores that the deploy's rebuild has collected, and returns their corrections.
-func (m *Manifest) adoptCollected(old *Manifest) (list []Correction) {
-	for _, sink := range m.sinks() {
-		if m.collects(sink, old) {
-			s := m.collectorStore(sink)
-			m.RetiredStores = append(m.RetiredStores, s)
-			m.put(Entry{Place: storePlace(s.Name), Rebuilt: SomeRecords, Generation: m.Generation + 1, MissedUntil: plan.NoTime, End: Forgotten})
-			list = append(list, Correction{Store: s.Name, Previous: s.Name, Output: m.place(sink), IsCollected: true})
+func (s *Succession) adoptCollected() (list []Correction) {
+	for _, sink := range s.new.sinks() {
+		if s.collects(sink) {
+			store := s.new.collectorStore(sink)
+			s.new.RetiredStores = append(s.new.RetiredStores, store)
+			s.new.put(Entry{Place: storePlace(store.Name), Rebuilt: SomeRecords, Generation: s.new.Generation + 1, MissedUntil: plan.NoTime, End: Forgotten})
+			list = append(list, Correction{Store: store.Name, Previous: store.Name, Output: s.new.place(sink), IsCollected: true})
 		}
 	}
 	return list
@@ -79,17 +79,16 @@ func (m *Manifest) adoptCollected(old *Manifest) (list []Correction) {
 
 // canSend reports whether the program can finish an earlier program's correction with collected results. For that, the results
 // must be the ones that this program would compute, and must be in the tasks that would write newer ones.
-func (m *Manifest) canSend(c Correction, old *Manifest) bool {
-	sinks := m.sinksOf(c.Output)
-	was := old.anyStore(c.Store)
-	if len(sinks) != 1 || was == nil || m.whyRefilled(sinks[0], old) != "" {
+func (c *Change) canSend(earlier Correction) bool {
+	sinks := c.new.sinksOf(earlier.Output)
+	was := c.old.anyStore(earlier.Store)
+	if len(sinks) != 1 || was == nil || c.whyRefilled(sinks[0]) != "" {
 		return false
 	}
-	change := &comparison{old: old, new: m}
-	if added, removed := change.versionsBefore(sinks[0]); len(added)+len(removed) > 0 || change.isRollback() {
+	if added, removed := c.versionsBefore(sinks[0]); len(added)+len(removed) > 0 || c.isRollback() {
 		return false
 	}
-	now := m.collectorStore(sinks[0])
+	now := c.new.collectorStore(sinks[0])
 	return now.Name == was.Name && slices.Equal(now.Sources, was.Sources)
 }
 
@@ -97,11 +96,11 @@ func (m *Manifest) canSend(c Correction, old *Manifest) bool {
 func (c *comparison) abandonedCollections() {
 	for _, correction := range c.old.Corrections {
 		isFinished := c.history != nil && !correction.isPending(c.old, c.history.Commits)
-		if !correction.IsCollected || isFinished || c.new.canSend(correction, c.old) {
+		if !correction.IsCollected || isFinished || c.canSend(correction) {
 			continue
 		}
 		for _, sink := range c.new.sinksOf(correction.Output) {
-			if !c.new.collects(sink, c.old) {
+			if !c.collects(sink) {
 				c.add(Safe, sink.Name, "", "if the app is still correcting this output, the remaining rows will stay as they are",
 					"wait until no task is correcting, or "+laterAdvice(sink))
 			}
@@ -173,10 +172,10 @@ func (c *comparison) countLostBefore(sink *ManifestOperator, rebuilt Commits) in
 }
 
 // withhold cancels the correction that would send a collector's store.
-func (m *Manifest) withhold(store string) {
-	i := slices.IndexFunc(m.Corrections, func(c Correction) bool { return c.Store == store })
-	if p := m.Previous; p != nil {
-		p.Overwritten = slices.DeleteFunc(p.Overwritten, func(place string) bool { return place == m.Corrections[i].Output })
+func (l *Ledger) withhold(store string) {
+	i := slices.IndexFunc(l.Corrections, func(c Correction) bool { return c.Store == store })
+	if p := l.Previous; p != nil {
+		p.Overwritten = slices.DeleteFunc(p.Overwritten, func(place string) bool { return place == l.Corrections[i].Output })
 	}
-	m.Corrections = slices.Delete(m.Corrections, i, i+1)
+	l.Corrections = slices.Delete(l.Corrections, i, i+1)
 }

@@ -126,9 +126,10 @@ func ClassOf(differences []Difference) Class {
 	return order[worst]
 }
 
+// comparison decides what a [Change] does with each store and output, given the facts from the cluster, and explains it.
 type comparison struct {
-	old, new  *Manifest
-	found     []Difference
+	*Change
+	differenceList
 	told      []string        // operators that have already been compared
 	backfills []plan.Backfill // the backfills that the new plan needs
 	// history describes what the input topics still contain. If it is nil, no store can be rebuilt.
@@ -154,8 +155,11 @@ type comparison struct {
 	recordsLeft int64
 }
 
+// differenceList collects differences.
+type differenceList struct{ found []Difference }
+
 // add adds a difference. topic is the internal topic that it concerns, or "".
-func (c *comparison) add(class Class, operator, topic, what, do string) {
+func (c *differenceList) add(class Class, operator, topic, what, do string) {
 	d := Difference{Class: class, Operator: operator, What: what, Do: do}
 	if topic != "" {
 		d.Topics = []string{topic}
@@ -164,7 +168,7 @@ func (c *comparison) add(class Class, operator, topic, what, do string) {
 }
 
 // refuse adds an incompatible difference, and returns it.
-func (c *comparison) refuse(operator, what string, choices ...Choice) *Difference {
+func (c *differenceList) refuse(operator, what string, choices ...Choice) *Difference {
 	c.found = append(c.found, Difference{Class: Incompatible, Operator: operator, What: what, Choices: choices})
 	return &c.found[len(c.found)-1]
 }
@@ -177,7 +181,7 @@ func (c *comparison) hideFrom(first int) {
 }
 
 // changed adds a difference if two values are not equal.
-func (c *comparison) changed(class Class, operator, topic, what string, was, now any, do string) {
+func (c *differenceList) changed(class Class, operator, topic, what string, was, now any, do string) {
 	if was != now {
 		c.add(class, operator, topic, fmt.Sprintf("%s changed from %v to %v", what, was, now), do)
 	}
@@ -195,7 +199,7 @@ func (c *comparison) repartitions() {
 		c.told = append(c.told, was.Operator)
 		name := now.internalName()
 		c.changed(Safe, now.Operator, now.Topic, name+": the operator's name", was.Operator, now.Operator, "")
-		typeComparison{comparison: c, operator: now.Operator, topic: now.Topic, prefix: name + ": ", drains: true, takesNewFields: true, dropsFields: c.returns}.
+		typeComparison{differenceList: &c.differenceList, operator: now.Operator, topic: now.Topic, prefix: name + ": ", drains: true, takesNewFields: true, dropsFields: c.returns}.
 			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
 		switch {
 		case was.Partitions == 0 || now.Partitions == 0 || was.Partitions == now.Partitions:

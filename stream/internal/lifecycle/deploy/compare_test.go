@@ -253,11 +253,11 @@ func TestSucceedAndForget(t *testing.T) {
 	first, second := running(), running()
 	second.Stores = second.Stores[:2]
 	second.Repartitions = nil
-	second.Succeed(first, nil)
+	second = deploy.NewChange(first, second).Succeed(nil).Manifest()
 	third := running()
 	third.Stores = third.Stores[1:2]
 	third.Repartitions = nil
-	third.Succeed(second, nil)
+	third = deploy.NewChange(second, third).Succeed(nil).Manifest()
 	names := func(m *deploy.Manifest) (names []string) {
 		for _, s := range m.RetiredStores {
 			names = append(names, s.Name)
@@ -316,7 +316,7 @@ func FuzzDecodeManifest(f *testing.F) {
 		if worst := deploy.ClassOf(deploy.Compare(other, m)); worst == "" {
 			t.Error("no class")
 		}
-		m.Succeed(other, nil)
+		m = deploy.NewChange(other, m).Succeed(nil).Manifest()
 		if _, err := json.Marshal(m); err != nil {
 			t.Error(err)
 		}

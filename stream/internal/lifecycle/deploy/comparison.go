@@ -36,6 +36,8 @@ type Comparison struct {
 	// Program is the new manifest, with the changelogs that its stores will use. It doesn't list retired stores and
 	// topics yet.
 	Program *Manifest `json:"program"`
+	// Change leads from Running to Program.
+	Change *Change `json:"-"`
 
 	// inFlight holds the entries for [Comparison.NoteInFlight], by topic.
 	inFlight map[string]plan.InFlight
@@ -50,11 +52,12 @@ type Comparison struct {
 func NewComparison(running, program *Manifest, history *History) *Comparison {
 	program = program.withChangelogsOf(running)
 	result := &Comparison{App: program.App, Class: Safe, Differences: []Difference{}, Running: running, Program: program}
+	result.Change = NewChange(running, program)
 	result.Amend(program.UnreadableFeeds())
 	if running == nil {
 		return result
 	}
-	c := decideStores(running, program, history)
+	c := decideStores(result.Change, history)
 	c.recoverClosedWindows()
 	c.rebuild = c.replaceChangelogs()
 	result.Rebuild = c.rebuild

@@ -24,7 +24,7 @@ func (c *comparison) acceptsLoss(o *ManifestOperator, rebuilt []*ManifestOperato
 }
 
 // isMeantFor reports whether an operator's options are about a store: its own, or else the only history downstream.
-func (c *comparison) isMeantFor(chooser, store *ManifestOperator) bool {
+func (c *Change) isMeantFor(chooser, store *ManifestOperator) bool {
 	if c.new.owns(chooser, store) {
 		return true
 	}
@@ -35,17 +35,17 @@ func (c *comparison) isMeantFor(chooser, store *ManifestOperator) bool {
 }
 
 // sharingHistory returns the operators that begin together with first, except for those that have a history of their own.
-func (m *Manifest) sharingHistory(first *ManifestOperator) []*ManifestOperator {
-	return slices.DeleteFunc(m.beginTogether(first), func(o *ManifestOperator) bool {
-		isOwnPart := o == first || (first.Emits == prop.Changes && slices.Contains(m.derivedFrom(o), first))
-		return !isOwnPart && o.Emits != prop.Changes && m.outlastsWindows(o)
+func (d *Description) sharingHistory(first *ManifestOperator) []*ManifestOperator {
+	return slices.DeleteFunc(d.beginTogether(first), func(o *ManifestOperator) bool {
+		isOwnPart := o == first || (first.Emits == prop.Changes && slices.Contains(d.derivedFrom(o), first))
+		return !isOwnPart && o.Emits != prop.Changes && d.outlastsWindows(o)
 	})
 }
 
 // outlastsWindows reports whether a derived table still includes windows that have expired from its source.
-func (m *Manifest) outlastsWindows(o *ManifestOperator) bool {
-	return o.Past != prop.InWindows && slices.ContainsFunc(m.derivedFrom(o), func(from *ManifestOperator) bool {
-		return from.Past == prop.InWindows || (from.Emits == prop.Changes && m.outlastsWindows(from))
+func (d *Description) outlastsWindows(o *ManifestOperator) bool {
+	return o.Past != prop.InWindows && slices.ContainsFunc(d.derivedFrom(o), func(from *ManifestOperator) bool {
+		return from.Past == prop.InWindows || (from.Emits == prop.Changes && d.outlastsWindows(from))
 	})
 }
 
@@ -75,11 +75,11 @@ func (c *comparison) checkLosses(rebuilt []*ManifestOperator) obstacle {
 }
 
 // originOfHistory returns the table among the rebuilt ones that a derived table mirrors, or else o.
-func (m *Manifest) originOfHistory(o *ManifestOperator, rebuilt []*ManifestOperator) *ManifestOperator {
+func (d *Description) originOfHistory(o *ManifestOperator, rebuilt []*ManifestOperator) *ManifestOperator {
 	origins := slices.DeleteFunc(slices.Clone(rebuilt), func(table *ManifestOperator) bool {
-		return m.canBeFilled(table) || !slices.Contains(m.sharingHistory(table), o)
+		return d.canBeFilled(table) || !slices.Contains(d.sharingHistory(table), o)
 	})
-	if m.canBeFilled(o) && len(origins) == 1 {
+	if d.canBeFilled(o) && len(origins) == 1 {
 		return origins[0]
 	}
 	return o

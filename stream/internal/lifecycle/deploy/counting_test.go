@@ -39,7 +39,7 @@ func deployAt(t *testing.T, offset int64, old, next *deploy.Manifest) *deploy.Co
 	if compared.Class == deploy.Incompatible {
 		t.Fatal(compared)
 	}
-	compared.Program.Succeed(old, committedAt(offset))
+	compared.Program = compared.Change.Succeed(committedAt(offset)).Manifest()
 	return compared
 }
 

@@ -20,9 +20,9 @@ func (c *comparison) needsCurrentRows(source *ManifestOperator, replayed []*Mani
 }
 
 // isLookedUp reports whether a source feeds a table that one of the replayed operators looks up for another input's records.
-func (m *Manifest) isLookedUp(source *ManifestOperator, replayed []*ManifestOperator) bool {
-	fed := m.behind(source.Name) // a lookup doesn't receive the table's records, so it isn't included
-	isFed := func(name string) bool { return slices.Contains(fed, find(m.Operators, name)) }
+func (d *Description) isLookedUp(source *ManifestOperator, replayed []*ManifestOperator) bool {
+	fed := d.behind(source.Name) // a lookup doesn't receive the table's records, so it isn't included
+	isFed := func(name string) bool { return slices.Contains(fed, find(d.Operators, name)) }
 	looksUp := func(o *ManifestOperator) bool { return !isFed(o.Name) && slices.ContainsFunc(o.Inputs, isFed) }
 	return slices.ContainsFunc(replayed, looksUp)
 }
@@ -54,18 +54,18 @@ func (c *comparison) replayedEnds() []string {
 }
 
 // needsTimeOrder reports whether an operator's results could change if an upstream source were loaded first.
-func (m *Manifest) needsTimeOrder(o, source *ManifestOperator) bool {
+func (d *Description) needsTimeOrder(o, source *ManifestOperator) bool {
 	switch {
 	case o.Role == prop.Sink:
 		return true
 	case o.Past == prop.NoPast:
 		return false
-	case !m.isPlainTable(o):
+	case !d.isPlainTable(o):
 		return true
 	}
 	// If several topics write the same table, their order decides which row is the latest.
 	isOtherInput := func(from *ManifestOperator) bool { return from.Role == prop.Source && from != source }
-	return o.Past == prop.LatestRow && slices.ContainsFunc(m.walk(o.Inputs, m.dependencies), isOtherInput)
+	return o.Past == prop.LatestRow && slices.ContainsFunc(d.walk(o.Inputs, d.dependencies), isOtherInput)
 }
 
 // compactionCaveat explains how a compacted input affects an operator's rebuilt store.
@@ -82,9 +82,9 @@ func (c *comparison) compactionCaveat(o *ManifestOperator, topic string) string 
 
 // isPlainTable reports whether an operator holds the latest row for each key, or is derived from such rows, without
 // regard to event time.
-func (m *Manifest) isPlainTable(o *ManifestOperator) bool {
-	if s := find(m.Stores, o.Store); s == nil || s.isVersioned() {
+func (d *Description) isPlainTable(o *ManifestOperator) bool {
+	if s := find(d.Stores, o.Store); s == nil || s.isVersioned() {
 		return false
 	}
-	return o.Time == prop.Timeless && (o.Past == prop.LatestRow || m.canBeFilled(o))
+	return o.Time == prop.Timeless && (o.Past == prop.LatestRow || d.canBeFilled(o))
 }

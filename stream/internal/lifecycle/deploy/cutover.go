@@ -12,9 +12,9 @@ import (
 // This file records the switch to rebuilt stores, and the corrections that their outputs still need.
 
 // awaitsFirstCommit reports whether the app has adopted rebuilt stores, but no task has committed since.
-func (m *Manifest) awaitsFirstCommit(commits Commits) bool {
+func (l *Ledger) awaitsFirstCommit(commits Commits) bool {
 	var generation int64
-	for _, e := range m.Entries {
+	for _, e := range l.Entries {
 		if _, isStore := e.store(); isStore && e.Rebuilt != NotRebuilt {
 			generation = max(generation, e.Generation)
 		}
@@ -68,8 +68,8 @@ func (c Correction) isPending(m *Manifest, commits Commits) bool {
 }
 
 // partitionsOf returns the partition count of a topic that the app reads, or 0 if the topic has been deleted.
-func (m *Manifest) partitionsOf(topic string) int32 {
-	return cmp.Or(find(slices.Concat(m.Topics, m.Repartitions), topic), &ManifestTopic{}).Partitions
+func (d *Description) partitionsOf(topic string) int32 {
+	return cmp.Or(find(slices.Concat(d.Topics, d.Repartitions), topic), &ManifestTopic{}).Partitions
 }
 
 // IsCuttingOver reports whether the app has adopted a rebuild, but hasn't caught up with it or corrected all outputs yet.
@@ -89,22 +89,22 @@ func (m *Manifest) CorrectsWith(changelog string, commits Commits) bool {
 }
 
 // continueCorrections sets Corrections, and reports whether this deploy has added any.
-func (m *Manifest) continueCorrections(old *Manifest, commits Commits) (needsGeneration bool) {
-	for _, c := range old.Corrections {
-		if previous := old.anyStore(c.Previous); previous != nil {
-			c.Previous = m.nameAfterDeploy(previous) // the name changes if m uses it again
+func (s *Succession) continueCorrections() (needsGeneration bool) {
+	for _, c := range s.old.Corrections {
+		if previous := s.old.anyStore(c.Previous); previous != nil {
+			c.Previous = s.nameAfterDeploy(previous) // the name changes if the new program uses it again
 		}
 		if c.AwaitsInput { // see continueRewind
 			continue
 		}
-		if c.isPending(old, commits) && (!c.IsCollected || m.canSend(c, old)) {
-			m.Corrections = append(m.Corrections, c)
+		if c.isPending(s.old, s.commits) && (!c.IsCollected || s.canSend(c)) {
+			s.new.Corrections = append(s.new.Corrections, c)
 		}
 	}
 
-	for _, c := range append(m.withUnfinished(m.corrections(old), old, commits), m.adoptCollected(old)...) {
-		c.Generation = m.Generation + 1
-		m.Corrections = append(m.Corrections, c)
+	for _, c := range append(s.withUnfinished(s.corrections()), s.adoptCollected()...) {
+		c.Generation = s.new.Generation + 1
+		s.new.Corrections = append(s.new.Corrections, c)
 		needsGeneration = true
 	}
 	return needsGeneration
@@ -124,14 +124,14 @@ type Outcome struct {
 	Findings map[string]*Finding
 }
 
-// Adopt records the outcome of the deploy's rebuild. Call it after [Manifest.Succeed], with the same old and commits.
-func (m *Manifest) Adopt(rebuilt Outcome, old *Manifest, commits Commits) {
-	m.adoptPreloads(rebuilt.Preloaded)
-	m.adoptTurns(rebuilt.LatestTurns, commits)
-	m.adoptFindings(rebuilt.Findings)
-	for i, e := range m.Entries {
-		if rebuilt.CoversAll && e.Rebuilt == SomeRecords && e.Generation > old.Generation {
-			m.Entries[i].Rebuilt = AllRecords
+// Adopt records the outcome of the deploy's rebuild.
+func (s *Succession) Adopt(rebuilt Outcome) {
+	s.adoptPreloads(rebuilt.Preloaded)
+	s.adoptTurns(rebuilt.LatestTurns)
+	s.adoptFindings(rebuilt.Findings)
+	for i, e := range s.new.Entries {
+		if rebuilt.CoversAll && e.Rebuilt == SomeRecords && e.Generation > s.old.Generation {
+			s.new.Entries[i].Rebuilt = AllRecords
 		}
 	}
 }
@@ -143,23 +143,23 @@ func (m *Manifest) Adopt(rebuilt Outcome, old *Manifest, commits Commits) {
 // show that: the repartition topic may be new, or the previous program may have filtered out the record from 12:05.
 //
 // To keep the manifest small, it leaves out the topics whose checkpoints have already reached the rebuild's turns.
-func (m *Manifest) adoptTurns(rebuilt plan.Turns, commits Commits) {
-	earlier := m.RebuiltTurns
-	m.RebuiltTurns = plan.Turns{}
-	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+func (s *Succession) adoptTurns(rebuilt plan.Turns) {
+	earlier := s.new.RebuiltTurns
+	s.new.RebuiltTurns = plan.Turns{}
+	for _, t := range slices.Concat(s.new.Topics, s.new.Repartitions) {
 		var turns []plan.Turn
 		isAhead := false
 		for partition := range max(len(rebuilt[t.Topic]), len(earlier[t.Topic])) {
-			turn := m.translateTurn(rebuilt.At(t.Topic, partition))
+			turn := s.translateTurn(rebuilt.At(t.Topic, partition))
 			if previous := earlier.At(t.Topic, partition); previous.Compare(&turn) > 0 {
 				turn = previous
 			}
 			turns = append(turns, turn)
-			committed := commits.OfTask([]string{t.Topic}, partition).Task.LatestTurn
+			committed := s.commits.OfTask([]string{t.Topic}, partition).Task.LatestTurn
 			isAhead = isAhead || turn.Compare(&committed) > 0
 		}
 		if isAhead {
-			m.RebuiltTurns[t.Topic] = turns
+			s.new.RebuiltTurns[t.Topic] = turns
 		}
 	}
 }
@@ -167,22 +167,22 @@ func (m *Manifest) adoptTurns(rebuilt plan.Turns, commits Commits) {
 // translateTurn converts a position in the rebuild's processing order to the app's order. A rebuild runs as a new app
 // with default source ranks, so the rank is mapped to the app's. The path is dropped, because the rebuild has fewer
 // outputs and its paths don't match the app's.
-func (m *Manifest) translateTurn(turn plan.Turn) plan.Turn {
+func (s *Succession) translateTurn(turn plan.Turn) plan.Turn {
 	turn.Path = ""
-	if i := slices.IndexFunc(m.Ranks, func(r plan.Rank) bool { return plan.FirstRank(r.Number) == turn.Rank }); i >= 0 {
-		turn.Rank = m.Ranks[i].Rank
+	if i := slices.IndexFunc(s.new.Ranks, func(r plan.Rank) bool { return plan.FirstRank(r.Number) == turn.Rank }); i >= 0 {
+		turn.Rank = s.new.Ranks[i].Rank
 	}
 	return turn
 }
 
 // inputsFeeding returns the input topics whose records change an operator's store.
-func (m *Manifest) inputsFeeding(o *ManifestOperator) []string {
-	return m.feedOf(slices.Concat(m.writersOf(o)...)...).topics
+func (d *Description) inputsFeeding(o *ManifestOperator) []string {
+	return d.feedOf(slices.Concat(d.writersOf(o)...)...).topics
 }
 
 // retiredName returns the name under which this deploy retires an earlier program's store.
-func (m *Manifest) retiredName(was *ManifestStore) string {
-	if now := find(m.Stores, was.Name); now != nil {
+func (d *Description) retiredName(was *ManifestStore) string {
+	if now := find(d.Stores, was.Name); now != nil {
 		return fmt.Sprintf("%s.before-%s", now.Name, now.Rebuild)
 	}
 	return was.Name

@@ -75,7 +75,7 @@ func (c *comparison) decide() {
 			c.decisions[o.Store].obstacle = c.tryReplay(o)
 		}
 	}
-	for _, o := range c.new.addedHistoryOutputs(c.old) {
+	for _, o := range c.addedHistoryOutputs() {
 		c.decideHistory(o)
 	}
 	for _, o := range outdated {
@@ -109,9 +109,9 @@ func (c *comparison) decide() {
 
 // storeOperators returns the operators that have a store. Indexes aren't listed separately, because they share their
 // main store's fate.
-func (m *Manifest) storeOperators() (operators []*ManifestOperator) {
-	for _, s := range m.Stores {
-		if o := find(m.Operators, s.Operator); o != nil && o.Store == s.Name {
+func (d *Description) storeOperators() (operators []*ManifestOperator) {
+	for _, s := range d.Stores {
+		if o := find(d.Operators, s.Operator); o != nil && o.Store == s.Name {
 			operators = append(operators, o)
 		}
 	}
@@ -149,7 +149,7 @@ func (c *comparison) whyOutdated(o *ManifestOperator) string {
 func (s *ManifestStore) isReplaceable() bool { return s.Changelog != "" && !s.Permanent }
 
 // areReplaceable reports whether the stores of some operators are all either new or replaceable.
-func (c *comparison) areReplaceable(operators []*ManifestOperator) bool {
+func (c *Change) areReplaceable(operators []*ManifestOperator) bool {
 	return !slices.ContainsFunc(operators, func(o *ManifestOperator) bool {
 		was := c.old.anyStore(o.Store)
 		return was != nil && (was.Permanent || !find(c.new.Stores, o.Store).isReplaceable())
@@ -167,7 +167,7 @@ func (c *comparison) needsReplay(o *ManifestOperator) bool {
 	return c.hasMissedInput(o) && !c.new.canBeFilled(o)
 }
 
-func (c *comparison) existed(o *ManifestOperator) bool { return c.old.anyStore(o.Store) != nil }
+func (c *Change) existed(o *ManifestOperator) bool { return c.old.anyStore(o.Store) != nil }
 
 // hasMissedInput reports whether the app has already read from a topic that feeds an operator.
 func (c *comparison) hasMissedInput(o *ManifestOperator) bool {
@@ -197,13 +197,13 @@ func (c *comparison) resumesMidway(topic string) bool {
 
 // canBeFilled reports whether an operator's store can be computed from other tables' current rows, without rereading
 // the input. A total over windows can't, because it includes windows that have expired.
-func (m *Manifest) canBeFilled(o *ManifestOperator) bool {
-	tables := m.derivedFrom(o)
+func (d *Description) canBeFilled(o *ManifestOperator) bool {
+	tables := d.derivedFrom(o)
 	forgetsRows := func(from *ManifestOperator) bool {
-		return from.Past == prop.InWindows || (from.Emits == prop.Changes && !m.canBeFilled(from))
+		return from.Past == prop.InWindows || (from.Emits == prop.Changes && !d.canBeFilled(from))
 	}
 	isDerived := o.CopyOf != "" || len(tables) > 0
-	return isDerived && !slices.ContainsFunc(tables, forgetsRows) && !find(m.Stores, o.Store).isVersioned()
+	return isDerived && !slices.ContainsFunc(tables, forgetsRows) && !find(d.Stores, o.Store).isVersioned()
 }
 
 func (s *ManifestStore) isVersioned() bool { return s.Kind == state.Versioned.String() }
@@ -231,7 +231,7 @@ func (c *comparison) assign(action Action, operators []*ManifestOperator) {
 }
 
 // firstBefore returns the first of some operators that is upstream of o, or else the very first.
-func (c *comparison) firstBefore(o *ManifestOperator, operators []*ManifestOperator) *ManifestOperator {
+func (c *Change) firstBefore(o *ManifestOperator, operators []*ManifestOperator) *ManifestOperator {
 	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)[1:]
 	return operators[max(0, slices.IndexFunc(operators, func(from *ManifestOperator) bool { return slices.Contains(upstream, from) }))]
 }
@@ -289,9 +289,9 @@ func (c *comparison) hasSomethingToLose(o *ManifestOperator) bool {
 }
 
 // addedHistoryOutputs returns the outputs with topology.WithHistory that an earlier program lacks.
-func (m *Manifest) addedHistoryOutputs(old *Manifest) (outputs []*ManifestOperator) {
-	for i := range m.Operators {
-		if o := &m.Operators[i]; o.WithHistory && !old.hasPlace(m.place(o)) {
+func (c *Change) addedHistoryOutputs() (outputs []*ManifestOperator) {
+	for i := range c.new.Operators {
+		if o := &c.new.Operators[i]; o.WithHistory && !c.old.hasPlace(c.new.place(o)) {
 			outputs = append(outputs, o)
 		}
 	}

@@ -26,7 +26,7 @@ func (c *comparison) redefinition(was, now *ManifestStore) (Difference, bool) {
 
 // storeChanges returns all differences between two definitions of a store, the most fundamental one first.
 func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
-	changes := &comparison{old: c.old, new: c.new}
+	changes := &comparison{Change: c.Change}
 	changed := func(class Class, what string, a, b any, do string) {
 		changes.changed(class, now.Operator, "", what, a, b, do)
 	}
@@ -65,7 +65,7 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	}
 	// The values in a queue, a join or a Permanent store aren't computed from the input, so zero is right for a field that is added.
 	takesNewFields := o.onlyHolds() || isJoin || !now.isReplaceable()
-	typeComparison{comparison: changes, operator: now.Operator, takesNewFields: takesNewFields, dropsFields: isJoin, nextMigration: was.nextMigration()}.
+	typeComparison{differenceList: &changes.differenceList, operator: now.Operator, takesNewFields: takesNewFields, dropsFields: isJoin, nextMigration: was.nextMigration()}.
 		compare(c.storedContents(was, now), now.contents())
 
 	a, b := was.Windows, now.Windows
@@ -161,7 +161,7 @@ func (c *comparison) partlySkippedInput(was, now *ManifestStore) string {
 }
 
 // checkTableSides applies [checkSides] to a table that holds its input's latest records.
-func (c *comparison) checkTableSides(was, now *ManifestStore) obstacle {
+func (c *Change) checkTableSides(was, now *ManifestStore) obstacle {
 	before := find(c.old.Operators, was.Operator)
 	after := find(c.new.Operators, now.Operator)
 	if before == nil || after.Past != prop.LatestRow || c.new.canBeFilled(after) || after.CopyOf != "" {
@@ -171,18 +171,18 @@ func (c *comparison) checkTableSides(was, now *ManifestStore) obstacle {
 }
 
 // functionsAround lists the functions upstream of a table, and those that transform its rows downstream.
-func (m *Manifest) functionsAround(table *ManifestOperator) sides {
-	p := passage{m, []*ManifestOperator{table}}
+func (d *Description) functionsAround(table *ManifestOperator) sides {
+	p := passage{d, []*ManifestOperator{table}}
 	endsTable := func(o *ManifestOperator) bool {
 		return o != table && (!o.isFunction() || !o.passesRows() || o.Emits == prop.Updates)
 	}
-	return p.sidesOf(append(m.walk(table.senders(), (*ManifestOperator).senders), slices.DeleteFunc(p.reachedUntil(endsTable), endsTable)...))
+	return p.sidesOf(append(d.walk(table.senders(), (*ManifestOperator).senders), slices.DeleteFunc(p.reachedUntil(endsTable), endsTable)...))
 }
 
 // repartitionedInput returns an input topic that used to feed a store directly, but that the new program repartitions
 // because of PartitionedBy. The keys would then no longer match the store's partitions. It returns "" if there is no
 // such topic.
-func (c *comparison) repartitionedInput(store *ManifestStore) string {
+func (c *Change) repartitionedInput(store *ManifestStore) string {
 	for _, input := range c.new.Topics {
 		was := c.old.topic(input)
 		gainsPartitioner := was != nil && was.Partitioner == record.KafkaHash && input.Partitioner != record.KafkaHash
@@ -194,12 +194,12 @@ func (c *comparison) repartitionedInput(store *ManifestStore) string {
 }
 
 // readsDirectly reports whether records of a topic reach an operator without a repartition.
-func (m *Manifest) readsDirectly(operator, topic string) bool {
-	inSameTask := m.walk([]string{operator}, func(o *ManifestOperator) []string {
+func (d *Description) readsDirectly(operator, topic string) bool {
+	inSameTask := d.walk([]string{operator}, func(o *ManifestOperator) []string {
 		if o.Role == prop.Repartition {
 			return nil
 		}
-		return m.dependencies(o)
+		return d.dependencies(o)
 	})
 	return slices.ContainsFunc(inSameTask, func(o *ManifestOperator) bool { return o.Role == prop.Source && o.Topic == topic })
 }

@@ -26,14 +26,14 @@ func (c *comparison) delayedOutputs() {
 
 // waitingBefore names the operators in which an output's results wait for the watermark. They either hold results until an
 // event time, or need their input in order and follow an operator that emits by event time.
-func (m *Manifest) waitingBefore(place string) (names []string) {
+func (d *Description) waitingBefore(place string) (names []string) {
 	emitsByEventTime := func(o *ManifestOperator) bool {
 		expires := o.Time == prop.TaskTime && o.Clock == prop.NoClock
 		return o.Final() || o.Time == prop.EventTimers || expires
 	}
-	for _, o := range m.walk(namesOf(m.sinksOf(place)), m.dependencies) {
+	for _, o := range d.walk(namesOf(d.sinksOf(place)), d.dependencies) {
 		holdsResults := emitsByEventTime(o) && o.Holds != prop.HoldsNothing
-		if holdsResults || (o.Order == prop.TimeOrder && slices.ContainsFunc(m.walk(o.Inputs, m.dependencies), emitsByEventTime)) {
+		if holdsResults || (o.Order == prop.TimeOrder && slices.ContainsFunc(d.walk(o.Inputs, d.dependencies), emitsByEventTime)) {
 			names = append(names, o.Name)
 		}
 	}

@@ -22,7 +22,7 @@ import (
 // that starts at 12:40 would see only a third of its first hour, so it skips the windows that had already begun.
 //
 // In both cases, all tasks must switch at the same moment. Programs with different stores or outputs therefore never
-// run together, see [Manifest.Structure]. During the handover, the previous program can no longer
+// run together, see [Description.Structure]. During the handover, the previous program can no longer
 // commit, and one new process records an [Entry] in the ledger. Each such deploy has a number, its generation.
 // A task commits its backfill progress along with its offsets (see [checkpoint.Deployed]), so a crash neither skips
 // nor repeats a row.
@@ -117,20 +117,20 @@ func (c Commits) hold(store string) bool {
 
 // place identifies an operator's store or output as "store NAME" or "topic NAME". It returns "" if the operator has
 // neither.
-func (m *Manifest) place(o *ManifestOperator) string {
+func (d *Description) place(o *ManifestOperator) string {
 	switch {
 	case o.Store != "":
 		return storePlace(o.Store)
 	case o.Role == prop.Sink:
-		return "topic " + m.topicOf(*o)
+		return "topic " + d.topicOf(*o)
 	}
 	return ""
 }
 
 // topicsBefore returns the inputs and the repartition topics whose records reach an operator.
-func (m *Manifest) topicsBefore(o *ManifestOperator) (topics []string) {
-	for _, from := range m.walk(slices.Concat(m.writersOf(o)...), (*ManifestOperator).senders) {
-		if topic := m.topicOf(*from); topic != "" {
+func (d *Description) topicsBefore(o *ManifestOperator) (topics []string) {
+	for _, from := range d.walk(slices.Concat(d.writersOf(o)...), (*ManifestOperator).senders) {
+		if topic := d.topicOf(*from); topic != "" {
 			topics = append(topics, topic)
 		}
 	}
@@ -140,40 +140,40 @@ func (m *Manifest) topicsBefore(o *ManifestOperator) (topics []string) {
 
 // isAdded reports whether an operator's store starts empty, or its output is new or receives an additional table.
 // Rebuilt stores and outputs don't count, because they are as complete as if they had always existed.
-func (m *Manifest) isAdded(o *ManifestOperator, old *Manifest) bool {
+func (c *Change) isAdded(o *ManifestOperator) bool {
 	if o.Store != "" {
-		return (old.anyStore(o.Store) == nil || m.discardsRows(o.Store)) && !m.isRebuilt(o.Store)
+		return (c.old.anyStore(o.Store) == nil || c.discardsRows(o.Store)) && !c.isRebuilt(o.Store)
 	}
-	switch place := m.place(o); {
-	case place == "", m.previousTable(place, old) != nil, m.catchUp(o, old) != nil, m.resumesAppending(o, old):
+	switch place := c.new.place(o); {
+	case place == "", c.previousTable(place) != nil, c.catchUp(o) != nil, c.resumesAppending(o):
 		return false
-	case !old.hasPlace(place):
+	case !c.old.hasPlace(place):
 		return !o.WithHistory
 	default:
-		return lacks(old.tablesBefore(place), m.tablesIn(place)) && !m.switches(o, old)
+		return lacks(c.old.tablesBefore(place), c.new.tablesIn(place)) && !c.switches(o)
 	}
 }
 
-func (m *Manifest) hasPlace(place string) bool {
-	return slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return m.place(&o) == place })
+func (d *Description) hasPlace(place string) bool {
+	return slices.ContainsFunc(d.Operators, func(o ManifestOperator) bool { return d.place(&o) == place })
 }
 
 // addedBefore returns the operators upstream of o whose stores start empty.
-func (m *Manifest) addedBefore(o *ManifestOperator, old *Manifest) []*ManifestOperator {
-	return slices.DeleteFunc(m.walk(o.senders(), (*ManifestOperator).senders), func(before *ManifestOperator) bool {
-		return before.Store == "" || !m.isAdded(before, old)
+func (c *Change) addedBefore(o *ManifestOperator) []*ManifestOperator {
+	return slices.DeleteFunc(c.new.walk(o.senders(), (*ManifestOperator).senders), func(before *ManifestOperator) bool {
+		return before.Store == "" || !c.isAdded(before)
 	})
 }
 
-// droppedInputs returns the topics of the sources that fed an operator in old, and that m declares as dropped. Their
+// droppedInputs returns the topics of the sources that used to feed an operator, and that the new program declares as dropped. Their
 // replacements don't repeat their records, so a store that starts empty has missed those records.
-func (m *Manifest) droppedInputs(o *ManifestOperator, old *Manifest) (topics []string) {
-	was := find(old.Operators, o.Name)
+func (c *Change) droppedInputs(o *ManifestOperator) (topics []string) {
+	was := find(c.old.Operators, o.Name)
 	if was == nil {
 		return nil
 	}
-	for _, input := range old.feedsBefore(was) {
-		if slices.Contains(m.Dropped, input.Feed) && slices.Contains(old.inputsFeeding(was), input.Topic) {
+	for _, input := range c.old.feedsBefore(was) {
+		if slices.Contains(c.new.Dropped, input.Feed) && slices.Contains(c.old.inputsFeeding(was), input.Topic) {
 			topics = append(topics, input.Topic)
 		}
 	}
@@ -182,8 +182,8 @@ func (m *Manifest) droppedInputs(o *ManifestOperator, old *Manifest) (topics []s
 
 // missedUntil returns the latest event time at which an added operator may miss a record, given that its inputs were
 // already processed up to time.
-func (m *Manifest) missedUntil(o *ManifestOperator, old *Manifest, time int64) int64 {
-	for _, first := range m.addedBefore(o, old) { // a new join lacks the pairs whose first record it has missed
+func (c *Change) missedUntil(o *ManifestOperator, time int64) int64 {
+	for _, first := range c.addedBefore(o) { // a new join lacks the pairs whose first record it has missed
 		if first.Windows != nil && time != plan.NoTime {
 			time = first.Windows.PartialUntil(time)
 		}
@@ -222,7 +222,7 @@ func (m *Manifest) backfilledIn(s *ManifestStore, commits Commits) int64 {
 	return least
 }
 
-// Deployment returns the deploy history in the form that tasks need. Call it after [Manifest.Succeed].
+// Deployment returns the deploy history in the form that tasks need. m must come from [Change.Succeed].
 func (m *Manifest) Deployment() *plan.Deployment {
 	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Ranks: m.Ranks, Rebuilt: m.RebuiltTurns}
 	d.Incomplete = m.incomplete
@@ -262,24 +262,24 @@ func (m *Manifest) Deployment() *plan.Deployment {
 
 // hasWindows reports whether a store's operator needs all records in a window to compute a result. A stream join doesn't:
 // each pair depends only on its two records.
-func (m *Manifest) hasWindows(s *ManifestStore) bool {
-	o := find(m.Operators, s.Operator)
+func (d *Description) hasWindows(s *ManifestStore) bool {
+	o := find(d.Operators, s.Operator)
 	windowed := o != nil && s.Windows != nil && o.Past == prop.InWindows
 	return windowed && (o.Emits == prop.Rows || s.Windows.OnClose)
 }
 
 // backfills returns the backfills that one generation needs. added returns the generation in which an operator's
 // store or output was added.
-func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int64) (list []plan.Backfill) {
-	for _, s := range m.Stores {
-		table := find(m.Operators, s.Operator)
+func (d *Description) backfills(generation int64, added func(*ManifestOperator) int64) (list []plan.Backfill) {
+	for _, s := range d.Stores {
+		table := find(d.Operators, s.Operator)
 		if table == nil || table.Store != s.Name || !table.hasRows() || table.Final() || added(table) >= generation {
 			continue
 		}
 		b := plan.Backfill{Generation: generation, Store: s.Name, Receivers: map[string]bool{}}
 		var follow func(from string) bool
 		follow = func(from string) (wanted bool) {
-			for _, o := range m.receivers(from) {
+			for _, o := range d.receivers(from) {
 				if o.Role == prop.LateOutput { // a late output receives late input records, never table rows
 					continue
 				}
@@ -287,14 +287,14 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 				// downstream is new. The search stops at a new store, whose results are new anyway, unless that store merely delays
 				// records.
 				isNew, isOld := false, false
-				for _, later := range m.reached(o.Name, func(o *ManifestOperator) bool { return o.Store != "" && !o.onlyHolds() && added(o) >= generation }) {
-					if isResent := later.Output.WindowsOf == s.Name; m.place(later) != "" && !isResent {
+				for _, later := range d.reached(o.Name, func(o *ManifestOperator) bool { return o.Store != "" && !o.onlyHolds() && added(o) >= generation }) {
+					if isResent := later.Output.WindowsOf == s.Name; d.place(later) != "" && !isResent {
 						isNew, isOld = isNew || (added(later) == generation && later.Past != prop.InWindows), isOld || added(later) < generation
 					}
 				}
 				switch {
 				case isNew && !isOld:
-					for _, later := range m.behind(o.Name) {
+					for _, later := range d.behind(o.Name) {
 						if later.Output.WindowsOf != s.Name {
 							b.Receivers[later.Name] = true
 						}
@@ -303,8 +303,8 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 				case isNew && o.passesRows() && follow(o.Name):
 					b.Receivers[o.Name] = false
 					wanted = true
-				case isNew && o.Role == prop.Repartition && find(m.Operators, from).Emits != prop.Updates:
-					b.Unreached = append(b.Unreached, m.newBehindRows(o.Name, func(o *ManifestOperator) bool { return added(o) == generation })...)
+				case isNew && o.Role == prop.Repartition && find(d.Operators, from).Emits != prop.Updates:
+					b.Unreached = append(b.Unreached, d.newBehindRows(o.Name, func(o *ManifestOperator) bool { return added(o) == generation })...)
 				}
 			}
 			return wanted
@@ -318,11 +318,11 @@ func (m *Manifest) backfills(generation int64, added func(*ManifestOperator) int
 
 // newBehindRows follows a table's rows downstream to the nearest stores and outputs, and returns the operators of the
 // new ones.
-func (m *Manifest) newBehindRows(table string, isNew func(*ManifestOperator) bool) (names []string) {
-	for _, o := range m.receivers(table) {
+func (d *Description) newBehindRows(table string, isNew func(*ManifestOperator) bool) (names []string) {
+	for _, o := range d.receivers(table) {
 		if o.passesRows() || o.Role == prop.Repartition {
-			names = append(names, m.newBehindRows(o.Name, isNew)...)
-		} else if m.place(o) != "" && isNew(o) {
+			names = append(names, d.newBehindRows(o.Name, isNew)...)
+		} else if d.place(o) != "" && isNew(o) {
 			names = append(names, o.Name)
 		}
 	}
@@ -342,7 +342,7 @@ func (c *comparison) backfilledFrom(operator string) (stores []string) {
 // findBackfills sets c.backfills, and refuses any new operator that can't be backfilled.
 func (c *comparison) findBackfills() {
 	c.backfills = c.new.backfills(1, func(o *ManifestOperator) int64 {
-		if c.new.isAdded(o, c.old) {
+		if c.isAdded(o) {
 			return 1
 		}
 		return 0

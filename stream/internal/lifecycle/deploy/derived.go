@@ -23,11 +23,11 @@ func (o *ManifestOperator) keepsRows() bool {
 }
 
 // derivedFrom returns the operators from whose stores an operator's store is derived directly.
-func (m *Manifest) derivedFrom(o *ManifestOperator) []*ManifestOperator {
+func (d *Description) derivedFrom(o *ManifestOperator) []*ManifestOperator {
 	if !o.keepsRows() {
 		return nil
 	}
-	upstream := m.walk(o.senders(), func(in *ManifestOperator) []string {
+	upstream := d.walk(o.senders(), func(in *ManifestOperator) []string {
 		forwardsRows := in.Role == prop.Repartition || in.Role == prop.Grouping || (in.passesRows() && in.Emits != prop.Updates)
 		if in.keepsRows() || !forwardsRows {
 			return nil
@@ -38,16 +38,16 @@ func (m *Manifest) derivedFrom(o *ManifestOperator) []*ManifestOperator {
 }
 
 // beginTogether returns first, followed by the operators whose stores must start over whenever its store does.
-func (m *Manifest) beginTogether(first *ManifestOperator) []*ManifestOperator {
-	return m.walk([]string{first.Name}, func(o *ManifestOperator) (partners []string) {
-		for _, from := range m.derivedFrom(o) {
+func (d *Description) beginTogether(first *ManifestOperator) []*ManifestOperator {
+	return d.walk([]string{first.Name}, func(o *ManifestOperator) (partners []string) {
+		for _, from := range d.derivedFrom(o) {
 			if from.Emits == prop.Changes {
 				partners = append(partners, from.Name)
 			}
 		}
-		for _, later := range m.storeOperators() {
+		for _, later := range d.storeOperators() {
 			isCopy := o.Store != "" && later.CopyOf == o.Store
-			if isCopy || slices.Contains(m.derivedFrom(later), o) {
+			if isCopy || slices.Contains(d.derivedFrom(later), o) {
 				partners = append(partners, later.Name)
 			}
 		}
@@ -83,10 +83,10 @@ func (c *comparison) staleOutputs() {
 		isNew := func(table *ManifestOperator) bool { return !c.existed(table) }
 		isSink := find(c.new.Repartitions, topic) != nil
 		hasTopic := c.old.anyRepartition(topic) != nil
-		isRebuilt := slices.ContainsFunc(c.backfilledFrom(o.Name), func(store string) bool { return c.new.isRebuilt(store) })
-		startsOver := isRebuilt || len(c.new.addedBefore(o, c.old)) > 0
+		isRebuilt := slices.ContainsFunc(c.backfilledFrom(o.Name), func(store string) bool { return c.isRebuilt(store) })
+		startsOver := isRebuilt || len(c.addedBefore(o)) > 0
 		switch was := c.old.retired(place); {
-		case c.new.previousTable(place, c.old) != nil: // safe: a correction will delete the stale rows
+		case c.previousTable(place) != nil: // safe: a correction will delete the stale rows
 			continue
 		case was != nil && len(c.new.tablesWrittenTo(o)) == 0: // stream operators drop deletions anyway
 			continue
@@ -101,7 +101,7 @@ func (c *comparison) staleOutputs() {
 		case lacks(c.new.tablesIn(place), c.old.tablesIn(place)):
 			d.What = fmt.Sprintf("its output had the rows of %s, and will now receive every row of %s",
 				strings.Join(c.old.tablesIn(place), " and "), cmp.Or(strings.Join(c.new.tablesIn(place), " and "), "another table"))
-		case !slices.ContainsFunc(c.new.addedBefore(o, c.old), isNew): // the output only gains an additional table
+		case !slices.ContainsFunc(c.addedBefore(o), isNew): // the output only gains an additional table
 			continue
 		default:
 			d.What = "its output will receive every row of a table that starts over"

@@ -95,7 +95,7 @@ func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 
 // returningInputs returns the topics that once fed a store, that the app has since stopped reading, and that will feed the
 // store again. The app can resume there only if it still has its offsets, which can expire and which a restore deletes.
-func (c *comparison) returningInputs(was ManifestStore) (topics []string) {
+func (c *Change) returningInputs(was ManifestStore) (topics []string) {
 	now := find(c.new.Stores, was.Name)
 	if now == nil {
 		return nil
@@ -137,7 +137,7 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 		reads = slices.Insert(reads, 0, fmt.Sprintf("%d records", records))
 	}
 	cost := "reads " + strings.Join(reads, " and ")
-	if missing := now.replacement.missingUntil; missing != plan.NoTime {
+	if missing := c.replacements[now.Name].missingUntil; missing != plan.NoTime {
 		cost += ", complete from " + plan.TimeText(o.Windows.PartialUntil(missing)+1) + ", so earlier windows get no further result"
 	}
 	if len(c.choosers(o, plan.FromRetained)) > 0 {
@@ -163,7 +163,7 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 
 // takesOverFinalResults reports whether an operator writes to an output that has received a removed operator's final results.
 // The two close their windows independently, for example if a partition is idle for only one of them.
-func (c *comparison) takesOverFinalResults(o *ManifestOperator) bool {
+func (c *Change) takesOverFinalResults(o *ManifestOperator) bool {
 	isRemoved := func(was *ManifestOperator) bool {
 		return was.Store != "" && was.Final() && find(c.new.Stores, was.Store) == nil
 	}
@@ -174,7 +174,7 @@ func (c *comparison) takesOverFinalResults(o *ManifestOperator) bool {
 }
 
 // effects warns if a rebuilt store's results can cover the same time as earlier ones.
-func (c *comparison) effects(o *ManifestOperator) string {
+func (c *Change) effects(o *ManifestOperator) string {
 	was := find(c.old.Stores, o.Store)
 	hasOtherWindows := was != nil && o.Final() && was.Windows.String() != o.Windows.String()
 	isSuccessor := was == nil && o.Final() && c.takesOverFinalResults(o)
@@ -192,7 +192,7 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 		contents = "begins with the contents of topic " + now.Changelog
 	case tables != nil:
 		contents = "begins with the rows of " + listOf("store", tables)
-	case !c.hasMissedInput(o) && len(c.new.droppedInputs(o, c.old)) == 0:
+	case !c.hasMissedInput(o) && len(c.droppedInputs(o)) == 0:
 		contents = "begins with its input"
 	case c.new.hasWindows(now):
 		contents = "starts from now, so the windows that have already begun get no further result"
@@ -241,7 +241,7 @@ func (c *comparison) retainedHint(d *Decision, o *ManifestOperator) string {
 
 // newDelay returns a new operator upstream of o that delays records by an unpredictable time, or nil.
 func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {
-	for _, first := range c.new.addedBefore(o, c.old) {
+	for _, first := range c.addedBefore(o) {
 		if (first.Holds == prop.HoldsRecords || first.Holds == prop.HoldsTimers) && c.hasMissedInput(first) {
 			return first
 		}
@@ -314,7 +314,7 @@ func (c *comparison) waysToKeep(o *ManifestOperator) (choices []Choice) {
 }
 
 // deployedVersions returns the edits that restore the versions with which an operator's store was computed.
-func (c *comparison) deployedVersions(o *ManifestOperator) (edits []Edit) {
+func (c *Change) deployedVersions(o *ManifestOperator) (edits []Edit) {
 	feeders := c.new.walk([]string{o.Name}, c.new.feeders)
 	if c.migrates(c.definitions(o)) { // a migration covers the changes upstream
 		feeders = feeders[:1]
@@ -330,7 +330,7 @@ func (c *comparison) deployedVersions(o *ManifestOperator) (edits []Edit) {
 }
 
 // raise returns the edit that gives an operator's store a version with which an option, such as FromNow, takes effect.
-func (c *comparison) raise(o *ManifestOperator, kind EditKind) Edit {
+func (c *Change) raise(o *ManifestOperator, kind EditKind) Edit {
 	var version int
 	for _, part := range c.new.partsOf(o) {
 		version = max(version, c.nextVersion(part))
@@ -339,9 +339,9 @@ func (c *comparison) raise(o *ManifestOperator, kind EditKind) Edit {
 }
 
 // declaredName returns the name by which the user knows an operator, or the one whose helper it is.
-func (m *Manifest) declaredName(o *ManifestOperator) string {
-	for _, part := range m.partsOf(o) {
-		if s := find(m.Stores, part.Store); s != nil && s.Suffix == "" {
+func (d *Description) declaredName(o *ManifestOperator) string {
+	for _, part := range d.partsOf(o) {
+		if s := find(d.Stores, part.Store); s != nil && s.Suffix == "" {
 			return part.Name
 		}
 	}

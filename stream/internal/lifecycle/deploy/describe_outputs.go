@@ -22,7 +22,7 @@ const staleRowsText = "rows that the program no longer computes can remain (if t
 
 // outputDecisions returns a decision for each output that the deploy affects. The other differences must be known.
 func (c *comparison) outputDecisions() (decisions []Decision) {
-	corrections := c.new.corrections(c.old)
+	corrections := c.corrections()
 	for _, sink := range c.new.sinks() {
 		place := c.new.place(sink)
 		own := slices.DeleteFunc(slices.Clone(corrections), func(other Correction) bool { return other.Output != place })
@@ -48,10 +48,10 @@ func (c *comparison) outputDecisions() (decisions []Decision) {
 
 // classOf returns the class of the difference that stands for an output's decision, or false if others cover it.
 func (c *comparison) classOf(sink *ManifestOperator, action Action) (Class, bool) {
-	if action == Correct || c.new.collects(sink, c.old) {
+	if action == Correct || c.collects(sink) {
 		return Rebuilt, true
 	}
-	return Safe, c.wantsCollection(sink) || c.new.whyRefilled(sink, c.old) != ""
+	return Safe, c.wantsCollection(sink) || c.whyRefilled(sink) != ""
 }
 
 // whyAffected says why a deploy concerns an output. It returns "" if it doesn't, or if that depends on a refused store.
@@ -66,7 +66,7 @@ func (c *comparison) whyAffected(sink *ManifestOperator, corrections []Correctio
 			upstream = fmt.Sprintf("follows %q", from.Store)
 		}
 	}
-	why := cmp.Or(c.new.whyRefilled(sink, c.old), upstream)
+	why := cmp.Or(c.whyRefilled(sink), upstream)
 	place := c.new.place(sink)
 	hasNewVersion := !slices.Equal(c.old.outputVersions(place), c.new.outputVersions(place))
 	receivesRows := len(corrections) > 0 || c.backfilledFrom(sink.Name) != nil || c.wantsCollection(sink)
@@ -93,12 +93,12 @@ func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) 
 	case slices.Contains(c.republished, sink):
 		return FillOutput, "first receives the results of all retained input"
 	case windows != nil && (len(corrections) == 0 || c.decisions[windows.Store].Action == StartEmpty):
-	case windows != nil && c.new.whyFrozen(sink, c.old) != "":
-		return Continue, "closed windows keep their results, because " + c.new.whyFrozen(sink, c.old)
+	case windows != nil && c.whyFrozen(sink) != "":
+		return Continue, "closed windows keep their results, because " + c.whyFrozen(sink)
 	case windows != nil:
 		return action, c.resentWindows(windows, sink, corrections[0])
 	case len(corrections) > 0 && areOfJoin(find(c.new.Stores, corrections[0].Store).Windows):
-	case len(corrections) == 1 && c.new.mappedTable(sink) != nil && c.new.isRebuilt(corrections[0].Store):
+	case len(corrections) == 1 && c.new.mappedTable(sink) != nil && c.isRebuilt(corrections[0].Store):
 		return action, c.correctedRows(corrections) + "; rows that the table no longer has remain (to have them deleted, use MapRows instead of Stream)"
 	case len(corrections) > 0:
 		return action, c.correctedRows(corrections)
@@ -119,14 +119,14 @@ func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) 
 }
 
 // correctionHint returns a parenthesis about how an output could receive past results too, or "".
-func (m *Manifest) correctionHint(sink *ManifestOperator) string {
-	if m.needsCollector(sink) {
+func (d *Description) correctionHint(sink *ManifestOperator) string {
+	if d.needsCollector(sink) {
 		return " (to compute the past results again, " + laterAdvice(sink) + ".FromRetained())"
 	}
 	return ""
 }
 
-func (c *comparison) correctedRows(corrections []Correction) string {
+func (c *Change) correctedRows(corrections []Correction) string {
 	var tables []string
 	var deletions string
 	rows := "the changed rows"
@@ -142,7 +142,7 @@ func (c *comparison) correctedRows(corrections []Correction) string {
 	return fmt.Sprintf("receives %s of %s%s", rows, c.describeTables(slices.Compact(tables)), deletions)
 }
 
-func (c *comparison) describeTables(stores []string) string {
+func (c *Change) describeTables(stores []string) string {
 	if slices.ContainsFunc(stores, func(name string) bool { return find(c.new.Stores, name).Windows != nil }) {
 		return listOf("store", stores) + " that are within its Retention"
 	}
@@ -161,7 +161,7 @@ func (c *comparison) resentWindows(table, sink *ManifestOperator, correction Cor
 	case c.lacksClosedWindows(table):
 		text = fmt.Sprintf("receives only the windows within the Retention of store %s, unless you raise the Version of %q", table.Store, table.Name)
 	}
-	if frozen := c.old.entry(correction.Output).FrozenUntil; frozen > 0 && !c.new.isEmptyAgain(sink, c.old) {
+	if frozen := c.old.entry(correction.Output).FrozenUntil; frozen > 0 && !c.isEmptyAgain(sink) {
 		text += ", except those that had closed by " + plan.TimeText(frozen)
 	}
 	if slices.ContainsFunc(c.new.pathTo(sink), (*ManifestOperator).ChangesKey) {
@@ -169,7 +169,7 @@ func (c *comparison) resentWindows(table, sink *ManifestOperator, correction Cor
 	}
 	hasForgotten := slices.ContainsFunc(c.old.sinksOf(correction.Output), func(was *ManifestOperator) bool { return was.Output.WindowsOf == "" })
 	hasRows := c.existedBefore(sink) || c.old.retired(correction.Output) != nil
-	isUnknown := c.new.predecessorIn(correction.Output, table.Store, c.old) == nil
+	isUnknown := c.predecessorIn(correction.Output, table.Store) == nil
 	switch {
 	case correction.Previous != "" && !hasForgotten:
 		text += "; the previous store's other rows for these windows are deleted"

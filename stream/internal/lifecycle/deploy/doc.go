@@ -1,15 +1,20 @@
 // Package deploy decides whether a program can continue with the state that an app already has.
 //
-// A [Manifest] describes an app's durable state: its stores, its internal topics, the operators that feed them and the
-// structure of each stored type. Its [Ledger] records which input each store includes, and what each output holds. A
-// deploy takes three steps:
+// # Types
 //
-//  1. When a process starts, [NewManifest] describes its plan, and [Compare] lists the differences from the manifest
-//     that the app recorded last. If a difference is [Incompatible], the process refuses to start.
-//  2. Once package transition holds the app, the previous program can no longer commit. [Manifest.Succeed]
-//     then records where the added operators begin. If there is a rebuild, [Rebuild.Verify] judges its results, and
-//     [Manifest.Adopt] records them. The process then commits the new manifest.
+// An app stores a [Manifest], which has two parts. Its [Description] has the topics, operators and stores of the program that ran
+// last, and answers questions about their graph. Its [Ledger] records which input each store includes, and what each output holds.
+//
+// The work of one deploy is in types that are never stored. A deploy takes three steps:
+//
+//  1. When a process starts, [NewManifest] describes its plan. [NewComparison] works out the [Change] from the manifest
+//     that the app recorded last, and lists the differences. If a difference is [Incompatible], the process refuses to start.
+//  2. Once package transition holds the app, the previous program can no longer commit. A [Succession] then derives the
+//     next manifest, which records where the added operators begin. If there is a rebuild, [Rebuild.Verify] judges its
+//     results, and [Succession.Adopt] records them. The process then commits that manifest.
 //  3. [Manifest.Deployment] tells the tasks what they have to do, such as backfilling an added operator or correcting an output.
+//
+// # Stores
 //
 // [NewComparison] makes one [Decision] for each store; start reading at decide.go. If stores need new contents, it also
 // returns a [Rebuild], which runs between steps 1 and 2. The action says where the contents come from:
@@ -19,8 +24,31 @@
 //	Migrate   its own rows, converted                       migrations.go
 //	CatchUp   the previous program's rows, and later input  catch_up.go
 //
-// outputs.go, resend.go and mapped_tables.go decide what each output must receive from a store. If no store has its
-// results, collected.go lets the rebuild compute them. rewound_outputs.go applies the same corrections after a reset or a restore.
+// definition.go, versions.go and joins.go find the stores that are outdated. truncated.go knows which windows lack input,
+// and current_rows.go and kept_lookups.go choose the rows that a rebuild looks up.
+//
+// # Outputs
+//
+// An output that holds outdated rows receives a [Correction]. The file depends on what the output holds:
+//
+//	a table's rows                         outputs.go, outdated_outputs.go, switched_outputs.go
+//	closed windows                         resend.go
+//	a table's rows, through a stream       mapped_tables.go
+//	results that no store has              collected.go
+//
+// rewound_outputs.go applies the same corrections after a reset or the restore of a savepoint, and restored.go after the
+// restore of a cluster. rewind.go and rescaled.go carry the ledger through those commands and through a rescale.
+//
+// # Waiting records
+//
+// waiting.go lists the places in which records can wait. in_flight.go and moved.go check that the new program can finish them.
+//
+// # Advice
+//
+// A refusal has a [Choice] for each way out. refusals.go completes the choices by trying their edits, and reversible.go
+// predicts whether a rollback will work. describe.go and describe_outputs.go explain the decisions.
+//
+// # Walking the graph
 //
 // There are three ways to walk upstream from an operator. For a join of orders with a table of customers:
 //

@@ -10,7 +10,9 @@ import (
 )
 
 // drops reports whether the program declares a store of an earlier program as dropped.
-func (m *Manifest) drops(s *ManifestStore) bool { return slices.Contains(m.Dropped, s.durableName()) }
+func (d *Description) drops(s *ManifestStore) bool {
+	return slices.Contains(d.Dropped, s.durableName())
+}
 
 // durableName returns the name by which the program refers to a store: its operator's name, or the name given to
 // Formerly.
@@ -57,18 +59,18 @@ func (c *comparison) whyIrreplaceable(o *ManifestOperator) string {
 	if helper := find(c.old.Stores, o.Store); o.Emits == prop.Changes && helper.Suffix != "" && find(c.new.Stores, helper.durableName()) != nil {
 		return ""
 	}
-	previous := &comparison{old: c.old, new: c.old, history: c.history}
+	previous := &comparison{Change: NewChange(c.old, c.old), history: c.history}
 	return previous.obstacleFor([]*ManifestOperator{o}).why
 }
 
 // isUsedBy reports whether a store belongs to the named operator.
-func (m *Manifest) isUsedBy(store *ManifestOperator, operator string) bool {
-	user := find(m.Operators, operator)
-	return user != nil && m.owns(user, store)
+func (d *Description) isUsedBy(store *ManifestOperator, operator string) bool {
+	user := find(d.Operators, operator)
+	return user != nil && d.owns(user, store)
 }
 
 // pruneAdvice says how to get rid of a topic that the new program doesn't use.
-func (c *comparison) pruneAdvice(topic string) string {
+func (c *Change) pruneAdvice(topic string) string {
 	return fmt.Sprintf("delete topic %s with `leat app prune %s` once you no longer want to roll back", topic, c.new.App)
 }
 

@@ -31,7 +31,7 @@ func (c *comparison) expiryPins(names []string) map[string]Pin {
 }
 
 // expiredIn returns the store in which a table's rows have expired so far, perhaps under another name, or nil.
-func (c *comparison) expiredIn(table *ManifestOperator) (renamed *ManifestStore) {
+func (c *Change) expiredIn(table *ManifestOperator) (renamed *ManifestStore) {
 	if !table.emitsExpiry() {
 		return nil
 	}
@@ -53,8 +53,8 @@ func (c *comparison) expiredIn(table *ManifestOperator) (renamed *ManifestStore)
 
 // needsExactTimers reports whether it matters if a table's row expires, or an outer join gives up on a record, in only one of the
 // rebuild and the app. It doesn't if the operator is rebuilt with all stores downstream, and corrections can complete their outputs.
-func (m *Manifest) needsExactTimers(first *ManifestOperator, rebuilt []*ManifestOperator) bool {
-	return slices.ContainsFunc(m.withStores(m.behind(first.Name)), func(o *ManifestOperator) bool {
+func (d *Description) needsExactTimers(first *ManifestOperator, rebuilt []*ManifestOperator) bool {
+	return slices.ContainsFunc(d.withStores(d.behind(first.Name)), func(o *ManifestOperator) bool {
 		switch {
 		case o.Store == "":
 			return false
@@ -63,19 +63,19 @@ func (m *Manifest) needsExactTimers(first *ManifestOperator, rebuilt []*Manifest
 		case o == first && areOfJoin(o.Windows): // its corrections are the results that the previous join still owed
 			return false
 		}
-		outputs := m.outputsOf(o)
+		outputs := d.outputsOf(o)
 		// One correction stands for one of the table's own tombstones, but could merge several updates further downstream.
-		couldSkipUpdates := o != first && slices.ContainsFunc(outputs.tables, m.needsEveryUpdate)
+		couldSkipUpdates := o != first && slices.ContainsFunc(outputs.tables, d.needsEveryUpdate)
 		return len(outputs.streams) > 0 || couldSkipUpdates
 	})
 }
 
 // checkExpiry checks that a table's rows have the same deadlines in a rebuild as they had in the app, if that matters.
-func (c *comparison) checkExpiry(o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
+func (c *Change) checkExpiry(o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
 	if !o.emitsExpiry() {
 		return obstacle{}
 	}
-	if !slices.Contains(rebuilt, o) && c.new.hadOtherTTL(o.Store, c.old) {
+	if !slices.Contains(rebuilt, o) && c.hadOtherTTL(o.Store) {
 		return because("the rows of store %q have had another time-to-live", o.Store).or(c.rebuildToo(o))
 	}
 	was := c.expiredIn(o)
@@ -86,8 +86,8 @@ func (c *comparison) checkExpiry(o *ManifestOperator, rebuilt []*ManifestOperato
 	return obstacle{}
 }
 
-// hadOtherTTL returns [Entry.HadOtherTTL] for a store that the deploy from old to m keeps.
-func (m *Manifest) hadOtherTTL(store string, old *Manifest) bool {
-	was := old.anyStore(store)
-	return was != nil && (was.TTL != find(m.Stores, store).TTL || old.entry(storePlace(store)).HadOtherTTL)
+// hadOtherTTL returns [Entry.HadOtherTTL] for a store that the deploy keeps.
+func (c *Change) hadOtherTTL(store string) bool {
+	was := c.old.anyStore(store)
+	return was != nil && (was.TTL != find(c.new.Stores, store).TTL || c.old.entry(storePlace(store)).HadOtherTTL)
 }

@@ -78,8 +78,8 @@ func (m *Manifest) AssumeFeedFormats(old *Manifest, commits Commits) {
 
 // UnreadableFeeds returns a refusal for each feed whose topic has records that the program can't decode. Even
 // processed records count, because the next rebuild or reset would read them again and fail.
-func (m *Manifest) UnreadableFeeds() (found []Difference) {
-	for _, input := range m.Topics {
+func (d *Description) UnreadableFeeds() (found []Difference) {
+	for _, input := range d.Topics {
 		var changes []shape.Change
 		for _, format := range input.Formats {
 			changes = append(changes, format.changesTo(input.Types)...)
@@ -132,10 +132,10 @@ func (c *comparison) formerFeed(now *ManifestTopic) string {
 }
 
 // feedsBefore returns the feed topics that an operator depends on.
-func (m *Manifest) feedsBefore(o *ManifestOperator) (inputs []*ManifestTopic) {
-	upstream := m.walk([]string{o.Name}, m.dependencies)
-	for i := range m.Topics {
-		if input := &m.Topics[i]; input.Feed != "" && slices.Contains(upstream, find(m.Operators, input.Operator)) {
+func (d *Description) feedsBefore(o *ManifestOperator) (inputs []*ManifestTopic) {
+	upstream := d.walk([]string{o.Name}, d.dependencies)
+	for i := range d.Topics {
+		if input := &d.Topics[i]; input.Feed != "" && slices.Contains(upstream, find(d.Operators, input.Operator)) {
 			inputs = append(inputs, input)
 		}
 	}

@@ -14,28 +14,28 @@ type Flow map[string][]string
 
 // Flow returns the app's topic graph. It follows operators rather than sub-topologies, because sub-topologies can
 // form a cycle even though no record ever loops, as in a foreign-key join.
-func (m *Manifest) Flow() Flow {
+func (d *Description) Flow() Flow {
 	flow := Flow{}
 	readers := map[string][]ManifestOperator{}
-	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
-		if t.Role == "source" || find(m.Repartitions, t.Topic) != nil {
+	for _, t := range slices.Concat(d.Topics, d.Repartitions) {
+		if t.Role == "source" || find(d.Repartitions, t.Topic) != nil {
 			flow[t.Topic] = nil
 		}
 	}
-	for _, o := range m.Operators {
+	for _, o := range d.Operators {
 		for _, input := range o.Inputs {
 			readers[input] = append(readers[input], o)
 		}
 	}
-	for _, source := range m.Operators {
-		from := m.topicOf(source)
+	for _, source := range d.Operators {
+		from := d.topicOf(source)
 		if _, read := flow[from]; !read || source.Role == prop.Sink {
 			continue
 		}
 		seen := map[string]bool{}
 		for next := slices.Clone(readers[source.Name]); len(next) > 0; next = next[1:] {
 			o := next[0]
-			to := m.topicOf(o)
+			to := d.topicOf(o)
 			switch _, read := flow[to]; {
 			case seen[o.Name]:
 			case to == "":
@@ -50,12 +50,12 @@ func (m *Manifest) Flow() Flow {
 }
 
 // topicOf returns the full name of the topic that an operator reads or writes, or "".
-func (m *Manifest) topicOf(o ManifestOperator) string {
+func (d *Description) topicOf(o ManifestOperator) string {
 	switch {
 	case o.Role == prop.Repartition:
-		return plan.RepartitionTopic(m.App, o.Topic)
+		return plan.RepartitionTopic(d.App, o.Topic)
 	case o.Role == prop.Sink && o.Calls == prop.ForEffects:
-		return plan.SinkTopic(m.App, o.Topic)
+		return plan.SinkTopic(d.App, o.Topic)
 	case o.Role == prop.Sink, o.Role == prop.Source:
 		return o.Topic
 	}

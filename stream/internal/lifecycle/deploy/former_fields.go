@@ -30,24 +30,24 @@ func fieldsOf(o *shape.Object) (paths []string) {
 	return paths
 }
 
-// formerFields returns [Ledger.FormerFields] as it is after the deploy from old to m.
-func (m *Manifest) formerFields(old *Manifest, commits Commits) []FormerField {
-	fields := slices.Clone(old.FormerFields)
-	for _, was := range old.Topics {
+// formerFields returns [Ledger.FormerFields] as it is after the deploy.
+func (c *Change) formerFields(commits Commits) []FormerField {
+	fields := slices.Clone(c.old.FormerFields)
+	for _, was := range c.old.Topics {
 		for _, name := range was.Fields {
 			fields = append(fields, FormerField{Topic: was.Topic, Name: name, Until: commits.cut(was.Topic)[was.Topic]})
 		}
 	}
 	return slices.DeleteFunc(fields, func(f FormerField) bool {
-		now := m.topic(ManifestTopic{Topic: f.Topic, Role: "source"})
-		return now == nil || slices.Contains(now.Fields, f.Name) || m.isRecreated(f.Topic, "source", old)
+		now := c.new.topic(ManifestTopic{Topic: f.Topic, Role: "source"})
+		return now == nil || slices.Contains(now.Fields, f.Name) || c.isRecreated(f.Topic, "source")
 	})
 }
 
 // checkFormerFields checks that an operator's inputs retain no record from which the app has read a field that it no longer knows.
 func (c *comparison) checkFormerFields(o *ManifestOperator) obstacle {
 	inputs := c.new.inputsOf(o)
-	for _, f := range c.new.formerFields(c.old, c.history.Commits) {
+	for _, f := range c.formerFields(c.history.Commits) {
 		if slices.Contains(inputs, f.Topic) && c.retainsRecordsBefore(f.Topic, f.Until) {
 			return because("the program no longer reads the field %q, which older records in topic %s may need", f.Name, f.Topic)
 		}

@@ -31,18 +31,18 @@ type Gap struct {
 //
 // Missing results don't count as wrong. So an hourly count can be recomputed from a topic that has lost its oldest
 // records, as long as the caller makes it skip the first windows.
-func (m *Manifest) Gaps(losses map[string]Loss) (gaps []Gap) {
+func (d *Description) Gaps(losses map[string]Loss) (gaps []Gap) {
 	for _, topic := range slices.Sorted(maps.Keys(losses)) {
 		var truncated, compacted map[string]bool
 		if losses[topic].Beginning {
-			truncated = m.wrongOperators(topic, lacksOldest)
+			truncated = d.wrongOperators(topic, lacksOldest)
 		}
 		if losses[topic].Compacted {
-			compacted = m.wrongOperators(topic, lacksReplaced)
+			compacted = d.wrongOperators(topic, lacksReplaced)
 		}
-		for _, o := range m.Operators {
+		for _, o := range d.Operators {
 			switch {
-			case m.place(&o) == "":
+			case d.place(&o) == "":
 			case truncated[o.Name]:
 				gaps = append(gaps, Gap{o.Name, o.Store, topic, "topic " + topic + " has lost its oldest records"})
 			case compacted[o.Name]:
@@ -92,9 +92,9 @@ func inputsMissingFrom(now, was Entry, o *ManifestOperator) (topics []string) {
 }
 
 // GetsRecordsOf reports whether the records of one of the topics reach an operator. Looking up a table doesn't count.
-func (m *Manifest) GetsRecordsOf(operator string, topics []string) bool {
-	o := find(m.Operators, operator)
-	return o != nil && slices.ContainsFunc(m.topicsBefore(o), func(topic string) bool { return slices.Contains(topics, topic) })
+func (d *Description) GetsRecordsOf(operator string, topics []string) bool {
+	o := find(d.Operators, operator)
+	return o != nil && slices.ContainsFunc(d.topicsBefore(o), func(topic string) bool { return slices.Contains(topics, topic) })
 }
 
 // defect says how an operator's recomputed results differ from those over the complete input.
@@ -109,14 +109,14 @@ const (
 )
 
 // wrongOperators follows an input's defect downstream, and returns the operators that would compute wrong results.
-func (m *Manifest) wrongOperators(topic string, initial defect) map[string]bool {
+func (d *Description) wrongOperators(topic string, initial defect) map[string]bool {
 	type visit struct {
 		operator *ManifestOperator
 		defect   defect
 	}
 	var sources []visit
-	for i := range m.Operators {
-		if o := &m.Operators[i]; o.Role == prop.Source && o.Topic == topic {
+	for i := range d.Operators {
+		if o := &d.Operators[i]; o.Role == prop.Source && o.Topic == topic {
 			sources = append(sources, visit{o, initial})
 		}
 	}
@@ -125,8 +125,8 @@ func (m *Manifest) wrongOperators(topic string, initial defect) map[string]bool 
 		if from.defect == wrongResults {
 			wrong[from.operator.Name] = true
 		}
-		for i := range m.Operators {
-			to := &m.Operators[i]
+		for i := range d.Operators {
+			to := &d.Operators[i]
 			isWritten := to.Role == prop.Store && slices.Contains(from.operator.Inputs, to.Name)
 			if isWritten || slices.Contains(to.Inputs, from.operator.Name) {
 				next = append(next, visit{to, from.defect.after(to)})

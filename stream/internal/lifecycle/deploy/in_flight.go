@@ -30,7 +30,7 @@ func (c *comparison) recordsInFlight() {
 	if c.old.Structure() == c.new.Structure() {
 		return
 	}
-	for _, p := range c.old.inFlight(c.old) {
+	for _, p := range c.old.inFlight(&c.old.Description) {
 		route := c.routeOf(p)
 		if route.now.operators == nil {
 			route.judgeRemoved()
@@ -68,9 +68,9 @@ func (r route) judgeRemoved() {
 
 // isOverwritten reports whether one of the previous program's operators writes an output that switches to other tables, as
 // when a rollback removes a JoinForeign. The output will receive all rows of those tables, so it needs no earlier updates.
-func (c *comparison) isOverwritten(was *ManifestOperator) bool {
+func (c *Change) isOverwritten(was *ManifestOperator) bool {
 	return slices.ContainsFunc(c.new.sinksOf(c.old.place(was)), func(sink *ManifestOperator) bool {
-		return c.new.switches(sink, c.old) && !c.new.needsEveryUpdate(sink)
+		return c.switches(sink) && !c.new.needsEveryUpdate(sink)
 	})
 }
 
@@ -96,7 +96,7 @@ func (r route) judgeKept() {
 // that was removed along with the topic continues where it stopped.
 func (r route) judgeReAdded() {
 	resumes := func(store *ManifestOperator) bool {
-		return find(r.old.RetiredStores, store.Store) != nil && !r.new.discardsRows(store.Store)
+		return find(r.old.RetiredStores, store.Store) != nil && !r.discardsRows(store.Store)
 	}
 	if !slices.ContainsFunc(r.now.withStores(r.now.downstream()), resumes) {
 		r.supersede()
@@ -167,11 +167,11 @@ func (p passage) downstream() []*ManifestOperator {
 }
 
 // withStores adds the stores of the processors in a list of operators.
-func (m *Manifest) withStores(operators []*ManifestOperator) []*ManifestOperator {
+func (d *Description) withStores(operators []*ManifestOperator) []*ManifestOperator {
 	all := slices.Clone(operators)
 	for _, o := range operators {
 		for _, name := range o.Inputs {
-			if input := find(m.Operators, name); input != nil && input.Role == prop.Store {
+			if input := find(d.Operators, name); input != nil && input.Role == prop.Store {
 				all = append(all, input)
 			}
 		}
@@ -180,9 +180,9 @@ func (m *Manifest) withStores(operators []*ManifestOperator) []*ManifestOperator
 }
 
 // writesAny returns a function that reports whether an operator writes to a matching store.
-func (m *Manifest) writesAny(matches func(store string) bool) func(*ManifestOperator) bool {
+func (d *Description) writesAny(matches func(store string) bool) func(*ManifestOperator) bool {
 	return func(o *ManifestOperator) bool {
-		return slices.ContainsFunc(m.withStores([]*ManifestOperator{o}), func(s *ManifestOperator) bool { return matches(s.Store) })
+		return slices.ContainsFunc(d.withStores([]*ManifestOperator{o}), func(s *ManifestOperator) bool { return matches(s.Store) })
 	}
 }
 
@@ -202,7 +202,7 @@ func (p passage) hasDirectEffects() bool {
 
 // recipients returns the operators that would see the waiting records or their results, given that rebuilt stores skip them.
 func (r route) recipients(p passage) []*ManifestOperator {
-	skips := p.writesAny(r.new.isRebuilt)
+	skips := p.writesAny(r.isRebuilt)
 	return slices.DeleteFunc(p.withStores(p.reachedUntil(skips)), skips)
 }
 
@@ -212,15 +212,15 @@ func (r route) keptReaders(p passage) []*ManifestOperator {
 }
 
 // isKept reports whether both programs have a store or an output, and the deploy doesn't replace its contents.
-func (c *comparison) isKept(place string) bool {
+func (c *Change) isKept(place string) bool {
 	if place == "" || !c.old.hasPlace(place) || !c.new.hasPlace(place) {
 		return false
 	}
 	if store, isStore := strings.CutPrefix(place, "store "); isStore {
-		return !c.new.discardsRows(store)
+		return !c.discardsRows(store)
 	}
 	takesRecords := func(o ManifestOperator) bool { return c.new.place(&o) == place && c.new.needsEveryUpdate(&o) }
-	isCorrected := c.new.previousTable(place, c.old) != nil && c.new.discardsRows(c.new.soleTable(place))
+	isCorrected := c.previousTable(place) != nil && c.discardsRows(c.new.soleTable(place))
 	return !isCorrected || slices.ContainsFunc(c.new.Operators, takesRecords)
 }
 
@@ -238,7 +238,7 @@ func (r route) isNeeded() bool {
 // startsOver reports whether the place will carry a table from its beginning, so that its earlier updates are obsolete.
 func (r route) startsOver() bool {
 	first := r.now.operators[0]
-	return r.backfilledFrom(first.Name) != nil || slices.ContainsFunc(r.new.addedBefore(first, r.old), (*ManifestOperator).keepsRows)
+	return r.backfilledFrom(first.Name) != nil || slices.ContainsFunc(r.addedBefore(first), (*ManifestOperator).keepsRows)
 }
 
 // checkRebuild checks that the rebuild recomputes everything that the waiting records would have caused downstream of the
@@ -263,7 +263,7 @@ func (r route) checkRebuild() obstacle {
 			return because("its records could make rows expire in the rebuild of store %q", o.Store)
 		}
 		isAhead := func(from *ManifestOperator) bool {
-			return r.new.isRebuilt(from.Store) && slices.Contains(affected, from)
+			return r.isRebuilt(from.Store) && slices.Contains(affected, from)
 		}
 		if slices.ContainsFunc(r.new.walk([]string{o.Name}, r.new.dependencies), isAhead) && r.needsEveryResult(o) {
 			return because("operator %q needs the results of its records, which a rebuild doesn't emit", o.Name)
@@ -323,16 +323,16 @@ func (r route) checkReaders() obstacle {
 	if found := r.now.checkRoutes(r.was, isKeptOrRepartition); found.why != "" {
 		return found
 	}
-	isAdded := func(o *ManifestOperator) bool { return r.new.isAdded(o, r.old) }
+	isAdded := func(o *ManifestOperator) bool { return r.isAdded(o) }
 	if r.startsOver() && slices.ContainsFunc(r.recipients(r.now), isAdded) {
 		return because("its records are updates of a table that the operators downstream will receive anew")
 	}
 	return obstacle{}
 }
 
-func (m *Manifest) placesOf(operators []*ManifestOperator) (places []string) {
+func (d *Description) placesOf(operators []*ManifestOperator) (places []string) {
 	for _, o := range operators {
-		places = append(places, m.place(o))
+		places = append(places, d.place(o))
 	}
 	return places
 }
@@ -393,10 +393,10 @@ func (r route) checkSkippable() obstacle {
 		}
 	}
 	// If tables are refilled from a store's rows, they lack the records too, and will receive that store's updates.
-	isLast := func(o *ManifestOperator) bool { return r.rebuild.readsRowsOf(o) || r.new.writesAny(r.new.isRebuilt)(o) }
+	isLast := func(o *ManifestOperator) bool { return r.rebuild.readsRowsOf(o) || r.new.writesAny(r.isRebuilt)(o) }
 	for _, o := range slices.DeleteFunc(r.new.withStores(r.now.reachedUntil(isLast)), isLast) {
 		isFed := func(store *ManifestOperator) bool {
-			return r.new.isRebuilt(store.Store) && slices.Contains(r.new.walk([]string{store.Name}, r.new.feeders), o)
+			return r.isRebuilt(store.Store) && slices.Contains(r.new.walk([]string{store.Name}, r.new.feeders), o)
 		}
 		if o.mixesRecords() && slices.ContainsFunc(r.new.storeOperators(), isFed) {
 			return because("store %q needs its records, and would pass them on to a rebuilt store that already includes them", o.Store).
@@ -420,8 +420,8 @@ func (r route) checkPartials() obstacle {
 	for _, store := range stores {
 		accepts := func(o *ManifestOperator) bool {
 			isMergeable := o.Mergeable || now.mergingStore() == store // a manifest from a file lacks Mergeable
-			canMerge := isMergeable && !r.new.isAdded(o, r.old)
-			return o.Store == store && (canMerge || r.new.isRebuilt(store))
+			canMerge := isMergeable && !r.isAdded(o)
+			return o.Store == store && (canMerge || r.isRebuilt(store))
 		}
 		if store != "" && !slices.ContainsFunc(r.new.receivers(r.now.operators[0].Name), accepts) {
 			return because("the program can't merge the partial aggregates of store %q", store)

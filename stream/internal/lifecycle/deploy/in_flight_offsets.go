@@ -31,7 +31,7 @@ func (c *Comparison) PlacesToNote() (places []Place) {
 // NoteInFlight records that the previous program has left records in a topic, whose end offsets are ends. If the program's
 // manifest will be recorded, the offsets must have been read after the previous program's last commit.
 func (c *Comparison) NoteInFlight(p Place, ends []int64) {
-	c.Program.LeftInFlight = append(c.Program.LeftInFlight, p.Topic)
+	c.Change.LeftInFlight = append(c.Change.LeftInFlight, p.Topic)
 	if c.Rebuild != nil {
 		c.Rebuild.compared.countRecordsLeft(p.Topic, ends)
 	}
@@ -64,15 +64,14 @@ func (c *comparison) countRecordsLeft(topic string, ends []int64) {
 
 // continueInFlight marks this deploy's records in flight with its generation. It also carries over the records that
 // earlier deploys found, unless the app has processed them since.
-func (m *Manifest) continueInFlight(old *Manifest, commits Commits, generation int64) {
-	for i := range m.Repartitions {
-		t := &m.Repartitions[i]
-		for j := range t.InFlight {
-			t.InFlight[j].Generation = generation
+func (s *Succession) continueInFlight() {
+	for i, t := range s.new.Repartitions {
+		inFlight := cmp.Or(s.old.anyRepartition(t.Topic), &ManifestTopic{}).stillInFlight(s.commits)
+		for _, records := range t.InFlight {
+			records.Generation = s.generation
+			inFlight = append(inFlight, records)
 		}
-		if was := old.anyRepartition(t.Topic); was != nil {
-			t.InFlight = append(was.stillInFlight(commits), t.InFlight...)
-		}
+		s.new.Repartitions[i].InFlight = inFlight
 	}
 }
 

@@ -45,7 +45,7 @@ func (s *ManifestStore) changesSince(former plan.StoredType) []shape.Change {
 }
 
 // keepJoin records in a kept store's entry how the deploy changes its stream join.
-func (s succession) keepJoin(o *ManifestOperator, e *Entry) {
+func (s *Succession) keepJoin(o *ManifestOperator, e *Entry) {
 	was, now := s.old.anyStore(o.Store), find(s.new.Stores, o.Store)
 	if !areJoins(was, now) {
 		return
@@ -58,7 +58,7 @@ func (s succession) keepJoin(o *ManifestOperator, e *Entry) {
 	if was.Windows.String() != now.Windows.String() {
 		e.Join.At = s.commits.reached(s.new.topicsBefore(o))
 	}
-	if now.isMigrated && !s.new.leavesSnapshot(o.Store) { // a migration encodes all records again
+	if s.isMigrated[o.Store] && !s.leavesSnapshot(o.Store) { // a migration encodes all records again
 		return
 	}
 	e.FormerTypes = slices.Clip(previous.FormerTypes)
@@ -95,7 +95,7 @@ func (c *comparison) whyJoinDiffers(o *ManifestOperator) string {
 }
 
 // hasOtherUnmatched reports whether a join's snapshot would catch up to other unmatched records than the app still has to emit.
-func (c *comparison) hasOtherUnmatched(o *ManifestOperator) bool {
+func (c *Change) hasOtherUnmatched(o *ManifestOperator) bool {
 	was, now := c.definitions(o)
 	return areJoins(was, now) && (was.Windows.OnClose || o.Final()) && was.joinTerms() != now.joinTerms()
 }

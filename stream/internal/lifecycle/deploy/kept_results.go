@@ -10,16 +10,15 @@ import (
 // to the older orders. The same goes for rows that include a removed input. So the ledger remembers such outputs, and
 // collecting their results needs consent until retention has deleted the older records.
 
-// keptResults returns [Ledger.KeptResults] as it is after the deploy from old to m.
-func (m *Manifest) keptResults(old *Manifest, commits Commits) (kept map[string]Cut) {
-	c := &comparison{old: old, new: m}
-	for _, sink := range m.sinks() {
-		place := m.place(sink)
-		until := old.KeptResults[place]
-		if c.existedBefore(sink) && (c.choosesFor(sink, plan.FromNow) || c.losesInput(sink)) {
-			until = commits.cut(m.inputsFeeding(sink)...)
+// keptResults returns [Ledger.KeptResults] as it is after the deploy.
+func (s *Succession) keptResults() (kept map[string]Cut) {
+	for _, sink := range s.new.sinks() {
+		place := s.new.place(sink)
+		until := s.old.KeptResults[place]
+		if s.existedBefore(sink) && (s.choosesFor(sink, plan.FromNow) || s.losesInput(sink)) {
+			until = s.commits.cut(s.new.inputsFeeding(sink)...)
 		}
-		if len(until) > 0 && !m.collects(sink, old) {
+		if len(until) > 0 && !s.collects(sink) {
 			kept = merged(kept, map[string]Cut{place: until})
 		}
 	}
@@ -27,7 +26,7 @@ func (m *Manifest) keptResults(old *Manifest, commits Commits) (kept map[string]
 }
 
 // losesInput reports whether the deploy removes an input that has fed an output.
-func (c *comparison) losesInput(sink *ManifestOperator) bool {
+func (c *Change) losesInput(sink *ManifestOperator) bool {
 	return slices.ContainsFunc(c.old.sinksOf(c.new.place(sink)), func(was *ManifestOperator) bool {
 		return lacks(c.new.inputsFeeding(sink), c.old.inputsFeeding(was))
 	})

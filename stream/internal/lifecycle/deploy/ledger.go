@@ -24,7 +24,7 @@ import (
 // another deploy retires anything, the ledger forgets where the store has ended. A program that brings its name back then
 // has to recompute it.
 //
-// [Manifest.Succeed] writes the ledger at each deploy. Nothing updates it in between, because a store that is in use
+// [Change.Succeed] writes the ledger at each deploy. Nothing updates it in between, because a store that is in use
 // always extends to the app's committed offsets.
 type Ledger struct {
 	// Generation counts the deploys that have added or replaced a store or an output, or removed a store. It continues
@@ -61,7 +61,7 @@ type Ledger struct {
 	Restore Restore `json:"restore,omitzero"`
 	// Preloads says how far a rebuild has read its new inputs on behalf of the app, by topic.
 	Preloads map[string]Preload `json:"preloads,omitempty"`
-	// RebuiltTurns lets tasks count the records that reach a rebuilt store too late, see [Manifest.adoptTurns].
+	// RebuiltTurns lets tasks count the records that reach a rebuilt store too late, see [Succession.adoptTurns].
 	RebuiltTurns plan.Turns `json:"rebuilt_turns,omitempty"`
 }
 
@@ -100,7 +100,7 @@ type Entry struct {
 	Table string `json:"table,omitempty"`
 	// Window is the window size in the last windowed keys that an output has received, or "". See window_sizes.go.
 	Window string `json:"window,omitempty"`
-	// FrozenUntil is an event time, or 0. An output's windows that had closed by then are never corrected, see [Manifest.whyFrozen].
+	// FrozenUntil is an event time, or 0. An output's windows that had closed by then are never corrected, see [Change.whyFrozen].
 	FrozenUntil int64 `json:"frozen_until,omitempty"`
 	// Changelogs has, by store, the changelogs that contain all of a retired output's keys. It is nil if there are none.
 	// EndedAt is then the app's last commit before the output's removal, in Unix seconds.
@@ -250,31 +250,31 @@ func (m *Manifest) entry(place string) Entry {
 }
 
 // completeEntry returns the entry for an operator's store or output if it has received all input.
-func (m *Manifest) completeEntry(o *ManifestOperator) Entry {
-	e := Entry{Place: m.place(o), MissedUntil: plan.NoTime}
+func (d *Description) completeEntry(o *ManifestOperator) Entry {
+	e := Entry{Place: d.place(o), MissedUntil: plan.NoTime}
 	if o.Store == "" {
-		e.Table = m.tableOf(e.Place)
-		e.Window = windowSizeOf(m.topic(ManifestTopic{Topic: m.topicOf(*o), Role: "sink"}))
+		e.Table = d.tableOf(e.Place)
+		e.Window = windowSizeOf(d.topic(ManifestTopic{Topic: d.topicOf(*o), Role: "sink"}))
 		return e
 	}
-	for _, topic := range m.inputsFeeding(o) {
-		e.Inputs = append(e.Inputs, Input{Topic: topic, TopicID: m.inputID(topic)})
+	for _, topic := range d.inputsFeeding(o) {
+		e.Inputs = append(e.Inputs, Input{Topic: topic, TopicID: d.inputID(topic)})
 	}
 	return e
 }
 
 // tableOf returns the [Entry.Table] for one of the program's outputs.
-func (m *Manifest) tableOf(place string) string {
-	if len(m.tablesBefore(place)) == 0 {
+func (d *Description) tableOf(place string) string {
+	if len(d.tablesBefore(place)) == 0 {
 		return ""
 	}
-	return cmp.Or(m.soleTable(place), mixedTables)
+	return cmp.Or(d.soleTable(place), mixedTables)
 }
 
 // inputID returns an input topic's ID, or "" if it is unknown.
-func (m *Manifest) inputID(topic string) string {
+func (d *Description) inputID(topic string) string {
 	input := ManifestTopic{Topic: topic, Role: "source"}
-	return cmp.Or(m.topic(input), &input).ID
+	return cmp.Or(d.topic(input), &input).ID
 }
 
 // outputEntries returns the entries of all outputs that the app has ever written.

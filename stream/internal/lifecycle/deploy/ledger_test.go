@@ -66,7 +66,7 @@ func (h *history) describe(j job) *deploy.Manifest {
 func (h *history) start(j job, saved *deploy.Manifest) {
 	h.commits = deploy.Commits{}
 	h.manifest = h.describe(j)
-	h.manifest.Succeed(h.manifest.FirstPredecessor(saved), nil)
+	h.manifest = deploy.NewChange(h.manifest.FirstPredecessor(saved), h.manifest).Succeed(nil).Manifest()
 }
 
 func (h *history) read(topic string, offset int64) {
@@ -83,8 +83,7 @@ func (h *history) deploy(j job) {
 	if compared.Class == deploy.Incompatible {
 		h.Fatal(compared)
 	}
-	compared.Program.Succeed(h.manifest, h.commits)
-	encoded, err := compared.Program.Encode()
+	encoded, err := compared.Change.Succeed(h.commits).Manifest().Encode()
 	if err == nil {
 		h.manifest, err = deploy.DecodeManifest(encoded)
 	}
@@ -186,7 +185,7 @@ func TestOutputResumesOnlyWhereItEnded(t *testing.T) {
 // The store "n" is removed, and so is "other" in the next deploy. Undoing both must not let "n" continue as if it were complete.
 func TestOnlyTheLastRetiredStoreContinues(t *testing.T) {
 	both := counting(t, []string{"n", "other", "kept"})
-	both.Succeed(both.FirstPredecessor(nil), nil)
+	both = deploy.NewChange(both.FirstPredecessor(nil), both).Succeed(nil).Manifest()
 	second := deployAt(t, 10, both, counting(t, []string{"other", "kept"})).Program
 	third := deployAt(t, 20, second, counting(t, []string{"kept"})).Program
 

@@ -21,9 +21,9 @@ func (c *comparison) ignoredLoadFirst() {
 }
 
 // addsLoadFirst reports whether the deploy adds LoadFirst to one of the previous program's inputs.
-func (c *comparison) addsLoadFirst(input ManifestTopic) bool {
+func (c *Change) addsLoadFirst(input ManifestTopic) bool {
 	was := c.old.topic(input)
-	return input.LoadFirst && was != nil && !was.LoadFirst && !c.new.isRecreated(input.Topic, "source", c.old)
+	return input.LoadFirst && was != nil && !was.LoadFirst && !c.isRecreated(input.Topic, "source")
 }
 
 // wasReadInTimeOrder reports whether the app has processed records from an input without loading any of them first. If

@@ -69,16 +69,16 @@ func (f Failures) where(matches func(origin string, span checkpoint.FailureSpan)
 	return matching
 }
 
-// failuresBefore returns the failures in some commits, except for those in m's operators that o doesn't depend on.
-func (m *Manifest) failuresBefore(o *ManifestOperator, commits Commits) Failures {
-	return m.failuresIn(m.walk([]string{o.Name}, m.dependencies), commits)
+// failuresBefore returns the failures in some commits, except for those in operators that o doesn't depend on.
+func (d *Description) failuresBefore(o *ManifestOperator, commits Commits) Failures {
+	return d.failuresIn(d.walk([]string{o.Name}, d.dependencies), commits)
 }
 
-// failuresIn returns the failures in some commits, except for those in m's operators that aren't listed in upstream.
-func (m *Manifest) failuresIn(upstream []*ManifestOperator, commits Commits) Failures {
+// failuresIn returns the failures in some commits, except for those in operators that aren't listed in upstream.
+func (d *Description) failuresIn(upstream []*ManifestOperator, commits Commits) Failures {
 	isUnrelated := map[checkpoint.NameSum]bool{}
-	for i := range m.Operators {
-		isUnrelated[checkpoint.SumOf(m.Operators[i].Name)] = !slices.Contains(upstream, &m.Operators[i])
+	for i := range d.Operators {
+		isUnrelated[checkpoint.SumOf(d.Operators[i].Name)] = !slices.Contains(upstream, &d.Operators[i])
 	}
 	inputs := sourceTopics(upstream)
 	failures := Failures{}
@@ -97,8 +97,8 @@ func (m *Manifest) failuresIn(upstream []*ManifestOperator, commits Commits) Fai
 }
 
 // inputsOf returns the topics that an operator depends on, including those of the tables that it looks up.
-func (m *Manifest) inputsOf(o *ManifestOperator) []string {
-	return sourceTopics(m.walk([]string{o.Name}, m.dependencies))
+func (d *Description) inputsOf(o *ManifestOperator) []string {
+	return sourceTopics(d.walk([]string{o.Name}, d.dependencies))
 }
 
 // sourceTopics returns the topics of the sources among some operators.
@@ -111,10 +111,10 @@ func sourceTopics(operators []*ManifestOperator) (topics []string) {
 	return topics
 }
 
-// knownFailures returns the failures whose records an existing store lacks, given its operator in m and its entry. If the store
+// knownFailures returns the failures whose records an existing store lacks, given its operator and its entry. If the store
 // was rebuilt, that rebuild's failures take the place of the app's earlier ones.
-func (m *Manifest) knownFailures(o *ManifestOperator, e Entry, commits Commits) Failures {
-	known := m.failuresBefore(o, commits)
+func (d *Description) knownFailures(o *ManifestOperator, e Entry, commits Commits) Failures {
+	known := d.failuresBefore(o, commits)
 	if e.Verified == nil {
 		return known
 	}
@@ -129,7 +129,7 @@ func (m *Manifest) knownFailures(o *ManifestOperator, e Entry, commits Commits) 
 func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Finding {
 	// A refill begins at its tables. If the rebuild also replays their input, it does so only for other stores.
 	failed := c.new.failuresIn(c.rebuiltOperators([]string{o.Name}), rebuilt)
-	if c.new.isCaughtUp(o.Store) {
+	if c.isCaughtUp(o.Store) {
 		return c.findLostInCatchUp(o, failed)
 	}
 	f := &Finding{Failed: Failures{}, MissedUntil: plan.NoTime}
@@ -177,7 +177,7 @@ func (c *comparison) findLostRecords(o *ManifestOperator, rebuilt Commits) *Find
 }
 
 // raisesVersionOf reports whether the deploy raises the Version of the operator with some name.
-func (c *comparison) raisesVersionOf(name checkpoint.NameSum) bool {
+func (c *Change) raisesVersionOf(name checkpoint.NameSum) bool {
 	return slices.ContainsFunc(c.new.Operators, func(o ManifestOperator) bool {
 		was := cmp.Or(find(c.old.Operators, o.Name), &ManifestOperator{})
 		return checkpoint.SumOf(o.Name) == name && o.Version > was.Version

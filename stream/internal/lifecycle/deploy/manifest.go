@@ -26,8 +26,9 @@ var ErrManifest = errors.New("plan: this program cannot read the manifest")
 // ErrOldManifest is the [ErrManifest] of an app that was last run by Leat 0.1. The app's first start with 0.2 converts it.
 var ErrOldManifest = fmt.Errorf("%w, because Leat 0.1 wrote it: run the app with Leat 0.2 first", ErrManifest)
 
-// Manifest describes the durable state of an app. [Compare] uses it to decide whether another plan of
-// the app can continue with this state. It is stored in the app's transition.Record, as JSON:
+// Manifest is what an app stores about itself: the description of the program that ran last, and the history of its stores and
+// outputs. Its own methods are those that need both, or that must keep the two consistent. It is stored in the app's
+// transition.Record, as JSON:
 //
 //	{"format": 3,
 //	 "app": "shop",
@@ -41,8 +42,19 @@ var ErrOldManifest = fmt.Errorf("%w, because Leat 0.1 wrote it: run the app with
 // Serdes and topics have their full names, and durations are in milliseconds. Lists are sorted, so that
 // equal plans give equal bytes.
 type Manifest struct {
-	Format int    `json:"format"`
-	App    string `json:"app"`
+	Format int `json:"format"`
+	Description
+	// Ledger has no entries unless the manifest comes from [Change.Succeed].
+	Ledger `json:"ledger,omitzero"`
+	// Ranks decide which source or timer goes first when event times are equal; see ranks.go. Compare ignores them.
+	Ranks []plan.Rank `json:"ranks,omitempty"`
+}
+
+// Description describes one program on one cluster: its topics, its stores, and the graph of operators between them. It
+// knows nothing about earlier programs, and its methods only answer questions. They identify an operator by its address, so
+// pass them only the description's own operators.
+type Description struct {
+	App string `json:"app"`
 	// Topics are the topics that the app reads and writes but does not own.
 	Topics []ManifestTopic `json:"topics"`
 	// Globals are the topics of global tables.
@@ -51,7 +63,7 @@ type Manifest struct {
 	Stores    []ManifestStore    `json:"stores"`
 	// Repartitions lists the topics between sub-topologies, and the topics that buffer records for external sinks.
 	Repartitions []ManifestTopic `json:"repartitions"`
-	// MergedInputs lists the inputs whose partitions the program keeps in step. See [Manifest.Merges].
+	// MergedInputs lists the inputs whose partitions the program keeps in step. See [Description.Merges].
 	MergedInputs []plan.MergedInputs `json:"merged_inputs,omitempty"`
 	// Entities are the event-sourced entities that the app runs.
 	Entities []entityinfo.Entity `json:"entities,omitempty"`
@@ -60,18 +72,12 @@ type Manifest struct {
 	// Redrives are the topics whose tasks also process redriven dead letters.
 	Redrives []string `json:"redrives,omitempty"`
 	// Collected maps an output's place to the last rebuild that has collected its results. Like a rebuilt store's changelog, it is
-	// part of the program's [Manifest.Structure], so only a handover can change it.
+	// part of the program's [Description.Structure], so only a handover can change it.
 	Collected map[string]string `json:"collected,omitempty"`
-	// Ledger is the app's history. It has no entries until [Manifest.Succeed] has run.
-	Ledger `json:"ledger,omitzero"`
-	// Ranks decide which source or timer goes first when event times are equal; see ranks.go. Compare ignores them.
-	Ranks []plan.Rank `json:"ranks,omitempty"`
-
-	// LeftInFlight passes the topics from [Comparison.NoteInFlight] to [Manifest.Succeed].
-	LeftInFlight []string `json:"-"`
-	// RestoredTo tells [Manifest.Succeed] that this is the app's first start on a restored cluster. It is that cluster's ID, or "".
-	RestoredTo string `json:"-"`
 }
+
+// draft is a [Description] that is still being built or edited, and whose lists nothing else refers to.
+type draft struct{ *Description }
 
 // ManifestTopic is a topic with the format of its records.
 type ManifestTopic struct {
@@ -185,22 +191,16 @@ type ManifestStore struct {
 	Migrated int `json:"migrated,omitempty"`
 	// Rebuild is the ID in the changelog's name if a deploy has replaced the original changelog, and otherwise "".
 	Rebuild string `json:"-"`
-
-	// replacement passes a decision from [NewComparison] to [Manifest.Succeed]. It is nil unless this deploy gives the
-	// store a new changelog.
-	replacement *replacement
-	// isMigrated is set if this deploy's action for the store is [Migrate].
-	isMigrated bool
 }
 
 // NewManifest returns an app's manifest for a plan. partitions maps full topic names to partition counts. If it is
 // nil, the manifest includes only the counts that the program sets.
 func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Manifest {
-	m := &Manifest{
-		Format: ManifestFormat, App: app, Topics: []ManifestTopic{}, Operators: []ManifestOperator{},
-		Stores: []ManifestStore{}, Repartitions: []ManifestTopic{}, Globals: p.Globals, Entities: p.Entities, Ranks: firstRanks(p),
-		Dropped: p.Dropped, MergedInputs: p.MergedInputs(app),
-	}
+	m := &Manifest{Format: ManifestFormat, Ranks: firstRanks(p), Description: Description{
+		App: app, Topics: []ManifestTopic{}, Operators: []ManifestOperator{}, Stores: []ManifestStore{}, Repartitions: []ManifestTopic{},
+		Globals: p.Globals, Entities: p.Entities, Dropped: p.Dropped, MergedInputs: p.MergedInputs(app),
+	}}
+	d := draft{&m.Description}
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]
 		for _, source := range s.Sources {
@@ -210,7 +210,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 			if slices.ContainsFunc(s.Sinks, func(sink plan.Sink) bool { return sink.DeadLetter }) {
 				m.Redrives = append(m.Redrives, source.FullName(app))
 			}
-			m.addTopic(source.Topic, source.Operator, "source", partitions)
+			d.addTopic(source.Topic, source.Operator, "source", partitions)
 			if !source.Internal { // a topology reads each topic once, so addTopic has added it
 				input := &m.Topics[len(m.Topics)-1]
 				input.Fields = fieldsOf(p.Decoded[source.Name])
@@ -227,36 +227,36 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 			}
 		}
 		for _, sink := range s.Sinks {
-			m.addTopic(sink.Topic, sink.Operator, "sink", partitions)
+			d.addTopic(sink.Topic, sink.Operator, "sink", partitions)
 		}
-		m.addOperators(s)
-		m.addStores(s, partitions)
+		d.addOperators(s)
+		d.addStores(s, partitions)
 	}
 	slices.SortStableFunc(m.Topics, func(a, b ManifestTopic) int {
 		return strings.Compare(a.Topic+" "+a.Role, b.Topic+" "+b.Role)
 	})
 	slices.SortStableFunc(m.Operators, func(a, b ManifestOperator) int { return strings.Compare(a.Name, b.Name) })
-	m.noteVersions()
-	m.noteCollected(p.Rebuilds)
+	d.noteVersions()
+	d.noteCollected(p.Rebuilds)
 	m.sortOwn()
 	return m
 }
 
-func (m *Manifest) addTopic(t plan.Topic, operator, role string, partitions map[string]int32) {
+func (d draft) addTopic(t plan.Topic, operator, role string, partitions map[string]int32) {
 	topic := ManifestTopic{
-		Topic: t.FullName(m.App), Operator: operator, Role: role, Key: t.KeyFormat, Value: t.ValueFormat, Partitions: t.Partitions,
+		Topic: t.FullName(d.App), Operator: operator, Role: role, Key: t.KeyFormat, Value: t.ValueFormat, Partitions: t.Partitions,
 		Partials: t.Partials, Combined: t.Combined, Types: t.Types,
 	}
 	if n := partitions[topic.Topic]; n > 0 {
 		topic.Partitions = n
 	}
-	list := &m.Topics
+	list := &d.Topics
 	switch {
 	case t.Target != nil:
 		topic.Destination = t.Target.Destination
-		list = &m.Repartitions
+		list = &d.Repartitions
 	case t.Internal:
-		list = &m.Repartitions
+		list = &d.Repartitions
 		topic.Role = ""
 		topic.Operator = strings.TrimSuffix(operator, repartitionSuffix)
 	}
@@ -269,16 +269,16 @@ func (m *Manifest) addTopic(t plan.Topic, operator, role string, partitions map[
 // repartitionSuffix ends the name of the repartition that the compiler inserts after a grouping.
 const repartitionSuffix = ".repartition"
 
-func (m *Manifest) addOperators(s *plan.SubTopology) {
+func (d draft) addOperators(s *plan.SubTopology) {
 	for _, o := range s.Operators {
-		if known := find(m.Operators, o.Name); known != nil { // a repartition belongs to the two sub-topologies that write and read it
+		if known := find(d.Operators, o.Name); known != nil { // a repartition belongs to the two sub-topologies that write and read it
 			if len(o.Inputs) > 0 {
 				known.Inputs = o.Inputs
 				known.Lookups = o.Lookups
 			}
 			continue
 		}
-		m.Operators = append(m.Operators, ManifestOperator{
+		d.Operators = append(d.Operators, ManifestOperator{
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
 			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf, Version: o.Version,
 			VersionPast: o.VersionPast, WithHistory: o.WithHistory, AppendOnly: o.AppendOnly,
@@ -287,11 +287,11 @@ func (m *Manifest) addOperators(s *plan.SubTopology) {
 	}
 }
 
-func (m *Manifest) addStores(s *plan.SubTopology, partitions map[string]int32) {
+func (d draft) addStores(s *plan.SubTopology, partitions map[string]int32) {
 	var tasks int32
 	var sources []string
 	for _, source := range s.Sources {
-		name := source.FullName(m.App)
+		name := source.FullName(d.App)
 		tasks = max(tasks, partitions[name])
 		sources = append(sources, name)
 	}
@@ -305,7 +305,7 @@ func (m *Manifest) addStores(s *plan.SubTopology, partitions map[string]int32) {
 		}
 		store.Immovable = s.RoutingOf(spec).Refuses()
 		if !spec.NoChangelog {
-			store.Changelog = plan.ChangelogTopic(m.App, spec)
+			store.Changelog = plan.ChangelogTopic(d.App, spec)
 		}
 		for _, o := range s.Operators {
 			if o.Store == spec.Name {
@@ -324,7 +324,7 @@ func (m *Manifest) addStores(s *plan.SubTopology, partitions map[string]int32) {
 				store.Holds = prop.HoldsNothing
 			}
 		}
-		m.Stores = append(m.Stores, store)
+		d.Stores = append(d.Stores, store)
 	}
 }
 
@@ -369,8 +369,8 @@ func (m *Manifest) Forget(exists func(topic string) bool) {
 }
 
 // Renew records that sink topics were deleted on purpose.
-func (m *Manifest) Renew(topics ...string) {
-	m.Renewed = m.Renewed.Union(checkpoint.SetOf(topics))
+func (l *Ledger) Renew(topics ...string) {
+	l.Renewed = l.Renewed.Union(checkpoint.SetOf(topics))
 }
 
 // pastSinks returns the topics of all sinks that the app has ever had.
@@ -405,11 +405,11 @@ func (m *Manifest) OwnTopics() []string {
 }
 
 // RedriveTopics returns the topics to which the dead letters of the app can be redriven. They exist only after a redrive.
-func (m *Manifest) RedriveTopics() (topics []string) {
-	hasLetters := slices.ContainsFunc(m.Topics, ManifestTopic.HoldsDeadLetters)
-	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
+func (d *Description) RedriveTopics() (topics []string) {
+	hasLetters := slices.ContainsFunc(d.Topics, ManifestTopic.HoldsDeadLetters)
+	for _, t := range slices.Concat(d.Topics, d.Repartitions) {
 		if t.Role != "sink" && hasLetters {
-			topics = append(topics, plan.RedriveTopic(m.App, t.Topic))
+			topics = append(topics, plan.RedriveTopic(d.App, t.Topic))
 		}
 	}
 	return topics
@@ -417,30 +417,30 @@ func (m *Manifest) RedriveTopics() (topics []string) {
 
 // Continues reports whether a topic feeds a permanent store, directly or through repartitions, or shares a task with
 // one. A reset leaves the offsets of such an input as they are.
-func (m *Manifest) Continues(topic string) bool {
+func (d *Description) Continues(topic string) bool {
 	sharesTask := func(s ManifestStore) bool { return s.Permanent && slices.Contains(s.Sources, topic) }
 	reads := func(o *ManifestOperator) bool { return o.Role == prop.Source && o.Topic == topic }
-	return slices.ContainsFunc(m.Stores, sharesTask) || slices.ContainsFunc(m.beforePermanent(), reads)
+	return slices.ContainsFunc(d.Stores, sharesTask) || slices.ContainsFunc(d.beforePermanent(), reads)
 }
 
 // StoresOfKeptInput returns the stores whose state comes from a topic, if a reset keeps that topic's offsets. Such state
 // can't be recomputed. The stores of entities are left out, because an entity recognizes repeated commands and
 // recomputes its states from its events.
-func (m *Manifest) StoresOfKeptInput(topic string) (stores []ManifestStore) {
-	if !m.Continues(topic) {
+func (d *Description) StoresOfKeptInput(topic string) (stores []ManifestStore) {
+	if !d.Continues(topic) {
 		return nil
 	}
 	reads := func(o *ManifestOperator) bool { return o.Role == prop.Source && o.Topic == topic }
 	inputs := func(o *ManifestOperator) []string { return o.Inputs }
-	for _, s := range m.Stores {
+	for _, s := range d.Stores {
 		var writers []string
-		for _, o := range m.Operators {
-			isEntity := slices.ContainsFunc(m.Entities, func(e entityinfo.Entity) bool { return e.Name == o.Name })
-			if o.State == prop.FromInputs && !isEntity && m.writes(o, s) {
+		for _, o := range d.Operators {
+			isEntity := slices.ContainsFunc(d.Entities, func(e entityinfo.Entity) bool { return e.Name == o.Name })
+			if o.State == prop.FromInputs && !isEntity && d.writes(o, s) {
 				writers = append(writers, o.Name)
 			}
 		}
-		if slices.ContainsFunc(m.walk(writers, inputs), reads) {
+		if slices.ContainsFunc(d.walk(writers, inputs), reads) {
 			stores = append(stores, s)
 		}
 	}
@@ -448,31 +448,31 @@ func (m *Manifest) StoresOfKeptInput(topic string) (stores []ManifestStore) {
 }
 
 // writes reports whether an operator owns a store, or is a processor that declares the store.
-func (m *Manifest) writes(o ManifestOperator, s ManifestStore) bool {
-	if owner := find(m.Operators, s.Operator); owner != nil && owner.Role == prop.Store {
+func (d *Description) writes(o ManifestOperator, s ManifestStore) bool {
+	if owner := find(d.Operators, s.Operator); owner != nil && owner.Role == prop.Store {
 		return slices.Contains(o.Inputs, owner.Name)
 	}
 	return o.Name == s.Operator
 }
 
 // beforePermanent returns the operators that are upstream of a permanent store.
-func (m *Manifest) beforePermanent() []*ManifestOperator {
+func (d *Description) beforePermanent() []*ManifestOperator {
 	var writers []string
-	for _, s := range m.Stores {
-		if o := find(m.Operators, s.Operator); s.Permanent && o != nil {
-			writers = append(writers, slices.Concat(m.writersOf(o)...)...)
+	for _, s := range d.Stores {
+		if o := find(d.Operators, s.Operator); s.Permanent && o != nil {
+			writers = append(writers, slices.Concat(d.writersOf(o)...)...)
 		}
 	}
-	return m.walk(writers, (*ManifestOperator).senders)
+	return d.walk(writers, (*ManifestOperator).senders)
 }
 
 // PlacesBeforePermanent returns the internal topics and stores in which records can wait on their way to a permanent
 // store. A reset deletes these places without rereading their input, so it would lose the waiting records.
-func (m *Manifest) PlacesBeforePermanent() []Place {
-	upstream := m.beforePermanent()
-	return slices.DeleteFunc(m.Places(), func(p Place) bool {
+func (d *Description) PlacesBeforePermanent() []Place {
+	upstream := d.beforePermanent()
+	return slices.DeleteFunc(d.Places(), func(p Place) bool {
 		survives := p.Store != nil && p.Store.Permanent
-		return survives || !slices.Contains(upstream, find(m.Operators, p.Operator))
+		return survives || !slices.Contains(upstream, find(d.Operators, p.Operator))
 	})
 }
 
@@ -515,7 +515,7 @@ func (m *Manifest) UnmarshalJSON(data []byte) error {
 	if err := m.convertLedger(data); err != nil {
 		return err
 	}
-	m.linkOperators()
+	draft{&m.Description}.linkOperators()
 	for _, stores := range [][]ManifestStore{m.Stores, m.RetiredStores} {
 		for i := range stores {
 			stores[i].Rebuild = stores[i].rebuildInChangelog(m.App)
@@ -525,15 +525,15 @@ func (m *Manifest) UnmarshalJSON(data []byte) error {
 }
 
 // linkOperators gives each operator the name and the windows of its store.
-func (m *Manifest) linkOperators() {
+func (d draft) linkOperators() {
 	byOperator := map[string]*ManifestStore{}
-	for i := range m.Stores {
-		if s := &m.Stores[i]; !s.isIndex() {
+	for i := range d.Stores {
+		if s := &d.Stores[i]; !s.isIndex() {
 			byOperator[s.Operator] = s
 		}
 	}
-	for i := range m.Operators {
-		o := &m.Operators[i]
+	for i := range d.Operators {
+		o := &d.Operators[i]
 		if s := byOperator[o.Name]; s != nil {
 			o.Store = s.Name
 			o.Windows = s.Windows
@@ -551,8 +551,8 @@ func (t ManifestTopic) name() string    { return t.Topic }
 func (o ManifestOperator) name() string { return o.Name }
 
 // topic returns the topic with the same name and role as t, or nil.
-func (m *Manifest) topic(t ManifestTopic) *ManifestTopic {
-	return findFunc(m.Topics, func(own ManifestTopic) bool { return own.Topic == t.Topic && own.Role == t.Role })
+func (d *Description) topic(t ManifestTopic) *ManifestTopic {
+	return findFunc(d.Topics, func(own ManifestTopic) bool { return own.Topic == t.Topic && own.Role == t.Role })
 }
 
 // findFunc returns the first item that matches, or nil.

@@ -11,11 +11,11 @@ import (
 // functions, even if its input is long gone.
 
 // mappedTable returns the unwindowed table whose updates reach a sink through a stream's filters and mappings, or nil.
-func (m *Manifest) mappedTable(sink *ManifestOperator) *ManifestOperator {
+func (d *Description) mappedTable(sink *ManifestOperator) *ManifestOperator {
 	mapsSingleResults := func(o *ManifestOperator) bool {
 		return o.Role == prop.Step && o.State == prop.Stateless && len(o.Inputs) == 1 && o.Calls != prop.GlobalLookup
 	}
-	path := m.walk(sink.Inputs, func(o *ManifestOperator) []string {
+	path := d.walk(sink.Inputs, func(o *ManifestOperator) []string {
 		if !mapsSingleResults(o) {
 			return nil
 		}
@@ -34,27 +34,26 @@ func (m *Manifest) mappedTable(sink *ManifestOperator) *ManifestOperator {
 }
 
 // passesTombstones reports whether a table can delete one of a sink's rows by its own key.
-func (m *Manifest) passesTombstones(sink *ManifestOperator) bool {
-	return !sink.Output.NoDeletes && !slices.ContainsFunc(m.pathTo(sink), (*ManifestOperator).ChangesKey)
+func (d *Description) passesTombstones(sink *ManifestOperator) bool {
+	return !sink.Output.NoDeletes && !slices.ContainsFunc(d.pathTo(sink), (*ManifestOperator).ChangesKey)
 }
 
 // correctedFrom returns all sinks that can receive a [Correction] from a table.
-func (m *Manifest) correctedFrom(table *ManifestOperator) []*ManifestOperator {
-	mapped := slices.DeleteFunc(m.sinks(), func(sink *ManifestOperator) bool { return m.mappedTable(sink) != table })
-	return slices.Concat(m.correctableOutputs(table), m.windowOutputs(table.Store), mapped)
+func (d *Description) correctedFrom(table *ManifestOperator) []*ManifestOperator {
+	mapped := slices.DeleteFunc(d.sinks(), func(sink *ManifestOperator) bool { return d.mappedTable(sink) != table })
+	return slices.Concat(d.correctableOutputs(table), d.windowOutputs(table.Store), mapped)
 }
 
-// mappedCorrections returns the corrections that a sink needs from its [Manifest.mappedTable]. A new output is backfilled instead.
-func (m *Manifest) mappedCorrections(table, sink *ManifestOperator, old *Manifest) (list []Correction) {
-	c := &comparison{old: old, new: m}
-	place := m.place(sink)
-	isCorrectable := m.isKeyed(sink) && old.hasPlace(place) && len(m.sinksOf(place)) == 1 && !m.isAdded(table, old)
+// mappedCorrections returns the corrections that a sink needs from its [Description.mappedTable]. A new output is backfilled instead.
+func (c *Change) mappedCorrections(table, sink *ManifestOperator) (list []Correction) {
+	place := c.new.place(sink)
+	isCorrectable := c.new.isKeyed(sink) && c.old.hasPlace(place) && len(c.new.sinksOf(place)) == 1 && !c.isAdded(table)
 	if !isCorrectable || !c.hasOutdatedResults(sink) || c.choosesFor(sink, plan.FromNow) {
 		return nil
 	}
-	was := m.predecessorIn(place, table.Store, old)
-	if was != nil && m.isRebuilt(table.Store) && m.passesTombstones(sink) && c.whyNotCorrectable(table, sink, was) == "" {
-		list = append(list, Correction{Store: table.Store, Output: place, Previous: m.nameAfterDeploy(was)})
+	was := c.predecessorIn(place, table.Store)
+	if was != nil && c.isRebuilt(table.Store) && c.new.passesTombstones(sink) && c.whyNotCorrectable(table, sink, was) == "" {
+		list = append(list, Correction{Store: table.Store, Output: place, Previous: c.nameAfterDeploy(was)})
 	}
 	return append(list, Correction{Store: table.Store, Output: place})
 }

@@ -42,9 +42,9 @@ func (o *ManifestOperator) senders() []string {
 }
 
 // receivers returns the operators directly downstream of the named one.
-func (m *Manifest) receivers(name string) (list []*ManifestOperator) {
-	for i := range m.Operators {
-		if o := &m.Operators[i]; slices.Contains(o.senders(), name) {
+func (d *Description) receivers(name string) (list []*ManifestOperator) {
+	for i := range d.Operators {
+		if o := &d.Operators[i]; slices.Contains(o.senders(), name) {
 			list = append(list, o)
 		}
 	}
@@ -53,9 +53,9 @@ func (m *Manifest) receivers(name string) (list []*ManifestOperator) {
 
 // walk returns the operators reachable from first, including those in first, in breadth-first order. next returns an
 // operator's neighbors.
-func (m *Manifest) walk(first []string, next func(*ManifestOperator) []string) (reached []*ManifestOperator) {
+func (d *Description) walk(first []string, next func(*ManifestOperator) []string) (reached []*ManifestOperator) {
 	for names := slices.Clone(first); len(names) > 0; names = names[1:] {
-		if o := find(m.Operators, names[0]); o != nil && !slices.Contains(reached, o) {
+		if o := find(d.Operators, names[0]); o != nil && !slices.Contains(reached, o) {
 			reached, names = append(reached, o), append(names, next(o)...)
 		}
 	}
@@ -63,23 +63,23 @@ func (m *Manifest) walk(first []string, next func(*ManifestOperator) []string) (
 }
 
 // depth counts the operators that o depends on, so it grows on the way downstream.
-func (m *Manifest) depth(o *ManifestOperator) int {
-	return len(m.walk([]string{o.Name}, m.dependencies))
+func (d *Description) depth(o *ManifestOperator) int {
+	return len(d.walk([]string{o.Name}, d.dependencies))
 }
 
 // behind returns the named operator and everything downstream of it.
-func (m *Manifest) behind(name string) []*ManifestOperator {
-	return m.reached(name, func(*ManifestOperator) bool { return false })
+func (d *Description) behind(name string) []*ManifestOperator {
+	return d.reached(name, func(*ManifestOperator) bool { return false })
 }
 
 // reached returns the named operator and those downstream of it, but doesn't continue past an operator for which
 // isLast is true.
-func (m *Manifest) reached(name string, isLast func(*ManifestOperator) bool) []*ManifestOperator {
-	return m.walk([]string{name}, func(o *ManifestOperator) []string {
+func (d *Description) reached(name string, isLast func(*ManifestOperator) bool) []*ManifestOperator {
+	return d.walk([]string{name}, func(o *ManifestOperator) []string {
 		if isLast(o) {
 			return nil
 		}
-		return namesOf(m.receivers(o.Name))
+		return namesOf(d.receivers(o.Name))
 	})
 }
 
@@ -94,13 +94,13 @@ func (o *ManifestOperator) passesRows() bool {
 }
 
 // feedOf describes the combined output of the named operators.
-func (m *Manifest) feedOf(names ...string) (f feed) {
-	for _, o := range m.walk(names, (*ManifestOperator).senders) {
+func (d *Description) feedOf(names ...string) (f feed) {
+	for _, o := range d.walk(names, (*ManifestOperator).senders) {
 		if o.Role == prop.Source {
 			f.topics = append(f.topics, o.Topic)
 		}
 	}
-	for _, o := range m.walk(names, func(o *ManifestOperator) []string {
+	for _, o := range d.walk(names, func(o *ManifestOperator) []string {
 		if (o.passesRows() && o.Emits != prop.Updates) || o.Role == prop.Repartition {
 			return o.senders()
 		}
@@ -111,7 +111,7 @@ func (m *Manifest) feedOf(names ...string) (f feed) {
 		}
 	}
 	var keys []string
-	for _, o := range m.walk(names, func(o *ManifestOperator) []string {
+	for _, o := range d.walk(names, func(o *ManifestOperator) []string {
 		if o.ChangesKey() {
 			return nil
 		}
@@ -133,35 +133,35 @@ func (m *Manifest) feedOf(names ...string) (f feed) {
 	slices.Sort(f.topics)
 	slices.Sort(f.tables)
 	if f.tables != nil {
-		f.rows = m.rowsOf(names)
+		f.rows = d.rowsOf(names)
 	}
 	return f
 }
 
 // rowsOf describes the tables that the named operators emit, as in "left-join-tables(customers,
 // filter-table(cities))". It omits operators that don't change rows, and returns "" for streams and windowed tables.
-func (m *Manifest) rowsOf(names []string) string {
+func (d *Description) rowsOf(names []string) string {
 	var parts []string
 	for _, name := range names {
-		switch o := find(m.Operators, name); {
+		switch o := find(d.Operators, name); {
 		case o == nil:
 		case o.hasRows() && o.Past != prop.InWindows:
 			parts = append(parts, cmp.Or(o.CopyOf, o.Store))
 		case o.Role == prop.Repartition, o.Holds == prop.HoldsUpdates:
-			parts = append(parts, m.rowsOf(o.senders()))
-		case o.passesRows() && o.Emits != prop.Updates && m.rowsOf(o.senders()) != "":
-			parts = append(parts, o.KindLabel+"("+m.rowsOf(o.senders())+")")
+			parts = append(parts, d.rowsOf(o.senders()))
+		case o.passesRows() && o.Emits != prop.Updates && d.rowsOf(o.senders()) != "":
+			parts = append(parts, o.KindLabel+"("+d.rowsOf(o.senders())+")")
 		}
 	}
 	return strings.Join(parts, ", ")
 }
 
 // tablesIn describes each table that the plan writes directly to an output.
-func (m *Manifest) tablesIn(place string) (tables []string) {
-	for i := range m.Operators {
-		if o := &m.Operators[i]; o.Role == prop.Sink && m.place(o) == place && len(o.Inputs) > 0 {
-			if updates := find(m.Operators, o.Inputs[0]); updates != nil && updates.Emits == prop.Updates && m.rowsOf(updates.senders()) != "" {
-				tables = append(tables, m.rowsOf(updates.senders()))
+func (d *Description) tablesIn(place string) (tables []string) {
+	for i := range d.Operators {
+		if o := &d.Operators[i]; o.Role == prop.Sink && d.place(o) == place && len(o.Inputs) > 0 {
+			if updates := find(d.Operators, o.Inputs[0]); updates != nil && updates.Emits == prop.Updates && d.rowsOf(updates.senders()) != "" {
+				tables = append(tables, d.rowsOf(updates.senders()))
 			}
 		}
 	}
@@ -169,17 +169,17 @@ func (m *Manifest) tablesIn(place string) (tables []string) {
 }
 
 // tablesBefore describes each table whose updates reach an output, either directly or through stream operators.
-func (m *Manifest) tablesBefore(place string) (tables []string) {
-	for i := range m.Operators {
-		if sink := &m.Operators[i]; sink.Role == prop.Sink && m.place(sink) == place {
-			for _, o := range m.walk(sink.senders(), func(o *ManifestOperator) []string {
+func (d *Description) tablesBefore(place string) (tables []string) {
+	for i := range d.Operators {
+		if sink := &d.Operators[i]; sink.Role == prop.Sink && d.place(sink) == place {
+			for _, o := range d.walk(sink.senders(), func(o *ManifestOperator) []string {
 				if o.Emits == prop.Updates || (o.Store != "" && !o.onlyHolds()) {
 					return nil
 				}
 				return o.senders()
 			}) {
 				if o.Emits == prop.Updates {
-					tables = append(tables, m.rowsOf(o.senders()))
+					tables = append(tables, d.rowsOf(o.senders()))
 				}
 			}
 		}
@@ -194,7 +194,7 @@ func lacks(list, other []string) bool {
 
 // writersOf returns the operators whose records change o's store, grouped by input. For a store that processors
 // share, the result is a single group.
-func (m *Manifest) writersOf(o *ManifestOperator) (parts [][]string) {
+func (d *Description) writersOf(o *ManifestOperator) (parts [][]string) {
 	if o.Role != prop.Store {
 		for _, sender := range o.senders() {
 			parts = append(parts, []string{sender})
@@ -202,7 +202,7 @@ func (m *Manifest) writersOf(o *ManifestOperator) (parts [][]string) {
 		return parts
 	}
 	var all []string
-	for _, user := range m.Operators {
+	for _, user := range d.Operators {
 		if slices.Contains(user.Inputs, o.Name) {
 			all = append(all, user.senders()...)
 		}
@@ -211,10 +211,10 @@ func (m *Manifest) writersOf(o *ManifestOperator) (parts [][]string) {
 }
 
 // feedsOf describes each of a store's inputs.
-func (m *Manifest) feedsOf(store *ManifestStore) (feeds []feed) {
-	if o := find(m.Operators, store.Operator); o != nil && o.Store == store.Name {
-		for _, writers := range m.writersOf(o) {
-			feeds = append(feeds, m.feedOf(writers...))
+func (d *Description) feedsOf(store *ManifestStore) (feeds []feed) {
+	if o := find(d.Operators, store.Operator); o != nil && o.Store == store.Name {
+		for _, writers := range d.writersOf(o) {
+			feeds = append(feeds, d.feedOf(writers...))
 		}
 	}
 	return feeds

@@ -21,7 +21,7 @@ import (
 // If f has changed the type, the third program can't be mistaken for the first, and keeps the store too.
 
 // storedContents describes a store's rows, numbering their versions as the new program does.
-func (c *comparison) storedContents(was, now *ManifestStore) contents {
+func (c *Change) storedContents(was, now *ManifestStore) contents {
 	stored := was.contents()
 	stored.types = slices.Clone(was.Types)
 	for i, t := range was.Types {
@@ -36,7 +36,7 @@ func (c *comparison) storedContents(was, now *ManifestStore) contents {
 }
 
 // storedVersion returns the number that the new program uses for the values that the previous one has written.
-func (c *comparison) storedVersion(was, now *ManifestStore, written, wanted plan.StoredType) int {
+func (c *Change) storedVersion(was, now *ManifestStore, written, wanted plan.StoredType) int {
 	declaring := now.Name
 	if o := find(c.new.Operators, now.Operator); o != nil && c.old.anyStore(o.CopyOf) != nil {
 		declaring = o.CopyOf
@@ -98,7 +98,7 @@ func (s *ManifestStore) nextMigration() int {
 }
 
 // restatesVersion reports whether a store's Version has changed only because it replaces a Migrate option, or is replaced by one.
-func (c *comparison) restatesVersion(store string) bool {
+func (c *Change) restatesVersion(store string) bool {
 	was := c.old.anyStore(store)
 	now := find(c.new.Stores, store)
 	if was == nil || now == nil {
@@ -118,19 +118,19 @@ func (c *comparison) restatesVersion(store string) bool {
 }
 
 // withoutRestated returns the versions that can make a store outdated.
-func (c *comparison) withoutRestated(versions []Version) []Version {
+func (c *Change) withoutRestated(versions []Version) []Version {
 	return slices.DeleteFunc(slices.Clone(versions), func(v Version) bool { return c.restatesVersion(v.Of) })
 }
 
 // migrates reports whether the deploy converts some of a store's values to a later version. was may be nil.
-func (c *comparison) migrates(was, now *ManifestStore) bool {
+func (c *Change) migrates(was, now *ManifestStore) bool {
 	return was != nil && raisesVersion(c.storedContents(was, now).types, now.Types)
 }
 
 // rewrites reports whether a store that the deploy keeps needs a new changelog for its migrations. Leat 0.1 converted values
 // as it read them, so its stores need that once even without a new migration. Leat 0.2 has rewritten only the stores that
 // it has run, so a retired store can still mix versions.
-func (c *comparison) rewrites(was, now *ManifestStore) bool {
+func (c *Change) rewrites(was, now *ManifestStore) bool {
 	isUniform := func(t plan.StoredType) bool { return t.Uniform }
 	if was == nil || !now.isReplaceable() || !slices.ContainsFunc(now.Types, isUniform) {
 		return false
@@ -141,7 +141,7 @@ func (c *comparison) rewrites(was, now *ManifestStore) bool {
 func (s *ManifestStore) hasTags() bool { return slices.ContainsFunc(s.Types, plan.StoredType.HasTags) }
 
 // definitions returns the previous and the new definition of an operator's store. Either may be nil.
-func (c *comparison) definitions(o *ManifestOperator) (was, now *ManifestStore) {
+func (c *Change) definitions(o *ManifestOperator) (was, now *ManifestStore) {
 	return c.old.anyStore(o.Store), find(c.new.Stores, o.Store)
 }
 
@@ -203,17 +203,17 @@ func (r route) checkUnconverted() obstacle {
 	return because("its records are from before the migration of store %q", table.Store)
 }
 
-// migratedRows is [Manifest.outdatedRows] for a table that is migrated. The table keeps its keys, so an output that
+// migratedRows is [Change.outdatedRows] for a table that is migrated. The table keeps its keys, so an output that
 // appends has nothing to delete, and just continues.
-func (m *Manifest) migratedRows(table, sink *ManifestOperator, was *ManifestStore) (previous *ManifestStore, needsAllRows bool) {
+func (c *Change) migratedRows(table, sink *ManifestOperator, was *ManifestStore) (previous *ManifestStore, needsAllRows bool) {
 	waits := func(o *ManifestOperator) bool { return o.Role == prop.Repartition || o.onlyHolds() }
 	switch {
 	case sink.AppendOnly:
 		return nil, false
-	case was.hasTags() && !raisesVersion(was.Types, find(m.Stores, table.Store).Types) && slices.ContainsFunc(m.pathTo(sink), waits):
+	case was.hasTags() && !raisesVersion(was.Types, find(c.new.Stores, table.Store).Types) && slices.ContainsFunc(c.new.pathTo(sink), waits):
 		return nil, false // the correction might be impossible, and an unchanged program from Leat 0.1 must not be refused
-	case was.hasTags(), was.isVersioned(), !m.isReplaced(table.Store): // the stored bytes can't be compared
-		return nil, !m.needsEveryUpdate(sink)
+	case was.hasTags(), was.isVersioned(), !c.isReplaced(table.Store): // the stored bytes can't be compared
+		return nil, !c.new.needsEveryUpdate(sink)
 	}
 	return was, false
 }
@@ -233,17 +233,12 @@ func (c *comparison) migrated(d *Decision, o *ManifestOperator) {
 }
 
 // migratedVersion returns [ManifestStore.Migrated] for the rows that a store will have after the deploy.
-func (c *comparison) migratedVersion(now *ManifestStore) int {
+func (c *Change) migratedVersion(now *ManifestStore) int {
 	switch {
-	case c.new.isCaughtUp(now.Name):
+	case c.isCaughtUp(now.Name):
 		return c.old.storeOfPrevious(now.Name).Migrated
-	case c.new.discardsRows(now.Name):
+	case c.discardsRows(now.Name):
 		return now.lastMigration()
 	}
 	return now.Migrated
-}
-
-// discardsRows reports whether this deploy replaces a store's contents, as opposed to keeping or converting them.
-func (m *Manifest) discardsRows(store string) bool {
-	return m.isReplaced(store) && !find(m.Stores, store).isMigrated
 }

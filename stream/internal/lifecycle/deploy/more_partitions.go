@@ -32,19 +32,19 @@ type MorePartitions struct {
 
 // MorePartitions returns the user's options when a topic's partition count changes. from is the old count, and to is
 // the new one.
-func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
-	more := MorePartitions{app: m.App, from: from, to: to, Repartition: true}
-	for _, e := range m.Entities {
+func (d *Description) MorePartitions(topic string, from, to int32) MorePartitions {
+	more := MorePartitions{app: d.App, from: from, to: to, Repartition: true}
+	for _, e := range d.Entities {
 		if e.IsPartitionedLike(topic) && to > from {
 			// The new count must be a multiple of the old one. The entity owns its topics, so the rescale can round up.
-			return MorePartitions{app: m.App, from: from, to: plan.RoundUpPartitions(from, to), Entity: e.Name}
+			return MorePartitions{app: d.App, from: from, to: plan.RoundUpPartitions(from, to), Entity: e.Name}
 		}
 	}
-	more.hasEvents = m.ReadsEvents(topic)
+	more.hasEvents = d.ReadsEvents(topic)
 	if to < from || to%from != 0 {
 		more.NoRescale = fmt.Sprintf("%d is not a multiple of %d", to, from)
 	}
-	for _, s := range m.Stores {
+	for _, s := range d.Stores {
 		if !slices.Contains(s.Sources, topic) && s.Changelog != topic {
 			continue
 		}
@@ -53,7 +53,7 @@ func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
 		if s.Immovable {
 			more.NoRescale = fmt.Sprintf("store %q does not declare which partitions its rows belong to", s.Name)
 		}
-		for _, t := range m.Topics {
+		for _, t := range d.Topics {
 			if t.Role == "source" && t.Topic != topic && slices.Contains(s.Sources, t.Topic) && !slices.Contains(more.others, t.Topic) {
 				more.others = append(more.others, t.Topic)
 			}
@@ -63,8 +63,8 @@ func (m *Manifest) MorePartitions(topic string, from, to int32) MorePartitions {
 }
 
 // ReadsEvents reports whether a topic is an input with the events of an entity.
-func (m *Manifest) ReadsEvents(topic string) bool {
-	input := m.topic(ManifestTopic{Topic: topic, Role: "source"})
+func (d *Description) ReadsEvents(topic string) bool {
+	input := d.topic(ManifestTopic{Topic: topic, Role: "source"})
 	return input != nil && entityinfo.IsEventTopic(topic, input.Value)
 }
 
@@ -114,10 +114,10 @@ func UndeleteAdvice(topic string) string {
 }
 
 // grownInput returns the choices for a store whose partition count has changed.
-func (c *comparison) grownInput(was, now *ManifestStore) (choices []Choice) {
+func (c *Change) grownInput(was, now *ManifestStore) (choices []Choice) {
 	for _, t := range c.new.Topics {
 		if t.Role == "source" && slices.Contains(now.Sources, t.Topic) && t.Partitions == now.Partitions {
-			if c.new.isRecreated(t.Topic, "source", c.old) && c.old.ReadsUsersTopic(t.Topic) {
+			if c.isRecreated(t.Topic, "source") && c.old.ReadsUsersTopic(t.Topic) {
 				choices = append(choices, Manual("%s", UndeleteAdvice(t.Topic)).Keeping())
 			}
 			advice := c.new.MorePartitions(t.Topic, was.Partitions, now.Partitions).Afterwards()
@@ -133,7 +133,7 @@ func (c *comparison) grownInput(was, now *ManifestStore) (choices []Choice) {
 }
 
 // resizedRepartition returns the choices for a repartition topic whose partition count would change.
-func (c *comparison) resizedRepartition(topic string, from, to int32) (choices []Choice) {
+func (c *Change) resizedRepartition(topic string, from, to int32) (choices []Choice) {
 	more := c.new.MorePartitions(topic, from, to)
 	if more.NoRescale == "" && !more.Permanent {
 		choices = append(choices, Manual("%s", more.Rescale()).Keeping())

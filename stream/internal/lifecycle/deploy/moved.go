@@ -20,21 +20,21 @@ import (
 // passage is a [Place] as one plan sees it, represented by the operators that release its waiting records. There can
 // be several only if processors share a store of timers.
 type passage struct {
-	*Manifest
+	*Description
 	operators []*ManifestOperator
 }
 
-// passageOf looks up a place in m. The place may come from another manifest. If m lacks it, the result has no
+// passageOf looks up a place, which may come from another program. If d lacks it, the result has no
 // operators.
-func (m *Manifest) passageOf(p Place) passage {
-	found := passage{Manifest: m}
-	for i := range m.Operators {
-		switch o := &m.Operators[i]; {
-		case p.Store == nil && o.Role == prop.Repartition && m.topicOf(*o) == p.Topic, p.Store != nil && o.Store == p.Store.Name && o.Role != prop.Store:
+func (d *Description) passageOf(p Place) passage {
+	found := passage{Description: d}
+	for i := range d.Operators {
+		switch o := &d.Operators[i]; {
+		case p.Store == nil && o.Role == prop.Repartition && d.topicOf(*o) == p.Topic, p.Store != nil && o.Store == p.Store.Name && o.Role != prop.Store:
 			found.operators = append(found.operators, o)
 		case p.Store != nil && o.Store == p.Store.Name:
-			for j := range m.Operators {
-				if processor := &m.Operators[j]; slices.Contains(processor.Inputs, o.Name) {
+			for j := range d.Operators {
+				if processor := &d.Operators[j]; slices.Contains(processor.Inputs, o.Name) {
 					found.operators = append(found.operators, processor)
 				}
 			}
@@ -67,7 +67,7 @@ func (c *comparison) movedOperators() {
 	}
 	for _, p := range c.old.Places() {
 		isDrained := p.Drains() && !p.isPermanent() // recordsInFlight checks the places that a drain empties
-		if isDrained || c.new.discardsRows(p.Store.Name) {
+		if isDrained || c.discardsRows(p.Store.Name) {
 			continue
 		}
 		was, now := c.old.passageOf(p), c.new.passageOf(p)
@@ -75,7 +75,7 @@ func (c *comparison) movedOperators() {
 			continue
 		}
 		c.addedLookups(p, was, now)
-		found := cmp.Or(now.checkRoutes(was, func(string) bool { return true }), checkSides(was.nearestFunctions(c.new), now.nearestFunctions(c.old)))
+		found := cmp.Or(now.checkRoutes(was, func(string) bool { return true }), checkSides(was.nearestFunctions(&c.new.Description), now.nearestFunctions(&c.old.Description)))
 		if found.why != "" {
 			c.needsEmpty(p, now.operators[0].Name, found)
 		}
@@ -112,9 +112,9 @@ func (p passage) tablesLookedUp() (tables []string) {
 }
 
 // lookedUpBy returns the stores that some operators look up.
-func (m *Manifest) lookedUpBy(operators ...*ManifestOperator) (tables []string) {
+func (d *Description) lookedUpBy(operators ...*ManifestOperator) (tables []string) {
 	for _, o := range operators {
-		tables = append(tables, m.feedOf(o.Inputs[len(o.senders()):]...).tables...)
+		tables = append(tables, d.feedOf(o.Inputs[len(o.senders()):]...).tables...)
 	}
 	return tables
 }
@@ -154,23 +154,23 @@ func (p passage) checkRoutes(was passage, matters func(place string) bool) obsta
 }
 
 // placesFedBy returns the stores and topics that the records of an input topic reach.
-func (m *Manifest) placesFedBy(topic string) (places []string) {
-	for _, source := range m.Operators {
+func (d *Description) placesFedBy(topic string) (places []string) {
+	for _, source := range d.Operators {
 		if source.Role == prop.Source && source.Topic == topic {
-			places = append(places, m.placesBehind(source.Name)...)
+			places = append(places, d.placesBehind(source.Name)...)
 		}
 	}
 	return places
 }
 
 // placesBehind returns the stores and topics that belong to an operator or to any operator downstream of it.
-func (m *Manifest) placesBehind(operator string) (places []string) {
-	for _, o := range m.behind(operator) {
+func (d *Description) placesBehind(operator string) (places []string) {
+	for _, o := range d.behind(operator) {
 		for _, name := range append([]string{o.Name}, o.Inputs...) { // a processor has its stores among its inputs
-			own := find(m.Operators, name)
+			own := find(d.Operators, name)
 			belongsToOperator := own != nil && (own == o || own.Role == prop.Store)
-			if belongsToOperator && m.durablePlace(own) != "" {
-				places = append(places, m.durablePlace(own))
+			if belongsToOperator && d.durablePlace(own) != "" {
+				places = append(places, d.durablePlace(own))
 			}
 		}
 	}
@@ -178,11 +178,11 @@ func (m *Manifest) placesBehind(operator string) (places []string) {
 }
 
 // durablePlace identifies an operator's store, output or repartition topic, or returns "" if it has none.
-func (m *Manifest) durablePlace(o *ManifestOperator) string {
+func (d *Description) durablePlace(o *ManifestOperator) string {
 	if o.Role == prop.Repartition {
-		return "topic " + m.topicOf(*o)
+		return "topic " + d.topicOf(*o)
 	}
-	return m.place(o)
+	return d.place(o)
 }
 
 // pathCount counts the paths to an operator that lead through a passage, and those that bypass it.
@@ -289,7 +289,7 @@ func hasMore(list, other []function) bool {
 
 // nearestFunctions returns the functions around the passage, as far as the nearest table, aggregation or stream join. It
 // omits those that feed no store or topic common to both plans.
-func (p passage) nearestFunctions(other *Manifest) sides {
+func (p passage) nearestFunctions(other *Description) sides {
 	computes := func(o *ManifestOperator) bool { return o.hasState() && !slices.Contains(p.operators, o) }
 	upstream := p.walk(namesOf(p.operators), func(o *ManifestOperator) []string {
 		if computes(o) {
@@ -302,19 +302,19 @@ func (p passage) nearestFunctions(other *Manifest) sides {
 	return p.sidesOf(slices.DeleteFunc(append(upstream, p.reachedUntil(computes)...), isUnused))
 }
 
-// leadingTo returns the operators that feed a store or topic common to m and other.
-func (m *Manifest) leadingTo(other *Manifest) []*ManifestOperator {
+// leadingTo returns the operators that feed a store or topic common to d and other.
+func (d *Description) leadingTo(other *Description) []*ManifestOperator {
 	shared := map[string]bool{}
 	for i := range other.Operators {
 		shared[other.durablePlace(&other.Operators[i])] = true
 	}
 	var writers []string
-	for i := range m.Operators {
-		if o := &m.Operators[i]; m.durablePlace(o) != "" && shared[m.durablePlace(o)] {
-			writers = append(writers, slices.Concat(m.writersOf(o)...)...)
+	for i := range d.Operators {
+		if o := &d.Operators[i]; d.durablePlace(o) != "" && shared[d.durablePlace(o)] {
+			writers = append(writers, slices.Concat(d.writersOf(o)...)...)
 		}
 	}
-	return m.walk(writers, (*ManifestOperator).senders)
+	return d.walk(writers, (*ManifestOperator).senders)
 }
 
 // onlyHolds reports whether the operator's store merely buffers records or updates to be emitted later.

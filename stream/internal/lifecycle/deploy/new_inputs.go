@@ -41,7 +41,7 @@ func (c *comparison) isReturningInput(topic string) bool {
 }
 
 // feedsOnlyTables reports whether an input's records are needed for nothing but the latest rows of the accepted tables.
-func (c *comparison) feedsOnlyTables(topic string, accepts func(table *ManifestOperator) bool) bool {
+func (c *Change) feedsOnlyTables(topic string, accepts func(table *ManifestOperator) bool) bool {
 	needsRecords := func(o *ManifestOperator) bool {
 		if o.Store == "" {
 			return o.Role == prop.Sink
@@ -107,18 +107,18 @@ type Preload struct {
 }
 
 // adoptPreloads records where a complete rebuild has stopped in the new inputs.
-func (m *Manifest) adoptPreloads(ends plan.Offsets) {
+func (s *Succession) adoptPreloads(ends plan.Offsets) {
 	for topic, offsets := range ends {
-		m.Preloads = merged(m.Preloads, map[string]Preload{topic: {m.inputID(topic), offsets}})
+		s.new.Preloads = merged(s.new.Preloads, map[string]Preload{topic: {s.new.inputID(topic), offsets}})
 	}
 }
 
 // continuePreloads keeps the earlier preloads until the app's own offsets have replaced them.
-func (m *Manifest) continuePreloads(old *Manifest, commits Commits) {
-	for topic, p := range old.Preloads {
-		input := m.topic(ManifestTopic{Topic: topic, Role: "source"})
-		if input != nil && input.ID == p.TopicID && commits.isBehind(topic, p.Offsets) {
-			m.Preloads = merged(m.Preloads, map[string]Preload{topic: p})
+func (s *Succession) continuePreloads() {
+	for topic, p := range s.old.Preloads {
+		input := s.new.topic(ManifestTopic{Topic: topic, Role: "source"})
+		if input != nil && input.ID == p.TopicID && s.commits.isBehind(topic, p.Offsets) {
+			s.new.Preloads = merged(s.new.Preloads, map[string]Preload{topic: p})
 		}
 	}
 }

@@ -52,7 +52,7 @@ func (o obstacle) choices() []Choice {
 }
 
 // rebuildToo returns the choice to rebuild a store that the deploy would otherwise keep.
-func (c *comparison) rebuildToo(o *ManifestOperator) Choice {
+func (c *Change) rebuildToo(o *ManifestOperator) Choice {
 	return c.raise(o, SetVersion).To("rebuild that store too", KeepsData)
 }
 
@@ -96,8 +96,8 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 }
 
 // checkReplayable checks that an operator's results depend on nothing but its input records.
-func (m *Manifest) checkReplayable(o *ManifestOperator) obstacle {
-	s := find(m.Stores, o.Store)
+func (d *Description) checkReplayable(o *ManifestOperator) obstacle {
+	s := find(d.Stores, o.Store)
 	switch {
 	case s != nil && !s.isReplaceable():
 		return because("store %q holds facts that don't come from the input", s.Name)
@@ -122,7 +122,7 @@ func (m *Manifest) checkReplayable(o *ManifestOperator) obstacle {
 //
 // Suppose that a count started from now and holds 5, while the whole input gives 100. A rebuilt sum of such counts
 // would include 100, and would drop by 94 when the real count reaches 6.
-func (c *comparison) checkScratchCopy(o *ManifestOperator) obstacle {
+func (c *Change) checkScratchCopy(o *ManifestOperator) obstacle {
 	if o.Store == "" || !c.old.entry(storePlace(o.Store)).hasMissedInput() || o.Forgets() || c.new.canBeFilled(o) {
 		return obstacle{}
 	}
@@ -200,13 +200,13 @@ func (c *comparison) closedUntil(was *ManifestStore) int64 {
 
 // recreatedInputs returns the topics that feed an operator's store, but have been recreated since it began. A rebuild also lacks
 // the inputs that were removed from the program, but that was the user's choice.
-func (c *comparison) recreatedInputs(o *ManifestOperator) []string {
+func (c *Change) recreatedInputs(o *ManifestOperator) []string {
 	isRemoved := func(topic string) bool { return !slices.Contains(c.new.inputsFeeding(o), topic) }
 	return slices.DeleteFunc(c.missingInputs(o), isRemoved)
 }
 
 // missingInputs returns the topics whose records an operator's store includes, but a rebuild wouldn't read.
-func (c *comparison) missingInputs(o *ManifestOperator) []string {
+func (c *Change) missingInputs(o *ManifestOperator) []string {
 	if !c.existed(o) {
 		return nil
 	}
@@ -214,10 +214,10 @@ func (c *comparison) missingInputs(o *ManifestOperator) []string {
 }
 
 // isRecreated reports whether a topic is known to have a different ID than in an earlier manifest.
-func (m *Manifest) isRecreated(topic, role string, old *Manifest) bool {
+func (c *Change) isRecreated(topic, role string) bool {
 	t := ManifestTopic{Topic: topic, Role: role}
-	was := cmp.Or(old.topic(t), &t).ID
-	now := cmp.Or(m.topic(t), &t).ID
+	was := cmp.Or(c.old.topic(t), &t).ID
+	now := cmp.Or(c.new.topic(t), &t).ID
 	return was != "" && now != "" && was != now
 }
 
@@ -264,7 +264,7 @@ func (c *comparison) isCrossingSplit(events *ManifestTopic) bool {
 
 // checkAdoptable checks that the app could take over the rebuilt changelog: the partition counts must match, and the
 // store must not have been Permanent.
-func (c *comparison) checkAdoptable(o *ManifestOperator) obstacle {
+func (c *Change) checkAdoptable(o *ManifestOperator) obstacle {
 	now := find(c.new.Stores, o.Store)
 	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)
 	var tasks int32
@@ -304,7 +304,7 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 // checkWindowsUpstream checks that a store with final results receives its input as early as before. If a join upstream is
 // widened, its results come later, and can belong to a window that has been emitted. The window's output is unaffected, but a
 // store downstream would be rebuilt from an incomplete window.
-func (c *comparison) checkWindowsUpstream(was *ManifestStore, o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
+func (c *Change) checkWindowsUpstream(was *ManifestStore, o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
 	feedsRebuilt := slices.ContainsFunc(c.new.behind(o.Name)[1:], func(later *ManifestOperator) bool { return slices.Contains(rebuilt, later) })
 	for _, from := range c.new.walk(o.senders(), (*ManifestOperator).senders) {
 		before := find(c.old.Stores, from.Store)
@@ -317,7 +317,7 @@ func (c *comparison) checkWindowsUpstream(was *ManifestStore, o *ManifestOperato
 }
 
 // hasOtherKeys reports whether a store's key type or windows have changed.
-func (c *comparison) hasOtherKeys(was, now *ManifestStore) bool {
+func hasOtherKeys(was, now *ManifestStore) bool {
 	keysOf := func(s *ManifestStore) contents {
 		keys := contents{key: s.Key}
 		for _, t := range s.Types {
@@ -327,7 +327,5 @@ func (c *comparison) hasOtherKeys(was, now *ManifestStore) bool {
 		}
 		return keys
 	}
-	keys := &comparison{old: c.old, new: c.new}
-	typeComparison{comparison: keys}.compare(keysOf(was), keysOf(now))
-	return len(keys.found) > 0 || was.Windows.String() != now.Windows.String()
+	return len(typeChanges(keysOf(was), keysOf(now))) > 0 || was.Windows.String() != now.Windows.String()
 }

@@ -13,9 +13,9 @@ import (
 // An output can be outdated although its table is unchanged: it has a new column, was recreated or redirected, or was
 // removed for a while. This file finds such outputs.
 
-func (m *Manifest) sinks() (sinks []*ManifestOperator) {
-	for i := range m.Operators {
-		if o := &m.Operators[i]; o.Role == prop.Sink {
+func (d *Description) sinks() (sinks []*ManifestOperator) {
+	for i := range d.Operators {
+		if o := &d.Operators[i]; o.Role == prop.Sink {
 			sinks = append(sinks, o)
 		}
 	}
@@ -23,79 +23,79 @@ func (m *Manifest) sinks() (sinks []*ManifestOperator) {
 }
 
 // sinksOf returns the operators that write an output.
-func (m *Manifest) sinksOf(place string) []*ManifestOperator {
-	return slices.DeleteFunc(m.sinks(), func(sink *ManifestOperator) bool { return m.place(sink) != place })
+func (d *Description) sinksOf(place string) []*ManifestOperator {
+	return slices.DeleteFunc(d.sinks(), func(sink *ManifestOperator) bool { return d.place(sink) != place })
 }
 
 // writtenTopic describes the topic that a sink operator writes. The result is empty if the topic was deleted.
-func (m *Manifest) writtenTopic(sink *ManifestOperator) *ManifestTopic {
-	name := m.topicOf(*sink)
-	return cmp.Or(find(m.Repartitions, name), m.topic(ManifestTopic{Topic: name, Role: "sink"}), &ManifestTopic{})
+func (d *Description) writtenTopic(sink *ManifestOperator) *ManifestTopic {
+	name := d.topicOf(*sink)
+	return cmp.Or(find(d.Repartitions, name), d.topic(ManifestTopic{Topic: name, Role: "sink"}), &ManifestTopic{})
 }
 
 // whyRefilled says why an output needs all rows, including those that haven't changed. It returns "" if there is no reason.
-func (m *Manifest) whyRefilled(sink *ManifestOperator, old *Manifest) string {
-	place := m.place(sink)
-	earlier := old.sinksOf(place)
+func (c *Change) whyRefilled(sink *ManifestOperator) string {
+	place := c.new.place(sink)
+	earlier := c.old.sinksOf(place)
 	switch {
-	case len(earlier) == 0 && old.retired(place) != nil:
+	case len(earlier) == 0 && c.old.retired(place) != nil:
 		return "re-added"
 	case len(earlier) == 0:
 		return "new"
 	}
-	sink = m.sinksOf(place)[0] // a topic's writers may differ from each other
+	sink = c.new.sinksOf(place)[0] // a topic's writers may differ from each other
 	was := earlier[0]
 	switch {
-	case m.isRedirected(sink, old):
-		return fmt.Sprintf("its destination changed from %s to %s", old.writtenTopic(was).Destination, m.writtenTopic(sink).Destination)
-	case m.isRecreated(m.topicOf(*sink), "sink", old):
+	case c.isRedirected(sink):
+		return fmt.Sprintf("its destination changed from %s to %s", c.old.writtenTopic(was).Destination, c.new.writtenTopic(sink).Destination)
+	case c.isRecreated(c.new.topicOf(*sink), "sink"):
 		return "the topic was recreated"
 	case was.Output.Columns != nil && lacks(was.Output.Columns, sink.Output.Columns):
 		return "it has new columns"
-	case m.hasOtherValues(sink, was, old):
+	case c.hasOtherValues(sink, was):
 		return "the type of its values has changed"
 	}
 	return ""
 }
 
-func (m *Manifest) isRedirected(sink *ManifestOperator, old *Manifest) bool {
-	was := old.writtenTopic(sink).Destination
-	now := m.writtenTopic(sink).Destination
+func (c *Change) isRedirected(sink *ManifestOperator) bool {
+	was := c.old.writtenTopic(sink).Destination
+	now := c.new.writtenTopic(sink).Destination
 	return was != "" && now != "" && was != now
 }
 
 // hasOtherValues reports whether a sink encodes an unchanged row differently than its predecessor.
-func (m *Manifest) hasOtherValues(sink, was *ManifestOperator, old *Manifest) bool {
+func (c *Change) hasOtherValues(sink, was *ManifestOperator) bool {
 	// The serde of a sink's own topic doesn't affect the target.
-	if isTopic := sink.Calls == prop.NoCalls; isTopic && encoding(old.writtenTopic(was).Value) != encoding(m.writtenTopic(sink).Value) {
+	if isTopic := sink.Calls == prop.NoCalls; isTopic && encoding(c.old.writtenTopic(was).Value) != encoding(c.new.writtenTopic(sink).Value) {
 		return true
 	}
-	place := m.place(sink)
+	place := c.new.place(sink)
 	isMapped := func(o *ManifestOperator) bool { return o.isFunction() && o.Emits != prop.Updates }
-	followsStore := m.isReplaced(m.soleTable(place)) && !slices.ContainsFunc(m.pathsTo(place), isMapped)
+	followsStore := c.isReplaced(c.new.soleTable(place)) && !slices.ContainsFunc(c.new.pathsTo(place), isMapped)
 	areKnown := was.Output.Values.Type != "" && sink.Output.Values.Type != ""
 	return areKnown && !followsStore && len(shape.Compare(was.Output.Values, sink.Output.Values, false)) > 0
 }
 
 // needsRefill reports whether an output that already has a table's rows must receive all of them again.
-func (m *Manifest) needsRefill(table, sink *ManifestOperator, old *Manifest) bool {
+func (c *Change) needsRefill(table, sink *ManifestOperator) bool {
 	switch {
 	case sink.AppendOnly:
 		return false
-	case m.isRedirected(sink, old): // if the rows can't be sent, the deploy is refused
+	case c.isRedirected(sink): // if the rows can't be sent, the deploy is refused
 		return true
 	}
-	takesRepeats := sink.Output.Keyed || !m.needsEveryUpdate(sink)
-	return takesRepeats && m.whyRefilled(sink, old) != "" && (&comparison{old: old, new: m}).whyNotCorrectable(table, sink, nil) == ""
+	takesRepeats := sink.Output.Keyed || !c.new.needsEveryUpdate(sink)
+	return takesRepeats && c.whyRefilled(sink) != "" && c.whyNotCorrectable(table, sink, nil) == ""
 }
 
-// rowFormats describes how the program writes its tables and keyed outputs, for [Manifest.Structure]. Otherwise an old process could write
+// rowFormats describes how the program writes its tables and keyed outputs, for [Description.Structure]. Otherwise an old process could write
 // a refilled row without its new column.
-func (m *Manifest) rowFormats() (lines []string) {
-	for _, sink := range m.sinks() {
-		if place := m.place(sink); sink.Output.Keyed || (!sink.AppendOnly && len(m.tablesBefore(place)) > 0) {
+func (d *Description) rowFormats() (lines []string) {
+	for _, sink := range d.sinks() {
+		if place := d.place(sink); sink.Output.Keyed || (!sink.AppendOnly && len(d.tablesBefore(place)) > 0) {
 			values, _ := json.Marshal(sink.Output.Values) // can't fail for plain data
-			topic := m.writtenTopic(sink)
+			topic := d.writtenTopic(sink)
 			lines = append(lines, fmt.Sprintln(place, topic.Destination, encoding(topic.Value), string(values), sink.Output.Columns))
 		}
 	}
@@ -118,19 +118,19 @@ func (m *Manifest) changelogsBehind(place string) map[string]string {
 	return merged(nil, changelogs)
 }
 
-// predecessorIn returns the store in old that the named store replaces as the source of an output's rows, or nil. If the
+// predecessorIn returns the earlier store that the named store replaces as the source of an output's rows, or nil. If the
 // deploy keeps the named store, the store can be its own predecessor.
-func (m *Manifest) predecessorIn(place, store string, old *Manifest) *ManifestStore {
-	written := old.changelogsBehind(place)
+func (c *Change) predecessorIn(place, store string) *ManifestStore {
+	written := c.old.changelogsBehind(place)
 	for name, changelog := range written {
-		isRenamed := len(written) == 1 && len(m.changelogsBehind(place)) == 1 && find(m.Stores, name) == nil
+		isRenamed := len(written) == 1 && len(c.new.changelogsBehind(place)) == 1 && find(c.new.Stores, name) == nil
 		if name != store && !isRenamed {
 			continue
 		}
 		if changelog == "" {
-			return old.anyStore(name)
+			return c.old.anyStore(name)
 		}
-		for _, was := range slices.Concat(old.Stores, old.RetiredStores) {
+		for _, was := range slices.Concat(c.old.Stores, c.old.RetiredStores) {
 			if was.Changelog == changelog {
 				return &was
 			}
@@ -140,11 +140,11 @@ func (m *Manifest) predecessorIn(place, store string, old *Manifest) *ManifestSt
 }
 
 // nameAfterDeploy returns the name of an earlier program's store, whether this deploy keeps or retires it.
-func (m *Manifest) nameAfterDeploy(was *ManifestStore) string {
-	if now := find(m.Stores, was.Name); now != nil && now.Changelog == was.Changelog {
+func (c *Change) nameAfterDeploy(was *ManifestStore) string {
+	if now := find(c.new.Stores, was.Name); now != nil && now.Changelog == was.Changelog {
 		return was.Name
 	}
-	return m.retiredName(was)
+	return c.new.retiredName(was)
 }
 
 // deletesRows reports whether a store may delete a row that it has emitted.
@@ -156,22 +156,22 @@ func (s *ManifestStore) deletesRows() bool {
 //
 // Suppose that a customer was deleted while the output was away. No store has that key any more, but the changelog has its
 // tombstone. So the table is compared with all keys in the changelog that it had when the output was removed.
-func (m *Manifest) catchUp(sink *ManifestOperator, old *Manifest) (list []Correction) {
-	place := m.place(sink)
-	retired := old.retired(place)
-	if retired == nil || m.previousTable(place, old) != nil {
+func (c *Change) catchUp(sink *ManifestOperator) (list []Correction) {
+	place := c.new.place(sink)
+	retired := c.old.retired(place)
+	if retired == nil || c.previousTable(place) != nil {
 		return nil
 	}
-	tables := m.tablesWrittenTo(sink)
+	tables := c.new.tablesWrittenTo(sink)
 	if len(tables) != len(retired.Changelogs) {
 		return nil
 	}
 	for _, table := range tables {
-		was := m.predecessorIn(place, table.Store, old)
-		if was == nil || (&comparison{old: old, new: m}).whyNotCorrectable(table, sink, was) != "" {
+		was := c.predecessorIn(place, table.Store)
+		if was == nil || c.whyNotCorrectable(table, sink, was) != "" {
 			return nil
 		}
-		list = append(list, Correction{Store: table.Store, Output: place, Previous: m.nameAfterDeploy(was), FormerKeys: true})
+		list = append(list, Correction{Store: table.Store, Output: place, Previous: c.nameAfterDeploy(was), FormerKeys: true})
 		if was.Windows != nil { // the comparison skips unchanged windows
 			list = append(list, Correction{Store: table.Store, Output: place})
 		}
@@ -180,18 +180,18 @@ func (m *Manifest) catchUp(sink *ManifestOperator, old *Manifest) (list []Correc
 }
 
 // resumesAppending reports whether a re-added output has appended a table's updates, which a backfill would repeat.
-func (m *Manifest) resumesAppending(sink *ManifestOperator, old *Manifest) bool {
-	retired := old.retired(m.place(sink))
+func (c *Change) resumesAppending(sink *ManifestOperator) bool {
+	retired := c.old.retired(c.new.place(sink))
 	if retired == nil || retired.Table == "" || sink.Output.Keyed {
 		return false
 	}
-	return sink.AppendOnly || len(m.tablesWrittenTo(sink)) == 0
+	return sink.AppendOnly || len(c.new.tablesWrittenTo(sink)) == 0
 }
 
 // readsTombstones reports whether a sink is re-added, and relies on a changelog's tombstones to catch up.
-func (c *comparison) readsTombstones(sink *ManifestOperator) bool {
+func (c *Change) readsTombstones(sink *ManifestOperator) bool {
 	deletes := func(correction Correction) bool { return find(c.new.Stores, correction.Store).deletesRows() }
-	return slices.ContainsFunc(c.new.catchUp(sink, c.old), deletes)
+	return slices.ContainsFunc(c.catchUp(sink), deletes)
 }
 
 // forgottenDeletions refuses to re-add an output if compaction may have removed the tombstones that it has missed.
@@ -207,7 +207,7 @@ func (c *comparison) forgottenDeletions() {
 }
 
 // endOutput records what an output holds when the deploy removes it.
-func (s succession) endOutput(e *Entry) {
+func (s *Succession) endOutput(e *Entry) {
 	unfinished := s.old.unfinishedCorrections(e.Place, s.commits)
 	if len(unfinished) > 0 {
 		e.End = Forgotten // the output still has outdated rows, so it can't simply continue

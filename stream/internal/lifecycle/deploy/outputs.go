@@ -22,13 +22,13 @@ type storeOutputs struct {
 // hasState reports whether an operator has a store that does more than delay records.
 func (o *ManifestOperator) hasState() bool { return o.Store != "" && !o.onlyHolds() }
 
-func (m *Manifest) outputsOf(store *ManifestOperator) (outputs storeOutputs) {
+func (d *Description) outputsOf(store *ManifestOperator) (outputs storeOutputs) {
 	emitsUpdates := func(name string) bool {
-		o := find(m.Operators, name)
+		o := find(d.Operators, name)
 		return o != nil && o.Emits == prop.Updates
 	}
 	isTable := store.hasRows() && !store.Final()
-	for _, sink := range m.reached(store.Name, func(o *ManifestOperator) bool { return o != store && o.hasState() }) {
+	for _, sink := range d.reached(store.Name, func(o *ManifestOperator) bool { return o != store && o.hasState() }) {
 		switch {
 		case sink.Role != prop.Sink:
 		case isTable && slices.ContainsFunc(sink.Inputs, emitsUpdates):
@@ -42,21 +42,21 @@ func (m *Manifest) outputsOf(store *ManifestOperator) (outputs storeOutputs) {
 
 // correctableOutputs returns the sinks that can receive a [Correction]. For an outer stream join, the correction
 // consists of the results that the previous store hadn't emitted yet.
-func (m *Manifest) correctableOutputs(store *ManifestOperator) []*ManifestOperator {
+func (d *Description) correctableOutputs(store *ManifestOperator) []*ManifestOperator {
 	if areOfJoin(store.Windows) && store.Final() {
-		return m.outputsOf(store).streams
+		return d.outputsOf(store).streams
 	}
-	return m.outputsOf(store).tables
+	return d.outputsOf(store).tables
 }
 
 // existingOutputs returns those of a table's outputs that the previous program also wrote.
-func (c *comparison) existingOutputs(table *ManifestOperator) []*ManifestOperator {
+func (c *Change) existingOutputs(table *ManifestOperator) []*ManifestOperator {
 	return slices.DeleteFunc(c.new.outputsOf(table).tables, func(sink *ManifestOperator) bool { return !c.old.hasPlace(c.new.place(sink)) })
 }
 
 // pathTo returns a sink and the operators between it and the nearest state upstream.
-func (m *Manifest) pathTo(sink *ManifestOperator) []*ManifestOperator {
-	return slices.DeleteFunc(m.walk([]string{sink.Name}, func(o *ManifestOperator) []string {
+func (d *Description) pathTo(sink *ManifestOperator) []*ManifestOperator {
+	return slices.DeleteFunc(d.walk([]string{sink.Name}, func(o *ManifestOperator) []string {
 		if o.hasState() {
 			return nil
 		}
@@ -65,20 +65,20 @@ func (m *Manifest) pathTo(sink *ManifestOperator) []*ManifestOperator {
 }
 
 // pathsTo returns all sinks that write an output, and the operators between them and the nearest state upstream.
-func (m *Manifest) pathsTo(place string) (operators []*ManifestOperator) {
-	for i := range m.Operators {
-		if o := &m.Operators[i]; o.Role == prop.Sink && m.place(o) == place {
-			operators = append(operators, m.pathTo(o)...)
+func (d *Description) pathsTo(place string) (operators []*ManifestOperator) {
+	for i := range d.Operators {
+		if o := &d.Operators[i]; o.Role == prop.Sink && d.place(o) == place {
+			operators = append(operators, d.pathTo(o)...)
 		}
 	}
 	return operators
 }
 
-func (m *Manifest) outputVersions(place string) []Version { return versionsOf(m.pathsTo(place)) }
+func (d *Description) outputVersions(place string) []Version { return versionsOf(d.pathsTo(place)) }
 
 // rowFunctions returns the kinds of the operators that filter or map a table's rows on their way to an output.
-func (m *Manifest) rowFunctions(place string) (kinds []function) {
-	for _, o := range m.pathsTo(place) {
+func (d *Description) rowFunctions(place string) (kinds []function) {
+	for _, o := range d.pathsTo(place) {
 		if o.isFunction() {
 			kinds = append(kinds, function{KindLabel: o.KindLabel})
 		}
@@ -87,9 +87,9 @@ func (m *Manifest) rowFunctions(place string) (kinds []function) {
 }
 
 // soleTable returns the store whose rows an output receives, or "" if there isn't exactly one.
-func (m *Manifest) soleTable(place string) string {
-	tables := slices.DeleteFunc(m.storeOperators(), func(table *ManifestOperator) bool {
-		return !slices.ContainsFunc(m.outputsOf(table).tables, func(sink *ManifestOperator) bool { return m.place(sink) == place })
+func (d *Description) soleTable(place string) string {
+	tables := slices.DeleteFunc(d.storeOperators(), func(table *ManifestOperator) bool {
+		return !slices.ContainsFunc(d.outputsOf(table).tables, func(sink *ManifestOperator) bool { return d.place(sink) == place })
 	})
 	if len(tables) != 1 {
 		return ""
@@ -97,41 +97,41 @@ func (m *Manifest) soleTable(place string) string {
 	return tables[0].Store
 }
 
-// previousTable returns the store in old that produced all of an output's rows, provided that the output's table in m
+// previousTable returns the earlier store that produced all of an output's rows, provided that the output's new table
 // is that store's successor. Otherwise it returns nil.
-func (m *Manifest) previousTable(place string, old *Manifest) *ManifestStore {
-	table := m.soleTable(place)
-	if output := old.retired(place); output != nil { // a rollback re-adds the table and its output
+func (c *Change) previousTable(place string) *ManifestStore {
+	table := c.new.soleTable(place)
+	if output := c.old.retired(place); output != nil { // a rollback re-adds the table and its output
 		if output.End != AtLastCut || output.Table != table {
 			return nil
 		}
-		if m.isCaughtUp(table) && old.entryOfPrevious(table).End == AtLastCut {
-			return old.storeOfPrevious(table)
+		if c.isCaughtUp(table) && c.old.entryOfPrevious(table).End == AtLastCut {
+			return c.old.storeOfPrevious(table)
 		}
-		if m.isReplaced(table) && old.entry(storePlace(table)).End == AtLastCut {
-			return find(old.RetiredStores, table)
+		if c.isReplaced(table) && c.old.entry(storePlace(table)).End == AtLastCut {
+			return find(c.old.RetiredStores, table)
 		}
 		return nil
 	}
-	was := find(old.Stores, old.entry(place).Table)
+	was := find(c.old.Stores, c.old.entry(place).Table)
 	if was == nil || table == "" {
 		return nil
 	}
-	isRenamed := find(m.Stores, was.Name) == nil && old.anyStore(table) == nil
-	isRenamedBack := find(m.Stores, was.Name) == nil && m.isReplaced(table)
+	isRenamed := find(c.new.Stores, was.Name) == nil && c.old.anyStore(table) == nil
+	isRenamedBack := find(c.new.Stores, was.Name) == nil && c.isReplaced(table)
 	if was.Name == table || isRenamed || isRenamedBack {
 		return was
 	}
 	return nil
 }
 
-// corrections returns the corrections that the deploy from old to m needs, without their generation.
-func (m *Manifest) corrections(old *Manifest) (list []Correction) {
-	for _, table := range m.storeOperators() {
-		for _, sink := range m.correctedFrom(table) {
-			for _, c := range m.correctionsFor(table, sink, old) {
-				if !slices.Contains(list, c) {
-					list = append(list, c)
+// corrections returns the corrections that the deploy needs, without their generation.
+func (c *Change) corrections() (list []Correction) {
+	for _, table := range c.new.storeOperators() {
+		for _, sink := range c.new.correctedFrom(table) {
+			for _, correction := range c.correctionsFor(table, sink) {
+				if !slices.Contains(list, correction) {
+					list = append(list, correction)
 				}
 			}
 		}
@@ -139,73 +139,73 @@ func (m *Manifest) corrections(old *Manifest) (list []Correction) {
 	return list
 }
 
-func (m *Manifest) correctionsFor(table, sink *ManifestOperator, old *Manifest) (list []Correction) {
+func (c *Change) correctionsFor(table, sink *ManifestOperator) (list []Correction) {
 	if sink.Output.WindowsOf == table.Store {
-		return m.windowCorrections(table, sink, old)
+		return c.windowCorrections(table, sink)
 	}
-	if m.mappedTable(sink) == table {
-		return m.mappedCorrections(table, sink, old)
+	if c.new.mappedTable(sink) == table {
+		return c.mappedCorrections(table, sink)
 	}
-	if m.switches(sink, old) {
-		return m.switchCorrections(sink, old)
+	if c.switches(sink) {
+		return c.switchCorrections(sink)
 	}
-	previous, needsAllRows := m.outdatedRows(table, sink, old)
+	previous, needsAllRows := c.outdatedRows(table, sink)
 	if previous != nil {
-		lacksUpdates := previous.Windows == nil && m.losesQueue(m.place(sink), old)
-		list = append(list, Correction{Store: table.Store, Output: m.place(sink), Previous: m.retiredName(previous), FormerKeys: lacksUpdates})
+		lacksUpdates := previous.Windows == nil && c.losesQueue(c.new.place(sink))
+		list = append(list, Correction{Store: table.Store, Output: c.new.place(sink), Previous: c.new.retiredName(previous), FormerKeys: lacksUpdates})
 	}
 	if needsAllRows {
-		list = append(list, Correction{Store: table.Store, Output: m.place(sink)})
+		list = append(list, Correction{Store: table.Store, Output: c.new.place(sink)})
 	}
-	return append(list, m.catchUp(sink, old)...)
+	return append(list, c.catchUp(sink)...)
 }
 
 // losesQueue reports whether an operator such as Suppress no longer feeds an output. The output never receives the updates
 // that waited there, so it can differ from its table's previous store in any key.
-func (m *Manifest) losesQueue(place string, old *Manifest) bool {
-	remaining := m.placesOf(m.pathsTo(place))
-	return slices.ContainsFunc(old.pathsTo(place), func(o *ManifestOperator) bool {
-		return o.onlyHolds() && !slices.Contains(remaining, old.place(o))
+func (c *Change) losesQueue(place string) bool {
+	remaining := c.new.placesOf(c.new.pathsTo(place))
+	return slices.ContainsFunc(c.old.pathsTo(place), func(o *ManifestOperator) bool {
+		return o.onlyHolds() && !slices.Contains(remaining, c.old.place(o))
 	})
 }
 
 // outdatedRows says how to bring one of a table's outputs up to date. previous is a store with which the table has to be
 // compared, or nil. needsAllRows is set if even unchanged rows may look different in the output now.
-func (m *Manifest) outdatedRows(table, sink *ManifestOperator, old *Manifest) (previous *ManifestStore, needsAllRows bool) {
-	place := m.place(sink)
-	previous = m.previousTable(place, old)
-	if m.resumesAppending(sink, old) {
+func (c *Change) outdatedRows(table, sink *ManifestOperator) (previous *ManifestStore, needsAllRows bool) {
+	place := c.new.place(sink)
+	previous = c.previousTable(place)
+	if c.resumesAppending(sink) {
 		return nil, false
 	}
-	if !old.hasPlace(place) || m.isAdded(sink, old) {
+	if !c.old.hasPlace(place) || c.isAdded(sink) {
 		return previous, previous != nil && sink.Output.Keyed // its columns may have changed while it was away
 	}
 	if table.Final() { // an outer join
-		if m.isRebuilt(table.Store) {
-			previous = old.Pins(m, table.Store)
+		if c.isRebuilt(table.Store) {
+			previous = c.old.Pins(c.new, table.Store)
 		}
 		return previous, false
 	}
-	hasOtherFunctions := previous != nil && !slices.Equal(old.rowFunctions(place), m.rowFunctions(place))
-	needsAllRows = hasOtherFunctions || !slices.Equal(old.outputVersions(place), m.outputVersions(place)) || m.needsRefill(table, sink, old)
-	previous = cmp.Or(previous, find(old.Stores, table.Store))
+	hasOtherFunctions := previous != nil && !slices.Equal(c.old.rowFunctions(place), c.new.rowFunctions(place))
+	needsAllRows = hasOtherFunctions || !slices.Equal(c.old.outputVersions(place), c.new.outputVersions(place)) || c.needsRefill(table, sink)
+	previous = cmp.Or(previous, find(c.old.Stores, table.Store))
 	switch {
 	case previous == nil || previous.Holds != prop.HoldsNothing: // the output hasn't received the stored rows
-		return nil, needsAllRows || m.isRebuilt(table.Store)
-	case find(m.Stores, table.Store).isMigrated:
-		previous, cannotCompare := m.migratedRows(table, sink, previous)
+		return nil, needsAllRows || c.isRebuilt(table.Store)
+	case c.isMigrated[table.Store]:
+		previous, cannotCompare := c.migratedRows(table, sink, previous)
 		return previous, needsAllRows || cannotCompare
-	case previous.Name == table.Store && !m.isReplaced(table.Store):
+	case previous.Name == table.Store && !c.isReplaced(table.Store):
 		return nil, needsAllRows
 	}
 	// Equal stored rows can still give different results: a Sum of floats and a Mean store the same bytes. If the
 	// aggregate has changed, send all rows.
-	readsRowsDifferently := previous.Fold != find(m.Stores, table.Store).Fold && len(m.rowFunctions(place)) > 0
+	readsRowsDifferently := previous.Fold != find(c.new.Stores, table.Store).Fold && len(c.new.rowFunctions(place)) > 0
 	// A store that was added mid-window never emitted its first, incomplete windows. The output lacks those rows, so
 	// sending only the changed rows isn't enough.
-	_, hasWithheldRows := old.Deployment().Began[previous.Name]
+	_, hasWithheldRows := c.old.Deployment().Began[previous.Name]
 	// Windows that have expired from the previous store can't be compared. If the new store still has them, send all rows.
-	keepsMoreWindows := find(m.Stores, table.Store).keepsClosedMS() > previous.keepsClosedMS()
+	keepsMoreWindows := find(c.new.Stores, table.Store).keepsClosedMS() > previous.keepsClosedMS()
 	return previous, needsAllRows || readsRowsDifferently || hasWithheldRows || keepsMoreWindows
 }
 
@@ -214,7 +214,7 @@ func (c *comparison) correctedOutputs() {
 	for _, table := range c.new.storeOperators() {
 		c.checkOpenWindows(table)
 		for _, sink := range c.new.correctableOutputs(table) {
-			previous, needsAllRows := c.new.outdatedRows(table, sink, c.old)
+			previous, needsAllRows := c.outdatedRows(table, sink)
 			if (previous == nil && !needsAllRows) || c.decisions[table.Store].Action == Refuse {
 				continue
 			}
@@ -234,7 +234,7 @@ func (c *comparison) correctedOutputs() {
 // windows.
 func (c *comparison) checkOpenWindows(o *ManifestOperator) {
 	was := find(c.old.Stores, o.Store)
-	if was == nil || !c.new.isRebuilt(o.Store) {
+	if was == nil || !c.isRebuilt(o.Store) {
 		return
 	}
 	outputs := c.old.outputsOf(find(c.old.Operators, was.Operator))
@@ -254,7 +254,7 @@ func (c *comparison) checkOpenWindows(o *ManifestOperator) {
 	for _, sink := range affected {
 		isResent := func(now *ManifestOperator) bool {
 			coversOpenRows := was.Holds == o.Holds || !c.closesByRecord(o)
-			return now.Output.WindowsOf == o.Store && coversOpenRows && c.new.whyFrozen(now, c.old) == ""
+			return now.Output.WindowsOf == o.Store && coversOpenRows && c.whyFrozen(now) == ""
 		}
 		if writers := c.new.sinksOf(c.old.place(sink)); len(writers) > 0 && !slices.ContainsFunc(writers, isResent) {
 			output := c.old.describeOutputs([]*ManifestOperator{sink})
@@ -267,14 +267,14 @@ func (c *comparison) checkOpenWindows(o *ManifestOperator) {
 func areSessions(w *plan.Windows) bool { return w != nil && w.Kind == plan.SessionWindows }
 
 // maySplitSessions reports whether a store has sessions, and anything upstream of its operator has visibly changed.
-func (c *comparison) maySplitSessions(was *ManifestStore, o *ManifestOperator) bool {
+func (c *Change) maySplitSessions(was *ManifestStore, o *ManifestOperator) bool {
 	if !areSessions(was.Windows) {
 		return false
 	}
 	describe := func(m *Manifest, last *ManifestOperator) (lines []string) {
 		for _, from := range m.walk(last.Inputs, m.dependencies) {
 			store := cmp.Or(find(m.Stores, from.Store), &ManifestStore{})
-			if c.new.leavesSnapshot(from.Store) {
+			if c.leavesSnapshot(from.Store) {
 				store = find(c.old.Stores, from.Store)
 			}
 			if from.Role == prop.Source || from.Store != "" || from.isFunction() || from.Version > 1 {
@@ -287,9 +287,8 @@ func (c *comparison) maySplitSessions(was *ManifestStore, o *ManifestOperator) b
 	return !slices.Equal(describe(c.old, find(c.old.Operators, was.Operator)), describe(c.new, o))
 }
 
-// whyNotCorrectable says why an output can't receive a correction, or returns "". previous may be nil.
-func (c *comparison) whyNotCorrectable(table, sink *ManifestOperator, previous *ManifestStore) string {
-	now := find(c.new.Stores, table.Store)
+// whyCannotResend says why a table's rows can't be sent to just one of its outputs, or returns "".
+func (d *Description) whyCannotResend(table, sink *ManifestOperator) string {
 	// A repartition topic or a queue delivers every record to all of its readers, including corrections meant for only
 	// one.
 	isShared := func(o *ManifestOperator) bool {
@@ -297,24 +296,32 @@ func (c *comparison) whyNotCorrectable(table, sink *ManifestOperator, previous *
 			return later != sink && (later.hasState() || later.Role == prop.Sink)
 		}
 		waits := o.Role == prop.Repartition || o.onlyHolds()
-		return waits && slices.Contains(c.new.behind(table.Name), o) && slices.ContainsFunc(c.new.behind(o.Name), isOtherReader)
+		return waits && slices.Contains(d.behind(table.Name), o) && slices.ContainsFunc(d.behind(o.Name), isOtherReader)
 	}
 	// After a repartition, a correction would move the next task's time, and so could expire that task's rows early.
 	isRepartition := func(o *ManifestOperator) bool {
-		return o.Role == prop.Repartition && slices.Contains(c.new.behind(table.Name), o)
+		return o.Role == prop.Repartition && slices.Contains(d.behind(table.Name), o)
 	}
 	switch {
-	case slices.ContainsFunc(c.new.pathTo(sink), isShared):
+	case slices.ContainsFunc(d.pathTo(sink), isShared):
 		return "other operators share a repartition or a queue with it"
 	case table.Final():
 		return ""
-	case slices.ContainsFunc(c.new.pathTo(sink), isRepartition):
+	case slices.ContainsFunc(d.pathTo(sink), isRepartition):
 		return "its rows pass a repartition"
 	case sink.AppendOnly:
 		return "its target can't delete rows"
-	case previous == nil:
-		return ""
-	case c.hasOtherKeys(previous, now):
+	}
+	return ""
+}
+
+// whyNotCorrectable says why an output can't receive a correction, or returns "". previous may be nil.
+func (c *Change) whyNotCorrectable(table, sink *ManifestOperator, previous *ManifestStore) string {
+	now := find(c.new.Stores, table.Store)
+	switch why := c.new.whyCannotResend(table, sink); {
+	case why != "" || previous == nil || table.Final():
+		return why
+	case hasOtherKeys(previous, now):
 		return "the key type or the window has changed"
 	case previous.Partitions != now.Partitions || c.repartitionedInput(previous) != "":
 		return "the keys move to other partitions"
@@ -325,21 +332,21 @@ func (c *comparison) whyNotCorrectable(table, sink *ManifestOperator, previous *
 }
 
 // describeOutputs returns a text such as "topic totals and sink rows".
-func (m *Manifest) describeOutputs(sinks []*ManifestOperator) string {
+func (d *Description) describeOutputs(sinks []*ManifestOperator) string {
 	var names []string
 	for _, sink := range sinks {
 		if sink.Calls == prop.ForEffects {
 			names = append(names, "sink "+sink.Name)
 		} else {
-			names = append(names, m.place(sink))
+			names = append(names, d.place(sink))
 		}
 	}
 	return strings.Join(names, " and ")
 }
 
 // tablesWrittenTo returns the tables whose rows a sink receives.
-func (m *Manifest) tablesWrittenTo(sink *ManifestOperator) []*ManifestOperator {
-	return slices.DeleteFunc(m.storeOperators(), func(table *ManifestOperator) bool {
-		return !slices.Contains(m.outputsOf(table).tables, sink)
+func (d *Description) tablesWrittenTo(sink *ManifestOperator) []*ManifestOperator {
+	return slices.DeleteFunc(d.storeOperators(), func(table *ManifestOperator) bool {
+		return !slices.Contains(d.outputsOf(table).tables, sink)
 	})
 }

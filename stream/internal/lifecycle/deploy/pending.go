@@ -15,9 +15,9 @@ import (
 //
 // One backfill that must precede the input makes its whole generation block. If the next deploy removes an output or
 // merges two tasks, a task starts its unfinished generation over, so all of that generation must be safe to repeat.
-func (m *Manifest) lastBlocking(backfills []plan.Backfill) (generation int64) {
+func (d *Description) lastBlocking(backfills []plan.Backfill) (generation int64) {
 	for _, b := range backfills {
-		if b.Resend == nil && b.Collected == nil && !b.AwaitsInput && !m.onlyUpdatesOutputs(b) {
+		if b.Resend == nil && b.Collected == nil && !b.AwaitsInput && !d.onlyUpdatesOutputs(b) {
 			generation = max(generation, b.Generation)
 		}
 	}
@@ -26,9 +26,9 @@ func (m *Manifest) lastBlocking(backfills []plan.Backfill) (generation int64) {
 
 // onlyUpdatesOutputs reports whether a backfill's rows stay in their task, and only reach outputs in which just the last
 // record of each key counts. It then does no harm if a row arrives twice, or after the key's first update.
-func (m *Manifest) onlyUpdatesOutputs(b plan.Backfill) bool {
-	table := find(m.Operators, find(m.Stores, b.Store).Operator)
-	if sinks := m.sinksOf(b.Corrects); len(sinks) == 1 && m.mappedTable(sinks[0]) == table {
+func (d *Description) onlyUpdatesOutputs(b plan.Backfill) bool {
+	table := find(d.Operators, find(d.Stores, b.Store).Operator)
+	if sinks := d.sinksOf(b.Corrects); len(sinks) == 1 && d.mappedTable(sinks[0]) == table {
 		return true
 	}
 	needsEachRowOnce := func(o *ManifestOperator) bool {
@@ -42,7 +42,7 @@ func (m *Manifest) onlyUpdatesOutputs(b plan.Backfill) bool {
 		}
 		return !o.passesRows() || o.hasState() || o.Role == prop.Repartition
 	}
-	return !table.Final() && !slices.ContainsFunc(m.behind(table.Name), needsEachRowOnce)
+	return !table.Final() && !slices.ContainsFunc(d.behind(table.Name), needsEachRowOnce)
 }
 
 // unfinishedCorrections returns the backfills from tables into an output that some task has yet to finish.
@@ -59,18 +59,18 @@ func (m *Manifest) unfinishedCorrections(output string, commits Commits) []plan.
 
 // withUnfinished returns a deploy's corrections, plus the unfinished corrections of the tables that it renames or takes
 // away from an output. Any other table simply continues its backfills.
-func (m *Manifest) withUnfinished(corrections []Correction, old *Manifest, commits Commits) []Correction {
+func (s *Succession) withUnfinished(corrections []Correction) []Correction {
 	all := slices.Clone(corrections)
 	for _, c := range corrections {
-		for _, b := range old.unfinishedCorrections(c.Output, commits) {
+		for _, b := range s.old.unfinishedCorrections(c.Output, s.commits) {
 			inherited := Correction{Store: c.Store, Output: c.Output, Refilters: b.Resend != nil && b.Resend.Refilters}
 			inherited.NeedsAllWindows = b.Resend != nil && b.Resend.NeedsAllWindows
 			if b.Previous != nil {
 				inherited.FormerKeys = b.Previous.ValueFormat == plan.FormerKeys
-				inherited.Previous = m.nameAfterDeploy(old.anyStore(strings.TrimSuffix(b.Previous.Name, formerKeysSuffix)))
+				inherited.Previous = s.nameAfterDeploy(s.old.anyStore(strings.TrimSuffix(b.Previous.Name, formerKeysSuffix)))
 			}
-			isRenamed := find(m.Stores, b.Store) == nil
-			hasLeft := old.writesRowsTo(b.Store, c.Output) && !m.writesRowsTo(b.Store, c.Output)
+			isRenamed := find(s.new.Stores, b.Store) == nil
+			hasLeft := s.old.writesRowsTo(b.Store, c.Output) && !s.new.writesRowsTo(b.Store, c.Output)
 			needsHeir := (isRenamed || hasLeft) && !b.AwaitsInput
 			if needsHeir && !slices.Contains(all, inherited) {
 				all = append(all, inherited)

@@ -171,7 +171,7 @@ func TestOutputOfATableStaysTheSameWhenItsWayChanges(t *testing.T) {
 			if found := deploy.Compare(old, next); deploy.ClassOf(found) == deploy.Incompatible {
 				t.Errorf("from %q to %q: %v", was, now, found)
 			}
-			next.Succeed(old, nil)
+			next = deploy.NewChange(old, next).Succeed(nil).Manifest()
 			if len(next.Deployment().Backfills) > 0 {
 				t.Errorf("from %q to %q: backfills %v", was, now, next.Deployment().Backfills)
 			}
@@ -197,8 +197,8 @@ func TestQueueComesBackWithoutItsDroppedRecords(t *testing.T) {
 	for holding, want := range map[string]int{"": 0, "call": 1} {
 		with, without := chainOf(t, "call to:a"), chainOf(t, "to:a")
 		work := checkpoint.Work{Holding: checkpoint.SetOf(strings.Fields(holding))}
-		without.Succeed(with, deploy.Commits{"in": {{Offset: 1, Checkpoint: checkpoint.Checkpoint{Work: work}}}})
-		if got := deploy.NewComparison(without, with, nil); got.Class != deploy.New || len(got.Program.ReplacedChangelogs()) != want {
+		without = deploy.NewChange(with, without).Succeed(deploy.Commits{"in": {{Offset: 1, Checkpoint: checkpoint.Checkpoint{Work: work}}}}).Manifest()
+		if got := deploy.NewComparison(without, with, nil); got.Class != deploy.New || len(got.Change.ReplacedChangelogs()) != want {
 			t.Errorf("want %d new changelogs: %v", want, got)
 		}
 	}

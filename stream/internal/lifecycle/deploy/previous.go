@@ -78,18 +78,21 @@ func (m *Manifest) programID() string {
 	return fmt.Sprintf("%016x", h.Sum64())
 }
 
-// ranBefore reports whether m is the program that the app's last handover has replaced.
-func (m *Manifest) ranBefore(running *Manifest) bool {
-	return running.Previous != nil && running.Previous.ID == m.programID()
+// ranBefore reports whether the new program is the one that the app's last handover has replaced.
+func (c *Change) ranBefore() bool {
+	return c.old.Previous != nil && c.old.Previous.ID == c.new.programID()
 }
 
+// isRollback reports whether the deploy undoes the last one.
+func (c *Change) isRollback() bool { return c.ranBefore() && !c.old.Previous.WasUndone }
+
 // hasLostStore reports whether [Manifest.Forget] has removed a store that the program uses.
-func (m *Manifest) hasLostStore() bool {
-	return slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return o.Store != "" && find(m.Stores, o.Store) == nil })
+func (d *Description) hasLostStore() bool {
+	return slices.ContainsFunc(d.Operators, func(o ManifestOperator) bool { return o.Store != "" && find(d.Stores, o.Store) == nil })
 }
 
 // previousProgram returns [Ledger.Previous] for the new manifest.
-func (s succession) previousProgram() *PreviousProgram {
+func (s *Succession) previousProgram() *PreviousProgram {
 	old := s.old
 	switch {
 	case !old.IsRecorded(), old.hasLostStore():
@@ -101,9 +104,9 @@ func (s succession) previousProgram() *PreviousProgram {
 	}
 	p := &PreviousProgram{ID: old.programID(), Changelogs: map[string]string{}, Inputs: map[string][]checkpoint.Bookmark{}}
 	p.Generation = old.Generation
-	p.WasUndone = s.new.ranBefore(old) && !old.Previous.WasUndone
+	p.WasUndone = s.isRollback()
 	for _, sink := range s.new.sinks() {
-		if s.new.collects(sink, old) {
+		if s.collects(sink) {
 			p.Overwritten = append(p.Overwritten, s.new.place(sink))
 		}
 	}
@@ -111,8 +114,8 @@ func (s succession) previousProgram() *PreviousProgram {
 		p.Changelogs[store.Name] = store.Changelog
 	}
 	wasBackfilling := s.backfilled < old.Deployment().Blocking
-	hasRecords := func(topic string) bool { return slices.Contains(s.new.LeftInFlight, topic) }
-	for _, o := range s.new.retires(old) {
+	hasRecords := func(topic string) bool { return slices.Contains(s.LeftInFlight, topic) }
+	for _, o := range s.retires() {
 		failed := Failures{}
 		failed.add(old.knownFailures(o, old.entry(storePlace(o.Store)), s.commits))
 		if len(failed) > 0 {
@@ -122,7 +125,7 @@ func (s succession) previousProgram() *PreviousProgram {
 			p.FailureCounts = merged(p.FailureCounts, map[string]int64{o.Store: count})
 		}
 		p.Redriven = merged(p.Redriven, s.commits.cut(old.redrivesInto(o)...))
-		if s.new.leavesSnapshot(o.Store) {
+		if s.leavesSnapshot(o.Store) {
 			p.Snapshots = append(p.Snapshots, o.Store)
 		}
 		if wasBackfilling || slices.ContainsFunc(old.topicsBefore(o), hasRecords) {
@@ -135,16 +138,16 @@ func (s succession) previousProgram() *PreviousProgram {
 	return p
 }
 
-// retires returns the operators in old whose stores this deploy removes or replaces.
-func (m *Manifest) retires(old *Manifest) []*ManifestOperator {
-	return slices.DeleteFunc(old.storeOperators(), func(o *ManifestOperator) bool {
-		return find(m.Stores, o.Store) != nil && !m.isReplaced(o.Store)
+// retires returns the old program's operators whose stores this deploy removes or replaces.
+func (c *Change) retires() []*ManifestOperator {
+	return slices.DeleteFunc(c.old.storeOperators(), func(o *ManifestOperator) bool {
+		return find(c.new.Stores, o.Store) != nil && !c.isReplaced(o.Store)
 	})
 }
 
 // feedsRetiredStore reports whether a topic's records are on their way to a store that the deploy removes or replaces.
 func (c *Comparison) feedsRetiredStore(topic string) bool {
-	return slices.ContainsFunc(c.Program.retires(c.Running), func(o *ManifestOperator) bool {
+	return slices.ContainsFunc(c.Change.retires(), func(o *ManifestOperator) bool {
 		return slices.Contains(c.Running.topicsBefore(o), topic)
 	})
 }
@@ -157,10 +160,11 @@ func (c Commits) bookmarks(topic string, partitions int32) []checkpoint.Bookmark
 	return bookmarks
 }
 
-// NoteHandoverTime records the wall time of the deploy. Call it after [Manifest.Succeed].
-func (l *Ledger) NoteHandoverTime(now time.Time) {
-	if l.Previous != nil && l.Previous.ReplacedAt.IsZero() {
-		l.Previous.ReplacedAt = now.UTC()
+// NoteHandover records the wall time of the deploy, and the apps that may receive duplicates from it.
+func (s *Succession) NoteHandover(now time.Time, acceptsDuplicatesIn []string) {
+	if p := s.new.Previous; p != nil && p != s.old.Previous {
+		p.ReplacedAt = now.UTC()
+		p.AcceptedDuplicates = acceptsDuplicatesIn
 	}
 }
 

@@ -51,15 +51,17 @@ func TestDeploysKeepRanks(t *testing.T) {
 
 func TestAdoptedTurnsUseTheAppsRanks(t *testing.T) {
 	m := &Manifest{Ranks: []plan.Rank{{Number: 0, Rank: 512}}, Repartitions: []ManifestTopic{{Topic: "by-page"}}}
-	m.adoptTurns(plan.Turns{"by-page": {{Time: 5, Rank: plan.FirstRank(0), Offset: 7, Path: "\xff"}}}, nil)
-	m.adoptTurns(nil, nil) // a later rebuild doesn't read the topic
+	s := &Succession{Change: NewChange(nil, m)}
+	s.adoptTurns(plan.Turns{"by-page": {{Time: 5, Rank: plan.FirstRank(0), Offset: 7, Path: "\xff"}}})
+	s.adoptTurns(nil) // a later rebuild doesn't read the topic
 	want := plan.Turn{Time: 5, Rank: 512, Offset: 7}
 	if got := m.RebuiltTurns.At("by-page", 0); got != want {
 		t.Fatalf("the turn is %+v, want %+v", got, want)
 	}
 
 	passed := checkpoint.Checkpoint{Task: checkpoint.Task{Commits: 1, LatestTurn: want}}
-	m.adoptTurns(nil, Commits{"by-page": {{Checkpoint: passed}}})
+	s.commits = Commits{"by-page": {{Checkpoint: passed}}}
+	s.adoptTurns(nil)
 	if len(m.RebuiltTurns) > 0 {
 		t.Fatalf("the manifest keeps %v, although the app has reached these turns", m.RebuiltTurns)
 	}

@@ -98,14 +98,14 @@ type History struct {
 
 // NeedsHistory reports whether [NewComparison] needs a [History].
 func NeedsHistory(running, program *Manifest) bool {
-	if program.ranBefore(running) {
+	c := &comparison{Change: NewChange(running, program.withChangelogsOf(running))}
+	if c.ranBefore() {
 		return true
 	}
 	isAddedInput := func(t ManifestTopic) bool { return t.Role == "source" && running.topic(t) == nil }
 	if running.IsRecorded() && len(running.Stores) > 0 && slices.ContainsFunc(program.Topics, isAddedInput) {
 		return true // the app may still have offsets there
 	}
-	c := &comparison{old: running, new: program.withChangelogsOf(running)}
 	isReAdded := func(sink *ManifestOperator) bool { return running.retired(program.place(sink)) != nil }
 	if slices.ContainsFunc(c.new.storeOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.sinks(), isReAdded) {
 		return true
@@ -116,21 +116,9 @@ func NeedsHistory(running, program *Manifest) bool {
 	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" || c.rewrites(c.definitions(o)) }
 	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
 	regainsInput := func(s ManifestStore) bool { return len(c.returningInputs(s)) > 0 }
-	return len(program.addedHistoryOutputs(running)) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
+	return len(c.addedHistoryOutputs()) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
 		slices.ContainsFunc(c.new.storeOperators(), isOutdated) || slices.ContainsFunc(running.Stores, isRemoved) ||
 		slices.ContainsFunc(running.Stores, regainsInput)
-}
-
-// replacement describes a store's new changelog.
-type replacement struct {
-	// isEmpty is set unless a rebuild fills the changelog.
-	isEmpty bool
-	// catchesUp is set if that rebuild begins with the previous program's rows.
-	catchesUp bool
-	// leavesSnapshot is set if the rebuild only copies the rows, see snapshots.go.
-	leavesSnapshot bool
-	// missingUntil is the latest event time at which the rebuild may lack a record, or plan.NoTime.
-	missingUntil int64
 }
 
 // replaceChangelogs gives new changelogs to the stores that the deploy doesn't keep. It returns the rebuild, or nil.
@@ -144,27 +132,27 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		if o == nil || c.decisions[o.Store] == nil {
 			continue
 		}
-		s.isMigrated = c.decisions[o.Store].Action == Migrate
+		c.isMigrated[s.Name] = c.decisions[o.Store].Action == Migrate
 		switch action := c.decisions[o.Store].Action; {
 		case !s.isReplaceable():
 		case action == Migrate && c.rewrites(c.definitions(o)):
 			s.setRebuild(c.new.App, r.ID)
-			s.replacement = &replacement{missingUntil: plan.NoTime}
+			c.replacements[s.Name] = &replacement{missingUntil: plan.NoTime}
 			r.Stores = append(r.Stores, s.Name)
 		case action == Replay, action == Refill:
 			s.setRebuild(c.new.App, r.ID)
-			s.replacement = &replacement{missingUntil: c.missingUntil(o)}
+			c.replacements[s.Name] = &replacement{missingUntil: c.missingUntil(o)}
 			r.Stores = append(r.Stores, s.Name)
 			last = append(last, o.Name)
 		case action == CatchUp:
 			s.setRebuild(c.new.App, r.ID)
-			s.replacement = &replacement{catchesUp: true, missingUntil: c.old.entryOfPrevious(o.Store).MissedUntil}
+			c.replacements[s.Name] = &replacement{catchesUp: true, missingUntil: c.old.entryOfPrevious(o.Store).MissedUntil}
 			r.Stores = append(r.Stores, s.Name)
 			r.LacksInput = true
 			last = append(last, o.Name)
 		case action == StartEmpty && slices.Contains(c.old.OwnTopics(), s.Changelog):
 			s.setRebuild(c.new.App, emptyID)
-			s.replacement = &replacement{isEmpty: true}
+			c.replacements[s.Name] = &replacement{isEmpty: true}
 		}
 		s.Migrated = c.migratedVersion(s)
 	}
@@ -187,7 +175,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		if o.Role == prop.Source && c.isNewInput(o.Topic) {
 			r.NewInputs = append(r.NewInputs, o.Topic)
 		}
-		isAdopted := func(table *ManifestOperator) bool { return c.new.isRebuilt(table.Store) }
+		isAdopted := func(table *ManifestOperator) bool { return c.isRebuilt(table.Store) }
 		isFed := func(name string) bool {
 			return slices.Contains(c.new.inputsFeeding(find(c.new.Operators, name)), o.Topic)
 		}
@@ -244,7 +232,7 @@ func (c *comparison) changelogID(action Action) string {
 //   - existing stores downstream, because they were computed from its previous results;
 //   - new stores upstream, because they would otherwise start empty although the rebuilt store includes their past;
 //   - joins upstream whose stores would differ from the rebuild's. The other stores downstream of those can stay;
-//   - stores that only make sense together with it, see [Manifest.beginTogether].
+//   - stores that only make sense together with it, see [Description.beginTogether].
 func (c *comparison) rebuiltWith(first *ManifestOperator) []*ManifestOperator {
 	m := c.new
 	together := []*ManifestOperator{first}
@@ -281,12 +269,12 @@ func (c *comparison) followsRebuilds(o *ManifestOperator) bool {
 
 // dependencies returns the operators that must run for an operator to give its results. A processor's store depends on
 // all processors that use it.
-func (m *Manifest) dependencies(o *ManifestOperator) []string {
+func (d *Description) dependencies(o *ManifestOperator) []string {
 	if o.Role != prop.Store {
 		return o.Inputs
 	}
 	var users []string
-	for _, user := range m.Operators {
+	for _, user := range d.Operators {
 		if slices.Contains(user.Inputs, o.Name) {
 			users = append(users, user.Name)
 		}
@@ -297,13 +285,13 @@ func (m *Manifest) dependencies(o *ManifestOperator) []string {
 // feeders returns the dependencies whose changes make an operator outdated. Lookup tables are excluded: rebuilding
 // the customers doesn't recompute the orders that were joined with them. A Permanent store has no feeders, because it
 // is never recomputed.
-func (m *Manifest) feeders(o *ManifestOperator) []string {
-	if s := find(m.Stores, o.Store); s != nil && s.Permanent {
+func (d *Description) feeders(o *ManifestOperator) []string {
+	if s := find(d.Stores, o.Store); s != nil && s.Permanent {
 		return nil
 	}
 	lookups := o.Inputs[len(o.senders()):]
-	return slices.DeleteFunc(slices.Clone(m.dependencies(o)), func(name string) bool {
-		input := find(m.Operators, name)
+	return slices.DeleteFunc(slices.Clone(d.dependencies(o)), func(name string) bool {
+		input := find(d.Operators, name)
 		return slices.Contains(lookups, name) && input != nil && input.Role != prop.Store
 	})
 }
@@ -333,7 +321,7 @@ func (s *ManifestStore) rebuildInChangelog(app string) string {
 	return id
 }
 
-// Rebuilds maps each store that has ever been rebuilt, and each place in [Manifest.Collected], to its last rebuild. That is
+// Rebuilds maps each store that has ever been rebuilt, and each place in [Description.Collected], to its last rebuild. That is
 // the argument for [plan.Physical.WithRebuilds]. m may be nil.
 func (m *Manifest) Rebuilds() map[string]string {
 	ids := map[string]string{}
@@ -353,14 +341,11 @@ func (m *Manifest) Rebuilds() map[string]string {
 func (m *Manifest) withChangelogsOf(running *Manifest) *Manifest {
 	ids := running.Rebuilds()
 	bound := *m
-	bound.LeftInFlight = nil
-	bound.noteCollected(ids)
+	draft{&bound.Description}.noteCollected(ids)
 	bound.Repartitions = slices.Clone(m.Repartitions)
 	bound.Stores = slices.Clone(m.Stores)
 	for i := range bound.Stores {
 		s := &bound.Stores[i]
-		s.replacement = nil
-		s.isMigrated = false
 		s.Migrated = s.lastMigration()
 		if was := cmp.Or(running, &Manifest{}).anyStore(s.Name); was != nil {
 			s.Migrated = cmp.Or(s.Migrated, was.lastMigration(), was.Migrated)
@@ -372,35 +357,13 @@ func (m *Manifest) withChangelogsOf(running *Manifest) *Manifest {
 	return &bound
 }
 
-// isRebuilt reports whether this deploy recomputes a store, from the input or from other tables.
-func (m *Manifest) isRebuilt(store string) bool {
-	s := find(m.Stores, store)
-	return s != nil && s.replacement != nil && !s.replacement.isEmpty && !s.isMigrated
-}
-
-// isReplaced reports whether this deploy gives a store a new changelog.
-func (m *Manifest) isReplaced(store string) bool {
-	s := find(m.Stores, store)
-	return s != nil && s.replacement != nil
-}
-
-// ReplacedChangelogs returns the new changelog topics of the stores that this deploy replaces.
-func (m *Manifest) ReplacedChangelogs() (topics []string) {
-	for _, s := range m.Stores {
-		if s.replacement != nil {
-			topics = append(topics, s.Changelog)
-		}
-	}
-	return topics
-}
-
 // Pins returns the serving program's version of a windowed store, or nil if it has no comparable store. A rebuild
-// must not close windows that are still open in the returned store. m is the serving program's manifest, and program
+// must not close windows that are still open in the returned store. d describes the serving program, and program
 // is the new one.
-func (m *Manifest) Pins(program *Manifest, store string) *ManifestStore {
-	was := find(m.Stores, store)
+func (d *Description) Pins(program *Manifest, store string) *ManifestStore {
+	was := find(d.Stores, store)
 	now := find(program.Stores, store)
-	if was == nil || now == nil || !m.hasWindows(was) || !program.hasWindows(now) || areOfJoin(was.Windows) != areOfJoin(now.Windows) {
+	if was == nil || now == nil || !d.hasWindows(was) || !program.hasWindows(now) || areOfJoin(was.Windows) != areOfJoin(now.Windows) {
 		return nil
 	}
 	return was
@@ -421,7 +384,7 @@ func (c *comparison) windowPins(names []string) map[string]Pin {
 }
 
 // hasSameKeys reports whether each record reaches a rebuilt store with the key that it had in the previous one, as far as Leat can tell.
-func (c *comparison) hasSameKeys(was *ManifestStore, o *ManifestOperator) bool {
+func (c *Change) hasSameKeys(was *ManifestStore, o *ManifestOperator) bool {
 	rekeyings := func(m *Manifest, last string) (lines []string) {
 		for _, from := range m.walk([]string{last}, (*ManifestOperator).senders) {
 			if from.ChangesKey() {
@@ -434,9 +397,9 @@ func (c *comparison) hasSameKeys(was *ManifestStore, o *ManifestOperator) bool {
 }
 
 // named returns the operators with some names.
-func (m *Manifest) named(names []string) (operators []*ManifestOperator) {
+func (d *Description) named(names []string) (operators []*ManifestOperator) {
 	for _, name := range names {
-		operators = append(operators, find(m.Operators, name))
+		operators = append(operators, find(d.Operators, name))
 	}
 	return operators
 }
@@ -444,20 +407,20 @@ func (m *Manifest) named(names []string) (operators []*ManifestOperator) {
 func areOfJoin(w *plan.Windows) bool { return w != nil && w.Kind == plan.JoinWindows }
 
 // Upstream returns the topics whose records reach an operator, and the other stores that they pass on the way.
-func (m *Manifest) Upstream(operator string) (topics, stores []string) {
-	o := find(m.Operators, operator)
-	for _, from := range m.walk(slices.Concat(m.writersOf(o)...), (*ManifestOperator).senders) {
+func (d *Description) Upstream(operator string) (topics, stores []string) {
+	o := find(d.Operators, operator)
+	for _, from := range d.walk(slices.Concat(d.writersOf(o)...), (*ManifestOperator).senders) {
 		if from.Store != "" && from != o {
 			stores = append(stores, from.Store)
 		}
 	}
-	return m.topicsBefore(o), stores
+	return d.topicsBefore(o), stores
 }
 
 // Merges reports whether the program processes each of some groups of inputs in event-time order.
-func (m *Manifest) Merges(groups ...plan.MergedInputs) bool {
+func (d *Description) Merges(groups ...plan.MergedInputs) bool {
 	for _, group := range groups {
-		if !slices.ContainsFunc(m.MergedInputs, func(own plan.MergedInputs) bool { return own.Includes(group) }) {
+		if !slices.ContainsFunc(d.MergedInputs, func(own plan.MergedInputs) bool { return own.Includes(group) }) {
 			return false
 		}
 	}

@@ -45,10 +45,10 @@ func (m *Manifest) unreadAfterCatchUp(store string) []plan.Generations {
 }
 
 // redrivesInto returns the redrive topics whose records can reach an operator.
-func (m *Manifest) redrivesInto(o *ManifestOperator) (topics []string) {
-	for _, topic := range m.topicsBefore(o) {
-		if slices.Contains(m.Redrives, topic) {
-			topics = append(topics, plan.RedriveTopic(m.App, topic))
+func (d *Description) redrivesInto(o *ManifestOperator) (topics []string) {
+	for _, topic := range d.topicsBefore(o) {
+		if slices.Contains(d.Redrives, topic) {
+			topics = append(topics, plan.RedriveTopic(d.App, topic))
 		}
 	}
 	return topics
@@ -56,8 +56,8 @@ func (m *Manifest) redrivesInto(o *ManifestOperator) (topics []string) {
 
 // followsRows reports whether an operator's store mirrors other tables' rows. Each update replaces the previous one, so
 // the store can't count anything twice, and must never skip an update.
-func (m *Manifest) followsRows(o *ManifestOperator) bool {
-	return o.CopyOf != "" || len(m.derivedFrom(o)) > 0
+func (d *Description) followsRows(o *ManifestOperator) bool {
+	return o.CopyOf != "" || len(d.derivedFrom(o)) > 0
 }
 
 // doubtAbout returns the [plan.Recomputed.Doubt] for an operator that was rebuilt in a generation. If it skips a record,

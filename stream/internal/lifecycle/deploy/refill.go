@@ -100,7 +100,7 @@ func (c *comparison) hasUsableChangelog(table *ManifestOperator) bool {
 }
 
 // isReadable reports whether a rebuild can take a table's rows from its changelog.
-func (c *comparison) isReadable(table *ManifestOperator) bool {
+func (c *Change) isReadable(table *ManifestOperator) bool {
 	was := find(c.old.Stores, table.Store)
 	if was == nil || was.Changelog == "" || was.Kind != state.KeyValue.String() {
 		return false
@@ -132,7 +132,7 @@ func (c *comparison) changelogInputs() (inputs []plan.ChangelogInput) {
 	tables := c.tablesFromChangelogs()
 	for _, o := range c.new.storeOperators() {
 		was, now := c.definitions(o)
-		in := plan.ChangelogInput{Store: o.Store, Migrates: now.isMigrated && now.replacement != nil, EmitsRows: slices.Contains(tables, o)}
+		in := plan.ChangelogInput{Store: o.Store, Migrates: c.isMigrated[now.Name] && c.isReplaced(o.Store), EmitsRows: slices.Contains(tables, o)}
 		if !in.Migrates && !in.EmitsRows {
 			continue
 		}
@@ -146,7 +146,7 @@ func (c *comparison) changelogInputs() (inputs []plan.ChangelogInput) {
 			}
 		}
 		index := c.old.anyStore(o.Store + plan.IndexSuffix)
-		if in.Migrates && index != nil && index.isIndex() && c.new.isReplaced(index.Name) && index.Partitions == was.Partitions {
+		if in.Migrates && index != nil && index.isIndex() && c.isReplaced(index.Name) && index.Partitions == was.Partitions {
 			in.IndexTopic = index.Changelog
 		}
 		inputs = append(inputs, in)

@@ -18,7 +18,7 @@ import (
 func (c *Comparison) RewrittenTopics() []string { return c.rewritten }
 
 func (c *comparison) rewrittenTopics() (topics []string) {
-	corrections := c.new.corrections(c.old)
+	corrections := c.corrections()
 	for i := range c.new.Operators {
 		sink := &c.new.Operators[i]
 		if !sink.writesTopic() {
@@ -28,7 +28,7 @@ func (c *comparison) rewrittenTopics() (topics []string) {
 		repeatsResults := func(correction Correction) bool { // an outer join only sends the results that it still owes
 			return correction.Output == place && !correction.IsFirst && !areOfJoin(find(c.new.Stores, correction.Store).Windows)
 		}
-		isCollectedAgain := c.new.collects(sink, c.old) && slices.Contains(c.old.WrittenOutputs(), place)
+		isCollectedAgain := c.collects(sink) && slices.Contains(c.old.WrittenOutputs(), place)
 		if slices.ContainsFunc(corrections, repeatsResults) || isCollectedAgain || c.isRefilled(sink) {
 			topics = append(topics, sink.Topic)
 		}
@@ -41,7 +41,7 @@ func (c *comparison) isRefilled(sink *ManifestOperator) bool {
 	if c.backfilledFrom(sink.Name) == nil {
 		return false
 	}
-	startsOver := c.existedBefore(sink) && slices.ContainsFunc(c.new.addedBefore(sink, c.old), c.existed)
+	startsOver := c.existedBefore(sink) && slices.ContainsFunc(c.addedBefore(sink), c.existed)
 	return startsOver || c.old.retired(c.new.place(sink)) != nil
 }
 
@@ -78,7 +78,7 @@ type Repeats struct {
 }
 
 // RepeatsFrom follows an input's repeated records through the program.
-func (m *Manifest) RepeatsFrom(topic string) (r Repeats) {
+func (d *Description) RepeatsFrom(topic string) (r Repeats) {
 	// asRows is set while the records are a table's updates, each of which replaces the key's previous one.
 	type visit struct {
 		operator *ManifestOperator
@@ -91,7 +91,7 @@ func (m *Manifest) RepeatsFrom(topic string) (r Repeats) {
 			return
 		}
 		seen[visit{o, asRows}] = true
-		isEntity := slices.ContainsFunc(m.Entities, func(e entityinfo.Entity) bool { return e.Name == o.Name })
+		isEntity := slices.ContainsFunc(d.Entities, func(e entityinfo.Entity) bool { return e.Name == o.Name })
 		switch {
 		case isEntity: // it recognizes repeated commands
 			return
@@ -105,12 +105,12 @@ func (m *Manifest) RepeatsFrom(topic string) (r Repeats) {
 			r.Counters = append(r.Counters, fmt.Sprintf("operator %q", o.Name))
 			return
 		}
-		for _, next := range m.receivers(o.Name) {
+		for _, next := range d.receivers(o.Name) {
 			follow(next, asRows)
 		}
 	}
-	for i := range m.Operators {
-		if o := &m.Operators[i]; o.Role == prop.Source && o.Topic == topic {
+	for i := range d.Operators {
+		if o := &d.Operators[i]; o.Role == prop.Source && o.Topic == topic {
 			follow(o, false)
 		}
 	}
@@ -123,16 +123,9 @@ func (o *ManifestOperator) accumulates() bool {
 	return o.AppendOnly || (combinesRecords && !o.onlyHolds())
 }
 
-// NoteAcceptedDuplicates records the consent with which m replaces old. Call it after [Manifest.Succeed].
-func (m *Manifest) NoteAcceptedDuplicates(old *Manifest, apps []string) {
-	if isHandover := m.Previous != nil && m.Previous != old.Previous; isHandover {
-		m.Previous.AcceptedDuplicates = apps
-	}
-}
-
 // AcceptedForRollback returns the apps that may receive duplicates because the deploy undoes one that had that consent.
 func (c *Comparison) AcceptedForRollback() []string {
-	if !c.Program.ranBefore(c.Running) {
+	if !c.Change.ranBefore() {
 		return nil
 	}
 	return c.Running.Previous.AcceptedDuplicates

@@ -13,26 +13,26 @@ import (
 // decides when they are sent to the output again. docs/contributing/decisions/keyed-outputs.md explains the design.
 
 // windowsFor returns the aggregation that keeps its closed windows for a sink, or nil.
-func (m *Manifest) windowsFor(sink *ManifestOperator) *ManifestOperator {
-	if s := find(m.Stores, sink.Output.WindowsOf); s != nil {
-		return find(m.Operators, s.Operator)
+func (d *Description) windowsFor(sink *ManifestOperator) *ManifestOperator {
+	if s := find(d.Stores, sink.Output.WindowsOf); s != nil {
+		return find(d.Operators, s.Operator)
 	}
 	return nil
 }
 
 // windowOutputs returns the sinks for which a store keeps its closed windows.
-func (m *Manifest) windowOutputs(store string) []*ManifestOperator {
-	return slices.DeleteFunc(m.sinks(), func(sink *ManifestOperator) bool { return sink.Output.WindowsOf != store })
+func (d *Description) windowOutputs(store string) []*ManifestOperator {
+	return slices.DeleteFunc(d.sinks(), func(sink *ManifestOperator) bool { return sink.Output.WindowsOf != store })
 }
 
-func (m *Manifest) keepsClosed(store string) bool { return len(m.windowOutputs(store)) > 0 }
+func (d *Description) keepsClosed(store string) bool { return len(d.windowOutputs(store)) > 0 }
 
 // InputsOfClosedWindows lists, by input topic, the stores that keep closed windows until the topic loses their records.
-func (m *Manifest) InputsOfClosedWindows() map[string][]string {
+func (d *Description) InputsOfClosedWindows() map[string][]string {
 	stores := map[string][]string{}
-	for _, sink := range m.sinks() {
-		if table := m.windowsFor(sink); table != nil {
-			for _, topic := range m.inputsFeeding(table) {
+	for _, sink := range d.sinks() {
+		if table := d.windowsFor(sink); table != nil {
+			for _, topic := range d.inputsFeeding(table) {
 				stores[topic] = append(stores[topic], table.Store)
 			}
 		}
@@ -41,103 +41,100 @@ func (m *Manifest) InputsOfClosedWindows() map[string][]string {
 }
 
 // windowCorrections returns the correction that a sink needs from a store that keeps its closed windows, if any.
-func (m *Manifest) windowCorrections(table, sink *ManifestOperator, old *Manifest) []Correction {
-	place := m.place(sink)
-	hasWindows := old.anyStore(table.Store) != nil || m.isRebuilt(table.Store)
-	if !hasWindows || (sink.WithHistory && !old.hasPlace(place)) {
+func (c *Change) windowCorrections(table, sink *ManifestOperator) []Correction {
+	place := c.new.place(sink)
+	hasWindows := c.old.anyStore(table.Store) != nil || c.isRebuilt(table.Store)
+	if !hasWindows || (sink.WithHistory && !c.old.hasPlace(place)) {
 		return nil
 	}
-	now := find(m.Stores, table.Store)
-	was := m.predecessorIn(place, table.Store, old)
+	now := find(c.new.Stores, table.Store)
+	was := c.predecessorIn(place, table.Store)
 	isSameStore := was != nil && was.Changelog == now.Changelog
-	c := Correction{Store: table.Store, Output: place, IsFirst: !old.hasPlace(place) && old.retired(place) == nil}
-	c.Refilters = old.retired(place) != nil || (old.hasPlace(place) && m.hasOtherPath(place, old))
-	if isSameStore && !now.isMigrated && !c.Refilters && m.whyRefilled(sink, old) == "" {
+	correction := Correction{Store: table.Store, Output: place, IsFirst: !c.old.hasPlace(place) && c.old.retired(place) == nil}
+	correction.Refilters = c.old.retired(place) != nil || (c.old.hasPlace(place) && c.hasOtherPath(place))
+	if isSameStore && !c.isMigrated[now.Name] && !correction.Refilters && c.whyRefilled(sink) == "" {
 		return nil
 	}
-	if was == nil || !m.hasSameRowKeys(was, now, old) {
-		return []Correction{c}
+	if was == nil || !c.hasSameRowKeys(was, now) {
+		return []Correction{correction}
 	}
-	c.Refilters = c.Refilters || !was.hasValuesOf(now) // a filter could misread the previous values
-	mayLackWindows := c.Refilters && old.mayFilter(place)
-	c.NeedsAllWindows = mayLackWindows && m.mayShareRows(sink) && !(&comparison{old: old, new: m}).mayOverwrite(sink)
-	c.FormerKeys = old.retired(place) != nil && was.deletesRows()
-	if c.FormerKeys || !isSameStore {
-		c.Previous = m.nameAfterDeploy(was)
+	correction.Refilters = correction.Refilters || !was.hasValuesOf(now) // a filter could misread the previous values
+	mayLackWindows := correction.Refilters && c.old.mayFilter(place)
+	correction.NeedsAllWindows = mayLackWindows && c.new.mayShareRows(sink) && !c.mayOverwrite(sink)
+	correction.FormerKeys = c.old.retired(place) != nil && was.deletesRows()
+	if correction.FormerKeys || !isSameStore {
+		correction.Previous = c.nameAfterDeploy(was)
 	}
-	return []Correction{c}
+	return []Correction{correction}
 }
 
 // mayFilter reports whether the program may have kept some of a table's rows from an output.
-func (m *Manifest) mayFilter(place string) bool {
+func (d *Description) mayFilter(place string) bool {
 	filters := func(o *ManifestOperator) bool { return o.Emits == prop.Subset || o.Emits == prop.MappedRows }
-	return !m.hasPlace(place) || slices.ContainsFunc(m.pathsTo(place), filters)
+	return !d.hasPlace(place) || slices.ContainsFunc(d.pathsTo(place), filters)
 }
 
 // mayShareRows reports whether the user's code chooses the row for a window's result, so that several windows may get the same one.
-func (m *Manifest) mayShareRows(sink *ManifestOperator) bool {
-	return !sink.writesTopic() || windowSizeOf(m.writtenTopic(sink)) == "" || slices.ContainsFunc(m.pathTo(sink), (*ManifestOperator).ChangesKey)
+func (d *Description) mayShareRows(sink *ManifestOperator) bool {
+	return !sink.writesTopic() || windowSizeOf(d.writtenTopic(sink)) == "" || slices.ContainsFunc(d.pathTo(sink), (*ManifestOperator).ChangesKey)
 }
 
 // hasValuesOf reports whether two stores have the same aggregate and value type.
 func (s *ManifestStore) hasValuesOf(other *ManifestStore) bool {
-	types := &comparison{}
-	typeComparison{comparison: types}.compare(s.contents(), other.contents())
-	return s.Fold == other.Fold && len(types.found) == 0
+	return s.Fold == other.Fold && len(typeChanges(s.contents(), other.contents())) == 0
 }
 
 // hasOtherPath reports whether the functions between an existing output and its stores have visibly changed.
-func (m *Manifest) hasOtherPath(place string, old *Manifest) bool {
-	return !slices.Equal(old.rowFunctions(place), m.rowFunctions(place)) || !slices.Equal(old.outputVersions(place), m.outputVersions(place))
+func (c *Change) hasOtherPath(place string) bool {
+	return !slices.Equal(c.old.rowFunctions(place), c.new.rowFunctions(place)) || !slices.Equal(c.old.outputVersions(place), c.new.outputVersions(place))
 }
 
 // hasSameRowKeys reports whether a task can match the rows of an earlier store with those of a current one.
-func (m *Manifest) hasSameRowKeys(was, now *ManifestStore, old *Manifest) bool {
-	c := &comparison{old: old, new: m}
+func (c *Change) hasSameRowKeys(was, now *ManifestStore) bool {
 	isSliced := was.Windows != nil && was.Windows.Sliced
 	keysMove := was.Partitions != now.Partitions || c.repartitionedInput(was) != ""
-	return was.Changelog != "" && was.Kind == now.Kind && !isSliced && !keysMove && !c.hasOtherKeys(was, now)
+	return was.Changelog != "" && was.Kind == now.Kind && !isSliced && !keysMove && !hasOtherKeys(was, now)
 }
 
 // whyFrozen says why the windows that have closed before this deploy must keep their results in a sink, or returns "".
 //
 // Suppose that the app switches from the topic orders to orders-v2, which began yesterday. The rebuilt store lacks last
 // week's hours, but not because they were wrong.
-func (m *Manifest) whyFrozen(sink *ManifestOperator, old *Manifest) string {
-	table := m.windowsFor(sink)
+func (c *Change) whyFrozen(sink *ManifestOperator) string {
+	table := c.new.windowsFor(sink)
 	if table == nil {
 		return ""
 	}
-	now := find(m.Stores, table.Store)
-	was := m.predecessorIn(m.place(sink), table.Store, old)
+	now := find(c.new.Stores, table.Store)
+	was := c.predecessorIn(c.new.place(sink), table.Store)
 	if was == nil || was.Changelog == now.Changelog {
 		return ""
 	}
 	isCompacted := func(topic string) bool {
-		return m.WasCompacted(topic, m.inputID(topic)) || old.WasCompacted(topic, m.inputID(topic))
+		return c.new.WasCompacted(topic, c.new.inputID(topic)) || c.old.WasCompacted(topic, c.new.inputID(topic))
 	}
 	switch {
-	case (&comparison{old: old, new: m}).hasOtherKeys(was, now):
+	case hasOtherKeys(was, now):
 		return "the key type or the window has changed"
-	case now.isMigrated, m.isCaughtUp(table.Store): // the closed windows aren't recomputed
+	case c.isMigrated[now.Name], c.isCaughtUp(table.Store): // the closed windows aren't recomputed
 		return ""
-	case len(inputsMissingFrom(m.completeEntry(table), old.entry(storePlace(was.Name)), table)) > 0:
+	case len(inputsMissingFrom(c.new.completeEntry(table), c.old.entry(storePlace(was.Name)), table)) > 0:
 		return "they include an input that was removed or recreated"
-	case slices.ContainsFunc(m.inputsFeeding(table), isCompacted):
+	case slices.ContainsFunc(c.new.inputsFeeding(table), isCompacted):
 		return "their input is compacted"
 	}
 	return ""
 }
 
 // frozenUntil returns the [Entry.FrozenUntil] for one of the new program's places.
-func (s succession) frozenUntil(place string) (until int64) {
+func (s *Succession) frozenUntil(place string) (until int64) {
 	m := s.new
 	for _, sink := range m.sinksOf(place) {
-		if m.isEmptyAgain(sink, s.old) {
+		if s.isEmptyAgain(sink) {
 			return 0
 		}
-		if m.whyFrozen(sink, s.old) != "" {
-			was := m.predecessorIn(place, sink.Output.WindowsOf, s.old)
+		if s.whyFrozen(sink) != "" {
+			was := s.predecessorIn(place, sink.Output.WindowsOf)
 			until = max(until, s.commits.reached(slices.Concat(was.Sources, m.topicsBefore(sink))))
 		}
 	}
@@ -145,8 +142,8 @@ func (s succession) frozenUntil(place string) (until int64) {
 }
 
 // isEmptyAgain reports whether an existing output now writes to a new topic or destination.
-func (m *Manifest) isEmptyAgain(sink *ManifestOperator, old *Manifest) bool {
-	return m.isRecreated(sink.Topic, "sink", old) || m.isRedirected(sink, old)
+func (c *Change) isEmptyAgain(sink *ManifestOperator) bool {
+	return c.isRecreated(sink.Topic, "sink") || c.isRedirected(sink)
 }
 
 // resend returns the [plan.Backfill.Resend] for a correction from a store that keeps its closed windows. id identifies the backfill.
@@ -164,20 +161,20 @@ func (c Correction) resend(m *Manifest, id uint32) *plan.Resend {
 }
 
 // lacksClosedWindows reports whether an existing store has discarded closed windows that one of its outputs now needs.
-func (c *comparison) lacksClosedWindows(o *ManifestOperator) bool {
-	needsAll := func(sink *ManifestOperator) bool { return !sink.WithHistory && c.new.whyRefilled(sink, c.old) != "" }
+func (c *Change) lacksClosedWindows(o *ManifestOperator) bool {
+	needsAll := func(sink *ManifestOperator) bool { return !sink.WithHistory && c.whyRefilled(sink) != "" }
 	return find(c.old.Stores, o.Store) != nil && !c.old.keepsClosed(o.Store) && slices.ContainsFunc(c.new.windowOutputs(o.Store), needsAll)
 }
 
 // discardsClosedWindows reports whether a store loses the last output for which it has kept its closed windows.
-func (c *comparison) discardsClosedWindows(o *ManifestOperator) bool {
+func (c *Change) discardsClosedWindows(o *ManifestOperator) bool {
 	return c.old.keepsClosed(o.Store) && !c.new.keepsClosed(o.Store)
 }
 
 // describeDiscardedWindows says that a store discards its closed windows, and whether a rollback could recompute them.
 func (c *comparison) describeDiscardedWindows(o *ManifestOperator) string {
 	const discards = "discards its closed windows, because no keyed output needs them; "
-	reverse := &comparison{old: c.new, new: c.old, history: c.history}
+	reverse := &comparison{Change: NewChange(c.new, c.old), history: c.history}
 	was := find(c.old.Operators, find(c.old.Stores, o.Store).Operator)
 	hasOtherStores := slices.ContainsFunc(c.old.withStores(c.old.behind(was.Name))[1:], (*ManifestOperator).hasState)
 	if hasOtherStores || areSessions(o.Windows) || reverse.obstacleFor([]*ManifestOperator{was}).why != "" {

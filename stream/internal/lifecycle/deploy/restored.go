@@ -35,58 +35,57 @@ const (
 	Swept Convergence = "swept"
 )
 
-// Convergences returns what would happen to each sink if m succeeded old on a restored cluster, by topic.
-func (m *Manifest) Convergences(old *Manifest) map[string]Convergence {
+// Convergences returns what would happen to each sink if the deploy were the first on a restored cluster, by topic.
+func (c *Change) Convergences() map[string]Convergence {
 	all := map[string]Convergence{}
-	for _, sink := range m.sinks() {
-		switch tables := m.resentTables(sink, old); {
+	for _, sink := range c.new.sinks() {
+		switch tables := c.resentTables(sink); {
 		case sink.Calls != prop.ForEffects: // a topic is restored with the cluster
 		case len(tables) == 0:
-			all[m.topicOf(*sink)] = Continues
-		case m.holdsOnlyRowsOf(sink, tables):
-			all[m.topicOf(*sink)] = Swept
+			all[c.new.topicOf(*sink)] = Continues
+		case c.new.holdsOnlyRowsOf(sink, tables):
+			all[c.new.topicOf(*sink)] = Swept
 		default:
-			all[m.topicOf(*sink)] = Resent
+			all[c.new.topicOf(*sink)] = Resent
 		}
 	}
 	return all
 }
 
 // resentTables returns the tables whose rows a sink receives again after a restore.
-func (m *Manifest) resentTables(sink *ManifestOperator, old *Manifest) []*ManifestOperator {
-	if sink.Calls != prop.ForEffects || !old.hasPlace(m.place(sink)) {
+func (c *Change) resentTables(sink *ManifestOperator) []*ManifestOperator {
+	if sink.Calls != prop.ForEffects || !c.old.hasPlace(c.new.place(sink)) {
 		return nil
 	}
-	return slices.DeleteFunc(m.tablesOfKeyed(sink), func(table *ManifestOperator) bool { return find(old.Stores, table.Store) == nil })
+	return slices.DeleteFunc(c.new.tablesOfKeyed(sink), func(table *ManifestOperator) bool { return find(c.old.Stores, table.Store) == nil })
 }
 
 // tablesOfKeyed returns the tables that can send their rows to a sink again. It returns nil unless the sink's output is keyed.
-func (m *Manifest) tablesOfKeyed(sink *ManifestOperator) []*ManifestOperator {
-	c := &comparison{old: m, new: m}
+func (d *Description) tablesOfKeyed(sink *ManifestOperator) []*ManifestOperator {
 	canResend := func(table *ManifestOperator) bool {
 		switch {
-		case !m.isKeyed(sink) || !slices.Contains(m.correctedFrom(table), sink):
+		case !d.isKeyed(sink) || !slices.Contains(d.correctedFrom(table), sink):
 			return false
-		case sink.Output.WindowsOf == table.Store || m.mappedTable(sink) == table:
+		case sink.Output.WindowsOf == table.Store || d.mappedTable(sink) == table:
 			return true
 		}
-		return !table.Final() && c.whyNotCorrectable(table, sink, nil) == ""
+		return !table.Final() && d.whyCannotResend(table, sink) == ""
 	}
-	return slices.DeleteFunc(m.storeOperators(), func(table *ManifestOperator) bool { return !canResend(table) })
+	return slices.DeleteFunc(d.storeOperators(), func(table *ManifestOperator) bool { return !canResend(table) })
 }
 
 // holdsOnlyRowsOf reports whether resending some tables repeats every row that a sink's target should have.
-func (m *Manifest) holdsOnlyRowsOf(sink *ManifestOperator, tables []*ManifestOperator) bool {
+func (d *Description) holdsOnlyRowsOf(sink *ManifestOperator, tables []*ManifestOperator) bool {
 	for _, table := range tables {
-		s := find(m.Stores, table.Store)
+		s := find(d.Stores, table.Store)
 		mayForgetRows := s.Windows != nil || s.TTL.MS != 0 || s.Changelog == "" || s.Kind == state.Events.String()
-		if mayForgetRows || !slices.Contains(m.tablesWrittenTo(sink), table) {
+		if mayForgetRows || !slices.Contains(d.tablesWrittenTo(sink), table) {
 			return false
 		}
 	}
-	path := m.pathTo(sink)
+	path := d.pathTo(sink)
 	isCovered := func(name string) bool {
-		sender := find(m.Operators, name)
+		sender := find(d.Operators, name)
 		return slices.Contains(tables, sender) || slices.Contains(path, sender)
 	}
 	for _, o := range path {
@@ -100,37 +99,37 @@ func (m *Manifest) holdsOnlyRowsOf(sink *ManifestOperator, tables []*ManifestOpe
 
 // continueRestore sets Ledger.Restore. On the first start after a restore, it also adds the corrections for the sinks,
 // and reports whether there are any.
-func (m *Manifest) continueRestore(old *Manifest) (needsGeneration bool) {
-	if m.RestoredTo == "" {
-		m.Restore = m.remainderOfRestore(old)
+func (s *Succession) continueRestore() (needsGeneration bool) {
+	if s.RestoredTo == "" {
+		s.new.Restore = s.remainderOfRestore()
 		return false
 	}
-	m.Restore = Restore{Cluster: m.RestoredTo, Sinks: merged(nil, m.Convergences(old))}
-	for _, sink := range m.sinks() {
-		for _, table := range m.resentTables(sink, old) {
+	s.new.Restore = Restore{Cluster: s.RestoredTo, Sinks: merged(nil, s.Convergences())}
+	for _, sink := range s.new.sinks() {
+		for _, table := range s.resentTables(sink) {
 			needsGeneration = true
-			c := Correction{Generation: m.Generation + 1, Store: table.Store, Output: m.place(sink)}
+			c := Correction{Generation: s.new.Generation + 1, Store: table.Store, Output: s.new.place(sink)}
 			sendsAllRows := func(other Correction) bool {
 				return other.Generation == c.Generation && other.Store == c.Store && other.Output == c.Output && other.Previous == ""
 			}
-			if !slices.ContainsFunc(m.Corrections, sendsAllRows) {
-				m.Corrections = append(m.Corrections, c)
+			if !slices.ContainsFunc(s.new.Corrections, sendsAllRows) {
+				s.new.Corrections = append(s.new.Corrections, c)
 			}
 		}
 	}
 	return needsGeneration
 }
 
-// remainderOfRestore returns the part of an earlier restore that applies to m. The app may be deployed again before a
+// remainderOfRestore returns the part of an earlier restore that still applies. The app may be deployed again before a
 // sink has been swept, and the sweep must not delete rows on the strength of a correction that was never completed.
-func (m *Manifest) remainderOfRestore(old *Manifest) Restore {
-	remainder := Restore{Cluster: old.Restore.Cluster}
-	if len(old.Restore.Sinks) == 0 {
+func (s *Succession) remainderOfRestore() Restore {
+	remainder := Restore{Cluster: s.old.Restore.Cluster}
+	if len(s.old.Restore.Sinks) == 0 {
 		return remainder
 	}
-	now := m.Convergences(old)
-	for topic, convergence := range old.Restore.Sinks {
-		if now[topic] == "" || find(old.Repartitions, topic) == nil {
+	now := s.Convergences()
+	for topic, convergence := range s.old.Restore.Sinks {
+		if now[topic] == "" || find(s.old.Repartitions, topic) == nil {
 			continue
 		}
 		if convergence == Swept {

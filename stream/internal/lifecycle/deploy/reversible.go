@@ -32,8 +32,7 @@ func (c *Comparison) NeedsRollbackVerdict() bool {
 	if !c.Running.IsRecorded() || c.Running.hasLostStore() || ClassOf(c.Differences) == Incompatible {
 		return false
 	}
-	isRollback := c.Program.ranBefore(c.Running) && !c.Running.Previous.WasUndone
-	return !isRollback && c.Running.programID() != c.Program.programID()
+	return !c.Change.isRollback() && c.Running.programID() != c.Program.programID()
 }
 
 // JudgeRollback sets c.Rollback, and explains any verdict but the best. It records the deploy in a copy of the ledger, and
@@ -42,7 +41,7 @@ func (c *Comparison) JudgeRollback(history *History) {
 	if !c.NeedsRollbackVerdict() {
 		return
 	}
-	reverse := c.reversed(history, c.Program.LeftInFlight)
+	reverse := c.reversed(history, c.Change.LeftInFlight)
 	deployed, previous := reverse.Running, reverse.Program
 	c.rewrittenByRollback = reverse.RewrittenTopics()
 	drainer, whyDrain := reverse.whyNeedsDrain()
@@ -55,7 +54,7 @@ func (c *Comparison) JudgeRollback(history *History) {
 		}
 	}
 	for _, sink := range previous.sinks() {
-		if previous.needsCollector(sink) && deployed.collects(sink, c.Running) && !previous.collects(sink, deployed) {
+		if previous.needsCollector(sink) && c.Change.collects(sink) && !reverse.Change.collects(sink) {
 			c.WarnOfRollback(RollbackIncomplete, sink.Name, "the output would keep this program's results, until you raise its topology.Version")
 		}
 	}
@@ -93,15 +92,15 @@ func (c *Comparison) WarnOfRollback(verdict Rollback, operator, why string) {
 // reversed returns the comparison that a rollback would make, if the running program leaves records in some topics.
 func (c *Comparison) reversed(history *History, leftInFlight []string) *Comparison {
 	later := *cmp.Or(history, &History{})
-	deployed := *c.Program
-	deployed.LeftInFlight = leftInFlight
-	deployed.Stores = slices.Clone(deployed.Stores)
-	deployed.Repartitions = slices.Clone(deployed.Repartitions)
-	for i := range deployed.Repartitions {
-		deployed.Repartitions[i].InFlight = nil
+	change := *c.Change
+	change.LeftInFlight = leftInFlight
+	change.new = new(*c.Program)
+	change.new.Repartitions = slices.Clone(c.Program.Repartitions)
+	for i := range change.new.Repartitions {
+		change.new.Repartitions[i].InFlight = nil
 	}
-	deployed.Succeed(c.Running, later.Commits)
-	later.Commits = later.Commits.advanced(&deployed)
+	deployed := change.Succeed(later.Commits).Manifest()
+	later.Commits = later.Commits.advanced(deployed)
 	later.LostTombstones = nil
 
 	previous := *c.Running
@@ -113,7 +112,7 @@ func (c *Comparison) reversed(history *History, leftInFlight []string) *Comparis
 			previous.Topics[i].Formats = now.Formats
 		}
 	}
-	return NewComparison(deployed.withChangelogsOf(&deployed), &previous, &later)
+	return NewComparison(deployed.withChangelogsOf(deployed), &previous, &later)
 }
 
 // whyNeedsDrain returns the first reason why a deploy can be refused if the running program stops in the middle of its
@@ -162,8 +161,8 @@ func (c Commits) advanced(m *Manifest) Commits {
 }
 
 // eventUnknownTo returns one of the program's event types that an earlier version of the entity would misread.
-func (m *Manifest) eventUnknownTo(was entityinfo.Entity) (entityinfo.Type, bool) {
-	for _, now := range m.Entities {
+func (d *Description) eventUnknownTo(was entityinfo.Entity) (entityinfo.Type, bool) {
+	for _, now := range d.Entities {
 		for _, t := range now.Types {
 			if _, misreads := was.Change(t); misreads && now.Name == was.Name && t.Kind == entityinfo.EventKind {
 				return t, true

@@ -59,15 +59,23 @@ func CopyID(changelog string, topicID [16]byte) string {
 	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(append(topicID[:], changelog...)))
 }
 
+// rewinding records one reset or restore in the manifest that the command is about to replace.
+type rewinding struct {
+	*Manifest
+	// commits are the app's offsets before the command.
+	commits Commits
+}
+
 // Rewind records the corrections that some outputs will need after a reset or a restore. commits are the app's offsets before
 // that command, and topicIDs has the existing topics that it may delete.
 func (m *Manifest) Rewind(outputs []KeyedOutput, commits Commits, topicIDs map[string][16]byte) {
+	r := rewinding{m, commits}
 	list := m.unfinishedRewind(commits)
 	for _, output := range outputs {
-		for _, c := range m.writersOfRows(output.Place, commits) {
+		for _, c := range r.writersOfRows(output.Place) {
 			was := m.anyStore(c.Previous)
 			if id, isDeleted := topicIDs[was.Changelog]; isDeleted && was.isReplaceable() {
-				list = append(list, Correction{Store: c.Store, Output: c.Output, Previous: m.addCopy(*was, c.Store, id)})
+				list = append(list, Correction{Store: c.Store, Output: c.Output, Previous: r.addCopy(*was, c.Store, id)})
 			}
 		}
 		if !slices.ContainsFunc(list, func(c Correction) bool { return c.Output == output.Place }) {
@@ -83,42 +91,42 @@ func (m *Manifest) Rewind(outputs []KeyedOutput, commits Commits, topicIDs map[s
 }
 
 // writersOfRows returns a correction for each store whose keys an output may hold. Previous names that store.
-func (m *Manifest) writersOfRows(place string, commits Commits) (list []Correction) {
-	for _, sink := range m.sinksOf(place) {
-		for _, table := range m.tablesOfKeyed(sink) {
-			if m.canDeleteRows(sink) {
+func (r rewinding) writersOfRows(place string) (list []Correction) {
+	for _, sink := range r.sinksOf(place) {
+		for _, table := range r.tablesOfKeyed(sink) {
+			if r.canDeleteRows(sink) {
 				list = append(list, Correction{Store: table.Store, Output: place, Previous: table.Store})
 			}
 		}
 	}
-	if removed := m.retired(place); removed != nil {
-		for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
+	if removed := r.retired(place); removed != nil {
+		for _, s := range slices.Concat(r.Stores, r.RetiredStores) {
 			if slices.Contains(slices.Collect(maps.Values(removed.Changelogs)), s.Changelog) {
 				list = append(list, Correction{Store: s.Name, Output: place, Previous: s.Name})
 			}
 		}
 	}
-	for _, c := range m.Corrections {
+	for _, c := range r.Corrections {
 		isFromDeploy := !c.AwaitsInput && !c.IsCollected
-		if isFromDeploy && c.Output == place && m.anyStore(c.Previous) != nil && c.isPending(m, commits) {
+		if isFromDeploy && c.Output == place && r.anyStore(c.Previous) != nil && c.isPending(r.Manifest, r.commits) {
 			list = append(list, c)
 		}
 	}
 	return list
 }
 
-func (m *Manifest) canDeleteRows(sink *ManifestOperator) bool {
-	return sink.Output.WindowsOf != "" || m.passesTombstones(sink)
+func (d *Description) canDeleteRows(sink *ManifestOperator) bool {
+	return sink.Output.WindowsOf != "" || d.passesTombstones(sink)
 }
 
 // addCopy adds the retired store that will keep the keys of an earlier version of a table, and returns its name.
-func (m *Manifest) addCopy(was ManifestStore, table string, topicID [16]byte) string {
+func (r rewinding) addCopy(was ManifestStore, table string, topicID [16]byte) string {
 	copied := was
 	copied.Rebuild = CopyID(was.Changelog, topicID)
 	copied.Name = table + ".before-" + copied.Rebuild
-	copied.Changelog = plan.ChangelogTopic(m.App, state.Spec{Name: table, Rebuild: copied.Rebuild})
-	m.retire(copied)
-	m.put(Entry{Place: storePlace(copied.Name), MissedUntil: plan.NoTime, End: Forgotten, Inputs: m.entry(storePlace(was.Name)).Inputs})
+	copied.Changelog = plan.ChangelogTopic(r.App, state.Spec{Name: table, Rebuild: copied.Rebuild})
+	r.retire(copied)
+	r.put(Entry{Place: storePlace(copied.Name), MissedUntil: plan.NoTime, End: Forgotten, Inputs: r.entry(storePlace(was.Name)).Inputs})
 	return copied.Name
 }
 
@@ -142,45 +150,45 @@ func (m *Manifest) unfinishedRewind(commits Commits) []Correction {
 
 // continueRewind adds the corrections that a reset or a restore still needs. A task runs its backfills by generation, and a
 // deploy's backfills may have to precede the input. So these corrections always have the last generation to themselves.
-func (m *Manifest) continueRewind(old *Manifest, commits Commits) {
-	unfinished := old.unfinishedRewind(commits)
+func (s *Succession) continueRewind() {
+	unfinished := s.old.unfinishedRewind(s.commits)
 	isOutdated := func(c Correction) bool {
-		was := m.anyStore(c.Previous)
-		now := find(m.Stores, c.Store)
+		was := s.new.anyStore(c.Previous)
+		now := find(s.new.Stores, c.Store)
 		isRescaled := was != nil && now != nil && was.Partitions != now.Partitions
-		return c.isUnassigned() || c.Generation < m.Generation || isRescaled
+		return c.isUnassigned() || c.Generation < s.new.Generation || isRescaled
 	}
 	if !slices.ContainsFunc(unfinished, isOutdated) {
-		m.Corrections = append(m.Corrections, unfinished...)
+		s.new.Corrections = append(s.new.Corrections, unfinished...)
 		return
 	}
-	generation := m.Generation + 1
+	generation := s.new.Generation + 1
 	for _, earlier := range unfinished {
-		for _, c := range m.assign(earlier, old) {
+		for _, c := range s.reassign(earlier) {
 			c.Generation = generation
 			c.AwaitsInput = true
-			if !slices.Contains(m.Corrections, c) {
-				m.Corrections = append(m.Corrections, c)
+			if !slices.Contains(s.new.Corrections, c) {
+				s.new.Corrections = append(s.new.Corrections, c)
 			}
-			m.Generation = generation
+			s.new.Generation = generation
 		}
 	}
 }
 
-// assign returns the corrections with which the program carries out one that was made for an earlier program.
-func (m *Manifest) assign(earlier Correction, old *Manifest) (list []Correction) {
-	was := old.anyStore(earlier.Previous)
-	sinks := m.sinksOf(earlier.Output)
+// reassign returns the corrections with which the program carries out one that was made for an earlier program.
+func (s *Succession) reassign(earlier Correction) (list []Correction) {
+	was := s.old.anyStore(earlier.Previous)
+	sinks := s.new.sinksOf(earlier.Output)
 	for _, sink := range sinks {
-		tables := m.tablesOfKeyed(sink)
+		tables := s.new.tablesOfKeyed(sink)
 		heir := slices.IndexFunc(tables, func(table *ManifestOperator) bool { return table.Store == earlier.Store })
 		if heir < 0 && len(sinks) == 1 { // a key that is missing from any of the sink's tables is looked up in their result
 			heir = 0
 		}
 		for i, table := range tables {
 			allRows := Correction{Store: table.Store, Output: earlier.Output, Refilters: sink.Output.WindowsOf != ""}
-			allRows.NeedsAllWindows = allRows.Refilters && earlier.NeedsAllWindows && m.mayShareRows(sink)
-			isCompared := i == heir && was != nil && m.canDeleteRows(sink) && m.canCompare(was, table, old)
+			allRows.NeedsAllWindows = allRows.Refilters && earlier.NeedsAllWindows && s.new.mayShareRows(sink)
+			isCompared := i == heir && was != nil && s.new.canDeleteRows(sink) && s.canCompare(was, table)
 			if isCompared {
 				differences := allRows
 				differences.Previous = was.Name
@@ -196,22 +204,22 @@ func (m *Manifest) assign(earlier Correction, old *Manifest) (list []Correction)
 }
 
 // canCompare reports whether a row is outdated if a copy has it, but the same partition of a table doesn't.
-func (m *Manifest) canCompare(was *ManifestStore, table *ManifestOperator, old *Manifest) bool {
-	now := find(m.Stores, table.Store)
+func (s *Succession) canCompare(was *ManifestStore, table *ManifestOperator) bool {
+	now := find(s.new.Stores, table.Store)
 	hasOwnPartitioner := func(input ManifestTopic) bool { return input.Partitioner != record.KafkaHash }
-	mayMove := !slices.Equal(was.Sources, now.Sources) && slices.ContainsFunc(m.Topics, hasOwnPartitioner)
-	lacksInput := len(inputsMissingFrom(m.completeEntry(table), old.entry(storePlace(was.Name)), table)) > 0
+	mayMove := !slices.Equal(was.Sources, now.Sources) && slices.ContainsFunc(s.new.Topics, hasOwnPartitioner)
+	lacksInput := len(inputsMissingFrom(s.new.completeEntry(table), s.old.entry(storePlace(was.Name)), table)) > 0
 	keepsWindows := was.Windows != nil && lacksInput
-	return m.hasSameRowKeys(was, now, old) && !mayMove && !keepsWindows
+	return s.hasSameRowKeys(was, now) && !mayMove && !keepsWindows
 }
 
-// UncorrectedOutputs returns the outputs in which m, after [Manifest.Succeed], can't delete the rows that a reset or a
+// UncorrectedOutputs returns the outputs in which the new program can't delete the rows that a reset or a
 // restore has made outdated.
-func (m *Manifest) UncorrectedOutputs(old *Manifest, commits Commits) (outputs []string) {
-	for _, earlier := range old.unfinishedRewind(commits) {
+func (s *Succession) UncorrectedOutputs() (outputs []string) {
+	for _, earlier := range s.old.unfinishedRewind(s.commits) {
 		isAssigned := func(c Correction) bool { return c.Output == earlier.Output && c.Previous == earlier.Previous }
-		if earlier.Previous != "" && !slices.ContainsFunc(m.Corrections, isAssigned) && m.hasPlace(earlier.Output) {
-			outputs = append(outputs, m.describeOutputs(m.sinksOf(earlier.Output)))
+		if earlier.Previous != "" && !slices.ContainsFunc(s.new.Corrections, isAssigned) && s.new.hasPlace(earlier.Output) {
+			outputs = append(outputs, s.new.describeOutputs(s.new.sinksOf(earlier.Output)))
 		}
 	}
 	return slices.Compact(outputs)

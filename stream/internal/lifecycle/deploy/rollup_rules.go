@@ -70,14 +70,14 @@ func namesBeyond(r, other *rollupinfo.Rule) string {
 
 // Rewound returns the event time up to which an app's rollups have written results, given its commits before a reset
 // or restore. It returns 0 if the app has no rollup.
-func (m *Manifest) Rewound(from Commits) (time int64) {
-	if !slices.ContainsFunc(m.Operators, func(o ManifestOperator) bool { return len(o.Rules) > 0 }) {
+func (d *Description) Rewound(from Commits) (time int64) {
+	if !slices.ContainsFunc(d.Operators, func(o ManifestOperator) bool { return len(o.Rules) > 0 }) {
 		return 0
 	}
 	for topic, partitions := range from {
 		for _, c := range partitions {
 			time = max(time, c.Checkpoint.Task.Rewound)
-			if find(m.Repartitions, topic) != nil { // skip input topics, which are ahead of the results
+			if find(d.Repartitions, topic) != nil { // skip input topics, which are ahead of the results
 				time = max(time, c.Checkpoint.Task.StreamTime)
 			}
 		}

@@ -19,23 +19,23 @@ func (o *ManifestOperator) mixesRecords() bool {
 
 // closesByRecord reports whether an operator's windows must follow the serving program's, although any extra record can
 // close some of them.
-func (c *comparison) closesByRecord(o *ManifestOperator) bool {
+func (c *Change) closesByRecord(o *ManifestOperator) bool {
 	isPinned := c.old.Pins(c.new, o.Store) != nil
 	return isPinned && slices.Contains([]string{plan.SlidingWindows, plan.SessionWindows, plan.JoinWindows}, o.Windows.Kind)
 }
 
-func (m *Manifest) dependsOnRebuilt(operator string) bool {
-	return slices.ContainsFunc(m.walk([]string{operator}, m.dependencies), func(o *ManifestOperator) bool { return m.isRebuilt(o.Store) })
+func (c *Change) dependsOnRebuilt(operator string) bool {
+	return slices.ContainsFunc(c.new.walk([]string{operator}, c.new.dependencies), func(o *ManifestOperator) bool { return c.isRebuilt(o.Store) })
 }
 
 // needsEveryResult reports whether an operator would miss the results of the records that the rebuilt stores skip.
 // A newly added operator usually doesn't: it simply starts where the rebuild ended.
-func (c *comparison) needsEveryResult(o *ManifestOperator) bool {
+func (c *Change) needsEveryResult(o *ManifestOperator) bool {
 	m := c.new
 	switch {
 	case o.Role == prop.Sink:
 		return c.existedBefore(o) && c.missesResults(o)
-	case m.isRebuilt(o.Store):
+	case c.isRebuilt(o.Store):
 		return false
 	case o.Calls != prop.NoCalls, c.exposesLookups(o):
 		return true
@@ -46,7 +46,7 @@ func (c *comparison) needsEveryResult(o *ManifestOperator) bool {
 }
 
 // existedBefore reports whether the previous program had an operator's store or output.
-func (c *comparison) existedBefore(o *ManifestOperator) bool {
+func (c *Change) existedBefore(o *ManifestOperator) bool {
 	place := c.new.place(o)
 	return place != "" && c.old.hasPlace(place)
 }
@@ -57,15 +57,15 @@ func (c *comparison) existedBefore(o *ManifestOperator) bool {
 //
 // A processor's own stores count as lookups too. A processor skips the records in flight, so its results would be
 // missing rather than wrong. That matters only to a store or output that already exists.
-func (c *comparison) exposesLookups(o *ManifestOperator) bool {
+func (c *Change) exposesLookups(o *ManifestOperator) bool {
 	m := c.new
 	lookups := o.Inputs[len(o.senders()):]
-	if !slices.ContainsFunc(lookups, m.dependsOnRebuilt) {
+	if !slices.ContainsFunc(lookups, c.dependsOnRebuilt) {
 		return false
 	}
 	isTable := func(name string) bool { return find(m.Operators, name).Role != prop.Store }
 	readsTable := slices.ContainsFunc(lookups, isTable)
-	isRebuilt := func(later *ManifestOperator) bool { return m.isRebuilt(later.Store) }
+	isRebuilt := func(later *ManifestOperator) bool { return c.isRebuilt(later.Store) }
 	return slices.ContainsFunc(m.reached(o.Name, isRebuilt), func(later *ManifestOperator) bool {
 		if m.place(later) == "" || isRebuilt(later) {
 			return false
@@ -77,13 +77,13 @@ func (c *comparison) exposesLookups(o *ManifestOperator) bool {
 // missesResults reports whether skipped records would leave a gap in an existing output. A table output is safe unless it
 // needs every update, because it is corrected at the cutover. So are final window results, if the rebuild leaves those
 // windows open for the app to emit.
-func (c *comparison) missesResults(sink *ManifestOperator) bool {
+func (c *Change) missesResults(sink *ManifestOperator) bool {
 	m := c.new
 	if slices.ContainsFunc(m.pathTo(sink), func(o *ManifestOperator) bool { return o.Role == prop.LateOutput }) {
 		return true
 	}
 	return slices.ContainsFunc(m.storeOperators(), func(store *ManifestOperator) bool {
-		if !m.isRebuilt(store.Store) {
+		if !c.isRebuilt(store.Store) {
 			return false
 		}
 		outputs := m.outputsOf(store)
@@ -96,9 +96,9 @@ func (c *comparison) missesResults(sink *ManifestOperator) bool {
 }
 
 // needsEveryUpdate reports whether a sink receives a stream, as opposed to a table whose intermediate updates may be left out.
-func (m *Manifest) needsEveryUpdate(sink *ManifestOperator) bool {
+func (d *Description) needsEveryUpdate(sink *ManifestOperator) bool {
 	return slices.ContainsFunc(sink.Inputs, func(name string) bool {
-		input := find(m.Operators, name)
+		input := find(d.Operators, name)
 		return input == nil || !input.SkipsUpdates
 	})
 }

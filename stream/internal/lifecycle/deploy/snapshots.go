@@ -19,7 +19,7 @@ func (c *comparison) takeSnapshots(r *Rebuild) {
 		return
 	}
 	var retired []string
-	for _, o := range c.new.retires(c.old) {
+	for _, o := range c.retires() {
 		if !o.onlyHolds() {
 			retired = append(retired, o.Name)
 		}
@@ -31,15 +31,10 @@ func (c *comparison) takeSnapshots(r *Rebuild) {
 			continue
 		}
 		now.setRebuild(c.new.App, r.ID)
-		now.isMigrated = true
-		now.replacement = &replacement{leavesSnapshot: true}
+		c.isMigrated[now.Name] = true
+		c.replacements[now.Name] = &replacement{leavesSnapshot: true}
 		r.Stores = append(r.Stores, now.Name)
 	}
-}
-
-// leavesSnapshot reports whether this deploy only copies a store.
-func (m *Manifest) leavesSnapshot(store string) bool {
-	return m.isReplaced(store) && find(m.Stores, store).replacement.leavesSnapshot
 }
 
 // hasSnapshot reports whether the last handover has left a snapshot of a store for the returning program.

@@ -16,12 +16,12 @@ import (
 // Structure returns a hash that two programs must share in order to run side by side. If the hashes differ, the new
 // program takes over all tasks in one handover. Otherwise an output that only one program has would receive records
 // from only some tasks, and a program that lacks a stored field would erase it.
-func (m *Manifest) Structure() uint64 {
-	lines := slices.Concat(m.wiring(m), m.storedTypes(), m.eventTypes(), m.rowFormats())
-	for place, rebuild := range m.Collected {
+func (d *Description) Structure() uint64 {
+	lines := slices.Concat(d.wiring(d), d.storedTypes(), d.eventTypes(), d.rowFormats())
+	for place, rebuild := range d.Collected {
 		lines = append(lines, place+" collected in "+rebuild)
 	}
-	for _, f := range m.functionsBy(m.inFlight(m)) {
+	for _, f := range d.functionsBy(d.inFlight(d)) {
 		if f.after != "" {
 			lines = append(lines, fmt.Sprint(f))
 		}
@@ -32,42 +32,42 @@ func (m *Manifest) Structure() uint64 {
 	return h.Sum64()
 }
 
-// wiring describes m's inputs, stores and outputs and their connections, as lines of text to hash or compare. For
-// each [Place] that exists in both m and other, it also describes where the waiting records come from and go to.
-func (m *Manifest) wiring(other *Manifest) (lines []string) {
-	for i := range m.Stores {
-		s := &m.Stores[i]
+// wiring describes d's inputs, stores and outputs and their connections, as lines of text to hash or compare. For
+// each [Place] that exists in both d and other, it also describes where the waiting records come from and go to.
+func (d *Description) wiring(other *Description) (lines []string) {
+	for i := range d.Stores {
+		s := &d.Stores[i]
 		windows, _ := json.Marshal(s.Windows) // can't fail for plain data
-		lines = append(lines, fmt.Sprint("store ", s.Name, s.Layout, s.Fold, s.Kind, string(windows), m.feedsOf(s), s.Versions, s.Rebuild))
+		lines = append(lines, fmt.Sprint("store ", s.Name, s.Layout, s.Fold, s.Kind, string(windows), d.feedsOf(s), s.Versions, s.Rebuild))
 	}
-	for _, t := range m.Repartitions {
+	for _, t := range d.Repartitions {
 		if find(other.Repartitions, t.Topic) != nil {
 			lines = append(lines, fmt.Sprint("topic ", t.Topic, t.Partials, t.Combined))
 		}
 	}
-	for _, p := range m.Places() {
+	for _, p := range d.Places() {
 		// Skip permanent stores. An entity's store becomes a Place when the entity gains timeouts or calls, and that change
 		// must not prevent a rolling deploy.
 		if p.isPermanent() || other.passageOf(p).operators == nil {
 			continue
 		}
-		passage := m.passageOf(p)
+		passage := d.passageOf(p)
 		lines = append(lines, fmt.Sprint(p, " from ", passage.inputs()))
 		for _, o := range passage.operators {
-			for _, later := range m.placesBehind(o.Name) {
+			for _, later := range d.placesBehind(o.Name) {
 				lines = append(lines, fmt.Sprint(p, " before ", later))
 			}
-			for _, table := range m.lookedUpBy(m.behind(o.Name)...) { // an added lookup would give waiting records rows from their future
+			for _, table := range d.lookedUpBy(d.behind(o.Name)...) { // an added lookup would give waiting records rows from their future
 				lines = append(lines, fmt.Sprint(p, " looks up ", table))
 			}
 		}
 	}
-	for _, o := range m.Operators {
+	for _, o := range d.Operators {
 		if o.Role == prop.Source || o.Role == prop.Sink {
-			lines = append(lines, fmt.Sprint(o.Role, " ", o.Topic, m.tablesIn(m.place(&o)), m.outputVersions(m.place(&o))))
+			lines = append(lines, fmt.Sprint(o.Role, " ", o.Topic, d.tablesIn(d.place(&o)), d.outputVersions(d.place(&o))))
 		}
 	}
-	for _, e := range m.Entities {
+	for _, e := range d.Entities {
 		for _, t := range e.Types {
 			if t.Kind == entityinfo.ReactionKind { // the process that records an event passes it on, so a reaction is like an output
 				lines = append(lines, fmt.Sprint("entity ", e.Name, " ", t))
@@ -79,17 +79,17 @@ func (m *Manifest) wiring(other *Manifest) (lines []string) {
 }
 
 // storedTypes describes the types that the program writes to its stores and internal topics.
-func (m *Manifest) storedTypes() (lines []string) {
+func (d *Description) storedTypes() (lines []string) {
 	describe := func(place string, types []plan.StoredType) {
 		for _, t := range types {
 			shape, _ := json.Marshal(t.Current().Shape) // can't fail for plain data
 			lines = append(lines, fmt.Sprint(place, t.Role, t.Current().Number, encoding(t.Current().Serde), string(shape)))
 		}
 	}
-	for _, s := range m.Stores {
+	for _, s := range d.Stores {
 		describe(s.Name, s.Types)
 	}
-	for _, t := range m.Repartitions {
+	for _, t := range d.Repartitions {
 		describe(t.Topic, t.Types)
 	}
 	return lines
@@ -97,8 +97,8 @@ func (m *Manifest) storedTypes() (lines []string) {
 
 // eventTypes describes the events that the program's entities can record. If a new process recorded a new type or field
 // while old processes were still serving, they could neither take over that key nor answer reads of it.
-func (m *Manifest) eventTypes() (lines []string) {
-	for _, e := range m.Entities {
+func (d *Description) eventTypes() (lines []string) {
+	for _, e := range d.Entities {
 		for _, t := range e.Types {
 			if t.Kind == entityinfo.EventKind {
 				shape, _ := json.Marshal(t.Shape) // can't fail for plain data
@@ -114,25 +114,25 @@ func (m *Manifest) RepartitionPlaces() []Place {
 	return slices.DeleteFunc(m.Places(), func(p Place) bool { return p.Store != nil || slices.Contains(m.SinkTopics(), p.Topic) })
 }
 
-// inFlight returns the repartition topics and queues of calls that both m and another program have.
-func (m *Manifest) inFlight(other *Manifest) []Place {
-	return slices.DeleteFunc(m.DrainablePlaces(), func(p Place) bool { return p.isPermanent() || other.passageOf(p).operators == nil })
+// inFlight returns the repartition topics and queues of calls that both d and another program have.
+func (d *Description) inFlight(other *Description) []Place {
+	return slices.DeleteFunc(d.DrainablePlaces(), func(p Place) bool { return p.isPermanent() || other.passageOf(p).operators == nil })
 }
 
 // placedFunction is a stateless operator and its position. after names the places upstream of it.
 type placedFunction struct{ KindLabel, name, after string }
 
-func (m *Manifest) functionsBy(places []Place) (functions []placedFunction) {
+func (d *Description) functionsBy(places []Place) (functions []placedFunction) {
 	after := map[*ManifestOperator]string{}
 	for _, p := range places {
-		for _, first := range m.passageOf(p).operators {
-			for _, o := range m.behind(first.Name) {
+		for _, first := range d.passageOf(p).operators {
+			for _, o := range d.behind(first.Name) {
 				after[o] += p.String()
 			}
 		}
 	}
-	for i := range m.Operators {
-		if o := &m.Operators[i]; o.isFunction() {
+	for i := range d.Operators {
+		if o := &d.Operators[i]; o.isFunction() {
 			f := o.asFunction()
 			f.after = after[o]
 			functions = append(functions, f)

@@ -7,31 +7,48 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 )
 
-// Succeed turns a program's manifest into the app's next manifest, by continuing the ledger from old.
+// Succession records one [Change] in the app's next manifest. It is the only type that adds to a [Ledger] during a deploy.
+// Its own copy of the change has that manifest as the new one.
+type Succession struct {
+	*Change
+	commits Commits
+	// generation is the deploy's number, should it need one. backfilled is the last generation whose backfills are done.
+	generation, backfilled int64
+	// replacesCut is set if the deploy retires a store or an output.
+	replacesCut bool
+}
+
+// Manifest returns the app's next manifest.
+func (s *Succession) Manifest() *Manifest { return s.new }
+
+// Succeed derives the app's next manifest from the program's, by continuing the old manifest's ledger.
 //
-// old must exclude stores whose changelogs have been deleted, and is empty if the app had no state. If the two
+// The old manifest must exclude stores whose changelogs have been deleted, and is empty if the app had no state. If the two
 // structures differ, commits must be the previous program's final commits.
-func (m *Manifest) Succeed(old *Manifest, commits Commits) {
+func (c Change) Succeed(commits Commits) *Succession {
+	old, m := c.old, new(*c.new)
+	c.new = m
+	s := &Succession{Change: &c, commits: commits, backfilled: old.backfilled(commits)}
+	m.Repartitions = slices.Clone(m.Repartitions)
 	m.Ranks = keepRanks(m.Ranks, old.Ranks)
 	m.Ledger = Ledger{
 		Generation:   old.Generation,
+		LastCut:      old.LastCut,
 		Compacted:    merged(old.Compacted, m.Compacted),
 		Renewed:      old.Renewed.Union(commits.renewed()),
-		FormerFields: m.formerFields(old, commits),
-		KeptResults:  m.keptResults(old, commits),
+		FormerFields: s.formerFields(commits),
+		KeptResults:  s.keptResults(),
 		RebuiltTurns: old.RebuiltTurns,
 		RescaledTo:   old.RescaledTo,
 	}
 	for _, partitions := range commits { // checkpoints can outlive the manifest, in a reset or a restore
-		for _, c := range partitions {
-			m.Generation = max(m.Generation, c.Checkpoint.Work.Deployed.Backfilled)
+		for _, commit := range partitions {
+			m.Generation = max(m.Generation, commit.Checkpoint.Work.Deployed.Backfilled)
 		}
 	}
-	m.continuePreloads(old, commits)
-	m.continueInFlight(old, commits, m.Generation+1)
-
-	s := succession{old: old, new: m, commits: commits, generation: m.Generation + 1, backfilled: old.backfilled(commits)}
-	m.LastCut = old.LastCut
+	s.generation = m.Generation + 1
+	s.continuePreloads()
+	s.continueInFlight()
 	if topics := s.retiredTopics(); len(topics) > 0 {
 		s.replacesCut = true
 		m.LastCut = commits.cut(topics...)
@@ -40,16 +57,16 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 	s.retireStores()
 	s.retireTopics()
 	s.enterPlaces()
-	corrects := m.continueCorrections(old, commits)
-	resends := m.continueRestore(old)
+	corrects := s.continueCorrections()
+	resends := s.continueRestore()
 	m.sortOwn()
 
-	cutsOver := corrects || resends || len(m.ReplacedChangelogs()) > 0
+	cutsOver := corrects || resends || len(s.replacements) > 0
 	isNew := func(e Entry) bool { return e.Generation == s.generation }
 	hasPast := func(e Entry) bool {
 		return isNew(e) && (len(old.Stores) > 0 || e.MissedUntil != plan.NoTime || e.Rebuilt != NotRebuilt)
 	}
-	retiresStore := len(m.retires(old)) > 0 // a rollback must tell the dead letters from before this deploy from later ones
+	retiresStore := len(s.retires()) > 0 // a rollback must tell the dead letters from before this deploy from later ones
 	if cutsOver || retiresStore || slices.ContainsFunc(m.Entries, hasPast) {
 		m.Generation = s.generation
 	} else {
@@ -59,30 +76,21 @@ func (m *Manifest) Succeed(old *Manifest, commits Commits) {
 			}
 		}
 	}
-	m.continueRewind(old, commits)
-}
-
-// succession writes one deploy into the new manifest's ledger.
-type succession struct {
-	old, new *Manifest
-	commits  Commits
-	// generation is the deploy's number, should it need one. backfilled is the last generation whose backfills are done.
-	generation, backfilled int64
-	// replacesCut is set if the deploy retires a store or an output.
-	replacesCut bool
+	s.continueRewind()
+	return s
 }
 
 // retiredTopics returns the topics upstream of the stores and outputs that this deploy retires.
-func (s succession) retiredTopics() (topics []string) {
+func (s *Succession) retiredTopics() (topics []string) {
 	removed := slices.DeleteFunc(s.old.sinks(), func(sink *ManifestOperator) bool { return s.new.hasPlace(s.old.place(sink)) })
-	for _, o := range slices.Concat(s.new.retires(s.old), removed) {
+	for _, o := range slices.Concat(s.retires(), removed) {
 		topics = append(topics, s.old.topicsBefore(o)...)
 	}
 	return topics
 }
 
 // previous returns a place's entry from before the deploy, brought up to date with the tasks' backfills.
-func (s succession) previous(place string) Entry {
+func (s *Succession) previous(place string) Entry {
 	e := s.old.entry(place)
 	if e.Rebuilt == NotRebuilt && e.Generation <= s.backfilled {
 		e.Generation = 0
@@ -91,7 +99,7 @@ func (s succession) previous(place string) Entry {
 }
 
 // ended returns the entry of a place that the app doesn't write after this deploy.
-func (s succession) ended(place string) Entry {
+func (s *Succession) ended(place string) Entry {
 	e := s.previous(place)
 	if e.End != InUse {
 		if s.replacesCut {
@@ -112,10 +120,10 @@ func (s succession) ended(place string) Entry {
 }
 
 // retireStores records the earlier stores that the new program lacks or replaces.
-func (s succession) retireStores() {
+func (s *Succession) retireStores() {
 	m := s.new
 	for _, was := range slices.Concat(s.old.Stores, s.old.RetiredStores) {
-		isKept := find(m.Stores, was.Name) != nil && !m.isReplaced(was.Name)
+		isKept := find(m.Stores, was.Name) != nil && !s.isReplaced(was.Name)
 		retired := was
 		retired.Name = m.retiredName(&was)
 		if isKept || find(m.RetiredStores, retired.Name) != nil {
@@ -131,7 +139,7 @@ func (s succession) retireStores() {
 }
 
 // retireTopics records the earlier outputs and repartition topics that the new program lacks.
-func (s succession) retireTopics() {
+func (s *Succession) retireTopics() {
 	m := s.new
 	for _, output := range s.old.outputEntries() {
 		if !m.hasPlace(output.Place) {
@@ -146,7 +154,7 @@ func (s succession) retireTopics() {
 }
 
 // enterPlaces records the new program's stores and outputs.
-func (s succession) enterPlaces() {
+func (s *Succession) enterPlaces() {
 	m := s.new
 	for i := range m.Operators {
 		o := &m.Operators[i]
@@ -156,13 +164,13 @@ func (s succession) enterPlaces() {
 		e := m.completeEntry(o)
 		was := s.previous(e.Place)
 		switch {
-		case m.isRebuilt(o.Store), s.receivesHistory(o):
+		case s.isRebuilt(o.Store), s.receivesHistory(o):
 			e = s.rebuilt(o, e)
-		case m.isAdded(o, s.old):
+		case s.isAdded(o):
 			e = s.added(o, e)
 		default:
 			e = s.kept(was, e)
-			e.HadOtherTTL = m.hadOtherTTL(o.Store, s.old)
+			e.HadOtherTTL = s.hadOtherTTL(o.Store)
 			s.keepJoin(o, &e)
 		}
 		if e.Window == "" { // the topic still has the earlier keys
@@ -174,19 +182,19 @@ func (s succession) enterPlaces() {
 }
 
 // receivesHistory reports whether the deploy's rebuild has written an operator's output.
-func (s succession) receivesHistory(o *ManifestOperator) bool {
+func (s *Succession) receivesHistory(o *ManifestOperator) bool {
 	return o.WithHistory && !s.old.hasPlace(s.new.place(o)) && slices.ContainsFunc(s.new.inputsFeeding(o), s.commits.HasRead)
 }
 
-// rebuilt amends a complete entry for a place that the rebuild has filled. Only [Manifest.Adopt] learns whether the
+// rebuilt amends a complete entry for a place that the rebuild has filled. Only [Succession.Adopt] learns whether the
 // rebuild has covered all records.
-func (s succession) rebuilt(o *ManifestOperator, e Entry) Entry {
+func (s *Succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 	e.Rebuilt = SomeRecords
 	e.Generation = s.generation
-	if store := find(s.new.Stores, o.Store); store != nil {
-		e.MissedUntil = store.replacement.missingUntil
+	if s.isReplaced(o.Store) {
+		e.MissedUntil = s.replacements[o.Store].missingUntil
 	}
-	if s.new.isCaughtUp(o.Store) {
+	if s.isCaughtUp(o.Store) {
 		retired := s.old.entryOfPrevious(o.Store)
 		e.Rebuilt = cmp.Or(retired.Rebuilt, AllRecords) // until the verification finds a skipped record
 		e.Inputs = retired.Inputs
@@ -200,15 +208,15 @@ func (s succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 }
 
 // added amends a complete entry for a place that begins with this deploy.
-func (s succession) added(o *ManifestOperator, e Entry) Entry {
+func (s *Succession) added(o *ManifestOperator, e Entry) Entry {
 	m := s.new
 	reached := int64(plan.NoTime)
 	if slices.ContainsFunc(m.inputsFeeding(o), s.commits.HasRead) { // otherwise only other inputs have advanced a shared repartition topic
 		reached = s.commits.reached(m.topicsBefore(o))
 	}
-	reached = max(reached, s.commits.reached(m.droppedInputs(o, s.old)))
+	reached = max(reached, s.commits.reached(s.droppedInputs(o)))
 	e.Generation = s.generation
-	e.MissedUntil = m.missedUntil(o, s.old, reached)
+	e.MissedUntil = s.missedUntil(o, reached)
 
 	store := find(m.Stores, o.Store)
 	inheritsRows := store != nil && (store.Permanent || m.canBeFilled(o))
@@ -217,13 +225,13 @@ func (s succession) added(o *ManifestOperator, e Entry) Entry {
 }
 
 // isUnderWay reports whether the app has already processed some of an input's records.
-func (s succession) isUnderWay(in Input) bool {
+func (s *Succession) isUnderWay(in Input) bool {
 	hasAdvanced := s.commits.HasRead(in.Topic) && len(s.commits.cut(in.Topic)[in.Topic]) > 0
-	return hasAdvanced && !s.new.isRecreated(in.Topic, "source", s.old)
+	return hasAdvanced && !s.isRecreated(in.Topic, "source")
 }
 
 // kept amends a complete entry for a place that keeps its contents.
-func (s succession) kept(was, complete Entry) Entry {
+func (s *Succession) kept(was, complete Entry) Entry {
 	e := complete
 	e.Rebuilt = was.Rebuilt
 	e.Verified = was.Verified

@@ -15,34 +15,33 @@ import (
 // previous table's changelog. Both have the same keys if both tables are partitioned by Kafka's hash.
 
 // canSwitch reports whether an existing output gets other tables or joins, whose keys and tasks allow such a correction.
-func (m *Manifest) canSwitch(sink *ManifestOperator, old *Manifest) bool {
-	place := m.place(sink)
-	if len(m.sinksOf(place)) != 1 || len(old.sinksOf(place)) != 1 || !lacks(old.tablesBefore(place), m.tablesIn(place)) {
+func (c *Change) canSwitch(sink *ManifestOperator) bool {
+	place := c.new.place(sink)
+	if len(c.new.sinksOf(place)) != 1 || len(c.old.sinksOf(place)) != 1 || !lacks(c.old.tablesBefore(place), c.new.tablesIn(place)) {
 		return false
 	}
-	earlier := old.sinksOf(place)[0]
-	if m.previousTable(place, old) != nil || !m.writesPlainTables(sink) || !old.writesPlainTables(earlier) {
+	earlier := c.old.sinksOf(place)[0]
+	if c.previousTable(place) != nil || !c.new.writesPlainTables(sink) || !c.old.writesPlainTables(earlier) {
 		return false
 	}
-	c := &comparison{old: old, new: m}
-	for _, former := range old.tablesWrittenTo(earlier) {
-		for _, table := range m.tablesWrittenTo(sink) {
-			if c.whyNotCorrectable(table, sink, find(old.Stores, former.Store)) != "" {
+	for _, former := range c.old.tablesWrittenTo(earlier) {
+		for _, table := range c.new.tablesWrittenTo(sink) {
+			if c.whyNotCorrectable(table, sink, find(c.old.Stores, former.Store)) != "" {
 				return false
 			}
 		}
 	}
 	isWindowed := func(o *ManifestOperator) bool { return o.Past == prop.InWindows } // such keys are partitioned without their window
-	isFormerInput := func(topic string) bool { return slices.Contains(old.inputsFeeding(earlier), topic) }
-	mayMove := slices.ContainsFunc(m.inputsFeeding(sink), isFormerInput) && !slices.ContainsFunc(slices.Concat(old.feedersOf(place), m.feedersOf(place)), isWindowed)
-	return mayMove || m.staysInTasks(sink, old)
+	isFormerInput := func(topic string) bool { return slices.Contains(c.old.inputsFeeding(earlier), topic) }
+	mayMove := slices.ContainsFunc(c.new.inputsFeeding(sink), isFormerInput) && !slices.ContainsFunc(slices.Concat(c.old.feedersOf(place), c.new.feedersOf(place)), isWindowed)
+	return mayMove || c.staysInTasks(sink)
 }
 
 // staysInTasks reports whether either program has an output's previous and new tables in the same sub-topology.
-func (m *Manifest) staysInTasks(sink *ManifestOperator, old *Manifest) bool {
-	for _, former := range old.tablesWrittenTo(old.sinksOf(m.place(sink))[0]) {
-		for _, table := range m.tablesWrittenTo(sink) {
-			if m.shareTasks(former.Store, table.Store) || old.shareTasks(former.Store, table.Store) {
+func (c *Change) staysInTasks(sink *ManifestOperator) bool {
+	for _, former := range c.old.tablesWrittenTo(c.old.sinksOf(c.new.place(sink))[0]) {
+		for _, table := range c.new.tablesWrittenTo(sink) {
+			if c.new.shareTasks(former.Store, table.Store) || c.old.shareTasks(former.Store, table.Store) {
 				return true
 			}
 		}
@@ -53,7 +52,7 @@ func (m *Manifest) staysInTasks(sink *ManifestOperator, old *Manifest) bool {
 // switchedTasks adds a difference for each input whose partitioning matters because an output moves to other tasks.
 func (c *comparison) switchedTasks() {
 	for _, sink := range c.new.sinks() {
-		if !c.new.switches(sink, c.old) || c.new.staysInTasks(sink, c.old) {
+		if !c.switches(sink) || c.staysInTasks(sink) {
 			continue
 		}
 		for _, m := range []*Manifest{c.old, c.new} {
@@ -76,42 +75,42 @@ func (d Difference) NeedsKafkaHash() (input *ManifestTopic, refusal Difference) 
 }
 
 // writesPlainTables reports whether a sink receives only key-value tables, whose rows wait nowhere on their way.
-func (m *Manifest) writesPlainTables(sink *ManifestOperator) bool {
+func (d *Description) writesPlainTables(sink *ManifestOperator) bool {
 	waits := func(o *ManifestOperator) bool { return o.Role == prop.Repartition || o.onlyHolds() }
 	isSpecial := func(table *ManifestOperator) bool {
-		s := find(m.Stores, table.Store)
+		s := find(d.Stores, table.Store)
 		return s == nil || s.Kind != state.KeyValue.String() || table.CopyOf != ""
 	}
-	return !slices.ContainsFunc(m.pathTo(sink), waits) && !slices.ContainsFunc(m.tablesWrittenTo(sink), isSpecial)
+	return !slices.ContainsFunc(d.pathTo(sink), waits) && !slices.ContainsFunc(d.tablesWrittenTo(sink), isSpecial)
 }
 
 // shareTasks reports whether the program has two stores in the same sub-topology.
-func (m *Manifest) shareTasks(store, other string) bool {
-	a := find(m.Stores, store)
-	b := find(m.Stores, other)
+func (d *Description) shareTasks(store, other string) bool {
+	a := find(d.Stores, store)
+	b := find(d.Stores, other)
 	return a != nil && b != nil && slices.Equal(a.Sources, b.Sources)
 }
 
 // leadsToSwitchedOutput reports whether an existing output would lose or blank its rows while a new store is filled.
-func (c *comparison) leadsToSwitchedOutput(o *ManifestOperator) bool {
-	canSwitch := func(sink *ManifestOperator) bool { return c.new.canSwitch(sink, c.old) }
+func (c *Change) leadsToSwitchedOutput(o *ManifestOperator) bool {
+	canSwitch := func(sink *ManifestOperator) bool { return c.canSwitch(sink) }
 	return slices.ContainsFunc(c.new.beginTogether(o), func(table *ManifestOperator) bool {
 		return slices.ContainsFunc(c.existingOutputs(table), canSwitch)
 	})
 }
 
 // switches reports whether the deploy switches an output. For that, its tables must be complete at the cutover.
-func (m *Manifest) switches(sink *ManifestOperator, old *Manifest) bool {
-	return m.canSwitch(sink, old) && len(m.addedBefore(sink, old)) == 0
+func (c *Change) switches(sink *ManifestOperator) bool {
+	return c.canSwitch(sink) && len(c.addedBefore(sink)) == 0
 }
 
 // switchCorrections returns all corrections for an output that the deploy switches.
-func (m *Manifest) switchCorrections(sink *ManifestOperator, old *Manifest) (list []Correction) {
-	place := m.place(sink)
-	tables := m.tablesWrittenTo(sink)
-	for _, former := range old.tablesWrittenTo(old.sinksOf(place)[0]) {
-		if !m.writesRowsTo(former.Store, place) || m.discardsRows(former.Store) {
-			previous := m.nameAfterDeploy(find(old.Stores, former.Store))
+func (c *Change) switchCorrections(sink *ManifestOperator) (list []Correction) {
+	place := c.new.place(sink)
+	tables := c.new.tablesWrittenTo(sink)
+	for _, former := range c.old.tablesWrittenTo(c.old.sinksOf(place)[0]) {
+		if !c.new.writesRowsTo(former.Store, place) || c.discardsRows(former.Store) {
+			previous := c.nameAfterDeploy(find(c.old.Stores, former.Store))
 			list = append(list, Correction{Store: tables[0].Store, Output: place, Previous: previous, FormerKeys: true})
 		}
 	}
@@ -122,11 +121,11 @@ func (m *Manifest) switchCorrections(sink *ManifestOperator, old *Manifest) (lis
 }
 
 // writesRowsTo reports whether the program has a store that can correct an output.
-func (m *Manifest) writesRowsTo(store, place string) bool {
-	s := find(m.Stores, store)
+func (d *Description) writesRowsTo(store, place string) bool {
+	s := find(d.Stores, store)
 	if s == nil {
 		return false
 	}
-	sinks := m.correctedFrom(find(m.Operators, s.Operator))
-	return slices.ContainsFunc(sinks, func(sink *ManifestOperator) bool { return m.place(sink) == place })
+	sinks := d.correctedFrom(find(d.Operators, s.Operator))
+	return slices.ContainsFunc(sinks, func(sink *ManifestOperator) bool { return d.place(sink) == place })
 }

@@ -105,9 +105,9 @@ func (h *History) FindTruncations(rebuilt Commits) {
 func (r *Rebuild) Truncations() map[string][]Truncation { return r.compared.history.Truncations }
 
 // NeedsAllOf returns [plan.Deployment.NeedsAllOf]. It leaves out the inputs whose loss has been accepted already.
-func (m *Manifest) NeedsAllOf(isAccepted func(topic string) bool) (inputs []string) {
-	for _, t := range m.Topics {
-		if t.Role == "source" && !t.Compacted && !isAccepted(t.Topic) && len(m.Gaps(map[string]Loss{t.Topic: {Beginning: true}})) > 0 {
+func (d *Description) NeedsAllOf(isAccepted func(topic string) bool) (inputs []string) {
+	for _, t := range d.Topics {
+		if t.Role == "source" && !t.Compacted && !isAccepted(t.Topic) && len(d.Gaps(map[string]Loss{t.Topic: {Beginning: true}})) > 0 {
 			inputs = append(inputs, t.Topic)
 		}
 	}
@@ -125,13 +125,13 @@ func (r *Rebuild) AcceptsLossIn(topic string) bool {
 }
 
 // incomplete implements [plan.Deployment.Incomplete].
-func (m *Manifest) incomplete(topic string, until int64) map[string]int64 {
+func (d *Description) incomplete(topic string, until int64) map[string]int64 {
 	stores := map[string]int64{}
-	for _, o := range m.storeOperators() {
-		if !m.hasWindows(find(m.Stores, o.Store)) || !slices.Contains(m.topicsBefore(o), topic) {
+	for _, o := range d.storeOperators() {
+		if !d.hasWindows(find(d.Stores, o.Store)) || !slices.Contains(d.topicsBefore(o), topic) {
 			continue
 		}
-		if time := m.latestMissing(o, lostUntil(until, m.inputsFeeding(o))); time != plan.NoTime {
+		if time := d.latestMissing(o, lostUntil(until, d.inputsFeeding(o))); time != plan.NoTime {
 			stores[o.Store] = time
 		}
 	}
@@ -148,10 +148,10 @@ func lostUntil(time int64, topics []string) map[string][]Truncation {
 }
 
 // addedWindows returns the operators that need complete windows and whose stores begin empty.
-func (m *Manifest) addedWindows(old *Manifest) (added []*ManifestOperator) {
-	for i := range m.Operators {
-		o := &m.Operators[i]
-		if s := find(m.Stores, o.Store); s != nil && !s.Permanent && m.hasWindows(s) && m.isAdded(o, old) {
+func (s *Succession) addedWindows() (added []*ManifestOperator) {
+	for i := range s.new.Operators {
+		o := &s.new.Operators[i]
+		if store := find(s.new.Stores, o.Store); store != nil && !store.Permanent && s.new.hasWindows(store) && s.isAdded(o) {
 			added = append(added, o)
 		}
 	}
@@ -159,17 +159,17 @@ func (m *Manifest) addedWindows(old *Manifest) (added []*ManifestOperator) {
 }
 
 // LeaveOutTruncated makes the stores that begin empty leave out every window that may lack a lost record, and returns
-// their operators. lost has the truncated partitions by topic. Call it on a program's manifest, after [Manifest.Succeed].
-func (m *Manifest) LeaveOutTruncated(old *Manifest, lost map[string][]Truncation) (affected []*ManifestOperator) {
-	for _, o := range m.addedWindows(old) {
-		time := m.latestMissing(o, lost)
+// their operators. lost has the truncated partitions by topic.
+func (s *Succession) LeaveOutTruncated(lost map[string][]Truncation) (affected []*ManifestOperator) {
+	for _, o := range s.addedWindows() {
+		time := s.new.latestMissing(o, lost)
 		if time == plan.NoTime {
 			continue
 		}
 		affected = append(affected, o)
-		e := m.entry(m.place(o))
+		e := s.new.entry(s.new.place(o))
 		e.MissedUntil = max(e.MissedUntil, time)
-		m.put(e)
+		s.new.put(e)
 	}
 	return affected
 }
@@ -177,9 +177,9 @@ func (m *Manifest) LeaveOutTruncated(old *Manifest, lost map[string][]Truncation
 // latestMissing returns the latest event time at which a windowed operator may miss a record, or plan.NoTime. It misses
 // the lost records themselves, and the results that upstream windows leave out. While a Distinct warms up, it can also let duplicates
 // through, so its results don't count either.
-func (m *Manifest) latestMissing(o *ManifestOperator, lost map[string][]Truncation) int64 {
+func (d *Description) latestMissing(o *ManifestOperator, lost map[string][]Truncation) int64 {
 	isWindowed := func(o *ManifestOperator) bool { return o.Past == prop.InWindows && o.Windows != nil }
-	upstream := m.walk(o.senders(), func(from *ManifestOperator) []string {
+	upstream := d.walk(o.senders(), func(from *ManifestOperator) []string {
 		if isWindowed(from) {
 			return nil
 		}
@@ -196,7 +196,7 @@ func (m *Manifest) latestMissing(o *ManifestOperator, lost map[string][]Truncati
 				latest = max(latest, t.latestLost(o.Windows))
 			}
 		} else if isWindowed(from) {
-			if missing := m.latestMissing(from, lost); missing != plan.NoTime {
+			if missing := d.latestMissing(from, lost); missing != plan.NoTime {
 				latest = max(latest, from.Windows.Reach(missing))
 			}
 		}

@@ -54,7 +54,7 @@ func (t *ManifestTopic) contents(later *ManifestTopic) contents {
 
 // typeComparison compares the contents of one store or internal topic.
 type typeComparison struct {
-	*comparison
+	*differenceList
 	// prefix is prepended to each message.
 	operator, topic, prefix string
 	// drains is set for a topic, where records in an old format stop mattering once they have been read.
@@ -65,6 +65,13 @@ type typeComparison struct {
 	dropsFields bool
 	// nextMigration is the lowest version to suggest for a migration.
 	nextMigration int
+}
+
+// typeChanges returns the differences between the formats of two stores.
+func typeChanges(was, now contents) []Difference {
+	c := typeComparison{differenceList: &differenceList{}}
+	c.compare(was, now)
+	return c.found
 }
 
 func (c typeComparison) compare(was, now contents) {
@@ -212,13 +219,13 @@ func (m *Manifest) FormatConflicts(stored *Manifest) []Difference {
 	if stored == nil {
 		return nil
 	}
-	outputs := &comparison{old: stored, new: m}
+	outputs := &comparison{Change: NewChange(stored, m)}
 	outputs.resizedOutputs()
 	return append(m.unreadablePermanentStores(stored), outputs.found...)
 }
 
 func (m *Manifest) unreadablePermanentStores(stored *Manifest) (unreadable []Difference) {
-	c := &comparison{old: stored, new: m}
+	c := &differenceList{}
 	previous := stored.Stores
 	for _, now := range m.Stores {
 		i := slices.IndexFunc(previous, func(was ManifestStore) bool { return was.Changelog == now.Changelog })
@@ -226,7 +233,7 @@ func (m *Manifest) unreadablePermanentStores(stored *Manifest) (unreadable []Dif
 			continue
 		}
 		prefix := fmt.Sprintf("store %q is Permanent, so even a reset keeps its rows: ", now.Name)
-		typeComparison{comparison: c, operator: now.Operator, topic: now.Changelog, prefix: prefix, takesNewFields: true}.
+		typeComparison{differenceList: c, operator: now.Operator, topic: now.Changelog, prefix: prefix, takesNewFields: true}.
 			compare(previous[i].contents(), now.contents())
 	}
 	for _, d := range c.found {
@@ -238,7 +245,7 @@ func (m *Manifest) unreadablePermanentStores(stored *Manifest) (unreadable []Dif
 	return unreadable
 }
 
-// FirstPredecessor returns the argument for [Manifest.Succeed] if an app has no plan yet. It passes on the formats that a
+// FirstPredecessor returns the argument for [Change.From] if an app has no plan yet. It passes on the formats that a
 // reset has saved, so that a later deploy can check the stores and outputs that m doesn't use. saved may be nil.
 func (m *Manifest) FirstPredecessor(saved *Manifest) *Manifest {
 	predecessor := &Manifest{App: m.App}

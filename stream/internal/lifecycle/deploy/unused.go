@@ -29,9 +29,9 @@ func (m *Manifest) isPermanent(topic string) bool {
 }
 
 // Uses reports whether the program reads or writes a topic.
-func (m *Manifest) Uses(topic string) bool {
-	isChangelog := slices.ContainsFunc(m.Stores, func(s ManifestStore) bool { return s.Changelog == topic })
-	return isChangelog || find(m.Repartitions, topic) != nil || find(m.Topics, topic) != nil || slices.Contains(m.Globals, topic)
+func (d *Description) Uses(topic string) bool {
+	isChangelog := slices.ContainsFunc(d.Stores, func(s ManifestStore) bool { return s.Changelog == topic })
+	return isChangelog || find(d.Repartitions, topic) != nil || find(d.Topics, topic) != nil || slices.Contains(d.Globals, topic)
 }
 
 // CountsAsLag reports whether unread records in a topic are work that the app still has to do. An app keeps its
@@ -47,7 +47,7 @@ func (m *Manifest) CountsAsLag(topic string) bool {
 
 // LeftRowsInTarget reports whether a topic belongs to a removed sink that wrote a table. Deleting such a topic tells
 // Leat that the target has been emptied, so a re-added sink would no longer be checked for stale rows.
-func (m *Manifest) LeftRowsInTarget(sinkTopic string) bool {
-	output := m.retired("topic " + sinkTopic)
+func (l *Ledger) LeftRowsInTarget(sinkTopic string) bool {
+	output := l.retired("topic " + sinkTopic)
 	return output != nil && output.Table != ""
 }

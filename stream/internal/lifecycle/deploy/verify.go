@@ -152,11 +152,11 @@ func (c *comparison) advised(refusals []Difference, findings map[string]*Finding
 // the rebuild begins, so this can affect more windows than the plan has announced.
 func (c *comparison) describeExpiredInput(o *ManifestOperator) string {
 	was, now := c.definitions(o)
-	if was == nil || c.decisions[o.Store].Action != Replay || now.replacement.missingUntil == plan.NoTime {
+	if was == nil || c.decisions[o.Store].Action != Replay || c.replacements[now.Name].missingUntil == plan.NoTime {
 		return ""
 	}
 	return fmt.Sprintf("%s: the windows until %s aren't recomputed, because retention has deleted some of their input",
-		o.Store, plan.TimeText(o.Windows.PartialUntil(now.replacement.missingUntil)))
+		o.Store, plan.TimeText(o.Windows.PartialUntil(c.replacements[now.Name].missingUntil)))
 }
 
 // storesWith returns the operators whose stores get one of some actions.
@@ -174,7 +174,7 @@ func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference
 	if c.decisions[o.Store].Action == Refill {
 		consents = len(c.choosers(o, plan.FromRetained)) > 0
 	}
-	if consents || find(c.old.Stores, o.Store) == nil || c.new.isCaughtUp(o.Store) || c.includesRetiredRecords(o, f.Failed) {
+	if consents || find(c.old.Stores, o.Store) == nil || c.isCaughtUp(o.Store) || c.includesRetiredRecords(o, f.Failed) {
 		return Difference{}, false
 	}
 	d := Difference{Class: Incompatible, Reason: LostRecords, Operator: o.Name, store: o.Store, depth: c.new.depth(o)}
@@ -241,15 +241,9 @@ func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
 }
 
 // hasOtherType reports whether the values in an operator's existing store change their type, without a migration.
-func (c *comparison) hasOtherType(o *ManifestOperator) bool {
-	was := find(c.old.Stores, o.Store)
-	if was == nil {
-		return false
-	}
-	types := &comparison{old: c.old, new: c.new}
-	now := find(c.new.Stores, o.Store)
-	typeComparison{comparison: types}.compare(c.storedContents(was, now), now.contents())
-	return ClassOf(types.found) == Incompatible
+func (c *Change) hasOtherType(o *ManifestOperator) bool {
+	was, now := find(c.old.Stores, o.Store), find(c.new.Stores, o.Store)
+	return was != nil && ClassOf(typeChanges(c.storedContents(was, now), now.contents())) == Incompatible
 }
 
 // Tables describes the rebuilt stores whose rows can be compared with their predecessors', and the collectors' stores.
@@ -268,7 +262,7 @@ func (r *Rebuild) Tables() (tables []rowdiff.Table) {
 			Values:     [2]plan.StoredType{rowdiff.Previous: was.valueTypes()[0], rowdiff.Rebuilt: now.valueTypes()[0]},
 		}
 		if t.Kind.Expires() && o.Windows != nil {
-			incomplete := max(c.old.entry(storePlace(o.Store)).MissedUntil, now.replacement.missingUntil)
+			incomplete := max(c.old.entry(storePlace(o.Store)).MissedUntil, c.replacements[now.Name].missingUntil)
 			t.WindowsAfter = o.Windows.PartialUntil(incomplete)
 		}
 		tables = append(tables, t)
@@ -284,11 +278,11 @@ func (c *comparison) hasFleetingRows(o *ManifestOperator) bool {
 }
 
 // haveSameLayout reports whether two stores have their rows under the same keys, with one plain value in each.
-func (c *comparison) haveSameLayout(was, now *ManifestStore) bool {
+func (c *Change) haveSameLayout(was, now *ManifestStore) bool {
 	isPlain := func(s *ManifestStore) bool {
 		return len(s.valueTypes()) == 1 && layout(s.Value, s.Types) == ""
 	}
-	hasSameKeys := was.Kind == now.Kind && was.Partitions == now.Partitions && !c.hasOtherKeys(was, now) && c.repartitionedInput(was) == ""
+	hasSameKeys := was.Kind == now.Kind && was.Partitions == now.Partitions && !hasOtherKeys(was, now) && c.repartitionedInput(was) == ""
 	return hasSameKeys && was.Layout == now.Layout && isPlain(was) && isPlain(now)
 }
 
@@ -297,17 +291,17 @@ func (s *ManifestStore) valueTypes() []plan.StoredType {
 }
 
 // adoptFindings records a verification's findings, by store.
-func (m *Manifest) adoptFindings(findings map[string]*Finding) {
+func (s *Succession) adoptFindings(findings map[string]*Finding) {
 	for store, f := range findings {
-		e := m.entry(storePlace(store))
+		e := s.new.entry(storePlace(store))
 		e.Verified = f
 		if f.Skipped > 0 {
 			e.Rebuilt = SomeRecords
 		}
 		e.MissedUntil = max(e.MissedUntil, f.MissedUntil)
-		m.put(e)
+		s.new.put(e)
 		if f.Withheld != "" {
-			m.withhold(store)
+			s.new.withhold(store)
 		}
 	}
 }

@@ -33,21 +33,21 @@ func versionsOf(operators []*ManifestOperator) (versions []Version) {
 }
 
 // noteVersions derives [ManifestStore.Versions] from the operators.
-func (m *Manifest) noteVersions() {
-	for i := range m.Stores {
-		s := &m.Stores[i]
-		s.Versions = versionsOf(m.walk([]string{s.Operator}, m.feeders))
+func (d draft) noteVersions() {
+	for i := range d.Stores {
+		s := &d.Stores[i]
+		s.Versions = versionsOf(d.walk([]string{s.Operator}, d.feeders))
 	}
 }
 
 // partsOf returns the operators that share o's options. A foreign-key join compiles to several operators, but the user knows
 // only one name and declares only one version.
-func (m *Manifest) partsOf(o *ManifestOperator) []*ManifestOperator {
+func (d *Description) partsOf(o *ManifestOperator) []*ManifestOperator {
 	if o.Store == "" {
 		return []*ManifestOperator{o}
 	}
-	declared := find(m.Stores, o.Store).durableName()
-	return slices.DeleteFunc(m.storeOperators(), func(part *ManifestOperator) bool { return find(m.Stores, part.Store).durableName() != declared })
+	declared := find(d.Stores, o.Store).durableName()
+	return slices.DeleteFunc(d.storeOperators(), func(part *ManifestOperator) bool { return find(d.Stores, part.Store).durableName() != declared })
 }
 
 // ownVersions returns the versions declared on the store's own operator, as opposed to upstream.
@@ -88,7 +88,7 @@ func (c *comparison) choosers(o *ManifestOperator, past plan.Past) []*ManifestOp
 
 // isLeftover reports whether an operator's FromNow or FromRetained option was already in the previous program,
 // perhaps under another operator name.
-func (c *comparison) isLeftover(chooser *ManifestOperator) bool {
+func (c *Change) isLeftover(chooser *ManifestOperator) bool {
 	if was := find(c.old.Stores, chooser.Store); was != nil {
 		return slices.Contains(was.Versions, chooser.version())
 	}
@@ -107,7 +107,7 @@ func (c *comparison) isLeftover(chooser *ManifestOperator) bool {
 }
 
 // owns reports whether an operator's options apply to a store: the store is its own, or one that it uses as a processor.
-func (m *Manifest) owns(o, store *ManifestOperator) bool {
+func (d *Description) owns(o, store *ManifestOperator) bool {
 	return o == store || (store.Role == prop.Store && slices.Contains(o.Inputs, store.Name))
 }
 
@@ -144,7 +144,7 @@ func (c *comparison) hasNewVersion(was, now *ManifestStore) bool {
 
 // followsKeptTable reports whether a store must agree with the rows of a table that isn't rebuilt with it. It would
 // disagree if it were rebuilt from only a part of that table's input.
-func (c *comparison) followsKeptTable(o *ManifestOperator, rebuilt []*ManifestOperator) bool {
+func (c *Change) followsKeptTable(o *ManifestOperator, rebuilt []*ManifestOperator) bool {
 	isKept := func(from *ManifestOperator) bool {
 		return !slices.Contains(rebuilt, from) || c.followsKeptTable(from, rebuilt)
 	}
@@ -152,7 +152,7 @@ func (c *comparison) followsKeptTable(o *ManifestOperator, rebuilt []*ManifestOp
 }
 
 // nextVersion returns the version number that an operator needs for FromNow or FromRetained to take effect.
-func (c *comparison) nextVersion(o *ManifestOperator) int {
+func (c *Change) nextVersion(o *ManifestOperator) int {
 	number := o.version().Number
 	was := find(c.old.Stores, o.Store)
 	if was == nil && o.VersionPast == plan.Exactly {

@@ -45,12 +45,12 @@ func (p Place) Drains() bool { return p.Store == nil || p.Store.Holds == prop.Ho
 func (p Place) isPermanent() bool { return p.Store != nil && p.Store.Permanent }
 
 // Places returns the plan's internal topics and stores in which records can wait.
-func (m *Manifest) Places() (places []Place) {
-	for _, t := range m.Repartitions {
+func (d *Description) Places() (places []Place) {
+	for _, t := range d.Repartitions {
 		places = append(places, Place{Operator: t.Operator, Topic: t.Topic})
 	}
-	for i := range m.Stores {
-		s := &m.Stores[i]
+	for i := range d.Stores {
+		s := &d.Stores[i]
 		if s.Holds != prop.HoldsNothing {
 			places = append(places, Place{s.Operator, s.Changelog, s})
 		}
@@ -59,8 +59,8 @@ func (m *Manifest) Places() (places []Place) {
 }
 
 // DrainablePlaces returns the places that a drain empties.
-func (m *Manifest) DrainablePlaces() []Place {
-	return slices.DeleteFunc(m.Places(), func(p Place) bool { return !p.Drains() })
+func (d *Description) DrainablePlaces() []Place {
+	return slices.DeleteFunc(d.Places(), func(p Place) bool { return !p.Drains() })
 }
 
 // Abandons reports whether the change would lose the records waiting in p.
@@ -209,14 +209,14 @@ func (p Place) waysToRemove() []Choice {
 
 // StateByInput maps each input topic to the operators whose state is computed from it. A queue or an internal topic
 // counts as state only if it is listed in waiting.
-func (m *Manifest) StateByInput(waiting []Place) map[string][]string {
+func (d *Description) StateByInput(waiting []Place) map[string][]string {
 	state := map[string][]string{}
-	for _, o := range m.Operators {
-		computed := o.State == prop.FromInputs && (o.Store == "" || find(m.Stores, o.Store) != nil) // Forget may have removed the store
+	for _, o := range d.Operators {
+		computed := o.State == prop.FromInputs && (o.Store == "" || find(d.Stores, o.Store) != nil) // Forget may have removed the store
 		if !computed && !slices.ContainsFunc(waiting, func(p Place) bool { return p.Operator == o.Name }) {
 			continue
 		}
-		for _, topic := range m.inputsReadAgain(o.Name) {
+		for _, topic := range d.inputsReadAgain(o.Name) {
 			state[topic] = append(state[topic], o.Name)
 		}
 	}
@@ -224,9 +224,9 @@ func (m *Manifest) StateByInput(waiting []Place) map[string][]string {
 }
 
 // inputsReadAgain returns the input topics upstream of an operator, except those whose offsets a reset preserves.
-func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
-	for _, from := range m.walk([]string{operator}, func(o *ManifestOperator) []string { return o.Inputs }) {
-		if from.Role == prop.Source && !m.Continues(from.Topic) {
+func (d *Description) inputsReadAgain(operator string) (topics []string) {
+	for _, from := range d.walk([]string{operator}, func(o *ManifestOperator) []string { return o.Inputs }) {
+		if from.Role == prop.Source && !d.Continues(from.Topic) {
 			topics = append(topics, from.Topic)
 		}
 	}
@@ -234,16 +234,16 @@ func (m *Manifest) inputsReadAgain(operator string) (topics []string) {
 }
 
 // Outputs lists the outputs that the app will write again after a reset, such as "topic totals" and "sink orders".
-func (m *Manifest) Outputs() (outputs []string) {
-	for _, t := range m.Topics {
+func (d *Description) Outputs() (outputs []string) {
+	for _, t := range d.Topics {
 		writesAgain := func(o ManifestOperator) bool { // a topic can have more writers than t.Operator
-			return (o.Name == t.Operator || (o.Role == prop.Sink && o.Topic == t.Topic)) && len(m.inputsReadAgain(o.Name)) > 0
+			return (o.Name == t.Operator || (o.Role == prop.Sink && o.Topic == t.Topic)) && len(d.inputsReadAgain(o.Name)) > 0
 		}
-		if t.Role == "sink" && slices.ContainsFunc(m.Operators, writesAgain) {
+		if t.Role == "sink" && slices.ContainsFunc(d.Operators, writesAgain) {
 			outputs = append(outputs, "topic "+t.Topic)
 		}
 	}
-	for _, t := range m.Repartitions {
+	for _, t := range d.Repartitions {
 		if t.Role == "sink" {
 			outputs = append(outputs, "sink "+t.Operator)
 		}

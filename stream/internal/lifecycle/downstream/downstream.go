@@ -2,7 +2,7 @@
 // from repeating calls.
 //
 // It reads the manifests of the cluster's apps, and follows the repeated results from app to app until an operator
-// accumulates them; see [deploy.Manifest.RepeatsFrom]. It can't see other Kafka consumers, or apps whose plan topics the
+// accumulates them; see [deploy.Description.RepeatsFrom]. It can't see other Kafka consumers, or apps whose plan topics the
 // client may not describe.
 package downstream
 

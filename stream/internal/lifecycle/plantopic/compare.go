@@ -71,7 +71,7 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 		err = noteInFlight(ctx, c, compared)
 	}
 	if serving > 0 { // a running program finishes its records in flight before it hands over
-		compared.Program.LeftInFlight = nil
+		compared.Change.LeftInFlight = nil
 	}
 	if err == nil && !o.Admitted && compared.NeedsRollbackVerdict() {
 		err = judgeRollback(ctx, c, compared, history, o)

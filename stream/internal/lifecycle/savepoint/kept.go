@@ -133,7 +133,7 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 	return &m
 }
 
-// outputs lists the topics and sinks that a plan's rewound parts write to, in the format of [deploy.Manifest.Outputs].
+// outputs lists the topics and sinks that a plan's rewound parts write to, in the format of [deploy.Description.Outputs].
 func (k kept) outputs(m *deploy.Manifest) (outputs []string) {
 	for i, t := range slices.Concat(m.Topics, m.Repartitions) {
 		switch {

@@ -137,11 +137,14 @@ type verdict struct {
 	// record is the app's record, and encoded is the manifest to write. That equals the record's if nothing has changed.
 	record  transition.Record
 	encoded []byte
-	// restructures is set if the new manifest must be recorded before any task can run. See [deploy.Manifest.Structure].
+	// restructures is set if the new manifest must be recorded before any task can run. See [deploy.Description.Structure].
 	restructures bool
 	differences  []deploy.Difference
 	manifest     *deploy.Manifest
 	deployment   *plan.Deployment
+	// change leads to the program, and succession has recorded that change in manifest.
+	change     *deploy.Change
+	succession *deploy.Succession
 	// needsAllOf is [plan.Deployment.NeedsAllOf].
 	needsAllOf []string
 	// previous is the manifest from which this one takes over, and commits are the offsets at that moment.
@@ -182,7 +185,8 @@ func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy
 	if err != nil {
 		return v, err
 	}
-	if err := c.checkRestore(ctx, old, mine, commits); err != nil {
+	v.change = v.change.From(old)
+	if err := c.checkRestore(ctx, old, v.change, commits); err != nil {
 		return v, err
 	}
 	if v.restructures && admitted {
@@ -190,11 +194,11 @@ func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy
 			return v, err
 		}
 	}
-	mine.Succeed(old, commits)
-	mine.NoteAcceptedDuplicates(old, c.cfg.AcceptDuplicatesIn)
-	mine.NoteHandoverTime(c.cfg.Now())
+	v.succession = v.change.Succeed(commits)
+	v.succession.NoteHandover(c.cfg.Now(), c.cfg.AcceptDuplicatesIn)
+	v.manifest = v.succession.Manifest()
 	if admitted {
-		if err := c.leaveOutTruncated(ctx, old, mine, commits); err != nil {
+		if err := c.leaveOutTruncated(ctx, v.succession, commits); err != nil {
 			return v, err
 		}
 	}
@@ -250,10 +254,8 @@ func (c *Checker) compareOnce(ctx context.Context, old, program *deploy.Manifest
 
 // take applies a comparison to the verdict, and returns an error if the program must not run.
 func (v *verdict) take(compared *deploy.Comparison) error {
-	v.manifest.Stores = compared.Program.Stores
-	v.manifest.Repartitions = compared.Program.Repartitions
-	v.manifest.Collected = compared.Program.Collected
-	v.manifest.LeftInFlight = compared.Program.LeftInFlight
+	v.manifest = compared.Program
+	v.change = compared.Change
 	v.rebuild = compared.Rebuild
 	v.serving = compared.Running
 	v.differences = compared.Differences

@@ -129,7 +129,7 @@ func (h *History) compareHistory(ctx context.Context, compared *deploy.Compariso
 		err = h.CheckOffsets(ctx)
 	}
 	if err == nil {
-		err = h.checkRestore(ctx, compared.Running, compared.Program, commits)
+		err = h.checkRestore(ctx, compared.Running, compared.Change, commits)
 	}
 	if _, refused := errors.AsType[*report.HistoryError](err); refused || errors.Is(err, ErrOffsetsForgotten) {
 		compared.Refuse(err.Error())

@@ -133,7 +133,7 @@ func (d *Deployer) createBeforeManifest(ctx context.Context, v *verdict) error {
 	if err := d.CreatePlanTopic(ctx); err != nil {
 		return err
 	}
-	needed := v.manifest.ReplacedChangelogs()
+	needed := v.change.ReplacedChangelogs()
 	if v.previous.IsRecorded() {
 		existing := v.previous.OwnTopics()
 		needed = slices.DeleteFunc(v.manifest.OwnTopics(), func(topic string) bool { return slices.Contains(existing, topic) })
@@ -143,10 +143,10 @@ func (d *Deployer) createBeforeManifest(ctx context.Context, v *verdict) error {
 }
 
 func (d *Deployer) logConsequences(v *verdict) {
-	if v.manifest.RestoredTo != "" {
+	if v.change.RestoredTo != "" {
 		d.log.Info().Msg("the cluster was restored from a backup, and the app continues from that instant")
 	}
-	if outputs := v.manifest.UncorrectedOutputs(v.previous, v.commits); len(outputs) > 0 {
+	if outputs := v.succession.UncorrectedOutputs(); len(outputs) > 0 {
 		d.log.Warn().Strs("outputs", outputs).Msg("these outputs keep their outdated rows, because their tables' keys, partitions or inputs " +
 			"differ from those before the reset or restore: for an exact copy, write the table to a new topic or sink")
 	}

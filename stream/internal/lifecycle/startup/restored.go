@@ -21,9 +21,9 @@ import (
 // that touches other systems doesn't start until the operator has confirmed. The first process that runs records the
 // restore in the ledger (see [deploy.Restore]), and no other process asks again.
 
-// checkRestore sets program.RestoredTo if the app has yet to run on a restored cluster. It returns a [report.HistoryError]
+// checkRestore sets change.RestoredTo if the app has yet to run on a restored cluster. It returns a [report.HistoryError]
 // if that needs the operator's confirmation.
-func (e *env) checkRestore(ctx context.Context, old, program *deploy.Manifest, commits deploy.Commits) error {
+func (e *env) checkRestore(ctx context.Context, old *deploy.Manifest, change *deploy.Change, commits deploy.Commits) error {
 	if e.cfg.Follower != nil { // a rebuild has no effects, and its app has made this check
 		return nil
 	}
@@ -38,8 +38,8 @@ func (e *env) checkRestore(ctx context.Context, old, program *deploy.Manifest, c
 	if err := e.checkRestoredOffsets(ctx, old, commits); err != nil {
 		return err
 	}
-	program.RestoredTo = cluster
-	consequences := e.consequencesOfRestore(old, program)
+	change.RestoredTo = cluster
+	consequences := e.consequencesOfRestore(change)
 	if len(consequences) == 0 || e.cfg.AcceptLostRecords {
 		return nil
 	}
@@ -122,7 +122,7 @@ func (e *env) findRestore(ctx context.Context, cluster string, commits deploy.Co
 }
 
 // consequencesOfRestore says what may be repeated or lost in each system that the program touches.
-func (e *env) consequencesOfRestore(old, program *deploy.Manifest) (lines []string) {
+func (e *env) consequencesOfRestore(change *deploy.Change) (lines []string) {
 	p := e.topics.Plan()
 	for _, feed := range p.Feeds {
 		if feed.IsLocal() { // standard input isn't another system
@@ -130,7 +130,7 @@ func (e *env) consequencesOfRestore(old, program *deploy.Manifest) (lines []stri
 		}
 		lines = append(lines, fmt.Sprintf("Source %q %s.", feed.Name, feed.AfterRestore()))
 	}
-	convergences := program.Convergences(old)
+	convergences := change.Convergences()
 	for _, sub := range p.SubTopologies {
 		for _, sink := range sub.Sinks {
 			if sink.Target != nil {
@@ -144,7 +144,7 @@ func (e *env) consequencesOfRestore(old, program *deploy.Manifest) (lines []stri
 				"it began later, and may make them again with new IDs.", entity.Name))
 		}
 	}
-	for _, o := range program.Operators {
+	for _, o := range e.topics.Manifest().Operators {
 		if o.Role != prop.Sink && (o.Calls == prop.ForEffects || o.Calls == prop.ForAnswers) {
 			lines = append(lines, fmt.Sprintf("Operator %q will repeat its calls for the records that it had not finished by then.", o.Name))
 		}

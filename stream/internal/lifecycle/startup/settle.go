@@ -87,7 +87,7 @@ func (d *Deployer) IsRescaling() bool { return d.rescales && !d.result.IsSettled
 // NeedsHandover reports whether the process can't simply begin in a vacant app, because its changelogs are incomplete.
 func (d *Deployer) NeedsHandover() bool { return d.IsRebuilding() || d.IsRescaling() }
 
-// programID hashes the sub-topologies, their source topics and the [deploy.Manifest.Structure].
+// programID hashes the sub-topologies, their source topics and the [deploy.Description.Structure].
 func programID(p *plan.Physical, app string) string {
 	h := fnv.New64a()
 	for i := range p.SubTopologies {

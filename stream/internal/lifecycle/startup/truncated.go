@@ -15,7 +15,7 @@ import (
 // leaveOutTruncated makes a rebuild, or an app that was reset, skip the windows whose input retention has partly
 // deleted. Recomputing them would replace correct results with wrong ones. The tasks themselves deal with records that are
 // deleted later.
-func (c *Checker) leaveOutTruncated(ctx context.Context, old, mine *deploy.Manifest, commits deploy.Commits) error {
+func (c *Checker) leaveOutTruncated(ctx context.Context, next *deploy.Succession, commits deploy.Commits) error {
 	var lost map[string][]deploy.Truncation
 	var seeds deploy.Seeds
 	if f := c.cfg.Follower; f != nil {
@@ -28,9 +28,9 @@ func (c *Checker) leaveOutTruncated(ctx context.Context, old, mine *deploy.Manif
 		}
 		lost = commits.Truncations(starts, nil)
 	}
-	for _, o := range mine.LeaveOutTruncated(old, lost) {
+	for _, o := range next.LeaveOutTruncated(lost) {
 		if !seeds.Has(o.Store) {
-			until := o.Windows.PartialUntil(mine.Deployment().Began[o.Store])
+			until := o.Windows.PartialUntil(next.Manifest().Deployment().Began[o.Store])
 			c.log.Warn().Str("operator", o.Name).Str("until", plan.TimeText(until)).
 				Msg("an input has lost its oldest records, so the windows that begin at or before this time are left out and keep their previous results")
 		}

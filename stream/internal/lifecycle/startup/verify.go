@@ -191,6 +191,6 @@ func (d *Deployer) adoptRebuild(ctx context.Context, v *verdict, outcome deploy.
 		d.log.WithLevel(level).Msg("verified the rebuilt store " + line)
 	}
 	outcome.Findings = result.Findings
-	v.manifest.Adopt(outcome, v.previous, v.commits)
+	v.succession.Adopt(outcome)
 	return v.deriveFromManifest()
 }

@@ -72,9 +72,10 @@ func TestWindowsLeaveOutWhatUpstreamWindowsLack(t *testing.T) {
 		countIn(other, "complete", topology.Tumbling(time.Minute)).To(out)
 	})
 	lost := map[string][]deploy.Truncation{in.Name: {{Gap: checkpoint.Gap{Kind: checkpoint.AtStart, Until: 70_000}}}}
-	manifest.LeaveOutTruncated(&deploy.Manifest{}, lost)
+	next := deploy.NewChange(&deploy.Manifest{}, manifest).Succeed(nil)
+	next.LeaveOutTruncated(lost)
 	want := map[string]int64{"minutes": 70_000, "seconds": 119_999}
-	if got := manifest.Deployment().Began; !maps.Equal(got, want) {
+	if got := next.Manifest().Deployment().Began; !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

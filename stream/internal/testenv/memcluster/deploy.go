@@ -161,10 +161,10 @@ func (d *Deploy) Refusal() error {
 // Adopt records the new program's manifest, and returns the cluster for its workers. rebuilt is the outcome
 // of the complete rebuild, if the deploy has one.
 func (d *Deploy) Adopt(rebuilt deploy.Outcome) *Cluster {
-	commits := d.serving.Offsets()
-	d.Program.Succeed(d.Running, commits)
+	succession := d.Change.Succeed(d.serving.Offsets())
+	d.Program = succession.Manifest()
 	if d.Rebuild != nil {
-		d.Program.Adopt(rebuilt, d.Running, commits)
+		succession.Adopt(rebuilt)
 	}
 	deployment := d.Program.Deployment()
 	d.next.plan = d.next.plan.WithChangedJoins(deployment.ChangedJoins)
