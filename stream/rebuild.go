@@ -39,8 +39,12 @@ type rebuildRun struct {
 
 // prepareRebuild sets p.rebuild if the deploy needs a rebuild.
 func (a *App) prepareRebuild(ctx context.Context, p *process) error {
-	pending, serving, err := p.deployer.Checker().PendingRebuild()
-	if err != nil || pending == nil {
+	pending := p.deployer.Checker().PendingRebuild()
+	if pending == nil {
+		return nil
+	}
+	serving, err := p.deployer.Checker().ServingManifest()
+	if err != nil {
 		return err
 	}
 	pruned := cut.Plan(a.plan, a.cfg.AppID, pending, p.topics.Layout().Partitions)

@@ -53,7 +53,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	}
 	h.FindTruncations(rebuilt)
 	h.Records = countProcessed(h.Starts, commits)
-	if running.IsRecorded() { // otherwise the deploy creates the plan topic, which would change the incarnation
+	if running.IsRecorded() { // otherwise the deploy may create the plan topic, which would change the incarnation
 		h.Incarnation, err = readIncarnation(ctx, c, app)
 	}
 	h.Incarnation += executableSum()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -35,60 +36,76 @@ func NewChecker(cfg Config) *Checker {
 }
 
 func newChecker(e *env) *Checker {
-	return &Checker{env: e, history: &History{e}, keys: &keyCheck{env: e, lineages: e.cfg.Lineages}, verifier: newVerifier(e)}
+	return &Checker{env: e, history: &History{e}, keys: &keyCheck{e}, verifier: newVerifier(e), atStart: verdict{compared: &deploy.Comparison{}}}
 }
 
 // Compare compares the plan with the one that the app ran last, as Prepare would. It changes nothing.
 func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
-	if err := c.useRecordedChangelogs(ctx); err != nil {
-		return nil, err
-	}
 	missing, err := c.missingOutputs(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.topics.LayOut(ctx, missing...); err != nil {
-		return nil, c.explainLayout(ctx, err)
+	if err := c.layOutAsRecorded(ctx, missing...); err != nil {
+		return nil, err
 	}
-	running, err := plantopic.ReadManifest(ctx, c.client, c.app)
+	v, err := c.readApp(ctx)
 	if err != nil {
 		return nil, err
 	}
-	program := c.topics.Manifest()
-	if err := c.noteTopics(ctx, program); err != nil {
+	if err := c.compare(ctx, &v, firstStage); err != nil {
 		return nil, err
 	}
-	commits, err := plantopic.ReadCommits(ctx, c.client, c.app, false)
-	if err == nil && running == nil {
-		running, err = c.statelessPredecessor(ctx, commits)
-	}
-	if err != nil {
-		return nil, err
-	}
-	compared, err := c.comparePlans(ctx, running, program, false)
-	if err == nil {
-		err = catalog.Compare(ctx, c.client, compared)
-	}
-	if err == nil {
-		if err = plantopic.CheckNeighbours(ctx, c.client, c.topics.Manifest()); errors.Is(err, plantopic.ErrSharedTopic) {
-			compared.Refuse(err.Error())
-			err = nil
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	unread, err := c.unreadUpdates(ctx, compared.Rebuild)
-	if err != nil {
-		return nil, err
-	}
-	compared.Amend(unread)
-	compared.Amend(c.keys.unhashedKeys(ctx, compared.Differences))
-	compared.Amend(c.keys.misplacedKeys(ctx, commits, compared.Rebuild))
+	compared := v.compared
 	for _, t := range missing {
 		compared.Missing = append(compared.Missing, c.topics.Plan().SettingsOf(t, c.topics.Layout().Partitions).CreateCommand(t))
 	}
-	return compared, c.history.compareHistory(ctx, compared, commits)
+	if err := catalog.Compare(ctx, c.client, compared); err != nil {
+		return nil, err
+	}
+	if err := plantopic.CheckNeighbours(ctx, c.client, c.topics.Manifest()); errors.Is(err, plantopic.ErrSharedTopic) {
+		compared.Refuse(err.Error())
+	} else if err != nil {
+		return nil, err
+	}
+	return compared, c.history.compareHistory(ctx, compared, v.commits)
+}
+
+// compareAtStart returns an error if the program must not start.
+func (c *Checker) compareAtStart(ctx context.Context) (v verdict, err error) {
+	if err := c.layOutAsRecorded(ctx); err != nil {
+		return v, err
+	}
+	if err := c.history.checkHistory(ctx); err != nil {
+		return v, err
+	}
+	c.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
+	v, err = c.readApp(ctx)
+	if err == nil {
+		err = c.judge(ctx, &v, firstStage)
+	}
+	return v, err
+}
+
+// layOutAsRecorded lays out the plan with the changelogs that the app has adopted from earlier rebuilds. It does without the
+// missing topics.
+func (c *Checker) layOutAsRecorded(ctx context.Context, missing ...string) error {
+	r, err := c.lifecycle.Read(ctx)
+	if err != nil {
+		return err
+	}
+	recorded, _ := plantopic.ManifestOf(r) // the comparison will report an unreadable manifest
+	c.topics.UseRebuilds(recorded.Rebuilds())
+	return c.layOut(ctx, missing...)
+}
+
+// readApp begins a verdict. It reads the commits first, so that they can't be newer than the record.
+func (c *Checker) readApp(ctx context.Context) (v verdict, err error) {
+	v.commits, err = plantopic.ReadCommits(ctx, c.client, c.app, false)
+	if err != nil {
+		return v, err
+	}
+	v.record, err = c.lifecycle.Read(ctx)
+	return v, err
 }
 
 // missingOutputs returns the missing topics that a comparison does not need: outputs that no task reads, the topics of
@@ -132,87 +149,84 @@ func (c *Checker) Check(ctx context.Context) error {
 	return err
 }
 
+// stage says when a program is compared with its app.
+type stage int
+
+const (
+	// firstStage is a process's first comparison. Only this one reads records of the inputs.
+	firstStage stage = iota
+	// waitingStage is a repetition while the previous version may still be serving.
+	waitingStage
+	// admittedStage is described at [plantopic.CompareOptions.Admitted].
+	admittedStage
+)
+
 // verdict is the result of comparing the plan with the recorded one.
 type verdict struct {
-	// record is the app's record, and encoded is the manifest to write. That equals the record's if nothing has changed.
+	// record and commits describe the app at the moment of the comparison.
 	record  transition.Record
-	encoded []byte
-	// restructures is set if the new manifest must be recorded before any task can run. See [deploy.Description.Structure].
-	restructures bool
-	differences  []deploy.Difference
+	commits deploy.Commits
+
+	// [Checker.compare] sets these fields. restructures is set if the new manifest must be recorded before any task can run, see
+	// [deploy.Description.Structure].
+	compared     *deploy.Comparison
 	manifest     *deploy.Manifest
-	deployment   *plan.Deployment
-	// change leads to the program, and succession has recorded that change in manifest.
+	restructures bool
+	// previous is the manifest from which this one takes over. It is a stand-in if the record has none.
+	previous *deploy.Manifest
+
+	// [Checker.judge] sets the other fields. change leads to the program, and succession has recorded that change in manifest.
 	change     *deploy.Change
 	succession *deploy.Succession
+	// encoded is the manifest to write, which equals the record's if nothing has changed.
+	encoded    []byte
+	deployment *plan.Deployment
 	// needsAllOf is [plan.Deployment.NeedsAllOf].
 	needsAllOf []string
-	// previous is the manifest from which this one takes over, and commits are the offsets at that moment.
-	previous *deploy.Manifest
-	commits  deploy.Commits
-	// rebuild, if not nil, is the rebuild that must finish before the manifest can be recorded.
-	rebuild *deploy.Rebuild
-	// serving describes the program that the rebuild follows.
-	serving *deploy.Manifest
 }
 
-// judge compares the plan with a record's manifest, and returns an error if the program must not run. It changes nothing.
-// See [plantopic.CompareOptions] for admitted.
-func (c *Checker) judge(ctx context.Context, r transition.Record, commits deploy.Commits, admitted bool) (v verdict, err error) {
-	mine := c.topics.Manifest()
-	if err := c.noteTopics(ctx, mine); err != nil {
-		return v, err
+// judge compares the plan with the app that v describes, and completes v. It returns an error if the program must not run, and
+// changes nothing.
+func (c *Checker) judge(ctx context.Context, v *verdict, at stage) (err error) {
+	if err := c.compare(ctx, v, at); err != nil {
+		return err
 	}
-	v.manifest = mine
-	v.record = r
-	old, err := plantopic.ManifestOf(r)
-	if err != nil {
-		return v, fmt.Errorf("the plan in topic %q: %w; if another program has written that record, start over with a new AppID",
-			plan.ManifestTopicName(c.app), err)
+	if v.compared.Refusal != "" {
+		return &report.PlanError{Differences: []string{v.compared.Refusal}}
 	}
-	if old == nil {
-		old, err = c.withoutPlan(ctx, commits, admitted, &v)
-		v.restructures = true
-		if err == nil {
-			old.RescaledTo = c.cfg.Rescale
-		}
-		if err == nil && (r.Generation > 0 || commits.FollowReset()) { // a restore or reset replaced the sink topics on purpose
-			old.Renew(mine.SinkTopics()...)
-		}
-	} else {
-		err = c.judgeChange(ctx, old, admitted, &v)
+	if v.compared.Class == deploy.Incompatible {
+		return refusal(v.compared.Differences)
 	}
-	if err != nil {
-		return v, err
+	v.change = v.compared.Change.From(v.previous)
+	if err := c.checkRestore(ctx, v.previous, v.change, v.commits); err != nil {
+		return err
 	}
-	v.change = v.change.From(old)
-	if err := c.checkRestore(ctx, old, v.change, commits); err != nil {
-		return v, err
-	}
-	if v.restructures && admitted {
-		if commits, err = plantopic.ReadCommits(ctx, c.client, c.app, true); err != nil {
-			return v, err
+	if v.restructures && at == admittedStage {
+		if v.commits, err = plantopic.ReadCommits(ctx, c.client, c.app, true); err != nil {
+			return err
 		}
 	}
-	v.succession = v.change.Succeed(commits)
+	v.succession = v.change.Succeed(v.commits)
 	v.succession.NoteHandover(c.cfg.Now(), c.cfg.AcceptDuplicatesIn)
 	v.manifest = v.succession.Manifest()
-	if admitted {
-		if err := c.leaveOutTruncated(ctx, v.succession, commits); err != nil {
-			return v, err
+	inUse := &deploy.Manifest{Stores: v.manifest.Stores, Collected: v.manifest.Collected}
+	if at != firstStage && !maps.Equal(inUse.Rebuilds(), c.topics.Manifest().Rebuilds()) { // the process has chosen its changelogs
+		return errOtherRebuild
+	}
+	if at == admittedStage {
+		if err := c.leaveOutTruncated(ctx, v.succession, v.commits); err != nil {
+			return err
 		}
 	}
-	v.previous = old
-	v.commits = commits
 	if !c.cfg.AcceptLostRecords {
-		v.needsAllOf = mine.NeedsAllOf(commits.LacksRecordsOf)
+		v.needsAllOf = v.manifest.NeedsAllOf(v.commits.LacksRecordsOf)
 	}
 	err = v.deriveFromManifest()
 	if f := c.cfg.Follower; f != nil {
-		v.deployment.NeedsAllOf = mine.NeedsAllOf(f.Rebuild().AcceptsLossIn)
+		v.deployment.NeedsAllOf = v.manifest.NeedsAllOf(f.Rebuild().AcceptsLossIn)
 		f.Rebuild().Seeds.AddTo(v.deployment)
 	}
-	return v, err
+	return err
 }
 
 // deriveFromManifest sets the fields that follow from v.manifest.
@@ -223,150 +237,74 @@ func (v *verdict) deriveFromManifest() (err error) {
 	return err
 }
 
-// comparePlans compares two manifests, including the checks that need the program's code.
-func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifest, admitted bool) (*deploy.Comparison, error) {
-	return deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
-		return c.compareOnce(ctx, old, edited, admitted)
-	})
-}
-
-func (c *Checker) compareOnce(ctx context.Context, old, program *deploy.Manifest, admitted bool) (*deploy.Comparison, error) {
-	options := plantopic.CompareOptions{Admitted: admitted, AtLeastOnce: c.cfg.AtLeastOnce, Pending: c.atStart.rebuild}
-	compared, err := plantopic.Compare(ctx, c.client, old, program, options)
-	if err != nil {
-		return nil, err
-	}
-	if !old.IsRecorded() { // the app may have been reset
-		conflicts, err := plantopic.FormatConflicts(ctx, c.client, program)
-		if err != nil {
-			return nil, err
-		}
-		compared.Amend(conflicts)
-	}
-	if admitted { // the handover checks the cut that it has chosen
-		return compared, nil
-	}
-	if err := downstream.Compare(ctx, c.client, compared, c.cfg.AcceptDuplicatesIn); err != nil {
-		return nil, err
-	}
-	return compared, c.compareCut(ctx, compared)
-}
-
-// take applies a comparison to the verdict, and returns an error if the program must not run.
-func (v *verdict) take(compared *deploy.Comparison) error {
-	v.manifest = compared.Program
-	v.change = compared.Change
-	v.rebuild = compared.Rebuild
-	v.serving = compared.Running
-	v.differences = compared.Differences
-	if compared.Class == deploy.Incompatible {
-		return refusal(v.differences)
-	}
-	return nil
-}
-
-// withoutPlan checks the program against an app that has no recorded plan. It returns a stand-in for the missing
-// manifest.
-func (c *Checker) withoutPlan(ctx context.Context, commits deploy.Commits, admitted bool, v *verdict) (*deploy.Manifest, error) {
-	stateless, err := c.statelessPredecessor(ctx, commits)
-	if err != nil {
-		return nil, err
-	}
-	compared, err := c.comparePlans(ctx, stateless, v.manifest, admitted)
-	if err != nil {
-		return nil, err
-	}
-	if err := v.take(compared); err != nil {
-		return nil, err
-	}
-	planIsLost, err := c.hasOwnTopics(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if planIsLost {
-		return c.topics.Manifest(), c.checkOnlyPlanIsLost(ctx, commits)
-	}
-	saved, err := plantopic.LastingFormatsOf(v.record)
-	if err != nil {
-		return nil, err
-	}
-	predecessor := v.manifest.FirstPredecessor(saved)
-	return predecessor, plantopic.ForgetDeleted(ctx, c.client, predecessor)
-}
-
-// checkOnlyPlanIsLost returns an error unless an app whose plan is gone can continue from its stores and offsets.
-func (c *Checker) checkOnlyPlanIsLost(ctx context.Context, commits deploy.Commits) error {
-	read, _, _ := c.topics.Plan().Topics(c.app)
-	if !slices.ContainsFunc(read, commits.HasRead) {
-		return nil
-	}
-	names, err := c.client.TopicNames(ctx)
-	if err != nil {
+// compare compares the plan with the app that v describes, including the checks that need the program's code. It adds the
+// result to v, even if that is a refusal.
+func (c *Checker) compare(ctx context.Context, v *verdict, at stage) error {
+	v.manifest = c.topics.Manifest()
+	if err := c.noteTopics(ctx, v.manifest); err != nil {
 		return err
 	}
-	manifest := c.topics.Manifest()
-	isFromRebuild := func(name string) bool { return strings.HasPrefix(name, plan.RebuildApp(c.app, "")) }
-	isMissing := func(name string) bool { return !slices.Contains(names, name) }
-	mayBeImported := func(input string) bool { return manifest.ReadsEvents(input) && !commits.HasRead(input) }
-	var obstacle string
-	switch {
-	case slices.ContainsFunc(names, isFromRebuild):
-		obstacle = "only it said which changelogs a rebuild has replaced"
-	case commits.FollowReset(): // another process is creating the topics
-		return nil
-	case slices.ContainsFunc(manifest.OwnTopics(), isMissing):
-		obstacle = "so are some of the app's other topics"
-	case slices.ContainsFunc(read, mayBeImported):
-		obstacle = "so are the offsets that say which events the stores include"
-	default:
-		return nil
+	old, err := plantopic.ManifestOf(v.record)
+	if err != nil {
+		return fmt.Errorf("the plan in topic %q: %w; if another program has written that record, start over with a new AppID",
+			plan.ManifestTopicName(c.app), err)
 	}
-	return &report.PlanError{Differences: []string{fmt.Sprintf("the plan in topic %s is gone, and %s: "+
-		"restore a savepoint; or, only if the inputs still have all of their records, "+
-		"start over by deleting those of the topics %v that exist and running `leat app reset %s`",
-		plan.ManifestTopicName(c.app), obstacle, manifest.OwnTopics(), c.app)}}
+	if old == nil {
+		err = c.compareWithoutPlan(ctx, v, at)
+	} else {
+		err = c.compareChange(ctx, v, old, at)
+	}
+	if err != nil || at != firstStage {
+		return err
+	}
+	unread, err := c.unreadUpdates(ctx, v.compared.Rebuild)
+	v.compared.Amend(unread)
+	v.compared.Amend(c.keys.unhashedKeys(ctx, v.compared.Differences))
+	v.compared.Amend(c.keys.misplacedKeys(ctx, v.commits, v.compared.Rebuild))
+	return err
 }
 
-// statelessPredecessor handles an app that has read input but has no recorded plan. If the program has state but none
-// of its internal topics exist, the previous version must have been stateless, and the result is an empty manifest
-// that stands in for it. Otherwise the result is nil.
-func (c *Checker) statelessPredecessor(ctx context.Context, commits deploy.Commits) (*deploy.Manifest, error) {
-	read, _, _ := c.topics.Plan().Topics(c.app)
-	if !c.topics.Manifest().Durable() || !slices.ContainsFunc(read, commits.HasRead) {
-		return nil, nil
-	}
-	if planIsLost, err := c.hasOwnTopics(ctx); err != nil || planIsLost {
-		return nil, err
-	}
-	return &deploy.Manifest{App: c.app}, nil
-}
-
-// hasOwnTopics reports whether some of the program's internal topics exist, apart from those of a rebuild.
-func (c *Checker) hasOwnTopics(ctx context.Context) (bool, error) {
-	own := deploy.NewManifest(c.topics.Plan().WithRebuilds(nil), c.app, nil).OwnTopics()
-	if len(own) == 0 {
-		return false, nil
-	}
-	found, err := c.client.Topics(ctx, own...)
-	return len(found) > 0, err
-}
-
-// judgeChange compares the program with the app's recorded plan, and returns an error if the program must not run.
-func (c *Checker) judgeChange(ctx context.Context, old *deploy.Manifest, admitted bool, v *verdict) error {
+// compareChange compares the program with the app's recorded plan.
+func (c *Checker) compareChange(ctx context.Context, v *verdict, old *deploy.Manifest, at stage) (err error) {
 	if first := c.atStart.manifest; first != nil && old.RescaledTo > first.RescaledTo { // the process has outdated partition counts
 		return &report.PlanError{Differences: []string{"the app was rescaled after this process had started: start the process again"}}
 	}
-	mine := v.manifest
 	structure := old.Structure()
 	stores := len(old.Stores) + len(old.Repartitions)
 	c.ids.RanWith(old)
-	compared, err := c.comparePlans(ctx, old, mine, admitted)
+	v.compared, err = c.comparePlans(ctx, old, v.manifest, at)
 	if err != nil {
 		return err
 	}
 	lostTopics := len(old.Stores)+len(old.Repartitions) < stores // the comparison removes deleted topics from old
-	v.restructures = structure != compared.Program.Structure() || lostTopics
-	return v.take(compared)
+	v.restructures = structure != v.compared.Program.Structure() || lostTopics
+	v.previous = old
+	return nil
+}
+
+// comparePlans compares two manifests. old may be nil.
+func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifest, at stage) (*deploy.Comparison, error) {
+	options := plantopic.CompareOptions{Admitted: at == admittedStage, AtLeastOnce: c.cfg.AtLeastOnce, Pending: c.PendingRebuild()}
+	return deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+		compared, err := plantopic.Compare(ctx, c.client, old, edited, options)
+		if err != nil {
+			return nil, err
+		}
+		if !old.IsRecorded() { // the app may have been reset
+			conflicts, err := plantopic.FormatConflicts(ctx, c.client, edited)
+			if err != nil {
+				return nil, err
+			}
+			compared.Amend(conflicts)
+		}
+		if options.Admitted { // the handover checks the cut that it has chosen
+			return compared, nil
+		}
+		if err := downstream.Compare(ctx, c.client, compared, c.cfg.AcceptDuplicatesIn); err != nil {
+			return nil, err
+		}
+		return compared, c.compareCut(ctx, compared)
+	})
 }
 
 // refusal returns the error for a start with these differences.
@@ -376,41 +314,6 @@ func refusal(differences []deploy.Difference) error {
 		e.Differences = append(e.Differences, strings.ReplaceAll(d.Message(), "\n", "\n\t"))
 	}
 	return e
-}
-
-func (c *Checker) compareAtStart(ctx context.Context) (v verdict, err error) {
-	if err := c.useRecordedChangelogs(ctx); err != nil {
-		return v, err
-	}
-	if _, err := c.topics.LayOut(ctx); err != nil {
-		return v, c.explainLayout(ctx, err)
-	}
-	if err := c.history.checkHistory(ctx); err != nil {
-		return v, err
-	}
-	c.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
-	commits, err := plantopic.ReadCommits(ctx, c.client, c.app, false)
-	if err != nil {
-		return v, err
-	}
-	r, err := c.lifecycle.Read(ctx)
-	if err != nil {
-		return v, err
-	}
-	if v, err = c.judge(ctx, r, commits, false); err != nil {
-		return v, err
-	}
-	refusals, err := c.unreadUpdates(ctx, v.rebuild)
-	if err != nil {
-		return v, err
-	}
-	refusals = append(refusals, c.keys.misplacedKeys(ctx, commits, v.rebuild)...)
-	refusals = append(refusals, c.keys.unhashedKeys(ctx, v.differences)...)
-	v.differences = append(v.differences, refusals...)
-	if len(refusals) > 0 {
-		return v, refusal(v.differences)
-	}
-	return v, nil
 }
 
 // isChanging reports whether the app's group is rebalancing, or its record has been replaced.

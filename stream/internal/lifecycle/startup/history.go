@@ -123,7 +123,6 @@ func (h *History) compareHistory(ctx context.Context, compared *deploy.Compariso
 	if err := plantopic.CompareHistory(ctx, h.client, compared); err != nil || compared.Running == nil || compared.Refusal != "" {
 		return err
 	}
-	h.ids.RanWith(compared.Running)
 	err := h.checkSetByOthers(ctx)
 	if err == nil {
 		err = h.CheckOffsets(ctx)

@@ -11,7 +11,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
-	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/internal/topics/keys"
@@ -31,7 +30,6 @@ const sampleTimeout = 15 * time.Second
 // keyCheck samples the keys of new inputs. It keeps no state.
 type keyCheck struct {
 	*env
-	lineages *catalog.Lineages
 }
 
 // misplacedKeys checks the inputs that the app is about to read for the first time, and reports those whose keys are
@@ -78,7 +76,7 @@ func (k *keyCheck) misplacedKeysOf(ctx context.Context, p *plan.Physical, commit
 			}
 			partitioners := map[string]record.Partitioner{}
 			for _, s := range group {
-				isRescaled := s.ReadsEvents() && k.lineages.IsRescaledEntity(ctx, s.Name)
+				isRescaled := s.ReadsEvents() && k.cfg.Lineages.IsRescaledEntity(ctx, s.Name)
 				if s.Internal || (isRescaled && s.FollowsLineage()) {
 					partitioners[s.FullName(k.app)] = record.KafkaHash
 					continue

@@ -1,8 +1,8 @@
 package startup
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 
@@ -12,16 +12,13 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// PendingRebuild returns the rebuild that Prepare has found necessary, or nil, and the manifest that was recorded then.
-func (c *Checker) PendingRebuild() (*deploy.Rebuild, *deploy.Manifest, error) {
-	if c.atStart.rebuild == nil {
-		return nil, nil, nil
-	}
-	serving, err := plantopic.ManifestOf(c.atStart.record)
-	if serving == nil { // the previous version was stateless and left no plan
-		serving = &deploy.Manifest{App: c.app}
-	}
-	return c.atStart.rebuild, serving, err
+// PendingRebuild returns the rebuild that Prepare has found necessary, or nil.
+func (c *Checker) PendingRebuild() *deploy.Rebuild { return c.atStart.compared.Rebuild }
+
+// ServingManifest returns the manifest that was recorded during Prepare, or an empty one. It includes topics that have been deleted.
+func (c *Checker) ServingManifest() (*deploy.Manifest, error) {
+	recorded, err := plantopic.ManifestOf(c.atStart.record)
+	return cmp.Or(recorded, &deploy.Manifest{App: c.app}), err
 }
 
 // PlacesToDrain lists where a handover waits for the previous version's records in flight.
@@ -35,7 +32,7 @@ type PlacesToDrain struct {
 func (c *Checker) PlacesToDrain() (places PlacesToDrain) {
 	previous := c.atStart.previous
 	for _, p := range previous.DrainablePlaces() {
-		abandoning := slices.DeleteFunc(slices.Clone(c.atStart.differences), func(d deploy.Difference) bool { return !d.Abandons(p) })
+		abandoning := slices.DeleteFunc(slices.Clone(c.atStart.compared.Differences), func(d deploy.Difference) bool { return !d.Abandons(p) })
 		if slices.ContainsFunc(abandoning, func(d deploy.Difference) bool { return d.CanAwaitDrain(p) }) {
 			places.Required = append(places.Required, p)
 		}
@@ -51,20 +48,6 @@ func (c *Checker) AdoptedRebuilds() []string {
 	return slices.Compact(slices.Sorted(maps.Values(c.atStart.manifest.Rebuilds())))
 }
 
-// useRecordedChangelogs points the plan's stores at the changelogs that the app adopted from earlier rebuilds.
-func (c *Checker) useRecordedChangelogs(ctx context.Context) error {
-	r, err := c.lifecycle.Read(ctx)
-	if err != nil {
-		return err
-	}
-	recorded, err := plantopic.ManifestOf(r)
-	if err != nil && !errors.Is(err, deploy.ErrManifest) { // the comparison will report an unreadable manifest
-		return err
-	}
-	c.topics.UseRebuilds(recorded.Rebuilds())
-	return nil
-}
-
 // Recheck returns a [report.PlanError] if the deploy would now be refused, for example because retention has overtaken
 // its rebuild. It returns [transition.ErrConflict] if the app is changing, so that it can't tell. Call it after Prepare.
 func (c *Checker) Recheck(ctx context.Context) error {
@@ -73,28 +56,17 @@ func (c *Checker) Recheck(ctx context.Context) error {
 }
 
 func (c *Checker) judgeNow(ctx context.Context) (v verdict, err error) {
-	commits, err := plantopic.ReadCommits(ctx, c.client, c.app, false)
+	v, err = c.readApp(ctx)
 	if err != nil {
 		return v, err
 	}
-	r, err := c.lifecycle.Read(ctx)
-	if err != nil {
-		return v, err
-	}
-	v, err = c.judge(ctx, r, commits, false)
-	if err == nil && !c.hasChangelogsOf(v) {
-		err = &report.PlanError{Differences: []string{errOtherRebuild.Error()}}
-	}
-	if err != nil && c.isChanging(ctx, r) { // another copy of this program may be taking over
+	err = c.judge(ctx, &v, waitingStage)
+	if err != nil && c.isChanging(ctx, v.record) { // another copy of this program may be taking over
 		return v, transition.ErrConflict
 	}
 	return v, err
 }
 
-var errOtherRebuild = errors.New("the app or its input has changed since this process started, and now needs a different rebuild: start the process again")
-
-// hasChangelogsOf reports whether v's manifest uses the same rebuilt changelogs that this process chose at startup.
-func (c *Checker) hasChangelogsOf(v verdict) bool {
-	inUse := &deploy.Manifest{Stores: v.manifest.Stores, Collected: v.manifest.Collected}
-	return maps.Equal(inUse.Rebuilds(), c.topics.Manifest().Rebuilds())
-}
+var errOtherRebuild = &report.PlanError{Differences: []string{
+	"the app or its input has changed since this process started, and now needs a different rebuild: start the process again",
+}}

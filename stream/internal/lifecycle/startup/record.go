@@ -18,11 +18,8 @@ import (
 // program may not run without a handover.
 func (d *Deployer) amendPlan(ctx context.Context, hasTasks bool) (verdict, error) {
 	for {
-		commits, err := plantopic.ReadCommits(ctx, d.client, d.app, false) // read first, so the commits can't be newer than the manifest
-		if err != nil {
-			return verdict{}, err
-		}
-		r, err := d.lifecycle.Read(ctx)
+		v, err := d.checker.readApp(ctx)
+		r := v.record
 		switch {
 		case err != nil:
 			return verdict{}, err
@@ -33,11 +30,10 @@ func (d *Deployer) amendPlan(ctx context.Context, hasTasks bool) (verdict, error
 		case !d.result.IsSettled() && !r.IsVacant() && bytes.Equal(r.Manifest, d.verified.encoded):
 			return d.verified, nil
 		}
-		v, err := d.checker.judge(ctx, r, commits, true)
-		if err != nil {
+		if err := d.checker.judge(ctx, &v, admittedStage); err != nil {
 			return v, err
 		}
-		if v.rebuild != nil || !d.checker.hasChangelogsOf(v) {
+		if v.compared.Rebuild != nil {
 			return v, errOtherRebuild
 		}
 		canWait := !hasTasks && !v.restructures
@@ -76,14 +72,10 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal 
 		return nil, err
 	}
 	defer d.busy.Release(1)
-	if _, err := d.topics.LayOut(ctx); err != nil {
-		return nil, d.checker.explainLayout(ctx, err)
-	}
-	commits, err := plantopic.ReadCommits(ctx, d.client, d.app, true)
-	if err != nil {
+	if err := d.checker.layOut(ctx); err != nil {
 		return nil, err
 	}
-	v, err := d.judgeHeld(ctx, r, commits)
+	v, err := d.judgeHeld(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -93,10 +85,10 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal 
 	if err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest()); err != nil {
 		return nil, err
 	}
-	if v.rebuild != nil {
+	if v.compared.Rebuild != nil {
 		outcome, err := finishRebuild()
 		if err == nil && outcome.HasGaps { // only now is it certain what the rebuild has read
-			v, err = d.judgeHeld(ctx, r, commits)
+			v, err = d.judgeHeld(ctx, r)
 		}
 		if err != nil {
 			return nil, err
@@ -116,11 +108,14 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal 
 	return v.encoded, nil
 }
 
-// judgeHeld compares the program with a held app, and checks that the deploy still needs the rebuild that this process runs.
-func (d *Deployer) judgeHeld(ctx context.Context, r transition.Record, commits deploy.Commits) (verdict, error) {
-	v, err := d.checker.judge(ctx, r, commits, true)
-	isUnexpected := v.rebuild != nil && !d.IsRebuilding()
-	if err == nil && (isUnexpected || !d.checker.hasChangelogsOf(v)) {
+// judgeHeld compares the program with a held app, and checks that the deploy needs no rebuild that this process doesn't run.
+func (d *Deployer) judgeHeld(ctx context.Context, r transition.Record) (verdict, error) {
+	commits, err := plantopic.ReadCommits(ctx, d.client, d.app, true)
+	v := verdict{record: r, commits: commits}
+	if err == nil {
+		err = d.checker.judge(ctx, &v, admittedStage)
+	}
+	if err == nil && v.compared.Rebuild != nil && !d.IsRebuilding() {
 		return v, errOtherRebuild
 	}
 	return v, err

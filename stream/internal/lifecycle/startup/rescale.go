@@ -32,12 +32,16 @@ func (d *Deployer) PrepareRescale(ctx context.Context, next *deploy.Manifest, pa
 		return err
 	}
 	// The topology doesn't change, so the program is its own predecessor.
-	return d.startWith(ctx, verdict{manifest: next, previous: next, deployment: next.Deployment()})
+	return d.startWith(ctx, verdict{compared: &deploy.Comparison{}, manifest: next, previous: next, deployment: next.Deployment()})
 }
 
-// explainLayout adds a cause and a remedy to an error about topics that no longer fit the plan, if it can tell what
-// has changed since the last run.
-func (c *Checker) explainLayout(ctx context.Context, wrong error) error {
+// layOut calls [topics.Set.LayOut]. If the topics no longer fit the plan, and it can tell what has changed since the last run, it adds
+// the cause and a remedy to the error.
+func (c *Checker) layOut(ctx context.Context, missing ...string) error {
+	_, wrong := c.topics.LayOut(ctx, missing...)
+	if wrong == nil {
+		return nil
+	}
 	h, err := plantopic.ReadHistory(ctx, c.client, c.app)
 	if err == nil && h.IsHeld() {
 		return h.Unfinished.Refusal()

@@ -78,7 +78,7 @@ func (d *Deployer) Program() string { return d.program }
 
 // IsRebuilding reports whether the program needs a rebuild that the app hasn't adopted yet.
 func (d *Deployer) IsRebuilding() bool {
-	return d.checker.atStart.rebuild != nil && !d.result.IsSettled()
+	return d.checker.PendingRebuild() != nil && !d.result.IsSettled()
 }
 
 // IsRescaling reports whether the process was prepared by [Deployer.PrepareRescale], and hasn't served the app yet.
@@ -136,7 +136,7 @@ func (d *Deployer) Prepare(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		d.logDifferences(v.differences) // after a refusal, the error lists them
+		d.logDifferences(v.compared.Differences) // after a refusal, the error lists them
 		return d.startWith(ctx, v)
 	}
 }
@@ -184,8 +184,8 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 		return nil
 	}
 	if before == nil { // check again, because Prepare may have run long ago
-		if _, err := d.topics.LayOut(ctx); err != nil {
-			return d.checker.explainLayout(ctx, err)
+		if err := d.checker.layOut(ctx); err != nil {
+			return err
 		}
 	}
 	if hasTasks {

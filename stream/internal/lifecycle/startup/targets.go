@@ -38,11 +38,11 @@ type Cut struct {
 
 // NewCut returns nil unless the deploy rebuilds a store that depends on the order of several partitions. Call it after Prepare.
 func (c *Checker) NewCut() *Cut {
-	chooser := cut.NewChooser(c.atStart.serving, c.atStart.rebuild, c.topics.Plan())
+	chooser := cut.NewChooser(c.atStart.compared.Running, c.PendingRebuild(), c.topics.Plan())
 	if chooser == nil {
 		return nil
 	}
-	return &Cut{env: c.env, chooser: chooser, rebuild: plan.RebuildApp(c.app, c.atStart.rebuild.ID)}
+	return &Cut{env: c.env, chooser: chooser, rebuild: plan.RebuildApp(c.app, c.PendingRebuild().ID)}
 }
 
 // IsRequired reports whether the deploy can be refused if the previous version misses its targets.

@@ -155,16 +155,16 @@ func (v *verifier) committedEnds(ctx context.Context, changelog string, partitio
 // the result would refuse the deploy. The rebuild trails that version, so only a rehearsal can tell for sure.
 func (c *Checker) Preview(ctx context.Context) (isInDoubt bool, err error) {
 	v, err := c.judgeNow(ctx)
-	if err != nil || v.rebuild == nil {
+	if err != nil || v.compared.Rebuild == nil {
 		return false, err
 	}
 	// The first pass reads whole changelogs. Without a second one, the handover would have to read all that was written meanwhile.
 	if isFirst := c.verifier.summary.Load() == nil; isFirst {
-		if _, err := c.verifier.verify(ctx, v.rebuild, v.commits); err != nil {
+		if _, err := c.verifier.verify(ctx, v.compared.Rebuild, v.commits); err != nil {
 			return false, err
 		}
 	}
-	result, err := c.verifier.verify(ctx, v.rebuild, v.commits)
+	result, err := c.verifier.verify(ctx, v.compared.Rebuild, v.commits)
 	return len(result.Refusals) > 0, err
 }
 
@@ -176,7 +176,7 @@ func (c *Checker) RebuildSummary() []string {
 
 // adoptRebuild verifies a complete rebuild, and adds it to the verdict's manifest.
 func (d *Deployer) adoptRebuild(ctx context.Context, v *verdict, outcome deploy.Outcome) error {
-	result, err := d.checker.verifier.verify(ctx, v.rebuild, v.commits)
+	result, err := d.checker.verifier.verify(ctx, v.compared.Rebuild, v.commits)
 	if err != nil {
 		return err
 	}
