@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
-	"github.com/leatlog/leat/stream/internal/lifecycle/drain"
+	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -43,8 +43,7 @@ func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 	if h.cfg.Deployer.IsRescaling() {
 		change = h.cfg.Rescale
 	}
-	lap := h.cfg.Drain.NewLap(checker.PlacesToDrain().Required)
-	targets := &targetProbe{checker: checker, patience: h.cfg.DrainPatience + h.cfg.CommitInterval, limit: h.cfg.DrainTimeout}
+	probe := &startup.Probe{Checker: checker, Patience: h.cfg.DrainPatience + h.cfg.CommitInterval, Limit: h.cfg.DrainTimeout}
 	compared := time.Now()
 	var renewed time.Time
 	var obstacle error
@@ -64,7 +63,7 @@ func (h *Handover) prepare(ctx context.Context, delay time.Duration) error {
 			h.withdraw("the next version can no longer take over: " + obstacle.Error())
 		}
 
-		obstacle = h.findObstacle(ctx, lap, targets)
+		obstacle = h.findObstacle(ctx, probe)
 		isInDoubt := false
 		if obstacle == nil {
 			isInDoubt, obstacle = change.Preview(ctx)
@@ -113,7 +112,7 @@ func (h *Handover) withdraw(reason string) {
 }
 
 // findObstacle returns an error unless both versions are fit for a short handover.
-func (h *Handover) findObstacle(ctx context.Context, lap *drain.Lap, targets *targetProbe) error {
+func (h *Handover) findObstacle(ctx context.Context, probe *startup.Probe) error {
 	isRebuilt := h.cfg.Rebuild == nil || h.cfg.Rebuild.IsClose()
 	if h.cfg.Deployer.IsRescaling() && !h.awaitCopy(ctx) {
 		return errStateLags
@@ -124,10 +123,7 @@ func (h *Handover) findObstacle(ctx context.Context, lap *drain.Lap, targets *ta
 	limited, cancel := context.WithTimeout(ctx, preparedFor) // a standby may fail just now
 	defer cancel()
 	h.cfg.CheckpointStandbys(limited)
-	if err := lap.Await(ctx, h.cfg.DrainPatience); err != nil {
-		return err
-	}
-	return targets.await(ctx)
+	return probe.Await(ctx)
 }
 
 // awaitCopy reports whether a rescale's copy of the state is keeping up with the app. If not, it shows the copy's progress.

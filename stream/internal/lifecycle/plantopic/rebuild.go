@@ -37,7 +37,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	if err != nil {
 		return nil, err
 	}
-	h.Starts, err = ReadStarts(ctx, c, inputs)
+	h.Starts, err = ListOffsets(ctx, c, inputs, client.EarliestOffset)
 	if err != nil {
 		return nil, err
 	}
@@ -60,20 +60,23 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	return h, err
 }
 
-// ReadStarts returns the first retained offset of each input partition.
-func ReadStarts(ctx context.Context, c *client.Client, inputs []string) (plan.Offsets, error) {
-	topics, err := c.Topics(ctx, inputs...)
+// ListOffsets returns each partition's [client.EarliestOffset] or [client.LatestOffset], for those of the topics that exist.
+func ListOffsets(ctx context.Context, c *client.Client, names []string, which int64) (plan.Offsets, error) {
+	all := plan.Offsets{}
+	if len(names) == 0 {
+		return all, nil
+	}
+	topics, err := c.Topics(ctx, names...)
 	if err != nil {
 		return nil, err
 	}
-	all := plan.Offsets{}
 	for name, topic := range topics {
-		starts, err := c.ListOffsets(ctx, topic.All(), client.EarliestOffset, false)
+		offsets, err := c.ListOffsets(ctx, topic.All(), which, false)
 		if err != nil {
 			return nil, err
 		}
-		for p, start := range starts {
-			all.Set(name, p.Partition, start)
+		for p, offset := range offsets {
+			all.Set(name, p.Partition, offset)
 		}
 	}
 	return all, nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -22,7 +23,7 @@ func (c *Checker) leaveOutTruncated(ctx context.Context, next *deploy.Succession
 		lost = f.Rebuild().Truncations()
 		seeds = f.Rebuild().Seeds
 	} else if rewound := commits.RewoundInputs(); len(rewound) > 0 {
-		starts, err := plantopic.ReadStarts(ctx, c.client, rewound)
+		starts, err := plantopic.ListOffsets(ctx, c.client, rewound, client.EarliestOffset)
 		if err != nil {
 			return err
 		}
@@ -59,7 +60,7 @@ func (d *Deployer) FollowRetention(ctx context.Context) {
 
 // inputStarts returns, for each store, an event time before which one of its inputs has lost records.
 func (d *Deployer) inputStarts(ctx context.Context, storesByInput map[string][]string) (map[string]int64, error) {
-	offsets, err := plantopic.ReadStarts(ctx, d.client, slices.Collect(maps.Keys(storesByInput)))
+	offsets, err := plantopic.ListOffsets(ctx, d.client, slices.Collect(maps.Keys(storesByInput)), client.EarliestOffset)
 	if err != nil {
 		return nil, err
 	}
