@@ -100,11 +100,11 @@ type InFlight struct {
 
 // InFlight looks for records in some places, in the same way as the start of a changed program does.
 func (d *Drain) InFlight(ctx context.Context, places []deploy.Place) (InFlight, error) {
-	s, err := plantopic.ReadSnapshot(ctx, d.cfg.Client, d.cfg.App, plantopic.Query{Ends: deploy.TopicsOf(places)}, time.Now)
+	s, err := plantopic.ReadPlaces(ctx, d.cfg.Client, d.cfg.App, places)
 	if err != nil {
 		return InFlight{}, err
 	}
-	found := InFlight{Places: plantopic.InspectPlaces(ctx, d.cfg.Client, s, places).Waiting(places)}
+	found := InFlight{Places: s.Waiting(places)}
 	for _, partitions := range s.Topics {
 		for _, p := range partitions {
 			found.Progress += p.Committed + max(p.Committed, p.Checkpoint.Input.ReadUntil())
@@ -115,5 +115,5 @@ func (d *Drain) InFlight(ctx context.Context, places []deploy.Place) (InFlight, 
 			found.Progress += end
 		}
 	}
-	return found, ctx.Err()
+	return found, nil
 }

@@ -36,8 +36,11 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 	if err := ReadFeedFormats(ctx, c, program); err != nil {
 		return nil, err
 	}
+	if running == nil {
+		return deploy.NewComparison(nil, program, nil), nil
+	}
 	var history *deploy.History
-	if running != nil && deploy.NeedsHistory(running, program) {
+	if deploy.NeedsHistory(running, program) {
 		var err error
 		history, err = readRebuildHistory(ctx, c, running, program, o)
 		if err != nil {
@@ -52,17 +55,14 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 	}
 	var serving int
 	var err error
-	if !o.Admitted && running != nil && len(compared.Differences) > 0 {
+	if !o.Admitted && len(compared.Differences) > 0 {
 		if serving, err = CountServing(ctx, c, compared.App); err != nil {
 			return nil, err
 		}
 	}
 	err = settleDifferences(ctx, c, compared, serving > 0, structure != compared.Program.Structure())
 	if err == nil {
-		err = findRedriven(ctx, c, compared)
-	}
-	if err == nil && running != nil {
-		err = findAbandoned(ctx, c, compared)
+		err = findLeftovers(ctx, c, compared)
 	}
 	if err == nil {
 		err = checkHistoryOutputs(ctx, c, compared)
@@ -97,21 +97,17 @@ func judgeRollback(ctx context.Context, c *client.Client, compared *deploy.Compa
 
 // settleDifferences classifies the differences whose effect depends on the app's offsets and records.
 func settleDifferences(ctx context.Context, c *client.Client, compared *deploy.Comparison, isRunning, restructures bool) (err error) {
-	running := compared.Running
-	if running == nil || len(compared.Differences) == 0 {
-		return nil
-	}
 	former := deploy.FormerStopped
 	if isRunning {
 		former = deploy.FormerRunning(restructures)
 	}
-	compared.Differences, err = withoutHarmless(ctx, c, running.App, compared.Differences)
+	compared.Differences, err = withoutHarmless(ctx, c, compared.App, compared.Differences)
 	if err != nil || len(compared.AbandonedPlaces()) == 0 {
 		return err
 	}
-	waiting, err := Waiting(ctx, c, running.App, compared.AbandonedPlaces())
+	waiting, err := Waiting(ctx, c, compared.App, compared.AbandonedPlaces())
 	if err != nil {
-		return fmt.Errorf("look for records that wait in the app: %w", err)
+		return err
 	}
 	compared.JudgeLosses(former, waiting)
 	return nil
@@ -133,71 +129,66 @@ func withoutHarmless(ctx context.Context, c *client.Client, app string, all []de
 func areEmpty(ctx context.Context, c *client.Client, app string, places []deploy.Place) (bool, error) {
 	queues := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store != nil })
 	stores := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store == nil })
-	if len(stores) > 0 {
-		if written, err := FirstWritten(ctx, c, app, deploy.TopicsOf(stores)); err != nil || written != "" {
-			return false, err
-		}
-	}
-	if len(queues) == 0 {
-		return true, nil
+	if written, err := FirstWritten(ctx, c, app, deploy.TopicsOf(stores)); err != nil || written != "" {
+		return false, err
 	}
 	waiting, err := Waiting(ctx, c, app, queues)
 	return err == nil && len(waiting) == 0, err
 }
 
-// findAbandoned refuses to re-add an internal topic with unread records that the program can neither process nor skip.
-func findAbandoned(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
-	for _, t := range compared.Running.RetiredRepartitions {
-		place := deploy.Place{Operator: t.Operator, Topic: t.Topic}
-		if compared.Abandoning(place) == nil || !slices.Contains(compared.Program.OwnTopics(), t.Topic) {
-			continue
-		}
-		empty, err := areEmpty(ctx, c, compared.App, []deploy.Place{place})
-		if err != nil {
+// findLeftovers adds a difference for each internal topic that has unread records, but that the program wouldn't process as before.
+func findLeftovers(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
+	for _, d := range slices.Concat(readdedTopics(compared), unreadRedrives(compared)) {
+		waiting, err := Waiting(ctx, c, compared.App, []deploy.Place{{Topic: d.Topics[0]}})
+		lacksRedrives := d.Class == deploy.Orphaned && errors.Is(err, client.ErrNotAuthorized) // apps without dead letters lack this permission
+		if err != nil && !lacksRedrives {
 			return err
 		}
-		if !empty {
-			compared.Differences = append(compared.Differences, deploy.Difference{
+		if len(waiting) > 0 {
+			compared.Differences = append(compared.Differences, d)
+		}
+	}
+	return nil
+}
+
+// readdedTopics has a refusal for each re-added topic whose records the program could neither process nor skip.
+func readdedTopics(compared *deploy.Comparison) (refusals []deploy.Difference) {
+	for _, t := range compared.Running.RetiredRepartitions {
+		if compared.Abandoning(deploy.Place{Operator: t.Operator, Topic: t.Topic}) != nil && slices.Contains(compared.Program.OwnTopics(), t.Topic) {
+			refusals = append(refusals, deploy.Difference{
 				Class: deploy.Incompatible, Operator: t.Operator, Topics: []string{t.Topic},
 				What:    fmt.Sprintf("it was re-added, but topic %s still has the records that were dropped with it", t.Topic),
 				Choices: []deploy.Choice{deploy.Manual("give the operator a new name").To("leave those records behind", deploy.KeepsData)},
 			})
 		}
 	}
-	return nil
+	return refusals
 }
 
-// findRedriven warns about each redrive topic that still holds dead letters but that the program would no longer read.
-// The letters stay there, because the topic has no retention and a prune leaves it alone.
-func findRedriven(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
-	app := compared.App
-	program := compared.Program
-	if !compared.Running.IsRecorded() {
-		return nil
-	}
+// unreadRedrives has a warning for each redrive topic that the program would no longer read. Its letters stay there, because the
+// topic has no retention and a prune leaves it alone.
+func unreadRedrives(compared *deploy.Comparison) (warnings []deploy.Difference) {
 	for _, source := range compared.Running.Redrives {
-		name := plan.RedriveTopic(app, source)
-		if slices.Contains(program.Redrives, source) {
-			continue
-		}
-		found, err := c.Topics(ctx, name)
-		if errors.Is(err, client.ErrNotAuthorized) || (err == nil && len(found) == 0) { // apps without dead letters lack this permission, so treat a denial as no topic
-			continue
-		}
-		empty := false
-		if err == nil {
-			empty, err = areEmpty(ctx, c, app, []deploy.Place{{Topic: name}})
-		}
-		if err != nil {
-			return err
-		}
-		if !empty {
-			compared.Differences = append(compared.Differences, deploy.Difference{
+		if name := plan.RedriveTopic(compared.App, source); !slices.Contains(compared.Program.Redrives, source) {
+			warnings = append(warnings, deploy.Difference{
 				Class: deploy.Orphaned, Operator: source, Topics: []string{name},
 				What: fmt.Sprintf("redriven dead letters wait in topic %s, but no operator downstream of topic %s still has the DeadLetter policy", name, source),
 				Do:   "they will stay there until you deploy a program that reads that topic and has the policy again",
 			})
 		}
+	}
+	return warnings
+}
+
+// noteInFlight records how far the previous program has written the topics in which it has left records.
+func noteInFlight(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
+	places := compared.PlacesToNote()
+	s, err := ReadPlaces(ctx, c, compared.App, places)
+	if err != nil {
+		return err
+	}
+	for _, p := range s.Waiting(places) {
+		compared.NoteInFlight(p, s.Ends(p.Topic))
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package plantopic
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -9,14 +10,23 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
-// Waiting returns the places in which records are still waiting. If all of an app's places are empty, the app has
-// finished every record whose offset was committed before the call.
+// Waiting returns the places in which records are still waiting. If all of an app's places are
+// empty, the app has finished every record whose offset was committed before the call.
 func Waiting(ctx context.Context, c *client.Client, app string, places []deploy.Place) ([]deploy.Place, error) {
-	s, err := ReadSnapshot(ctx, c, app, Query{Ends: deploy.TopicsOf(places)}, time.Now)
+	s, err := ReadPlaces(ctx, c, app, places)
 	if err != nil {
 		return nil, err
 	}
-	return InspectPlaces(ctx, c, s, places).Waiting(places), ctx.Err()
+	return s.Waiting(places), nil
+}
+
+// ReadPlaces returns a snapshot that shows which of some places have records.
+func ReadPlaces(ctx context.Context, c *client.Client, app string, places []deploy.Place) (*progress.Snapshot, error) {
+	s, err := ReadSnapshot(ctx, c, app, Query{Ends: deploy.TopicsOf(places)}, time.Now)
+	if err != nil {
+		return nil, fmt.Errorf("look for records that wait in the app: %w", err)
+	}
+	return InspectPlaces(ctx, c, s, places), ctx.Err()
 }
 
 // InspectPlaces calls [Inspect] for each place that is a topic rather than a store. Unreadable offsets count as
