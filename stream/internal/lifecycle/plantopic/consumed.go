@@ -30,10 +30,9 @@ func FirstConsumed(ctx context.Context, c *client.Client, app string, inputs []s
 	if err != nil {
 		return "", false, err
 	}
+	marks, err := readNotes(ctx, c, app, ConsumedKey(app, ""))
 	for _, name := range inputs {
-		switch consumed, err := ConsumedID(ctx, c, app, name); {
-		case err != nil:
-			return "", false, err
+		switch consumed := marks[name]; {
 		case consumed == "" || topics[name] == nil:
 		case consumed == TopicID(topics[name].ID):
 			first = cmp.Or(first, name)
@@ -41,7 +40,7 @@ func FirstConsumed(ctx context.Context, c *client.Client, app string, inputs []s
 			isAnyRecreated = true
 		}
 	}
-	return first, isAnyRecreated, nil
+	return first, isAnyRecreated, err
 }
 
 // ConsumedID returns the ID that an input had when the app last marked it as consumed, or "".

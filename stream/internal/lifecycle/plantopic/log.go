@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -33,7 +35,7 @@ type Log struct {
 	client *client.Client
 	app    string
 	// turn is a lock for seen that can be given up when a context ends.
-	turn chan struct{}
+	turn *semaphore.Weighted
 	seen logContents
 }
 
@@ -56,7 +58,7 @@ const maxAttempts = 1000
 
 // NewLog returns an app's Log. It doesn't ask the cluster yet.
 func NewLog(c *client.Client, app string) *Log {
-	return &Log{client: c, app: app, turn: make(chan struct{}, 1)}
+	return &Log{client: c, app: app, turn: semaphore.NewWeighted(1)}
 }
 
 func lifecyclePrefix(app string) string { return app + "/lifecycle/" }
@@ -74,24 +76,13 @@ func IsOldKey(app, key string) bool {
 // lockout is what Leat 0.2 writes in place of 0.1's manifest, even for an app that 0.1 has never run.
 const lockout = `{"format":3}`
 
-func (l *Log) lock(ctx context.Context) error {
-	select {
-	case l.turn <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (l *Log) unlock() { <-l.turn }
-
 // Read implements [transition.Log]. It fetches only what is new. While there is no plan topic, it returns the last record
 // that it has seen, so a running app survives the topic's deletion.
 func (l *Log) Read(ctx context.Context) (r transition.Record, err error) {
-	if err := l.lock(ctx); err != nil {
+	if err := l.turn.Acquire(ctx, 1); err != nil {
 		return r, err
 	}
-	defer l.unlock()
+	defer l.turn.Release(1)
 	if err := l.catchUp(ctx); err != nil {
 		return r, err
 	}
@@ -115,10 +106,10 @@ func (l *Log) Swap(ctx context.Context, next transition.Record) error {
 	if err := encoder.Encode(next); err != nil {
 		return err
 	}
-	if err := l.lock(ctx); err != nil {
+	if err := l.turn.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer l.unlock()
+	defer l.turn.Release(1)
 	key := fmt.Sprintf("%s%d/%s", lifecyclePrefix(l.app), next.Revision, rand.Text())
 	entries := []entry{{key, value.Bytes()}}
 	for earlier, revision := range l.seen.attempts {

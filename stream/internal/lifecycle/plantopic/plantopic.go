@@ -47,6 +47,18 @@ func readIfPresent(ctx context.Context, c *client.Client, app string, each func(
 	return topics[name], err
 }
 
+// readNotes returns the last value of each key with a prefix, by the rest of the key. A tombstone's value is "".
+func readNotes(ctx context.Context, c *client.Client, app, prefix string) (map[string]string, error) {
+	notes := map[string]string{}
+	_, err := readIfPresent(ctx, c, app, func(r *plan.Record) error {
+		if name, hasPrefix := strings.CutPrefix(string(r.Key), prefix); hasPrefix {
+			notes[name] = string(r.Value)
+		}
+		return nil
+	})
+	return notes, err
+}
+
 // Note is a record in a plan topic. A tombstone has no Value.
 type Note struct {
 	Value  string

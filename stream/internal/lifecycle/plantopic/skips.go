@@ -2,12 +2,9 @@ package plantopic
 
 import (
 	"context"
-	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -52,13 +49,10 @@ func WriteSkip(ctx context.Context, c *client.Client, app string, s Skip, now ti
 		return err
 	case t == nil || s.Partition < 0 || int(s.Partition) >= len(t.Partitions):
 		return fmt.Errorf("partition %d of topic %q does not exist: copy the command from the app's error message", s.Partition, s.Topic)
+	case topics[name] == nil:
+		return fmt.Errorf("app %q: %w", app, ErrNoApp)
 	}
-	if topics[name] == nil {
-		if err := createFor(ctx, c, app); err != nil {
-			return err
-		}
-	}
-	s.ID = hex.EncodeToString(topics[s.Topic].ID[:])
+	s.ID = TopicID(topics[s.Topic].ID)
 	value, err := json.Marshal(s)
 	if err != nil {
 		return err
@@ -70,41 +64,21 @@ func (s Skip) key(app string) string {
 	return fmt.Sprintf("%s%s/%d/%d-%d", skipPrefix(app), s.Topic, s.Partition, s.First, s.Last)
 }
 
-// createFor creates the plan topic for an app that has run without one. That is needed when a replay hits an
-// unreadable batch that the app itself never reported.
-func createFor(ctx context.Context, c *client.Client, app string) error {
-	is, err := IsApp(ctx, c, app)
-	if err != nil {
-		return err
-	}
-	if !is {
-		return fmt.Errorf("app %q: %w", app, ErrNoApp)
-	}
-	if err := Create(ctx, c, Describe(app, -1)); !errors.Is(err, client.ErrTopicExists) {
-		return err
-	}
-	return nil
-}
-
 // ReadSkips returns an app's skips, except those for topics that have since been deleted or recreated.
 func ReadSkips(ctx context.Context, c *client.Client, app string) (skips Skips, err error) {
-	var names []string
-	_, err = readIfPresent(ctx, c, app, func(r *plan.Record) error {
-		if r.Value == nil {
-			skips = slices.DeleteFunc(skips, func(s Skip) bool { return s.key(app) == string(r.Key) })
-		}
+	notes, err := readNotes(ctx, c, app, skipPrefix(app))
+	for _, note := range notes {
 		var s Skip
-		if strings.HasPrefix(string(r.Key), skipPrefix(app)) && json.Unmarshal(r.Value, &s) == nil {
-			skips, names = append(skips, s), append(names, s.Topic)
+		if json.Unmarshal([]byte(note), &s) != nil { // a reset has revoked it
+			continue
 		}
-		return nil
-	})
-	if err != nil || len(skips) == 0 {
-		return nil, err
+		topics, err := c.Topics(ctx, s.Topic)
+		if err != nil {
+			return nil, err
+		}
+		if t := topics[s.Topic]; t != nil && TopicID(t.ID) == s.ID {
+			skips = append(skips, s)
+		}
 	}
-	slices.Sort(names)
-	topics, err := c.Topics(ctx, slices.Compact(names)...)
-	return slices.DeleteFunc(skips, func(s Skip) bool {
-		return topics[s.Topic] == nil || hex.EncodeToString(topics[s.Topic].ID[:]) != s.ID
-	}), err
+	return skips, err
 }

@@ -101,12 +101,13 @@ func (v *verifier) readNewRows(ctx context.Context, t rowdiff.Table, side rowdif
 	for p := range ends {
 		unread[p] = v.next[p]
 	}
+	cfg := client.FetcherConfig{MaxWait: 10 * time.Millisecond, ReadCommitted: true}
 	for err == nil {
 		maps.DeleteFunc(unread, isDone)
 		if len(unread) == 0 {
 			return nil
 		}
-		err = v.read(ctx, unread, func(p client.Partition, records *client.Records) (wantsMore bool) {
+		err = v.client.Read(ctx, cfg, client.ResetEarliest, maps.Clone(unread), func(p client.Partition, records *client.Records) error {
 			for i := range records.Records {
 				sample.Add(side, p.Partition, &records.Records[i])
 			}
@@ -115,20 +116,13 @@ func (v *verifier) readNewRows(ctx context.Context, t rowdiff.Table, side rowdif
 			if isDone(p, records.Next) {
 				delete(unread, p)
 			}
-			return len(unread) > 0 && sample.Includes(p.Partition) // start over without the partitions that the sample has dropped
+			if len(unread) == 0 || !sample.Includes(p.Partition) { // start over without the partitions that the sample has dropped
+				return io.EOF
+			}
+			return nil
 		})
 	}
 	return err
-}
-
-func (v *verifier) read(ctx context.Context, from map[client.Partition]int64, take func(client.Partition, *client.Records) bool) error {
-	cfg := client.FetcherConfig{MaxWait: 10 * time.Millisecond, ReadCommitted: true}
-	return v.client.Read(ctx, cfg, client.ResetEarliest, maps.Clone(from), func(p client.Partition, records *client.Records) error {
-		if !take(p, records) {
-			return io.EOF
-		}
-		return nil
-	})
 }
 
 // committedEnds returns the offsets up to which a changelog is committed. A transaction's offsets can be visible a moment
