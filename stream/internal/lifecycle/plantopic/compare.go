@@ -33,7 +33,7 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 			return nil, err
 		}
 	}
-	if err := ReadFeedFormats(ctx, c, program); err != nil {
+	if err := readFeedFormats(ctx, c, program); err != nil {
 		return nil, err
 	}
 	if running == nil {

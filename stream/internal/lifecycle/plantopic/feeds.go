@@ -16,8 +16,8 @@ type FeedFormats struct {
 	Formats []deploy.FeedFormat `json:"formats,omitempty"`
 }
 
-// ReadFeedFormats sets [deploy.ManifestTopic.Formats] for each of a program's feeds.
-func ReadFeedFormats(ctx context.Context, c *client.Client, program *deploy.Manifest) (err error) {
+// readFeedFormats sets [deploy.ManifestTopic.Formats] for each of a program's feeds.
+func readFeedFormats(ctx context.Context, c *client.Client, program *deploy.Manifest) (err error) {
 	for i, input := range program.Topics {
 		if input.Feed == "" {
 			continue

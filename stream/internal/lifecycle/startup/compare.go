@@ -62,11 +62,6 @@ func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	if err := catalog.Compare(ctx, c.client, compared); err != nil {
 		return nil, err
 	}
-	if err := plantopic.CheckNeighbours(ctx, c.client, c.topics.Manifest()); errors.Is(err, plantopic.ErrSharedTopic) {
-		compared.Refuse(err.Error())
-	} else if err != nil {
-		return nil, err
-	}
 	return compared, c.history.compareHistory(ctx, compared, v.commits)
 }
 
@@ -135,16 +130,9 @@ func (c *Checker) Check(ctx context.Context) error {
 	if _, err := c.topics.LayOut(ctx, createdAtStart...); err != nil {
 		return err
 	}
-	program := c.topics.Manifest()
-	if err := plantopic.ReadFeedFormats(ctx, c.client, program); err != nil {
-		return err
-	}
-	if unreadable := program.UnreadableFeeds(); len(unreadable) > 0 {
-		return refusal(unreadable)
-	}
-	conflicts, err := plantopic.FormatConflicts(ctx, c.client, program)
-	if len(conflicts) > 0 {
-		return refusal(conflicts)
+	compared, err := c.comparePlans(ctx, nil, c.topics.Manifest(), admittedStage) // as after a reset
+	if err == nil && compared.Class == deploy.Incompatible {
+		return refusal(compared.Differences)
 	}
 	return err
 }
@@ -153,7 +141,7 @@ func (c *Checker) Check(ctx context.Context) error {
 type stage int
 
 const (
-	// firstStage is a process's first comparison. Only this one reads records of the inputs.
+	// firstStage is a process's first comparison. Only this one reads the inputs' records and other apps' plans.
 	firstStage stage = iota
 	// waitingStage is a repetition while the previous version may still be serving.
 	waitingStage
@@ -255,6 +243,11 @@ func (c *Checker) compare(ctx context.Context, v *verdict, at stage) error {
 		err = c.compareChange(ctx, v, old, at)
 	}
 	if err != nil || at != firstStage {
+		return err
+	}
+	if err := plantopic.CheckNeighbours(ctx, c.client, v.manifest); errors.Is(err, plantopic.ErrSharedTopic) {
+		v.compared.Refuse(err.Error())
+	} else if err != nil {
 		return err
 	}
 	unread, err := c.unreadUpdates(ctx, v.compared.Rebuild)

@@ -40,9 +40,6 @@ func (d *Deployer) amendPlan(ctx context.Context, hasTasks bool) (verdict, error
 		if !r.IsVacant() && (canWait || bytes.Equal(v.encoded, r.Manifest)) {
 			return v, nil
 		}
-		if err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest()); err != nil {
-			return v, err
-		}
 		if err := d.createBeforeManifest(ctx, &v); err != nil {
 			return v, err
 		}
@@ -80,9 +77,6 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal 
 		return nil, err
 	}
 	if err := d.entities.recheckEntities(ctx); err != nil {
-		return nil, err
-	}
-	if err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest()); err != nil {
 		return nil, err
 	}
 	if v.compared.Rebuild != nil {
@@ -125,6 +119,9 @@ func (d *Deployer) judgeHeld(ctx context.Context, r transition.Record) (verdict,
 // would look deleted to the next process that starts. A new app's other topics come after its first manifest, because
 // internal topics without a plan look as if the plan had been lost.
 func (d *Deployer) createBeforeManifest(ctx context.Context, v *verdict) error {
+	if err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest()); err != nil {
+		return err
+	}
 	if err := d.CreatePlanTopic(ctx); err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package startup
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -126,9 +125,6 @@ func (d *Deployer) Prepare(ctx context.Context) error {
 		}
 		if err == nil {
 			err = d.entities.checkEntities(ctx)
-		}
-		if err == nil && !bytes.Equal(v.encoded, v.record.Manifest) {
-			err = plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest())
 		}
 		if err == nil {
 			err = d.creator.CreateFeeds(ctx)
