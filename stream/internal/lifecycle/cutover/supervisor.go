@@ -82,7 +82,7 @@ func (s *Supervisor) Follow(ctx context.Context, ended <-chan error) error {
 			return nil
 		case failure != nil:
 			return failure
-		case errors.As(err, new(*rebuild.AheadError)), errors.Is(err, client.ErrNotAuthorized):
+		case errors.Is(err, rebuild.ErrRewound), errors.Is(err, client.ErrNotAuthorized):
 			return err
 		}
 		isClose := err == nil && catchUp.Observe(status, time.Now())

@@ -22,10 +22,7 @@ func Serving(group *client.GroupDescription) []client.GroupMember {
 
 // CountServing returns the number of an app's [Serving] members.
 func CountServing(ctx context.Context, c *client.Client, app string) (int, error) {
-	group, err := c.DescribeGroup(ctx, app)
-	if errors.Is(err, client.ErrUnknownGroup) {
-		return 0, nil
-	}
+	group, err := DescribeGroup(ctx, c, app)
 	if err != nil {
 		return 0, err
 	}

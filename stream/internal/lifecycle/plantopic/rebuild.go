@@ -60,7 +60,8 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	return h, err
 }
 
-// ListOffsets returns each partition's [client.EarliestOffset] or [client.LatestOffset], for those of the topics that exist.
+// ListOffsets returns each partition's [client.EarliestOffset] or [client.LatestOffset], for those of the topics that exist. The
+// latest offsets are the last stable ones.
 func ListOffsets(ctx context.Context, c *client.Client, names []string, which int64) (plan.Offsets, error) {
 	all := plan.Offsets{}
 	if len(names) == 0 {
@@ -71,7 +72,7 @@ func ListOffsets(ctx context.Context, c *client.Client, names []string, which in
 		return nil, err
 	}
 	for name, topic := range topics {
-		offsets, err := c.ListOffsets(ctx, topic.All(), which, false)
+		offsets, err := c.ListOffsets(ctx, topic.All(), which, true)
 		if err != nil {
 			return nil, err
 		}
@@ -133,16 +134,9 @@ var executableSum = sync.OnceValue(func() string {
 // readIncarnation returns a string that changes whenever the app is reset or restored. It also changes if the app
 // is removed and then created again.
 func readIncarnation(ctx context.Context, c *client.Client, app string) (string, error) {
-	name := plan.ManifestTopicName(app)
-	topics, err := c.Topics(ctx, name)
-	if err != nil {
-		return "", err
-	}
-	if topics[name] == nil {
-		return "", nil
-	}
-	r, err := NewLog(c, app).Read(ctx)
-	return fmt.Sprint(topics[name].ID, r.Origin.ID), err
+	log := NewLog(c, app)
+	r, err := log.Read(ctx)
+	return fmt.Sprint(log.seen.topicID, r.Origin.ID), err
 }
 
 // CheckNotAdopted returns an error if an app ID belongs to a rebuild whose changelogs its app has adopted.

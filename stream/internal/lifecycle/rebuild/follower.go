@@ -36,6 +36,9 @@ import (
 // to follow. Usually, that program has adopted the rebuilt stores.
 var ErrOver = errors.New("the program that the rebuild follows has been replaced")
 
+// ErrRewound means that the serving app's offsets were moved back after the rebuild had followed them.
+var ErrRewound = errors.New("the app's offset has moved back behind the rebuild")
+
 // Config configures a [Follower].
 type Config struct {
 	Client *client.Client
@@ -119,18 +122,7 @@ func (f *Follower) Retrace(p client.Partition, starts []int64) (checkpoint.Split
 
 // EndsOfNewInputs returns how far the inputs that the serving program doesn't read can be read now.
 func (f *Follower) EndsOfNewInputs(ctx context.Context) (plan.Offsets, error) {
-	topics := f.cfg.Rebuild.NewInputs
-	s, err := plantopic.ReadSnapshot(ctx, f.cfg.Client, f.app, plantopic.Query{Ends: topics, Lag: topics}, time.Now)
-	if err != nil {
-		return nil, fmt.Errorf("find the ends of the new inputs: %w", err)
-	}
-	ends := plan.Offsets{}
-	for _, topic := range topics {
-		for i, at := range s.Topics[topic] {
-			ends.Set(topic, int32(i), at.Stable)
-		}
-	}
-	return ends, nil
+	return plantopic.ListOffsets(ctx, f.cfg.Client, f.cfg.Rebuild.NewInputs, client.LatestOffset)
 }
 
 // advance reads the cut, and gives the rebuild's tasks their next step. It also returns the rebuild's snapshot.
@@ -309,7 +301,7 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 			s.Cut[p] = served[i].Offset
 			s.Targets[p] = served[i].Offset
 			if isPastCut(position.Cut, p, at.Checkpoint) {
-				return s, &AheadError{App: f.app, Partition: p}
+				return s, fmt.Errorf("%w in %s: run `leat app reset %s` to start the rebuild over", ErrRewound, p, f.app)
 			}
 		}
 	}
@@ -321,14 +313,4 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 func isPastCut(current *task.Cut, p client.Partition, saved checkpoint.Checkpoint) bool {
 	last := saved.Provenance.Last
 	return last.Fingerprint != 0 && last.Offset >= current.ReadUntil(p.Topic, p.Partition)
-}
-
-// AheadError means that the serving app's offsets were moved back after the rebuild had followed them.
-type AheadError struct {
-	App       string
-	Partition client.Partition
-}
-
-func (e *AheadError) Error() string {
-	return fmt.Sprintf("the app's offset in %s has moved back behind the rebuild: run `leat app reset %s` to start the rebuild over", e.Partition, e.App)
 }

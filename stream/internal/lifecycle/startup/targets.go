@@ -137,13 +137,9 @@ func (c *Cut) input(ctx context.Context, isHeld bool) (in cut.Input, err error) 
 		return in, err
 	}
 	if c.ends == nil {
-		ends, err := c.client.ListOffsets(ctx, c.topics.PartitionsOf(c.chooser.Topics()...), client.LatestOffset, true)
+		c.ends, err = plantopic.ListOffsets(ctx, c.client, c.chooser.Topics(), client.LatestOffset)
 		if err != nil {
 			return in, err
-		}
-		c.ends = plan.Offsets{}
-		for p, end := range ends {
-			c.ends.Set(p.Topic, p.Partition, end)
 		}
 	}
 	in.Ends = c.ends
