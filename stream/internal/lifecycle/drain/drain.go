@@ -8,7 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -47,10 +46,10 @@ func New(cfg Config) *Drain { return &Drain{cfg} }
 // waiting.
 func (d *Drain) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 	for pause.For(ctx, drainInterval) {
-		waiting, horizon, drained, err := d.lookAtDrain(ctx)
+		waiting, drained, err := d.lookAtDrain(ctx)
 		if drained {
 			rest()
-			if waiting, horizon, drained, err = d.lookAtDrain(ctx); !drained {
+			if waiting, drained, err = d.lookAtDrain(ctx); !drained {
 				resume()
 			}
 		}
@@ -58,11 +57,8 @@ func (d *Drain) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 		case ctx.Err() != nil:
 		case !drained:
 			d.cfg.Monitor.Seldom("drain", func(int) {
-				line := d.cfg.Monitor.Log.Info().Err(err).Str("waiting", fmt.Sprint(waiting))
-				if horizon > 0 {
-					line.Str("input_before", plan.TimeText(horizon))
-				}
-				line.Msg("draining: the app is finishing its in-flight records, and reads only the input that they need")
+				d.cfg.Monitor.Log.Info().Err(err).Str("waiting", fmt.Sprint(waiting)).
+					Msg("draining: the app is finishing its in-flight records, and reads only the input that they need")
 			})
 		case len(waiting) > 0:
 			d.cfg.Monitor.Log.Warn().Str("waiting", fmt.Sprint(waiting)).Msg("the app is drained, except for records that wait for a time; the next program must keep their operators or declare them as dropped")
@@ -75,19 +71,16 @@ func (d *Drain) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 	return false
 }
 
-func (d *Drain) lookAtDrain(ctx context.Context) (waiting []deploy.Place, horizon int64, drained bool, err error) {
+func (d *Drain) lookAtDrain(ctx context.Context) (waiting []deploy.Place, drained bool, err error) {
 	manifest := d.cfg.Topics.Manifest()
 	read, _, _ := d.cfg.Topics.Plan().Topics(d.cfg.App)
 	s, err := d.cfg.Poller.Try(ctx, plantopic.Query{Ends: append(deploy.TopicsOf(manifest.Places()), read...)})
 	if err != nil {
-		return nil, 0, false, err
+		return nil, false, err
 	}
-	s, horizons := plantopic.InspectPlaces(ctx, d.cfg.Client, s, manifest.Places()).Draining(d.cfg.Topics.Plan(), d.cfg.App)
+	s, _ = plantopic.InspectPlaces(ctx, d.cfg.Client, s, manifest.Places()).Draining(d.cfg.Topics.Plan(), d.cfg.App)
 	waiting, drained = s.Drained(manifest)
-	for _, own := range horizons {
-		horizon = max(horizon, own)
-	}
-	return waiting, horizon, drained && ctx.Err() == nil, nil
+	return waiting, drained && ctx.Err() == nil, nil
 }
 
 // InFlight describes the records that a drain has yet to finish.
