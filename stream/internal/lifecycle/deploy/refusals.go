@@ -172,7 +172,7 @@ func (a *adviser) refusalsAfter(edits []Edit) [][]*Difference {
 	edited.Stores = slices.Clone(edited.Stores)
 	edited.Repartitions = slices.Clone(edited.Repartitions)
 	for _, e := range edits {
-		e.apply(draft{&edited.Description}, a.Running)
+		e.apply(draft{&edited.Description}, cmp.Or(a.Running, &Manifest{}))
 	}
 	compared, err := a.compare(&edited)
 	if err != nil {
