@@ -5,11 +5,9 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
@@ -22,9 +20,6 @@ type origin struct {
 	App, Cluster, ID string
 	// Plan is the plan topic's ID. Leat 0.2 didn't save it.
 	Plan string
-	// Reset lists the topics that replaced the stores' changelogs in the last reset. The list is saved because an old
-	// store is opened only when its task returns to this process, which may be several starts later.
-	Reset ResetTopics
 }
 
 // readOrigin returns a state directory's origin, or the zero value if it has none that is readable.
@@ -55,41 +50,23 @@ func FindStateDir(ctx context.Context, c *client.Client, dirs []string) (found s
 	return found, err
 }
 
-// ResetTopics lists the IDs of topics that were created after an app reset.
-type ResetTopics []string
-
-// Has reports whether r contains the topic.
-func (r ResetTopics) Has(topic state.LogID) bool {
-	return slices.Contains(r, plantopic.TopicID(topic.Topic))
-}
-
-// findReset detects whether the app was reset since the state directory was last used.
+// findReset reports whether the app was reset or restored since the state directory was last used.
 //
 // A replaced changelog is normally alarming, because it means that state was lost. After a reset it is expected, for
 // every store in every process. The stores are rebuilt either way, so the result only decides
 // between one log line and a warning per store.
-func (d *Deployer) findReset() ResetTopics {
+func (d *Deployer) findReset() bool {
 	dir := d.cfg.StateDir
 	if dir == "" {
-		return nil
+		return false
 	}
-	path := filepath.Join(dir, originFile)
 	last := readOrigin(dir)
 	now := origin{App: d.app, Cluster: d.ids.Cluster(), ID: plantopic.TopicID(d.result.origin)}
 	now.Plan = plantopic.ManifestID(d.ids.LastID(plan.ManifestTopicName(d.app)).Topic)
-	if last.App == now.App && last.Cluster == now.Cluster {
-		if last.ID == now.ID && last.Plan == now.Plan {
-			return last.Reset
-		}
-		if last.ID != now.ID && d.result.origin != [16]byte{} { // otherwise somebody has deleted the plan topic
-			_, _, changelogs := d.topics.Plan().Topics(d.app)
-			now.Reset = ResetTopics{plantopic.TopicID(d.result.PlanID().Topic)} // for the stores without a changelog
-			for _, name := range changelogs {
-				now.Reset = append(now.Reset, plantopic.TopicID(d.ids.LastID(name).Topic))
-			}
-			d.log.Info().Str("directory", dir).Msg("the app was reset or restored, so its stores in the state directory start over")
-		}
+	if last == now {
+		return false
 	}
+	path := filepath.Join(dir, originFile)
 	content, err := json.Marshal(now)
 	if err == nil {
 		err = os.WriteFile(path, content, 0o644)
@@ -97,5 +74,10 @@ func (d *Deployer) findReset() ResetTopics {
 	if err != nil {
 		d.log.Warn().Err(err).Str("file", path).Msg("saving the origin of the state failed; after a reset, the app will warn about each of its stores")
 	}
-	return now.Reset
+	hasOrigin := d.result.origin != [16]byte{} // otherwise somebody has deleted the plan topic
+	isReset := last.App == now.App && last.Cluster == now.Cluster && last.ID != now.ID && hasOrigin
+	if isReset {
+		d.log.Info().Str("directory", dir).Msg("the app was reset or restored, so its stores in the state directory start over")
+	}
+	return isReset
 }

@@ -40,7 +40,7 @@ func newResult(e *env) *Result {
 // settled is what [Deployer.Settle] has found. It is immutable.
 type settled struct {
 	beginnings plantopic.Beginnings
-	resets     ResetTopics
+	isReset    bool               // the result of [Deployer.findReset]
 	renewed    checkpoint.NameSet // sink topics that were deliberately replaced
 	restore    deploy.Restore
 }
@@ -66,17 +66,12 @@ func (r *Result) lastSettled() *settled {
 	return s
 }
 
-// FromReset reports whether a changelog was created by a reset or a rebuild, which explains why a local store doesn't
-// match it. Before Settle, it knows only about rebuilds.
-func (r *Result) FromReset(topic state.LogID) bool {
-	if s := r.lastSettled(); s != nil && s.resets.Has(topic) {
+// FromReset reports whether a reset or a rebuild explains why a local store doesn't match a changelog. Before Settle, it knows only
+// about rebuilds.
+func (r *Result) FromReset(changelog state.LogID) bool {
+	if s := r.lastSettled(); s != nil && s.isReset {
 		return true
 	}
-	return r.isRebuilt(topic)
-}
-
-// isRebuilt reports whether a changelog was written by a rebuild.
-func (r *Result) isRebuilt(changelog state.LogID) bool {
 	return slices.ContainsFunc(r.topics.Manifest().Stores, func(s deploy.ManifestStore) bool {
 		return s.Rebuild != "" && r.ids.LastID(s.Changelog) == changelog
 	})

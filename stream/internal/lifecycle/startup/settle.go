@@ -144,7 +144,10 @@ func (d *Deployer) startWith(ctx context.Context, v verdict) error {
 	d.topics.UseDeployment(v.deployment)
 	d.program = programID(d.topics.Plan(), d.app)
 	d.result.setDeployment(*v.deployment)
-	return d.lookUpIDs(ctx)
+	if err := d.ids.LookUpCluster(ctx); err != nil {
+		return err
+	}
+	return d.lookUpAll(ctx)
 }
 
 func (d *Deployer) logDifferences(differences []deploy.Difference) {
@@ -200,7 +203,7 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 	now := settled{renewed: v.manifest.Renewed, restore: v.manifest.Restore}
 	if before != nil {
 		now.beginnings = before.beginnings
-		now.resets = before.resets
+		now.isReset = before.isReset
 	} else if err := d.settleTopics(ctx, &now); err != nil {
 		return err
 	}
@@ -234,18 +237,11 @@ func (d *Deployer) settleTopics(ctx context.Context, now *settled) (err error) {
 	if err := d.lookUpAll(ctx); err != nil {
 		return err
 	}
-	now.resets = d.findReset()
+	now.isReset = d.findReset()
 	return nil
 }
 
-// lookUpIDs looks up the cluster's ID and the IDs of all the app's topics.
-func (d *Deployer) lookUpIDs(ctx context.Context) error {
-	if err := d.ids.LookUpCluster(ctx); err != nil {
-		return err
-	}
-	return d.lookUpAll(ctx)
-}
-
+// lookUpAll looks up the IDs of all the app's topics.
 func (d *Deployer) lookUpAll(ctx context.Context) error {
 	ids, err := d.ids.LookUp(ctx, append(d.topics.Names(), plan.ManifestTopicName(d.app))...)
 	d.foundIDs(ids)
