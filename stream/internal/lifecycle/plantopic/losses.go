@@ -3,9 +3,11 @@ package plantopic
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
@@ -21,38 +23,24 @@ func ReadLosses(ctx context.Context, c *client.Client, running *deploy.Manifest,
 	if err != nil {
 		return nil, err
 	}
+	starts, err := ListOffsets(ctx, c, inputs, client.EarliestOffset)
+	if err != nil {
+		return nil, err
+	}
 	for name, topic := range topics {
-		loss, err := readLoss(ctx, c, topic, commits)
+		configs, err := c.TopicConfigs(ctx, name)
 		if err != nil {
 			return nil, fmt.Errorf("check whether topic %s still has all of its records: %w", name, err)
 		}
-		loss.Compacted = loss.Compacted || running.WasCompacted(name, ManifestID(topic.ID))
+		policy := configs[name]["cleanup.policy"].Value
+		loss := deploy.Loss{Compacted: strings.Contains(policy, "compact") || running.WasCompacted(name, ManifestID(topic.ID))}
+		if policy != "compact" { // otherwise every key keeps its latest record, wherever the log starts
+			wasLeftBehind := slices.ContainsFunc(commits[name], func(c checkpoint.Commit) bool { return c.Checkpoint.Provenance.Cut })
+			loss.Beginning = wasLeftBehind || slices.ContainsFunc(starts[name], func(start int64) bool { return start > 0 })
+		}
 		if loss != (deploy.Loss{}) {
 			losses[name] = loss
 		}
 	}
 	return losses, nil
-}
-
-func readLoss(ctx context.Context, c *client.Client, topic *client.Topic, commits deploy.Commits) (loss deploy.Loss, err error) {
-	configs, err := c.TopicConfigs(ctx, topic.Name)
-	if err != nil {
-		return loss, err
-	}
-	policy := configs[topic.Name]["cleanup.policy"].Value
-	loss.Compacted = strings.Contains(policy, "compact")
-	if policy == "compact" { // every key keeps its latest record, wherever the log starts
-		return loss, nil
-	}
-	starts, err := c.ListOffsets(ctx, topic.All(), client.EarliestOffset, false)
-	if err != nil {
-		return loss, err
-	}
-	for _, start := range starts {
-		loss.Beginning = loss.Beginning || start > 0
-	}
-	for _, commit := range commits[topic.Name] {
-		loss.Beginning = loss.Beginning || commit.Checkpoint.Provenance.Cut
-	}
-	return loss, nil
 }
