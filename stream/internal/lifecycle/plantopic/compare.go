@@ -169,7 +169,8 @@ func readdedTopics(compared *deploy.Comparison) (refusals []deploy.Difference) {
 // topic has no retention and a prune leaves it alone.
 func unreadRedrives(compared *deploy.Comparison) (warnings []deploy.Difference) {
 	for _, source := range compared.Running.Redrives {
-		if name := plan.RedriveTopic(compared.App, source); !slices.Contains(compared.Program.Redrives, source) {
+		if !slices.Contains(compared.Program.Redrives, source) {
+			name := plan.RedriveTopic(compared.App, source)
 			warnings = append(warnings, deploy.Difference{
 				Class: deploy.Orphaned, Operator: source, Topics: []string{name},
 				What: fmt.Sprintf("redriven dead letters wait in topic %s, but no operator downstream of topic %s still has the DeadLetter policy", name, source),

@@ -190,7 +190,8 @@ func (c *Checker) judge(ctx context.Context, v *verdict, at stage) (err error) {
 		return err
 	}
 	if v.restructures && at == admittedStage {
-		if v.commits, err = plantopic.ReadCommits(ctx, c.client, c.app, true); err != nil {
+		v.commits, err = plantopic.ReadCommits(ctx, c.client, c.app, true)
+		if err != nil {
 			return err
 		}
 	}
