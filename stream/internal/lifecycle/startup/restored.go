@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -97,24 +98,14 @@ func (e *env) checkRestoredOffsets(ctx context.Context, old *deploy.Manifest, co
 // is the time of the newest such commit in Unix seconds, or 0 if that is unknown.
 func (e *env) findRestore(ctx context.Context, cluster string, commits deploy.Commits) (isRestored bool, lastCommit int64, err error) {
 	read, _, _ := e.topics.Plan().Topics(e.app)
-	var suspects []string
-	for _, topic := range read {
-		for _, commit := range commits[topic] {
-			if commit.Checkpoint.Provenance.IsFromOtherCluster(cluster) && !slices.Contains(suspects, topic) {
-				suspects = append(suspects, topic)
-			}
-		}
-	}
-	if len(suspects) == 0 {
-		return false, 0, nil
-	}
-	found, err := e.client.Topics(ctx, suspects...)
-	for name, topic := range found {
+	isSuspect := func(c checkpoint.Commit) bool { return c.Checkpoint.Provenance.IsFromOtherCluster(cluster) }
+	suspects := slices.DeleteFunc(slices.Clone(read), func(topic string) bool { return !slices.ContainsFunc(commits[topic], isSuspect) })
+	ids, err := e.ids.LookUp(ctx, suspects...)
+	for name, id := range ids {
 		for _, commit := range commits[name] {
-			saved := commit.Checkpoint
-			if saved.IsFor(topic.ID) && saved.Provenance.IsFromOtherCluster(cluster) {
+			if commit.Checkpoint.IsFor(id.Topic) && isSuspect(commit) {
 				isRestored = true
-				lastCommit = max(lastCommit, saved.Provenance.At)
+				lastCommit = max(lastCommit, commit.Checkpoint.Provenance.At)
 			}
 		}
 	}
