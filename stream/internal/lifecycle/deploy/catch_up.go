@@ -139,7 +139,7 @@ func (c *comparison) decideCatchUps() {
 func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*ManifestOperator) obstacle {
 	var found []obstacle
 	feeders := c.new.walk([]string{o.Name}, c.new.feeders)
-	replayed := c.new.walk([]string{o.Name}, c.new.dependencies)
+	replayed := c.new.upstream(o)
 	filled := slices.Concat(candidates, c.reloadedTables(replayed))
 	for _, from := range replayed {
 		found = append(found, c.new.checkReplayable(from))
@@ -173,7 +173,7 @@ func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*Manife
 func (c *comparison) checkUpstreamStore(o *ManifestOperator, isFeeder bool, candidates []*ManifestOperator) obstacle {
 	isCandidate := func(from *ManifestOperator) bool { return slices.Contains(candidates, from) }
 	hasSnapshot := func(from *ManifestOperator) bool { return c.hasSnapshot(from.Store) }
-	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)
+	upstream := c.new.upstream(o)
 	switch {
 	case slices.ContainsFunc(upstream, isCandidate):
 	case isFeeder && c.hasOtherUnmatched(o):
@@ -391,7 +391,7 @@ func (c *comparison) includesRetiredRecords(o *ManifestOperator, failed Failures
 func (c *comparison) caughtUp(d *Decision, o *ManifestOperator) {
 	var records int64
 	var caveats []string
-	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
+	for _, from := range c.new.upstream(o) {
 		if from.Role == prop.Source {
 			records += c.recordsToRead(from.Topic)
 		}

@@ -130,7 +130,7 @@ func (c *comparison) obstacleToCollecting(sink *ManifestOperator, stores []*Mani
 		return because("that would interfere with this deploy's other changes").unless(advice)
 	}
 	var found []obstacle
-	for _, o := range c.new.walk([]string{sink.Name}, c.new.dependencies) {
+	for _, o := range c.new.upstream(sink) {
 		if c.isRecomputed(o) && !slices.Contains(stores, o) {
 			stores = append(stores, o)
 		}
@@ -225,19 +225,14 @@ func (c *comparison) checkLatestRetained(sink *ManifestOperator) obstacle {
 
 // filtersBefore returns the filters whose records reach an output through nothing but stateless steps, repartitions and Distincts.
 func (d *Description) filtersBefore(place string) (filters []*ManifestOperator) {
-	for _, sink := range d.sinksOf(place) {
-		d.walk(sink.senders(), func(o *ManifestOperator) []string {
-			isStatelessStep := o.Role == prop.Step && o.State == prop.Stateless
-			if !isStatelessStep && o.Role != prop.Repartition && o.Past != prop.OwnResults {
-				return nil
-			}
-			if o.Emits == prop.Subset {
-				filters = append(filters, o)
-			}
-			return o.senders()
-		})
+	endsPath := func(o *ManifestOperator) bool {
+		isStatelessStep := o.Role == prop.Step && o.State == prop.Stateless
+		return !isStatelessStep && o.Role != prop.Repartition && o.Past != prop.OwnResults
 	}
-	return filters
+	for _, sink := range d.sinksOf(place) {
+		filters = append(filters, d.sendersUntil(sink.senders(), endsPath)...)
+	}
+	return slices.DeleteFunc(filters, func(o *ManifestOperator) bool { return o.Emits != prop.Subset || endsPath(o) })
 }
 
 // fixedFilters returns the filters with a new Version, for [plan.Collector.Filters]. If the rows that these filters reject

@@ -40,15 +40,13 @@ func (d *Description) collectorStore(sink *ManifestOperator) ManifestStore {
 		Layout: plan.CollectedFormat, Key: plan.CollectedFormat, Value: plan.CollectedFormat, Rebuild: id,
 	}
 	s.Changelog = plan.ChangelogTopic(d.App, state.Spec{Name: s.Name, Rebuild: id})
-	d.walk(sink.senders(), func(o *ManifestOperator) []string {
-		topic := d.topicOf(*o)
-		if topic == "" {
-			return o.senders()
+	hasTopic := func(o *ManifestOperator) bool { return d.topicOf(*o) != "" }
+	for _, o := range d.sendersUntil(sink.senders(), hasTopic) {
+		if hasTopic(o) {
+			s.Sources = append(s.Sources, d.topicOf(*o))
+			s.Partitions = max(s.Partitions, d.partitionsOf(d.topicOf(*o)))
 		}
-		s.Sources = append(s.Sources, topic)
-		s.Partitions = max(s.Partitions, d.partitionsOf(topic))
-		return nil
-	})
+	}
 	slices.Sort(s.Sources)
 	return s
 }

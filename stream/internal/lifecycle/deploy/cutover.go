@@ -19,13 +19,11 @@ func (l *Ledger) awaitsFirstCommit(commits Commits) bool {
 			generation = max(generation, e.Generation)
 		}
 	}
-	for _, partitions := range commits {
-		for _, commit := range partitions {
-			deployed := commit.Checkpoint.Work.Deployed
-			isCorrecting := deployed.Table != 0 // perhaps for an earlier deploy, whose corrections come first
-			if deployed.Backfilled >= generation || isCorrecting {
-				return false
-			}
+	for _, commit := range commits.all() {
+		deployed := commit.Checkpoint.Work.Deployed
+		isCorrecting := deployed.Table != 0 // perhaps for an earlier deploy, whose corrections come first
+		if deployed.Backfilled >= generation || isCorrecting {
+			return false
 		}
 	}
 	return generation > 0

@@ -176,7 +176,7 @@ func (c *comparison) hasMissedInput(o *ManifestOperator) bool {
 
 func (c *comparison) hasRead(topic string) bool {
 	if c.history == nil || c.history.Commits == nil {
-		return c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) != nil
+		return c.old.input(topic) != nil
 	}
 	return c.history.Commits.HasRead(topic) || c.old.Preloaded()[topic] != nil
 }
@@ -232,7 +232,7 @@ func (c *comparison) assign(action Action, operators []*ManifestOperator) {
 
 // firstBefore returns the first of some operators that is upstream of o, or else the very first.
 func (c *Change) firstBefore(o *ManifestOperator, operators []*ManifestOperator) *ManifestOperator {
-	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)[1:]
+	upstream := c.new.upstream(o)[1:]
 	return operators[max(0, slices.IndexFunc(operators, func(from *ManifestOperator) bool { return slices.Contains(upstream, from) }))]
 }
 
@@ -289,13 +289,8 @@ func (c *comparison) hasSomethingToLose(o *ManifestOperator) bool {
 }
 
 // addedHistoryOutputs returns the outputs with topology.WithHistory that an earlier program lacks.
-func (c *Change) addedHistoryOutputs() (outputs []*ManifestOperator) {
-	for i := range c.new.Operators {
-		if o := &c.new.Operators[i]; o.WithHistory && !c.old.hasPlace(c.new.place(o)) {
-			outputs = append(outputs, o)
-		}
-	}
-	return outputs
+func (c *Change) addedHistoryOutputs() []*ManifestOperator {
+	return c.new.where(func(o *ManifestOperator) bool { return o.WithHistory && !c.existedBefore(o) })
 }
 
 // decideHistory adds a new WithHistory output to the rebuild, so that it receives the results of past input. If those

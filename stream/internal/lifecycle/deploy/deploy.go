@@ -38,6 +38,9 @@ func (c Commits) Add(topic string, partition int32, offset int64, saved checkpoi
 	c[topic][partition] = checkpoint.Commit{Offset: offset, Checkpoint: saved}
 }
 
+// all returns the commits of all topics, in any order.
+func (c Commits) all() []checkpoint.Commit { return slices.Concat(slices.Collect(maps.Values(c))...) }
+
 // Has reports whether a partition has a commit. An offset of 0 counts only if a task has committed it.
 func (c Commits) Has(topic string, partition int32) bool {
 	commit := c.at(topic, partition)
@@ -54,10 +57,7 @@ func (c Commits) OfTask(topics []string, partition int) checkpoint.Checkpoint {
 	latest := checkpoint.Initial()
 	turn := latest.Task.LatestTurn
 	for _, topic := range topics {
-		if partition >= len(c[topic]) {
-			continue
-		}
-		saved := c[topic][partition].Checkpoint
+		saved := c.at(topic, int32(partition)).Checkpoint
 		if saved.Task.Commits > latest.Task.Commits {
 			latest = saved
 		}
@@ -72,22 +72,15 @@ func (c Commits) OfTask(topics []string, partition int) checkpoint.Checkpoint {
 // FollowReset reports whether the app was just reset: some offsets were committed by the reset, and no task has
 // replaced them yet.
 func (c Commits) FollowReset() bool {
-	for _, partitions := range c {
-		if slices.ContainsFunc(partitions, func(one checkpoint.Commit) bool {
-			return one.Checkpoint.Task.Commits == 0 && one.Checkpoint.TopicID != [16]byte{}
-		}) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.all(), func(one checkpoint.Commit) bool {
+		return one.Checkpoint.Task.Commits == 0 && one.Checkpoint.TopicID != [16]byte{}
+	})
 }
 
 // renewed returns the sink topics that Leat 0.1 has deleted in a reset or a restore, according to the checkpoints.
 func (c Commits) renewed() (topics checkpoint.NameSet) {
-	for _, partitions := range c {
-		for _, commit := range partitions {
-			topics = topics.Union(commit.Checkpoint.Reset.Renewed)
-		}
+	for _, commit := range c.all() {
+		topics = topics.Union(commit.Checkpoint.Reset.Renewed)
 	}
 	return topics
 }
@@ -107,12 +100,7 @@ func (c Commits) reached(topics []string) int64 {
 
 // hold reports whether any checkpoint lists a store as holding unfinished work.
 func (c Commits) hold(store string) bool {
-	for _, partitions := range c {
-		if slices.ContainsFunc(partitions, func(one checkpoint.Commit) bool { return one.Checkpoint.Work.Holding.Contains(store) }) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.all(), func(one checkpoint.Commit) bool { return one.Checkpoint.Work.Holding.Contains(store) })
 }
 
 // place identifies an operator's store or output as "store NAME" or "topic NAME". It returns "" if the operator has
@@ -228,24 +216,30 @@ func (m *Manifest) Deployment() *plan.Deployment {
 	d.Incomplete = m.incomplete
 	d.Recomputed = m.recomputed()
 	d.Preloaded = m.Preloaded()
-	m.addInFlight(d)
+	d.RebuiltIn = map[string]int64{}
+	d.InFlight = map[string][]plan.InFlight{}
+	for _, t := range m.Repartitions {
+		d.InFlight[t.Topic] = t.InFlight
+	}
 	for _, c := range m.Corrections { // corrections run first, because they bypass the caches that a backfill can fill
 		if b, needed := c.backfill(m); needed {
 			d.Backfills = append(d.Backfills, b)
 		}
 	}
-	generations := map[int64]bool{}
 	added := map[string]int64{}
 	for _, e := range m.Entries {
-		if store, isStore := e.store(); isStore && e.Join != (plan.JoinChange{}) {
+		store, isStore := e.store()
+		if isStore && e.Rebuilt != NotRebuilt {
+			d.RebuiltIn[store] = max(e.Generation, plan.FirstGeneration)
+		}
+		if isStore && e.Join != (plan.JoinChange{}) {
 			d.ChangedJoins = merged(d.ChangedJoins, map[string]plan.JoinChange{store: e.Join})
 		}
 		if generation := e.awaitedBackfill(); generation > 0 {
-			generations[generation] = true
 			added[e.Place] = generation
 		}
 	}
-	for _, generation := range slices.Sorted(maps.Keys(generations)) {
+	for _, generation := range slices.Compact(slices.Sorted(maps.Values(added))) {
 		d.Backfills = append(d.Backfills, m.backfills(generation, func(o *ManifestOperator) int64 {
 			return added[m.place(o)]
 		})...)

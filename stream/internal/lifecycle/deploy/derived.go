@@ -27,12 +27,9 @@ func (d *Description) derivedFrom(o *ManifestOperator) []*ManifestOperator {
 	if !o.keepsRows() {
 		return nil
 	}
-	upstream := d.walk(o.senders(), func(in *ManifestOperator) []string {
+	upstream := d.sendersUntil(o.senders(), func(in *ManifestOperator) bool {
 		forwardsRows := in.Role == prop.Repartition || in.Role == prop.Grouping || (in.passesRows() && in.Emits != prop.Updates)
-		if in.keepsRows() || !forwardsRows {
-			return nil
-		}
-		return in.senders()
+		return in.keepsRows() || !forwardsRows
 	})
 	return slices.DeleteFunc(upstream, func(in *ManifestOperator) bool { return !in.keepsRows() })
 }
@@ -69,9 +66,8 @@ func allRecordsOf(operator, topic string) []Place {
 // table's current rows, but wouldn't delete the stale ones. This applies if the output was re-added and can't catch
 // up, if it used to receive a different table, or if its table starts over.
 func (c *comparison) staleOutputs() {
-	for i := range c.new.Operators {
-		o := &c.new.Operators[i]
-		if o.Role != prop.Sink || c.backfilledFrom(o.Name) == nil {
+	for _, o := range c.new.sinks() {
+		if c.backfilledFrom(o.Name) == nil {
 			continue
 		}
 		if table := c.decisions[c.new.soleTable(c.new.place(o))]; table != nil && table.Action == Refuse {

@@ -105,7 +105,7 @@ func (c *Change) returningInputs(was ManifestStore) (topics []string) {
 		return nil
 	}
 	for _, topic := range c.old.formerInputs(o) {
-		isRemoved := c.old.topic(ManifestTopic{Topic: topic, Role: "source"}) == nil
+		isRemoved := c.old.input(topic) == nil
 		if isRemoved && slices.Contains(c.new.inputsFeeding(o), topic) {
 			topics = append(topics, topic)
 		}

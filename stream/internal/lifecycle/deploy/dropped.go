@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
 )
 
@@ -51,7 +50,7 @@ func (c *comparison) removed(was *ManifestStore) {
 // [Difference.Loses] handles the records waiting in the store.
 func (c *comparison) whyIrreplaceable(o *ManifestOperator) string {
 	// An entity's stores come back with the entity, because nothing deletes their topics.
-	isEntity := slices.ContainsFunc(c.old.Entities, func(e entityinfo.Entity) bool { return c.old.isUsedBy(o, e.Name) })
+	isEntity := len(c.old.where(func(user *ManifestOperator) bool { return c.old.isEntity(user) && c.old.owns(user, o) })) > 0
 	if o.onlyHolds() || o.CopyOf != "" || c.old.canBeFilled(o) || isEntity || find(c.old.Stores, o.Store).Changelog == "" {
 		return ""
 	}
@@ -61,12 +60,6 @@ func (c *comparison) whyIrreplaceable(o *ManifestOperator) string {
 	}
 	previous := &comparison{Change: NewChange(c.old, c.old), history: c.history}
 	return previous.obstacleFor([]*ManifestOperator{o}).why
-}
-
-// isUsedBy reports whether a store belongs to the named operator.
-func (d *Description) isUsedBy(store *ManifestOperator, operator string) bool {
-	user := find(d.Operators, operator)
-	return user != nil && d.owns(user, store)
 }
 
 // pruneAdvice says how to get rid of a topic that the new program doesn't use.

@@ -17,7 +17,7 @@ func (o *ManifestOperator) emitsExpiry() bool { return o.Time == prop.TaskTime &
 func (c *comparison) expiryPins(names []string) map[string]Pin {
 	rebuilt := c.new.named(names)
 	replayed := c.rebuiltOperators(names)
-	readFromChangelogs, _ := c.refillPaths(c.withAction(Refill))
+	readFromChangelogs, _ := c.refillPaths(c.storesWith(Refill)...)
 	pins := map[string]Pin{}
 	for _, o := range c.new.walk(names, c.new.feeders) {
 		if !slices.Contains(replayed, o) || slices.Contains(readFromChangelogs, o) {

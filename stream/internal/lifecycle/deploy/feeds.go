@@ -133,7 +133,7 @@ func (c *comparison) formerFeed(now *ManifestTopic) string {
 
 // feedsBefore returns the feed topics that an operator depends on.
 func (d *Description) feedsBefore(o *ManifestOperator) (inputs []*ManifestTopic) {
-	upstream := d.walk([]string{o.Name}, d.dependencies)
+	upstream := d.upstream(o)
 	for i := range d.Topics {
 		if input := &d.Topics[i]; input.Feed != "" && slices.Contains(upstream, find(d.Operators, input.Operator)) {
 			inputs = append(inputs, input)

@@ -115,10 +115,8 @@ func (d *Description) wrongOperators(topic string, initial defect) map[string]bo
 		defect   defect
 	}
 	var sources []visit
-	for i := range d.Operators {
-		if o := &d.Operators[i]; o.Role == prop.Source && o.Topic == topic {
-			sources = append(sources, visit{o, initial})
-		}
+	for _, o := range d.sourcesOf(topic) {
+		sources = append(sources, visit{o, initial})
 	}
 	wrong := map[string]bool{}
 	walk.From(sources, func(from visit) (next []visit) {

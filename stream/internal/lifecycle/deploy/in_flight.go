@@ -30,7 +30,7 @@ func (c *comparison) recordsInFlight() {
 	if c.old.Structure() == c.new.Structure() {
 		return
 	}
-	for _, p := range c.old.inFlight(&c.old.Description) {
+	for _, p := range c.old.inFlight() {
 		route := c.routeOf(p)
 		if route.now.operators == nil {
 			route.judgeRemoved()
@@ -60,10 +60,9 @@ func (c *comparison) routeOf(p Place) route {
 func (r route) judgeRemoved() {
 	readers := slices.DeleteFunc(r.keptReaders(r.was), r.isOverwritten)
 	isNeeded := len(readers) > 0 || r.was.hasDirectEffects()
-	if isNeeded || r.checkRebuild().why != "" {
-		return
+	if !isNeeded && r.checkRebuild().why == "" {
+		r.supersede()
 	}
-	r.supersede()
 }
 
 // isOverwritten reports whether one of the previous program's operators writes an output that switches to other tables, as
@@ -81,13 +80,17 @@ func (r route) judgeKept() {
 	if isNeeded {
 		found = cmp.Or(found, r.checkReaders(), r.checkFunctions(), r.checkSkippable(), r.checkPartials(), r.checkUnconverted(), r.checkQueueStays())
 	}
-	if found.why != "" {
+	r.settle(found, isNeeded)
+}
+
+// settle applies the outcome for the place's waiting records.
+func (r route) settle(found obstacle, isNeeded bool) {
+	switch {
+	case found.why != "":
 		r.requireEmpty(found)
-		return
-	}
-	if isNeeded {
+	case isNeeded:
 		r.process()
-	} else {
+	default:
 		r.supersede()
 	}
 }
@@ -102,12 +105,7 @@ func (r route) judgeReAdded() {
 		r.supersede()
 		return
 	}
-	found := cmp.Or(r.checkRebuild(), r.checkReaders(), r.checkSkippable(), r.checkPartials())
-	if found.why != "" {
-		r.requireEmpty(found)
-		return
-	}
-	r.process()
+	r.settle(cmp.Or(r.checkRebuild(), r.checkReaders(), r.checkSkippable(), r.checkPartials()), true)
 }
 
 // requireEmpty adds a difference that refuses the deploy if records wait in the place.
@@ -247,10 +245,8 @@ func (r route) checkRebuild() obstacle {
 	if r.rebuild == nil {
 		return obstacle{}
 	}
-	for i := range r.new.Operators {
-		o := &r.new.Operators[i]
-		isReplayed := slices.Contains(r.rebuild.Operators, o.Name)
-		if isReplayed && r.sharesInputWithRebuild() && r.ordersPinnedResults(o) {
+	for _, o := range r.new.named(r.rebuild.Operators) {
+		if r.sharesInputWithRebuild() && r.ordersPinnedResults(o) {
 			return because("the rebuild could pass the results of store %q on in the wrong order", o.Store)
 		}
 	}
@@ -265,7 +261,7 @@ func (r route) checkRebuild() obstacle {
 		isAhead := func(from *ManifestOperator) bool {
 			return r.isRebuilt(from.Store) && slices.Contains(affected, from)
 		}
-		if slices.ContainsFunc(r.new.walk([]string{o.Name}, r.new.dependencies), isAhead) && r.needsEveryResult(o) {
+		if slices.ContainsFunc(r.new.upstream(o), isAhead) && r.needsEveryResult(o) {
 			return because("operator %q needs the results of its records, which a rebuild doesn't emit", o.Name)
 		}
 	}
@@ -273,7 +269,7 @@ func (r route) checkRebuild() obstacle {
 }
 
 // affected returns the new program's operators that depend on the place, or on a store that the place used to feed.
-func (r route) affected() (operators []*ManifestOperator) {
+func (r route) affected() []*ManifestOperator {
 	var stores []string
 	for _, o := range r.old.withStores(r.was.downstream()) {
 		if o.Role == prop.Sink {
@@ -285,12 +281,7 @@ func (r route) affected() (operators []*ManifestOperator) {
 	isFed := func(o *ManifestOperator) bool {
 		return slices.Contains(r.now.operators, o) || (o.Store != "" && slices.Contains(stores, o.Store))
 	}
-	for i := range r.new.Operators {
-		if o := &r.new.Operators[i]; slices.ContainsFunc(r.new.walk([]string{o.Name}, r.new.dependencies), isFed) {
-			operators = append(operators, o)
-		}
-	}
-	return operators
+	return r.new.where(func(o *ManifestOperator) bool { return slices.ContainsFunc(r.new.upstream(o), isFed) })
 }
 
 // ordersPinnedResults reports whether the rebuild sorts the final results of a store whose windows follow the previous

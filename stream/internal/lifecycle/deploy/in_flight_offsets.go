@@ -33,7 +33,9 @@ func (c *Comparison) PlacesToNote() (places []Place) {
 func (c *Comparison) NoteInFlight(p Place, ends []int64) {
 	c.Change.LeftInFlight = append(c.Change.LeftInFlight, p.Topic)
 	if c.Rebuild != nil {
-		c.Rebuild.compared.countRecordsLeft(p.Topic, ends)
+		for partition, end := range ends {
+			c.Rebuild.compared.recordsLeft += max(0, end-c.Rebuild.compared.history.Commits.at(p.Topic, int32(partition)).Offset)
+		}
 	}
 	records, needsTreatment := c.inFlight[p.Topic]
 	if !needsTreatment {
@@ -50,16 +52,6 @@ func (c *Comparison) NoteInFlight(p Place, ends []int64) {
 	c.Differences = append(c.Differences, Difference{
 		Class: Safe, Operator: p.Operator, What: fmt.Sprintf("records that are left in %v will be %s", p, outcome),
 	})
-}
-
-func (c *comparison) countRecordsLeft(topic string, ends []int64) {
-	commits := c.history.Commits[topic]
-	for partition, left := range ends {
-		if partition < len(commits) {
-			left -= commits[partition].Offset
-		}
-		c.recordsLeft += max(0, left)
-	}
 }
 
 // continueInFlight marks this deploy's records in flight with its generation. It also carries over the records that
@@ -88,11 +80,7 @@ func (t *ManifestTopic) stillInFlight(commits Commits) (left []plan.InFlight) {
 // isBehind reports whether the app has yet to reach some offsets in a topic.
 func (c Commits) isBehind(topic string, offsets []int64) bool {
 	for partition, offset := range offsets {
-		var committed int64
-		if partition < len(c[topic]) {
-			committed = c[topic][partition].Offset
-		}
-		if committed < offset {
+		if c.at(topic, int32(partition)).Offset < offset {
 			return true
 		}
 	}
@@ -102,18 +90,4 @@ func (c Commits) isBehind(topic string, offsets []int64) bool {
 // anyRepartition returns the named internal topic, whether active or retired, or nil.
 func (m *Manifest) anyRepartition(topic string) *ManifestTopic {
 	return cmp.Or(find(m.Repartitions, topic), find(m.RetiredRepartitions, topic))
-}
-
-// addInFlight tells the tasks which records the rebuilt stores must skip.
-func (m *Manifest) addInFlight(d *plan.Deployment) {
-	d.RebuiltIn = map[string]int64{}
-	for _, e := range m.Entries {
-		if store, isStore := e.store(); isStore && e.Rebuilt != NotRebuilt {
-			d.RebuiltIn[store] = max(e.Generation, plan.FirstGeneration)
-		}
-	}
-	d.InFlight = map[string][]plan.InFlight{}
-	for _, t := range m.Repartitions {
-		d.InFlight[t.Topic] = t.InFlight
-	}
 }

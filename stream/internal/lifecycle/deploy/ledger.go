@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
@@ -273,8 +272,7 @@ func (d *Description) tableOf(place string) string {
 
 // inputID returns an input topic's ID, or "" if it is unknown.
 func (d *Description) inputID(topic string) string {
-	input := ManifestTopic{Topic: topic, Role: "source"}
-	return cmp.Or(d.topic(input), &input).ID
+	return cmp.Or(d.input(topic), &ManifestTopic{}).ID
 }
 
 // outputEntries returns the entries of all outputs that the app has ever written.
@@ -284,8 +282,8 @@ func (m *Manifest) outputEntries() (entries []Entry) {
 			entries = append(entries, m.entry(e.Place))
 		}
 	}
-	for i := range m.Operators {
-		if o := &m.Operators[i]; o.Role == prop.Sink && find(entries, m.place(o)) == nil {
+	for _, o := range m.sinks() {
+		if find(entries, m.place(o)) == nil {
 			entries = append(entries, m.completeEntry(o))
 		}
 	}

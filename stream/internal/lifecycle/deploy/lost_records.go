@@ -71,7 +71,7 @@ func (f Failures) where(matches func(origin string, span checkpoint.FailureSpan)
 
 // failuresBefore returns the failures in some commits, except for those in operators that o doesn't depend on.
 func (d *Description) failuresBefore(o *ManifestOperator, commits Commits) Failures {
-	return d.failuresIn(d.walk([]string{o.Name}, d.dependencies), commits)
+	return d.failuresIn(d.upstream(o), commits)
 }
 
 // failuresIn returns the failures in some commits, except for those in operators that aren't listed in upstream.
@@ -98,7 +98,7 @@ func (d *Description) failuresIn(upstream []*ManifestOperator, commits Commits) 
 
 // inputsOf returns the topics that an operator depends on, including those of the tables that it looks up.
 func (d *Description) inputsOf(o *ManifestOperator) []string {
-	return sourceTopics(d.walk([]string{o.Name}, d.dependencies))
+	return sourceTopics(d.upstream(o))
 }
 
 // sourceTopics returns the topics of the sources among some operators.

@@ -419,8 +419,7 @@ func (d *Description) RedriveTopics() (topics []string) {
 // one. A reset leaves the offsets of such an input as they are.
 func (d *Description) Continues(topic string) bool {
 	sharesTask := func(s ManifestStore) bool { return s.Permanent && slices.Contains(s.Sources, topic) }
-	reads := func(o *ManifestOperator) bool { return o.Role == prop.Source && o.Topic == topic }
-	return slices.ContainsFunc(d.Stores, sharesTask) || slices.ContainsFunc(d.beforePermanent(), reads)
+	return slices.ContainsFunc(d.Stores, sharesTask) || slices.Contains(sourceTopics(d.beforePermanent()), topic)
 }
 
 // StoresOfKeptInput returns the stores whose state comes from a topic, if a reset keeps that topic's offsets. Such state
@@ -430,29 +429,21 @@ func (d *Description) StoresOfKeptInput(topic string) (stores []ManifestStore) {
 	if !d.Continues(topic) {
 		return nil
 	}
-	reads := func(o *ManifestOperator) bool { return o.Role == prop.Source && o.Topic == topic }
 	inputs := func(o *ManifestOperator) []string { return o.Inputs }
 	for _, s := range d.Stores {
-		var writers []string
-		for _, o := range d.Operators {
-			isEntity := slices.ContainsFunc(d.Entities, func(e entityinfo.Entity) bool { return e.Name == o.Name })
-			if o.State == prop.FromInputs && !isEntity && d.writes(o, s) {
-				writers = append(writers, o.Name)
-			}
-		}
-		if slices.ContainsFunc(d.walk(writers, inputs), reads) {
+		owner := find(d.Operators, s.Operator)
+		writers := d.where(func(o *ManifestOperator) bool {
+			return owner != nil && d.owns(o, owner) && o.Role != prop.Store && o.State == prop.FromInputs && !d.isEntity(o)
+		})
+		if slices.Contains(sourceTopics(d.walk(namesOf(writers), inputs)), topic) {
 			stores = append(stores, s)
 		}
 	}
 	return stores
 }
 
-// writes reports whether an operator owns a store, or is a processor that declares the store.
-func (d *Description) writes(o ManifestOperator, s ManifestStore) bool {
-	if owner := find(d.Operators, s.Operator); owner != nil && owner.Role == prop.Store {
-		return slices.Contains(o.Inputs, owner.Name)
-	}
-	return o.Name == s.Operator
+func (d *Description) isEntity(o *ManifestOperator) bool {
+	return slices.ContainsFunc(d.Entities, func(e entityinfo.Entity) bool { return e.Name == o.Name })
 }
 
 // beforePermanent returns the operators that are upstream of a permanent store.
@@ -553,6 +544,11 @@ func (o ManifestOperator) name() string { return o.Name }
 // topic returns the topic with the same name and role as t, or nil.
 func (d *Description) topic(t ManifestTopic) *ManifestTopic {
 	return findFunc(d.Topics, func(own ManifestTopic) bool { return own.Topic == t.Topic && own.Role == t.Role })
+}
+
+// input returns the named input topic, or nil.
+func (d *Description) input(topic string) *ManifestTopic {
+	return d.topic(ManifestTopic{Topic: topic, Role: "source"})
 }
 
 // findFunc returns the first item that matches, or nil.

@@ -12,14 +12,9 @@ import (
 
 // mappedTable returns the unwindowed table whose updates reach a sink through a stream's filters and mappings, or nil.
 func (d *Description) mappedTable(sink *ManifestOperator) *ManifestOperator {
-	mapsSingleResults := func(o *ManifestOperator) bool {
-		return o.Role == prop.Step && o.State == prop.Stateless && len(o.Inputs) == 1 && o.Calls != prop.GlobalLookup
-	}
-	path := d.walk(sink.Inputs, func(o *ManifestOperator) []string {
-		if !mapsSingleResults(o) {
-			return nil
-		}
-		return o.Inputs
+	path := d.sendersUntil(sink.Inputs, func(o *ManifestOperator) bool {
+		mapsSingleResults := o.Role == prop.Step && o.State == prop.Stateless && len(o.Inputs) == 1 && o.Calls != prop.GlobalLookup
+		return !mapsSingleResults
 	})
 	if len(path) == 0 || path[0].Emits == prop.Updates { // the sink writes the table itself
 		return nil

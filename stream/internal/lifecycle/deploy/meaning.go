@@ -41,14 +41,34 @@ func (o *ManifestOperator) senders() []string {
 	return o.Inputs[:len(o.Inputs)-o.Lookups]
 }
 
-// receivers returns the operators directly downstream of the named one.
-func (d *Description) receivers(name string) (list []*ManifestOperator) {
+// where returns the operators that match.
+func (d *Description) where(matches func(*ManifestOperator) bool) (operators []*ManifestOperator) {
 	for i := range d.Operators {
-		if o := &d.Operators[i]; slices.Contains(o.senders(), name) {
-			list = append(list, o)
+		if o := &d.Operators[i]; matches(o) {
+			operators = append(operators, o)
 		}
 	}
-	return list
+	return operators
+}
+
+// sourcesOf returns the operators that read an input topic.
+func (d *Description) sourcesOf(topic string) []*ManifestOperator {
+	return d.where(func(o *ManifestOperator) bool { return o.Role == prop.Source && o.Topic == topic })
+}
+
+// receivers returns the operators that receive the named one's records.
+func (d *Description) receivers(name string) []*ManifestOperator {
+	return d.where(func(o *ManifestOperator) bool { return slices.Contains(o.senders(), name) })
+}
+
+// users returns the named operator's receivers, and the operators that look it up or use it as their store.
+func (d *Description) users(name string) []*ManifestOperator {
+	return d.where(func(o *ManifestOperator) bool { return slices.Contains(o.Inputs, name) })
+}
+
+// upstream returns o and all operators that must run for it to give results.
+func (d *Description) upstream(o *ManifestOperator) []*ManifestOperator {
+	return d.walk([]string{o.Name}, d.dependencies)
 }
 
 // walk returns the operators reachable from first, including those in first, in breadth-first order. next returns an
@@ -62,9 +82,20 @@ func (d *Description) walk(first []string, next func(*ManifestOperator) []string
 	return reached
 }
 
+// sendersUntil returns the named operators and those whose records reach them, but doesn't continue past an operator for
+// which isFirst is true.
+func (d *Description) sendersUntil(names []string, isFirst func(*ManifestOperator) bool) []*ManifestOperator {
+	return d.walk(names, func(o *ManifestOperator) []string {
+		if isFirst(o) {
+			return nil
+		}
+		return o.senders()
+	})
+}
+
 // depth counts the operators that o depends on, so it grows on the way downstream.
 func (d *Description) depth(o *ManifestOperator) int {
-	return len(d.walk([]string{o.Name}, d.dependencies))
+	return len(d.upstream(o))
 }
 
 // behind returns the named operator and everything downstream of it.
@@ -95,28 +126,17 @@ func (o *ManifestOperator) passesRows() bool {
 
 // feedOf describes the combined output of the named operators.
 func (d *Description) feedOf(names ...string) (f feed) {
-	for _, o := range d.walk(names, (*ManifestOperator).senders) {
-		if o.Role == prop.Source {
-			f.topics = append(f.topics, o.Topic)
-		}
+	f.topics = sourceTopics(d.walk(names, (*ManifestOperator).senders))
+	endsRows := func(o *ManifestOperator) bool {
+		return (!o.passesRows() || o.Emits == prop.Updates) && o.Role != prop.Repartition
 	}
-	for _, o := range d.walk(names, func(o *ManifestOperator) []string {
-		if (o.passesRows() && o.Emits != prop.Updates) || o.Role == prop.Repartition {
-			return o.senders()
-		}
-		return nil
-	}) {
+	for _, o := range d.sendersUntil(names, endsRows) {
 		if o.hasRows() {
 			f.tables = append(f.tables, o.Store)
 		}
 	}
 	var keys []string
-	for _, o := range d.walk(names, func(o *ManifestOperator) []string {
-		if o.ChangesKey() {
-			return nil
-		}
-		return o.senders()
-	}) {
+	for _, o := range d.sendersUntil(names, (*ManifestOperator).ChangesKey) {
 		switch {
 		case o.Role == prop.Source:
 			keys = append(keys, inputKeys)
@@ -170,18 +190,10 @@ func (d *Description) tablesIn(place string) (tables []string) {
 
 // tablesBefore describes each table whose updates reach an output, either directly or through stream operators.
 func (d *Description) tablesBefore(place string) (tables []string) {
-	for i := range d.Operators {
-		if sink := &d.Operators[i]; sink.Role == prop.Sink && d.place(sink) == place {
-			for _, o := range d.walk(sink.senders(), func(o *ManifestOperator) []string {
-				if o.Emits == prop.Updates || (o.Store != "" && !o.onlyHolds()) {
-					return nil
-				}
-				return o.senders()
-			}) {
-				if o.Emits == prop.Updates {
-					tables = append(tables, d.rowsOf(o.senders()))
-				}
-			}
+	endsStream := func(o *ManifestOperator) bool { return o.Emits == prop.Updates || o.hasState() }
+	for _, o := range d.sendersUntil(namesOf(d.sinksOf(place)), endsStream) {
+		if o.Emits == prop.Updates {
+			tables = append(tables, d.rowsOf(o.senders()))
 		}
 	}
 	return tables
@@ -202,10 +214,8 @@ func (d *Description) writersOf(o *ManifestOperator) (parts [][]string) {
 		return parts
 	}
 	var all []string
-	for _, user := range d.Operators {
-		if slices.Contains(user.Inputs, o.Name) {
-			all = append(all, user.senders()...)
-		}
+	for _, user := range d.users(o.Name) {
+		all = append(all, user.senders()...)
 	}
 	return [][]string{all}
 }

@@ -152,13 +152,7 @@ func (s *ManifestStore) holdsValues() bool {
 
 // migratedTableBefore returns a migrated table whose values reach an operator, or nil.
 func (c *comparison) migratedTableBefore(o *ManifestOperator) *ManifestOperator {
-	upstream := c.new.walk(slices.Concat(c.new.writersOf(o)...), func(from *ManifestOperator) []string {
-		if from.hasRows() {
-			return nil
-		}
-		return from.senders()
-	})
-	for _, from := range upstream {
+	for _, from := range c.new.sendersUntil(slices.Concat(c.new.writersOf(o)...), (*ManifestOperator).hasRows) {
 		isTable := from.hasRows() || from.Emits == prop.Changes
 		if isTable && c.migrates(c.definitions(from)) && c.whyOutdated(from) == "" {
 			return from

@@ -64,7 +64,7 @@ func (d *Description) MorePartitions(topic string, from, to int32) MorePartition
 
 // ReadsEvents reports whether a topic is an input with the events of an entity.
 func (d *Description) ReadsEvents(topic string) bool {
-	input := d.topic(ManifestTopic{Topic: topic, Role: "source"})
+	input := d.input(topic)
 	return input != nil && entityinfo.IsEventTopic(topic, input.Value)
 }
 
@@ -104,7 +104,7 @@ func (m *Manifest) ReadsUsersTopic(topic string) bool {
 	if m == nil || m.ReadsEvents(topic) || entityinfo.Commands.IsOfAny(m.Entities, topic) {
 		return false
 	}
-	input := m.topic(ManifestTopic{Topic: topic, Role: "source"})
+	input := m.input(topic)
 	return (input != nil && input.Feed == "") || slices.Contains(m.Globals, topic)
 }
 

@@ -28,17 +28,14 @@ type passage struct {
 // operators.
 func (d *Description) passageOf(p Place) passage {
 	found := passage{Description: d}
-	for i := range d.Operators {
-		switch o := &d.Operators[i]; {
-		case p.Store == nil && o.Role == prop.Repartition && d.topicOf(*o) == p.Topic, p.Store != nil && o.Store == p.Store.Name && o.Role != prop.Store:
-			found.operators = append(found.operators, o)
-		case p.Store != nil && o.Store == p.Store.Name:
-			for j := range d.Operators {
-				if processor := &d.Operators[j]; slices.Contains(processor.Inputs, o.Name) {
-					found.operators = append(found.operators, processor)
-				}
-			}
+	found.operators = d.where(func(o *ManifestOperator) bool {
+		if p.Store == nil {
+			return o.Role == prop.Repartition && d.topicOf(*o) == p.Topic
 		}
+		return o.Store == p.Store.Name
+	})
+	if len(found.operators) > 0 && found.operators[0].Role == prop.Store {
+		found.operators = d.users(found.operators[0].Name)
 	}
 	return found
 }
@@ -155,23 +152,17 @@ func (p passage) checkRoutes(was passage, matters func(place string) bool) obsta
 
 // placesFedBy returns the stores and topics that the records of an input topic reach.
 func (d *Description) placesFedBy(topic string) (places []string) {
-	for _, source := range d.Operators {
-		if source.Role == prop.Source && source.Topic == topic {
-			places = append(places, d.placesBehind(source.Name)...)
-		}
+	for _, source := range d.sourcesOf(topic) {
+		places = append(places, d.placesBehind(source.Name)...)
 	}
 	return places
 }
 
 // placesBehind returns the stores and topics that belong to an operator or to any operator downstream of it.
 func (d *Description) placesBehind(operator string) (places []string) {
-	for _, o := range d.behind(operator) {
-		for _, name := range append([]string{o.Name}, o.Inputs...) { // a processor has its stores among its inputs
-			own := find(d.Operators, name)
-			belongsToOperator := own != nil && (own == o || own.Role == prop.Store)
-			if belongsToOperator && d.durablePlace(own) != "" {
-				places = append(places, d.durablePlace(own))
-			}
+	for _, o := range d.withStores(d.behind(operator)) {
+		if place := d.durablePlace(o); place != "" {
+			places = append(places, place)
 		}
 	}
 	return places
@@ -241,7 +232,7 @@ func (p passage) sidesOf(operators []*ManifestOperator) (s sides) {
 	s.areUnlike = p.aggregates()
 	downstream := p.downstream()
 	for _, o := range operators {
-		f := function{name: o.asFunction().name, KindLabel: o.KindLabel, lookups: fmt.Sprint(p.lookedUpBy(o))}
+		f := function{name: o.chosenName(), KindLabel: o.KindLabel, lookups: fmt.Sprint(p.lookedUpBy(o))}
 		switch {
 		case !o.isFunction() || slices.Contains(p.operators, o):
 		case slices.Contains(downstream, o):
@@ -291,12 +282,7 @@ func hasMore(list, other []function) bool {
 // omits those that feed no store or topic common to both plans.
 func (p passage) nearestFunctions(other *Description) sides {
 	computes := func(o *ManifestOperator) bool { return o.hasState() && !slices.Contains(p.operators, o) }
-	upstream := p.walk(namesOf(p.operators), func(o *ManifestOperator) []string {
-		if computes(o) {
-			return nil
-		}
-		return o.senders()
-	})
+	upstream := p.sendersUntil(namesOf(p.operators), computes)
 	leading := p.leadingTo(other)
 	isUnused := func(o *ManifestOperator) bool { return !slices.Contains(leading, o) }
 	return p.sidesOf(slices.DeleteFunc(append(upstream, p.reachedUntil(computes)...), isUnused))

@@ -131,7 +131,7 @@ func (c *Change) checkScratchCopy(o *ManifestOperator) obstacle {
 
 // checkComplete checks that the inputs still have all records that a rebuilt operator needs.
 func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
-	for _, from := range c.new.walk([]string{o.Name}, c.new.dependencies) {
+	for _, from := range c.new.upstream(o) {
 		if former := c.recreatedInputs(from); len(former) > 0 {
 			return because("store %q includes records of the recreated %s", from.Store, listOf("topic", former))
 		}
@@ -223,7 +223,7 @@ func (c *Change) isRecreated(topic, role string) bool {
 
 // checkRereadable checks that an input's records below the committed offsets are the ones that the app has processed.
 func (c *comparison) checkRereadable(topic string) obstacle {
-	now := c.new.topic(ManifestTopic{Topic: topic, Role: "source"})
+	now := c.new.input(topic)
 	if now.SkipsByClock {
 		return because("topic %s is read with StartLatest or MaxAhead, so the records it accepts depend on the clock", topic)
 	}
@@ -266,7 +266,7 @@ func (c *comparison) isCrossingSplit(events *ManifestTopic) bool {
 // store must not have been Permanent.
 func (c *Change) checkAdoptable(o *ManifestOperator) obstacle {
 	now := find(c.new.Stores, o.Store)
-	upstream := c.new.walk([]string{o.Name}, c.new.dependencies)
+	upstream := c.new.upstream(o)
 	var tasks int32
 	for _, from := range upstream {
 		if topic := c.new.topicOf(*from); slices.Contains(now.Sources, topic) {

@@ -13,13 +13,8 @@ import (
 // An output can be outdated although its table is unchanged: it has a new column, was recreated or redirected, or was
 // removed for a while. This file finds such outputs.
 
-func (d *Description) sinks() (sinks []*ManifestOperator) {
-	for i := range d.Operators {
-		if o := &d.Operators[i]; o.Role == prop.Sink {
-			sinks = append(sinks, o)
-		}
-	}
-	return sinks
+func (d *Description) sinks() []*ManifestOperator {
+	return d.where(func(o *ManifestOperator) bool { return o.Role == prop.Sink })
 }
 
 // sinksOf returns the operators that write an output.
@@ -221,9 +216,7 @@ func (s *Succession) endOutput(e *Entry) {
 	if e.Changelogs == nil {
 		return
 	}
-	for _, partitions := range s.commits {
-		for _, commit := range partitions {
-			e.EndedAt = max(e.EndedAt, commit.Checkpoint.Provenance.At)
-		}
+	for _, commit := range s.commits.all() {
+		e.EndedAt = max(e.EndedAt, commit.Checkpoint.Provenance.At)
 	}
 }

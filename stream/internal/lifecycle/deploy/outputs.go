@@ -56,20 +56,13 @@ func (c *Change) existingOutputs(table *ManifestOperator) []*ManifestOperator {
 
 // pathTo returns a sink and the operators between it and the nearest state upstream.
 func (d *Description) pathTo(sink *ManifestOperator) []*ManifestOperator {
-	return slices.DeleteFunc(d.walk([]string{sink.Name}, func(o *ManifestOperator) []string {
-		if o.hasState() {
-			return nil
-		}
-		return o.senders()
-	}), (*ManifestOperator).hasState)
+	return slices.DeleteFunc(d.sendersUntil([]string{sink.Name}, (*ManifestOperator).hasState), (*ManifestOperator).hasState)
 }
 
 // pathsTo returns all sinks that write an output, and the operators between them and the nearest state upstream.
 func (d *Description) pathsTo(place string) (operators []*ManifestOperator) {
-	for i := range d.Operators {
-		if o := &d.Operators[i]; o.Role == prop.Sink && d.place(o) == place {
-			operators = append(operators, d.pathTo(o)...)
-		}
+	for _, sink := range d.sinksOf(place) {
+		operators = append(operators, d.pathTo(sink)...)
 	}
 	return operators
 }

@@ -136,18 +136,12 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		switch action := c.decisions[o.Store].Action; {
 		case !s.isReplaceable():
 		case action == Migrate && c.rewrites(c.definitions(o)):
-			s.setRebuild(c.new.App, r.ID)
-			c.replacements[s.Name] = &replacement{missingUntil: plan.NoTime}
-			r.Stores = append(r.Stores, s.Name)
+			c.fillIn(r, s, &replacement{missingUntil: plan.NoTime})
 		case action == Replay, action == Refill:
-			s.setRebuild(c.new.App, r.ID)
-			c.replacements[s.Name] = &replacement{missingUntil: c.missingUntil(o)}
-			r.Stores = append(r.Stores, s.Name)
+			c.fillIn(r, s, &replacement{missingUntil: c.missingUntil(o)})
 			last = append(last, o.Name)
 		case action == CatchUp:
-			s.setRebuild(c.new.App, r.ID)
-			c.replacements[s.Name] = &replacement{catchesUp: true, missingUntil: c.old.entryOfPrevious(o.Store).MissedUntil}
-			r.Stores = append(r.Stores, s.Name)
+			c.fillIn(r, s, &replacement{catchesUp: true, missingUntil: c.old.entryOfPrevious(o.Store).MissedUntil})
 			r.LacksInput = true
 			last = append(last, o.Name)
 		case action == StartEmpty && slices.Contains(c.old.OwnTopics(), s.Changelog):
@@ -169,22 +163,19 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	replayed := c.rebuiltOperators(last)
 	for _, o := range replayed {
 		r.Operators = append(r.Operators, o.Name)
-		if o.Role == prop.Source {
-			r.Inputs = append(r.Inputs, o.Topic)
+		r.LacksInput = r.LacksInput || len(c.choosers(o, plan.FromRetained)) > 0
+		if o.Role != prop.Source {
+			continue
 		}
-		if o.Role == prop.Source && c.isNewInput(o.Topic) {
+		r.Inputs = append(r.Inputs, o.Topic)
+		r.LacksInput = r.LacksInput || c.history.Losses[o.Topic].Beginning
+		if c.isNewInput(o.Topic) {
 			r.NewInputs = append(r.NewInputs, o.Topic)
 		}
 		isAdopted := func(table *ManifestOperator) bool { return c.isRebuilt(table.Store) }
-		isFed := func(name string) bool {
-			return slices.Contains(c.new.inputsFeeding(find(c.new.Operators, name)), o.Topic)
-		}
-		if o.Role == prop.Source && !slices.ContainsFunc(c.new.behind(o.Name), isAdopted) && !slices.ContainsFunc(last, isFed) {
+		isFed := func(end *ManifestOperator) bool { return slices.Contains(c.new.inputsFeeding(end), o.Topic) }
+		if !slices.ContainsFunc(c.new.behind(o.Name), isAdopted) && !slices.ContainsFunc(c.new.named(last), isFed) {
 			r.LookedUp = append(r.LookedUp, o.Topic)
-		}
-		isTruncated := o.Role == prop.Source && c.history.Losses[o.Topic].Beginning
-		if isTruncated || len(c.choosers(o, plan.FromRetained)) > 0 {
-			r.LacksInput = true
 		}
 		if c.needsCurrentRows(o, replayed) {
 			c.loadFirst = append(c.loadFirst, o.Topic)
@@ -204,6 +195,13 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	r.LoadFirst = c.loadFirst
 	r.Seeds = c.seeds(replayed)
 	return r
+}
+
+// fillIn gives a store a new changelog, which a rebuild fills.
+func (c *comparison) fillIn(r *Rebuild, s *ManifestStore, how *replacement) {
+	s.setRebuild(c.new.App, r.ID)
+	c.replacements[s.Name] = how
+	r.Stores = append(r.Stores, s.Name)
 }
 
 // changelogID identifies the new changelogs that one action needs in this deploy. A later deploy never gets the same ID,
@@ -239,7 +237,7 @@ func (c *comparison) rebuiltWith(first *ManifestOperator) []*ManifestOperator {
 	for i := 0; i < len(together); i++ {
 		rebuilt := together[i]
 		partners := m.beginTogether(rebuilt)
-		upstream := m.walk([]string{rebuilt.Name}, m.dependencies)
+		upstream := m.upstream(rebuilt)
 		hasOtherResults := c.whyJoinDiffers(rebuilt) == ""
 		for _, o := range m.storeOperators() {
 			if slices.Contains(together, o) {
@@ -273,13 +271,7 @@ func (d *Description) dependencies(o *ManifestOperator) []string {
 	if o.Role != prop.Store {
 		return o.Inputs
 	}
-	var users []string
-	for _, user := range d.Operators {
-		if slices.Contains(user.Inputs, o.Name) {
-			users = append(users, user.Name)
-		}
-	}
-	return users
+	return namesOf(d.users(o.Name))
 }
 
 // feeders returns the dependencies whose changes make an operator outdated. Lookup tables are excluded: rebuilding

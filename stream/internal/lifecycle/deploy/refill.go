@@ -36,16 +36,6 @@ func (c *comparison) tryRefill(o *ManifestOperator) {
 	}
 }
 
-// withAction returns the names of the operators whose stores have an action.
-func (c *comparison) withAction(action Action) (names []string) {
-	for _, o := range c.new.storeOperators() {
-		if c.decisions[o.Store].Action == action {
-			names = append(names, o.Name)
-		}
-	}
-	return names
-}
-
 // isRecomputed reports whether the decision so far is to compute an operator's store in the rebuild.
 func (c *comparison) isRecomputed(o *ManifestOperator) bool {
 	d := c.decisions[o.Store]
@@ -54,8 +44,8 @@ func (c *comparison) isRecomputed(o *ManifestOperator) bool {
 
 // refillPaths returns the tables that the rebuild reads from their changelogs, and the operators that lead from any table to
 // some refilled stores, including those stores.
-func (c *comparison) refillPaths(refilled []string) (tables, between []*ManifestOperator) {
-	c.new.walk(refilled, func(o *ManifestOperator) []string {
+func (c *comparison) refillPaths(refilled ...*ManifestOperator) (tables, between []*ManifestOperator) {
+	c.new.walk(namesOf(refilled), func(o *ManifestOperator) []string {
 		switch d := c.decisions[o.Store]; {
 		case d != nil && (d.Action == Replay || d.Action == CatchUp):
 			return nil
@@ -71,14 +61,14 @@ func (c *comparison) refillPaths(refilled []string) (tables, between []*Manifest
 
 // canRefill reports whether the rebuild can carry out the decisions so far.
 func (c *comparison) canRefill() bool {
-	tables, between := c.refillPaths(c.withAction(Refill))
+	tables, between := c.refillPaths(c.storesWith(Refill)...)
 	for _, o := range between {
 		isAdoptable := !c.isRecomputed(o) || c.checkAdoptable(o).why == ""
 		if o.Role == prop.Source || o.Time != prop.Timeless || c.new.checkReplayable(o).why != "" || !isAdoptable {
 			return false
 		}
 	}
-	needHistory := slices.Concat(c.withAction(Replay), c.withAction(CatchUp), namesOf(c.republished))
+	needHistory := namesOf(slices.Concat(c.storesWith(Replay, CatchUp), c.republished))
 	replayed := c.new.walk(needHistory, c.new.dependencies)
 	isUnfit := func(table *ManifestOperator) bool {
 		return slices.Contains(replayed, table) || !c.hasUsableChangelog(table)
@@ -89,8 +79,8 @@ func (c *comparison) canRefill() bool {
 
 // needsPastOfRefillTable reports whether replaying an operator needs a table that the rebuild only reads from its changelog.
 func (c *comparison) needsPastOfRefillTable(o *ManifestOperator) bool {
-	tables, _ := c.refillPaths(c.withAction(Refill))
-	return slices.ContainsFunc(c.new.walk([]string{o.Name}, c.new.dependencies), func(from *ManifestOperator) bool { return slices.Contains(tables, from) })
+	tables, _ := c.refillPaths(c.storesWith(Refill)...)
+	return slices.ContainsFunc(c.new.upstream(o), func(from *ManifestOperator) bool { return slices.Contains(tables, from) })
 }
 
 // hasUsableChangelog reports whether a table's present changelog holds the rows that the table will have after the deploy.
@@ -112,7 +102,7 @@ func (c *Change) isReadable(table *ManifestOperator) bool {
 
 // tablesFromChangelogs returns the tables whose rows the rebuild reads from their changelogs, instead of computing them.
 func (c *comparison) tablesFromChangelogs() []*ManifestOperator {
-	tables, _ := c.refillPaths(c.withAction(Refill))
+	tables, _ := c.refillPaths(c.storesWith(Refill)...)
 	return append(tables, c.loadedTables()...)
 }
 
@@ -180,7 +170,7 @@ func (r *Rebuild) readsRowsOf(table *ManifestOperator) bool {
 
 // refilled explains the decision to refill a store.
 func (c *comparison) refilled(d *Decision, o *ManifestOperator) {
-	tables, _ := c.refillPaths([]string{o.Name})
+	tables, _ := c.refillPaths(o)
 	var stores []string
 	for _, table := range tables {
 		stores = append(stores, table.Store)

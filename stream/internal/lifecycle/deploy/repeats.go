@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
 )
 
@@ -19,11 +18,7 @@ func (c *Comparison) RewrittenTopics() []string { return c.rewritten }
 
 func (c *comparison) rewrittenTopics() (topics []string) {
 	corrections := c.corrections()
-	for i := range c.new.Operators {
-		sink := &c.new.Operators[i]
-		if !sink.writesTopic() {
-			continue
-		}
+	for _, sink := range c.new.where((*ManifestOperator).writesTopic) {
 		place := c.new.place(sink)
 		repeatsResults := func(correction Correction) bool { // an outer join only sends the results that it still owes
 			return correction.Output == place && !correction.IsFirst && !areOfJoin(find(c.new.Stores, correction.Store).Windows)
@@ -91,9 +86,8 @@ func (d *Description) RepeatsFrom(topic string) (r Repeats) {
 			return
 		}
 		seen[visit{o, asRows}] = true
-		isEntity := slices.ContainsFunc(d.Entities, func(e entityinfo.Entity) bool { return e.Name == o.Name })
 		switch {
-		case isEntity: // it recognizes repeated commands
+		case d.isEntity(o): // it recognizes repeated commands
 			return
 		case o.writesTopic():
 			r.PassedOn = append(r.PassedOn, o.Topic)
@@ -109,10 +103,8 @@ func (d *Description) RepeatsFrom(topic string) (r Repeats) {
 			follow(next, asRows)
 		}
 	}
-	for i := range d.Operators {
-		if o := &d.Operators[i]; o.Role == prop.Source && o.Topic == topic {
-			follow(o, false)
-		}
+	for _, o := range d.sourcesOf(topic) {
+		follow(o, false)
 	}
 	return r
 }

@@ -30,10 +30,8 @@ func (c *comparison) takeSnapshots(r *Rebuild) {
 		if was == nil || now == nil || !isBounded || !now.isReplaceable() || c.decisions[o.Store].Action != Keep {
 			continue
 		}
-		now.setRebuild(c.new.App, r.ID)
 		c.isMigrated[now.Name] = true
-		c.replacements[now.Name] = &replacement{leavesSnapshot: true}
-		r.Stores = append(r.Stores, now.Name)
+		c.fillIn(r, now, &replacement{leavesSnapshot: true})
 	}
 }
 
@@ -44,7 +42,7 @@ func (c *comparison) hasSnapshot(store string) bool {
 
 // isSeeded reports whether the rebuild begins with retired rows in an operator's store: the store catches up, or feeds one that does.
 func (c *comparison) isSeeded(o *ManifestOperator) bool {
-	if !c.catchesUp || o.Store == "" || !slices.Contains(c.new.walk(c.withAction(CatchUp), c.new.feeders), o) {
+	if !c.catchesUp || o.Store == "" || !slices.Contains(c.new.walk(namesOf(c.storesWith(CatchUp)), c.new.feeders), o) {
 		return false
 	}
 	return !c.hasSnapshot(o.Store) || !c.warmsUpForOutput(o)

@@ -17,38 +17,32 @@ import (
 // program takes over all tasks in one handover. Otherwise an output that only one program has would receive records
 // from only some tasks, and a program that lacks a stored field would erase it.
 func (d *Description) Structure() uint64 {
-	lines := slices.Concat(d.wiring(d), d.storedTypes(), d.eventTypes(), d.rowFormats())
+	lines := slices.Concat(d.wiring(), d.storedTypes(), d.eventTypes(), d.rowFormats())
 	for place, rebuild := range d.Collected {
 		lines = append(lines, place+" collected in "+rebuild)
 	}
-	for _, f := range d.functionsBy(d.inFlight(d)) {
-		if f.after != "" {
-			lines = append(lines, fmt.Sprint(f))
-		}
-	}
+	lines = append(lines, d.functionsInFlight()...)
 	slices.Sort(lines)
 	h := fnv.New64a()
 	fmt.Fprint(h, lines)
 	return h.Sum64()
 }
 
-// wiring describes d's inputs, stores and outputs and their connections, as lines of text to hash or compare. For
-// each [Place] that exists in both d and other, it also describes where the waiting records come from and go to.
-func (d *Description) wiring(other *Description) (lines []string) {
+// wiring describes d's inputs, stores and outputs and their connections, as lines of text to hash. For
+// each [Place], it also describes where the waiting records come from and go to.
+func (d *Description) wiring() (lines []string) {
 	for i := range d.Stores {
 		s := &d.Stores[i]
 		windows, _ := json.Marshal(s.Windows) // can't fail for plain data
 		lines = append(lines, fmt.Sprint("store ", s.Name, s.Layout, s.Fold, s.Kind, string(windows), d.feedsOf(s), s.Versions, s.Rebuild))
 	}
 	for _, t := range d.Repartitions {
-		if find(other.Repartitions, t.Topic) != nil {
-			lines = append(lines, fmt.Sprint("topic ", t.Topic, t.Partials, t.Combined))
-		}
+		lines = append(lines, fmt.Sprint("topic ", t.Topic, t.Partials, t.Combined))
 	}
 	for _, p := range d.Places() {
 		// Skip permanent stores. An entity's store becomes a Place when the entity gains timeouts or calls, and that change
 		// must not prevent a rolling deploy.
-		if p.isPermanent() || other.passageOf(p).operators == nil {
+		if p.isPermanent() || d.passageOf(p).operators == nil {
 			continue
 		}
 		passage := d.passageOf(p)
@@ -114,41 +108,35 @@ func (m *Manifest) RepartitionPlaces() []Place {
 	return slices.DeleteFunc(m.Places(), func(p Place) bool { return p.Store != nil || slices.Contains(m.SinkTopics(), p.Topic) })
 }
 
-// inFlight returns the repartition topics and queues of calls that both d and another program have.
-func (d *Description) inFlight(other *Description) []Place {
-	return slices.DeleteFunc(d.DrainablePlaces(), func(p Place) bool { return p.isPermanent() || other.passageOf(p).operators == nil })
+// inFlight returns the repartition topics and queues of calls that a drain empties.
+func (d *Description) inFlight() []Place {
+	return slices.DeleteFunc(d.DrainablePlaces(), func(p Place) bool { return p.isPermanent() || d.passageOf(p).operators == nil })
 }
 
-// placedFunction is a stateless operator and its position. after names the places upstream of it.
-type placedFunction struct{ KindLabel, name, after string }
-
-func (d *Description) functionsBy(places []Place) (functions []placedFunction) {
+// functionsInFlight describes the stateless operators that records in flight have yet to pass.
+func (d *Description) functionsInFlight() (lines []string) {
 	after := map[*ManifestOperator]string{}
-	for _, p := range places {
+	for _, p := range d.inFlight() {
 		for _, first := range d.passageOf(p).operators {
 			for _, o := range d.behind(first.Name) {
 				after[o] += p.String()
 			}
 		}
 	}
-	for i := range d.Operators {
-		if o := &d.Operators[i]; o.isFunction() {
-			f := o.asFunction()
-			f.after = after[o]
-			functions = append(functions, f)
+	for o, places := range after {
+		if o.isFunction() {
+			lines = append(lines, fmt.Sprintf("{%s %s %s}", o.KindLabel, o.chosenName(), places))
 		}
 	}
-	return functions
+	return lines
 }
 
-// asFunction identifies a stateless operator across programs. A default name can't, because it changes with the operator's
-// position.
-func (o *ManifestOperator) asFunction() placedFunction {
-	f := placedFunction{KindLabel: o.KindLabel}
-	if hasDefaultName := strings.Contains(o.Name, "."); !hasDefaultName {
-		f.name = cmp.Or(o.Formerly, o.Name)
+// chosenName identifies an operator across programs. It is "" for a default name, which changes with the operator's position.
+func (o *ManifestOperator) chosenName() string {
+	if strings.Contains(o.Name, ".") {
+		return ""
 	}
-	return f
+	return cmp.Or(o.Formerly, o.Name)
 }
 
 // isFunction reports whether an operator changes records without a store.

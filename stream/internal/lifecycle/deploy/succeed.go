@@ -41,10 +41,8 @@ func (c Change) Succeed(commits Commits) *Succession {
 		RebuiltTurns: old.RebuiltTurns,
 		RescaledTo:   old.RescaledTo,
 	}
-	for _, partitions := range commits { // checkpoints can outlive the manifest, in a reset or a restore
-		for _, commit := range partitions {
-			m.Generation = max(m.Generation, commit.Checkpoint.Work.Deployed.Backfilled)
-		}
+	for _, commit := range commits.all() { // checkpoints can outlive the manifest, in a reset or a restore
+		m.Generation = max(m.Generation, commit.Checkpoint.Work.Deployed.Backfilled)
 	}
 	s.generation = m.Generation + 1
 	s.continuePreloads()
@@ -246,7 +244,7 @@ func (s *Succession) kept(was, complete Entry) Entry {
 	for _, in := range was.Inputs {
 		if !complete.reads(in.Topic, in.TopicID) {
 			in.IsFormer = true
-			in.IsPassed = in.IsPassed || s.new.topic(ManifestTopic{Topic: in.Topic, Role: "source"}) != nil
+			in.IsPassed = in.IsPassed || s.new.input(in.Topic) != nil
 			e.Inputs = append(e.Inputs, in)
 		}
 	}

@@ -147,21 +147,14 @@ func lostUntil(time int64, topics []string) map[string][]Truncation {
 	return lost
 }
 
-// addedWindows returns the operators that need complete windows and whose stores begin empty.
-func (s *Succession) addedWindows() (added []*ManifestOperator) {
-	for i := range s.new.Operators {
-		o := &s.new.Operators[i]
-		if store := find(s.new.Stores, o.Store); store != nil && !store.Permanent && s.new.hasWindows(store) && s.isAdded(o) {
-			added = append(added, o)
-		}
-	}
-	return added
-}
-
 // LeaveOutTruncated makes the stores that begin empty leave out every window that may lack a lost record, and returns
 // their operators. lost has the truncated partitions by topic.
 func (s *Succession) LeaveOutTruncated(lost map[string][]Truncation) (affected []*ManifestOperator) {
-	for _, o := range s.addedWindows() {
+	for _, o := range s.new.storeOperators() {
+		store := find(s.new.Stores, o.Store)
+		if store.Permanent || !s.new.hasWindows(store) || !s.isAdded(o) {
+			continue
+		}
 		time := s.new.latestMissing(o, lost)
 		if time == plan.NoTime {
 			continue
@@ -179,15 +172,9 @@ func (s *Succession) LeaveOutTruncated(lost map[string][]Truncation) (affected [
 // through, so its results don't count either.
 func (d *Description) latestMissing(o *ManifestOperator, lost map[string][]Truncation) int64 {
 	isWindowed := func(o *ManifestOperator) bool { return o.Past == prop.InWindows && o.Windows != nil }
-	upstream := d.walk(o.senders(), func(from *ManifestOperator) []string {
-		if isWindowed(from) {
-			return nil
-		}
-		return from.senders()
-	})
 	latest := int64(plan.NoTime)
 	var warmUp int64
-	for _, from := range upstream {
+	for _, from := range d.sendersUntil(o.senders(), isWindowed) {
 		if from.Past == prop.OwnResults && from.Windows != nil {
 			warmUp += from.Windows.SizeMS
 		}

@@ -9,23 +9,12 @@ import (
 // UnusedTopics returns the internal topics that earlier programs have left behind, in sorted order. Some may already
 // be deleted. Permanent stores, which include an entity's topics, never count as unused.
 func (m *Manifest) UnusedTopics() []string {
-	var names []string
-	for _, s := range m.RetiredStores {
-		if s.Changelog != "" {
-			names = append(names, s.Changelog)
-		}
-	}
-	for _, t := range m.RetiredRepartitions {
-		names = append(names, t.Topic)
-	}
-	slices.Sort(names)
-	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return m.isPermanent(name) || m.Uses(name) })
+	return slices.DeleteFunc(m.OwnTopics(), func(name string) bool { return m.isPermanent(name) || m.Uses(name) })
 }
 
 // isPermanent reports whether a topic belongs to a Permanent store of this program or an earlier one.
 func (m *Manifest) isPermanent(topic string) bool {
-	owns := func(s ManifestStore) bool { return s.Permanent && s.Changelog == topic }
-	return slices.ContainsFunc(m.Stores, owns) || slices.ContainsFunc(m.RetiredStores, owns)
+	return slices.ContainsFunc(slices.Concat(m.Stores, m.RetiredStores), func(s ManifestStore) bool { return s.Permanent && s.Changelog == topic })
 }
 
 // Uses reports whether the program reads or writes a topic.

@@ -224,13 +224,9 @@ func (d *Description) StateByInput(waiting []Place) map[string][]string {
 }
 
 // inputsReadAgain returns the input topics upstream of an operator, except those whose offsets a reset preserves.
-func (d *Description) inputsReadAgain(operator string) (topics []string) {
-	for _, from := range d.walk([]string{operator}, func(o *ManifestOperator) []string { return o.Inputs }) {
-		if from.Role == prop.Source && !d.Continues(from.Topic) {
-			topics = append(topics, from.Topic)
-		}
-	}
-	return topics
+func (d *Description) inputsReadAgain(operator string) []string {
+	upstream := d.walk([]string{operator}, func(o *ManifestOperator) []string { return o.Inputs })
+	return slices.DeleteFunc(sourceTopics(upstream), d.Continues)
 }
 
 // Outputs lists the outputs that the app will write again after a reset, such as "topic totals" and "sink orders".
