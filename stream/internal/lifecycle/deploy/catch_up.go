@@ -391,12 +391,10 @@ func (c *comparison) includesRetiredRecords(o *ManifestOperator, failed Failures
 func (c *comparison) caughtUp(d *Decision, o *ManifestOperator) {
 	var records int64
 	var caveats []string
-	for _, from := range c.new.upstream(o) {
-		if from.Role == prop.Source {
-			records += c.recordsToRead(from.Topic)
-		}
-		if from.Role == prop.Source && slices.Contains(c.loadFirst, from.Topic) && !slices.Contains(c.new.inputsFeeding(o), from.Topic) {
-			caveats = append(caveats, "the records since then join the current rows of topic "+from.Topic+", and so miss any row that has been deleted")
+	for _, topic := range c.new.inputsOf(o) {
+		records += c.recordsToRead(topic)
+		if slices.Contains(c.loadFirst, topic) && !slices.Contains(c.new.inputsFeeding(o), topic) {
+			caveats = append(caveats, "the records since then join the current rows of topic "+topic+", and so miss any row that has been deleted")
 		}
 	}
 	d.Why = fmt.Sprintf("continues from the rows that it had when this version last ran; reads %d records", records)
@@ -409,11 +407,8 @@ func (c *comparison) recordsToRead(topic string) (records int64) {
 	if !slices.Contains(seeds.Resumed, topic) {
 		return c.history.Records[topic]
 	}
-	commits := c.history.Commits[topic]
 	for partition, b := range seeds.Included[topic] {
-		if partition < len(commits) {
-			records += commits[partition].Offset - b.Offset
-		}
+		records += max(0, c.history.Commits.at(topic, int32(partition)).Offset-b.Offset)
 	}
 	return records
 }

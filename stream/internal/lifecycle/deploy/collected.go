@@ -261,30 +261,13 @@ func (c *comparison) fixedFilters(sink *ManifestOperator) (names []string, _ obs
 	needsConsent := len(before) > 0 || slices.ContainsFunc(c.new.inputsFeeding(sink), hasLostRecords)
 	switch {
 	case len(names) == 0:
-		return nil, c.checkDistantFilters(sink)
+		return nil, obstacle{}
 	case sink.Output.NoDeletes:
 		return nil, because("its target can't delete rows").unless("delete them by hand")
 	case needsConsent && !c.choosesFor(sink, plan.FromRetained):
 		return nil, because("they may stem from another writer, or from records that are gone").unless("to delete them, raise the filter's Version with FromRetained")
 	}
 	return names, obstacle{}
-}
-
-// checkDistantFilters returns an obstacle if a filter has a new Version, but isn't among [Description.filtersBefore]. Its rejected
-// records never reach the collector, which therefore can't tell their rows.
-func (c *Change) checkDistantFilters(sink *ManifestOperator) obstacle {
-	if c.isRollback() || sink.Output.NoDeletes {
-		return obstacle{}
-	}
-	place := c.new.place(sink)
-	added, _ := c.versionsBefore(sink)
-	for _, o := range c.new.feedersOf(place) {
-		if o.Emits == prop.Subset && slices.Contains(added, o.version()) && !slices.Contains(c.new.filtersBefore(place), o) {
-			return because("a store or a branch follows filter %q", o.Name).
-				unless("delete them by hand, or filter directly before the output instead, with a higher Version and FromRetained")
-		}
-	}
-	return obstacle{}
 }
 
 // explained returns a clause that begins with "because", and includes the remedy.

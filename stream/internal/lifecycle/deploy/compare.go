@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -86,7 +85,7 @@ type Difference struct {
 }
 
 // Compare returns the differences between the deployed plan and the new one. Stores come first, then repartition
-// topics, other topics and operators, each sorted by name. Partition counts are compared only if both manifests have
+// topics and other topics, each sorted by name. Partition counts are compared only if both manifests have
 // them.
 func Compare(old, new *Manifest) []Difference {
 	return NewComparison(old, new, nil).Differences
@@ -109,10 +108,10 @@ func (c *comparison) differences() []Difference {
 	c.recordsInFlight()
 	c.movedOperators()
 	c.topics()
-	c.operators()
 	c.rollupRules()
 	c.delayedOutputs()
 	c.outputs = c.outputDecisions()
+	c.statelessOperators()
 	return c.found
 }
 
@@ -130,7 +129,6 @@ func ClassOf(differences []Difference) Class {
 type comparison struct {
 	*Change
 	differenceList
-	told      []string        // operators that have already been compared
 	backfills []plan.Backfill // the backfills that the new plan needs
 	// history describes what the input topics still contain. If it is nil, no store can be rebuilt.
 	history *History
@@ -158,26 +156,16 @@ type comparison struct {
 // differenceList collects differences.
 type differenceList struct{ found []Difference }
 
-// add adds a difference. topic is the internal topic that it concerns, or "".
-func (c *differenceList) add(class Class, operator, topic, what, do string) {
-	d := Difference{Class: class, Operator: operator, What: what, Do: do}
-	if topic != "" {
-		d.Topics = []string{topic}
-	}
-	c.found = append(c.found, d)
+// add adds a difference, and returns it. topic is the internal topic that it concerns, or "".
+func (c *differenceList) add(class Class, operator, topic, what, do string) *Difference {
+	c.found = append(c.found, Difference{Class: class, Operator: operator, What: what, Do: do, Topics: TopicsOf([]Place{{Topic: topic}})})
+	return &c.found[len(c.found)-1]
 }
 
 // refuse adds an incompatible difference, and returns it.
 func (c *differenceList) refuse(operator, what string, choices ...Choice) *Difference {
 	c.found = append(c.found, Difference{Class: Incompatible, Operator: operator, What: what, Choices: choices})
 	return &c.found[len(c.found)-1]
-}
-
-// hideFrom marks the differences from an index on as routine.
-func (c *comparison) hideFrom(first int) {
-	for i := first; i < len(c.found); i++ {
-		c.found[i].isRoutine = true
-	}
 }
 
 // changed adds a difference if two values are not equal.
@@ -189,43 +177,37 @@ func (c *differenceList) changed(class Class, operator, topic, what string, was,
 
 func (c *comparison) repartitions() {
 	for _, now := range c.new.Repartitions {
-		c.told = append(c.told, now.Operator)
 		was := c.old.anyRepartition(now.Topic)
 		if was == nil {
-			c.add(New, now.Operator, now.Topic, now.internalName()+" is new", "")
-			c.hideFrom(len(c.found) - 1)
+			c.add(New, now.Operator, now.Topic, now.internalName()+" is new", "").isRoutine = true
 			continue
 		}
-		c.told = append(c.told, was.Operator)
 		name := now.internalName()
 		c.changed(Safe, now.Operator, now.Topic, name+": the operator's name", was.Operator, now.Operator, "")
 		typeComparison{differenceList: &c.differenceList, operator: now.Operator, topic: now.Topic, prefix: name + ": ", drains: true, takesNewFields: true, dropsFields: c.returns}.
 			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
-		switch {
-		case was.Partitions == 0 || now.Partitions == 0 || was.Partitions == now.Partitions:
+		switch d := c.partitions(name, now.Topic, was, &now); {
+		case d == nil:
 		case now.Role == "sink": // there is no state downstream, but a key's new records could overtake those waiting in its old partition
-			c.partitions(Safe, name, now.Topic, was, &now)
-			d := &c.found[len(c.found)-1]
 			d.forgetsWaiting = true
 			d.needsManualDrain = true
 		default:
-			c.partitions(Incompatible, name, now.Topic, was, &now)
-			c.found[len(c.found)-1].Choices = c.resizedRepartition(now.Topic, was.Partitions, now.Partitions)
-			c.found[len(c.found)-1].movesWaiting = true
+			d.Class = Incompatible
+			d.Choices = c.resizedRepartition(now.Topic, was.Partitions, now.Partitions)
+			d.movesWaiting = true
 		}
 	}
 	for _, was := range c.old.Repartitions {
 		if find(c.new.Repartitions, was.Topic) == nil {
-			c.told = append(c.told, was.Operator)
 			rename := "keep its previous name with Formerly"
 			if was.Role == "sink" {
 				rename = "keep its previous name"
 			}
-			c.add(Orphaned, was.Operator, was.Topic,
+			d := c.add(Orphaned, was.Operator, was.Topic,
 				was.internalName()+" is not used any more",
 				"if the operator was renamed, "+rename+"; otherwise "+c.pruneAdvice(was.Topic))
-			c.found[len(c.found)-1].isRoutine = was.Role != "sink"
-			c.found[len(c.found)-1].Dropped = slices.Contains(c.new.Dropped, was.Operator) || c.setsAside(Place{Topic: was.Topic})
+			d.isRoutine = was.Role != "sink"
+			d.Dropped = slices.Contains(c.new.Dropped, was.Operator) || c.setsAside(Place{Topic: was.Topic})
 		}
 	}
 }
@@ -235,23 +217,22 @@ func (t ManifestTopic) internalName() string {
 	return cmp.Or(t.Role, "repartition") + " topic " + t.Topic
 }
 
-// partitions compares the number of partitions of a topic.
-func (c *comparison) partitions(class Class, name, internal string, was, now *ManifestTopic) {
-	if was.Partitions != 0 && now.Partitions != 0 {
-		c.changed(class, now.Operator, internal, name+": its partition count", was.Partitions, now.Partitions, "")
+// partitions adds and returns a difference if a topic's partition count is known to have changed.
+func (c *comparison) partitions(name, internal string, was, now *ManifestTopic) *Difference {
+	if was.Partitions == 0 || now.Partitions == 0 || was.Partitions == now.Partitions {
+		return nil
 	}
+	return c.add(Safe, now.Operator, internal, fmt.Sprintf("%s: its partition count changed from %d to %d", name, was.Partitions, now.Partitions), "")
 }
 
 // topics compares the input and output topics. They aren't part of the app's state, so almost any change is allowed.
 func (c *comparison) topics() {
 	verb := map[string]string{"source": "read", "sink": "written"}
 	for _, now := range c.new.Topics {
-		c.told = append(c.told, now.Operator)
 		if was := c.old.topic(now); was != nil {
-			c.told = append(c.told, was.Operator)
 			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its keys", was.Key, now.Key, "")
 			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its values", was.Value, now.Value, "")
-			c.partitions(Safe, "topic "+now.Topic, "", was, &now)
+			c.partitions("topic "+now.Topic, "", was, &now)
 		} else {
 			what := fmt.Sprintf("topic %s is now %s", now.Topic, verb[now.Role])
 			if now.Role == "source" && c.hasRead(now.Topic) {
@@ -262,31 +243,18 @@ func (c *comparison) topics() {
 	}
 	for _, was := range c.old.Topics {
 		if c.new.topic(was) == nil {
-			c.told = append(c.told, was.Operator)
 			c.add(Safe, was.Operator, "", fmt.Sprintf("topic %s is no longer %s", was.Topic, verb[was.Role]), "")
 		}
 	}
 }
 
-// operators compares the remaining operators, which have no durable state.
-func (c *comparison) operators() {
-	defer c.hideFrom(len(c.found))
-	told := func(name string) bool {
-		return slices.Contains(c.told, name) || slices.Contains(c.told, strings.TrimSuffix(name, repartitionSuffix))
-	}
-	for _, now := range c.new.Operators {
-		was := find(c.old.Operators, now.Name)
-		switch {
-		case told(now.Name):
-		case was == nil:
-			c.add(New, now.Name, "", fmt.Sprintf("this %s is new and has no durable state", now.KindLabel), "")
-		case was.KindLabel != now.KindLabel:
-			c.add(Safe, now.Name, "", fmt.Sprintf("it was a %s and is a %s, without durable state", was.KindLabel, now.KindLabel), "")
-		}
-	}
-	for _, was := range c.old.Operators {
-		if !told(was.Name) && find(c.new.Operators, was.Name) == nil {
-			c.add(Safe, was.Name, "", fmt.Sprintf("this %s was removed and had no durable state", was.KindLabel), "")
+// statelessOperators names one changed operator if nothing else differs, so that the two programs don't look equal.
+func (c *comparison) statelessOperators() {
+	for _, o := range slices.Concat(c.new.Operators, c.old.Operators) {
+		was, now := find(c.old.Operators, o.Name), find(c.new.Operators, o.Name)
+		isSame := was != nil && now != nil && was.KindLabel == now.KindLabel
+		if !isSame && len(c.found) == 0 {
+			c.add(Safe, o.Name, "", "only operators without durable state have changed", "").isRoutine = true
 		}
 	}
 }

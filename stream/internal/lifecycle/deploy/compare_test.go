@@ -205,9 +205,9 @@ func TestCompare(t *testing.T) {
 			old.Operators[6].Inputs = []string{"by-user.repartition"}
 			new.Topics[0].Partitioner = record.SaramaHash
 		}, nil},
-		{"a filter more", func(old, _ *deploy.Manifest) { old.Operators = slices.Delete(old.Operators, 2, 3) }, []string{`new: operator "big": this filter is new and has no durable state`}},
-		{"a filter less", func(_, new *deploy.Manifest) { new.Operators = slices.Delete(new.Operators, 2, 3) }, []string{`safe: operator "big": this filter was removed`}},
-		{"another operator of the name", func(_, new *deploy.Manifest) { new.Operators[2].KindLabel = "peek" }, []string{`safe: operator "big": it was a filter and is a peek`}},
+		{"a filter more", func(old, _ *deploy.Manifest) { old.Operators = slices.Delete(old.Operators, 2, 3) }, []string{`safe: operator "big": only operators without durable state`}},
+		{"a filter less", func(_, new *deploy.Manifest) { new.Operators = slices.Delete(new.Operators, 2, 3) }, []string{`safe: operator "big": only operators without durable state`}},
+		{"another operator of the name", func(_, new *deploy.Manifest) { new.Operators[2].KindLabel = "peek" }, []string{`safe: operator "big": only operators without durable state`}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			old, new := running(), running()

@@ -100,24 +100,21 @@ func (c *Comparison) String() string {
 	}
 	heading := b.Len()
 	lines := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	for _, d := range c.Decisions {
-		isRefusal := func(other Difference) bool { return other.store == d.Store && other.Class == Incompatible }
-		if slices.ContainsFunc(c.Differences, isRefusal) {
-			d.Action = Refuse
-			d.Why = "see below"
+	for _, decisions := range [][]Decision{c.Decisions, c.Outputs} {
+		for _, d := range decisions {
+			if slices.ContainsFunc(c.Differences, d.isRefusedBy) {
+				d.Action = Refuse
+				d.Why = "see below"
+			}
+			if d.Action == CatchUp { // to users, it's a rebuild like any other, and Why says with which rows it begins
+				d.Action = Replay
+			}
+			if d.Why != unchanged {
+				fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, cmp.Or(d.Store, d.Output), d.Why)
+			}
 		}
-		if d.Action == CatchUp { // to users, it's a rebuild like any other, and Why says with which rows it begins
-			d.Action = Replay
-		}
-		if d.Why != unchanged {
-			fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, d.Store, d.Why)
-		}
+		_ = lines.Flush() // writing to memory can't fail; the outputs get columns of their own, because their names are longer
 	}
-	_ = lines.Flush() // the outputs get columns of their own, because their names are longer
-	for _, d := range c.outputLines() {
-		fmt.Fprintf(lines, "  %s\t%s\t%s\n", d.Action, d.Output, d.Why)
-	}
-	_ = lines.Flush() // writing to memory can't fail
 	for _, d := range c.Differences {
 		if isCovered := d.store != "" || d.isRoutine; !isCovered && d.Class != Incompatible {
 			fmt.Fprintln(&b, d.Message())
@@ -160,26 +157,24 @@ func (m *Manifest) String() string {
 	for _, t := range m.Topics {
 		line(t.Role, t.Topic, formats(t.Key, t.Value), t.Partitions)
 	}
-	for _, list := range []struct {
-		what   string
-		topics []ManifestTopic
-	}{{"repartition", m.Repartitions}, {"retired topic", m.RetiredRepartitions}} {
-		for _, t := range list.topics {
-			line(list.what, t.Topic, formats(t.Key, t.Value)+"; operator "+t.Operator, t.Partitions)
+	topics := func(what string, list []ManifestTopic) {
+		for _, t := range list {
+			line(what, t.Topic, formats(t.Key, t.Value)+"; operator "+t.Operator, t.Partitions)
 		}
 	}
-	for _, list := range []struct {
-		what   string
-		stores []ManifestStore
-	}{{"store", m.Stores}, {"retired store", m.RetiredStores}} {
-		for _, s := range list.stores {
+	stores := func(what string, list []ManifestStore) {
+		for _, s := range list {
 			detail := fmt.Sprintf("%s, %s; %s %s", s.Kind, formats(s.Key, s.Value), s.KindLabel, s.Operator)
 			if s.Windows != nil {
 				detail += "; " + s.Windows.String()
 			}
-			line(list.what, s.Name, detail+"; "+cmp.Or(s.Changelog, "none"), s.Partitions)
+			line(what, s.Name, detail+"; "+cmp.Or(s.Changelog, "none"), s.Partitions)
 		}
 	}
+	topics("repartition", m.Repartitions)
+	topics("retired topic", m.RetiredRepartitions)
+	stores("store", m.Stores)
+	stores("retired store", m.RetiredStores)
 	for _, e := range m.Entities {
 		var types []string
 		for _, t := range e.Types {

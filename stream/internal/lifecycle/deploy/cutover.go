@@ -124,7 +124,9 @@ type Outcome struct {
 
 // Adopt records the outcome of the deploy's rebuild.
 func (s *Succession) Adopt(rebuilt Outcome) {
-	s.adoptPreloads(rebuilt.Preloaded)
+	for topic, offsets := range rebuilt.Preloaded {
+		s.new.Preloads = merged(s.new.Preloads, map[string]Preload{topic: {s.new.inputID(topic), offsets}})
+	}
 	s.adoptTurns(rebuilt.LatestTurns)
 	s.adoptFindings(rebuilt.Findings)
 	for i, e := range s.new.Entries {

@@ -50,6 +50,11 @@ type Decision struct {
 	sink string
 }
 
+func (d Decision) isRefusedBy(other Difference) bool {
+	isAbout := (d.Store != "" && other.store == d.Store) || (d.sink != "" && other.Operator == d.sink)
+	return isAbout && other.Class == Incompatible
+}
+
 // decide sets c.decisions for all of the program's stores. A store is kept unless it is outdated, or has to be replaced
 // together with an outdated one. So each pass below handles the outdated stores that still have the action Keep.
 func (c *comparison) decide() {

@@ -16,12 +16,8 @@ import (
 
 // redefinition returns the first change after which a store can't be kept.
 func (c *comparison) redefinition(was, now *ManifestStore) (Difference, bool) {
-	for _, d := range c.storeChanges(was, now) {
-		if d.Class == Incompatible {
-			return d, true
-		}
-	}
-	return Difference{}, false
+	d := findFunc(c.storeChanges(was, now), func(d Difference) bool { return d.Class == Incompatible })
+	return *cmp.Or(d, &Difference{}), d != nil
 }
 
 // storeChanges returns all differences between two definitions of a store, the most fundamental one first.
@@ -72,11 +68,11 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 	if isJoin {
 		changed(Safe, "the grace", duration(a.GraceMS), duration(b.GraceMS), "")
 	} else if a != nil && b != nil {
+		emission := Safe
 		if a.OnClose || areSessions(a) { // a growing session deletes its earlier row, but only if it emits updates
-			changed(Incompatible, "emission on close", a.OnClose, b.OnClose, "")
-		} else {
-			changed(Safe, "emission on close", a.OnClose, b.OnClose, "")
+			emission = Incompatible
 		}
+		changed(emission, "emission on close", a.OnClose, b.OnClose, "")
 		changed(Safe, "the idle time", duration(a.IdleMS), duration(b.IdleMS), "")
 		changed(Safe, "the grace", duration(a.GraceMS), duration(b.GraceMS), "it applies to the windows that are still open")
 		changed(Safe, "the retention", duration(was.RetentionMS), duration(now.RetentionMS), "")
@@ -193,6 +189,11 @@ func (c *Change) repartitionedInput(store *ManifestStore) string {
 	return ""
 }
 
+// movesKeys reports whether a key can be in different partitions of an earlier store and a current one.
+func (c *Change) movesKeys(was, now *ManifestStore) bool {
+	return was.Partitions != now.Partitions || c.repartitionedInput(was) != ""
+}
+
 // readsDirectly reports whether records of a topic reach an operator without a repartition.
 func (d *Description) readsDirectly(operator, topic string) bool {
 	inSameTask := d.walk([]string{operator}, func(o *ManifestOperator) []string {
@@ -201,5 +202,5 @@ func (d *Description) readsDirectly(operator, topic string) bool {
 		}
 		return d.dependencies(o)
 	})
-	return slices.ContainsFunc(inSameTask, func(o *ManifestOperator) bool { return o.Role == prop.Source && o.Topic == topic })
+	return slices.Contains(sourceTopics(inSameTask), topic)
 }

@@ -15,7 +15,6 @@ import (
 // stores explains each store's decision, and adds the differences that follow from it.
 func (c *comparison) stores() {
 	for _, o := range c.new.storeOperators() {
-		c.told = append(c.told, o.Name)
 		now := find(c.new.Stores, o.Store)
 		was := c.old.anyStore(o.Store)
 		switch d := c.decisions[o.Store]; d.Action {
@@ -41,7 +40,6 @@ func (c *comparison) stores() {
 	}
 	for i := range c.old.Stores {
 		was := &c.old.Stores[i]
-		c.told = append(c.told, was.Operator)
 		if find(c.new.Stores, was.Name) == nil {
 			c.removed(was)
 		}
@@ -78,8 +76,9 @@ func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 		c.addForStore(Safe, now, change.What, change.Do)
 		d.Why = clauses(d.Why, change.What)
 	}
-	if o := find(c.new.Operators, now.Operator); c.discardsClosedWindows(o) {
-		what := c.describeDiscardedWindows(o)
+	if c.old.keepsClosed(now.Name) && !c.new.keepsClosed(now.Name) {
+		const what = "discards its closed windows, because no keyed output needs them; if the output returns, they are recomputed, " +
+			"unless they are sessions, feed another store, or can't be rebuilt exactly"
 		c.addForStore(Safe, now, what, "")
 		d.Why = clauses(d.Why, what)
 	}
@@ -96,11 +95,7 @@ func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 // returningInputs returns the topics that once fed a store, that the app has since stopped reading, and that will feed the
 // store again. The app can resume there only if it still has its offsets, which can expire and which a restore deletes.
 func (c *Change) returningInputs(was ManifestStore) (topics []string) {
-	now := find(c.new.Stores, was.Name)
-	if now == nil {
-		return nil
-	}
-	o := find(c.new.Operators, now.Operator)
+	o := find(c.new.Operators, cmp.Or(find(c.new.Stores, was.Name), &ManifestStore{}).Operator)
 	if o == nil || o.Store != was.Name {
 		return nil
 	}
@@ -117,17 +112,15 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	now := find(c.new.Stores, o.Store)
 	var records int64
 	var reads, compacted []string
-	for _, from := range c.rebuiltOperators([]string{o.Name}) {
-		if from.Role == prop.Source {
-			if c.isNewInput(from.Topic) {
-				reads = append(reads, "all of the new input "+from.Topic)
-			} else {
-				records += c.history.Records[from.Topic]
-			}
-			compactionMatters := !c.isNewInput(from.Topic) || slices.Contains(c.loadFirst, from.Topic)
-			if c.history.Losses[from.Topic].Compacted && compactionMatters {
-				compacted = append(compacted, from.Topic)
-			}
+	for _, topic := range sourceTopics(c.rebuiltOperators([]string{o.Name})) {
+		if c.isNewInput(topic) {
+			reads = append(reads, "all of the new input "+topic)
+		} else {
+			records += c.history.Records[topic]
+		}
+		compactionMatters := !c.isNewInput(topic) || slices.Contains(c.loadFirst, topic)
+		if c.history.Losses[topic].Compacted && compactionMatters {
+			compacted = append(compacted, topic)
 		}
 	}
 	switch {

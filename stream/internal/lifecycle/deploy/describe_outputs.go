@@ -181,16 +181,3 @@ func (c *comparison) resentWindows(table, sink *ManifestOperator, correction Cor
 	}
 	return text
 }
-
-// outputLines returns the outputs' decisions, as they stand now that all refusals are known.
-func (c *Comparison) outputLines() []Decision {
-	lines := slices.Clone(c.Outputs)
-	for i := range lines {
-		d := &lines[i]
-		if slices.ContainsFunc(c.Differences, func(other Difference) bool { return other.Operator == d.sink && other.Class == Incompatible }) {
-			d.Action = Refuse
-			d.Why = "see below"
-		}
-	}
-	return lines
-}

@@ -133,9 +133,8 @@ func (c *comparison) formerFeed(now *ManifestTopic) string {
 
 // feedsBefore returns the feed topics that an operator depends on.
 func (d *Description) feedsBefore(o *ManifestOperator) (inputs []*ManifestTopic) {
-	upstream := d.upstream(o)
-	for i := range d.Topics {
-		if input := &d.Topics[i]; input.Feed != "" && slices.Contains(upstream, find(d.Operators, input.Operator)) {
+	for _, topic := range slices.Sorted(slices.Values(d.inputsOf(o))) {
+		if input := d.input(topic); input != nil && input.Feed != "" {
 			inputs = append(inputs, input)
 		}
 	}

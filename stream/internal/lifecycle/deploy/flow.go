@@ -16,34 +16,26 @@ type Flow map[string][]string
 // form a cycle even though no record ever loops, as in a foreign-key join.
 func (d *Description) Flow() Flow {
 	flow := Flow{}
-	readers := map[string][]ManifestOperator{}
 	for _, t := range slices.Concat(d.Topics, d.Repartitions) {
 		if t.Role == "source" || find(d.Repartitions, t.Topic) != nil {
 			flow[t.Topic] = nil
 		}
 	}
-	for _, o := range d.Operators {
-		for _, input := range o.Inputs {
-			readers[input] = append(readers[input], o)
+	inSameTask := func(o *ManifestOperator) []string {
+		if d.topicOf(*o) != "" {
+			return nil
 		}
+		return namesOf(d.users(o.Name))
 	}
 	for _, source := range d.Operators {
 		from := d.topicOf(source)
-		if _, read := flow[from]; !read || source.Role == prop.Sink {
+		if _, isRead := flow[from]; !isRead || source.Role == prop.Sink {
 			continue
 		}
-		seen := map[string]bool{}
-		for next := slices.Clone(readers[source.Name]); len(next) > 0; next = next[1:] {
-			o := next[0]
-			to := d.topicOf(o)
-			switch _, read := flow[to]; {
-			case seen[o.Name]:
-			case to == "":
-				next = append(next, readers[o.Name]...)
-			case read:
-				flow[from] = append(flow[from], to)
+		for _, o := range d.walk(namesOf(d.users(source.Name)), inSameTask) {
+			if _, isRead := flow[d.topicOf(*o)]; isRead {
+				flow[from] = append(flow[from], d.topicOf(*o))
 			}
-			seen[o.Name] = true
 		}
 	}
 	return flow

@@ -233,13 +233,12 @@ func merged[K comparable, V any](older, newer map[K]V) map[K]V {
 // without a ledger stands for an app that has always run this program.
 func (m *Manifest) entry(place string) Entry {
 	described := Entry{Place: place, MissedUntil: plan.NoTime}
-	i := slices.IndexFunc(m.Operators, func(o ManifestOperator) bool { return m.place(&o) == place })
-	isInUse := i >= 0 && place != ""
-	if isInUse {
-		described = m.completeEntry(&m.Operators[i])
+	writers := m.where(func(o *ManifestOperator) bool { return place != "" && m.place(o) == place })
+	if len(writers) > 0 {
+		described = m.completeEntry(writers[0])
 	}
 	e := *cmp.Or(find(m.Entries, place), &described)
-	if isInUse {
+	if len(writers) > 0 {
 		e.Table = described.Table
 	}
 	if !slices.ContainsFunc(e.Inputs, func(in Input) bool { return !in.IsFormer }) {

@@ -200,11 +200,10 @@ func (r route) checkUnconverted() obstacle {
 // migratedRows is [Change.outdatedRows] for a table that is migrated. The table keeps its keys, so an output that
 // appends has nothing to delete, and just continues.
 func (c *Change) migratedRows(table, sink *ManifestOperator, was *ManifestStore) (previous *ManifestStore, needsAllRows bool) {
-	waits := func(o *ManifestOperator) bool { return o.Role == prop.Repartition || o.onlyHolds() }
 	switch {
 	case sink.AppendOnly:
 		return nil, false
-	case was.hasTags() && !raisesVersion(was.Types, find(c.new.Stores, table.Store).Types) && slices.ContainsFunc(c.new.pathTo(sink), waits):
+	case was.hasTags() && !raisesVersion(was.Types, find(c.new.Stores, table.Store).Types) && slices.ContainsFunc(c.new.pathTo(sink), (*ManifestOperator).makesWait):
 		return nil, false // the correction might be impossible, and an unchanged program from Leat 0.1 must not be refused
 	case was.hasTags(), was.isVersioned(), !c.isReplaced(table.Store): // the stored bytes can't be compared
 		return nil, !c.new.needsEveryUpdate(sink)

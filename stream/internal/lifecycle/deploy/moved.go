@@ -295,10 +295,8 @@ func (d *Description) leadingTo(other *Description) []*ManifestOperator {
 		shared[other.durablePlace(&other.Operators[i])] = true
 	}
 	var writers []string
-	for i := range d.Operators {
-		if o := &d.Operators[i]; d.durablePlace(o) != "" && shared[d.durablePlace(o)] {
-			writers = append(writers, slices.Concat(d.writersOf(o)...)...)
-		}
+	for _, o := range d.where(func(o *ManifestOperator) bool { return d.durablePlace(o) != "" && shared[d.durablePlace(o)] }) {
+		writers = append(writers, slices.Concat(d.writersOf(o)...)...)
 	}
 	return d.walk(writers, (*ManifestOperator).senders)
 }
@@ -307,3 +305,6 @@ func (d *Description) leadingTo(other *Description) []*ManifestOperator {
 func (o *ManifestOperator) onlyHolds() bool {
 	return o.State == prop.Queue || o.Holds == prop.HoldsUpdates
 }
+
+// makesWait reports whether the operator is a repartition or a queue.
+func (o *ManifestOperator) makesWait() bool { return o.Role == prop.Repartition || o.onlyHolds() }

@@ -105,13 +105,6 @@ type Preload struct {
 	Offsets []int64 `json:"offsets"`
 }
 
-// adoptPreloads records where a complete rebuild has stopped in the new inputs.
-func (s *Succession) adoptPreloads(ends plan.Offsets) {
-	for topic, offsets := range ends {
-		s.new.Preloads = merged(s.new.Preloads, map[string]Preload{topic: {s.new.inputID(topic), offsets}})
-	}
-}
-
 // continuePreloads keeps the earlier preloads until the app's own offsets have replaced them.
 func (s *Succession) continuePreloads() {
 	for topic, p := range s.old.Preloads {

@@ -319,13 +319,7 @@ func (c *Change) checkWindowsUpstream(was *ManifestStore, o *ManifestOperator, r
 // hasOtherKeys reports whether a store's key type or windows have changed.
 func hasOtherKeys(was, now *ManifestStore) bool {
 	keysOf := func(s *ManifestStore) contents {
-		keys := contents{key: s.Key}
-		for _, t := range s.Types {
-			if t.Key {
-				keys.types = append(keys.types, t)
-			}
-		}
-		return keys
+		return contents{key: s.Key, types: slices.DeleteFunc(slices.Clone(s.Types), func(t plan.StoredType) bool { return !t.Key })}
 	}
 	return len(typeChanges(keysOf(was), keysOf(now))) > 0 || was.Windows.String() != now.Windows.String()
 }

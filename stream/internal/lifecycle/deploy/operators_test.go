@@ -56,17 +56,8 @@ func TestFormerly(t *testing.T) {
 	plain := func(s string) string { return s }
 	old := build(plain, func(s string) formerly { return topology.Formerly("before-" + s) })
 	now := build(func(s string) string { return "after-" + s }, func(s string) formerly { return topology.Formerly("before-" + s) })
-	if differences := deploy.Compare(old, now); deploy.ClassOf(differences) != deploy.New || len(differences) == 0 {
-		t.Errorf("%d differences", len(differences))
-		for _, d := range differences {
-			t.Log(d)
-		}
-	} else {
-		for _, d := range differences { // operators without a name of their own are named after the others
-			if d.Class == deploy.New && !strings.Contains(d.What, "no durable state") {
-				t.Error(d)
-			}
-		}
+	if differences := deploy.Compare(old, now); deploy.ClassOf(differences) != deploy.Safe || len(differences) == 0 {
+		t.Errorf("the differences are %v", differences)
 	}
 	if topics := old.OwnTopics(); !slices.Equal(topics, now.OwnTopics()) || !slices.Contains(topics, "app-before-foreign-subscriptions-changelog") ||
 		!slices.Contains(topics, "app-before-by-repartition") {

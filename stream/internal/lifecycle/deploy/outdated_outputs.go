@@ -81,7 +81,7 @@ func (c *Change) needsRefill(table, sink *ManifestOperator) bool {
 		return true
 	}
 	takesRepeats := sink.Output.Keyed || !c.new.needsEveryUpdate(sink)
-	return takesRepeats && c.whyRefilled(sink) != "" && c.whyNotCorrectable(table, sink, nil) == ""
+	return takesRepeats && c.whyRefilled(sink) != "" && c.new.whyCannotResend(table, sink) == ""
 }
 
 // rowFormats describes how the program writes its tables and keyed outputs, for [Description.Structure]. Otherwise an old process could write

@@ -82,7 +82,7 @@ func (d *Description) rowFunctions(place string) (kinds []function) {
 // soleTable returns the store whose rows an output receives, or "" if there isn't exactly one.
 func (d *Description) soleTable(place string) string {
 	tables := slices.DeleteFunc(d.storeOperators(), func(table *ManifestOperator) bool {
-		return !slices.ContainsFunc(d.outputsOf(table).tables, func(sink *ManifestOperator) bool { return d.place(sink) == place })
+		return !slices.Contains(d.placesOf(d.outputsOf(table).tables), place)
 	})
 	if len(tables) != 1 {
 		return ""
@@ -288,8 +288,7 @@ func (d *Description) whyCannotResend(table, sink *ManifestOperator) string {
 		isOtherReader := func(later *ManifestOperator) bool {
 			return later != sink && (later.hasState() || later.Role == prop.Sink)
 		}
-		waits := o.Role == prop.Repartition || o.onlyHolds()
-		return waits && slices.Contains(d.behind(table.Name), o) && slices.ContainsFunc(d.behind(o.Name), isOtherReader)
+		return o.makesWait() && slices.Contains(d.behind(table.Name), o) && slices.ContainsFunc(d.behind(o.Name), isOtherReader)
 	}
 	// After a repartition, a correction would move the next task's time, and so could expire that task's rows early.
 	isRepartition := func(o *ManifestOperator) bool {
@@ -316,7 +315,7 @@ func (c *Change) whyNotCorrectable(table, sink *ManifestOperator, previous *Mani
 		return why
 	case hasOtherKeys(previous, now):
 		return "the key type or the window has changed"
-	case previous.Partitions != now.Partitions || c.repartitionedInput(previous) != "":
+	case c.movesKeys(previous, now):
 		return "the keys move to other partitions"
 	case !previous.isReplaceable():
 		return "the table is Permanent"

@@ -110,15 +110,12 @@ func NeedsHistory(running, program *Manifest) bool {
 	if slices.ContainsFunc(c.new.storeOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.sinks(), isReAdded) {
 		return true
 	}
-	if slices.ContainsFunc(c.new.sinks(), c.wantsCollection) || slices.ContainsFunc(c.new.storeOperators(), c.discardsClosedWindows) {
-		return true
-	}
 	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" || c.rewrites(c.definitions(o)) }
 	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
 	regainsInput := func(s ManifestStore) bool { return len(c.returningInputs(s)) > 0 }
 	return len(c.addedHistoryOutputs()) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
 		slices.ContainsFunc(c.new.storeOperators(), isOutdated) || slices.ContainsFunc(running.Stores, isRemoved) ||
-		slices.ContainsFunc(running.Stores, regainsInput)
+		slices.ContainsFunc(running.Stores, regainsInput) || slices.ContainsFunc(c.new.sinks(), c.wantsCollection)
 }
 
 // replaceChangelogs gives new changelogs to the stores that the deploy doesn't keep. It returns the rebuild, or nil.

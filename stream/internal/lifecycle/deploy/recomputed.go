@@ -65,10 +65,9 @@ func (d *Description) followsRows(o *ManifestOperator) bool {
 func (m *Manifest) doubtAbout(writer *ManifestOperator, generation int64) string {
 	var doubts []string
 	skipping := m.placesBehind(writer.Name)
-	for i := range m.Operators {
-		o := &m.Operators[i]
+	for _, o := range m.where(func(o *ManifestOperator) bool { return slices.Contains(skipping, m.place(o)) }) {
 		e := find(m.Entries, m.place(o))
-		if e == nil || !slices.Contains(skipping, e.Place) || m.followsRows(o) {
+		if e == nil || m.followsRows(o) {
 			continue
 		}
 		remedy := "raise its topology.Version"

@@ -92,8 +92,7 @@ func (c *Change) hasOtherPath(place string) bool {
 // hasSameRowKeys reports whether a task can match the rows of an earlier store with those of a current one.
 func (c *Change) hasSameRowKeys(was, now *ManifestStore) bool {
 	isSliced := was.Windows != nil && was.Windows.Sliced
-	keysMove := was.Partitions != now.Partitions || c.repartitionedInput(was) != ""
-	return was.Changelog != "" && was.Kind == now.Kind && !isSliced && !keysMove && !hasOtherKeys(was, now)
+	return was.Changelog != "" && was.Kind == now.Kind && !isSliced && !c.movesKeys(was, now) && !hasOtherKeys(was, now)
 }
 
 // whyFrozen says why the windows that have closed before this deploy must keep their results in a sink, or returns "".
@@ -164,23 +163,6 @@ func (c Correction) resend(m *Manifest, id uint32) *plan.Resend {
 func (c *Change) lacksClosedWindows(o *ManifestOperator) bool {
 	needsAll := func(sink *ManifestOperator) bool { return !sink.WithHistory && c.whyRefilled(sink) != "" }
 	return find(c.old.Stores, o.Store) != nil && !c.old.keepsClosed(o.Store) && slices.ContainsFunc(c.new.windowOutputs(o.Store), needsAll)
-}
-
-// discardsClosedWindows reports whether a store loses the last output for which it has kept its closed windows.
-func (c *Change) discardsClosedWindows(o *ManifestOperator) bool {
-	return c.old.keepsClosed(o.Store) && !c.new.keepsClosed(o.Store)
-}
-
-// describeDiscardedWindows says that a store discards its closed windows, and whether a rollback could recompute them.
-func (c *comparison) describeDiscardedWindows(o *ManifestOperator) string {
-	const discards = "discards its closed windows, because no keyed output needs them; "
-	reverse := &comparison{Change: NewChange(c.new, c.old), history: c.history}
-	was := find(c.old.Operators, find(c.old.Stores, o.Store).Operator)
-	hasOtherStores := slices.ContainsFunc(c.old.withStores(c.old.behind(was.Name))[1:], (*ManifestOperator).hasState)
-	if hasOtherStores || areSessions(o.Windows) || reverse.obstacleFor([]*ManifestOperator{was}).why != "" {
-		return discards + "if the output returns, it will lack the windows that close meanwhile, unless you raise the store's Version"
-	}
-	return discards + "if the output returns, they are recomputed from the retained input"
 }
 
 // recoverClosedWindows rebuilds the stores that lack closed windows. The user hasn't changed those stores, so it keeps

@@ -76,12 +76,11 @@ func (d Difference) NeedsKafkaHash() (input *ManifestTopic, refusal Difference) 
 
 // writesPlainTables reports whether a sink receives only key-value tables, whose rows wait nowhere on their way.
 func (d *Description) writesPlainTables(sink *ManifestOperator) bool {
-	waits := func(o *ManifestOperator) bool { return o.Role == prop.Repartition || o.onlyHolds() }
 	isSpecial := func(table *ManifestOperator) bool {
 		s := find(d.Stores, table.Store)
 		return s == nil || s.Kind != state.KeyValue.String() || table.CopyOf != ""
 	}
-	return !slices.ContainsFunc(d.pathTo(sink), waits) && !slices.ContainsFunc(d.tablesWrittenTo(sink), isSpecial)
+	return !slices.ContainsFunc(d.pathTo(sink), (*ManifestOperator).makesWait) && !slices.ContainsFunc(d.tablesWrittenTo(sink), isSpecial)
 }
 
 // shareTasks reports whether the program has two stores in the same sub-topology.
@@ -123,9 +122,5 @@ func (c *Change) switchCorrections(sink *ManifestOperator) (list []Correction) {
 // writesRowsTo reports whether the program has a store that can correct an output.
 func (d *Description) writesRowsTo(store, place string) bool {
 	s := find(d.Stores, store)
-	if s == nil {
-		return false
-	}
-	sinks := d.correctedFrom(find(d.Operators, s.Operator))
-	return slices.ContainsFunc(sinks, func(sink *ManifestOperator) bool { return d.place(sink) == place })
+	return s != nil && slices.Contains(d.placesOf(d.correctedFrom(find(d.Operators, s.Operator))), place)
 }

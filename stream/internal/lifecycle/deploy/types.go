@@ -226,15 +226,14 @@ func (m *Manifest) FormatConflicts(stored *Manifest) []Difference {
 
 func (m *Manifest) unreadablePermanentStores(stored *Manifest) (unreadable []Difference) {
 	c := &differenceList{}
-	previous := stored.Stores
 	for _, now := range m.Stores {
-		i := slices.IndexFunc(previous, func(was ManifestStore) bool { return was.Changelog == now.Changelog })
-		if !now.Permanent || len(now.Types) == 0 || i < 0 {
+		was := findFunc(stored.Stores, func(was ManifestStore) bool { return was.Changelog == now.Changelog })
+		if !now.Permanent || len(now.Types) == 0 || was == nil {
 			continue
 		}
 		prefix := fmt.Sprintf("store %q is Permanent, so even a reset keeps its rows: ", now.Name)
 		typeComparison{differenceList: c, operator: now.Operator, topic: now.Changelog, prefix: prefix, takesNewFields: true}.
-			compare(previous[i].contents(), now.contents())
+			compare(was.contents(), now.contents())
 	}
 	for _, d := range c.found {
 		if d.Class == Incompatible {

@@ -116,9 +116,6 @@ func (r *Rebuild) Verify(rebuilt Commits, rows map[string]rowdiff.Counts) Verifi
 		if line := f.describe(o.Store); line != "" {
 			v.Summary = append(v.Summary, line)
 		}
-		if line := c.describeExpiredInput(o); line != "" {
-			v.Summary = append(v.Summary, line)
-		}
 		if refusal, isRefused := c.judgeFinding(o, f); isRefused {
 			v.Refusals = append(v.Refusals, refusal)
 		}
@@ -146,17 +143,6 @@ func (c *comparison) advised(refusals []Difference, findings map[string]*Finding
 		return again, nil
 	})
 	return verified.Differences
-}
-
-// describeExpiredInput returns "" unless a windowed store is rebuilt without its oldest input. Retention goes on until
-// the rebuild begins, so this can affect more windows than the plan has announced.
-func (c *comparison) describeExpiredInput(o *ManifestOperator) string {
-	was, now := c.definitions(o)
-	if was == nil || c.decisions[o.Store].Action != Replay || c.replacements[now.Name].missingUntil == plan.NoTime {
-		return ""
-	}
-	return fmt.Sprintf("%s: the windows until %s aren't recomputed, because retention has deleted some of their input",
-		o.Store, plan.TimeText(o.Windows.PartialUntil(c.replacements[now.Name].missingUntil)))
 }
 
 // storesWith returns the operators whose stores get one of some actions.
@@ -282,7 +268,7 @@ func (c *Change) haveSameLayout(was, now *ManifestStore) bool {
 	isPlain := func(s *ManifestStore) bool {
 		return len(s.valueTypes()) == 1 && layout(s.Value, s.Types) == ""
 	}
-	hasSameKeys := was.Kind == now.Kind && was.Partitions == now.Partitions && !hasOtherKeys(was, now) && c.repartitionedInput(was) == ""
+	hasSameKeys := was.Kind == now.Kind && !hasOtherKeys(was, now) && !c.movesKeys(was, now)
 	return hasSameKeys && was.Layout == now.Layout && isPlain(was) && isPlain(now)
 }
 

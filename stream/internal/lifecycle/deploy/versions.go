@@ -95,15 +95,10 @@ func (c *Change) isLeftover(chooser *ManifestOperator) bool {
 	if c.old.hasPlace("store " + chooser.Store) {
 		return false // the deploy that made the choice hasn't created the changelog yet
 	}
-	count := func(m *Manifest) (n int) {
-		for _, o := range m.Operators {
-			if o.KindLabel == chooser.KindLabel && o.Version == chooser.Version && o.VersionPast == chooser.VersionPast {
-				n++
-			}
-		}
-		return n
+	isAlike := func(o *ManifestOperator) bool {
+		return o.KindLabel == chooser.KindLabel && o.Version == chooser.Version && o.VersionPast == chooser.VersionPast
 	}
-	return count(c.new) <= count(c.old)
+	return len(c.new.where(isAlike)) <= len(c.old.where(isAlike))
 }
 
 // owns reports whether an operator's options apply to a store: the store is its own, or one that it uses as a processor.
