@@ -69,18 +69,21 @@ func (c *Comparison) JudgeRollback(history *History) {
 	if c.Rollback != RollbackWorks {
 		return
 	}
-	if whyDrain != "" {
-		c.noteDrain(drainer, "if this program is killed or stuck, run it with --drain before such a rollback, because "+whyDrain)
-	}
 	if refused := Refusals(c.reversed(history, TopicsOf(c.PlacesToNote())).Differences); refused != nil {
-		c.noteDrain(refused[0].Operator, "for that, it must finish its records in flight before this deploy; "+
-			"if a kill or a quiet partition prevents this, the log will warn you")
+		c.noteDrain(refused[0].Operator, "the previous program finishes its records in flight before this deploy",
+			"if it has been killed, first run it with --drain; the log will warn you if it has left any records")
+	}
+	if whyDrain != "" {
+		c.noteDrain(drainer, "this program finishes its records in flight before the rollback",
+			"if it is killed or stuck, run it with --drain before such a rollback, because "+whyDrain)
 	}
 }
 
-func (c *Comparison) noteDrain(operator, hint string) {
+// noteDrain sets the verdict [RollbackNeedsDrain]. A killed process counts as running until its session ends, so the
+// condition can be false already.
+func (c *Comparison) noteDrain(operator, condition, hint string) {
 	c.Rollback = RollbackNeedsDrain
-	c.Differences = append(c.Differences, Difference{Class: Safe, Operator: operator, What: "starting the previous program will undo this deploy", Do: hint})
+	c.Differences = append(c.Differences, Difference{Class: Safe, Operator: operator, What: "a rollback will work only if " + condition, Do: hint})
 }
 
 // WarnOfRollback sets the verdict, and adds a warning with the reason.
