@@ -32,8 +32,8 @@ type Cut struct {
 	chooser *cut.Chooser
 	// rebuild is the rebuild's app ID, or "" if this process doesn't run it.
 	rebuild string
-	// ends is nil until the first look.
-	ends plan.Offsets
+	// starts and ends are the inputs' bounds. They are nil until the first look.
+	starts, ends plan.Offsets
 }
 
 // NewCut returns nil unless the deploy rebuilds a store that depends on the order of several partitions. Call it after Prepare.
@@ -137,6 +137,10 @@ func (c *Cut) input(ctx context.Context, isHeld bool) (in cut.Input, err error) 
 		return in, err
 	}
 	if c.ends == nil {
+		c.starts, err = plantopic.ListOffsets(ctx, c.client, c.chooser.Topics(), client.EarliestOffset)
+		if err != nil {
+			return in, err
+		}
 		c.ends, err = plantopic.ListOffsets(ctx, c.client, c.chooser.Topics(), client.LatestOffset)
 		if err != nil {
 			return in, err
@@ -156,7 +160,7 @@ func (c *Cut) input(ctx context.Context, isHeld bool) (in cut.Input, err error) 
 
 func (c *Cut) scan(ctx context.Context, s cut.Scan) error {
 	p := client.Partition{Topic: s.Topic, Partition: s.Partition}
-	err := c.client.ReadRange(ctx, p, s.From, s.Until, true, func(r *plan.Record) error {
+	err := c.client.ReadRange(ctx, p, max(s.From, c.starts.At(s.Topic, s.Partition)), s.Until, true, func(r *plan.Record) error {
 		if more, err := s.Visit(r); more || err != nil {
 			return err
 		}
