@@ -16,6 +16,8 @@ type Choice struct {
 	// Goal says what the edits achieve, such as "keep the state".
 	Goal string `json:"goal"`
 	Cost Cost   `json:"cost"`
+	// Undoes is set if the edits take back a part of the user's change. Such a choice comes last, whatever its cost.
+	Undoes bool `json:"undoes,omitempty"`
 	// Edits is empty if the first choices for the earlier refusals resolve this one too.
 	Edits []Edit `json:"edits"`
 }
@@ -29,15 +31,26 @@ const (
 	KeepsData Cost = "keep"
 	// RecomputesData replaces state or results with whatever the input gives now.
 	RecomputesData Cost = "recompute"
+	// LosesWindows gives up the results of some windows. Later windows are right again, whereas a total stays wrong forever.
+	LosesWindows Cost = "lose windows"
 	// LosesSomeData gives up the effects of some records, or lets another app count them twice.
 	LosesSomeData Cost = "lose some"
 	// LosesAllData gives up a whole store.
 	LosesAllData Cost = "lose all"
 )
 
-func (c Cost) rank() int {
-	return slices.Index([]Cost{KeepsData, RecomputesData, LosesSomeData, LosesAllData}, c)
+var costs = []Cost{KeepsData, RecomputesData, LosesWindows, LosesSomeData, LosesAllData}
+
+// rank is lower for the better of two choices.
+func (c Choice) rank() int {
+	if c.Undoes {
+		return len(costs)
+	}
+	return slices.Index(costs, c.Cost)
 }
+
+// compareChoices puts the choice first that keeps more data, or else the one with fewer edits.
+func compareChoices(a, b Choice) int { return cmp.Or(a.rank()-b.rank(), len(a.Edits)-len(b.Edits)) }
 
 // Edit is one step in a [Choice]: a change to the program, or a command.
 type Edit struct {

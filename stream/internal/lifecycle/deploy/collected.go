@@ -272,7 +272,7 @@ func (c *comparison) fixedFilters(sink *ManifestOperator) (names []string, _ obs
 
 // explained returns a clause that begins with "because", and includes the remedy.
 func (o obstacle) explained() string {
-	if o.remedy == nil {
+	if o.remedy == nil || o.remedy.If != "" {
 		return "because " + o.why
 	}
 	return fmt.Sprintf("because %s (%s)", o.why, o.remedy.Steps())

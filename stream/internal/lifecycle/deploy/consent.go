@@ -145,26 +145,28 @@ func (c *comparison) inputSize(o *ManifestOperator) (all, gone int64) {
 	return all, gone
 }
 
-// costOfRetained says what FromRetained would discard from a store, or is "".
-func (c *comparison) costOfRetained(o *ManifestOperator) string {
-	all, gone := c.inputSize(o)
-	switch {
-	case o.Past == prop.InWindows:
-		return "windows whose input is incomplete get no further result"
-	case gone > 0:
-		return fmt.Sprintf("this discards about %d of its %d input records", gone, all)
+// rebuildFromRetained returns the choice to add FromRetained to a store.
+func (c *comparison) rebuildFromRetained(o *ManifestOperator) Choice {
+	const goal = "rebuild it from the retained records and the current table rows"
+	edit := c.raise(o, AddFromRetained)
+	if o.Past == prop.InWindows {
+		return edit.Noting("windows whose input is incomplete get no further result").To(goal, LosesWindows)
 	}
-	return ""
+	if all, gone := c.inputSize(o); gone > 0 {
+		edit.Note = fmt.Sprintf("this discards about %d of its %d input records", gone, all)
+	}
+	return edit.To(goal, LosesSomeData)
 }
 
-// costOfEmptying says what FromNow would discard from a store, or is "".
-func (c *comparison) costOfEmptying(o *ManifestOperator) string {
-	all, _ := c.inputSize(o)
-	switch {
-	case o.Past == prop.InWindows:
-		return "this discards its open windows"
-	case all > 0:
-		return fmt.Sprintf("this discards all of its input, about %d records", all)
+// emptyFromNow returns the choice to add FromNow to a store.
+func (c *comparison) emptyFromNow(o *ManifestOperator) Choice {
+	const goal = "start from now with an empty store"
+	edit := c.raise(o, AddFromNow)
+	if o.Past == prop.InWindows {
+		return edit.Noting("this discards its open windows").To(goal, LosesWindows)
 	}
-	return ""
+	if all, _ := c.inputSize(o); all > 0 {
+		edit.Note = fmt.Sprintf("this discards all of its input, about %d records", all)
+	}
+	return edit.To(goal, LosesAllData)
 }

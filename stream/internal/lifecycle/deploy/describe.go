@@ -267,19 +267,17 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) []Choice {
 	}
 	choices := append(d.obstacle.choices(), c.waysToKeep(o)...)
 	if d.obstacle.isLoss {
-		retained := c.raise(o, AddFromRetained).Noting(c.costOfRetained(o))
-		choices = append(choices, retained.To("rebuild it from the retained records and the current table rows", LosesSomeData))
+		choices = append(choices, c.rebuildFromRetained(o))
 	}
-	fromNow := c.raise(o, AddFromNow)
 	switch {
 	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:
 		return append(choices, Manual("undo the change, or add the new operator under another name").Keeping())
 	case c.isLoadedTable(o):
 		return append(choices, reloadTable)
 	case c.new.canBeFilled(o):
-		return append(choices, fromNow.To("empty it and its outputs, and fill them again from the current rows", RecomputesData))
+		return append(choices, c.raise(o, AddFromNow).To("empty it and its outputs, and fill them again from the current rows", RecomputesData))
 	default:
-		return append(choices, fromNow.Noting(c.costOfEmptying(o)).To("start from now with an empty store", LosesAllData))
+		return append(choices, c.emptyFromNow(o))
 	}
 }
 
@@ -298,28 +296,32 @@ func (c *comparison) waysToKeep(o *ManifestOperator) (choices []Choice) {
 		if slices.Equal(was.ownVersions(), now.ownVersions()) && !c.new.canBeFilled(o) { // the change is upstream
 			choices = append(choices, was.migration())
 		}
-		if edits := c.deployedVersions(o); edits != nil && c.hasNewVersion(was, now) {
-			choices = append(choices, Choice{Goal: "apply the change only to new records", Cost: KeepsData, Edits: edits})
+		if choice := c.restoreVersions(o); choice.Edits != nil && c.hasNewVersion(was, now) {
+			choices = append(choices, choice)
 		}
 	}
 	takesMigration := o.CopyOf == "" && len(c.new.partsOf(o)) == 1 && was.hasUsersValues() && now.hasUsersValues()
 	return slices.DeleteFunc(choices, func(choice Choice) bool { return choice.Edits[0].Kind == AddMigration && !takesMigration })
 }
 
-// deployedVersions returns the edits that restore the versions with which an operator's store was computed.
-func (c *Change) deployedVersions(o *ManifestOperator) (edits []Edit) {
+// restoreVersions returns the choice to declare the versions with which an operator's store was computed. That undoes the
+// change if the user has raised a version, but not if a migration replaces it, or if a rollback has lowered it.
+func (c *Change) restoreVersions(o *ManifestOperator) Choice {
+	choice := Choice{Goal: "apply the change only to new records", Cost: KeepsData}
 	feeders := c.new.walk([]string{o.Name}, c.new.feeders)
-	if c.migrates(c.definitions(o)) { // a migration covers the changes upstream
+	migrates := c.migrates(c.definitions(o))
+	if migrates { // a migration covers the changes upstream
 		feeders = feeders[:1]
 	}
 	for _, from := range feeders {
 		deployed := cmp.Or(find(c.old.Operators, from.Name), &ManifestOperator{}).version().Number
 		edit := NewEdit(SetVersion, c.new.declaredName(from), deployed).Noting("as in the deployed program")
-		if deployed != from.version().Number && from.CopyOf == "" && !slices.Contains(edits, edit) {
-			edits = append(edits, edit)
+		if deployed != from.version().Number && from.CopyOf == "" && !slices.Contains(choice.Edits, edit) {
+			choice.Edits = append(choice.Edits, edit)
+			choice.Undoes = choice.Undoes || (deployed < from.version().Number && !migrates)
 		}
 	}
-	return edits
+	return choice
 }
 
 // raise returns the edit that gives an operator's store a version with which an option, such as FromNow, takes effect.

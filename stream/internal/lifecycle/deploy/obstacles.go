@@ -88,9 +88,9 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 	}
 	found = append(found, c.checkCurrentRows(names), c.checkLosses(rebuilt))
 	first := cmp.Or(found...)
-	isOther := func(o obstacle) bool { return o.why != "" && o.why != first.why }
-	if first.onlyPostpones && slices.ContainsFunc(found, isOther) {
-		first.remedy = nil // the user would only find the next obstacle
+	next := findFunc(found, func(o obstacle) bool { return o.why != "" && o.why != first.why })
+	if first.onlyPostpones && next != nil {
+		first.remedy.If = "you can then accept or remove the next obstacle (" + next.why + ")"
 	}
 	return first
 }

@@ -48,9 +48,10 @@ func byCause(differences []Difference) (groups [][]*Difference) {
 
 // belongsTo reports whether a difference is a refusal with the same cause as a group of refusals.
 func (d *Difference) belongsTo(group []*Difference) bool {
-	causeOf := func(d *Difference) string { return cmp.Or(d.Cause, d.Operator+": "+d.What) }
-	return d.Class == Incompatible && causeOf(d) == causeOf(group[0])
+	return d.Class == Incompatible && d.cause() == group[0].cause()
 }
+
+func (d *Difference) cause() string { return cmp.Or(d.Cause, d.Operator+": "+d.What) }
 
 // Advised compares a program, and calls [Comparison.advise].
 func Advised(program *Manifest, compare func(*Manifest) (*Comparison, error)) (*Comparison, error) {
@@ -70,90 +71,94 @@ func (c *Comparison) advise(compare func(edited *Manifest) (*Comparison, error))
 	a := adviser{Comparison: c, compare: compare}
 	groups := byCause(c.Differences)
 	for i, group := range groups {
-		a.later = groups[i+1:]
-		choices := a.choicesFor(group)
+		a.later = slices.Concat(groups[i+1:]...)
+		choices := a.choicesFor(group[0])
 		for _, d := range group {
 			d.Choices = nil
 		}
 		group[0].Choices = choices
-		if first := slices.IndexFunc(choices, Choice.isUnconditional); first >= 0 {
-			a.made = append(a.made, choices[first].Edits...)
+		if first := findFunc(choices, func(choice Choice) bool { return choice.If == "" }); first != nil {
+			a.made = append(a.made, first.Edits...)
 		}
 	}
 	return a.err
 }
 
-func (c Choice) isUnconditional() bool { return c.If == "" }
-
 // adviser holds the state of [Comparison.advise], which handles one cause after the other.
 type adviser struct {
 	*Comparison
 	compare func(*Manifest) (*Comparison, error)
-	// made has the edits in the first choices for the earlier causes. later has the causes that will get choices of their own.
+	// made has the edits in the first choices for the earlier causes. later has the refusals that will get choices of their own.
 	made  []Edit
-	later [][]*Difference
-	// triesLeft limits the search for one choice's edits, in case a program has many stores and no way out.
+	later []*Difference
+	// triesLeft limits the search for one choice's edits, in case a program has many stores.
 	triesLeft int
 	err       error
 }
 
-// choicesFor returns the choices that really resolve a cause, with the lowest cost and the fewest edits first. If no choice
-// is known to do so, it returns them all.
-func (a *adviser) choicesFor(group []*Difference) (choices []Choice) {
-	refusal := group[0]
-	if a.made != nil && !slices.ContainsFunc(a.refusalsAfter(a.made), refusal.belongsTo) {
+// choicesFor returns the choices that really resolve a refusal, best first. If no choice is known to do so, it returns them all.
+func (a *adviser) choicesFor(refusal *Difference) (choices []Choice) {
+	if a.made != nil && !slices.ContainsFunc(byCause(a.differencesAfter(a.made)), refusal.belongsTo) {
 		choices = append(choices, Choice{Goal: keepState, Cost: KeepsData})
 	}
 	for _, choice := range refusal.Choices {
 		a.triesLeft = 10 + 2*len(a.Program.Stores)
-		if completed, ok := a.complete(choice, refusal); ok {
-			choices = append(choices, completed)
+		if completed := a.complete(choice, refusal); completed != nil {
+			choices = append(choices, *completed)
 		}
 	}
 	if choices == nil {
-		return refusal.Choices
+		choices = refusal.Choices
 	}
-	slices.SortStableFunc(choices, func(x, y Choice) int { return cmp.Or(x.Cost.rank()-y.Cost.rank(), len(x.Edits)-len(y.Edits)) })
-	return choices
+	return slices.SortedStableFunc(slices.Values(choices), compareChoices)
 }
 
-// complete adds edits to a choice until the comparison has no refusal left, apart from the later causes. It prefers edits with
-// the same goal, and then those with the lowest cost. It returns false if the choice is a dead end.
-func (a *adviser) complete(choice Choice, original *Difference) (Choice, bool) {
+// complete adds the cheapest edits to a choice that leave no refusal, apart from the later ones. It returns nil if the choice
+// is a dead end.
+//
+// The cheapest next step isn't always the best. FromRetained loses fewer of a count's windows than FromNow, but it may
+// rebuild a join upstream, and with it a total whose input has expired.
+func (a *adviser) complete(choice Choice, original *Difference) (best *Choice) {
 	if a.triesLeft == 0 || a.err != nil {
-		return Choice{}, false
+		return nil
 	}
 	a.triesLeft--
 	edits := slices.Concat(a.made, choice.Edits)
-	left := slices.DeleteFunc(a.refusalsAfter(edits), func(group []*Difference) bool { return slices.ContainsFunc(a.later, group[0].belongsTo) })
+	left := byCause(slices.DeleteFunc(a.differencesAfter(edits), a.isForLater))
 	if len(left) == 0 {
-		return choice, true
+		return &choice
 	}
 	refusal := left[0][0]
-	preference := func(next Choice) int {
-		if next.Goal == choice.Goal {
-			return -1
-		}
-		return next.Cost.rank()
-	}
-	for _, next := range slices.SortedStableFunc(slices.Values(refusal.Choices), func(x, y Choice) int { return preference(x) - preference(y) }) {
-		isAlternative := slices.ContainsFunc(original.Choices, func(other Choice) bool { return other.Edits[0] == next.Edits[0] })
-		if isAlternative || !next.isUnconditional() || slices.ContainsFunc(next.Edits, func(e Edit) bool { return slices.ContainsFunc(edits, e.overrides) }) {
+	isBetter := func(c *Choice) bool { return c != nil && (best == nil || c.rank() < best.rank()) }
+	for _, step := range slices.SortedStableFunc(slices.Values(refusal.Choices), compareChoices) {
+		isAlternative := slices.ContainsFunc(original.Choices, func(other Choice) bool { return other.Edits[0] == step.Edits[0] })
+		conflicts := slices.ContainsFunc(step.Edits, func(e Edit) bool { return slices.ContainsFunc(edits, e.overrides) })
+		extended := choice.followedBy(step)
+		if isAlternative || conflicts || step.If != "" || !isBetter(&extended) {
 			continue
 		}
-		extended := choice
-		extended.Edits = slices.Concat(choice.Edits, next.Edits)
-		if next.Cost.rank() > choice.Cost.rank() {
-			extended.Cost = next.Cost
-		}
-		if !refusal.belongsTo([]*Difference{original}) {
+		if refusal.cause() != original.cause() {
 			extended.Edits[len(choice.Edits)].Cause = refusal.What
 		}
-		if completed, ok := a.complete(extended, original); ok {
-			return completed, true
+		if completed := a.complete(extended, original); isBetter(completed) {
+			best = completed
 		}
 	}
-	return Choice{}, false
+	return best
+}
+
+// isForLater reports whether a refusal will get choices of its own. If an edit spreads a later cause to another store, the
+// new refusal is part of that edit's cost.
+func (a *adviser) isForLater(d Difference) bool {
+	return slices.ContainsFunc(a.later, func(later *Difference) bool { return later.Operator == d.Operator && later.cause() == d.cause() })
+}
+
+// followedBy returns the choice with the edits of another, and with the higher of their costs.
+func (c Choice) followedBy(step Choice) Choice {
+	c.Edits = slices.Concat(c.Edits, step.Edits)
+	c.Cost = costs[max(slices.Index(costs, c.Cost), slices.Index(costs, step.Cost))]
+	c.Undoes = c.Undoes || step.Undoes
+	return c
 }
 
 // overrides reports whether an edit would undo or repeat another. An operator can have one migration and one version.
@@ -164,9 +169,9 @@ func (e Edit) overrides(other Edit) bool {
 	return e.Operator == other.Operator && (e.Kind == AddMigration) == (other.Kind == AddMigration)
 }
 
-// refusalsAfter returns the refusals that remain after some edits, by cause. If an edit doesn't show in a manifest, it
+// differencesAfter repeats the comparison with some edits. If an edit doesn't show in a manifest, it
 // is trusted to resolve the refusals that recommend it.
-func (a *adviser) refusalsAfter(edits []Edit) [][]*Difference {
+func (a *adviser) differencesAfter(edits []Edit) []Difference {
 	edited := *a.Program
 	edited.Operators = slices.Clone(edited.Operators)
 	edited.Stores = slices.Clone(edited.Stores)
@@ -182,5 +187,5 @@ func (a *adviser) refusalsAfter(edits []Edit) [][]*Difference {
 	isTrusted := func(choice Choice) bool {
 		return !choice.Edits[0].showsInManifest() && slices.ContainsFunc(edits, choice.Edits[0].overrides)
 	}
-	return byCause(slices.DeleteFunc(compared.Differences, func(d Difference) bool { return slices.ContainsFunc(d.Choices, isTrusted) }))
+	return slices.DeleteFunc(compared.Differences, func(d Difference) bool { return slices.ContainsFunc(d.Choices, isTrusted) })
 }

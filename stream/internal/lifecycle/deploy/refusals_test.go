@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/topology"
@@ -41,11 +42,11 @@ func TestChoicesHaveAllTheirEdits(t *testing.T) {
 				groups.Count("m")
 				groups.Count("n")
 			},
-			[]string{"keep: Version fix", "keep: Migrate m, Migrate n", "lose some: FromRetained m, FromRetained n", "lose all: FromNow m, FromNow n"},
+			[]string{"keep: Migrate m, Migrate n", "lose some: FromRetained m, Migrate n", "lose all: FromNow m, Migrate n", "keep: Version fix"},
 		},
 		"a derived table needs no edit": {
 			func(r release) { fixed(r).Reduce("n", keepFirst).GroupRows("groups", swapRow).Count("sizes") },
-			[]string{"keep: Migrate n", "keep: Version fix", "lose some: FromRetained n", "lose all: FromNow n"},
+			[]string{"keep: Migrate n", "lose some: FromRetained n", "lose all: FromNow n", "keep: Version fix"},
 		},
 		"a new type with a raised version": {
 			func(r release) {
@@ -60,16 +61,61 @@ func TestChoicesHaveAllTheirEdits(t *testing.T) {
 		},
 		"a mean can't be migrated": {
 			func(r release) { fixed(r).Mean("n", func(v string) int { return len(v) }) },
-			[]string{"keep: Version fix", "lose some: FromRetained n", "lose all: FromNow n"},
+			[]string{"lose some: FromRetained n", "lose all: FromNow n", "keep: Version fix"},
 		},
 		"the output refuses only the rebuild": {
 			func(r release) { fixed(r).Reduce("n", keepFirst).ToSink("out", &appendingTarget{}) },
-			[]string{"keep: Migrate n", "keep: Version fix", "lose some: FromRetained n, new output out", "lose all: FromNow n, new output out"},
+			[]string{"keep: Migrate n", "lose some: FromRetained n, new output out", "lose all: FromNow n, new output out", "keep: Version fix"},
 		},
 	} {
 		compared := decisionCase{program: c.program}.compare(t, release{version: topology.Version(2)})
 		if got := choicesOf(compared); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q:\n%v", name, got, c.want, compared)
+		}
+	}
+}
+
+// shopReport joins orders with payments, looks up their shops, and keeps an all-time total and a count per window. The deploy
+// widens the join and the count's windows. It also changes the total's type if changesTotal is set.
+func shopReport(isLeft, changesTotal bool) func(release) {
+	return func(r release) {
+		orders := r.read("just-truncated")
+		within := topology.Within(changed(r, time.Hour, 2*time.Hour))
+		var paid *textStream
+		if isLeft {
+			paid = orders.LeftJoin("paid", r.read("payments"), within, keepLeft)
+		} else {
+			paid = orders.Join("paid", r.read("payments"), within, keepFirst)
+		}
+		paid.To(r.output())
+		groups := paid.Repartition("by-shop").LeftJoinTable(r.read("compacted").ToTable("shops"), keepLeft).GroupByKey()
+		groups.Window(topology.Tumbling(changed(r, time.Hour, 2*time.Hour))).Count("n")
+		if r.isNext && changesTotal {
+			groups.Aggregate("total", keepFirst)
+		} else {
+			groups.Aggregate("total", func(n int, _ string) int { return n + 1 })
+		}
+	}
+}
+
+func TestFirstChoicesKeepATotal(t *testing.T) {
+	for _, isLeft := range []bool{false, true} {
+		for changesTotal, want := range map[bool][]string{false: {"FromNow n"}, true: {"FromNow n", "Migrate total"}} {
+			compared := decisionCase{program: shopReport(isLeft, changesTotal)}.compare(t, release{})
+			var got []string
+			for _, refusal := range deploy.Refusals(compared.Differences) {
+				first := slices.IndexFunc(refusal.Choices, func(c deploy.Choice) bool { return c.If == "" })
+				for _, e := range refusal.Choices[first].Edits {
+					got = append(got, fmt.Sprint(e.Kind, " ", e.Operator))
+				}
+			}
+			slices.Sort(got)
+			if !slices.Equal(got, want) {
+				t.Errorf("got %q, want %q:\n%v", got, want, compared)
+			}
+			if isLeft && !strings.Contains(compared.String(), "change only the join at first") {
+				t.Errorf("the advice to split the deploy is missing:\n%v", compared)
+			}
 		}
 	}
 }
