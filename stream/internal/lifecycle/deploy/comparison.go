@@ -27,6 +27,8 @@ type Comparison struct {
 	Refusal string `json:"refusal,omitempty"`
 	// Rollback is "" unless the deploy is accepted, and replaces a program that could return.
 	Rollback Rollback `json:"rollback,omitempty"`
+	// RewrittenByRollback has the [Comparison.RewrittenTopics] of that rollback.
+	RewrittenByRollback []string `json:"-"`
 	// Rebuild is nil unless the deploy recomputes stores.
 	Rebuild *Rebuild `json:"rebuild,omitempty"`
 	// Missing lists the commands that create the missing topics for the program's outputs and global tables.
@@ -43,8 +45,6 @@ type Comparison struct {
 	inFlight map[string]plan.InFlight
 	// rewritten is the result of [Comparison.RewrittenTopics].
 	rewritten []string
-	// rewrittenByRollback is the result of [Comparison.RewrittenByRollback].
-	rewrittenByRollback []string
 }
 
 // NewComparison compares a program's manifest with the deployed one, which may be nil. If history is nil, a deploy

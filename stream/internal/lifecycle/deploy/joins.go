@@ -33,7 +33,8 @@ func (c *comparison) joins(was, now *ManifestStore) {
 	hasOtherType := func(change shape.Change) bool { return change.Misreads && change.Field == "" }
 	for _, former := range c.old.entry(storePlace(was.Name)).FormerTypes {
 		if !c.migrates(was, now) && slices.ContainsFunc(now.changesSince(former), hasOtherType) {
-			c.add(Incompatible, now.Operator, "", "its "+former.Role+" may still have a removed field, which returns with another type", "give the field another name")
+			c.refuse(now.Operator, "its "+former.Role+" may still have a removed field, which returns with another type",
+				Manual("give the field another name").Keeping())
 		}
 	}
 }

@@ -43,7 +43,7 @@ func (c *Comparison) JudgeRollback(history *History) {
 	}
 	reverse := c.reversed(history, c.Change.LeftInFlight)
 	deployed, previous := reverse.Running, reverse.Program
-	c.rewrittenByRollback = reverse.RewrittenTopics()
+	c.RewrittenByRollback = reverse.RewrittenTopics()
 	drainer, whyDrain := reverse.whyNeedsDrain()
 	reverse.JudgeLosses(FormerRunning(deployed.Structure() != previous.Structure()), nil)
 
@@ -139,9 +139,6 @@ func (c *Comparison) whyNeedsDrain() (operator, why string) {
 	}
 	return "", ""
 }
-
-// RewrittenByRollback returns the [Comparison.RewrittenTopics] of the rollback that [Comparison.JudgeRollback] has predicted.
-func (c *Comparison) RewrittenByRollback() []string { return c.rewrittenByRollback }
 
 // advanced returns the commits after a program has finished its backfills, and has read one more record in each partition.
 func (c Commits) advanced(m *Manifest) Commits {

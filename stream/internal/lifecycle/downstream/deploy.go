@@ -23,7 +23,7 @@ func Compare(ctx context.Context, c *client.Client, compared *deploy.Comparison,
 
 // warnOfRollback adds a warning for each app for whose sake a rollback would be refused. The deploy's consent covers its rollback.
 func warnOfRollback(ctx context.Context, c *client.Client, compared *deploy.Comparison, accepted []string) error {
-	rewrite := Rewrite{App: compared.App, Topics: compared.RewrittenByRollback(), Accepted: accepted}
+	rewrite := Rewrite{App: compared.App, Topics: compared.RewrittenByRollback, Accepted: accepted}
 	found, err := rewrite.Find(ctx, c)
 	for _, f := range found {
 		if f.Accept != nil {
