@@ -187,12 +187,8 @@ func (c *comparison) checkUpstreamStore(o *ManifestOperator, isFeeder bool, cand
 }
 
 func (d *Description) checkNoGap(o *ManifestOperator, losses map[string]Loss) obstacle {
-	for _, gap := range d.Gaps(losses) {
-		if gap.Operator == o.Name {
-			return obstacle{why: gap.Why}
-		}
-	}
-	return obstacle{}
+	gap := findFunc(d.Gaps(losses), func(gap Gap) bool { return gap.Operator == o.Name })
+	return obstacle{why: cmp.Or(gap, &Gap{}).Why}
 }
 
 // checkRetiredRows checks that an operator's retired store and its index hold the results of exactly the input before the

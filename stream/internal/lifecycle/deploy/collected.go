@@ -200,12 +200,7 @@ func (c *comparison) checkResultsComplete(sink *ManifestOperator) obstacle {
 // Partitions expire unevenly too, and a Distinct would take an expired record's duplicate for the original.
 func (c *comparison) checkLatestRetained(sink *ManifestOperator) obstacle {
 	inputs := c.new.inputsFeeding(sink)
-	unwindowed := c.new.walk(c.new.feeders(sink), func(o *ManifestOperator) []string {
-		if o.Past == prop.InWindows {
-			return nil
-		}
-		return c.new.feeders(o)
-	})
+	unwindowed := c.new.walkUntil(c.new.feeders(sink), c.new.feeders, func(o *ManifestOperator) bool { return o.Past == prop.InWindows })
 	has := func(is func(*ManifestOperator) bool) bool { return slices.ContainsFunc(unwindowed, is) }
 	readsInput := func(o *ManifestOperator) bool { return slices.Contains(inputs, c.new.topicOf(*o)) }
 	repartitions := has(func(o *ManifestOperator) bool { return c.new.topicOf(*o) != "" && !readsInput(o) })

@@ -150,7 +150,7 @@ func (c *comparison) verifyCollected(v *Verification, rebuilt Commits, rows map[
 			continue
 		}
 		f := &Finding{MissedUntil: plan.NoTime}
-		f.Withheld = c.new.describeOutputs([]*ManifestOperator{sink}) + " receives only future results, " + found.explained()
+		f.Withheld = c.new.describeOutputs(sink) + " receives only future results, " + found.explained()
 		v.Findings[store] = f
 		v.Summary = append(v.Summary, f.describe(store))
 		v.LacksRecords = true

@@ -70,9 +70,8 @@ func (d *Description) needsTimeOrder(o, source *ManifestOperator) bool {
 
 // compactionCaveat explains how a compacted input affects an operator's rebuilt store.
 func (c *comparison) compactionCaveat(o *ManifestOperator, topic string) string {
-	gaps := c.new.Gaps(map[string]Loss{topic: {Compacted: true}})
 	switch {
-	case !slices.ContainsFunc(gaps, func(gap Gap) bool { return gap.Operator == o.Name }):
+	case c.new.checkNoGap(o, map[string]Loss{topic: {Compacted: true}}).why == "":
 		return "if the app lags on the compacted topic " + topic + ", rows with an unread update can be missing until it catches up"
 	case slices.Contains(c.loadFirst, topic):
 		return "past records join the current rows of topic " + topic

@@ -175,11 +175,6 @@ func (s *Succession) translateTurn(turn plan.Turn) plan.Turn {
 	return turn
 }
 
-// inputsFeeding returns the input topics whose records change an operator's store.
-func (d *Description) inputsFeeding(o *ManifestOperator) []string {
-	return d.feedOf(slices.Concat(d.writersOf(o)...)...).topics
-}
-
 // retiredName returns the name under which this deploy retires an earlier program's store.
 func (d *Description) retiredName(was *ManifestStore) string {
 	if now := find(d.Stores, was.Name); now != nil {

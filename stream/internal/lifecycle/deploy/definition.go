@@ -196,11 +196,6 @@ func (c *Change) movesKeys(was, now *ManifestStore) bool {
 
 // readsDirectly reports whether records of a topic reach an operator without a repartition.
 func (d *Description) readsDirectly(operator, topic string) bool {
-	inSameTask := d.walk([]string{operator}, func(o *ManifestOperator) []string {
-		if o.Role == prop.Repartition {
-			return nil
-		}
-		return d.dependencies(o)
-	})
+	inSameTask := d.walkUntil([]string{operator}, d.dependencies, func(o *ManifestOperator) bool { return o.Role == prop.Repartition })
 	return slices.Contains(sourceTopics(inSameTask), topic)
 }

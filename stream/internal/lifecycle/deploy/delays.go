@@ -18,7 +18,7 @@ func (c *comparison) delayedOutputs() {
 		if c.existedBefore(sink) && len(now) > len(was) {
 			added := slices.DeleteFunc(now, func(name string) bool { return slices.Contains(was, name) })
 			c.add(Warning, sink.Name, "", fmt.Sprintf("the results in %s can be delayed, because they now wait for the watermark in %s: "+
-				"a quiet input partition holds them back until it counts as idle", c.new.describeOutputs([]*ManifestOperator{sink}), listOf("operator", added)),
+				"a quiet input partition holds them back until it counts as idle", c.new.describeOutputs(sink), listOf("operator", added)),
 				"to wait less, lower the input's topology.IdleTimeout, or give an aggregation whose order doesn't matter a Merger or AnyOrder")
 		}
 	}

@@ -1,10 +1,7 @@
 package deploy
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/plan/prop"
 )
@@ -73,48 +70,39 @@ func (c *comparison) staleOutputs() {
 		if table := c.decisions[c.new.soleTable(c.new.place(o))]; table != nil && table.Action == Refuse {
 			continue // the output's fate depends on what the user chooses for its table
 		}
-		topic := c.new.topicOf(*o)
-		var d Difference
-		place := c.new.place(o)
-		isNew := func(table *ManifestOperator) bool { return !c.existed(table) }
-		isSink := find(c.new.Repartitions, topic) != nil
-		hasTopic := c.old.anyRepartition(topic) != nil
-		isRebuilt := slices.ContainsFunc(c.backfilledFrom(o.Name), func(store string) bool { return c.isRebuilt(store) })
-		startsOver := isRebuilt || len(c.addedBefore(o)) > 0
-		switch was := c.old.retired(place); {
-		case c.previousTable(place) != nil: // safe: a correction will delete the stale rows
-			continue
-		case was != nil && len(c.new.tablesWrittenTo(o)) == 0: // stream operators drop deletions anyway
-			continue
-		case was != nil && (startsOver || was.Table != c.new.tableOf(place)):
-			d.What = "this output was re-added, and will receive every row of a table that starts over or that it didn't hold before"
-		case was != nil && c.hasMissedNothing(o):
-			continue
-		case was != nil:
-			d.What = "this output was re-added, and will receive every row of its table, but has missed the records since its removal"
-		case !c.old.hasPlace(place), isSink && !hasTopic:
-			continue
-		case lacks(c.new.tablesIn(place), c.old.tablesIn(place)):
-			d.What = fmt.Sprintf("its output had the rows of %s, and will now receive every row of %s",
-				strings.Join(c.old.tablesIn(place), " and "), cmp.Or(strings.Join(c.new.tablesIn(place), " and "), "another table"))
-		case !slices.ContainsFunc(c.addedBefore(o), isNew): // the output only gains an additional table
-			continue
-		default:
-			d.What = "its output will receive every row of a table that starts over"
+		if c.mayKeepStaleRows(o) {
+			c.refuseStale(o, "its output will receive every row of "+listOf("store", c.backfilledFrom(o.Name))+
+				", but no deletions for the rows that it has from an earlier program")
 		}
-		c.refuseStale(o, d)
 	}
 }
 
-// refuseStale completes and adds a refusal for an output that would keep stale rows. It doesn't apply to an empty topic.
-func (c *comparison) refuseStale(sink *ManifestOperator, d Difference) {
-	d.Class = Incompatible
-	d.Operator = sink.Name
-	d.Choices = []Choice{newOutput(sink.Name, "stale rows could remain in the output")}
+// mayKeepStaleRows reports whether an output that is backfilled may hold rows that its tables don't have.
+func (c *comparison) mayKeepStaleRows(sink *ManifestOperator) bool {
+	place := c.new.place(sink)
+	topic := c.new.topicOf(*sink)
+	isPrunedSink := find(c.new.Repartitions, topic) != nil && c.old.anyRepartition(topic) == nil
+	switch was := c.old.retired(place); {
+	case c.previousTable(place) != nil: // a correction will delete the stale rows
+		return false
+	case was != nil && len(c.new.tablesWrittenTo(sink)) == 0: // stream operators drop deletions anyway
+		return false
+	case was != nil:
+		startsOver := slices.ContainsFunc(c.backfilledFrom(sink.Name), c.isRebuilt) || len(c.addedBefore(sink)) > 0
+		return startsOver || was.Table != c.new.tableOf(place) || !c.hasMissedNothing(sink)
+	case !c.old.hasPlace(place), isPrunedSink:
+		return false
+	}
+	isNew := func(table *ManifestOperator) bool { return !c.existed(table) }
+	return lacks(c.new.tablesIn(place), c.old.tablesIn(place)) || slices.ContainsFunc(c.addedBefore(sink), isNew)
+}
+
+// refuseStale refuses an output that would keep stale rows. That doesn't apply to an empty topic.
+func (c *comparison) refuseStale(sink *ManifestOperator, what string) {
+	d := c.refuse(sink.Name, what, newOutput(sink.Name, "stale rows could remain in the output"))
 	if sink.Calls == prop.NoCalls {
 		d.leftovers = allRecordsOf(sink.Name, sink.Topic)
 	}
-	c.found = append(c.found, d)
 }
 
 // newOutput returns the choice to replace an output that can't be corrected. note may be "".

@@ -200,10 +200,10 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 	}
 	d.Why = clauses(d.Why, contents)
 	if written := c.existingOutputs(o); len(written) > 0 && c.existed(o) && !c.new.hasWindows(now) {
-		d.Why += "; its previous rows are deleted from " + c.new.describeOutputs(written)
+		d.Why += "; its previous rows are deleted from " + c.new.describeOutputs(written...)
 	}
 	if streams := c.new.outputsOf(o).streams; len(streams) > 0 && c.backfilledFrom(o.Name) != nil {
-		d.Why += "; the resulting updates go to " + c.new.describeOutputs(streams)
+		d.Why += "; the resulting updates go to " + c.new.describeOutputs(streams...)
 	}
 	difference := c.addForStore(New, now, d.Why, "")
 	if was := find(c.old.Stores, o.Store); was != nil {

@@ -27,7 +27,7 @@ func (c *comparison) outputDecisions() (decisions []Decision) {
 		place := c.new.place(sink)
 		own := slices.DeleteFunc(slices.Clone(corrections), func(other Correction) bool { return other.Output != place })
 		why := c.whyAffected(sink, own)
-		name := c.new.describeOutputs([]*ManifestOperator{sink})
+		name := c.new.describeOutputs(sink)
 		if why == "" || slices.ContainsFunc(decisions, func(d Decision) bool { return d.Output == name }) {
 			continue
 		}
@@ -83,10 +83,9 @@ func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) 
 	if isReAdded || c.existedBefore(sink) {
 		action = Correct
 	}
-	for _, one := range c.collections {
-		if one.sink == sink && (one.obstacle.why == "" || c.backfilledFrom(sink.Name) == nil) {
-			return c.effectOfCollection(one, action)
-		}
+	one := findFunc(c.collections, func(one collection) bool { return one.sink == sink })
+	if one != nil && (one.obstacle.why == "" || c.backfilledFrom(sink.Name) == nil) {
+		return c.effectOfCollection(*one, action)
 	}
 	windows := c.new.windowsFor(sink)
 	switch tables := c.backfilledFrom(sink.Name); {

@@ -50,7 +50,7 @@
 //
 // # Walking the graph
 //
-// There are three ways to walk upstream from an operator. For a join of orders with a table of customers:
+// graph.go has three ways to walk upstream from an operator. For a join of orders with a table of customers:
 //
 //   - Its senders are the operators whose records it receives, here the orders.
 //   - Its dependencies must run for it to give results, here the orders and the customers.

@@ -21,18 +21,14 @@ func (d *Description) Flow() Flow {
 			flow[t.Topic] = nil
 		}
 	}
-	inSameTask := func(o *ManifestOperator) []string {
-		if d.topicOf(*o) != "" {
-			return nil
-		}
-		return namesOf(d.users(o.Name))
-	}
+	users := func(o *ManifestOperator) []string { return namesOf(d.users(o.Name)) }
+	hasTopic := func(o *ManifestOperator) bool { return d.topicOf(*o) != "" }
 	for _, source := range d.Operators {
 		from := d.topicOf(source)
 		if _, isRead := flow[from]; !isRead || source.Role == prop.Sink {
 			continue
 		}
-		for _, o := range d.walk(namesOf(d.users(source.Name)), inSameTask) {
+		for _, o := range d.walkUntil(users(&source), users, hasTopic) {
 			if _, isRead := flow[d.topicOf(*o)]; isRead {
 				flow[from] = append(flow[from], d.topicOf(*o))
 			}

@@ -68,13 +68,8 @@ func (s *Succession) continueInFlight() {
 }
 
 // stillInFlight returns the entries of t.InFlight whose end offsets the app hasn't reached.
-func (t *ManifestTopic) stillInFlight(commits Commits) (left []plan.InFlight) {
-	for _, records := range t.InFlight {
-		if commits.isBehind(t.Topic, records.Ends) {
-			left = append(left, records)
-		}
-	}
-	return left
+func (t *ManifestTopic) stillInFlight(commits Commits) []plan.InFlight {
+	return slices.DeleteFunc(slices.Clone(t.InFlight), func(records plan.InFlight) bool { return !commits.isBehind(t.Topic, records.Ends) })
 }
 
 // isBehind reports whether the app has yet to reach some offsets in a topic.

@@ -34,12 +34,6 @@ func (c *comparison) keptLookups(last []string) (tables []*ManifestOperator, fou
 	needHistory := slices.DeleteFunc(c.new.named(last), c.new.canBeFilled)
 	fed := c.new.walk(namesOf(needHistory), c.new.feeders)
 	var lookups []string
-	upstream := func(o *ManifestOperator) []string {
-		if slices.Contains(tables, o) {
-			return nil
-		}
-		return c.new.dependencies(o)
-	}
 	c.new.walk(last, func(o *ManifestOperator) []string {
 		isPlain := slices.Contains(outliving, o) && o.Time == prop.Timeless && c.isReadable(o)
 		if isPlain && !slices.Contains(fed, o) && !slices.Contains(last, o.Name) {
@@ -47,10 +41,11 @@ func (c *comparison) keptLookups(last []string) (tables []*ManifestOperator, fou
 			return nil
 		}
 		lookups = append(lookups, o.Inputs[len(o.senders()):]...)
-		return upstream(o)
+		return c.new.dependencies(o)
 	})
-	for _, o := range c.new.walk(lookups, upstream) {
-		if slices.Contains(outliving, o) && !slices.Contains(tables, o) && !slices.Contains(last, o.Name) {
+	isLoaded := func(o *ManifestOperator) bool { return slices.Contains(tables, o) }
+	for _, o := range c.new.walkUntil(lookups, c.new.dependencies, isLoaded) {
+		if slices.Contains(outliving, o) && !isLoaded(o) && !slices.Contains(last, o.Name) {
 			return tables, because("store %q has rows whose input is gone, and its current rows can't stand in for the past ones", o.Store)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
@@ -94,21 +93,6 @@ func (d *Description) failuresIn(upstream []*ManifestOperator, commits Commits) 
 		}
 	}
 	return failures
-}
-
-// inputsOf returns the topics that an operator depends on, including those of the tables that it looks up.
-func (d *Description) inputsOf(o *ManifestOperator) []string {
-	return sourceTopics(d.upstream(o))
-}
-
-// sourceTopics returns the topics of the sources among some operators.
-func sourceTopics(operators []*ManifestOperator) (topics []string) {
-	for _, from := range operators {
-		if from.Role == prop.Source {
-			topics = append(topics, from.Topic)
-		}
-	}
-	return topics
 }
 
 // knownFailures returns the failures whose records an existing store lacks, given its operator and its entry. If the store

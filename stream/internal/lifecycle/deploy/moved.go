@@ -40,14 +40,6 @@ func (d *Description) passageOf(p Place) passage {
 	return found
 }
 
-// namesOf returns the names of some operators.
-func namesOf(operators []*ManifestOperator) (names []string) {
-	for _, o := range operators {
-		names = append(names, o.Name)
-	}
-	return names
-}
-
 // inputs returns the input topics whose records can wait in the place.
 func (p passage) inputs() []string { return p.feedOf(namesOf(p.operators)...).topics }
 
@@ -96,13 +88,9 @@ func (c *comparison) addedLookups(p Place, was, now passage) {
 
 // tablesLookedUp returns the stores that are looked up downstream of the passage. A copy counts as its original.
 func (p passage) tablesLookedUp() (tables []string) {
-	tables = p.lookedUpBy(p.downstream()...)
-	for _, o := range p.Operators {
-		for i := range tables {
-			if o.CopyOf != "" && o.Store == tables[i] {
-				tables[i] = o.CopyOf
-			}
-		}
+	for _, store := range p.lookedUpBy(p.downstream()...) {
+		table := findFunc(p.Operators, func(o ManifestOperator) bool { return o.Store == store })
+		tables = append(tables, cmp.Or(table.CopyOf, store))
 	}
 	slices.Sort(tables)
 	return slices.Compact(tables)

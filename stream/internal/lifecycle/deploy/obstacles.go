@@ -28,11 +28,8 @@ func because(format string, arguments ...any) obstacle {
 	return obstacle{why: fmt.Sprintf(format, arguments...)}
 }
 
-// unless adds a remedy that keeps all data, and that the user has to carry out by hand. text may be "".
+// unless adds a remedy that keeps all data, and that the user has to carry out by hand.
 func (o obstacle) unless(text string) obstacle {
-	if text == "" {
-		return o
-	}
 	o.onlyPostpones = true
 	return o.or(Manual("%s", text).To("keep all data", KeepsData))
 }

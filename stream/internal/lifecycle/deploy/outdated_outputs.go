@@ -196,7 +196,7 @@ func (c *comparison) forgottenDeletions() {
 			continue
 		}
 		if slices.Contains(c.history.LostTombstones, c.new.place(sink)) && !c.hasMissedNothing(sink) {
-			c.refuseStale(sink, Difference{What: "this output was removed so long ago that its table may have forgotten which rows it has deleted since"})
+			c.refuseStale(sink, "this output was removed so long ago that its table may have forgotten which rows it has deleted since")
 		}
 	}
 }

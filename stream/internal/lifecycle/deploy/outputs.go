@@ -211,16 +211,21 @@ func (c *comparison) correctedOutputs() {
 			if (previous == nil && !needsAllRows) || c.decisions[table.Store].Action == Refuse {
 				continue
 			}
-			output := c.new.describeOutputs([]*ManifestOperator{sink})
 			if why := c.whyNotCorrectable(table, sink, previous); why != "" {
 				var note string
 				if table.Past == prop.InWindows && sink.Calls == prop.NoCalls && sink.Output.WindowsOf == "" {
 					note = "to fill the new topic with past windows too, add topology.WithHistory()"
 				}
-				c.refuse(sink.Name, fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, table.Store, why), newOutput(sink.Name, note)).Reason = StaleOutput
+				c.refuseUncorrectable(c.new, sink, table, why, note)
 			}
 		}
 	}
+}
+
+// refuseUncorrectable refuses the deploy because of one of m's sinks. note is for the choice to replace its output.
+func (c *comparison) refuseUncorrectable(m *Manifest, sink, table *ManifestOperator, why, note string) {
+	what := fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", m.describeOutputs(sink), table.Store, why)
+	c.refuse(sink.Name, what, newOutput(sink.Name, note)).Reason = StaleOutput
 }
 
 // checkOpenWindows refuses a rebuild that would leave an existing output with wrong results for the currently open
@@ -250,9 +255,7 @@ func (c *comparison) checkOpenWindows(o *ManifestOperator) {
 			return now.Output.WindowsOf == o.Store && coversOpenRows && c.whyFrozen(now) == ""
 		}
 		if writers := c.new.sinksOf(c.old.place(sink)); len(writers) > 0 && !slices.ContainsFunc(writers, isResent) {
-			output := c.old.describeOutputs([]*ManifestOperator{sink})
-			c.refuse(sink.Name, fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", output, o.Store, why),
-				newOutput(sink.Name, "give the new topic topology.WithHistory()")).Reason = StaleOutput
+			c.refuseUncorrectable(c.old, sink, o, why, "give the new topic topology.WithHistory()")
 		}
 	}
 }
@@ -324,7 +327,7 @@ func (c *Change) whyNotCorrectable(table, sink *ManifestOperator, previous *Mani
 }
 
 // describeOutputs returns a text such as "topic totals and sink rows".
-func (d *Description) describeOutputs(sinks []*ManifestOperator) string {
+func (d *Description) describeOutputs(sinks ...*ManifestOperator) string {
 	var names []string
 	for _, sink := range sinks {
 		if sink.Calls == prop.ForEffects {

@@ -262,29 +262,6 @@ func (c *comparison) followsRebuilds(o *ManifestOperator) bool {
 	return !c.migrates(was, now) && c.decisions[o.Store].Action != StartEmpty
 }
 
-// dependencies returns the operators that must run for an operator to give its results. A processor's store depends on
-// all processors that use it.
-func (d *Description) dependencies(o *ManifestOperator) []string {
-	if o.Role != prop.Store {
-		return o.Inputs
-	}
-	return namesOf(d.users(o.Name))
-}
-
-// feeders returns the dependencies whose changes make an operator outdated. Lookup tables are excluded: rebuilding
-// the customers doesn't recompute the orders that were joined with them. A Permanent store has no feeders, because it
-// is never recomputed.
-func (d *Description) feeders(o *ManifestOperator) []string {
-	if s := find(d.Stores, o.Store); s != nil && s.Permanent {
-		return nil
-	}
-	lookups := o.Inputs[len(o.senders()):]
-	return slices.DeleteFunc(slices.Clone(d.dependencies(o)), func(name string) bool {
-		input := find(d.Operators, name)
-		return slices.Contains(lookups, name) && input != nil && input.Role != prop.Store
-	})
-}
-
 // anyStore returns the named store, whether active or retired, or nil.
 func (m *Manifest) anyStore(name string) *ManifestStore {
 	return cmp.Or(find(m.Stores, name), find(m.RetiredStores, name))
@@ -383,14 +360,6 @@ func (c *Change) hasSameKeys(was *ManifestStore, o *ManifestOperator) bool {
 		return lines
 	}
 	return slices.Equal(rekeyings(c.old, was.Operator), rekeyings(c.new, o.Name))
-}
-
-// named returns the operators with some names.
-func (d *Description) named(names []string) (operators []*ManifestOperator) {
-	for _, name := range names {
-		operators = append(operators, find(d.Operators, name))
-	}
-	return operators
 }
 
 func areOfJoin(w *plan.Windows) bool { return w != nil && w.Kind == plan.JoinWindows }

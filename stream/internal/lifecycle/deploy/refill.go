@@ -109,12 +109,7 @@ func (c *comparison) tablesFromChangelogs() []*ManifestOperator {
 // rebuiltOperators returns the operators that the rebuild runs in order to fill some stores and outputs.
 func (c *comparison) rebuiltOperators(last []string) []*ManifestOperator {
 	tables := c.tablesFromChangelogs()
-	return c.new.walk(last, func(o *ManifestOperator) []string {
-		if slices.Contains(tables, o) {
-			return nil
-		}
-		return c.new.dependencies(o)
-	})
+	return c.new.walkUntil(last, c.new.dependencies, func(o *ManifestOperator) bool { return slices.Contains(tables, o) })
 }
 
 // changelogInputs returns [Rebuild.Changelogs].

@@ -38,7 +38,7 @@ type KeyedOutput struct {
 // KeyedOutputs returns the keyed outputs that hold the rows of tables. It relies on [ManifestTopic.Compacted].
 func (m *Manifest) KeyedOutputs() (outputs []KeyedOutput) {
 	for _, sink := range m.sinks() {
-		output := KeyedOutput{Place: m.place(sink), Operator: sink.Name, Name: m.describeOutputs([]*ManifestOperator{sink})}
+		output := KeyedOutput{Place: m.place(sink), Operator: sink.Name, Name: m.describeOutputs(sink)}
 		output.Inputs = m.feedOf(namesOf(m.walk(sink.Inputs, m.dependencies))...).topics
 		output.LosesRows = m.canDeleteRows(sink)
 		tables := m.tablesOfKeyed(sink)
@@ -219,7 +219,7 @@ func (s *Succession) UncorrectedOutputs() (outputs []string) {
 	for _, earlier := range s.old.unfinishedRewind(s.commits) {
 		isAssigned := func(c Correction) bool { return c.Output == earlier.Output && c.Previous == earlier.Previous }
 		if earlier.Previous != "" && !slices.ContainsFunc(s.new.Corrections, isAssigned) && s.new.hasPlace(earlier.Output) {
-			outputs = append(outputs, s.new.describeOutputs(s.new.sinksOf(earlier.Output)))
+			outputs = append(outputs, s.new.describeOutputs(s.new.sinksOf(earlier.Output)...))
 		}
 	}
 	return slices.Compact(outputs)

@@ -41,13 +41,8 @@ func (c *comparison) resizedOutputs() {
 		if t.Role != "sink" || oldSize == "" || newSize == "" || oldSize == newSize {
 			continue
 		}
-		c.found = append(c.found, Difference{
-			Class:    Incompatible,
-			Operator: t.Operator,
-			What: fmt.Sprintf("topic %s holds keys for windows of %s, which its readers couldn't tell from keys for windows of %s",
-				t.Topic, oldSize, newSize),
-			Choices:   []Choice{newOutput(t.Operator, "to allow later resizes, use serde.Calendar for the new topic's keys")},
-			leftovers: allRecordsOf(t.Operator, t.Topic),
-		})
+		what := fmt.Sprintf("topic %s holds keys for windows of %s, which its readers couldn't tell from keys for windows of %s", t.Topic, oldSize, newSize)
+		d := c.refuse(t.Operator, what, newOutput(t.Operator, "to allow later resizes, use serde.Calendar for the new topic's keys"))
+		d.leftovers = allRecordsOf(t.Operator, t.Topic)
 	}
 }
