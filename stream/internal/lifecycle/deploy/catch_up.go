@@ -73,12 +73,7 @@ func (c *comparison) derivedTablesAgree() bool {
 // fillsFromCopies returns [Seeds.Fills].
 func (c *comparison) fillsFromCopies() []plan.Backfill {
 	refilled := c.storesWith(Refill)
-	fills := c.new.backfills(plan.FirstGeneration, func(o *ManifestOperator) int64 {
-		if slices.Contains(refilled, o) {
-			return plan.FirstGeneration
-		}
-		return 0
-	})
+	fills := c.new.firstBackfills(func(o *ManifestOperator) bool { return slices.Contains(refilled, o) })
 	return slices.DeleteFunc(fills, func(b plan.Backfill) bool { return c.decisions[b.Store].Action != CatchUp })
 }
 
@@ -297,16 +292,13 @@ func (c *comparison) seeds(replayed []*ManifestOperator) Seeds {
 	}
 	seeds.Fills = c.fillsFromCopies()
 	refilled := c.storesWith(Refill) // these need rows, but no earlier input
-	var beginEmpty []string
-	for _, o := range replayed {
-		if c.new.place(o) != "" && !c.isSeeded(o) && !slices.Contains(refilled, o) {
-			beginEmpty = append(beginEmpty, o.Name)
-		}
-	}
-	readInFull := c.new.walk(beginEmpty, c.new.dependencies)
-	for _, o := range replayed {
-		if o.Role == prop.Source && seeds.Included[o.Topic] != nil && !slices.Contains(readInFull, o) {
-			seeds.Resumed = append(seeds.Resumed, o.Topic)
+	beginEmpty := slices.DeleteFunc(slices.Clone(replayed), func(o *ManifestOperator) bool {
+		return c.new.place(o) == "" || c.isSeeded(o) || slices.Contains(refilled, o)
+	})
+	readInFull := sourceTopics(c.new.walk(namesOf(beginEmpty), c.new.dependencies))
+	for _, topic := range sourceTopics(replayed) {
+		if seeds.Included[topic] != nil && !slices.Contains(readInFull, topic) {
+			seeds.Resumed = append(seeds.Resumed, topic)
 		}
 	}
 	return seeds

@@ -310,6 +310,16 @@ func (d *Description) backfills(generation int64, added func(*ManifestOperator) 
 	return list
 }
 
+// firstBackfills returns the backfills that some new stores and outputs need if all others are complete.
+func (d *Description) firstBackfills(isNew func(*ManifestOperator) bool) []plan.Backfill {
+	return d.backfills(plan.FirstGeneration, func(o *ManifestOperator) int64 {
+		if isNew(o) {
+			return plan.FirstGeneration
+		}
+		return 0
+	})
+}
+
 // newBehindRows follows a table's rows downstream to the nearest stores and outputs, and returns the operators of the
 // new ones.
 func (d *Description) newBehindRows(table string, isNew func(*ManifestOperator) bool) (names []string) {
@@ -335,12 +345,7 @@ func (c *comparison) backfilledFrom(operator string) (stores []string) {
 
 // findBackfills sets c.backfills, and refuses any new operator that can't be backfilled.
 func (c *comparison) findBackfills() {
-	c.backfills = c.new.backfills(1, func(o *ManifestOperator) int64 {
-		if c.isAdded(o) {
-			return 1
-		}
-		return 0
-	})
+	c.backfills = c.new.firstBackfills(c.isAdded)
 	for _, b := range c.backfills {
 		for _, operator := range b.Unreached {
 			c.refuse(operator, fmt.Sprintf("it is new, but the rows of store %q reach it only through a topic "+

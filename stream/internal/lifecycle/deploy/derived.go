@@ -72,7 +72,7 @@ func (c *comparison) staleOutputs() {
 		}
 		if c.mayKeepStaleRows(o) {
 			c.refuseStale(o, "its output will receive every row of "+listOf("store", c.backfilledFrom(o.Name))+
-				", but no deletions for the rows that it has from an earlier program")
+				", but has missed the records that would delete an earlier program's rows")
 		}
 	}
 }

@@ -18,13 +18,8 @@ func (c *comparison) takeSnapshots(r *Rebuild) {
 	if c.history == nil {
 		return
 	}
-	var retired []string
-	for _, o := range c.retires() {
-		if !o.onlyHolds() {
-			retired = append(retired, o.Name)
-		}
-	}
-	for _, o := range c.old.walk(retired, c.old.feeders) {
+	retired := slices.DeleteFunc(c.retires(), (*ManifestOperator).onlyHolds)
+	for _, o := range c.old.walk(namesOf(retired), c.old.feeders) {
 		was, now := c.definitions(o)
 		isBounded := !o.mixesRecords() || areOfJoin(o.Windows)
 		if was == nil || now == nil || !isBounded || !now.isReplaceable() || c.decisions[o.Store].Action != Keep {

@@ -219,29 +219,22 @@ func (m *Manifest) FormatConflicts(stored *Manifest) []Difference {
 	if stored == nil {
 		return nil
 	}
-	outputs := &comparison{Change: NewChange(stored, m)}
-	outputs.resizedOutputs()
-	return append(m.unreadablePermanentStores(stored), outputs.found...)
-}
-
-func (m *Manifest) unreadablePermanentStores(stored *Manifest) (unreadable []Difference) {
-	c := &differenceList{}
+	c := &comparison{Change: NewChange(stored, m)}
 	for _, now := range m.Stores {
 		was := findFunc(stored.Stores, func(was ManifestStore) bool { return was.Changelog == now.Changelog })
 		if !now.Permanent || len(now.Types) == 0 || was == nil {
 			continue
 		}
 		prefix := fmt.Sprintf("store %q is Permanent, so even a reset keeps its rows: ", now.Name)
-		typeComparison{differenceList: c, operator: now.Operator, topic: now.Changelog, prefix: prefix, takesNewFields: true}.
+		typeComparison{differenceList: &c.differenceList, operator: now.Operator, topic: now.Changelog, prefix: prefix, takesNewFields: true}.
 			compare(was.contents(), now.contents())
 	}
-	for _, d := range c.found {
-		if d.Class == Incompatible {
-			d.leftovers = allRecordsOf(d.Operator, d.Topics[0])
-			unreadable = append(unreadable, d)
-		}
+	c.found = slices.DeleteFunc(c.found, func(d Difference) bool { return d.Class != Incompatible })
+	for i, d := range c.found {
+		c.found[i].leftovers = allRecordsOf(d.Operator, d.Topics[0])
 	}
-	return unreadable
+	c.resizedOutputs()
+	return c.found
 }
 
 // FirstPredecessor returns the argument for [Change.From] if an app has no plan yet. It passes on the formats that a
