@@ -96,7 +96,16 @@ func (w *world) sell(hour, shop, euros int64) {
 
 func (w *world) awaitResult(query, want string) {
 	w.t.Helper()
-	await.True(w.t, query+" gives "+want, func() bool { return w.db.Query(w.t, query) == want })
+	var got string
+	defer func() {
+		if got != want {
+			w.t.Logf("the last result was %s", got)
+		}
+	}()
+	await.True(w.t, query+" gives "+want, func() bool {
+		got = w.db.Query(w.t, query)
+		return got == want
+	})
 }
 
 func TestTablesFollowTheProgram(t *testing.T) {
@@ -127,10 +136,10 @@ func TestTablesFollowTheProgram(t *testing.T) {
 	w.awaitResult(latest, "[[1 700] [2 -100]]")
 	w.awaitResult("SELECT cents FROM amounts WHERE shop = 1 ORDER BY cents", "[[-300] [-100] [100] [500] [700]]")
 
-	// Hour 1 loses its input, and hour 2 may have lost some. Both keep their results.
+	// Hour 1 loses its input, so it keeps its result. The app knows that hour 2 has lost nothing.
 	must(t, w.client.DeleteRecords(t.Context(), map[client.Partition]int64{{Topic: numbers.Name}: 1}))
 	p = w.replace(p, report{hasCents: true, skipsRefunds: true, lacksLatest: true})
-	w.awaitResult(hours, "[[1 1 -100] [2 1 -200] [3 1 500] [3 9 0]]")
+	w.awaitResult(hours, "[[1 1 -100] [2 1 100] [3 1 500] [3 9 0]]")
 	w.db.Expect(t, "SELECT DISTINCT note FROM hours", "[[checked]]")
 
 	// Shop 2 is deleted while the table has no sink.
