@@ -38,9 +38,9 @@ type Resend struct {
 	InOrder bool
 }
 
-// FillingContext is a [Context] whose task can run backfills with [Resend.InOrder].
+// FillingContext is a [Context] whose task can run backfills with [Resend.InOrder] or [Backfill.Withheld].
 type FillingContext interface {
-	// IsFilling reports whether the task has yet to finish such a backfill to a sink operator.
+	// IsFilling reports whether a sink operator must leave new results to such a backfill.
 	IsFilling(operator string) bool
 }
 

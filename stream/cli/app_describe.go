@@ -449,7 +449,9 @@ func printProcess(w io.Writer, p *processJSON) {
 		for _, r := range t.Restores {
 			command.Row(w, "  restoring:", fmt.Sprintf("task %s, store %s: %d of %d changelog offsets", t.Task, r.Store, r.Restored, r.Total))
 		}
-		if t.Correcting != "" {
+		if t.Rereading {
+			command.Row(w, "  correcting:", fmt.Sprintf("task %s, whose keyed outputs wait until the app has caught up", t.Task))
+		} else if t.Correcting != "" {
 			command.Row(w, "  correcting:", fmt.Sprintf("task %s, the outputs of store %s", t.Task, t.Correcting))
 		}
 	}

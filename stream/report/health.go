@@ -184,6 +184,9 @@ type TaskHealth struct {
 	// Correcting names the store whose outputs the task is correcting or filling after a deploy, or is "". The task keeps
 	// processing its input meanwhile.
 	Correcting string `json:"correcting,omitempty"`
+	// Rereading is set after a reset or a restore, until the app has caught up with its input and with event time. The task's
+	// keyed outputs keep their earlier rows meanwhile.
+	Rereading bool `json:"rereading,omitempty"`
 	// Stuck is set if the task fails to start or its worker is blocked, for example by a function that never returns.
 	Stuck bool `json:"stuck,omitempty"`
 	// Failure is the last failure of a task that has not recovered, or nil.

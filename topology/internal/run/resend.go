@@ -159,7 +159,8 @@ func (s keyedSink) process(record AnyRecord) error {
 
 // mayDelete reports whether the current window may delete a row.
 func (s keyedSink) mayDelete(r *Resender, row string) (bool, error) {
-	if r.step == retracting && r.written[row] {
+	sharesRows := r.survey != nil && r.survey.sharesRows
+	if r.step == retracting && (r.written[row] || sharesRows) {
 		return false, nil
 	}
 	isTaken, err := r.survey.belongsToOther(row, r.window)
@@ -176,10 +177,10 @@ func (s keyedSink) mayDelete(r *Resender, row string) (bool, error) {
 	return true, nil
 }
 
-// awaitsScan reports whether a new result must be left to a scan that hasn't reached its window. See [plan.Resend.InOrder].
+// awaitsScan reports whether a new result must be left to a scan that hasn't reached its row. See [plan.FillingContext].
 func (s keyedSink) awaitsScan() bool {
 	ctx, ok := s.I.Ctx.(plan.FillingContext)
-	return ok && s.I.Redrive == nil && ctx.IsFilling(s.Operator)
+	return ok && s.I.Redrive == nil && s.I.backfill == nil && ctx.IsFilling(s.Operator)
 }
 
 // delete writes a tombstone for a record's key. That is a real result, so the error policy applies.

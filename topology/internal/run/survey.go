@@ -11,6 +11,7 @@ import (
 //
 // Suppose that a Map leaves the date out of the key. Monday's 14:00 and Tuesday's 14:00 then share a row, and correcting Monday
 // would replace or delete Tuesday's result. So if any two windows share a row, the task leaves the output alone and says so.
+// If it has withheld the windows' results, it must send them all the same. It does so oldest first, and retracts nothing.
 //
 // A survey isn't part of the checkpoint. A task that is reopened repeats it, and so also sees the windows that another
 // process has added meanwhile.
@@ -38,7 +39,7 @@ func (i *Instance) surveyFor(b *plan.Backfill) *survey {
 // advanceSurvey is [Instance.Backfill] for as long as the survey is incomplete. The backfill itself stays at from.
 func (i *Instance) advanceSurvey(s *survey, b *plan.Backfill, from []byte, limit int) (rows int, next []byte, err error) {
 	rows, s.next, err = i.scan(b, s.next, limit)
-	if err != nil || s.sharesRows {
+	if leavesOutputAlone := s.sharesRows && b.Withheld == nil; err != nil || leavesOutputAlone {
 		return rows, nil, err
 	}
 	s.isComplete = s.next == nil

@@ -55,7 +55,7 @@ type Task struct {
 	// Rewound is set when a reset or a restore takes a rollup back in time. It is the greatest event time for which
 	// the app had already written results, or [RewoundUnknown]. The task clears it when it reaches that time.
 	Rewound int64 `cbor:"5,keyasint,omitzero" unit:"time"`
-	// Promises holds the watermarks of the topics that the task writes, and possibly [ClockTimers].
+	// Promises holds the watermarks of the topics that the task writes, and possibly [ClockTimers] and [HeldResults].
 	Promises Promises `cbor:"6,keyasint,omitzero"`
 	// Graces is the [plan.SubTopology.Graces] checksum of the program that committed. Watermarks depend on grace
 	// periods, so a program with a different checksum must ignore Promises and [Input.Writers].
@@ -76,6 +76,10 @@ type Task struct {
 // ClockTimers is the name of an entry in [Task.Promises], and can't be a topic's. The entry's Due is the wall time of the task's
 // earliest timer on the clock. Leat 0.2 ignores the entry. It would refuse a new field, and so stop during a rolling deploy.
 const ClockTimers = "@clock"
+
+// HeldResults is a similar entry, which exists only after a reset or a restore. Its Due is the earliest watermark that will make
+// the task emit a result.
+const HeldResults = "@held"
 
 // RewoundUnknown is the value of [Task.Rewound] if nobody knows how far the results had come, as when the cluster was lost.
 const RewoundUnknown = 1

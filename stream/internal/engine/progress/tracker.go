@@ -20,6 +20,11 @@ type Limits struct {
 	Failover time.Duration
 }
 
+// idleMS returns an input's idle timeout.
+func (l Limits) idleMS(s plan.Source) int64 {
+	return cmp.Or(s.IdleTimeout.Milliseconds(), max(l.Idle.Milliseconds(), s.DisorderMS))
+}
+
 // DefaultLimits apply unless the app configures its own.
 var DefaultLimits = Limits{Order: 100 * time.Millisecond, Idle: 30 * time.Second, Failover: 75 * time.Second}
 
@@ -306,7 +311,7 @@ func (d idleness) update(s plan.Source) {
 	now := d.snapshot.Began
 	fedUntil := d.snapshot.fedUntil([]string{topic})
 	expectsMore := d.snapshot.feedIsBehind(topic) && !d.Ended
-	wait := cmp.Or(s.IdleTimeout.Milliseconds(), max(d.limits.Idle.Milliseconds(), s.DisorderMS))
+	wait := d.limits.idleMS(s)
 	if s.Internal {
 		expectsMore = !d.writers(topic).idle
 		wait = 0

@@ -24,6 +24,9 @@ type deploys struct {
 	hasCommitted bool
 	// backfills are the unfinished backfills. The first one is in progress.
 	backfills []plan.Backfill
+	// isRereading is set until the task begins its first backfill with [plan.Backfill.AwaitsInput]. It must not be set again after
+	// a restart, because the scan wouldn't return to the rows that it has passed.
+	isRereading bool
 }
 
 // isBackfilling reports whether the task's input has to wait for a backfill.
@@ -68,7 +71,10 @@ func (t *Task) startBackfills() {
 	isFinished := func(b plan.Backfill) bool { return b.Generation <= d.current.Backfilled }
 	isInProgress := func(b plan.Backfill) bool { return b.ID() == d.current.Table }
 	d.backfills = slices.DeleteFunc(deployment.BackfillsIn(t.cfg.Sub, t.cfg.ID.Partition), isFinished)
-	if i := slices.IndexFunc(d.backfills, isInProgress); i >= 0 {
+	firstAwaiting := slices.IndexFunc(d.backfills, func(b plan.Backfill) bool { return b.AwaitsInput })
+	i := slices.IndexFunc(d.backfills, isInProgress)
+	d.isRereading = firstAwaiting > i || (i >= 0 && firstAwaiting == i && d.current.Next == "")
+	if i >= 0 {
 		d.backfills = d.backfills[i:]
 	} else {
 		d.beginNextBackfill(deployment.Generation)
@@ -137,6 +143,12 @@ func (t *Task) backfill(budget int) (rows int, err error) {
 	t.markDirty()
 	t.running = nil
 	d := &t.deploys
+	if d.isRereading && d.backfills[0].AwaitsInput {
+		if err := t.processor.Flush(); err != nil { // the scan must find every withheld result in the store
+			return 0, t.wrap(err)
+		}
+		d.isRereading = false
+	}
 	limit := min(max(1, budget), maxRun)
 	rows, next, err := t.processor.(plan.Backfiller).Backfill(&d.backfills[0], []byte(d.current.Next), limit)
 	if err != nil {
@@ -159,12 +171,17 @@ func (c taskContext) Deployment() *plan.Deployment { return c.t.cfg.Deployment }
 
 // HasBackfill implements plan.DeployedContext.
 func (c taskContext) HasBackfill(store string) bool {
-	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool { return b.Store == store && c.t.isDue(b) })
+	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool {
+		return b.Store == store && (c.t.isDue(b) || b.Withheld != nil) // withheld windows must not expire
+	})
 }
 
 // IsFilling implements plan.FillingContext.
 func (c taskContext) IsFilling(operator string) bool {
-	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool { return b.Resend != nil && b.Resend.InOrder && b.Receivers[operator] })
+	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool {
+		isInOrder := b.Resend != nil && b.Resend.InOrder && b.Receivers[operator]
+		return isInOrder || (c.t.deploys.isRereading && slices.Contains(b.Withheld, operator))
+	})
 }
 
 // IsRebuild implements plan.DeployedContext.

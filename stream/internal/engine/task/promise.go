@@ -41,7 +41,18 @@ func (t *Task) promises() (all checkpoint.Promises) {
 	if due := t.clockDue(); due != 0 {
 		all = all.With(checkpoint.ClockTimers, plan.Watermark{Due: due})
 	}
+	if due := t.heldDue(); due != 0 {
+		all = all.With(checkpoint.HeldResults, plan.Watermark{Due: due})
+	}
 	return all
+}
+
+// heldDue returns the value for [checkpoint.HeldResults], or 0.
+func (t *Task) heldDue() int64 {
+	if holder, ok := t.processor.(plan.Holder); ok && t.cfg.Deployment.AwaitsInput() {
+		return holder.Due()
+	}
+	return 0
 }
 
 // clockDue returns the wall time of the earliest timer on the clock for which downstream tasks may have to wait, or 0.
@@ -134,6 +145,9 @@ func (t *Task) hasPausedEnough() bool {
 // the commit can wait for a pause. Any other change must be committed at once.
 func (t *Task) urgencyOfPromises() urgency {
 	if committed, _ := t.committed.Promises.For(checkpoint.ClockTimers); committed.Due != t.clockDue() {
+		return atOnce
+	}
+	if committed, _ := t.committed.Promises.For(checkpoint.HeldResults); committed.Due != t.heldDue() {
 		return atOnce
 	}
 	result := withNextCommit

@@ -70,6 +70,7 @@ func (t *Task) Standing() *symptom.Standing {
 		Blocked:    t.blocked > 0,
 		Backfills:  t.isBackfilling(),
 		Correcting: t.Correcting(),
+		Rereading:  t.deploys.isRereading,
 		Inputs:     make([]symptom.Input, 0, len(t.sources)),
 		Calls:      t.oldestCalls(),
 	}

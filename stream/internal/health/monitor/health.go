@@ -41,6 +41,7 @@ func (m *Monitor) taskHealth(id plan.TaskID) report.TaskHealth {
 		standing, _ := r.lastStanding()
 		t.WaitsFor = standing.Awaits
 		t.Correcting = standing.Correcting
+		t.Rereading = standing.Rereading
 	}
 	for _, in := range t.Inputs {
 		t.Lag += in.Lag

@@ -81,6 +81,8 @@ type Standing struct {
 	Backfills bool
 	// Correcting names the store whose outputs the task is bringing up to date alongside its input, or is "".
 	Correcting string
+	// Rereading is set while that correction waits for the app to catch up after a reset or a restore.
+	Rereading bool
 	Calls      []Calls
 }
 

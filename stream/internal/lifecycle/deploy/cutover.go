@@ -206,6 +206,10 @@ func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
 			if sink.Output.WindowsOf == s.Name {
 				b.Resend = c.resend(m, b.ID())
 			}
+			replacesUpdates := b.Resend != nil || (c.FormerKeys && m.holdsOnlyRowsOf(sink, m.tablesOfKeyed(sink)))
+			if c.AwaitsInput && replacesUpdates {
+				b.Withheld = append(b.Withheld, sink.Name)
+			}
 			for _, o := range m.pathTo(sink) {
 				b.Receivers[o.Name] = true
 			}

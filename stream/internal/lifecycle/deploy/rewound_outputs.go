@@ -17,7 +17,8 @@ import (
 //  1. The command records a [Correction] for the output, and copies the changelog's keys before it deletes that topic. The
 //     copy is a retired store. Any program may start next, so the correction is still unassigned.
 //  2. The next start assigns the correction to the table that now feeds the output.
-//  3. Once the app has caught up, each task compares its table with the copy. It sends a and b again, and deletes x.
+//  3. Once the app has caught up, each task compares its table with the copy. It sends a and b again, and deletes x. Until then, the
+//     output receives nothing from the table, see [plan.Backfill.Withheld].
 //
 // If another command, a deploy or a rescale comes first, the unfinished corrections are assigned again.
 

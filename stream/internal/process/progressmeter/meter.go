@@ -104,6 +104,9 @@ func (m *Meter) EndInput() (resume func()) {
 	return func() { m.ending.Add(-1) }
 }
 
+// HasEnded reports whether [Meter.EndInput] is in effect.
+func (m *Meter) HasEnded() bool { return m.ending.Load() > 0 }
+
 // BeginDrain makes [Meter.Run] continue as if Config.Drain were set. This process's tasks must already be draining.
 func (m *Meter) BeginDrain() {
 	m.drainBegun.Store(true)
