@@ -10,21 +10,39 @@ import (
 
 const catchUpInterval = 200 * time.Millisecond
 
-// awaitCatchUp starts the corrections that follow a reset or a restore, once all tables include the input that exists now.
+// awaitCatchUp starts the corrections that follow a reset or a restore, once their tables include the input that exists now.
 // That covers whatever the app had read before it was rewound.
 func (a *App) awaitCatchUp(ctx context.Context, p *process) {
 	if !p.startup.Deployment().AwaitsInput() {
 		return
 	}
 	a.monitor.Log.Info().Msg("the app was reset or restored, so its keyed outputs wait until it has caught up with its input and with event time")
-	catchUp := progress.NewCatchUp(a.plan, a.cfg.AppID, progress.Limits{Idle: a.cfg.IdleTimeout})
+	waits := map[int]*progress.CatchUp{}
+	var topics []string
+	for _, sub := range a.plan.SubTopologies {
+		waits[sub.ID] = progress.NewCatchUp(a.plan, a.cfg.AppID, sub.ID, progress.Limits{Idle: a.cfg.IdleTimeout})
+		topics = waits[sub.ID].Topics
+	}
 	for range pause.Every(ctx, catchUpInterval) {
-		s, err := p.poller.Ends(ctx, catchUp.Topics)
-		catchUp.Ended = p.meter.HasEnded()
-		if err == nil && catchUp.Observe(s) { // outages are reported elsewhere
-			p.hasCaughtUp.Store(true)
-			p.wakeWorkers()
+		s, err := p.poller.Ends(ctx, topics)
+		if err != nil {
+			continue // outages are reported elsewhere
+		}
+		for sub, wait := range waits {
+			wait.Ended = p.meter.HasEnded()
+			if wait.Observe(s) {
+				delete(waits, sub)
+				p.caughtUp.Store(sub, true)
+				p.wakeWorkers()
+			}
+		}
+		if len(waits) == 0 {
 			return
 		}
 	}
+}
+
+func (p *process) hasCaughtUp(sub int) bool {
+	_, found := p.caughtUp.Load(sub)
+	return found
 }

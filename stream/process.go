@@ -100,8 +100,8 @@ type process struct {
 	handover     *handover.Handover
 	// targets holds the [task.Config.Targets] of the current handover, or nil.
 	targets atomic.Pointer[plan.Offsets]
-	// hasCaughtUp lets the corrections after a reset or a restore begin, see [App.awaitCatchUp].
-	hasCaughtUp atomic.Bool
+	// caughtUp has the IDs of the sub-topologies for which [App.awaitCatchUp] is over.
+	caughtUp sync.Map
 	// includedBySuccessor replaces included while another version has taken over.
 	includedBySuccessor *included.Tracker
 	// rebuild is nil unless the process has started with stores to rebuild.
@@ -424,7 +424,7 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 		App: cfg.AppID, Plan: p.topics.Plan(), ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
 		Now: cfg.tuning().Now, Pause: pause.For, Topics: workerTopics{&p.topicParts}, Observer: m, Failpoint: a.failpoint,
-		Hurry: p.meter.Hurry, FromReset: p.startup.FromReset, Announce: p.announce, HasCaughtUp: p.hasCaughtUp.Load,
+		Hurry: p.meter.Hurry, FromReset: p.startup.FromReset, Announce: p.announce, HasCaughtUp: p.hasCaughtUp,
 		Drain: cfg.Drain, Targets: p.currentTargets, Cut: cut, Deployment: p.startup.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
 		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning().DiskTimeout},
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),

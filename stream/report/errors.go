@@ -77,7 +77,7 @@ func (e *LostRecordsError) Error() string {
 		return fmt.Sprintf("topic %q, partition %d: the log ends at offset %d, though the app had read it up to offset %d: "+
 			"records were lost, for example by an unclean leader election", e.Topic, e.Partition, e.To, e.From)
 	}
-	return fmt.Sprintf("topic %q, partition %d: the records from offset %d to before %d were deleted before the app had read them",
+	return fmt.Sprintf("topic %q, partition %d: the records from offset %d to before %d were deleted before the app could read them, or read them again",
 		e.Topic, e.Partition, e.From, e.To)
 }
 

@@ -58,8 +58,40 @@ func (set *Set) LayOut(ctx context.Context, assumed ...string) (ran bool, err er
 	if err != nil {
 		return ran, err // keep the previous layout, which a running process needs in order to shut down
 	}
+	if ran {
+		if layout, err = set.keepRewoundPartitions(ctx, layout, counts); err != nil {
+			return ran, err
+		}
+	}
 	set.layout.Store(layout)
 	return ran, nil
+}
+
+// keepRewoundPartitions returns a layout in which the tables that a reset has deleted get their earlier partition counts, so that
+// they can correct their outputs. If the program doesn't allow that, it returns layout.
+func (set *Set) keepRewoundPartitions(ctx context.Context, layout *assign.Layout, counts map[string]int32) (*assign.Layout, error) {
+	missing := map[string]string{} // changelogs, by store
+	for _, sub := range set.plan.SubTopologies {
+		for _, store := range sub.Stores {
+			if changelog := plan.ChangelogTopic(set.app, store); !store.NoChangelog && counts[changelog] == 0 {
+				missing[store.Name] = changelog
+			}
+		}
+	}
+	if len(missing) == 0 {
+		return layout, nil
+	}
+	earlier, err := plantopic.ReadRewoundPartitions(ctx, set.client, set.app)
+	if err != nil {
+		return nil, err
+	}
+	for store, changelog := range missing {
+		counts[changelog] = earlier[store]
+	}
+	if kept, err := assign.NewLayout(set.plan, set.app, counts); err == nil {
+		return kept, nil
+	}
+	return layout, nil
 }
 
 // missingTopics returns the inputs and outputs that the app cannot start without, and that are neither found nor assumed.

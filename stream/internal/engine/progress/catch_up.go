@@ -8,12 +8,12 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
-// CatchUp detects when the input that existed at its first snapshot has passed through all tasks. Later input doesn't prolong
+// CatchUp detects when a sub-topology's tables include the input that existed at its first snapshot. Later input doesn't prolong
 // the wait. It ignores sinks, because a target may reject a row until a correction has deleted an outdated one.
 //
 // Offsets aren't enough. Suppose that the input reaches 12:10, but one partition has been quiet since 9:00. The hours until 12:00
 // then close only once that partition is idle, and the tables downstream lack their results until then. So CatchUp next visits the
-// sub-topologies in flow order, and waits until each has emitted the results that are due by 12:10.
+// sub-topologies that lead to the tables, and waits until each has emitted the results that are due by 12:10.
 //
 // The watermark may not get that far, because an active partition lags, or a producer's clock is wrong. A running app would hold
 // those results too. So each visit ends once quiet partitions have had ample time to become idle.
@@ -25,7 +25,7 @@ type CatchUp struct {
 
 	plan *plan.Physical
 	app  string
-	// idleMS is the longest idle timeout of any input.
+	// idleMS is the longest idle timeout of any input upstream.
 	idleMS int64
 	round  round
 	// read is the snapshot in which the input had passed all tasks, or nil. unvisited has the sub-topologies that are left, and
@@ -39,8 +39,12 @@ type CatchUp struct {
 const watermarkDelayMS = 15_000
 
 // NewCatchUp returns a detector that hasn't seen a snapshot yet.
-func NewCatchUp(p *plan.Physical, app string, limits Limits) *CatchUp {
-	c := &CatchUp{plan: p, app: app, unvisited: p.FlowOrder()}
+func NewCatchUp(p *plan.Physical, app string, last int, limits Limits) *CatchUp {
+	c := &CatchUp{plan: p, app: app}
+	upstream := slices.Concat(p.Upstream(app, last, func(plan.Source) bool { return true })...)
+	c.unvisited = slices.DeleteFunc(p.FlowOrder(), func(sub int) bool {
+		return !slices.ContainsFunc(c.sourcesOf(sub), func(topic string) bool { return slices.Contains(upstream, topic) })
+	})
 	var fromTasks []string
 	for _, sub := range p.SubTopologies {
 		for _, source := range sub.Sources {
@@ -50,7 +54,7 @@ func NewCatchUp(p *plan.Physical, app string, limits Limits) *CatchUp {
 			c.Topics = append(c.Topics, source.FullName(app))
 			if source.Internal {
 				fromTasks = append(fromTasks, source.FullName(app))
-			} else {
+			} else if slices.Contains(upstream, source.Name) {
 				c.idleMS = max(c.idleMS, limits.idleMS(source))
 			}
 		}

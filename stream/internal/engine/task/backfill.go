@@ -108,7 +108,7 @@ func (t *Task) CanCorrect() bool {
 }
 
 // isDue reports whether a backfill may run, apart from those that precede it.
-func (t *Task) isDue(b plan.Backfill) bool { return !b.AwaitsInput || t.cfg.HasCaughtUp() }
+func (t *Task) isDue(b plan.Backfill) bool { return !b.AwaitsInput || t.cfg.HasCaughtUp(t.cfg.Sub.ID) }
 
 // Correct advances the corrections by about budget rows. The owner calls it once per time slice, however much input is
 // waiting. Errors are handled like those of [Task.Process].

@@ -36,8 +36,8 @@ type Config struct {
 	Drain bool
 	// Targets returns the input offsets up to which a draining task must process its input in any case. It can be nil.
 	Targets func() plan.Offsets
-	// HasCaughtUp reports whether the backfills with [plan.Backfill.AwaitsInput] may begin. It can be nil if there are none.
-	HasCaughtUp func() bool
+	// HasCaughtUp reports whether a sub-topology's backfills with [plan.Backfill.AwaitsInput] may begin. It can be nil if there are none.
+	HasCaughtUp func(sub int) bool
 	// Cut is nil unless the task belongs to a rebuild. It returns the position that the rebuild must reach, or nil if
 	// that isn't known yet. The owner must not add input records at or beyond [Task.ReadLimit].
 	Cut func() *Cut

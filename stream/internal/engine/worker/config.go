@@ -26,7 +26,7 @@ type Config struct {
 	AcceptLostRecords, Drain                               bool
 	// Targets and HasCaughtUp can be nil, see [task.Config].
 	Targets     func() plan.Offsets
-	HasCaughtUp func() bool
+	HasCaughtUp func(sub int) bool
 	// Cut is nil unless the app is a rebuild, see [task.Config].
 	Cut         func() *task.Cut
 	RestartTask func(report.TaskFailure) bool

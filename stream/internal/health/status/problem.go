@@ -177,7 +177,8 @@ var ProblemKinds = []ProblemKind{
 			"If their keys have recorded other events since, the import is refused, and you must send the commands again with new IDs. " +
 			"Remove the files afterwards, or at once if you have given up these events on purpose."},
 	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",
-		"Check the topic's retention and the brokers' logs. If you still have the records, produce them again."},
+		"Check the topic's retention and the brokers' logs. If the app was rereading the records after a reset or a restore, " +
+			"their windows keep their earlier results. Otherwise, produce the records again if you still have them."},
 	{MissedDeletions, Warning, "The app may have missed deletions in topic {subject}", "",
 		"Keys that were deleted while the app was stopped may still be in its tables and outputs. Rebuild those tables by raising their `Version`. " +
 			"If the deploy is refused because a downstream store needs the compacted records, follow the advice in the refusal. " +

@@ -83,7 +83,7 @@ type Standing struct {
 	Correcting string
 	// Rereading is set while that correction waits for the app to catch up after a reset or a restore.
 	Rereading bool
-	Calls      []Calls
+	Calls     []Calls
 }
 
 // Input is a source partition of a task.

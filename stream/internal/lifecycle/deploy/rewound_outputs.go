@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
@@ -34,6 +35,11 @@ type KeyedOutput struct {
 	HasWindows           bool
 	// LosesRows is false if the output can only receive its current rows again.
 	LosesRows bool
+	// Partitions is its table's partition count.
+	Partitions int32
+	// SinkTopic holds the rows on their way to a sink's target, or is "". The caller sets IsBehind if some are still waiting there.
+	SinkTopic string
+	IsBehind  bool
 }
 
 // KeyedOutputs returns the keyed outputs that hold the rows of tables. It relies on [ManifestTopic.Compacted].
@@ -42,10 +48,14 @@ func (m *Manifest) KeyedOutputs() (outputs []KeyedOutput) {
 		output := KeyedOutput{Place: m.place(sink), Operator: sink.Name, Name: m.describeOutputs(sink)}
 		output.Inputs = m.feedOf(namesOf(m.walk(sink.Inputs, m.dependencies))...).topics
 		output.LosesRows = m.canDeleteRows(sink)
+		if !sink.writesTopic() {
+			output.SinkTopic = m.topicOf(*sink)
+		}
 		tables := m.tablesOfKeyed(sink)
 		for _, table := range tables {
 			output.FormerInputs = append(output.FormerInputs, m.formerInputs(table)...)
 			output.HasWindows = table.Windows != nil
+			output.Partitions = find(m.Stores, table.Store).Partitions
 		}
 		if len(tables) > 0 {
 			outputs = append(outputs, output)
@@ -73,7 +83,7 @@ func (m *Manifest) Rewind(outputs []KeyedOutput, commits Commits, topicIDs map[s
 	r := rewinding{m, commits}
 	list := m.unfinishedRewind(commits)
 	for _, output := range outputs {
-		for _, c := range r.writersOfRows(output.Place) {
+		for _, c := range r.writersOfRows(output) {
 			was := m.anyStore(c.Previous)
 			if id, isDeleted := topicIDs[was.Changelog]; isDeleted && was.isReplaceable() {
 				list = append(list, Correction{Store: c.Store, Output: c.Output, Previous: r.addCopy(*was, c.Store, id)})
@@ -92,11 +102,18 @@ func (m *Manifest) Rewind(outputs []KeyedOutput, commits Commits, topicIDs map[s
 }
 
 // writersOfRows returns a correction for each store whose keys an output may hold. Previous names that store.
-func (r rewinding) writersOfRows(place string) (list []Correction) {
+//
+// The command discards the records that wait for a sink. They may include the deletions from a correction that the tasks have
+// long finished, so such a sink may hold the keys of any earlier version of its table.
+func (r rewinding) writersOfRows(output KeyedOutput) (list []Correction) {
+	place := output.Place
 	for _, sink := range r.sinksOf(place) {
 		for _, table := range r.tablesOfKeyed(sink) {
-			if r.canDeleteRows(sink) {
-				list = append(list, Correction{Store: table.Store, Output: place, Previous: table.Store})
+			for _, s := range slices.Concat(r.Stores, r.RetiredStores) {
+				hasWritten := s.Name == table.Store || (output.IsBehind && strings.HasPrefix(s.Name, table.Store+".before-"))
+				if hasWritten && r.canDeleteRows(sink) {
+					list = append(list, Correction{Store: table.Store, Output: place, Previous: s.Name})
+				}
 			}
 		}
 	}
@@ -109,7 +126,7 @@ func (r rewinding) writersOfRows(place string) (list []Correction) {
 	}
 	for _, c := range r.Corrections {
 		isFromDeploy := !c.AwaitsInput && !c.IsCollected
-		if isFromDeploy && c.Output == place && r.anyStore(c.Previous) != nil && c.isPending(r.Manifest, r.commits) {
+		if isFromDeploy && c.Output == place && r.anyStore(c.Previous) != nil && (output.IsBehind || c.isPending(r.Manifest, r.commits)) {
 			list = append(list, c)
 		}
 	}
@@ -142,6 +159,18 @@ func (m *Manifest) WrittenRows() []ManifestStore {
 	return slices.DeleteFunc(slices.Concat(m.Stores, m.RetiredStores), func(s ManifestStore) bool {
 		return !slices.ContainsFunc(m.Corrections, func(c Correction) bool { return c.isUnassigned() && c.Previous == s.Name })
 	})
+}
+
+// RewoundPartitions returns the partition counts that tables had before a reset or a restore, by store. A table can only be
+// compared with its copy if it gets the same count again.
+func (m *Manifest) RewoundPartitions() map[string]int32 {
+	counts := map[string]int32{}
+	for _, c := range m.Corrections {
+		if was := m.anyStore(c.Previous); c.AwaitsInput && was != nil {
+			counts[c.Store] = max(counts[c.Store], was.Partitions)
+		}
+	}
+	return counts
 }
 
 // unfinishedRewind returns the corrections that an earlier reset or restore still needs.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -25,7 +26,18 @@ func KeyedOutputs(ctx context.Context, c *client.Client, m *deploy.Manifest, fou
 		}
 		m.Topics[i].Compacted = strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact")
 	}
-	return m.KeyedOutputs(), nil
+	outputs := m.KeyedOutputs()
+	for i, o := range outputs {
+		if found[o.SinkTopic] == nil {
+			continue
+		}
+		s, err := plantopic.ReadSnapshot(ctx, c, m.App, plantopic.Query{Ends: []string{o.SinkTopic}, SkipUnreadable: true}, time.Now)
+		if err != nil {
+			return nil, err
+		}
+		outputs[i].IsBehind = plantopic.InspectPlaces(ctx, c, s, []deploy.Place{{Topic: o.SinkTopic}}).HasRecords(o.SinkTopic)
+	}
+	return outputs, nil
 }
 
 // LosingRows names the outputs from which the corrections delete rows.

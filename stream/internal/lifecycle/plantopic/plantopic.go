@@ -124,6 +124,19 @@ func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Ma
 	return ManifestOf(r)
 }
 
+// ReadRewoundPartitions returns [deploy.Manifest.RewoundPartitions], even if the app hasn't run since its reset.
+func ReadRewoundPartitions(ctx context.Context, c *client.Client, app string) (map[string]int32, error) {
+	r, err := NewLog(c, app).Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	m, _ := decodeManifest(r) // an unreadable manifest is refused later, with a remedy
+	if m == nil {
+		return nil, nil
+	}
+	return m.RewoundPartitions(), nil
+}
+
 // ManifestOf returns the manifest in an app's record, or nil if the app has never run or has just been reset.
 func ManifestOf(r transition.Record) (*deploy.Manifest, error) {
 	m, err := decodeManifest(r)

@@ -27,12 +27,15 @@ func (r *restore) planCorrections(ctx context.Context, a *app) error {
 	var refusals []error
 	for _, o := range slices.Concat(saved, current) {
 		isRewound := now.hasAdvanced && !slices.ContainsFunc(o.Inputs, func(topic string) bool { return r.kept[topic] })
-		lost := slices.IndexFunc(o.Inputs, func(topic string) bool { return slices.Contains(r.incomplete, topic) })
-		keepsWindows := o.HasWindows && lost >= 0
-		if !isRewound || keepsWindows || slices.ContainsFunc(outputs, func(other deploy.KeyedOutput) bool { return other.Place == o.Place }) {
+		atSave := slices.IndexFunc(outputs, func(other deploy.KeyedOutput) bool { return other.Place == o.Place })
+		if atSave >= 0 && o.LosesRows && outputs[atSave].Partitions != o.Partitions {
+			r.warn("%s will keep its outdated rows, because its table has been rescaled since the save", o.Name)
+		}
+		if !isRewound || atSave >= 0 {
 			continue
 		}
 		outputs = append(outputs, o)
+		lost := slices.IndexFunc(o.Inputs, func(topic string) bool { return r.lowersRows(now.manifest, o, topic) })
 		if lost >= 0 && r.AcceptLostRecords {
 			r.warn("%s", offline.LastCopy(o.Name, o.Inputs[lost]))
 		} else if lost >= 0 {
@@ -52,6 +55,14 @@ func (r *restore) planCorrections(ctx context.Context, a *app) error {
 	now.lasting = now.manifest.LastingFormats()
 	now.encoded, err = now.manifest.Encode()
 	return errors.Join(append(refusals, err)...)
+}
+
+// lowersRows reports whether the records that an input has lost will be missing from an output's corrected rows. If they have
+// expired, the tasks know which windows they belonged to, and leave those alone.
+func (r *restore) lowersRows(m *deploy.Manifest, o deploy.KeyedOutput, input string) bool {
+	gaps := m.Gaps(map[string]deploy.Loss{input: {Beginning: true}})
+	keepsWindows := o.HasWindows && slices.Contains(r.expired, input) && !slices.ContainsFunc(gaps, func(gap deploy.Gap) bool { return gap.Operator == o.Operator })
+	return slices.Contains(r.incomplete, input) && !keepsWindows
 }
 
 // callers names the operators that will repeat their calls.

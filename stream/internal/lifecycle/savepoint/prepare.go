@@ -291,6 +291,7 @@ func (r *restore) checkInput(ctx context.Context, t *topic, now *client.Topic) e
 	grown := len(now.Partitions) > len(t.Parts)
 	for i, p := range t.Parts {
 		if start := starts[t.partition(i)]; start > p.Unread {
+			r.expired = append(r.expired, t.Name)
 			return refuse(fmt.Sprintf("the retention of %s has deleted the records from offset %d to %d, which the app has to read again", t.partition(i), p.Unread, start))
 		}
 		grown = grown || ends[t.partition(i)] > p.End

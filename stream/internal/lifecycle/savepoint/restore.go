@@ -39,8 +39,9 @@ type restore struct {
 	// replaced lists the internal topics to recreate, and filled lists the other topics to write. rewound lists the
 	// dead-letter topics to rewind on the same cluster.
 	replaced, filled, rewound []*topic
-	// incomplete lists the inputs that lack records which the apps have to read again.
-	incomplete []string
+	// incomplete lists the inputs that lack records which the apps have to read again. expired lists those in which retention is
+	// the cause.
+	incomplete, expired []string
 	// places maps each partition's stored offsets to their new values.
 	places map[client.Partition]*places
 	ids    map[string][16]byte

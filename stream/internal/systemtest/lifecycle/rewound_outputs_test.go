@@ -115,27 +115,109 @@ func TestResetAsksBeforeItDeletesTheLastCopy(t *testing.T) {
 	c.expectRows("b=B")
 }
 
-func TestResetKeepsWindowsWhoseInputHasExpired(t *testing.T) {
+func minuteOf(value string) time.Time {
+	minutes, _ := strconv.Atoi(value)
+	return time.Unix(60*int64(minutes), 0)
+}
+
+// hoursOf counts the records by the hour, and writes every update under a group's name and the hour.
+func hoursOf(group string) *topology.Topology {
+	top := topology.New()
+	top.From(in, topology.EventTime(minuteOf)).GroupBy("all", func(string) string { return group }).
+		Window(topology.Tumbling(time.Hour)).Count("hours").Stream().
+		Map(func(k topology.WindowedKey[string], n int64) (string, string) {
+			return fmt.Sprint(k.Key, k.Start/time.Hour.Milliseconds()), fmt.Sprint(n)
+		}).To(keyedOut)
+	return top
+}
+
+func TestCorrectionWaitsForWindowsBehindAQuietPartition(t *testing.T) {
 	t.Parallel()
-	hours := func(group string) *topology.Topology {
-		eventTime := func(value string) time.Time { return time.Unix(60*int64(get(strconv.Atoi(value))(t)), 0) }
+	closedHours := func() *topology.Topology {
 		top := topology.New()
-		top.From(in, topology.EventTime(eventTime)).GroupBy("all", func(string) string { return group }).
-			Window(topology.Tumbling(time.Hour)).Count("hours").Stream().
-			Map(func(k topology.WindowedKey[string], n int64) (string, string) {
-				return fmt.Sprint(k.Key, k.Start/time.Hour.Milliseconds()), fmt.Sprint(n)
-			}).To(keyedOut)
+		top.From(in, topology.EventTime(minuteOf)).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours", topology.OnWindowClose()).
+			Stream().Map(func(topology.WindowedKey[string], int64) (string, string) { return "closed", "x" }).
+			GroupBy("all", func(string) string { return "all" }).Reduce("closed", func(a, b string) string { return a + b }).To(keyedOut)
+		return top
+	}
+	c := newCluster(t).create(2, in.Name).create(1, out.Name)
+	quiet := client.PartitionOf([]byte("a"), 2)
+	c.write(client.Partition{Topic: in.Name, Partition: quiet}, rawRecord("a", "10", 10*60_000))
+	c.write(client.Partition{Topic: in.Name, Partition: 1 - quiet}, rawRecord(keyOutside(quiet), "130", 130*60_000))
+	c.run(closedHours())
+	sent := len(c.values(out.Name)["all"])
+	c.reset()
+	c.config.IdleTimeout = time.Second
+	c.until(closedHours(), "the row is sent again", func(*process) bool { return len(c.values(out.Name)["all"]) > sent })
+	c.expectRows("all=x")
+}
+
+// keyOutside returns a key that belongs in the other of two partitions.
+func keyOutside(partition int32) string {
+	for n := 0; ; n++ {
+		if key := fmt.Sprint(n); client.PartitionOf([]byte(key), 2) != partition {
+			return key
+		}
+	}
+}
+
+func TestRestoreCorrectsTheWindowsThatRetentionHasSpared(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.sendMinutes(0, 10)
+	c.run(hoursOf("good"))
+	savepoint := c.save(admin.SaveOptions{})
+	c.sendMinutes(0, 70)
+	lost := c.inputEnds()
+	c.sendMinutes(0, 80, 130, 190)
+	c.run(hoursOf("bad"))
+	c.must(c.client.DeleteRecords(c.Context(), lost))
+	c.config.AcceptLostRecords = true
+	c.restore(savepoint)
+	c.config.AcceptLostRecords = false
+	c.run(hoursOf("good"))
+	c.expectRows("bad1=2 good0=1 good2=1 good3=1")
+}
+
+func TestResetCorrectsAfterPartitionsWereAdded(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.send("aB")
+	c.run(withBug())
+	c.must(c.client.AddPartitions(c.Context(), 3, in.Name))
+	c.reset()
+	c.run(byLetter())
+	c.expectRows("a=a b=B")
+}
+
+func TestResetSendsWithheldWindowsThatShareARow(t *testing.T) {
+	t.Parallel()
+	latestHour := func() *topology.Topology {
+		top := topology.New()
+		top.From(in, topology.EventTime(minuteOf)).GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours").Stream().
+			Map(func(_ topology.WindowedKey[string], n int64) (string, string) { return "latest", fmt.Sprint(n) }).To(keyedOut)
 		return top
 	}
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.sendMinutes(0, 10, 70)
-	c.run(hours("bad"))
+	c.run(latestHour())
+	c.reset()
+	c.sendMinutes(0, 130, 140)
+	c.run(latestHour())
+	c.expectRows("latest=2")
+}
+
+func TestResetKeepsWindowsWhoseInputHasExpired(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.sendMinutes(0, 10, 70)
+	c.run(hoursOf("bad"))
 	lost := c.inputEnds()
 	c.sendMinutes(0, 80, 90, 130, 190)
-	c.run(hours("bad"))
+	c.run(hoursOf("bad"))
 	c.must(c.client.DeleteRecords(c.Context(), lost))
 	c.reset()
-	c.run(hours("good"))
+	c.run(hoursOf("good"))
 	c.expectRows("bad0=1 bad1=3 good2=1 good3=1")
 }
 

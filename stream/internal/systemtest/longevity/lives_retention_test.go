@@ -48,9 +48,13 @@ func (s stalling) Decode(value []byte) (string, error) {
 
 func (h hourlyViews) addTo(top *topology.Topology) {
 	users := top.From(topology.NewTopic(h.name+"-signups", serde.String, serde.String)).ToTable(h.name + "-users")
-	hours := top.From(topology.NewTopic[string, string](h.name+"-views", serde.String, stalling{serde.String, h.stallsAt})).
+	windows := top.From(topology.NewTopic[string, string](h.name+"-views", serde.String, stalling{serde.String, h.stallsAt})).
 		JoinTable(users, func(view, _ string) string { return view }).GroupBy(h.name+"-all", func(string) string { return "all" }).
-		Window(topology.Tumbling(time.Hour).Grace(0)).Count(h.name, topology.OnWindowClose(), topology.Version(h.version).FromRetained()).
+		Window(topology.Tumbling(time.Hour).Grace(0))
+	windows.Count(h.name + "-so-far").Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
+		return fmt.Sprint(k.Start / time.Hour.Milliseconds()), fmt.Sprint(n)
+	}).To(topology.NewTopic(h.name+"-updates", serde.String, serde.String, topology.Compacted()))
+	hours := windows.Count(h.name, topology.OnWindowClose(), topology.Version(h.version).FromRetained()).
 		Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
 		return fmt.Sprint(k.Start / time.Hour.Milliseconds()), fmt.Sprint(h.version, ":", n)
 	})
@@ -77,7 +81,7 @@ func overtakeByRetention(l *life) {
 	s := &retentionLife{life: l, branch: hourlyViews{name: name, version: 1}, counts: map[int64]int64{}}
 	s.busy = client.Partition{Topic: name + "-views"}
 	s.quiet = client.Partition{Topic: name + "-views", Partition: 1}
-	for _, suffix := range []string{"-signups", "-views", "-hours", "-history"} {
+	for _, suffix := range []string{"-signups", "-views", "-hours", "-history", "-updates"} {
 		l.must(l.client.CreateTopics(l.t.Context(), client.NewTopic{Name: name + suffix, Partitions: 2, Replication: -1, Config: keepsAll}))
 	}
 	producer := l.newProducer()
@@ -89,6 +93,7 @@ func overtakeByRetention(l *life) {
 	s.viewUntil(producer, viewedHours)
 	l.must(l.deploy(s.version()))
 	s.expect("-hours", nil)
+	s.expectUpdates()
 
 	s.deleteBefore(s.quiet, 1)
 	s.deleteBefore(s.busy, 1+l.Int64N(3*viewsPerHour))
@@ -100,10 +105,11 @@ func overtakeByRetention(l *life) {
 	s.viewUntil(producer, viewedHours+2)
 	s.expect("-history", nil)
 	s.expect("-hours", nil)
+	s.expectUpdates()
 
 	next := l.program
 	next.Extend = func(top *topology.Topology) {
-		for _, suffix := range []string{"", "-users", "-all"} {
+		for _, suffix := range []string{"", "-so-far", "-users", "-all"} {
 			top.Dropped(name + suffix)
 		}
 	}
@@ -215,6 +221,23 @@ func (s *retentionLife) expect(output string, from map[client.Partition]int64) {
 		for hour := s.start/viewsPerHour + 1 + excusedHours; hour < s.end/viewsPerHour; hour++ {
 			if !has[hour] {
 				s.differs = fmt.Errorf("hour %d is missing", hour)
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// expectUpdates waits until the keyed output that receives every update has the right count for all hours, even the expired ones.
+func (s *retentionLife) expectUpdates() {
+	s.await("every hour has its full count", func() bool {
+		counts := map[string]string{}
+		for _, r := range s.read(s.branch.name+"-updates", nil) {
+			counts[string(r.Key)] = string(r.Value)
+		}
+		for hour, want := range s.counts {
+			if got := counts[fmt.Sprint(hour)]; got != fmt.Sprint(want) {
+				s.differs = fmt.Errorf("hour %d has the count %q, and had %d views", hour, got, want)
 				return false
 			}
 		}

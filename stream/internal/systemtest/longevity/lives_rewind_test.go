@@ -5,6 +5,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/testenv/generate"
@@ -29,6 +30,7 @@ func (l *life) acceptsCalls(err error) bool {
 }
 
 // domains is a further branch, like watchTime. It counts users by their domain, and writes the counts to a compacted topic.
+// It also counts the closed hours of a topic whose quiet partition holds them back until it is idle.
 type domains struct {
 	*life
 	name string
@@ -41,8 +43,13 @@ type domains struct {
 func undoBadRows(l *life) {
 	l.names++
 	d := &domains{life: l, name: fmt.Sprint(l.prefix, "domains", l.names), users: map[string]string{}}
-	for _, suffix := range []string{"-in", "-out"} {
+	for _, suffix := range []string{"-in", "-out", "-ticks", "-closed"} {
 		l.must(l.client.CreateTopics(l.t.Context(), client.NewTopic{Name: d.name + suffix, Partitions: tallyPartitions, Replication: -1, Config: keepsAll}))
+	}
+	producer := l.newProducer()
+	defer producer.Close()
+	for _, hour := range []int64{0, 1, 2} {
+		l.send(producer, keyedRecord(d.name+"-ticks", tallyPartitions, "clock", 1+hour*time.Hour.Milliseconds()))
 	}
 	l.must(l.deploy(d.version(false)))
 	d.signUp(func() {})
@@ -56,14 +63,16 @@ func undoBadRows(l *life) {
 		d.runWithBug()
 		l.stopAll()
 		l.program = d.version(false)
+		sent := len(d.closedHours())
 		l.startOver(0)
 		d.signUp(func() { restart(l) })
+		d.await("the count of closed hours is corrected", func() bool { return len(d.closedHours()) > sent })
 		d.awaitCounts()
 	}
 
 	next := l.program
 	next.Extend = func(top *topology.Topology) {
-		for _, suffix := range []string{"-users", "-groups", ""} {
+		for _, suffix := range []string{"-users", "-groups", "", "-hours", "-by-clock", "-all-hours", "-total"} {
 			top.Dropped(d.name + suffix)
 		}
 	}
@@ -84,6 +93,12 @@ func (d *domains) version(hasBug bool) generate.Case {
 			GroupBy(d.name+"-groups", domainOf).DropEmpty().Count(d.name).
 			MapValues(func(n int64) string { return fmt.Sprint(n) }).
 			To(topology.NewTopic(d.name+"-out", serde.String, serde.String, topology.Compacted()))
+		top.From(topology.NewTopic(d.name+"-ticks", serde.String, serde.String), topology.IdleTimeout(time.Second)).
+			GroupBy(d.name+"-by-clock", func(string) string { return "clock" }).
+			Window(topology.Tumbling(time.Hour).Grace(0)).Count(d.name+"-hours", topology.OnWindowClose()).Stream().
+			GroupBy(d.name+"-all-hours", func(int64) string { return "hours" }).Count(d.name + "-total").
+			MapValues(func(n int64) string { return fmt.Sprint(n) }).
+			To(topology.NewTopic(d.name+"-closed", serde.String, serde.String, topology.Compacted()))
 	}
 	return next
 }
@@ -134,4 +149,16 @@ func (d *domains) awaitCounts() {
 			d.t.Fatalf("the row of %s was deleted in between", r.Key)
 		}
 	}
+	d.await("the closed hours are counted", func() bool { return slices.Contains(d.closedHours(), "2") })
+}
+
+// closedHours returns the updates of that count, and checks that it was never lowered or deleted.
+func (d *domains) closedHours() (updates []string) {
+	for _, r := range d.read(d.name+"-closed", nil) {
+		updates = append(updates, string(r.Value))
+	}
+	if !slices.IsSorted(updates) {
+		d.t.Fatalf("the count of closed hours has gone back in between: %q", updates)
+	}
+	return updates
 }
