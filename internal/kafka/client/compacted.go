@@ -26,7 +26,7 @@ func (c *Client) FirstGap(ctx context.Context, p Peek, until time.Time) (int64, 
 			var b record.Batch
 			switch b, raw, _ = split(raw); { // wholeBatches has checked it
 			case isOld(b):
-			case b.BaseOffset() > p.From, int64(b.Count()) <= int64(b.LastOffsetDelta()):
+			case wasCompacted(b, p.From):
 				return p.From, nil
 			case b.MaxTimestamp() > until.UnixMilli():
 				return -1, nil
@@ -35,4 +35,23 @@ func (c *Client) FirstGap(ctx context.Context, p Peek, until time.Time) (int64, 
 		}
 	}
 	return -1, nil
+}
+
+// FirstGap is like [Client.FirstGap], for the batches that haven't been decoded yet.
+func (f *Fetched) FirstGap() (offset int64, found bool) {
+	offset = f.from
+	for raw := f.raw; len(raw) > 0; {
+		var b record.Batch
+		b, raw, _ = split(raw) // wholeBatches has checked it
+		if !isOld(b) && wasCompacted(b, offset) {
+			return offset, true
+		}
+		offset = max(offset, lastOffset(b)+1)
+	}
+	return 0, false
+}
+
+// wasCompacted reports whether records are missing from a batch, or between an offset and that batch.
+func wasCompacted(b record.Batch, from int64) bool {
+	return b.BaseOffset() > from || int64(b.Count()) <= int64(b.LastOffsetDelta())
 }

@@ -28,6 +28,8 @@ type Timeline struct {
 	// Gap describes the records that a rebuild, or an app that was reset, has had to do without. It is also set in the repartition
 	// topics downstream of them.
 	Gap Gap `cbor:"4,keyasint,omitzero"`
+	// NeededUntil is set if a reset has needed no consent only because compaction hadn't removed any record before this offset yet.
+	NeededUntil int64 `cbor:"7,keyasint,omitzero" unit:"offset"`
 }
 
 // Point is an offset with an event time.

@@ -50,6 +50,20 @@ func (t *Task) Skip(source int, from, to int64) error {
 	return t.checkGaps()
 }
 
+// SkipCompacted tells the task that compaction has removed some of a source's records from an offset on. It returns an error if a
+// reset has relied on those records, unless the user accepts their loss.
+func (t *Task) SkipCompacted(source int, from int64, isAccepted bool) error {
+	s := t.sources[source]
+	if s.inherits() || from >= s.timeline.NeededUntil {
+		return nil
+	}
+	if !isAccepted {
+		return &OvertakenError{Topic: s.topic, Partition: s.number, ByCompaction: true}
+	}
+	s.timeline.NeededUntil = 0
+	return nil
+}
+
 // checkGaps returns an error if a source lacks records without which some results would be wrong, and not just missing.
 func (t *Task) checkGaps() error {
 	d := t.cfg.Deployment
@@ -61,11 +75,11 @@ func (t *Task) checkGaps() error {
 	return nil
 }
 
-// OvertakenError means that retention has deleted records that a task needs in order to recompute its results.
+// OvertakenError means that retention or compaction has deleted records that a task needs in order to recompute its results.
 type OvertakenError struct {
-	Topic     string
-	Partition int32
-	InRebuild bool
+	Topic                   string
+	Partition               int32
+	InRebuild, ByCompaction bool
 }
 
 func (e *OvertakenError) Error() string {
@@ -73,8 +87,12 @@ func (e *OvertakenError) Error() string {
 	if e.InRebuild {
 		remedy = "run the program with --plan to see what can still be rebuilt"
 	}
-	return fmt.Sprintf("retention has deleted records of %s-%d before they were read again, so the recomputed results would be wrong: %s",
-		e.Topic, e.Partition, remedy)
+	cause := "retention"
+	if e.ByCompaction {
+		cause = "compaction"
+	}
+	return fmt.Sprintf("%s has deleted records of %s-%d before they were read again, so the recomputed results would be wrong: %s",
+		cause, e.Topic, e.Partition, remedy)
 }
 
 // incompleteUntil returns the stores that a source's gap affects beyond what the deploy has foreseen, in the form of

@@ -209,6 +209,9 @@ type Chunk struct {
 	// Start is the partition's first offset at the last fetch, or 0. The offsets in the range [SkippedFrom, SkippedTo) were deleted
 	// before they could be fetched for this chunk.
 	Start, SkippedFrom, SkippedTo int64
+	// IsCompacted is set if compaction has removed records from this chunk or the next ones. None are missing before CompactedFrom.
+	IsCompacted   bool
+	CompactedFrom int64
 }
 
 // Producer writes output, changelogs and offsets. It returns the same errors as [client.Producer].

@@ -207,6 +207,11 @@ func (t *Task) fill(source int) error {
 				return err
 			}
 		}
+		if chunk != nil && chunk.IsCompacted {
+			if err := t.Operators.SkipCompacted(source, chunk.CompactedFrom, t.worker.cfg.AcceptLostRecords); err != nil {
+				return err
+			}
+		}
 		if chunk != nil {
 			t.Operators.Trim(source, chunk.Start)
 			t.Operators.Add(source, chunk.Records, chunk.Next, chunk.LeaderEpoch)

@@ -34,15 +34,25 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 		return err
 	}
 	var all []deploy.Gap
+	var intact []string
 	for _, topic := range slices.Sorted(maps.Keys(losses)) {
 		loss := losses[topic]
 		gaps := slices.DeleteFunc(r.manifest.Gaps(map[string]deploy.Loss{topic: loss}), func(gap deploy.Gap) bool {
 			return !r.manifest.GetsRecordsOf(gap.Operator, reread)
 		})
-		if len(gaps) > 0 && !r.isIntact(ctx, topics[topic], committed) {
+		if len(gaps) > 0 && r.isIntact(ctx, topics[topic], committed) {
+			intact = append(intact, topic)
+		} else if len(gaps) > 0 {
 			r.report.Inexact = append(r.report.Inexact, describeGaps(gaps))
 			all = append(all, gaps...)
 		}
+	}
+	for p, next := range r.offsets { // compaction may still come first, so the tasks check what they read
+		next.Checkpoint.Timeline.NeededUntil = 0
+		if slices.Contains(intact, p.Topic) {
+			next.Checkpoint.Timeline.NeededUntil = max(committed[p].Offset, next.Checkpoint.Timeline.End().Offset)
+		}
+		r.offsets[p] = next
 	}
 	if gaps := r.manifest.GapsFromRemovedInputs(); len(gaps) > 0 {
 		r.report.Inexact = append(r.report.Inexact, describeGaps(gaps))

@@ -267,6 +267,7 @@ func (r *restore) keepTimeline(o *offset, now checkpoint.Commit) error {
 		return nil
 	}
 	saved.Timeline.Gap = o.saved.Timeline.Gap
+	saved.Timeline.NeededUntil = o.saved.Timeline.NeededUntil
 	if slices.Contains(r.incomplete, o.Topic) { // the user has accepted the loss, whose extent the task will find
 		saved.Timeline.Gap = saved.Timeline.Gap.With(checkpoint.Gap{Kind: checkpoint.AtStart, Until: plan.NoTime})
 	}

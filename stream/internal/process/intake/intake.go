@@ -184,7 +184,7 @@ func (f *Feed) decode() (moved bool, err error) {
 	return moved, nil
 }
 
-// noteOffsets records where the partition begins and ends, and whether retention has overtaken the feed.
+// noteOffsets records where the partition begins and ends, and whether retention or compaction has overtaken the feed.
 func (f *Feed) noteOffsets(fetched *client.Fetched) {
 	f.End = fetched.HighWatermark
 	f.chunk.Start = fetched.LogStart
@@ -193,6 +193,9 @@ func (f *Feed) noteOffsets(fetched *client.Fetched) {
 			f.chunk.SkippedFrom = f.fetchedUntil
 		}
 		f.chunk.SkippedTo = fetched.From()
+	}
+	if isNew := fetched.End() != f.fetchedUntil; isNew && !f.chunk.IsCompacted {
+		f.chunk.CompactedFrom, f.chunk.IsCompacted = fetched.FirstGap()
 	}
 	f.fetchedUntil = fetched.End()
 }

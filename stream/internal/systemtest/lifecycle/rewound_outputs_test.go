@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -219,6 +220,53 @@ func TestResetKeepsWindowsWhoseInputHasExpired(t *testing.T) {
 	c.reset()
 	c.run(hoursOf("good"))
 	c.expectRows("bad0=1 bad1=3 good2=1 good3=1")
+}
+
+type upserting struct{ switchable }
+
+func (*upserting) Upserts() bool { return true }
+
+func TestResetRepeatsTheDeletionsThatWaitedForASink(t *testing.T) {
+	t.Parallel()
+	to := &upserting{}
+	letters := func(version int, groupOf func(string) string) *topology.Topology {
+		top := topology.New()
+		top.From(in).GroupBy("groups", groupOf).Reduce("letters", func(a, b string) string { return a + b }, topology.Version(version)).ToSink("rows", to)
+		return top
+	}
+	c := newCluster(t).create(1, in.Name)
+	c.send("B")
+	c.run(letters(1, strings.ToUpper))
+	to.down.Store(true)
+	c.until(letters(2, strings.ToLower), "the correction waits for the sink", func(*process) bool { return len(c.values("shop-rows-sink")["b"]) > 0 })
+	to.down.Store(false)
+	c.reset()
+	c.run(letters(2, strings.ToLower))
+	if rows := valuesIn(&to.target); !slices.Equal(rows["B"], []string{"B", ""}) || len(rows["b"]) == 0 {
+		t.Errorf("the sink has received %q", rows)
+	}
+}
+
+func TestCompactionOvertakesAReset(t *testing.T) {
+	t.Parallel()
+	c := newCompactingCluster(t)
+	c.must(c.client.AlterConfigs(t.Context(), client.TopicResource(in.Name), map[string]string{"cleanup.policy": "compact"}))
+	write := func(key, value string) {
+		c.write(client.Partition{Topic: in.Name, Partition: client.PartitionOf([]byte("busy"), 2)}, rawRecord(key, value, time.Now().UnixMilli()))
+	}
+	write("busy", "a")
+	write("busy", "A")
+	c.run(byLetter())
+	c.reset()
+	c.compactEagerly(in.Name, "86400000")
+	await.True(t, "compaction has removed the old record", func() bool {
+		write("filler", "a")
+		return len(c.values(in.Name)["busy"]) == 1
+	})
+	c.wantError(c.try(byLetter()), "compaction has deleted records of in-")
+	c.expectRows("a=aA")
+	c.config.AcceptLostRecords = true
+	c.run(byLetter())
 }
 
 func TestRepeatingCallsNeedsConsent(t *testing.T) {
