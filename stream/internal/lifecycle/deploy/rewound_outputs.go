@@ -126,7 +126,8 @@ func (r rewinding) writersOfRows(output KeyedOutput) (list []Correction) {
 	}
 	for _, c := range r.Corrections {
 		isFromDeploy := !c.AwaitsInput && !c.IsCollected
-		if isFromDeploy && c.Output == place && r.anyStore(c.Previous) != nil && (output.IsBehind || c.isPending(r.Manifest, r.commits)) {
+		mayBeUnwritten := output.IsBehind || c.isPending(r.Manifest, r.commits)
+		if isFromDeploy && c.Output == place && r.anyStore(c.Previous) != nil && mayBeUnwritten {
 			list = append(list, c)
 		}
 	}
