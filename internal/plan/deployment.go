@@ -22,6 +22,8 @@ type Deployment struct {
 	Blocking int64
 	// Began maps each windowed store that a deploy added to the event time at which the store started.
 	Began map[string]int64
+	// Truncated lists the stores that are in Began because their input had lost records, and not because they started from now.
+	Truncated []string
 	// Incomplete returns new entries for Began, if the records that reach one of the app's topics lack some input up to an event
 	// time. It can be nil.
 	Incomplete func(topic string, until int64) map[string]int64

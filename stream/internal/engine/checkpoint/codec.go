@@ -44,7 +44,7 @@ func (c Checkpoint) Encode() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if t := c.Timeline; len(metadata) > MaxSize && (len(t.Points) > 1 || t.Ahead != nil) {
+	if t := c.Timeline; len(metadata) > MaxSize && len(t.Points)+len(t.Former)+len(t.Ahead) > 1 {
 		c.Timeline = Timeline{Points: []Point{t.End()}, Gap: t.Gap, NeededUntil: t.NeededUntil}
 		c.Provenance.LostUntil = 0 // the timeline includes it
 		return c.Encode()
@@ -106,7 +106,7 @@ func store(c Checkpoint) (storedCheckpoint, error) {
 	stored := storedCheckpoint{Checkpoint: c}
 	stored.Timeline = Timeline{}
 	t := c.Timeline.Clone()
-	hasTimeline := t.Points != nil || t.Ahead != nil || t.First != 0 || t.Gap != Gap{} || t.NeededUntil != 0
+	hasTimeline := t.Points != nil || t.Ahead != nil || t.Former != nil || t.First != 0 || t.Gap != Gap{} || t.NeededUntil != 0
 	if hasTimeline || c.TopicID != [16]byte{} {
 		stored.IDAndTimeline = c.TopicID[:]
 	}

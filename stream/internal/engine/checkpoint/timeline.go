@@ -14,8 +14,10 @@ import (
 // Suppose that it has the points (100, 3:20) and (200, 4:50), and that the partition now begins at offset 130. No deleted
 // record is later than 4:50, so the hours from 5:00 on can be recomputed. Fewer points make that bound later, but never wrong.
 //
-// The timeline outlives a reset, so it can extend beyond the committed offset. Unlike the other parts of a checkpoint, it is
-// modified in place. Call [Timeline.Clone] first.
+// The timeline outlives a reset or a restore, so it can extend beyond the committed offset. The program may assign other times
+// when it reads those records again, and the new times then replace the old ones.
+//
+// Unlike the other parts of a checkpoint, a timeline is modified in place. Call [Timeline.Clone] first.
 type Timeline struct {
 	// Points is sorted by offset and by time. No record that the app has read before a point's Offset is later than its Time,
 	// apart from those in Ahead.
@@ -28,6 +30,8 @@ type Timeline struct {
 	// Gap describes the records that a rebuild, or an app that was reset, has had to do without. It is also set in the repartition
 	// topics downstream of them.
 	Gap Gap `cbor:"4,keyasint,omitzero"`
+	// Former continues Points for the records that the app has yet to read again. See [Timeline.Seek].
+	Former []Point `cbor:"5,keyasint,omitzero"`
 	// NeededUntil is set if a reset has needed no consent only because compaction hadn't removed any record before this offset yet.
 	NeededUntil int64 `cbor:"7,keyasint,omitzero" unit:"offset"`
 }
@@ -76,6 +80,8 @@ const (
 	mostPoints, mostAhead = 40, 4
 	// finestShare keeps most records from adding a point. The newest point covers this share of the median point's age.
 	finestShare = 512
+	// farAhead is how many milliseconds the points may stay ahead of the partition time. Later records move to Ahead.
+	farAhead = 24 * 3600 * 1000
 )
 
 // Timeline returns a copy of the commit's timeline. Leat 0.2 kept none, so all records that it has read count as being from
@@ -88,7 +94,7 @@ func (c Commit) Timeline() Timeline {
 		read.Time = max(read.Time, clock.Time.Time)
 	}
 	hasRead := read.Offset > 0 || provenance.Cut
-	if len(t.Points) == 0 && hasRead && read.Time != plan.NoTime {
+	if len(t.Points)+len(t.Former) == 0 && hasRead && read.Time != plan.NoTime {
 		t.Points = []Point{read}
 		t.First = -1
 	}
@@ -99,29 +105,43 @@ func (c Commit) Timeline() Timeline {
 func (t Timeline) Clone() Timeline {
 	t.Points = slices.Clone(t.Points)
 	t.Ahead = slices.Clone(t.Ahead)
+	t.Former = slices.Clone(t.Former)
 	return t
 }
 
 // End returns the offset after the last record that the app has ever read, and the time there.
-func (t *Timeline) End() Point {
-	if len(t.Points) == 0 {
-		return Point{Time: plan.NoTime}
+func (t *Timeline) End() Point { return last(t.allPoints()) }
+
+// allPoints returns Points and Former as one sorted list.
+func (t *Timeline) allPoints() []Point {
+	points := slices.Clone(t.Points)
+	for _, p := range t.Former {
+		p.Time = max(p.Time, last(points).Time)
+		points = append(points, p)
 	}
-	return t.Points[len(t.Points)-1]
+	return points
 }
 
-// covering returns the index of the first point that covers all records before an offset, or len(t.Points).
-func (t *Timeline) covering(offset int64) int {
-	i, _ := slices.BinarySearchFunc(t.Points, offset, func(p Point, offset int64) int { return cmp.Compare(p.Offset, offset) })
+func last(points []Point) Point {
+	if len(points) == 0 {
+		return Point{Time: plan.NoTime}
+	}
+	return points[len(points)-1]
+}
+
+// covering returns the index of the first point that covers all records before an offset, or len(points).
+func covering(points []Point, offset int64) int {
+	i, _ := slices.BinarySearchFunc(points, offset, func(p Point, offset int64) int { return cmp.Compare(p.Offset, offset) })
 	return i
 }
 
 // Before describes the records before an offset. reached is how far event time has come in the whole topic.
 func (t *Timeline) Before(offset, reached int64) Gap {
-	if len(t.Points) == 0 {
+	points := t.allPoints()
+	if len(points) == 0 {
 		return Gap{Kind: BeforeFirst, Until: plan.NoTime}
 	}
-	gap := Gap{Kind: AtStart, Until: t.Points[min(t.covering(offset), len(t.Points)-1)].Time}
+	gap := Gap{Kind: AtStart, Until: points[min(covering(points, offset), len(points)-1)].Time}
 	if offset <= t.First {
 		gap.Kind = BeforeFirst
 	}
@@ -135,22 +155,38 @@ func (t *Timeline) Before(offset, reached int64) Gap {
 
 // Passed returns a time that the records before an offset are known to have reached, or plan.NoTime.
 func (t *Timeline) Passed(offset int64) int64 {
-	if i := t.covering(offset + 1); i > 0 {
-		return t.Points[i-1].Time
+	return last(t.Points[:covering(t.Points, offset+1)]).Time
+}
+
+// Seek prepares for a reader that continues at an offset. The points beyond that offset move to Former.
+func (t *Timeline) Seek(offset int64) {
+	points := t.allPoints()
+	i := covering(points, offset+1)
+	if offset <= t.First {
+		i = 0
 	}
-	return plan.NoTime
+	t.Points = append([]Point(nil), points[:i]...)
+	t.Former = append([]Point(nil), points[i:]...)
+	hasPoint := i > 0 && points[i-1].Offset == offset
+	if len(t.Former) > 0 && offset > t.First && !hasPoint {
+		t.Points = append(t.Points, Point{Offset: offset, Time: t.Former[0].Time})
+	}
 }
 
 // Note adds a record, given the partition time after it. Records must be noted in offset order, but may be noted again.
 func (t *Timeline) Note(offset, partitionTime int64) {
+	t.dropFormer(offset)
+	if end := last(t.Points); offset >= end.Offset && partitionTime != plan.NoTime && end.Time-partitionTime > farAhead {
+		t.lowerTo(partitionTime)
+	}
 	n := len(t.Points)
-	end := t.End()
+	end := last(t.Points)
 	next := Point{Offset: offset + 1, Time: max(end.Time, partitionTime)}
 	switch {
 	case n == 0:
 		t.First = offset
 		t.Points = []Point{next}
-	case offset < end.Offset: // the program may assign other times than when it first read the record
+	case offset < end.Offset: // a restarted task fills its sorter again
 		t.raise(Point{Offset: offset, Time: partitionTime})
 	case next.Time == end.Time, n > 1 && next.Time-t.Points[n-2].Time <= (next.Time-t.Points[n/2].Time)/finestShare:
 		t.Points[n-1] = next
@@ -165,9 +201,34 @@ func (t *Timeline) Note(offset, partitionTime int64) {
 	}
 }
 
+// dropFormer removes what an earlier run has noted about the record at an offset.
+func (t *Timeline) dropFormer(offset int64) {
+	if len(t.Former) == 0 {
+		return
+	}
+	t.Ahead = slices.DeleteFunc(t.Ahead, func(record Point) bool { return record.Offset == offset })
+	t.Former = t.Former[covering(t.Former, offset+2):]
+	if len(t.Former) == 0 {
+		t.Former = nil
+	}
+}
+
+// lowerTo moves the times beyond the partition time to Ahead. Suppose that a record from next month has been deleted, and the app
+// is then reset. That record can't be read again, but it must not hide the times of the records that follow.
+func (t *Timeline) lowerTo(partitionTime int64) {
+	var covered int64
+	for i, p := range t.Points {
+		if p.Time > partitionTime {
+			t.NoteAhead(Point{Offset: min(covered, p.Offset-1), Time: p.Time}, partitionTime)
+			t.Points[i].Time = partitionTime
+		}
+		covered = p.Offset
+	}
+}
+
 // raise makes the points account for a record.
 func (t *Timeline) raise(record Point) {
-	for i := t.covering(record.Offset + 1); i < len(t.Points) && t.Points[i].Time < record.Time; i++ {
+	for i := covering(t.Points, record.Offset+1); i < len(t.Points) && t.Points[i].Time < record.Time; i++ {
 		t.Points[i].Time = record.Time
 	}
 }
@@ -191,7 +252,7 @@ func (t *Timeline) NoteAhead(record Point, partitionTime int64) {
 // and more of the recent ones, in case a topic loses most of its records at once.
 func (t *Timeline) thin() {
 	for len(t.Points) > mostPoints {
-		newest := t.End().Time
+		newest := last(t.Points).Time
 		i := cheapest(len(t.Points)-1, func(i int) float64 {
 			return float64(t.Points[i+1].Time-t.Points[i-1].Time) / math.Sqrt(float64(newest-t.Points[i].Time+1))
 		})
@@ -215,7 +276,7 @@ func cheapest(n int, cost func(i int) float64) int {
 // Forget removes the points that are no longer needed, now that the partition begins at an offset.
 func (t *Timeline) Forget(start int64) {
 	if len(t.Points) > 1 && t.Points[1].Offset <= start {
-		t.Points = slices.Delete(t.Points, 0, t.covering(start+1)-1)
+		t.Points = slices.Delete(t.Points, 0, covering(t.Points, start+1)-1)
 	}
 }
 
@@ -223,9 +284,10 @@ func (t *Timeline) Forget(start int64) {
 // later ones are too, so it is dropped. A mirror's offsets are exact only for unread records.
 func (t Timeline) translate(partition int32, to Copy) Timeline {
 	copied := Timeline{Gap: t.Gap}
-	for i, p := range t.Points {
+	points := t.allPoints()
+	for i, p := range points {
 		p.Offset = to.Offset(partition, p.Offset)
-		if isExact := p.Offset > 0 && !to.Mirrored; isExact || i == len(t.Points)-1 {
+		if isExact := p.Offset > 0 && !to.Mirrored; isExact || i == len(points)-1 {
 			copied.Points = append(copied.Points, p)
 			copied.First = -1
 		}

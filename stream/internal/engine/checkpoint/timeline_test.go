@@ -89,3 +89,38 @@ func TestPreviousReleaseIgnoresTheTimeline(t *testing.T) {
 		t.Errorf("after a commit of 0.2: got %+v, want its partition time", got)
 	}
 }
+
+func TestRereadingReplacesTheTimes(t *testing.T) {
+	const records, wrong = 100, 50
+	const nextMonth = noon + 30*24*hour
+	timeOf := func(offset int64) int64 { return noon + offset*hour }
+	for name, start := range map[string]int64{"all records": 0, "from before the wrong one": 20, "from after the wrong one": 60} {
+		t.Run(name, func(t *testing.T) {
+			var timeline Timeline
+			for offset := range int64(wrong) {
+				timeline.Note(offset, timeOf(offset))
+			}
+			for offset := int64(wrong); offset < records; offset++ {
+				timeline.Note(offset, nextMonth)
+			}
+			timeline.Seek(start)
+			for offset := start; offset < records; offset++ {
+				if got := timeline.Before(records, noon).Until; got != nextMonth {
+					t.Fatalf("at offset %d, the records that weren't read again reach %d", offset, got)
+				}
+				timeline.Note(offset, timeOf(offset))
+				stored, err := Decode(encode(t, Checkpoint{Timeline: timeline}))
+				if err != nil {
+					t.Fatal(err)
+				}
+				timeline = stored.Timeline
+			}
+			if got := timeline.Before(80, timeline.End().Time).Until; got < timeOf(79) || got > timeOf(85) {
+				t.Errorf("the first 80 records reach hour %d", (got-noon)/hour)
+			}
+			if got := timeline.Before(80, nextMonth).Until; (got == nextMonth) != (start > wrong) {
+				t.Errorf("a month later, the first 80 records reach hour %d", (got-noon)/hour)
+			}
+		})
+	}
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/health/symptom"
 )
 
 // Retention can overtake a rebuild, or an app that rereads its input after a reset. Suppose that a task has read up to 3:20,
@@ -45,6 +46,7 @@ func (t *Task) Skip(source int, from, to int64) error {
 		gap.Unknown = t.cfg.WallTime()
 	}
 	s.timeline.Gap = s.timeline.Gap.With(gap)
+	s.timeline.Seek(to)
 	t.noticeGap()
 	t.markDirty()
 	return t.checkGaps()
@@ -139,6 +141,27 @@ func (c taskContext) Began(store string) (time int64, found bool) {
 		time, found = d.Began[store]
 	}
 	return time, found
+}
+
+// skippedWindows lists the operators that still have open windows which they leave out, because input is gone.
+func (t *Task) skippedWindows() (skipped []symptom.SkippedWindows) {
+	d := t.cfg.Deployment
+	for i := range t.cfg.Sub.Operators {
+		o := &t.cfg.Sub.Operators[i]
+		_, wasOvertaken := t.gaps.until[o.Store]
+		wasTruncated := d != nil && slices.Contains(d.Truncated, o.Store)
+		if lacksInput := wasOvertaken || wasTruncated; o.Windows == nil || !lacksInput {
+			continue
+		}
+		began, _ := taskContext{t: t}.Began(o.Store)
+		until := o.Windows.PartialUntil(began)
+		closed := t.committed.Closed.Of(o.Store)
+		hasOpenWindows := t.committed.StreamTime != plan.NoTime && t.committed.StreamTime >= closed
+		if hasOpenWindows && closed <= o.Windows.Reach(until) {
+			skipped = append(skipped, symptom.SkippedWindows{Operator: o.Name, Until: until})
+		}
+	}
+	return skipped
 }
 
 // announceGaps writes the gap records that the task owes.

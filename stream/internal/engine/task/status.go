@@ -73,6 +73,7 @@ func (t *Task) Standing() *symptom.Standing {
 		Rereading:  t.deploys.isRereading,
 		Inputs:     make([]symptom.Input, 0, len(t.sources)),
 		Calls:      t.oldestCalls(),
+		Skipped:    t.skippedWindows(),
 	}
 	if t.merge.awaited != nil {
 		standing.Awaits = t.merge.awaited.topic

@@ -20,7 +20,7 @@ import (
 var problemOfStall = map[symptom.Place]string{
 	symptom.InProcess: status.StuckProcess, symptom.InFailure: status.FailingTasks, symptom.InTask: status.StuckTasks,
 	symptom.InInput: status.StuckInput, symptom.InCalls: status.StuckCalls, symptom.InSink: status.StuckSink, symptom.InTime: status.StuckTime,
-	symptom.InPause: status.StuckInput, symptom.InDeploy: status.StuckProcess,
+	symptom.InPause: status.StuckInput, symptom.InDeploy: status.StuckProcess, symptom.InWindows: status.SkippedWindows,
 }
 
 // watch is the state of [Monitor.Watch].

@@ -44,6 +44,7 @@ const (
 	ExpiredResults       = "expired-results"
 	ImplausibleTime      = "implausible-time"
 	StuckTime            = "stuck-time"
+	SkippedWindows       = "skipped-windows"
 	MisplacedKeys        = "misplaced-keys"
 	MissedDeletions      = "missed-deletions"
 	FailingSource        = "failing-source"
@@ -128,7 +129,8 @@ var ProblemKinds = []ProblemKind{
 	{StuckInput, Critical, "Records are waiting unprocessed in {count} of topic {subject}", "partition",
 		"`leat app describe` shows what the records are waiting for. If it is an open transaction, stop its producer or run `leat txn abort`."},
 	{StuckSink, Critical, "Sink {subject} cannot write", "",
-		"Check the target system. No records are lost, and the sink will retry by itself."},
+		"If rows conflict with each other, correct or delete one of them. Otherwise check the target system. " +
+			"No records are lost, and the sink will retry by itself."},
 	{PausedAfterFailures, Critical, "Operator {subject} has paused {count} after too many failures in a row", "partition",
 		"Fix the cause of the error. The operator then continues by itself. To drop further records instead, restart the process."},
 	{LosingOperator, Critical, "Operator {subject} is dropping nearly all of its input, {count} so far", "record",
@@ -168,6 +170,9 @@ var ProblemKinds = []ProblemKind{
 			"The deploy will rebuild the affected stores. Check it with `--plan` first, because an affected table may need a new output topic."},
 	{ImplausibleTime, Warning, "Source {subject} has implausible event times", "",
 		"Correct the producer or the `EventTime` function. If you change the function, raise the `Version` of the downstream windows and joins to rebuild them."},
+	{SkippedWindows, Warning, "Operator {subject} emits no results for its open windows in {count}", "task",
+		"A reset, a restore or a rebuild lacked some of their input. Results will resume with the first complete window. " +
+			"If a deleted record with a wrong clock has put that far in the future, let the app catch up, and then reset it."},
 	{StuckTime, Warning, "Event time has stopped advancing for {subject} in {count}", "partition",
 		"No windows are closing. Check `EventTime` and the producer's clock. If a partition receives no records, lower `IdleTimeout`. " +
 			"For a rollup, check that samples are arriving."},

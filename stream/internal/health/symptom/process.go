@@ -84,6 +84,14 @@ type Standing struct {
 	// Rereading is set while that correction waits for the app to catch up after a reset or a restore.
 	Rereading bool
 	Calls     []Calls
+	Skipped   []SkippedWindows
+}
+
+// SkippedWindows describes an operator whose open windows get no result, because some of their input is gone.
+type SkippedWindows struct {
+	Operator string
+	// Until is the latest start of a window that is left out.
+	Until int64
 }
 
 // Input is a source partition of a task.

@@ -24,6 +24,7 @@ const (
 	InTime                 // the source whose watermark has stopped
 	InPause                // the topic, whose records wait for the program to resume
 	InDeploy               // none: another version has the tasks
+	InWindows              // the operator that leaves out its open windows
 )
 
 // Stall describes work that is stuck or can't keep up.
@@ -259,6 +260,7 @@ func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
 			continue
 		}
 		queues = append(queues, s.ofCalls(t)...)
+		queues = append(queues, s.ofWindows(t)...)
 		for _, in := range t.Standing.Inputs {
 			if offsets, known := p.Offsets.of(in.Topic, t.ID.Partition); known && current && !p.AwaitsProducers {
 				queues = append(queues, s.ofInput(t, in, offsets, p.Offsets.done(t), everything), s.ofTime(now, t, in, arrivals))
@@ -429,6 +431,17 @@ func (s *Stalls) ofTime(now time.Time, t *Task, in Input, arrivals map[Stall]arr
 		q.Why += fmt.Sprintf("; it waits for partition %d of the upstream input", in.Writer)
 	}
 	return q
+}
+
+// ofWindows returns the queues of the operators that leave out their open windows. While an app catches up after a reset, those
+// are only old windows, which keep their results.
+func (s *Stalls) ofWindows(t *Task) (queues []queue) {
+	for _, w := range t.Standing.Skipped {
+		q := queue{Stall: Stall{Place: InWindows, Subject: w.Operator, Task: t.ID}, waits: !s.catchesUp[0], patience: s.limits.Patience}
+		q.Why = "input is gone, so the windows that begin at or before " + plan.TimeText(w.Until) + " get no further result"
+		queues = append(queues, q)
+	}
+	return queues
 }
 
 // ofSink returns the queue for a sink partition. Its patience allows for the one-minute write timeout.

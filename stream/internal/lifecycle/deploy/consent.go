@@ -149,6 +149,9 @@ func (c *comparison) inputSize(o *ManifestOperator) (all, gone int64) {
 func (c *comparison) rebuildFromRetained(o *ManifestOperator) Choice {
 	const goal = "rebuild it from the retained records and the current table rows"
 	edit := c.raise(o, AddFromRetained)
+	if c.history != nil && c.missingUntil(o) != plan.NoTime {
+		return edit.Noting(leftOut(o.Windows, c.missingUntil(o))).To(goal, LosesWindows)
+	}
 	if o.Past == prop.InWindows {
 		return edit.Noting("windows whose input is incomplete get no further result").To(goal, LosesWindows)
 	}

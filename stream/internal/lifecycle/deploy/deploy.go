@@ -249,6 +249,9 @@ func (m *Manifest) Deployment() *plan.Deployment {
 	for _, s := range m.Stores {
 		if e := find(m.Entries, storePlace(s.Name)); e != nil && m.hasWindows(&s) && e.MissedUntil != plan.NoTime {
 			d.Began[s.Name] = e.MissedUntil
+			if !e.BeganLate {
+				d.Truncated = append(d.Truncated, s.Name)
+			}
 		}
 	}
 	return d

@@ -77,7 +77,7 @@ func (c *comparison) mixesWindows(was, now *ManifestStore) bool {
 	}
 	change := c.old.entry(storePlace(was.Name)).Join
 	wasResized := change != plan.JoinChange{} && change.At != plan.NoTime
-	return wasResized && c.history != nil && c.closedUntil(was) < change.At+max(0, was.Windows.BeforeMS)+max(0, was.Windows.AfterMS)
+	return wasResized && c.history != nil && c.old.closedUntil(was, c.history.Commits) < change.At+max(0, was.Windows.BeforeMS)+max(0, was.Windows.AfterMS)
 }
 
 // whyJoinDiffers explains how a join's store would differ from a recomputed one, although the deploy could keep it. Otherwise

@@ -144,11 +144,15 @@ func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
 	if areSessions(o.Windows) {
 		return because("the input has lost its oldest records, and an open session in store %q can be of any age", o.Store)
 	}
-	lastAffected := o.Windows.Reach(missing) + max(0, o.Windows.AfterMS, o.Windows.BeforeMS)
-	if lastAffected >= c.closedUntil(was)-was.keepsClosedMS() {
+	if lastAffected(o.Windows, missing) >= c.old.closedUntil(was, c.history.Commits)-was.keepsClosedMS() {
 		return because("the input may have lost records until %s, which windows in store %q need", plan.TimeText(missing), o.Store)
 	}
 	return obstacle{}
+}
+
+// lastAffected returns the last millisecond of the last window that needs a record with some event time.
+func lastAffected(w *plan.Windows, time int64) int64 {
+	return w.Reach(time) + max(0, w.AfterMS, w.BeforeMS)
 }
 
 // keepsClosedMS returns for how long a store keeps closed windows for queries.
@@ -178,9 +182,8 @@ func (c *comparison) missingUntil(o *ManifestOperator) int64 {
 
 // closedUntil returns the end of the last window that an existing store has closed in all partitions with open windows.
 // If no partition has any, the one that is furthest ahead counts.
-func (c *comparison) closedUntil(was *ManifestStore) int64 {
-	commits := c.history.Commits
-	if !c.old.hasWindows(was) {
+func (d *Description) closedUntil(was *ManifestStore, commits Commits) int64 {
+	if !d.hasWindows(was) {
 		return commits.reached(was.Sources)
 	}
 	furthest := int64(plan.NoTime)

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -165,6 +166,27 @@ func (s *Succession) LeaveOutTruncated(lost map[string][]Truncation) (affected [
 		s.new.put(e)
 	}
 	return affected
+}
+
+// AbandonedWindows describes the open and future windows that would get no result if the app had to reread inputs that have lost
+// some records. commits are the app's offsets before the reset or the restore.
+func (d *Description) AbandonedWindows(lost map[string][]Truncation, commits Commits) (losses []string) {
+	for _, o := range d.storeOperators() {
+		store := find(d.Stores, o.Store)
+		if store.Permanent || !d.hasWindows(store) {
+			continue
+		}
+		missing := d.latestMissing(o, lost)
+		if missing != plan.NoTime && (areSessions(o.Windows) || lastAffected(o.Windows, missing) >= d.closedUntil(store, commits)) {
+			losses = append(losses, fmt.Sprintf("an input of operator %q has lost its oldest records, so %s", o.Name, leftOut(o.Windows, missing)))
+		}
+	}
+	return losses
+}
+
+// leftOut says which windows are left out if records are missing up to a time.
+func leftOut(w *plan.Windows, missing int64) string {
+	return "all windows that begin at or before " + plan.TimeText(w.PartialUntil(missing)) + " get no further result, even if they are still open or haven't begun"
 }
 
 // latestMissing returns the latest event time at which a windowed operator may miss a record, or plan.NoTime. It misses

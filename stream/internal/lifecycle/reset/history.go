@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -18,11 +19,14 @@ import (
 // findInexact fills in [report.Reset.Inexact].
 func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic, committed plantopic.Offsets) error {
 	if r.manifest == nil {
-		r.findLostSinceReset()
 		return nil
 	}
 	var reread []string
+	starts := plan.Offsets{}
 	for _, in := range r.report.Inputs {
+		if len(in.Feeds) > 0 {
+			starts[in.Topic] = append(starts[in.Topic], in.To)
+		}
 		mayBeForgotten := in.From < 0 && !r.manifest.Continues(in.Topic) // the app may have read it, but its offset has expired
 		if len(in.Feeds) > 0 || in.To < in.From || mayBeForgotten {
 			reread = append(reread, in.Topic)
@@ -58,6 +62,8 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 		r.report.Inexact = append(r.report.Inexact, describeGaps(gaps))
 	}
 	r.findLastCopies(all, topics)
+	lost := r.offsets.ByTopic().Truncations(starts, nil)
+	r.report.Inexact = append(r.report.Inexact, r.manifest.AbandonedWindows(lost, committed.ByTopic())...)
 	return ctx.Err()
 }
 
@@ -111,12 +117,15 @@ func timelineAfterReset(last checkpoint.Commit, topic *client.Topic, start int64
 		readUntil = max(readUntil, last.Offset)
 	}
 	timeline.Gap = checkpoint.Gap{}
-	if fedState && (start > 0 || last.Checkpoint.Provenance.Cut) {
+	if isComplete := start == 0 && !last.Checkpoint.Provenance.Cut; isComplete {
+		timeline.First = 0
+	} else if fedState {
 		timeline.Gap = timeline.Before(start, timeline.End().Time)
 	}
 	if fedState && start > readUntil {
 		timeline.Gap.Kind = checkpoint.AtStart
 		timeline.Gap.Unknown = time.Now().UnixMilli()
 	}
+	timeline.Seek(start)
 	return timeline
 }

@@ -53,15 +53,3 @@ func (r *reset) findLastCopies(gaps []deploy.Gap, topics map[string]*client.Topi
 		}
 	}
 }
-
-// findLostSinceReset adds to [report.Reset.Inexact] if retention has overtaken an earlier reset before the app could start.
-func (r *reset) findLostSinceReset() {
-	if r.lastingFormats == nil || len(r.lastingFormats.WrittenRows()) == 0 {
-		return
-	}
-	for _, in := range r.report.Inputs {
-		if len(in.Feeds) > 0 && in.From >= 0 && in.To > in.From {
-			r.report.Inexact = append(r.report.Inexact, offline.LastCopy("a keyed output", in.Topic))
-		}
-	}
-}

@@ -62,9 +62,6 @@ func (r *reset) checkRisks(ctx context.Context, committed plantopic.Offsets) err
 		return fmt.Errorf("an unfinished %s may have written only a part of the topics %s, which a reset keeps: run %s again; or, %s",
 			u.Kind, strings.Join(u.Filled, ", "), u.Command, remedy(false, committed))
 	}
-	if r.manifest == nil && len(r.report.Inexact) > 0 && !r.cfg.AcceptLostRecords {
-		return fmt.Errorf("%s: %s", r.report.Inexact[0], remedy(false, committed))
-	}
 	if r.manifest == nil || r.cfg.AcceptLostRecords {
 		return nil
 	}

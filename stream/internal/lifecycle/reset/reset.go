@@ -197,6 +197,11 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 			input.Feeds = state[p.Topic]
 			input.Resized = r.isResized(topic, previous)
 			input.Cut = previous.Checkpoint.Provenance.Cut
+			isRepeated := r.manifest == nil && previous.Checkpoint.Reset.FedState && previous.Checkpoint.IsFor(topic.ID)
+			if isRepeated && !r.cfg.AcceptLostRecords {
+				// Only the next program can tell whether it needs the records that have expired since the last reset.
+				targets[p] = min(targets[p], previous.Offset)
+			}
 			next = rewoundCommit(previous, topic, targets[p], len(input.Feeds) > 0)
 			next.Checkpoint.Task.Rewound = max(rolledUpUntil, previous.Checkpoint.Task.Rewound)
 		}

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // planCorrections records in an app's present manifest which keyed outputs it will correct after the restore.
@@ -63,6 +66,22 @@ func (r *restore) lowersRows(m *deploy.Manifest, o deploy.KeyedOutput, input str
 	gaps := m.Gaps(map[string]deploy.Loss{input: {Beginning: true}})
 	keepsWindows := o.HasWindows && slices.Contains(r.expired, input) && !slices.ContainsFunc(gaps, func(gap deploy.Gap) bool { return gap.Operator == o.Operator })
 	return slices.Contains(r.incomplete, input) && !keepsWindows
+}
+
+// checkOpenWindows names the open windows that an app will leave out after the restore. It returns them as an error if the user
+// has yet to accept the loss of their records.
+func (r *restore) checkOpenWindows(ctx context.Context, a *app) error {
+	starts, err := plantopic.ListOffsets(ctx, r.Client, r.expired, client.EarliestOffset)
+	if err != nil {
+		return err
+	}
+	commits := r.present[a.ID].decoded.ByTopic()
+	losses := a.plan().AbandonedWindows(commits.Truncations(starts, nil), commits)
+	if len(losses) > 0 && !r.AcceptLostRecords {
+		return errors.New(strings.Join(losses, "; "))
+	}
+	r.report.Warnings = append(r.report.Warnings, losses...)
+	return nil
 }
 
 // callers names the operators that will repeat their calls.

@@ -77,7 +77,7 @@ func (r *restore) prepare(ctx context.Context) error {
 		refusals = append(refusals, r.prepareTopic(ctx, t))
 	}
 	for _, a := range r.apps {
-		refusals = append(refusals, r.planCorrections(ctx, a))
+		refusals = append(refusals, r.planCorrections(ctx, a), r.checkOpenWindows(ctx, a))
 		r.findDeleted(a)
 	}
 	return errors.Join(refusals...)

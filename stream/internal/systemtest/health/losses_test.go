@@ -7,10 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -173,4 +176,48 @@ func TestDeletionsThatCompactionMayHaveRemoved(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A record from next month has been deleted before the reset, so the app can't read it again with a corrected time.
+func TestWindowsThatAResetLeavesOut(t *testing.T) {
+	inVirtualTime(t, func(r *rig) {
+		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute)).Count("counts")
+		r.must(r.client.AlterConfigs(r.ctx, client.TopicResource("in"), map[string]string{"message.timestamp.after.max.ms": "9999999999"}))
+		r.write("in", 1, func(int) plan.Record {
+			return inPartition(0, plan.Record{Key: []byte("k"), Value: []byte("v"), Timestamp: time.Now().Add(20 * 24 * time.Hour).UnixMilli()})
+		})
+		r.feed("in", 10, 10*second, plain)
+		run := func(check func()) {
+			r.cfg.Metrics = prometheus.NewRegistry()
+			ctx, stop := context.WithCancel(r.ctx)
+			built, err := r.Build()
+			r.must(err)
+			app, err := stream.New(built, r.cfg)
+			r.must(err)
+			r.apps = []*stream.App{app}
+			stopped := make(chan error)
+			go func() { stopped <- app.Run(ctx) }()
+			defer func() {
+				stop()
+				r.must(<-stopped)
+			}()
+			check()
+		}
+		reset := func() error {
+			_, err := admin.Reset(r.ctx, r.cfg, admin.ResetOptions{})
+			return err
+		}
+		run(func() { r.sleep(5 * second) })
+		r.must(r.client.DeleteRecords(r.ctx, map[client.Partition]int64{{Topic: "in"}: 1}))
+		r.cfg.AcceptLostRecords = true
+		r.must(reset())
+		run(func() {
+			r.within("the problem", 2*minute, func() bool { return r.has("skipped-windows counts", "2000-01-21") })
+		})
+
+		r.must(reset())
+		run(func() {
+			r.always("the second reset has ended the problem", 70*second, func() bool { return !r.has("skipped-windows", "") })
+		})
+	})
 }

@@ -120,6 +120,8 @@ func TestRepeatedResetRemembersWhatAMoveHasCut(t *testing.T) {
 	old.expectHours("first", 0, "0:1")
 	c := newCluster(t).create(1, out.Name)
 	c.restore(old.save(admin.SaveOptions{Retire: true}))
+	c.wantError(c.tryReset(0), "get no further result")
+	c.config.AcceptLostRecords = true
 	for steps := 1; steps < 8; steps++ {
 		if err := c.tryReset(steps); !errors.Is(err, context.Canceled) {
 			t.Fatalf("after %d steps: %v", steps, err)

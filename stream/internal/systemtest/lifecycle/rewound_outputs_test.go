@@ -269,6 +269,49 @@ func TestCompactionOvertakesAReset(t *testing.T) {
 	c.run(byLetter())
 }
 
+func TestRewindAsksBeforeItAbandonsOpenWindows(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.sendMinutes(0, 10)
+	c.run(hoursOf("all"))
+	savepoint := c.save(admin.SaveOptions{})
+	c.sendMinutes(0, 70)
+	lost := c.inputEnds()
+	c.sendMinutes(0, 80)
+	c.run(hoursOf("all"))
+	c.must(c.client.DeleteRecords(c.Context(), lost))
+	const loss = "all windows that begin at or before 1970-01-01T01:10:00Z get no further result"
+	c.wantError(c.tryRestore(savepoint), loss)
+	c.wantError(c.tryReset(0), loss)
+
+	c.config.AcceptLostRecords = true
+	c.reset()
+	c.sendMinutes(0, 90, 130)
+	c.run(hoursOf("all"))
+	c.expectRows("all0=1 all1=2 all2=1")
+}
+
+func TestSecondResetLeavesExpiredRecordsToTheNextStart(t *testing.T) {
+	t.Parallel()
+	resetTwice := func(program *topology.Topology) *cluster {
+		c := newCluster(t).create(1, in.Name, out.Name)
+		c.sendMinutes(0, 10)
+		lost := c.inputEnds()
+		c.sendMinutes(0, 20, 70)
+		c.run(program)
+		c.reset()
+		c.must(c.client.DeleteRecords(c.Context(), lost))
+		c.reset()
+		return c
+	}
+	c := resetTwice(hoursOf("all"))
+	c.run(hoursOf("all"))
+	c.expectRows("all0=2 all1=1")
+
+	c = resetTwice(byLetter())
+	c.wantError(c.try(byLetter()), "--accept-lost-records")
+}
+
 func TestRepeatingCallsNeedsConsent(t *testing.T) {
 	t.Parallel()
 	mails := func() *topology.Topology {
