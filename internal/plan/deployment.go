@@ -181,6 +181,8 @@ type DeployedContext interface {
 	Deployment() *Deployment
 	// Began returns a store's entry in [Deployment.Began], or a later time if the task has since had to skip input.
 	Began(store string) (time int64, found bool)
+	// ExpiredUntil returns the deadline up to which a table's rows had been removed at the last commit, or NoTime.
+	ExpiredUntil(store string) int64
 	// NoteTime says that the current input record counts at an event time that [Context.Advance] didn't receive. A later deploy
 	// then knows which windows need the record.
 	NoteTime(time int64)

@@ -25,6 +25,18 @@ func (i *Instance) TrackExpiry(n *graph.Node) *ExpiryPosition {
 // Removed records that a row's timer has fired.
 func (p *ExpiryPosition) Removed(deadline int64) { p.reached = max(p.reached, deadline) }
 
+// Timer returns the stamp for the removal of a row. After a deploy has shortened the TTL, a deadline can precede the
+// committed position. Such rows are removed at that position, because the operators downstream have already passed their deadlines.
+func (p *ExpiryPosition) Timer(deadline int64) plan.Stamp {
+	n := p.node.Node
+	if p.time.deployed != nil {
+		if reached := p.time.deployed.ExpiredUntil(n.Store.Name); deadline < reached {
+			return p.time.Timer(n, reached, deadline)
+		}
+	}
+	return p.time.Timer(n, deadline-1, 0)
+}
+
 // Flushed records the earliest deadline that is left at a flush, or [Never].
 func (p *ExpiryPosition) Flushed(next int64) {
 	watermark := p.node.bounds.clamp(p.time.whole.out.Time)

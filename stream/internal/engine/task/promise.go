@@ -120,6 +120,9 @@ func (t *Task) closedWindows() (closed checkpoint.ClosedWindows) {
 	return closed
 }
 
+// ExpiredUntil implements plan.DeployedContext.
+func (c taskContext) ExpiredUntil(store string) int64 { return c.t.committed.Closed.Of(store) }
+
 // owesClosedWindows reports whether the task has to commit just to record that empty windows have closed. Only
 // rebuilds need to know, so the commit can wait a few seconds. Without it, a rebuild that puts records into these
 // windows would treat them as still open, and they would be emitted as new results.

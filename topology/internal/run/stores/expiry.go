@@ -175,11 +175,12 @@ func (x *expiry) Fire() error {
 		return err
 	case !e.Present:
 	case e.Timestamp <= timestamp:
-		if !x.ttl.Wall {
-			c.I.Stamp = c.I.Time.WithKey(c.I.Time.Timer(x.node, timestamp+x.ttl.MS-1, 0), e.Raw)
-		}
+		deadline := timestamp + x.ttl.MS
 		if x.position != nil {
-			x.position.Removed(timestamp + x.ttl.MS)
+			c.I.Stamp = c.I.Time.WithKey(x.position.Timer(deadline), e.Raw)
+			x.position.Removed(deadline)
+		} else if !x.ttl.Wall {
+			c.I.Stamp = c.I.Time.WithKey(c.I.Time.Timer(x.node, deadline-1, 0), e.Raw)
 		}
 		c.Remove(e, e.Timestamp+x.ttl.MS)
 	default:
