@@ -27,7 +27,7 @@ func returnsAtRandom(m memoryLife, _ int) bool { return m.oneIn(4) }
 // Each of these seeds has failed once.
 func TestFoundEdits(t *testing.T) {
 	slow.Test(t)
-	runInMemory(t, []uint64{93013, 93036, 94028, 200098, 200106, 300206, 300326, 500022}, returnsAtRandom)
+	runInMemory(t, []uint64{1262, 1329, 1340, 93013, 93036, 94028, 200098, 200106, 300206, 300326, 500022}, returnsAtRandom)
 	runInMemory(t, []uint64{6598}, returnsTwice)
 }
 
@@ -233,6 +233,13 @@ func (m memoryLife) deploy(p *proposal, facts generate.Facts) {
 		m.note(refusedForDueResults)
 	}
 	if owesResults || says(err, "--drain") { // the driver's commit leaves the records and timers that wait for a quiet partition
+		m.finishInput()
+		err = m.driver.Deploy(next.Build(""))
+	}
+	// An added input can be ahead of the join's old ones. Their results then fall due only if the previous program keeps running.
+	if load.AddsOrder() && m.owesResults(err, load.MayOwe()) {
+		m.append(load.writes[before:])
+		before = len(load.writes)
 		m.finishInput()
 		err = m.driver.Deploy(next.Build(""))
 	}

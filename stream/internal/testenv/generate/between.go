@@ -54,6 +54,19 @@ func (b bounds) allow(all, required []model.Record) {
 	}
 }
 
+// include widens the bounds so that they admit the results of another run.
+func (b *bounds) include(run bag) {
+	for r := range b.least {
+		b.least[r] = min(b.least[r], run[r])
+	}
+	for r, n := range run {
+		b.most[r] = max(b.most[r], n)
+	}
+	b.alternatives = slices.DeleteFunc(b.alternatives, func(pair [2]model.Record) bool {
+		return run[pair[0]] == b.least[pair[0]] && run[pair[1]] == b.least[pair[1]]
+	})
+}
+
 // checkMost returns an error if a stream has a record too often.
 func (b bounds) checkMost(got bag) error {
 	for r, n := range got {

@@ -80,7 +80,7 @@ func (e Expected) CompareSoFar(read func(step int) []plan.Record) error {
 		if err != nil {
 			return err
 		}
-		if err := e.bounds(id, from).checkMost(bagOf(written)); err != nil {
+		if err := e.checkBounds(id, from, bagOf(written), bounds.checkMost); err != nil {
 			return fmt.Errorf("step %d: %w", id, err)
 		}
 	}
@@ -88,8 +88,9 @@ func (e Expected) CompareSoFar(read func(step int) []plan.Record) error {
 }
 
 func (e Expected) compareStream(id int, from shape, written []model.Record) error {
-	if !slices.Equal(e.early.Emitted[id], e.late.Emitted[id]) || !slices.Equal(e.early.most[id], e.late.most[id]) {
-		return e.bounds(id, from).check(bagOf(written))
+	runsDiffer := !slices.Equal(e.early.Emitted[id], e.late.Emitted[id]) || !slices.Equal(e.early.most[id], e.late.most[id])
+	if runsDiffer || len(e.handedOver(id, from)) > 0 {
+		return e.checkBounds(id, from, bagOf(written), bounds.check)
 	}
 	stream := shape{kind: aStream, inOrder: from.kind == aStream && from.inOrder}
 	got := byKeys(written, stream)
@@ -127,8 +128,42 @@ func compareKeys(got, want map[string][]model.Record, mayDiffer func(key string)
 	return nil
 }
 
+// checkBounds checks a stream against the early and the late run. If that fails, it also tries the cutovers in between, which
+// takes much longer. They can have results of their own: a rebuilt outer join emits the pairs that it owes at the cutover, so a
+// lookup downstream sees the rows of that moment.
+func (e Expected) checkBounds(id int, from shape, got bag, check func(bounds, bag) error) error {
+	b := e.bounds(id, from)
+	if check(b, got) == nil {
+		return nil
+	}
+	for _, deploys := range e.c.cutoversDuringLoad() {
+		b.include(bagOf(asEvents(model.RunDeploys(deploys, e.c.Program, e.c.Events()).Emitted[id], from)))
+	}
+	return check(b, got)
+}
+
+// handedOver returns the results that became final while a deploy under load was giving their output to another operator. The two
+// operators close their windows independently, as the plan says. So each of these results can come from both, or from neither.
+func (e Expected) handedOver(id int, from shape) (results []model.Record) {
+	for i, late := range e.c.latest {
+		if !e.c.replacesFinalResults(i, id) {
+			continue
+		}
+		for cause, caused := range e.late.byCause(id, from) {
+			if e.c.Deploys[i].At <= cause.At && cause.At <= late.At {
+				results = append(results, caused...)
+			}
+		}
+	}
+	return results
+}
+
 func (e Expected) bounds(id int, from shape) bounds {
 	b := boundsOf(e.early.byCause(id, from), e.late.byCause(id, from))
+	for _, r := range e.handedOver(id, from) {
+		b.least[r]--
+		b.most[r]++
+	}
 	b.allow(asEvents(e.early.most[id], from), asEvents(e.early.Emitted[id], from))
 	if !slices.Equal(e.early.most[id], e.late.most[id]) {
 		b.allow(asEvents(e.late.most[id], from), asEvents(e.late.Emitted[id], from))

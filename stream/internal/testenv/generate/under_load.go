@@ -42,6 +42,43 @@ func (c Case) UnderLoad(early Prediction, after Facts) (LoadedDeploy, bool) {
 	return d, true
 }
 
+// cutoversDuringLoad returns the case's deploys once for each time during a load at which one of them can cut over.
+func (c Case) cutoversDuringLoad() (all [][]model.Deploy) {
+	for i, late := range c.latest {
+		replayed := model.Turns(c.Program, late.Replayed)
+		d := c.Deploys[i]
+		for _, turn := range model.Turns(c.Program, c.Events()) {
+			if turn.At <= d.At || turn.At >= late.At {
+				continue
+			}
+			d = late
+			d.At = turn.At
+			d.Replayed = nil
+			for _, earlier := range replayed {
+				if earlier.At <= d.At {
+					d.Replayed = append(d.Replayed, earlier.Event)
+				}
+			}
+			all = append(all, slices.Concat(c.Deploys[:i], []model.Deploy{d}, c.Deploys[i+1:]))
+		}
+	}
+	return all
+}
+
+// replacesFinalResults reports whether the ith deploy removes a step whose final results reach an output, and rebuilds a new one for it.
+func (c Case) replacesFinalResults(i, output int) bool {
+	old := graphOf(c.Deploys[i].From)
+	next := graphOf(c.Program)
+	if i+1 < len(c.Deploys) {
+		next = graphOf(c.Deploys[i+1].From)
+	}
+	isRemoved := func(id int) bool { return old.isFinal(id) && !next.has(id) }
+	isSuccessor := func(id int) bool {
+		return next.isFinal(id) && !old.has(id) && c.Deploys[i].Actions[id] == model.Rebuild
+	}
+	return slices.ContainsFunc(old.upstream(output), isRemoved) && slices.ContainsFunc(next.upstream(output), isSuccessor)
+}
+
 // Result returns the case after the deploy. outOfOrder says whether the app has counted records as out of order. isKnown is
 // false if the model can't tell what some stores contain, so that the app must be reset before it is edited again.
 func (d LoadedDeploy) Result(outOfOrder bool) (next Case, isKnown bool) {
