@@ -74,7 +74,7 @@ func (t *Tracker) readFlow(ctx context.Context) error {
 	}
 	if topics[name] == nil {
 		t.version = planVersion{}
-		return t.flowWithoutPlan(ctx)
+		return fmt.Errorf("%w: %q has not run on this cluster yet: check Config.AppID, or start the app", ErrNoApp, t.app)
 	}
 	now := planVersion{id: topics[name].ID}
 	now.end, err = t.client.ListOffset(ctx, client.Partition{Topic: name}, client.LatestOffset)
@@ -90,22 +90,6 @@ func (t *Tracker) readFlow(ctx context.Context) error {
 	}
 	t.flow = manifest.Flow()
 	t.version = now
-	return nil
-}
-
-// flowWithoutPlan finds the inputs of an app that has no stores, repartitions or sinks, and therefore writes no plan.
-func (t *Tracker) flowWithoutPlan(ctx context.Context) error {
-	committed, err := t.client.CommittedSoFar(ctx, t.app, nil)
-	if err != nil {
-		return err
-	}
-	if !plantopic.HasCheckpoint(committed) {
-		return fmt.Errorf("%w: %q has not run on this cluster yet: check Config.AppID, or start the app", ErrNoApp, t.app)
-	}
-	t.flow = deploy.Flow{}
-	for p := range committed {
-		t.flow[p.Topic] = nil
-	}
 	return nil
 }
 
