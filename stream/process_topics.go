@@ -91,7 +91,7 @@ func (a *App) newTopicParts(c *client.Client, snapshots *poller.Poller) topicPar
 
 	resuming := positions.Config{
 		App: cfg.AppID, Client: c, Monitor: m, Topics: t.topics, IDs: t.topicIDs, Lineages: t.lineages, Startup: t.startup,
-		CheckOffsets: t.deployer.History().CheckOffsets, TombstoneRetention: t.creator.TombstoneRetention,
+		CheckOffsets: t.deployer.Checker().CheckOffsets, TombstoneRetention: t.creator.TombstoneRetention,
 		Follower: a.follower, Now: cfg.tuning().Now, AcceptLostRecords: cfg.AcceptLostRecords,
 	}
 	t.fingerprints = positions.NewFingerprints(resuming)

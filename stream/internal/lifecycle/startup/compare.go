@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
@@ -22,8 +24,6 @@ import (
 // Checker decides whether a program may take over an app. It changes nothing in the cluster.
 type Checker struct {
 	*env
-	history  *History
-	keys     *keyCheck
 	verifier *verifier
 
 	// atStart is what [Deployer.Prepare] has found. It doesn't change afterwards.
@@ -32,11 +32,8 @@ type Checker struct {
 
 // NewChecker returns a Checker for a program that isn't going to start. A starting process uses [Deployer.Checker].
 func NewChecker(cfg Config) *Checker {
-	return newChecker(newEnv(cfg))
-}
-
-func newChecker(e *env) *Checker {
-	return &Checker{env: e, history: &History{e}, keys: &keyCheck{e}, verifier: newVerifier(e), atStart: verdict{compared: &deploy.Comparison{}}}
+	e := newEnv(cfg)
+	return &Checker{env: e, verifier: &verifier{env: e, reading: semaphore.NewWeighted(1)}, atStart: verdict{compared: &deploy.Comparison{}}}
 }
 
 // Compare compares the plan with the one that the app ran last, as Prepare would. It changes nothing.
@@ -62,7 +59,7 @@ func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	if err := catalog.Compare(ctx, c.client, compared); err != nil {
 		return nil, err
 	}
-	return compared, c.history.compareHistory(ctx, compared, v.commits)
+	return compared, c.compareHistory(ctx, compared, v.commits)
 }
 
 // compareAtStart returns an error if the program must not start.
@@ -70,7 +67,7 @@ func (c *Checker) compareAtStart(ctx context.Context) (v verdict, err error) {
 	if err := c.layOutAsRecorded(ctx); err != nil {
 		return v, err
 	}
-	if err := c.history.checkHistory(ctx); err != nil {
+	if err := c.checkHistory(ctx); err != nil {
 		return v, err
 	}
 	c.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
@@ -169,8 +166,6 @@ type verdict struct {
 	// encoded is the manifest to write, which equals the record's if nothing has changed.
 	encoded    []byte
 	deployment *plan.Deployment
-	// needsAllOf is [plan.Deployment.NeedsAllOf].
-	needsAllOf []string
 }
 
 // judge compares the plan with the app that v describes, and completes v. It returns an error if the program must not run, and
@@ -207,21 +202,13 @@ func (c *Checker) judge(ctx context.Context, v *verdict, at stage) (err error) {
 			return err
 		}
 	}
-	if !c.cfg.AcceptLostRecords {
-		v.needsAllOf = v.manifest.NeedsAllOf(v.commits.LacksRecordsOf)
-	}
-	err = v.deriveFromManifest()
+	v.deployment = v.manifest.Deployment()
 	if f := c.cfg.Follower; f != nil {
 		v.deployment.NeedsAllOf = v.manifest.NeedsAllOf(f.Rebuild().AcceptsLossIn)
 		f.Rebuild().Seeds.AddTo(v.deployment)
+	} else if !c.cfg.AcceptLostRecords {
+		v.deployment.NeedsAllOf = v.manifest.NeedsAllOf(v.commits.LacksRecordsOf)
 	}
-	return err
-}
-
-// deriveFromManifest sets the fields that follow from v.manifest.
-func (v *verdict) deriveFromManifest() (err error) {
-	v.deployment = v.manifest.Deployment()
-	v.deployment.NeedsAllOf = v.needsAllOf
 	v.encoded, err = v.manifest.Encode()
 	return err
 }
@@ -253,8 +240,8 @@ func (c *Checker) compare(ctx context.Context, v *verdict, at stage) error {
 	}
 	unread, err := c.unreadUpdates(ctx, v.compared.Rebuild)
 	v.compared.Amend(unread)
-	v.compared.Amend(c.keys.unhashedKeys(ctx, v.compared.Differences))
-	v.compared.Amend(c.keys.misplacedKeys(ctx, v.commits, v.compared.Rebuild))
+	v.compared.Amend(c.unhashedKeys(ctx, v.compared.Differences))
+	v.compared.Amend(c.misplacedKeys(ctx, v.commits, v.compared.Rebuild))
 	return err
 }
 

@@ -20,18 +20,18 @@ var ErrOffsetsForgotten = errors.New("the cluster has deleted the app's committe
 // Every task without offsets checks the whole app's state. If each checked only its own stores, a stateless task
 // could start and commit. The app would then have offsets again, and the other tasks would mistake their inputs for
 // new ones.
-func (h *History) CheckOffsets(ctx context.Context) error {
-	if none, err := h.hasNoOffsets(ctx, h.client.CommittedSoFar); err != nil || !none {
+func (c *Checker) CheckOffsets(ctx context.Context) error {
+	if none, err := c.hasNoOffsets(ctx, c.client.CommittedSoFar); err != nil || !none {
 		return err
 	}
-	refusal := h.checkNeverCommitted(ctx)
+	refusal := c.checkNeverCommitted(ctx)
 	if !errors.Is(refusal, ErrOffsetsForgotten) {
 		return refusal
 	}
 	// A new app may have made its first commit in the meantime, so look again. CommittedSoFar answers at once.
 	// CommittedOffsets comes last because it waits for open transactions, and a running app almost always has one.
-	for _, lookUp := range []offsetLookup{h.client.CommittedSoFar, h.client.CommittedOffsets} {
-		if none, err := h.hasNoOffsets(ctx, lookUp); err != nil || !none {
+	for _, lookUp := range []offsetLookup{c.client.CommittedSoFar, c.client.CommittedOffsets} {
+		if none, err := c.hasNoOffsets(ctx, lookUp); err != nil || !none {
 			return err
 		}
 	}
@@ -39,19 +39,19 @@ func (h *History) CheckOffsets(ctx context.Context) error {
 }
 
 // checkNeverCommitted returns [ErrOffsetsForgotten] with a remedy if it finds proof that the app has committed offsets.
-func (h *History) checkNeverCommitted(ctx context.Context) error {
-	changelogs := h.guardedChangelogs()
-	startOver := fmt.Sprintf("start the app over with `leat app reset %s`", h.app)
-	inputs, _, _ := h.topics.Plan().Topics(h.app)
-	inputs = slices.DeleteFunc(inputs, h.topics.Internal)
-	consumed, isAnyRecreated, err := plantopic.FirstConsumed(ctx, h.client, h.app, inputs)
+func (c *Checker) checkNeverCommitted(ctx context.Context) error {
+	changelogs := c.guardedChangelogs()
+	startOver := fmt.Sprintf("start the app over with `leat app reset %s`", c.app)
+	inputs, _, _ := c.topics.Plan().Topics(c.app)
+	inputs = slices.DeleteFunc(inputs, c.topics.Internal)
+	consumed, isAnyRecreated, err := plantopic.FirstConsumed(ctx, c.client, c.app, inputs)
 	if err != nil {
 		return err
 	}
 	// Existing state normally proves that the app has committed offsets. But if an input was recreated, its offsets may
 	// rightly have been deleted with it. The input's mark shows that until the app has committed in the new topic.
-	if len(changelogs) > 0 && !isAnyRecreated && !h.inputChanged() {
-		written, err := plantopic.FirstWritten(ctx, h.client, h.app, changelogs)
+	if len(changelogs) > 0 && !isAnyRecreated && !c.inputChanged() {
+		written, err := plantopic.FirstWritten(ctx, c.client, c.app, changelogs)
 		if err != nil {
 			return err
 		}
@@ -65,8 +65,8 @@ func (h *History) checkNeverCommitted(ctx context.Context) error {
 	if len(changelogs) > 0 {
 		return fmt.Errorf("%w: the app has read topic %s before: %s", ErrOffsetsForgotten, consumed, startOver)
 	}
-	remedy := fmt.Sprintf("choose where it continues with `leat app reset %s --to TIME`, or leave out --to to process all input again", h.app)
-	life, err := plantopic.ReadLife(ctx, h.client, h.app)
+	remedy := fmt.Sprintf("choose where it continues with `leat app reset %s --to TIME`, or leave out --to to process all input again", c.app)
+	life, err := plantopic.ReadLife(ctx, c.client, c.app)
 	if err != nil {
 		return err
 	}
@@ -78,8 +78,8 @@ func (h *History) checkNeverCommitted(ctx context.Context) error {
 
 // guardedChangelogs returns the changelogs whose records are always committed together with offsets. It excludes
 // permanent stores, whose records can predate the app.
-func (h *History) guardedChangelogs() (changelogs []string) {
-	for _, s := range h.topics.Manifest().Stores {
+func (c *Checker) guardedChangelogs() (changelogs []string) {
+	for _, s := range c.topics.Manifest().Stores {
 		if s.Changelog != "" && !s.Permanent {
 			changelogs = append(changelogs, s.Changelog)
 		}
@@ -88,9 +88,9 @@ func (h *History) guardedChangelogs() (changelogs []string) {
 }
 
 // inputChanged reports whether a topic that the app reads was deleted and created again since the last start. Its offsets may be deleted with it.
-func (h *History) inputChanged() bool {
-	read, _, _ := h.topics.Plan().Topics(h.app)
-	return slices.ContainsFunc(read, h.ids.Changed)
+func (c *Checker) inputChanged() bool {
+	read, _, _ := c.topics.Plan().Topics(c.app)
+	return slices.ContainsFunc(read, c.ids.Changed)
 }
 
 // offsetLookup returns the committed offsets of a group.
@@ -98,11 +98,11 @@ type offsetLookup func(ctx context.Context, group string, partitions []client.Pa
 
 // hasNoOffsets reports whether no task has a committed offset. It ignores sinks, which may have committed after the
 // tasks' offsets were lost.
-func (h *History) hasNoOffsets(ctx context.Context, lookUp offsetLookup) (bool, error) {
-	all, err := lookUp(ctx, h.app, nil)
-	for _, sub := range h.topics.Plan().SubTopologies {
+func (c *Checker) hasNoOffsets(ctx context.Context, lookUp offsetLookup) (bool, error) {
+	all, err := lookUp(ctx, c.app, nil)
+	for _, sub := range c.topics.Plan().SubTopologies {
 		for _, s := range sub.Sinks {
-			maps.DeleteFunc(all, func(p client.Partition, _ client.Offset) bool { return s.Target != nil && p.Topic == s.FullName(h.app) })
+			maps.DeleteFunc(all, func(p client.Partition, _ client.Offset) bool { return s.Target != nil && p.Topic == s.FullName(c.app) })
 		}
 	}
 	return len(all) == 0, err

@@ -13,41 +13,37 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// History detects committed offsets that no longer match the app's state, because they have expired or another program
-// has set them. It changes nothing in the cluster, and is safe for concurrent use.
-type History struct {
-	*env
-}
+// Committed offsets stop matching the app's state if another program sets them, or if they expire (see forgotten.go).
 
 // checkHistory returns an error unless the app's state is consistent with its committed offsets.
-func (h *History) checkHistory(ctx context.Context) error {
-	if err := plantopic.CheckHistory(ctx, h.client, h.topics.Manifest()); err != nil {
+func (c *Checker) checkHistory(ctx context.Context) error {
+	if err := plantopic.CheckHistory(ctx, c.client, c.topics.Manifest()); err != nil {
 		return err
 	}
-	return h.checkSetByOthers(ctx)
+	return c.checkSetByOthers(ctx)
 }
 
 // checkSetByOthers returns an error if another program, such as kafka-consumer-groups.sh, has replaced any offset of an
 // input that feeds a store. Setting offsets is allowed while the stores are still empty.
-func (h *History) checkSetByOthers(ctx context.Context) error {
-	if h.cfg.AcceptLostRecords {
+func (c *Checker) checkSetByOthers(ctx context.Context) error {
+	if c.cfg.AcceptLostRecords {
 		return nil
 	}
-	committed, err := plantopic.ReadOffsets(ctx, h.client, h.app)
+	committed, err := plantopic.ReadOffsets(ctx, c.client, c.app)
 	if err != nil {
 		return err
 	}
-	mine := h.topics.Manifest()
+	mine := c.topics.Manifest()
 	feeds := mine.StateByInput(nil)
 	for _, input := range mine.Topics {
 		topic := input.Topic
 		if input.Role != "source" || !committed.HasForeign(topic) {
 			continue
 		}
-		if err := h.checkKeptInput(ctx, topic); err != nil {
+		if err := c.checkKeptInput(ctx, topic); err != nil {
 			return err
 		}
-		replaced, err := h.offsetReplaced(ctx, recomputableChangelogs(mine, feeds[topic]))
+		replaced, err := c.offsetReplaced(ctx, recomputableChangelogs(mine, feeds[topic]))
 		if err != nil {
 			return err
 		}
@@ -56,7 +52,7 @@ func (h *History) checkSetByOthers(ctx context.Context) error {
 				What: fmt.Sprintf("another program has set the offsets of topic %s, which feeds the state of %q, "+
 					"so records could count twice or not at all", topic, feeds[topic]),
 				Do: fmt.Sprintf("start the app over with `leat app reset %s`; to continue there with the present state, start once with "+
-					"--accept-lost-records (Config.AcceptLostRecords)", h.app),
+					"--accept-lost-records (Config.AcceptLostRecords)", c.app),
 			}
 		}
 	}
@@ -81,15 +77,15 @@ func recomputableChangelogs(m *deploy.Manifest, operators []string) (changelogs 
 
 // checkKeptInput returns an error if another program's offset in a topic affects a Permanent store. A reset can't repair that,
 // because it keeps both the store and the offset.
-func (h *History) checkKeptInput(ctx context.Context, topic string) error {
+func (c *Checker) checkKeptInput(ctx context.Context, topic string) error {
 	var names, changelogs []string
-	for _, s := range h.topics.Manifest().StoresOfKeptInput(topic) {
+	for _, s := range c.topics.Manifest().StoresOfKeptInput(topic) {
 		if s.Changelog != "" {
 			names = append(names, s.Name)
 			changelogs = append(changelogs, s.Changelog)
 		}
 	}
-	if replaced, err := h.offsetReplaced(ctx, changelogs); err != nil || !replaced {
+	if replaced, err := c.offsetReplaced(ctx, changelogs); err != nil || !replaced {
 		return err
 	}
 	return &report.HistoryError{
@@ -103,14 +99,14 @@ func (h *History) checkKeptInput(ctx context.Context, topic string) error {
 }
 
 // offsetReplaced reports whether some changelogs already held state when another program set an offset.
-func (h *History) offsetReplaced(ctx context.Context, changelogs []string) (bool, error) {
-	written, err := plantopic.FirstWritten(ctx, h.client, h.app, changelogs)
+func (c *Checker) offsetReplaced(ctx context.Context, changelogs []string) (bool, error) {
+	written, err := plantopic.FirstWritten(ctx, c.client, c.app, changelogs)
 	if err != nil || written == "" {
 		return false, err
 	}
 	// Other programs can only set the offsets of a stopped app. So a running process has passed this check with the same
 	// offsets, and some of its tasks just haven't committed yet.
-	group, err := h.client.DescribeGroup(ctx, h.app)
+	group, err := c.client.DescribeGroup(ctx, c.app)
 	if err != nil {
 		return false, err
 	}
@@ -119,16 +115,16 @@ func (h *History) offsetReplaced(ctx context.Context, changelogs []string) (bool
 }
 
 // compareHistory adds a refusal to compared if no program could safely resume from the app's state and offsets.
-func (h *History) compareHistory(ctx context.Context, compared *deploy.Comparison, commits deploy.Commits) error {
-	if err := plantopic.CompareHistory(ctx, h.client, compared); err != nil || compared.Running == nil || compared.Refusal != "" {
+func (c *Checker) compareHistory(ctx context.Context, compared *deploy.Comparison, commits deploy.Commits) error {
+	if err := plantopic.CompareHistory(ctx, c.client, compared); err != nil || compared.Running == nil || compared.Refusal != "" {
 		return err
 	}
-	err := h.checkSetByOthers(ctx)
+	err := c.checkSetByOthers(ctx)
 	if err == nil {
-		err = h.CheckOffsets(ctx)
+		err = c.CheckOffsets(ctx)
 	}
 	if err == nil {
-		err = h.checkRestore(ctx, compared.Running, compared.Change, commits)
+		err = c.checkRestore(ctx, compared.Running, compared.Change, commits)
 	}
 	if _, refused := errors.AsType[*report.HistoryError](err); refused || errors.Is(err, ErrOffsetsForgotten) {
 		compared.Refuse(err.Error())

@@ -27,30 +27,25 @@ import (
 // sampleTimeout limits how long the check of the keys can delay a start.
 const sampleTimeout = 15 * time.Second
 
-// keyCheck samples the keys of new inputs. It keeps no state.
-type keyCheck struct {
-	*env
-}
-
 // misplacedKeys checks the inputs that the app is about to read for the first time, and reports those whose keys are
 // in the wrong partitions. If rebuild isn't nil, its inputs are checked too, from their beginning.
-func (k *keyCheck) misplacedKeys(ctx context.Context, commits deploy.Commits, rebuild *deploy.Rebuild) []deploy.Difference {
-	if k.cfg.Follower != nil { // the app has checked its rebuild's inputs
+func (e *env) misplacedKeys(ctx context.Context, commits deploy.Commits, rebuild *deploy.Rebuild) []deploy.Difference {
+	if e.cfg.Follower != nil { // the app has checked its rebuild's inputs
 		return nil
 	}
-	if found := k.misplacedKeysOf(ctx, k.topics.Plan(), commits, nil); found != nil || rebuild == nil {
+	if found := e.misplacedKeysOf(ctx, e.topics.Plan(), commits, nil); found != nil || rebuild == nil {
 		return found
 	}
-	return k.misplacedKeysOf(ctx, k.topics.Plan().ForRebuild(rebuild.Scope()), nil, rebuild.Retraced)
+	return e.misplacedKeysOf(ctx, e.topics.Plan().ForRebuild(rebuild.Scope()), nil, rebuild.Retraced)
 }
 
 // unhashedKeys returns a refusal for each difference that relies on Kafka's hash in an input whose producers don't use it.
-func (k *keyCheck) unhashedKeys(ctx context.Context, differences []deploy.Difference) (found []deploy.Difference) {
+func (e *env) unhashedKeys(ctx context.Context, differences []deploy.Difference) (found []deploy.Difference) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	for _, d := range differences {
 		input, refusal := d.NeedsKafkaHash()
-		if input != nil && k.nextKeys(ctx, plan.Source{Topic: plan.Topic{Name: input.Topic}}, input.Partitions, nil).HasMisplaced() {
+		if input != nil && e.nextKeys(ctx, plan.Source{Topic: plan.Topic{Name: input.Topic}}, input.Partitions, nil).HasMisplaced() {
 			found = append(found, refusal)
 		}
 	}
@@ -58,7 +53,7 @@ func (k *keyCheck) unhashedKeys(ctx context.Context, differences []deploy.Differ
 }
 
 // misplacedKeysOf checks one plan. The keys of an input in retraced only have to fit its original partition count.
-func (k *keyCheck) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits deploy.Commits, retraced map[string]int32) (found []deploy.Difference) {
+func (e *env) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits deploy.Commits, retraced map[string]int32) (found []deploy.Difference) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	begins := func(s plan.Source) bool { // count only tasks' commits, because a reset commits offsets too
@@ -76,13 +71,13 @@ func (k *keyCheck) misplacedKeysOf(ctx context.Context, p *plan.Physical, commit
 			}
 			partitioners := map[string]record.Partitioner{}
 			for _, s := range group {
-				isRescaled := s.ReadsEvents() && k.cfg.Lineages.IsRescaledEntity(ctx, s.Name)
+				isRescaled := s.ReadsEvents() && e.cfg.Lineages.IsRescaledEntity(ctx, s.Name)
 				if s.Internal || (isRescaled && s.FollowsLineage()) {
-					partitioners[s.FullName(k.app)] = record.KafkaHash
+					partitioners[s.FullName(e.app)] = record.KafkaHash
 					continue
 				}
-				next := k.nextKeys(ctx, s, cmp.Or(retraced[s.Name], k.topics.Layout().Partitions[s.Name]), commits[s.Name])
-				if k.topics.Plan().FeedOf(s.Name) != nil { // only Leat writes this topic, so one misplaced key proves that partitions were added
+				next := e.nextKeys(ctx, s, cmp.Or(retraced[s.Name], e.topics.Layout().Partitions[s.Name]), commits[s.Name])
+				if e.topics.Plan().FeedOf(s.Name) != nil { // only Leat writes this topic, so one misplaced key proves that partitions were added
 					isRescaled = next.MayBeResized()
 				}
 				switch by, known := next.Partitioner(); {
@@ -94,7 +89,7 @@ func (k *keyCheck) misplacedKeysOf(ctx context.Context, p *plan.Physical, commit
 					partitioners[s.Name] = record.OtherHash
 				}
 			}
-			found = append(found, k.otherPartitioners(group, partitioners)...)
+			found = append(found, e.otherPartitioners(group, partitioners)...)
 		}
 	}
 	return found
@@ -120,23 +115,23 @@ func keyedSources(sub *plan.SubTopology) (groups [][]plan.Source) {
 }
 
 // nextKeys returns a sample of the keys that a source would read next.
-func (k *keyCheck) nextKeys(ctx context.Context, s plan.Source, partitions int32, commits []checkpoint.Commit) *keys.Oldest {
+func (e *env) nextKeys(ctx context.Context, s plan.Source, partitions int32, commits []checkpoint.Commit) *keys.Oldest {
 	if partitions < 2 || (s.Start == plan.Latest && commits == nil) {
 		return keys.NewOldest(partitions)
 	}
-	if k.topics.Plan().IsOwnEvents(s.Name) || k.topics.Plan().FeedOf(s.Name) != nil { // reading a missing topic would wait for it to appear
-		if found, err := k.client.Topics(ctx, s.Name); err == nil && found[s.Name] == nil {
+	if e.topics.Plan().IsOwnEvents(s.Name) || e.topics.Plan().FeedOf(s.Name) != nil { // reading a missing topic would wait for it to appear
+		if found, err := e.client.Topics(ctx, s.Name); err == nil && found[s.Name] == nil {
 			return keys.NewOldest(partitions)
 		}
 	}
-	next, err := topics.OldestKeys(ctx, k.client, s.Name, partitions, func(p client.Partition) int64 {
+	next, err := topics.OldestKeys(ctx, e.client, s.Name, partitions, func(p client.Partition) int64 {
 		if int(p.Partition) < len(commits) {
 			return commits[p.Partition].Offset
 		}
 		return 0
 	})
 	if err != nil {
-		k.log.Info().Err(err).Str("topic", s.Name).Msg("cannot check whether the keys of the topic are in the right partitions")
+		e.log.Info().Err(err).Str("topic", s.Name).Msg("cannot check whether the keys of the topic are in the right partitions")
 	}
 	return next
 }
@@ -160,11 +155,11 @@ var partitionerNames = map[record.Partitioner]string{record.SaramaHash: "SaramaH
 // otherPartitioners returns a difference for each source that uses a non-default partitioner and disagrees with
 // another topic in its co-partitioned group. Topics that all use the same partitioner are fine, whichever it is.
 // partitioners maps topics to their partitioners, where known.
-func (k *keyCheck) otherPartitioners(group []plan.Source, partitioners map[string]record.Partitioner) (found []deploy.Difference) {
+func (e *env) otherPartitioners(group []plan.Source, partitioners map[string]record.Partitioner) (found []deploy.Difference) {
 	for _, s := range group {
 		by, known := partitioners[s.Name]
 		at := slices.IndexFunc(group, func(other plan.Source) bool {
-			its, known := partitioners[other.FullName(k.app)]
+			its, known := partitioners[other.FullName(e.app)]
 			knownToDiffer := its != by && its != record.OtherHash && by != record.OtherHash
 			return known && (its == record.KafkaHash || knownToDiffer)
 		})
@@ -174,7 +169,7 @@ func (k *keyCheck) otherPartitioners(group []plan.Source, partitioners map[strin
 		found = append(found, deploy.Difference{
 			Class: deploy.Incompatible, Operator: s.Operator,
 			What: fmt.Sprintf("the producers of topic %s use another partitioner than those of topic %s, so most records with the same key would not meet",
-				s.Name, group[at].FullName(k.app)),
+				s.Name, group[at].FullName(e.app)),
 			Choices: []deploy.Choice{deploy.Manual("add topology.PartitionedBy(topology.%s) to this From", partitionerNames[by]).To(keysMeet, deploy.KeepsData)},
 		})
 	}

@@ -76,7 +76,7 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal 
 	if err != nil {
 		return nil, err
 	}
-	if err := d.entities.recheckEntities(ctx); err != nil {
+	if err := d.checkEntities(ctx); err != nil {
 		return nil, err
 	}
 	if v.compared.Rebuild != nil {

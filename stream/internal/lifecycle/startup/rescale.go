@@ -22,7 +22,7 @@ func (d *Deployer) PrepareRescale(ctx context.Context, next *deploy.Manifest, pa
 		return err
 	}
 	d.client.ExpectTopics()
-	if err := d.entities.checkEntities(ctx); err != nil {
+	if err := d.guardEntities(ctx); err != nil {
 		return err
 	}
 	isOther := func(t client.NewTopic) bool {

@@ -61,7 +61,7 @@ func (e *env) checkRestore(ctx context.Context, old *deploy.Manifest, change *de
 // checkRestoredOffsets returns a [report.HistoryError] if a partition that the app reads has records, but no offset.
 //
 // A damaged backup can lose the offsets of an idle task, and keep those that busy tasks have committed later.
-// [History.CheckOffsets] only notices if all offsets are gone.
+// [Checker.CheckOffsets] only notices if all offsets are gone.
 func (e *env) checkRestoredOffsets(ctx context.Context, old *deploy.Manifest, commits deploy.Commits) error {
 	if e.cfg.AcceptLostRecords {
 		return nil

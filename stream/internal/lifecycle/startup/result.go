@@ -29,20 +29,17 @@ type Result struct {
 	settled, deployment atomic.Value
 	// inputStarts holds a map[string]int64 with the answers for [plan.Deployment.InputStart].
 	inputStarts atomic.Value
-	// origin is the ID of the app's [transition.Origin]. It doesn't change after the first Settle.
-	origin [16]byte
-}
 
-func newResult(e *env) *Result {
-	return &Result{app: e.app, topics: e.topics, ids: e.ids, ready: make(chan struct{})}
-}
-
-// settled is what [Deployer.Settle] has found. It is immutable.
-type settled struct {
+	// The remaining fields don't change after the first Settle. origin is the ID of the app's [transition.Origin].
+	origin     [16]byte
 	beginnings plantopic.Beginnings
-	isReset    bool               // the result of [Deployer.findReset]
-	renewed    checkpoint.NameSet // sink topics that were deliberately replaced
-	restore    deploy.Restore
+	isReset    bool // the result of [Deployer.findReset]
+}
+
+// settled is what each call of [Deployer.Settle] finds anew. It is immutable.
+type settled struct {
+	renewed checkpoint.NameSet // sink topics that were deliberately replaced
+	restore deploy.Restore
 }
 
 // AwaitSettled waits until the topics of the app exist, and reports whether that happened before ctx ended.
@@ -69,7 +66,7 @@ func (r *Result) lastSettled() *settled {
 // FromReset reports whether a reset or a rebuild explains why a local store doesn't match a changelog. Before Settle, it knows only
 // about rebuilds.
 func (r *Result) FromReset(changelog state.LogID) bool {
-	if s := r.lastSettled(); s != nil && s.isReset {
+	if r.IsSettled() && r.isReset {
 		return true
 	}
 	return slices.ContainsFunc(r.topics.Manifest().Stores, func(s deploy.ManifestStore) bool {
@@ -104,5 +101,5 @@ func (r *Result) FirstOffset(p client.Partition, start plan.Offset) int64 {
 	if start != plan.Latest {
 		return r.Deployment().Preloaded.At(p.Topic, p.Partition)
 	}
-	return r.lastSettled().beginnings.Of(p, plantopic.TopicID(r.ids.LastID(p.Topic).Topic))
+	return r.beginnings.Of(p, plantopic.TopicID(r.ids.LastID(p.Topic).Topic))
 }

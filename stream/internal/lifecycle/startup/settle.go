@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/topics"
@@ -38,11 +39,11 @@ const (
 type Deployer struct {
 	*env
 	checker  *Checker
-	entities *entityGuards
 	creator  *topics.Creator
 	result   *Result
 	foundIDs func(map[string]state.LogID)
-	// program is set by Prepare or PrepareRescale, and rescales by the latter.
+	// guards and program are set by Prepare or PrepareRescale, and rescales by the latter.
+	guards   []*catalog.Guard
 	program  string
 	rescales bool
 
@@ -56,18 +57,13 @@ type Deployer struct {
 // NewDeployer returns a Deployer. It does not ask the cluster yet. Prepare and the first Settle pass the IDs of all the
 // app's topics to foundIDs, which may keep the map.
 func NewDeployer(cfg Config, creator *topics.Creator, foundIDs func(map[string]state.LogID)) *Deployer {
-	e := newEnv(cfg)
-	return &Deployer{
-		env: e, checker: newChecker(e), entities: &entityGuards{env: e, creator: creator},
-		creator: creator, result: newResult(e), foundIDs: foundIDs, busy: semaphore.NewWeighted(1),
-	}
+	c := NewChecker(cfg)
+	result := &Result{app: c.app, topics: c.topics, ids: c.ids, ready: make(chan struct{})}
+	return &Deployer{env: c.env, checker: c, creator: creator, result: result, foundIDs: foundIDs, busy: semaphore.NewWeighted(1)}
 }
 
 // Checker returns the Checker that Prepare and Settle use.
 func (d *Deployer) Checker() *Checker { return d.checker }
-
-// History returns the checks of the app's offsets, which opening tasks repeat.
-func (d *Deployer) History() *History { return d.checker.history }
 
 // Lifecycle returns the log with the app's record.
 func (d *Deployer) Lifecycle() *plantopic.Log { return d.lifecycle }
@@ -124,7 +120,7 @@ func (d *Deployer) Prepare(ctx context.Context) error {
 			continue
 		}
 		if err == nil {
-			err = d.entities.checkEntities(ctx)
+			err = d.guardEntities(ctx)
 		}
 		if err == nil {
 			err = d.creator.CreateFeeds(ctx)
@@ -177,18 +173,18 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 		return err
 	}
 	defer d.busy.Release(1)
-	before := d.result.lastSettled()
-	stillSettled := before != nil && !wasAway
+	isFirst := !d.result.IsSettled()
+	stillSettled := !isFirst && !wasAway
 	if stillSettled && (d.hasRun || !hasTasks) {
 		return nil
 	}
-	if before == nil { // check again, because Prepare may have run long ago
+	if isFirst { // check again, because Prepare may have run long ago
 		if err := d.checker.layOut(ctx); err != nil {
 			return err
 		}
 	}
 	if hasTasks {
-		if err := d.entities.claimEntities(ctx); err != nil {
+		if err := d.claimEntities(ctx); err != nil {
 			return err
 		}
 	}
@@ -196,20 +192,16 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 	if err != nil {
 		return err
 	}
-	if before == nil {
-		d.result.origin = v.record.Origin.ID
-	}
 	d.result.setDeployment(*v.deployment)
-	now := settled{renewed: v.manifest.Renewed, restore: v.manifest.Restore}
-	if before != nil {
-		now.beginnings = before.beginnings
-		now.isReset = before.isReset
-	} else if err := d.settleTopics(ctx, &now); err != nil {
-		return err
+	if isFirst {
+		d.result.origin = v.record.Origin.ID
+		if err := d.settleTopics(ctx); err != nil {
+			return err
+		}
 	}
 	d.hasRun = d.hasRun || hasTasks
-	d.result.settled.Store(&now)
-	if before == nil {
+	d.result.settled.Store(&settled{renewed: v.manifest.Renewed, restore: v.manifest.Restore})
+	if isFirst {
 		d.client.Outlast() // the addresses have proved valid, so wait out any later outage
 		close(d.result.ready)
 		go d.checker.verifier.release() // a preview may still be reading
@@ -218,12 +210,12 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 }
 
 // settleTopics creates and checks the app's topics during the first call to Settle.
-func (d *Deployer) settleTopics(ctx context.Context, now *settled) (err error) {
+func (d *Deployer) settleTopics(ctx context.Context) (err error) {
 	// If two apps record their plans at the same moment, only a check afterwards is sure to see the conflict.
 	if err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest()); err != nil {
 		return err
 	}
-	now.beginnings, err = d.settleBeginnings(ctx)
+	d.result.beginnings, err = d.settleBeginnings(ctx)
 	if err != nil {
 		return err
 	}
@@ -237,7 +229,7 @@ func (d *Deployer) settleTopics(ctx context.Context, now *settled) (err error) {
 	if err := d.lookUpAll(ctx); err != nil {
 		return err
 	}
-	now.isReset = d.findReset()
+	d.result.isReset = d.findReset()
 	return nil
 }
 

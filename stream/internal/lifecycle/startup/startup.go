@@ -1,8 +1,8 @@
 // Package startup checks and carries out a deploy when a process starts. Package deploy makes the decisions. This
 // package collects the facts from the cluster, and acts on the decisions.
 //
-// A [Checker] compares the program with the app's last run, and [History] checks that the app's state still matches its
-// offsets. Neither changes the cluster. The [Deployer] runs those checks, records the plan and creates the topics. It
+// A [Checker] compares the program with the app's last run, and checks that the app's state still matches its
+// offsets. It doesn't change the cluster. The [Deployer] runs those checks, records the plan and creates the topics. It
 // publishes a [Result] for the rest of the process.
 package startup
 

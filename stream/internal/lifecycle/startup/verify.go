@@ -32,10 +32,6 @@ type verifier struct {
 	next    map[client.Partition]int64
 }
 
-func newVerifier(e *env) *verifier {
-	return &verifier{env: e, reading: semaphore.NewWeighted(1)}
-}
-
 // verify judges a rebuild as it stands. served has the app's commits. Each call reads only what has changed since the last one.
 func (v *verifier) verify(ctx context.Context, pending *deploy.Rebuild, served deploy.Commits) (deploy.Verification, error) {
 	if err := v.reading.Acquire(ctx, 1); err != nil {
@@ -64,19 +60,13 @@ func (v *verifier) verify(ctx context.Context, pending *deploy.Rebuild, served d
 		rows[t.Store] = v.samples[t.Store].Count()
 	}
 	result := pending.Verify(rebuilt, rows)
-	v.summary.Store(pending.Verify(rebuilt, withoutFields(rows)).Summary)
-	return result, nil
-}
-
-// withoutFields returns counts that name no changed field. While the app is ahead of the rebuild, the recently updated rows
-// also differ in fields that the deploy doesn't affect.
-func withoutFields(rows map[string]rowdiff.Counts) map[string]rowdiff.Counts {
-	plain := map[string]rowdiff.Counts{}
+	// While the app is ahead of the rebuild, the recently updated rows also differ in fields that the deploy doesn't affect.
 	for store, counts := range rows {
 		counts.Field = ""
-		plain[store] = counts
+		rows[store] = counts
 	}
-	return plain
+	v.summary.Store(pending.Verify(rebuilt, rows).Summary)
+	return result, nil
 }
 
 // release frees the samples' memory.
@@ -186,5 +176,9 @@ func (d *Deployer) adoptRebuild(ctx context.Context, v *verdict, outcome deploy.
 	}
 	outcome.Findings = result.Findings
 	v.succession.Adopt(outcome)
-	return v.deriveFromManifest()
+	adopted := v.manifest.Deployment()
+	adopted.NeedsAllOf = v.deployment.NeedsAllOf
+	v.deployment = adopted
+	v.encoded, err = v.manifest.Encode()
+	return err
 }
