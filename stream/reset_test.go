@@ -176,8 +176,7 @@ func TestForgottenOffsetsEndAnAppWithoutState(t *testing.T) {
 		processed.Store(0)
 		c.produce(in, row("k", "new", 2))
 		err := c.start(p, configure).wait()
-		if !errors.Is(err, stream.ErrOffsetsForgotten) || !strings.Contains(err.Error(), "leat app reset "+c.prefix+"app --to TIME") ||
-			!strings.Contains(err.Error(), "its last regular stop was at") {
+		if !errors.Is(err, stream.ErrOffsetsForgotten) || !strings.Contains(err.Error(), "leat app reset "+c.prefix+"app --to TIME") {
 			t.Fatalf("err = %v", err)
 		}
 		accepting := c.appConfig()

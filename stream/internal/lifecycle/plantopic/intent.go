@@ -42,8 +42,6 @@ func WriteCrashes(ctx context.Context, c *client.Client, app string, inRow int, 
 type Life struct {
 	Intent     Intent
 	IntentTime time.Time
-	// LastStop is when a process last wrote [Stopped]. It is zero if none has, or if compaction has removed that record.
-	LastStop time.Time
 	// Crashes and CrashesTime come from the last call of [WriteCrashes].
 	Crashes     int
 	CrashesTime time.Time
@@ -56,9 +54,6 @@ func ReadLife(ctx context.Context, c *client.Client, app string) (life Life, err
 		case intentKey(app):
 			life.Intent = Intent(r.Value)
 			life.IntentTime = time.UnixMilli(r.Timestamp)
-			if life.Intent == Stopped {
-				life.LastStop = life.IntentTime
-			}
 		case crashesKey(app):
 			crashes, err := strconv.Atoi(string(r.Value))
 			if err != nil && r.Value != nil { // a tombstone stands for 0

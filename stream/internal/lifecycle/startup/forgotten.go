@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -41,7 +40,7 @@ func (c *Checker) CheckOffsets(ctx context.Context) error {
 // checkNeverCommitted returns [ErrOffsetsForgotten] with a remedy if it finds proof that the app has committed offsets.
 func (c *Checker) checkNeverCommitted(ctx context.Context) error {
 	changelogs := c.guardedChangelogs()
-	startOver := fmt.Sprintf("start the app over with `leat app reset %s`", c.app)
+	remedy := fmt.Sprintf("start the app over with `leat app reset %s`", c.app)
 	inputs, _, _ := c.topics.Plan().Topics(c.app)
 	inputs = slices.DeleteFunc(inputs, c.topics.Internal)
 	consumed, isAnyRecreated, err := plantopic.FirstConsumed(ctx, c.client, c.app, inputs)
@@ -56,22 +55,14 @@ func (c *Checker) checkNeverCommitted(ctx context.Context) error {
 			return err
 		}
 		if written != "" {
-			return fmt.Errorf("%w: changelog %s has records: %s", ErrOffsetsForgotten, written, startOver)
+			return fmt.Errorf("%w: changelog %s has records: %s", ErrOffsetsForgotten, written, remedy)
 		}
 	}
 	if consumed == "" {
 		return nil
 	}
-	if len(changelogs) > 0 {
-		return fmt.Errorf("%w: the app has read topic %s before: %s", ErrOffsetsForgotten, consumed, startOver)
-	}
-	remedy := fmt.Sprintf("choose where it continues with `leat app reset %s --to TIME`, or leave out --to to process all input again", c.app)
-	life, err := plantopic.ReadLife(ctx, c.client, c.app)
-	if err != nil {
-		return err
-	}
-	if !life.LastStop.IsZero() {
-		remedy += fmt.Sprintf("; its last regular stop was at %s, but choose an earlier time if it was lagging then", life.LastStop.UTC().Format(time.RFC3339))
+	if len(changelogs) == 0 {
+		remedy = fmt.Sprintf("choose where it continues with `leat app reset %s --to TIME`, or leave out --to to process all input again", c.app)
 	}
 	return fmt.Errorf("%w: the app has read topic %s before: %s", ErrOffsetsForgotten, consumed, remedy)
 }

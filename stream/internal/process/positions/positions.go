@@ -39,7 +39,7 @@ type Config struct {
 	IDs      *topics.IDs
 	Lineages *catalog.Lineages
 	Startup  *startup.Result
-	// CheckOffsets is [startup.History.CheckOffsets], and TombstoneRetention is [topics.Creator.TombstoneRetention].
+	// CheckOffsets is [startup.Checker.CheckOffsets], and TombstoneRetention is [topics.Creator.TombstoneRetention].
 	CheckOffsets       func(context.Context) error
 	TombstoneRetention func(ctx context.Context, topic string) (record.TombstoneRetention, error)
 	// Follower is nil unless the app is a rebuild.
