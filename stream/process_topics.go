@@ -87,7 +87,7 @@ func (a *App) newTopicParts(c *client.Client, snapshots *poller.Poller) topicPar
 
 	t.deployer = startup.NewDeployer(program, t.creator, t.watcher.StartFrom)
 	t.startup = t.deployer.Result()
-	t.drain = drain.New(drain.Config{App: cfg.AppID, Client: c, Topics: t.topics, Poller: snapshots, Monitor: m})
+	t.drain = &drain.Drain{App: cfg.AppID, Client: c, Topics: t.topics, Poller: snapshots, Monitor: m}
 
 	resuming := positions.Config{
 		App: cfg.AppID, Client: c, Monitor: m, Topics: t.topics, IDs: t.topicIDs, Lineages: t.lineages, Startup: t.startup,

@@ -57,9 +57,6 @@ type Supervisor struct {
 // NewSupervisor returns the Supervisor of a rebuild that has yet to catch up.
 func NewSupervisor(cfg Config) *Supervisor { return &Supervisor{cfg: cfg} }
 
-// App returns the rebuild's app ID.
-func (s *Supervisor) App() string { return s.cfg.Follower.App() }
-
 // IsClose reports whether the rebuild is as close to the serving app as it will get, see [rebuild.CatchUp].
 func (s *Supervisor) IsClose() bool { return s.isClose.Load() }
 
@@ -126,25 +123,28 @@ func (s *Supervisor) pollInterval() time.Duration {
 	return rebuild.PollInterval
 }
 
-// FinalTargets waits until the new sources have loaded their tables. It returns the targets with which to seal the deploy: the
-// ones that the previous program has missed, and the ends of the new inputs.
-func (s *Supervisor) FinalTargets(ctx context.Context, missed plan.Offsets) (plan.Offsets, error) {
+// Finish seals the deploy once the new sources have loaded their tables, and waits for the rebuild to complete. The final
+// targets are the ones that the previous program has missed, and the ends of the new inputs.
+func (s *Supervisor) Finish(ctx context.Context, missed plan.Offsets, seal transition.Seal) (deploy.Outcome, error) {
 	for s.cfg.IsLoading() {
 		if !pause.For(ctx, cutoverPoll) {
-			return nil, ctx.Err()
+			return deploy.Outcome{}, ctx.Err()
 		}
 	}
 	targets, err := s.cfg.Follower.EndsOfNewInputs(ctx)
 	if err != nil {
-		return nil, err
+		return deploy.Outcome{}, err
 	}
 	maps.Copy(targets, missed)
-	return targets, nil
+	if err := seal(s.cfg.Follower.App(), targets); err != nil {
+		return deploy.Outcome{}, err
+	}
+	return s.awaitComplete(ctx)
 }
 
-// AwaitComplete waits until the rebuild has processed all input that the previous program has committed. The deploy must
-// be sealed. If it is abandoned meanwhile, AwaitComplete returns [transition.ErrConflict].
-func (s *Supervisor) AwaitComplete(ctx context.Context) (deploy.Outcome, error) {
+// awaitComplete waits until the rebuild has processed all input that the previous program has committed. If the sealed
+// deploy is abandoned meanwhile, it returns [transition.ErrConflict].
+func (s *Supervisor) awaitComplete(ctx context.Context) (deploy.Outcome, error) {
 	logged := time.Now()
 	for {
 		status, err := s.cfg.Follower.Poll(ctx)

@@ -18,8 +18,8 @@ import (
 // drainInterval is the pause between two searches for waiting records.
 const drainInterval = 200 * time.Millisecond
 
-// Config configures a [Drain].
-type Config struct {
+// Drain looks for an app's in-flight records, but doesn't make the tasks drain. It is safe for concurrent use.
+type Drain struct {
 	App     string
 	Client  *client.Client
 	Topics  *topics.Set
@@ -31,12 +31,6 @@ type Config struct {
 type Poller interface {
 	Try(ctx context.Context, q plantopic.Query) (*progress.Snapshot, error)
 }
-
-// Drain looks for an app's in-flight records. It keeps no state, and is safe for concurrent use.
-type Drain struct{ cfg Config }
-
-// New returns a Drain. It doesn't make the tasks drain.
-func New(cfg Config) *Drain { return &Drain{cfg} }
 
 // AwaitDrained waits until the app has finished all in-flight records, except those that are waiting for time to
 // advance. It returns false if ctx ends first.
@@ -56,15 +50,15 @@ func (d *Drain) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 		switch {
 		case ctx.Err() != nil:
 		case !drained:
-			d.cfg.Monitor.Seldom("drain", func(int) {
-				d.cfg.Monitor.Log.Info().Err(err).Str("waiting", fmt.Sprint(waiting)).
+			d.Monitor.Seldom("drain", func(int) {
+				d.Monitor.Log.Info().Err(err).Str("waiting", fmt.Sprint(waiting)).
 					Msg("draining: the app is finishing its in-flight records, and reads only the input that they need")
 			})
 		case len(waiting) > 0:
-			d.cfg.Monitor.Log.Warn().Str("waiting", fmt.Sprint(waiting)).Msg("the app is drained, except for records that wait for a time; the next program must keep their operators or declare them as dropped")
+			d.Monitor.Log.Warn().Str("waiting", fmt.Sprint(waiting)).Msg("the app is drained, except for records that wait for a time; the next program must keep their operators or declare them as dropped")
 			return true
 		default:
-			d.cfg.Monitor.Log.Info().Msg("the app is drained")
+			d.Monitor.Log.Info().Msg("the app is drained")
 			return true
 		}
 	}
@@ -72,13 +66,13 @@ func (d *Drain) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 }
 
 func (d *Drain) lookAtDrain(ctx context.Context) (waiting []deploy.Place, drained bool, err error) {
-	manifest := d.cfg.Topics.Manifest()
-	read, _, _ := d.cfg.Topics.Plan().Topics(d.cfg.App)
-	s, err := d.cfg.Poller.Try(ctx, plantopic.Query{Ends: append(deploy.TopicsOf(manifest.Places()), read...)})
+	manifest := d.Topics.Manifest()
+	read, _, _ := d.Topics.Plan().Topics(d.App)
+	s, err := d.Poller.Try(ctx, plantopic.Query{Ends: append(deploy.TopicsOf(manifest.Places()), read...)})
 	if err != nil {
 		return nil, false, err
 	}
-	s, _ = plantopic.InspectPlaces(ctx, d.cfg.Client, s, manifest.Places()).Draining(d.cfg.Topics.Plan(), d.cfg.App)
+	s, _ = plantopic.InspectPlaces(ctx, d.Client, s, manifest.Places()).Draining(d.Topics.Plan(), d.App)
 	waiting, drained = s.Drained(manifest)
 	return waiting, drained && ctx.Err() == nil, nil
 }
@@ -93,7 +87,7 @@ type InFlight struct {
 
 // InFlight looks for records in some places, in the same way as the start of a changed program does.
 func (d *Drain) InFlight(ctx context.Context, places []deploy.Place) (InFlight, error) {
-	s, err := plantopic.ReadPlaces(ctx, d.cfg.Client, d.cfg.App, places)
+	s, err := plantopic.ReadPlaces(ctx, d.Client, d.App, places)
 	if err != nil {
 		return InFlight{}, err
 	}

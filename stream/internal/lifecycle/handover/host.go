@@ -114,27 +114,16 @@ func (h *host) Verify(ctx context.Context, r transition.Record, isRehearsal bool
 	if h.cfg.Deployer.IsRescaling() {
 		return h.cfg.Rescale.Verify(ctx)
 	}
-	manifest, err := h.verifyDeploy(ctx, r, isRehearsal, seal)
-	return transition.Outcome{Manifest: manifest}, err
-}
-
-func (h *host) verifyDeploy(ctx context.Context, r transition.Record, isRehearsal bool, seal transition.Seal) ([]byte, error) {
-	return h.cfg.Deployer.Verify(ctx, r, isRehearsal, func() (_ deploy.Outcome, err error) {
+	manifest, err := h.cfg.Deployer.Verify(ctx, r, isRehearsal, func() (_ deploy.Outcome, err error) {
 		var missed plan.Offsets
 		if h.cut != nil {
 			if missed, err = h.cut.Verify(ctx); err != nil {
 				return deploy.Outcome{}, err
 			}
 		}
-		targets, err := h.cfg.Rebuild.FinalTargets(ctx, missed)
-		if err != nil {
-			return deploy.Outcome{}, err
-		}
-		if err := seal(h.cfg.Rebuild.App(), targets); err != nil {
-			return deploy.Outcome{}, err
-		}
-		return h.cfg.Rebuild.AwaitComplete(ctx)
+		return h.cfg.Rebuild.Finish(ctx, missed, seal)
 	})
+	return transition.Outcome{Manifest: manifest}, err
 }
 
 func (h *host) Rehearsed() { h.cfg.Member.ChangeStatus(transition.Rehearsing, transition.Prepared) }
