@@ -34,14 +34,11 @@ type Series struct {
 }
 
 // seriesBase is the result of a complete read, with the offsets that have been reread since.
+//
+// Appended isn't reread. An incremental read asks every follower, so a silent one causes a complete read.
 type seriesBase struct {
-	at        time.Time
-	asked     []string
-	topics    map[string]*client.Topic
-	encoded   map[client.Partition]client.Offset
-	committed Offsets
-	// appended isn't reread. An incremental read asks every follower, so a silent one causes a complete read.
-	appended map[client.Partition]int64
+	reading
+	asked []string
 }
 
 // Commits tells a [Series] what is known about an app's commits without asking the cluster.
@@ -82,11 +79,14 @@ func (r *Series) Close() { r.watch.Close() }
 // Read returns the next snapshot. The topics in q.Lag must also be in q.Ends.
 func (r *Series) Read(ctx context.Context, q Query, commits Commits) (*progress.Snapshot, error) {
 	began := r.now()
-	continues := r.base != nil && began.Sub(r.base.at).Abs() < completeInterval && slices.Equal(r.base.asked, q.topics())
+	continues := r.base != nil && began.Sub(r.base.began).Abs() < completeInterval && slices.Equal(r.base.asked, q.topics())
 	if continues && !r.isPaused() {
 		err := r.update(ctx, commits)
 		if err == nil {
-			return reading{began, r.base.topics, r.base.committed, r.watch.Ends(), r.base.appended}.snapshot(ctx, r.client, r.app, q, r.now)
+			updated := r.base.reading
+			updated.began = began
+			updated.Ends = r.watch.Ends()
+			return updated.snapshot(ctx, r.client, r.app, q, r.now)
 		}
 		if !errors.Is(err, client.ErrOffsetOutOfRange) { // out of range only means that the app has purged records since the last read
 			r.fallBack(err)
@@ -97,15 +97,15 @@ func (r *Series) Read(ctx context.Context, q Query, commits Commits) (*progress.
 	if err != nil {
 		return nil, err
 	}
-	committed := SalvageOffsets(standing.Committed)
+	complete := reading{standing, began, SalvageOffsets(standing.Committed)}
 	if !r.isPaused() {
 		if err := r.watch.Reset(standing); err != nil {
 			r.fallBack(err)
 		} else {
-			r.base = &seriesBase{at: began, asked: q.topics(), topics: standing.Topics, encoded: standing.Committed, committed: committed, appended: standing.Appended}
+			r.base = &seriesBase{complete, q.topics()}
 		}
 	}
-	return reading{began, standing.Topics, committed, standing.Ends, standing.Appended}.snapshot(ctx, r.client, r.app, q, r.now)
+	return complete.snapshot(ctx, r.client, r.app, q, r.now)
 }
 
 // isPaused reports whether all reads must be complete for now.
@@ -127,7 +127,7 @@ func (r *Series) update(ctx context.Context, commits Commits) error {
 	if err != nil {
 		return err
 	}
-	fetched, err := r.client.CommittedIn(ctx, r.app, r.base.topics, r.outdated(commits))
+	fetched, err := r.client.CommittedIn(ctx, r.app, r.base.Topics, r.outdated(commits))
 	if err != nil {
 		return err
 	}
@@ -147,10 +147,10 @@ func (r *Series) update(ctx context.Context, commits Commits) error {
 // merge takes offsets that were reread, and reports whether any is from a new commit.
 func (b *seriesBase) merge(fetched map[client.Partition]client.Offset) bool {
 	maps.DeleteFunc(fetched, func(p client.Partition, o client.Offset) bool {
-		before, known := b.encoded[p]
+		before, known := b.Committed[p]
 		return known && o == before
 	})
-	maps.Copy(b.encoded, fetched)
+	maps.Copy(b.Committed, fetched)
 	maps.Copy(b.committed, SalvageOffsets(fetched))
 	return len(fetched) > 0
 }
@@ -174,7 +174,7 @@ func (r *Series) outdated(commits Commits) (partitions []client.Partition) {
 
 // checkMissingTopics returns an error if a topic has been created since the last complete read.
 func (r *Series) checkMissingTopics(ctx context.Context) error {
-	missing := slices.DeleteFunc(slices.Clone(r.base.asked), func(name string) bool { return r.base.topics[name] != nil })
+	missing := slices.DeleteFunc(slices.Clone(r.base.asked), func(name string) bool { return r.base.Topics[name] != nil })
 	if len(missing) == 0 {
 		return nil
 	}

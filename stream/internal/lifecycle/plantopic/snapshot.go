@@ -44,35 +44,33 @@ func ReadSnapshot(ctx context.Context, c *client.Client, app string, q Query, no
 	if err != nil {
 		return nil, err
 	}
-	return reading{began, standing.Topics, SalvageOffsets(standing.Committed), standing.Ends, standing.Appended}.snapshot(ctx, c, app, q, now)
+	return reading{standing, began, SalvageOffsets(standing.Committed)}.snapshot(ctx, c, app, q, now)
 }
 
-// reading has the committed offsets and the ends for a snapshot.
+// reading has the offsets for a snapshot. committed is the decoded form of Committed.
 type reading struct {
-	began          time.Time
-	topics         map[string]*client.Topic
-	committed      Offsets
-	ends, appended map[client.Partition]int64
+	client.Standing
+	began     time.Time
+	committed Offsets
 }
 
 // snapshot reads the further offsets that the lag needs, and builds the snapshot.
 func (r reading) snapshot(ctx context.Context, c *client.Client, app string, q Query, now func() time.Time) (*progress.Snapshot, error) {
 	s := progress.NewSnapshot(r.began.UnixMilli())
-	topics := r.topics
-	s.Metadata = topics
-	s.Appended = r.appended
+	s.Metadata = r.Topics
+	s.Appended = r.Appended
 	committed := r.committed
 	if err := committed.Refusal(app); err != nil && !q.SkipUnreadable {
 		return nil, err
 	}
 	partitionsOf := func(wanted []string) (partitions []client.Partition) {
-		for name, t := range topics {
+		for name, t := range r.Topics {
 			if slices.Contains(wanted, name) {
 				partitions = append(partitions, t.All()...)
 			}
 		}
 		return slices.DeleteFunc(partitions, func(p client.Partition) bool {
-			return q.SkipOffline && topics[p.Topic].Partitions[p.Partition].Leader < 0
+			return q.SkipOffline && r.Topics[p.Topic].Partitions[p.Partition].Leader < 0
 		})
 	}
 	starts, err := BeginsAt(ctx, c, app, slices.DeleteFunc(partitionsOf(q.Lag), func(p client.Partition) bool {
@@ -90,7 +88,7 @@ func (r reading) snapshot(ctx context.Context, c *client.Client, app string, q Q
 	for p := range committed { // include topics outside the query, because their checkpoints show which stores hold records
 		counts[p.Topic] = max(counts[p.Topic], p.Partition+1)
 	}
-	for name, t := range topics {
+	for name, t := range r.Topics {
 		s.IDs[name] = t.ID
 		counts[name] = int32(len(t.Partitions))
 	}
@@ -98,7 +96,7 @@ func (r reading) snapshot(ctx context.Context, c *client.Client, app string, q Q
 		s.Topics[name] = make([]progress.Partition, 0, count)
 		for n := range count {
 			p := client.Partition{Topic: name, Partition: n}
-			added := s.Add(name, committed[p].Offset, committed.Checkpoint(p), offsetOrUnknown(r.ends, p))
+			added := s.Add(name, committed[p].Offset, committed.Checkpoint(p), offsetOrUnknown(r.Ends, p))
 			_, claimed := committed[p]
 			added.Start = starts[p]
 			added.Stable = offsetOrUnknown(stable, p)
@@ -115,7 +113,7 @@ func (r reading) stableOffsets(ctx context.Context, c *client.Client, partitions
 	stable := make(map[client.Partition]int64, len(partitions))
 	var behind []client.Partition
 	for _, p := range partitions {
-		if end, known := r.ends[p]; known && r.committed[p].Offset == end {
+		if end, known := r.Ends[p]; known && r.committed[p].Offset == end {
 			stable[p] = end
 		} else {
 			behind = append(behind, p)
