@@ -50,28 +50,19 @@ func CheckDeletable(ctx context.Context, c *client.Client, names []string) error
 	if err != nil {
 		return err
 	}
-	if len(denied) == 0 {
-		return checkUnprotected(ctx, c, names)
+	if len(denied) > 0 {
+		return fmt.Errorf("%w to delete the topics %s: use a user with the permissions of `leat topology acls --admin`",
+			client.ErrNotAuthorized, strings.Join(denied, ", "))
 	}
-	return fmt.Errorf("%w to delete the topics %s: use a user with the permissions of `leat topology acls --admin`",
-		client.ErrNotAuthorized, strings.Join(denied, ", "))
-}
-
-// checkUnprotected returns an error for each protected topic. It skips topics whose settings the client may not read,
-// because deleting a topic doesn't require that permission.
-func checkUnprotected(ctx context.Context, c *client.Client, names []string) error {
 	found, err := c.Topics(ctx, names...)
 	if err != nil {
 		return err
 	}
 	var refusals []error
-	for _, name := range names {
-		if found[name] == nil { // a client that expects its topics would wait a minute for the settings
-			continue
-		}
+	for _, name := range slices.Sorted(maps.Keys(found)) { // a client that expects its topics would wait a minute for a missing one
 		settings, err := c.TopicConfigs(ctx, name)
 		switch {
-		case errors.Is(err, client.ErrUnknownTopic), errors.Is(err, client.ErrNotAuthorized):
+		case errors.Is(err, client.ErrUnknownTopic), errors.Is(err, client.ErrNotAuthorized): // deleting doesn't require that permission
 		case err != nil:
 			return err
 		case settings[name][plantopic.ProtectedSetting].Value == "true":

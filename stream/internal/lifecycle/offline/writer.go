@@ -69,6 +69,17 @@ func (w *Writer) Write(ctx context.Context, topic string, r *plan.Record, value 
 	return nil
 }
 
+// Copy writes a record to a partition, and commits if the transaction is then full.
+func (w *Writer) Copy(ctx context.Context, p client.Partition, r *plan.Record) error {
+	if err := w.Write(ctx, p.Topic, r, r.Value, p.Partition); err != nil || !w.IsFullAfter(r) {
+		return err
+	}
+	return w.Commit(ctx)
+}
+
+// Flush waits until the cluster has all records.
+func (w *Writer) Flush(ctx context.Context) error { return w.producer.Flush(ctx) }
+
 // IsFullAfter counts a record that was read, and reports whether the transaction should end.
 func (w *Writer) IsFullAfter(r *plan.Record) bool {
 	const overhead = 32

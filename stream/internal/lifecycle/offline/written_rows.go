@@ -104,10 +104,7 @@ func (op *Operation) copyRows(ctx context.Context, changelog *client.Topic, to d
 			if to.Windows == nil { // only a window's value can decide its key in an output
 				r.Value = []byte{0}
 			}
-			if err := op.Out.Write(ctx, to.Changelog, r, r.Value, p.Partition); err != nil || !op.Out.IsFullAfter(r) {
-				return err
-			}
-			return op.Out.Commit(ctx)
+			return op.Out.Copy(ctx, client.Partition{Topic: to.Changelog, Partition: p.Partition}, r)
 		})
 		if _, isDamaged := errors.AsType[*client.UnreadableError](err); isDamaged { // a reset must be able to replace such a changelog
 			op.app.Log.Warn().Err(err).Msg("a changelog is damaged, so its table's outputs may keep some outdated rows")

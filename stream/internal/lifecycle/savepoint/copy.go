@@ -1,10 +1,12 @@
 package savepoint
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 
@@ -36,19 +38,19 @@ func (p *places) pass(offset, next int64) {
 
 // findPlaces collects the offsets that need translating.
 func (r *restore) findPlaces() error {
-	all := r.copies(func(p client.Partition, offset int64) int64 {
+	collect := func(p client.Partition, offset int64) int64 {
 		if r.places[p] == nil {
 			r.places[p] = &places{now: map[int64]int64{}}
 		}
 		r.places[p].open = append(r.places[p].open, offset)
 		return 0
-	})
-	all.ids = map[string][16]byte{}
+	}
+	all := translation{restore: r, ids: map[string][16]byte{}, to: collect}
 	for _, t := range r.Topics {
 		all.ids[t.Name] = t.id()
 	}
 	for _, a := range r.apps {
-		if _, err := r.translate(a, all); err != nil {
+		if _, err := all.translate(a); err != nil {
 			return err
 		}
 	}
@@ -60,48 +62,56 @@ func (r *restore) findPlaces() error {
 
 var errEnough = errors.New("enough records")
 
-// follow checks that a partition's records, starting at from, match the next saved records. It stops when either side
-// runs out, and returns the offset after the last match.
-func (r *restore) follow(ctx context.Context, p client.Partition, from int64, saved *partReader) (next int64, err error) {
-	next = from
-	err = r.Client.ReadCommitted(ctx, p, from, client.LatestOffset, func(found *plan.Record) error {
-		record, err := saved.next()
-		switch {
-		case err != nil:
-			return err
-		case record == nil:
-			return errEnough
-		case record.Fingerprint() != found.Fingerprint():
+// match pairs an offset in the savepoint with the offset of the same position on the cluster.
+type match struct{ saved, found int64 }
+
+// follow checks that a partition's records are the saved ones, from a position on. It stops when either side runs out, and
+// returns the position after the last common record.
+func (r *restore) follow(ctx context.Context, t *topic, partition int, at match) (match, error) {
+	var readErr error
+	nextSaved, stop := iter.Pull(func(yield func(*plan.Record) bool) {
+		readErr = eachSaved(r.Dir, t.Parts[partition], at.saved, func(record *plan.Record) error {
+			if !yield(record) {
+				return errEnough
+			}
+			return nil
+		})
+	})
+	defer stop()
+	p := t.partition(partition)
+	err := r.Client.ReadCommitted(ctx, p, at.found, client.LatestOffset, func(found *plan.Record) error {
+		record, ok := nextSaved()
+		if !ok {
+			return cmp.Or(readErr, errEnough)
+		}
+		if record.Fingerprint() != found.Fingerprint() {
 			return fmt.Errorf("its record at offset %d is not the one that the savepoint has there", found.Offset)
 		}
-		r.places[p].pass(record.Offset, next)
-		next = found.Offset + 1
+		r.places[p].pass(record.Offset, at.found)
+		at = match{saved: record.Offset + 1, found: found.Offset + 1}
 		return nil
 	})
 	if errors.Is(err, errEnough) {
 		err = nil
 	}
-	return next, err
+	return at, err
 }
 
 // fill writes a partition's saved records, resuming after any that an earlier attempt wrote.
 func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error) {
 	p := t.partition(partition)
-	saved, err := openPart(r.Dir, t.Parts[partition])
-	if err != nil {
-		return err
-	}
-	defer saved.close()
-	next := int64(0)
-	written := false
+	var start match
 	if !t.Kind.isOwn() && r.found[t.Name] != nil {
-		if next, err = r.Client.ListOffset(ctx, p, client.EarliestOffset); err != nil {
+		start.found, err = r.Client.ListOffset(ctx, p, client.EarliestOffset)
+		if err != nil {
 			return err
 		}
-		if next, err = r.follow(ctx, p, next, saved); err != nil {
+		if start, err = r.follow(ctx, t, partition, start); err != nil {
 			return fmt.Errorf("partition %d: %w: %s", partition, err, t.remedyIfOccupied())
 		}
 	}
+	next := start.found
+	written := false
 	pass := func(offset int64) (err error) {
 		if written && r.places[p].before(offset) {
 			next, err = r.out.NextOffset(ctx, p)
@@ -110,7 +120,7 @@ func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error)
 		return err
 	}
 	former := r.formerOf(t, p)
-	err = saved.each(func(record *plan.Record) error {
+	err = eachSaved(r.Dir, t.Parts[partition], start.saved, func(record *plan.Record) error {
 		if err := pass(record.Offset); err != nil {
 			return err
 		}
@@ -118,19 +128,12 @@ func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error)
 			record.Headers = checkpoint.WithFormer(record.Headers, checkpoint.SinkPosition{ID: former.ID(), Offset: record.Offset})
 		}
 		written = true
-		return r.write(ctx, p, record)
+		return r.out.Copy(ctx, p, record)
 	})
 	if err != nil {
 		return err
 	}
 	return pass(math.MaxInt64)
-}
-
-func (r *restore) write(ctx context.Context, p client.Partition, record *plan.Record) error {
-	if err := r.out.Write(ctx, p.Topic, record, record.Value, p.Partition); err != nil || !r.out.IsFullAfter(record) {
-		return err
-	}
-	return r.out.Commit(ctx)
 }
 
 // formerOf returns a sink partition's saved checkpoint. The sink's target may already have the records below its Limit.
@@ -152,14 +155,9 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 	for b := at.Before; len(b) >= 8; b = b[8:] {
 		tail = append(tail, binary.BigEndian.Uint64(b))
 	}
-	processed := 0
 	unread := 0
 	since := at.Since
-	if err := eachSaved(r.Dir, t.Parts[partition], func(record *plan.Record) error {
-		if record.Offset < at.Unread {
-			processed++
-			return nil
-		}
+	if err := eachSaved(r.Dir, at, at.Unread, func(record *plan.Record) error {
 		if len(tail) == 0 {
 			since = record.Timestamp
 		}
@@ -186,17 +184,7 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 	if err != nil {
 		return err
 	}
-	var found search
-	if from >= 0 {
-		found = search{tail: tail, partial: from == start && start > 0}
-		if err := r.Client.ReadCommitted(ctx, p, from, client.LatestOffset, func(record *plan.Record) error {
-			found.add(record.Fingerprint())
-			return nil
-		}); err != nil {
-			return err
-		}
-	}
-	skip, err := found.end()
+	skip, err := r.findTail(ctx, p, from, tail, from == start && start > 0)
 	if err != nil {
 		return err
 	}
@@ -215,58 +203,47 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 	}); err != nil && !errors.Is(err, errEnough) {
 		return err
 	}
-	saved, err := openPart(r.Dir, t.Parts[partition])
-	if err != nil {
-		return err
-	}
-	defer saved.close()
-	for ; processed > 0 && err == nil; processed-- {
-		_, err = saved.next()
-	}
-	if err == nil {
-		next, err = r.follow(ctx, p, next, saved)
-	}
-	r.places[p].pass(math.MaxInt64, next)
+	end, err := r.follow(ctx, t, partition, match{saved: at.Unread, found: next})
+	r.places[p].pass(math.MaxInt64, end.found)
 	return err
 }
 
-// search locates a savepoint's last records in a mirrored partition.
-type search struct {
-	tail []uint64
-	// partial is set if the mirror's retention may have deleted the beginning of tail.
-	partial bool
-
-	recent []uint64
-	// These fields are positions in the scan, counted in records. read is the current position. last is where tail's
-	// final record was last seen. matches lists where the first two full matches of tail ended.
-	read, last int
-	matches    []int
-}
-
-func (s *search) add(fingerprint uint64) {
-	s.recent = append(s.recent[max(0, len(s.recent)+1-len(s.tail)):], fingerprint)
-	s.read++
-	if fingerprint != s.tail[len(s.tail)-1] {
-		return
+// findTail looks for the records with some fingerprints in a mirrored partition, and fails unless the match is unique. It
+// returns the number of records between the offset from and the end of the match. If isPartial is set, the mirror's
+// retention may have deleted the first ones.
+func (r *restore) findTail(ctx context.Context, p client.Partition, from int64, tail []uint64, isPartial bool) (int, error) {
+	errLacksLast := errors.New("it lacks the last record that it had at the save")
+	if from < 0 {
+		return 0, errLacksLast
 	}
-	s.last = s.read
-	canCompare := s.partial || len(s.recent) == len(s.tail)
-	if len(s.matches) < 2 && canCompare && slices.Equal(s.recent, s.tail[len(s.tail)-len(s.recent):]) {
-		s.matches = append(s.matches, s.read)
-	}
-}
-
-// end returns the number of records scanned up to the end of the match. It fails unless the match is unique.
-func (s *search) end() (int, error) {
+	var recent []uint64
+	// These count records: those read so far, those up to the end of the first match, and those up to the last copy of
+	// the tail's final record.
+	var read, matched, last int
+	err := r.Client.ReadCommitted(ctx, p, from, client.LatestOffset, func(record *plan.Record) error {
+		read++
+		recent = append(recent[max(0, len(recent)+1-len(tail)):], record.Fingerprint())
+		if recent[len(recent)-1] != tail[len(tail)-1] {
+			return nil
+		}
+		last = read
+		canCompare := isPartial || len(recent) == len(tail)
+		if matched == 0 && canCompare && slices.Equal(recent, tail[len(tail)-len(recent):]) {
+			matched = read
+		}
+		return nil
+	})
 	switch {
-	case s.last == 0:
-		return 0, errors.New("it lacks the last record that it had at the save")
-	case len(s.matches) == 0:
+	case err != nil:
+		return 0, err
+	case last == 0:
+		return 0, errLacksLast
+	case matched == 0:
 		return 0, errors.New("it has other records than at the save, so it is not an exact copy")
-	case s.matches[0] != s.last:
+	case matched != last:
 		return 0, errors.New("it has the last record of the save more than once, so a mirror may have repeated records")
 	}
-	return s.last, nil
+	return last, nil
 }
 
 // missingKeys returns the record keys that are in the savepoint but not in the cluster's vault. If each side has keys
@@ -274,7 +251,7 @@ func (s *search) end() (int, error) {
 func (r *restore) missingKeys(ctx context.Context, t *topic) (map[string]bool, error) {
 	missing := map[string]bool{}
 	foreign := false
-	if err := eachSaved(r.Dir, t.Parts[0], func(record *plan.Record) error {
+	if err := eachSaved(r.Dir, t.Parts[0], 0, func(record *plan.Record) error {
 		missing[string(record.Key)] = true
 		return nil
 	}); err != nil || r.found[t.Name] == nil {
@@ -300,15 +277,12 @@ func (r *restore) fillVault(ctx context.Context, t *topic) error {
 	if err != nil {
 		return err
 	}
-	if err := eachSaved(r.Dir, t.Parts[0], func(record *plan.Record) error {
+	return eachSaved(r.Dir, t.Parts[0], 0, func(record *plan.Record) error {
 		if !missing[string(record.Key)] {
 			return nil
 		}
-		return r.write(ctx, t.partition(0), record)
-	}); err != nil {
-		return err
-	}
-	return r.out.Commit(ctx)
+		return r.out.Copy(ctx, t.partition(0), record)
+	})
 }
 
 // rewindLetters restores the set of dead letters that were waiting at the time of the save. Later letters come from
@@ -325,10 +299,10 @@ func (r *restore) rewindLetters(ctx context.Context, a *app, t *topic) error {
 		return err
 	}
 	note, err := offline.MoveRedrives(ctx, r.Client, r.found[t.Name], now[t.Name], func(p client.Partition, from, end int64) (int64, error) {
-		appendIf := func(isKept bool, first int64) func(*plan.Record) error {
+		appendIf := func(isKept bool) func(*plan.Record) error {
 			return func(letter *plan.Record) error {
 				_, about := plan.SplitDeadLetter(letter.Headers)
-				if source, _, _ := plan.RouteOf(about); letter.Offset < first || string(about[plan.HeaderApp]) != a.ID || r.kept[source] != isKept {
+				if source, _, _ := plan.RouteOf(about); string(about[plan.HeaderApp]) != a.ID || r.kept[source] != isKept {
 					return nil
 				}
 				return r.out.AppendLetter(ctx, p, letter)
@@ -338,17 +312,14 @@ func (r *restore) rewindLetters(ctx context.Context, a *app, t *topic) error {
 			if isUnchanged := from == waitedFrom[i] && end == t.Parts[i].End; isUnchanged {
 				return from, nil
 			}
-			if err := eachSaved(r.Dir, t.Parts[i], appendIf(false, waitedFrom[i])); err != nil {
+			if err := eachSaved(r.Dir, t.Parts[i], waitedFrom[i], appendIf(false)); err != nil {
 				return 0, err
 			}
 		}
-		return end, r.Client.ReadCommitted(ctx, p, from, end, appendIf(true, from))
+		return end, r.Client.ReadCommitted(ctx, p, from, end, appendIf(true))
 	})
 	if err != nil {
 		return err
 	}
-	if err := r.out.WriteNote(ctx, a.ID, key, note); err != nil {
-		return err
-	}
-	return r.out.Commit(ctx)
+	return r.out.WriteNote(ctx, a.ID, key, note)
 }

@@ -32,7 +32,7 @@ type progress struct {
 // Restore restores a savepoint's apps to the cluster, or completes an interrupted restore.
 func Restore(ctx context.Context, cfg Config) (report.Restore, error) {
 	r := &restore{
-		Config: cfg, present: map[string]*present{}, places: map[client.Partition]*places{}, ids: map[string][16]byte{}, cut: map[string]bool{},
+		Config: cfg, present: map[string]*present{}, places: map[client.Partition]*places{}, ids: map[string][16]byte{},
 		progress: progress{Rewound: map[string]int64{}},
 	}
 	err := r.run(ctx)

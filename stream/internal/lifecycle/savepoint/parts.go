@@ -165,29 +165,17 @@ func (s *save) completePart(ctx context.Context, t *topic, i int) error {
 	}
 	file := s.newFile(t, i)
 	err := file.extend(func(add func(*plan.Record) error) error {
-		if c != nil {
-			return s.trim(c, p.From, add)
+		if c == nil {
+			return s.readStable(ctx, t, i, add)
 		}
-		return s.readStable(ctx, t, i, add)
+		var copied part // leave out the records that the app has processed or deleted since they were copied
+		c.describe(&copied)
+		return errors.Join(eachSaved(s.Dir, &copied, p.From, add), c.remove())
 	})
 	if err != nil {
 		return err
 	}
 	return file.finish(p)
-}
-
-// trim passes a copy's records to add, except those before an offset, and removes the copy. The app has processed or deleted
-// those records since they were copied.
-func (s *save) trim(c *partCopy, from int64, add func(*plan.Record) error) error {
-	var copied part
-	c.describe(&copied)
-	err := eachSaved(s.Dir, &copied, func(r *plan.Record) error {
-		if r.Offset < from {
-			return nil
-		}
-		return add(r)
-	})
-	return errors.Join(err, c.remove())
 }
 
 // readStable passes the records to be saved from a partition that isn't volatile to add.

@@ -331,31 +331,18 @@ func (t *topic) remedyIfOccupied() string {
 func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) error {
 	records, _ := t.size()
 	positioned := t.Kind != other && t.Kind != vault
-	fill := func() error {
-		r.filled = append(r.filled, t)
-		r.report.Written = append(r.report.Written, t.report())
-		if !slices.Contains(r.work.Filled, t.Name) {
-			r.work.Filled = append(r.work.Filled, t.Name)
-		}
-		if now == nil && !slices.Contains(r.progress.Created, t.Name) {
-			r.progress.Created = append(r.progress.Created, t.Name)
-		}
-		r.cut[t.Name] = slices.ContainsFunc(t.Parts, func(p *part) bool { return p.From > 0 })
-		return nil
-	}
+	hasOtherCount := now != nil && len(now.Partitions) != len(t.Parts)
 	remedy := t.remedyIfOccupied()
 	switch {
-	case now == nil:
-		return fill()
 	case t.Kind == vault:
-		if _, err := r.missingKeys(ctx, t); err != nil {
-			return err
-		}
-		return fill()
-	case len(now.Partitions) != len(t.Parts) && (positioned || records > 0):
+		r.planFill(t)
+		_, err := r.missingKeys(ctx, t)
+		return err
+	case hasOtherCount && (positioned || records > 0):
 		return fmt.Errorf("topic %s has %d partitions here, but had %d: %s", t.Name, len(now.Partitions), len(t.Parts), remedy)
-	case slices.Contains(r.work.Filled, t.Name):
-		return fill()
+	case now == nil, slices.Contains(r.work.Filled, t.Name):
+		r.planFill(t)
+		return nil
 	case !positioned && records == 0:
 		return nil
 	}
@@ -370,7 +357,8 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 		if records > 0 && t.Kind == input {
 			r.warn("topic %s exists but is empty, so the restore writes its records: make sure that no mirror is about to copy them too", t.Name)
 		}
-		return fill()
+		r.planFill(t)
+		return nil
 	case t.Kind == permanent:
 		return fmt.Errorf("topic %s has records here, and they may not fit the state of the savepoint: %s", t.Name, remedy)
 	case t.Kind == other:
@@ -386,6 +374,18 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 	r.ids[t.Name] = now.ID
 	r.report.Mirrored = append(r.report.Mirrored, t.Name)
 	return nil
+}
+
+// planFill adds a topic to those that the restore writes although no app owns them.
+func (r *restore) planFill(t *topic) {
+	r.filled = append(r.filled, t)
+	r.report.Written = append(r.report.Written, t.report())
+	if !slices.Contains(r.work.Filled, t.Name) {
+		r.work.Filled = append(r.work.Filled, t.Name)
+	}
+	if r.found[t.Name] == nil && !slices.Contains(r.progress.Created, t.Name) {
+		r.progress.Created = append(r.progress.Created, t.Name)
+	}
 }
 
 // checkSettings returns an error if an existing topic would change or delete the saved records.

@@ -165,80 +165,44 @@ func (p *part) verify(dir string) error {
 	return errors.Join(err, file.Close())
 }
 
-// partReader reads the records of a partition.
-type partReader struct {
-	file    *os.File // nil if the partition has no records
-	decoder *zstd.Decoder
-	in      *bufio.Reader
-	left    int64
-	buffer  []byte
-	record  plan.Record
-}
-
-func openPart(dir string, p *part) (r *partReader, err error) {
-	r = &partReader{left: p.Records}
+// eachSaved calls f with a partition's saved records from an offset on. A record is valid only during the call.
+func eachSaved(dir string, p *part, from int64, f func(*plan.Record) error) error {
 	if p.Records == 0 {
-		return r, nil
+		return nil
 	}
-	r.file, err = p.open(dir)
-	if err != nil {
-		return nil, err
-	}
-	r.decoder, err = zstd.NewReader(io.NewSectionReader(r.file, 0, p.Bytes), zstd.WithDecoderConcurrency(1))
-	if err != nil {
-		return nil, errors.Join(err, r.file.Close())
-	}
-	r.in = bufio.NewReader(r.decoder)
-	return r, nil
-}
-
-func (r *partReader) close() {
-	if r.file != nil {
-		r.decoder.Close()
-		_ = r.file.Close() // it was only read
-	}
-}
-
-// next returns the next record, which is valid until the next call, or nil at the end.
-func (r *partReader) next() (*plan.Record, error) {
-	if r.left == 0 {
-		return nil, nil
-	}
-	r.left--
-	size, err := binary.ReadVarint(r.in)
-	valid := err == nil && size >= 0 && size <= 1<<30
-	if valid {
-		r.buffer = slices.Grow(r.buffer[:0], int(size))[:size]
-		_, err = io.ReadFull(r.in, r.buffer)
-	}
-	in := varint.Reader{Rest: r.buffer}
-	r.record.Offset = in.Int()
-	plan.ReadContents(&in, &r.record)
-	if err != nil || !valid || in.Failed {
-		return nil, errors.Join(errDamaged(filepath.Base(r.file.Name())), err)
-	}
-	return &r.record, nil
-}
-
-// each calls f with the remaining records.
-func (r *partReader) each(f func(*plan.Record) error) error {
-	for {
-		record, err := r.next()
-		if record == nil {
-			return err
-		}
-		if err := f(record); err != nil {
-			return err
-		}
-	}
-}
-
-// eachSaved calls f with the saved records of a partition.
-func eachSaved(dir string, p *part, f func(*plan.Record) error) error {
-	r, err := openPart(dir, p)
+	file, err := p.open(dir)
 	if err != nil {
 		return err
 	}
-	defer r.close()
-	return r.each(f)
+	defer file.Close()
+	decoder, err := zstd.NewReader(io.NewSectionReader(file, 0, p.Bytes), zstd.WithDecoderConcurrency(1))
+	if err != nil {
+		return err
+	}
+	defer decoder.Close()
+
+	in := bufio.NewReader(decoder)
+	var buffer []byte
+	var record plan.Record
+	for range p.Records {
+		size, err := binary.ReadVarint(in)
+		isValid := err == nil && size >= 0 && size <= 1<<30
+		if isValid {
+			buffer = slices.Grow(buffer[:0], int(size))[:size]
+			_, err = io.ReadFull(in, buffer)
+		}
+		fields := varint.Reader{Rest: buffer}
+		record.Offset = fields.Int()
+		plan.ReadContents(&fields, &record)
+		if err != nil || !isValid || fields.Failed {
+			return errors.Join(errDamaged(p.File), err)
+		}
+		if record.Offset < from {
+			continue
+		}
+		if err := f(&record); err != nil {
+			return err
+		}
+	}
+	return nil
 }

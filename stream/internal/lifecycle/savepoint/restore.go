@@ -45,7 +45,6 @@ type restore struct {
 	// places maps each partition's stored offsets to their new values.
 	places map[client.Partition]*places
 	ids    map[string][16]byte
-	cut    map[string]bool
 	out    *offline.Writer
 }
 
@@ -114,6 +113,9 @@ func (r *restore) copyAll(ctx context.Context, op *offline.Operation, others []*
 		if err == nil {
 			err = s.run(ctx)
 		}
+		if err == nil {
+			err = r.out.Commit(ctx)
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.what, err)
 		}
@@ -140,7 +142,7 @@ func (r *restore) writeTopic(ctx context.Context, t *topic) error {
 			return err
 		}
 	}
-	return r.out.Commit(ctx)
+	return nil
 }
 
 // firstSettings returns the settings for creating a topic. They make it accept every record unchanged. A topic that
@@ -213,15 +215,12 @@ func (r *restore) protect(ctx context.Context) {
 	plantopic.Protect(ctx, r.Client, r.Log, protected...)
 }
 
-func (r *restore) copies(to func(client.Partition, int64) int64) copies {
-	return copies{cluster: r.cluster, ids: r.ids, cut: r.cut, mirrored: r.report.Mirrored, to: to}
-}
-
 // commitPositions replaces the apps' offsets and notes, and sets r.progress.Manifests.
 func (r *restore) commitPositions(ctx context.Context) error {
 	r.progress.Manifests = map[string][]byte{}
+	restored := translation{restore: r, ids: r.ids, to: func(p client.Partition, offset int64) int64 { return r.places[p].now[offset] }}
 	for _, saved := range r.apps {
-		a, err := r.translate(saved, r.copies(func(p client.Partition, offset int64) int64 { return r.places[p].now[offset] }))
+		a, err := restored.translate(saved)
 		if err != nil {
 			return err
 		}
@@ -243,7 +242,7 @@ func (r *restore) commitPositions(ctx context.Context) error {
 		}
 		r.progress.Manifests[a.ID] = encoded
 	}
-	return r.out.Commit(ctx)
+	return nil
 }
 
 // finalManifest returns a translated app's manifest after the restore, or nil.
