@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
@@ -53,7 +52,7 @@ func Redrive(ctx context.Context, cfg stream.Config, topic string, options Redri
 		return nil, err
 	}
 	counts, err := redrive.Run(ctx, c, redrive.Options{
-		App: cfg.AppID, Topic: topic, DryRun: options.DryRun, Discard: options.Discard, Codec: codec(cfg), Replication: cmp.Or(cfg.ReplicationFactor, -1), Now: time.Now,
+		App: cfg.AppID, Topic: topic, DryRun: options.DryRun, Discard: options.Discard, Codec: codec(cfg), Replication: cmp.Or(cfg.ReplicationFactor, -1),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("stream: redrive topic %q for app %q: %w", topic, cfg.AppID, err)

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -178,7 +177,7 @@ func reprocess(ctx context.Context, r *request) (result any, next string, err er
 	if !slices.Contains(a.graph.DeadLetters, topic) {
 		return nil, "", invalid("%q is not a dead-letter topic of app %q", topic, a.App)
 	}
-	report, err := r.redrive(ctx, redrive.Options{App: a.App, Topic: topic, Codec: record.CodecSnappy, Replication: -1, Now: time.Now})
+	report, err := r.redrive(ctx, redrive.Options{App: a.App, Topic: topic, Codec: record.CodecSnappy, Replication: -1})
 	if err != nil && ctx.Err() != nil {
 		err = errors.New("not all dead letters were sent back in time: try again to continue, or use `leat app redrive`")
 	}

@@ -25,17 +25,18 @@ type Counter struct {
 
 // Update brings the count up to date. After an error, the next call continues where it has stopped.
 func (c *Counter) Update(ctx context.Context, cl *client.Client) error {
-	id, begin, err := c.firstWaiting(ctx, cl)
+	topic, err := cl.Topic(ctx, c.Topic)
 	if err != nil {
 		return err
 	}
-	if id != c.id || !slices.Equal(begin, c.begin) {
-		*c = Counter{App: c.App, Topic: c.Topic, id: id, begin: begin, next: slices.Clone(begin)}
+	begin, err := firstWaiting(ctx, cl, c.App, topic)
+	if err != nil {
+		return err
 	}
-	reached, err := eachDeadLetter(ctx, cl, c.Topic, slices.Clone(c.next), func(partition int32, letter *plan.Record) error {
-		if int(partition) >= len(c.next) {
-			return nil // the partition is new, so the next update starts again
-		}
+	if topic.ID != c.id || !slices.Equal(begin, c.begin) {
+		*c = Counter{App: c.App, Topic: c.Topic, id: topic.ID, begin: begin, next: slices.Clone(begin)}
+	}
+	reached, err := eachDeadLetter(ctx, cl, topic, c.next, func(partition int32, letter *plan.Record) error {
 		c.next[partition] = letter.Offset + 1
 		if _, about := plan.SplitDeadLetter(letter.Headers); string(about[plan.HeaderApp]) == c.App {
 			c.Waiting++
@@ -45,24 +46,4 @@ func (c *Counter) Update(ctx context.Context, cl *client.Client) error {
 	})
 	copy(c.next, reached)
 	return err
-}
-
-// firstWaiting returns the id of the topic, and for each partition the offset at which a redrive would begin.
-func (c *Counter) firstWaiting(ctx context.Context, cl *client.Client) (id [16]byte, offsets []int64, err error) {
-	topic, err := cl.Topic(ctx, c.Topic)
-	if err != nil {
-		return id, nil, err
-	}
-	starts, err := cl.ListOffsets(ctx, topic.All(), client.EarliestOffset, false)
-	if err != nil {
-		return id, nil, err
-	}
-	offsets, err = readProgress(ctx, cl, c.App, topic)
-	if err != nil {
-		return id, nil, err
-	}
-	for p, start := range starts {
-		offsets[p.Partition] = max(offsets[p.Partition], start)
-	}
-	return topic.ID, offsets, nil
 }

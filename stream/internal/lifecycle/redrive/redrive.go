@@ -9,13 +9,13 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -31,7 +31,6 @@ type Options struct {
 	Codec           record.Codec
 	// Replication is the replication factor for new topics, or -1 for the cluster's default.
 	Replication int16
-	Now         func() time.Time
 	// Each, if not nil, is called for each of the app's waiting dead letters. The letter is valid only during the call.
 	// incomplete is set if the letter can't be reprocessed, which includes expired letters. Returning an error ends the
 	// redrive.
@@ -70,15 +69,19 @@ func Run(ctx context.Context, c *client.Client, o Options) (Report, error) {
 	if o.CheckWrite == nil {
 		o.CheckWrite = func(string) error { return nil }
 	}
-	r := &redrive{client: c, options: o, targets: make(map[string]*client.ProducerTopic), report: Report{App: o.App, Topic: o.Topic}}
+	r := &redrive{client: c, options: o, targets: map[string]int{}, report: Report{App: o.App, Topic: o.Topic}}
 	err := r.run(ctx)
 	return r.report, err
 }
 
 // WriterOf returns the app that has written the dead letters of a topic.
-func WriterOf(ctx context.Context, c *client.Client, topic string) (string, error) {
+func WriterOf(ctx context.Context, c *client.Client, name string) (string, error) {
+	topic, err := c.Topic(ctx, name)
+	if err != nil {
+		return "", err
+	}
 	apps := make(map[string]bool)
-	_, err := eachDeadLetter(ctx, c, topic, nil, func(_ int32, r *plan.Record) error {
+	_, err = eachDeadLetter(ctx, c, topic, nil, func(_ int32, r *plan.Record) error {
 		if _, about := plan.SplitDeadLetter(r.Headers); about != nil && about[plan.HeaderApp] != nil {
 			apps[string(about[plan.HeaderApp])] = true
 		}
@@ -97,12 +100,8 @@ func WriterOf(ctx context.Context, c *client.Client, topic string) (string, erro
 }
 
 // eachDeadLetter calls each with the committed records of a topic from some offsets on. It returns the offsets that it has reached.
-func eachDeadLetter(ctx context.Context, c *client.Client, topic string, from []int64, each func(partition int32, r *plan.Record) error) ([]int64, error) {
-	found, err := c.Topic(ctx, topic)
-	if err != nil {
-		return nil, err
-	}
-	partitions := found.All()
+func eachDeadLetter(ctx context.Context, c *client.Client, topic *client.Topic, from []int64, each func(partition int32, r *plan.Record) error) ([]int64, error) {
+	partitions := topic.All()
 	starts, ends, err := c.Bounds(ctx, partitions, true)
 	if err != nil {
 		return nil, err
@@ -125,41 +124,34 @@ func eachDeadLetter(ctx context.Context, c *client.Client, topic string, from []
 type redrive struct {
 	client   *client.Client
 	options  Options
-	producer *client.Producer // nil for a dry run
+	topic    *client.Topic
+	out      *offline.Writer // nil for a dry run
 	redriven plantopic.Beginning
-	targets  map[string]*client.ProducerTopic // by source topic
-	open     int                              // number of dead letters in the open transaction
-	handled  map[string]bool                  // the letter IDs already handled, to skip duplicates; loaded on first use
+	targets  map[string]int  // the partition counts of the redrive topics, by source topic
+	open     int             // number of dead letters in the open transaction
+	handled  map[string]bool // the letter IDs already handled, to skip duplicates; loaded on first use
 	report   Report
 }
 
-func (r *redrive) run(ctx context.Context) error {
-	topic, err := r.client.Topic(ctx, r.report.Topic)
+func (r *redrive) run(ctx context.Context) (err error) {
+	r.topic, err = r.client.Topic(ctx, r.report.Topic)
 	if err != nil {
 		return err
 	}
 	if !r.options.DryRun {
-		if err := r.openProducer(ctx); err != nil {
+		if err := r.openWriter(ctx); err != nil {
 			return err
 		}
-		defer r.producer.Close()
+		defer r.out.Close()
 	}
-	r.redriven.ID = plantopic.TopicID(topic.ID)
-	r.redriven.Offsets, err = readProgress(ctx, r.client, r.report.App, topic)
+	r.redriven.ID = plantopic.TopicID(r.topic.ID)
+	r.redriven.Offsets, err = firstWaiting(ctx, r.client, r.report.App, r.topic)
 	if err != nil {
 		return err
 	}
-	return r.takeAll(ctx)
-}
-
-// takeAll takes the waiting letters, and commits the progress.
-func (r *redrive) takeAll(ctx context.Context) error {
-	reached, err := eachDeadLetter(ctx, r.client, r.report.Topic, slices.Clone(r.redriven.Offsets), func(partition int32, letter *plan.Record) error {
+	reached, err := eachDeadLetter(ctx, r.client, r.topic, r.redriven.Offsets, func(partition int32, letter *plan.Record) error {
 		if err := r.take(ctx, partition, letter); err != nil {
 			return err
-		}
-		for int(partition) >= len(r.redriven.Offsets) { // partitions can be added at any time
-			r.redriven.Offsets = append(r.redriven.Offsets, 0)
 		}
 		r.redriven.Offsets[partition] = letter.Offset + 1
 		if r.open < redriveBatch {
@@ -168,24 +160,20 @@ func (r *redrive) takeAll(ctx context.Context) error {
 		return r.commit(ctx)
 	})
 	if err != nil {
-		if r.producer != nil {
-			err = errors.Join(err, r.producer.EndTransaction(ctx, false))
-		}
 		return err
 	}
 	r.redriven.Offsets = reached
 	return r.commit(ctx)
 }
 
-// openProducer creates the producer. This fences any other redrive of the same app, so the stored progress can no
+// openWriter creates the writer. This fences any other redrive of the same app, so the stored progress can no
 // longer change.
-func (r *redrive) openProducer(ctx context.Context) error {
+func (r *redrive) openWriter(ctx context.Context) (err error) {
 	if err := r.options.CheckWrite(plan.ManifestTopicName(r.report.App)); err != nil {
 		return err
 	}
-	c := r.client
-	cfg := client.ProducerConfig{Codec: r.options.Codec, TransactionalID: plan.TransactionalID(r.report.App, "redrive"), TransactionTimeout: time.Minute}
-	if _, err := c.TransactionVersion(ctx); errors.Is(err, client.ErrNoTransactions) {
+	cfg := offline.WriterConfig{Codec: r.options.Codec, TransactionalID: plan.TransactionalID(r.report.App, "redrive")}
+	if _, err := r.client.TransactionVersion(ctx); errors.Is(err, client.ErrNoTransactions) {
 		cfg.TransactionalID = "" // an interrupted Run may then process dead letters twice
 	} else if err != nil {
 		return err
@@ -193,18 +181,25 @@ func (r *redrive) openProducer(ctx context.Context) error {
 	if err := plantopic.Create(ctx, r.client, plantopic.Describe(r.report.App, r.options.Replication)); err != nil && !errors.Is(err, client.ErrTopicExists) {
 		return err
 	}
-	var err error
-	r.producer, err = c.NewProducer(ctx, cfg)
+	r.out, err = offline.NewWriter(ctx, r.client, cfg)
 	return err
 }
 
-// readProgress returns the offsets at which a redrive of an app's dead letters in a topic would begin.
-func readProgress(ctx context.Context, c *client.Client, app string, topic *client.Topic) ([]int64, error) {
+// firstWaiting returns the offsets at which a redrive of an app's dead letters in a topic would begin.
+func firstWaiting(ctx context.Context, c *client.Client, app string, topic *client.Topic) ([]int64, error) {
 	notes, err := plantopic.ReadRedriven(ctx, c, app)
 	if err != nil {
 		return nil, err
 	}
-	return plantopic.DecodeRedriven(notes[topic.Name], topic.Name, topic.ID, len(topic.Partitions))
+	offsets, err := plantopic.DecodeRedriven(notes[topic.Name], topic.Name, topic.ID, len(topic.Partitions))
+	if err != nil {
+		return nil, err
+	}
+	starts, err := c.ListOffsets(ctx, topic.All(), client.EarliestOffset, false)
+	for p, start := range starts {
+		offsets[p.Partition] = max(offsets[p.Partition], start)
+	}
+	return offsets, err
 }
 
 // take counts a dead letter in the report and redrives it if possible.
@@ -224,36 +219,25 @@ func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) err
 	if r.options.DryRun || r.options.Discard {
 		return nil
 	}
-	if !complete {
-		return r.keep(ctx, from, letter)
+	if !complete { // the redrive moves past the letter, so it needs a copy to keep waiting
+		if err := r.options.CheckWrite(r.report.Topic); err != nil {
+			return err
+		}
+		r.open++
+		return r.out.Write(ctx, r.report.Topic, letter, letter.Value, from)
 	}
 	if copied, err := r.isCopy(ctx, about); copied || err != nil {
 		return err
 	}
-	to, err := r.target(ctx, source)
-	if err != nil {
+	if err := r.prepareTarget(ctx, source); err != nil {
 		return err
 	}
-	if partition >= to.Partitions() {
+	if int(partition) >= r.targets[source] {
 		return fmt.Errorf("the dead letter at offset %d comes from partition %d of topic %q, which no longer has this partition: "+
 			"add partitions to it, or discard the dead letters", letter.Offset, partition, source)
 	}
 	r.open++
-	return to.Append(partition, letter.Timestamp, letter.Key, letter.Value, letter.Headers)
-}
-
-// keep appends a letter that can't be reprocessed to its dead-letter partition again. The redrive moves past the
-// original, so only the copy still counts as waiting.
-func (r *redrive) keep(ctx context.Context, partition int32, letter *plan.Record) error {
-	if err := r.options.CheckWrite(r.report.Topic); err != nil {
-		return err
-	}
-	to, err := r.producer.Topic(ctx, r.report.Topic)
-	if err != nil {
-		return err
-	}
-	r.open++
-	return to.Append(partition, letter.Timestamp, letter.Key, letter.Value, letter.Headers)
+	return r.out.Write(ctx, plan.RedriveTopic(r.report.App, source), letter, letter.Value, partition)
 }
 
 // count adds one of the app's letters to the report.
@@ -296,9 +280,9 @@ func (r *redrive) isCopy(ctx context.Context, about map[string][]byte) (bool, er
 	}
 	if r.handled == nil {
 		r.handled = map[string]bool{}
-		if _, err := eachDeadLetter(ctx, r.client, r.report.Topic, nil, func(partition int32, letter *plan.Record) error {
+		if _, err := eachDeadLetter(ctx, r.client, r.topic, nil, func(partition int32, letter *plan.Record) error {
 			_, about := plan.SplitDeadLetter(letter.Headers)
-			if about[plan.HeaderID] != nil && int(partition) < len(r.redriven.Offsets) && letter.Offset < r.redriven.Offsets[partition] {
+			if about[plan.HeaderID] != nil && letter.Offset < r.redriven.Offsets[partition] {
 				r.handled[string(about[plan.HeaderID])] = true
 			}
 			return nil
@@ -311,38 +295,36 @@ func (r *redrive) isCopy(ctx context.Context, about map[string][]byte) (bool, er
 	return copied, nil
 }
 
-// target returns the topic through which the app reads the dead letters of a source. It creates the topic with as many
-// partitions as the source has.
-func (r *redrive) target(ctx context.Context, source string) (*client.ProducerTopic, error) {
-	if t := r.targets[source]; t != nil {
-		return t, nil
+// prepareTarget makes sure that the topic through which the app reads a source's dead letters exists, and has at least the
+// source's partitions.
+func (r *redrive) prepareTarget(ctx context.Context, source string) error {
+	if r.targets[source] > 0 {
+		return nil
 	}
 	name := plan.RedriveTopic(r.report.App, source)
 	if err := r.options.CheckWrite(name); err != nil {
-		return nil, err
+		return err
 	}
 	if err := r.checkReads(ctx, source); err != nil {
-		return nil, err
+		return err
 	}
 	topics, err := r.client.Topics(ctx, source, name)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if topics[source] == nil {
-		return nil, fmt.Errorf("source topic %q of the dead letters: %w: create it, or discard the dead letters", source, client.ErrUnknownTopic)
+		return fmt.Errorf("source topic %q of the dead letters: %w: create it, or discard the dead letters", source, client.ErrUnknownTopic)
 	}
 	n := len(topics[source].Partitions)
+	r.targets[source] = n
 	switch existing := topics[name]; {
 	case existing == nil:
-		err = plantopic.Create(ctx, r.client, client.NewTopic{Name: name, Partitions: int32(n), Replication: r.options.Replication, Config: plantopic.Config("delete")})
+		return plantopic.Create(ctx, r.client, client.NewTopic{Name: name, Partitions: int32(n), Replication: r.options.Replication, Config: plantopic.Config("delete")})
 	case len(existing.Partitions) < n:
-		err = r.client.AddPartitions(ctx, n, name)
+		return r.client.AddPartitions(ctx, n, name)
 	}
-	if err != nil {
-		return nil, err
-	}
-	r.targets[source], err = r.producer.Topic(ctx, name)
-	return r.targets[source], err
+	r.targets[source] = len(topics[name].Partitions)
+	return nil
 }
 
 // checkReads returns an error if the app would never read a source's redrive topic, because a deploy has removed the
@@ -372,26 +354,22 @@ func (r *redrive) commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	to, err := r.producer.Topic(ctx, plan.ManifestTopicName(r.report.App))
+	if err := r.out.Flush(ctx); err != nil { // without transactions, the letters must be stored before the progress
+		return err
+	}
+	if err := r.out.WriteNote(ctx, r.report.App, plantopic.RedrivenKey(r.report.App, r.report.Topic), value); err != nil {
+		return err
+	}
+	planTopic := client.Partition{Topic: plan.ManifestTopicName(r.report.App)}
+	end, err := r.out.NextOffset(ctx, planTopic)
 	if err != nil {
 		return err
 	}
-	if err := r.producer.Flush(ctx); err != nil { // without transactions, the letters must be stored before the progress
-		return err
-	}
-	if err := to.Append(0, r.options.Now().UnixMilli(), []byte(plantopic.RedrivenKey(r.report.App, r.report.Topic)), value, nil); err != nil {
-		return err
-	}
-	if err := r.producer.Flush(ctx); err != nil {
-		return err
-	}
 	r.open = 0
-	end := to.NextOffset(0)
-	if err := r.producer.EndTransaction(ctx, true); err != nil {
+	if err := r.out.Commit(ctx); err != nil {
 		return err
 	}
 	// Wait until the commit is visible. The cluster confirms a transaction before it writes the markers, and a dry run in
 	// between would count the same letters again.
-	planTopic := client.Partition{Topic: plan.ManifestTopicName(r.report.App)}
 	return r.client.ReadRange(ctx, planTopic, end-1, end, true, func(*plan.Record) error { return nil })
 }
