@@ -202,9 +202,6 @@ func (c *Candidate) review(ctx context.Context, isRunning bool) (*rescale, error
 	if err := r.prepare(ctx, basis); err != nil {
 		return nil, err
 	}
-	if !slices.Equal(r.changelogs(), c.proposal.changelogs()) {
-		return nil, changed
-	}
 	if id, err := r.copyID(ctx); err != nil {
 		return nil, err
 	} else if id != c.id {
@@ -217,14 +214,10 @@ func (c *Candidate) review(ctx context.Context, isRunning bool) (*rescale, error
 // app may be running.
 func (c *Candidate) Recheck(ctx context.Context) error {
 	r, err := c.review(ctx, true)
-	if err != nil {
-		return err
+	if err == nil {
+		_, err = r.checkApp(ctx)
 	}
-	committed, err := r.committed(ctx)
-	if err != nil {
-		return err
-	}
-	return r.checkApp(ctx, committed)
+	return err
 }
 
 // Preview is the same as [Candidate.Recheck], because a rescale never needs a rehearsal.
@@ -250,11 +243,8 @@ func (c *Candidate) Verify(ctx context.Context) (outcome transition.Outcome, err
 	if err != nil {
 		return outcome, err
 	}
-	committed, err := r.committed(ctx)
+	committed, err := r.checkApp(ctx)
 	if err != nil {
-		return outcome, err
-	}
-	if err := r.checkApp(ctx, committed); err != nil {
 		return outcome, fmt.Errorf("the rescale is refused, and nothing was changed: %w", err)
 	}
 	ends, err := c.finalEnds(ctx, committed)

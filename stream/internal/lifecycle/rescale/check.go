@@ -47,11 +47,7 @@ func (r *rescale) catchUpAdvice() string {
 // check makes all checks for a rescale in place.
 func (r *rescale) check(ctx context.Context) error {
 	r.Log.Info().Strs("topics", r.topics()).Msg("rescale: checking the state and the unread records")
-	committed, err := r.committed(ctx)
-	if err != nil {
-		return err
-	}
-	if err := r.checkApp(ctx, committed); err != nil {
+	if _, err := r.checkApp(ctx); err != nil {
 		return err
 	}
 	var found []error
@@ -61,13 +57,17 @@ func (r *rescale) check(ctx context.Context) error {
 	return errors.Join(found...)
 }
 
-// checkApp makes the checks whose cost doesn't depend on the size of the state.
-func (r *rescale) checkApp(ctx context.Context, committed plantopic.Offsets) error {
-	if err := r.checkPermission(ctx); err != nil {
-		return err
+// checkApp makes the checks whose cost doesn't depend on the size of the state. It returns the offsets that it has checked.
+func (r *rescale) checkApp(ctx context.Context) (plantopic.Offsets, error) {
+	committed, err := r.committed(ctx)
+	if err == nil {
+		err = r.checkPermission(ctx)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if r.manifest.IsCuttingOver(committed.ByTopic()) {
-		return fmt.Errorf("the app hasn't finished switching to its rebuilt stores: %s", r.runFirst("let it run until it has, for example with --until-end"))
+		return nil, fmt.Errorf("the app hasn't finished switching to its rebuilt stores: %s", r.runFirst("let it run until it has, for example with --until-end"))
 	}
 	found := []error{r.checkEntities(ctx)}
 	for _, s := range r.work.Sources {
@@ -78,7 +78,7 @@ func (r *rescale) checkApp(ctx context.Context, committed plantopic.Offsets) err
 	if !r.isRunning {
 		found = append(found, r.checkInFlight(ctx, committed))
 	}
-	return errors.Join(append(found, r.checkDeadLetters(ctx, r.work.Sources))...)
+	return committed, errors.Join(append(found, r.checkDeadLetters(ctx, r.work.Sources))...)
 }
 
 // checkInFlight returns an error if some records in flight are lost, or wait in a store whose rows can't be redistributed.

@@ -8,8 +8,9 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 )
 
-// ends returns the ends of partitions, in their order. They include the records of open transactions.
-func (r *rescale) ends(ctx context.Context, partitions []client.Partition) (ends []int64, err error) {
+// ends returns the ends of a topic's first partitions. They include the records of open transactions.
+func (r *rescale) ends(ctx context.Context, topic string, count int32) (ends []int64, err error) {
+	partitions := client.PartitionRange(topic, 0, count)
 	found, err := r.Client.ListOffsets(ctx, partitions, client.LatestOffset, false)
 	for _, p := range partitions {
 		ends = append(ends, found[p])

@@ -242,15 +242,11 @@ func (cp *copier) begin(ctx context.Context, p client.Partition) error {
 	if err != nil {
 		return err
 	}
-	var heirs []client.Partition
-	for _, heir := range r.family(s.From, p.Partition) {
-		heirs = append(heirs, client.Partition{Topic: cp.copyOf(s), Partition: heir})
-	}
-	ends, err := r.ends(ctx, heirs)
+	ends, err := r.ends(ctx, cp.copyOf(s), r.work.To)
 	if err != nil {
 		return err
 	}
-	if slices.Max(ends) > 0 {
+	if slices.ContainsFunc(r.family(s.From, p.Partition), func(heir int32) bool { return ends[heir] > 0 }) {
 		return cp.unusable(fmt.Sprintf("the offsets of group %s have expired or were deleted", cp.group()))
 	}
 	r.Log.Info().Stringer("partition", p).Msg("rescale: checking the rows of a changelog")
@@ -348,12 +344,11 @@ func (cp *copier) write(ctx context.Context, p client.Partition, records []plan.
 		if err != nil {
 			return false, err
 		}
-		if owner.All {
-			err = cp.out.Write(ctx, target, record, record.Value, family...)
-		} else {
-			err = cp.out.Write(ctx, target, record, record.Value, r.heir(s.From, p.Partition, owner.Key))
+		heirs := family
+		if !owner.All {
+			heirs = []int32{r.heir(s.From, p.Partition, owner.Key)}
 		}
-		if err != nil {
+		if err := cp.out.Write(ctx, target, record, record.Value, heirs...); err != nil {
 			return false, err
 		}
 		isFull = cp.out.IsFullAfter(record)

@@ -91,21 +91,6 @@ func (r *rescale) checkEntities(ctx context.Context) error {
 	return nil
 }
 
-// entitySteps returns the extra steps needed to rescale entities. They run after partitions are added, and before the
-// tasks' offsets are recorded.
-func (r *rescale) entitySteps() []step {
-	if len(r.entities()) == 0 {
-		return nil
-	}
-	steps := []step{{"waiting for the senders of commands to use the new partitions", r.awaitSenders}}
-	for _, e := range r.entities() {
-		steps = append(steps, step{"recording the split offsets of topic " + e.events(), func(ctx context.Context) error {
-			return catalog.RecordSplit(ctx, r.Client, e.Name, e.From, r.work.To)
-		}})
-	}
-	return steps
-}
-
 // awaitSenders gives command senders time to notice the new partitions. The new tasks inherit any commands sent until
 // then. If a command reaches its key's previous partition after that, the entity will refuse it.
 func (r *rescale) awaitSenders(ctx context.Context) error {

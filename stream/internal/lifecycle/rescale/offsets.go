@@ -13,23 +13,19 @@ import (
 // noteOffsets saves the sources' end offsets before later steps change them, and divides the unread input. It reads the
 // committed offsets first, because that waits for the app's last transactions to end.
 func (r *rescale) noteOffsets(ctx context.Context) error {
-	committed, err := r.committed(ctx)
-	if err != nil {
-		return err
-	}
 	r.work.Since = r.Now().UnixMilli()
 	for _, s := range r.work.Sources {
-		s.Ends, err = r.ends(ctx, client.PartitionRange(s.Topic, 0, s.From))
+		parents, err := r.parentCommits(ctx, s)
+		if err != nil {
+			return err
+		}
+		s.Ends, err = r.ends(ctx, s.Topic, s.From)
 		if err != nil {
 			return err
 		}
 		s.After = make([]client.Offset, r.work.To)
 		if r.isInternal(s) {
 			continue
-		}
-		parents, err := r.parentCommits(ctx, s, committed)
-		if err != nil {
-			return err
 		}
 		for parent := range s.From {
 			if err := r.shareInput(ctx, s, parent, parents[parent]); err != nil {
@@ -42,7 +38,11 @@ func (r *rescale) noteOffsets(ctx context.Context) error {
 
 // parentCommits returns the parents' commits, ready to be split. Every attempt finds the same commits, because the app is
 // held and only the rescale's last step replaces them.
-func (r *rescale) parentCommits(ctx context.Context, s *source, committed plantopic.Offsets) (commits []checkpoint.Commit, err error) {
+func (r *rescale) parentCommits(ctx context.Context, s *source) (commits []checkpoint.Commit, err error) {
+	committed, err := r.committed(ctx)
+	if err != nil {
+		return nil, err
+	}
 	parents := client.PartitionRange(s.Topic, 0, s.From)
 	begins, err := plantopic.BeginsAt(ctx, r.Client, r.App, slices.DeleteFunc(slices.Clone(parents), func(p client.Partition) bool {
 		_, known := committed[p]
@@ -118,16 +118,11 @@ func (r *rescale) shareInput(ctx context.Context, s *source, parent int32, befor
 // moveRecords copies a repartition topic's unprocessed records to their new partitions, and points the tasks' offsets
 // at the copies. Copies left by an interrupted attempt lie before those offsets, so they are never read.
 func (r *rescale) moveRecords(ctx context.Context, s *source) error {
-	all := client.PartitionRange(s.Topic, 0, r.work.To)
-	begins, err := r.ends(ctx, all)
+	begins, err := r.ends(ctx, s.Topic, r.work.To)
 	if err != nil {
 		return err
 	}
-	committed, err := r.committed(ctx)
-	if err != nil {
-		return err
-	}
-	parents, err := r.parentCommits(ctx, s, committed)
+	parents, err := r.parentCommits(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -140,7 +135,7 @@ func (r *rescale) moveRecords(ctx context.Context, s *source) error {
 	if err := r.out.Commit(ctx); err != nil {
 		return err
 	}
-	read, err := r.ends(ctx, all)
+	read, err := r.ends(ctx, s.Topic, r.work.To)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -114,7 +115,7 @@ type rescale struct {
 	// isRunning is set if the app's tasks and sources may be running. The checks must not disturb them.
 	isRunning bool
 
-	op  *offline.Operation
+	// out is nil until the commit.
 	out *offline.Writer
 }
 
@@ -263,7 +264,14 @@ type step struct {
 
 func (r *rescale) steps() []step {
 	steps := []step{{"adding partitions", r.addPartitions}}
-	steps = append(steps, r.entitySteps()...)
+	if len(r.entities()) > 0 {
+		steps = append(steps, step{"waiting for the senders of commands to use the new partitions", r.awaitSenders})
+	}
+	for _, e := range r.entities() {
+		steps = append(steps, step{"recording the split offsets of topic " + e.events(), func(ctx context.Context) error {
+			return catalog.RecordSplit(ctx, r.Client, e.Name, e.From, r.work.To)
+		}})
+	}
 	steps = append(steps, step{"noting where the tasks have stopped", r.noteOffsets})
 	for _, s := range r.work.Stores {
 		name := r.rowsOf(s).store
@@ -280,7 +288,6 @@ func (r *rescale) steps() []step {
 }
 
 func (r *rescale) runSteps(ctx context.Context, op *offline.Operation) error {
-	r.op = op
 	r.out = op.Out
 	for steps := r.steps(); r.work.Done < len(steps); {
 		s := steps[r.work.Done]
@@ -289,25 +296,20 @@ func (r *rescale) runSteps(ctx context.Context, op *offline.Operation) error {
 		}
 		err := s.run(ctx)
 		if err == nil {
+			err = r.out.Commit(ctx)
+		}
+		if err == nil {
 			r.work.Done++
-			err = r.save(ctx)
+			err = op.SaveProgress(ctx, r.work)
+		}
+		if err == nil && r.Failpoint != nil {
+			err = r.Failpoint()
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.what, err)
 		}
 	}
 	return nil
-}
-
-// save commits the pending writes, and only then records the progress that includes them.
-func (r *rescale) save(ctx context.Context) error {
-	if err := r.out.Commit(ctx); err != nil {
-		return err
-	}
-	if err := r.op.SaveProgress(ctx, r.work); err != nil || r.Failpoint == nil {
-		return err
-	}
-	return r.Failpoint()
 }
 
 // addPartitions grows the topics to the new partition count.

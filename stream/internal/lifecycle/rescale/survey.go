@@ -81,10 +81,6 @@ func (r *rescale) warn(format string, arguments ...any) {
 	r.warnings = append(r.warnings, fmt.Sprintf(format, arguments...))
 }
 
-func addCommand(topic string, total int32) string {
-	return fmt.Sprintf("`leat topic add-partitions %s --total %d`", topic, total)
-}
-
 // surveyTogether adds a set of co-partitioned sources to the work, along with their sub-topology's stores.
 func (r *rescale) surveyTogether(ctx context.Context, sub *plan.SubTopology, sources []plan.Source, n sizes) error {
 	to, from := r.Partitions, n.ran[sources[0].FullName(r.App)]
@@ -169,7 +165,7 @@ func (r *rescale) keeps(s plan.Source, n sizes) string {
 	case n.now[name] < to && s.ReadsEvents():
 		return fmt.Sprintf("topic %s has the events of an entity with %d partitions: rescale to %[2]d, which its readers can't exceed", name, n.now[name])
 	case !s.Internal && n.now[name] < to && !r.AddToInputs && r.Plan.FeedOf(name) == nil:
-		return fmt.Sprintf("input topic %s has only %d partitions: run %s, and rescale again", name, n.now[name], addCommand(name, to))
+		return fmt.Sprintf("input topic %s has only %d partitions: run `leat topic add-partitions %[1]s --total %[3]d`, and rescale again", name, n.now[name], to)
 	}
 	return ""
 }
