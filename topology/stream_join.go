@@ -71,7 +71,7 @@ func (w JoinWindows) complaint() string {
 //
 // Both streams' topics must have the same number of partitions, which the app checks at startup.
 func (s *Stream[K, V]) Join[B, R any](name string, other *Stream[K, B], within JoinWindows, f func(V, B) R, opts ...StoreOption) *Stream[K, R] {
-	return joinStreams(name, "join-streams", s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{Both: f}, opts)
+	return joinStreams(name, plan.InnerJoin, s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{Both: f}, opts)
 }
 
 // LeftJoin is like [Stream.Join], but also emits a result for each unmatched record in s. Once event time passes the
@@ -79,7 +79,7 @@ func (s *Stream[K, V]) Join[B, R any](name string, other *Stream[K, B], within J
 // carries the record's timestamp and no headers. Records in s with a null key are always unmatched.
 func (s *Stream[K, V]) LeftJoin[B, R any](name string, other *Stream[K, B], within JoinWindows, f func(v V, b B, found bool) R, opts ...StoreOption) *Stream[K, R] {
 	var noB B
-	return joinStreams(name, "left-join-streams", s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{
+	return joinStreams(name, plan.LeftJoin, s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{
 		Both:  func(v V, b B) R { return f(v, b, true) },
 		OnlyA: func(v V) R { return f(v, noB, false) },
 	}, opts)
@@ -90,7 +90,7 @@ func (s *Stream[K, V]) LeftJoin[B, R any](name string, other *Stream[K, B], with
 func (s *Stream[K, V]) OuterJoin[B, R any](name string, other *Stream[K, B], within JoinWindows, f func(v V, hasV bool, b B, hasB bool) R, opts ...StoreOption) *Stream[K, R] {
 	var noV V
 	var noB B
-	return joinStreams(name, "outer-join-streams", s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{
+	return joinStreams(name, plan.OuterJoin, s.out, other.out, within, f != nil, join.StreamJoin[K, V, B, R]{
 		Both:  func(v V, b B) R { return f(v, true, b, true) },
 		OnlyA: func(v V) R { return f(v, true, noB, false) },
 		OnlyB: func(b B) R { return f(noV, false, b, true) },
@@ -132,7 +132,8 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	encodable[K, A](a)
 	encodable[K, B](b)
 	op.node.Expires = true
-	if behind := spec.Behind(); behind > 0 {
+	// An on-time record can lag by up to the grace period, and an unmatched record is also held until its window ends.
+	if behind := spec.Grace + op.node.Windows.JoinTerms(string(kind)).WaitMS(); behind > 0 {
 		op.node.Behind = func(eventTime int64) int64 { return eventTime - behind }
 	}
 	return &Stream[K, R]{results[K, R](a, op.add(spec.Compile))}

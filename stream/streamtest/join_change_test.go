@@ -153,8 +153,126 @@ func TestWindowsAwaitTheResultsOfANarrowedJoin(t *testing.T) {
 	sendAt(d, "a10 b20 c30 z500 Z500")
 	settle(d)
 	mustDeploy(t, d, program(10))
+	sendAt(d, "z501 Z501")
 	settle(d)
 	expectNewCounts(t, d.Output(joinTotals), 3)
+}
+
+// countedJoin also counts the join's results by hour, after a repartition.
+func countedJoin(j paidJoin) *topology.Topology {
+	top := topology.New()
+	results := j.add(top)
+	results.To(joinResults)
+	results.Filter(func(r string) bool { return !strings.Contains(strings.ToLower(r), "z") }).
+		SelectKey(func(string) string { return "all" }).Repartition("all").GroupByKey().
+		Window(topology.Tumbling(time.Hour)).Count("hours", topology.OnWindowClose()).DropWindow().To(joinTotals)
+	return top
+}
+
+func TestWindowsCountEachResultOfAChangedJoin(t *testing.T) {
+	joins := []paidJoin{{"inner", 0, 90, 0}, {"left", 0, 90, 0}, {"left", 0, 5, 0}, {"outer", 200, 90, 0}}
+	for _, was := range joins {
+		for _, now := range joins {
+			d := streamtest.New(t, countedJoin(was), streamtest.ManualCommit())
+			sendAt(d, "a10 b50 C55 d110 E115")
+			settle(d)
+			sendAt(d, "z145 Z145")
+			d.CommitOnce() // the join's results are now in flight
+			d.Crash()
+			mustDeploy(t, d, countedJoin(now))
+			sendAt(d, "f150 F151 g152 z2000 Z2000")
+			settle(d)
+			var counted int64
+			for _, r := range d.Output(joinTotals).Read() {
+				counted += r.Value
+			}
+			if results := joinedSoFar(d); int(counted) != len(results) {
+				t.Errorf("from %v to %v: the windows have counted %d of %q", was, now, counted, results)
+			}
+		}
+	}
+}
+
+func TestAWiderWindowDoesNotReachBeforeAJoinsStart(t *testing.T) {
+	fromNow := topology.Version(2).FromNow()
+	d := streamtest.New(t, paidJoin{"inner", 10, 10, 0}.topology())
+	sendAt(d, "A99 z100 Z100")
+	mustDeploy(t, d, paidJoin{"outer", 10, 10, 0}.topology(fromNow))
+	mustDeploy(t, d, paidJoin{"outer", 60, 60, 0}.topology(fromNow))
+	sendAt(d, "B105 a155 b155 z2000 Z2000")
+	expect(t, joinedSoFar(d), "a155+", "b155+") // both have the previous window
+}
+
+func TestARebuildDoesNotPairWhatAnEarlierLeftJoinHasEmitted(t *testing.T) {
+	d := streamtest.New(t, paidJoin{"left", 0, 10, 0}.topology())
+	sendAt(d, "a100 z120 Z120")
+	mustDeploy(t, d, paidJoin{"inner", 0, 10, 0}.topology())
+	sendAt(d, "z140 Z140")
+	wide := paidJoin{"inner", 0, 60, 0}.topology(topology.Version(2))
+	if d.Deploy(wide) == nil {
+		t.Fatal("a payment could still be paired with the unpaid order")
+	}
+	sendAt(d, "z200 Z200")
+	mustDeploy(t, d, wide)
+}
+
+var joinStatus = topology.NewTopic("status", serde.String, serde.String, topology.Compacted())
+
+// orderStatus writes the results of a left join to a compacted topic, and through a repartition to another one.
+func orderStatus[O any](after time.Duration, opts ...topology.Option) *topology.Topology {
+	type status struct {
+		Order  O
+		IsPaid bool
+	}
+	top := topology.New()
+	results := top.From(topology.NewTopic("orders", serde.String, serde.JSON[O]())).
+		LeftJoin("paid", top.From(joinPayments), topology.Within(after*time.Minute), func(o O, _ string, isPaid bool) status { return status{o, isPaid} })
+	results.To(topology.NewTopic("status", serde.String, serde.JSON[status](), topology.Compacted()), opts...)
+	results.Repartition("again").To(topology.NewTopic("results", serde.String, serde.JSON[status]()))
+	return top
+}
+
+func TestOnlyAVersionRecomputesTheRowsOfAChangedJoin(t *testing.T) {
+	type order struct{ Cents int64 }
+	type tipped struct{ Cents, Tip int64 }
+	d := streamtest.New(t, orderStatus[order](60))
+	orders := d.Input(topology.NewTopic("orders", serde.String, serde.JSON[tipped]()))
+	orders.Send("a", tipped{1, 2}, minute(100))
+	sendAt(d, "A130")
+	mustDeploy(t, d, orderStatus[order](10))
+	orders.Send("z", tipped{}, minute(500))
+	sendAt(d, "Z500")
+	rows := func() (values []string) {
+		for _, r := range d.Output(joinStatus).Read() {
+			if r.Key == "a" {
+				values = append(values, r.Value)
+			}
+		}
+		return values
+	}
+	mustDeploy(t, d, orderStatus[tipped](10))
+	expect(t, rows(), `{"Order":{"Cents":1},"IsPaid":true}`)
+	mustDeploy(t, d, orderStatus[tipped](10, topology.Version(2)))
+	expect(t, rows(), `{"Order":{"Cents":1,"Tip":2},"IsPaid":false}`, `{"Order":{"Cents":1},"IsPaid":true}`)
+}
+
+func TestARenamedJoinThatWouldStartEmptyNeedsFormerly(t *testing.T) {
+	later := func(r *topology.Record[string, string]) time.Time { return r.Time.Add(time.Minute) }
+	program := func(name string, opts ...topology.StoreOption) *topology.Topology {
+		top := topology.New()
+		pairs := top.From(joinOrders).Join(name, top.From(joinPayments), topology.Within(time.Hour), func(a, b string) string { return a + "+" + b }, opts...)
+		pairs.To(joinResults)
+		pairs.Delay("later", later).GroupByKey().Count("total").To(joinTotals) // a delay prevents a rebuild
+		return top
+	}
+	d := streamtest.New(t, program("paid"))
+	sendAt(d, "a100 z101 Z101")
+	if err := d.Deploy(program("settled")); err == nil || !strings.Contains(err.Error(), `Formerly("paid")`) {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+	mustDeploy(t, d, program("settled", topology.Formerly("paid")))
+	sendAt(d, "A110 z200 Z200")
+	expect(t, joinedSoFar(d), "a100+A110")
 }
 
 func TestARebuildDoesNotReopenAJoinsWindows(t *testing.T) {

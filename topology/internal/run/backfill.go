@@ -167,7 +167,7 @@ func (i *Instance) PartialUntil(n *graph.Node) (int64, bool) {
 
 // JoinChange returns a stream join's entry in [plan.Deployment.ChangedJoins].
 func (i *Instance) JoinChange(n *graph.Node) (change plan.JoinChange, found bool) {
-	if d := i.Time.deployment; d != nil {
+	if d := i.Time.deployment; d != nil && n.Store != nil {
 		change, found = d.ChangedJoins[n.Store.Name]
 	}
 	return change, found

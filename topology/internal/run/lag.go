@@ -22,7 +22,7 @@ type Lag struct {
 
 // LagOf returns the lag of a node's input.
 func (i *Instance) LagOf(n *graph.Node) Lag {
-	return Lag{at: &i.current, eventTime: i.Graph.EventTime(n.ID), asked: plan.NoTime, answer: plan.NoTime}
+	return Lag{at: &i.current, eventTime: i.Graph.EventTime(n.ID, i.JoinChange), asked: plan.NoTime, answer: plan.NoTime}
 }
 
 // At converts a turn time or watermark to the operator's event time.

@@ -115,19 +115,23 @@ func laterAdvice(sink *ManifestOperator) string {
 // that would have to join the rebuild for this output.
 func (c *comparison) obstacleToCollecting(sink *ManifestOperator, stores []*ManifestOperator) obstacle {
 	isInUse := func(o *ManifestOperator) bool {
-		return c.existedBefore(o) && c.decisions[o.Store].Action != Replay && c.whyJoinDiffers(o) == ""
+		isUncorrectable := func(other *ManifestOperator) bool { return c.new.whyCannotResend(o, other) != "" }
+		canFollow := c.whyJoinDiffers(o) != "" && !slices.ContainsFunc(c.new.correctableOutputs(o), isUncorrectable)
+		return c.existedBefore(o) && c.decisions[o.Store].Action != Replay && !canFollow
+	}
+	afterward := laterAdvice(sink)
+	if c.history != nil && c.checkResultsComplete(sink).why != "" {
+		afterward += ".FromRetained()"
 	}
 	switch {
+	case c.keepsJoinedRows(sink):
+		return because("its earlier rows stay as they are when a stream join changes").unless("to recompute them, afterward " + afterward)
 	case c.history != nil && c.history.AtLeastOnce:
 		return because("a rebuild needs transactions").unless("remove Config.Guarantee, and " + laterAdvice(sink))
 	case len(c.new.sinksOf(c.new.place(sink))) > 1:
 		return because("several operators write it").unless("Merge their streams, and " + laterAdvice(sink))
 	case slices.ContainsFunc(stores, isInUse), c.needsPastOfRefillTable(sink):
-		advice := "afterward, " + laterAdvice(sink)
-		if c.checkResultsComplete(sink).why != "" {
-			advice += ".FromRetained()"
-		}
-		return because("that would interfere with this deploy's other changes").unless(advice)
+		return because("that would interfere with this deploy's other changes").unless("afterward, " + afterward)
 	}
 	var found []obstacle
 	for _, o := range c.new.upstream(sink) {
@@ -145,6 +149,16 @@ func (c *comparison) obstacleToCollecting(sink *ManifestOperator, stores []*Mani
 		return first
 	}
 	return c.checkResultsComplete(sink)
+}
+
+// keepsJoinedRows reports whether an output has rows from a changed stream join, and nothing asks for them to be recomputed.
+// Under today's window, an order that was paid could become unpaid, and would then disagree with the totals and the other outputs.
+func (c *comparison) keepsJoinedRows(sink *ManifestOperator) bool {
+	feeders := c.new.feedersOf(c.new.place(sink))
+	added, _ := c.versionsBefore(sink)
+	isOutdated := func(o *ManifestOperator) bool { return c.decisions[o.Store] != nil && c.whyOutdated(o) != "" }
+	isAskedFor := len(added) > 0 || c.isRollback() || slices.ContainsFunc(feeders, isOutdated)
+	return !isAskedFor && c.hasRows(sink) && slices.ContainsFunc(feeders, c.isChangedJoin)
 }
 
 // checkStoreBefore checks that an existing store gives the same results in the rebuild as it will in the app, under the same

@@ -39,8 +39,13 @@ func (c *comparison) removed(was *ManifestStore) {
 		leftover = "its state is set aside until `leat app prune`"
 	}
 	c.decisions[was.Name] = &Decision{Action: Drop, Store: was.Name, Why: clauses("removed", leftover)}
+	if why != "" {
+		why = "couldn't be rebuilt later, because " + why
+	} else if was.Holds == prop.HoldsNothing && c.isRestartedJoin(was) {
+		why = "the join that replaces it starts empty, and would miss the pairs that straddle the deploy"
+	}
 	if why != "" && !d.Dropped {
-		d = c.refuseStore(was, "it was removed, but couldn't be rebuilt later, because "+why, was.keepName(), was.drop().To("give up the state", LosesAllData))
+		d = c.refuseStore(was, "it was removed, but "+why, was.keepName(), was.drop().To("give up the state", LosesAllData))
 		d.Reason = Removed
 		d.leftovers = []Place{{was.Operator, was.Changelog, was}}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/shape"
 )
 
@@ -52,13 +53,7 @@ func (s *Succession) keepJoin(o *ManifestOperator, e *Entry) {
 		return
 	}
 	previous := s.old.entry(e.Place)
-	e.Join = previous.Join
-	if was.joinTerms() != now.joinTerms() {
-		e.Join = cmp.Or(e.Join, plan.JoinChange{First: was.joinTerms(), At: plan.NoTime})
-	}
-	if was.Windows.String() != now.Windows.String() {
-		e.Join.At = s.commits.reached(s.new.topicsBefore(o))
-	}
+	e.Join = s.joinChange(o)
 	if s.isMigrated[o.Store] && !s.leavesSnapshot(o.Store) { // a migration encodes all records again
 		return
 	}
@@ -70,14 +65,36 @@ func (s *Succession) keepJoin(o *ManifestOperator, e *Entry) {
 	}
 }
 
+// joinChange returns an operator's [Entry.Join] as it is after the deploy.
+func (s *Succession) joinChange(o *ManifestOperator) plan.JoinChange {
+	was, now := s.old.anyStore(o.Store), find(s.new.Stores, o.Store)
+	previous := s.old.entry(storePlace(o.Store))
+	change := previous.Join
+	if areJoins(was, now) && was.joinTerms() != now.joinTerms() {
+		change = cmp.Or(change, plan.JoinChange{First: was.joinTerms(), MissedUntil: previous.MissedUntil, At: plan.NoTime})
+		hasWindows := func(later *ManifestOperator) bool { return later.Past == prop.InWindows }
+		feedsWindows := slices.ContainsFunc(s.old.behind(was.Operator)[1:], hasWindows)
+		change.Add(was.joinTerms(), now.joinTerms(), was.Windows.GraceMS, s.commits.reached(s.new.topicsBefore(o)), feedsWindows)
+	}
+	return change
+}
+
+// isChangedJoin reports whether an operator is a join that gets other fields in this deploy, or has ever got other terms.
+func (c *comparison) isChangedJoin(o *ManifestOperator) bool {
+	was, now := c.definitions(o)
+	return areJoins(was, now) && (c.hasOtherType(o) || was.joinTerms() != now.joinTerms() || c.old.entry(storePlace(o.Store)).Join != plan.JoinChange{})
+}
+
 // mixesWindows reports whether a join's store may have waiting records that were joined under another window than the new one.
 func (c *comparison) mixesWindows(was, now *ManifestStore) bool {
-	if was.Windows.String() != now.Windows.String() {
-		return true
-	}
 	change := c.old.entry(storePlace(was.Name)).Join
-	wasResized := change != plan.JoinChange{} && change.At != plan.NoTime
-	return wasResized && c.history != nil && c.old.closedUntil(was, c.history.Commits) < change.At+max(0, was.Windows.BeforeMS)+max(0, was.Windows.AfterMS)
+	return was.Windows.String() != now.Windows.String() || c.mayAwait(was, was.Windows, change.At)
+}
+
+// mayAwait reports whether a join's records from before a change could still find partners in a window. There was no change unless
+// its event time is positive.
+func (c *comparison) mayAwait(was *ManifestStore, w *plan.Windows, changedAt int64) bool {
+	return changedAt > 0 && c.history != nil && c.old.closedUntil(was, c.history.Commits) < changedAt+max(0, w.BeforeMS)+max(0, w.AfterMS)
 }
 
 // whyJoinDiffers explains how a join's store would differ from a recomputed one, although the deploy could keep it. Otherwise
@@ -105,10 +122,27 @@ func (c *Change) hasOtherUnmatched(o *ManifestOperator) bool {
 // records than the app has. That is harmless only if all of the join's results end in stores that are rebuilt too.
 func (c *comparison) checkJoinResults(was *ManifestStore, o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
 	now := find(c.new.Stores, o.Store)
-	closesOtherRecords := c.mixesWindows(was, now) || !o.Final() || now.Windows.GraceMS < was.Windows.GraceMS
+	a, b := was.Windows, now.Windows
+	closesOtherRecords := c.mixesWindows(was, now) || !o.Final() || b.GraceMS < a.GraceMS
+	if !a.OnClose { // an inner join may have been a left join, or may become one and give up on records that it has paired
+		reopens := c.mixesWindows(was, now) && c.mayAwait(was, b, c.old.entry(storePlace(o.Store)).Join.LagUntil)
+		closesOtherRecords = reopens || (o.Final() && (b.BeforeMS < a.BeforeMS || b.AfterMS < a.AfterMS))
+	}
 	if closesOtherRecords && (len(c.new.outputsOf(o).streams) > 0 || c.new.needsExactTimers(o, rebuilt)) {
 		return because("join %q is changing, so its records could get two results, or none", o.Name).
 			unless(fmt.Sprintf("change only the join at first, and make the other changes when event time has advanced by %v since", duration(now.RetentionMS)))
 	}
+	if a.OnClose {
+		return c.checkWindowsUpstream(was, o, rebuilt)
+	}
 	return obstacle{}
+}
+
+// isRestartedJoin reports whether a removed store belongs to a stream join whose results will come from a join that starts empty.
+func (c *comparison) isRestartedJoin(was *ManifestStore) bool {
+	places := c.old.placesBehind(was.Operator)
+	return slices.ContainsFunc(c.storesWith(StartEmpty), func(o *ManifestOperator) bool {
+		isShared := func(place string) bool { return slices.Contains(places, place) }
+		return areOfJoin(was.Windows) && areOfJoin(o.Windows) && c.hasMissedInput(o) && slices.ContainsFunc(c.new.placesBehind(o.Name), isShared)
+	})
 }

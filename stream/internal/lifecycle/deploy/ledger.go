@@ -88,7 +88,7 @@ type Entry struct {
 	Held bool `json:"held,omitempty"`
 	// HadOtherTTL is set if the store has kept its rows through a change of its time-to-live. A replay would give other rows.
 	HadOtherTTL bool `json:"had_other_ttl,omitempty"`
-	// Join is set if a stream join has kept its store through a change of its window or kind. FormerTypes lists the types
+	// Join is set if a stream join has ever got another window or kind. FormerTypes lists the types
 	// from which it has dropped fields that its stored records may still have.
 	Join        plan.JoinChange   `json:"join,omitzero"`
 	FormerTypes []plan.StoredType `json:"former_types,omitempty"`

@@ -285,11 +285,11 @@ func (c *Change) checkAdoptable(o *ManifestOperator) obstacle {
 // checkFinalResults checks that a rebuilt store will emit every result that the previous store still owes.
 func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
 	was := find(c.old.Stores, o.Store)
+	if areJoins(was, find(c.new.Stores, o.Store)) {
+		return c.checkJoinResults(was, o, rebuilt)
+	}
 	if was == nil || was.Holds == prop.HoldsNothing {
 		return obstacle{}
-	}
-	if areJoins(was, find(c.new.Stores, o.Store)) {
-		return cmp.Or(c.checkJoinResults(was, o, rebuilt), c.checkWindowsUpstream(was, o, rebuilt))
 	}
 	// If the deploy removes OnWindowClose, a window that is open now would be emitted only if it is updated again. A
 	// table output still receives it as a correction, but a stream output could miss it.

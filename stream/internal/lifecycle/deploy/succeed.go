@@ -192,6 +192,10 @@ func (s *Succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 	if s.isReplaced(o.Store) {
 		e.MissedUntil = s.replacements[o.Store].missingUntil
 	}
+	if was := s.joinChange(o); areOfJoin(o.Windows) && was != (plan.JoinChange{}) { // the store is new, but the earlier results remain
+		terms := find(s.new.Stores, o.Store).joinTerms()
+		e.Join = plan.JoinChange{First: terms, MissedUntil: e.MissedUntil, At: plan.NoTime, LagMS: was.LagMS, LagUntil: was.LagUntil}
+	}
 	if s.isCaughtUp(o.Store) {
 		retired := s.old.entryOfPrevious(o.Store)
 		e.Rebuilt = cmp.Or(retired.Rebuilt, AllRecords) // until the verification finds a skipped record

@@ -15,8 +15,9 @@ type History struct {
 	startedLate []int
 	// hadOtherTTL lists the tables that have kept their rows through a change of their time-to-live.
 	hadOtherTTL []int
-	// resizedAt has the time at which each stream join last kept its store through a change of its window.
-	resizedAt map[int]int64
+	// resizedAt has the time at which each stream join last kept its store through a change that sets its waiting records apart.
+	// leftUntil has the time of its last change while it was a left or outer join.
+	resizedAt, leftUntil map[int]int64
 	// onlyRows lists the Stream().To outputs that have received a correction. Only their final rows are defined.
 	onlyRows []int
 	// latest has, for each deploy under load, the variant that cuts over after the load. It is keyed by index in Deploys.

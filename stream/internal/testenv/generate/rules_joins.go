@@ -20,21 +20,26 @@ func (o *oracle) hasOtherUnmatched(id int) bool {
 	return o.hasOtherTerms(id) && (o.old.isFinal(id) || o.new.isFinal(id))
 }
 
-// mixesWindows reports whether a join gets another window, or has got one so recently that older records may still wait.
+func (o *oracle) isKeptJoin(id int) bool { return o.new.is(id, model.JoinStreams) && !o.isReplaced(id) }
+
+func (g graph) feedsWindows(id int) bool { return slices.ContainsFunc(g.downstream(id), g.isWindowed) }
+
+// mixesWindows reports whether a join gets another window, or has changed so recently that older records may still wait.
 func (o *oracle) mixesWindows(id int) bool {
-	if o.hasOtherWindows(id) {
-		return true
-	}
-	changedAt, wasResized := o.running.resizedAt[id]
-	if !wasResized {
+	return o.hasOtherWindows(id) || o.mayAwait(id, o.old.steps[id], o.running.resizedAt)
+}
+
+// mayAwait reports whether a join's records from before a change could still find partners in a step's window.
+func (o *oracle) mayAwait(id int, window model.Step, changes map[int]int64) bool {
+	changedAt, hasChanged := changes[id]
+	if !hasChanged {
 		return false
 	}
-	was := o.old.steps[id]
 	closed := o.At
-	if was.Left {
+	if was := o.old.steps[id]; was.Left {
 		closed = o.state().EventTimes[id] - was.Grace
 	}
-	return closed < changedAt+was.Before+was.After
+	return closed < changedAt+window.Before+window.After
 }
 
 // differsIfRebuilt reports whether a step is a join that could be kept, but must take part in a rebuild that needs its results.
@@ -45,22 +50,36 @@ func (o *oracle) differsIfRebuilt(id int) bool {
 	return (o.hasOtherTerms(id) || o.mixesWindows(id)) && !o.migrates(id) && !o.isOutdated(id)
 }
 
-// missesOrRepeats reports whether rebuilding an outer join could give a record two results, or none.
+// missesOrRepeats reports whether rebuilding a join could give a record two results, or none.
 func (o *oracle) missesOrRepeats(id int, rebuilt []int) bool {
 	g := o.new
-	wasOuterJoin := g.is(id, model.JoinStreams) && o.old.isFinal(id)
-	if !wasOuterJoin || (g.isFinal(id) && !o.mixesWindows(id)) {
+	if !g.is(id, model.JoinStreams) || !o.old.is(id, model.JoinStreams) {
+		return false
+	}
+	was, now := o.old.steps[id], g.steps[id]
+	stopsOrMixes := was.Left && (!now.Left || o.mixesWindows(id))
+	reopens := !was.Left && o.mixesWindows(id) && o.mayAwait(id, now, o.running.leftUntil)
+	givesUpOnPairs := !was.Left && now.Left && (now.Before < was.Before || now.After < was.After)
+	if !stopsOrMixes && !reopens && !givesUpOnPairs {
 		return false
 	}
 	direct := reach(func(from int) []int { return except(g.receivers(from), g.all(g.hasState)) }, id)
 	return slices.ContainsFunc(direct, g.isA(model.To)) || g.needsEachTimer(id, rebuilt)
 }
 
-// recordJoins sets [History.resizedAt].
+// recordJoins sets [History.resizedAt] and [History.leftUntil].
 func (o *oracle) recordJoins() {
 	g := o.new
 	o.Next.resizedAt = map[int]int64{}
+	o.Next.leftUntil = map[int]int64{}
 	for _, id := range g.all(g.isA(model.JoinStreams)) {
+		was, now := o.old.steps[id], g.steps[id]
+		if at, wasLeft := o.running.leftUntil[id]; wasLeft && !o.isStarted(id) {
+			o.Next.leftUntil[id] = at
+		}
+		if was.Left && o.hasOtherTerms(id) && !o.isStarted(id) {
+			o.Next.leftUntil[id] = o.At
+		}
 		if at, wasResized := o.running.previous.resizedAt[id]; wasResized && o.isCaughtUp(id) {
 			o.Next.resizedAt[id] = at
 		}
@@ -70,9 +89,12 @@ func (o *oracle) recordJoins() {
 		if at, wasResized := o.running.resizedAt[id]; wasResized {
 			o.Next.resizedAt[id] = at
 		}
-		if o.hasOtherWindows(id) {
+		beginsToEmit := (now.Left && !was.Left) || (now.Outer && !was.Outer)
+		if o.hasOtherWindows(id) || (beginsToEmit && o.old.feedsWindows(id)) {
 			o.Next.resizedAt[id] = o.At
-			o.exemptIf(slices.ContainsFunc(reach(g.senders, id), g.mayBeAhead), aheadOfTurns)
 		}
+		dependsOnTime := o.hasOtherWindows(id) || (o.hasOtherTerms(id) && o.old.feedsWindows(id))
+		movesRecordsAhead := func(from int) bool { return g.is(from, model.Retime) || g.usesTimers(from) }
+		o.exemptIf(dependsOnTime && slices.ContainsFunc(reach(g.senders, id), movesRecordsAhead), aheadOfTurns)
 	}
 }

@@ -151,11 +151,11 @@ func (o *oracle) record() {
 		switch o.Actions[id] {
 		case model.Keep:
 			g.steps[id].CompleteFrom = o.old.steps[id].CompleteFrom
-			o.exemptIf(g.isWindowed(id) && o.hasOtherDelay(id), otherWindows)
+			o.exemptIf(g.isWindowed(id) && o.hasOtherDelay(id, o.isKeptJoin), otherWindows)
 		case model.Start:
 			o.recordStart(id)
 		case model.Rebuild:
-			o.exemptIf(o.old.isFinal(id) && o.hasOtherDelay(id), otherWindows)
+			o.exemptIf(o.old.isFinal(id) && o.hasOtherDelay(id, func(int) bool { return false }), otherWindows)
 			mayOwe := o.old.isFinal(id) && o.hasOtherWindows(id) && !g.is(id, model.JoinStreams)
 			o.exemptIf(mayOwe && slices.ContainsFunc(g.downstream(id), g.hasStore), otherWindows)
 		}
@@ -166,6 +166,7 @@ func (o *oracle) record() {
 	o.recordJoins()
 	d.CaughtUp = o.CaughtUp
 	d.Seeded = except(o.seeded(), o.CaughtUp)
+	d.FeedWindows = o.old.all(o.old.feedsWindows)
 	d.Keyed = g.all(g.isResent)
 	d.Converged = o.converged
 	d.LoadedFirst = where(o.Compacted, o.usesCurrentRows)
@@ -176,13 +177,15 @@ func (o *oracle) record() {
 	o.Next.Deploys = append(slices.Clip(o.running.Deploys), d)
 }
 
-// hasOtherDelay reports whether a step's event time lags behind the sources by a different amount than before.
-func (o *oracle) hasOtherDelay(id int) bool {
+// hasOtherDelay reports whether a step's event time lags behind the sources by a different amount than before. It leaves out
+// the changes to the steps for which isIgnored is true.
+func (o *oracle) hasOtherDelay(id int, isIgnored func(int) bool) bool {
 	delaying := func(g graph, last int) []int {
 		return where(g.upstream(last), func(from int) bool { return g.isWindowed(from) || g.usesTimers(from) })
 	}
 	now := delaying(o.new, id)
-	return !slices.Equal(delaying(o.old, id), now) || slices.ContainsFunc(now, o.hasOtherWindows) || slices.ContainsFunc(now, o.hasOtherTerms)
+	isChanged := func(from int) bool { return !isIgnored(from) && (o.hasOtherWindows(from) || o.hasOtherTerms(from)) }
+	return !slices.Equal(delaying(o.old, id), now) || slices.ContainsFunc(now, isChanged)
 }
 
 // mayBeAhead reports whether a step can emit records whose event times are later than their turns.

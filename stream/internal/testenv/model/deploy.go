@@ -29,6 +29,8 @@ type Deploy struct {
 	CaughtUp []int
 	// Seeded lists the kept Distinct steps and stream joins upstream of them. Only the rebuild sees these in their earlier state.
 	Seeded []int
+	// FeedWindows lists the steps of From that have windows or stream joins downstream.
+	FeedWindows []int
 	// Replayed is the input from which steps are rebuilt.
 	Replayed []Event
 	// LoadedFirst lists the sources whose replayed records precede all others, so that lookups find the current rows.
@@ -134,10 +136,13 @@ func (m *machine) deploy(d Deploy, next Program) {
 	}
 	m.timers = slices.DeleteFunc(m.timers, func(t *timer) bool { return d.Actions[t.step] != Keep || next[t.step].Op == Absent })
 	m.timers = append(m.timers, slices.DeleteFunc(scratch.timers, func(t *timer) bool { return d.Actions[t.step] != Rebuild })...)
+	for _, n := range m.nodes {
+		n.markClosed()
+	}
 	var changedJoins []*node
 	for id, n := range m.nodes {
 		if d.Actions[id] == Keep && n.HasOtherTerms(next[id]) {
-			n.endTerms(next[id])
+			n.endTerms(next[id], slices.Contains(d.FeedWindows, id))
 			changedJoins = append(changedJoins, n)
 		}
 	}
@@ -152,6 +157,11 @@ func (m *machine) deploy(d Deploy, next Program) {
 	m.connect(next)
 	for _, n := range changedJoins {
 		n.awaitPartners()
+	}
+	for _, t := range m.timers {
+		if t.isClosing && changedJoins != nil { // the results of those joins have another lag now
+			t.at = max(m.now, m.nodes[t.step].closing(t.rank[0]))
+		}
 	}
 
 	for id, n := range m.nodes {

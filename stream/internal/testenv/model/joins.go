@@ -119,7 +119,7 @@ func (n *node) joinWindows() func(int, Record) {
 		if results[name] == nil {
 			results[name] = new([2]string)
 			nextStart := n.windows().containing(r.Window.Start)[0].End
-			n.set(timer{at: n.closing(nextStart), rank: [3]int64{nextStart, r.Window.Start}, key: r.Key, fire: func() {
+			n.setClosing(timer{rank: [3]int64{nextStart, r.Window.Start}, key: r.Key, fire: func() {
 				if value := n.joined(results[name][0], results[name][1]); value != "" {
 					n.emit(Record{Key: r.Key, Window: r.Window, Value: value, Time: r.Window.Start, created: true})
 				}

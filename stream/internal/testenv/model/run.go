@@ -181,6 +181,8 @@ type timer struct {
 	rank [3]int64
 	key  string
 	fire func()
+	// isClosing is set if the timer waits for the step's event time to reach rank[0].
+	isClosing bool
 }
 
 // fireBefore fires all timers due before the given time, including any that those timers set.
@@ -285,6 +287,13 @@ func (n *node) set(t timer) *timer {
 	return &t
 }
 
+// setClosing adds a timer that fires just before the node's event time reaches the timer's first rank.
+func (n *node) setClosing(t timer) *timer {
+	t.at = n.closing(t.rank[0])
+	t.isClosing = true
+	return n.set(t)
+}
+
 // eventTime returns the time up to which the node's input is complete. Directly after a source, that equals now. It
 // is earlier downstream of an operator that can still emit older records: at 12:40, hourly window results are
 // complete only up to 12:00.
@@ -309,15 +318,10 @@ func (n *node) passesOn(now int64) int64 {
 		return n.in[0].eventTime(now)
 	case n.Op == JoinTableWithin, n.Op == Suppress:
 		return n.eventTime(now - n.Span)
+	case n.Op == JoinStreams && now <= n.join.lagUntil:
+		return n.eventTime(now) - max(n.joinLag(), n.join.formerLag)
 	case n.Op == JoinStreams:
-		var waits int64
-		if n.Left {
-			waits = max(waits, n.After)
-		}
-		if n.Outer {
-			waits = max(waits, n.Before)
-		}
-		return n.eventTime(now) - n.Grace - waits
+		return n.eventTime(now) - n.joinLag()
 	case w.Kind == Session, w.Kind == Sliding:
 		return n.eventTime(now) - n.Grace - w.Size
 	case w.Kind != "":

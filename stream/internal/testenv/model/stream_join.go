@@ -13,6 +13,12 @@ type joinState struct {
 	former []formerWindow
 	// covered is the time from which the second stream's records have outlasted all changes.
 	covered int64
+	// began is the time from which the join has received all records. It is set at the first change.
+	began int64
+	// Up to the time lagUntil, the join's results lag by at least formerLag.
+	formerLag, lagUntil int64
+	// unmatchedFrom has each stream's earliest time at which a record can be emitted as unmatched.
+	unmatchedFrom [2]int64
 }
 
 type joinRecord struct {
@@ -94,6 +100,18 @@ func (n *node) joinCloses(port int, r *joinRecord) int64 {
 	return r.Time + max(waits, 0) + n.Grace + 1
 }
 
+// joinLag returns how far a stream join's results can lag behind its input.
+func (n *node) joinLag() int64 {
+	var waits int64
+	if n.Left {
+		waits = max(waits, n.After)
+	}
+	if n.Outer {
+		waits = max(waits, n.Before)
+	}
+	return n.Grace + waits
+}
+
 // awaitPartner sets the timer that emits a record as unmatched, if the record needs one.
 func (n *node) awaitPartner(port int, r *joinRecord) {
 	alone := n.joinedAt(port, r.Value, "")
@@ -101,9 +119,11 @@ func (n *node) awaitPartner(port int, r *joinRecord) {
 		return
 	}
 	closes := n.joinCloses(port, r)
-	r.alone = n.set(timer{at: n.closing(closes), rank: [3]int64{closes, r.Time, int64(port)}, key: r.Key, fire: func() {
+	r.alone = n.setClosing(timer{rank: [3]int64{closes, r.Time, int64(port)}, key: r.Key, fire: func() {
 		r.isClosed = true
-		n.emit(Record{Key: r.Key, Value: alone, Time: r.Time, created: true})
+		if r.Time >= n.join.unmatchedFrom[port] {
+			n.emit(Record{Key: r.Key, Value: alone, Time: r.Time, created: true})
+		}
 	}})
 }
 
@@ -124,17 +144,35 @@ func (s Step) HasOtherTerms(other Step) bool {
 	return areJoins && differ
 }
 
-// endTerms prepares a kept stream join for the window and the kind of its next version. A wider window applies only to
-// records that can't have missed any of their partners.
-func (n *node) endTerms(next Step) {
+// markClosed notes which of a stream join's records have closed. They stay closed even if a deploy extends their window, or makes
+// the join's input lag more.
+func (n *node) markClosed() {
 	for port, records := range n.join.sides {
 		for _, r := range records {
 			r.isClosed = r.isClosed || n.joinCloses(port, r) <= n.eventTime(n.now)
 		}
 	}
-	n.join.covered = max(n.join.covered, n.now-n.Before)
+}
+
+// endTerms prepares a kept stream join for the window and the kind of its next version. A wider window applies only to
+// records that can't have missed any of their partners. If the join feeds windows, another kind applies only to records
+// for which those windows are still waiting.
+func (n *node) endTerms(next Step, feedsWindows bool) {
+	if n.Left {
+		n.join.formerLag = max(n.join.formerLag, n.joinLag())
+		n.join.lagUntil = n.now
+	}
+	for port, beginsToEmit := range []bool{next.Left && !n.Left, next.Outer && !n.Outer} {
+		if feedsWindows && beginsToEmit {
+			n.join.unmatchedFrom[port] = n.now - n.joinLag()
+		}
+	}
+	if n.CompleteFrom > 0 {
+		n.join.began = cmp.Or(n.join.began, n.CompleteFrom-max(0, n.Before, n.After))
+	}
+	n.join.covered = max(n.join.covered, n.join.began, n.now-n.Before)
 	if next.After > n.After {
-		n.join.former = append(n.join.former, formerWindow{n.now - n.After, n.Before, n.After})
+		n.join.former = append(n.join.former, formerWindow{max(n.join.began, n.now-n.After), n.Before, n.After})
 	}
 	if next.Before > n.Before {
 		n.join.former = append(n.join.former, formerWindow{n.join.covered + next.Before, n.Before, n.After})

@@ -145,7 +145,7 @@ func (a *windowed) update(key string, w Window, records []Record) {
 	case !a.OnClose:
 		a.emitWindow(key, w)
 	case isNew:
-		a.set(timer{at: a.closing(closes), rank: [3]int64{closes, w.Start}, key: key, fire: func() { a.emitWindow(key, w) }})
+		a.setClosing(timer{rank: [3]int64{closes, w.Start}, key: key, fire: func() { a.emitWindow(key, w) }})
 	}
 }
 

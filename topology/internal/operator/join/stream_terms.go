@@ -79,8 +79,9 @@ func (h *termsHistory) wasClosed(timestamp int64, isSecond bool) bool {
 	return timestamp < h.FirstOpen
 }
 
-// change switches to other terms. The windows that end before closed have closed, and no stored record is later than newest.
-func (h *termsHistory) change(next plan.JoinTerms, closed, newest int64) {
+// change switches to other terms. The windows that end before closed have closed. The store has received the records from
+// the timestamp began on, and none is later than newest.
+func (h *termsHistory) change(next plan.JoinTerms, closed, began, newest int64) {
 	was := h.Terms
 	h.Terms = next
 	h.SecondOpen = max(h.SecondOpen, closed-max(was.BeforeMS, 0))
@@ -88,11 +89,11 @@ func (h *termsHistory) change(next plan.JoinTerms, closed, newest int64) {
 	for _, limit := range h.Limits {
 		h.FirstOpen = max(h.FirstOpen, min(limit.Until, closed-max(limit.After, 0)))
 	}
-	h.Covered = max(h.Covered, newest-was.BeforeMS)
+	h.Covered = max(h.Covered, began, newest-was.BeforeMS)
 
 	limit := windowLimit{Before: was.BeforeMS, After: was.AfterMS}
 	if next.AfterMS > was.AfterMS { // an earlier record may have passed over a partner that has already arrived
-		limit.Until = newest - was.AfterMS
+		limit.Until = max(began, newest-was.AfterMS)
 	}
 	if next.BeforeMS > was.BeforeMS {
 		limit.Until = max(limit.Until, h.Covered+next.BeforeMS)
@@ -116,7 +117,7 @@ func (j *streamJoiner[K, A, B, R]) openTerms() error {
 		return j.cache.Broken(err)
 	}
 	clock := &j.cache.Clock
-	j.history.change(own, clock.Time-j.spec.Grace, max(change.At, clock.Actual))
+	j.history.change(own, clock.Time-j.spec.Grace, change.MissedUntil+1, max(change.At, clock.Actual))
 	if j.first.only != nil {
 		clock.Rewind(j.deadline(j.history.FirstOpen, false))
 	}
@@ -126,6 +127,16 @@ func (j *streamJoiner[K, A, B, R]) openTerms() error {
 	j.hasNewTerms = true
 	j.cache.I.Ctx.Changed()
 	return nil
+}
+
+// keepsFormerKind reports whether an unmatched record must be dropped, as an earlier kind of join would have done. See
+// [plan.JoinChange.FirstUnmatched].
+func (j *streamJoiner[K, A, B, R]) keepsFormerKind(timestamp int64, isSecond bool) bool {
+	change, _ := j.cache.I.JoinChange(j.node)
+	if isSecond {
+		return timestamp < change.SecondUnmatched
+	}
+	return timestamp < change.FirstUnmatched
 }
 
 // flushTerms stores the history if openTerms has changed it.

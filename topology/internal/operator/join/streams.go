@@ -37,19 +37,6 @@ func (spec *StreamJoin[K, A, B, R]) span() int64 {
 	return max(spec.Before, 0) + max(spec.After, 0) + spec.Grace
 }
 
-// Behind returns the maximum number of milliseconds by which a result can lag the input's event time. An on-time
-// record can lag by up to the grace period, and an unmatched record is also held until its window ends.
-func (spec *StreamJoin[K, A, B, R]) Behind() int64 {
-	var waits int64
-	if spec.OnlyA != nil {
-		waits = max(waits, spec.After)
-	}
-	if spec.OnlyB != nil {
-		waits = max(waits, spec.Before)
-	}
-	return spec.Grace + waits
-}
-
 // Bucket returns the length of the time bucket that one row covers, in milliseconds. It is chosen so that a record
 // searches about five rows for partners. Longer buckets would be expensive for busy keys, because each new record
 // rewrites its row. Shorter buckets would mean more lookups for all other keys.
@@ -456,6 +443,10 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 func emitUnmatched[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], key K, r joinRecord[X]) error {
 	if until, some := j.cache.I.PartialUntil(j.node); some && r.timestamp <= until { // its partner may predate the join, so don't call it unmatched
 		j.cache.I.Ctx.Dropped(j.node.Name, plan.DropPartial, nil)
+		return nil
+	}
+	if j.keepsFormerKind(r.timestamp, s.second) {
+		j.cache.I.Ctx.Dropped(j.node.Name, plan.DropUnmatched, nil)
 		return nil
 	}
 	if err := r.decode(s.serde); err != nil {
