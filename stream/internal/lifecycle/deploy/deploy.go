@@ -352,8 +352,12 @@ func (c *comparison) findBackfills() {
 	for _, b := range c.backfills {
 		for _, operator := range b.Unreached {
 			c.refuse(operator, fmt.Sprintf("it is new, but the rows of store %q reach it only through a topic "+
-				"whose other readers would receive them twice", b.Store),
-				Manual("give it a separate join, using the Named option").To("fill it", KeepsData))
+				"whose other readers would receive them twice", b.Store), separateJoin())
 		}
 	}
+}
+
+// separateJoin returns the choice for a new operator that a backfill can't reach.
+func separateJoin() Choice {
+	return Manual("give it a separate join, using the Named option").To("fill it", KeepsData)
 }

@@ -225,7 +225,13 @@ func (c *comparison) correctedOutputs() {
 // refuseUncorrectable refuses the deploy because of one of m's sinks. note is for the choice to replace its output.
 func (c *comparison) refuseUncorrectable(m *Manifest, sink, table *ManifestOperator, why, note string) {
 	what := fmt.Sprintf("%s has results of store %q that can't be corrected, because %s", m.describeOutputs(sink), table.Store, why)
-	c.refuse(sink.Name, what, newOutput(sink.Name, note)).Reason = StaleOutput
+	choice := newOutput(sink.Name, note)
+	for _, b := range c.new.firstBackfills(func(o *ManifestOperator) bool { return o.Name == sink.Name }) {
+		if slices.Contains(b.Unreached, sink.Name) {
+			choice = choice.followedBy(separateJoin())
+		}
+	}
+	c.refuse(sink.Name, what, choice).Reason = StaleOutput
 }
 
 // checkOpenWindows refuses a rebuild that would leave an existing output with wrong results for the currently open
