@@ -28,7 +28,7 @@ func returnsAtRandom(m memoryLife, _ int) bool { return m.oneIn(4) }
 func TestFoundEdits(t *testing.T) {
 	slow.Test(t)
 	runInMemory(t, []uint64{1262, 1329, 1340, 93013, 93036, 94028, 200098, 200106, 300206, 300326, 500022}, returnsAtRandom)
-	runInMemory(t, []uint64{6598}, returnsTwice)
+	runInMemory(t, []uint64{3195, 6598}, returnsTwice)
 }
 
 // runInMemory runs a life for each seed. returns decides whether a life's next edit is a return to the previous program.
