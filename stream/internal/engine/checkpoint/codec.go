@@ -44,13 +44,17 @@ func (c Checkpoint) Encode() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if t := c.Timeline; len(metadata) > MaxSize && len(t.Points)+len(t.Former)+len(t.Ahead) > 1 {
-		c.Timeline = Timeline{Points: []Point{t.End()}, Gap: t.Gap, NeededUntil: t.NeededUntil}
+	if t := c.Timeline; len(metadata) > MaxSize && (len(t.Points)+len(t.Former) > 1 || len(t.Ahead) > 1) {
+		c.Timeline = t.shortest()
 		c.Provenance.LostUntil = 0 // the timeline includes it
 		return c.Encode()
 	}
 	if len(metadata) > MaxSize && len(c.Input.Failures) > fewestSpans {
 		c.Input.Failures = c.Input.Failures.mergedTo(fewestSpans)
+		return c.Encode()
+	}
+	if len(metadata) > MaxSize && c.Timeline.Ahead != nil { // the last resort before the task has to stop
+		c.Timeline.Ahead = nil
 		return c.Encode()
 	}
 	if len(metadata) > MaxSize {

@@ -67,9 +67,12 @@ const (
 	Midway
 )
 
-// With returns the gap that covers both.
+// With returns the gap that covers both. A gap of the kind BeforeFirst adds nothing to a more harmful one.
 func (g Gap) With(other Gap) Gap {
-	if g.Kind <= BeforeFirst {
+	if g.Kind > other.Kind {
+		return other.With(g)
+	}
+	if g.Kind <= BeforeFirst && g.Kind != other.Kind {
 		return other
 	}
 	return Gap{Kind: max(g.Kind, other.Kind), Until: max(g.Until, other.Until), Unknown: max(g.Unknown, other.Unknown)}
@@ -99,6 +102,14 @@ func (c Commit) Timeline() Timeline {
 		t.First = -1
 	}
 	return t
+}
+
+// TopicTime returns the greatest time in the timelines of a topic's commits.
+func TopicTime(commits []Commit) (time int64) {
+	for i := range commits {
+		time = max(time, commits[i].Checkpoint.Timeline.End().Time)
+	}
+	return time
 }
 
 // Clone returns a copy that shares no memory.
@@ -233,19 +244,31 @@ func (t *Timeline) raise(record Point) {
 	}
 }
 
-// NoteAhead adds that a noted record has a time beyond the partition time. To stay small, it merges the two such records whose
-// times are closest for their distance.
+// NoteAhead adds that a noted record has a time beyond the partition time.
 func (t *Timeline) NoteAhead(record Point, partitionTime int64) {
 	i, _ := slices.BinarySearchFunc(t.Ahead, record, func(a, b Point) int { return cmp.Compare(a.Time, b.Time) })
 	t.Ahead = slices.Insert(t.Ahead, i, record)
-	if len(t.Ahead) <= mostAhead {
-		return
+	if len(t.Ahead) > mostAhead {
+		t.mergeAhead(partitionTime)
 	}
-	i = cheapest(len(t.Ahead), func(i int) float64 {
+}
+
+// mergeAhead merges the two records in Ahead whose times are closest for their distance.
+func (t *Timeline) mergeAhead(partitionTime int64) {
+	i := cheapest(len(t.Ahead), func(i int) float64 {
 		return float64(t.Ahead[i].Time-t.Ahead[i-1].Time) / float64(t.Ahead[i].Time-partitionTime)
 	})
 	t.Ahead[i].Offset = min(t.Ahead[i].Offset, t.Ahead[i-1].Offset)
 	t.Ahead = slices.Delete(t.Ahead, i-1, i)
+}
+
+// shortest returns a timeline with one point, and at most one record in Ahead.
+func (t Timeline) shortest() Timeline {
+	short := Timeline{Points: []Point{t.End()}, Ahead: slices.Clone(t.Ahead), Gap: t.Gap, NeededUntil: t.NeededUntil}
+	for len(short.Ahead) > 1 {
+		short.mergeAhead(t.End().Time)
+	}
+	return short
 }
 
 // thin removes surplus points other than the first and the last. It keeps the points before a pause, which a quiet partition needs,

@@ -124,3 +124,21 @@ func TestRereadingReplacesTheTimes(t *testing.T) {
 		})
 	}
 }
+
+func TestGapsCombineInEitherOrder(t *testing.T) {
+	gaps := []Gap{{}, {Kind: BeforeFirst, Until: 9}, {Kind: BeforeFirst, Until: 7}, {Kind: AtStart, Until: 5}, {Kind: Midway, Until: 3}}
+	for _, a := range gaps {
+		for _, b := range gaps {
+			if got := a.With(b); got != b.With(a) || got.Kind != max(a.Kind, b.Kind) {
+				t.Errorf("%v with %v is %v, but %v in the other order", a, b, got, b.With(a))
+			}
+		}
+	}
+}
+
+func TestShortestTimelineCoversTheRecordsAhead(t *testing.T) {
+	full := Timeline{Points: []Point{{Offset: 5, Time: 10}, {Offset: 9, Time: 20}}, Ahead: []Point{{Offset: 2, Time: 30}, {Offset: 7, Time: 40}}}
+	if got := new(full.shortest()).Before(3, 50).Until; got < 30 {
+		t.Errorf("the gap ends at %d, before the record at offset 2", got)
+	}
+}

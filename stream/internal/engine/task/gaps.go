@@ -30,19 +30,21 @@ func (t *Task) Trim(source int, start int64) {
 func (t *Task) Skip(source int, from, to int64) error {
 	s := t.sources[source]
 	known := &s.timeline
+	var reached int64 // the time in the whole topic, which only a rebuild knows
 	switch {
 	case s.spec.Internal:
 		return nil
 	case t.cfg.Cut != nil && (s.inherits() || t.cfg.Cut() == nil):
-		known = &checkpoint.Timeline{}
+		known = &checkpoint.Timeline{} // inherited offsets are the parent's, so neither this partition's timeline nor its cut applies
 	case t.cfg.Cut != nil:
 		known = new(t.cfg.Cut().Commit(s.topic, s.number).Timeline())
+		reached = checkpoint.TopicTime(t.cfg.Cut().Inputs[s.topic])
 	case s.inherits(), known.End().Offset <= max(from, s.committed.Input.ReadUntil()):
 		return nil // no earlier result includes these records, and the owner reports their loss
 	}
-	gap := known.Before(to, known.End().Time)
+	gap := known.Before(to, max(reached, known.End().Time))
 	gap.Kind = checkpoint.Midway
-	if to > max(known.End().Offset, s.cut.offset) {
+	if s.inherits() || to > max(known.End().Offset, s.cut.offset) {
 		gap.Unknown = t.cfg.WallTime()
 	}
 	s.timeline.Gap = s.timeline.Gap.With(gap)

@@ -38,7 +38,7 @@ func (c Commits) GapBefore(topic string, partition int32, offset int64) checkpoi
 	if offset == 0 && !commit.Checkpoint.Provenance.Cut {
 		return checkpoint.Gap{}
 	}
-	return new(commit.Timeline()).Before(offset, c.latestTime(topic))
+	return new(commit.Timeline()).Before(offset, checkpoint.TopicTime(c[topic]))
 }
 
 // at returns a partition's commit, or the zero value.
@@ -47,14 +47,6 @@ func (c Commits) at(topic string, partition int32) checkpoint.Commit {
 		return checkpoint.Commit{}
 	}
 	return c[topic][partition]
-}
-
-// latestTime returns the greatest time in a topic's timelines.
-func (c Commits) latestTime(topic string) (time int64) {
-	for i := range c[topic] {
-		time = max(time, c[topic][i].Checkpoint.Timeline.End().Time)
-	}
-	return time
 }
 
 // hasGap reports whether a task has recorded a gap of at least some kind in a topic.
@@ -74,7 +66,7 @@ func (c Commits) RewoundInputs() []string {
 func (c Commits) Truncations(starts plan.Offsets, reread Commits) map[string][]Truncation {
 	lost := map[string][]Truncation{}
 	for topic := range starts {
-		reached := c.latestTime(topic)
+		reached := checkpoint.TopicTime(c[topic])
 		for i := range int32(max(len(starts[topic]), len(c[topic]))) {
 			start := starts.At(topic, i)
 			own := reread.at(topic, i)
@@ -116,6 +108,9 @@ func (d *Description) NeedsAllOf(isAccepted func(topic string) bool) (inputs []s
 }
 
 // LacksRecordsOf reports whether an app is already doing without some of an input's records, with the consent of its last reset.
+//
+// That consent is for inexact results, and names neither a partition nor an amount. So it covers further losses in the same topic,
+// until the next reset clears the gaps.
 func (c Commits) LacksRecordsOf(topic string) bool { return c.hasGap(topic, checkpoint.BeforeFirst) }
 
 // AcceptsLossIn reports whether the rebuild may continue if retention overtakes it in an input.

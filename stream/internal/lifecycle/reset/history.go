@@ -106,8 +106,8 @@ func describeGaps(gaps []deploy.Gap) string {
 }
 
 // timelineAfterReset returns the timeline with which the app rereads a partition from offset start. If that partition feeds state,
-// the timeline's gap describes the records before start.
-func timelineAfterReset(last checkpoint.Commit, topic *client.Topic, start int64, fedState bool) (timeline checkpoint.Timeline) {
+// the timeline's gap describes the records before start. reached is how far event time has come in the whole topic.
+func timelineAfterReset(last checkpoint.Commit, topic *client.Topic, start, reached int64, fedState bool) (timeline checkpoint.Timeline) {
 	var readUntil int64
 	if last.Unreadable == nil && !last.Checkpoint.IsForOtherTopic(topic.ID) {
 		timeline = last.Timeline()
@@ -120,7 +120,7 @@ func timelineAfterReset(last checkpoint.Commit, topic *client.Topic, start int64
 	if isComplete := start == 0 && !last.Checkpoint.Provenance.Cut; isComplete {
 		timeline.First = 0
 	} else if fedState {
-		timeline.Gap = timeline.Before(start, timeline.End().Time)
+		timeline.Gap = timeline.Before(start, reached)
 	}
 	if fedState && start > readUntil {
 		timeline.Gap.Kind = checkpoint.AtStart

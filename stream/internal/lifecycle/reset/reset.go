@@ -176,9 +176,10 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 		return err
 	}
 	r.offsets = make(plantopic.Offsets, len(partitions))
+	commits := committed.ByTopic()
 	var rolledUpUntil int64 // the event time up to which the app's rollups have written results
 	if r.manifest != nil {
-		rolledUpUntil = r.manifest.Rewound(committed.ByTopic())
+		rolledUpUntil = r.manifest.Rewound(commits)
 	}
 	for _, p := range partitions {
 		topic := topics[p.Topic]
@@ -202,7 +203,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 				// Only the next program can tell whether it needs the records that have expired since the last reset.
 				targets[p] = min(targets[p], previous.Offset)
 			}
-			next = rewoundCommit(previous, topic, targets[p], len(input.Feeds) > 0)
+			next = rewoundCommit(previous, topic, targets[p], checkpoint.TopicTime(commits[p.Topic]), len(input.Feeds) > 0)
 			next.Checkpoint.Task.Rewound = max(rolledUpUntil, previous.Checkpoint.Task.Rewound)
 		}
 		next.Checkpoint.Reset.Renewed = previous.Checkpoint.Reset.Renewed // from a reset by Leat 0.1
@@ -234,7 +235,7 @@ func keptCommit(previous checkpoint.Commit, topic *client.Topic) checkpoint.Comm
 
 // rewoundCommit returns the commit for a partition that the app will read from offset. Its checkpoint starts over, but
 // remembers whether the partition has lost older records, so that the app can skip incomplete windows.
-func rewoundCommit(previous checkpoint.Commit, topic *client.Topic, offset int64, fedState bool) checkpoint.Commit {
+func rewoundCommit(previous checkpoint.Commit, topic *client.Topic, offset, reached int64, fedState bool) checkpoint.Commit {
 	fresh := checkpoint.Initial()
 	fresh.TopicID = topic.ID
 	fresh.Provenance.Cut = previous.Checkpoint.Provenance.Cut
@@ -242,7 +243,7 @@ func rewoundCommit(previous checkpoint.Commit, topic *client.Topic, offset int64
 		fresh.Provenance.Cluster = previous.Checkpoint.Provenance.Cluster
 	}
 	fresh.Reset.FedState = fedState
-	fresh.Timeline = timelineAfterReset(previous, topic, offset, fedState)
+	fresh.Timeline = timelineAfterReset(previous, topic, offset, reached, fedState)
 	return checkpoint.Commit{Offset: offset, LeaderEpoch: -1, Checkpoint: fresh}
 }
 
