@@ -107,6 +107,87 @@ func TestRollbackSkipsAMalformedRecord(t *testing.T) {
 	}
 }
 
+// A bug makes the second version reject x, and both versions reject z. The fixed version must keep the rollback's x.
+func TestFixedVersionMigratesTheRowsOfTheRollback(t *testing.T) {
+	r := newRedriving(t)
+	r.produce(r.in, row("k", "a", 1))
+	r.run(r.migrating(1, "z"))
+	r.run(r.migrating(2, "xz"))
+	r.produce(r.in, row("k", "x", 2), row("k", "z", 3))
+	r.run(r.migrating(2, "xz"))
+	r.run(r.migrating(1, "z"))
+
+	compared := must(admin.ComparePlan(t.Context(), r.migrating(2, "z"), r.appConfig()))(t)
+	if text := strings.Join(strings.Fields(compared.String()), " "); !strings.Contains(text, "replace the Migrate with a topology.Version") {
+		t.Errorf("the plan doesn't mention the skipped record:\n%s", compared)
+	}
+	r.run(r.migrating(2, "z"))
+	r.produce(r.in, row("k", "b", 4))
+	r.run(r.migrating(2, "z"))
+	r.awaitRows(r.rows, map[string]string{"k": "axb"})
+}
+
+// The counts can't show that the second version has accepted x, because it has rejected y at the same time. The plan's advice recovers x.
+func TestRebuildRecoversSkippedRecords(t *testing.T) {
+	slow.Test(t)
+	r := newRedriving(t)
+	r.produce(r.in, row("k", "a", 1))
+	r.run(r.migrating(1, "x"))
+	r.run(r.migrating(2, "y"))
+	r.produce(r.in, row("k", "x", 2), row("k", "y", 2))
+	r.run(r.migrating(2, "y"))
+	r.run(r.migrating(1, "x"))
+	r.run(planOf(t, func(from func(string) texts) {
+		s := r.check(from(r.in), "check", "")
+		s.To(textTopic(r.events))
+		s.GroupByKey().Reduce("kept", concatenate).To(textTopic(r.kept))
+		s.GroupByKey().Aggregate("all", concatenate, topology.Version(2)).To(textTopic(r.rows))
+	}))
+	r.awaitRows(r.rows, map[string]string{"k": "axy"})
+}
+
+// The second version migrates one total, which has to catch up for the sake of x. It rebuilds another with a function that is fixed later.
+func TestOnlyTheStoreWithSkippedRecordsCatchesUp(t *testing.T) {
+	slow.Test(t)
+	r := newRedriving(t)
+	other := r.topic("other", 1)
+	program := func(version int, bad, separator string) *topology.Plan {
+		r.before = func(s texts) texts {
+			join := func(all, next string) string { return all + separator + next }
+			s.GroupByKey().Reduce("other", join, topology.Version(version)).To(textTopic(other))
+			return s
+		}
+		return r.migrating(version, bad)
+	}
+	r.produce(r.in, row("k", "a", 1))
+	r.run(program(1, "x", ""))
+	r.run(program(2, "", "bug"))
+	r.produce(r.in, row("k", "x", 2))
+	r.run(program(2, "", "bug"))
+	r.run(program(1, "x", ""))
+	r.run(program(2, "", "+"))
+	r.awaitRows(r.rows, map[string]string{"k": "ax"})
+	r.awaitRows(other, map[string]string{"k": "a+x"})
+}
+
+func TestSecondRollbackRemembersSkippedRecords(t *testing.T) {
+	slow.Test(t)
+	r := newRedriving(t)
+	r.produce(r.in, row("k", "a", 1))
+	r.run(r.migrating(1, "x"))
+	r.run(r.migrating(2, ""))
+	r.produce(r.in, row("k", "x", 2))
+	r.run(r.migrating(2, ""))
+	for range 2 {
+		r.run(r.migrating(1, "x"))
+		r.expectFinding("deploy the other version again")
+		r.run(r.migrating(2, ""))
+	}
+	r.produce(r.in, row("k", "b", 3))
+	r.run(r.migrating(2, ""))
+	r.awaitRows(r.rows, map[string]string{"k": "axb"})
+}
+
 // Both letters predate the deploy. The second version accepts x, but still rejects z.
 func TestRollbackReportsRedrives(t *testing.T) {
 	slow.Test(t)

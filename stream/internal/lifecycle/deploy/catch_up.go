@@ -17,37 +17,78 @@ import (
 // results of the first 100 records, even if retention has deleted those. So the rollback's rebuild copies that store's rows,
 // and then applies only the 30 later records. docs/contributing/decisions/rollbacks.md gives the reasons for this design.
 
-// decideStores returns a comparison that has a decision for each store.
+// returnMode says what a comparison does with the stores that the last deploy has retired. Stores can catch up in the modes
+// from catchUpIncomplete on.
+type returnMode int
+
+const (
+	// asNewProgram ignores them. In all other modes, the program continues as the app's previous one, so its options express
+	// no new wishes.
+	asNewProgram returnMode = iota
+	// recomputeAll lets no store catch up.
+	recomputeAll
+	// catchUpIncomplete lets only the stores catch up that [Change.incompleteMigrations] returns.
+	catchUpIncomplete
+	// catchUpAll lets as many stores as possible catch up.
+	catchUpAll
+	// catchUpAndRefill is like catchUpAll, but the derived tables are refilled from the tables that catch up.
+	catchUpAndRefill
+)
+
+func (m returnMode) returns() bool { return m != asNewProgram }
+
+// triedAt returns the least shortfall that justifies falling back to a mode.
+func (m returnMode) triedAt() shortfall {
+	if m == catchUpAndRefill {
+		return refusesStore
+	}
+	return lacksHistory
+}
+
+// returnModes lists the modes that suit a change, beginning with the preferred one.
 //
-// If the previous program returns, its stores can either catch up or be recomputed. A rollback prefers to catch up. A version
-// that was itself rolled back prefers to start afresh, because somebody may have fixed its functions in the meantime. But it
-// doesn't migrate rows that lack records which the rollback has skipped, if its own retired rows can catch up.
+// A rollback prefers to catch up. A version that was itself rolled back prefers to start afresh, because somebody may have fixed
+// its functions in the meantime. But it doesn't migrate rows that are known to lack records which it had processed.
 //
 // Suppose that a retired total feeds a JoinForeign with a kept table. The join can't catch up, because the kept table's past
-// is unknown. As a last resort, only the total catches up, and the join is refilled from both tables' rows.
-func decideStores(change *Change, history *History) *comparison {
-	ranBefore := change.ranBefore()
-	isRollback := change.isRollback()
-	attempt := func(catchesUp, refillsDerived bool) *comparison {
-		c := &comparison{Change: change, history: history, inFlight: map[string]plan.InFlight{}}
-		c.returns = isRollback || catchesUp
-		c.catchesUp = catchesUp
-		c.refillsDerived = refillsDerived
-		c.decide()
-		return c
+// is unknown. As a rollback's last resort, only the total catches up, and the join is refilled from both tables' rows.
+func (c *Change) returnModes() []returnMode {
+	switch {
+	case !c.ranBefore():
+		return []returnMode{asNewProgram}
+	case c.isRollback():
+		return []returnMode{catchUpAll, recomputeAll, catchUpAndRefill}
+	case len(c.incompleteMigrations()) > 0:
+		return []returnMode{asNewProgram, catchUpIncomplete, catchUpAll}
 	}
-	best := attempt(isRollback, false)
-	if ranBefore && best.shortfall() != noShortfall {
-		if other := attempt(!isRollback, false); other.shortfall() < best.shortfall() {
-			best = other
+	return []returnMode{asNewProgram, catchUpAll}
+}
+
+// decideStores returns a comparison that has a decision for each store. It uses the first mode with the least shortfall.
+func decideStores(change *Change, history *History) (best *comparison) {
+	for _, mode := range change.returnModes() {
+		if best != nil && best.shortfall() < mode.triedAt() {
+			break
 		}
-	}
-	if isRollback && best.shortfall() == refusesStore {
-		if other := attempt(true, true); other.shortfall() < refusesStore && other.derivedTablesAgree() {
-			best = other
+		c := &comparison{Change: change, history: history, mode: mode, inFlight: map[string]plan.InFlight{}}
+		c.decide()
+		isConsistent := mode != catchUpAndRefill || c.derivedTablesAgree()
+		if best == nil || (c.shortfall() < best.shortfall() && isConsistent) {
+			best = c
 		}
 	}
 	return best
+}
+
+// incompleteMigrations returns the stores' operators whose migration would lack records that the app had processed, along with
+// the operators that feed them or must agree with them.
+func (c *Change) incompleteMigrations() (operators []*ManifestOperator) {
+	for _, o := range c.new.storeOperators() {
+		if c.old.lacksAcceptedRecords(o.Store) && c.migrates(c.definitions(o)) {
+			operators = append(operators, c.new.walk(namesOf(c.new.beginTogether(o)), c.new.feeders)...)
+		}
+	}
+	return operators
 }
 
 // derivedFromCatchUps returns the operators whose stores must agree with one that catches up.
@@ -79,7 +120,7 @@ func (c *comparison) fillsFromCopies() []plan.Backfill {
 
 // mayRefill reports whether an operator's store may be refilled from tables that catch up.
 func (c *comparison) mayRefill(o *ManifestOperator) bool {
-	return c.refillsDerived && c.new.canBeFilled(o)
+	return c.mode == catchUpAndRefill && c.new.canBeFilled(o)
 }
 
 // shortfall ranks a comparison's decisions, from best to worst.
@@ -108,12 +149,13 @@ func (c *comparison) shortfall() (worst shortfall) {
 // decideCatchUps assigns CatchUp to as many of the previous program's retired stores as possible. A store can depend on others
 // catching up too, so it removes one candidate after the other until the rest has no obstacle.
 func (c *comparison) decideCatchUps() {
-	if !c.catchesUp || c.history == nil {
+	if c.mode < catchUpIncomplete || c.history == nil {
 		return
 	}
 	candidates := slices.DeleteFunc(c.new.storeOperators(), func(o *ManifestOperator) bool {
 		awaitsRefill := c.mayRefill(o) && o.CopyOf == "" // a copy catches up with its table, because lookups may need it
-		return awaitsRefill || o.onlyHolds() || c.old.storeOfPrevious(o.Store) == nil || c.hasSnapshot(o.Store)
+		startsAfresh := c.mode == catchUpIncomplete && !slices.Contains(c.incompleteMigrations(), o)
+		return awaitsRefill || startsAfresh || o.onlyHolds() || c.old.storeOfPrevious(o.Store) == nil || c.hasSnapshot(o.Store)
 	})
 	for i := 0; i < len(candidates); {
 		found := c.obstacleToCatchUp(candidates[i], candidates)
@@ -233,7 +275,7 @@ func (m *Manifest) entryOfPrevious(store string) Entry {
 
 // isStoreOfPrevious reports whether the returning program finds a store that the app has kept all along.
 func (c *comparison) isStoreOfPrevious(was *ManifestStore) bool {
-	return c.returns && (c.old.Previous.Changelogs[was.Name] == was.Changelog || c.hasSnapshot(was.Name))
+	return c.mode.returns() && (c.old.Previous.Changelogs[was.Name] == was.Changelog || c.hasSnapshot(was.Name))
 }
 
 // mayStartAgain reports whether a version that was rolled back may start one of its own stores empty, as it did the first time.
@@ -245,7 +287,7 @@ func (c *Change) mayStartAgain(o *ManifestOperator) bool {
 // setsAside reports whether a rollback may remove one of the running program's stores, sinks or repartitions without declaring
 // it as dropped. It may, unless records can wait there on their way to a store or an output that remains.
 func (c *comparison) setsAside(p Place) bool {
-	if !c.returns {
+	if !c.mode.returns() {
 		return false
 	}
 	holdsNothing := p.Store != nil && p.Store.Holds == prop.HoldsNothing
@@ -352,13 +394,22 @@ func (c *comparison) findLostInCatchUp(o *ManifestOperator, failed Failures) *Fi
 	redrives := c.new.redrivesInto(o)
 	f.MissedRedrives = len(redrives) > 0 && !previous.Redriven.isCurrent(c.history.Commits, redrives...)
 
-	// Malformed records fail in both versions. If the counts differ, the other version may have accepted a skipped record.
+	// The other version has certainly accepted a skipped record if it had no failure at that time, or fewer failures in total.
 	failedSinceDeploy := known.total() - previous.FailureCounts[o.Store]
-	f.SkippedAccepted = f.Skipped > 0 && (f.Lost > 0 || f.Skipped != failedSinceDeploy)
+	f.SkippedAccepted = f.Skipped > 0 && (f.Lost > 0 || f.Skipped > failedSinceDeploy)
+
+	// The retired rows still lack what an earlier rollback has skipped. So do the other version's, if it has migrated those rows.
+	if retired := c.old.entryOfPrevious(o.Store); retired.Verified != nil {
+		f.Skipped += retired.Verified.Skipped
+		if wasMigrated := c.old.entry(storePlace(o.Store)).Generation == retired.Generation; !wasMigrated {
+			f.SkippedAccepted = f.SkippedAccepted || retired.Verified.SkippedAccepted
+			f.MissedRedrives = f.MissedRedrives || retired.Verified.MissedRedrives
+		}
+	}
 	return f
 }
 
-// lacksAcceptedRecords reports whether a store may lack records that a replaced version of the app had processed.
+// lacksAcceptedRecords reports whether a store lacks records that a replaced version of the app had processed.
 func (m *Manifest) lacksAcceptedRecords(store string) bool {
 	f := m.entry(storePlace(store)).Verified
 	return f != nil && f.lacksAcceptedRecords()
@@ -367,7 +418,7 @@ func (m *Manifest) lacksAcceptedRecords(store string) bool {
 // includesRetiredRecords reports whether a rollback has recomputed a store from all records that its retired rows include. Other
 // failures are no reason to refuse, because the previous program would have dropped those records if it had kept running.
 func (c *comparison) includesRetiredRecords(o *ManifestOperator, failed Failures) bool {
-	if !c.returns || c.old.storeOfPrevious(o.Store) == nil {
+	if !c.mode.returns() || c.old.storeOfPrevious(o.Store) == nil {
 		return false
 	}
 	since := c.old.Previous.timeIn(c.new.inputsFeeding(o)...)

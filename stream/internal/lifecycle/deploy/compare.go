@@ -132,11 +132,7 @@ type comparison struct {
 	backfills []plan.Backfill // the backfills that the new plan needs
 	// history describes what the input topics still contain. If it is nil, no store can be rebuilt.
 	history *History
-	// returns is set if the program continues as the app's previous one, so that its options express no new wishes. catchesUp
-	// is set if its retired stores should catch up. See catch_up.go.
-	returns, catchesUp bool
-	// refillsDerived is set if derived tables don't catch up themselves, but are refilled from the tables that do.
-	refillsDerived bool
+	mode    returnMode
 	// decisions is keyed by store name. republished lists the outputs that the rebuild writes.
 	decisions   map[string]*Decision
 	republished []*ManifestOperator
@@ -184,7 +180,7 @@ func (c *comparison) repartitions() {
 		}
 		name := now.internalName()
 		c.changed(Safe, now.Operator, now.Topic, name+": the operator's name", was.Operator, now.Operator, "")
-		typeComparison{differenceList: &c.differenceList, operator: now.Operator, topic: now.Topic, prefix: name + ": ", drains: true, takesNewFields: true, dropsFields: c.returns}.
+		typeComparison{differenceList: &c.differenceList, operator: now.Operator, topic: now.Topic, prefix: name + ": ", drains: true, takesNewFields: true, dropsFields: c.mode.returns()}.
 			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
 		switch d := c.partitions(name, now.Topic, was, &now); {
 		case d == nil:

@@ -85,7 +85,7 @@ func (c *comparison) decide() {
 	}
 	for _, o := range outdated {
 		// A rollback often follows a crash, and only a refill can take over the records on their way to a kept table.
-		prefersRefill := c.returns && c.decisions[o.Store].Action == Replay && c.new.canBeFilled(o)
+		prefersRefill := c.mode.returns() && c.decisions[o.Store].Action == Replay && c.new.canBeFilled(o)
 		if prefersRefill || (c.decisions[o.Store].Action == Keep && c.needsReplay(o)) {
 			c.tryRefill(o)
 		}

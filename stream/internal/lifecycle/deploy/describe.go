@@ -224,7 +224,7 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 // retainedHint returns a parenthesis about how a store that starts empty could include the retained records, or "".
 func (c *comparison) retainedHint(d *Decision, o *ManifestOperator) string {
 	switch loser := d.obstacle.loser; {
-	case !d.obstacle.isLoss || c.returns:
+	case !d.obstacle.isLoss || c.mode.returns():
 		return ""
 	case find(c.old.Stores, loser.Store) != nil:
 		return fmt.Sprintf(" (store %q would have to be rebuilt too)", loser.Store)

@@ -117,7 +117,7 @@ func (c *comparison) feeds() {
 
 // formerFeed returns a removed feed whose records went to the same store or output as those of an added feed, or "".
 func (c *comparison) formerFeed(now *ManifestTopic) string {
-	if now.Feed == "" || c.old.topic(*now) != nil || c.returns {
+	if now.Feed == "" || c.old.topic(*now) != nil || c.mode.returns() {
 		return ""
 	}
 	places := c.new.placesBehind(now.Operator)

@@ -220,8 +220,9 @@ func (c *comparison) migrated(d *Decision, o *ManifestOperator) {
 	}
 	c.kept(d, was, now)
 	d.Why = clauses(d.Why, c.effects(o))
-	if c.old.lacksAcceptedRecords(o.Store) {
-		d.Why += "; its rows may lack records that failed in their last rollback or rebuild, which only another rebuild would include"
+	if f := c.old.entry(storePlace(o.Store)).Verified; f != nil && (f.Skipped > 0 || f.lacksAcceptedRecords()) {
+		d.Why += "; its rows lack the records that failed in their last rollback or rebuild; if this program can read those, " +
+			"replace the Migrate with a topology.Version to rebuild the store from its input"
 	}
 }
 

@@ -32,12 +32,12 @@ func (c *comparison) takeSnapshots(r *Rebuild) {
 
 // hasSnapshot reports whether the last handover has left a snapshot of a store for the returning program.
 func (c *comparison) hasSnapshot(store string) bool {
-	return c.returns && slices.Contains(c.old.Previous.Snapshots, store)
+	return c.mode.returns() && slices.Contains(c.old.Previous.Snapshots, store)
 }
 
 // isSeeded reports whether the rebuild begins with retired rows in an operator's store: the store catches up, or feeds one that does.
 func (c *comparison) isSeeded(o *ManifestOperator) bool {
-	if !c.catchesUp || o.Store == "" || !slices.Contains(c.new.walk(namesOf(c.storesWith(CatchUp)), c.new.feeders), o) {
+	if o.Store == "" || !slices.Contains(c.new.walk(namesOf(c.storesWith(CatchUp)), c.new.feeders), o) {
 		return false
 	}
 	return !c.hasSnapshot(o.Store) || !c.warmsUpForOutput(o)

@@ -27,8 +27,8 @@ type Finding struct {
 	// those that the app had processed.
 	Failed Failures `json:"failed,omitempty"`
 	Lost   int64    `json:"lost,omitempty"`
-	// Skipped counts the records that failed while the store caught up. SkippedAccepted is set if the undone version may have
-	// accepted some of them.
+	// Skipped counts the records that failed whenever the store caught up. SkippedAccepted is set if the undone version is known
+	// to have accepted some of them. Failures are only counted, so it may have done so in other cases too.
 	Skipped         int64 `json:"skipped,omitempty"`
 	SkippedAccepted bool  `json:"skipped_accepted,omitempty"`
 	// MissedRedrives is set if the undone version has processed redriven dead letters. Those from before its deploy are neither
@@ -195,7 +195,7 @@ func (c *comparison) judgeFinding(o *ManifestOperator, f *Finding) (_ Difference
 // changesOnlyTypes reports whether a rebuilt store should get the same results as before: its operator and everything
 // upstream are unchanged, apart from the types of their values.
 func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
-	if c.returns { // a rollback also undoes any change to the functions
+	if c.mode.returns() { // a rollback also undoes any change to the functions
 		return false
 	}
 	// An entity's Version and upgrades show only in the formats of the stores downstream, and are meant to change their rows.

@@ -73,7 +73,7 @@ func minus(list []Version, removed ...Version) []Version {
 func (c *comparison) choosers(o *ManifestOperator, past plan.Past) []*ManifestOperator {
 	was := find(c.old.Stores, o.Store)
 	return slices.DeleteFunc(c.new.walk([]string{o.Name}, c.new.feeders), func(chooser *ManifestOperator) bool {
-		if chooser.VersionPast != past || c.returns || c.isLeftover(chooser) {
+		if chooser.VersionPast != past || c.mode.returns() || c.isLeftover(chooser) {
 			return true
 		}
 		if was == nil {
@@ -118,7 +118,7 @@ func (c *comparison) hasNewVersion(was, now *ManifestStore) bool {
 		return false
 	}
 	if c.migrates(was, now) {
-		isRollback := c.returns && !c.old.Previous.WasUndone // the option was meant for older rows than these
+		isRollback := c.mode.returns() && !c.old.Previous.WasUndone // the option was meant for older rows than these
 		return isRollback || (!slices.Equal(was.ownVersions(), now.ownVersions()) && !c.restatesVersion(now.Name))
 	}
 	o := find(c.new.Operators, now.Operator)
