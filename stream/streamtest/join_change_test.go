@@ -96,6 +96,17 @@ func TestAJoinKeepsItsRows(t *testing.T) {
 	}
 }
 
+// The store covers the corrected window from minute 170 on, but the mistaken one only from minute 710 on.
+func TestCorrectedWindowAppliesOnceItIsCovered(t *testing.T) {
+	d := streamtest.New(t, paidJoin{"left", 10, 10, 0}.topology())
+	sendAt(d, "z120 Z120")
+	mustDeploy(t, d, paidJoin{"left", 600, 600, 0}.topology())
+	sendAt(d, "z125 Z125")
+	mustDeploy(t, d, paidJoin{"left", 60, 60, 0}.topology())
+	sendAt(d, "A130 B150 a160 b190 z2000 Z2000")
+	expect(t, joinedSoFar(d), "a160+", "b190+B150")
+}
+
 func TestNoRecordGetsResultsThatExcludeEachOther(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))

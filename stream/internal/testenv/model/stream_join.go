@@ -171,6 +171,9 @@ func (n *node) endTerms(next Step, feedsWindows bool) {
 		n.join.began = cmp.Or(n.join.began, n.CompleteFrom-max(0, n.Before, n.After))
 	}
 	n.join.covered = max(n.join.covered, n.join.began, n.now-n.Before)
+	for i, w := range n.join.former { // a later record needs no former window if the next one is covered
+		n.join.former[i].until = min(w.until, max(n.now+1, n.join.covered+max(next.Before, 0)))
+	}
 	if next.After > n.After {
 		n.join.former = append(n.join.former, formerWindow{max(n.join.began, n.now-n.After), n.Before, n.After})
 	}

@@ -90,6 +90,9 @@ func (h *termsHistory) change(next plan.JoinTerms, closed, began, newest int64) 
 		h.FirstOpen = max(h.FirstOpen, min(limit.Until, closed-max(limit.After, 0)))
 	}
 	h.Covered = max(h.Covered, began, newest-was.BeforeMS)
+	for i, limit := range h.Limits { // the store covers a narrower window sooner, but the records so far keep their windows
+		h.Limits[i].Until = min(limit.Until, max(newest+1, h.Covered+max(next.BeforeMS, 0)))
+	}
 
 	limit := windowLimit{Before: was.BeforeMS, After: was.AfterMS}
 	if next.AfterMS > was.AfterMS { // an earlier record may have passed over a partner that has already arrived
