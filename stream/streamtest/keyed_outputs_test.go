@@ -249,6 +249,30 @@ func TestRejectedWindowNeverDeletesAnotherWindowsRow(t *testing.T) {
 	a.expectReport("a=3")
 }
 
+// The switch to another input freezes hour 1. Hour 5 has the same row, and fails a later filter.
+func TestRejectedWindowNeverDeletesAFrozenWindowsRow(t *testing.T) {
+	inputs := []topology.Topic[string, string]{shopSales, topology.NewTopic("sales-v2", serde.String, serde.String)}
+	program := func(input int, least int64) *topology.Topology {
+		top := topology.New()
+		version := topology.Version(2 - input).FromRetained()
+		top.From(inputs[1-input]).To(topology.NewTopic("archive", serde.String, serde.String))
+		hours := top.From(inputs[input]).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours", topology.OnWindowClose(), version)
+		busy := hours.Stream().Filter(func(n int64) bool { return n >= least }, topology.Version(int(least)).FromRetained())
+		busy.Map(func(k shopHour, n int64) (string, int64) { return k.Key, n }).To(shopReport)
+		return top
+	}
+	a := reportingApp{streamtest.New(t, program(1, 1)), t}
+	a.Input(inputs[1]).Send("a", "tea", time.Unix(3600, 0))
+	a.sell(1, "a", "tea", "tea")
+	a.sell(3, "b", "tea")
+	a.Input(inputs[1]).Send("b", "tea", time.Unix(3*3600, 0))
+	a.deploy(program(0, 1), "closed windows keep their results")
+	a.sell(5, "a", "tea")
+	a.sell(7, "c", "tea")
+	a.deploy(program(0, 2), "correct topic report")
+	a.expectReport("a=1")
+}
+
 // The store starts from now, so it lacks the first hours, as if they had expired.
 func TestFilterAfterMissingWindowsDeletesRowsOnlyWithConsent(t *testing.T) {
 	program := func(least int64, opts ...topology.Option) *topology.Topology {
@@ -283,6 +307,25 @@ func TestSurveyIsRepeatedAfterACrash(t *testing.T) {
 	a.Crash()
 	a.Commit()
 	a.expectReport("")
+}
+
+// The survey takes many time slices. It begins with shop a's session, which then grows and so comes up again at the end.
+func TestGrowingSessionDoesNotShareItsRow(t *testing.T) {
+	program := func(least int64, opts ...topology.Option) *topology.Topology {
+		top := topology.New()
+		visits := top.From(shopSales).GroupByKey().Window(topology.Session(24 * time.Hour)).Count("visits")
+		visits.Stream().Filter(func(n int64) bool { return n >= least }, opts...).Map(byShopAndHour).To(shopReport)
+		return top
+	}
+	a := reportingApp{streamtest.New(t, program(1), streamtest.ManualCommit()), t}
+	a.sell(1, "a", "tea", "tea")
+	for shop := range 5000 {
+		a.sell(2, fmt.Sprint("shop", shop), "tea")
+	}
+	a.Commit()
+	a.sell(3, "a", "tea")
+	a.deploy(program(2, topology.Version(2).FromRetained()), "correct topic report")
+	a.expectReport("a1=3")
 }
 
 func TestNewAndReAddedOutputsReceiveClosedWindows(t *testing.T) {

@@ -19,8 +19,10 @@ type Resender struct {
 	plan.Resend
 	// LacksWindows is set if some windows have expired, or aren't corrected.
 	LacksWindows bool
-	i            *Instance
-	step         resendStep
+	// AreSameWindow reports whether two of the store's keys have stood for the same window.
+	AreSameWindow func(a, b []byte) bool
+	i             *Instance
+	step          resendStep
 	// survey is nil if the correction needs none.
 	survey *survey
 	// window is the current window's key in the store. written holds its rows, by their keys in the output.
@@ -48,8 +50,8 @@ type WindowSource interface {
 }
 
 var (
-	errSharedRow = errors.New("past windows aren't corrected, because several windows share one of the output's rows: " +
-		"include the window in the key, or save space by giving the aggregation the option DiscardClosed")
+	errSharedRow = errors.New("past windows aren't corrected, because several windows share one of the output's rows, and the correction won't be " +
+		"tried again: include the window in the key and raise that operator's Version, or save space by giving the aggregation the option DiscardClosed")
 	errUnknownRow = errors.New("the output may keep rows that the program no longer computes, because they could belong to expired windows: " +
 		"if the key includes the window, raise the output's Version with FromRetained")
 	errNoDeletes = errors.New("the output may keep rows that the program no longer computes, because its target can't delete rows: delete them by hand")
@@ -136,7 +138,7 @@ func (s keyedSink) process(record AnyRecord) error {
 	case r.IsSurveying() && !s.records.hasValue(record):
 		return nil
 	case r.IsSurveying():
-		r.failure = r.survey.note(r.step, row, r.window)
+		r.failure = r.survey.note(r.step, row, r.window, r.AreSameWindow)
 		if r.survey.sharesRows {
 			r.warn(s.Operator, errSharedRow)
 		}

@@ -14,7 +14,7 @@ import (
 // If it has withheld the windows' results, it must send them all the same. It does so oldest first, and retracts nothing.
 //
 // A survey isn't part of the checkpoint. A task that is reopened repeats it, and so also sees the windows that another
-// process has added meanwhile.
+// process has added meanwhile. Any notes that remain from the earlier attempt are still true: those windows have led to those rows.
 type survey struct {
 	// name and owners are the name and the contents of [plan.Resend.Survey]. It maps each row to its window's key.
 	name   string
@@ -47,14 +47,18 @@ func (i *Instance) advanceSurvey(s *survey, b *plan.Backfill, from []byte, limit
 }
 
 // note records that a window leads to a row. The two programs' windows are noted separately, because a session that has grown
-// may well keep its row.
-func (s *survey) note(step resendStep, row string, window []byte) error {
-	isTaken, err := s.hasOtherOwner(step, row, window)
-	if err != nil || isTaken {
-		s.sharesRows = s.sharesRows || isTaken
+// may well keep its row. A session can also grow during the survey, and then comes up again under another key.
+func (s *survey) note(step resendStep, row string, window []byte, areSame func(a, b []byte) bool) error {
+	key := surveyKey(step, row)
+	owner, found, err := s.owners.Get(nil, key)
+	if err != nil {
 		return err
 	}
-	return s.owners.Put(surveyKey(step, row), window, 0)
+	if found && !areSame(owner, window) {
+		s.sharesRows = true
+		return nil
+	}
+	return s.owners.Put(key, window, 0)
 }
 
 // belongsToOther reports whether another window has a current result in a row. s may be nil.
@@ -62,11 +66,7 @@ func (s *survey) belongsToOther(row string, window []byte) (bool, error) {
 	if s == nil {
 		return false, nil
 	}
-	return s.hasOtherOwner(surveyingCurrent, row, window)
-}
-
-func (s *survey) hasOtherOwner(step resendStep, row string, window []byte) (bool, error) {
-	owner, found, err := s.owners.Get(nil, surveyKey(step, row))
+	owner, found, err := s.owners.Get(nil, surveyKey(surveyingCurrent, row))
 	return found && !bytes.Equal(owner, window), err
 }
 

@@ -1,6 +1,7 @@
 package window
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 
@@ -18,6 +19,7 @@ func (s *storedWindows) Resend(r *run.Resender, previous plan.Store, from []byte
 	}
 	partialUntil, hasPartial := s.I.PartialUntil(s.node)
 	r.LacksWindows = hasPartial || r.FrozenUntil > 0 || s.clock.Cutoff() >= 0
+	r.AreSameWindow = s.areSameWindow
 	cell := s.Cells.NewEntry().Cell
 	return s.EachPair(previous, s.skipExpired(from, s.clock.Cutoff()), ends, func(key, was, now []byte) error {
 		w, raw, isWindow := s.split(key)
@@ -40,11 +42,21 @@ func (s *storedWindows) Resend(r *run.Resender, previous plan.Store, from []byte
 		switch {
 		case !r.IsSurveying():
 			return resent.send(was, now)
-		case keepsResult:
-			return resent.survey(was, nil)
+		case keepsResult && previous != nil: // the output keeps the previous result, so that one counts as current
+			return resent.survey(was, was)
 		}
 		return resent.survey(was, now)
 	})
+}
+
+// areSameWindow implements [run.Resender.AreSameWindow]. A session's key changes as it grows, but one key's sessions never overlap.
+func (s *storedWindows) areSameWindow(a, b []byte) bool {
+	if !s.sessions {
+		return bytes.Equal(a, b)
+	}
+	first, firstKey, _ := s.split(a)
+	second, secondKey, _ := s.split(b)
+	return bytes.Equal(firstKey, secondKey) && first.Start <= second.End && second.Start <= first.End
 }
 
 // isOpen reports whether a window's stored row can still change. A fixed window is stored as it closes, but a session or a
