@@ -156,6 +156,8 @@ type Target struct {
 	Position func(ctx context.Context, p sink.Partition) (int64, error)
 	Write    func(ctx context.Context, b SinkBatch) error
 	Close    func() error
+	// Upserts is set if a record replaces the earlier ones with the same key.
+	Upserts bool
 	// RowKey identifies the row that a record replaces, if the target upserts.
 	RowKey func(*Record) (string, error)
 	// TopicIDs is nil unless the target is a sink.Lister.

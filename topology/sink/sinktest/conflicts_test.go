@@ -30,8 +30,8 @@ type uniqueTable struct {
 	rows      map[string]string
 	// written lists the changes that were stored, as "key=value".
 	written []string
-	// fails makes the next call of Position fail.
-	fails bool
+	// fails makes the next call of Position fail, and isReadOnly all calls of Write.
+	fails, isReadOnly bool
 }
 
 func newUniqueTable() *uniqueTable {
@@ -53,6 +53,9 @@ func (u *uniqueTable) Position(_ context.Context, p sink.Partition) (int64, erro
 func (u *uniqueTable) Write(_ context.Context, b batch) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	if u.isReadOnly {
+		return errDown
+	}
 	if u.positions[b.Partition] != b.From {
 		return sink.ErrFenced
 	}
@@ -176,6 +179,43 @@ func TestConflictsSurviveASavepoint(t *testing.T) {
 	r.start(u)
 	r.set("a=0")
 	r.awaitRows(u, "a:0 b:1 c:3")
+}
+
+func TestRestoreRepeatsARowThatConflictedAfterTheSave(t *testing.T) {
+	r := newRig(t)
+	u := newUniqueTable()
+	u.isReadOnly = true
+	sealed.Edit(&r.config).StopTimeout = 100 * time.Millisecond
+	r.set("a=1", "b=1", "c=3")
+	r.start(u)
+	r.awaitFailure(errDown.Error())
+	r.must(r.stop())
+	dir := t.TempDir() + "/saved"
+	_, err := admin.Save(t.Context(), r.config, dir, admin.SaveOptions{})
+	r.must(err)
+	u.change(func() { u.isReadOnly = false })
+	r.start(u)
+	r.awaitRows(u, "a:1 c:3")
+	r.must(r.stop())
+	_, err = admin.Restore(t.Context(), r.config, dir, admin.RestoreOptions{})
+	r.must(err)
+	r.start(u)
+	r.set("a=0")
+	r.awaitRows(u, "a:0 b:1 c:3")
+}
+
+// A retry doesn't move the target's position, so nothing shows that a failover has lost it.
+func TestNextWriterRepeatsTheLastRetry(t *testing.T) {
+	r := newRig(t)
+	u := newUniqueTable()
+	r.set("a=1", "b=1", "a=0")
+	r.start(u)
+	r.awaitRows(u, "a:0 b:1")
+	r.awaitDelivery()
+	r.must(r.stop())
+	u.change(func() { delete(u.rows, "b") })
+	r.start(u)
+	r.awaitRows(u, "a:0 b:1")
 }
 
 func TestMoreConflictsThanFitInMemory(t *testing.T) {

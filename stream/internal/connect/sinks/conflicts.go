@@ -46,7 +46,7 @@ type conflicts struct {
 	// The waiting rows that aren't listed have their records at or after one of these offsets. Those from unread on
 	// are listed next, and those from evicted on have had their turn.
 	unread, evicted int64
-	// cause is the latest conflict. attempts counts the retries since the oldest row began to wait.
+	// cause is the latest conflict that a retry has met. attempts counts the retries since the oldest row began to wait.
 	cause    error
 	attempts int
 	retryAt  time.Time
@@ -106,13 +106,25 @@ func (w *writer) resumeConflicts() {
 	if w.metadata.ConflictsEnd > 0 {
 		oldest = w.committed
 	}
-	if w.retried.to > 0 && w.position.Load() <= w.retried.to { // the position wouldn't show if a failover had lost the last retry
-		oldest = min(oldest, max(w.retried.from, w.trimmed))
-		w.metadata.ConflictsEnd = max(w.metadata.ConflictsEnd, w.retried.to)
+	if m := &w.metadata; m.RetriedTo > 0 && w.position.Load() <= m.RetriedTo { // a failover may have lost the last retry
+		oldest = min(oldest, m.RetriedFrom)
+		m.ConflictsEnd = max(m.ConflictsEnd, m.RetriedTo)
 	}
 	w.oldestConflict.Store(oldest)
 	w.conflict.Store(nil)
 	w.conflicts = conflicts{rows: map[string]plan.Record{}, unread: oldest, evicted: noOffset}
+}
+
+// forgetRetries commits that no writer will repeat the retries of the records before an offset, so that those can be deleted.
+func (w *writer) forgetRetries(ctx context.Context, before int64) error {
+	m := &w.metadata
+	if before < m.RetriedTo {
+		m.RetriedFrom = max(m.RetriedFrom, before)
+	} else {
+		m.RetriedFrom = 0
+		m.RetriedTo = 0
+	}
+	return w.commit(ctx)
 }
 
 // allowDeferral prepares for the target to leave a record out of the batch that ends at to.
@@ -170,7 +182,9 @@ func (w *writer) retryConflicts(ctx context.Context) error {
 	c := &w.conflicts
 	began := time.Now()
 	position := w.position.Load()
-	// Before ConflictsEnd, a previous owner could still complete a batch with deferred records.
+	// Suppose that the position is 100, and that a previous owner has committed a ConflictsEnd of 200 for its batch from 100 to 200.
+	// A retry doesn't move the position, so it wouldn't fence that batch. It would clear ConflictsEnd, and the batch could still be
+	// stored without its deferred records. Once the position has reached ConflictsEnd, every such batch is either stored or fenced.
 	if w.metadata.ConflictsEnd == 0 || position < w.metadata.ConflictsEnd || began.Before(c.retryAt) {
 		return nil
 	}
@@ -186,10 +200,11 @@ func (w *writer) retryConflicts(ctx context.Context) error {
 	if c.attempts%2 == 1 { // if each row waits for the next one, only this order resolves them all at once
 		slices.Reverse(records)
 	}
-	if w.retried.to == 0 {
-		w.retried.from = w.oldestConflict.Load()
+	c.cause = nil // its row may be resolved by now
+	if w.metadata.RetriedTo == 0 {
+		w.metadata.RetriedFrom = w.oldestConflict.Load()
 	}
-	w.retried.to = position
+	w.metadata.RetriedTo = position
 	if err := w.write(ctx, records, position); err != nil {
 		return err
 	}
@@ -214,6 +229,8 @@ func (w *writer) scheduleRetry(took time.Duration) {
 	c.retryAt = time.Now().Add(max(3*took, failureBackoff.After(c.attempts)))
 	if c.attempts == 0 {
 		w.conflict.Store(nil)
+	}
+	if c.attempts == 0 || c.cause == nil { // without a cause, only rows that weren't listed still wait
 		return
 	}
 	err := fmt.Errorf("at least %d rows wait because they conflict with other rows, such as %w: correct or delete one of the "+

@@ -100,7 +100,6 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 		RestoredTo: m.RestoredTo, ConflictsEnd: min(m.ConflictsEnd, shared),
 	}
 	w.id.TopicID = m.ID()
-	w.retried = span{}
 	return shared, nil
 }
 
@@ -216,7 +215,7 @@ func (w *writer) formerPosition(ctx context.Context, id string) (int64, error) {
 }
 
 // dropWritten filters out the records that the target had already received before a savepoint copied them to this
-// topic.
+// topic. A target that upserts gets them all again. That is harmless, and its position says nothing about deferred records.
 func (w *writer) dropWritten(ctx context.Context, records []plan.Record) ([]plan.Record, error) {
 	rest := records[:0]
 	for _, r := range records {
@@ -229,7 +228,7 @@ func (w *writer) dropWritten(ctx context.Context, records []plan.Record) ([]plan
 			r.Headers = headers
 			written = written || at.Offset < position
 		}
-		if !written {
+		if !written || w.Target.Upserts {
 			rest = append(rest, r)
 		}
 	}

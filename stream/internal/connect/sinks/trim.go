@@ -59,6 +59,9 @@ func (w *writer) deleteBefore(ctx context.Context, offset int64) error {
 	if err != nil || current.Topic != w.topic {
 		return err
 	}
+	if err := w.forgetRetries(ctx, offset); err != nil {
+		return err
+	}
 	w.trimmed = offset
 	return w.cfg.Client.DeleteRecords(ctx, map[client.Partition]int64{w.partition: offset})
 }

@@ -68,10 +68,8 @@ type writer struct {
 	beyondEnd bool
 	formers   map[string]int64
 	// The writer has deleted the records before trimmed, and will look for more at trimAt.
-	trimmed int64
-	trimAt  time.Time
-	// retried spans all records that the writer has retried. It ends at the position of the last retry.
-	retried   span
+	trimmed   int64
+	trimAt    time.Time
 	conflicts conflicts
 	// Only ordered sinks use these. round is nil between two rounds.
 	round  *round
@@ -204,7 +202,6 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 	if w.topic != topic {
 		w.topic = topic
 		w.trimmed = 0
-		w.retried = span{}
 		w.round = nil
 	}
 	w.tasks = w.cfg.Topics.TaskCount(w.sub)

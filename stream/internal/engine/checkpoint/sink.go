@@ -39,6 +39,10 @@ type Sink struct {
 	// ConflictsEnd is set while the target lacks records that it has deferred. They lie between the committed offset and
 	// this one, although the target's position may be past them.
 	ConflictsEnd int64 `cbor:"10,keyasint,omitzero" unit:"offset"`
+	// RetriedFrom and RetriedTo span the retried records that the topic still has. RetriedTo is the position at the last retry, or 0.
+	// A retry doesn't move the position, so the position wouldn't show if a failover of the target had lost it.
+	RetriedFrom int64 `cbor:"11,keyasint,omitzero" unit:"offset"`
+	RetriedTo   int64 `cbor:"12,keyasint,omitzero" unit:"offset"`
 }
 
 // SinkOrder holds an ordered sink's progress. The partition's next writer resumes from it, and other writers that

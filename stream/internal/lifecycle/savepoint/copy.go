@@ -124,7 +124,7 @@ func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error)
 		if err := pass(record.Offset); err != nil {
 			return err
 		}
-		if record.Offset < former.Limit && former.ConflictsEnd == 0 { // a position says nothing about deferred records
+		if record.Offset < former.Limit {
 			record.Headers = checkpoint.WithFormer(record.Headers, checkpoint.SinkPosition{ID: former.ID(), Offset: record.Offset})
 		}
 		written = true
