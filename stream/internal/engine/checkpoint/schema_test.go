@@ -180,6 +180,11 @@ func TestWorstCaseFits(t *testing.T) {
 	rescaled.Input.Split.Past = slices.Repeat(c.Input.Split.Past, maxPast)
 	encode(t, rescaled)
 	c.Input.Split.Past = nil
+
+	reset := c // only a copy has a shift, and only an original has an offset until which its records are needed
+	reset.Input.Shift = 0
+	encode(t, reset)
+	c.Timeline.NeededUntil = -1
 	t.Logf("%d of %d bytes", len(encode(t, c)), MaxSize)
 
 	for range 100 {

@@ -33,7 +33,8 @@ type Timeline struct {
 	// Former continues Points for the records that the app has yet to read again. See [Timeline.Seek].
 	Former []Point `cbor:"5,keyasint,omitzero"`
 	// NeededUntil is set if a reset has needed no consent only because compaction hadn't removed any record before this offset yet.
-	NeededUntil int64 `cbor:"7,keyasint,omitzero" unit:"offset"`
+	// It is -1 in a copy of the partition, whose new offsets hide what compaction has removed.
+	NeededUntil int64 `cbor:"6,keyasint,omitzero" unit:"offset"`
 }
 
 // Point is an offset with an event time.
@@ -303,21 +304,31 @@ func (t *Timeline) Forget(start int64) {
 	}
 }
 
-// translate returns the timeline for a copy of the partition. A point whose records are all left behind doesn't tell whether
-// later ones are too, so it is dropped. A mirror's offsets are exact only for unread records.
+// translate returns the timeline for a copy of the partition.
 func (t Timeline) translate(partition int32, to Copy) Timeline {
-	copied := Timeline{Gap: t.Gap}
-	points := t.allPoints()
-	for i, p := range points {
-		p.Offset = to.Offset(partition, p.Offset)
-		if isExact := p.Offset > 0 && !to.Mirrored; isExact || i == len(points)-1 {
-			copied.Points = append(copied.Points, p)
-			copied.First = -1
-		}
+	copied := Timeline{Points: translatePoints(t.Points, partition, to), Former: translatePoints(t.Former, partition, to), Gap: t.Gap}
+	if len(copied.Points)+len(copied.Former) > 0 {
+		copied.First = -1
+	}
+	if t.NeededUntil > 0 {
+		copied.NeededUntil = -1
 	}
 	for _, record := range t.Ahead {
 		record.Offset = to.Offset(partition, record.Offset+1) - 1
 		copied.Ahead = append(copied.Ahead, record)
+	}
+	return copied
+}
+
+// translatePoints keeps the last point, and the others if their offsets are exact. A point whose records are all left behind
+// doesn't tell whether later ones are too, and a mirror's offsets are exact only for unread records.
+func translatePoints(points []Point, partition int32, to Copy) (copied []Point) {
+	for i, p := range points {
+		p.Offset = to.Offset(partition, p.Offset)
+		isExact := p.Offset > 0 && !to.Mirrored
+		if isExact || i == len(points)-1 {
+			copied = append(copied, p)
+		}
 	}
 	return copied
 }
