@@ -188,6 +188,11 @@ func (r *restore) applySettings(ctx context.Context) error {
 			}
 			continue
 		}
+		if len(remove) > 0 {
+			if err := r.Client.AlterConfigs(ctx, resource, nil, remove...); err != nil {
+				return err
+			}
+		}
 		for _, setting := range slices.Sorted(maps.Keys(settings)) {
 			if err := r.Client.AlterConfigs(ctx, resource, map[string]string{setting: settings[setting]}); errors.Is(err, client.ErrInvalidConfig) {
 				r.warn("the cluster does not accept %s=%s, which topic %s had", setting, settings[setting], name)
