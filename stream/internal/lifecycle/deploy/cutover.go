@@ -211,8 +211,7 @@ func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
 				b.Withheld = append(b.Withheld, sink.Name)
 			}
 			for _, o := range m.pathTo(sink) {
-				// A processor's rebuilt store already includes the results that a join still owes.
-				if usesStore := len(m.withStores([]*ManifestOperator{o})) > 1; !usesStore {
+				if !m.usesStore(o) {
 					b.Receivers[o.Name] = true
 				}
 			}

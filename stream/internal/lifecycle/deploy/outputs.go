@@ -44,9 +44,16 @@ func (d *Description) outputsOf(store *ManifestOperator) (outputs storeOutputs) 
 // consists of the results that the previous store hadn't emitted yet.
 func (d *Description) correctableOutputs(store *ManifestOperator) []*ManifestOperator {
 	if areOfJoin(store.Windows) && store.Final() {
-		return d.outputsOf(store).streams
+		direct := d.reached(store.Name, func(o *ManifestOperator) bool { return o != store && (o.hasState() || d.usesStore(o)) })
+		return slices.DeleteFunc(direct, func(o *ManifestOperator) bool { return o.Role != prop.Sink })
 	}
 	return d.outputsOf(store).tables
+}
+
+// usesStore reports whether an operator is a processor with a separate store. Corrections must not reach it, because the
+// rebuild has already applied them to that store.
+func (d *Description) usesStore(o *ManifestOperator) bool {
+	return len(d.withStores([]*ManifestOperator{o})) > 1
 }
 
 // existingOutputs returns those of a table's outputs that the previous program also wrote.
