@@ -30,7 +30,7 @@ type Timeline struct {
 	// Gap describes the records that a rebuild, or an app that was reset, has had to do without. It is also set in the repartition
 	// topics downstream of them.
 	Gap Gap `cbor:"4,keyasint,omitzero"`
-	// Former continues Points for the records that the app has yet to read again. See [Timeline.Seek].
+	// Former continues Points for the records that the app has yet to read again. See [Timeline.ResumeAt].
 	Former []Point `cbor:"5,keyasint,omitzero"`
 	// NeededUntil is set if a reset has needed no consent only because compaction hadn't removed any record before this offset yet.
 	// It is -1 in a copy of the partition, whose new offsets hide what compaction has removed.
@@ -170,8 +170,8 @@ func (t *Timeline) Passed(offset int64) int64 {
 	return last(t.Points[:covering(t.Points, offset+1)]).Time
 }
 
-// Seek prepares for a reader that continues at an offset. The points beyond that offset move to Former.
-func (t *Timeline) Seek(offset int64) {
+// ResumeAt prepares for a reader that continues at an offset. The points beyond that offset move to Former.
+func (t *Timeline) ResumeAt(offset int64) {
 	points := t.allPoints()
 	i := covering(points, offset+1)
 	if offset <= t.First {

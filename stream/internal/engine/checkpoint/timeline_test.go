@@ -103,7 +103,7 @@ func TestRereadingReplacesTheTimes(t *testing.T) {
 			for offset := int64(wrong); offset < records; offset++ {
 				timeline.Note(offset, nextMonth)
 			}
-			timeline.Seek(start)
+			timeline.ResumeAt(start)
 			for offset := start; offset < records; offset++ {
 				if got := timeline.Before(records, noon).Until; got != nextMonth {
 					t.Fatalf("at offset %d, the records that weren't read again reach %d", offset, got)

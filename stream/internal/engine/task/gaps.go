@@ -48,7 +48,7 @@ func (t *Task) Skip(source int, from, to int64) error {
 		gap.Unknown = t.cfg.WallTime()
 	}
 	s.timeline.Gap = s.timeline.Gap.With(gap)
-	s.timeline.Seek(to)
+	s.timeline.ResumeAt(to)
 	t.noticeGap()
 	t.markDirty()
 	return t.checkGaps()

@@ -126,6 +126,6 @@ func timelineAfterReset(last checkpoint.Commit, topic *client.Topic, start, reac
 		timeline.Gap.Kind = checkpoint.AtStart
 		timeline.Gap.Unknown = time.Now().UnixMilli()
 	}
-	timeline.Seek(start)
+	timeline.ResumeAt(start)
 	return timeline
 }

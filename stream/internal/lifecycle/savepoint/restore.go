@@ -270,7 +270,7 @@ func (r *restore) keepTimeline(o *offset, now checkpoint.Commit) error {
 	if !now.Checkpoint.IsFor(saved.TopicID) || saved.Timeline.End().Offset <= o.Offset {
 		return nil
 	}
-	saved.Timeline.Seek(o.Offset)
+	saved.Timeline.ResumeAt(o.Offset)
 	saved.Timeline.Gap = o.saved.Timeline.Gap
 	saved.Timeline.NeededUntil = o.saved.Timeline.NeededUntil
 	if slices.Contains(r.incomplete, o.Topic) { // the user has accepted the loss, whose extent the task will find
