@@ -16,6 +16,8 @@ type Reset struct {
 	Outputs []string `json:"outputs,omitempty"`
 	// Corrected lists the keyed outputs from which the app will delete its outdated rows, once it has caught up.
 	Corrected []string `json:"corrected,omitempty"`
+	// Uncorrected lists the keyed outputs in which outdated rows will stay.
+	Uncorrected []string `json:"uncorrected,omitempty"`
 	// Inexact explains which stores and outputs can't be recomputed exactly, because an input has lost records or
 	// was removed.
 	Inexact []string `json:"inexact,omitempty"`

@@ -32,6 +32,8 @@ type uniqueTable struct {
 	written []string
 	// fails makes the next call of Position fail, and isReadOnly all calls of Write.
 	fails, isReadOnly bool
+	// hidesPosition leaves the position to the consumer group.
+	hidesPosition bool
 }
 
 func newUniqueTable() *uniqueTable {
@@ -46,6 +48,9 @@ func (u *uniqueTable) Position(_ context.Context, p sink.Partition) (int64, erro
 	if u.fails {
 		u.fails = false
 		return 0, errDown
+	}
+	if u.hidesPosition {
+		return 0, sink.ErrNoPosition
 	}
 	return u.positions[p], nil
 }
@@ -181,27 +186,83 @@ func TestConflictsSurviveASavepoint(t *testing.T) {
 	r.awaitRows(u, "a:0 b:1 c:3")
 }
 
-func TestRestoreRepeatsARowThatConflictedAfterTheSave(t *testing.T) {
-	r := newRig(t)
-	u := newUniqueTable()
+// saveWhileBehind saves the app while some changes wait for the table, and returns the savepoint.
+func (r *rig) saveWhileBehind(u *uniqueTable, changes ...string) string {
 	u.isReadOnly = true
 	sealed.Edit(&r.config).StopTimeout = 100 * time.Millisecond
-	r.set("a=1", "b=1", "c=3")
+	r.set(changes...)
 	r.start(u)
 	r.awaitFailure(errDown.Error())
 	r.must(r.stop())
-	dir := t.TempDir() + "/saved"
-	_, err := admin.Save(t.Context(), r.config, dir, admin.SaveOptions{})
+	dir := r.TempDir() + "/saved"
+	_, err := admin.Save(r.Context(), r.config, dir, admin.SaveOptions{})
 	r.must(err)
 	u.change(func() { u.isReadOnly = false })
+	return dir
+}
+
+func (r *rig) restoreInPlace(dir string) (warnings []string) {
+	restored, err := admin.Restore(r.Context(), r.config, dir, admin.RestoreOptions{})
+	r.must(err)
+	return restored.Warnings
+}
+
+func TestRestoreRepeatsARowThatConflictedAfterTheSave(t *testing.T) {
+	r := newRig(t)
+	u := newUniqueTable()
+	dir := r.saveWhileBehind(u, "a=1", "b=1", "c=3")
 	r.start(u)
 	r.awaitRows(u, "a:1 c:3")
 	r.must(r.stop())
-	_, err = admin.Restore(t.Context(), r.config, dir, admin.RestoreOptions{})
-	r.must(err)
+	r.restoreInPlace(dir)
 	r.start(u)
 	r.set("a=0")
 	r.awaitRows(u, "a:0 b:1 c:3")
+}
+
+func TestRestoreSkipsTheWaitingRowsThatWereStoredSince(t *testing.T) {
+	cases := map[string]struct {
+		// between runs before the restore, and returns its warnings.
+		between              func(r *rig, u *uniqueTable, dir string) []string
+		warns, hidesPosition bool
+	}{
+		"after a restore":    {warns: true, between: func(r *rig, _ *uniqueTable, dir string) []string { return r.restoreInPlace(dir) }},
+		"without a position": {hidesPosition: true, between: func(*rig, *uniqueTable, string) []string { return nil }},
+		"after a reset": {warns: true, between: func(r *rig, _ *uniqueTable, _ string) []string {
+			reset, err := admin.Reset(r.Context(), r.config, admin.ResetOptions{})
+			r.must(err)
+			return reset.Warnings()
+		}},
+		"with the table's backup": {between: func(_ *rig, u *uniqueTable, _ string) []string {
+			clear(u.rows)
+			clear(u.positions)
+			u.written = nil
+			return nil
+		}},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			u := newUniqueTable()
+			u.hidesPosition = c.hidesPosition
+			dir := r.saveWhileBehind(u, "a=1", "a=2")
+			sealed.Edit(&r.config).StopTimeout = time.Minute
+			r.start(u)
+			r.awaitRows(u, "a:2")
+			r.awaitDelivery()
+			r.must(r.stop())
+			if warnings := fmt.Sprint(c.between(r, u, dir)); c.warns && !strings.Contains(warnings, "outdated rows will stay in sink ") {
+				t.Errorf("the stream's output isn't named in %s", warnings)
+			}
+			r.restoreInPlace(dir)
+			r.start(u)
+			r.set("b=3")
+			r.awaitRows(u, "a:2 b:3")
+			if got := strings.Join(u.written, " "); got != "a=1 a=2 b=3" {
+				t.Errorf("the target has stored %s", got)
+			}
+		})
+	}
 }
 
 // A retry doesn't move the target's position, so nothing shows that a failover has lost it.

@@ -215,7 +215,7 @@ func (w *writer) formerPosition(ctx context.Context, id string) (int64, error) {
 }
 
 // dropWritten filters out the records that the target had already received before a savepoint copied them to this
-// topic. A target that upserts gets them all again. That is harmless, and its position says nothing about deferred records.
+// topic. If the target upserts, the restore has only marked records that were delivered, so it needs no position to confirm that.
 func (w *writer) dropWritten(ctx context.Context, records []plan.Record) ([]plan.Record, error) {
 	rest := records[:0]
 	for _, r := range records {
@@ -226,9 +226,9 @@ func (w *writer) dropWritten(ctx context.Context, records []plan.Record) ([]plan
 				return nil, err
 			}
 			r.Headers = headers
-			written = written || at.Offset < position
+			written = written || at.Offset < position || (w.inGroup && w.Target.Upserts)
 		}
-		if !written || w.Target.Upserts {
+		if !written {
 			rest = append(rest, r)
 		}
 	}

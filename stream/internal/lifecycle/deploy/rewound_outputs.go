@@ -64,6 +64,25 @@ func (m *Manifest) KeyedOutputs() (outputs []KeyedOutput) {
 	return outputs
 }
 
+// UncorrectableOutputs names the keyed outputs in which outdated rows will stay. A reset or a restore has announced that it
+// will write some outputs again, and that it will delete rows from the corrected ones.
+func (d *Description) UncorrectableOutputs(rewritten, corrected []string) (names []string) {
+	for _, sink := range d.sinks() {
+		name := d.describeOutputs(sink)
+		isKeyed := sink.Output.Keyed || d.writtenTopic(sink).Compacted
+		isCorrected := slices.Contains(corrected, name) && len(d.tablesOfKeyed(sink)) > 0 // a topic can have several writers
+		if isKeyed && !isCorrected && slices.Contains(rewritten, name) {
+			names = append(names, name)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// Upserts reports whether a topic holds the records for a sink whose target upserts.
+func (d *Description) Upserts(topic string) bool {
+	return slices.ContainsFunc(d.sinks(), func(sink *ManifestOperator) bool { return sink.Output.Keyed && d.topicOf(*sink) == topic })
+}
+
 // CopyID returns the [ManifestStore.Rebuild] of the store that keeps a replaced changelog's keys. It depends only on the topic,
 // so whoever finishes the command knows which topics to copy.
 func CopyID(changelog string, topicID [16]byte) string {

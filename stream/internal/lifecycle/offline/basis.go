@@ -107,8 +107,8 @@ type Change struct {
 }
 
 // NewOrigin returns an origin with a new ID.
-func NewOrigin() *transition.Origin {
-	origin := &transition.Origin{}
+func NewOrigin(delivered map[string]int64) *transition.Origin {
+	origin := &transition.Origin{Delivered: delivered}
 	rand.Read(origin.ID[:])
 	return origin
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
@@ -40,6 +41,21 @@ func KeyedOutputs(ctx context.Context, c *client.Client, m *deploy.Manifest, fou
 	return outputs, nil
 }
 
+// DeliveredKey identifies a sink's partition by its [checkpoint.Sink.ID] and its number.
+func DeliveredKey(id string, partition int32) string { return fmt.Sprintf("%s/%d", id, partition) }
+
+// Delivered returns the sinks' committed offsets by [DeliveredKey]. The targets have stored all earlier records, because such an
+// offset stays at the oldest deferred one.
+func (b *Basis) Delivered() map[string]int64 {
+	delivered := map[string]int64{}
+	for p, o := range b.Offsets {
+		if saved, err := checkpoint.DecodeSink(o.Metadata); err == nil && saved.Topic != "" { // an unreadable checkpoint proves nothing
+			delivered[DeliveredKey(saved.ID(), p.Partition)] = o.Offset
+		}
+	}
+	return delivered
+}
+
 // LosingRows names the outputs from which the corrections delete rows.
 func LosingRows(outputs []deploy.KeyedOutput) (names []string) {
 	for _, o := range outputs {
@@ -54,6 +70,12 @@ func LosingRows(outputs []deploy.KeyedOutput) (names []string) {
 func DeletesRows(outputs []string) string {
 	return "once the app has caught up, it will delete the rows that it has written but no longer has from " + strings.Join(outputs, ", ") +
 		", unless a table's key type, window or partition count has changed"
+}
+
+// KeepsRows warns about [deploy.Description.UncorrectableOutputs].
+func KeepsRows(outputs []string) string {
+	return "outdated rows will stay in " + strings.Join(outputs, ", ") + ", because the app can't tell which rows it has written " +
+		"there or can't delete them: if the results have changed, delete those rows yourself, or write to a new topic or sink"
 }
 
 // LastCopy says what a correction will do to an output if an input has lost records.

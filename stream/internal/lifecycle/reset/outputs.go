@@ -34,6 +34,7 @@ func (r *reset) planCorrections(ctx context.Context, topics map[string]*client.T
 		r.report.Deleted = slices.DeleteFunc(r.report.Deleted, func(name string) bool { return name == s.Changelog })
 	}
 	r.report.Corrected = offline.LosingRows(r.corrected)
+	r.report.Uncorrected = r.manifest.UncorrectableOutputs(r.report.Outputs, r.report.Corrected)
 	return nil
 }
 

@@ -27,11 +27,13 @@ func (r *Report) ReadsAgain() bool { return slices.ContainsFunc(r.Inputs, mayRep
 // Warnings returns the consequences of the reset that a user should confirm, each as a sentence.
 func (r *Report) Warnings() (warnings []string) {
 	if len(r.Outputs) > 0 {
-		warnings = append(warnings, "outdated results will stay unless they are corrected, and "+
-			"the app will write results again that it has written before, to "+strings.Join(r.Outputs, ", "))
+		warnings = append(warnings, "the app will write results again that it has written before, to "+strings.Join(r.Outputs, ", "))
 	}
 	if len(r.Corrected) > 0 {
 		warnings = append(warnings, offline.DeletesRows(r.Corrected))
+	}
+	if len(r.Uncorrected) > 0 {
+		warnings = append(warnings, offline.KeepsRows(r.Uncorrected))
 	}
 	for _, in := range r.Inputs {
 		if len(in.Feeds) > 0 && skipsBeginning(in) {

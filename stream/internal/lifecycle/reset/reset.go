@@ -382,7 +382,7 @@ func (r *reset) run(ctx context.Context) error {
 		return err
 	}
 	change := offline.Change{
-		Kind: transition.Reset, Origin: offline.NewOrigin(), Detail: rewind,
+		Kind: transition.Reset, Origin: offline.NewOrigin(r.basis.Delivered()), Detail: rewind,
 		Work: plantopic.Work{Command: fmt.Sprintf("`leat app reset %s`", r.cfg.App), Obsolete: r.report.Deleted},
 	}
 	if r.lastingFormats != nil {

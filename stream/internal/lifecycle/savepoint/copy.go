@@ -9,6 +9,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -124,8 +125,8 @@ func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error)
 		if err := pass(record.Offset); err != nil {
 			return err
 		}
-		if record.Offset < former.Limit {
-			record.Headers = checkpoint.WithFormer(record.Headers, checkpoint.SinkPosition{ID: former.ID(), Offset: record.Offset})
+		if record.Offset < former.Offset {
+			record.Headers = checkpoint.WithFormer(record.Headers, checkpoint.SinkPosition{ID: former.ID, Offset: record.Offset})
 		}
 		written = true
 		return r.out.Copy(ctx, p, record)
@@ -136,15 +137,37 @@ func (r *restore) fill(ctx context.Context, t *topic, partition int) (err error)
 	return pass(math.MaxInt64)
 }
 
-// formerOf returns a sink partition's saved checkpoint. The sink's target may already have the records below its Limit.
-// For other topics, formerOf returns the zero value.
-func (r *restore) formerOf(t *topic, p client.Partition) checkpoint.Sink {
+// formerOf returns the position in a saved sink partition before which the sink may skip records, if its target has reached them.
+// For other topics, it returns the zero value.
+//
+// A target that upserts may have deferred a record although its position is past it. So only a committed offset counts there.
+func (r *restore) formerOf(t *topic, p client.Partition) (former checkpoint.SinkPosition) {
+	if t.Kind != sink {
+		return former
+	}
+	former.ID = checkpoint.SinkTopicID(t.id())
 	for _, o := range r.readers(t) {
-		if t.Kind == sink && o.Partition == p.Partition && o.sink.IsFor(t.id()) {
-			return o.sink
+		if o.Partition == p.Partition && o.sink.IsFor(t.id()) {
+			former = checkpoint.SinkPosition{ID: o.sink.ID(), Offset: o.sink.Limit}
 		}
 	}
-	return checkpoint.Sink{}
+	if slices.ContainsFunc(r.apps, func(a *app) bool { return a.plan().Upserts(t.Name) || r.present[a.ID].manifest.Upserts(t.Name) }) {
+		former.Offset = r.origin.Delivered[offline.DeliveredKey(former.ID, p.Partition)]
+	}
+	return former
+}
+
+// delivered returns how far the sinks are known to have come in the saved topics. If those topics are gone, the reset or the
+// restore that deleted them has kept that.
+func (r *restore) delivered() map[string]int64 {
+	now := r.present[r.apps[0].ID] // further apps are only restored in a move, or to undo one
+	delivered := now.Delivered()
+	for key, offset := range now.Record.Origin.Delivered {
+		if slices.ContainsFunc(r.Topics, func(t *topic) bool { return strings.HasPrefix(key, checkpoint.SinkTopicID(t.id())) }) {
+			delivered[key] = offset
+		}
+	}
+	return delivered
 }
 
 // findInMirror translates the stored offsets for a partition that was copied by a mirroring tool.

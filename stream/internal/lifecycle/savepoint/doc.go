@@ -42,7 +42,8 @@
 //
 // A sink's target stores its position by topic ID, and may be ahead of the group's committed offset. Only the user's
 // program can query the target. So each copied record that the target might already have carries its original
-// position, which lets the sink skip duplicates ([checkpoint.WithFormer]), unless its target upserts.
+// position, which lets the sink skip duplicates ([checkpoint.WithFormer]). If the target upserts, these are the records
+// before the sink's latest committed offset, which would otherwise replace newer rows.
 //
 // # Restoring on the same cluster
 //

@@ -45,8 +45,12 @@ func (r *restore) planCorrections(ctx context.Context, a *app) error {
 			refusals = append(refusals, errors.New(offline.LastCopy(o.Name, o.Inputs[lost])))
 		}
 	}
-	if names := offline.LosingRows(outputs); len(names) > 0 {
-		r.warn("%s", offline.DeletesRows(names))
+	corrected := offline.LosingRows(outputs)
+	if len(corrected) > 0 {
+		r.warn("%s", offline.DeletesRows(corrected))
+	}
+	if names := now.manifest.UncorrectableOutputs(r.kept.outputs(now.manifest), corrected); len(names) > 0 && now.hasAdvanced {
+		r.warn("%s", offline.KeepsRows(names))
 	}
 	ids := map[string][16]byte{}
 	for name, t := range r.found {

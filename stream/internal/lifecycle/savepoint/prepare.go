@@ -58,7 +58,7 @@ func (r *restore) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	r.origin = offline.NewOrigin()
+	r.origin = offline.NewOrigin(r.delivered())
 	r.origin.Savepoint = r.ID
 	if !r.report.Moved {
 		var plans []*deploy.Manifest

@@ -31,6 +31,9 @@ type Origin struct {
 	ID [16]byte `json:"id"`
 	// Savepoint is the restored savepoint's ID, or "" after a reset.
 	Savepoint string `json:"savepoint,omitempty"`
+	// Delivered keeps the sinks' committed offsets in the topics that the command has deleted. A savepoint may still have those
+	// topics' records. See offline.DeliveredKey for the keys.
+	Delivered map[string]int64 `json:"delivered,omitempty"`
 }
 
 // Operation is a change that has begun, and is neither finished nor abandoned.
