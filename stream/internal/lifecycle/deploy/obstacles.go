@@ -88,6 +88,9 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 	next := findFunc(found, func(o obstacle) bool { return o.why != "" && o.why != first.why })
 	if first.onlyPostpones && next != nil {
 		first.remedy.If = "you can then accept or remove the next obstacle (" + next.why + ")"
+		if next.isLoss || next.remedy == nil { // the remedy only puts off a sacrifice
+			first.remedy.Cost = LosesSomeData
+		}
 	}
 	return first
 }

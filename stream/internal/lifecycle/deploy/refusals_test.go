@@ -105,6 +105,9 @@ func TestFirstChoicesKeepATotal(t *testing.T) {
 			var got []string
 			for _, refusal := range deploy.Refusals(compared.Differences) {
 				first := slices.IndexFunc(refusal.Choices, func(c deploy.Choice) bool { return c.If == "" })
+				if first != 0 {
+					t.Errorf("the first choice only puts off a loss:\n%v", compared)
+				}
 				for _, e := range refusal.Choices[first].Edits {
 					got = append(got, fmt.Sprint(e.Kind, " ", e.Operator))
 				}
