@@ -132,8 +132,7 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	encodable[K, A](a)
 	encodable[K, B](b)
 	op.node.Expires = true
-	// An on-time record can lag by up to the grace period, and an unmatched record is also held until its window ends.
-	if behind := spec.Grace + op.node.Windows.JoinTerms(string(kind)).WaitMS(); behind > 0 {
+	if behind := op.node.Windows.LagMS(string(kind)); behind > 0 {
 		op.node.Behind = func(eventTime int64) int64 { return eventTime - behind }
 	}
 	return &Stream[K, R]{results[K, R](a, op.add(spec.Compile))}

@@ -31,6 +31,8 @@ type Deployment struct {
 	NeedsAllOf []string
 	// ChangedJoins has the stream joins that have kept their stores through a change of their terms, by store.
 	ChangedJoins map[string]JoinChange
+	// FormerLags has the operators whose results have lagged differently in an earlier program, by store.
+	FormerLags map[string]FormerLag
 	// InputStart returns the event time before which retention has deleted a windowed store's input, or NoTime. The answer
 	// changes while tasks run, but only decides when closed windows expire. InputStart is nil if no input ever expires.
 	InputStart func(store string) int64

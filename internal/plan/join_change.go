@@ -25,15 +25,9 @@ type JoinTerms struct {
 // JoinTerms returns the terms of a stream join with these windows.
 func (w *Windows) JoinTerms(kind string) JoinTerms { return JoinTerms{kind, w.BeforeMS, w.AfterMS} }
 
-// WaitMS returns how long the join holds a record before it emits the record as unmatched, apart from the grace period.
-func (t JoinTerms) WaitMS() int64 {
-	switch t.Kind {
-	case LeftJoin:
-		return max(0, t.AfterMS)
-	case OuterJoin:
-		return max(0, t.AfterMS, t.BeforeMS)
-	}
-	return 0
+// AddsUnmatched reports, for each stream, whether the join emits its unmatched records and an earlier join didn't.
+func (t JoinTerms) AddsUnmatched(was JoinTerms) (first, second bool) {
+	return was.Kind == InnerJoin && t.Kind != InnerJoin, was.Kind != OuterJoin && t.Kind == OuterJoin
 }
 
 // JoinChange describes a stream join that has kept its store through a change of its terms.
@@ -45,34 +39,18 @@ type JoinChange struct {
 	// At is the event time that the input had reached at the last change after which the waiting records get other results than a
 	// rebuild would give them, or NoTime.
 	At int64 `json:"at"`
-	// LagMS is the most by which the results of an earlier left or outer join have lagged, and LagUntil is the turn time at which the
-	// last such join was changed. Up to that turn, operators downstream still allow for this lag. So they accept the results that
-	// were in flight, and wait for those that a narrower window has made overdue.
-	LagMS    int64 `json:"lag_ms,omitempty"`
-	LagUntil int64 `json:"lag_until,omitempty"`
-	// FirstUnmatched and SecondUnmatched are the earliest timestamps in each stream that may be emitted as unmatched. If an inner join
-	// becomes a left join at 12:00, the windows downstream have closed up to 12:00, and couldn't take an unpaid order from 11:55.
-	FirstUnmatched  int64 `json:"first_unmatched,omitempty"`
-	SecondUnmatched int64 `json:"second_unmatched,omitempty"`
+	// LeftUntil is the event time at which a left or outer join was last changed, or 0.
+	LeftUntil int64 `json:"left_until,omitempty"`
 }
 
-// Add records a change of terms at an event time. graceMS is the previous grace period, and feedsWindows is set if the previous
-// program has windows downstream of the join.
-func (c *JoinChange) Add(was, now JoinTerms, graceMS, at int64, feedsWindows bool) {
-	lag := graceMS + was.WaitMS()
+// Add records a change of terms at an event time. feedsWindows is set if the deploy keeps windows downstream of the join.
+func (c *JoinChange) Add(was, now JoinTerms, at int64, feedsWindows bool) {
 	if was.Kind != InnerJoin {
-		c.LagMS = max(c.LagMS, lag)
-		c.LagUntil = at
+		c.LeftUntil = at
 	}
-	if was.BeforeMS != now.BeforeMS || was.AfterMS != now.AfterMS {
-		c.At = at
-	}
-	if feedsWindows && was.Kind == InnerJoin && now.Kind != InnerJoin {
-		c.FirstUnmatched = at - lag
-		c.At = at
-	}
-	if feedsWindows && was.Kind != OuterJoin && now.Kind == OuterJoin {
-		c.SecondUnmatched = at - lag
+	first, second := now.AddsUnmatched(was)
+	withholds := feedsWindows && (first || second)
+	if was.BeforeMS != now.BeforeMS || was.AfterMS != now.AfterMS || withholds {
 		c.At = at
 	}
 }

@@ -13,17 +13,17 @@ import (
 //
 // Some operators emit results after their event time has passed: a window closes only after its grace period, and a
 // record may wait for a join partner. Downstream operators must not treat these results as late, so their event time
-// lags. The function is monotonic and depends only on the program and on its changed joins, so every task in every run
+// lags. The function is monotonic and depends only on the program and on its former lags, so every task in every run
 // closes a given window at the same turn.
-func (g *Graph) EventTime(id int, changeOf func(*Node) (plan.JoinChange, bool)) func(now int64) int64 {
+func (g *Graph) EventTime(id int, formerOf func(*Node) plan.FormerLag) func(now int64) int64 {
 	var lagging []func(int64) int64
 	walk.From(g.timeInputs(id), func(input int) []int {
 		n := g.Nodes[input]
-		change, _ := changeOf(n)
+		former := formerOf(n)
 		switch {
 		case n.Holds == prop.HoldsRecords: // a delay restamps each record with its release time
-		case n.Behind != nil || n.Wait > 0 || change.LagMS > 0:
-			lagging = append(lagging, n.lagOfResults(g.EventTime(input, changeOf), change))
+		case n.Behind != nil || n.Wait > 0 || former.MS > 0:
+			lagging = append(lagging, n.lagOfResults(g.EventTime(input, formerOf), former))
 		default:
 			return g.timeInputs(input)
 		}
@@ -54,19 +54,18 @@ func (g *Graph) timeInputs(id int) []int {
 }
 
 // lagOfResults adds the node's own lag to its input's event-time function. input is nil if the input doesn't lag.
-func (n *Node) lagOfResults(input func(int64) int64, change plan.JoinChange) func(int64) int64 {
+func (n *Node) lagOfResults(input func(int64) int64, former plan.FormerLag) func(int64) int64 {
 	return func(turn int64) int64 {
 		now := turn - n.Wait.Milliseconds()
 		if input != nil {
 			now = input(now)
 		}
-		complete := now
+		if former.MS > 0 && turn <= former.Until {
+			now -= max(0, former.MS-n.Windows.LagMS(string(n.Kind)))
+		}
 		if n.Behind != nil {
-			complete = n.Behind(now)
+			return n.Behind(now)
 		}
-		if turn <= change.LagUntil {
-			return min(complete, now-change.LagMS)
-		}
-		return complete
+		return now
 	}
 }

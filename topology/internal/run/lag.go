@@ -22,7 +22,15 @@ type Lag struct {
 
 // LagOf returns the lag of a node's input.
 func (i *Instance) LagOf(n *graph.Node) Lag {
-	return Lag{at: &i.current, eventTime: i.Graph.EventTime(n.ID, i.JoinChange), asked: plan.NoTime, answer: plan.NoTime}
+	return Lag{at: &i.current, eventTime: i.Graph.EventTime(n.ID, i.FormerLag), asked: plan.NoTime, answer: plan.NoTime}
+}
+
+// FormerLag returns a node's entry in [plan.Deployment.FormerLags], or the zero value.
+func (i *Instance) FormerLag(n *graph.Node) plan.FormerLag {
+	if d := i.Time.deployment; d != nil && n.Store != nil && n.Windows != nil {
+		return d.FormerLags[n.Store.Name]
+	}
+	return plan.FormerLag{}
 }
 
 // At converts a turn time or watermark to the operator's event time.

@@ -235,6 +235,9 @@ func (m *Manifest) Deployment() *plan.Deployment {
 		if isStore && e.Join != (plan.JoinChange{}) {
 			d.ChangedJoins = merged(d.ChangedJoins, map[string]plan.JoinChange{store: e.Join})
 		}
+		if isStore && e.Lag != (plan.FormerLag{}) {
+			d.FormerLags = merged(d.FormerLags, map[string]plan.FormerLag{store: e.Lag})
+		}
 		if generation := e.awaitedBackfill(); generation > 0 {
 			added[e.Place] = generation
 		}

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/shape"
 )
 
@@ -72,9 +71,7 @@ func (s *Succession) joinChange(o *ManifestOperator) plan.JoinChange {
 	change := previous.Join
 	if areJoins(was, now) && was.joinTerms() != now.joinTerms() {
 		change = cmp.Or(change, plan.JoinChange{First: was.joinTerms(), MissedUntil: previous.MissedUntil, At: plan.NoTime})
-		hasWindows := func(later *ManifestOperator) bool { return later.Past == prop.InWindows }
-		feedsWindows := slices.ContainsFunc(s.old.behind(was.Operator)[1:], hasWindows)
-		change.Add(was.joinTerms(), now.joinTerms(), was.Windows.GraceMS, s.commits.reached(s.new.topicsBefore(o)), feedsWindows)
+		change.Add(was.joinTerms(), now.joinTerms(), s.commits.reached(s.new.topicsBefore(o)), s.keepsWindowsBehind(was))
 	}
 	return change
 }
@@ -125,7 +122,7 @@ func (c *comparison) checkJoinResults(was *ManifestStore, o *ManifestOperator, r
 	a, b := was.Windows, now.Windows
 	closesOtherRecords := c.mixesWindows(was, now) || !o.Final() || b.GraceMS < a.GraceMS
 	if !a.OnClose { // an inner join may have been a left join, or may become one and give up on records that it has paired
-		reopens := c.mixesWindows(was, now) && c.mayAwait(was, b, c.old.entry(storePlace(o.Store)).Join.LagUntil)
+		reopens := c.mixesWindows(was, now) && c.mayAwait(was, b, c.old.entry(storePlace(o.Store)).Join.LeftUntil)
 		closesOtherRecords = reopens || (o.Final() && (b.BeforeMS < a.BeforeMS || b.AfterMS < a.AfterMS))
 	}
 	if closesOtherRecords && (len(c.new.outputsOf(o).streams) > 0 || c.new.needsExactTimers(o, rebuilt)) {

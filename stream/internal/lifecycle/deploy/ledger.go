@@ -92,6 +92,8 @@ type Entry struct {
 	// from which it has dropped fields that its stored records may still have.
 	Join        plan.JoinChange   `json:"join,omitzero"`
 	FormerTypes []plan.StoredType `json:"former_types,omitempty"`
+	// Lag is set if a deploy has changed how far the operator's results lag, see [Succession.continueLag].
+	Lag plan.FormerLag `json:"lag,omitzero"`
 	// Verified is set if the store was recomputed from its input, or has caught up, in that Generation.
 	Verified *Finding `json:"verified,omitempty"`
 

@@ -174,6 +174,7 @@ func (s *Succession) enterPlaces() {
 		if e.Window == "" { // the topic still has the earlier keys
 			e.Window = was.Window
 		}
+		s.continueLag(o, &e)
 		e.FrozenUntil = s.frozenUntil(e.Place)
 		m.put(e)
 	}
@@ -194,7 +195,7 @@ func (s *Succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 	}
 	if was := s.joinChange(o); areOfJoin(o.Windows) && was != (plan.JoinChange{}) { // the store is new, but the earlier results remain
 		terms := find(s.new.Stores, o.Store).joinTerms()
-		e.Join = plan.JoinChange{First: terms, MissedUntil: e.MissedUntil, At: plan.NoTime, LagMS: was.LagMS, LagUntil: was.LagUntil}
+		e.Join = plan.JoinChange{First: terms, MissedUntil: e.MissedUntil, At: plan.NoTime, LeftUntil: was.LeftUntil}
 	}
 	if s.isCaughtUp(o.Store) {
 		retired := s.old.entryOfPrevious(o.Store)
@@ -203,6 +204,7 @@ func (s *Succession) rebuilt(o *ManifestOperator, e Entry) Entry {
 		e.BeganLate = retired.BeganLate
 		e.HadOtherTTL = retired.HadOtherTTL
 		e.Join = retired.Join
+		e.Lag = retired.Lag
 		e.FormerTypes = retired.FormerTypes
 		e.Unread = s.old.unreadAfterCatchUp(o.Store)
 	}

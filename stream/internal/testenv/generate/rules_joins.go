@@ -24,6 +24,10 @@ func (o *oracle) isKeptJoin(id int) bool { return o.new.is(id, model.JoinStreams
 
 func (g graph) feedsWindows(id int) bool { return slices.ContainsFunc(g.downstream(id), g.isWindowed) }
 
+func (o *oracle) keepsWindowsBehind(id int) bool {
+	return slices.ContainsFunc(o.old.downstream(id), func(later int) bool { return o.old.isWindowed(later) && !o.isRebuilt(later) })
+}
+
 // mixesWindows reports whether a join gets another window, or has changed so recently that older records may still wait.
 func (o *oracle) mixesWindows(id int) bool {
 	return o.hasOtherWindows(id) || o.mayAwait(id, o.old.steps[id], o.running.resizedAt)
@@ -90,7 +94,7 @@ func (o *oracle) recordJoins() {
 			o.Next.resizedAt[id] = at
 		}
 		beginsToEmit := (now.Left && !was.Left) || (now.Outer && !was.Outer)
-		if o.hasOtherWindows(id) || (beginsToEmit && o.old.feedsWindows(id)) {
+		if o.hasOtherWindows(id) || (beginsToEmit && o.keepsWindowsBehind(id)) {
 			o.Next.resizedAt[id] = o.At
 		}
 		dependsOnTime := o.hasOtherWindows(id) || (o.hasOtherTerms(id) && o.old.feedsWindows(id))

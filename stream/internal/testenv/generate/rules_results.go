@@ -166,7 +166,7 @@ func (o *oracle) record() {
 	o.recordJoins()
 	d.CaughtUp = o.CaughtUp
 	d.Seeded = except(o.seeded(), o.CaughtUp)
-	d.FeedWindows = o.old.all(o.old.feedsWindows)
+	d.FeedWindows = o.old.all(o.keepsWindowsBehind)
 	d.Keyed = g.all(g.isResent)
 	d.Converged = o.converged
 	d.LoadedFirst = where(o.Compacted, o.usesCurrentRows)

@@ -29,7 +29,7 @@ type Deploy struct {
 	CaughtUp []int
 	// Seeded lists the kept Distinct steps and stream joins upstream of them. Only the rebuild sees these in their earlier state.
 	Seeded []int
-	// FeedWindows lists the steps of From that have windows or stream joins downstream.
+	// FeedWindows lists the steps of From that have windows or stream joins downstream that aren't rebuilt.
 	FeedWindows []int
 	// Replayed is the input from which steps are rebuilt.
 	Replayed []Event
@@ -139,13 +139,7 @@ func (m *machine) deploy(d Deploy, next Program) {
 	for _, n := range m.nodes {
 		n.markClosed()
 	}
-	var changedJoins []*node
-	for id, n := range m.nodes {
-		if d.Actions[id] == Keep && n.HasOtherTerms(next[id]) {
-			n.endTerms(next[id], slices.Contains(d.FeedWindows, id))
-			changedJoins = append(changedJoins, n)
-		}
-	}
+	changedJoins := m.changeJoins(d, next, scratch)
 	for id := range m.nodes {
 		switch {
 		case d.Actions[id] == Rebuild:
@@ -187,6 +181,21 @@ func (m *machine) deploy(d Deploy, next Program) {
 			n.applyTTL()
 		}
 	}
+}
+
+// changeJoins prepares the stream joins for the next program, and returns the kept ones that get other terms.
+func (m *machine) changeJoins(d Deploy, next Program, scratch *machine) (changedJoins []*node) {
+	for id, n := range m.nodes {
+		if d.Actions[id] == Rebuild && n.Op == JoinStreams {
+			n.endLag(next[id], &scratch.nodes[id].join, slices.Contains(d.FeedWindows, id))
+		}
+		if d.Actions[id] == Keep && n.HasOtherTerms(next[id]) {
+			n.endLag(next[id], &n.join, slices.Contains(d.FeedWindows, id))
+			n.endTerms(next[id])
+			changedJoins = append(changedJoins, n)
+		}
+	}
+	return changedJoins
 }
 
 // owedBy returns the results that must be emitted when rebuilt replaces n. The rebuild has computed them silently,

@@ -101,15 +101,15 @@ func (n *node) joinCloses(port int, r *joinRecord) int64 {
 }
 
 // joinLag returns how far a stream join's results can lag behind its input.
-func (n *node) joinLag() int64 {
+func (s Step) joinLag() int64 {
 	var waits int64
-	if n.Left {
-		waits = max(waits, n.After)
+	if s.Left {
+		waits = max(waits, s.After)
 	}
-	if n.Outer {
-		waits = max(waits, n.Before)
+	if s.Outer {
+		waits = max(waits, s.Before)
 	}
-	return n.Grace + waits
+	return s.Grace + waits
 }
 
 // awaitPartner sets the timer that emits a record as unmatched, if the record needs one.
@@ -154,19 +154,26 @@ func (n *node) markClosed() {
 	}
 }
 
-// endTerms prepares a kept stream join for the window and the kind of its next version. A wider window applies only to
-// records that can't have missed any of their partners. If the join feeds windows, another kind applies only to records
-// for which those windows are still waiting.
-func (n *node) endTerms(next Step, feedsWindows bool) {
-	if n.Left {
-		n.join.formerLag = max(n.join.formerLag, n.joinLag())
-		n.join.lagUntil = n.now
+// endLag notes what the windows downstream may assume about the results of a stream join's next version, whose state is given.
+// If such windows are kept, another kind applies only to records for which they are still waiting.
+func (n *node) endLag(next Step, state *joinState, feedsWindows bool) {
+	if feedsWindows {
+		state.unmatchedFrom = n.join.unmatchedFrom
+	}
+	if next.joinLag() < n.joinLag() {
+		state.formerLag = max(n.join.formerLag, n.joinLag())
+		state.lagUntil = n.now
 	}
 	for port, beginsToEmit := range []bool{next.Left && !n.Left, next.Outer && !n.Outer} {
 		if feedsWindows && beginsToEmit {
-			n.join.unmatchedFrom[port] = n.now - n.joinLag()
+			state.unmatchedFrom[port] = n.now - n.joinLag()
 		}
 	}
+}
+
+// endTerms prepares a kept stream join for the window of its next version. A wider window applies only to
+// records that can't have missed any of their partners.
+func (n *node) endTerms(next Step) {
 	if n.CompleteFrom > 0 {
 		n.join.began = cmp.Or(n.join.began, n.CompleteFrom-max(0, n.Before, n.After))
 	}

@@ -133,13 +133,12 @@ func (j *streamJoiner[K, A, B, R]) openTerms() error {
 }
 
 // keepsFormerKind reports whether an unmatched record must be dropped, as an earlier kind of join would have done. See
-// [plan.JoinChange.FirstUnmatched].
+// [plan.FormerLag.FirstUnmatched].
 func (j *streamJoiner[K, A, B, R]) keepsFormerKind(timestamp int64, isSecond bool) bool {
-	change, _ := j.cache.I.JoinChange(j.node)
 	if isSecond {
-		return timestamp < change.SecondUnmatched
+		return timestamp < j.former.SecondUnmatched
 	}
-	return timestamp < change.FirstUnmatched
+	return timestamp < j.former.FirstUnmatched
 }
 
 // flushTerms stores the history if openTerms has changed it.

@@ -70,9 +70,11 @@ type streamJoiner[K, A, B, R any] struct {
 	// pendingDrops counts the records that will be dropped unless they find a partner, as in an inner join. It is keyed
 	// by row start, because the drops are reported when those rows expire.
 	pendingDrops map[int64]int
-	next         *run.Outlet[K, R]
-	out          run.Record[K, R]
-	raw          []byte
+	// former says which results the windows downstream can no longer take.
+	former plan.FormerLag
+	next   *run.Outlet[K, R]
+	out    run.Record[K, R]
+	raw    []byte
 }
 
 // fullKey identifies a key whose first row in a bucket is full. start is the bucket's start, and raw is the encoded
@@ -109,6 +111,7 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 		borrowsValues: i.Graph.BorrowsValues(n.ID),
 		buckets:       buckets{bucket: spec.Bucket(), span: spec.span()}, next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
 		pendingDrops: map[int64]int{},
+		former:       i.FormerLag(n),
 		first: joinSide[K, A, B, A, B, R]{
 			in:     run.NewInlet(i, n, run.Erase(run.Input[K, A]{Policy: spec.Policy, Key: spec.Key, Value: spec.A})),
 			before: spec.Before, after: spec.After,
@@ -153,6 +156,9 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	i := j.cache.I
 	closes := r.Time.UnixMilli() + j.spec.Grace + 1
 	late := j.cache.Clock.Reached(closes)
+	if formerly := r.Time.UnixMilli() + j.former.GraceMS + 1; !late && r.Time.UnixMilli() < j.former.Closed && j.cache.Clock.Lag.Reached(formerly) {
+		late, closes = true, formerly
+	}
 	// Even a record that isn't late can miss its partners: if its partition was idle, the watermark has advanced without
 	// it.
 	pastDeadline := j.isClosed(r.Time.UnixMilli(), s.second)
