@@ -113,7 +113,7 @@ type Backfill struct {
 	// AwaitsInput is set after a reset or a restore. The table may still lack rows that the output rightly has, so the
 	// backfill begins only when the app has caught up with its input. Such backfills come last, and never block.
 	AwaitsInput bool
-	// Withheld names the sinks that receive none of the table's updates until the task begins such backfills. Their outputs keep
+	// Withheld names the sinks that write nothing, whatever its origin, until the task begins such backfills. Their outputs keep
 	// the earlier results meanwhile, because a partial result may never be completed if retention overtakes the app.
 	Withheld []string
 	// Collected is set if no table has the rows. Store and Previous then both stand for the store that a rebuild has collected them in.

@@ -123,7 +123,7 @@ type keyedSink struct {
 
 func (s keyedSink) process(record AnyRecord) error {
 	r := s.I.Resender
-	if r == nil && s.awaitsScan() {
+	if s.isWithheld() || (r == nil && s.awaitsScan()) {
 		return nil
 	}
 	if r == nil {
@@ -177,6 +177,12 @@ func (s keyedSink) mayDelete(r *Resender, row string) (bool, error) {
 		return false, nil
 	}
 	return true, nil
+}
+
+// isWithheld reports whether the output awaits its correction after a reset or a restore. See [plan.Backfill.Withheld].
+func (s keyedSink) isWithheld() bool {
+	ctx, ok := s.I.Ctx.(plan.FillingContext)
+	return ok && ctx.IsWithheld(s.Operator)
 }
 
 // awaitsScan reports whether a new result must be left to a scan that hasn't reached its row. See [plan.FillingContext].

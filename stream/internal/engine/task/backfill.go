@@ -179,9 +179,14 @@ func (c taskContext) HasBackfill(store string) bool {
 // IsFilling implements plan.FillingContext.
 func (c taskContext) IsFilling(operator string) bool {
 	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool {
-		isInOrder := b.Resend != nil && b.Resend.InOrder && b.Receivers[operator]
-		return isInOrder || (c.t.deploys.isRereading && slices.Contains(b.Withheld, operator))
+		return b.Resend != nil && b.Resend.InOrder && b.Receivers[operator]
 	})
+}
+
+// IsWithheld implements plan.FillingContext.
+func (c taskContext) IsWithheld(operator string) bool {
+	d := &c.t.deploys
+	return d.isRereading && slices.ContainsFunc(d.backfills, func(b plan.Backfill) bool { return slices.Contains(b.Withheld, operator) })
 }
 
 // IsRebuild implements plan.DeployedContext.

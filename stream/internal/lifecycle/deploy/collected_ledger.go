@@ -116,7 +116,7 @@ func (c Correction) collectedBackfill(m *Manifest) (plan.Backfill, bool) {
 	return plan.Backfill{
 		Generation: c.Generation, Store: s.Name, Corrects: c.Output, Receivers: map[string]bool{sinks[0].Name: true},
 		Previous:  &state.Spec{Name: s.Name, Rebuild: s.Rebuild},
-		Collected: &plan.Collected{Sink: sinks[0].Name, Partitions: s.Partitions},
+		Collected: &plan.Collected{Sink: sinks[0].Name, Partitions: s.Partitions}, AwaitsInput: m.awaitsInput(c.Generation),
 	}, true
 }
 

@@ -47,7 +47,8 @@ type Correction struct {
 	NeedsAllWindows bool `json:"needs_all_windows,omitempty"`
 	// IsFirst is set if closed windows go to an output that the app has never written.
 	IsFirst bool `json:"is_first,omitempty"`
-	// AwaitsInput is [plan.Backfill.AwaitsInput]. Generation is then 0 until the app's next start, see rewound_outputs.go.
+	// AwaitsInput is set if a reset or a restore needs the correction. Generation is then 0 until the app's next start, and all
+	// corrections of that generation get [plan.Backfill.AwaitsInput]. See rewound_outputs.go.
 	AwaitsInput bool `json:"awaits_input,omitempty"`
 	// IsCollected is set if no table has the rows. Store and Previous then name the retired store in which a rebuild has collected them.
 	IsCollected bool `json:"is_collected,omitempty"`
@@ -188,7 +189,7 @@ func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
 	if c.IsCollected {
 		return c.collectedBackfill(m)
 	}
-	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: c.Output, AwaitsInput: c.AwaitsInput, Receivers: map[string]bool{}}
+	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: c.Output, AwaitsInput: m.awaitsInput(c.Generation), Receivers: map[string]bool{}}
 	s := find(m.Stores, c.Store)
 	if s == nil || c.isUnassigned() {
 		return b, false

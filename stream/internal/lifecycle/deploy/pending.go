@@ -71,7 +71,10 @@ func (s *Succession) withUnfinished(corrections []Correction) []Correction {
 			}
 			isRenamed := find(s.new.Stores, b.Store) == nil
 			hasLeft := s.old.writesRowsTo(b.Store, c.Output) && !s.new.writesRowsTo(b.Store, c.Output)
-			needsHeir := (isRenamed || hasLeft) && !b.AwaitsInput
+			isReassigned := slices.ContainsFunc(s.old.Corrections, func(r Correction) bool { // see continueRewind
+				return b.AwaitsInput && r.AwaitsInput && r.Output == c.Output && r.Previous == inherited.Previous
+			})
+			needsHeir := (isRenamed || hasLeft) && !isReassigned
 			if needsHeir && !slices.Contains(all, inherited) {
 				all = append(all, inherited)
 			}

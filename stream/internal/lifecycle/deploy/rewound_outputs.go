@@ -21,10 +21,16 @@ import (
 //  3. Once the app has caught up, each task compares its table with the copy. It sends a and b again, and deletes x. Until then, the
 //     output receives nothing from the table, see [plan.Backfill.Withheld].
 //
-// If another command, a deploy or a rescale comes first, the unfinished corrections are assigned again.
+// If another command, a deploy or a rescale comes first, the unfinished corrections are assigned again. A deploy's own corrections
+// for such an output wait too, because its rebuilt table is just as incomplete.
 
 // isUnassigned reports whether the app hasn't started since a reset or a restore recorded the correction.
 func (c Correction) isUnassigned() bool { return c.AwaitsInput && c.Generation == 0 }
+
+// awaitsInput reports whether a generation's corrections begin only when the app has caught up.
+func (l *Ledger) awaitsInput(generation int64) bool {
+	return slices.ContainsFunc(l.Corrections, func(c Correction) bool { return c.AwaitsInput && c.Generation == generation })
+}
 
 // KeyedOutput is an output that is corrected after a reset or a restore.
 type KeyedOutput struct {
@@ -199,7 +205,7 @@ func (m *Manifest) unfinishedRewind(commits Commits) []Correction {
 }
 
 // continueRewind adds the corrections that a reset or a restore still needs. A task runs its backfills by generation, and a
-// deploy's backfills may have to precede the input. So these corrections always have the last generation to themselves.
+// deploy's backfills may have to precede the input. So these corrections always start a last generation, all of which awaits the input.
 func (s *Succession) continueRewind() {
 	unfinished := s.old.unfinishedRewind(s.commits)
 	isOutdated := func(c Correction) bool {
@@ -221,6 +227,25 @@ func (s *Succession) continueRewind() {
 				s.new.Corrections = append(s.new.Corrections, c)
 			}
 			s.new.Generation = generation
+		}
+	}
+	s.new.postponeCorrections()
+}
+
+// postponeCorrections moves the deploys' corrections for withheld outputs to the generation that awaits the input. Those that
+// only send all rows are dropped, because the rewind's correction does that too. A comparison must stay: some tasks may have
+// caught up before the deploy, and have written keys that only the deploy's previous store knows.
+func (m *Manifest) postponeCorrections() {
+	withheld := map[string]bool{}
+	for _, c := range m.Corrections {
+		if b, _ := c.backfill(m); b.Withheld != nil {
+			withheld[c.Output] = true
+		}
+	}
+	m.Corrections = slices.DeleteFunc(m.Corrections, func(c Correction) bool { return withheld[c.Output] && !c.AwaitsInput && c.Previous == "" })
+	for i, c := range m.Corrections {
+		if withheld[c.Output] {
+			m.Corrections[i].Generation = m.Generation
 		}
 	}
 }

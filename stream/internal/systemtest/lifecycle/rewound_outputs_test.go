@@ -2,6 +2,7 @@ package lifecycle_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -220,6 +221,55 @@ func TestResetKeepsWindowsWhoseInputHasExpired(t *testing.T) {
 	c.reset()
 	c.run(hoursOf("good"))
 	c.expectRows("bad0=1 bad1=3 good2=1 good3=1")
+}
+
+// stallingAt is a serde that can't decode one value for now.
+type stallingAt struct {
+	topology.Serde[string]
+	value string
+}
+
+func (s stallingAt) Decode(value []byte) (string, error) {
+	if string(value) == s.value {
+		return "", topology.Temporary(errors.New("stalled"))
+	}
+	return s.Serde.Decode(value)
+}
+
+func TestDeploysDuringARereadSendNoPartialSessions(t *testing.T) {
+	t.Parallel()
+	sessions := func(version int, stallsAt string) *topology.Topology {
+		top := topology.New()
+		top.From(topology.NewTopic[string, string](in.Name, serde.String, stallingAt{serde.String, stallsAt}), topology.EventTime(minuteOf)).
+			GroupByKey().Window(topology.Session(time.Hour)).Count("visits", topology.Version(version)).
+			MapValues(func(n int64) string { return fmt.Sprint(n) }).
+			To(topology.NewTopic(out.Name, serde.Session(serde.String), serde.String, topology.Compacted()))
+		return top
+	}
+	c := newCluster(t).create(1, in.Name, out.Name)
+	c.sendMinutes(0, 0, 10, 20, 30)
+	c.run(sessions(1, ""))
+	written := len(c.read(client.Partition{Topic: out.Name}))
+	c.reset()
+	input := client.Partition{Topic: in.Name}
+	records := c.read(input)
+	for version := 1; version <= 3; version++ {
+		c.until(sessions(version, string(records[version].Value)), "the app has read one more record", func(*process) bool {
+			return c.committed()[input].Offset == records[version].Offset
+		})
+	}
+	c.run(sessions(3, ""))
+
+	last := map[string]string{}
+	for i, r := range c.read(client.Partition{Topic: out.Name}) {
+		last[string(r.Key)] = string(r.Value)
+		if i >= written && len(r.Value) > 0 && string(r.Value) != "4" {
+			t.Errorf("the output has received a session of %s visits", r.Value)
+		}
+	}
+	if rows := strings.Join(slices.Collect(maps.Values(last)), ""); rows != "4" {
+		t.Errorf("the output has the rows %q, want one session of 4 visits", last)
+	}
 }
 
 type upserting struct{ switchable }

@@ -68,6 +68,8 @@ type life struct {
 	mixed bool
 	// truncated is set once a move or retention has removed processed input.
 	truncated bool
+	// isRereading is set while a reset app is stalled in truncated input. Its incomplete windows may then still be open.
+	isRereading bool
 	// losesState is set if a store includes a removed input, so that a reset must be refused at first.
 	losesState bool
 	// handover is the [lastHandover] after the last edit. lastPlan is that edit's comparison.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -29,6 +30,9 @@ const (
 type hourlyViews struct {
 	name    string
 	version int
+	// rebuilds counts the deploys that have rebuilt the counts of the busy partition. They have no repartition, in which records
+	// would wait for a stalled task, and hold up the deploy.
+	rebuilds int
 	// stallsAt is a view that the program can't read for now, or "".
 	stallsAt string
 }
@@ -48,12 +52,16 @@ func (s stalling) Decode(value []byte) (string, error) {
 
 func (h hourlyViews) addTo(top *topology.Topology) {
 	users := top.From(topology.NewTopic(h.name+"-signups", serde.String, serde.String)).ToTable(h.name + "-users")
-	windows := top.From(topology.NewTopic[string, string](h.name+"-views", serde.String, stalling{serde.String, h.stallsAt})).
-		JoinTable(users, func(view, _ string) string { return view }).GroupBy(h.name+"-all", func(string) string { return "all" }).
+	views := top.From(topology.NewTopic[string, string](h.name+"-views", serde.String, stalling{serde.String, h.stallsAt}))
+	windows := views.JoinTable(users, func(view, _ string) string { return view }).GroupBy(h.name+"-all", func(string) string { return "all" }).
 		Window(topology.Tumbling(time.Hour).Grace(0))
-	windows.Count(h.name + "-so-far").Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
+	byHour := func(k topology.WindowedKey[string], n int64) (string, string) {
 		return fmt.Sprint(k.Start / time.Hour.Milliseconds()), fmt.Sprint(n)
-	}).To(topology.NewTopic(h.name+"-updates", serde.String, serde.String, topology.Compacted()))
+	}
+	windows.Count(h.name + "-so-far").Stream().Map(byHour).To(topology.NewTopic(h.name+"-updates", serde.String, serde.String, topology.Compacted()))
+	views.Filter(func(view string) bool { return strings.HasPrefix(view, "0@") }).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).
+		Count(h.name+"-busy", topology.Version(1+h.rebuilds).FromRetained()).
+		Stream().Map(byHour).To(topology.NewTopic(h.name+"-busy-updates", serde.String, serde.String, topology.Compacted()))
 	hours := windows.Count(h.name, topology.OnWindowClose(), topology.Version(h.version).FromRetained()).
 		Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
 		return fmt.Sprint(k.Start / time.Hour.Milliseconds()), fmt.Sprint(h.version, ":", n)
@@ -69,8 +77,9 @@ type retentionLife struct {
 	*life
 	branch      hourlyViews
 	busy, quiet client.Partition
-	// counts has each hour's right result. start is the busy partition's first offset, and end is its next one.
-	counts     map[int64]int64
+	// counts has each hour's right result, and busyCounts the busy partition's share.
+	counts, busyCounts map[int64]int64
+	// start is the busy partition's first offset, and end is its next one.
 	start, end int64
 }
 
@@ -78,10 +87,10 @@ type retentionLife struct {
 func overtakeByRetention(l *life) {
 	l.names++
 	name := fmt.Sprint(l.prefix, "viewed", l.names)
-	s := &retentionLife{life: l, branch: hourlyViews{name: name, version: 1}, counts: map[int64]int64{}}
+	s := &retentionLife{life: l, branch: hourlyViews{name: name, version: 1}, counts: map[int64]int64{}, busyCounts: map[int64]int64{}}
 	s.busy = client.Partition{Topic: name + "-views"}
 	s.quiet = client.Partition{Topic: name + "-views", Partition: 1}
-	for _, suffix := range []string{"-signups", "-views", "-hours", "-history", "-updates"} {
+	for _, suffix := range []string{"-signups", "-views", "-hours", "-history", "-updates", "-busy-updates"} {
 		l.must(l.client.CreateTopics(l.t.Context(), client.NewTopic{Name: name + suffix, Partitions: 2, Replication: -1, Config: keepsAll}))
 	}
 	producer := l.newProducer()
@@ -93,7 +102,8 @@ func overtakeByRetention(l *life) {
 	s.viewUntil(producer, viewedHours)
 	l.must(l.deploy(s.version()))
 	s.expect("-hours", nil)
-	s.expectUpdates()
+	s.expectUpdates("-updates", s.counts)
+	s.expectUpdates("-busy-updates", s.busyCounts)
 
 	s.deleteBefore(s.quiet, 1)
 	s.deleteBefore(s.busy, 1+l.Int64N(3*viewsPerHour))
@@ -105,11 +115,12 @@ func overtakeByRetention(l *life) {
 	s.viewUntil(producer, viewedHours+2)
 	s.expect("-history", nil)
 	s.expect("-hours", nil)
-	s.expectUpdates()
+	s.expectUpdates("-updates", s.counts)
+	s.expectUpdates("-busy-updates", s.busyCounts)
 
 	next := l.program
 	next.Extend = func(top *topology.Topology) {
-		for _, suffix := range []string{"", "-so-far", "-users", "-all"} {
+		for _, suffix := range []string{"", "-so-far", "-busy", "-users", "-all"} {
 			top.Dropped(name + suffix)
 		}
 	}
@@ -123,10 +134,10 @@ func (s *retentionLife) overtakeReset() {
 	stallsAt := s.stall()
 	s.program = s.version()
 	reset(s.life)
-	s.branch.stallsAt = ""
 	if s.resets > resets {
-		s.await("the app has reread the input up to the stall", func() bool { return s.committed()[s.busy].Offset == stallsAt })
+		stallsAt = s.interruptReread(stallsAt)
 	}
+	s.branch.stallsAt = ""
 	s.stopAll()
 	s.deleteBefore(s.busy, stallsAt+1+s.Int64N(5*viewsPerHour))
 	s.program = s.version()
@@ -134,6 +145,34 @@ func (s *retentionLife) overtakeReset() {
 	if s.resets > resets {
 		s.expect("-hours", written)
 	}
+}
+
+// interruptReread runs some operations while a reset app is stalled at an offset. It returns the last stall's offset.
+func (s *retentionLife) interruptReread(stallsAt int64) int64 {
+	awaitStall := func() {
+		s.await("the app has reread the input up to the stall", func() bool { return s.committed()[s.busy].Offset == stallsAt })
+	}
+	awaitStall()
+	s.isRereading = true
+	defer func() { s.isRereading = false }()
+	for range 1 + s.IntN(2) {
+		switch s.IntN(4) {
+		case 0:
+			s.note("during a reread: restart")
+			restart(s.life)
+		case 1:
+			s.note("during a reread: reset")
+			reset(s.life)
+		default:
+			s.note("during a reread: rebuild")
+			s.branch.rebuilds++
+			stallsAt += 2 // the new version gets a little further
+			s.stallAt(stallsAt)
+			s.must(s.deploy(s.version()))
+		}
+		awaitStall()
+	}
+	return stallsAt
 }
 
 func (s *retentionLife) overtakeRebuild() {
@@ -169,8 +208,12 @@ func (s *retentionLife) version() generate.Case {
 // stall makes the next version stall some hours into the busy partition, and returns that offset.
 func (s *retentionLife) stall() int64 {
 	offset := s.start + (excusedHours+2)*viewsPerHour + s.Int64N(2*viewsPerHour)
-	s.branch.stallsAt = fmt.Sprint(s.busy.Partition, "@", timeOfView(offset))
+	s.stallAt(offset)
 	return offset
+}
+
+func (s *retentionLife) stallAt(offset int64) {
+	s.branch.stallsAt = fmt.Sprint(s.busy.Partition, "@", timeOfView(offset))
 }
 
 func (s *retentionLife) deleteBefore(p client.Partition, offset int64) {
@@ -196,6 +239,7 @@ func timeOfView(offset int64) int64 { return 1 + offset*time.Hour.Milliseconds()
 func (s *retentionLife) viewUntil(producer *client.Producer, hour int64) {
 	for ; s.end <= hour*viewsPerHour; s.end++ {
 		s.view(producer, s.busy, timeOfView(s.end))
+		s.busyCounts[s.end/viewsPerHour]++
 	}
 	s.view(producer, s.quiet, timeOfView(s.end))
 }
@@ -228,16 +272,23 @@ func (s *retentionLife) expect(output string, from map[client.Partition]int64) {
 	})
 }
 
-// expectUpdates waits until the keyed output that receives every update has the right count for all hours, even the expired ones.
-func (s *retentionLife) expectUpdates() {
-	s.await("every hour has its full count", func() bool {
-		counts := map[string]string{}
-		for _, r := range s.read(s.branch.name+"-updates", nil) {
-			counts[string(r.Key)] = string(r.Value)
+// expectUpdates waits until a keyed output that receives every update has the right count for all hours, even the expired ones.
+// None of its records may ever have lowered, deleted or invented a count.
+func (s *retentionLife) expectUpdates(output string, right map[int64]int64) {
+	s.await("every hour has its full count in "+output, func() bool {
+		counts := map[int64]int64{}
+		for _, r := range s.read(s.branch.name+output, nil) {
+			hour, err := strconv.ParseInt(string(r.Key), 10, 64)
+			s.must(err)
+			count, err := strconv.ParseInt(string(r.Value), 10, 64)
+			if err != nil || count < counts[hour] || count > right[hour] {
+				s.t.Fatalf("the count of hour %d, which had %d views, went from %d to %q", hour, right[hour], counts[hour], r.Value)
+			}
+			counts[hour] = count
 		}
-		for hour, want := range s.counts {
-			if got := counts[fmt.Sprint(hour)]; got != fmt.Sprint(want) {
-				s.differs = fmt.Errorf("hour %d has the count %q, and had %d views", hour, got, want)
+		for hour, want := range right {
+			if got := counts[hour]; got != want {
+				s.differs = fmt.Errorf("hour %d has the count %d, and had %d views", hour, got, want)
 				return false
 			}
 		}

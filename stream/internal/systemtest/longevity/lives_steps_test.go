@@ -312,7 +312,7 @@ func (l *life) startOver(offset int64) {
 	if l.losesState && err == nil {
 		l.t.Fatal("the reset would silently lose the records of a removed input")
 	}
-	lacksRecords := l.truncated && says(err, "has lost its oldest records")
+	lacksRecords := (l.truncated || l.isRereading) && says(err, "has lost its oldest records")
 	lacksInput := l.losesState && says(err, "removed input")
 	if lacksRecords || lacksInput {
 		l.refused(err)
