@@ -317,7 +317,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	// Never read records from aborted transactions.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
 	engine := a.workerConfig(ctx, p)
-	damages, stopWatching := unreadable.Watch(unreadable.Config{App: cfg.AppID, Client: p.client, Monitor: m, Creator: p.creator})
+	damages, stopWatching := unreadable.Watch(unreadable.Config{App: cfg.AppID, Client: p.client, Monitor: m, Creator: p.creator, Now: cfg.tuning().Now})
 	p.atEnd(stopWatching)
 	globals, err := openGlobalTables(ctx, globalConfig{
 		Topics: a.plan.Globals, Declared: a.plan.Declared, Recoder: a.plan.Recoder, Backend: p.memory, Client: p.client,
@@ -327,6 +327,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		return err
 	}
 	p.closers = append(p.closers, globals.Close)
+	damages.Started()
 	p.member, err = member.New(a.memberConfig(p))
 	if err != nil {
 		return err

@@ -179,7 +179,7 @@ func findApps(ctx context.Context, s *command.Session) ([]string, error) {
 	}
 	var apps []string
 	for _, name := range slices.Sorted(maps.Keys(candidates)) {
-		is, err := plantopic.IsApp(ctx, s.Client, name)
+		is, err := apphealth.IsApp(ctx, s.Client, name)
 		if is {
 			apps = append(apps, name)
 		}
@@ -211,7 +211,7 @@ set LEAT_QUERY_TOKEN, or LEAT_QUERY_KEYSTORE and LEAT_QUERY_TRUSTSTORE. Without 
 health is reported as unknown.`,
 		Args: cobra.ExactArgs(1),
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
-			is, err := plantopic.IsApp(ctx, s.Client, args[0])
+			is, err := apphealth.IsApp(ctx, s.Client, args[0])
 			if err != nil {
 				return err
 			}

@@ -214,6 +214,9 @@ func (a *app) findPlan() *status.Graph {
 			topics.Topics = append(topics.Topics, plan.ManifestTopicName(a.App)) // an empty list would pass every access check
 		}
 	}
+	for _, stall := range a.facts.Stalls {
+		topics.Topics = append(topics.Topics, stall.Topic)
+	}
 	return topics
 }
 
@@ -224,6 +227,10 @@ func (a *app) withhold() {
 	}
 	for _, p := range a.answering() {
 		withholdStatus(p.status, a.Access)
+	}
+	for i := range a.facts.Stalls {
+		a.facts.Stalls[i].Detail = ""
+		hideName(&a.facts.Stalls[i].Topic, a.Access)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/health/apphealth"
 )
 
 // startRecords is the most records that an app writes to its plan topic before its first manifest. A longer topic
@@ -39,7 +39,7 @@ func (s *session) findApps(now *snapshot) {
 		end := now.ends[client.Partition{Topic: name}]
 		if !isSettled && end > 0 && len(now.gaps) == 0 && ctx.Err() == nil {
 			var err error
-			isApp, err = plantopic.IsApp(ctx, s.client, id)
+			isApp, err = apphealth.IsApp(ctx, s.client, id)
 			// Treat a denial as a final answer that can be cached. After any other error, the next snapshot asks again.
 			isAnswered := err == nil || errors.Is(err, client.ErrNotAuthorized)
 			isSettled = isApp || (isAnswered && end > startRecords)

@@ -150,6 +150,9 @@ func (f *Facts) problems(now time.Time) (problems []status.Problem) {
 			}
 		}
 	}
+	for _, stall := range f.Stalls[:min(len(f.Stalls), maxProblems)] {
+		problems = append(problems, status.Problem{Kind: status.UnreadableBatch, Subject: stall.Topic, Count: 1, Detail: stall.Detail})
+	}
 	for _, rebuild := range f.Rebuilds {
 		if rebuild.hasCrashed() {
 			problems = append(problems, status.Problem{Kind: status.Stopped, Subject: "rebuild", Detail: "the last process of " + rebuild.App + " has failed or was killed"})

@@ -45,6 +45,7 @@ func TestAssess(t *testing.T) {
 		"stopped for a deploy":         {&Facts{Intent: plantopic.Stopped, IntentTime: now, Backlog: 5}, "stopped stopped 0 0"},
 		"stopped for longer":           {&Facts{Intent: plantopic.Stopped, IntentTime: now.Add(-DeployTime), Backlog: 5}, "stopped stopped 1 0"},
 		"retired after a crash":        {&Facts{Intent: plantopic.Running, Unfinished: plantopic.Unfinished{Kind: transition.Move}, Backlog: 5}, "retired stopped 0 0"},
+		"stalled before joining":       {&Facts{Intent: plantopic.Running, Stalls: []plantopic.Stall{{}}}, "failing failing 1 0"},
 		"only a rebuild runs":          {rebuilding(&Facts{Backlog: 5}, app(fine)), "rebuilding healthy 0 0"},
 		"a failing rebuild":            {rebuilding(app(fine), app(with(status.FailingTasks))), "rebuilding failing 1 0"},
 		"a silent rebuild":             {rebuilding(app(fine), app(silent)), "rebuilding unknown 0 1"},

@@ -22,8 +22,9 @@ type Facts struct {
 	GroupErr    error
 
 	// These fields come from the app's plan topic, and are incomplete if PlanErr is set. If a serving process has
-	// answered, the fields other than Unfinished aren't needed, and may be left empty.
-	Manifest   *deploy.Manifest // nil if the manifest is missing or this release can't read it
+	// answered, the fields other than Stalls and Unfinished aren't needed, and may be left empty.
+	Stalls     []plantopic.Stall // reported by processes that haven't been able to join the group
+	Manifest   *deploy.Manifest  // nil if the manifest is missing or this release can't read it
 	Unfinished plantopic.Unfinished
 	Intent     plantopic.Intent
 	IntentTime time.Time
@@ -56,10 +57,11 @@ func answersOf(processes []Process) (answers []*status.Status) {
 	return answers
 }
 
-// mayBeRunning reports whether the app might have a live process, including one that is about to take over.
+// mayBeRunning reports whether the app might have a live process, including one that stalled before joining the group
+// or is about to take over.
 func (f *Facts) mayBeRunning() bool {
 	hasCandidate := slices.ContainsFunc(f.Others, func(p Process) bool { return p.Role == status.Preparing || p.Role == status.Prepared })
-	return len(f.Processes) > 0 || hasCandidate || f.GroupErr != nil
+	return len(f.Processes) > 0 || hasCandidate || len(f.Stalls) > 0 || f.GroupErr != nil
 }
 
 // RunningRebuilds returns the rebuilds that aren't known to have stopped.

@@ -31,6 +31,15 @@ type Gatherer struct {
 	Excludes func(topic string) bool
 }
 
+// IsApp reports whether an app with this ID has run, or has stalled during its first start.
+func IsApp(ctx context.Context, c *client.Client, id string) (bool, error) {
+	if is, err := plantopic.IsApp(ctx, c, id); is || err != nil {
+		return is, err
+	}
+	stalls, err := plantopic.ReadStalls(ctx, c, id, time.Now())
+	return len(stalls) > 0, err
+}
+
 // Gather collects the facts about an app and its rebuilds. Errors are recorded in the result rather than returned.
 func (g *Gatherer) Gather(ctx context.Context, app string) *Facts {
 	rebuilds := slices.DeleteFunc(slices.Clone(g.Apps), func(id string) bool {
@@ -130,6 +139,10 @@ func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool)
 	}
 	if !plan.ValidName(f.App) {
 		return nil
+	}
+	f.Stalls, err = plantopic.ReadStalls(ctx, g.Client, f.App, time.Now())
+	if err != nil {
+		return err
 	}
 	record, err := plantopic.NewLog(g.Client, f.App).Read(ctx)
 	if err == nil {

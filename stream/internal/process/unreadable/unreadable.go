@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/background"
@@ -22,6 +23,8 @@ const (
 	skipsInterval = time.Second
 	// skipsTimeout limits a look-up, so that a cluster that does not answer cannot hide the problem.
 	skipsTimeout = 10 * time.Second
+	// stallsTimeout limits how long writing a [plantopic.Stall] may delay a shutdown.
+	stallsTimeout = 3 * time.Second
 )
 
 // Config configures [Watch].
@@ -30,6 +33,7 @@ type Config struct {
 	Client  *client.Client
 	Monitor *monitor.Monitor
 	Creator *topics.Creator
+	Now     func() time.Time
 }
 
 // Damages tracks the unreadable batches that are blocking a process's readers. It reports them, and checks whether an
@@ -42,12 +46,18 @@ type Damages struct {
 	mu      sync.Mutex
 	waiting map[any]*client.UnreadableError // by reader
 	skips   plantopic.Skips
+
+	started atomic.Bool
+	// Only the goroutine uses these: the last stalls that it has written, and when.
+	stalls []plantopic.Stall
+	noted  time.Time
 }
 
 // Watch returns a [Damages] and starts its background goroutine. Call stop to end it.
 func Watch(cfg Config) (_ *Damages, stop func()) {
 	d := &Damages{cfg: cfg, found: make(chan struct{}, 1), waiting: make(map[any]*client.UnreadableError)}
 	stop = background.Go(context.Background(), func(ctx context.Context) {
+		defer d.noteStalls(nil)
 		for wake.Await(ctx, d.found) {
 			for d.check(ctx) && pause.For(ctx, skipsInterval) {
 			}
@@ -55,6 +65,10 @@ func Watch(cfg Config) (_ *Damages, stop func()) {
 	})
 	return d, stop
 }
+
+// Started signals that the process has loaded its global tables. Tools can now query it directly, so it stops writing
+// its problems to the plan topic.
+func (d *Damages) Started() { d.started.Store(true) }
 
 // Unreadable implements intake.Judge.
 func (d *Damages) Unreadable(reader any, damage *client.UnreadableError) (skip bool, err error) {
@@ -106,7 +120,32 @@ func (d *Damages) check(parent context.Context) bool {
 		explained[client.Partition{Topic: damage.Topic, Partition: damage.Partition}] = plantopic.ExplainDamage(d.cfg.App, damage)
 	}
 	d.cfg.Monitor.SetUnreadable(explained)
+	d.noteStalls(explained)
 	return waits
+}
+
+// noteStalls keeps the stalls in the plan topic up to date, see [plantopic.Stall].
+func (d *Damages) noteStalls(explained map[client.Partition]error) {
+	var stalls []plantopic.Stall
+	if !d.started.Load() {
+		for _, p := range slices.SortedFunc(maps.Keys(explained), client.Partition.Compare) {
+			stalls = append(stalls, plantopic.Stall{Topic: p.Topic, Detail: explained[p].Error()})
+		}
+	}
+	now := d.cfg.Now()
+	if slices.Equal(stalls, d.stalls) && (len(stalls) == 0 || now.Sub(d.noted) < plantopic.StallInterval) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), stallsTimeout) // not the caller's context, because this also runs at shutdown
+	defer cancel()
+	if err := plantopic.WriteStalls(ctx, d.cfg.Client, d.cfg.App, stalls, now); err != nil {
+		d.cfg.Monitor.Seldom("stalls", func(int) {
+			d.cfg.Monitor.Log.Warn().Err(err).Msg("noting a problem in the plan topic failed; `leat app describe` may be out of date")
+		})
+		return
+	}
+	d.stalls = stalls
+	d.noted = now
 }
 
 // readSkips returns the app's allowed skips. It creates the plan topic if necessary, because `leat app skip` writes
