@@ -162,6 +162,7 @@ var remedies = map[string]func(a *advised){
 		a.says(errors.New(compared.String()), "the grace changed", "!refuses to start")
 		app.stopped()
 		a.start(program(0), idle)
+		a.produce(a.in, valueFrom(86, "k", "")) // up to the time of the deploy, the long window allows for the previous grace
 		a.counts.reach(a.results, 3, "all")
 	},
 	"a version for times in 1970": func(a *advised) { a.correctEventTime(time.UnixMilli) },
