@@ -181,6 +181,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	if err := a.connect(ctx, p); err != nil {
 		return err
 	}
+	p.caughtUp = make([]atomic.Bool, len(a.plan.SubTopologies))
 	a.process.Store(p)
 	defer a.process.Store(nil)
 	a.applyPause()

@@ -32,7 +32,7 @@ func (a *App) awaitCatchUp(ctx context.Context, p *process) {
 			wait.Ended = p.meter.HasEnded()
 			if wait.Observe(s) {
 				delete(waits, sub)
-				p.caughtUp.Store(sub, true)
+				p.caughtUp[sub].Store(true)
 				p.wakeWorkers()
 			}
 		}
@@ -42,7 +42,4 @@ func (a *App) awaitCatchUp(ctx context.Context, p *process) {
 	}
 }
 
-func (p *process) hasCaughtUp(sub int) bool {
-	_, found := p.caughtUp.Load(sub)
-	return found
-}
+func (p *process) hasCaughtUp(sub int) bool { return p.caughtUp[sub].Load() }

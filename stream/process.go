@@ -100,8 +100,8 @@ type process struct {
 	handover     *handover.Handover
 	// targets holds the [task.Config.Targets] of the current handover, or nil.
 	targets atomic.Pointer[plan.Offsets]
-	// caughtUp has the IDs of the sub-topologies for which [App.awaitCatchUp] is over.
-	caughtUp sync.Map
+	// caughtUp reports, by sub-topology, whether [App.awaitCatchUp] is over.
+	caughtUp []atomic.Bool
 	// includedBySuccessor replaces included while another version has taken over.
 	includedBySuccessor *included.Tracker
 	// rebuild is nil unless the process has started with stores to rebuild.
