@@ -200,8 +200,27 @@ func (m *Manifest) RewoundPartitions() map[string]int32 {
 }
 
 // unfinishedRewind returns the corrections that an earlier reset or restore still needs.
+//
+// The first process after a reset records its manifest before it creates the changelogs. If it dies in between, the next process
+// finds those stores missing, although no task has begun their corrections.
 func (m *Manifest) unfinishedRewind(commits Commits) []Correction {
-	return slices.DeleteFunc(slices.Clone(m.Corrections), func(c Correction) bool { return !c.AwaitsInput || !c.isPending(m, commits) })
+	return slices.DeleteFunc(slices.Clone(m.Corrections), func(c Correction) bool {
+		awaitsStore := find(m.Stores, c.Store) == nil && !commits.anyHasBackfilled(c.Generation)
+		isUnfinished := awaitsStore || c.isPending(m, commits)
+		return !c.AwaitsInput || !isUnfinished
+	})
+}
+
+// anyHasBackfilled reports whether some task has finished its backfills for a generation.
+func (c Commits) anyHasBackfilled(generation int64) bool {
+	for _, partitions := range c {
+		for _, commit := range partitions {
+			if commit.Checkpoint.Work.Deployed.Backfilled >= generation {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // continueRewind adds the corrections that a reset or a restore still needs. A task runs its backfills by generation, and a

@@ -1,0 +1,24 @@
+package deploy
+
+import (
+	"testing"
+
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+)
+
+func TestCorrectionAfterAResetOutlivesAChangelogThatWasNeverCreated(t *testing.T) {
+	m := &Manifest{}
+	m.Generation = 2
+	m.Stores = []ManifestStore{{Name: "counts", Changelog: "app-counts-changelog", Sources: []string{"in"}, Partitions: 1}}
+	m.Corrections = []Correction{{Store: "counts", Output: "topic out", Generation: 2, AwaitsInput: true}}
+	m.Forget(func(string) bool { return false })
+
+	commits := Commits{"in": {{Checkpoint: checkpoint.Initial()}}}
+	if len(m.unfinishedRewind(commits)) != 1 {
+		t.Error("the correction is lost, although no task has run")
+	}
+	commits["in"][0].Checkpoint.Work.Deployed.Backfilled = 2
+	if len(m.unfinishedRewind(commits)) != 0 {
+		t.Error("the correction is repeated, although the changelog was deleted after it")
+	}
+}
