@@ -716,3 +716,26 @@ func TestRebuildWaitsForAWindowThatIsPinnedInOnePartition(t *testing.T) {
 		},
 	})
 }
+
+// The first app's output has a gap of 62 days, so the second app needs wider TimeGuards.
+func TestRowExpiresInALongGapOfAnotherAppsOutput(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 5400000000, Uneven: false, Pace: 0, Schedule: 0, Drains: false, Stuck: false, Raises: 0,
+		Program: model.Program{
+			0:  {Op: "From", Salt: 606},
+			1:  {Op: "SelectKey", In: []int{0}, Salt: 136},
+			2:  {Op: "Cut", In: []int{1}},
+			3:  {Op: "Repartition", In: []int{2}, Salt: 273},
+			4:  {Op: "GroupByKey", In: []int{3}, Salt: 789},
+			5:  {Op: "Aggregate", In: []int{4}, Salt: 251, TTL: 270000000, Fold: "Reduce"},
+			6:  {Op: "Updates", In: []int{5}, Salt: 106},
+			7:  {Op: "Route", In: []int{6}, Salt: 351},
+			8:  {Op: "Side", In: []int{7}, Salt: 289},
+			9:  {Op: "To", In: []int{7}, Salt: 98},
+			10: {Op: "To", In: []int{8}, Salt: 864},
+		},
+		Input: []model.Event{
+			{Key: "e", Value: "v29", Time: 1200},
+		},
+	})
+}
