@@ -13,6 +13,14 @@ func ValidName(s string) bool {
 	return strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""
 }
 
+// OwnName returns a name that an app owns, such as "shop-totals-changelog" for the parts "totals" and "changelog".
+// Without parts, it returns the prefix of all these names, "shop-".
+func OwnName(app string, parts ...string) string { return app + "-" + strings.Join(parts, "-") }
+
+// Owns reports whether the name of a topic, group or transactional ID begins with the app's prefix. Owning a name is
+// only a limit: "shop" also owns the name "shop-payments", even if another team has created that topic.
+func Owns(app, name string) bool { return strings.HasPrefix(name, OwnName(app)) }
+
 // TransactionalID returns one of an app's transactional ids, or their common prefix if name is empty. App ids can't
 // contain a colon, so an ACL for the prefix of "shop" doesn't cover "shop-eu".
 func TransactionalID(app, name string) string { return app + ":" + name }
