@@ -95,8 +95,8 @@ func SplitDeadLetter(headers []Header) (own []Header, added map[string][]byte) {
 func RedriveTopic(app, source string) string {
 	// A repartition topic's name already starts with the app ID. An input's name may too, but it still needs the prefix:
 	// if apps "shop" and "shop-eu" both read "shop-eu-orders", they must not share a redrive topic.
-	if strings.HasPrefix(source, app+"-") && strings.HasSuffix(source, "-repartition") {
+	if Owns(app, source) && strings.HasSuffix(source, "-repartition") {
 		return source + "-redrive"
 	}
-	return app + "-" + source + "-redrive"
+	return OwnName(app, source, "redrive")
 }

@@ -122,11 +122,11 @@ func (f *Feed) Reloads() bool {
 const FeedSuffix = "-source"
 
 // FeedTopic returns the name of the topic that a feed writes.
-func FeedTopic(app, name string) string { return app + "-" + name + FeedSuffix }
+func FeedTopic(app, name string) string { return OwnName(app, name) + FeedSuffix }
 
 // FeedName is the inverse of [FeedTopic]. ok is false if the topic's name has another form.
 func FeedName(app, topic string) (name string, ok bool) {
-	name, hasPrefix := strings.CutPrefix(topic, app+"-")
+	name, hasPrefix := strings.CutPrefix(topic, OwnName(app))
 	name, hasSuffix := strings.CutSuffix(name, FeedSuffix)
 	return name, hasPrefix && hasSuffix
 }

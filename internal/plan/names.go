@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/state"
@@ -26,29 +27,42 @@ func Owns(app, name string) bool { return strings.HasPrefix(name, OwnName(app)) 
 func TransactionalID(app, name string) string { return app + ":" + name }
 
 // RepartitionTopic returns the name of an internal repartition topic.
-func RepartitionTopic(app, name string) string { return app + "-" + name + "-repartition" }
+func RepartitionTopic(app, name string) string { return OwnName(app, name, "repartition") }
 
 // ChangelogTopic returns the name of the changelog topic of a store.
 func ChangelogTopic(app string, store state.Spec) string {
 	if store.Rebuild != "" {
 		app = RebuildApp(app, store.Rebuild)
 	}
-	return cmp.Or(store.Topic, app+"-"+store.Name+"-changelog")
+	return cmp.Or(store.Topic, OwnName(app, store.Name, "changelog"))
 }
 
-// IsOwnTopic reports whether a topic is named like one of an app's changelogs, repartition topics or sink topics.
+// createdSuffixes lists how the names of the topics end that Leat creates for an app's operators.
+var createdSuffixes = []string{"-changelog", "-repartition", "-sink", "-redrive", FeedSuffix, FeedSuffix + PositionSuffix}
+
+// IsOwnTopic reports whether a topic is named like one that Leat creates for an app or for one of its rebuilds. The name alone
+// doesn't tell the changelog of the store "eu-totals" in the app "shop" from that of the store "totals" in the app "shop-eu".
 func IsOwnTopic(app, topic string) bool {
-	return strings.HasPrefix(topic, app+"-") && (strings.HasSuffix(topic, "-changelog") || strings.HasSuffix(topic, "-repartition") || IsSinkTopic(topic))
+	if id, isPlan := AppOfPlan(strings.TrimSuffix(topic, "-progress")); isPlan {
+		owner, isRebuild := RebuildOwner(id)
+		return id == app || (isRebuild && owner == app)
+	}
+	return Owns(app, topic) && slices.ContainsFunc(createdSuffixes, func(suffix string) bool { return strings.HasSuffix(topic, suffix) })
 }
 
 // SinkTopic returns the name of the internal topic in which records wait for the target of a sink.
-func SinkTopic(app, name string) string { return app + "-" + name + "-sink" }
+func SinkTopic(app, name string) string { return OwnName(app, name, "sink") }
 
 // IsSinkTopic reports whether one of an app's internal topics is a [SinkTopic].
 func IsSinkTopic(topic string) bool { return strings.HasSuffix(topic, "-sink") }
 
 // ManifestTopicName returns the name of the compacted topic that stores an app's manifest.
-func ManifestTopicName(app string) string { return app + "-plan" }
+func ManifestTopicName(app string) string { return OwnName(app, "plan") }
+
+// AppOfPlan is the inverse of [ManifestTopicName]. ok is false if the topic's name has another form.
+func AppOfPlan(topic string) (app string, ok bool) {
+	return strings.CutSuffix(topic, ManifestTopicName(""))
+}
 
 // ProgressTopic returns the name of the topic through which an app's processes share progress reports.
-func ProgressTopic(app string) string { return ManifestTopicName(app) + "-progress" }
+func ProgressTopic(app string) string { return OwnName(app, "plan", "progress") }

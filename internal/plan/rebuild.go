@@ -8,7 +8,7 @@ import (
 
 // RebuildApp returns the app ID under which one of an app's rebuilds runs, or the common prefix of these IDs if rebuild
 // is "".
-func RebuildApp(app, rebuild string) string { return app + "-rebuild-" + rebuild }
+func RebuildApp(app, rebuild string) string { return OwnName(app, "rebuild", rebuild) }
 
 // RebuildScope says which part of a program a rebuild runs.
 type RebuildScope struct {

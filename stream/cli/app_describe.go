@@ -191,7 +191,7 @@ func findApps(ctx context.Context, s *command.Session) ([]string, error) {
 // appsWithPlans returns, in sorted order, the app ID of each topic that is named like a plan topic.
 func appsWithPlans(topics map[string]*client.Topic) (ids []string) {
 	for name := range topics {
-		if id, ok := strings.CutSuffix(name, plan.ManifestTopicName("")); ok && id != "" {
+		if id, ok := plan.AppOfPlan(name); ok && id != "" {
 			ids = append(ids, id)
 		}
 	}

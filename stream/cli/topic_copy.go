@@ -56,19 +56,19 @@ func (Apps) CheckUndelete(ctx context.Context, s *command.Session, topic string)
 // manifest, the topic's name decides.
 func remedyForOwnTopic(app string, manifest *deploy.Manifest, topic string) string {
 	isOwn := plan.IsOwnTopic(app, topic)
+	isDispensable := isOwn && (strings.HasSuffix(topic, "-redrive") || topic == plan.ManifestTopicName(app) || topic == plan.ProgressTopic(app))
 	feed, isFeed := plan.FeedName(app, strings.TrimSuffix(topic, plan.PositionSuffix))
 	if manifest != nil {
 		isOwn = slices.Contains(manifest.OwnTopics(), topic)
 		isFeed = isFeed && slices.ContainsFunc(manifest.Topics, func(t deploy.ManifestTopic) bool { return t.Feed == feed })
 	}
-	isRedrive := strings.HasPrefix(topic, app+"-") && strings.HasSuffix(topic, "-redrive")
 	switch {
-	case isOwn:
-		return fmt.Sprintf("recompute it with `leat app reset %s`", app)
 	case isFeed:
 		return deploy.Reread(feed).String()
-	case isRedrive, topic == plan.ManifestTopicName(app), topic == plan.ProgressTopic(app):
+	case isDispensable:
 		return "start the app, which will continue without it or say what else it needs"
+	case isOwn:
+		return fmt.Sprintf("recompute it with `leat app reset %s`", app)
 	}
 	return ""
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -31,7 +30,7 @@ func (s *session) findApps(now *snapshot) {
 	}
 	isPlan := map[[16]byte]bool{}
 	for name, topic := range now.topics {
-		id, hasSuffix := strings.CutSuffix(name, plan.ManifestTopicName(""))
+		id, hasSuffix := plan.AppOfPlan(name)
 		if !hasSuffix || hasGroup[id] {
 			continue
 		}

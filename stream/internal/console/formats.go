@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -80,5 +79,5 @@ func ownTopics(app string, m *deploy.Manifest) []string {
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
 		topics = append(topics, plan.RedriveTopic(app, t.Topic))
 	}
-	return slices.DeleteFunc(topics, func(name string) bool { return !strings.HasPrefix(name, app+"-") })
+	return slices.DeleteFunc(topics, func(name string) bool { return !plan.Owns(app, name) })
 }

@@ -166,7 +166,7 @@ func readOthers(ctx context.Context, c *client.Client, own string) (others []*ap
 	reading, ctx := errgroup.WithContext(ctx)
 	reading.SetLimit(concurrentReads)
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
-		id, hasSuffix := strings.CutSuffix(name, plan.ManifestTopicName(""))
+		id, hasSuffix := plan.AppOfPlan(name)
 		isPlan := hasSuffix && len(topics[name].Partitions) == 1
 		if _, isRebuild := plan.RebuildOwner(id); !isPlan || isRebuild || id == own {
 			continue

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -31,8 +30,8 @@ func CheckNeighbours(ctx context.Context, c *client.Client, m *deploy.Manifest) 
 		return fmt.Errorf("look for other apps with the same topics: %w", err)
 	}
 	for _, name := range names {
-		app, isPlan := strings.CutSuffix(name, plan.ManifestTopicName(""))
-		if !isPlan || app == m.App || !slices.ContainsFunc(mine, func(topic string) bool { return strings.HasPrefix(topic, app+"-") }) {
+		app, isPlan := plan.AppOfPlan(name)
+		if !isPlan || app == m.App || !slices.ContainsFunc(mine, func(topic string) bool { return plan.Owns(app, topic) }) {
 			continue
 		}
 		if owner, _ := plan.RebuildOwner(app); owner == m.App { // an app shares changelogs with its own rebuilds on purpose

@@ -16,7 +16,7 @@ import (
 func List(ctx context.Context, c *client.Client, app string) (ids []string, err error) {
 	topics, err := c.TopicNames(ctx)
 	for _, topic := range topics {
-		id, isPlan := strings.CutSuffix(topic, plan.ManifestTopicName(""))
+		id, isPlan := plan.AppOfPlan(topic)
 		if owner, _ := plan.RebuildOwner(id); isPlan && owner == app {
 			ids = append(ids, strings.TrimPrefix(id, plan.RebuildApp(app, "")))
 		}
@@ -45,7 +45,7 @@ func Remove(ctx context.Context, c *client.Client, app, id string) error {
 	}
 	adopted := owner.OwnTopics()
 	topics = slices.DeleteFunc(topics, func(topic string) bool {
-		return !strings.HasPrefix(topic, rebuildApp+"-") || topic == planTopic || slices.Contains(adopted, topic)
+		return !plan.Owns(rebuildApp, topic) || topic == planTopic || slices.Contains(adopted, topic)
 	})
 	if err := offline.DeleteTopics(ctx, c, topics...); err != nil {
 		return err

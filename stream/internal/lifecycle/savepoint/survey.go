@@ -85,7 +85,7 @@ func (s *save) findApps(ctx context.Context) ([]string, error) {
 			}
 		}
 		for name := range s.found { // also look for plan topics, because a stopped app's group expires
-			if id, ok := strings.CutSuffix(name, plan.ManifestTopicName("")); ok {
+			if id, ok := plan.AppOfPlan(name); ok {
 				// Without a manifest, the name only looks like a plan topic's.
 				if m, err := plantopic.ReadManifest(ctx, s.Client, id); m != nil || errors.Is(err, deploy.ErrOldManifest) {
 					more = append(more, id)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/metrics"
@@ -22,16 +23,16 @@ import (
 )
 
 func (f *File) samples() topology.Topic[string, rollup.Batch] {
-	return rollup.NewTopic(f.name+"-samples", topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64)) // unlimited, because disk.tidy deletes old samples
+	return rollup.NewTopic(plan.OwnName(f.name, "samples"), topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64)) // unlimited, because disk.tidy deletes old samples
 }
 
 // passing returns the topic for pass-through samples.
 func (f *File) passing() topology.Topic[string, rollup.Batch] {
-	return rollup.NewTopic(f.name+"-pass", topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64))
+	return rollup.NewTopic(plan.OwnName(f.name, "pass"), topology.Partitions(int32(f.partitions)), topology.Retention(math.MaxInt64))
 }
 
 func (f *File) results() topology.Topic[string, rollup.Sample] {
-	return topology.NewTopic(f.name+"-results", serde.String, serde.JSON[rollup.Sample](), topology.Retention(f.retention))
+	return topology.NewTopic(plan.OwnName(f.name, "results"), serde.String, serde.JSON[rollup.Sample](), topology.Retention(f.retention))
 }
 
 // TopicsOf returns the topics that `leat rollup` uses outside its topology, given the plan of its main app. The
