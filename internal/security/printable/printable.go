@@ -1,4 +1,4 @@
-// Package printable escapes untrusted text before it reaches a terminal or a metric label.
+// Package printable escapes untrusted text before it reaches a terminal, a shell command or a metric label.
 //
 // Control characters are written in the form \u001b, which is also valid inside a JSON string. Bytes that aren't
 // valid UTF-8 are written in the form \xff.
