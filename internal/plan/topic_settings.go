@@ -67,29 +67,6 @@ func (s TopicSettings) CreateCommand(topic string, bootstrap ...string) string {
 	return command
 }
 
-// ExternalTopics returns the topics that must exist before the app starts. Inputs and outputs come first, in
-// sub-topology order, followed by global tables and topics that are only declared.
-func (p *Physical) ExternalTopics() []string {
-	var names []string
-	add := func(t Topic) {
-		if !t.Internal && !slices.Contains(names, t.Name) {
-			names = append(names, t.Name)
-		}
-	}
-	for _, s := range p.SubTopologies {
-		for _, source := range s.Sources {
-			add(source.Topic)
-		}
-		for _, sink := range s.Sinks {
-			add(sink.Topic)
-		}
-	}
-	for _, name := range slices.Concat(p.Globals, slices.Sorted(maps.Keys(p.Declared))) {
-		add(Topic{Name: name})
-	}
-	return names
-}
-
 // MessageTopics returns the commands and replies topics of the plan's entities. They are external topics, because other
 // programs use them too, but the app creates them.
 func (p *Physical) MessageTopics() []string {

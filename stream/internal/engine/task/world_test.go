@@ -77,7 +77,7 @@ func newWorld(t *testing.T, top *topology.Topology, random *rand.Rand) *world {
 		cacheBytes: []int{0, 2000, 1 << 20}[random.IntN(3)], sortBytes: []int{0, 3000}[random.IntN(2)],
 	}
 	external := map[string]int32{}
-	for _, name := range w.plan.ExternalTopics() {
+	for _, name := range deploy.ExternalTopics(w.plan) {
 		external[name] = partitions
 	}
 	w.layout, err = assign.NewLayout(w.plan, app, external)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -58,7 +59,9 @@ type Description struct {
 	// Topics are the topics that the app reads and writes but does not own.
 	Topics []ManifestTopic `json:"topics"`
 	// Globals are the topics of global tables.
-	Globals   []string           `json:"globals,omitempty"`
+	Globals []string `json:"globals,omitempty"`
+	// Declared lists the topics that the program declares, but that its topology neither reads nor writes.
+	Declared  []string           `json:"declared,omitempty"`
 	Operators []ManifestOperator `json:"operators"`
 	Stores    []ManifestStore    `json:"stores"`
 	// Repartitions lists the topics between sub-topologies, and the topics that buffer records for external sinks.
@@ -236,6 +239,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 		return strings.Compare(a.Topic+" "+a.Role, b.Topic+" "+b.Role)
 	})
 	slices.SortStableFunc(m.Operators, func(a, b ManifestOperator) int { return strings.Compare(a.Name, b.Name) })
+	m.Declared = slices.DeleteFunc(slices.Sorted(maps.Keys(p.Declared)), m.Uses)
 	d.noteVersions()
 	d.noteCollected(p.Rebuilds)
 	m.sortOwn()

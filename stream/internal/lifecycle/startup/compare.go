@@ -104,7 +104,7 @@ func (c *Checker) readApp(ctx context.Context) (v verdict, err error) {
 // global tables, and the command topics of the app's entities.
 func (c *Checker) missingOutputs(ctx context.Context) ([]string, error) {
 	read, written, _ := c.topics.Plan().Topics(c.app)
-	outputs := slices.DeleteFunc(c.topics.Plan().ExternalTopics(), func(name string) bool {
+	outputs := slices.DeleteFunc(deploy.ExternalTopics(c.topics.Plan()), func(name string) bool {
 		if entityinfo.Commands.IsOfAny(c.topics.Plan().Entities, name) {
 			return false
 		}
