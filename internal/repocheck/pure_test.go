@@ -38,6 +38,7 @@ var purePackages = packages{
 var pureFiles = []string{
 	"internal/pause/backoff.go",
 	"stream/internal/console/decode.go",
+	"stream/internal/lifecycle/scope/scope.go",
 	"stream/internal/console/decode_formats.go",
 	"stream/internal/console/filter.go",
 	"stream/internal/console/filter_record.go",

@@ -29,6 +29,9 @@ func (c *Client) CreateTopics(ctx context.Context, topics ...NewTopic) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 15_000
 	for _, t := range topics {
+		if err := checkTopics(ctx, kmsg.ACLOperationCreate, t.Name); err != nil {
+			return err
+		}
 		rt := kmsg.NewCreateTopicsRequestTopic()
 		rt.Topic = t.Name
 		rt.NumPartitions = t.Partitions
@@ -141,6 +144,9 @@ func (c *Client) unfinishedOnSome(ctx context.Context, brokers map[int32]string,
 // DeleteTopicByID deletes a topic, but never a later one with the same name. A cluster without topic IDs can't tell
 // them apart.
 func (c *Client) DeleteTopicByID(ctx context.Context, t *Topic) error {
+	if err := checkTopics(ctx, kmsg.ACLOperationDelete, t.Name); err != nil {
+		return err
+	}
 	if t.ID == [16]byte{} {
 		return c.DeleteTopics(ctx, t.Name)
 	}
@@ -159,6 +165,9 @@ func (c *Client) DeleteTopicByID(ctx context.Context, t *Topic) error {
 
 // DeleteTopics deletes topics. It joins the per-topic errors.
 func (c *Client) DeleteTopics(ctx context.Context, names ...string) error {
+	if err := checkTopics(ctx, kmsg.ACLOperationDelete, names...); err != nil {
+		return err
+	}
 	responses, err := Admin(c).DeleteTopics(ctx, names...)
 	return joined(c, "delete topic", err, responses.Sorted(), func(r kadm.DeleteTopicResponse) (string, error) {
 		return r.Topic, withMessage(known(r.Err), r.ErrMessage)
@@ -182,6 +191,9 @@ func joined[R any](c *Client, action string, err error, responses []R, errorOf f
 // AddPartitions grows each topic to total partitions and waits until the brokers know about them. Some keys will then
 // hash to different partitions.
 func (c *Client) AddPartitions(ctx context.Context, total int, topics ...string) error {
+	if err := checkTopics(ctx, kmsg.ACLOperationAlter, topics...); err != nil {
+		return err
+	}
 	responses, err := Admin(c).UpdatePartitions(ctx, total, topics...)
 	var grown []string
 	err = joined(c, "add partitions to topic", err, responses.Sorted(), func(r kadm.CreatePartitionsResponse) (string, error) {
@@ -203,6 +215,9 @@ func (c *Client) DeleteRecords(ctx context.Context, before map[Partition]int64) 
 	}
 	offsets := make(kadm.Offsets)
 	for p, o := range before {
+		if err := checkTopics(ctx, kmsg.ACLOperationDelete, p.Topic); err != nil {
+			return err
+		}
 		offsets.Add(kadm.Offset{Topic: p.Topic, Partition: p.Partition, At: o})
 	}
 	responses, err := Admin(c).DeleteRecords(ctx, offsets)

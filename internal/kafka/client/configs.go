@@ -180,6 +180,9 @@ func (c *Client) TopicConfig(ctx context.Context, topic string) ([]ConfigEntry, 
 
 // AlterConfigs applies the settings in set, and resets the settings in remove to their defaults. The change is atomic.
 func (c *Client) AlterConfigs(ctx context.Context, resource Resource, set map[string]string, remove ...string) error {
+	if err := checkTopics(ctx, kmsg.ACLOperationAlterConfigs, resource.Topic()); err != nil {
+		return err
+	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	asked := kmsg.NewIncrementalAlterConfigsRequestResource()
 	asked.ResourceType = resource.kind

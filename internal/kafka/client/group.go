@@ -133,6 +133,9 @@ func (g *Group) Run(ctx context.Context) error {
 }
 
 func (g *Group) run(ctx context.Context) error {
+	if err := checkGroup(ctx, g.cfg.Group); err != nil {
+		return err
+	}
 	for try := 0; ; {
 		err := g.generationOnce(ctx)
 		if ctx.Err() != nil {

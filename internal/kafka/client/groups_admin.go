@@ -107,6 +107,9 @@ func (c *Client) describeConsumerGroup(ctx context.Context, group string) (*Grou
 // DeleteGroups deletes groups and their offsets. It joins the per-group errors, including [ErrGroupNotEmpty] for a
 // group that still has members.
 func (c *Client) DeleteGroups(ctx context.Context, groups ...string) error {
+	if err := checkNames(ctx, kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup, groups...); err != nil {
+		return err
+	}
 	responses, err := Admin(c).DeleteGroups(ctx, groups...)
 	return joined(c, "delete group", err, responses.Sorted(), func(r kadm.DeleteGroupResponse) (string, error) { return r.Group, known(r.Err) })
 }
@@ -114,6 +117,9 @@ func (c *Client) DeleteGroups(ctx context.Context, groups ...string) error {
 // CommitOffsets commits offsets for a group without members, and creates the group if necessary. It returns
 // [ErrGroupNotEmpty] if the group has members.
 func (c *Client) CommitOffsets(ctx context.Context, group string, offsets map[Partition]Offset) error {
+	if err := checkGroup(ctx, group); err != nil {
+		return err
+	}
 	if len(offsets) == 0 {
 		return nil
 	}
@@ -138,6 +144,9 @@ func (c *Client) CommitOffsets(ctx context.Context, group string, offsets map[Pa
 
 // RemoveInstance removes a static member from a group before its session ends. The member need not exist.
 func (c *Client) RemoveInstance(ctx context.Context, group, instance, reason string) error {
+	if err := checkGroup(ctx, group); err != nil {
+		return err
+	}
 	removed, err := Admin(c).LeaveGroup(ctx, kadm.LeaveGroup(group).InstanceIDs(instance).Reason(reason))
 	if err == nil {
 		err = removed.Error()
@@ -150,6 +159,9 @@ func (c *Client) RemoveInstance(ctx context.Context, group, instance, reason str
 
 // RemoveMember removes a member from a group before its session ends, and reports whether it was a member.
 func (c *Client) RemoveMember(ctx context.Context, group, member, reason string) (removed bool, err error) {
+	if err := checkGroup(ctx, group); err != nil {
+		return false, err
+	}
 	req := kmsg.NewPtrLeaveGroupRequest()
 	req.Group = group
 	req.MemberID = member

@@ -15,7 +15,8 @@ import (
 func passes(err error) bool {
 	var said *kerr.Error
 	switch {
-	case errors.Is(err, ErrClosed), errors.Is(err, ErrFenced), errors.Is(err, ErrProducerFailed), errors.Is(err, ErrAccess):
+	case errors.Is(err, ErrClosed), errors.Is(err, ErrFenced), errors.Is(err, ErrProducerFailed), errors.Is(err, ErrAccess),
+		errors.Is(err, ErrNotAuthorized):
 		return false
 	case errors.As(err, &said):
 		return said.Retriable || said == kerr.ConcurrentTransactions

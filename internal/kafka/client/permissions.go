@@ -7,11 +7,16 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // TopicAccess reports whether the client may describe all the named topics, and whether it may read them all
 // (KIP-430). read is false if the cluster doesn't report permissions, for example because a topic doesn't exist.
 func (c *Client) TopicAccess(ctx context.Context, names []string) (describe, read bool, err error) {
+	if len(names) == 0 {
+		return true, true, nil
+	}
 	topics, err := c.topicPermissions(ctx, names)
 	if err != nil {
 		return false, false, err
@@ -42,11 +47,44 @@ func (c *Client) Undeletable(ctx context.Context, names []string) (denied []stri
 	return denied, err
 }
 
-// topicPermissions returns the topics' metadata, including the client's authorized operations.
+// ReadsEverything reports whether the client may read the cluster's offsets topic, which only a wildcard allows in
+// practice. Asking for all topics leaves no entry in the audit log.
+func (c *Client) ReadsEverything(ctx context.Context) (bool, error) {
+	topics, err := c.topicPermissions(ctx, nil)
+	return slices.ContainsFunc(topics, func(t kmsg.MetadataResponseTopic) bool {
+		return textOf(t.Topic) == metadata.OffsetsTopic && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) != 0
+	}), err
+}
+
+// ACLs returns the ACLs that match a filter. The error wraps [kerr.SecurityDisabled] if the cluster has no authorizer.
+func (c *Client) ACLs(ctx context.Context, f metadata.ACLFilter) (acls []metadata.ACL, err error) {
+	req := kmsg.DescribeACLsRequest{
+		ResourceType: f.ResourceType, ResourceName: f.ResourceName, ResourcePatternType: f.ResourcePatternType,
+		Principal: f.Principal, Host: f.Host, Operation: f.Operation, PermissionType: f.PermissionType,
+	}
+	resp, err := req.RequestWith(ctx, c)
+	if err == nil {
+		err = messageError(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("client: list ACLs: %w", err)
+	}
+	for _, r := range resp.Resources {
+		for _, a := range r.ACLs {
+			acls = append(acls, metadata.ACL{
+				Resource: r.ResourceType, Pattern: r.ResourcePatternType, Name: r.ResourceName,
+				Principal: a.Principal, Host: a.Host, Operation: a.Operation, Permission: a.PermissionType,
+			})
+		}
+	}
+	return acls, nil
+}
+
+// topicPermissions returns the topics' metadata, including the client's authorized operations. Without names, it returns
+// all topics that the client may describe.
 func (c *Client) topicPermissions(ctx context.Context, names []string) ([]kmsg.MetadataResponseTopic, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.IncludeTopicAuthorizedOperations = true
-	req.Topics = []kmsg.MetadataRequestTopic{}
 	for _, name := range names {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}

@@ -149,8 +149,10 @@ func (c *Client) NewProducer(ctx context.Context, cfg ProducerConfig) (*Producer
 	}
 	p.changed = sync.NewCond(&p.mu)
 	if cfg.TransactionalID != "" {
-		var err error
-		p.kgo, p.version, err = c.transactional(ctx)
+		err := checkNames(ctx, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, cfg.TransactionalID)
+		if err == nil {
+			p.kgo, p.version, err = c.transactional(ctx)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -203,6 +205,9 @@ func (p *Producer) Topics(ctx context.Context, names ...string) error {
 	}
 	if len(missing) == 0 {
 		return nil
+	}
+	if err := checkTopics(ctx, kmsg.ACLOperationWrite, missing...); err != nil {
+		return err
 	}
 	if err := p.client.patience().retry(ctx, func() error {
 		topics, err := p.client.topics(ctx, false, missing)

@@ -63,6 +63,9 @@ func (p *Producer) SendOffsets(ctx context.Context, g *Group, offsets map[Partit
 // SetOffsets is like [Producer.SendOffsets] for a producer that isn't a member of the group. Only its transactional ID
 // fences it. An offset of -1 reads as if none had been committed.
 func (p *Producer) SetOffsets(ctx context.Context, group string, offsets map[Partition]Offset) error {
+	if err := checkGroup(ctx, group); err != nil {
+		return err
+	}
 	err := p.client.patience().retry(ctx, func() error {
 		return p.sendOffsetsOnce(ctx, committer{group: group, generation: -1}, offsets)
 	})

@@ -7,6 +7,8 @@ import (
 	"io"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/wake"
 )
@@ -87,6 +89,9 @@ func (c *Client) ReadOf(ctx context.Context, topic [16]byte, cfg FetcherConfig, 
 	defer f.Close()
 	inbox := NewInbox()
 	for p, offset := range from {
+		if err := checkTopics(ctx, kmsg.ACLOperationRead, p.Topic); err != nil {
+			return err
+		}
 		f.OpenOf(topic, p, offset, reset, inbox)
 	}
 	var records Records

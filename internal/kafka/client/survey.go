@@ -128,6 +128,9 @@ func iterate(b record.Batch, visit func(*record.Record) error) error {
 }
 
 func (c *Client) fetchOnce(ctx context.Context, p Peek) (*kmsg.FetchResponseTopicPartition, error) {
+	if err := checkTopics(ctx, kmsg.ACLOperationRead, p.Topic.Name); err != nil {
+		return nil, err
+	}
 	leader := p.Topic.Partitions[p.Partition].Leader
 	if leader < 0 {
 		return nil, kerr.LeaderNotAvailable

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -120,6 +121,9 @@ func (w *Writer) awaitPartitions(ctx context.Context, count int32) error {
 
 // write writes records[i] to partition(i). A negative partition means that the record is partitioned by key.
 func (w *Writer) write(ctx context.Context, records []record.Record, partition func(i int) int32) error {
+	if err := checkTopics(ctx, kmsg.ACLOperationWrite, w.topic); err != nil {
+		return err
+	}
 	limits, err := w.find(ctx)
 	if err != nil {
 		return err

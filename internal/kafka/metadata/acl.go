@@ -84,6 +84,13 @@ func validateText(what, text string) error {
 // TextBytes returns the length of all names in the ACL.
 func (a *ACL) TextBytes() int { return len(a.Name) + len(a.Principal) + len(a.Host) }
 
+// SomeHost returns an address to which the ACL applies. For [Wildcard], it is the zero address, which no other ACL mentions.
+func (a *ACL) SomeHost() netip.Addr {
+	text, _, _ := strings.Cut(a.Host, "/")
+	address, _ := netip.ParseAddr(text)
+	return address.Unmap().WithZone("")
+}
+
 // applies reports whether the ACL covers an operation from the given host. An allow ACL also covers implied
 // operations (Read implies Describe, for example), but a deny ACL doesn't.
 func (a *ACL) applies(operation kmsg.ACLOperation, host netip.Addr) bool {

@@ -20,6 +20,15 @@ type ACLs struct {
 	textBytes int
 }
 
+// NewACLs returns the set of some ACLs.
+func NewACLs(list []ACL) *ACLs {
+	wanted := map[ACL]bool{}
+	for _, acl := range list {
+		wanted[acl] = true
+	}
+	return new(ACLs).with(wanted)
+}
+
 // ACLs returns the ACLs of the cluster.
 func (i *Image) ACLs() *ACLs { return i.acls }
 

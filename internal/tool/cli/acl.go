@@ -62,21 +62,11 @@ func aclList(c *command.Connection) *cobra.Command {
 func listACLs(ctx context.Context, s *command.Session, filters []metadata.ACLFilter) error {
 	acls := []metadata.ACL{}
 	for _, x := range filters {
-		request := kmsg.DescribeACLsRequest{ResourceType: x.ResourceType, ResourceName: x.ResourceName, ResourcePatternType: x.ResourcePatternType,
-			Principal: x.Principal, Host: x.Host, Operation: x.Operation, PermissionType: x.PermissionType}
-		response, err := request.RequestWith(ctx, s)
-		if err == nil {
-			err = inspect.AnswerError("list ACLs", response.ErrorCode, response.ErrorMessage)
-		}
+		found, err := s.ACLs(ctx, x)
 		if err != nil {
 			return err
 		}
-		for _, r := range response.Resources {
-			for _, a := range r.ACLs {
-				acls = append(acls, metadata.ACL{Resource: r.ResourceType, Pattern: r.ResourcePatternType, Name: r.ResourceName,
-					Principal: a.Principal, Host: a.Host, Operation: a.Operation, Permission: a.PermissionType})
-			}
-		}
+		acls = append(acls, found...)
 	}
 	return s.PrintACLs("", acls)
 }

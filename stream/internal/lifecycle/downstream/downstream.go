@@ -163,7 +163,7 @@ func readOthers(ctx context.Context, c *client.Client, own string) (others []*ap
 	if err != nil {
 		return nil, err
 	}
-	reading, ctx := errgroup.WithContext(ctx)
+	reading, ctx := errgroup.WithContext(client.WithScope(ctx, nil)) // no stored data of the app chooses these plans
 	reading.SetLimit(concurrentReads)
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
 		id, hasSuffix := plan.AppOfPlan(name)

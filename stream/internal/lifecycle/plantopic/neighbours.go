@@ -24,6 +24,7 @@ func CheckNeighbours(ctx context.Context, c *client.Client, m *deploy.Manifest) 
 	if len(mine) == 0 {
 		return nil
 	}
+	ctx = client.WithScope(ctx, nil) // no stored data chooses these plans
 	// List the topics that the client may see. Requests for guessed names would be denied and would fill the audit log.
 	names, err := c.TopicNames(ctx)
 	if err != nil {
