@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/baretask"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -14,7 +15,7 @@ import (
 
 // benchContext is a task that discards its output.
 type benchContext struct {
-	plan.CallContext // supplies the methods that benchmarks never call
+	baretask.Context
 
 	stores     map[string]plan.Store
 	commits    int64

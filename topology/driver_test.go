@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
+	"github.com/leatlog/leat/internal/testenv/baretask"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 )
@@ -37,6 +38,7 @@ type driver struct {
 
 // fakeTask is the plan.Context of one sub-topology.
 type fakeTask struct {
+	baretask.Context
 	d          *driver
 	part       *plan.SubTopology
 	processor  plan.Processor
@@ -233,7 +235,7 @@ func (f *fakeTask) Approach(_ *plan.Record, eventTime int64) plan.Turn {
 	return plan.Turn{Time: max(f.streamTime, eventTime)}
 }
 
-// These methods implement plan.CallContext, which operators need in order to pause their work for a commit.
+// These methods implement plan.Context, which operators need in order to pause their work for a commit.
 func (f *fakeTask) Calling(int64)    {}
 func (f *fakeTask) Start(plan.Call)  { panic("the driver runs no calls") }
 func (f *fakeTask) Block(bool)       {}

@@ -31,9 +31,9 @@ func newEncodedStore(spec state.Spec) *encodedStore {
 	}
 }
 
-func (s *encodedStore) SetAgent(waits bool, start func(*ProcessorContext, plan.AgentContext) (plan.Agent, error)) {
+func (s *encodedStore) SetAgent(waits bool, start func(*ProcessorContext, plan.Context) (plan.Agent, error)) {
 	s.waits = waits
-	s.run.Start = func(c any, ctx plan.AgentContext) (plan.Agent, error) { return start(c.(*ProcessorContext), ctx) }
+	s.run.Start = func(c any, ctx plan.Context) (plan.Agent, error) { return start(c.(*ProcessorContext), ctx) }
 }
 
 func (s *encodedStore) SetRouting(keyFormat string, keyOf func(rowKey []byte) []byte) {

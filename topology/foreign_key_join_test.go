@@ -122,7 +122,7 @@ func TestOnlyTablesWithLookupsStayCached(t *testing.T) {
 	d.commitAll()
 	var cached []string
 	for _, task := range d.tasks {
-		task.processor.(plan.Cached).Caches(func(f plan.CacheFigures) {
+		task.processor.Caches(func(f plan.CacheFigures) {
 			if f.Bytes > 0 {
 				cached = append(cached, f.Store)
 			}

@@ -19,7 +19,7 @@ func TestStackTraceNamesOperatorAndRecord(t *testing.T) {
 	var d *driver
 	found := map[string]bool{}
 	here := func(function string) {
-		at := d.tasks[0].processor.(plan.Locator).Locate(string(debug.Stack()))
+		at := d.tasks[0].processor.Locate(string(debug.Stack()))
 		found[fmt.Sprintf("%s: %s %s@%d", function, at.Operator, at.Topic, at.Offset)] = true
 	}
 	step := func(s *stream, name string) *stream {
@@ -64,7 +64,7 @@ func TestStackTraceNamesOperatorAndRecord(t *testing.T) {
 		d.restart()
 		task := d.tasks[0]
 		if mode == "observed" {
-			task.processor.(plan.Observable).Observe(plan.Observation{Elapsed: func() time.Duration { return 0 }})
+			task.processor.Observe(plan.Observation{Elapsed: func() time.Duration { return 0 }})
 		}
 		clear(found)
 		input := slices.IndexFunc(task.part.Sources, func(s plan.Source) bool { return s.Name == "in" })

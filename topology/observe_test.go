@@ -20,11 +20,11 @@ func observe(p plan.Processor, operators []plan.Operator) {
 		return
 	}
 	with := plan.Observation{Elapsed: func() time.Duration { return 0 }}
-	p.(plan.Observable).Operators(func(f plan.OperatorFigures) { with.Sampled = append(with.Sampled, f.Operator) })
+	p.Operators(func(f plan.OperatorFigures) { with.Sampled = append(with.Sampled, f.Operator) })
 	if !slices.EqualFunc(with.Sampled, operators, func(name string, o plan.Operator) bool { return name == o.Name }) {
 		panic("the figures belong to other operators than those of the plan: " + strings.Join(with.Sampled, " "))
 	}
-	p.(plan.Observable).Observe(with)
+	p.Observe(with)
 }
 
 func TestObserveOperators(t *testing.T) {
@@ -46,7 +46,7 @@ func TestObserveOperators(t *testing.T) {
 			t.Fatal(n, err)
 		}
 		got := map[string]plan.OperatorFigures{}
-		p.(plan.Observable).Operators(func(f plan.OperatorFigures) { got[f.Operator] = f })
+		p.Operators(func(f plan.OperatorFigures) { got[f.Operator] = f })
 		for name, want := range map[string][2]uint64{
 			"in": {100, 100}, "words": {100, 400}, "kept": {400, 300}, "kept.split": {300, 300}, "kept.split.0": {100, 100}, "kept.split.1": {200, 200},
 			"kept.split.0.merge": {600, 600}, "n": {600, 1}, "n.stream": {1, 1}, "n.stream.to.out": {1, 1},
@@ -59,7 +59,7 @@ func TestObserveOperators(t *testing.T) {
 	}
 	run()
 
-	p.(plan.Observable).Observe(plan.Observation{Elapsed: func() time.Duration { readings++; now += 30; return now }, Sampled: []string{"n.stream"}})
+	p.Observe(plan.Observation{Elapsed: func() time.Duration { readings++; now += 30; return now }, Sampled: []string{"n.stream"}})
 	got := run()
 	for name, want := range map[string]time.Duration{"in": 0, "words": 5 * ms, "kept": ms, "n": 0, "n.stream.to.out": 0} {
 		if f := got[name]; f.Timed == 0 || f.Spent != want*time.Duration(f.Timed) {

@@ -64,7 +64,7 @@ func TestCountsOfValuesThatAreNotDecoded(t *testing.T) {
 	counts := topology.NewTopic("out", serde.String, serde.Int64)
 	top.From(parcelTopic).GroupByKey().Count("n").To(counts)
 	d := newDriver(t, top)
-	p := d.tasks[0].processor.(plan.Observable)
+	p := d.tasks[0].processor
 	p.Observe(plan.Observation{Elapsed: func() time.Duration { return 0 }, Sampled: []string{"in", "in.group-by-key"}})
 	d.send("in", rec("k", reordered, 1), rec("k", "invalid", 2), plan.Record{Key: []byte("k"), Timestamp: 3})
 	d.commit()

@@ -138,7 +138,7 @@ func TestStreamStreamJoinCachesOnlyRowsInUse(t *testing.T) {
 	d.send("left", rec("many", "d", 1))
 	d.expect("out: many=dX @1")
 	var cache plan.CacheFigures
-	d.tasks[0].processor.(plan.Cached).Caches(func(f plan.CacheFigures) { cache = f })
+	d.tasks[0].processor.Caches(func(f plan.CacheFigures) { cache = f })
 	if cache.Bytes > keys*size/4 {
 		t.Errorf("the cache has %d bytes, want at most a quarter of the records' %d", cache.Bytes, keys*size)
 	}
@@ -161,7 +161,7 @@ func TestLeftJoinKeepsItsCacheLimitWhenTheWatermarkJumps(t *testing.T) {
 	var largest int64
 	top := topology.New()
 	top.From(left).LeftJoin("pairs", top.From(right), topology.Within(time.Second), func(_, _ string, _ bool) string {
-		d.tasks[0].processor.(plan.Cached).Caches(func(f plan.CacheFigures) { largest = max(largest, f.Bytes) })
+		d.tasks[0].processor.Caches(func(f plan.CacheFigures) { largest = max(largest, f.Bytes) })
 		return "alone"
 	}).To(topology.NewTopic("out", serde.String, serde.String))
 	d = newDriver(t, top)

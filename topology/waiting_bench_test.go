@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-// benchmarkWaiting measures an operator that needs a plan.CallContext. Calls run synchronously after every 200
+// benchmarkWaiting measures an operator that needs a plan.Context. Calls run synchronously after every 200
 // records. The input has a thousand keys and one record per millisecond.
 func benchmarkWaiting(b *testing.B, name string, declare func(s *textStream) *textStream) {
 	b.Run(name, func(b *testing.B) {

@@ -13,7 +13,7 @@ import (
 
 type textStream = topology.Stream[string, string]
 
-// waitingTask adds the methods of plan.CallContext to a context. It collects the calls.
+// waitingTask is a context that collects the calls.
 type waitingTask struct {
 	plan.Context
 	calls []plan.Call

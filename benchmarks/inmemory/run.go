@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/state/changelog"
+	"github.com/leatlog/leat/internal/testenv/baretask"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/topology"
@@ -169,6 +170,7 @@ func (q *queue) take() []plan.Record {
 
 // task is the plan.Context of a sub-topology.
 type task struct {
+	baretask.Context
 	run        *Run
 	part       *plan.SubTopology
 	processor  plan.Processor

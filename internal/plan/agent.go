@@ -34,15 +34,6 @@ func InputTimeHeader(ms int64) Header {
 	return Header{Key: HeaderInputTime, Value: strconv.AppendInt(nil, ms, 10)}
 }
 
-// AgentContext is the [Context] of an [Agent].
-type AgentContext interface {
-	CallContext
-	// Replaying reports whether the task runs over recorded input. If so, the agent must have no side effects.
-	Replaying() bool
-	// Testing reports whether the task runs in package streamtest, where the agent can afford thorough checks.
-	Testing() bool
-}
-
 // AgentFigures describes the work of an [Agent] for the monitor.
 type AgentFigures struct {
 	Operator string

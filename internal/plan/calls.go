@@ -6,25 +6,6 @@ import (
 	"time"
 )
 
-// CallContext is the [Context] for operators that make asynchronous calls or have timers. A task that runs such
-// operators must implement it.
-type CallContext interface {
-	Context
-	// Calling tells the task, during a flush, that work is unfinished. since is the wall time at which the oldest
-	// record without a result arrived, or since which timers have been due.
-	Calling(since int64)
-	// Start hands a call to the task's worker. The worker discards the call when the Processor is closed.
-	Start(Call)
-	// Block applies backpressure: true pauses the task's input after the current record, and false resumes it. Each
-	// operator must alternate between the two. Commits, timers and calls continue meanwhile.
-	Block(blocked bool)
-	// WakeAt requests a call to Processor.Punctuate no later than a wall time. Each punctuation clears all requests.
-	WakeAt(wall int64)
-	// AwaitClock requests a call to Processor.Punctuate as soon as possible after [Clock.Proven] has reached a time. The
-	// call can also come earlier. Each punctuation clears all requests.
-	AwaitClock(wall int64)
-}
-
 // Call is one attempt to do some work outside the task's goroutine.
 type Call struct {
 	Work

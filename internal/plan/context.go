@@ -103,10 +103,37 @@ type Context interface {
 	// Warn reports a problem that will become an error, such as a row that approaches its limit. The task
 	// limits how often it logs this.
 	Warn(operator string, err error)
-}
+	// Streak returns the streak of an operator, which the operator updates. The task keeps it when it replaces its [Processor].
+	Streak(operator string) *Streak
+	// Failed counts the records that an operator has dropped after an error. time is their event time. If an input record
+	// can't be decoded, operator is "" and time is its Kafka timestamp. The task commits the counts, so that a deploy can
+	// verify a rebuild.
+	Failed(operator string, time, records int64)
+	// Tracer returns the app's tracer, or nil.
+	Tracer() Tracer
+	// Replaying reports whether the task runs over recorded input. If so, the agent must have no side effects.
+	Replaying() bool
+	// Testing reports whether the task runs in package streamtest, where the agent can afford thorough checks.
+	Testing() bool
 
-// PartitionContext is a [Context] that knows where its records go.
-type PartitionContext interface {
+	// Asynchronous calls and timers
+
+	// Calling tells the task, during a flush, that work is unfinished. since is the wall time at which the oldest
+	// record without a result arrived, or since which timers have been due.
+	Calling(since int64)
+	// Start hands a call to the task's worker. The worker discards the call when the Processor is closed.
+	Start(Call)
+	// Block applies backpressure: true pauses the task's input after the current record, and false resumes it. Each
+	// operator must alternate between the two. Commits, timers and calls continue meanwhile.
+	Block(blocked bool)
+	// WakeAt requests a call to Processor.Punctuate no later than a wall time. Each punctuation clears all requests.
+	WakeAt(wall int64)
+	// AwaitClock requests a call to Processor.Punctuate as soon as possible after [Clock.Proven] has reached a time. The
+	// call can also come earlier. Each punctuation clears all requests.
+	AwaitClock(wall int64)
+
+	// Partitions
+
 	// PartitionOf returns the partition to which the named sink or repartition writes a key. It returns false if the
 	// task has no such operator.
 	PartitionOf(operator string, key []byte) (int32, bool)
@@ -117,6 +144,31 @@ type PartitionContext interface {
 	// Rewound returns the greatest event time for which the app had written results before a reset or restore, as
 	// recorded in the last checkpoint. It is 0 if the task has no such rewind to catch up on.
 	Rewound() int64
+
+	// Deploys
+
+	// Deployment is never nil, and does not change while the task runs.
+	Deployment() *Deployment
+	// Began returns a store's entry in [Deployment.Began], or a later time if the task has since had to skip input.
+	Began(store string) (time int64, found bool)
+	// ExpiredUntil returns the deadline up to which a table's rows had been removed at the last commit, or NoTime.
+	ExpiredUntil(store string) int64
+	// NoteTime says that the current input record counts at an event time that [Context.Advance] didn't receive. A later deploy
+	// then knows which windows need the record.
+	NoteTime(time int64)
+	// HasBackfill reports whether the task has yet to finish a backfill from a store.
+	HasBackfill(store string) bool
+	// IsRebuild reports whether the task computes stores that another app's task will adopt.
+	IsRebuild() bool
+	// IsFilling reports whether a sink operator must leave new results to a backfill with [Resend.InOrder].
+	IsFilling(operator string) bool
+	// IsWithheld reports whether a sink operator must write nothing at all for now.
+	IsWithheld(operator string) bool
+	// LatestOf is like [Context.Latest], but considers only the records of some sources. Sources can stand at
+	// different turns after a deploy has brought them into one task.
+	LatestOf(sources []int) Turn
+	// TimerFired makes LatestOf consider the turn of a timer downstream of some sources.
+	TimerFired(sources []int, turn Turn)
 }
 
 // CloneHeaders returns a copy of headers that shares no memory with them.

@@ -177,30 +177,6 @@ func (d *Deployment) AwaitsInput() bool {
 // Blocks reports whether a task must finish a backfill before it reads input.
 func (d *Deployment) Blocks(b Backfill) bool { return b.Generation <= d.Blocking }
 
-// DeployedContext is a [Context] that knows its app's deploy history.
-type DeployedContext interface {
-	// Deployment does not change while the task runs.
-	Deployment() *Deployment
-	// Began returns a store's entry in [Deployment.Began], or a later time if the task has since had to skip input.
-	Began(store string) (time int64, found bool)
-	// ExpiredUntil returns the deadline up to which a table's rows had been removed at the last commit, or NoTime.
-	ExpiredUntil(store string) int64
-	// NoteTime says that the current input record counts at an event time that [Context.Advance] didn't receive. A later deploy
-	// then knows which windows need the record.
-	NoteTime(time int64)
-	// HasBackfill reports whether the task has yet to finish a backfill from a store.
-	HasBackfill(store string) bool
-	// IsRebuild reports whether the task computes stores that another app's task will adopt.
-	IsRebuild() bool
-}
-
-// Backfiller is a [Processor] with tables.
-type Backfiller interface {
-	// Backfill emits a table's rows, starting at the encoded key from. It stops after limit rows, or when
-	// Context.Interrupted reports true. next is the key at which to resume, or nil if no rows are left.
-	Backfill(b *Backfill, from []byte, limit int) (rows int, next []byte, err error)
-}
-
 // RankGap is the distance between adjacent ranks in a new app. It leaves room for ten deploys that each insert a source
 // or timer at the same position.
 const RankGap = 1 << 10

@@ -32,8 +32,7 @@
 //	Close            releases its resources, without flushing
 //
 // The task decides which record comes next and when to commit, and sees only bytes. The processor knows the user's
-// types and functions, and nothing about fetches or transactions. Capabilities that only some operators need are
-// separate interfaces, such as [CallContext] and [Backfiller], which the other side finds by type assertion.
+// types and functions, and nothing about fetches or transactions.
 //
 // Start with context.go and processor.go, and continue with:
 //

@@ -66,19 +66,6 @@ func (s *Streak) Extend(cause error) error {
 		"fix it, and use topology.Temporary or PauseAfter to keep such records: %w", s.Length, cause)
 }
 
-// StreakContext is a [Context] that keeps the operators' streaks when the task replaces its [Processor].
-type StreakContext interface {
-	// Streak returns the streak of an operator, which the operator updates.
-	Streak(operator string) *Streak
-}
-
-// FailureContext is a [Context] that commits how many records have failed, so that a deploy can verify a rebuild.
-type FailureContext interface {
-	// Failed counts the records that an operator has dropped after an error. time is their event time. If an input record
-	// can't be decoded, operator is "" and time is its Kafka timestamp.
-	Failed(operator string, time, records int64)
-}
-
 // ErrPaused is wrapped by the errors of [PausedError].
 var ErrPaused = errors.New("paused")
 

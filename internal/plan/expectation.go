@@ -85,7 +85,7 @@ func (c Count) Minus(earlier Count) Count {
 	return Count{Good: c.Good - earlier.Good, All: c.All - earlier.All}
 }
 
-// CountOfDrop returns the correction to [Counter.Count] for a record that the expectation's operator has dropped.
+// CountOfDrop returns the correction to [Processor.Count] for a record that the expectation's operator has dropped.
 func (e Expectation) CountOfDrop(reason DropReason) Count {
 	switch {
 	case e.Measure == MatchedAtLeast && (reason == DropUnmatched || reason == DropNullKey):
@@ -94,11 +94,4 @@ func (e Expectation) CountOfDrop(reason DropReason) Count {
 		return Count{Good: -1}
 	}
 	return Count{}
-}
-
-// Counter is a [Processor] that counts records for expectations.
-type Counter interface {
-	// Count returns the records since the processor was created. Operators report their drops to the task, so the
-	// task must add [Expectation.CountOfDrop] for each.
-	Count(Expectation) Count
 }

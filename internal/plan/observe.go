@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
 )
 
-// Observable is a [Processor] that reports what its operators are doing. Only the task's goroutine may use it, between
+// Observable is the part of a [Processor] that reports what its operators are doing. Only the task's goroutine may use it, between
 // calls to the Processor's other methods.
 type Observable interface {
 	// Observe makes each operator examine its next few records. All other records are only counted.
@@ -17,12 +17,6 @@ type Observable interface {
 	// Watermarks calls f with each operator's input watermark, as of the last Punctuate or Flush. For an operator with
 	// several inputs, it may call f once per input.
 	Watermarks(f func(OperatorWatermark))
-}
-
-// Locator is a [Processor] that can tell where it is stuck.
-type Locator interface {
-	// Locate interprets the stack trace of the goroutine that is running the processor. Any goroutine may call it.
-	Locate(stack string) Location
 }
 
 // Location is what a task is working on.
@@ -96,13 +90,4 @@ type CacheFigures struct {
 	Writes uint64
 	// Bytes is the current size of the cache.
 	Bytes int64
-}
-
-// Cached is a [Processor] with caches.
-type Cached interface {
-	// Caches calls f for each cache. Only the goroutine of the task calls it.
-	Caches(f func(CacheFigures))
-	// ReadBack makes the caches decode every value they write and keep the decoded copy. A test then sees at once what
-	// a serde loses, which an app would notice only after a restart.
-	ReadBack()
 }

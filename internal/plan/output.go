@@ -38,14 +38,6 @@ type Resend struct {
 	InOrder bool
 }
 
-// FillingContext is a [Context] whose task can run backfills with [Resend.InOrder] or [Backfill.Withheld].
-type FillingContext interface {
-	// IsFilling reports whether a sink operator must leave new results to a backfill with [Resend.InOrder].
-	IsFilling(operator string) bool
-	// IsWithheld reports whether a sink operator must write nothing at all for now.
-	IsWithheld(operator string) bool
-}
-
 // FormerKeys is the value format of a [Backfill.Previous] store that has a row for every key in its changelog, even if
 // the key was deleted. The text also stands in for the rows' values, so that they differ from all real rows.
 const FormerKeys = "(a key that the table once had)"

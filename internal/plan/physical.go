@@ -80,7 +80,7 @@ type SubTopology struct {
 	Routings map[string]Routing
 	// Operators lists the operators from upstream to downstream.
 	Operators []Operator
-	// Expectations lists the expectations declared on the operators. If there are any, the processor must be a [Counter].
+	// Expectations lists the expectations declared on the operators.
 	Expectations []Expectation
 	// Graces is a checksum of all grace periods in the plan. See [GracesOf].
 	Graces uint32

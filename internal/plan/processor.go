@@ -36,14 +36,41 @@ type Processor interface {
 	Pending() int
 	// Close releases the processor. It does not flush.
 	Close() error
-}
 
-// Holder is a [Processor] in whose stores records can wait.
-type Holder interface {
+	// Pending results
+
 	// Holding returns the stores that hold records, timers or windows with pending results. Call it after Flush.
 	Holding() ([]string, error)
 	// Due returns the lowest watermark that will release a pending result, or 0. Call it after Flush or Punctuate.
 	Due() int64
 	// ClockDue returns the wall time of the earliest pending timer on [Context.Clock], or 0. It ignores periodic punctuations.
 	ClockDue() int64
+
+	// Deploys
+
+	// Backfill emits a table's rows, starting at the encoded key from. It stops after limit rows, or when
+	// Context.Interrupted reports true. next is the key at which to resume, or nil if no rows are left.
+	Backfill(b *Backfill, from []byte, limit int) (rows int, next []byte, err error)
+	// Closed calls tell with the end of the last closed window, for each store that has closed one. committed
+	// returns the end that the task last committed for a store, perhaps with other windows, or NoTime.
+	// Tables with a time-to-live report how far their rows have expired, see checkpoint.Task.Closed.
+	Closed(committed func(store string) int64, tell func(store string, end int64))
+	// Bound sets a store's bounds. They apply from the next punctuation on.
+	Bound(store string, b Bounds)
+
+	// Monitoring
+
+	Observable
+	// Caches calls f for each cache. Only the goroutine of the task calls it.
+	Caches(f func(CacheFigures))
+	// ReadBack makes the caches decode every value they write and keep the decoded copy. A test then sees at once what
+	// a serde loses, which an app would notice only after a restart.
+	ReadBack()
+	// Count returns the records since the processor was created. Operators report their drops to the task, so the
+	// task must add [Expectation.CountOfDrop] for each.
+	Count(Expectation) Count
+	// Locate interprets the stack trace of the goroutine that is running the processor. Any goroutine may call it.
+	Locate(stack string) Location
+	// Agents calls f with the figures of each [Agent].
+	Agents(f func(AgentFigures))
 }

@@ -84,13 +84,3 @@ type Bounds struct {
 	Finish    bool
 	Watermark int64
 }
-
-// Clocked is a [Processor] whose stores can depend on event time.
-type Clocked interface {
-	// Closed calls tell with the end of the last closed window, for each store that has closed one. committed
-	// returns the end that the task last committed for a store, perhaps with other windows, or NoTime.
-	// Tables with a time-to-live report how far their rows have expired, see checkpoint.Task.Closed.
-	Closed(committed func(store string) int64, tell func(store string, end int64))
-	// Bound sets a store's bounds. They apply from the next punctuation on.
-	Bound(store string, b Bounds)
-}

@@ -20,14 +20,6 @@ type TraceContext struct {
 	Parent, State string
 }
 
-// TracerOf returns the app's tracer, or nil. task is a [Context] or one of its extensions.
-func TracerOf(task any) Tracer {
-	if t, ok := task.(interface{ Tracer() Tracer }); ok {
-		return t.Tracer()
-	}
-	return nil
-}
-
 // TraceCarrier is a value that embeds its own trace context. An entity's event does so, because store rows have no
 // headers.
 type TraceCarrier interface {

@@ -36,7 +36,7 @@ import (
 type agent struct {
 	*operator
 	c     *topology.ProcessorContext
-	ctx   plan.AgentContext
+	ctx   plan.Context
 	store plan.Store
 	// tracer is nil unless tracing is enabled.
 	tracer plan.Tracer
@@ -79,8 +79,8 @@ func (op *operator) pendingStore() *rawStore {
 	return store
 }
 
-func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.AgentContext) (_ plan.Agent, err error) {
-	a := &agent{operator: op, c: c, ctx: ctx, tracer: plan.TracerOf(ctx), due: newIndex("due"), unloadable: map[string]error{}}
+func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.Context) (_ plan.Agent, err error) {
+	a := &agent{operator: op, c: c, ctx: ctx, tracer: ctx.Tracer(), due: newIndex("due"), unloadable: map[string]error{}}
 	a.audit.budget = &rateBudget{now: ctx.WallTime}
 	if ctx.Testing() {
 		a.audit.budget = testBudget{}

@@ -178,7 +178,7 @@ func readBack(p *plan.Physical) {
 		p.SubTopologies[i].New = func(ctx plan.Context) (plan.Processor, error) {
 			processor, err := s.New(ctx)
 			if err == nil {
-				processor.(plan.Cached).ReadBack()
+				processor.ReadBack()
 			}
 			return processor, err
 		}

@@ -194,8 +194,8 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 	if guarded := c.i.Stamp.Time; guarded > 0 { // it is behind a timestamp that hasn't passed the guards against wrong clocks
 		received = min(received, guarded)
 	}
-	ctx, _ := c.i.Ctx.(plan.PartitionContext)
-	if ctx != nil && ctx.Rewound() > 0 {
+	ctx := c.i.Ctx
+	if ctx.Rewound() > 0 {
 		c.rewind(ctx.Rewound(), min(b.Newest, received))
 	}
 	if h.Received == 0 && c.i.Stamp.Offset > 0 { // the collector has missed the topic's first records
@@ -212,7 +212,7 @@ func (c *collector) process(r *run.Record[string, Batch]) error {
 	}
 	c.logRecord()
 	var dropped []droppedSamples
-	isShared := ctx != nil && ctx.IsShared(c.i.Stamp.Offset)
+	isShared := ctx.IsShared(c.i.Stamp.Offset)
 	for i := range b.Points {
 		if isShared && !h.owns(b.Points[i].Series) {
 			continue

@@ -204,13 +204,11 @@ func (o *outbox) findMergers() {
 	ctx := o.i.Ctx
 	reached := map[int32]bool{}
 	for key := range messageKeys {
-		if ctx, ok := ctx.(plan.PartitionContext); ok {
-			partition, known := ctx.PartitionOf(o.repartition, []byte(strconv.Itoa(key)))
-			if known && reached[partition] {
-				continue
-			}
-			reached[partition] = true
+		partition, known := ctx.PartitionOf(o.repartition, []byte(strconv.Itoa(key)))
+		if known && reached[partition] {
+			continue
 		}
+		reached[partition] = true
 		o.everyMerger = append(o.everyMerger, key)
 	}
 }

@@ -25,7 +25,7 @@ import (
 // longer than any usual scrape interval.
 const shortestGap = 2 * 60 * 1000
 
-// rewind sets the time at which the totals restart. until comes from [plan.PartitionContext.Rewound], and newest is
+// rewind sets the time at which the totals restart. until comes from [plan.Context.Rewound], and newest is
 // the newest sample time in the current record. It is idempotent, and is called for each record until the task has
 // passed until.
 func (c *collector) rewind(until, newest int64) {

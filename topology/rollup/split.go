@@ -62,8 +62,8 @@ func (c *collector) split() error {
 }
 
 func (m *merger) split() {
-	ctx, knowsKeys := m.i.Ctx.(plan.PartitionContext)
-	if _, moved := m.head.move(m.i.Ctx); !moved || !knowsKeys {
+	ctx := m.i.Ctx
+	if _, moved := m.head.move(ctx); !moved {
 		return
 	}
 	m.journal.outdated = true

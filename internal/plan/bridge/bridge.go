@@ -41,7 +41,7 @@ type EncodedStore[Context any] interface {
 	Agent(*Context) plan.Agent
 	// SetAgent makes each task call start to create an agent, which can act even when no records arrive. Set waits if the
 	// store holds pending work during normal operation.
-	SetAgent(waits bool, start func(*Context, plan.AgentContext) (plan.Agent, error))
+	SetAgent(waits bool, start func(*Context, plan.Context) (plan.Agent, error))
 	// SetRouting declares which record key each row belongs to, so that a rescale can move the row to the right task.
 	// Without it, a rescale is refused. Call SetRouting before adding the store to a topology.
 	//

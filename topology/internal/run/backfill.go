@@ -110,15 +110,14 @@ func (i *Instance) scan(b *plan.Backfill, from []byte, limit int) (rows int, nex
 
 // HasBackfill reports whether the task has yet to finish a backfill from a node's store.
 func (i *Instance) HasBackfill(n *graph.Node) bool {
-	deployed, ok := i.Ctx.(plan.DeployedContext)
-	return ok && n.Store != nil && deployed.HasBackfill(n.Store.Name)
+	return n.Store != nil && i.Ctx.HasBackfill(n.Store.Name)
 }
 
 // mayGetCorrections reports whether a node receives corrections between its ordinary updates, or may have done so in
 // the task's last run.
 func (i *Instance) mayGetCorrections(n *graph.Node) bool {
 	d := i.Time.deployment
-	return d != nil && slices.ContainsFunc(d.Backfills, func(b plan.Backfill) bool { return b.Receivers[n.Name] && !d.Blocks(b) })
+	return slices.ContainsFunc(d.Backfills, func(b plan.Backfill) bool { return b.Receivers[n.Name] && !d.Blocks(b) })
 }
 
 // shortestAfter returns the shortest prefix of key that sorts after earlier.
@@ -153,22 +152,21 @@ func (c *current) PassesRows(n *graph.Node) bool {
 // PartialUntil returns the start of the last window that is incomplete, because it began before a deploy added the
 // node, or because its input is gone. It returns false if there is no such window. The result can grow while the task runs.
 func (i *Instance) PartialUntil(n *graph.Node) (int64, bool) {
-	if deployed := i.Time.deployed; deployed != nil {
-		if began, found := deployed.Began(n.Store.Name); found {
-			windows := n.Windows
-			if change, isChanged := i.JoinChange(n); isChanged && began <= change.At { // the earliest records keep the window that they had
-				windows = &plan.Windows{BeforeMS: change.First.BeforeMS, AfterMS: change.First.AfterMS}
-			}
-			return windows.PartialUntil(began), true
-		}
+	began, found := i.Ctx.Began(n.Store.Name)
+	if !found {
+		return 0, false
 	}
-	return 0, false
+	windows := n.Windows
+	if change, isChanged := i.JoinChange(n); isChanged && began <= change.At { // the earliest records keep the window that they had
+		windows = &plan.Windows{BeforeMS: change.First.BeforeMS, AfterMS: change.First.AfterMS}
+	}
+	return windows.PartialUntil(began), true
 }
 
 // JoinChange returns a stream join's entry in [plan.Deployment.ChangedJoins].
 func (i *Instance) JoinChange(n *graph.Node) (change plan.JoinChange, found bool) {
-	if d := i.Time.deployment; d != nil && n.Store != nil {
-		change, found = d.ChangedJoins[n.Store.Name]
+	if n.Store != nil {
+		change, found = i.Time.deployment.ChangedJoins[n.Store.Name]
 	}
 	return change, found
 }

@@ -21,7 +21,7 @@ func ChangelogRows(rows *AnyInput, convert plan.Convert, owner plan.RowOwner) Co
 		return Sink[[]byte, []byte](func(r *Record[[]byte, []byte]) error {
 			if owner != nil {
 				o, err := owner(r.Key, r.Value)
-				if err != nil || i.Ctx.(plan.PartitionContext).TaskOf(o.Key) != i.Ctx.Task().Partition {
+				if err != nil || i.Ctx.TaskOf(o.Key) != i.Ctx.Task().Partition {
 					return Broken(i, n.Name, err)
 				}
 			}

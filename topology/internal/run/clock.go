@@ -63,7 +63,7 @@ func (c *Clock) Await(deadline int64) {
 	if c.idle > 0 {
 		deadline = max(deadline, c.quietSince, c.ctx.Clock().Available) + c.idle
 	}
-	c.ctx.(plan.CallContext).AwaitClock(deadline)
+	c.ctx.AwaitClock(deadline)
 }
 
 // clockQueue is a queue whose timers are due by a Clock.
@@ -76,7 +76,7 @@ type clockQueue struct {
 // AddByClock registers a queue whose timers are due by a clock. Call it while the operator is being compiled.
 func (s *TimerService) AddByClock(q TimerQueue, n *graph.Node, clock *Clock) {
 	s.byClock = append(s.byClock, clockQueue{q, clock, n.ID})
-	s.ctx.(plan.CallContext).WakeAt(0) // the queue's store may already hold timers
+	s.ctx.WakeAt(0) // the queue's store may already hold timers
 }
 
 // FireByClock fires a node's timers that are due by their clock. The node's Punctuate calls it, because upstream operators

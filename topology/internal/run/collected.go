@@ -93,20 +93,15 @@ func (c *collector) put(_ AnyRecord, encoded *plan.Record) error {
 // needs: a row leaves it when it is sent, or when the app writes a newer result. So a correction never replaces a newer result.
 type collectedSink struct {
 	keyedSink
-	ctx    plan.DeployedContext
 	store  string
 	stamps *stamper
 }
 
 // withCollected returns a sink's write function, extended by a collectedSink if the task needs one.
 func (s keyedSink) withCollected(stamps *stamper) func(AnyRecord) error {
-	ctx, ok := s.I.Ctx.(plan.DeployedContext)
-	if !ok || ctx.Deployment() == nil {
-		return s.write
-	}
-	for _, b := range ctx.Deployment().Backfills {
-		if b.Collected != nil && b.Collected.Sink == s.Operator && ctx.HasBackfill(b.Store) {
-			sink := &collectedSink{s, ctx, b.Store, stamps}
+	for _, b := range s.I.Ctx.Deployment().Backfills {
+		if b.Collected != nil && b.Collected.Sink == s.Operator && s.I.Ctx.HasBackfill(b.Store) {
+			sink := &collectedSink{s, b.Store, stamps}
 			s.I.collectedSinks[b.Store] = sink
 			return sink.writeNewer
 		}
@@ -115,7 +110,7 @@ func (s keyedSink) withCollected(stamps *stamper) func(AnyRecord) error {
 }
 
 func (s *collectedSink) writeNewer(r AnyRecord) error {
-	if err := s.write(r); err != nil || !s.ctx.HasBackfill(s.store) {
+	if err := s.write(r); err != nil || !s.I.Ctx.HasBackfill(s.store) {
 		return err
 	}
 	key, err := s.collectedKey(r)

@@ -7,7 +7,7 @@ import (
 )
 
 // copyRows copies about limit rows without decoding them, starting at the key from. Its results are those of
-// [plan.Backfiller.Backfill].
+// [plan.Processor.Backfill].
 func copyRows(to, retired plan.Store, from []byte, limit int) (rows int, next []byte, err error) {
 	const timestamp = 0 // in a clock's row, a later one would tell a restore that windows have expired
 	var last []byte

@@ -135,7 +135,7 @@ func (f *failure) history() *plan.Letter {
 	if stamp.RebuiltIn != 0 {
 		return stamp.Letter.FailedAgain(f.Operator, stamp.RebuiltIn-1)
 	}
-	return stamp.Letter.FailedAgain(f.Operator, i.generation())
+	return stamp.Letter.FailedAgain(f.Operator, i.Time.deployment.Generation)
 }
 
 // isUndecoded reports whether the record has failed at its source, so that [current.Stamp] still belongs to another record.

@@ -41,8 +41,6 @@ type EventTime struct {
 	// deployment describes the effects of earlier deploys, such as when each store was added. It is nil if the app's
 	// program has never changed.
 	deployment *plan.Deployment
-	// deployed is ctx, or nil if ctx knows nothing of deploys.
-	deployed plan.DeployedContext
 	// InputBusy is the Busy flag of the input watermark, for the operator that is being punctuated or flushed.
 	InputBusy bool
 	// stages is in topological order. whole is the stage that drives timers. It follows the sources that the task merges,
@@ -63,20 +61,8 @@ type EventTime struct {
 
 func newEventTime(ctx plan.Context, at *current) EventTime {
 	const bitsForOneCommit = 24
-	e := EventTime{ctx: ctx, at: at, written: map[int]*stage{}, lags: map[int]*Lag{},
+	return EventTime{ctx: ctx, at: at, deployment: ctx.Deployment(), written: map[int]*stage{}, lags: map[int]*Lag{},
 		unordered: ctx.Commits() << bitsForOneCommit, partition: ctx.Task().Partition}
-	if deployed, ok := ctx.(plan.DeployedContext); ok {
-		e.deployed = deployed
-		e.deployment = deployed.Deployment()
-	}
-	return e
-}
-
-// Note implements [plan.DeployedContext.NoteTime].
-func (e *EventTime) Note(time int64) {
-	if e.deployed != nil {
-		e.deployed.NoteTime(time)
-	}
 }
 
 // Rank returns the [plan.Turn.Rank] of the timers of a node.

@@ -29,10 +29,8 @@ func (p *ExpiryPosition) Removed(deadline int64) { p.reached = max(p.reached, de
 // committed position. Such rows are removed at that position, because the operators downstream have already passed their deadlines.
 func (p *ExpiryPosition) Timer(deadline int64) plan.Stamp {
 	n := p.node.Node
-	if p.time.deployed != nil {
-		if reached := p.time.deployed.ExpiredUntil(n.Store.Name); deadline < reached {
-			return p.time.Timer(n, reached, deadline)
-		}
+	if reached := p.time.ctx.ExpiredUntil(n.Store.Name); deadline < reached {
+		return p.time.Timer(n, reached, deadline)
 	}
 	return p.time.Timer(n, deadline-1, 0)
 }

@@ -79,10 +79,6 @@ func (f *failure) handle() error {
 // recordLoss tells the task that the stores downstream will lack the record.
 func (f *failure) recordLoss() {
 	i := f.I
-	ctx, ok := i.Ctx.(plan.FailureContext)
-	if !ok {
-		return
-	}
 	operator := f.Operator
 	if i.Graph.Nodes[f.node].Role == prop.Source {
 		operator = ""
@@ -95,7 +91,7 @@ func (f *failure) recordLoss() {
 	if i.Partial.isFor(f.Operator) {
 		records = i.Partial.Records
 	}
-	ctx.Failed(operator, max(0, time), records)
+	i.Ctx.Failed(operator, max(0, time), records)
 }
 
 // putAside writes the dead letter to a sink.

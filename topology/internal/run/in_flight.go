@@ -14,14 +14,11 @@ import (
 // If the store belongs to an aggregation with a combiner, the combiner must skip the records, because they can't be
 // removed from a partial aggregate later.
 func (i *Instance) rebuiltIn(n *graph.Node) (generation int64) {
-	deployment := i.Time.deployment
 	switch {
-	case deployment == nil:
-		return 0
 	case n.Combined:
 		return i.rebuiltIn(i.Graph.Nodes[n.Aggregation])
 	case n.Store != nil:
-		return deployment.RebuiltIn[n.Store.Name]
+		return i.Time.deployment.RebuiltIn[n.Store.Name]
 	}
 	for _, id := range n.Inputs { // a processor has its stores among its inputs
 		if input := i.Graph.Nodes[id]; input.Role == prop.Store {

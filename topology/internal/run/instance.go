@@ -76,7 +76,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 		collectedSinks: map[string]*collectedSink{},
 	}
 	if _, provisional := ctx.(plan.ProvisionalContext); !provisional {
-		i.Tracer = plan.TracerOf(ctx)
+		i.Tracer = ctx.Tracer()
 	}
 	i.retractors = newRetractors(i)
 	i.Time = newEventTime(ctx, &i.current)

@@ -27,8 +27,8 @@ func (i *Instance) LagOf(n *graph.Node) Lag {
 
 // FormerLag returns a node's entry in [plan.Deployment.FormerLags], or the zero value.
 func (i *Instance) FormerLag(n *graph.Node) plan.FormerLag {
-	if d := i.Time.deployment; d != nil && n.Store != nil && n.Windows != nil {
-		return d.FormerLags[n.Store.Name]
+	if n.Store != nil && n.Windows != nil {
+		return i.Time.deployment.FormerLags[n.Store.Name]
 	}
 	return plan.FormerLag{}
 }

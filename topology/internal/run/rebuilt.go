@@ -22,9 +22,6 @@ import (
 
 // recomputed describes a node's last rebuild. Its generation is 0 if there was none.
 func (i *Instance) recomputed(id int) plan.Recomputed {
-	if i.Time.deployment == nil {
-		return plan.Recomputed{}
-	}
 	return i.Time.deployment.Recomputed[i.Graph.Nodes[id].Name]
 }
 
@@ -36,14 +33,6 @@ func (i *Instance) skipsRedriven(id int) bool {
 	}
 	i.Ctx.Dropped(i.Graph.Nodes[id].Name, plan.DropRebuilt, nil)
 	return true
-}
-
-// generation returns the app's current generation.
-func (i *Instance) generation() int64 {
-	if i.Time.deployment == nil {
-		return 0
-	}
-	return i.Time.deployment.Generation
 }
 
 // doubts returns the gaps that the operators which skip the current dead letter may leave. It ignores everything

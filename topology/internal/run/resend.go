@@ -123,7 +123,7 @@ type keyedSink struct {
 
 func (s keyedSink) process(record AnyRecord) error {
 	r := s.I.Resender
-	if s.isWithheld() || (r == nil && s.awaitsScan()) {
+	if s.I.Ctx.IsWithheld(s.Operator) || (r == nil && s.awaitsScan()) {
 		return nil
 	}
 	if r == nil {
@@ -179,16 +179,9 @@ func (s keyedSink) mayDelete(r *Resender, row string) (bool, error) {
 	return true, nil
 }
 
-// isWithheld reports whether the output awaits its correction after a reset or a restore. See [plan.Backfill.Withheld].
-func (s keyedSink) isWithheld() bool {
-	ctx, ok := s.I.Ctx.(plan.FillingContext)
-	return ok && ctx.IsWithheld(s.Operator)
-}
-
-// awaitsScan reports whether a new result must be left to a scan that hasn't reached its row. See [plan.FillingContext].
+// awaitsScan reports whether a new result must be left to a scan that hasn't reached its row. See [plan.Context.IsFilling].
 func (s keyedSink) awaitsScan() bool {
-	ctx, ok := s.I.Ctx.(plan.FillingContext)
-	return ok && s.I.Redrive == nil && s.I.backfill == nil && ctx.IsFilling(s.Operator)
+	return s.I.Redrive == nil && s.I.backfill == nil && s.I.Ctx.IsFilling(s.Operator)
 }
 
 // delete writes a tombstone for a record's key. That is a real result, so the error policy applies.
@@ -227,7 +220,7 @@ func RowKeys[K, V any](of func(K, V) (string, error)) func(AnyRecord) (string, e
 // incomplete. It returns plan.NoTime if all windows may be complete.
 func (i *Instance) IncompleteUntil(n *graph.Node) int64 {
 	until := int64(plan.NoTime)
-	if d := i.Time.deployment; d != nil && d.InputStart != nil {
+	if d := i.Time.deployment; d.InputStart != nil {
 		until = d.InputStart(n.Store.Name)
 	}
 	if partial, found := i.PartialUntil(n); found {

@@ -91,9 +91,9 @@ type stamper struct {
 	// latest and latestStep are the previous record's turn and step. They are tracked only for InSequence nodes.
 	latest     plan.Turn
 	latestStep uint64
-	// sources lists the sources upstream of an InSequence node. merging is nil unless the task has further sources.
-	sources []int
-	merging mergingContext
+	// sources lists the sources upstream of an InSequence node. missesSources is true if the task has further ones.
+	sources       []int
+	missesSources bool
 	// handover passes event time on to the apps that read an output topic. It is nil for a repartition topic.
 	handover *handover
 }
@@ -106,9 +106,7 @@ func newStamper(i *Instance, n *graph.Node) *stamper {
 	s := &stamper{i: i, node: n, latest: plan.Turn{Time: plan.NoTime}, handover: h}
 	if n.InSequence {
 		s.sources = i.Graph.SourceIndexes(i.part, n, func(n *graph.Node) []int { return n.Inputs })
-		if merging, ok := i.Ctx.(mergingContext); ok && len(s.sources) < len(i.part.Sources) {
-			s.merging = merging
-		}
+		s.missesSources = len(s.sources) < len(i.part.Sources)
 	}
 	hasUnorderedTurns := n.AsArrived || i.mayGetCorrections(n)
 	if reached := i.Ctx.StreamTime(); hasUnorderedTurns && reached != plan.NoTime { // sort after everything written before the restart
@@ -146,8 +144,8 @@ func (s *stamper) add(r *plan.Record) {
 // An out-of-order record changes state after records with later turns have done so. If the next task sorted its
 // results ahead of theirs, a table in that task would be left with the wrong row forever.
 func (s *stamper) keepSequence(stamp *plan.Stamp, step uint64) uint64 {
-	if s.merging != nil && stamp.Origin == plan.Created {
-		s.merging.TimerFired(s.sources, stamp.Turn)
+	if s.missesSources && stamp.Origin == plan.Created {
+		s.i.Ctx.TimerFired(s.sources, stamp.Turn)
 	}
 	if behind, late := s.behindUpstream(); late && s.latest.Compare(&behind) < 0 { // unlike s.latest, this survives a restart
 		s.latest = behind
@@ -184,4 +182,13 @@ func emitNow(at *site, to int, out *plan.Record, rejected error) bool {
 	}
 	ctx.Warn(at.Operator, fmt.Errorf("the topic rejected the timestamp of a result, which was written with the current time: %w", rejected))
 	return true
+}
+
+// behindUpstream is like [EventTime.BehindLatest], but ignores the sources whose records can't reach the stamper.
+func (s *stamper) behindUpstream() (_ plan.Turn, outOfOrder bool) {
+	behind, outOfOrder := s.i.Time.BehindLatest()
+	if !outOfOrder || !s.missesSources {
+		return behind, outOfOrder
+	}
+	return s.i.Time.behind(s.i.Ctx.LatestOf(s.sources))
 }

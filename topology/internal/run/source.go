@@ -251,7 +251,7 @@ func processRecord(index int, offset int64, s *source) (done bool, err error) {
 		}
 		i.Stamp = i.Ctx.Advance(i.record, s.advanceTo)
 		if s.advanceTo == plan.NoTime && !s.provisional {
-			i.Time.Note(r.Time.UnixMilli())
+			i.Ctx.NoteTime(r.Time.UnixMilli())
 		}
 		if i.Redrive != nil {
 			i.Stamp.Letter = i.Redrive.letter

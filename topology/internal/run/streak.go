@@ -29,10 +29,7 @@ type streak struct {
 // streakOf returns a node's streak, creating it on the first call.
 func streakOf(ctx plan.Context, n *node, isSource bool) *streak {
 	if n.streak == nil {
-		n.streak = &streak{Streak: new(plan.Streak), byOutput: isSource || n.Holds == prop.HoldsCalls || n.Holds == prop.HoldsUnmatched}
-		if ctx, ok := ctx.(plan.StreakContext); ok {
-			n.streak.Streak = ctx.Streak(n.Name)
-		}
+		n.streak = &streak{Streak: ctx.Streak(n.Name), byOutput: isSource || n.Holds == prop.HoldsCalls || n.Holds == prop.HoldsUnmatched}
 	}
 	return n.streak
 }

@@ -251,7 +251,7 @@ func (s *TimerService) ContinueLater() {
 	if s.unfinishedSince == 0 {
 		s.unfinishedSince = max(1, s.ctx.WallTime())
 	}
-	s.ctx.(plan.CallContext).WakeAt(0)
+	s.ctx.WakeAt(0)
 }
 
 // punctuate lets all operators do what is due.
@@ -272,6 +272,6 @@ func (s *TimerService) punctuate() error {
 // so that neither other tasks nor --until-end consider the input fully processed.
 func (s *TimerService) reportUnfinished() {
 	if s.unfinishedSince != 0 {
-		s.ctx.(plan.CallContext).Calling(s.unfinishedSince)
+		s.ctx.Calling(s.unfinishedSince)
 	}
 }

@@ -84,8 +84,8 @@ func (t *Topic) write(i *Instance, n *graph.Node) AnySink {
 	in := NewInlet(i, n, t.boundTo(i, n))
 	stamps := newStamper(i, n)
 	write := keyedSink{in, t, writeTopic(in, i.sinks[n.ID], stamps)}.withCollected(stamps)
-	if sink := (keyedSink{in, t, write}); n.WindowsOf != "" || sink.isWithheld() {
-		write = sink.process
+	if n.WindowsOf != "" || i.Ctx.IsWithheld(n.Name) {
+		write = keyedSink{in, t, write}.process
 	}
 	return AnySink{in.records, write}
 }

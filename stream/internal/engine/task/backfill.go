@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -150,7 +151,7 @@ func (t *Task) backfill(budget int) (rows int, err error) {
 		d.isRereading = false
 	}
 	limit := min(max(1, budget), maxRun)
-	rows, next, err := t.processor.(plan.Backfiller).Backfill(&d.backfills[0], []byte(d.current.Next), limit)
+	rows, next, err := t.processor.Backfill(&d.backfills[0], []byte(d.current.Next), limit)
 	if err != nil {
 		return rows, t.wrap(err)
 	}
@@ -166,28 +167,30 @@ func (t *Task) backfill(budget int) (rows int, err error) {
 	return max(1, rows), err
 }
 
-// Deployment implements plan.DeployedContext.
-func (c taskContext) Deployment() *plan.Deployment { return c.t.cfg.Deployment }
+// Deployment implements plan.Context.
+func (c taskContext) Deployment() *plan.Deployment {
+	return cmp.Or(c.t.cfg.Deployment, &plan.Deployment{})
+}
 
-// HasBackfill implements plan.DeployedContext.
+// HasBackfill implements plan.Context.
 func (c taskContext) HasBackfill(store string) bool {
 	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool {
 		return b.Store == store && (c.t.isDue(b) || b.Withheld != nil) // withheld windows must not expire
 	})
 }
 
-// IsFilling implements plan.FillingContext.
+// IsFilling implements plan.Context.
 func (c taskContext) IsFilling(operator string) bool {
 	return slices.ContainsFunc(c.t.deploys.backfills, func(b plan.Backfill) bool {
 		return b.Resend != nil && b.Resend.InOrder && b.Receivers[operator]
 	})
 }
 
-// IsWithheld implements plan.FillingContext.
+// IsWithheld implements plan.Context.
 func (c taskContext) IsWithheld(operator string) bool {
 	d := &c.t.deploys
 	return d.isRereading && slices.ContainsFunc(d.backfills, func(b plan.Backfill) bool { return slices.Contains(b.Withheld, operator) })
 }
 
-// IsRebuild implements plan.DeployedContext.
+// IsRebuild implements plan.Context.
 func (c taskContext) IsRebuild() bool { return c.t.cfg.Cut != nil }

@@ -6,8 +6,6 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 )
 
-var _ plan.AgentContext = taskContext{}
-
 // calls tracks the calls that are in flight, so that health can report a call that hangs or keeps failing.
 // The task's owner runs the calls, see Config.Call.
 type calls struct {
@@ -46,28 +44,28 @@ func (c *calls) finish(work plan.Work, err error) {
 	delete(c.pending, work)
 }
 
-// Replaying implements plan.AgentContext.
+// Replaying implements plan.Context.
 func (c taskContext) Replaying() bool { return c.t.cfg.Replay }
 
-// Testing implements plan.AgentContext.
+// Testing implements plan.Context.
 func (c taskContext) Testing() bool { return c.t.cfg.Testing }
 
 // Agents returns the statistics of each [plan.Agent] in the task.
 func (t *Task) Agents() (all []plan.AgentFigures) {
-	if p, ok := t.processor.(interface{ Agents(func(plan.AgentFigures)) }); ok {
-		p.Agents(func(f plan.AgentFigures) { all = append(all, f) })
+	if t.processor != nil {
+		t.processor.Agents(func(f plan.AgentFigures) { all = append(all, f) })
 	}
 	return all
 }
 
-// Calling implements plan.CallContext.
+// Calling implements plan.Context.
 func (c taskContext) Calling(since int64) {
 	if c.t.calling == 0 || since < c.t.calling {
 		c.t.calling = since
 	}
 }
 
-// Start implements plan.CallContext.
+// Start implements plan.Context.
 func (c taskContext) Start(call plan.Call) {
 	c.t.calls.start(call)
 	c.t.cfg.Call(call)
@@ -76,7 +74,7 @@ func (c taskContext) Start(call plan.Call) {
 // PendingCalls returns the number of calls whose results the operators have not received yet.
 func (t *Task) PendingCalls() int { return len(t.calls.pending) }
 
-// Block implements plan.CallContext.
+// Block implements plan.Context.
 func (c taskContext) Block(blocked bool) {
 	if blocked {
 		c.t.blocked++
@@ -85,7 +83,7 @@ func (c taskContext) Block(blocked bool) {
 	}
 }
 
-// WakeAt implements plan.CallContext.
+// WakeAt implements plan.Context.
 func (c taskContext) WakeAt(wall int64) { c.t.wake = min(c.t.wake, wall) }
 
 // WakesAt returns the wall time, in milliseconds, at which an operator needs the next Punctuate. It returns false if the

@@ -136,7 +136,7 @@ func (c taskContext) Clock() plan.Clock {
 	return clock
 }
 
-// AwaitClock implements plan.CallContext. Each proof causes a punctuation, so a time that has passed only needs snapshots.
+// AwaitClock implements plan.Context. Each proof causes a punctuation, so a time that has passed only needs snapshots.
 func (c taskContext) AwaitClock(wall int64) {
 	if wall > c.t.cfg.WallTime() {
 		c.WakeAt(wall)

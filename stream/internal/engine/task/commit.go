@@ -105,13 +105,11 @@ func (t *Task) Prepare() (err error) {
 	if err := t.processor.Flush(); err != nil {
 		return t.wrap(err)
 	}
-	if holder, ok := t.processor.(plan.Holder); ok {
-		stores, err := holder.Holding()
-		if err != nil {
-			return t.wrap(err)
-		}
-		t.holding = checkpoint.SetOf(stores)
+	stores, err := t.processor.Holding()
+	if err != nil {
+		return t.wrap(err)
 	}
+	t.holding = checkpoint.SetOf(stores)
 	t.flushTallies()
 	t.completeStep()
 	return nil
@@ -180,8 +178,8 @@ func (t *Task) saveSource(s *source, taskWide checkpoint.Task) Offset {
 	if t.mayLag(s) {
 		saved.Task.LatestTurn = shortened(s.latestTurn)
 	}
-	if holder, ok := t.processor.(plan.Holder); ok && saved.Input.Writers != nil {
-		saved.Input.Writers.Due = holder.Due()
+	if t.processor != nil && saved.Input.Writers != nil {
+		saved.Input.Writers.Due = t.processor.Due()
 	}
 	if len(taskWide.Promises) > 0 || saved.Input.Writers != nil {
 		saved.Task.Graces = t.cfg.Sub.Graces

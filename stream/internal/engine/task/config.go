@@ -41,9 +41,9 @@ type Config struct {
 	// Cut is nil unless the task belongs to a rebuild. It returns the position that the rebuild must reach, or nil if
 	// that isn't known yet. The owner must not add input records at or beyond [Task.ReadLimit].
 	Cut func() *Cut
-	// Replay is set if the input is recorded, see [plan.AgentContext].
+	// Replay is set if the input is recorded, see [plan.Context].
 	Replay bool
-	// Testing is set by package streamtest, see [plan.AgentContext].
+	// Testing is set by package streamtest, see [plan.Context].
 	Testing bool
 	// Globals are the global tables by topic.
 	Globals map[string]state.Reader

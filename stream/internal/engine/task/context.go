@@ -118,7 +118,7 @@ func (c taskContext) Dropped(operator string, reason plan.DropReason, err error)
 	c.t.cfg.Dropped(operator, reason, err)
 }
 
-// Failed implements plan.FailureContext.
+// Failed implements plan.Context.
 func (c taskContext) Failed(operator string, time, records int64) {
 	t := c.t
 	span := checkpoint.FailureSpan{Operator: checkpoint.SumOf(operator), First: time, Last: time, Count: records}
@@ -156,7 +156,7 @@ func (c taskContext) RowSize(store string, row []byte) (size, limit int) {
 	return c.t.cfg.RowSize(store, row)
 }
 
-// Streak implements plan.StreakContext.
+// Streak implements plan.Context.
 func (c taskContext) Streak(operator string) *plan.Streak {
 	if c.t.streaks[operator] == nil {
 		c.t.streaks[operator] = &plan.Streak{Operator: operator}
@@ -176,7 +176,7 @@ func (c taskContext) Tracer() plan.Tracer { return c.t.cfg.Tracer }
 // Changed implements plan.Context.
 func (c taskContext) Changed() { c.t.markDirty() }
 
-// PartitionOf implements plan.PartitionContext.
+// PartitionOf implements plan.Context.
 func (c taskContext) PartitionOf(operator string, key []byte) (int32, bool) {
 	for i, s := range c.t.cfg.Sub.Sinks {
 		if s.Operator == operator {
@@ -186,13 +186,13 @@ func (c taskContext) PartitionOf(operator string, key []byte) (int32, bool) {
 	return 0, false
 }
 
-// TaskOf implements plan.PartitionContext.
+// TaskOf implements plan.Context.
 func (c taskContext) TaskOf(key []byte) int32 { return c.t.cfg.PartitionOf(key, c.Tasks()) }
 
-// IsShared implements plan.PartitionContext. A sub-topology with [plan.Routing.SharesInput] has only one source.
+// IsShared implements plan.Context. A sub-topology with [plan.Routing.SharesInput] has only one source.
 func (c taskContext) IsShared(offset int64) bool { return c.t.sources[0].isShared(offset) }
 
-// Rewound implements plan.PartitionContext.
+// Rewound implements plan.Context.
 func (c taskContext) Rewound() int64 {
 	if isReadingSavepoint := c.t.time.streamTime < c.t.committed.SavedAt; isReadingSavepoint {
 		return 0

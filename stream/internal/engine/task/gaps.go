@@ -136,7 +136,7 @@ type gaps struct {
 	mayOweRecords bool
 }
 
-// Began implements plan.DeployedContext.
+// Began implements plan.Context.
 func (c taskContext) Began(store string) (time int64, found bool) {
 	time, found = c.t.gaps.until[store]
 	if d := c.t.cfg.Deployment; !found && d != nil {
@@ -201,7 +201,7 @@ func (s *sink) announceGap(source int, until int64) error {
 	return nil
 }
 
-// NoteTime implements plan.DeployedContext.
+// NoteTime implements plan.Context.
 func (c taskContext) NoteTime(time int64) {
 	s := c.t.running
 	if s != nil && !s.spec.Internal && !s.inherits() && time > s.lastStamped.Time {

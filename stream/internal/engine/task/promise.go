@@ -49,16 +49,16 @@ func (t *Task) promises() (all checkpoint.Promises) {
 
 // heldDue returns the value for [checkpoint.HeldResults], or 0.
 func (t *Task) heldDue() int64 {
-	if holder, ok := t.processor.(plan.Holder); ok && t.cfg.Deployment.AwaitsInput() {
-		return holder.Due()
+	if t.processor != nil && t.cfg.Deployment.AwaitsInput() {
+		return t.processor.Due()
 	}
 	return 0
 }
 
 // clockDue returns the wall time of the earliest timer on the clock for which downstream tasks may have to wait, or 0.
 func (t *Task) clockDue() int64 {
-	if holder, ok := t.processor.(plan.Holder); ok && t.repartitionsUpdates() {
-		return holder.ClockDue()
+	if t.processor != nil && t.repartitionsUpdates() {
+		return t.processor.ClockDue()
 	}
 	return 0
 }
@@ -110,17 +110,16 @@ func (t *Task) owesWatermarks() bool {
 
 // closedWindows returns how far the operators have closed their windows.
 func (t *Task) closedWindows() (closed checkpoint.ClosedWindows) {
-	clocked, ok := t.processor.(plan.Clocked)
-	if !ok {
+	if t.processor == nil {
 		return t.committed.Closed
 	}
-	clocked.Closed(t.committed.Closed.Of, func(store string, end int64) {
+	t.processor.Closed(t.committed.Closed.Of, func(store string, end int64) {
 		closed = append(closed, checkpoint.ClosedWindow{Store: checkpoint.SumOf(store), End: end})
 	})
 	return closed
 }
 
-// ExpiredUntil implements plan.DeployedContext.
+// ExpiredUntil implements plan.Context.
 func (c taskContext) ExpiredUntil(store string) int64 { return c.t.committed.Closed.Of(store) }
 
 // owesClosedWindows reports whether the task has to commit just to record that empty windows have closed. Only

@@ -128,7 +128,7 @@ func (t *Task) followCut() {
 		}
 		for _, spec := range t.cfg.Sub.Stores {
 			if bounds := cut.Bounds[spec.Name]; int(partition) < len(bounds) {
-				t.processor.(plan.Clocked).Bound(spec.Name, bounds[partition])
+				t.processor.Bound(spec.Name, bounds[partition])
 			}
 		}
 		t.punctuateSoon()

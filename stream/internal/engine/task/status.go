@@ -19,16 +19,13 @@ func (t *Task) Emitted() uint64 { return t.emitted }
 // Watermark returns a source's watermark in milliseconds since the epoch, or -1.
 func (t *Task) Watermark(source int) int64 { return t.sources[source].input.watermark(noHorizon).Time }
 
-// Observable returns the operators, or nil if they can't be observed. Rewind replaces them.
-func (t *Task) Observable() plan.Observable {
-	operators, _ := t.processor.(plan.Observable)
-	return operators
-}
+// Processor returns the operators, or nil if the task hasn't started them. Rewind replaces them.
+func (t *Task) Processor() plan.Processor { return t.processor }
 
 // Caches calls tell for each of the operators' caches.
 func (t *Task) Caches(tell func(plan.CacheFigures)) {
-	if c, ok := t.processor.(plan.Cached); ok {
-		c.Caches(tell)
+	if t.processor != nil {
+		t.processor.Caches(tell)
 	}
 }
 
@@ -44,11 +41,10 @@ func (t *Task) Streaks() (streaks []plan.Streak) {
 
 // Watermarks calls tell with each operator's watermark.
 func (t *Task) Watermarks(tell func(plan.OperatorWatermark)) {
-	operators := t.Observable()
-	if operators == nil {
+	if t.processor == nil {
 		return
 	}
-	operators.Watermarks(func(w plan.OperatorWatermark) {
+	t.processor.Watermarks(func(w plan.OperatorWatermark) {
 		// Don't report a missing watermark unless the partition will eventually be marked idle. The console shows the minimum
 		// over all tasks, so one empty partition would hide the other tasks' times forever.
 		skipsIdle := w.Needed && t.snapshots.needed

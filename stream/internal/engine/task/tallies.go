@@ -59,7 +59,7 @@ func (t *Task) tallyDrop(operator string, reason plan.DropReason, cause error) {
 func (t *Task) flushTallies() {
 	for i := range t.tallies {
 		c := &t.tallies[i]
-		total := t.processor.(plan.Counter).Count(c.expectation)
+		total := t.processor.Count(c.expectation)
 		c.flushed = c.flushed.With(c.expectation, t.cfg.WallTime(), total.Minus(c.reported).Plus(c.dropped))
 		c.reported = total
 		c.dropped = plan.Count{}

@@ -19,6 +19,8 @@ import (
 
 // script is a processor that writes down what it is asked to do.
 type script struct {
+	plan.Processor // supplies the methods that the tests never reach
+
 	ctx    plan.Context
 	lines  []string
 	fail   string // value at which Process fails
@@ -48,14 +50,18 @@ func (s *script) Process(source int, records []plan.Record) (int, error) {
 	s.lines = append(s.lines, fmt.Sprintf("%d:%s", source, strings.Join(values, ",")))
 	return len(records), nil
 }
-func (s *script) EventTime(_ int, r *plan.Record) (int64, bool) { return r.Timestamp, true }
-func (s *script) Watermark(int) plan.Watermark                  { return plan.Watermark{} }
-func (s *script) SkipIdle(func(int) bool) bool                  { return false }
-func (s *script) EmitOpen() error                               { return nil }
-func (s *script) Pending() int                                  { return 0 }
-func (s *script) Punctuate() error                              { return nil }
-func (s *script) Flush() error                                  { s.lines = append(s.lines, "flush"); return nil }
-func (s *script) Close() error                                  { s.closed = true; return nil }
+func (s *script) EventTime(_ int, r *plan.Record) (int64, bool)  { return r.Timestamp, true }
+func (s *script) Watermark(int) plan.Watermark                   { return plan.Watermark{} }
+func (s *script) Holding() ([]string, error)                     { return nil, nil }
+func (s *script) Due() int64                                     { return 0 }
+func (s *script) ClockDue() int64                                { return 0 }
+func (s *script) Closed(func(string) int64, func(string, int64)) {}
+func (s *script) SkipIdle(func(int) bool) bool                   { return false }
+func (s *script) EmitOpen() error                                { return nil }
+func (s *script) Pending() int                                   { return 0 }
+func (s *script) Punctuate() error                               { return nil }
+func (s *script) Flush() error                                   { s.lines = append(s.lines, "flush"); return nil }
+func (s *script) Close() error                                   { s.closed = true; return nil }
 
 // topic is an output in memory.
 type topic struct {

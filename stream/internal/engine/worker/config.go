@@ -47,7 +47,7 @@ type Config struct {
 
 	// Replay is set if the tasks run over recorded input.
 	Replay bool
-	// Testing is set by package streamtest, see [plan.AgentContext].
+	// Testing is set by package streamtest, see [plan.Context].
 	Testing bool
 	// Pause sleeps for d in a background job. It returns false if ctx is canceled first.
 	Pause func(ctx context.Context, d time.Duration) bool

@@ -119,8 +119,8 @@ func (t *Task) restore() (worked bool, err error) {
 	if err := t.Operators.Start(t.worker.state >= Searching); err != nil {
 		return true, err
 	}
-	if locator, ok := t.Operators.Observable().(plan.Locator); ok {
-		t.locator.Store(locator)
+	if processor := t.Operators.Processor(); processor != nil {
+		t.locator.Store(processor)
 	}
 	t.run()
 	t.worker.log.Debug().Stringer("task", t.ID).Msg("the task is running")

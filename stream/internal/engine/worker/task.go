@@ -45,7 +45,7 @@ type Task struct {
 	Stores    []*changelog.Store
 	// Busy is the total time that the task has spent working.
 	Busy time.Duration
-	// locator holds the plan.Locator of the latest operators.
+	// locator holds the latest plan.Processor, for Locate.
 	locator atomic.Value
 
 	worker *Worker
@@ -434,7 +434,7 @@ func (t *Task) close(committed bool) {
 
 // Locate finds the running operator and its record in the worker's stack trace. It is safe for concurrent use.
 func (t *Task) Locate(stack string) plan.Location {
-	if locator, ok := t.locator.Load().(plan.Locator); ok {
+	if locator, ok := t.locator.Load().(plan.Processor); ok {
 		return locator.Locate(stack)
 	}
 	return plan.Location{}

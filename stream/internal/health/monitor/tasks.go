@@ -102,7 +102,7 @@ func (m *Monitor) Started(t *worker.Task) {
 }
 
 func (m *Monitor) Sample(t *worker.Task) {
-	operators := t.Operators.Observable()
+	operators := t.Operators.Processor()
 	r := m.Task(t.ID)
 	now := time.Now()
 	if operators == nil || r == nil {

@@ -44,7 +44,7 @@ type Result[R any] struct {
 type caller[K, V, R any] struct {
 	*backlog.Backlog[K, V]
 	spec Calls[K, V, R]
-	ctx  plan.CallContext
+	ctx  plan.Context
 	next *run.Outlet[K, R]
 	// partial is the slot of the latest batch that wasn't full, or nil. While that batch waits, no other partial batch starts.
 	// Otherwise a trickle of records would spend a rate limit on batches of one.
@@ -60,7 +60,7 @@ type caller[K, V, R any] struct {
 func (spec Calls[K, V, R]) Compile(i *run.Instance, n *graph.Node) any {
 	final := spec.Input
 	final.Policy.Attempts = 0 // the operator does its own retries, without restarting the task
-	c := &caller[K, V, R]{Backlog: backlog.New(i, n, final), spec: spec, ctx: i.Ctx.(plan.CallContext), next: run.Next[K, R](i, n)}
+	c := &caller[K, V, R]{Backlog: backlog.New(i, n, final), spec: spec, ctx: i.Ctx, next: run.Next[K, R](i, n)}
 	i.Register(c)
 	return run.Sink[K, V](c.process)
 }

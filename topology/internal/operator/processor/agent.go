@@ -28,7 +28,7 @@ func runAgent(c *Context, n *graph.Node, store string, start func() (plan.Agent,
 
 // Open implements [run.Stateful], as do Punctuate and Flush.
 func (a *agentRunner) Open() (err error) {
-	a.c.i.Ctx.(plan.CallContext).WakeAt(0)
+	a.c.i.Ctx.WakeAt(0)
 	a.agent, err = a.start()
 	return a.c.Fail(err)
 }

@@ -10,7 +10,7 @@ import (
 type EncodedStore struct {
 	Name string
 	// Start creates the agent of a task, or is nil. Its first argument is a *topology.ProcessorContext.
-	Start func(any, plan.AgentContext) (plan.Agent, error)
+	Start func(any, plan.Context) (plan.Agent, error)
 }
 
 // Agent returns the agent of a task, or nil if the processor does not declare the store.

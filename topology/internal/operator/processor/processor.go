@@ -160,7 +160,7 @@ func start[C any](i *run.Instance, n *graph.Node, spec *Parts[C], input *run.Any
 			t.Start(n, int64(j))
 		}
 		if s, ok := store.(*EncodedStore); ok && s.Start != nil {
-			table.(*encodedTable).runner = runAgent(p.c, n, s.Name, func() (plan.Agent, error) { return s.Start(p.context, i.Ctx.(plan.AgentContext)) })
+			table.(*encodedTable).runner = runAgent(p.c, n, s.Name, func() (plan.Agent, error) { return s.Start(p.context, i.Ctx) })
 		}
 		p.c.tables = append(p.c.tables, table)
 	}
@@ -305,7 +305,7 @@ func SendRecord[K, V any](c *Context, output any, name string, r *run.Record[K, 
 	if err != nil {
 		return fmt.Errorf("cannot forward a record to output %q: %w", name, err)
 	}
-	c.i.Time.Note(timestamp)
+	c.i.Ctx.NoteTime(timestamp)
 	rounded := *r
 	rounded.Time = run.At(timestamp)
 	return Send(c, output, name, &rounded)

@@ -76,7 +76,7 @@ func (x *expiry) Open() error {
 // currentCommit identifies the commit that is being prepared.
 func (x *expiry) currentCommit() int64 {
 	ctx := x.cache.I.Ctx
-	if deployed, ok := ctx.(plan.DeployedContext); ok && deployed.IsRebuild() {
+	if ctx.IsRebuild() {
 		if fingerprint, found := x.tableFingerprint(); found {
 			return fingerprint
 		}

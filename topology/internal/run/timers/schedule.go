@@ -48,7 +48,7 @@ func (s *Schedule) Start(owner *graph.Node, group int64) {
 func (s *Schedule) Arm(at int64) int64 {
 	if s.clock != nil {
 		at = max(at, min(s.clock.Now()+1, s.i.Ctx.WallTime()))
-		s.i.Ctx.(plan.CallContext).WakeAt(at)
+		s.i.Ctx.WakeAt(at)
 		return at
 	}
 	at = max(at, s.i.Stamp.Time)
