@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/backup"
 	"github.com/leatlog/leat/broker/internal/bucket"
 	"github.com/leatlog/leat/broker/internal/scheduling"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // BackupSettings configures the continuous backup of a cluster, a single broker or an embedded broker. Give all nodes
@@ -170,6 +171,6 @@ func (b *Broker) checkUnoccupied(ctx context.Context) error {
 	if occupied, _ := backup.Exists(b.backupTo.store(ctx)); !occupied { // the running cluster will report any error
 		return nil
 	}
-	return fmt.Errorf("%w: %s holds the backup of another cluster: add --restore %[2]s (restore.url) to restore that cluster, "+
-		"or give this new cluster another backup.url", ErrConfig, b.backupTo.url)
+	return fmt.Errorf("%w: %s holds the backup of another cluster: add --restore %s (restore.url) to restore that cluster, "+
+		"or give this new cluster another backup.url", ErrConfig, b.backupTo.url, printable.Arg(b.backupTo.url))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // RepairOptions are the options of [RepairLog]. The zero value repairs a partition that has no other replica.
@@ -68,7 +69,7 @@ func RepairLog(dir string, options RepairOptions, report io.Writer) error {
 	}
 	for _, t := range truncated {
 		if filepath.Base(t.Dir) == filepath.Base(dir) {
-			fmt.Fprintf(report, "truncated: the leader lacked records of this replica. To append them again, start the cluster and run `leat log repair %s`\n", t.Dir)
+			fmt.Fprintf(report, "truncated: the leader lacked records of this replica. To append them again, start the cluster and run `leat log repair %s`\n", printable.Arg(t.Dir))
 		}
 	}
 	switch {

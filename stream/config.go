@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
@@ -300,7 +301,7 @@ func (c *Config) completeOthers() error {
 		wrong.add("Compression is %q: use none, gzip, snappy, lz4 or zstd", c.Compression)
 	}
 	c.tuning().complete()
-	if strings.ContainsFunc(c.InstanceID, member.NotInName) || len(c.InstanceID) > 64 {
+	if !plan.ValidName(c.InstanceID) || len(c.InstanceID) > 64 {
 		wrong.add("InstanceID is %q: use at most 64 letters, digits, '.', '_' and '-'", c.InstanceID)
 	}
 	if len(c.Bootstrap) == 0 {

@@ -51,7 +51,8 @@ func RouteOf(added map[string][]byte) (topic string, partition int32, ok bool) {
 		topic, number, _ = strings.Cut(string(via), ":")
 	}
 	n, err := strconv.ParseUint(number, 10, 31)
-	return topic, int32(n), err == nil && added[HeaderRedrives] != nil && added[HeaderExpired] == nil
+	isValid := err == nil && CheckNames(topic) == nil
+	return topic, int32(n), isValid && added[HeaderRedrives] != nil && added[HeaderExpired] == nil
 }
 
 // WithRedrives appends a record's redrive count to its headers, unless the count is 0. The count then survives while
@@ -88,6 +89,15 @@ func SplitDeadLetter(headers []Header) (own []Header, added map[string][]byte) {
 		return headers[:i:i], added
 	}
 	return headers, nil
+}
+
+// AppOfLetter returns the app that a dead letter names, or "" if it names no legal ID. Whoever may write to the topic can
+// name any app.
+func AppOfLetter(headers []Header) string {
+	if _, added := SplitDeadLetter(headers); CheckNames(string(added[HeaderApp])) == nil {
+		return string(added[HeaderApp])
+	}
+	return ""
 }
 
 // RedriveTopic returns the topic from which an app reprocesses dead letters. source is the full name of the topic that

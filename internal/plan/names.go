@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -12,6 +13,18 @@ import (
 // and stores are parts of topic names.
 func ValidName(s string) bool {
 	return strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""
+}
+
+// CheckNames returns an error unless all names are valid, and short enough for a topic. Decoders call it for the names in
+// stored data, so that other code can print those names, even in shell commands, without escaping them.
+func CheckNames(names ...string) error {
+	const longestTopic = 249
+	for _, name := range names {
+		if !ValidName(name) || len(name) > longestTopic {
+			return fmt.Errorf("%.100q is not a legal name", name)
+		}
+	}
+	return nil
 }
 
 // OwnName returns a name that an app owns, such as "shop-totals-changelog" for the parts "totals" and "changelog".

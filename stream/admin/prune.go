@@ -98,7 +98,7 @@ func (p pruner) begin(ctx context.Context, basis *offline.Basis, topics []string
 	if basis.Unfinished.Kind == transition.Prune {
 		return basis.TakeOver(ctx)
 	}
-	work := plantopic.Work{Command: fmt.Sprintf("`leat app prune %s`", p.app.ID), Obsolete: topics}
+	work := plantopic.Work{Obsolete: topics}
 	return basis.Commit(ctx, offline.Change{Kind: transition.Prune, Manifest: basis.Record.Manifest, Work: work})
 }
 

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -46,7 +45,7 @@ func readCheckpoints(ctx context.Context, s *command.Session, app string, all bo
 }
 
 func printCheckpoint(w io.Writer, c checkpointJSON) {
-	fmt.Fprintf(w, "\ncheckpoint of %s-%d at offset %d\n", printable.String(c.Topic), c.Partition, c.Offset)
+	fmt.Fprintf(w, "\ncheckpoint of %s-%d at offset %d\n", c.Topic, c.Partition, c.Offset)
 	if c.Error != "" {
 		command.Row(w, "  error:", c.Error)
 	} else if len(c.Fields) == 0 {

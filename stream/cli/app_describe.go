@@ -118,6 +118,10 @@ func describeApps(ctx context.Context, s *command.Session, names []string) ([]*a
 	for i, name := range listed {
 		describing.Go(func() (err error) {
 			apps[i], err = describeApp(ctx, s, name, names)
+			if apps[i] != nil && err != nil { // one app's data must not hide the other apps
+				s.Warn("app %s could only be described in part: %v", name, err)
+				return nil
+			}
 			return err
 		})
 	}
@@ -364,10 +368,10 @@ func describeProcess(p apphealth.Process, health *stream.Health) processJSON {
 }
 
 func printApp(w io.Writer, app *appJSON) {
-	fmt.Fprintf(w, "app %s, %s, lag %s\n", printable.String(app.App), app.State, app.lagText())
+	fmt.Fprintf(w, "app %s, %s, lag %s\n", app.App, app.State, app.lagText())
 	fmt.Fprintf(w, "health: %s\n", app.Verdict)
 	if app.Unfinished != "" {
-		fmt.Fprintln(w, printable.String(app.Unfinished))
+		fmt.Fprintln(w, app.Unfinished)
 	}
 	if app.Deploy != nil {
 		fmt.Fprintf(w, "deploy: %s\n", app.Deploy)
@@ -385,7 +389,7 @@ func printApp(w io.Writer, app *appJSON) {
 	}
 	for _, p := range app.Problems {
 		fmt.Fprintf(w, "\n%s: %s\n", p.Severity, printable.String(p.Title))
-		textRows(w, "  detail:", p.Detail) // it can end with SQL, which the user must be able to copy
+		textRows(w, "  the app says:", p.Detail) // it can end with SQL, which the user must be able to copy
 		if p.Ending {
 			p.Next = "The cause has gone away. This problem will clear unless the cause returns."
 		}
@@ -407,10 +411,10 @@ func printApp(w io.Writer, app *appJSON) {
 		command.Row(w, s.Topic, s.Partitions, s.Lag, furthest)
 	}
 	if len(app.UnusedTopics) > 0 {
-		fmt.Fprintf(w, "\nunused topics (see `leat app prune %s --dry-run`):\n", printable.String(app.App))
+		fmt.Fprintf(w, "\nunused topics (see `leat app prune %s --dry-run`):\n", app.App)
 	}
 	for _, topic := range app.UnusedTopics {
-		fmt.Fprintf(w, "  %s\n", printable.String(topic))
+		fmt.Fprintf(w, "  %s\n", topic)
 	}
 	for _, p := range slices.Concat(app.Processes, app.Others) {
 		printProcess(w, &p)

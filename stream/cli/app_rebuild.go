@@ -44,9 +44,8 @@ func (a *appJSON) stateWithProgress() string {
 }
 
 func printRebuild(w io.Writer, app *appJSON, r rebuildJSON) {
-	name := printable.String(r.App)
 	if r.Processes == 0 {
-		fmt.Fprintf(w, "\na rebuild has stopped: deploy its program again to resume it, or run `leat app reset %s` to abandon it\n", name)
+		fmt.Fprintf(w, "\na rebuild has stopped: deploy its program again to resume it, or run `leat app reset %s` to abandon it\n", r.App)
 		return
 	}
 	progress := "stores: no process reports the progress"
@@ -61,7 +60,7 @@ func printRebuild(w io.Writer, app *appJSON, r rebuildJSON) {
 	if len(app.Processes) == 0 {
 		fmt.Fprintln(w, "  the previous version isn't running, so the output is paused until the rebuild ends")
 	}
-	fmt.Fprintf(w, "  `leat app describe %s` shows the rebuild's processes\n", name)
+	fmt.Fprintf(w, "  `leat app describe %s` shows the rebuild's processes\n", r.App)
 }
 
 func printFindings(w io.Writer, lines []string) {

@@ -59,7 +59,7 @@ func remedyForOwnTopic(app string, manifest *deploy.Manifest, topic string) stri
 	isDispensable := isOwn && (strings.HasSuffix(topic, "-redrive") || topic == plan.ManifestTopicName(app) || topic == plan.ProgressTopic(app))
 	feed, isFeed := plan.FeedName(app, strings.TrimSuffix(topic, plan.PositionSuffix))
 	if manifest != nil {
-		isOwn = slices.Contains(manifest.OwnTopics(), topic)
+		isOwn = isOwn && slices.Contains(manifest.OwnTopics(), topic)
 		isFeed = isFeed && slices.ContainsFunc(manifest.Topics, func(t deploy.ManifestTopic) bool { return t.Feed == feed })
 	}
 	switch {

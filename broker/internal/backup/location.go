@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/bucket"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // # Why an empty location is not a new backup
@@ -43,7 +44,7 @@ func (c *coordinator) beginFirst(image *metadata.Image, probe *prepareRequest) e
 	if !k.prepare(c.ask, c.cfg) {
 		return errStopped
 	}
-	begin := fmt.Sprintf("run `leat backup init %s --cluster=%s`", c.cfg.URL, image.ClusterID())
+	begin := fmt.Sprintf("run `leat backup init %s --cluster=%s`", printable.Arg(c.cfg.URL), image.ClusterID())
 	if k.hasReceipt() {
 		return fmt.Errorf("%w: this cluster has had a backup, but %s is empty. Mount it, put it back or correct backup.url, and it will continue. "+
 			"To begin a new backup there instead, %s", errVanished, c.cfg.URL, begin)

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -335,7 +336,7 @@ func (c *topicCopy) finish(ctx context.Context) error {
 	}
 	for _, name := range exceeded {
 		c.Warn("topic %s has %s=-1, because the original value could delete copied records at once. To apply it anyway, run `leat topic alter %[1]s --config %[2]s=%s`",
-			c.name, name, c.settings.original(name))
+			c.name, name, printable.Arg(c.settings.original(name)))
 	}
 	return nil
 }

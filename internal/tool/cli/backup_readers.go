@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
 )
 
@@ -94,7 +95,7 @@ func refuseReaders(obstacles map[string]error, accepted []string) error {
 	}
 	return fmt.Errorf("%s. Copy to another name, or add --from-start %s to let them read the whole copy. "+
 		"An app would then write its results a second time. Unless you run `leat app reset`, it would also count records twice",
-		strings.Join(reasons, "; "), strings.Join(slices.Concat(accepted, groups), ","))
+		strings.Join(reasons, "; "), printable.Arg(strings.Join(slices.Concat(accepted, groups), ",")))
 }
 
 // checkStopped returns an error if a reader is running, because it would begin to read the copy at once.
@@ -156,8 +157,8 @@ func (u *undeletion) release(ctx context.Context) error {
 
 // noteLetter takes note of a copied record's app, if the record is a dead letter.
 func (u *undeletion) noteLetter(r broker.BackupRecord) {
-	if _, about := plan.SplitDeadLetter(r.Headers); about[plan.HeaderApp] != nil && u.letterWriters != nil {
-		u.letterWriters[string(about[plan.HeaderApp])] = true
+	if app := plan.AppOfLetter(r.Headers); app != "" && u.letterWriters != nil {
+		u.letterWriters[app] = true
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // certDir is the directory in which `leat cert` keeps the certificate authority and the certificates it issues.
@@ -210,7 +211,7 @@ func (d *certDir) add(c *cobra.Command, r certs.Request, name string, properties
 	}
 	dir := filepath.Join(d.path, r.Name)
 	if _, err := os.Lstat(dir); err == nil {
-		return fmt.Errorf("%s exists: choose another name, or use `leat cert renew %s`", dir, r.Name)
+		return fmt.Errorf("%s exists: choose another name, or use `leat cert renew %s`", dir, printable.Arg(r.Name))
 	}
 	r.Valid = d.validity()
 	files, err := ca.Write(dir, r)

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -372,7 +373,7 @@ func abortInPartition(ctx context.Context, s *command.Session, a *hangingFlags) 
 	if owner != nil && !a.force {
 		return fmt.Errorf("the transaction does not hang: it belongs to transactional id %q, whose coordinator aborts it after %v; "+
 			"`leat txn abort %s` aborts it now in all partitions, and --force only in this one",
-			owner.TxnID, time.Duration(owner.TimeoutMillis)*time.Millisecond, owner.TxnID)
+			owner.TxnID, time.Duration(owner.TimeoutMillis)*time.Millisecond, printable.Arg(owner.TxnID))
 	}
 	if err := endTransaction(ctx, s, p, false); err != nil {
 		return err

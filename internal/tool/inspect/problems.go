@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/health"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // Problem is something that is wrong with a cluster, and what to do about it.
@@ -136,7 +137,7 @@ func (c *Cluster) truncationProblems(b *Broker) []Problem {
 	if i := slices.IndexFunc(b.truncated, restorable); i >= 0 {
 		dir = b.truncated[i].Dir
 	}
-	p.Action = fmt.Sprintf("On that broker, run `leat log repair %s` to append them again.", dir)
+	p.Action = fmt.Sprintf("On that broker, run `leat log repair %s` to append them again.", printable.Arg(dir))
 	return []Problem{p}
 }
 

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"path"
+
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // Check for these errors with errors.Is.
@@ -53,7 +55,7 @@ func (e *DamageError) Error() string {
 		dir = path.Dir(dir)
 	}
 	return fmt.Sprintf("storage: damaged: %s at byte %d, offset %d: %v: if no other replica has the partition, stop the broker and run `leat log repair %s`",
-		e.File, e.Position, e.Offset, e.Err, dir)
+		e.File, e.Position, e.Offset, e.Err, printable.Arg(dir))
 }
 
 func (e *DamageError) Unwrap() []error { return []error{ErrDamaged, e.Err} }

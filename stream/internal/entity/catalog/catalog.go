@@ -97,7 +97,8 @@ func Read(ctx context.Context, c *client.Client, entity string) (Entry, error) {
 func read(ctx context.Context, c *client.Client, entity string, each func(Entry)) (last Entry, err error) {
 	_, err = c.ReadToEnd(ctx, client.Partition{Topic: entityinfo.Catalog.Of(entity)}, 0, func(r *plan.Record) error {
 		var e Entry
-		if json.Unmarshal(r.Value, &e) == nil && e.Number > last.Number {
+		isValid := json.Unmarshal(r.Value, &e) == nil && plan.ValidName(e.App)
+		if isValid && e.Number > last.Number {
 			if e.Program == nil {
 				e.Program = last.Program
 			}

@@ -37,7 +37,7 @@ type Assessment struct {
 	// or unknown. It is resetting, rescaling or half-restored while that operation is incomplete.
 	State   string  `json:"state"`
 	Verdict Verdict `json:"health"`
-	// Unfinished describes a committed operation that has work left, and says how to finish it. Its text is untrusted.
+	// Unfinished describes a committed operation that has work left, and says how to finish it.
 	Unfinished string `json:"unfinished,omitempty"`
 	// Problems is sorted by severity. If no problems were found, it is empty after a complete check and nil after an
 	// incomplete one.

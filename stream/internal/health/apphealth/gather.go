@@ -146,7 +146,7 @@ func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool)
 	}
 	record, err := plantopic.NewLog(g.Client, f.App).Read(ctx)
 	if err == nil {
-		f.Unfinished, err = plantopic.UnfinishedOf(record)
+		f.Unfinished, err = plantopic.UnfinishedOf(f.App, record)
 	}
 	if err == nil && everything {
 		f.Manifest, err = plantopic.ManifestOf(record)

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,6 +24,9 @@ const ManifestFormat = 3
 
 // ErrManifest means that a manifest is malformed, or has an unsupported format version.
 var ErrManifest = errors.New("plan: this program cannot read the manifest")
+
+// ErrMalformed is the [ErrManifest] for data that this release can't have written.
+var ErrMalformed = fmt.Errorf("%w", ErrManifest)
 
 // ErrOldManifest is the [ErrManifest] of an app that was last run by Leat 0.1. The app's first start with 0.2 converts it.
 var ErrOldManifest = fmt.Errorf("%w, because Leat 0.1 wrote it: run the app with Leat 0.2 first", ErrManifest)
@@ -486,7 +490,7 @@ func (m *Manifest) Encode() ([]byte, error) {
 func DecodeManifest(data []byte) (*Manifest, error) {
 	m := &Manifest{}
 	if err := json.Unmarshal(data, m); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrManifest, err)
+		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	if m.Format == 2 {
 		return nil, ErrOldManifest
@@ -495,19 +499,19 @@ func DecodeManifest(data []byte) (*Manifest, error) {
 		return nil, fmt.Errorf("%w: it has format %d, but this program knows format %d: use the version of Leat that wrote it", ErrManifest, m.Format, ManifestFormat)
 	}
 	if m.App == "" {
-		return nil, fmt.Errorf("%w: it has no app id", ErrManifest)
+		return nil, fmt.Errorf("%w: it has no app id", ErrMalformed)
 	}
 	return m, nil
 }
 
-// UnmarshalJSON derives the fields that aren't stored. Unlike [DecodeManifest], it also runs if the manifest is part of
-// another document, such as a savepoint's index.
+// UnmarshalJSON validates the manifest, and derives the fields that aren't stored. Unlike [DecodeManifest], it also runs if
+// the manifest is part of another document, such as a savepoint's index.
 func (m *Manifest) UnmarshalJSON(data []byte) error {
 	type withoutMethods Manifest
 	if err := json.Unmarshal(data, (*withoutMethods)(m)); err != nil {
 		return err
 	}
-	if err := m.convertLedger(data); err != nil {
+	if err := cmp.Or(m.validate(), m.convertLedger(data)); err != nil {
 		return err
 	}
 	draft{&m.Description}.linkOperators()
@@ -517,6 +521,31 @@ func (m *Manifest) UnmarshalJSON(data []byte) error {
 		}
 	}
 	return nil
+}
+
+// maxParts limits a manifest's operators, its stores and its topics. Commands examine the manifests of all apps, and many
+// methods take quadratic time.
+const maxParts = 10_000
+
+// validate returns an error if no program could have written the manifest. It leaves out the operators' names, because a
+// stateless operator may have any name.
+func (m *Manifest) validate() error {
+	stores := slices.Concat(m.Stores, m.RetiredStores)
+	topics := slices.Concat(m.Topics, m.Repartitions, m.RetiredRepartitions)
+	if max(len(m.Operators), len(stores), len(topics)) > maxParts {
+		return fmt.Errorf("it has more than %d operators, stores or topics", maxParts)
+	}
+	names := slices.Concat([]string{m.App}, m.Globals, m.Redrives)
+	for _, s := range stores {
+		names = append(append(names, s.Name, s.Changelog), s.Sources...)
+	}
+	for _, t := range topics {
+		names = append(names, t.Topic, t.Feed)
+	}
+	for _, e := range m.Entities {
+		names = append(names, e.Name)
+	}
+	return plan.CheckNames(names...)
 }
 
 // linkOperators gives each operator the name and the windows of its store.

@@ -72,8 +72,21 @@ type Repeats struct {
 	PassedOn []string
 }
 
-// RepeatsFrom follows an input's repeated records through the program.
-func (d *Description) RepeatsFrom(topic string) (r Repeats) {
+// FollowRepeats returns a function that follows an input's repeated records through the program. That function leaves out
+// what it has reported for earlier inputs. So all calls together take linear time, even if another app has written its
+// plan to slow them down.
+func (d *Description) FollowRepeats() func(topic string) Repeats {
+	sources, receivers := map[string][]*ManifestOperator{}, map[string][]*ManifestOperator{}
+	for i := range d.Operators {
+		o := &d.Operators[i]
+		if o.Role == prop.Source {
+			sources[o.Topic] = append(sources[o.Topic], o)
+		}
+		for _, sender := range o.senders() {
+			receivers[sender] = append(receivers[sender], o)
+		}
+	}
+	var r Repeats
 	// asRows is set while the records are a table's updates, each of which replaces the key's previous one.
 	type visit struct {
 		operator *ManifestOperator
@@ -99,14 +112,17 @@ func (d *Description) RepeatsFrom(topic string) (r Repeats) {
 			r.Counters = append(r.Counters, fmt.Sprintf("operator %q", o.Name))
 			return
 		}
-		for _, next := range d.receivers(o.Name) {
+		for _, next := range receivers[o.Name] {
 			follow(next, asRows)
 		}
 	}
-	for _, o := range d.sourcesOf(topic) {
-		follow(o, false)
+	return func(topic string) Repeats {
+		r = Repeats{}
+		for _, o := range sources[topic] {
+			follow(o, false)
+		}
+		return r
 	}
-	return r
 }
 
 // accumulates reports whether each of a stream's records adds to an operator's state or to its target.

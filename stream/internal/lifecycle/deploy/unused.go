@@ -14,7 +14,8 @@ func (m *Manifest) UnusedTopics() []string {
 
 // isPermanent reports whether a topic belongs to a Permanent store of this program or an earlier one.
 func (m *Manifest) isPermanent(topic string) bool {
-	return slices.ContainsFunc(slices.Concat(m.Stores, m.RetiredStores), func(s ManifestStore) bool { return s.Permanent && s.Changelog == topic })
+	hasTopic := func(s ManifestStore) bool { return s.Permanent && s.Changelog == topic }
+	return slices.ContainsFunc(m.Stores, hasTopic) || slices.ContainsFunc(m.RetiredStores, hasTopic)
 }
 
 // Uses reports whether the program reads or writes a topic.

@@ -2,11 +2,12 @@
 // from repeating calls.
 //
 // It reads the manifests of the cluster's apps, and follows the repeated results from app to app until an operator
-// accumulates them; see [deploy.Description.RepeatsFrom]. It can't see other Kafka consumers, or apps whose plan topics the
+// accumulates them; see [deploy.Description.FollowRepeats]. It can't see other Kafka consumers, or apps whose plan topics the
 // client may not describe.
 package downstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/walk"
+	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
@@ -69,7 +71,7 @@ func (r Rewrite) Check(ctx context.Context, c *client.Client, remedy string) (wa
 			warnings = append(warnings, what+", which you have accepted")
 		} else {
 			refusals = append(refusals, fmt.Errorf("%s: to avoid that, deploy the program that you want instead, because a deploy repeats no calls; "+
-				"to go ahead anyway, add --accept-duplicates-in %s (Config.AcceptDuplicatesIn)", what, name))
+				"to go ahead anyway, add --accept-duplicates-in %s (Config.AcceptDuplicatesIn)", what, printable.Arg(name)))
 		}
 	}
 	for _, f := range found {
@@ -130,27 +132,31 @@ type app struct {
 
 // reachedTopics returns the given topics, and those to which some apps pass their records on.
 func reachedTopics(first []string, apps []*app) []string {
+	var followers []func(string) deploy.Repeats
+	for _, a := range apps {
+		followers = append(followers, a.followRepeats())
+	}
 	return walk.From(first, func(topic string) (outputs []string) {
-		for _, a := range apps {
-			if a.manifest != nil {
-				outputs = append(outputs, a.manifest.RepeatsFrom(topic).PassedOn...)
-			}
+		for _, follow := range followers {
+			outputs = append(outputs, follow(topic).PassedOn...)
 		}
 		return outputs
 	})
 }
 
+func (a *app) followRepeats() func(topic string) deploy.Repeats {
+	return cmp.Or(a.manifest, &deploy.Manifest{}).FollowRepeats()
+}
+
 // harmFrom describes what repeated records in some topics would do to the app, or returns "".
 func (a *app) harmFrom(topics []string) string {
 	var harms []string
+	follow := a.followRepeats()
 	for _, topic := range topics {
 		if slices.Contains(a.rereads, topic) {
 			harms = append(harms, fmt.Sprintf("topic %s would receive results again, and app %q, which was reset, would compute its state from both copies", topic, a.id))
 		}
-		if a.manifest == nil {
-			continue
-		}
-		if counters := a.manifest.RepeatsFrom(topic).Counters; len(counters) > 0 {
+		if counters := follow(topic).Counters; len(counters) > 0 {
 			harms = append(harms, fmt.Sprintf("topic %s would receive results again, and app %q would count them twice in %s", topic, a.id, strings.Join(counters, " and ")))
 		}
 	}

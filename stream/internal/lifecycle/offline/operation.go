@@ -34,7 +34,7 @@ type Operation struct {
 }
 
 func (a App) operation(f *transition.Finishing) (*Operation, error) {
-	unfinished, err := plantopic.UnfinishedOf(f.Record())
+	unfinished, err := plantopic.UnfinishedOf(a.ID, f.Record())
 	return &Operation{Finishing: f, Unfinished: unfinished, app: a}, err
 }
 

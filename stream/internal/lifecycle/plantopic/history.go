@@ -55,7 +55,7 @@ func ReadHistory(ctx context.Context, c *client.Client, app string) (h History, 
 	if err != nil {
 		return h, err
 	}
-	h.Unfinished, err = UnfinishedOf(h.Record)
+	h.Unfinished, err = UnfinishedOf(app, h.Record)
 	if err != nil {
 		return h, err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -88,14 +89,33 @@ func (l *Log) Read(ctx context.Context) (r transition.Record, err error) {
 	}
 	if l.seen.value != nil {
 		if err := json.Unmarshal(l.seen.value, &r); err != nil {
-			return r, fmt.Errorf("%w: the record %q in topic %s is invalid: %w", deploy.ErrManifest, l.seen.key, plan.ManifestTopicName(l.app), err)
+			return r, invalidRecord(fmt.Errorf("the record %.200q is invalid: %w", l.seen.key, err))
 		}
+	}
+	// Much code takes the app's ID from its manifest, and would act on the other app. Other faults are left to decodeManifest.
+	var named struct{ App string }
+	if json.Unmarshal(r.Manifest, &named) == nil && named.App != "" && named.App != l.app {
+		return transition.Record{}, invalidRecord(fmt.Errorf("it belongs to app %.100q", named.App))
 	}
 	if r.Generation == 0 && l.seen.hasOldRecord { // otherwise the app would look as if it had never run
 		return r, deploy.ErrOldManifest
 	}
 	r.Revision = l.seen.revision
 	return r, nil
+}
+
+// invalidRecord returns the [deploy.ErrManifest] for stored data that this release can't have written.
+func invalidRecord(cause error) error {
+	return withWayOut(fmt.Errorf("%w: %w", deploy.ErrMalformed, cause))
+}
+
+// withWayOut adds the remedy to a [deploy.ErrMalformed].
+func withWayOut(err error) error {
+	if !errors.Is(err, deploy.ErrMalformed) {
+		return err
+	}
+	return fmt.Errorf("%w: check who writes to the topic APP-plan; unless it was a newer Leat, "+
+		"you can discard the plan with `leat topic delete APP-plan`, and start over with `leat app reset APP`", err)
 }
 
 // Swap implements [transition.Log]. The plan topic must exist.
@@ -130,7 +150,8 @@ func (l *Log) Swap(ctx context.Context, next transition.Record) error {
 }
 
 // catchUp reads until the topic's end stands still. A single pass could miss the current record, if that were replaced and
-// compacted away during the pass.
+// compacted away during the pass. But an app that writes all the time must not hang the commands that read its plan, so
+// catchUp stops after maxPasses. The current record would have to be compacted away during each of them.
 func (l *Log) catchUp(ctx context.Context) error {
 	p := client.Partition{Topic: plan.ManifestTopicName(l.app)}
 	topics, err := l.client.Topics(ctx, p.Topic)
@@ -138,7 +159,8 @@ func (l *Log) catchUp(ctx context.Context) error {
 	if err != nil || topic == nil || len(topic.Partitions) != 1 { // a plan topic has one partition; don't read an unrelated topic
 		return err
 	}
-	for {
+	const maxPasses = 20
+	for range maxPasses {
 		end, err := l.client.ListOffset(ctx, p, client.LatestOffset)
 		if err != nil {
 			return err
@@ -162,6 +184,7 @@ func (l *Log) catchUp(ctx context.Context) error {
 		}
 		l.seen.next = end
 	}
+	return nil
 }
 
 func (c *logContents) add(app string, r *plan.Record) {

@@ -50,13 +50,29 @@ func readIfPresent(ctx context.Context, c *client.Client, app string, each func(
 // readNotes returns the last value of each key with a prefix, by the rest of the key. A tombstone's value is "".
 func readNotes(ctx context.Context, c *client.Client, app, prefix string) (map[string]string, error) {
 	notes := map[string]string{}
-	_, err := readIfPresent(ctx, c, app, func(r *plan.Record) error {
-		if name, hasPrefix := strings.CutPrefix(string(r.Key), prefix); hasPrefix {
-			notes[name] = string(r.Value)
+	_, err := readIfPresent(ctx, c, app, collectNotes(prefix, notes))
+	return notes, err
+}
+
+// collectNotes returns a callback that fills notes as described at [readNotes]. It bounds their memory.
+func collectNotes(prefix string, notes map[string]string) func(*plan.Record) error {
+	const maxNotes, maxBytes = 100_000, 16 << 20
+	size := 0
+	return func(r *plan.Record) error {
+		name, hasPrefix := strings.CutPrefix(string(r.Key), prefix)
+		if !hasPrefix {
+			return nil
+		}
+		if _, isKnown := notes[name]; !isKnown {
+			size += len(r.Key)
+		}
+		size += len(r.Value) - len(notes[name])
+		notes[name] = string(r.Value)
+		if len(notes) > maxNotes || size > maxBytes {
+			return invalidRecord(errors.New("its plan topic has too many notes"))
 		}
 		return nil
-	})
-	return notes, err
+	}
 }
 
 // Note is a record in a plan topic. A tombstone has no Value.
@@ -158,9 +174,10 @@ func decodeManifest(r transition.Record) (*deploy.Manifest, error) {
 	// The console runs this code inside a broker, on plans that any client can write, so its memory must be bounded.
 	const maxCommas = 1 << 17
 	if bytes.Count(r.Manifest, []byte(",")) > maxCommas {
-		return nil, fmt.Errorf("%w: it has more than %d elements: check who writes to the app's plan topic", deploy.ErrManifest, maxCommas)
+		return nil, invalidRecord(fmt.Errorf("it has more than %d elements", maxCommas))
 	}
-	return deploy.DecodeManifest(r.Manifest)
+	m, err := deploy.DecodeManifest(r.Manifest)
+	return m, withWayOut(err)
 }
 
 // ErrNoApp means that the cluster holds no data for an app. Users know it as stream.ErrNoApp.
@@ -169,6 +186,9 @@ var ErrNoApp = errors.New("stream: there is no such app")
 // IsApp reports whether a consumer group belongs to a stream app, running or not. Such a group's committed offsets
 // must match the app's state, so no other program may move them.
 func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
+	if !plan.ValidName(group) { // no app has such an ID, and callers print IDs in shell commands
+		return false, nil
+	}
 	committed, err := c.CommittedSoFar(ctx, group, nil)
 	if err != nil || HasCheckpoint(committed) {
 		return err == nil, err
@@ -179,9 +199,6 @@ func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 	}
 	if err == nil && strings.HasPrefix(described.Protocol, assign.ProtocolPrefix) {
 		return true, nil
-	}
-	if !plan.ValidName(group) {
-		return false, nil // no app has such an id
 	}
 	var manifest *deploy.Manifest
 	r, err := NewLog(c, group).Read(ctx)

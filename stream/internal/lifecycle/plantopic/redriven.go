@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -20,12 +19,8 @@ func ReadRedriven(ctx context.Context, c *client.Client, app string) (map[string
 		return nil, err
 	}
 	notes := map[string]string{}
-	err := c.ReadCommitted(ctx, client.Partition{Topic: plan.ManifestTopicName(app)}, 0, client.LatestOffset, func(r *plan.Record) error {
-		if topic, ok := strings.CutPrefix(string(r.Key), RedrivenKey(app, "")); ok {
-			notes[topic] = string(r.Value)
-		}
-		return nil
-	})
+	planTopic := client.Partition{Topic: plan.ManifestTopicName(app)}
+	err := c.ReadCommitted(ctx, planTopic, 0, client.LatestOffset, collectNotes(RedrivenKey(app, ""), notes))
 	return notes, err
 }
 

@@ -1,13 +1,16 @@
 package plantopic
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -15,8 +18,8 @@ import (
 // Work is the format of [transition.Operation.Work]. Only Detail depends on the kind of operation, so any command can
 // report another's unfinished work, or clean up after it.
 type Work struct {
-	// Command finishes the operation, or undoes a move. It is a phrase that can follow "run".
-	Command string `json:"command"`
+	// Dir is the savepoint's directory in a restore or a move. It is only shown to the user, see [Unfinished.Command].
+	Dir string `json:"dir,omitempty"`
 	// Unfenced is set if the app has to do without transactions.
 	Unfenced bool `json:"unfenced,omitempty"`
 	// Obsolete lists the internal topics to delete.
@@ -30,18 +33,52 @@ type Work struct {
 type Unfinished struct {
 	Kind transition.Kind
 	Work
+	app string
 }
 
-// UnfinishedOf returns a record's unfinished operation.
-func UnfinishedOf(r transition.Record) (u Unfinished, err error) {
+// leavingWork lists the kinds of operations that can be unfinished.
+var leavingWork = []transition.Kind{transition.Reset, transition.Restore, transition.Rescale, transition.Prune, transition.Move}
+
+// UnfinishedOf returns the unfinished operation in an app's record.
+func UnfinishedOf(app string, r transition.Record) (Unfinished, error) {
 	if r.Operation.Phase != transition.Finish {
-		return u, nil
+		return Unfinished{}, nil
 	}
-	u.Kind = r.Operation.Kind
-	if err := json.Unmarshal(r.Operation.Work, &u.Work); err != nil {
-		return u, fmt.Errorf("%w: the work of its unfinished operation is invalid: %w", deploy.ErrManifest, err)
+	var stored struct {
+		Work
+		Command string // Leat 0.2 stored the whole advice instead of Dir
 	}
-	return u, nil
+	err := json.Unmarshal(r.Operation.Work, &stored)
+	err = cmp.Or(err, plan.CheckNames(slices.Concat(stored.Obsolete, stored.Filled)...))
+	if !slices.Contains(leavingWork, r.Operation.Kind) {
+		err = fmt.Errorf("its kind is %.50q", r.Operation.Kind)
+	}
+	if err != nil {
+		return Unfinished{}, invalidRecord(fmt.Errorf("its unfinished operation is invalid: %w", err))
+	}
+	if dir, isRestore := strings.CutPrefix(stored.Command, "`leat app restore "); isRestore {
+		stored.Dir = strings.TrimSuffix(dir, "`")
+	}
+	return Unfinished{Kind: r.Operation.Kind, Work: stored.Work, app: app}, nil
+}
+
+// Command returns what finishes the operation, or undoes a move, as a phrase that can follow "run". An administrator will
+// copy it, so it is built here and never taken from the plan topic.
+func (u Unfinished) Command() string {
+	switch u.Kind {
+	case transition.Restore, transition.Move:
+		if u.Dir == "" || strings.HasPrefix(u.Dir, "-") {
+			u.Dir = "DIR"
+		}
+		return fmt.Sprintf("`leat app restore %s`", printable.Arg(u.Dir))
+	case transition.Rescale:
+		var detail struct{ To int32 }
+		if err := u.DecodeDetail(&detail); err != nil {
+			return "the program with --rescale"
+		}
+		return fmt.Sprintf("the program with --rescale %d", detail.To)
+	}
+	return fmt.Sprintf("`leat app %s %s`", u.Kind, u.app)
 }
 
 // DecodeDetail decodes u.Detail.
@@ -60,18 +97,15 @@ func (u Unfinished) Refusal() *report.HistoryError {
 	if u.Kind == transition.Move {
 		return &report.HistoryError{
 			What: "the app has moved to another cluster, and would write its results a second time here",
-			Do:   "run it on that cluster, or stop it there and undo the move with " + u.Command + "; if the save was interrupted, repeat it first",
+			Do:   "run it on that cluster, or stop it there and undo the move with " + u.Command() + "; if the save was interrupted, repeat it first",
 		}
 	}
-	do := fmt.Sprintf("unless it is still running, run %s again", u.Command)
+	do := fmt.Sprintf("unless it is still running, run %s again", u.Command())
 	if u.Kind == transition.Restore {
 		do += "; if the savepoint is gone, restore another one or start over with `leat app reset`"
 	}
 	return &report.HistoryError{What: fmt.Sprintf("a %s of the app is not complete", u.Kind), Do: do}
 }
-
-// RestoreCommand returns the [Work.Command] that restores the savepoint in dir.
-func RestoreCommand(dir string) string { return "`leat app restore " + dir + "`" }
 
 // HeartbeatKey returns the key under which an operation's owner writes tombstones, to show that it is still working.
 func HeartbeatKey(app string) string { return lifecyclePrefix(app) + "heartbeat" }

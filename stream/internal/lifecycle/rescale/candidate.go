@@ -258,7 +258,7 @@ func (c *Candidate) Verify(ctx context.Context) (outcome transition.Outcome, err
 	if err != nil {
 		return outcome, err
 	}
-	outcome.Work, err = offline.EncodeWork(r.remaining(), work{To: r.work.To, Sources: r.work.Sources})
+	outcome.Work, err = offline.EncodeWork(plantopic.Work{}, work{To: r.work.To, Sources: r.work.Sources})
 	return outcome, err
 }
 

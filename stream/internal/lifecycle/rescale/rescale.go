@@ -343,11 +343,6 @@ func (r *rescale) commitOffsets(ctx context.Context) error {
 	return r.out.CommitOffsets(ctx, r.App, offsets)
 }
 
-// remaining describes the work that is left after the commit, except for its details.
-func (r *rescale) remaining() plantopic.Work {
-	return plantopic.Work{Command: fmt.Sprintf("the program with --rescale %d", r.work.To)}
-}
-
 // commit commits the work, along with a manifest that has the new partition counts.
 func (r *rescale) commit(ctx context.Context, basis *offline.Basis) (*offline.Operation, error) {
 	split := r.topics()
@@ -356,7 +351,7 @@ func (r *rescale) commit(ctx context.Context, basis *offline.Basis) (*offline.Op
 	if err != nil {
 		return nil, err
 	}
-	remaining := r.remaining()
+	var remaining plantopic.Work
 	for _, s := range m.Stores {
 		if s.Permanent && slices.Contains(split, s.Changelog) {
 			remaining.Filled = append(remaining.Filled, s.Changelog)

@@ -60,7 +60,7 @@ func (r *reset) emptiedStores(topic string) (names []string) {
 func (r *reset) checkRisks(ctx context.Context, committed plantopic.Offsets) error {
 	if u := r.basis.Unfinished; len(u.Filled) > 0 && !r.cfg.AcceptLostRecords {
 		return fmt.Errorf("an unfinished %s may have written only a part of the topics %s, which a reset keeps: run %s again; or, %s",
-			u.Kind, strings.Join(u.Filled, ", "), u.Command, remedy(false, committed))
+			u.Kind, strings.Join(u.Filled, ", "), u.Command(), remedy(false, committed))
 	}
 	if r.manifest == nil || r.cfg.AcceptLostRecords {
 		return nil

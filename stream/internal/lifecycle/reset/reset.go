@@ -383,7 +383,7 @@ func (r *reset) run(ctx context.Context) error {
 	}
 	change := offline.Change{
 		Kind: transition.Reset, Origin: offline.NewOrigin(r.basis.Delivered()), Detail: rewind,
-		Work: plantopic.Work{Command: fmt.Sprintf("`leat app reset %s`", r.cfg.App), Obsolete: r.report.Deleted},
+		Work: plantopic.Work{Obsolete: r.report.Deleted},
 	}
 	if r.lastingFormats != nil {
 		change.Manifest, err = r.lastingFormats.Encode()

@@ -8,7 +8,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
-	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -74,11 +73,10 @@ func (r *restore) run(ctx context.Context) error {
 	if r.DryRun {
 		return nil
 	}
-	dir, err := filepath.Abs(r.Dir)
+	r.work.Dir, err = filepath.Abs(r.Dir)
 	if err != nil {
 		return err
 	}
-	r.work.Command = plantopic.RestoreCommand(dir)
 	op, err := r.commit(ctx, r.apps[0])
 	if err != nil {
 		return err

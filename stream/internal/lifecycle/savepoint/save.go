@@ -254,7 +254,7 @@ func (s *save) retireApp(ctx context.Context, saved *app) (*offline.Operation, e
 	if !now.isSameAs(saved) {
 		return nil, fmt.Errorf("app %q has run or was changed during the save: stop it, and save again", saved.ID)
 	}
-	work := plantopic.Work{Command: plantopic.RestoreCommand(s.Dir)}
+	work := plantopic.Work{Dir: s.Dir}
 	move, err := basis.Commit(ctx, offline.Change{Kind: transition.Move, Manifest: basis.Record.Manifest, Work: work})
 	if basis.Unfinished.Kind == transition.Move {
 		return nil, err

@@ -37,7 +37,7 @@ func (m *Member) processID() (string, error) {
 	content, err := os.ReadFile(path)
 	if err == nil {
 		id := strings.TrimSpace(string(content))
-		if id != "" && len(id) <= 64 && strings.IndexFunc(id, NotInName) < 0 {
+		if id != "" && len(id) <= 64 && plan.ValidName(id) {
 			return id, nil
 		}
 		m.log.Warn().Str("file", path).Msg("the process id is invalid; creating a new one")
@@ -94,19 +94,12 @@ func (m *Member) transactionalIDOf(process string, worker int) string {
 	return plan.TransactionalID(m.cfg.App, fmt.Sprintf("%s-%d", process, worker))
 }
 
-// NotInName reports whether a character is not allowed in the ids of apps and processes, which become parts of topic names.
-func NotInName(r rune) bool {
-	letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
-	digit := r >= '0' && r <= '9'
-	return !(letter || digit || r == '.' || r == '_' || r == '-')
-}
-
 // CheckAppID returns an error unless id is a valid Config.AppID.
 func CheckAppID(id string) error {
 	switch {
 	case id == "":
 		return errors.New("stream: Config.AppID is empty: name the app")
-	case strings.ContainsFunc(id, NotInName):
+	case !plan.ValidName(id):
 		return fmt.Errorf("stream: Config.AppID is %q: use letters, digits, '.', '_' and '-'", id)
 	case len(id) > 80:
 		return fmt.Errorf("stream: Config.AppID has %d bytes: use at most 80", len(id))

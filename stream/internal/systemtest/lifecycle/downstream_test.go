@@ -157,7 +157,7 @@ func TestWhichReadersCountTwice(t *testing.T) {
 		top := topology.New()
 		c.read(top.From(in))
 		manifest := deploy.NewManifest(plan.Open(get(top.Build())(t)), "reader", nil)
-		if got := fmt.Sprint(manifest.RepeatsFrom(in.Name)); got != c.want {
+		if got := fmt.Sprint(manifest.FollowRepeats()(in.Name)); got != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
 		}
 	}

@@ -1,0 +1,30 @@
+package deploy_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+)
+
+// If every input reported every output, a plan of this size would make other apps' deploys hold millions of names.
+func TestFollowRepeatsReportsEachOutputOnce(t *testing.T) {
+	const topics = 3000
+	var d deploy.Description
+	hub := deploy.ManifestOperator{Name: "hub"}
+	for i := range topics {
+		topic := fmt.Sprint("t", i)
+		hub.Inputs = append(hub.Inputs, "from-"+topic)
+		d.Operators = append(d.Operators, deploy.ManifestOperator{Name: "from-" + topic, Role: prop.Source, Topic: topic},
+			deploy.ManifestOperator{Name: "to-" + topic, Role: prop.Sink, Calls: prop.NoCalls, Topic: topic, Inputs: []string{"hub"}})
+	}
+	d.Operators = append(d.Operators, hub)
+	follow, reported := d.FollowRepeats(), 0
+	for i := range topics {
+		reported += len(follow(fmt.Sprint("t", i)).PassedOn)
+	}
+	if reported != topics {
+		t.Errorf("%d outputs were reported, want %d", reported, topics)
+	}
+}
