@@ -78,11 +78,7 @@ type letterGroup struct {
 // causeKey identifies a cause by its operator and its error message, with the variable text masked.
 type causeKey struct{ operator, pattern string }
 
-func lettersPage(ctx context.Context, r *request) (any, error) {
-	a, err := r.appWithRecords(ctx)
-	if err != nil {
-		return nil, err
-	}
+func lettersPage(ctx context.Context, r *request, a *app) (any, error) {
 	d := lettersData{appHead: a.appHead, Topics: []letterTopic{}}
 	d.Done, _ = strconv.ParseUint(r.FormValue("done"), 10, 63) // the parameter is optional
 	var formats map[string]recordFormats

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/stream/internal/health/status"
@@ -163,11 +161,7 @@ type operatorData struct {
 	Outputs []string `json:"-"`
 }
 
-func operatorPage(ctx context.Context, r *request) (any, error) {
-	a, err := r.app(ctx)
-	if err != nil {
-		return nil, err
-	}
+func operatorPage(ctx context.Context, r *request, a *app) (any, error) {
 	o := a.graph.Operator(r.name("operator"))
 	if o == nil {
 		return nil, a.lacks("operator", r.name("operator"))
@@ -183,11 +177,9 @@ func operatorPage(ctx context.Context, r *request) (any, error) {
 			d.Outputs = append(d.Outputs, e.To)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
-	defer cancel()
-	err = errAppRecords
+	var err error = errAppRecords
 	if a.Access == seeRecords {
-		d.Samples, err = a.samples(ctx, r.ports, sampled)
+		d.Samples, err = r.samples(ctx, a, sampled)
 	}
 	if err != nil {
 		d.NoSamples = errorText(err)
@@ -208,20 +200,12 @@ func (a *app) lacks(kind, name string) error {
 
 // samples returns the latest samples across all processes. If a process fails, it returns the other processes'
 // samples along with the error.
-func (a *app) samples(ctx context.Context, ports *status.Lease, operator string) ([]status.Sample, error) {
-	found := make([][]status.Sample, len(a.processes))
-	var asking errgroup.Group
-	asking.SetLimit(askedAtOnce)
-	for i, p := range a.answering() {
-		asking.Go(func() error {
-			var some []status.Sample
-			err := ports.Get(ctx, p.Process, status.SamplesPath, url.Values{"operator": {operator}}, &some)
-			found[i] = slices.Clone(some[:min(len(some), maxSamples)])
-			return err
-		})
+func (r *request) samples(ctx context.Context, a *app, operator string) ([]status.Sample, error) {
+	answers, err := askAll[[]status.Sample](ctx, r, a, status.SamplesPath, url.Values{"operator": {operator}})
+	all := []status.Sample{}
+	for _, some := range answers {
+		all = append(all, some[:min(len(some), maxSamples)]...)
 	}
-	err := asking.Wait()
-	all := append([]status.Sample{}, slices.Concat(found...)...)
 	slices.SortStableFunc(all, func(a, b status.Sample) int { return b.Seen.Compare(a.Seen) })
 	return all[:min(len(all), maxSamples)], err
 }

@@ -22,11 +22,7 @@ type resultsData struct {
 	Mistake string `json:"-"`
 }
 
-func resultsPage(ctx context.Context, r *request) (any, error) {
-	a, err := r.appWithRecords(ctx)
-	if err != nil {
-		return nil, err
-	}
+func resultsPage(ctx context.Context, r *request, a *app) (any, error) {
 	if len(a.answering()) == 0 {
 		return nil, errNoProcess
 	}

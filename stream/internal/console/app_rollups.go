@@ -80,11 +80,7 @@ func hasRollups(g *status.Graph) bool {
 	return slices.ContainsFunc(g.Operators, func(o status.Operator) bool { return o.Holds == prop.HoldsSamples })
 }
 
-func rollupsPage(ctx context.Context, r *request) (any, error) {
-	a, err := r.app(ctx)
-	if err != nil {
-		return nil, err
-	}
+func rollupsPage(ctx context.Context, r *request, a *app) (any, error) {
 	var all rollupinfo.Figures
 	d := rollupsData{appHead: a.appHead, Problems: a.problems(), Dropped: map[string]uint64{}, Rules: []ruleRow{}}
 	for _, o := range a.graph.Operators {

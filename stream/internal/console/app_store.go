@@ -31,11 +31,7 @@ func (storeData) Window(r status.Row) string {
 	return text + end.Format(clock)
 }
 
-func storePage(ctx context.Context, r *request) (any, error) {
-	a, err := r.appWithRecords(ctx)
-	if err != nil {
-		return nil, err
-	}
+func storePage(ctx context.Context, r *request, a *app) (any, error) {
 	name := r.name("store")
 	for _, p := range a.answering() {
 		if s := a.graph.Store(name); s != nil && p.status.Store(name) != nil { // ask just one process, which collects the rows from the others

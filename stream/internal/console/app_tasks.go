@@ -23,11 +23,7 @@ type taskRow struct {
 	ProcessName string `json:"-"`
 }
 
-func tasksPage(ctx context.Context, r *request) (any, error) {
-	a, err := r.app(ctx)
-	if err != nil {
-		return nil, err
-	}
+func tasksPage(ctx context.Context, r *request, a *app) (any, error) {
 	var rows []taskRow
 	for _, p := range a.processes {
 		for _, t := range p.tasks() {

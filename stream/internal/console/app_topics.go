@@ -13,11 +13,7 @@ type appTopicsData struct {
 	Others []topicRow `json:"others"`
 }
 
-func appTopicsPage(ctx context.Context, r *request) (any, error) {
-	a, err := r.app(ctx)
-	if err != nil {
-		return nil, err
-	}
+func appTopicsPage(ctx context.Context, r *request, a *app) (any, error) {
 	s, err := r.snapshot()
 	if err != nil {
 		return nil, err

@@ -49,11 +49,7 @@ func percent(share float64) string {
 	return rate(100*share) + "%"
 }
 
-func topologyPage(ctx context.Context, r *request) (any, error) {
-	a, err := r.app(ctx)
-	if err != nil {
-		return nil, err
-	}
+func topologyPage(ctx context.Context, r *request, a *app) (any, error) {
 	a.fallBackToPlan()
 	d := topologyData{
 		appRow: a.row(), Operators: a.operators(), Edges: append([]status.Edge{}, a.graph.Edges...), Sources: []sourceRow{}, Stores: []storeRow{},

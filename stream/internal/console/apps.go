@@ -187,11 +187,7 @@ type appsData struct {
 	Apps     []appRow  `json:"apps"`
 }
 
-func appsPage(ctx context.Context, r *request) (any, error) {
-	s, err := r.snapshot()
-	if err != nil {
-		return nil, err
-	}
+func appsPage(ctx context.Context, r *request, s *snapshot) (any, error) {
 	var d appsData
 	apps := r.apps(ctx, s)
 	d.Problems = bySeverity(s.gaps, appProblems(apps, listedProblems))

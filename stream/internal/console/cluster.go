@@ -57,11 +57,7 @@ type moveRow struct {
 	Total     int64   `json:"total_bytes"`
 }
 
-func clusterPage(ctx context.Context, r *request) (any, error) {
-	s, err := r.snapshot()
-	if err != nil {
-		return nil, err
-	}
+func clusterPage(ctx context.Context, r *request, s *snapshot) (any, error) {
 	d := clusterData{ClusterID: s.clusterID, Brokers: s.brokers, Quorum: s.quorum, Backup: s.backup, Problems: bySeverity(s.problems, s.gaps)}
 	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
 	defer cancel()

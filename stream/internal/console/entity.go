@@ -96,11 +96,7 @@ type entitiesData struct {
 	Entities []entityRow `json:"entities"`
 }
 
-func entitiesPage(ctx context.Context, r *request) (any, error) {
-	a, err := r.app(ctx)
-	if err != nil {
-		return nil, err
-	}
+func entitiesPage(ctx context.Context, r *request, a *app) (any, error) {
 	return entitiesData{a.appHead, a.problemsAt(link("apps", a.App, "entities"), true), a.entityRows()}, nil
 }
 

@@ -19,11 +19,7 @@ type groupsData struct {
 	Groups   []groupRow `json:"groups"`
 }
 
-func groupsPage(_ context.Context, r *request) (any, error) {
-	s, err := r.snapshot()
-	if err != nil {
-		return nil, err
-	}
+func groupsPage(_ context.Context, r *request, s *snapshot) (any, error) {
 	rows := slices.DeleteFunc(slices.Clone(s.groups), func(g groupRow) bool { return !r.asksFor(g.Name) })
 	sortRows(r, rows, map[string]func(groupRow) float64{
 		"lag":  func(g groupRow) float64 { return float64(orZero(g.Lag)) },

@@ -28,11 +28,7 @@ type overviewData struct {
 	ConsumedHistory []point     `json:"consumed_history"`
 }
 
-func overviewPage(ctx context.Context, r *request) (any, error) {
-	s, err := r.snapshot()
-	if err != nil {
-		return nil, err
-	}
+func overviewPage(ctx context.Context, r *request, s *snapshot) (any, error) {
 	d := overviewData{ClusterID: s.clusterID, Brokers: s.brokers, Backup: s.backup, Topics: len(s.topics), Groups: len(s.groups), Written: s.written, Consumed: s.consumed}
 	waiting, cancel := context.WithTimeout(ctx, appsPatience)
 	defer cancel()

@@ -28,11 +28,7 @@ var produceFormats = []string{"string", "json", "int32", "int64", "float64", "he
 // schemaFormat encodes JSON with the latest schema of the subject TOPIC-key or TOPIC-value.
 const schemaFormat = "schema"
 
-func producePage(ctx context.Context, r *request) (any, error) {
-	t, err := r.topic(ctx, r.name("topic"))
-	if err != nil {
-		return nil, err
-	}
+func producePage(ctx context.Context, r *request, t *client.Topic) (any, error) {
 	formats := produceFormats
 	if r.console.cfg.Schemas.Encode != nil {
 		formats = append(slices.Clip(formats), schemaFormat)

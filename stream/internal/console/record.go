@@ -94,11 +94,7 @@ func (s *session) withRecord(ctx context.Context, at client.Peek, use func(*reco
 	return err
 }
 
-func recordPage(ctx context.Context, r *request) (any, error) {
-	t, err := r.topic(ctx, r.name("topic"))
-	if err != nil {
-		return nil, err
-	}
+func recordPage(ctx context.Context, r *request, t *client.Topic) (any, error) {
 	at, err := recordAt(t, r.name("partition"), r.name("offset"))
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 )
 
@@ -31,6 +32,29 @@ type router struct {
 
 // loader returns the data of a page. ctx ends after loadTimeout.
 type loader func(ctx context.Context, r *request) (any, error)
+
+// subject looks up what a page is about. It fails if that doesn't exist, or if the visitor may not see it.
+type subject[T any] func(r *request, ctx context.Context) (T, error)
+
+var (
+	ofApp        subject[*app]          = (*request).app
+	ofAppRecords subject[*app]          = (*request).appWithRecords
+	ofCluster    subject[*snapshot]     = func(r *request, _ context.Context) (*snapshot, error) { return r.snapshot() }
+	ofTopic      subject[*client.Topic] = func(r *request, ctx context.Context) (*client.Topic, error) {
+		return r.topic(ctx, r.name("topic"))
+	}
+)
+
+// show returns a loader that looks up the subject, and passes it to page.
+func (lookUp subject[T]) show(page func(context.Context, *request, T) (any, error)) loader {
+	return func(ctx context.Context, r *request) (any, error) {
+		found, err := lookUp(r, ctx)
+		if err != nil {
+			return nil, err
+		}
+		return page(ctx, r, found)
+	}
+}
 
 // handle registers a handler that needs a cluster session. The handler may return an error only if it hasn't written
 // a response yet.

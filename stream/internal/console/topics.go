@@ -48,11 +48,7 @@ type topicsData struct {
 	Topics   []topicRow `json:"topics"`
 }
 
-func topicsPage(_ context.Context, r *request) (any, error) {
-	s, err := r.snapshot()
-	if err != nil {
-		return nil, err
-	}
+func topicsPage(_ context.Context, r *request, s *snapshot) (any, error) {
 	var rows, ofApps, internal []topicRow
 	owners := r.declared(s).owners
 	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
@@ -119,11 +115,7 @@ type partitionRow struct {
 	Rate      *float64 `json:"records_per_second"`
 }
 
-func partitionsPage(ctx context.Context, r *request) (any, error) {
-	t, err := r.topic(ctx, r.name("topic"))
-	if err != nil {
-		return nil, err
-	}
+func partitionsPage(ctx context.Context, r *request, t *client.Topic) (any, error) {
 	s, err := r.snapshot()
 	if err != nil {
 		return nil, err
@@ -171,11 +163,7 @@ func (s settingRow) Meaning() string {
 	return ""
 }
 
-func configPage(ctx context.Context, r *request) (any, error) {
-	t, err := r.topic(ctx, r.name("topic"))
-	if err != nil {
-		return nil, err
-	}
+func configPage(ctx context.Context, r *request, t *client.Topic) (any, error) {
 	entries, err := r.client.TopicConfig(ctx, t.Name)
 	d := configData{Topic: t.Name, Protected: inspect.IsProtected(entries)}
 	for _, changed := range []bool{true, false} {
