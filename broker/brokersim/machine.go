@@ -215,10 +215,11 @@ func (p *process) start() error {
 	c := p.node.c
 	n := p.node
 	logger := c.logger(n.id)
-	disk := vfs.NewWatched(vfs.NewFaulty(n.disk, n.operate))
+	var faulty vfs.FS = vfs.NewFaulty(n.disk, n.operate)
 	if c.tightDisks {
-		disk.FS = tightDisk{disk.FS}
+		faulty = tightDisk{faulty}
 	}
+	disk := vfs.NewWatched(faulty)
 	directory, err := storage.OpenDirectory(storage.Env{FS: disk, Now: n.time, Logger: logger, Go: p.life.Go,
 		Sleep: func(d time.Duration, _ <-chan struct{}) { c.s.Sleep(d) }, JournalBytes: 16 << 10, BulkBytes: c.bulkBytes,
 		JournalLogs: c.journalLogs}, "data")

@@ -1,7 +1,7 @@
 package vfs
 
 import (
-	"io/fs"
+	"io"
 	"sync"
 )
 
@@ -11,7 +11,7 @@ import (
 // Time is measured in calls to [Watched.Tick]. That way operations don't have to read a clock, and a process that was
 // suspended doesn't blame its disk. RemoveAll isn't tracked, because it can consist of any number of operations.
 type Watched struct {
-	FS
+	observed
 
 	mu      sync.Mutex
 	running []watchedOperation // indexed by slot
@@ -25,7 +25,11 @@ type watchedOperation struct {
 }
 
 // NewWatched wraps inner.
-func NewWatched(inner FS) *Watched { return &Watched{FS: inner} }
+func NewWatched(inner FS) *Watched {
+	w := &Watched{}
+	w.observed = observed{inner, w}
+	return w
+}
 
 // Tick returns the oldest in-flight operation, and how many earlier ticks it has outlasted. The count is 0 if nothing
 // is in flight.
@@ -44,7 +48,7 @@ func (w *Watched) Tick() (oldest Operation, ticks int) {
 }
 
 // begin registers an operation and returns its slot for end.
-func (w *Watched) begin(kind Kind, path string) (slot int) {
+func (w *Watched) begin(o Operation) (slot int, _ error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if last := len(w.free) - 1; last >= 0 {
@@ -54,8 +58,8 @@ func (w *Watched) begin(kind Kind, path string) (slot int) {
 		slot = len(w.running)
 		w.running = append(w.running, watchedOperation{})
 	}
-	w.running[slot] = watchedOperation{Operation: Operation{Kind: kind, Path: path}, used: true}
-	return slot
+	w.running[slot] = watchedOperation{Operation: o, used: true}
+	return slot, nil
 }
 
 func (w *Watched) end(slot int) {
@@ -65,89 +69,10 @@ func (w *Watched) end(slot int) {
 	w.free = append(w.free, slot)
 }
 
-func (w *Watched) open(kind Kind, name string, open func(string) (File, error)) (File, error) {
-	defer w.end(w.begin(kind, name))
-	f, err := open(name)
-	if err != nil {
-		return nil, err
-	}
-	return &watchedFile{File: f, fs: w, name: name}, nil
-}
+func (w *Watched) exposesDescriptors() bool { return true }
 
-func (w *Watched) Create(name string) (File, error) { return w.open(KindCreate, name, w.FS.Create) }
-func (w *Watched) Open(name string) (File, error)   { return w.open(KindOpen, name, w.FS.Open) }
+// RemoveAll implements FS, and isn't tracked.
+func (w *Watched) RemoveAll(name string) error { return w.inner.RemoveAll(name) }
 
-func (w *Watched) OpenReadWrite(name string) (File, error) {
-	return w.open(KindOpen, name, w.FS.OpenReadWrite)
-}
-
-func (w *Watched) Remove(name string) error {
-	defer w.end(w.begin(KindRemove, name))
-	return w.FS.Remove(name)
-}
-
-func (w *Watched) Rename(from, to string) error {
-	defer w.end(w.begin(KindRename, to))
-	return w.FS.Rename(from, to)
-}
-
-func (w *Watched) MkdirAll(name string) error {
-	defer w.end(w.begin(KindMkdir, name))
-	return w.FS.MkdirAll(name)
-}
-
-func (w *Watched) List(dir string) ([]string, error) {
-	defer w.end(w.begin(KindList, dir))
-	return w.FS.List(dir)
-}
-
-func (w *Watched) Stat(name string) (fs.FileInfo, error) {
-	defer w.end(w.begin(KindStat, name))
-	return w.FS.Stat(name)
-}
-
-func (w *Watched) SyncDir(dir string) error {
-	defer w.end(w.begin(KindSyncDir, dir))
-	return w.FS.SyncDir(dir)
-}
-
-func (w *Watched) SyncAll(dir string) error {
-	defer w.end(w.begin(KindSyncAll, dir))
-	return w.FS.SyncAll(dir)
-}
-
-func (w *Watched) Space(dir string) (free, total uint64, err error) {
-	defer w.end(w.begin(KindSpace, dir))
-	return w.FS.Space(dir)
-}
-
-type watchedFile struct {
-	File
-	fs   *Watched
-	name string
-}
-
-func (f *watchedFile) ReadAt(p []byte, off int64) (int, error) {
-	defer f.fs.end(f.fs.begin(KindRead, f.name))
-	return f.File.ReadAt(p, off)
-}
-
-func (f *watchedFile) WriteAt(p []byte, off int64) (int, error) {
-	defer f.fs.end(f.fs.begin(KindWrite, f.name))
-	return f.File.WriteAt(p, off)
-}
-
-func (f *watchedFile) Sync() error {
-	defer f.fs.end(f.fs.begin(KindSync, f.name))
-	return f.File.Sync()
-}
-
-func (f *watchedFile) Truncate(size int64) error {
-	defer f.fs.end(f.fs.begin(KindTruncate, f.name))
-	return f.File.Truncate(size)
-}
-
-func (f *watchedFile) Preallocate(size int64) error {
-	defer f.fs.end(f.fs.begin(KindPreallocate, f.name))
-	return f.File.Preallocate(size)
-}
+// Lock implements FS, and isn't tracked.
+func (w *Watched) Lock(name string) (io.Closer, error) { return w.inner.Lock(name) }
