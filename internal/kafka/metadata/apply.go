@@ -31,8 +31,8 @@ func (i *Image) Apply(offset int64, epoch int32, changes []Change) (*Image, *Del
 // applier builds the next image, copying each topic or map on first write.
 type applier struct {
 	old, next *Image
-	names     *edit[string, *Topic]
-	ids       *edit[UUID, *Topic]
+	names     edit[string, *Topic]
+	ids       edit[UUID, *Topic]
 	ownTopic  map[UUID]bool // topics that belong to next alone, and are safe to modify
 	ownConfig map[UUID]bool
 	touched   []UUID // ids of the topics in the order of their first change
@@ -40,9 +40,9 @@ type applier struct {
 	delta     *Delta
 
 	acls        map[ACL]bool // true to add, false to remove
-	quotas      *edit[QuotaEntity, Rates]
-	credentials *edit[credentialKey, scram.Credential]
-	groups      *edit[string, map[string]string]
+	quotas      edit[QuotaEntity, Rates]
+	credentials edit[credentialKey, scram.Credential]
+	groups      edit[string, map[string]string]
 	protections []*ConfigChange // see [TopicConfigChange]
 }
 
@@ -54,8 +54,14 @@ func newApplier(i *Image, offset int64, epoch int32) *applier {
 		brokerConfigs: i.brokerConfigs, groupConfigs: i.groupConfigs, features: i.features,
 		nextProducerID: i.nextProducerID, nextBrokerEpoch: i.nextBrokerEpoch, generation: i.generation,
 	}
-	return &applier{old: i, next: next, delta: &Delta{Offset: offset},
+	a := &applier{old: i, next: next, delta: &Delta{Offset: offset},
 		ownTopic: map[UUID]bool{}, ownConfig: map[UUID]bool{}, seen: map[UUID]bool{}}
+	a.names.of = &next.byName
+	a.ids.of = &next.byID
+	a.quotas.of = &next.quotas.entities
+	a.credentials.of = &next.credentials
+	a.groups.of = &next.groupConfigs
+	return a
 }
 
 func (c *ControllerChange) apply(a *applier) error {
@@ -146,23 +152,13 @@ func (c *FeatureChange) apply(a *applier) error {
 	return nil
 }
 
-func (a *applier) lookup(id UUID) (*Topic, bool) { return a.next.byID.get(hashID(id), id) }
+func (a *applier) lookup(id UUID) (*Topic, bool) { return a.next.byID.get(id) }
 
 // put adds t to the next image, indexed by name and by ID.
 func (a *applier) put(t *Topic) {
-	a.editTopics()
-	a.names.set(hashName(t.Name), t.Name, t)
-	a.ids.set(hashID(t.ID), t.ID, t)
+	a.names.set(t.Name, t)
+	a.ids.set(t.ID, t)
 	a.ownTopic[t.ID] = true
-}
-
-func (a *applier) editTopics() {
-	if a.names == nil {
-		a.names = a.next.byName.edit()
-		a.ids = a.next.byID.edit()
-		a.next.byName = a.names.next
-		a.next.byID = a.ids.next
-	}
 }
 
 func (a *applier) touch(id UUID) {
@@ -210,9 +206,8 @@ func (c *TopicRemovedChange) apply(a *applier) error {
 		return fmt.Errorf("%w: no topic with id %s", ErrInconsistent, c.ID)
 	}
 	a.touch(c.ID)
-	a.editTopics()
-	a.names.remove(hashName(t.Name), t.Name)
-	a.ids.remove(hashID(t.ID), t.ID)
+	a.names.remove(t.Name)
+	a.ids.remove(t.ID)
 	a.next.partitions -= len(t.Partitions)
 	return nil
 }

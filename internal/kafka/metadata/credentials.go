@@ -35,7 +35,7 @@ func (c *CredentialChange) apply(a *applier) error {
 	if !c.Mechanism.Valid() {
 		return fmt.Errorf("%w: SCRAM mechanism %d", ErrVersion, c.Mechanism)
 	}
-	a.editCredentials().set(hashName(c.User), credentialKey{c.User, c.Mechanism}, c.Credential)
+	a.credentials.set(credentialKey{c.User, c.Mechanism}, c.Credential)
 	return nil
 }
 
@@ -43,20 +43,12 @@ func (c *CredentialRemovedChange) apply(a *applier) error {
 	if _, ok := a.next.Credential(c.User, c.Mechanism); !ok {
 		return fmt.Errorf("%w: user %.40q has no credential for %s", ErrInconsistent, c.User, c.Mechanism)
 	}
-	a.editCredentials().remove(hashName(c.User), credentialKey{c.User, c.Mechanism})
+	a.credentials.remove(credentialKey{c.User, c.Mechanism})
 	return nil
 }
 
-func (a *applier) editCredentials() *edit[credentialKey, scram.Credential] {
-	if a.credentials == nil {
-		a.credentials = a.next.credentials.edit()
-		a.next.credentials = a.credentials.next
-	}
-	return a.credentials
-}
-
 func (i *Image) Credential(user string, m scram.Mechanism) (scram.Credential, bool) {
-	return i.credentials.get(hashName(user), credentialKey{user, m})
+	return i.credentials.get(credentialKey{user, m})
 }
 
 func (i *Image) CredentialCount() int { return i.credentials.count }
@@ -64,10 +56,8 @@ func (i *Image) CredentialCount() int { return i.credentials.count }
 // Users returns the names of the users that have a credential, sorted.
 func (i *Image) Users() []string {
 	var names []string
-	for _, part := range i.credentials.part {
-		for key := range part {
-			names = append(names, key.user)
-		}
+	for key := range i.credentials.all {
+		names = append(names, key.user)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)

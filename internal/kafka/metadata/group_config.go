@@ -118,7 +118,7 @@ func (r GroupRules) Normalize(config map[string]string) (map[string]string, erro
 
 // GroupConfig returns the settings that were set explicitly on a group.
 func (i *Image) GroupConfig(id string) map[string]string {
-	config, _ := i.groupConfigs.get(hashName(id), id)
+	config, _ := i.groupConfigs.get(id)
 	return config
 }
 
@@ -133,8 +133,8 @@ func (i *Image) ConfiguredGroupCount() int { return i.groupConfigs.count }
 // ConfiguredGroups returns the sorted IDs of the groups that have a configuration.
 func (i *Image) ConfiguredGroups() []string {
 	var ids []string
-	for _, part := range i.groupConfigs.part {
-		ids = slices.AppendSeq(ids, maps.Keys(part))
+	for id := range i.groupConfigs.all {
+		ids = append(ids, id)
 	}
 	slices.Sort(ids)
 	return ids
@@ -159,13 +159,9 @@ func (i *Image) DescribeGroupConfigs(id string, defaults GroupTimes) []Described
 }
 
 func (a *applier) setGroupConfig(c *ConfigChange) {
-	if a.groups == nil {
-		a.groups = a.next.groupConfigs.edit()
-		a.next.groupConfigs = a.groups.next
-	}
 	if config := setConfig(maps.Clone(a.next.GroupConfig(c.Name)), c); len(config) > 0 {
-		a.groups.set(hashName(c.Name), c.Name, config)
+		a.groups.set(c.Name, config)
 	} else {
-		a.groups.remove(hashName(c.Name), c.Name)
+		a.groups.remove(c.Name)
 	}
 }

@@ -168,18 +168,16 @@ func (i *Image) Active(id int32) bool {
 	return ok && !b.Fenced && !b.ControlledShutdown
 }
 
-func (i *Image) Topic(name string) (*Topic, bool) { return i.byName.get(hashName(name), name) }
+func (i *Image) Topic(name string) (*Topic, bool) { return i.byName.get(name) }
 
-func (i *Image) TopicByID(id UUID) (*Topic, bool) { return i.byID.get(hashID(id), id) }
+func (i *Image) TopicByID(id UUID) (*Topic, bool) { return i.byID.get(id) }
 
 // Topics returns all topics, sorted by name.
 func (i *Image) Topics() []*Topic {
 	i.sortOnce.Do(func() {
 		i.sorted = make([]*Topic, 0, i.byName.count)
-		for _, part := range i.byName.part {
-			for _, t := range part {
-				i.sorted = append(i.sorted, t)
-			}
+		for _, t := range i.byName.all {
+			i.sorted = append(i.sorted, t)
 		}
 		slices.SortFunc(i.sorted, func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
 	})

@@ -119,10 +119,6 @@ func (e *QuotaEntity) TextBytes() int {
 	return len(e.User.Name) + len(e.ClientID.Name) + len(e.IP.Name)
 }
 
-func (e *QuotaEntity) hash() uint8 {
-	return hashName(e.User.Name) + 2*hashName(e.ClientID.Name) + hashName(e.IP.Name)
-}
-
 // Rates holds an entity's quotas, indexed by [QuotaKind]. Zero means no quota.
 type Rates [QuotaKinds]float64
 
@@ -144,22 +140,12 @@ func (q *Quotas) Has(kind QuotaKind) bool { return q.counts[kind] > 0 }
 
 // Of returns the quotas that were set for exactly this entity.
 func (q *Quotas) Of(e QuotaEntity) Rates {
-	rates, _ := q.entities.get(e.hash(), e)
+	rates, _ := q.entities.get(e)
 	return rates
 }
 
 // All returns all entities with their quotas, in no particular order.
-func (q *Quotas) All() iter.Seq2[QuotaEntity, Rates] {
-	return func(yield func(QuotaEntity, Rates) bool) {
-		for _, part := range q.entities.part {
-			for e, rates := range part {
-				if !yield(e, rates) {
-					return
-				}
-			}
-		}
-	}
-}
+func (q *Quotas) All() iter.Seq2[QuotaEntity, Rates] { return q.entities.all }
 
 // ForClient returns the most specific quota that applies to a client, and the entity it is set on. It uses Kafka's
 // order of precedence (KIP-55). The rate is 0 if no quota applies.
@@ -248,10 +234,6 @@ func (c *QuotaChange) apply(a *applier) error {
 		return fmt.Errorf("%w: %w", ErrInconsistent, err)
 	}
 	q := &a.next.quotas
-	if a.quotas == nil {
-		a.quotas = q.entities.edit()
-		q.entities = a.quotas.next
-	}
 	rates := q.Of(c.QuotaEntity)
 	before := q.entities.count
 	if rates[kind] > 0 {
@@ -263,9 +245,9 @@ func (c *QuotaChange) apply(a *applier) error {
 		q.counts[kind]++
 	}
 	if rates == (Rates{}) {
-		a.quotas.remove(c.hash(), c.QuotaEntity)
+		a.quotas.remove(c.QuotaEntity)
 	} else {
-		a.quotas.set(c.hash(), c.QuotaEntity, rates)
+		a.quotas.set(c.QuotaEntity, rates)
 	}
 	q.textBytes += (q.entities.count - before) * c.TextBytes()
 	return nil

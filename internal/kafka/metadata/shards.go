@@ -1,6 +1,9 @@
 package metadata
 
-import "maps"
+import (
+	"hash/maphash"
+	"maps"
+)
 
 // shards is a copy-on-write hash map. Setting a key copies one of 256 small maps and shares the rest, so changing one
 // of 10,000 topics copies only about 40 entries.
@@ -9,58 +12,64 @@ type shards[K comparable, V any] struct {
 	count int
 }
 
-func (s *shards[K, V]) get(hash uint8, key K) (V, bool) {
-	v, ok := s.part[hash][key]
+var shardSeed = maphash.MakeSeed()
+
+// shardOf returns the index of the part that holds a key. It differs between processes, and is never stored.
+func shardOf[K comparable](key K) uint8 { return uint8(maphash.Comparable(shardSeed, key)) }
+
+func (s *shards[K, V]) get(key K) (V, bool) {
+	v, ok := s.part[shardOf(key)][key]
 	return v, ok
 }
 
-// edit builds the next version of a sharded map. owned marks the shards that have already been copied.
-type edit[K comparable, V any] struct {
-	next  *shards[K, V]
-	owned [256]bool
-}
-
-func (s *shards[K, V]) edit() *edit[K, V] {
-	next := *s
-	return &edit[K, V]{next: &next}
-}
-
-func (e *edit[K, V]) own(hash uint8) map[K]V {
-	if !e.owned[hash] {
-		e.owned[hash] = true
-		if e.next.part[hash] == nil {
-			e.next.part[hash] = make(map[K]V)
-		} else {
-			e.next.part[hash] = maps.Clone(e.next.part[hash])
+// all yields the entries in no particular order.
+func (s *shards[K, V]) all(yield func(K, V) bool) {
+	for _, part := range s.part {
+		for key, value := range part {
+			if !yield(key, value) {
+				return
+			}
 		}
 	}
-	return e.next.part[hash]
 }
 
-func (e *edit[K, V]) set(hash uint8, key K, value V) {
-	part := e.own(hash)
+// edit changes one of the maps in an image that is being built. Earlier images share the map, so the edit copies the
+// map on its first change, and each part when it first changes that.
+type edit[K comparable, V any] struct {
+	of     **shards[K, V] // the image's field
+	copied bool
+	owned  [256]bool
+}
+
+// own returns the map and its part for a key, both safe to modify.
+func (e *edit[K, V]) own(key K) (*shards[K, V], map[K]V) {
+	if !e.copied {
+		e.copied = true
+		*e.of = new(**e.of)
+	}
+	s, n := *e.of, shardOf(key)
+	if !e.owned[n] {
+		e.owned[n] = true
+		s.part[n] = maps.Clone(s.part[n])
+	}
+	if s.part[n] == nil {
+		s.part[n] = map[K]V{}
+	}
+	return s, s.part[n]
+}
+
+func (e *edit[K, V]) set(key K, value V) {
+	s, part := e.own(key)
 	if _, ok := part[key]; !ok {
-		e.next.count++
+		s.count++
 	}
 	part[key] = value
 }
 
-func (e *edit[K, V]) remove(hash uint8, key K) {
-	part := e.own(hash)
+func (e *edit[K, V]) remove(key K) {
+	s, part := e.own(key)
 	if _, ok := part[key]; ok {
 		delete(part, key)
-		e.next.count--
+		s.count--
 	}
 }
-
-// hashName returns the FNV-1a hash of a name, folded to a byte.
-func hashName(name string) uint8 {
-	h := uint32(2166136261)
-	for i := 0; i < len(name); i++ {
-		h = (h ^ uint32(name[i])) * 16777619
-	}
-	return uint8(h>>24) ^ uint8(h>>16) ^ uint8(h>>8) ^ uint8(h)
-}
-
-// hashID picks a shard for an ID. IDs are random, so two bytes are enough.
-func hashID(id UUID) uint8 { return id[0] ^ id[15] }

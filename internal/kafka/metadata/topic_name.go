@@ -57,12 +57,10 @@ func (i *Image) Collision(name string) (string, bool) {
 		return "", false
 	}
 	found, plain := "", strings.ReplaceAll(name, ".", "_")
-	for _, part := range i.byName.part {
-		for other := range part {
-			collides := len(other) == len(name) && other != name && strings.ReplaceAll(other, ".", "_") == plain
-			if collides && (found == "" || other < found) {
-				found = other
-			}
+	for other := range i.byName.all {
+		collides := len(other) == len(name) && other != name && strings.ReplaceAll(other, ".", "_") == plain
+		if collides && (found == "" || other < found) {
+			found = other
 		}
 	}
 	return found, found != ""
