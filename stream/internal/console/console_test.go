@@ -172,7 +172,7 @@ func TestConfigShowsProtection(t *testing.T) {
 	f := fixtureOn(t, brokertest.Start(t, brokertest.InMemoryDisk()).Addr())
 	for topic, protected := range map[string]bool{"ledger": true, "clicks": false} {
 		f.topic(topic, 1, fmt.Sprint("leat.protected=", protected))
-		if page := f.text(link("topics", topic, "config")); strings.Contains(page, "Lift the protection") != protected {
+		if page := f.text(link("topics", topic, "config")); strings.Contains(page, "lift the protection") != protected {
 			t.Errorf("topic %s: %s", topic, page)
 		}
 	}

@@ -1,6 +1,8 @@
 package authorize
 
 import (
+	"strings"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -102,6 +104,11 @@ func screenDescribeConfigs(s *screening, r *kmsg.DescribeConfigsRequest) *kerr.E
 
 func screenAlterConfigs(s *screening, r *kmsg.AlterConfigsRequest) *kerr.Error {
 	wire.Sift(&s.Screening, &r.Resources, func(c *kmsg.AlterConfigsRequestResource) *kerr.Error {
+		for _, setting := range c.Configs {
+			if err := s.needsToSet(setting.Name, setting.Value); err != nil {
+				return err
+			}
+		}
 		return s.needsConfig(AlterConfigs, c.ResourceType, c.ResourceName)
 	})
 	return nil
@@ -109,8 +116,28 @@ func screenAlterConfigs(s *screening, r *kmsg.AlterConfigsRequest) *kerr.Error {
 
 func screenIncrementalAlterConfigs(s *screening, r *kmsg.IncrementalAlterConfigsRequest) *kerr.Error {
 	wire.Sift(&s.Screening, &r.Resources, func(c *kmsg.IncrementalAlterConfigsRequestResource) *kerr.Error {
+		for _, setting := range c.Configs {
+			if err := s.needsToSet(setting.Name, setting.Value); err != nil {
+				return err
+			}
+		}
 		return s.needsConfig(AlterConfigs, c.ResourceType, c.ResourceName)
 	})
+	return nil
+}
+
+var errLiftDenied = wire.Errorf(kerr.ClusterAuthorizationFailed,
+	"Lifting a topic's protection takes the Alter permission on the cluster. Ask an administrator to set %s=false.", metadata.ProtectedKey)
+
+// needsToSet returns an error if a setting would lift a topic's protection, and the caller is no administrator. An app's user
+// may alter its own topics, so the topic's permission isn't enough. The controller refuses all other ways to end a protection.
+//
+// It doesn't matter whether the topic is protected now. This node's metadata may be stale, and an app never overrides a "false".
+func (c Caller) needsToSet(name string, value *string) *kerr.Error {
+	lifts := name == metadata.ProtectedKey && value != nil && !strings.EqualFold(*value, "true")
+	if lifts && c.Needs(Alter, OnCluster, TheCluster) != nil {
+		return errLiftDenied
+	}
 	return nil
 }
 

@@ -26,7 +26,7 @@ const (
 // refuseProtected returns the error for a request that a topic's protection forbids.
 func refuseProtected(topic, consequence string) *kerr.Error {
 	return wire.Errorf(kerr.PolicyViolation, "Topic '%s' is protected, so %s. If you can afford to lose its records, "+
-		"first lift the protection with `leat topic alter %[1]s --config %[3]s=false`.", topic, consequence, metadata.ProtectedKey)
+		"an administrator can lift the protection with `leat topic alter %[1]s --config %[3]s=false`.", topic, consequence, metadata.ProtectedKey)
 }
 
 // pinIfProtected returns a topic's settings, completed so that a protected topic inherits none that can lose records.

@@ -66,7 +66,7 @@ func CheckDeletable(ctx context.Context, c *client.Client, names []string) error
 		case err != nil:
 			return err
 		case settings[name][plantopic.ProtectedSetting].Value == "true":
-			refusals = append(refusals, fmt.Errorf("topic %s must be deleted, but it is protected: first run `%s`", name, plantopic.ProtectCommand(name, false)))
+			refusals = append(refusals, fmt.Errorf("topic %s must be deleted, but it is protected: have an administrator run `%s`", name, plantopic.ProtectCommand(name, false)))
 		}
 	}
 	return errors.Join(refusals...)
