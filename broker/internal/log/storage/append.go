@@ -336,6 +336,9 @@ func (l *Log) rollIfDue(batches []byte, first, next int64) error {
 	if s.firstTime > 0 && newest > 0 {
 		age = newest - s.firstTime
 	}
+	if l.config().RemovesInTime() { // a first record from the future must not keep the segment from being compacted
+		age = max(age, now-s.created)
+	}
 	limit := l.config().SegmentAge
 	if l.config().Compact {
 		// The active segment can't be compacted, so roll it in time to meet max.compaction.lag.ms.
