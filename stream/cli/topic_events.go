@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
@@ -45,10 +46,7 @@ type database struct {
 	keeping map[string]string
 }
 
-var (
-	keepingEvents = map[string]string{"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"}
-	keepingVault  = map[string]string{"cleanup.policy": "compact", "message.timestamp.type": "LogAppendTime"}
-)
+var keepingEvents = map[string]string{"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"}
 
 // refusal returns the error for a command that would damage the topic.
 func (d database) refusal(advice string) error {
@@ -74,7 +72,7 @@ func guard(ctx context.Context, s *command.Session, d database, otherwise string
 	case "false":
 		return nil
 	case "true":
-		return d.refusal(fmt.Sprintf("if you can afford to lose its records, first lift its protection with `%s`", plantopic.ProtectCommand(d.topic, false)))
+		return d.refusal(fmt.Sprintf("if you can afford to lose its records, an administrator can lift its protection with `%s`", plantopic.ProtectCommand(d.topic, false)))
 	}
 	return d.refusal(otherwise)
 }
@@ -109,7 +107,7 @@ func findDatabases(ctx context.Context, s *command.Session, names ...string) (fo
 		case (part == entityinfo.Events || part == entityinfo.Catalog) && isEntity():
 			found = append(found, database{name, "the events of the entity " + entity + " or their catalog", keepingEvents})
 		case isVault(ctx, s, name):
-			found = append(found, database{name, "the keys of a vault for personal data", keepingVault})
+			found = append(found, database{name, "the keys of a vault for personal data", vaulttopic.Distinctive})
 		}
 	}
 	return found
@@ -126,12 +124,8 @@ func hasCatalog(ctx context.Context, s *command.Session, entity string) bool {
 // for the heartbeat that a vault writes when it is opened.
 func isVault(ctx context.Context, s *command.Session, topic string) bool {
 	settings, _ := s.TopicConfigs(ctx, topic)
-	for name, value := range keepingVault {
-		if settings[topic][name].Value != value {
-			return false
-		}
-	}
-	return hasRecord(ctx, s, topic, func(key string) bool { return strings.HasPrefix(key, entityinfo.VaultHeartbeat) })
+	isHeartbeat := func(key string) bool { return strings.HasPrefix(key, entityinfo.VaultHeartbeat) }
+	return vaulttopic.Resembles(settings[topic]) && hasRecord(ctx, s, topic, isHeartbeat)
 }
 
 // hasRecord reports whether partition 0 of a topic contains a record whose key satisfies wanted.

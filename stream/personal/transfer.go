@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/entity/follow"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
+	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/query"
@@ -55,8 +56,11 @@ type transfer struct {
 	last          catalog.Entry
 	mayUseCatalog bool
 	// isLost is set if the cluster shows that the topic must be recreated. lostID is then its recorded ID, or "".
-	exists, isLost bool
-	lostID         string
+	isLost bool
+	lostID string
+	// found is nil if the topic doesn't exist. configured is the period for which its settings were chosen.
+	found      *client.Topic
+	configured vaulttopic.Schedule
 	// stored holds what the topic contains now.
 	stored *keys
 	copies copies
@@ -89,19 +93,24 @@ func (t *transfer) readCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.exists = topics[t.Topic] != nil
-	if !t.exists {
+	t.found = topics[t.Topic]
+	if t.found == nil {
 		t.isLost = true
 		t.lostID = id
 		return nil
 	}
-	err = t.Probe(ctx, t.client, cmp.Or(id, plantopic.TopicID(topics[t.Topic].ID)))
+	err = t.Probe(ctx, t.client, cmp.Or(id, plantopic.TopicID(t.found.ID)))
 	t.isLost = errors.Is(err, catalog.ErrLost)
 	if t.isLost {
 		t.lostID = id
 	} else if err != nil {
 		return err
 	}
+	settings, err := t.client.TopicConfigs(ctx, t.Topic)
+	if err != nil {
+		return err
+	}
+	t.configured = vaulttopic.ScheduleOf(settings[t.Topic][vaulttopic.MaxLag].Value)
 	return t.client.ReadCommitted(ctx, client.Partition{Topic: t.Topic}, 0, client.LatestOffset, func(r *plan.Record) error {
 		err := t.stored.apply(r)
 		if err != nil && t.lostID != "" {
@@ -134,20 +143,27 @@ func (t *transfer) askProcesses(ctx context.Context) error {
 
 func (t *transfer) header() exportLine { return t.copies.header(t.lostID) }
 
+// schedule returns the period within which the vault erases keys.
+func (t *transfer) schedule() vaulttopic.Schedule {
+	return cmp.Or(vaulttopic.Schedule(time.Duration(t.header().EraseWithinMS)*time.Millisecond), t.configured, vaulttopic.Default)
+}
+
 // hasCurrentCopy reports whether some copy has followed the topic until its loss.
 func (t *transfer) hasCurrentCopy() bool { return t.header().LostID != "" }
 
 func (t *transfer) export(ctx context.Context, to io.Writer) (int64, error) {
 	unanswered := t.askProcesses(ctx)
-	if !t.exists && len(t.copies.headers) == 0 {
+	if t.found == nil && len(t.copies.headers) == 0 {
 		return 0, errors.Join(errors.New("the topic doesn't exist, and no running process has sent its keys"), unanswered)
 	}
 	merged, _, err := merge(t.copies.records, t.stored.records()) // the import will find any conflict with the topic
 	if err != nil {
 		return 0, err
 	}
+	header := t.header()
+	header.EraseWithinMS = time.Duration(t.schedule()).Milliseconds()
 	w := bufio.NewWriter(to)
-	if err := cmp.Or(merged.writeCopy(w, t.header()), w.Flush()); err != nil {
+	if err := cmp.Or(merged.writeCopy(w, header), w.Flush()); err != nil {
 		return 0, err
 	}
 	if !t.isLost && len(t.copies.headers) == 0 {
@@ -185,6 +201,11 @@ func (t *transfer) check(ctx context.Context, lines io.Reader) (*keys, error) {
 	}
 	if err := t.askProcesses(ctx); err != nil {
 		t.config.Logger.Warn().Err(err).Msg("importing without asking every process for its latest keys and erasures")
+	}
+	if !t.isLost {
+		if err := t.schedule().Check(ctx, t.client, t.found); err != nil {
+			return nil, err
+		}
 	}
 	// Open vaults use an intact topic's keys, so those must win. No vault has ever used a key from a replacement.
 	first, second := t.stored.records(), t.copies.records
@@ -255,21 +276,14 @@ func (t *transfer) write(ctx context.Context, records []plan.Record) error {
 
 // fill is the part of write that changes the vault's own topic.
 func (t *transfer) fill(ctx context.Context, records []plan.Record) error {
-	if t.isLost && t.exists {
+	if t.isLost && t.found != nil {
 		if err := offline.DeleteTopics(ctx, t.client, t.Topic); err != nil {
 			return err
 		}
 	}
-	within := cmp.Or(schedule(time.Duration(t.header().EraseWithinMS)*time.Millisecond), defaultSchedule)
-	topic := client.NewTopic{Name: t.Topic, Partitions: 1, Replication: cmp.Or(t.config.ReplicationFactor, -1), Config: within.settings()}
-	if _, err := offline.CreateTopic(ctx, t.client, topic); err != nil {
+	if _, err := t.schedule().Create(ctx, t.client, t.Topic, t.config.ReplicationFactor); err != nil {
 		return err
 	}
-	t.client.ExpectTopics()
-	return t.append(ctx, records)
-}
-
-func (t *transfer) append(ctx context.Context, records []plan.Record) error {
 	w, err := offline.NewWriter(ctx, t.client, offline.WriterConfig{Codec: record.CodecNone})
 	if err != nil {
 		return err

@@ -28,14 +28,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/background"
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/entity/follow"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
-	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 	"github.com/leatlog/leat/stream/internal/process/coalesce"
 )
 
@@ -65,7 +64,9 @@ type Option func(*Vault)
 //
 // A Leat broker's journal can retain a copy for longer, until the journal is overwritten or the broker shuts down
 // cleanly.
-func EraseWithin(d time.Duration) Option { return func(v *Vault) { v.schedule = schedule(d) } }
+func EraseWithin(d time.Duration) Option {
+	return func(v *Vault) { v.schedule = vaulttopic.Schedule(d) }
+}
 
 // Vault encrypts, decrypts and erases personal data. All processes that open the same topic share its keys. Each
 // Vault caches all keys in memory, at a few hundred bytes per person. A Vault is safe for concurrent use.
@@ -74,7 +75,7 @@ func EraseWithin(d time.Duration) Option { return func(v *Vault) { v.schedule = 
 // [stream.ErrTopicLost]. Keep the process running in that case, because [Export] needs the keys in its memory.
 type Vault struct {
 	name, app string
-	schedule  schedule
+	schedule  vaulttopic.Schedule
 	lease     time.Duration
 	log       zerolog.Logger
 	keys      *keys
@@ -96,7 +97,8 @@ type Vault struct {
 //
 // On a Leat cluster, OpenVault protects the topic against deletion, or logs a warning if it may not.
 func OpenVault(ctx context.Context, config stream.Config, topic string, options ...Option) (*Vault, error) {
-	v := &Vault{name: topic, app: config.AppID, schedule: defaultSchedule, lease: leaseTime, log: config.Logger.With().Str("vault", topic).Logger(), keys: newKeys()}
+	v := &Vault{name: topic, app: config.AppID, schedule: vaulttopic.Default, lease: leaseTime, keys: newKeys()}
+	v.log = config.Logger.With().Str("vault", topic).Logger()
 	for _, option := range options {
 		option(v)
 	}
@@ -104,19 +106,11 @@ func OpenVault(ctx context.Context, config stream.Config, topic string, options 
 		return nil, fmt.Errorf("personal: EraseWithin is %v: use at least one second", d)
 	}
 	var err error
-	v.topic, err = follow.Open(ctx, follow.Config{
-		Cluster: config, Name: topic, Settings: v.schedule.settings(), Apply: v.keys.apply,
-		Check: func(found map[string]client.ConfigEntry) error { return v.schedule.check(topic, found) },
-	})
+	v.topic, err = follow.Open(ctx, follow.Config{Cluster: config, Name: topic, Schedule: v.schedule, Apply: v.keys.apply})
 	if err != nil {
 		return nil, fmt.Errorf("personal: open the vault: %w", err)
 	}
-	cluster, err := rescue.ClusterOf(ctx, v.topic.Client, config.Bootstrap)
-	if err != nil {
-		v.topic.Close()
-		return nil, fmt.Errorf("personal: open the vault: %w", err)
-	}
-	plantopic.Protect(ctx, v.topic.Client, v.log, topic)
+	cluster := rescue.Cluster{ID: v.topic.Cluster, Bootstrap: config.Bootstrap}
 	v.listed = &rescue.Vault{Topic: topic, ID: v.topic.ID, App: config.AppID, Cluster: cluster, Check: v.topic.Check, Loss: v.topic.Loss, WriteCopy: v.writeCopy}
 	v.listed.Register()
 	v.heartbeats = coalesce.New(0, v.heartbeat)
@@ -283,7 +277,7 @@ func (v *Vault) writeTombstones(ctx context.Context) error {
 // maintain writes heartbeats and missing tombstones until ctx is done, so that the brokers remove erased keys on
 // schedule.
 func (v *Vault) maintain(ctx context.Context) {
-	due := time.NewTicker(v.schedule.heartbeat())
+	due := time.NewTicker(v.schedule.Heartbeat())
 	defer due.Stop()
 	for {
 		select {
@@ -296,7 +290,7 @@ func (v *Vault) maintain(ctx context.Context) {
 			})
 		case <-v.keys.found:
 			// Usually the process that erases writes the tombstones itself, so give it a moment.
-			pause.For(ctx, min(retryPause, v.schedule.heartbeat()))
+			pause.For(ctx, min(retryPause, v.schedule.Heartbeat()))
 			v.insist(ctx, v.writeTombstones)
 		}
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 )
 
 func must(t *testing.T, err error) {
@@ -258,7 +259,8 @@ func TestTopicIsChecked(t *testing.T) {
 	}
 	must(t, c.AlterConfigs(t.Context(), client.TopicResource("people"), map[string]string{"leat.protected": "false"}))
 	must(t, c.DeleteTopics(t.Context(), "people"))
-	must(t, c.CreateTopics(t.Context(), client.NewTopic{Name: "people", Partitions: 1, Replication: -1, Config: defaultSchedule.settings()}))
+	_, err := vaulttopic.Default.Create(t.Context(), c, "people", 0)
+	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()
 	if d, err := v.Seal(ctx, "bob", "Bob"); err == nil || ctx.Err() != nil {

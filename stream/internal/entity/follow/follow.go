@@ -5,9 +5,7 @@
 package follow
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -23,7 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
-	"github.com/leatlog/leat/stream/internal/entity/rescue"
+	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/process/coalesce"
 )
@@ -36,10 +34,8 @@ type Config struct {
 	// Cluster supplies the connection settings, StartTimeout, ReplicationFactor and Logger.
 	Cluster stream.Config
 	Name    string
-	// Settings configures the topic if it has to be created.
-	Settings map[string]string
-	// Check, if not nil, validates the topic's actual settings before the topic is read.
-	Check func(map[string]client.ConfigEntry) error
+	// Schedule determines the settings that the topic must have.
+	Schedule vaulttopic.Schedule
 	// Apply is called for each record, from a single goroutine. The record is valid only during the call. If Apply fails,
 	// it is retried with the same record until it succeeds.
 	Apply func(*plan.Record) error
@@ -51,10 +47,11 @@ type Topic struct {
 	Client *client.Client
 	// ID is the topic's ID, in the format of [plantopic.TopicID].
 	ID string
+	// Cluster is the cluster's ID when the topic was opened.
+	Cluster string
 
 	cfg       Config
 	original  catalog.Original
-	cluster   string // the cluster's ID when the topic was opened
 	partition client.Partition
 	log       zerolog.Logger
 	writer    *client.Writer
@@ -111,34 +108,19 @@ func (t *Topic) open(ctx context.Context) error {
 	if err != nil {
 		return t.explain(err)
 	}
-	settings, err := t.Client.TopicConfigs(ctx, t.cfg.Name)
-	if err != nil {
-		return t.explain(err)
-	}
-	// Somebody may have added partitions to our topic, which does no harm. Its settings tell it from a stranger's topic.
-	if n := len(found.Partitions); n != 1 && !t.looksOwn(settings[t.cfg.Name]) {
-		return fmt.Errorf("topic %q has %d partitions and other settings than a vault, so it probably belongs to something else: choose another name", t.cfg.Name, n)
-	}
-	if err := rescue.CheckVaultPolicy(t.cfg.Name, settings[t.cfg.Name]); err != nil {
-		return err
-	}
-	if t.cfg.Check != nil {
-		if err := t.cfg.Check(settings[t.cfg.Name]); err != nil {
-			return err
-		}
-	}
 	t.writer, err = t.Client.NewWriter(t.cfg.Name, record.CodecNone)
 	if err != nil {
 		return err
 	}
 	t.ID = plantopic.TopicID(found.ID)
-	t.cluster, err = t.Client.ClusterID(ctx)
+	t.Cluster, err = t.Client.ClusterID(ctx)
 	if err != nil {
 		return err
 	}
 	if err := t.original.Probe(ctx, t.Client, t.ID); err != nil {
 		return err
 	}
+	plantopic.Protect(ctx, t.Client, t.cfg.Cluster.Logger, t.cfg.Name)
 	t.Client.Outlast()
 	t.stop = background.Go(context.Background(), func(ctx context.Context) { t.follow(ctx, found.ID) }, t.watch)
 	if err := t.Sync(ctx); err != nil || !hasCatalog {
@@ -147,27 +129,18 @@ func (t *Topic) open(ctx context.Context) error {
 	return t.recordID(ctx)
 }
 
-func (t *Topic) looksOwn(settings map[string]client.ConfigEntry) bool {
-	isAsCreated := func(name string) bool { return settings[name].Value == t.cfg.Settings[name] }
-	return isAsCreated("cleanup.policy") && isAsCreated("message.timestamp.type")
-}
-
+// findOrCreate looks for the topic first, because a program needs no permission to create a topic that exists.
 func (t *Topic) findOrCreate(ctx context.Context) (*client.Topic, error) {
-	for created := false; ; created = true {
-		topics, err := t.Client.Topics(ctx, t.cfg.Name)
-		if err != nil || topics[t.cfg.Name] != nil {
-			t.Client.ExpectTopics()
-			return topics[t.cfg.Name], err
-		}
-		if created && !pause.For(ctx, 50*time.Millisecond) { // another process has created it, and this broker does not know that yet
-			return nil, ctx.Err()
-		}
-		topic := client.NewTopic{Name: t.cfg.Name, Partitions: 1, Replication: t.cfg.Cluster.ReplicationFactor, Config: t.cfg.Settings}
-		topic.Replication = cmp.Or(topic.Replication, -1)
-		if err := plantopic.Create(ctx, t.Client, topic); err != nil && !errors.Is(err, client.ErrTopicExists) {
-			return nil, err
-		}
+	topics, err := t.Client.Topics(ctx, t.cfg.Name)
+	if err != nil {
+		return nil, err
 	}
+	found := topics[t.cfg.Name]
+	if found == nil {
+		return t.cfg.Schedule.Create(ctx, t.Client, t.cfg.Name, t.cfg.Cluster.ReplicationFactor)
+	}
+	t.Client.ExpectTopics()
+	return found, t.cfg.Schedule.Check(ctx, t.Client, found)
 }
 
 // follow applies records until ctx ends. It never skips one, and never continues in another topic with the same name.

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
+	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
@@ -61,7 +62,7 @@ func (t *Topic) checkMarks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if end == 0 || !t.looksOwn(settings[t.cfg.Name]) { // every vault has at least a heartbeat
+	if end == 0 || !vaulttopic.Resembles(settings[t.cfg.Name]) { // every vault has at least a heartbeat
 		return loss
 	}
 	return nil

@@ -28,7 +28,7 @@ func (t *Topic) explainRewind(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if cluster != t.cluster {
+	if cluster != t.Cluster {
 		return &catalog.Loss{Original: t.original, Damage: catalog.Restored}
 	}
 	return &catalog.Loss{Original: t.original, Damage: catalog.Rewound}

@@ -16,8 +16,8 @@ import (
 // checksPerSettings is how many checks for a loss take place for each check of the topics' settings.
 const checksPerSettings = 6
 
-// CheckVaultPolicy returns an error if a vault's settings would delete keys.
-func CheckVaultPolicy(topic string, settings map[string]client.ConfigEntry) error {
+// checkVaultPolicy returns an error if a vault's settings would delete keys.
+func checkVaultPolicy(topic string, settings map[string]client.ConfigEntry) error {
 	if policy := settings["cleanup.policy"].Value; policy != "compact" {
 		return fmt.Errorf("topic %q has cleanup.policy=%s, so the cluster can delete records that are needed: "+
 			"run `leat topic alter %[1]s --config cleanup.policy=compact`", topic, policy)
@@ -46,7 +46,7 @@ func (g *Guard) watchSettings(ctx context.Context, interval time.Duration) {
 	needsScan := map[string]bool{}
 	for pause.For(ctx, interval) {
 		for _, v := range g.vaults() {
-			g.checkSettings(ctx, v.Topic, CheckVaultPolicy)
+			g.checkSettings(ctx, v.Topic, checkVaultPolicy)
 		}
 		for _, o := range g.cfg.own() {
 			settings := g.checkSettings(ctx, o.Topic, topics.RefuseDeletion)

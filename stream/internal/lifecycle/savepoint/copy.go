@@ -7,14 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"math"
 	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
@@ -269,27 +270,36 @@ func (r *restore) findTail(ctx context.Context, p client.Partition, from int64, 
 	return last, nil
 }
 
-// missingKeys returns the record keys that are in the savepoint but not in the cluster's vault. If each side has keys
-// that the other lacks, it returns an error, because merging them could give one person two encryption keys.
+// missingKeys returns the record keys that are in the savepoint but not in the cluster's vault, except for erased secrets. It
+// returns an error if the cluster's topic isn't fit for keys, or if each side has secrets that the other lacks, because merging
+// them could give one person two encryption keys.
 func (r *restore) missingKeys(ctx context.Context, t *topic) (map[string]bool, error) {
 	missing := map[string]bool{}
-	foreign := false
+	erased := vaulttopic.Erasures{}
 	if err := eachSaved(r.Dir, t.Parts[0], 0, func(record *plan.Record) error {
+		erased.Add(record)
 		missing[string(record.Key)] = true
 		return nil
 	}); err != nil || r.found[t.Name] == nil {
 		return missing, err
 	}
+	if err := vaulttopic.ScheduleOf(t.Settings[vaulttopic.MaxLag]).Check(ctx, r.Client, r.found[t.Name]); err != nil {
+		return nil, fmt.Errorf("vault %s: %w", t.Name, err)
+	}
+	var foreign []string
 	err := r.Client.ReadCommitted(ctx, t.partition(0), 0, client.LatestOffset, func(record *plan.Record) error {
-		_, saved := missing[string(record.Key)]
-		foreign = foreign || (!saved && slices.ContainsFunc(record.Headers, func(h plan.Header) bool { return h.Key == entityinfo.HeaderSecret }))
+		erased.Add(record)
+		if _, isSaved := missing[string(record.Key)]; !isSaved {
+			foreign = append(foreign, string(record.Key))
+		}
 		missing[string(record.Key)] = false
 		return nil
 	})
-	for key, lacks := range missing {
-		if err == nil && lacks && foreign && !isHeartbeat(&plan.Record{Key: []byte(key)}) {
-			err = fmt.Errorf("vault %s has other keys here than in the savepoint: %s", t.Name, restoreElsewhere)
-		}
+	maps.DeleteFunc(missing, func(key string, lacks bool) bool { return !lacks || erased.Covers(key) })
+	foreign = slices.DeleteFunc(foreign, erased.Covers)
+	lacksSecrets := slices.ContainsFunc(slices.Collect(maps.Keys(missing)), vaulttopic.IsSecret)
+	if err == nil && lacksSecrets && slices.ContainsFunc(foreign, vaulttopic.IsSecret) {
+		err = fmt.Errorf("vault %s has other keys here than in the savepoint: %s", t.Name, restoreElsewhere)
 	}
 	return missing, err
 }

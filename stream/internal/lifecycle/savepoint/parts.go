@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
+	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 )
 
 // This file copies partitions to the savepoint's files.
@@ -189,14 +190,9 @@ func (s *save) readStable(ctx context.Context, t *topic, i int, add func(*plan.R
 		if err != nil {
 			return err
 		}
-		erased := map[string]bool{} // don't save erased people's keys that compaction hasn't removed yet
-		isSaved = func(r *plan.Record) bool { return !erased[string(r.Key)] }
-		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error {
-			if r.Value == nil {
-				erased[string(r.Key)] = true
-			}
-			return nil
-		})
+		erased := vaulttopic.Erasures{} // don't save erased people's keys that compaction hasn't removed yet
+		isSaved = func(r *plan.Record) bool { return !erased.Covers(string(r.Key)) }
+		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error { erased.Add(r); return nil })
 	case s.events[t.Name]:
 		var events catalog.Index // omit stray records, which would look genuine once restored in a transaction
 		isSaved = events.Counts

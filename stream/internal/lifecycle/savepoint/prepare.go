@@ -335,6 +335,7 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 	remedy := t.remedyIfOccupied()
 	switch {
 	case t.Kind == vault:
+		r.warn("vault %s gets the keys that it had at the save: repeat the erasures that were made on the other cluster since then", t.Name)
 		r.planFill(t)
 		_, err := r.missingKeys(ctx, t)
 		return err
@@ -383,7 +384,8 @@ func (r *restore) planFill(t *topic) {
 	if !slices.Contains(r.work.Filled, t.Name) {
 		r.work.Filled = append(r.work.Filled, t.Name)
 	}
-	if r.found[t.Name] == nil && !slices.Contains(r.progress.Created, t.Name) {
+	needsSettings := r.found[t.Name] == nil && t.Kind != vault // a vault is created with its final settings
+	if needsSettings && !slices.Contains(r.progress.Created, t.Name) {
 		r.progress.Created = append(r.progress.Created, t.Name)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -124,14 +125,16 @@ func (r *restore) copyAll(ctx context.Context, op *offline.Operation, others []*
 }
 
 // writeTopic creates a topic unless it exists, and writes the records that it lacks.
-func (r *restore) writeTopic(ctx context.Context, t *topic) error {
+func (r *restore) writeTopic(ctx context.Context, t *topic) (err error) {
 	now := r.found[t.Name]
-	if now == nil || t.Kind.isOwn() {
-		var err error
+	if now == nil && t.Kind == vault {
+		now, err = vaulttopic.ScheduleOf(t.Settings[vaulttopic.MaxLag]).Create(ctx, r.Client, t.Name, r.ReplicationFactor)
+	} else if now == nil || t.Kind.isOwn() {
 		created := client.NewTopic{Name: t.Name, Partitions: int32(len(t.Parts)), Replication: r.ReplicationFactor, Config: t.firstSettings()}
-		if now, err = offline.CreateTopic(ctx, r.Client, created); err != nil {
-			return err
-		}
+		now, err = offline.CreateTopic(ctx, r.Client, created)
+	}
+	if err != nil {
+		return err
 	}
 	r.ids[t.Name] = now.ID
 	if t.Kind == vault {
