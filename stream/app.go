@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
@@ -150,7 +151,7 @@ func (a *App) Run(ctx context.Context) error {
 	if err != nil {
 		err = fmt.Errorf("stream: app %q: %w", a.cfg.AppID, err)
 		if errors.Is(err, client.ErrNotAuthorized) {
-			err = fmt.Errorf("%w: `leat topology acls` prints the permissions that the app needs; after a change, pass it the new plan with --file", err)
+			err = fmt.Errorf("%w: %s", err, deploy.GrantAdvice)
 		}
 		a.monitor.Report(err)
 		a.monitor.SetState(Failed)

@@ -55,8 +55,7 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 		}).Compare(ctx)
 	}
 	if errors.Is(err, client.ErrNotAuthorized) {
-		err = fmt.Errorf("%w: a new store, repartition, sink or topic needs new permissions, even for a comparison: "+
-			"ask an administrator to export this program's plan and pass it to `leat topology acls --file`", err)
+		err = fmt.Errorf("%w: %s", err, deploy.GrantAdvice)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: app %q: %w", cfg.AppID, err)

@@ -2,8 +2,10 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
@@ -44,6 +46,9 @@ func CreateTopics(ctx context.Context, p *topology.Plan, cfg stream.Config, opti
 		Plan: plan.Open(p).For(cfg.AppID), Client: c, Log: cfg.Logger, Bootstrap: cfg.Bootstrap, ReplicationFactor: cfg.ReplicationFactor,
 	}
 	report, err := createTopics(ctx, topics, cfg, options)
+	if report == nil && errors.Is(err, client.ErrNotAuthorized) { // a denied creation has its own advice
+		err = fmt.Errorf("%w: %s", err, deploy.GrantAdvice)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: app %q: %w", cfg.AppID, err)
 	}

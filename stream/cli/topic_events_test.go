@@ -35,9 +35,9 @@ func TestCommandsProtectEvents(t *testing.T) {
 	}
 	l.Run("", "topic", "alter", events, "--config", "retention.ms=-1")
 	l.Run("", "topic", "delete", events, "--yes")
-	for _, p := range permissionsOf(m, others{admin: true}) {
-		if slices.Contains(p.Names, events) && slices.Contains(p.Operations, "Delete") {
-			t.Errorf("the app may delete its events: %+v", p)
+	for _, r := range m.Resources() {
+		if r.Name == events && slices.Contains(r.Operations, "Delete") {
+			t.Errorf("the app may delete its events in order to %s", r.Purpose)
 		}
 	}
 }

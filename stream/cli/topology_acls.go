@@ -11,274 +11,191 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/stream/internal/rollup/rules"
 )
 
 func topologyACLs(c *command.Connection) *cobra.Command {
-	var app, file, principal string
-	var also others
-	var apply bool
+	var app, file string
+	var g grant
 	cmd := &cobra.Command{
 		Use:   "acls",
-		Short: "Print the permissions that an app needs",
-		Long: `Print the minimal permissions (ACLs) that an app needs, as commands for Apache Kafka's kafka-acls.sh.
+		Short: "Print or grant the permissions that an app needs",
+		Long: `Print the permissions (ACLs) that an app needs, as commands for Apache Kafka's kafka-acls.sh, or add them with --apply.
 
-With --app, the plan is read from the cluster, so the app must have run before. With --file, it is read from an
-exported plan, as in "leat topology plan". Whenever the command connects to the cluster, it also checks that no
-other app uses the same internal topic or entity names.
+An app owns the topics, groups and transactional IDs that begin with its ID and a hyphen. With --app, the command covers only
+those. With --file, it also covers the inputs, outputs, entities and vaults of an exported plan, so run it again when you add
+one. It never uses the plan in the cluster, because the app's own user can write that.
 
-Run the command again after you change the topology: new stores, repartitions and sinks need new permissions.
+If the app's names overlap with those of other apps or users, the command lists the overlaps, and --apply needs your consent
+for each. Without --apply it only warns, and it skips the check if it can't reach the cluster.
 
 Clusters older than Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
-		Example: `  leat topology acls --app orders --principal User:orders
+		Example: `  leat topology acls --file plan.json --principal User:orders
   leat topology acls --file plan.json --principal User:orders --command-config admin.properties --apply`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if principal == "" {
-				return errors.New("--principal is missing: pass the principal that the app logs in as, such as User:orders")
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			g.program = &deploy.Manifest{Description: deploy.Description{App: app}}
+			switch {
+			case g.principal == "":
+				err = errors.New("--principal is missing: pass the principal that the app logs in as, such as User:orders")
+			case file != "":
+				g.program, err = readPlan(file, app)
+			case app == "":
+				err = errors.New("--file is missing: pass an exported plan, or pass the app's ID with --app to cover only its own names")
+			default:
+				g.notes = append(g.notes, "this covers only the app's own names: for its inputs, outputs, entities and vaults, pass its plan with --file")
 			}
-			if file != "" {
-				program, err := readPlan(file, app)
-				if err == nil && apply {
-					return c.Run(cmd, func(ctx context.Context, s *command.Session) error { return grant(ctx, s, program, principal, also) })
-				}
-				if err == nil {
-					err = c.Resolve()
-				}
-				if err != nil {
-					return err
-				}
-				return printPermissions(c.Offline(cmd), program, principal, also)
+			if err != nil {
+				return err
 			}
-			if app == "" {
-				return errors.New("--app is missing: pass the app's ID, or pass an exported plan with --file")
-			}
-			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
-				running, err := plantopic.ReadManifest(ctx, s.Client, app)
-				if err == nil && running == nil {
-					err = fmt.Errorf("app %q has no plan in the cluster: export the plan of its program, and use --file", app)
-				}
-				if err != nil {
-					return err
-				}
-				if apply {
-					return grant(ctx, s, running, principal, also)
-				}
-				if err := checkOthers(ctx, s, running); err != nil {
-					return err
-				}
-				return printPermissions(s, running, principal, also)
-			})
+			return g.run(c, cmd)
 		},
 	}
-	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app")
-	cmd.Flags().StringVar(&file, "file", "", "use the exported plan in `FILE`")
-	cmd.Flags().StringVar(&principal, "principal", "", "`USER` that the app logs in as, such as User:orders")
-	cmd.Flags().BoolVar(&apply, "apply", false, "add the permissions to the cluster instead of printing commands")
-	cmd.Flags().BoolVar(&also.admin, "admin", false, "also allow \"leat app reset\", \"leat app prune\", "+
-		"\"leat app restore\" and \"leat app redrive\", and the program's --rescale and --import-events options")
-	cmd.Flags().StringSliceVar(&also.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
-	cmd.Flags().StringSliceVar(&also.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
+	f := cmd.Flags()
+	f.StringVar(&app, "app", "", "`ID` of the app")
+	f.StringVar(&file, "file", "", "use the exported plan in `FILE`")
+	f.StringVar(&g.principal, "principal", "", "`USER` that the app logs in as, such as User:orders")
+	f.BoolVar(&g.apply, "apply", false, "add the permissions to the cluster instead of printing commands")
+	f.StringArrayVar(&g.accepted, "accept-overlap", nil, "grant the permissions although they overlap with `NAME`; may be repeated")
+	f.StringSliceVar(&g.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
+	f.StringSliceVar(&g.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
+	f.Bool("admin", false, "has no effect") // scripts for Leat 0.2 pass it
+	f.Lookup("admin").Hidden = true
 	return cmd
 }
 
-// others holds the extra permissions that a program needs for work outside its topology.
-type others struct {
-	admin       bool
-	write, read []string
+// grant is one run of `leat topology acls`.
+type grant struct {
+	// program comes from the operator's arguments or exported plan, and never from the cluster.
+	program               *deploy.Manifest
+	principal             string
+	write, read, accepted []string
+	apply                 bool
+	// notes tell the operator what the command has left out.
+	notes []string
 }
 
-// permission allows operations on resources of one type.
+// permission allows one use of some resources.
 type permission struct {
-	Purpose    string   `json:"purpose"`
-	Operations []string `json:"operations"`
-	Type       string   `json:"type"`    // topic, group, transactional-id or cluster
-	Pattern    string   `json:"pattern"` // literal or prefixed
-	Names      []string `json:"names"`
+	*deploy.Use
+	Pattern string   `json:"pattern"` // literal or prefixed
+	Names   []string `json:"names"`
 }
 
-// permissionsOf returns the permissions that Kafka's authorizer requires for running plan m. If also.admin is set,
-// they also cover resetting and rescaling the app and redriving its dead letters.
-func permissionsOf(m *deploy.Manifest, also others) []permission {
-	inputs := slices.Clone(m.Globals)
-	var outputs []string
-	var letters []string
-	for _, t := range m.Topics {
-		switch {
-		case t.Role == "source":
-			inputs = append(inputs, t.Topic)
-			if entityinfo.IsEventTopic(t.Topic, t.Value) {
-				inputs = append(inputs, entityinfo.CatalogOf(t.Topic))
-			}
-		case t.HoldsDeadLetters():
-			letters = append(letters, t.Topic)
-		default:
-			outputs = append(outputs, t.Topic)
-		}
+// resources returns what the operator has named: the program's resources, and the topics in --read and --write.
+func (g *grant) resources() []deploy.Resource {
+	all := g.program.Resources()
+	for _, topic := range g.read {
+		all = append(all, deploy.Resource{Use: deploy.Inputs, Name: topic})
 	}
-	kept, purged := []string{plan.ManifestTopicName(m.App)}, []string(nil)
-	for _, t := range m.Repartitions {
-		purged = append(purged, t.Topic)
+	for _, topic := range g.write {
+		all = append(all, deploy.Resource{Use: deploy.Outputs, Name: topic})
 	}
-	var permanent []string
-	for _, s := range m.Stores {
-		switch {
-		case s.Kind == state.Window.String(), s.Kind == state.Session.String():
-			purged = append(purged, s.Changelog)
-		case s.Permanent:
-			permanent = append(permanent, s.Changelog)
-		default:
-			kept = append(kept, s.Changelog)
-		}
-	}
-	var formerApps, imports, commands, replies []string
-	for _, e := range m.Entities {
-		commands, replies = append(commands, entityinfo.Commands.Of(e.Name)), append(replies, entityinfo.Replies.Of(e.Name))
-		permanent, formerApps = append(permanent, entityinfo.Catalog.Of(e.Name)), append(formerApps, e.FormerApp)
-		if also.admin {
-			imports = append(imports, entityinfo.Import.Of(e.Name))
-		}
-	}
-	retired := (&deploy.Manifest{RetiredStores: m.RetiredStores, RetiredRepartitions: m.RetiredRepartitions}).OwnTopics()
-	queues, results := rules.TopicsOf(m)
-	var cluster []string
-	if len(queues) > 0 {
-		cluster = []string{metadata.ClusterResource}
-	}
+	return all
+}
 
-	with := func(operations string, forAdmin string) []string {
-		if also.admin {
-			operations += " " + forAdmin
-		}
-		return strings.Fields(operations)
+// permissions returns the permissions for the app's own names, followed by those for the named resources. It lists a resource even
+// if the app owns its name, so that the operator sees everything that the plan has asked for.
+func (g *grant) permissions() ([]permission, error) {
+	app := g.program.App
+	if !plan.ValidName(app) {
+		return nil, fmt.Errorf("invalid app ID %q: use letters, digits, '.', '_' and '-'", app)
 	}
-	const (
-		topic   = "topic"
-		literal = "literal"
-		own     = "Create Read Write DescribeConfigs AlterConfigs"
-	)
 	all := []permission{
-		{"read the inputs", with("Read DescribeConfigs", ""), topic, literal, inputs},
-		{"write the outputs", with("Write DescribeConfigs", ""), topic, literal, outputs},
-		{"send commands to the app's entities", with("Write", "Alter"), topic, literal, commands},
-		{"get the replies to these commands", with("Read", ""), topic, literal, replies},
-		{"write dead letters, and count the pending ones", with("Write Read DescribeConfigs", ""), topic, literal, letters},
-		{"process dead letters again after a redrive", with("Create Read Write Delete", "Alter DescribeConfigs"), topic, literal, m.RedriveTopics()},
-		{"keep the plan and the state", with(own, "Delete Alter"), topic, literal, kept},
-		{"share progress between the app's processes", with("Create Read Write DescribeConfigs", "Delete"), topic, literal, []string{plan.ProgressTopic(m.App)}},
-		{"keep events and other permanent state, which a reset does not delete", with(own, "Alter"), topic, literal, permanent},
-		{"keep repartition topics, sinks and windows, and delete processed and expired records", with(own+" Delete", "Alter"), topic, literal, purged},
-		{"look for the state of earlier plans", with("Describe", "Read Delete"), topic, literal, retired},
-		{"share the work between processes", with("Read", "Delete"), "group", literal, []string{m.App}},
-		{"write in transactions", with("Write", ""), "transactional-id", "prefixed", []string{plan.TransactionalID(m.App, "")}},
-		{"check that an entity's previous app has stopped", with("Describe", ""), "group", literal, formerApps},
-		{"import events", with("Write", ""), "transactional-id", literal, imports},
-		{"receive samples, and delete old ones", with("Write Delete AlterConfigs", ""), topic, literal, queues},
-		{"measure the size of the sample backlog", with("Describe", ""), "cluster", literal, cluster},
-		{"serve the results of the rules", with("Read", ""), topic, literal, results},
-		{"write topics outside the topology", with("Write DescribeConfigs", ""), topic, literal, also.write},
-		{"read topics outside the topology", with("Read", ""), topic, literal, also.read},
+		{deploy.OwnTopics, "prefixed", []string{plan.OwnName(app)}},
+		{deploy.OwnGroups, "literal", []string{app}},
+		{deploy.OwnGroups, "prefixed", []string{plan.OwnName(app)}},
+		{deploy.OwnTransactions, "prefixed", []string{plan.OwnName(app), plan.TransactionalID(app, "")}},
 	}
-	all = slices.Concat(all, sourcePermissions(m, with(own+" Delete", "Alter")))
-	if len(m.Rebuilds()) > 0 || len(m.KeyedOutputs()) > 0 || also.admin { // rescales, resets and restores name their copies like a rebuild's changelogs
-		all = append(all, rebuildPermissions(m)...)
-	}
-	for i := range all {
-		slices.Sort(all[i].Names)
-		all[i].Names = slices.DeleteFunc(slices.Compact(all[i].Names), func(name string) bool { return name == "" })
-	}
-	return slices.DeleteFunc(all, func(p permission) bool { return len(p.Names) == 0 })
-}
-
-// sourcePermissions allows operations on the topics that a program's sources write.
-func sourcePermissions(m *deploy.Manifest, operations []string) []permission {
-	var topics []string
-	for _, t := range m.Topics {
-		if t.Feed != "" {
-			topics = append(topics, t.Topic, plan.PositionTopic(m.App, t.Feed))
+	for _, r := range g.resources() {
+		if err := metadata.ValidateTopicName(r.Name); err != nil { // the other kinds of names are built from the same characters
+			return nil, fmt.Errorf("can't allow the app to %s: %w: correct the name in the program or in the arguments", r.Purpose, err)
+		}
+		if i := slices.IndexFunc(all, func(p permission) bool { return p.Use == r.Use }); i >= 0 {
+			all[i].Names = append(all[i].Names, r.Name)
+		} else {
+			all = append(all, permission{r.Use, "literal", []string{r.Name}})
 		}
 	}
-	return []permission{{"keep the records and positions of sources, and delete old records", operations, "topic", "literal", topics}}
+	return all, nil
 }
 
-// rebuildPermissions returns the permissions needed to rebuild stores.
-func rebuildPermissions(m *deploy.Manifest) []permission {
-	prefix := []string{plan.RebuildApp(m.App, "")}
-	return []permission{
-		{"keep the state of rebuilds", strings.Fields("Create Read Write DescribeConfigs AlterConfigs Delete"), "topic", "prefixed", prefix},
-		{"share the work of rebuilds", []string{"Read", "Delete"}, "group", "prefixed", prefix},
-		{"rebuild in transactions", []string{"Write"}, "transactional-id", "prefixed", prefix},
-	}
-}
-
-// checkOthers returns an error if a plan's permissions would grant access to another app's topics.
-func checkOthers(ctx context.Context, s *command.Session, m *deploy.Manifest) error {
-	if err := plantopic.CheckNeighbours(ctx, s.Client, m); err != nil {
+// run checks the permissions against the cluster, and then adds or prints them.
+func (g *grant) run(c *command.Connection, cmd *cobra.Command) error {
+	permissions, err := g.permissions()
+	if err != nil {
 		return err
 	}
-	return catalog.CheckOwners(ctx, s.Client, m)
-}
-
-// grant adds the permissions for a plan to the cluster.
-func grant(ctx context.Context, s *command.Session, m *deploy.Manifest, principal string, also others) error {
-	if err := checkOthers(ctx, s, m); err != nil {
-		return err
-	}
-	var all []metadata.ACL
-	for _, p := range permissionsOf(m, also) {
-		flags := command.ACLFlags{Principals: []string{principal}, Operations: p.Operations, Prefixed: p.Pattern == "prefixed", Names: map[string]*[]string{p.Type: &p.Names}}
-		acls, err := flags.ACLs()
+	var acls []metadata.ACL
+	for _, p := range permissions {
+		flags := command.ACLFlags{
+			Principals: []string{g.principal}, Operations: p.Operations, Prefixed: p.Pattern == "prefixed", Names: map[string]*[]string{p.Type: &p.Names},
+		}
+		more, err := flags.ACLs()
 		if err != nil {
 			return err
 		}
-		all = append(all, acls...)
+		acls = append(acls, more...)
 	}
-	return command.AddACLs(ctx, s, all)
+	if err := c.Resolve(); err != nil {
+		return err
+	}
+	isConnected := false
+	err = c.Run(cmd, func(ctx context.Context, s *command.Session) error {
+		isConnected = true
+		if err := errors.Join(plantopic.CheckNeighbours(ctx, s.Client, g.program), catalog.CheckOwners(ctx, s.Client, g.program)); err != nil {
+			return err
+		}
+		refusal := g.checkOverlaps(ctx, s, acls)
+		if !g.apply {
+			return g.print(s, permissions, refusal)
+		} else if refusal != nil {
+			return refusal
+		}
+		for _, note := range g.notes {
+			s.Warn("%s", note)
+		}
+		return command.AddACLs(ctx, s, acls)
+	})
+	if err != nil && !isConnected && !g.apply {
+		g.notes = append(g.notes, "the cluster wasn't checked for other apps and topics with the app's prefix: "+err.Error())
+		return g.print(c.Offline(cmd), permissions, nil)
+	}
+	return err
 }
 
-// printPermissions prints the permissions for a plan.
-func printPermissions(s *command.Session, m *deploy.Manifest, principal string, also others) error {
-	permissions := permissionsOf(m, also)
+// print prints the permissions as a script or as JSON. refusal says why --apply wouldn't add them, or is nil.
+func (g *grant) print(s *command.Session, permissions []permission, refusal error) error {
+	if refusal != nil { // nobody may read the script before it runs
+		fmt.Fprintln(s.Cmd.ErrOrStderr(), "warning: --apply would be refused:", command.Plain(refusal))
+	}
 	if s.JSON {
 		return command.WriteJSON(s.Out, permissions)
 	}
-	prefix := "kafka-acls.sh --bootstrap-server " + strings.Join(s.Cluster.Bootstrap, ",")
+	for _, note := range g.notes {
+		fmt.Fprintln(s.Out, "# note:", printable.String(note))
+	}
+	prefix := "kafka-acls.sh --bootstrap-server " + printable.Arg(strings.Join(s.Cluster.Bootstrap, ","))
 	if s.Cluster.File != "" {
-		prefix += " --command-config " + quote(s.Cluster.File)
+		prefix += " --command-config " + printable.Arg(s.Cluster.File)
 	}
 	for _, p := range permissions {
-		fmt.Fprintf(s.Out, "# %s\n%s --add --allow-principal %s", p.Purpose, prefix, quote(principal))
-		for _, operation := range p.Operations {
-			fmt.Fprint(s.Out, " --operation ", operation)
-		}
+		fmt.Fprintf(s.Out, "# %s\n%s --add --allow-principal %s", p.Purpose, prefix, printable.Arg(g.principal))
+		fmt.Fprint(s.Out, " --operation ", strings.Join(p.Operations, " --operation "))
 		if p.Pattern != "literal" {
 			fmt.Fprint(s.Out, " --resource-pattern-type ", p.Pattern)
 		}
 		for _, name := range p.Names {
 			fmt.Fprint(s.Out, " --", p.Type)
 			if p.Type != "cluster" { // --cluster takes no name
-				fmt.Fprint(s.Out, " ", name)
+				fmt.Fprint(s.Out, " ", printable.Arg(name))
 			}
 		}
 		fmt.Fprintln(s.Out)
 	}
 	return nil
-}
-
-// quote quotes an argument for a shell, if that is necessary.
-func quote(argument string) string {
-	if strings.ContainsFunc(argument, func(r rune) bool {
-		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
-		digit := r >= '0' && r <= '9'
-		return !(letter || digit || strings.ContainsRune("-_./:=,@+", r))
-	}) {
-		return "'" + strings.ReplaceAll(argument, "'", `'\''`) + "'"
-	}
-	return argument
 }

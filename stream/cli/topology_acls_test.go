@@ -52,6 +52,7 @@ func guarded(t *testing.T, target *sinktest.Target[string, int64]) *topology.Pla
 	counts.ToSink("stored", target)
 	byWord.Window(topology.Tumbling(time.Hour)).Count("hourly")
 	eventsource.Add(top, doors)
+	top.Declare(topology.NewTopic("notes", serde.String, serde.String, topology.Partitions(2)))
 	p, err := top.Build()
 	if err != nil {
 		t.Fatal(err)
@@ -96,11 +97,11 @@ func TestTopologyACLs(t *testing.T) {
 	if err := os.WriteFile(file, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l := leatAt(t, "127.0.0.1:1") // the command connects to no broker
-	text := l.Run("", "topology", "acls", "--file", file, "--principal", "User:CN=the app", "--write", "words,more", "--read", "totals")
-	for _, want := range []string{"# read the inputs\nkafka-acls.sh --bootstrap-server 127.0.0.1:1 --add --allow-principal 'User:CN=the app' --operation Read --operation DescribeConfigs --topic doors-commands --topic names --topic words\n",
-		" --operation Write --resource-pattern-type prefixed --transactional-id shop:\n",
-		" --operation Write --operation DescribeConfigs --topic more --topic words\n", " --operation Read --topic totals\n"} {
+	l := leatAt(t, "127.0.0.1:1") // the command needs no broker
+	text := l.Run("", "topology", "acls", "--file", file, "--principal", "User:CN=the app", "--write", "words,more", "--read", "totals", "--timeout=100ms")
+	for _, want := range []string{"# read the inputs\nkafka-acls.sh --bootstrap-server 127.0.0.1:1 --add --allow-principal 'User:CN=the app' --operation Read --operation DescribeConfigs --topic doors-commands --topic words --topic names --topic totals\n",
+		" --operation Write --resource-pattern-type prefixed --transactional-id shop- --transactional-id shop:\n",
+		" --topic totals --topic words --topic more\n", " --resource-pattern-type prefixed --topic shop-\n", "# note: the cluster wasn't checked"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
@@ -110,11 +111,11 @@ func TestTopologyACLs(t *testing.T) {
 		l.Run("", "topic", "create", topic, "--partitions", "2", "--config", "message.timestamp.type=LogAppendTime", "--command-config", settings("admin"))
 	}
 	l.Run("", "topic", "create", "doors-replies", "--config", "segment.ms=900000", "--command-config", settings("admin"))
-	for _, topic := range []string{"names", "totals", "letters"} {
+	for _, topic := range []string{"names", "totals", "letters", "notes"} {
 		l.Run("", "topic", "create", topic, "--partitions", "2", "--command-config", settings("admin"))
 	}
 	var permissions []permission
-	if err := json.Unmarshal([]byte(l.Run("", "topology", "acls", "--file", file, "--principal", "User:app", "--json")), &permissions); err != nil {
+	if err := json.Unmarshal([]byte(l.Run("", "topology", "acls", "--file", file, "--principal", "User:app", "--json", "--command-config", settings("admin"))), &permissions); err != nil {
 		t.Fatal(err)
 	}
 	for _, p := range permissions {
@@ -161,6 +162,10 @@ func TestTopologyACLs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	config.AppID = "shop"
+	if _, err := admin.CreateTopics(ctx, p, config, admin.CreateTopicsOptions{}); err != nil {
+		t.Errorf("the user of the app cannot look for its topics: %v", err)
+	}
 	caller := doors.Client(config, nil)
 	defer caller.Close()
 	if _, err := caller.Send(ctx, "front", knock{}); err != nil {
@@ -173,7 +178,7 @@ func TestTopologyACLs(t *testing.T) {
 	if log, _ := os.ReadFile(audit); strings.Contains(string(log), `"denied","principal":"User:app"`) || !strings.Contains(string(log), `"denied","principal":"User:eve"`) {
 		t.Errorf("only eve should be denied:\n%s", log)
 	}
-	checkWhatTheUserOfAnAppMayNotDo(l, p, settings)
+	checkChangesByTheUserOfAnApp(l, p, settings)
 	w, err := stream.NewWriter(config, topology.NewTopic("words", serde.String, serde.String))
 	if err != nil {
 		t.Fatal(err)
@@ -184,8 +189,8 @@ func TestTopologyACLs(t *testing.T) {
 	}
 }
 
-// checkWhatTheUserOfAnAppMayNotDo needs the stopped app shop, which has run the plan p with the permissions of the user app.
-func checkWhatTheUserOfAnAppMayNotDo(l *leat, p *topology.Plan, settings func(user string) string) {
+// checkChangesByTheUserOfAnApp needs the stopped app shop, which has run the plan p with the permissions of the user app.
+func checkChangesByTheUserOfAnApp(l *leat, p *topology.Plan, settings func(user string) string) {
 	t := l.T
 	asApp := "--command-config=" + settings("app")
 	asAdmin := "--command-config=" + settings("admin")
@@ -195,7 +200,10 @@ func checkWhatTheUserOfAnAppMayNotDo(l *leat, p *topology.Plan, settings func(us
 	}
 	config.AppID = "shop"
 
-	// The user may delete only some of the topics. A reset or a restore that began would leave an app that cannot start.
+	// With the ACLs of Leat 0.2, the user may delete only some of the topics. A reset or a restore that began would leave an app
+	// that cannot start.
+	deny := []string{"--principal", "User:app", "--deny", "--operation", "delete", "--topic", "shop-counts-changelog", asAdmin}
+	l.Run("", append([]string{"acl", "add"}, deny...)...)
 	savepoint := filepath.Join(t.TempDir(), "savepoint")
 	topics := l.Run("", "topic", "list", "--json", asAdmin)
 	l.Run("", "app", "save", "shop", savepoint, asApp)
@@ -210,18 +218,31 @@ func checkWhatTheUserOfAnAppMayNotDo(l *leat, p *topology.Plan, settings func(us
 		t.Errorf("the app would not start: %v, %v", compared, err)
 	}
 
-	next := topology.New()
-	next.From(topology.NewTopic("words", serde.String, serde.String)).GroupByKey().Count("new")
-	built, err := next.Build()
-	if err != nil {
-		t.Fatal(err)
+	l.Run("", append([]string{"acl", "remove"}, deny...)...)
+
+	// A new store needs no grant, but a new input does.
+	withInput := func(topic string) *topology.Plan {
+		next := topology.New()
+		next.From(topology.NewTopic(topic, serde.String, serde.String)).GroupByKey().Count("new")
+		built, err := next.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return built
 	}
-	if _, err := admin.ComparePlan(t.Context(), built, config); err == nil || !strings.Contains(err.Error(), "leat topology acls --file") {
+	if _, err := admin.ComparePlan(t.Context(), withInput("words"), config); err != nil {
 		t.Errorf("the comparison of a plan with a new store returns %v", err)
+	}
+	_, compareErr := admin.ComparePlan(t.Context(), withInput("verbs"), config)
+	_, createErr := admin.CreateTopics(t.Context(), withInput("verbs"), config, admin.CreateTopicsOptions{})
+	for _, err := range []error{compareErr, createErr} {
+		if text := fmt.Sprint(err); !strings.Contains(text, `"verbs"`) || !strings.Contains(text, "leat topology acls --file") {
+			t.Errorf("a plan with a new input fails with %v", err)
+		}
 	}
 
 	// Another app gets no permissions for the events of shop, unless it takes them over.
-	other := deploy.NewManifest(plan.Open(p), "shop-eu", nil)
+	other := deploy.NewManifest(plan.Open(p), "store", nil)
 	file := filepath.Join(t.TempDir(), "plan.json")
 	grant := func() []string {
 		data, err := other.Encode()
@@ -237,9 +258,11 @@ func checkWhatTheUserOfAnAppMayNotDo(l *leat, p *topology.Plan, settings func(us
 	other.Entities[0].FormerApp = "shop"
 	l.Run("", grant()...)
 
-	l.Run("", "topology", "acls", "--app", "shop", "--principal", "User:app", "--admin", "--apply", asAdmin)
+	l.Run("", "app", "redrive", "letters", "--app", "shop", "--yes", asApp)
+	l.Run("", "app", "prune", "shop", asApp)
 	l.Run("", "app", "restore", savepoint, "--yes", asApp)
 	l.Run("", "app", "reset", "shop", "--yes", asApp)
+	l.Refused("not authorized", "topic", "delete", "doors-events", "--yes", asApp)
 }
 
 // The command leat rollup also uses its topics outside its topology.
@@ -277,9 +300,8 @@ func TestTopologyACLsOfARollup(t *testing.T) {
 	if err := os.WriteFile(exported, out.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	printed := l.Run("", "topology", "acls", "--file", exported, "--principal", "User:app")
-	for _, want := range []string{" --operation Describe --cluster\n", " --operation Read --topic rollup-results\n",
-		" --operation Write --operation Delete --operation AlterConfigs --topic rollup-pass --topic rollup-samples\n"} {
+	printed := l.Run("", "topology", "acls", "--file", exported, "--principal", "User:app", asAdmin)
+	for _, want := range []string{" --operation Describe --cluster\n", " --topic rollup-\n"} {
 		if !strings.Contains(printed, want) {
 			t.Errorf("no %q in\n%s", want, printed)
 		}
@@ -309,7 +331,7 @@ func TestTopologyACLsOfARollup(t *testing.T) {
 	})
 }
 
-// An app's own permissions are enough to save it while it runs. Rescaling it needs those of --admin.
+// An app's own permissions are enough to save and to rescale it while it runs.
 func TestTopologyACLsOfChangesToARunningApp(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
@@ -373,11 +395,6 @@ func TestTopologyACLsOfChangesToARunningApp(t *testing.T) {
 	calm()
 	sending.Wait()
 
-	_, stop := start(2)
-	if err := stop(); err == nil || !strings.Contains(err.Error(), "leat topology acls --admin") {
-		t.Errorf("without the permissions of --admin: %v", err)
-	}
-	l.Run("", append(grant, "--admin")...)
 	next, stop := start(2)
 	if err := stopOld(); err != nil {
 		t.Error(err)

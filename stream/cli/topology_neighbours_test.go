@@ -1,15 +1,18 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/broker/brokertest"
@@ -47,7 +50,8 @@ func TestPermissionsOfNeighboursOnKafka(t *testing.T) {
 	checkNeighbours(t, address, "PLAIN")
 }
 
-// checkNeighbours runs the apps "shop" and "shop-eu" with their generated permissions. The user of the first must reach nothing of the second.
+// checkNeighbours runs the apps "shop" and "shop-eu" with their generated permissions. That takes the operator's consent, because
+// the first owns all names of the second. The user of the second must reach nothing of the first.
 func checkNeighbours(t *testing.T, address, mechanism string) {
 	l := leatAt(t, address)
 	dir := t.TempDir()
@@ -91,11 +95,16 @@ func checkNeighbours(t *testing.T, address, mechanism string) {
 	}
 	l.Run("", "topic", "create", input, "shop-totals", "shop-letters", "shop-eu-totals", "shop-eu-letters", "--partitions", "1", admin)
 	l.Run("tea\n", "produce", input, admin)
-	var neighbour *deploy.Manifest
-	for _, a := range []struct{ id, user string }{{"shop", "shop"}, {"shop-eu", "eu"}} {
+	var outer *deploy.Manifest
+	for _, a := range []struct{ id, user, consent string }{
+		{"shop", "shop", "--accept-overlap=shop-eu-letters --accept-overlap=shop-eu-totals"},
+		{"shop-eu", "eu", "--accept-overlap=shop --accept-overlap=shop-eu-orders"},
+	} {
 		p, manifest, file := build(a.id, "counts")
-		neighbour = manifest
-		l.Run("", "topology", "acls", "--file", file, "--principal", "User:"+a.user, "--admin", "--apply", admin)
+		outer = cmp.Or(outer, manifest)
+		grant := []string{"topology", "acls", "--file", file, "--principal", "User:" + a.user, "--apply", admin}
+		l.Refused("add "+a.consent, grant...)
+		l.Run("", append(grant, strings.Fields(a.consent)...)...)
 		user := connect(a.user)
 		await.True(t, "the broker knows the permissions", func() bool {
 			_, err := user.NewProducer(t.Context(), client.ProducerConfig{TransactionalID: plan.TransactionalID(a.id, "test"), TransactionTimeout: time.Minute})
@@ -113,31 +122,28 @@ func checkNeighbours(t *testing.T, address, mechanism string) {
 		must(errors.Join(err, <-ended))
 	}
 
-	shop := connect("shop")
+	eu := connect("eu")
 	denied := func(what string, err error) {
 		t.Helper()
 		if !errors.Is(err, client.ErrNotAuthorized) && !errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
-			t.Errorf("the user of shop uses %s: %v", what, err)
+			t.Errorf("the user of shop-eu uses %s: %v", what, err)
 		}
 	}
-	listed, err := client.Admin(connect("eu")).ListTransactions(t.Context(), nil, nil)
+	listed, err := client.Admin(connect("shop")).ListTransactions(t.Context(), nil, nil)
 	must(err)
+	maps.DeleteFunc(listed, func(id string, _ kadm.ListedTransaction) bool { return strings.HasPrefix(id, "shop-eu:") })
 	if len(listed) < 2 {
-		t.Fatalf("the transactional ids of shop-eu are %v", listed)
+		t.Fatalf("the transactional ids of shop are %v", listed)
 	}
 	for id := range listed {
-		_, err := shop.NewProducer(t.Context(), client.ProducerConfig{TransactionalID: id, TransactionTimeout: time.Minute})
+		_, err := eu.NewProducer(t.Context(), client.ProducerConfig{TransactionalID: id, TransactionTimeout: time.Minute})
 		denied("transactional id "+id, err)
 	}
-	_, err = shop.CommittedSoFar(t.Context(), "shop-eu", nil)
-	denied("the group shop-eu", err)
-	for _, p := range permissionsOf(neighbour, others{admin: true}) {
-		for _, name := range p.Names {
-			if p.Type == "topic" && name != input {
-				_, err := shop.Topics(t.Context(), name) // every other permission includes this one
-				denied("topic "+name, err)
-			}
-		}
+	_, err = eu.CommittedSoFar(t.Context(), "shop", nil)
+	denied("the group shop", err)
+	for _, name := range append(outer.OwnTopics(), "shop-plan", "shop-totals", "shop-letters") {
+		_, err := eu.Topics(t.Context(), name) // every other permission includes this one
+		denied("topic "+name, err)
 	}
 
 	_, _, file := build("shop", "eu-counts")

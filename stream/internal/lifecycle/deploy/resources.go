@@ -109,3 +109,7 @@ func ExternalTopics(p *plan.Physical) (names []string) {
 	}
 	return names
 }
+
+// GrantAdvice says how an app's user gets the permissions for all of its [Description.Resources].
+const GrantAdvice = "ask an administrator to export the program's plan with --plan=export, " +
+	"and to run `leat topology acls --file plan.json --principal USER --apply` for this user"

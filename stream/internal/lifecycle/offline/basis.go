@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
@@ -194,7 +195,7 @@ func (b *Basis) lacksTransactions(ctx context.Context) (bool, error) {
 		b.app.Log.Warn().Err(err).Msg("transactions aren't available, so make sure that this command has exited before you start the app")
 		return true, nil
 	case isDenied:
-		return false, fmt.Errorf("%w: use a user with the permissions of `leat topology acls --admin`", err)
+		return false, fmt.Errorf("%w: %s", err, deploy.GrantAdvice)
 	}
 	return false, err
 }

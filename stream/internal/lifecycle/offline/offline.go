@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
@@ -39,8 +40,8 @@ func AbortFeed(ctx context.Context, c *client.Client, app, name string) error {
 	return c.Fence(ctx, plan.FeedTransactionalID(app, name), time.Minute)
 }
 
-// CheckDeletable returns an error unless the client may delete all of the topics. An app's own credentials cover only
-// some of its topics, and an operator may have protected one. Without this check, a reset or a restore could stop
+// CheckDeletable returns an error unless the client may delete all of the topics. The ACLs of Leat 0.2 cover only
+// some of an app's topics, and an operator may have protected one. Without this check, a reset or a restore could stop
 // halfway and leave an app that can't start.
 func CheckDeletable(ctx context.Context, c *client.Client, names []string) error {
 	if len(names) == 0 {
@@ -51,8 +52,7 @@ func CheckDeletable(ctx context.Context, c *client.Client, names []string) error
 		return err
 	}
 	if len(denied) > 0 {
-		return fmt.Errorf("%w to delete the topics %s: use a user with the permissions of `leat topology acls --admin`",
-			client.ErrNotAuthorized, strings.Join(denied, ", "))
+		return fmt.Errorf("%w to delete the topics %s: %s", client.ErrNotAuthorized, strings.Join(denied, ", "), deploy.GrantAdvice)
 	}
 	found, err := c.Topics(ctx, names...)
 	if err != nil {

@@ -142,7 +142,7 @@ func (r *rescale) checkPermission(ctx context.Context) error {
 		err = responses.Error()
 	}
 	if err != nil {
-		return fmt.Errorf("the cluster would not add partitions to the topics %v: %w: `leat topology acls --admin` prints the permissions for that", small, err)
+		return fmt.Errorf("the cluster would not add partitions to the topics %v: %w: %s", small, err, deploy.GrantAdvice)
 	}
 	return nil
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -33,28 +32,6 @@ func (f *File) passing() topology.Topic[string, rollup.Batch] {
 
 func (f *File) results() topology.Topic[string, rollup.Sample] {
 	return topology.NewTopic(plan.OwnName(f.name, "results"), serde.String, serde.JSON[rollup.Sample](), topology.Retention(f.retention))
-}
-
-// TopicsOf returns the topics that `leat rollup` uses outside its topology, given the plan of its main app. The
-// command writes to, configures and trims the queues, and reads the results to serve its scrape page. Both lists are
-// empty if m belongs to any other program.
-func TopicsOf(m *deploy.Manifest) (queues, results []string) {
-	f := &File{name: m.App}
-	has := func(topic string, is func(deploy.ManifestTopic) bool) bool {
-		return slices.ContainsFunc(m.Topics, func(t deploy.ManifestTopic) bool { return t.Topic == topic && is(t) })
-	}
-	hasSamples := func(t deploy.ManifestTopic) bool { return t.Role == "source" && t.Value == f.samples().Value.Name() }
-	if !has(f.samples().Name, hasSamples) {
-		return nil, nil
-	}
-	queues = []string{f.samples().Name}
-	if has(f.passing().Name, hasSamples) {
-		queues = append(queues, f.passing().Name)
-	}
-	if has(f.results().Name, func(t deploy.ManifestTopic) bool { return t.Role != "source" }) {
-		results = []string{f.results().Name}
-	}
-	return queues, results
 }
 
 // topology builds the topology for an app that runs the given rules.

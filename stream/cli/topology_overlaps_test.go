@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+)
+
+// exportedPlan writes a plan that has nothing but a description, and returns the flag that names its file.
+func exportedPlan(t *testing.T, d deploy.Description) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "plan.json")
+	data, err := (&deploy.Manifest{Format: deploy.ManifestFormat, Description: d}).Encode()
+	if err = errors.Join(err, os.WriteFile(file, data, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return "--file=" + file
+}
+
+func TestOverlapsNeedConsent(t *testing.T) {
+	t.Parallel()
+	l := leatAt(t, "")
+	settings, _ := l.startSecured()
+	asAdmin := "--command-config=" + settings("admin")
+	l.Run("", "topic", "create", "shop-orders", "shop-totals", "shop-payments", "shop-audit-sink", "shop-eu-plan", "shop-eu-a-changelog",
+		"shopping", "--partitions", "1", asAdmin)
+	l.Run("", "group", "reset-offsets", "shop-readers", "--topic", "shopping", "--to", "start", asAdmin)
+	l.Run("", "acl", "add", "--principal", "User:eve", "--operation", "read", "--topic", "shop-totals", "--topic", "shop-later", asAdmin)
+	shop := deploy.Description{App: "shop", Topics: []deploy.ManifestTopic{
+		{Topic: "shop-orders", Role: "source", Value: "string"}, {Topic: "shop-totals", Role: "sink", Value: "string"},
+	}}
+	grant := func(d deploy.Description, principal string, more ...string) []string {
+		return append([]string{"topology", "acls", exportedPlan(t, d), "--principal", principal, asAdmin}, more...)
+	}
+
+	const consent = "--accept-overlap=shop-audit-sink --accept-overlap=shop-eu --accept-overlap=shop-later " +
+		"--accept-overlap=shop-payments --accept-overlap=shop-readers"
+	if printed := l.Run("", grant(shop, "User:app")...); !strings.Contains(printed, "add "+consent+"\n") {
+		t.Errorf("the printed commands come without the overlaps:\n%s", printed)
+	}
+	l.Refused("add "+consent, grant(shop, "User:app", "--apply")...)
+	l.Refused("shop-payments", grant(shop, "User:app", "--apply", "--accept-overlap=shop", "--accept-overlap=shop-eu")...)
+	if all := l.Run("", "acl", "list", asAdmin); strings.Contains(all, "User:app") {
+		t.Errorf("a refused command has added permissions:\n%s", all)
+	}
+	l.Run("", grant(shop, "User:app", strings.Fields("--apply "+consent)...)...)
+	shop.Globals = []string{"prices"}
+	l.Run("", grant(shop, "User:app", "--apply")...)
+
+	// The prefix now covers a new app, and another app's new entity.
+	l.Refused("add --accept-overlap=shop", grant(deploy.Description{App: "shop-us"}, "User:eve", "--apply")...)
+	bank := deploy.Description{App: "bank"}
+	l.Run("", grant(bank, "User:eve", "--apply")...)
+	bank.Entities = []entityinfo.Entity{{Name: "shop-accounts"}}
+	l.Refused("add --accept-overlap=shop", grant(bank, "User:eve", "--apply")...)
+}
+
+func TestGrantsTakeOnlyLegalNamesFromTheOperator(t *testing.T) {
+	t.Parallel()
+	l := leatAt(t, "")
+	settings, _ := l.startSecured()
+	asAdmin := "--command-config=" + settings("admin")
+	grant := func(args ...string) []string {
+		return append([]string{"topology", "acls", "--principal", "User:app", "--apply", asAdmin}, args...)
+	}
+	for _, args := range [][]string{
+		{"--app", "*"}, {"--app", "shop", "--read", "*"},
+		{exportedPlan(t, deploy.Description{App: "shop", Globals: []string{"*"}})},
+		{exportedPlan(t, deploy.Description{App: "shop", Entities: []entityinfo.Entity{{Name: "doors", FormerApp: "*"}}})},
+	} {
+		l.Refused(`"*"`, grant(args...)...)
+	}
+
+	// The app's ID is enough before the first deploy. Afterwards, the command doesn't look at what the app has stored.
+	before := l.Run("", grant("--app", "shop")...)
+	l.Run("", "topic", "create", "shop-plan", "--partitions", "1", "--command-config", settings("app"))
+	l.Run("shop/lifecycle/1/x|no plan\n", "produce", "shop-plan", "--key-separator", "|", "--command-config", settings("app"))
+	if after := l.Run("", grant("--app", "shop")...); after != before {
+		t.Errorf("the command has granted\n%s\nand then\n%s", before, after)
+	}
+}
