@@ -27,8 +27,9 @@ func topologyACLs(c *command.Connection) *cobra.Command {
 		Long: `Print the permissions (ACLs) that an app needs, as commands for Apache Kafka's kafka-acls.sh, or add them with --apply.
 
 An app owns the topics, groups and transactional IDs that begin with its ID and a hyphen. With --app, the command covers only
-those. With --file, it also covers the inputs, outputs, entities and vaults of an exported plan, so run it again when you add
-one. It never uses the plan in the cluster, because the app's own user can write that.
+those. With --file, it also covers the inputs, outputs and entities of an exported plan, so run it again when you add one.
+Vaults aren't part of a plan, so name them with --vault. The command never uses the plan in the cluster, because the app's own user
+can write that.
 
 If the app's names overlap with those of other apps or users, the command lists the overlaps, and --apply needs your consent
 for each. Without --apply it only warns, and it skips the check if it can't reach the cluster.
@@ -47,7 +48,7 @@ Clusters older than Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 			case app == "":
 				err = errors.New("--file is missing: pass an exported plan, or pass the app's ID with --app to cover only its own names")
 			default:
-				g.notes = append(g.notes, "this covers only the app's own names: for its inputs, outputs, entities and vaults, pass its plan with --file")
+				g.notes = append(g.notes, "this covers only the app's own names: for its inputs, outputs and entities, pass its plan with --file")
 			}
 			if err != nil {
 				return err
@@ -63,6 +64,7 @@ Clusters older than Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 	f.StringArrayVar(&g.accepted, "accept-overlap", nil, "grant the permissions although they overlap with `NAME`; may be repeated")
 	f.StringSliceVar(&g.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
 	f.StringSliceVar(&g.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
+	f.StringSliceVar(&g.vaults, "vault", nil, "`TOPIC` that the program passes to personal.OpenVault; may be repeated")
 	f.Bool("admin", false, "has no effect") // scripts for Leat 0.2 pass it
 	f.Lookup("admin").Hidden = true
 	return cmd
@@ -71,10 +73,10 @@ Clusters older than Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 // grant is one run of `leat topology acls`.
 type grant struct {
 	// program comes from the operator's arguments or exported plan, and never from the cluster.
-	program               *deploy.Manifest
-	principal             string
-	write, read, accepted []string
-	apply                 bool
+	program                       *deploy.Manifest
+	principal                     string
+	write, read, vaults, accepted []string
+	apply                         bool
 	// notes tell the operator what the command has left out.
 	notes []string
 }
@@ -86,7 +88,7 @@ type permission struct {
 	Names   []string `json:"names"`
 }
 
-// resources returns what the operator has named: the program's resources, and the topics in --read and --write.
+// resources returns what the operator has named: the program's resources, and the topics in --read, --write and --vault.
 func (g *grant) resources() []deploy.Resource {
 	all := g.program.Resources()
 	for _, topic := range g.read {
@@ -94,6 +96,9 @@ func (g *grant) resources() []deploy.Resource {
 	}
 	for _, topic := range g.write {
 		all = append(all, deploy.Resource{Use: deploy.Outputs, Name: topic})
+	}
+	for _, topic := range g.vaults {
+		all = append(all, deploy.VaultResources(topic)...)
 	}
 	return all
 }

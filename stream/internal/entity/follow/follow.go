@@ -6,6 +6,7 @@ package follow
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -245,10 +246,14 @@ func (t *Topic) Append(ctx context.Context, records ...plan.Record) error {
 }
 
 func (t *Topic) explain(err error) error {
-	if err == nil {
-		return nil
+	if errors.Is(err, client.ErrNotAuthorized) {
+		return fmt.Errorf("topic %q: %w: %s", t.cfg.Name, err, t.grantAdvice())
 	}
 	return fmt.Errorf("topic %q: %w", t.cfg.Name, err)
+}
+
+func (t *Topic) grantAdvice() string {
+	return fmt.Sprintf("ask an administrator to add --vault %s to the `leat topology acls` command for this user", t.cfg.Name)
 }
 
 // Close closes the connections. Apply is not called afterwards.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
 	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
@@ -87,8 +86,7 @@ func (t *Topic) recordID(ctx context.Context) error {
 }
 
 func (t *Topic) warnOfCatalog(err error) {
-	t.log.Warn().Err(err).Msgf("if the topic is deleted, a new process will mistake it for a new one: "+
-		"give the program the same permissions for topic %s", entityinfo.Catalog.Of(t.original.Owner))
+	t.log.Warn().Err(err).Msg("if the topic is deleted, a new process will mistake it for a new one: " + t.grantAdvice())
 }
 
 func (t *Topic) watch(ctx context.Context) {

@@ -40,6 +40,7 @@ var (
 	catalogs    = &Use{"follow the events of other apps' entities", "topic", Inputs.Operations, false}
 	permanent   = &Use{"keep events and other permanent state, which a reset does not delete", "topic", keeping, false}
 	expiring    = &Use{"keep permanent state, and delete its expired records", "topic", OwnTopics.Operations, false}
+	vaults      = &Use{"keep the keys of vaults", "topic", []string{"Create", "Read", "Write", "DescribeConfigs", "AlterConfigs"}, false}
 	formerApps  = &Use{"check that an entity's previous app has stopped", "group", []string{"Describe"}, false}
 	imports     = &Use{"import events", "transactional-id", []string{"Write"}, false}
 	backlog     = &Use{"measure the size of the sample backlog", "cluster", []string{"Describe"}, false}
@@ -98,6 +99,11 @@ func (d *Description) Resources() (all []Resource) {
 		}
 	}
 	return all
+}
+
+// VaultResources lists what a vault uses. A program opens its vaults outside its topology, so no plan knows their names.
+func VaultResources(topic string) []Resource {
+	return []Resource{{vaults, topic}, {vaults, entityinfo.Catalog.Of(entityinfo.VaultOwner(topic))}}
 }
 
 // ExternalTopics returns the topics that must exist before a program starts, beginning with its inputs.
