@@ -12,8 +12,9 @@ import (
 )
 
 // TopicAccess reports whether the client may describe all the named topics, and whether it may read them all
-// (KIP-430). read is false if the cluster doesn't report permissions, for example because a topic doesn't exist.
-func (c *Client) TopicAccess(ctx context.Context, names []string) (describe, read bool, err error) {
+// (KIP-430). For the topics in outputs, permission to write counts as well. read is false if the cluster doesn't report
+// permissions, for example because a topic doesn't exist.
+func (c *Client) TopicAccess(ctx context.Context, names, outputs []string) (describe, read bool, err error) {
 	if len(names) == 0 {
 		return true, true, nil
 	}
@@ -24,7 +25,8 @@ func (c *Client) TopicAccess(ctx context.Context, names []string) (describe, rea
 	describe, read = true, len(topics) == len(names)
 	for _, t := range topics {
 		describe = describe && t.ErrorCode != kerr.TopicAuthorizationFailed.Code
-		read = read && describe && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) != 0
+		writesOutput := slices.Contains(outputs, textOf(t.Topic)) && t.AuthorizedOperations&(1<<kmsg.ACLOperationWrite) != 0
+		read = read && describe && (writesOutput || t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) != 0)
 	}
 	return describe, read, nil
 }

@@ -106,6 +106,19 @@ func VaultResources(topic string) []Resource {
 	return []Resource{{vaults, topic}, {vaults, entityinfo.Catalog.Of(entityinfo.VaultOwner(topic))}}
 }
 
+// PureOutputs returns the topics that the program writes but never reads. m may be nil.
+func (m *Manifest) PureOutputs() (names []string) {
+	if m == nil {
+		return nil
+	}
+	for _, t := range m.Topics {
+		if !t.HoldsDeadLetters() && m.input(t.Topic) == nil && !slices.Contains(m.Globals, t.Topic) {
+			names = append(names, t.Topic)
+		}
+	}
+	return names
+}
+
 // ExternalTopics returns the topics that must exist before a program starts, beginning with its inputs.
 func ExternalTopics(p *plan.Physical) (names []string) {
 	for _, r := range NewManifest(p, "", nil).Resources() {
