@@ -7,6 +7,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/state"
 )
 
@@ -42,7 +43,7 @@ func runGuest(ctx context.Context, g Guest, host Host) error {
 	host.Logger = host.Logger.With().Str("guest", g.Name()).Logger()
 	switch err := g.Run(ctx, host); {
 	case err != nil:
-		return fmt.Errorf("guest %q: %w", g.Name(), err)
+		return fmt.Errorf("guest %q: %w", g.Name(), redact.Error(err))
 	case ctx.Err() == nil:
 		return fmt.Errorf("guest %q has ended before the app", g.Name())
 	}

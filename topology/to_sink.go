@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/sink"
@@ -77,7 +78,7 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 	}
 	node := s.t.add(n, run.Code{Topic: topic})
 	s.t.targets[node] = &plan.Target{
-		Position: target.Position, Write: typed.write, Close: typed.close, Upserts: n.Upserts, RowKey: typed.rowKey, Serdes: typed.topic,
+		Position: typed.position, Write: typed.write, Close: typed.close, Upserts: n.Upserts, RowKey: typed.rowKey, Serdes: typed.topic,
 		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, PauseAfter: policy.PauseAfter, DeadLetter: policy.DeadLetter,
 	}
 	if ordered, ok := target.(sink.Ordered); ok {
@@ -100,11 +101,16 @@ type typedTarget[K, V any] struct {
 	topic  Topic[K, V]
 }
 
-func (t typedTarget[K, V]) write(ctx context.Context, encoded plan.SinkBatch) error {
+func (t typedTarget[K, V]) position(ctx context.Context, p sink.Partition) (_ int64, err error) {
+	defer plan.Catch(&err)
+	return t.target.Position(ctx, p)
+}
+
+func (t typedTarget[K, V]) write(ctx context.Context, encoded plan.SinkBatch) (err error) {
+	defer plan.Catch(&err)
 	b := sink.Batch[K, V]{Partition: encoded.Partition, From: encoded.From, To: encoded.To, Repeated: encoded.Repeated, Defer: encoded.Defer}
 	b.Records = make([]sink.Record[K, V], len(encoded.Records))
 	for i := range encoded.Records {
-		var err error
 		b.Records[i], err = t.decode(&encoded.Records[i])
 		if err != nil {
 			return err
@@ -126,7 +132,8 @@ func (t typedTarget[K, V]) decode(raw *plan.Record) (sink.Record[K, V], error) {
 	}, nil
 }
 
-func (t typedTarget[K, V]) rowKey(raw *plan.Record) (string, error) {
+func (t typedTarget[K, V]) rowKey(raw *plan.Record) (_ string, err error) {
+	defer plan.Catch(&err)
 	table, ok := t.target.(sink.Table[K, V])
 	if !ok {
 		return fmt.Sprintf("%q", raw.Key), nil
@@ -138,7 +145,8 @@ func (t typedTarget[K, V]) rowKey(raw *plan.Record) (string, error) {
 	return table.RowKey(r.Key, r.Value)
 }
 
-func (t typedTarget[K, V]) sweep(ctx context.Context, once sink.Partition, kept func(keep func([]plan.Record) error) error) (int64, error) {
+func (t typedTarget[K, V]) sweep(ctx context.Context, once sink.Partition, kept func(keep func([]plan.Record) error) error) (_ int64, err error) {
+	defer plan.Catch(&err)
 	return t.target.(sink.Sweeper[K, V]).Sweep(ctx, once, func(keep func([]sink.Record[K, V]) error) error {
 		return kept(func(encoded []plan.Record) error {
 			var records []sink.Record[K, V]
@@ -158,7 +166,7 @@ func (t typedTarget[K, V]) sweep(ctx context.Context, once sink.Partition, kept 
 
 func (t typedTarget[K, V]) close() error {
 	if c, ok := t.target.(io.Closer); ok {
-		return c.Close()
+		return redact.Error(c.Close())
 	}
 	return nil
 }

@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/security/redact"
 )
 
 // OperatorError identifies the operator that failed and the record that it failed on. Users see it as
@@ -79,7 +81,18 @@ type PanicError struct {
 }
 
 // Error implements error.
-func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v (%s)", e.Value, e.Where) }
+func (e *PanicError) Error() string {
+	return fmt.Sprintf("panic: %s (%s)", redact.Text(fmt.Sprint(e.Value)), e.Where)
+}
+
+// Catch is where the failures of user code enter Leat. It turns a panic into an error, and redacts the URLs in the error
+// that the function returns. It must be deferred.
+func Catch(err *error) {
+	if value := recover(); value != nil {
+		*err = Recovered(value)
+	}
+	*err = redact.Error(*err)
+}
 
 // Recovered converts the result of recover into an error. Call it directly in the deferred function, because it reads
 // the panic's location from the stack.

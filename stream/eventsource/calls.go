@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -157,7 +158,7 @@ func (c *callType) resultOf(m *message, call any) (any, error) {
 
 // invoke runs the user's call function. It returns either the call's final answer or a retryable error.
 func (c *callType) invoke(ctx context.Context, r Request[any]) (_ *reply, err error) {
-	defer recoverTo(&err)
+	defer plan.Catch(&err)
 	value, err := c.run(ctx, r)
 	if _, final := errors.AsType[finalError](err); final {
 		return &reply{Error: reject(err)}, nil

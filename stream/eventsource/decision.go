@@ -243,7 +243,7 @@ func (d *Decision) decide(s *snapshot, undo func() error, invocations ...invocat
 
 // invoke runs a handler.
 func (d *Decision) invoke(next invocation, state any) (rejection, failure error) {
-	defer recoverTo(&failure)
+	defer plan.Catch(&failure)
 	if rejection = next.run(state, d, next.input); errors.Is(rejection, plan.ErrTemporary) {
 		return nil, rejection
 	}

@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 )
 
 // Errors that [Client.Send] can return, in addition to [*Rejection]. All except ErrUnknownOutcome guarantee that the
@@ -63,7 +63,7 @@ func (r *Rejection) Error() string { return r.Reason }
 
 // Is supports [errors.Is].
 func (r *Rejection) Is(target error) bool {
-	return errorName(reflect.TypeOf(target)) == r.innermost.Type && shorten(target.Error()) == r.innermost.Text
+	return errorName(reflect.TypeOf(target)) == r.innermost.Type && shorten(target.Error()) == shorten(r.innermost.Text)
 }
 
 // As supports [errors.As].
@@ -114,7 +114,9 @@ var errorOfCode = map[string]error{
 // maxReasonBytes limits the text and the data of an error, so that a reply always fits into its topic.
 const maxReasonBytes = 8 << 10
 
+// shorten prepares the text of an error for storing: it redacts URLs, and applies maxReasonBytes.
 func shorten(text string) string {
+	text = redact.Text(text)
 	return strings.ToValidUTF8(text[:min(len(text), maxReasonBytes)], "")
 }
 
@@ -151,11 +153,4 @@ func (r *refusal) err() error {
 		return fmt.Errorf("%w: %s", ErrFailed, r.Reason)
 	}
 	return fmt.Errorf("%w: %s", errorOfCode[r.Code], r.Reason)
-}
-
-// recoverTo converts a panic in user code to an error. It must be deferred.
-func recoverTo(err *error) {
-	if value := recover(); value != nil {
-		*err = plan.Recovered(value)
-	}
 }

@@ -5,6 +5,8 @@ import (
 	jsonv2 "encoding/json/v2"
 	"fmt"
 	"time"
+
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // Event records something that happened to one key of an entity. In the events topic, the record key is the entity
@@ -111,7 +113,7 @@ func (d *definition) decodeData(e Event, data json.RawMessage) (parts []Event, e
 
 // evolve returns the state after a decoded event.
 func (d *definition) evolve(state any, e Event) (_ any, err error) {
-	defer recoverTo(&err)
+	defer plan.Catch(&err)
 	t := d.events[e.Type]
 	if t == nil || t.evolve == nil {
 		return nil, e.explain(fmt.Errorf("%s does not record the type %.100q: pass it only its own events", d.name, e.Type))

@@ -418,7 +418,7 @@ type delivery struct{ entity, key string }
 
 // addReactions adds the messages for the sagas that react to the events of a decision.
 func (h *handling) addReactions(d *Decision) (err error) {
-	defer recoverTo(&err)
+	defer plan.Catch(&err)
 	for _, saga := range h.peers {
 		for _, reaction := range saga.def.reactions {
 			for _, recorded := range d.effects {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -67,7 +68,7 @@ func post(ctx context.Context, client *http.Client, url, id string, data, result
 	failure := StatusError{response.StatusCode, shorten(string(body[:min(len(body), 1000)]))}
 	switch status := response.StatusCode; {
 	case response.Request.Method != http.MethodPost: // a redirect turned the POST into a GET
-		return fmt.Errorf("the service has redirected the call to %s: use that URL", response.Request.URL.Redacted())
+		return errors.New("the service has redirected the call, which drops its data: use the URL in the service's Location header")
 	case status == http.StatusBadRequest, status == http.StatusPaymentRequired, status == http.StatusGone, status == http.StatusUnprocessableEntity:
 		return Reject(failure)
 	case status/100 != 2:

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // origin carries the [Event] fields that have no counterpart in message.
@@ -37,7 +39,7 @@ func (m *message) envelope() Event {
 // the event. The key then handles its own parts in order, and forwards the parts that belong to other keys. A
 // forwarded part can arrive after later events that the source sent directly to those keys.
 func (d *definition) reactionInvocations(key string, m *message) (invocations []invocation, err error) {
-	defer recoverTo(&err)
+	defer plan.Catch(&err)
 	if err := m.checkEnvelope(); err != nil {
 		return nil, err
 	}

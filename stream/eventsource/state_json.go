@@ -5,6 +5,7 @@ import (
 	jsonv2 "encoding/json/v2"
 	"reflect"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/entity/deep"
 )
 
@@ -43,7 +44,7 @@ func (d *definition) encodeState(state any) (encodedState, error) {
 
 // decodeState decodes a state that a program with the same type has encoded.
 func (d *definition) decodeState(data []byte) (_ any, err error) {
-	defer recoverTo(&err)
+	defer plan.Catch(&err)
 	value := reflect.New(d.state)
 	err = jsonv2.Unmarshal(data, value.Interface(), withFixedOffsets)
 	return value.Elem().Interface(), err

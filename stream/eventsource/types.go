@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strings"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/shape"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -54,7 +55,7 @@ func storedName(t reflect.Type) string {
 // decode decodes JSON into a new value of the type. Empty data yields the zero value. If any of the data would be
 // lost, decode returns [ErrNotUnderstood].
 func (t dataType) decode(data []byte) (_ any, err error) {
-	defer recoverTo(&err)
+	defer plan.Catch(&err)
 	value := reflect.New(t.goType)
 	if len(data) > 0 {
 		if err := t.unmarshal(data, value); err != nil {
@@ -67,7 +68,7 @@ func (t dataType) decode(data []byte) (_ any, err error) {
 // marshal encodes a user's value as JSON. It encodes through a pointer, because encoding/json would otherwise ignore
 // pointer-receiver methods, such as big.Int's, and produce JSON that can't be decoded again.
 func marshal(value any) (_ []byte, err error) {
-	defer recoverTo(&err)
+	defer plan.Catch(&err)
 	if value != nil {
 		pointer := reflect.New(reflect.TypeOf(value))
 		pointer.Elem().Set(reflect.ValueOf(value))

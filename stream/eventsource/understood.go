@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // During a rolling deploy, a new process can send a command to a key that an old process still owns. If the owner
@@ -196,7 +197,7 @@ func (m *message) spellsOut(fingerprint string) bool {
 }
 
 func canonical(value any) (data jsontext.Value, err error) {
-	defer recoverTo(&err)
+	defer plan.Catch(&err)
 	if value == nil {
 		return nil, nil
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
@@ -105,7 +106,7 @@ func (t *eventType) describeUpgrades() string {
 
 // upgrade applies all upgrades to e. It returns a single event unless an upgrade splits e.
 func (d *definition) upgrade(e Event) (_ []Event, err error) {
-	defer recoverTo(&err)
+	defer plan.Catch(&err)
 	parts := d.appendUpgraded(nil, e)
 	switch {
 	case len(parts) == 0: // dropping the event would leave a gap in the key's versions

@@ -264,7 +264,7 @@ func (t *remoteTarget) post(ctx context.Context, tenant string, samples []outgoi
 	if response.StatusCode/100 == 2 {
 		return nil
 	}
-	server := request.URL.Redacted()
+	server := request.URL.Scheme + "://" + request.URL.Host
 	if tenant != "" {
 		server += " for tenant " + tenant
 	}

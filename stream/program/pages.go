@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/leatlog/leat/internal/security/redact"
 )
 
 // Serve calls f once to register HTTP handlers on Running.Mux. f may take its time, for example to connect to a database,
@@ -70,7 +72,7 @@ func (p *pending) complete() bool {
 // runPart runs a part that pending.expect has counted.
 func (r *Running) runPart(ctx context.Context, part Part) error {
 	if err := part.run(ctx, r); err != nil {
-		return r.partFailed(ctx, err) // the part stays pending, so the program can't become ready while it stops
+		return r.partFailed(ctx, redact.Error(err)) // the part stays pending, so the program can't become ready while it stops
 	}
 	switch part.adds {
 	case addsPages:

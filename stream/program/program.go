@@ -59,6 +59,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream"
@@ -387,7 +388,7 @@ func (p *Program) runParts(ctx context.Context, o *options, first version, r *Ru
 	runApp := func() error { return p.runApp(runCtx, o, r) }
 	for _, part := range p.parts {
 		if part.lasting != nil {
-			running.Go(func() error { return unlessInterrupted(runCtx, part.lasting(runCtx, r)) })
+			running.Go(func() error { return unlessInterrupted(runCtx, redact.Error(part.lasting(runCtx, r))) })
 		} else if part.reload != nil && !o.untilEnd {
 			runApp = func() error { return part.reload.run(runCtx, o, first, r, c, w) }
 		}

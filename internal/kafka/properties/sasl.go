@@ -18,6 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
+
+	"github.com/leatlog/leat/internal/security/redact"
 )
 
 // mechanism reads the settings that begin with "sasl.".
@@ -114,7 +116,7 @@ func withToken(s, jaas *settings) (sasl.Mechanism, error) {
 	return oauth.Oauth(func(context.Context) (oauth.Auth, error) {
 		text, err := token()
 		if err != nil {
-			return oauth.Auth{}, fmt.Errorf("get a token for the login: %w", err)
+			return oauth.Auth{}, fmt.Errorf("get a token for the login: %w", redact.Error(err))
 		}
 		return oauth.Auth{Token: text, Extensions: extensions}, nil
 	}), nil

@@ -43,6 +43,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -169,7 +170,7 @@ func Ask[T any](c *Client, request func(*sr.Client) (T, error)) (result T, err e
 	if result, err = request(c.api); err == nil && isEmpty(result) {
 		err = errors.New("its answer has no schema: check that schema.registry.url is the address of a registry")
 	}
-	if err = classify(err); errors.Is(err, plan.ErrTemporary) {
+	if err = redact.Error(classify(err)); errors.Is(err, plan.ErrTemporary) {
 		c.down.Store(&err)
 	} else {
 		c.down.Store(nil)

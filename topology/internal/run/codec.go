@@ -67,7 +67,7 @@ func (d *decoder) decodeNew(in *plan.Record) (AnyRecord, error) {
 }
 
 func (d *decoder) keyAndValue(in *plan.Record) (key, value any, err error) {
-	defer RecoverTo(&err)
+	defer plan.Catch(&err)
 	r, err := d.decodeNew(in)
 	if err != nil {
 		return nil, nil, err
@@ -76,7 +76,7 @@ func (d *decoder) keyAndValue(in *plan.Record) (key, value any, err error) {
 }
 
 func (d *decoder) time(in *plan.Record) (eventTime int64, moves bool, err error) {
-	defer RecoverTo(&err)
+	defer plan.Catch(&err)
 	r, err := d.decodeNew(in)
 	if err != nil {
 		return 0, false, err

@@ -65,7 +65,7 @@ func (at *site) encodeField(with *anySerde, field *fieldType, r AnyRecord) (own 
 }
 
 func tryEncoding(format string, encode func() ([]byte, error)) (field encodedField) {
-	defer RecoverTo(&field.lost)
+	defer plan.Catch(&field.lost)
 	encoded, err := encode()
 	if err != nil {
 		return encodedField{lost: err}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 )
 
 // RecordError wraps a table or store error that affects only one record, such as a key that can't be encoded. Any
@@ -28,7 +29,7 @@ func Broken(i *Instance, operator string, err error) error {
 	if e, ok := err.(RecordError); ok {
 		err = e.Err
 	}
-	e := &plan.OperatorError{Operator: operator, Partition: i.Ctx.Task().Partition, Offset: -1, Err: err}
+	e := &plan.OperatorError{Operator: operator, Partition: i.Ctx.Task().Partition, Offset: -1, Err: redact.Error(err)}
 	if errors.Is(err, plan.ErrTemporary) { // a store's serde can fail temporarily
 		e.RetryAfter = time.Second
 	}
@@ -47,10 +48,3 @@ type RowError struct {
 func (e *RowError) Error() string { return fmt.Sprintf("%v (%v)", e.Err, plan.ErrUnattributed) }
 
 func (e *RowError) Unwrap() []error { return []error{e.Err, plan.ErrUnattributed} }
-
-// RecoverTo turns a panic into an error. It must be deferred.
-func RecoverTo(err *error) {
-	if value := recover(); value != nil {
-		*err = plan.Recovered(value)
-	}
-}

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -48,6 +49,7 @@ type failure struct {
 // handle applies the error policy. It returns nil if the record was dropped, or an error that stops the task. A store
 // error that a user function passes along isn't the record's fault, so it always stops the task.
 func (f *failure) handle() error {
+	f.err = redact.Error(f.err)
 	err := f.err
 	if errors.Is(err, state.ErrDamaged) || errors.Is(err, state.ErrNoSpace) || errors.Is(err, state.ErrClosed) || errors.Is(err, state.ErrRestoring) {
 		return f.failed(err)

@@ -113,7 +113,7 @@ func (o *observer) sampleValue(n *node, value any) string {
 		return plan.Text(value)
 	}
 	err := func() (err error) {
-		defer RecoverTo(&err)
+		defer plan.Catch(&err)
 		value, err = n.decode(o.at.record.Value)
 		return err
 	}()

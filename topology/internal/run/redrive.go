@@ -161,7 +161,7 @@ func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (proc
 	if n := r.Graph.Nodes[redrive.operator]; n.Role == prop.Sink && n.Durable { // if the target rejects it again, the dead letter needs the count
 		record.Headers = plan.WithRedrives(record.Headers, redrive.redrives)
 	}
-	defer RecoverTo(&err) // a serde may panic
+	defer plan.Catch(&err) // a serde may panic
 	send, err := input.decode(&encodedInput{
 		key:       encodedField{bytes: record.Key, format: string(about[plan.HeaderKeyFormat])},
 		value:     encodedField{bytes: record.Value, format: string(about[plan.HeaderValueFormat])},

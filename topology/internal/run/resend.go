@@ -91,7 +91,7 @@ func (r *Resender) Retract(emit func() error) (Retraction, error) {
 func (r *Resender) try(step resendStep, emit func() error) (failure, fatal error) {
 	r.step = step
 	func() {
-		defer RecoverTo(&failure)
+		defer plan.Catch(&failure)
 		failure = emit()
 	}()
 	r.step = writing

@@ -213,7 +213,7 @@ func (s *source) send() error {
 //
 //go:noinline
 func decodeRecord(index int, offset int64, s *source, record *plan.Record) (err error) {
-	defer RecoverTo(&err)
+	defer plan.Catch(&err)
 	err = s.read(record)
 	runtime.KeepAlive(index)
 	runtime.KeepAlive(offset)

@@ -35,6 +35,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/topology/sink"
 )
 
@@ -112,7 +113,7 @@ func newTarget[K, V, R any](url, name string, row func(K, V) R, upsert bool, opt
 func parseConfig(url string) (*pgxpool.Config, error) {
 	config, err := pgxpool.ParseConfig(url)
 	if err != nil {
-		return nil, err
+		return nil, redact.Error(err)
 	}
 	c := config.ConnConfig
 	// Prepare and run each statement in one round trip. pgx's other modes take two, and PgBouncer can switch the server

@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/leatlog/leat/internal/security/redact"
 )
 
 const (
@@ -38,7 +40,7 @@ var sessionSettings = map[string]string{
 func parseConfig(url string) (*pgxpool.Config, error) {
 	config, err := pgxpool.ParseConfig(url)
 	if err != nil {
-		return nil, err
+		return nil, redact.Error(err)
 	}
 	config.MaxConns = maxLoads + 1 // the last one reads the catalog
 	config.MaxConnIdleTime = idleConnectionTime

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/leatlog/leat/internal/security/redact"
 )
 
 const (
@@ -97,7 +99,7 @@ func (s *KeySet) find(id string) []jose.JSONWebKey {
 func (s *KeySet) load(ctx context.Context) error {
 	data, err := s.read(ctx)
 	if err != nil {
-		return err
+		return redact.Error(err)
 	}
 	var set struct{ Keys []json.RawMessage }
 	if err := json.Unmarshal(data, &set); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/topology/sink"
 )
@@ -252,8 +253,8 @@ func (w *writer) store(ctx context.Context, records []plan.Record, to int64) err
 	deferred := map[int64]error{}
 	if w.server == nil && !w.inGroup {
 		batch.Defer = func(offset int64, cause error) error {
-			deferred[offset] = cause
-			return w.allowDeferral(ctx, offset, to, cause)
+			deferred[offset] = redact.Error(cause)
+			return w.allowDeferral(ctx, offset, to, deferred[offset])
 		}
 	}
 	if err := w.writeTraced(w.log.WithContext(ctx), batch); err != nil {

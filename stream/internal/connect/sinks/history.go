@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -152,6 +153,7 @@ func (w *writer) checkOthers(ctx context.Context, followsRestore bool) error {
 	limited, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	ids, err := w.Target.TopicIDs(limited, w.id)
+	err = redact.Error(err)
 	others := 0
 	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition}
 	for i := 0; i < len(ids) && err == nil; i++ {

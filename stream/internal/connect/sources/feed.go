@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/source"
@@ -199,6 +200,7 @@ func (f *feed) Host() source.Host {
 func (f *feed) warn(err error) {
 	text := ""
 	if err != nil {
+		err = redact.Error(err)
 		text = err.Error()
 		f.cfg.Monitor.Seldom("warning of source "+f.Name, func(int) { f.log.Warn().Err(err).Msg("a source reports a warning") })
 	}

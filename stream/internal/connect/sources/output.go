@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/topology/source"
 )
 
@@ -90,7 +91,8 @@ func (s *session) Reject(origin string, raw []byte, cause error) error {
 }
 
 func (s *session) reject(origin string, raw []byte, cause error) error {
-	cause = fmt.Errorf("%s: %w", origin, cause)
+	origin = redact.Text(origin)
+	cause = fmt.Errorf("%s: %w", origin, redact.Error(cause))
 	switch {
 	case errors.Is(cause, plan.ErrTemporary):
 		return cause

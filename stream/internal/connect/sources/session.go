@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -168,11 +167,7 @@ func (s *session) resume() (err error) {
 }
 
 func (s *session) readToEnd(from []byte) (err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
-		}
-	}()
+	defer plan.Catch(&err)
 	if err := s.Read(s.reading, from, s); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
@@ -402,6 +403,6 @@ func (t *Task) hurry() {
 
 func (t *Task) warn(operator string, err error) {
 	if t.cfg.Warn != nil {
-		t.cfg.Warn(operator, err)
+		t.cfg.Warn(operator, redact.Error(err))
 	}
 }

@@ -126,7 +126,7 @@ func ForTask[K, V, A any](shared *Aggregation[K, V, A], i *run.Instance, n *grap
 	step := spec.Step
 	merge := spec.Merge
 	spec.Step = func(a A, found bool, r *run.Record[K, V]) (result A, err error) {
-		defer run.RecoverTo(&err)
+		defer plan.Catch(&err)
 		if a, err = copyOf(a); err != nil {
 			return a, err
 		}
@@ -137,7 +137,7 @@ func ForTask[K, V, A any](shared *Aggregation[K, V, A], i *run.Instance, n *grap
 	}
 	if merge != nil {
 		spec.Merge = func(a, b A) (result A, err error) {
-			defer run.RecoverTo(&err)
+			defer plan.Catch(&err)
 			return merge(a, b)
 		}
 	}
@@ -170,7 +170,7 @@ func (spec *Aggregation[K, V, A]) stepAt(i *run.Instance, n *graph.Node) Step[K,
 func MergeEncoded[A any](values run.Serde[A], merge Merger[A]) func(a, b []byte) ([]byte, error) {
 	null := run.NullCheck[A]()
 	return func(a, b []byte) (_ []byte, err error) {
-		defer run.RecoverTo(&err)
+		defer plan.Catch(&err)
 		x, xErr := values.Decode(a)
 		y, yErr := values.Decode(b)
 		if err = cmp.Or(xErr, yErr); err != nil {

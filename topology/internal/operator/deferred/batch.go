@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/backlog"
 )
@@ -95,7 +96,7 @@ func (c *batchCall[K, V, R]) Run(ctx context.Context) error {
 }
 
 func (c *batchCall[K, V, R]) call(ctx context.Context, records []*run.Record[K, V]) (err error) {
-	defer run.RecoverTo(&err)
+	defer plan.Catch(&err)
 	results, err := c.caller.spec.F(ctx, records)
 	if err != nil {
 		return err
@@ -105,7 +106,7 @@ func (c *batchCall[K, V, R]) call(ctx context.Context, records []*run.Record[K, 
 	}
 	for j := range c.members {
 		if m := &c.members[j]; !m.record.NullValue {
-			m.result = results[0]
+			m.result = Result[R]{Value: results[0].Value, Err: redact.Error(results[0].Err)}
 			results = results[1:]
 			err = cmp.Or(err, m.result.Err)
 		}

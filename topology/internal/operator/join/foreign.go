@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -209,7 +210,7 @@ func (spec *ForeignJoin[K, A, FK, B, R]) Subscribers(i *run.Instance, n *graph.N
 		var panicked error
 		err := stores.EachRow(i, n.Name, store, prefix, statekey.PrefixEnd(prefix), func(key, value []byte) error {
 			if i.Ctx.Isolating() { // only then do downstream operators catch their own panics
-				defer run.RecoverTo(&panicked)
+				defer plan.Catch(&panicked)
 			}
 			return respond(prefix, Subscription{rowSet, key[len(prefix):], value}, b, timestamp)
 		})

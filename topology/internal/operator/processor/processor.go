@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -43,7 +44,7 @@ func (c *Context) Task() plan.TaskID { return c.i.Ctx.Task() }
 func (c *Context) Tasks() int32 { return c.i.Ctx.Tasks() }
 
 // Drop counts the current record as dropped because of an error.
-func (c *Context) Drop(err error) { c.i.Drop(c.operator, plan.DropError, err) }
+func (c *Context) Drop(err error) { c.i.Drop(c.operator, plan.DropError, redact.Error(err)) }
 
 // Fail stops the task with err, regardless of the error policy. It does nothing if err is nil.
 func (c *Context) Fail(err error) error { return c.failIf(run.Broken(c.i, c.operator, err)) }

@@ -39,7 +39,7 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 		decode := run.NewDecoder(t.Key, t.Value)
 		call := func(r *run.Record[K, V]) (err error) {
 			if i.Ctx.Isolating() { // only then do downstream operators catch their own panics, so this one is ours
-				defer run.RecoverTo(&err)
+				defer plan.Catch(&err)
 			}
 			return t.Fire(context.(*C), r)
 		}

@@ -474,7 +474,7 @@ func (a *slicedAggregation) add(s *sum, row []byte) error {
 // mergeInto merges earlier into later. It converts a panic into an error, because there is no current record for the
 // task to isolate.
 func (a *slicedAggregation) mergeInto(later, earlier stores.AnyCell) (present bool, err error) {
-	defer run.RecoverTo(&err)
+	defer plan.Catch(&err)
 	return a.merge(later, earlier, later)
 }
 

@@ -51,7 +51,7 @@ func NewMigration[Old, New any](version int, old run.Serde[Old], f func(Old) New
 		Version: version, From: reflect.TypeFor[Old](), To: reflect.TypeFor[New](), Old: old,
 		decode: func(src []byte) (any, error) { return old.Decode(src) },
 		convert: func(value any) (_ any, err error) {
-			defer run.RecoverTo(&err) // queries also convert values, outside the task's panic handling
+			defer plan.Catch(&err) // queries also convert values, outside the task's panic handling
 			converted := f(value.(Old))
 			if run.IsNull(null, converted) {
 				return nil, errNilMigration
