@@ -140,10 +140,12 @@ func (r *Receiver) handler(choose func(contentType string) (protocol, error), en
 		} else if errors.Is(err, errTooLarge) {
 			status = http.StatusRequestEntityTooLarge
 		}
-		if status == http.StatusServiceUnavailable {
+		shown := err
+		if status == http.StatusServiceUnavailable { // the other errors only describe the sender's own request
 			consequence = "a request has failed, and the sender has to try again"
+			shown = errors.New("the receiver can't store samples now: try again, and see its log for the reason")
 		}
-		p.failed(w, status, err)
+		p.failed(w, status, shown)
 		r.requests.WithLabelValues(p.name(), strconv.Itoa(status)).Inc()
 		r.seldom(strconv.Itoa(status)).Err(err).Str("sender", request.RemoteAddr).Int("status", status).Msg(consequence)
 	})
@@ -228,6 +230,7 @@ func (r *Receiver) decode(ctx context.Context, p protocol, body []byte, encoding
 	if err != nil {
 		return err
 	}
+	q.work = baseWork + workPerByte*int64(len(plain))
 	if err := p.decode(plain, q); err != nil && !errors.Is(err, errTooLarge) {
 		return fmt.Errorf("the body is not valid for %s: %.300s", p.name(), strings.ToValidUTF8(err.Error(), "?"))
 	} else if err != nil {

@@ -82,20 +82,18 @@ func (p otlp) decode(body []byte, q *request) (err error) {
 		}
 	}
 	t := translator{q: q, names: map[string]string{}, equal: map[equalDeltas]int64{}, messages: q.room / messageBytes}
-	if err := t.each(body, otlpResources, t.addResource); err != nil {
+	if err := cmp.Or(t.each(body, otlpResources, t.addResource), q.full()); err != nil {
 		return err
 	}
 	// OTLP prescribes no order, and a collector that combines requests can put later points of a series first.
 	byTime := func(a, b point) int {
 		if t.isDense { // a rollup can tell any number of deltas apart if they come in this order
-			return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Start, b.Start), cmp.Compare(a.ID, b.ID))
+			return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Start, b.Start), cmp.Compare(a.ID, b.ID), cmp.Compare(a.order, b.order))
 		}
-		return cmp.Compare(a.Time, b.Time)
+		return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.order, b.order))
 	}
-	if !slices.IsSortedFunc(q.points, byTime) {
-		slices.SortStableFunc(q.points, byTime)
-	}
-	return q.full()
+	slices.SortFunc(q.points, byTime) // a stable sort would take many times longer for a large shuffled request
+	return nil
 }
 
 // translator converts OTLP metrics to samples, following https://opentelemetry.io/docs/specs/otel/compatibility/.
@@ -235,10 +233,9 @@ func plainValue(v *commonpb.AnyValue) any {
 
 // beginPoint starts a new data point, whose attributes must be in t.own. start and time are in Unix nanoseconds.
 func (t *translator) beginPoint(start, time uint64, flags uint32) {
-	t.q.room -= 4 * len(t.resource)
 	var buffer [16]pair
-	shared := appendMerged(buffer[:0], t.resource, pair{"otel_scope_name", t.scope})
-	t.labels = appendMerged(t.labels[:0], shared, t.ownLabels()...)
+	own := appendMerged(buffer[:0], []pair{{"otel_scope_name", t.scope}}, t.ownLabels()...)
+	t.labels = appendMerged(t.labels[:0], t.resource, own...)
 	t.reading = metric.Reading{Time: int64(time / 1e6), Start: int64(start / 1e6), Delta: t.delta}
 	if t.reading.Start == t.reading.Time && start < time {
 		t.reading.Start-- // equal times would mean that the start is not known, and the first value would not count
@@ -255,7 +252,7 @@ func (t *translator) beginPoint(start, time uint64, flags uint32) {
 // add adds a sample for the current data point. more may hold one extra label, whose name must sort after
 // metric.NameLabel.
 func (t *translator) add(suffix string, value float64, h *metric.Histogram, more ...pair) {
-	if t.q.room < 0 {
+	if t.q.full() != nil {
 		return
 	}
 	name := t.name

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
 	"strconv"
 
 	"github.com/VictoriaMetrics/easyproto"
@@ -143,6 +144,9 @@ func (t *translator) addResource(data []byte) error {
 
 // addAttribute decodes a KeyValue message and appends it to t.own. The resulting strings may alias the request body.
 func (t *translator) addAttribute(data []byte) error {
+	if len(t.own) == maxLabels {
+		return fmt.Errorf("a resource or a data point has more than %d attributes: remove some", maxLabels)
+	}
 	key, _, keyErr := easyproto.GetString(data, otlpKey)
 	value, _, err := easyproto.GetMessageData(data, otlpValue)
 	var field easyproto.FieldContext
@@ -194,7 +198,12 @@ func (t *translator) addMetric(data []byte) (err error) {
 	}
 	t.name, _ = (&otlptranslator.MetricNamer{WithMetricSuffixes: true}).Build(m) // on error, the empty name gets the series refused
 	t.delta = temporality == int64(metricspb.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA)
-	return cmp.Or(temporalityErr, growsErr, t.each(points, otlpPoints, func(point []byte) error { return t.addPoint(point, &kind) }))
+	// Each point copies the resource's labels. Charging for that in advance rejects a flood of points before any is expanded.
+	unaffordable := eachMessage(points, otlpPoints, otlpPoints, func(uint32, []byte) error {
+		t.q.work -= int64(labelWork / 4 * len(t.resource))
+		return t.q.full()
+	})
+	return cmp.Or(temporalityErr, growsErr, unaffordable, t.each(points, otlpPoints, func(point []byte) error { return t.addPoint(point, &kind) }))
 }
 
 func (t *translator) addPoint(data []byte, kind *otlpKind) (err error) {

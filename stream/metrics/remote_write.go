@@ -176,23 +176,6 @@ func (p *v1Pending) flush(q *request) error {
 	return q.full()
 }
 
-func decodeV1Label(label []byte) (p pair, err error) {
-	var field easyproto.FieldContext
-	for ok := true; len(label) > 0; {
-		if label, err = field.NextField(label); err != nil {
-			return p, err
-		} else if field.FieldNum == v1Name {
-			p.name, ok = field.String()
-		} else if field.FieldNum == v1Text {
-			p.value, ok = field.String()
-		}
-		if !ok {
-			return p, errWireType
-		}
-	}
-	return p, nil
-}
-
 // decodeV1Series fully decodes a TimeSeries message. key is the seriesTable key, or 0 to compute it from the labels.
 func decodeV1Series(series []byte, key uint64, q *request) (err error) {
 	var samples []byte // the message from its first non-label field onward
@@ -208,12 +191,13 @@ func decodeV1Series(series []byte, key uint64, q *request) (err error) {
 			continue
 		}
 		label, ok := field.MessageData()
-		p, err := decodeV1Label(label)
-		if !ok || err != nil {
-			return cmp.Or(err, errWireType)
+		name, _, nameErr := easyproto.GetString(label, v1Name)
+		text, _, textErr := easyproto.GetString(label, v1Text)
+		if !ok || nameErr != nil || textErr != nil {
+			return cmp.Or(nameErr, textErr, errWireType)
 		}
-		if len(q.pairs) <= metric.MaxLabelBytes/4 { // any more labels would exceed the size limit anyway
-			q.pairs = append(q.pairs, p)
+		if len(q.pairs) <= maxLabels { // any more labels would exceed the size limit anyway
+			q.pairs = append(q.pairs, pair{name, text})
 		}
 	}
 	q.beginSeries()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -48,6 +49,8 @@ type request struct {
 	// room is the remaining memory allowance for decoded samples, in bytes. It guards against a small request that
 	// expands by repeating long labels a million times.
 	room int
+	// work is the remaining allowance for decoding. See workPerByte.
+	work int64
 
 	refused            map[string]*refused // by reason
 	floats, histograms int                 // numbers of admitted samples
@@ -60,6 +63,8 @@ type request struct {
 type point struct {
 	metric.Point
 	key uint64
+	// order is the point's original position in the request. It breaks ties when OTLP points are sorted.
+	order int32
 	// class records how the rules match the series. isLeftOut is set if the sample is acknowledged but not written to the
 	// topic.
 	class     class
@@ -90,6 +95,9 @@ const (
 // unselected is the result label for samples that are dropped because too many series match no rule.
 const unselected = "unselected"
 
+// maxLabels is the most labels that can fit into metric.MaxLabelBytes.
+const maxLabels = metric.MaxLabelBytes / 4
+
 // expansion limits a request's decoded size, as a multiple of Config.MaxRequestBytes.
 const expansion = 8
 
@@ -97,11 +105,18 @@ const expansion = 8
 // counts each one, so a small request with millions of them would delay all results.
 const refusalBytes = 256
 
+// A request can state labels once, and use them for many samples. So that the CPU time stays proportional to the request's
+// size, decoding may do baseWork, plus workPerByte for each decompressed byte. A series costs the size of its labels, plus
+// labelWork for each label.
+//
+// The densest honest input is an OTLP histogram, whose buckets take 16 bytes each. That pays for about 100 labels.
+const baseWork, workPerByte, labelWork = 16 << 20, 1024, 128
+
 var requests = sync.Pool{New: func() any { return new(request) }}
 
 func (r *Receiver) newRequest() *request {
 	q := requests.Get().(*request)
-	*q = request{config: &r.config, series: &r.series, now: r.now(), room: expansion * r.config.MaxRequestBytes,
+	*q = request{config: &r.config, series: &r.series, now: r.now(), room: expansion * r.config.MaxRequestBytes, work: math.MaxInt64,
 		points: q.points[:0], sorted: q.sorted[:0], passing: q.passing[:0], labels: q.labels[:0], plain: q.plain[:0]}
 	q.latest = q.now.Add(maxAhead).UnixMilli()
 	return q
@@ -117,9 +132,9 @@ func (q *request) release() {
 // errTooLarge causes a 413 response.
 var errTooLarge = errors.New("the request is too large: send fewer samples at a time, or raise max_request_bytes")
 
-// full returns an error if the samples take too much memory. Decoders call it after each series.
+// full returns an error if the samples take too much memory or work. Decoders call it after each series.
 func (q *request) full() error {
-	if q.room < 0 {
+	if q.room < 0 || q.work < 0 {
 		return errTooLarge
 	}
 	return nil
@@ -144,6 +159,7 @@ func (q *request) beginSeries() {
 		ascending = ascending && (i == 0 || pairs[i-1].name < p.name)
 	}
 	q.room -= size
+	q.work -= int64(size + labelWork*len(pairs))
 	if size > metric.MaxLabelBytes {
 		q.invalid = fmt.Errorf("the labels of a series have %d bytes: shorten them to %d", size, metric.MaxLabelBytes)
 		return
@@ -235,6 +251,7 @@ func (q *request) add(r metric.Reading) bool {
 		p := q.current
 		r.Replica = p.Replica
 		p.Reading = r
+		p.order = int32(len(q.points))
 		if n := len(q.points); n > 0 && q.points[n-1].key == p.key && periodOf(p.Series, q.points[n-1].Time) != periodOf(p.Series, p.Time) {
 			q.room -= len(p.Labels) // the labels will be written again
 		}
