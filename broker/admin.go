@@ -40,8 +40,8 @@ func (b *Broker) startAdmin(context.Context) error {
 	}
 
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /healthz", answerState(b.healthy, policy == nil))
-	mux.HandleFunc("GET /readyz", answerState(b.serving, policy == nil))
+	mux.Handle("GET /healthz", httpguard.Probe(b.healthy))
+	mux.Handle("GET /readyz", httpguard.Probe(b.serving))
 	mux.Handle("/", httpguard.Protect(b.requireStarted(policy, requireLogin(policy, private)), b.adminHosts()...))
 	a := &adminServer{listener: listener, done: make(chan struct{}), server: &http.Server{
 		Handler:           mux,
@@ -78,23 +78,6 @@ func (b *Broker) adminDropReporter() func(net.Addr) {
 	return func(client net.Addr) {
 		count.Inc()
 		logger.Warn().Stringer("client", client).Msg("the admin port has too many connections and closed one: check its clients")
-	}
-}
-
-// answerState returns a health probe handler. The reason for a failure can contain file and topic names, so it is
-// only included if public is set.
-func answerState(state func() error, public bool) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		if err := state(); err != nil {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			if !public {
-				err = errors.New("unavailable: see the broker's log")
-			}
-			fmt.Fprintln(w, err)
-			return
-		}
-		fmt.Fprintln(w, "ok")
 	}
 }
 

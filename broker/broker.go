@@ -263,13 +263,15 @@ func (b *Broker) started(name string, stop func(ctx context.Context) error) {
 
 // healthy returns an error if the broker can't store records.
 func (b *Broker) healthy() error {
-	if err := b.Err(); err != nil {
-		return err
+	switch {
+	case b.Err() != nil:
+		return errors.New("the broker has failed: see its log")
+	case b.exposed.Load() && b.directory.Damaged() != nil:
+		return errors.New("the disk has failed: see the broker's log")
+	case b.exposed.Load() && b.node.Disk.Hung() != nil:
+		return errors.New("the disk hangs: see the broker's log")
 	}
-	if !b.exposed.Load() {
-		return nil
-	}
-	return errors.Join(b.directory.Damaged(), b.node.Disk.Hung())
+	return nil
 }
 
 // serving returns an error if the broker isn't serving clients.
@@ -278,7 +280,7 @@ func (b *Broker) serving() error {
 		return err
 	}
 	if progress := b.restoring.Load(); progress != nil {
-		return errors.New(progress.String())
+		return fmt.Errorf("restoring: %d%%", progress.percent())
 	}
 	if !b.ready.Load() {
 		return errors.New("starting or stopping")

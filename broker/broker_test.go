@@ -173,10 +173,10 @@ func TestFailedDisk(t *testing.T) {
 	case <-time.After(await.Timeout):
 		t.Fatal("the broker goes on without its metadata log")
 	}
-	if b.Ready() || b.Err() == nil {
+	if b.Ready() || b.Err() == nil || !strings.Contains(b.Err().Error(), "on fire") {
 		t.Errorf("ready %v, error %v", b.Ready(), b.Err())
 	}
-	if status, body := get(t, "http://"+b.AdminAddr()+"/healthz"); status != http.StatusServiceUnavailable || !strings.Contains(body, "on fire") {
+	if status, body := get(t, "http://"+b.AdminAddr()+"/healthz"); status != http.StatusServiceUnavailable || body != "the broker has failed: see its log\n" {
 		t.Errorf("/healthz: %d %s", status, body)
 	}
 	_ = b.Close() // may return an error, but must not hang

@@ -109,11 +109,15 @@ func failedSyncHandsOver(t *testing.T, fails func(string) bool, lives bool) {
 		t.Errorf("the log does not tell what happened and what to do:\n%s", nodes[sick].log.String())
 	}
 	if lives {
+		if !nodes[sick].logged(errSick.Error()) {
+			t.Errorf("the log lacks the disk's error:\n%s", nodes[sick].log.String())
+		}
+		const state = "the disk has failed: see the broker's log\n"
 		admin := "http://" + running.AdminAddr()
-		if status, text := get(t, admin+"/readyz"); status != http.StatusServiceUnavailable || !strings.Contains(text, errSick.Error()) {
+		if status, text := get(t, admin+"/readyz"); status != http.StatusServiceUnavailable || text != state {
 			t.Errorf("/readyz: %d %s", status, text)
 		}
-		if status, text := get(t, admin+"/healthz"); status != http.StatusServiceUnavailable || !strings.Contains(text, errSick.Error()) {
+		if status, text := get(t, admin+"/healthz"); status != http.StatusServiceUnavailable || text != state {
 			t.Errorf("/healthz: %d %s", status, text)
 		}
 		if _, text := get(t, admin+"/metrics"); !strings.Contains(text, "\nleat_directory_damaged 1\n") {

@@ -69,7 +69,7 @@ func (c *connection) await(ctx context.Context, key string, s *snapshot, reached
 // if the key has no events, and the caller can ask again. Once the server starts shutting down, the handler waits at
 // most three more seconds.
 func (c *Client[S]) AwaitHandler(reached func(S) bool) http.Handler {
-	return stateHandler(func(ctx context.Context, r *http.Request) (any, int64, error) {
+	return c.conn.stateHandler(func(ctx context.Context, r *http.Request) (any, int64, error) {
 		patience, cancel := c.conn.shutdowns.limit(ctx, awaitAtShutdown)
 		defer cancel()
 		return c.await(ctx, patience, r.PathValue("key"), reached)

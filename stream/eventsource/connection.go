@@ -26,7 +26,8 @@ var errClosed = errors.New("the client is closed")
 type connection struct {
 	def *definition
 	app *stream.App
-	log zerolog.Logger
+	// seldom is log with a rate limit, for failures that can affect every request.
+	log, seldom zerolog.Logger
 	// err is set if the configuration or the entity definition is invalid. The fields below are then unset.
 	err error
 
@@ -63,7 +64,7 @@ func (d *definition) newKafkaClient(config stream.Config) (*client.Client, error
 }
 
 func newConnection(d *definition, config stream.Config, app *stream.App) *connection {
-	c := &connection{def: d, app: app, log: config.Logger}
+	c := &connection{def: d, app: app, log: config.Logger, seldom: config.Logger.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute})}
 	if mistakes := d.check(); len(mistakes) > 0 {
 		c.err = &bridge.BuildError{Mistakes: mistakes}
 		return c

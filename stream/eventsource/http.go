@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -89,7 +90,7 @@ func (c *connection) serve(w http.ResponseWriter, r *http.Request, commandFor fu
 		command, err = commandFor(ctx, key)
 	}
 	if err != nil {
-		WriteError(w, err)
+		c.writeError(w, err)
 		return
 	}
 	reply, err := c.send(ctx, key, command, options)
@@ -98,18 +99,18 @@ func (c *connection) serve(w http.ResponseWriter, r *http.Request, commandFor fu
 		w.Header().Set("ETag", etag(reply.Version))
 	}
 	if err != nil {
-		WriteError(w, err)
+		c.writeError(w, err)
 		return
 	}
 	if reply.EventsErr != nil { // pass on the raw events, which the HTTP client may understand
-		writeJSON(w, http.StatusOK, struct {
+		c.writeJSON(w, http.StatusOK, struct {
 			Reply
 			Events []json.RawMessage `json:"events"`
 		}{reply, reply.stored})
 		return
 	}
 	reply.Events = append([]Event{}, reply.Events...) // encode no events as [] rather than null
-	writeJSON(w, http.StatusOK, reply)
+	c.writeJSON(w, http.StatusOK, reply)
 }
 
 func etag(version int64) string { return `"` + strconv.FormatInt(version, 10) + `"` }
@@ -142,54 +143,79 @@ func optionsOf(h http.Header) (options []SendOption, err error) {
 //	410  erased           personal.ErrErased
 //	412  conflict         ErrConflict
 //	422  rejected         a Rejection
-//	500  failed           ErrFailed and ErrExpired; the reason appears only in the app's log
+//	500  failed           ErrFailed and ErrExpired
 //	503  not-understood   ErrNotUnderstood; the request timed out during a deploy
 //	503  parked           ErrParked; retry later
 //	503  unavailable      any other error; nothing has changed
 //	504  unknown-outcome  ErrUnknownOutcome; retry with the response's Idempotency-Key
+//
+// A response with status 500 or above never contains err's message, which can quote records. The reason for ErrFailed and
+// ErrParked is in the app's log. This package's handlers log the other reasons to Config.Logger. If you call WriteError
+// yourself, log err too.
 func WriteError(w http.ResponseWriter, err error) {
-	code := http.StatusServiceUnavailable
-	body := refusal{Code: "unavailable", Reason: err.Error()}
-	switch rejection, rejected := errors.AsType[*Rejection](err); {
-	case rejected:
-		code = http.StatusUnprocessableEntity
-		body.Code = codeRejected
-		body.Type = rejection.innermost.Type
-		body.Data = rejection.innermost.Data
-	case errors.Is(err, ErrInvalid), errors.Is(err, stream.ErrInvalidPosition):
-		code = http.StatusBadRequest
-		body.Code = codeInvalid
-	case errors.Is(err, ErrIDReused):
-		code = http.StatusConflict
-		body.Code = codeReused
-	case errors.Is(err, entityinfo.ErrErased):
-		code = http.StatusGone
-		body.Code = "erased"
-	case errors.Is(err, ErrConflict):
-		code = http.StatusPreconditionFailed
-		body.Code = codeConflict
-	case errors.Is(err, ErrParked):
-		body.Code = codeParked
-		body.Reason = "the key is temporarily refusing commands: see the app's log"
-	case errors.Is(err, ErrNotUnderstood):
-		body.Code = codeNotUnderstood
-	case errors.Is(err, ErrFailed), errors.Is(err, ErrExpired):
-		code = http.StatusInternalServerError
-		body.Code = codeFailed
-		body.Reason = "the request failed: see the app's log"
-	case errors.Is(err, ErrUnknownOutcome):
-		code = http.StatusGatewayTimeout
-		body.Code = codeUnknown
-	}
-	writeJSON(w, code, body)
+	status, response := responseTo(err)
+	body, _ := marshal(response) // it holds only strings and valid JSON
+	writeBody(w, status, body)
 }
 
-func writeJSON(w http.ResponseWriter, code int, value any) {
+// writeError is [WriteError] for this package's handlers. It logs the message that the response leaves out.
+func (c *connection) writeError(w http.ResponseWriter, err error) {
+	if status, _ := responseTo(err); status >= http.StatusInternalServerError {
+		c.logFailedRequest(err)
+	}
+	WriteError(w, err)
+}
+
+func (c *connection) logFailedRequest(err error) {
+	if !errors.Is(err, context.Canceled) { // otherwise the HTTP client has gone
+		c.seldom.Warn().Err(redact.Error(err)).Str("entity", c.def.name).Msg("an HTTP request has failed")
+	}
+}
+
+const seeLog = "the request failed: see the app's log"
+
+// errorResponses lists the responses to errors other than rejections. A reason replaces the error's message.
+var errorResponses = []struct {
+	err          error
+	status       int
+	code, reason string
+}{
+	{ErrInvalid, http.StatusBadRequest, codeInvalid, ""},
+	{stream.ErrInvalidPosition, http.StatusBadRequest, codeInvalid, ""},
+	{ErrIDReused, http.StatusConflict, codeReused, ""},
+	{entityinfo.ErrErased, http.StatusGone, "erased", ""},
+	{ErrConflict, http.StatusPreconditionFailed, codeConflict, ""},
+	{ErrParked, http.StatusServiceUnavailable, codeParked, "the key is temporarily refusing commands: see the app's log"},
+	{ErrNotUnderstood, http.StatusServiceUnavailable, codeNotUnderstood, seeLog},
+	{ErrFailed, http.StatusInternalServerError, codeFailed, seeLog},
+	{ErrExpired, http.StatusInternalServerError, codeFailed, seeLog},
+	{ErrUnknownOutcome, http.StatusGatewayTimeout, codeUnknown, "the outcome is unknown: retry with the same Idempotency-Key, or see the app's log"},
+}
+
+func responseTo(err error) (status int, body refusal) {
+	message := redact.Text(err.Error())
+	if r, rejected := errors.AsType[*Rejection](err); rejected {
+		return http.StatusUnprocessableEntity, refusal{Code: codeRejected, Reason: message, innermost: innermost{Type: r.innermost.Type, Data: r.innermost.Data}}
+	}
+	for _, known := range errorResponses {
+		if errors.Is(err, known.err) {
+			return known.status, refusal{Code: known.code, Reason: cmp.Or(known.reason, message)}
+		}
+	}
+	return http.StatusServiceUnavailable, refusal{Code: "unavailable", Reason: seeLog}
+}
+
+// writeJSON answers with value, or with status 500 if it can't be encoded.
+func (c *connection) writeJSON(w http.ResponseWriter, code int, value any) {
 	body, err := marshal(value)
 	if err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
+		c.writeError(w, fmt.Errorf("%w: encode the response: %w", ErrFailed, err))
 		return
 	}
+	writeBody(w, code, body)
+}
+
+func writeBody(w http.ResponseWriter, code int, body []byte) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	_, _ = w.Write(append(body, '\n')) // fails only if the client has disconnected
@@ -205,7 +231,7 @@ func (c *Client[S]) StateHandler() http.Handler {
 // ViewHandler is like [Client.StateHandler], but passes the state through view before serving it. Use view to hide
 // fields or to decrypt personal data. Errors from view are passed to [WriteError].
 func (c *Client[S]) ViewHandler(view func(context.Context, S) (any, error)) http.Handler {
-	return stateHandler(func(ctx context.Context, r *http.Request) (any, int64, error) {
+	return c.conn.stateHandler(func(ctx context.Context, r *http.Request) (any, int64, error) {
 		state, version, err := c.stateFor(ctx, r)
 		if err != nil || version == 0 {
 			return nil, 0, err
@@ -215,7 +241,7 @@ func (c *Client[S]) ViewHandler(view func(context.Context, S) (any, error)) http
 	})
 }
 
-func stateHandler(read func(context.Context, *http.Request) (answer any, version int64, err error)) http.Handler {
+func (c *connection) stateHandler(read func(context.Context, *http.Request) (answer any, version int64, err error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
@@ -226,12 +252,12 @@ func stateHandler(read func(context.Context, *http.Request) (answer any, version
 		}
 		switch {
 		case err != nil:
-			WriteError(w, err)
+			c.writeError(w, err)
 		case version == 0:
-			writeJSON(w, http.StatusNotFound, refusal{Code: "not-found", Reason: "the key has no events"})
+			c.writeJSON(w, http.StatusNotFound, refusal{Code: "not-found", Reason: "the key has no events"})
 		default:
 			w.Header().Set("ETag", etag(version))
-			writeJSON(w, code, answer)
+			c.writeJSON(w, code, answer)
 		}
 	})
 }
@@ -281,7 +307,9 @@ func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {
 			data, encodeErr := json.Marshal(&e)
 			chunk := fmt.Sprintf("id: %s\ndata: %s\n\n", placeAfter(e), data)
 			if err = cmp.Or(err, encodeErr); err != nil { // the stream ends, and a browser reconnects
-				chunk = fmt.Sprintf("event: failure\ndata: %q\n\n", err)
+				c.logFailedRequest(err)
+				_, response := responseTo(err)
+				chunk = fmt.Sprintf("event: failure\ndata: %q\n\n", response.Reason)
 			}
 			select {
 			case chunks <- chunk:

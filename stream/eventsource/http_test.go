@@ -2,6 +2,8 @@ package eventsource_test
 
 import (
 	"bufio"
+	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -17,6 +19,7 @@ func TestHandlers(t *testing.T) {
 	mux.Handle("POST /{key}/withdraw", accounts.Handler[Withdraw]())
 	mux.Handle("POST /{key}/misbehave", accounts.Handler[Misbehave]())
 	mux.Handle("GET /{key}", accounts.StateHandler())
+	mux.Handle("GET /{key}/failing-view", accounts.ViewHandler(func(context.Context, Account) (any, error) { return nil, errors.New("private") }))
 	mux.Handle("GET /{key}/events", accounts.EventsHandler())
 	server := httptest.NewServer(mux)
 	defer server.Close()
@@ -49,6 +52,7 @@ func TestHandlers(t *testing.T) {
 		{"POST /ann/withdraw", "", `{"Amuont":1}`, 400, "", "Amuont"},
 		{"POST /ann/withdraw", "", ten + ten, 400, "", "more than one"},
 		{"POST /ann/misbehave", "", `{"How":"panic"}`, 500, "", "see the app's log"},
+		{"GET /ann/failing-view", "", "", 503, "", `"reason":"the request failed: see the app's log"`},
 		{"GET /ann", "", "", 200, `"3"`, `"Balance":30`},
 		{"GET /ann?version=2", "", "", 200, `"2"`, `"Balance":20`},
 		{"GET /ann?time=2000-01-01T00:00:00Z", "", "", 404, "", "not-found"},

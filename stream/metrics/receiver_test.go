@@ -249,8 +249,9 @@ s{@,quantile="0.5"} 2 1`, "@", `job="shop",k8s_pod="7"`))
 func TestLabelsAreRepeatedOnlyWhenNeeded(t *testing.T) {
 	r, to := newReceiver(t, Config{ReplicaLabel: "replica"})
 	to.failure = errors.New("no leader")
-	if answer := post(r, writePath, v1(sample("x", 1, 1))); answer.Code != http.StatusServiceUnavailable {
-		t.Errorf("a failed write is answered with %d", answer.Code)
+	answer := post(r, writePath, v1(sample("x", 1, 1)))
+	if answer.Code != http.StatusServiceUnavailable || strings.Contains(answer.Body.String(), "no leader") {
+		t.Errorf("a failed write is answered with %d %s", answer.Code, answer.Body)
 	}
 	to.failure = nil
 	must(t, r.Write(t.Context(), sample("x", 1, 1, "replica", "a"), sample("x", 2, 2, "replica", "a")))

@@ -162,7 +162,7 @@ func (t *remoteTarget) Validate() error {
 	u, err := url.Parse(t.url)
 	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
 	if !isHTTP || u.Host == "" {
-		return fmt.Errorf("the address for remote write is not a URL: use one like %s", "http://localhost:9090/api/v1/write")
+		return errors.New("the address for remote write is not a URL: use one like http://localhost:9090 with a path such as /api/v1/write")
 	}
 	if label := t.tenants.label; label != "" && !validLabel.MatchString(label) {
 		return fmt.Errorf("%q cannot be the label for tenants: use a letter and then letters, digits and underscores, such as tenant", label)

@@ -199,3 +199,13 @@ func TestTenantsStayApartInTheTarget(t *testing.T) {
 		}
 	}
 }
+
+func TestErrorsOmitTheSecretsInTheAddress(t *testing.T) {
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	batch := sink.Batch[string, rollup.Sample]{Records: []sink.Record[string, rollup.Sample]{{Value: sample("x", 1, 1)}}}
+	err := RemoteWrite(server.URL+"/secret/write?u=me&p=secret").Write(t.Context(), batch)
+	if err == nil || !strings.Contains(err.Error(), server.URL+" answers 404") {
+		t.Errorf("the error is %v", err)
+	}
+}

@@ -164,8 +164,7 @@ func TestRequestsFlowThroughAHandover(t *testing.T) {
 	startVoteCounter[float64](t, b.Addr(), 2)
 	leaving.stop()
 	await.True(t, "the old process is superseded", func() bool {
-		_, health := old.get("/health")
-		return strings.Contains(health, "a superseded process is still running")
+		return strings.Contains(old.details(), "a superseded process is still running")
 	})
 	close(old.proceed)
 	awaitVotes()

@@ -92,20 +92,19 @@ func (r *Running) partFailed(ctx context.Context, err error) error {
 	return unlessInterrupted(ctx, err)
 }
 
-// serveReadiness reports whether the app is ready and the program's handlers are registered.
-func (r *Running) serveReadiness(w http.ResponseWriter, request *http.Request) {
+// readiness returns nil if the app is ready and the program's handlers are registered.
+func (r *Running) readiness() error {
 	if r.pending.serving.Load() == 0 {
-		r.App.ReadyHandler().ServeHTTP(w, request)
-		return
+		return r.App.Ready()
 	}
-	answerProbe(w, cmp.Or(r.App.Ready(), errAddingPages))
+	return cmp.Or(r.App.Ready(), errAddingPages)
 }
 
 // servePage dispatches a request to Mux. While handlers are still being registered, unknown paths return status 503.
 func (r *Running) servePage(w http.ResponseWriter, request *http.Request) {
 	if !r.pending.complete() {
 		if _, pattern := r.Mux.Handler(request); pattern == "" {
-			answerProbe(w, errors.New("the program is starting, and does not have this page yet"))
+			http.Error(w, "the program is starting, and does not have this page yet", http.StatusServiceUnavailable)
 			return
 		}
 	}

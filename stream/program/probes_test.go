@@ -23,12 +23,14 @@ type probed struct {
 	t    *testing.T
 	log  lockedLog
 	stop func()
+	// queries is the address of the query port.
+	queries string
 }
 
 func startProbed(t *testing.T, top *topology.Topology, bootstrap string, parts ...program.Part) *probed {
-	running := &probed{t: t}
+	running := &probed{t: t, queries: brokertest.FreeAddress(t)}
 	p := program.New("words", top, parts...)
-	p.Args = []string{"--bootstrap", bootstrap, "--http", "127.0.0.1:0", "--data-dir", t.TempDir()}
+	p.Args = []string{"--bootstrap", bootstrap, "--http", "127.0.0.1:0", "--data-dir", t.TempDir(), "--query-listen", running.queries}
 	p.Stdout = io.Discard
 	p.Stderr = &running.log
 	ctx, cancel := context.WithCancel(t.Context())
@@ -49,9 +51,17 @@ func (p *probed) url() (url string) {
 }
 
 // get returns the status and the body of a page.
-func (p *probed) get(path string) (int, string) {
+func (p *probed) get(path string) (int, string) { return p.fetch(p.url() + path) }
+
+// details returns the health from the query port, which includes error messages.
+func (p *probed) details() string {
+	_, health := p.fetch("http://" + p.queries + "/health")
+	return health
+}
+
+func (p *probed) fetch(url string) (int, string) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := client.Get(p.url() + path)
+	response, err := client.Get(url)
 	if err != nil {
 		p.t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/health/status"
@@ -121,6 +122,7 @@ func (l *reloader) runUntilReload(ctx context.Context, o *options, v version, r 
 			l.log.Info().Msg("reloading")
 			loaded := version{}
 			loaded.Program, err = l.load()
+			err = redact.Error(err)
 			if err == nil {
 				loaded.built, err = loaded.build()
 			}

@@ -109,18 +109,10 @@ func (w *web) route(out *watchedResponse, request *http.Request) {
 	if r, exists := w.running.Load().(*Running); exists {
 		w.dispatch(out, request, r)
 	} else if request.URL.Path == "/livez" {
-		answerProbe(out, nil)
+		fmt.Fprintln(out, "ok")
 	} else {
-		answerProbe(out, errors.New("the program is starting"))
+		http.Error(out, "the program is starting", http.StatusServiceUnavailable)
 	}
-}
-
-func answerProbe(w http.ResponseWriter, err error) {
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		return
-	}
-	fmt.Fprintln(w, "ok")
 }
 
 // addPages registers the built-in health and metrics handlers.
@@ -128,7 +120,7 @@ func (w *web) addPages(r *Running, c *cluster) {
 	r.URL = w.url
 	w.offerEntrance(r)
 	r.Mux.Handle("GET /livez", r.App.LiveHandler())
-	r.Mux.HandleFunc("GET /readyz", r.serveReadiness)
+	r.Mux.Handle("GET /readyz", httpguard.Probe(r.readiness))
 	r.Mux.Handle("GET /health", r.App.HealthHandler())
 	r.Mux.Handle("GET /metrics", promhttp.HandlerFor(c.metrics, promhttp.HandlerOpts{}))
 }

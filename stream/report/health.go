@@ -98,7 +98,8 @@ type Problem struct {
 	Rebuild string `json:"rebuild,omitempty"`
 	// Count is the number of affected records or tasks, or 0 if Title mentions no number.
 	Count int64 `json:"count,omitempty"`
-	// Detail gives an example, such as an error message. It may contain record data.
+	// Detail gives an example, such as an error message. It may contain record data, so endpoints without a login
+	// replace it with a note that says where to find it.
 	Detail string `json:"detail,omitempty"`
 	// Stack is the stack trace of a blocked function, or "". Like Detail, it is withheld from callers who may not see
 	// records.

@@ -144,3 +144,16 @@ func sameOrigin(r *http.Request) bool {
 	u, err := url.Parse(origin)
 	return err == nil && strings.EqualFold(u.Host, r.Host)
 }
+
+// Probe is a handler that answers with status 503 if the function returns an error, and 200 otherwise. Probes have no login, and
+// the response shows the error. So the function must only name a state, and never wrap another error.
+type Probe func() error
+
+// ServeHTTP implements http.Handler.
+func (check Probe) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	if err := check(); err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	fmt.Fprintln(w, "ok")
+}

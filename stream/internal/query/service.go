@@ -291,7 +291,7 @@ func (q *Service) refuse(w http.ResponseWriter, code int, reason, message string
 func (q *Service) health(w http.ResponseWriter, _ *http.Request) {
 	h := q.cfg.Health()
 	if q.withholdsRecords() {
-		withhold(&h)
+		status.WithholdHealth(&h)
 	}
 	code := http.StatusOK
 	if h.State >= report.Stopping {

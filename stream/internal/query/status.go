@@ -73,32 +73,6 @@ func taskStatus(h *report.Health) []status.Task {
 	return tasks
 }
 
-// withhold hides the error messages in h. It replaces the structs instead of modifying them, because they are shared
-// with the app.
-func withhold(h *report.Health) {
-	hide := func(f **report.FailureHealth) {
-		if *f != nil {
-			*f = &report.FailureHealth{Error: status.WithheldText, Attempts: (*f).Attempts, RetryAt: (*f).RetryAt}
-		}
-	}
-	status.WithholdDetails(h.Problems)
-	if h.LastError != nil {
-		h.LastError = &report.HealthError{Time: h.LastError.Time, Message: status.WithheldText}
-	}
-	for i := range h.Tasks {
-		hide(&h.Tasks[i].Failure)
-	}
-	for i := range h.Sources {
-		hide(&h.Sources[i].Failure)
-		if h.Sources[i].Warning != "" {
-			h.Sources[i].Warning = status.WithheldText
-		}
-	}
-	for i := range h.Sinks {
-		hide(&h.Sinks[i].Failure)
-	}
-}
-
 // samples answers with the latest samples of an operator's results.
 func (q *Service) samples(w http.ResponseWriter, r *http.Request) {
 	name := r.URL.Query().Get("operator")

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/sink"
 )
 
@@ -63,12 +64,15 @@ func (r rows[K, V, R]) ofKey(key K) (reflect.Value, error) {
 }
 
 func (r rows[K, V, R]) call(key K, value V) (row reflect.Value, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: the function for the rows has panicked: %v", sink.ErrRejected, p)
-		}
-	}()
+	defer rejectOnPanic(&err)
 	return reflect.ValueOf(new(r.f(key, value))).Elem(), nil
+}
+
+// rejectOnPanic rejects the record if the row function or a field's method panics. It must be deferred.
+func rejectOnPanic(err *error) {
+	if value := recover(); value != nil {
+		*err = fmt.Errorf("%w: %w", sink.ErrRejected, plan.Recovered(value))
+	}
 }
 
 // checkKey returns an error if a tombstone for key would fail to find this row. That is a bug in the program, not a

@@ -39,11 +39,7 @@ func (t table) describe(ctx context.Context, tx pgx.Tx) (columnTypes, error) {
 
 // texts formats the given columns of a row.
 func (types columnTypes) texts(row reflect.Value, of columns) (texts [][]byte, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: a method of a field has panicked: %v", sink.ErrRejected, p)
-		}
-	}()
+	defer rejectOnPanic(&err)
 	texts = make([][]byte, len(of))
 	for i, c := range of {
 		texts[i], err = columnType(types[c.Name]).text(row.FieldByIndex(c.Field.Index))

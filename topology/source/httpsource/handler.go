@@ -50,14 +50,17 @@ type rejection answer
 
 func (r *rejection) Error() string { return r.text }
 
-// refusal returns the answer to a request that couldn't be decoded.
-func refusal(err error) answer {
-	status := http.StatusBadRequest
+// refusal returns the answer to a request that couldn't be decoded. If the request isn't at fault, only the log gets the reason.
+func (s *server[V]) refusal(err error) answer {
 	if r, ok := errors.AsType[*rejection](err); ok {
-		status = r.status
-		err = r // the text around a rejection isn't meant for the client
-	} else if errors.Is(err, plan.ErrTemporary) {
-		status = http.StatusServiceUnavailable
+		return answer{r.status, fmt.Sprintf("%.500s", r)} // the text around a rejection isn't meant for the client
 	}
-	return answer{status, fmt.Sprintf("%.500s", err)}
+	status := http.StatusServiceUnavailable
+	if _, panicked := errors.AsType[*plan.PanicError](err); panicked {
+		status = http.StatusInternalServerError
+	} else if !errors.Is(err, plan.ErrTemporary) {
+		return answer{http.StatusBadRequest, fmt.Sprintf("%.500s", err)}
+	}
+	s.log.Error("the app has failed on a request", "error", err.Error())
+	return answer{status, "the app has failed on this request: see its log"}
 }

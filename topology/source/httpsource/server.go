@@ -11,13 +11,13 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/topology/source"
@@ -244,7 +244,7 @@ func (s *server[V]) submit(ctx context.Context, m message, memory *reservation) 
 	}
 	r, err := s.decodeSafely(m.request(ctx), body)
 	if err != nil {
-		return refusal(err)
+		return s.refusal(err)
 	}
 	select {
 	case s.requests <- r:
@@ -261,14 +261,9 @@ func (s *server[V]) submit(ctx context.Context, m message, memory *reservation) 
 	}
 }
 
-// decodeSafely turns a panic in the user's functions into status 500, so that the request is counted and answered.
+// decodeSafely turns a panic in the user's functions into an error, so that the request is counted and answered.
 func (s *server[V]) decodeSafely(r *http.Request, body []byte) (decoded *request[V], err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			s.log.Error("a panic has failed a request", "panic", fmt.Sprint(cause), "stack", string(debug.Stack()))
-			err = Reject(http.StatusInternalServerError, "the app has failed on this request: see its log")
-		}
-	}()
+	defer plan.Catch(&err)
 	return s.decode(r, body)
 }
 

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/source"
 	"github.com/leatlog/leat/topology/source/httpsource"
 	"github.com/leatlog/leat/topology/source/sourcetest"
@@ -226,6 +227,8 @@ func TestHandlerOutcomes(t *testing.T) {
 		switch string(body) {
 		case "panic":
 			panic("private")
+		case "outage":
+			return nil, "", fmt.Errorf("private: %w", plan.ErrTemporary)
 		case "large":
 			return []string{"small", strings.Repeat("x", 1<<20)}, "key", nil
 		}
@@ -235,6 +238,7 @@ func TestHandlerOutcomes(t *testing.T) {
 		e.post("403 no", "403")
 		e.post("500 httpsource.Reject was given status 200", "200")
 		e.post("500 the app has failed", "panic")
+		e.post("503 the app has failed", "outage")
 		e.post("400 record 2", "large")
 		e.post(`200 {"records":0,`, "")
 		e.post("403 unknown host", "a", "Host: evil.example")

@@ -332,11 +332,3 @@ func AdviseForRebuild(problems []Problem) {
 
 // Failing reports whether any problem is critical. The problems must come from [Explain].
 func Failing(problems []Problem) bool { return len(problems) > 0 && problems[0].Severity == Critical }
-
-// WithholdDetails removes everything from problems that can show the contents of records.
-func WithholdDetails(problems []Problem) {
-	for i := range problems {
-		problems[i].Detail = ""
-		problems[i].Stack = ""
-	}
-}

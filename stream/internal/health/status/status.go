@@ -156,18 +156,55 @@ type Task struct {
 }
 
 // WithheldText replaces the text of an error for a caller that may not see records.
-const WithheldText = "(not shown, because errors can quote records)"
+const WithheldText = "(not shown, because it can quote records: see the app's log, or `leat app describe`, " +
+	"which needs LEAT_QUERY_TOKEN on a secured cluster)"
 
-// Withhold removes everything that can show the contents of records.
-func (s *Status) Withhold() {
-	hide := func(text *string) {
+// hide replaces each of the texts that isn't empty.
+func hide(texts ...*string) {
+	for _, text := range texts {
 		if *text != "" {
 			*text = WithheldText
 		}
 	}
+}
+
+func withholdDetails(problems []Problem) {
+	for i := range problems {
+		hide(&problems[i].Detail)
+		problems[i].Stack = ""
+	}
+}
+
+// WithholdHealth removes everything from h that can show the contents of records. It replaces the structs that h points to
+// instead of modifying them, because they are shared with the app.
+func WithholdHealth(h *report.Health) {
+	hideFailure := func(f **report.FailureHealth) {
+		if *f != nil {
+			*f = new(**f)
+			hide(&(*f).Error)
+		}
+	}
+	withholdDetails(h.Problems)
+	if h.LastError != nil {
+		h.LastError = &report.HealthError{Time: h.LastError.Time, Message: WithheldText}
+	}
+	for i := range h.Tasks {
+		hideFailure(&h.Tasks[i].Failure)
+	}
+	for i := range h.Sources {
+		hideFailure(&h.Sources[i].Failure)
+		hide(&h.Sources[i].Warning)
+	}
+	for i := range h.Sinks {
+		hideFailure(&h.Sinks[i].Failure)
+	}
+}
+
+// Withhold removes everything that can show the contents of records.
+func (s *Status) Withhold() {
 	s.Withheld = true
 	hide(&s.LastError)
-	WithholdDetails(s.Problems)
+	withholdDetails(s.Problems)
 	for i := range s.Tasks {
 		hide(&s.Tasks[i].Failure)
 	}
@@ -180,8 +217,7 @@ func (s *Status) Withhold() {
 			hide(&r.HeldBy)
 			for j := range r.Rules {
 				r.Rules[j].Labels = nil
-				hide(&r.Rules[j].Doubt)
-				hide(&r.Rules[j].HeldBy)
+				hide(&r.Rules[j].Doubt, &r.Rules[j].HeldBy)
 			}
 		}
 	}

@@ -82,7 +82,7 @@ func TestResultWithTheLabelsOfAPassingSeriesIsAProblem(t *testing.T) {
 		`rules: {name: r, match: 'x{pod!=""}', without: [pod], every: 1s, outputs: total, as: '{metric}'}`)
 	await.True(t, "the health names the series", func() bool {
 		_ = r.send(rollup.Sample{Labels: rollup.NewLabels("x", nil), Time: time.Now()}, rollup.Sample{Labels: rollup.NewLabels("x", map[string]string{"pod": "a"}), Time: time.Now()})
-		return strings.Contains(r.page("/health"), "a sender has the series x{}")
+		return strings.Contains(r.details(), "a sender has the series x{}")
 	})
 }
 

@@ -44,7 +44,7 @@ func TestResultsAreStoredOrReported(t *testing.T) {
 		for _, kind := range []string{"conflicting", "welcome"} {
 			must(t, r.send(rollup.Sample{Labels: rollup.NewLabels("x", map[string]string{"kind": kind}), Time: time.Now()}))
 		}
-		return to.count("welcome") > 1 && strings.Contains(r.page("/health"), "409 Conflict")
+		return to.count("welcome") > 1 && strings.Contains(r.details(), "409 Conflict")
 	})
 }
 

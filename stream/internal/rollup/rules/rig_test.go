@@ -26,17 +26,19 @@ type running struct {
 	t                            *testing.T
 	dir, address, web, bootstrap string
 	hangups                      chan os.Signal
+	queries                      string
 }
 
 // start runs a file, in which ADDRESS stands for a free port, until the test ends.
 func start(t *testing.T, file string) *running {
 	r := &running{t: t, hangups: make(chan os.Signal), dir: t.TempDir(), address: brokertest.FreeAddress(t), web: brokertest.FreeAddress(t), bootstrap: brokertest.FreeAddress(t)}
+	r.queries = brokertest.FreeAddress(t)
 	f, err := Load(r.write(file), nil)
 	must(t, err)
 	log, err := os.Create(filepath.Join(r.dir, "log"))
 	must(t, err)
 	p := f.Reloading(r.hangups)
-	p.Args = []string{"--listen", r.bootstrap, "--data-dir", r.dir, "--http", r.web, "--console="}
+	p.Args = []string{"--listen", r.bootstrap, "--data-dir", r.dir, "--http", r.web, "--query-listen", r.queries, "--console="}
 	p.Stdout = io.Discard
 	p.Stderr = log
 	ctx, cancel := context.WithCancel(context.Background())
@@ -74,6 +76,9 @@ func (r *running) log() string {
 }
 
 func (r *running) page(path string) string { return get("http://" + r.web + path) }
+
+// details returns the health from the query port, which includes error messages.
+func (r *running) details() string { return get("http://" + r.queries + "/health") }
 
 // send sends samples to the receiver.
 func (r *running) send(samples ...rollup.Sample) error { return sendTo("http://"+r.address, samples) }

@@ -179,7 +179,8 @@ rules:
 	must(t, err)
 	defer log.Close()
 	p := f.Program()
-	p.Args = []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir(), "--http", health, "--console="}
+	queries := brokertest.FreeAddress(t)
+	p.Args = []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir(), "--http", health, "--query-listen", queries, "--console="}
 	p.Stdout = t.Output()
 	p.Stderr = log
 	ctx, cancel := context.WithCancel(t.Context())
@@ -195,7 +196,7 @@ rules:
 		}
 		_ = sender.Write(ctx, batch) // it fails until the port is open
 		lines, _ := os.ReadFile(log.Name())
-		problems := get("http://" + health + "/health")
+		problems := get("http://" + queries + "/health")
 		lacks := func(want string) bool { return !strings.Contains(problems, want) }
 		const slowSender = `a group of rule r waits for x{i=\"slow\"}`
 		return strings.Contains(string(lines), slowSender) && !slices.ContainsFunc([]string{slowSender, "no series matches xx", "has the label pdo"}, lacks) &&
