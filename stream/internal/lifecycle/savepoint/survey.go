@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -344,8 +345,7 @@ func (s *save) vaultUsers(ctx context.Context, t *client.Topic) ([]string, error
 	scan := s.vaults[topicKey{t.Name, t.ID}]
 	if scan == nil {
 		all, _ := s.Client.TopicConfigs(ctx, t.Name) // if we can't read the settings, the topic isn't a vault that we may open
-		settings := all[t.Name]
-		scan = &vaultScan{hasSettings: settings["cleanup.policy"].Value == "compact" && settings["message.timestamp.type"].Value == "LogAppendTime"}
+		scan = &vaultScan{hasSettings: vaulttopic.Resembles(all[t.Name])}
 		s.vaults[topicKey{t.Name, t.ID}] = scan
 	}
 	if !scan.hasSettings {
