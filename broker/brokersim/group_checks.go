@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/coordinator/group"
+	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -134,6 +134,6 @@ func (c *Cluster) groupCoordinator(name string) coordinatorship {
 	if !ok {
 		return coordinatorship{-1, -1}
 	}
-	p := &t.Partitions[group.PartitionFor(name, int32(len(t.Partitions)))]
+	p := &t.Partitions[coordinator.PartitionFor(name, int32(len(t.Partitions)))]
 	return coordinatorship{p.Leader, p.LeaderEpoch}
 }

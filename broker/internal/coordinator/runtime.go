@@ -145,11 +145,11 @@ func (r *Runtime) Close() {
 	}
 }
 
-// Partitions returns the partitions that this node leads, loaded or not.
+// Partitions returns the partitions that this node leads, loaded or not, in ascending order.
 func (r *Runtime) Partitions() []int32 {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return slices.Collect(maps.Keys(r.hosts))
+	return slices.Sorted(maps.Keys(r.hosts))
 }
 
 // Count returns the number of partitions that this node leads.
@@ -175,9 +175,7 @@ func (r *Runtime) Loading(patience time.Duration) bool {
 // Do runs an event on the shard of a partition. If it returns ErrNotCoordinator or ErrLoading, the
 // event did not run. Otherwise the runtime handles its result.
 func (r *Runtime) Do(partition int32, event func(shard Shard, now time.Time) Result) error {
-	r.mu.RLock()
-	h := r.hosts[partition]
-	r.mu.RUnlock()
+	h := r.host(partition)
 	if h == nil {
 		return fmt.Errorf("%w: partition %d", ErrNotCoordinator, partition)
 	}

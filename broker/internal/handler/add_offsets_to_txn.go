@@ -19,7 +19,7 @@ func addOffsetsToTxn(h *Handler, _ context.Context, request *wire.Request, respo
 			err = kerr.InvalidProducerEpoch
 		}
 		out := body.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
-		out.ErrorCode = errorCode(err)
+		out.ErrorCode = wire.Code(err)
 		respond(wire.Response{Body: out})
 	}
 	topic, ok := h.Image().Topic(metadata.OffsetsTopic)

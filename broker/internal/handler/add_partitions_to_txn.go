@@ -110,9 +110,9 @@ func enlistedTopics(r *kmsg.AddPartitionsToTxnRequestTransaction, err *kerr.Erro
 		topic := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()
 		topic.Topic = t.Topic
 		for _, p := range t.Partitions {
-			one := kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{Partition: p, ErrorCode: errorCode(err)}
+			one := kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{Partition: p, ErrorCode: wire.Code(err)}
 			if err == nil && n < len(each) {
-				one.ErrorCode = errorCode(each[n])
+				one.ErrorCode = wire.Code(each[n])
 			}
 			n++
 			topic.Partitions = append(topic.Partitions, one)

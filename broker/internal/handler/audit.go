@@ -52,7 +52,7 @@ func eachChange(request kmsg.Request, response kmsg.Response, note changeFunc) {
 	eachTopicChange(request, response, note)
 	eachConfigChange(request, response, note)
 	eachAccessChange(request, response, note)
-	code := errorCode(wire.ErrorOf(response))
+	code := wire.Code(wire.ErrorOf(response))
 	switch r := request.(type) {
 	case *kmsg.UpdateFeaturesRequest:
 		for _, u := range unless(r.ValidateOnly, r.FeatureUpdates) {

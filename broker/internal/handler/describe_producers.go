@@ -32,7 +32,7 @@ func describeProducers(h *Handler, _ context.Context, request *wire.Request, res
 			} else {
 				one.ActiveProducers, err = activeProducers(partition)
 			}
-			one.ErrorCode = errorCode(err)
+			one.ErrorCode = wire.Code(err)
 			topic.Partitions = append(topic.Partitions, one)
 		}
 		out.Topics = append(out.Topics, topic)

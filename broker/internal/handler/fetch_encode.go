@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/broker/internal/log/partition"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // fetchHead holds the top-level fields of a Fetch response.
@@ -26,7 +27,7 @@ func appendFetchResponse(dst []byte, head *fetchHead, items []fetchItem, cuts []
 	flexible := head.version >= 12
 	dst = appendInt32(dst, 0) // throttle time
 	if head.version >= 7 {
-		dst = appendInt16(dst, errorCode(head.err))
+		dst = appendInt16(dst, wire.Code(head.err))
 		dst = appendInt32(dst, head.sessionID)
 	}
 	dst = appendArrayLen(dst, countTopics(items), flexible)
@@ -69,7 +70,7 @@ func appendFetchPartition(dst []byte, version int16, item *fetchItem, cuts []int
 		}
 	}
 	dst = appendInt32(dst, item.fetchKey.partition)
-	dst = appendInt16(dst, errorCode(r.Err))
+	dst = appendInt16(dst, wire.Code(r.Err))
 	dst = appendInt64(dst, high)
 	dst = appendInt64(dst, stable)
 	if version >= 5 {
@@ -206,13 +207,6 @@ func countTopics(items []fetchItem) (n int) {
 		n++
 	}
 	return n
-}
-
-func errorCode(err *kerr.Error) int16 {
-	if err == nil {
-		return 0
-	}
-	return err.Code
 }
 
 func appendArrayLen(dst []byte, n int, flexible bool) []byte {

@@ -10,13 +10,14 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/log/partition"
 	"github.com/leatlog/leat/broker/internal/log/storage"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // kmsgFetchResponse returns the response that appendFetchResponse must encode.
 func kmsgFetchResponse(head *fetchHead, items []fetchItem, records [][]byte) *kmsg.FetchResponse {
 	r := kmsg.NewPtrFetchResponse()
 	r.Version = head.version
-	r.ErrorCode = errorCode(head.err)
+	r.ErrorCode = wire.Code(head.err)
 	r.SessionID = head.sessionID
 	for i := range items {
 		item := &items[i]
@@ -28,7 +29,7 @@ func kmsgFetchResponse(head *fetchHead, items []fetchItem, records [][]byte) *km
 		}
 		p := kmsg.NewFetchResponseTopicPartition()
 		p.Partition = item.fetchKey.partition
-		p.ErrorCode = errorCode(item.result.Err)
+		p.ErrorCode = wire.Code(item.result.Err)
 		p.HighWatermark = item.result.HighWatermark
 		p.LastStableOffset = item.result.LastStableOffset
 		p.LogStartOffset = item.result.LogStart

@@ -182,7 +182,7 @@ func (g *fakeGroups) TxnOffsetCommit(r *kmsg.TxnOffsetCommitRequest, topics []km
 		var codes []int16
 		for _, t := range topics {
 			for range t.Partitions {
-				codes = append(codes, errorCode(err))
+				codes = append(codes, wire.Code(err))
 			}
 		}
 		respond(codes)

@@ -17,7 +17,7 @@ func initProducerID(h *Handler, _ context.Context, request *wire.Request, respon
 	body := request.Body.(*kmsg.InitProducerIDRequest)
 	response := body.ResponseKind().(*kmsg.InitProducerIDResponse)
 	answer := func(id int64, epoch int16, err *kerr.Error) {
-		response.ErrorCode = errorCode(err)
+		response.ErrorCode = wire.Code(err)
 		response.ProducerID = id
 		response.ProducerEpoch = epoch
 		respond(wire.Response{Body: response})

@@ -61,7 +61,7 @@ func (h *Handler) listed(body *kmsg.ListOffsetsRequest, image *metadata.Image) *
 				_, listed.Offset, err = partition.EpochEnd(p.CurrentLeaderEpoch, listed.LeaderEpoch)
 			}
 			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition,
-				ErrorCode: errorCode(err), Offset: listed.Offset, Timestamp: listed.Timestamp, LeaderEpoch: listed.LeaderEpoch})
+				ErrorCode: wire.Code(err), Offset: listed.Offset, Timestamp: listed.Timestamp, LeaderEpoch: listed.LeaderEpoch})
 		}
 		response.Topics = append(response.Topics, topic)
 	}

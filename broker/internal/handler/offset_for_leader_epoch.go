@@ -24,7 +24,7 @@ func offsetForLeaderEpoch(h *Handler, _ context.Context, request *wire.Request, 
 			if err == nil {
 				answer.LeaderEpoch, answer.EndOffset, err = partition.EpochEnd(p.CurrentLeaderEpoch, p.LeaderEpoch)
 			}
-			answer.ErrorCode = errorCode(err)
+			answer.ErrorCode = wire.Code(err)
 			topic.Partitions = append(topic.Partitions, answer)
 		}
 		response.Topics = append(response.Topics, topic)

@@ -202,7 +202,7 @@ func (op *produceOp) refuse(tag int, err *kerr.Error, message string) {
 
 func (op *produceOp) Appended(tag int, err *kerr.Error, baseOffset, logAppendTime, logStart int64) {
 	p := &op.flat[tag]
-	p.ErrorCode = errorCode(err)
+	p.ErrorCode = wire.Code(err)
 	p.BaseOffset = baseOffset
 	p.LogAppendTime = logAppendTime
 	p.LogStartOffset = logStart

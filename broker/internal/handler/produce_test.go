@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 func TestProduceVersions(t *testing.T) {
@@ -199,7 +200,7 @@ func TestRefusedFirstBatchIsNotOvertaken(t *testing.T) {
 	defer b.stop()
 	send := func(producerID int64, sequence int32, want *kerr.Error) {
 		t.Helper()
-		if p := b.produce("orders", -1, 0, sequenced(producerID, 0, sequence, "x")); p.ErrorCode != errorCode(want) {
+		if p := b.produce("orders", -1, 0, sequenced(producerID, 0, sequence, "x")); p.ErrorCode != wire.Code(want) {
 			t.Fatalf("producer %d, sequence %d: %v, want %v", producerID, sequence, kerr.ErrorForCode(p.ErrorCode), want)
 		}
 	}
@@ -234,7 +235,7 @@ func TestFirstBatchOfANewLogIsNotOvertaken(t *testing.T) {
 	b.create("orders", 1)
 	send := func(sequence int32, want *kerr.Error) {
 		t.Helper()
-		if p := b.produce("orders", -1, 0, sequenced(1, 0, sequence, "x")); p.ErrorCode != errorCode(want) {
+		if p := b.produce("orders", -1, 0, sequenced(1, 0, sequence, "x")); p.ErrorCode != wire.Code(want) {
 			t.Fatalf("sequence %d: %v, want %v", sequence, kerr.ErrorForCode(p.ErrorCode), want)
 		}
 	}
@@ -261,7 +262,7 @@ func TestNewLogAcceptsARunningProducersRetry(t *testing.T) {
 	b.create("orders", 1)
 	for _, want := range []*kerr.Error{kerr.NotEnoughReplicas, nil} {
 		for sequence := int32(70); sequence <= 70+maxSentBehind; sequence++ {
-			if p := b.produce("orders", -1, 0, sequenced(1, 0, sequence, "x")); p.ErrorCode != errorCode(want) {
+			if p := b.produce("orders", -1, 0, sequenced(1, 0, sequence, "x")); p.ErrorCode != wire.Code(want) {
 				t.Fatalf("sequence %d: %v, want %v", sequence, kerr.ErrorForCode(p.ErrorCode), want)
 			}
 		}

@@ -35,7 +35,7 @@ func writeTxnMarkers(h *Handler, _ context.Context, request *wire.Request, respo
 				answer := &out.Markers[i].Topics[j].Partitions[k]
 				answer.Partition = p
 				h.Transactions.WriteMarker(t.Topic, p, Marker{m.ProducerID, m.ProducerEpoch, m.Committed, m.CoordinatorEpoch, m.TransactionVersion >= 2},
-					func(err *kerr.Error) { each(func() { answer.ErrorCode = errorCode(err) }) })
+					func(err *kerr.Error) { each(func() { answer.ErrorCode = wire.Code(err) }) })
 			}
 		}
 	}

@@ -112,3 +112,11 @@ func ErrorOf(response kmsg.Response) *kerr.Error {
 	}
 	return kerr.TypedErrorForCode(int16(code.Int()))
 }
+
+// Code returns err's numeric code, or 0 if err is nil.
+func Code(err *kerr.Error) int16 {
+	if err == nil {
+		return 0
+	}
+	return err.Code
+}

@@ -1,7 +1,6 @@
 package group
 
 import (
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -42,18 +41,14 @@ func (s *Service) EachUncommitted(visit func(groupID string, p metadata.TopicPar
 }
 
 func (s *Service) eachGroup(visit func(*Shard, *group)) {
-	partitions := s.runtime.Partitions()
-	slices.Sort(partitions)
-	for _, p := range partitions {
-		_ = s.on(p, func(shard *Shard, _ time.Time) coordinator.Result {
-			for _, g := range shard.groups {
-				if s.isHome(p, g.id) {
-					visit(shard, g)
-				}
+	_ = s.shards.Each(func(p int32, shard *Shard, _ time.Time) coordinator.Result {
+		for _, g := range shard.groups {
+			if s.isHome(p, g.id) {
+				visit(shard, g)
 			}
-			return coordinator.Result{}
-		})
-	}
+		}
+		return coordinator.Result{}
+	})
 }
 
 // eachAssigned calls visit for each partition assigned to a member of g. A classic group's assignments can only be

@@ -81,21 +81,3 @@ func (c *Config) times(groupID string) metadata.GroupTimes {
 
 // newMemberJoinTimeout is how long a new member's join may take, regardless of its session timeout.
 const newMemberJoinTimeout = 5 * time.Minute
-
-// PartitionFor returns the `__consumer_offsets` partition that stores a group. As in Kafka, this is the Java hash
-// code of the group ID modulo the partition count.
-func PartitionFor(groupID string, partitions int32) int32 {
-	var hash int32
-	for _, r := range groupID {
-		if r >= 0x10000 { // Java hashes UTF-16 units
-			r -= 0x10000
-			hash = 31*hash + 0xd800 + r>>10
-			r = 0xdc00 + r&0x3ff
-		}
-		hash = 31*hash + r
-	}
-	if hash == -1<<31 {
-		return 0
-	}
-	return max(hash, -hash) % partitions
-}

@@ -30,7 +30,7 @@ func TestPartitionFor(t *testing.T) {
 		{"grüße", 98768023 % 50},
 		{"𝄞", 1772394 % 50}, // two UTF-16 units
 	} {
-		if got := PartitionFor(c.group, 50); got != c.want {
+		if got := coordinator.PartitionFor(c.group, 50); got != c.want {
 			t.Errorf("%q is in partition %d, want %d", c.group, got, c.want)
 		}
 	}

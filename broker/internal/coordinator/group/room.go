@@ -2,7 +2,6 @@ package group
 
 import (
 	"encoding/binary"
-	"slices"
 	"sync"
 	"time"
 
@@ -155,33 +154,34 @@ func (s *Service) Admit(groupID string, client wire.Client, clientID string, req
 	}
 	var refusal *kerr.Error
 	var at time.Time
-	led := s.runtime.Count()
+	led := s.shards.Count()
 	admit := func(shard *Shard, now time.Time) coordinator.Result {
 		refusal = shard.admit(groupID, client, clientID, request, led, now)
 		at = now
 		return coordinator.Result{}
 	}
+	var err *kerr.Error
+	fail := func(unavailable *kerr.Error) { err = unavailable }
 	isNew := false
-	err := s.do(groupID, func(shard *Shard, now time.Time) coordinator.Result {
+	s.shards.For(groupID, func(shard *Shard, now time.Time) coordinator.Result {
 		isNew = shard.groups[groupID] == nil && new(group).growth(request, clientID, false) > 0
 		if isNew {
 			return coordinator.Result{}
 		}
 		return admit(shard, now)
-	})
+	}, fail)
 	if isNew {
 		// Groups in shards that are still loading haven't been counted, so the client's usage may look too low. Make the
 		// client retry.
-		if s.runtime.Loading(loadPatience) {
+		if s.shards.Loading(loadPatience) {
 			return kerr.CoordinatorLoadInProgress
 		}
-		err = s.do(groupID, admit)
+		s.shards.For(groupID, admit, fail)
 	}
 	if refusal != nil && room.sweepDue(at) {
-		for _, p := range slices.Sorted(slices.Values(s.runtime.Partitions())) {
-			_ = s.on(p, (*Shard).sweep) // ignore the error: a shard that is still loading will measure its groups anyway
-		}
-		err = s.do(groupID, admit)
+		// Ignore the error: a shard that is still loading will measure its groups anyway.
+		_ = s.shards.Each(func(_ int32, shard *Shard, now time.Time) coordinator.Result { return shard.sweep(now) })
+		s.shards.For(groupID, admit, fail)
 	}
 	if err != nil {
 		return err

@@ -8,41 +8,28 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Service handles the group APIs. It routes each request to the group's shard, converts between protocol versions,
 // and merges the results of requests that span several groups. Each method calls respond exactly once. A Service is
 // safe for concurrent use.
 type Service struct {
-	runtime    *coordinator.Runtime
-	partitions func() int32
-	cfg        Config
+	shards coordinator.Router[*Shard]
+	cfg    Config
 }
 
 // NewService returns a service for the runtime's shards, which must also use cfg. partitions returns the partition
 // count of `__consumer_offsets`.
 func NewService(runtime *coordinator.Runtime, cfg Config, partitions func() int32) *Service {
-	return &Service{runtime: runtime, partitions: partitions, cfg: cfg}
-}
-
-// do runs an event on the group's shard. It returns an error if the shard isn't available on this node.
-func (s *Service) do(groupID string, event func(shard *Shard, now time.Time) coordinator.Result) *kerr.Error {
-	n := s.partitions()
-	if n <= 0 {
-		return kerr.CoordinatorNotAvailable
-	}
-	return s.on(PartitionFor(groupID, n), event)
+	return &Service{shards: coordinator.Router[*Shard]{Runtime: runtime, TopicSize: partitions}, cfg: cfg}
 }
 
 // isHome reports whether requests for a group go to the given partition. Leat 0.2 allowed adding partitions to the offsets
 // topic, which left copies of groups in other partitions. No request can reach those copies, and they expire in time.
 func (s *Service) isHome(partition int32, groupID string) bool {
-	n := s.partitions()
-	return n > 0 && PartitionFor(groupID, n) == partition
-}
-
-func (s *Service) on(partition int32, event func(shard *Shard, now time.Time) coordinator.Result) *kerr.Error {
-	return coordinator.On(s.runtime, partition, event)
+	home, _ := s.shards.Home(groupID)
+	return home == partition
 }
 
 func (s *Service) JoinGroup(r *kmsg.JoinGroupRequest, clientID, clientHost string, respond func(*kmsg.JoinGroupResponse)) {
@@ -60,9 +47,9 @@ func (s *Service) JoinGroup(r *kmsg.JoinGroupRequest, clientID, clientHost strin
 		respond(out)
 	}
 	join := &JoinRequest{JoinGroupRequest: r, ClientID: clientID, ClientHost: clientHost}
-	if err := s.do(r.Group, func(shard *Shard, now time.Time) coordinator.Result { return shard.Join(join, now, answer) }); err != nil {
-		answer(joinError(err, r.MemberID))
-	}
+	s.shards.For(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
+		return shard.Join(join, now, answer)
+	}, func(err *kerr.Error) { answer(joinError(err, r.MemberID)) })
 }
 
 func (s *Service) SyncGroup(r *kmsg.SyncGroupRequest, respond func(*kmsg.SyncGroupResponse)) {
@@ -75,27 +62,25 @@ func (s *Service) SyncGroup(r *kmsg.SyncGroupRequest, respond func(*kmsg.SyncGro
 		answer(syncError(kerr.InconsistentGroupProtocol))
 		return
 	}
-	if err := s.do(r.Group, func(shard *Shard, now time.Time) coordinator.Result { return shard.Sync(r, now, answer) }); err != nil {
-		answer(syncError(err))
-	}
+	s.shards.For(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
+		return shard.Sync(r, now, answer)
+	}, func(err *kerr.Error) { answer(syncError(err)) })
 }
 
 func (s *Service) Heartbeat(r *kmsg.HeartbeatRequest, respond func(*kmsg.HeartbeatResponse)) {
 	answer := func(err *kerr.Error) {
 		out := r.ResponseKind().(*kmsg.HeartbeatResponse)
-		out.ErrorCode = coordinator.Code(err)
+		out.ErrorCode = wire.Code(err)
 		respond(out)
 	}
-	err := s.do(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
+	s.shards.For(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
 		return refused(shard.Heartbeat(r.Group, r.MemberID, r.InstanceID, r.Generation, now), answer)
-	})
-	switch err {
-	case nil:
-	case kerr.CoordinatorLoadInProgress:
-		answer(nil) // Kafka accepts heartbeats while it loads the partition
-	default:
+	}, func(err *kerr.Error) {
+		if err == kerr.CoordinatorLoadInProgress {
+			err = nil // Kafka accepts heartbeats while it loads the partition
+		}
 		answer(err)
-	}
+	})
 }
 
 func (s *Service) LeaveGroup(r *kmsg.LeaveGroupRequest, respond func(*kmsg.LeaveGroupResponse)) {
@@ -114,25 +99,22 @@ func (s *Service) LeaveGroup(r *kmsg.LeaveGroupRequest, respond func(*kmsg.Leave
 		case err != nil:
 			out.ErrorCode = err.Code
 		case r.Version < 3:
-			out.ErrorCode = coordinator.Code(errs[0])
+			out.ErrorCode = wire.Code(errs[0])
 		default:
 			for i, l := range leaving {
 				one := kmsg.NewLeaveGroupResponseMember()
 				one.MemberID = l.MemberID
 				one.InstanceID = l.InstanceID
-				one.ErrorCode = coordinator.Code(errs[i])
+				one.ErrorCode = wire.Code(errs[i])
 				out.Members = append(out.Members, one)
 			}
 		}
 		respond(out)
 	}
-	err := s.do(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
+	s.shards.For(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
 		errs, result := shard.Leave(r.Group, leaving, now)
 		return thenRespond(result, func(err *kerr.Error) { answer(err, errs) })
-	})
-	if err != nil {
-		answer(err, nil)
-	}
+	}, func(err *kerr.Error) { answer(err, nil) })
 }
 
 // thenRespond extends a result, so that it calls respond once its records are committed or refused.
@@ -152,12 +134,10 @@ func (s *Service) DescribeGroups(r *kmsg.DescribeGroupsRequest, respond func(*km
 	out := r.ResponseKind().(*kmsg.DescribeGroupsResponse)
 	for _, id := range r.Groups {
 		one := kmsg.NewDescribeGroupsResponseGroup()
-		if err := s.do(id, func(shard *Shard, _ time.Time) coordinator.Result {
+		s.shards.For(id, func(shard *Shard, _ time.Time) coordinator.Result {
 			one = shard.Describe(id)
 			return coordinator.Result{}
-		}); err != nil {
-			one.ErrorCode = err.Code
-		}
+		}, func(err *kerr.Error) { one.ErrorCode = err.Code })
 		one.Group = id
 		if one.ErrorCode == kerr.GroupIDNotFound.Code {
 			if r.Version < 6 {
@@ -174,5 +154,5 @@ func (s *Service) DescribeGroups(r *kmsg.DescribeGroupsRequest, respond func(*km
 
 // PartitionFor returns the `__consumer_offsets` partition that stores a group.
 func (s *Service) PartitionFor(group string, partitions int32) int32 {
-	return PartitionFor(group, partitions)
+	return coordinator.PartitionFor(group, partitions)
 }

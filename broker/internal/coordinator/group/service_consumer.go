@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/broker/internal/workqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, clientID, clientHost string, describable Describable, respond func(*kmsg.ConsumerGroupHeartbeatResponse)) {
@@ -27,7 +28,7 @@ func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, 
 	}
 	answer := func(a ConsumerHeartbeatResponse) {
 		out := r.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
-		out.ErrorCode = coordinator.Code(a.Err)
+		out.ErrorCode = wire.Code(a.Err)
 		if a.Err != nil {
 			if a.Message != "" {
 				out.ErrorMessage = &a.Message
@@ -51,11 +52,9 @@ func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, 
 		}
 		respond(out)
 	}
-	if err := s.do(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
+	s.shards.For(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
 		return shard.ConsumerHeartbeat(beat, now, answer)
-	}); err != nil {
-		answer(ConsumerHeartbeatResponse{Err: err})
-	}
+	}, func(err *kerr.Error) { answer(ConsumerHeartbeatResponse{Err: err}) })
 }
 
 func (s *Service) ConsumerGroupDescribe(r *kmsg.ConsumerGroupDescribeRequest, respond func(*kmsg.ConsumerGroupDescribeResponse)) {
@@ -79,9 +78,9 @@ func (s *Service) ConsumerGroupDescribe(r *kmsg.ConsumerGroupDescribeRequest, re
 			answer(kmsg.ConsumerGroupDescribeResponseGroup{}, kerr.InvalidGroupID)
 			continue
 		}
-		if err := s.do(id, func(shard *Shard, _ time.Time) coordinator.Result { return shard.DescribeConsumers(id, answer) }); err != nil {
-			answer(kmsg.ConsumerGroupDescribeResponseGroup{}, err)
-		}
+		s.shards.For(id, func(shard *Shard, _ time.Time) coordinator.Result {
+			return shard.DescribeConsumers(id, answer)
+		}, func(err *kerr.Error) { answer(kmsg.ConsumerGroupDescribeResponseGroup{}, err) })
 	}
 }
 

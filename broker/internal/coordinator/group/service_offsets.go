@@ -11,15 +11,16 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/broker/internal/workqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // codes returns an error code for each of n partitions. If err is set, it overrides the per-partition errors.
 func codes(n int, err *kerr.Error, each []*kerr.Error) []int16 {
 	list := make([]int16, n)
 	for i := range list {
-		list[i] = coordinator.Code(err)
+		list[i] = wire.Code(err)
 		if err == nil {
-			list[i] = coordinator.Code(each[i])
+			list[i] = wire.Code(each[i])
 		}
 	}
 	return list
@@ -53,9 +54,9 @@ func (s *Service) OffsetCommit(r *kmsg.OffsetCommitRequest, respond func(codes [
 		}
 		respond(codes(len(commit.Offsets), err, errs))
 	}
-	if err := s.do(r.Group, func(shard *Shard, now time.Time) coordinator.Result { return shard.Commit(commit, now, answer) }); err != nil {
-		answer(err, nil)
-	}
+	s.shards.For(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
+		return shard.Commit(commit, now, answer)
+	}, func(err *kerr.Error) { answer(err, nil) })
 }
 
 func (s *Service) OffsetFetch(r *kmsg.OffsetFetchRequest, respond func(*kmsg.OffsetFetchResponse)) {
@@ -123,15 +124,15 @@ func fillFetched(out *kmsg.OffsetFetchResponse, r *kmsg.OffsetFetchRequest, grou
 // fetchGroup responds with the offsets of one group. Without topics, it returns all offsets.
 func (s *Service) fetchGroup(r *kmsg.OffsetFetchRequestGroup, requireStable bool, respond func(kmsg.OffsetFetchResponseGroup)) {
 	answer := func(err *kerr.Error, topics []kmsg.OffsetFetchResponseGroupTopic) {
-		out := kmsg.OffsetFetchResponseGroup{Group: r.Group, ErrorCode: coordinator.Code(err)}
+		out := kmsg.OffsetFetchResponseGroup{Group: r.Group, ErrorCode: wire.Code(err)}
 		if err == nil {
 			out.Topics = topics
 		}
 		respond(out)
 	}
-	if err := s.do(r.Group, func(shard *Shard, _ time.Time) coordinator.Result { return shard.Fetch(r, requireStable, answer) }); err != nil {
-		answer(err, nil)
-	}
+	s.shards.For(r.Group, func(shard *Shard, _ time.Time) coordinator.Result {
+		return shard.Fetch(r, requireStable, answer)
+	}, func(err *kerr.Error) { answer(err, nil) })
 }
 
 func (s *Service) OffsetDelete(r *kmsg.OffsetDeleteRequest, respond func(*kmsg.OffsetDeleteResponse)) {
@@ -143,7 +144,7 @@ func (s *Service) OffsetDelete(r *kmsg.OffsetDeleteRequest, respond func(*kmsg.O
 	}
 	answer := func(err *kerr.Error, errs []*kerr.Error) {
 		out := r.ResponseKind().(*kmsg.OffsetDeleteResponse)
-		out.ErrorCode = coordinator.Code(err)
+		out.ErrorCode = wire.Code(err)
 		i := 0
 		for _, t := range r.Topics {
 			if err != nil {
@@ -154,7 +155,7 @@ func (s *Service) OffsetDelete(r *kmsg.OffsetDeleteRequest, respond func(*kmsg.O
 			for _, p := range t.Partitions {
 				one := kmsg.NewOffsetDeleteResponseTopicPartition()
 				one.Partition = p.Partition
-				one.ErrorCode = coordinator.Code(errs[i])
+				one.ErrorCode = wire.Code(errs[i])
 				i++
 				topic.Partitions = append(topic.Partitions, one)
 			}
@@ -162,40 +163,30 @@ func (s *Service) OffsetDelete(r *kmsg.OffsetDeleteRequest, respond func(*kmsg.O
 		}
 		respond(out)
 	}
-	if err := s.do(r.Group, func(shard *Shard, _ time.Time) coordinator.Result {
+	s.shards.For(r.Group, func(shard *Shard, _ time.Time) coordinator.Result {
 		return shard.DeleteOffsets(r.Group, partitions, answer)
-	}); err != nil {
-		answer(err, nil)
-	}
+	}, func(err *kerr.Error) { answer(err, nil) })
 }
 
 // DeleteTopics removes the committed offsets of deleted topics from this node's groups. Config.TopicID must
 // already reflect the deletion, because shards that are still loading rely on it to do the same cleanup.
 func (s *Service) DeleteTopics(topics []string) {
-	for _, p := range s.runtime.Partitions() {
-		// Ignore the error. The shard is either loading or on another node, and will do this cleanup itself.
-		_ = s.on(p, func(shard *Shard, _ time.Time) coordinator.Result {
-			return shard.DeleteTopics(topics)
-		})
-	}
+	// Ignore the error. A shard that is still loading will do this cleanup itself.
+	_ = s.shards.Each(func(_ int32, shard *Shard, _ time.Time) coordinator.Result { return shard.DeleteTopics(topics) })
 }
 
 // ListGroups handles a ListGroups request with the groups of all shards of this node.
 func (s *Service) ListGroups(r *kmsg.ListGroupsRequest, respond func(*kmsg.ListGroupsResponse)) {
 	out := r.ResponseKind().(*kmsg.ListGroupsResponse)
-	partitions := s.runtime.Partitions()
-	slices.Sort(partitions)
 	var list []kmsg.ListGroupsResponseGroup
-	for _, p := range partitions {
-		err := s.on(p, func(shard *Shard, _ time.Time) coordinator.Result {
-			list = append(list, slices.DeleteFunc(shard.List(), func(g kmsg.ListGroupsResponseGroup) bool { return !s.isHome(p, g.Group) })...)
-			return coordinator.Result{}
-		})
-		if err == kerr.CoordinatorLoadInProgress {
-			out.ErrorCode = err.Code
-			respond(out)
-			return
-		}
+	err := s.shards.Each(func(p int32, shard *Shard, _ time.Time) coordinator.Result {
+		list = append(list, slices.DeleteFunc(shard.List(), func(g kmsg.ListGroupsResponseGroup) bool { return !s.isHome(p, g.Group) })...)
+		return coordinator.Result{}
+	})
+	if err != nil {
+		out.ErrorCode = err.Code
+		respond(out)
+		return
 	}
 	slices.SortFunc(list, func(a, b kmsg.ListGroupsResponseGroup) int { return strings.Compare(a.Group, b.Group) })
 	out.Groups = slices.DeleteFunc(list, func(g kmsg.ListGroupsResponseGroup) bool {
@@ -218,11 +209,9 @@ func (s *Service) DeleteGroups(r *kmsg.DeleteGroupsRequest, respond func(*kmsg.D
 			each(func() {
 				out.Groups[i] = kmsg.NewDeleteGroupsResponseGroup()
 				out.Groups[i].Group = id
-				out.Groups[i].ErrorCode = coordinator.Code(err)
+				out.Groups[i].ErrorCode = wire.Code(err)
 			})
 		}
-		if err := s.do(id, func(shard *Shard, _ time.Time) coordinator.Result { return shard.Delete(id, answer) }); err != nil {
-			answer(err)
-		}
+		s.shards.For(id, func(shard *Shard, _ time.Time) coordinator.Result { return shard.Delete(id, answer) }, answer)
 	}
 }

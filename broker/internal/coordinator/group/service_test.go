@@ -19,7 +19,7 @@ func TestGroupsLeftBehindByAResizeAreHidden(t *testing.T) {
 		}}}, func([]int16) {})
 	}
 	s.drain()
-	service.partitions = func() int32 { return 2 }
+	service.shards.TopicSize = func() int32 { return 2 }
 
 	var listed, measured []string
 	service.ListGroups(&kmsg.ListGroupsRequest{}, func(r *kmsg.ListGroupsResponse) {

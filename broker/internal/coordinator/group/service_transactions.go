@@ -49,16 +49,15 @@ func (s *Service) TxnOffsetCommit(r *kmsg.TxnOffsetCommitRequest, topics []kmsg.
 		answer(kerr.InvalidGroupID, nil)
 		return
 	}
-	n := s.partitions()
-	if n <= 0 {
-		answer(kerr.CoordinatorNotAvailable, nil)
+	partition, err := s.shards.Home(r.Group)
+	if err != nil {
+		answer(err, nil)
 		return
 	}
-	partition := PartitionFor(r.Group, n)
 	s.verify(partition, r, enlist, verifyTries, func(ended uint32, err *kerr.Error) {
 		if err == nil {
 			commit.Transaction = &coordinator.Transaction{ProducerID: r.ProducerID, Epoch: r.ProducerEpoch, Ended: ended}
-			err = s.on(partition, func(shard *Shard, now time.Time) coordinator.Result { return shard.Commit(commit, now, answer) })
+			err = s.shards.On(partition, func(shard *Shard, now time.Time) coordinator.Result { return shard.Commit(commit, now, answer) })
 		}
 		if err != nil {
 			answer(err, nil)
@@ -75,7 +74,7 @@ const verifyTries = 3
 // A quick producer sends its offsets before its previous transaction's marker has arrived, so the number changes while
 // we wait for the answer. We then ask again, because a refusal would make the client back off for about 250 ms.
 func (s *Service) verify(partition int32, r *kmsg.TxnOffsetCommitRequest, enlist Enlist, tries int, done func(uint32, *kerr.Error)) {
-	open, ended, err := s.runtime.TransactionState(partition, r.ProducerID, r.ProducerEpoch)
+	open, ended, err := s.shards.TransactionState(partition, r.ProducerID, r.ProducerEpoch)
 	if err != nil {
 		done(0, kerr.NotCoordinator)
 		return
@@ -86,7 +85,7 @@ func (s *Service) verify(partition int32, r *kmsg.TxnOffsetCommitRequest, enlist
 	}
 	enlist(partition, r.Version >= implicitAddVersion, func(refusal *kerr.Error) {
 		if refusal == nil && tries > 1 {
-			_, endedNow, err := s.runtime.TransactionState(partition, r.ProducerID, r.ProducerEpoch)
+			_, endedNow, err := s.shards.TransactionState(partition, r.ProducerID, r.ProducerEpoch)
 			if err == nil && endedNow != ended {
 				s.verify(partition, r, enlist, tries-1, done)
 				return
@@ -100,5 +99,5 @@ func (s *Service) verify(partition int32, r *kmsg.TxnOffsetCommitRequest, enlist
 // to a partition of `__consumer_offsets`. It must be called before a client learns that the
 // transaction ended. It ignores partitions that this node does not lead.
 func (s *Service) CompleteTransaction(partition int32, producerID int64, epoch int16, commit bool) {
-	s.runtime.CompleteTransaction(partition, producerID, epoch, commit)
+	s.shards.CompleteTransaction(partition, producerID, epoch, commit)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Protocol is a protocol that a member supports, with its subscription.
@@ -20,14 +21,14 @@ type JoinRequest struct {
 // joinError returns the response to a member that cannot join.
 func joinError(err *kerr.Error, memberID string) *kmsg.JoinGroupResponse {
 	r := kmsg.NewPtrJoinGroupResponse()
-	r.ErrorCode = coordinator.Code(err)
+	r.ErrorCode = wire.Code(err)
 	r.MemberID = memberID
 	return r
 }
 
 func syncError(err *kerr.Error) *kmsg.SyncGroupResponse {
 	r := kmsg.NewPtrSyncGroupResponse()
-	r.ErrorCode = coordinator.Code(err)
+	r.ErrorCode = wire.Code(err)
 	return r
 }
 

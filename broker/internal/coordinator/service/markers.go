@@ -208,7 +208,8 @@ func (w *markerWork) send(node int32, partitions []metadata.TopicPartition) {
 		for _, m := range response.(*kmsg.WriteTxnMarkersResponse).Markers {
 			for _, topic := range m.Topics {
 				for _, p := range topic.Partitions {
-					w.handleResult(node, metadata.TopicPartition{Topic: topic.Topic, Partition: p.Partition}, errorFor(p.ErrorCode))
+					tp := metadata.TopicPartition{Topic: topic.Topic, Partition: p.Partition}
+					w.handleResult(node, tp, kerr.TypedErrorForCode(p.ErrorCode))
 				}
 			}
 		}

@@ -77,7 +77,7 @@ func New(cfg Config) *Coordinators {
 		return txn.NewShard(p, settings)
 	})
 	c.Transactions.Service = txn.NewService(c.transactions, txn.ServiceConfig{
-		Partitions: partitions(metadata.TransactionsTopic), PartitionFor: group.PartitionFor,
+		Partitions:    partitions(metadata.TransactionsTopic),
 		AfterFunc:     func(d time.Duration, f func()) { cfg.AfterFunc(d, f) },
 		NewProducerID: cfg.NewProducerID,
 	})

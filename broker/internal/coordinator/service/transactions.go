@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/broker/internal/coordinator/group"
 	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/handler"
@@ -97,7 +98,7 @@ func (t *Transactions) coordinator(id string) int32 {
 	if !ok || len(topic.Partitions) == 0 {
 		return -1
 	}
-	return topic.Partitions[group.PartitionFor(id, int32(len(topic.Partitions)))].Leader
+	return topic.Partitions[coordinator.PartitionFor(id, int32(len(topic.Partitions)))].Leader
 }
 
 // enlisted extracts the top-level error and the per-partition errors from a response. It expects count partitions, in
@@ -106,25 +107,14 @@ func enlisted(response *kmsg.AddPartitionsToTxnResponse, count int) (err *kerr.E
 	for _, x := range response.Transactions {
 		for _, topic := range x.Topics {
 			for _, p := range topic.Partitions {
-				each = append(each, errorFor(p.ErrorCode))
+				each = append(each, kerr.TypedErrorForCode(p.ErrorCode))
 			}
 		}
 	}
 	if response.ErrorCode == 0 && len(each) != count {
 		return kerr.UnknownServerError, nil
 	}
-	return errorFor(response.ErrorCode), each
-}
-
-// errorFor returns the error for a code, or nil for 0.
-func errorFor(code int16) *kerr.Error {
-	if code == 0 {
-		return nil
-	}
-	if err, ok := kerr.ErrorForCode(code).(*kerr.Error); ok {
-		return err
-	}
-	return kerr.UnknownServerError
+	return kerr.TypedErrorForCode(response.ErrorCode), each
 }
 
 // replica returns this broker's replica of a partition.

@@ -85,7 +85,7 @@ func (l *offsetsLeader) sendOffset(epoch int16, offset int64) <-chan *kerr.Error
 	r := &kmsg.TxnOffsetCommitRequest{Version: 5, Group: "g", Generation: -1, ProducerID: testProducer, ProducerEpoch: epoch}
 	topics := []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}
 	enlist := func(_ int32, _ bool, done func(*kerr.Error)) { done(nil) }
-	l.Groups.TxnOffsetCommit(r, topics, enlist, func(codes []int16) { result <- errorFor(codes[0]) })
+	l.Groups.TxnOffsetCommit(r, topics, enlist, func(codes []int16) { result <- kerr.TypedErrorForCode(codes[0]) })
 	return result
 }
 

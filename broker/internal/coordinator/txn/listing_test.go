@@ -144,11 +144,11 @@ func TestNextTransactionBeginsWhenTheLastIsComplete(t *testing.T) {
 	runtime := coordinator.NewRuntime(coordinator.Config{Now: func() time.Time { return time.Unix(1000, 0) },
 		Go: func(f func()) { soon = append(soon, f) }, AfterFunc: func(time.Duration, func()) func() { return func() {} },
 		NewShard: func(p int32) coordinator.Shard { return NewShard(p, cfg) }})
-	s := NewService(runtime, ServiceConfig{Partitions: func() int32 { return 1 }, PartitionFor: func(string, int32) int32 { return 0 },
+	s := NewService(runtime, ServiceConfig{Partitions: func() int32 { return 1 },
 		AfterFunc: func(time.Duration, func()) {}})
 	runtime.Lead(0, 1, emptyLog{})
 	run()
-	s.do("app", func(shard *Shard, now time.Time) coordinator.Result {
+	s.shards.On(0, func(shard *Shard, now time.Time) coordinator.Result {
 		return shard.InitProducerID(initRequest(time.Minute, -1, -1), wire.Client{}, 100, now, func(Answer) {})
 	})
 	s.AddPartitions(partitionsOf(100, 0, 1), true, func(*kerr.Error) {})

@@ -16,8 +16,8 @@ import (
 // Service handles the transaction APIs. It routes each request to the transactional ID's shard, and converts between
 // protocol versions. Each method calls respond exactly once. A Service is safe for concurrent use.
 type Service struct {
-	runtime *coordinator.Runtime
-	cfg     ServiceConfig
+	shards coordinator.Router[*Shard]
+	cfg    ServiceConfig
 
 	mu       sync.Mutex
 	starting map[string]*starter // the last request for a producer id, by transactional id
@@ -28,8 +28,6 @@ type Service struct {
 type ServiceConfig struct {
 	// Partitions returns the number of partitions of `__transaction_state`.
 	Partitions func() int32
-	// PartitionFor returns the partition of a transactional id.
-	PartitionFor func(id string, partitions int32) int32
 	// AfterFunc calls f on another goroutine after d.
 	AfterFunc func(d time.Duration, f func())
 	// NewProducerID allocates an unused producer id.
@@ -37,21 +35,8 @@ type ServiceConfig struct {
 }
 
 func NewService(runtime *coordinator.Runtime, cfg ServiceConfig) *Service {
-	return &Service{runtime: runtime, cfg: cfg, starting: map[string]*starter{}, waiting: map[string]*waiters{}}
-}
-
-// on runs an event on a partition's shard. It returns an error if the shard isn't available on this node.
-func (s *Service) on(partition int32, event func(shard *Shard, now time.Time) coordinator.Result) *kerr.Error {
-	return coordinator.On(s.runtime, partition, event)
-}
-
-// do runs an event on the shard of a transactional id.
-func (s *Service) do(id string, event func(shard *Shard, now time.Time) coordinator.Result) *kerr.Error {
-	n := s.cfg.Partitions()
-	if n <= 0 {
-		return kerr.CoordinatorNotAvailable
-	}
-	return s.on(s.cfg.PartitionFor(id, n), event)
+	shards := coordinator.Router[*Shard]{Runtime: runtime, TopicSize: cfg.Partitions}
+	return &Service{shards: shards, cfg: cfg, starting: map[string]*starter{}, waiting: map[string]*waiters{}}
 }
 
 const (
@@ -121,9 +106,9 @@ func (s *Service) again(id string, event func(shard *Shard, now time.Time, fresh
 				give(a)
 			}
 		}
-		if err := s.do(id, func(shard *Shard, now time.Time) coordinator.Result { return event(shard, now, fresh, answer) }); err != nil {
-			answer(failure(err))
-		}
+		s.shards.For(id, func(shard *Shard, now time.Time) coordinator.Result {
+			return event(shard, now, fresh, answer)
+		}, func(err *kerr.Error) { answer(failure(err)) })
 	}
 	try(-1)
 }
@@ -150,7 +135,7 @@ func (s *Service) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Clie
 		}
 		s.started(self)
 		out := r.ResponseKind().(*kmsg.InitProducerIDResponse)
-		out.ErrorCode = coordinator.Code(fenced(a.Err, r.Version < 4))
+		out.ErrorCode = wire.Code(fenced(a.Err, r.Version < 4))
 		out.ProducerID = a.ProducerID
 		out.ProducerEpoch = a.Epoch
 		respond(out)
@@ -217,7 +202,7 @@ func (s *Service) EndTxn(r *kmsg.EndTxnRequest, respond func(*kmsg.EndTxnRespons
 		return shard.End(r, fresh, now, answer)
 	}, func(a Answer) {
 		out := r.ResponseKind().(*kmsg.EndTxnResponse)
-		out.ErrorCode = coordinator.Code(fenced(a.Err, r.Version < 2))
+		out.ErrorCode = wire.Code(fenced(a.Err, r.Version < 2))
 		out.ProducerID = a.ProducerID
 		out.ProducerEpoch = a.Epoch
 		respond(out)
@@ -228,7 +213,7 @@ func (s *Service) EndTxn(r *kmsg.EndTxnRequest, respond func(*kmsg.EndTxnRespons
 // committed or has failed. Repeated calls succeed. Requests for the next transaction resume immediately, so that
 // their record can share a sync and a round of replication with the completion record.
 func (s *Service) Complete(partition int32, p *Prepared, done func(*kerr.Error)) {
-	if err := s.on(partition, func(shard *Shard, now time.Time) coordinator.Result {
+	if err := s.shards.On(partition, func(shard *Shard, now time.Time) coordinator.Result {
 		return shard.Complete(p, now, done)
 	}); err != nil {
 		done(err)
@@ -241,15 +226,15 @@ func (s *Service) DescribeTransactions(r *kmsg.DescribeTransactionsRequest, resp
 	for _, id := range r.TransactionalIDs {
 		var d Description
 		if id == "" {
-			d = Description{Err: kerr.InvalidRequest}
-		} else if err := s.do(id, func(shard *Shard, _ time.Time) coordinator.Result {
-			d = shard.Describe(id)
-			return coordinator.Result{}
-		}); err != nil {
-			d = Description{Err: err}
+			d.Err = kerr.InvalidRequest
+		} else {
+			s.shards.For(id, func(shard *Shard, _ time.Time) coordinator.Result {
+				d = shard.Describe(id)
+				return coordinator.Result{}
+			}, func(err *kerr.Error) { d.Err = err })
 		}
 		one := kmsg.NewDescribeTransactionsResponseTransactionState()
-		one.ErrorCode = coordinator.Code(d.Err)
+		one.ErrorCode = wire.Code(d.Err)
 		one.TransactionalID = id
 		if d.Err == nil {
 			one.State = d.State.String()
@@ -272,27 +257,6 @@ func (s *Service) DescribeTransactions(r *kmsg.DescribeTransactionsRequest, resp
 	respond(out)
 }
 
-// Shards returns the partitions of `__transaction_state` that this node coordinates, sorted.
-func (s *Service) Shards() []int32 {
-	partitions := s.runtime.Partitions()
-	slices.Sort(partitions)
-	return partitions
-}
-
-func (s *Service) List() ([]Description, *kerr.Error) {
-	var list []Description
-	for _, p := range s.Shards() {
-		err := s.on(p, func(shard *Shard, _ time.Time) coordinator.Result {
-			list = append(list, shard.List()...)
-			return coordinator.Result{}
-		})
-		if err == kerr.CoordinatorLoadInProgress {
-			return nil, err
-		}
-	}
-	return list, nil
-}
-
 // ListTransactions handles a ListTransactions request. now is in ms.
 func (s *Service) ListTransactions(r *kmsg.ListTransactionsRequest, now int64, respond func(*kmsg.ListTransactionsResponse)) {
 	out := r.ResponseKind().(*kmsg.ListTransactionsResponse)
@@ -301,7 +265,11 @@ func (s *Service) ListTransactions(r *kmsg.ListTransactionsRequest, now int64, r
 			out.UnknownStateFilters = append(out.UnknownStateFilters, f)
 		}
 	}
-	list, err := s.List()
+	var list []Description
+	err := s.shards.Each(func(_ int32, shard *Shard, _ time.Time) coordinator.Result {
+		list = append(list, shard.List()...)
+		return coordinator.Result{}
+	})
 	matches, invalid := matcher(r)
 	if invalid != nil {
 		err = kerr.InvalidRegularExpression

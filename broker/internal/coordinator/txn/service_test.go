@@ -38,7 +38,7 @@ func TestRequestThatWasGivenUpFencesNobody(t *testing.T) {
 	runtime := coordinator.NewRuntime(coordinator.Config{Now: now, Go: func(f func()) { soon = append(soon, f) },
 		AfterFunc: func(time.Duration, func()) func() { return func() {} },
 		NewShard:  func(p int32) coordinator.Shard { return NewShard(p, cfg) }})
-	s := NewService(runtime, ServiceConfig{Partitions: func() int32 { return 1 }, PartitionFor: func(string, int32) int32 { return 0 },
+	s := NewService(runtime, ServiceConfig{Partitions: func() int32 { return 1 },
 		AfterFunc: later, NewProducerID: func(done func(int64, *kerr.Error)) { done(100, nil) }})
 	runtime.Lead(0, 1, emptyLog{})
 	run()
