@@ -1,13 +1,13 @@
 package group
 
 import (
-	"encoding/binary"
 	"errors"
 	"iter"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,14 +18,7 @@ import (
 
 // Commit handles OffsetCommit. respond receives either an error for the whole request, or one result per offset.
 func (s *Shard) Commit(r *CommitRequest, now time.Time, respond func(*kerr.Error, []*kerr.Error)) coordinator.Result {
-	var g string
-	var err *kerr.Error
-	if r.Transaction != nil {
-		g, err = s.transactionalCommitter(r)
-	} else {
-		g, err = s.committer(r, now)
-	}
-	if err != nil {
+	if err := s.checkCommitter(r, now); err != nil {
 		return refused(err, func(err *kerr.Error) { respond(err, nil) })
 	}
 	errs := make([]*kerr.Error, len(r.Offsets))
@@ -46,7 +39,7 @@ func (s *Shard) Commit(r *CommitRequest, now time.Time, respond func(*kerr.Error
 		if r.RetentionMillis >= 0 {
 			o.ExpireTimestamp = o.CommitTimestamp + r.RetentionMillis
 		}
-		records = append(records, offsetRecord(g, o.TopicPartition, o.Offset))
+		records = append(records, offsetRecord(r.GroupID, o.TopicPartition, o.Offset))
 	}
 	return coordinator.Result{Records: records, Transaction: r.Transaction, Done: func(_ time.Time, err error) coordinator.Result {
 		switch {
@@ -61,35 +54,35 @@ func (s *Shard) Commit(r *CommitRequest, now time.Time, respond func(*kerr.Error
 	}}
 }
 
-// committer checks whether the request may commit offsets, and returns the group id. A commit
-// without member id and generation comes from a consumer that assigns its own partitions. It is
-// allowed while the group has no members.
-func (s *Shard) committer(r *CommitRequest, now time.Time) (string, *kerr.Error) {
+// checkCommitter checks whether the request may commit offsets. A commit without member id and generation comes from
+// a consumer that assigns its own partitions. It is allowed while the group has no members.
+//
+// In a transaction, old clients don't identify the member, so membership is only checked if the request names one.
+// Transactions may also commit in the CompletingRebalance state.
+func (s *Shard) checkCommitter(r *CommitRequest, now time.Time) *kerr.Error {
 	g := s.groups[r.GroupID]
-	if g == nil {
-		if r.Generation >= 0 {
-			return "", kerr.GroupIDNotFound
-		}
-		return r.GroupID, nil
-	}
-	if g.consumer != nil {
-		return g.id, g.consumer.validateCommit(r)
-	}
-	if r.Generation < 0 && g.state == Empty {
-		return g.id, nil
-	}
-	if r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil {
-		return "", kerr.UnknownMemberID
+	anonymous := r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil
+	switch {
+	case g == nil && r.Generation >= 0:
+		return kerr.GroupIDNotFound
+	case g == nil, anonymous && r.Transaction != nil:
+		return nil
+	case g.consumer != nil:
+		return g.consumer.validateCommit(r)
+	case r.Generation < 0 && g.state == Empty:
+		return nil
+	case anonymous:
+		return kerr.UnknownMemberID
 	}
 	m, err := g.validate(r.MemberID, r.InstanceID, r.Generation)
-	if err != nil {
-		return "", err
+	if err != nil || r.Transaction != nil {
+		return err
 	}
 	if g.state == CompletingRebalance {
-		return "", kerr.RebalanceInProgress
+		return kerr.RebalanceInProgress
 	}
 	s.heard(g, m, now)
-	return g.id, nil
+	return nil
 }
 
 // Fetch handles OffsetFetch for one group. If the request has no topic list, all offsets are returned. If stable is
@@ -161,18 +154,11 @@ func (s *Shard) DeleteOffsets(groupID string, partitions []metadata.TopicPartiti
 	if g == nil {
 		return certainly(kerr.GroupIDNotFound, func(err *kerr.Error) { respond(err, nil) })
 	}
-	subscribed := func(string) bool { return false }
-	switch {
-	case g.consumer != nil:
-		subscribed = g.consumer.subscribed
-	case g.state != Empty:
-		if g.protocolType != "consumer" {
-			respond(kerr.NonEmptyGroup, nil)
-			return coordinator.Result{}
-		}
-		topics := g.subscriptions()
-		subscribed = func(topic string) bool { return topics[topic] }
+	if g.consumer == nil && g.state != Empty && g.protocolType != "consumer" {
+		respond(kerr.NonEmptyGroup, nil)
+		return coordinator.Result{}
 	}
+	subscribed := g.subscribed()
 	errs := make([]*kerr.Error, len(partitions))
 	var records []coordinator.Record
 	for i, p := range partitions {
@@ -226,8 +212,12 @@ func (s *Shard) DeleteTopics(deleted []string) coordinator.Result {
 	return coordinator.Result{Records: records, Several: true}
 }
 
-// subscriptions returns the topics to which members of a classic group subscribe.
-func (g *group) subscriptions() map[string]bool {
+// subscribed returns a function that reports whether any member subscribes to a topic. The members of a classic group
+// must have the protocol type "consumer".
+func (g *group) subscribed() func(topic string) bool {
+	if g.consumer != nil {
+		return g.consumer.subscribed
+	}
 	topics := map[string]bool{}
 	for _, m := range g.members {
 		for _, p := range m.protocols {
@@ -236,26 +226,19 @@ func (g *group) subscriptions() map[string]bool {
 			}
 		}
 	}
-	return topics
+	return func(topic string) bool { return topics[topic] }
 }
 
 // subscribedTopics yields the topics in an encoded ConsumerProtocolSubscription, ignoring the later fields. The data
 // is untrusted, so the iterator stops at the first error and never allocates based on a claimed length.
 func subscribedTopics(subscription []byte) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		b := subscription
-		if len(b) < 6 {
-			return
-		}
-		count := int32(binary.BigEndian.Uint32(b[2:]))
-		b = b[6:]
-		for ; count > 0 && len(b) >= 2; count-- {
-			n := int(binary.BigEndian.Uint16(b))
-			b = b[2:]
-			if n > len(b) || !yield(string(b[:n])) {
+		r := kbin.Reader{Src: subscription}
+		r.Int16() // the version
+		for range r.Int32() {
+			if topic := r.String(); !r.Ok() || !yield(topic) {
 				return
 			}
-			b = b[n:]
 		}
 	}
 }
@@ -267,16 +250,11 @@ func (s *Shard) expireOffsets(now time.Time) coordinator.Result {
 	var records []coordinator.Record
 	for _, id := range s.sortedIDs() {
 		g := s.groups[id]
-		subscribed := func(string) bool { return false }
-		switch {
-		case g.consumer != nil:
-			subscribed = g.consumer.subscribed
-		case g.state == Stable && g.protocolType == "consumer":
-			topics := g.subscriptions()
-			subscribed = func(topic string) bool { return topics[topic] }
-		case g.state != Empty || len(g.pending) > 0:
+		knowsSubscriptions := g.consumer != nil || (g.state == Stable && g.protocolType == "consumer")
+		if !knowsSubscriptions && (g.state != Empty || len(g.pending) > 0) {
 			continue
 		}
+		subscribed := g.subscribed()
 		left := len(g.offsets)
 		for _, o := range s.fetch(id, nil, true) {
 			if !subscribed(o.Topic) && g.unstable[o.TopicPartition] == 0 && s.expired(g, o.Offset, now) {

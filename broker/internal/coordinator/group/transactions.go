@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
@@ -104,29 +102,4 @@ func (g *group) committed() []metadata.TopicPartition {
 	list := slices.AppendSeq(slices.Collect(maps.Keys(g.offsets)), maps.Keys(g.unstable))
 	slices.SortFunc(list, metadata.TopicPartition.Compare)
 	return slices.Compact(list)
-}
-
-// transactionalCommitter checks whether a transaction may commit offsets for the group, and returns the group ID. Old
-// clients don't identify the member, so membership is only checked if the request names one. Commits are allowed in
-// the CompletingRebalance state.
-func (s *Shard) transactionalCommitter(r *CommitRequest) (string, *kerr.Error) {
-	g := s.groups[r.GroupID]
-	if g != nil && g.consumer != nil {
-		if r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil {
-			return g.id, nil
-		}
-		return g.id, g.consumer.validateCommit(r)
-	}
-	switch {
-	case g == nil && r.Generation >= 0:
-		return "", kerr.GroupIDNotFound
-	case g == nil,
-		r.Generation < 0 && g.state == Empty,
-		r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil:
-		return r.GroupID, nil
-	}
-	if _, err := g.validate(r.MemberID, r.InstanceID, r.Generation); err != nil {
-		return "", err
-	}
-	return g.id, nil
 }
