@@ -176,7 +176,7 @@ type consumerGroup struct {
 	assignmentEpoch int32
 	metadataHash    int64 // hash of the subscribed topics' metadata, to detect changes that need a new assignment
 	members         map[string]*consumerMember
-	static          map[string]string     // instance id to member id
+	static          instances
 	targets         map[string]assignment // by member id
 	regexes         map[string]resolvedRegex
 	owners          map[partitionID]string // the member that holds each partition, or has yet to revoke it
@@ -189,7 +189,7 @@ type consumerGroup struct {
 }
 
 func newConsumerGroup() *consumerGroup {
-	return &consumerGroup{members: map[string]*consumerMember{}, static: map[string]string{}, targets: map[string]assignment{},
+	return &consumerGroup{members: map[string]*consumerMember{}, static: instances{}, targets: map[string]assignment{},
 		regexes: map[string]resolvedRegex{}, owners: map[partitionID]string{}, alive: map[string]*liveness{}, checked: -1}
 }
 
@@ -286,16 +286,4 @@ func assignorOf(members map[string]*consumerMember) string {
 		}
 	}
 	return best
-}
-
-// nextDeadline returns the earliest deadline of any member, or the zero time.
-func (c *consumerGroup) nextDeadline() (next time.Time) {
-	for _, l := range c.alive {
-		for _, t := range []time.Time{l.expires, l.revokeBy, l.joinBy, l.syncBy} {
-			if !t.IsZero() && (next.IsZero() || t.Before(next)) {
-				next = t
-			}
-		}
-	}
-	return next
 }

@@ -115,12 +115,7 @@ func (e *edit) joiner(r *JoinRequest, id string) (*consumerMember, *kerr.Error) 
 	case r.MemberID != "":
 		return held, nil
 	}
-	m := *held
-	m.id = id
-	m.epoch = 0
-	m.previousEpoch = 0
-	e.replace(held, &m)
-	return &m, nil
+	return e.replace(held, id), nil
 }
 
 // joined returns a copy of m, updated from its JoinGroup request.
@@ -157,13 +152,8 @@ func (s *Shard) joinedClassic(groupID string, m *consumerMember, now time.Time) 
 
 // classicSender looks up the classic member that sent a request, and checks its generation.
 func (c *consumerGroup) classicSender(id string, instanceID *string, generation int32) (*consumerMember, *kerr.Error) {
-	if instanceID != nil {
-		switch held, ok := c.static[*instanceID]; {
-		case !ok:
-			return nil, kerr.UnknownMemberID
-		case held != id:
-			return nil, kerr.FencedInstanceID
-		}
+	if err := c.static.check(id, instanceID); err != nil {
+		return nil, err
 	}
 	m := c.members[id]
 	switch {

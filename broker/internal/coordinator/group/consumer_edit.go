@@ -95,8 +95,12 @@ func (e *edit) remove(id string) {
 	e.dropRegex(old.regex)
 }
 
-// replace swaps a static member for its successor, which has a new member ID.
-func (e *edit) replace(old, m *consumerMember) {
+// replace swaps a static member for its successor, which has a new member ID, and returns the successor.
+func (e *edit) replace(old *consumerMember, id string) *consumerMember {
+	m := new(*old)
+	m.id = id
+	m.epoch = 0
+	m.previousEpoch = 0
 	e.own()
 	e.add(leaveRecords(e.group.id, old.id)...)
 	target, ok := e.targets[old.id]
@@ -109,6 +113,7 @@ func (e *edit) replace(old, m *consumerMember) {
 		e.add(targetOfRecord(e.group.id, m.id, target))
 	}
 	e.add(assignmentRecord(e.group.id, m))
+	return m
 }
 
 // dropRegex removes a regular expression that no member uses.

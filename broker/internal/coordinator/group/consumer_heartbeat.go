@@ -191,12 +191,7 @@ func (e *edit) sender(r *ConsumerHeartbeatRequest, id string) (*consumerMember, 
 	case held.epoch != leaveStaticEpoch && held.classic == nil:
 		return nil, refuse(kerr.UnreleasedInstanceID, "the member with the instance id %s has not left", *r.InstanceID)
 	}
-	m := *held
-	m.id = id
-	m.epoch = 0
-	m.previousEpoch = 0
-	e.replace(held, &m)
-	return &m, nil
+	return e.replace(held, id), nil
 }
 
 func (e *edit) staticMember(instanceID string) *consumerMember {

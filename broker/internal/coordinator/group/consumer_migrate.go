@@ -188,7 +188,7 @@ func (s *Shard) undoDowngrade(g *group, c *consumerGroup, err error, now time.Ti
 		return
 	}
 	*g = group{id: g.id, state: Empty, offsets: g.offsets, unstable: g.unstable, due: g.due, consumer: c,
-		members: map[string]*member{}, static: map[string]string{}, pending: map[string]time.Time{}}
+		members: map[string]*member{}, static: instances{}, pending: map[string]time.Time{}}
 	s.loadedConsumers(g, now)
 }
 

@@ -36,7 +36,7 @@ type group struct {
 	leader       string
 
 	members map[string]*member
-	static  map[string]string    // instance id -> member id
+	static  instances
 	pending map[string]time.Time // member ids that were issued but have not joined (KIP-394), with their deadlines
 	joined  int64                // total joins so far; used to assign member.order
 	// joining counts the members that are waiting for a JoinGroup response. supporters counts the members that support
@@ -69,7 +69,7 @@ type group struct {
 func newGroup(id string) *group {
 	g := &group{
 		id: id, state: Empty,
-		members: map[string]*member{}, static: map[string]string{}, pending: map[string]time.Time{}, offsets: map[metadata.TopicPartition]Offset{},
+		members: map[string]*member{}, static: instances{}, pending: map[string]time.Time{}, offsets: map[metadata.TopicPartition]Offset{},
 		unstable: map[metadata.TopicPartition]int{}, supporters: map[string]int{},
 	}
 	g.due.Value = g
@@ -245,16 +245,19 @@ func (g *group) allJoined() bool { return g.joining == len(g.members) && len(g.p
 // nextDeadline returns the earliest deadline of the group, or zero.
 func (g *group) nextDeadline() time.Time {
 	var next time.Time
-	consider := func(t time.Time) {
-		if !t.IsZero() && (next.IsZero() || t.Before(next)) {
-			next = t
+	consider := func(times ...time.Time) {
+		for _, t := range times {
+			if !t.IsZero() && (next.IsZero() || t.Before(next)) {
+				next = t
+			}
 		}
 	}
 	if g.consumer != nil {
-		consider(g.consumer.nextDeadline())
+		for _, l := range g.consumer.alive {
+			consider(l.expires, l.revokeBy, l.joinBy, l.syncBy)
+		}
 	}
-	consider(g.joinBy)
-	consider(g.syncBy)
+	consider(g.joinBy, g.syncBy)
 	for _, m := range g.members {
 		if !m.waiting() || m.isNew {
 			consider(m.expires)

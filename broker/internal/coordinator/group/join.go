@@ -38,7 +38,7 @@ func (s *Shard) Join(r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroup
 	defer s.scheduleJoin(g, g.state, g.generation, now.Add(min(session, newMemberJoinTimeout)))
 	// Existing members keep their place, even if the limit was lowered. This differs from Kafka, where a newcomer can
 	// displace a member by joining the rebalance first.
-	if g.members[g.placeOf(r.MemberID, r.InstanceID)] == nil && len(g.members) >= s.cfg.MaxSize {
+	if g.members[g.static.placeOf(r.MemberID, r.InstanceID)] == nil && len(g.members) >= s.cfg.MaxSize {
 		fail(kerr.GroupMaxSizeReached, "")
 		delete(g.pending, r.MemberID)
 		return s.maybeCompleteJoin(g, now)
@@ -102,13 +102,8 @@ func (s *Shard) joinKnown(g *group, r *JoinRequest, now time.Time, respond func(
 	if _, ok := g.pending[r.MemberID]; ok && r.InstanceID == nil {
 		return s.addMember(g, r.MemberID, r, now, respond)
 	}
-	if r.InstanceID != nil {
-		switch id, ok := g.static[*r.InstanceID]; {
-		case !ok:
-			return fail(kerr.UnknownMemberID, r.MemberID)
-		case id != r.MemberID:
-			return fail(kerr.FencedInstanceID, r.MemberID)
-		}
+	if err := g.static.check(r.MemberID, r.InstanceID); err != nil {
+		return fail(err, r.MemberID)
 	}
 	if m == nil {
 		return fail(kerr.UnknownMemberID, r.MemberID)

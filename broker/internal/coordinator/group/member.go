@@ -2,9 +2,11 @@ package group
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -58,4 +60,30 @@ func (m *member) answerSync(r *kmsg.SyncGroupResponse) {
 		m.syncing = nil
 		answer(r)
 	}
+}
+
+// instances maps the instance IDs of a group's static members to their member IDs.
+type instances map[string]string
+
+// check returns an error if a request names an instance that doesn't belong to the member.
+func (s instances) check(memberID string, instanceID *string) *kerr.Error {
+	if instanceID == nil {
+		return nil
+	}
+	switch holder, ok := s[*instanceID]; {
+	case !ok:
+		return kerr.UnknownMemberID
+	case holder != memberID:
+		return kerr.FencedInstanceID
+	}
+	return nil
+}
+
+// placeOf returns the member ID under which the group knows a client. Static members are looked up by instance ID,
+// because they have no member ID after a restart.
+func (s instances) placeOf(memberID string, instanceID *string) string {
+	if instanceID == nil {
+		return memberID
+	}
+	return cmp.Or(s[*instanceID], memberID)
 }

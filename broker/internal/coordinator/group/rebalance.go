@@ -2,6 +2,7 @@ package group
 
 import (
 	"bytes"
+	"cmp"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -258,16 +259,9 @@ func (g *group) findLeaving(l kmsg.LeaveGroupRequestMember) (string, *kerr.Error
 	if g.consumer != nil {
 		static = g.consumer.static
 	}
-	id := l.MemberID
+	id := cmp.Or(l.MemberID, static.placeOf("", l.InstanceID)) // an instance ID alone is enough
 	if l.InstanceID != nil {
-		known, ok := static[*l.InstanceID]
-		switch {
-		case !ok:
-			return "", kerr.UnknownMemberID
-		case id != "" && id != known:
-			return "", kerr.FencedInstanceID
-		}
-		return known, nil
+		return id, static.check(id, l.InstanceID)
 	}
 	_, isPending := g.pending[id]
 	isConsumer := g.consumer != nil && g.consumer.members[id] != nil

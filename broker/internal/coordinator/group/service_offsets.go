@@ -94,13 +94,7 @@ func fillFetched(out *kmsg.OffsetFetchResponse, r *kmsg.OffsetFetchRequest, grou
 		topic := kmsg.NewOffsetFetchResponseTopic()
 		topic.Topic = t.Topic
 		for _, p := range t.Partitions {
-			partition := kmsg.NewOffsetFetchResponseTopicPartition()
-			partition.Partition = p.Partition
-			partition.Offset = p.Offset
-			partition.LeaderEpoch = p.LeaderEpoch
-			partition.Metadata = p.Metadata
-			partition.ErrorCode = p.ErrorCode
-			topic.Partitions = append(topic.Partitions, partition)
+			topic.Partitions = append(topic.Partitions, kmsg.OffsetFetchResponseTopicPartition(p))
 		}
 		out.Topics = append(out.Topics, topic)
 	}

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"time"
@@ -83,13 +84,7 @@ func refused(err *kerr.Error, respond func(*kerr.Error)) coordinator.Result {
 // certainly responds with err once the state that it is based on is committed, and this node is known to still be the
 // coordinator.
 func certainly(err *kerr.Error, respond func(*kerr.Error)) coordinator.Result {
-	return coordinator.Result{Certain: true, Done: func(_ time.Time, failed error) coordinator.Result {
-		if failed != nil {
-			err = errorOf(failed)
-		}
-		respond(err)
-		return coordinator.Result{}
-	}}
+	return coordinator.Result{Certain: true, Done: done(func(failed *kerr.Error) { respond(cmp.Or(failed, err)) })}
 }
 
 // schedule recomputes the group's next deadline by scanning all members. Call it after any event that could move the
@@ -223,13 +218,8 @@ func (s *Shard) group(id string) *group {
 
 // validate checks that a request comes from a member of the current generation.
 func (g *group) validate(memberID string, instanceID *string, generation int32) (*member, *kerr.Error) {
-	if instanceID != nil {
-		switch id, ok := g.static[*instanceID]; {
-		case !ok:
-			return nil, kerr.UnknownMemberID
-		case id != memberID:
-			return nil, kerr.FencedInstanceID
-		}
+	if err := g.static.check(memberID, instanceID); err != nil {
+		return nil, err
 	}
 	m := g.members[memberID]
 	if m == nil {

@@ -127,7 +127,7 @@ func (g *group) syncGrowth(r *kmsg.SyncGroupRequest, free int) (bytes int) {
 func (g *group) joinGrowth(r *kmsg.JoinGroupRequest, clientID string) int {
 	joined := member{clientID: clientID, instanceID: r.InstanceID, protocols: r.Protocols}
 	bytes := joined.size()
-	if m := g.members[g.placeOf(r.MemberID, r.InstanceID)]; m != nil {
+	if m := g.members[g.static.placeOf(r.MemberID, r.InstanceID)]; m != nil {
 		return bytes - m.size()
 	}
 	if g.consumer != nil {
@@ -165,23 +165,7 @@ func (g *group) heartbeatGrowth(r *kmsg.ConsumerGroupHeartbeatRequest, clientID 
 	return next.size() - before
 }
 
-// placeOf returns the member ID under which the group knows a joining client. Static members are looked up by
-// instance ID, because they have no member ID after a restart.
-func (g *group) placeOf(memberID string, instanceID *string) string {
-	if instanceID != nil {
-		if id, ok := g.static[*instanceID]; ok {
-			return id
-		}
-	}
-	return memberID
-}
-
 // placeOf returns the existing member that a joining client would replace, or nil.
 func (c *consumerGroup) placeOf(memberID string, instanceID *string) *consumerMember {
-	if instanceID != nil {
-		if id, ok := c.static[*instanceID]; ok {
-			memberID = id
-		}
-	}
-	return c.members[memberID]
+	return c.members[c.static.placeOf(memberID, instanceID)]
 }
