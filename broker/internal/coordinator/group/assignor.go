@@ -2,6 +2,7 @@ package group
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 
@@ -33,19 +34,19 @@ type assignedTopic struct {
 // assign assigns each partition of the topics to one of the members that subscribe to it. It
 // returns the assignments in the order of the members, which must be sorted by id.
 func assign(assignor string, members []assignee, topics []assignedTopic) []assignment {
-	var given []map[int][]int32 // for each member, by topic
+	b := newBalancer(members, topics)
 	switch {
 	case assignor == RangeAssignor:
-		given = assignRange(members, topics)
+		b.assignRange()
 	case sameTopics(members):
-		given = assignEvenly(members, topics)
+		b.assignEvenly()
 	default:
-		given = assignBalanced(members, topics)
+		b.assignBalanced()
 	}
 	list := make([]assignment, len(members))
 	for i := range members {
 		list[i] = assignment{}
-		for t, partitions := range given[i] {
+		for t, partitions := range b.given[i] {
 			if len(partitions) > 0 {
 				slices.Sort(partitions)
 				list[i][topics[t].id] = partitions
@@ -64,142 +65,128 @@ func sameTopics(members []assignee) bool {
 	return true
 }
 
-func emptyShares(n int) []map[int][]int32 {
-	given := make([]map[int][]int32, n)
-	for i := range given {
-		given[i] = map[int][]int32{}
+// balancer is an assignment in the making. Members and topics are identified by their indexes.
+type balancer struct {
+	members []assignee
+	topics  []assignedTopic
+	readers [][]int           // each topic's subscribers
+	given   []map[int][]int32 // for each member, by topic
+	load    []int             // each member's number of partitions
+	taken   [][]bool          // by topic and partition
+}
+
+func newBalancer(members []assignee, topics []assignedTopic) *balancer {
+	b := &balancer{members: members, topics: topics, readers: make([][]int, len(topics)), load: make([]int, len(members))}
+	for m := range members {
+		b.given = append(b.given, map[int][]int32{})
+		for _, t := range members[m].topics {
+			b.readers[t] = append(b.readers[t], m)
+		}
 	}
-	return given
+	for _, topic := range topics {
+		b.taken = append(b.taken, make([]bool, topic.partitions))
+	}
+	return b
+}
+
+func (b *balancer) give(member, topic int, partition int32) {
+	b.given[member][topic] = append(b.given[member][topic], partition)
+	b.load[member]++
+	b.taken[topic][partition] = true
+}
+
+// keep gives a member the partitions that it had before, until its load reaches limit.
+func (b *balancer) keep(member, limit int) {
+	for _, t := range b.members[member].topics {
+		for _, p := range b.members[member].previous[b.topics[t].id] {
+			if b.load[member] < limit && p >= 0 && p < b.topics[t].partitions && !b.taken[t][p] {
+				b.give(member, t, p)
+			}
+		}
+	}
+}
+
+// sortedIndexes returns the numbers from 0 to n-1 in the order of compare. Equal ones stay in ascending order.
+func sortedIndexes(n int, compare func(x, y int) int) []int {
+	order := make([]int, n)
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order, compare)
+	return order
 }
 
 // assignRange assigns a range of the partitions of each topic to each member. The first members get
 // one more partition if the numbers do not divide evenly. Static members come first, in the order
 // of their instance ids, so that they get the same ranges when they return.
-func assignRange(members []assignee, topics []assignedTopic) []map[int][]int32 {
-	order := make([]int, len(members))
-	for i := range order {
-		order[i] = i
-	}
-	slices.SortStableFunc(order, func(a, b int) int {
-		x, y := &members[a], &members[b]
-		switch {
-		case x.instanceID != nil && y.instanceID != nil:
-			return strings.Compare(*x.instanceID, *y.instanceID)
-		case x.instanceID != nil:
-			return -1
-		case y.instanceID != nil:
-			return 1
-		}
-		return strings.Compare(x.id, y.id)
-	})
-	given := emptyShares(len(members))
-	for t, topic := range topics {
-		var readers []int
-		for _, m := range order {
-			if _, ok := slices.BinarySearch(members[m].topics, t); ok {
-				readers = append(readers, m)
+func (b *balancer) assignRange() {
+	for t, readers := range b.readers {
+		slices.SortStableFunc(readers, func(i, j int) int {
+			x, y := &b.members[i], &b.members[j]
+			switch {
+			case x.instanceID != nil && y.instanceID != nil:
+				return strings.Compare(*x.instanceID, *y.instanceID)
+			case x.instanceID != nil:
+				return -1
+			case y.instanceID != nil:
+				return 1
 			}
-		}
+			return strings.Compare(x.id, y.id)
+		})
 		next := int32(0)
 		for i, m := range readers {
-			n := topic.partitions / int32(len(readers))
-			if int32(i) < topic.partitions%int32(len(readers)) {
+			n := b.topics[t].partitions / int32(len(readers))
+			if int32(i) < b.topics[t].partitions%int32(len(readers)) {
 				n++
 			}
 			for range n {
-				given[m][t] = append(given[m][t], next)
+				b.give(m, t, next)
 				next++
 			}
 		}
 	}
-	return given
 }
 
 // assignEvenly handles groups whose members all subscribe to the same topics. The members' partition counts differ by
 // at most one, and as few partitions as possible move.
-func assignEvenly(members []assignee, topics []assignedTopic) []map[int][]int32 {
-	given := emptyShares(len(members))
-	if len(members) == 0 {
-		return given
+func (b *balancer) assignEvenly() {
+	if len(b.members) == 0 {
+		return
 	}
 	total := 0
-	for _, t := range members[0].topics {
-		total += int(topics[t].partitions)
+	for _, t := range b.members[0].topics {
+		total += int(b.topics[t].partitions)
 	}
-	quota, extra := total/len(members), total%len(members)
-	taken := make(map[int]map[int32]bool, len(topics))
-	load := make([]int, len(members))
-	var over []int // members that had more than the quota
-	keep := func(i, limit int) {
-		for _, t := range members[i].topics {
-			for _, p := range members[i].previous[topics[t].id] {
-				if load[i] < limit && p < topics[t].partitions && !taken[t][p] {
-					if taken[t] == nil {
-						taken[t] = map[int32]bool{}
-					}
-					taken[t][p] = true
-					given[i][t] = append(given[i][t], p)
-					load[i]++
-				}
-			}
-		}
+	quota, extra := total/len(b.members), total%len(b.members)
+	for m := range b.members {
+		b.keep(m, quota)
 	}
-	for i := range members {
-		keep(i, quota)
-		if load[i] == quota {
-			over = append(over, i)
-		}
-	}
-	for _, i := range over { // give the remainder to members that already own those partitions, so that fewer move
-		before := load[i]
-		if extra > 0 {
-			keep(i, quota+1)
-			extra -= load[i] - before
+	for m := range b.members { // give the remainder to members that already own those partitions, so that fewer move
+		if extra > 0 && b.load[m] == quota {
+			b.keep(m, quota+1)
+			extra -= b.load[m] - quota
 		}
 	}
 	var free []func(member int)
-	for _, t := range members[0].topics {
-		for p := range topics[t].partitions {
-			if !taken[t][p] {
-				free = append(free, func(member int) { given[member][t] = append(given[member][t], p) })
+	for _, t := range b.members[0].topics {
+		for p := range b.topics[t].partitions {
+			if !b.taken[t][p] {
+				free = append(free, func(member int) { b.give(member, t, p) })
 			}
 		}
 	}
-	fill(free, load, quota, extra)
-	return given
+	b.fill(free[:len(free)-extra], quota)
+	b.fill(free[len(free)-extra:], quota+1)
 }
 
-// fill hands out the unassigned partitions round-robin until every member reaches quota. The remaining extra
-// partitions each go to a different member.
-func fill(free []func(member int), load []int, quota, extra int) {
-	for len(free) > 0 {
-		handed := false
-		for i := range load {
-			if len(free) > 0 && load[i] < quota {
-				free[0](i)
-				free, handed = free[1:], true
-				load[i]++
-			}
-		}
-		if !handed {
-			break
-		}
-	}
-	for i := range load {
-		if len(free) > 0 && extra > 0 && load[i] == quota {
-			free[0](i)
+// fill hands out partitions round-robin to the members whose load is below limit. They must have room for all of them.
+func (b *balancer) fill(free []func(member int), limit int) {
+	for m := 0; len(free) > 0; m = (m + 1) % len(b.members) {
+		if b.load[m] < limit {
+			free[0](m)
 			free = free[1:]
-			extra--
 		}
 	}
-}
-
-// balancer assigns partitions to members that subscribe to different topics.
-type balancer struct {
-	topics  []assignedTopic
-	readers [][]int // each topic's subscribers
-	load    []int
-	given   []map[int][]int32
 }
 
 // least returns the topic's least loaded subscriber.
@@ -216,52 +203,26 @@ func (b *balancer) least(topic int) int {
 // assignBalanced handles groups whose members have different subscriptions. It starts from the previous assignment
 // and gives each unassigned partition to the least loaded subscriber. It then moves partitions between members until
 // no move improves the balance.
-func assignBalanced(members []assignee, topics []assignedTopic) []map[int][]int32 {
-	b := &balancer{topics: topics, readers: make([][]int, len(topics)), load: make([]int, len(members)), given: emptyShares(len(members))}
-	taken := make([]map[int32]bool, len(topics))
-	for i := range members {
-		for _, t := range members[i].topics {
-			b.readers[t] = append(b.readers[t], i)
-			for _, p := range members[i].previous[topics[t].id] {
-				if p < topics[t].partitions && !taken[t][p] {
-					if taken[t] == nil {
-						taken[t] = map[int32]bool{}
-					}
-					taken[t][p] = true
-					b.given[i][t] = append(b.given[i][t], p)
-					b.load[i]++
-				}
-			}
-		}
-	}
-	order := make([]int, len(topics))
-	for t := range order {
-		order[t] = t
+func (b *balancer) assignBalanced() {
+	for m := range b.members {
+		b.keep(m, math.MaxInt)
 	}
 	// Start with the topics that have the fewest subscribers.
-	slices.SortStableFunc(order, func(x, y int) int { return cmp.Compare(len(b.readers[x]), len(b.readers[y])) })
-	for _, t := range order {
-		for p := range topics[t].partitions {
-			if m := b.least(t); m >= 0 && !taken[t][p] {
-				b.given[m][t] = append(b.given[m][t], p)
-				b.load[m]++
+	for _, t := range sortedIndexes(len(b.topics), func(x, y int) int { return cmp.Compare(len(b.readers[x]), len(b.readers[y])) }) {
+		for p := range b.topics[t].partitions {
+			if m := b.least(t); m >= 0 && !b.taken[t][p] {
+				b.give(m, t, p)
 			}
 		}
 	}
 	for b.improve() {
 	}
-	return b.given
 }
 
 // improve moves partitions to subscribers that have at least two partitions fewer than the current owner, and reports
 // whether it moved any. Each move reduces the sum of the squared loads, so repeated calls converge.
 func (b *balancer) improve() (moved bool) {
-	order := make([]int, len(b.load))
-	for i := range order {
-		order[i] = i
-	}
-	slices.SortStableFunc(order, func(x, y int) int { return cmp.Compare(b.load[y], b.load[x]) })
-	for _, m := range order {
+	for _, m := range sortedIndexes(len(b.load), func(x, y int) int { return cmp.Compare(b.load[y], b.load[x]) }) {
 		for t := range b.topics {
 			for len(b.given[m][t]) > 0 {
 				to := b.least(t)
@@ -269,10 +230,9 @@ func (b *balancer) improve() (moved bool) {
 					break
 				}
 				last := len(b.given[m][t]) - 1
-				b.given[to][t] = append(b.given[to][t], b.given[m][t][last])
+				b.give(to, t, b.given[m][t][last])
 				b.given[m][t] = b.given[m][t][:last]
 				b.load[m]--
-				b.load[to]++
 				moved = true
 			}
 		}
