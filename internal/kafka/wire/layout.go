@@ -51,3 +51,11 @@ func (l *Layout) Check(value []byte) error {
 	}
 	return nil
 }
+
+// Decode reads a value into a kmsg struct, after [Layout.Check] has shown that this is safe.
+func (l *Layout) Decode(value []byte, into interface{ ReadFrom([]byte) error }) error {
+	if err := l.Check(value); err != nil {
+		return err
+	}
+	return into.ReadFrom(value)
+}

@@ -82,7 +82,7 @@ func decodeOffset(r *record.Record) ([]field, error) {
 		return append(fields, field{"removed", true}), nil
 	}
 	value := kmsg.NewOffsetCommitValue()
-	if err := decode(wire.OffsetCommitValue, &value, r.Value); err != nil {
+	if err := wire.OffsetCommitValue.Decode(r.Value, &value); err != nil {
 		return nil, fmt.Errorf("value of an offset: %w", err)
 	}
 	fields = append(fields, field{"committed", value.Offset}, field{"committed at", timestamp(value.CommitTimestamp)})
@@ -90,14 +90,6 @@ func decodeOffset(r *record.Record) ([]field, error) {
 		fields = append(fields, field{"leader epoch", value.LeaderEpoch})
 	}
 	return append(fields, field{"metadata", value.Metadata}), nil
-}
-
-// decode validates the length fields in value, and then decodes it into v.
-func decode(l *wire.Layout, v interface{ ReadFrom([]byte) error }, value []byte) error {
-	if err := l.Check(value); err != nil {
-		return err
-	}
-	return v.ReadFrom(value)
 }
 
 func decodeGroup(r *record.Record) ([]field, error) {
@@ -110,7 +102,7 @@ func decodeGroup(r *record.Record) ([]field, error) {
 		return append(fields, field{"removed", true}), nil
 	}
 	value := kmsg.NewGroupMetadataValue()
-	if err := decode(wire.GroupMetadataValue, &value, r.Value); err != nil {
+	if err := wire.GroupMetadataValue.Decode(r.Value, &value); err != nil {
 		return nil, fmt.Errorf("value of a group: %w", err)
 	}
 	members := make([]string, len(value.Members))
@@ -134,7 +126,7 @@ func decodeTransaction(r *record.Record) ([]field, error) {
 		return append(fields, field{"removed", true}), nil
 	}
 	var value kmsg.TxnMetadataValue
-	if err := decode(wire.TxnMetadataValue, &value, r.Value); err != nil {
+	if err := wire.TxnMetadataValue.Decode(r.Value, &value); err != nil {
 		return nil, fmt.Errorf("value of transaction %q: %w", key.TransactionalID, err)
 	}
 	name := fmt.Sprint(int8(value.State))

@@ -190,10 +190,7 @@ func ReadOffset(r coordinator.Record) (groupID string, p metadata.TopicPartition
 		return groupID, p, nil, nil
 	}
 	value := kmsg.NewOffsetCommitValue()
-	if err := wire.OffsetCommitValue.Check(r.Value); err != nil {
-		return "", p, nil, fmt.Errorf("%w: offset of group %q: %w", ErrBadRecord, groupID, err)
-	}
-	if err := value.ReadFrom(r.Value); err != nil {
+	if err := wire.OffsetCommitValue.Decode(r.Value, &value); err != nil {
 		return "", p, nil, fmt.Errorf("%w: offset of group %q: %w", ErrBadRecord, groupID, err)
 	}
 	o := Offset{Offset: value.Offset, LeaderEpoch: value.LeaderEpoch, Metadata: value.Metadata, CommitTimestamp: value.CommitTimestamp, ExpireTimestamp: -1}
@@ -231,10 +228,7 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 		return nil
 	}
 	value := kmsg.NewGroupMetadataValue()
-	if err := wire.GroupMetadataValue.Check(r.Value); err != nil {
-		return fmt.Errorf("%w: group %q: %w", ErrBadRecord, key.Group, err)
-	}
-	if err := value.ReadFrom(bytes.Clone(r.Value)); err != nil {
+	if err := wire.GroupMetadataValue.Decode(bytes.Clone(r.Value), &value); err != nil {
 		return fmt.Errorf("%w: group %q: %w", ErrBadRecord, key.Group, err)
 	}
 	if !s.live {

@@ -68,11 +68,7 @@ func ReadState(r coordinator.Record) (id string, v *kmsg.TxnMetadataValue, err e
 		return key.TransactionalID, nil, nil
 	}
 	v = &kmsg.TxnMetadataValue{}
-	err = wire.TxnMetadataValue.Check(r.Value)
-	if err == nil {
-		err = v.ReadFrom(r.Value)
-	}
-	if err != nil {
+	if err := wire.TxnMetadataValue.Decode(r.Value, v); err != nil {
 		return "", nil, fmt.Errorf("%w: transactional id %q: %w", ErrBadRecord, key.TransactionalID, err)
 	}
 	return key.TransactionalID, v, nil
