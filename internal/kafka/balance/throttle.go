@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/tagged"
 )
 
 // throttleTag identifies a tagged field that Leat adds to AlterPartitionReassignments. The number is high to avoid
@@ -19,11 +21,9 @@ func SetThrottle(tags *kmsg.Tags, rate int64) {
 
 // Throttle returns the limit that [SetThrottle] has added, and whether there is a valid one.
 func Throttle(tags *kmsg.Tags) (rate int64, ok bool) {
-	tags.Each(func(tag uint32, data []byte) {
-		if tag == throttleTag && len(data) == 8 {
-			rate = int64(binary.BigEndian.Uint64(data))
-			ok = rate >= 0
-		}
-	})
+	if data, _ := tagged.Get(tags, throttleTag); len(data) == 8 {
+		rate = int64(binary.BigEndian.Uint64(data))
+		ok = rate >= 0
+	}
 	return max(rate, 0), ok
 }

@@ -1,6 +1,10 @@
 package health
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/tagged"
+)
 
 // lastKnownTag is the number of a tagged field of OffsetFetch (KIP-482). Other brokers ignore it.
 const lastKnownTag = 10_000
@@ -15,7 +19,6 @@ func AskForLastKnown(request *kmsg.OffsetFetchRequestGroup) {
 }
 
 // AsksForLastKnown reports whether the client has called [AskForLastKnown].
-func AsksForLastKnown(request *kmsg.OffsetFetchRequestGroup) (asks bool) {
-	request.UnknownTags.Each(func(tag uint32, _ []byte) { asks = asks || tag == lastKnownTag })
-	return asks
+func AsksForLastKnown(request *kmsg.OffsetFetchRequestGroup) bool {
+	return tagged.Has(&request.UnknownTags, lastKnownTag)
 }

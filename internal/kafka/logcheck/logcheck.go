@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/health"
+	"github.com/leatlog/leat/internal/kafka/tagged"
 )
 
 // tag identifies the tagged field in both the request and the response. It is far above Kafka's own tags, which start
@@ -91,7 +92,7 @@ func Ask(ctx context.Context, broker kmsg.Requestor, action Action, topics ...km
 		return Report{}, err
 	}
 	var report Report
-	data := field(&response.UnknownTags)
+	data, _ := tagged.Get(&response.UnknownTags, tag)
 	if data == nil {
 		return report, ErrUnsupported
 	}
@@ -103,7 +104,7 @@ func Ask(ctx context.Context, broker kmsg.Requestor, action Action, topics ...km
 
 // ActionOf returns the action of a request, or 0 for an ordinary DescribeLogDirs.
 func ActionOf(request *kmsg.DescribeLogDirsRequest) Action {
-	if data := field(&request.UnknownTags); len(data) == 1 && Action(data[0]) <= Repair {
+	if data, _ := tagged.Get(&request.UnknownTags, tag); len(data) == 1 && Action(data[0]) <= Repair {
 		return Action(data[0])
 	}
 	return 0
@@ -116,13 +117,4 @@ func (r Report) AddTo(response *kmsg.DescribeLogDirsResponse) {
 		panic(err) // impossible: a Report contains only plain data
 	}
 	response.UnknownTags.Set(tag, data)
-}
-
-func field(tags *kmsg.Tags) (data []byte) {
-	tags.Each(func(number uint32, value []byte) {
-		if number == tag {
-			data = value
-		}
-	})
-	return data
 }

@@ -9,6 +9,8 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/tagged"
 )
 
 const tag = 10_070
@@ -23,17 +25,12 @@ func Pays(ctx context.Context, cluster kmsg.Requestor) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return hasTag(&response.UnknownTags), nil
+	return tagged.Has(&response.UnknownTags, tag), nil
 }
 
 // Confirm advertises the broker's support in the response, if the request asked about it.
 func Confirm(request *kmsg.ApiVersionsRequest, response *kmsg.ApiVersionsResponse) {
-	if hasTag(&request.UnknownTags) {
+	if tagged.Has(&request.UnknownTags, tag) {
 		response.UnknownTags.Set(tag, []byte{1})
 	}
-}
-
-func hasTag(tags *kmsg.Tags) (found bool) {
-	tags.Each(func(key uint32, _ []byte) { found = found || key == tag })
-	return found
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/tagged"
 )
 
 // This file elects a leader when all candidates have crashed. KIP-966 calls this unclean recovery.
@@ -112,17 +113,16 @@ func setList[T any](tags *kmsg.Tags, tag uint32, list []T) {
 }
 
 // listOf decodes what setList has encoded.
-func listOf[T any](tags *kmsg.Tags, tag uint32) (list []T, refusal *kerr.Error) {
-	tags.Each(func(found uint32, data []byte) {
-		if found != tag {
-			return
-		}
-		list = make([]T, len(data)/binary.Size(new(T)))
-		if n, err := binary.Decode(data, binary.BigEndian, list); err != nil || n != len(data) {
-			refusal = kerr.InvalidRequest
-		}
-	})
-	return list, refusal
+func listOf[T any](tags *kmsg.Tags, tag uint32) ([]T, *kerr.Error) {
+	data, _ := tagged.Get(tags, tag)
+	if len(data) == 0 {
+		return nil, nil
+	}
+	list := make([]T, len(data)/binary.Size(new(T)))
+	if n, err := binary.Decode(data, binary.BigEndian, list); err != nil || n != len(data) {
+		return nil, kerr.InvalidRequest
+	}
+	return list, nil
 }
 
 // reported is a LogReport as stored in the broker's session.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/balance"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/tagged"
 )
 
 // DiskUsage is a measurement of a broker's disk. Brokers add one to a heartbeat every few seconds, so that the
@@ -44,16 +45,11 @@ type disk struct {
 }
 
 // reportedDisk returns the measurement in a heartbeat, or nil if there is none.
-func reportedDisk(request *kmsg.BrokerHeartbeatRequest) (d *disk, refusal *kerr.Error) {
-	request.UnknownTags.Each(func(tag uint32, data []byte) {
-		if tag == diskUsageTag {
-			d, refusal = decodeDisk(data)
-		}
-	})
-	return d, refusal
-}
-
-func decodeDisk(data []byte) (*disk, *kerr.Error) {
+func reportedDisk(request *kmsg.BrokerHeartbeatRequest) (*disk, *kerr.Error) {
+	data, ok := tagged.Get(&request.UnknownTags, diskUsageTag)
+	if !ok {
+		return nil, nil
+	}
 	var free int64
 	n, err := binary.Decode(data, binary.BigEndian, &free)
 	if err != nil {

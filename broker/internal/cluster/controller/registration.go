@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/tagged"
 )
 
 // controllerRole is a pseudo-feature that a broker registers if it is also a controller. Kafka's registration request
@@ -80,10 +81,8 @@ func SetShutdown(request *kmsg.BrokerRegistrationRequest, s Shutdown) {
 
 // shutdownOf returns the Shutdown recorded in a registration.
 func shutdownOf(request *kmsg.BrokerRegistrationRequest) (s Shutdown) {
-	request.UnknownTags.Each(func(tag uint32, data []byte) {
-		if tag == shutdownTag && len(data) == 1 {
-			s = Shutdown(data[0])
-		}
-	})
+	if data, _ := tagged.Get(&request.UnknownTags, shutdownTag); len(data) == 1 {
+		s = Shutdown(data[0])
+	}
 	return s
 }

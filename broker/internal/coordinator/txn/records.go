@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/tagged"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
@@ -120,12 +121,8 @@ func (s *Shard) Replay(r coordinator.Record, at time.Time) error {
 func transactionOf(id string, v *kmsg.TxnMetadataValue) (*transaction, error) {
 	t := &transaction{id: id, producerID: v.ProducerID, epoch: storedEpoch(v.ProducerEpoch), previousID: v.PreviousProducerID, nextID: v.NextProducerID,
 		timeout: time.Duration(v.TimeoutMillis) * time.Millisecond, state: State(v.State), version: v.ClientTransactionVersion,
-		started: v.StartTimestamp, updated: v.LastUpdateTimestamp, partitions: partitionSet{}}
-	v.UnknownTags.Each(func(tag uint32, _ []byte) {
-		if tag == resumableTag {
-			t.resumable = true
-		}
-	})
+		started: v.StartTimestamp, updated: v.LastUpdateTimestamp, partitions: partitionSet{},
+		resumable: tagged.Has(&v.UnknownTags, resumableTag)}
 	if t.state < Empty || t.state > CompleteAbort {
 		return nil, fmt.Errorf("%w: transactional id %q in state %d", ErrBadRecord, id, t.state)
 	}
