@@ -2,6 +2,7 @@ package handler
 
 import (
 	"context"
+	"regexp"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -79,19 +80,4 @@ func (h *Handler) addFeatures(response *kmsg.ApiVersionsResponse) {
 
 // softwareText reports whether s is a valid client software name or version. It may contain letters, digits, '.' and
 // '-', and must start and end with a letter or digit.
-func softwareText(s string) bool {
-	if s == "" {
-		return false
-	}
-	for i := range len(s) {
-		c := s[i]
-		letter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
-		digit := c >= '0' && c <= '9'
-		plain := letter || digit
-		innerPunctuation := i != 0 && i != len(s)-1 && (c == '.' || c == '-')
-		if !plain && !innerPunctuation {
-			return false
-		}
-	}
-	return true
-}
+var softwareText = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9.-]*[a-zA-Z0-9])?$`).MatchString

@@ -37,7 +37,8 @@ func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond
 			for i, p := range t.Partitions {
 				done := func(low int64, err *kerr.Error) {
 					each(func() {
-						answers[i] = kmsg.DeleteRecordsResponseTopicPartition{Partition: p.Partition, LowWatermark: low, ErrorCode: wire.Code(err)}
+						answers[i] = kmsg.DeleteRecordsResponseTopicPartition{Partition: p.Partition, LowWatermark: low,
+							ErrorCode: wire.Code(err)}
 					})
 				}
 				partition, err := h.partition(image, t.Topic, p.Partition)

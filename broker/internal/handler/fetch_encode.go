@@ -3,6 +3,7 @@ package handler
 import (
 	"encoding/binary"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/broker/internal/log/partition"
@@ -25,10 +26,10 @@ type fetchHead struct {
 //	[topic, [partition, error, offsets, aborted, preferred replica, RECORDS, tags]], tags
 func appendFetchResponse(dst []byte, head *fetchHead, items []fetchItem, cuts []int) ([]byte, []int) {
 	flexible := head.version >= 12
-	dst = appendInt32(dst, 0) // throttle time
+	dst = kbin.AppendInt32(dst, 0) // throttle time
 	if head.version >= 7 {
-		dst = appendInt16(dst, wire.Code(head.err))
-		dst = appendInt32(dst, head.sessionID)
+		dst = kbin.AppendInt16(dst, wire.Code(head.err))
+		dst = kbin.AppendInt32(dst, head.sessionID)
 	}
 	dst = appendArrayLen(dst, countTopics(items), flexible)
 	for at := 0; at < len(items); {
@@ -37,11 +38,9 @@ func appendFetchResponse(dst []byte, head *fetchHead, items []fetchItem, cuts []
 		case head.version >= 13:
 			dst = append(dst, items[at].id[:]...)
 		case flexible:
-			dst = binary.AppendUvarint(dst, uint64(len(items[at].name))+1)
-			dst = append(dst, items[at].name...)
+			dst = kbin.AppendCompactString(dst, items[at].name)
 		default:
-			dst = appendInt16(dst, int16(len(items[at].name)))
-			dst = append(dst, items[at].name...)
+			dst = kbin.AppendString(dst, items[at].name)
 		}
 		dst = appendArrayLen(dst, end-at, flexible)
 		for ; at < end; at++ {
@@ -69,12 +68,12 @@ func appendFetchPartition(dst []byte, version int16, item *fetchItem, cuts []int
 			start = -1
 		}
 	}
-	dst = appendInt32(dst, item.fetchKey.partition)
-	dst = appendInt16(dst, wire.Code(r.Err))
-	dst = appendInt64(dst, high)
-	dst = appendInt64(dst, stable)
+	dst = kbin.AppendInt32(dst, item.fetchKey.partition)
+	dst = kbin.AppendInt16(dst, wire.Code(r.Err))
+	dst = kbin.AppendInt64(dst, high)
+	dst = kbin.AppendInt64(dst, stable)
 	if version >= 5 {
-		dst = appendInt64(dst, start)
+		dst = kbin.AppendInt64(dst, start)
 	}
 	dst = appendAborted(dst, flexible, item)
 	if version >= 11 {
@@ -82,14 +81,10 @@ func appendFetchPartition(dst []byte, version int16, item *fetchItem, cuts []int
 		if preferred == 0 {
 			preferred = -1
 		}
-		dst = appendInt32(dst, preferred)
+		dst = kbin.AppendInt32(dst, preferred)
 	}
 	size := r.Slice.Size
-	if flexible {
-		dst = binary.AppendUvarint(dst, uint64(size)+1)
-	} else {
-		dst = appendInt32(dst, int32(size))
-	}
+	dst = appendArrayLen(dst, size, flexible)
 	if size > 0 {
 		cuts = append(cuts, len(dst))
 	}
@@ -102,17 +97,13 @@ func appendFetchPartition(dst []byte, version int16, item *fetchItem, cuts []int
 // appendAborted appends the aborted transactions. They are null for readers of uncommitted records
 // and after an error.
 func appendAborted(dst []byte, flexible bool, item *fetchItem) []byte {
-	switch {
-	case item.committed && item.result.Err == nil:
-		dst = appendArrayLen(dst, len(item.result.Aborted), flexible)
-	case flexible:
-		return append(dst, 0)
-	default:
-		return appendInt32(dst, -1)
+	if !item.committed || item.result.Err != nil {
+		return appendArrayLen(dst, -1, flexible) // null
 	}
+	dst = appendArrayLen(dst, len(item.result.Aborted), flexible)
 	for _, t := range item.result.Aborted {
-		dst = appendInt64(dst, t.ProducerID)
-		dst = appendInt64(dst, t.FirstOffset)
+		dst = kbin.AppendInt64(dst, t.ProducerID)
+		dst = kbin.AppendInt64(dst, t.FirstOffset)
 		if flexible {
 			dst = append(dst, 0)
 		}
@@ -142,19 +133,19 @@ func appendFetchPartitionTags(dst []byte, version int16, item *fetchItem) []byte
 	dst = append(dst, byte(n))
 	if diverges {
 		dst = append(dst, 0, 13) // tag, size
-		dst = appendInt32(dst, r.DivergingEpoch)
-		dst = appendInt64(dst, r.DivergingEnd)
+		dst = kbin.AppendInt32(dst, r.DivergingEpoch)
+		dst = kbin.AppendInt64(dst, r.DivergingEnd)
 		dst = append(dst, 0)
 	}
 	if moved {
 		dst = append(dst, 1, 9)
-		dst = appendInt32(dst, item.leaderID)
-		dst = appendInt32(dst, r.LeaderEpoch)
+		dst = kbin.AppendInt32(dst, item.leaderID)
+		dst = kbin.AppendInt32(dst, r.LeaderEpoch)
 		dst = append(dst, 0)
 	}
 	if r.Incomplete {
 		dst = append(dst, partition.RemovalsTag, 8)
-		dst = appendInt64(dst, r.Removals)
+		dst = kbin.AppendInt64(dst, r.Removals)
 	}
 	if r.Producers != nil {
 		dst = append(dst, partition.ProducersTag)
@@ -176,16 +167,10 @@ func appendFetchTail(dst []byte, head *fetchHead) []byte {
 	var brokers []byte
 	brokers = appendArrayLen(brokers, len(head.brokers), true)
 	for _, b := range head.brokers {
-		brokers = appendInt32(brokers, b.id)
-		brokers = binary.AppendUvarint(brokers, uint64(len(b.host))+1)
-		brokers = append(brokers, b.host...)
-		brokers = appendInt32(brokers, b.port)
-		if b.rack == nil {
-			brokers = append(brokers, 0)
-		} else {
-			brokers = binary.AppendUvarint(brokers, uint64(len(*b.rack))+1)
-			brokers = append(brokers, *b.rack...)
-		}
+		brokers = kbin.AppendInt32(brokers, b.id)
+		brokers = kbin.AppendCompactString(brokers, b.host)
+		brokers = kbin.AppendInt32(brokers, b.port)
+		brokers = kbin.AppendCompactNullableString(brokers, b.rack)
 		brokers = append(brokers, 0)
 	}
 	dst = append(dst, 1, 0) // one tag with the number 0
@@ -211,11 +196,7 @@ func countTopics(items []fetchItem) (n int) {
 
 func appendArrayLen(dst []byte, n int, flexible bool) []byte {
 	if flexible {
-		return binary.AppendUvarint(dst, uint64(n)+1)
+		return binary.AppendUvarint(dst, uint64(n+1))
 	}
-	return appendInt32(dst, int32(n))
+	return kbin.AppendInt32(dst, int32(n))
 }
-
-func appendInt16(dst []byte, v int16) []byte { return binary.BigEndian.AppendUint16(dst, uint16(v)) }
-func appendInt32(dst []byte, v int32) []byte { return binary.BigEndian.AppendUint32(dst, uint32(v)) }
-func appendInt64(dst []byte, v int64) []byte { return binary.BigEndian.AppendUint64(dst, uint64(v)) }
