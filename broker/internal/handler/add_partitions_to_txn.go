@@ -19,8 +19,7 @@ func addPartitionsToTxn(h *Handler, _ context.Context, request *wire.Request, re
 	if body.Version < 4 {
 		topics := make([]kmsg.AddPartitionsToTxnRequestTransactionTopic, len(body.Topics))
 		for i, t := range body.Topics {
-			topics[i].Topic = t.Topic
-			topics[i].Partitions = t.Partitions
+			topics[i] = kmsg.AddPartitionsToTxnRequestTransactionTopic(t)
 		}
 		one := kmsg.AddPartitionsToTxnRequestTransaction{TransactionalID: body.TransactionalID, ProducerID: body.ProducerID, ProducerEpoch: body.ProducerEpoch, Topics: topics}
 		h.enlist(&one, body.Version, func(err *kerr.Error, each []*kerr.Error) {
@@ -31,7 +30,7 @@ func addPartitionsToTxn(h *Handler, _ context.Context, request *wire.Request, re
 				topic := kmsg.NewAddPartitionsToTxnResponseTopic()
 				topic.Topic = t.Topic
 				for _, p := range t.Partitions {
-					topic.Partitions = append(topic.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition{Partition: p.Partition, ErrorCode: p.ErrorCode})
+					topic.Partitions = append(topic.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition(p))
 				}
 				out.Topics = append(out.Topics, topic)
 			}

@@ -24,13 +24,12 @@ func describeConfigs(h *Handler, _ context.Context, request *wire.Request, respo
 		kind kmsg.ConfigResourceType
 		name string
 	}
-	seen := map[key]bool{} // skip duplicates, or a small request could produce a huge response
+	described := seen[key]{} // skip duplicates, or a small request could produce a huge response
 	for i := range body.Resources {
 		asked := &body.Resources[i]
-		if seen[key{asked.ResourceType, asked.ResourceName}] {
+		if described.again(key{asked.ResourceType, asked.ResourceName}) {
 			continue
 		}
-		seen[key{asked.ResourceType, asked.ResourceName}] = true
 		r := kmsg.NewDescribeConfigsResponseResource()
 		r.ResourceType = asked.ResourceType
 		r.ResourceName = asked.ResourceName

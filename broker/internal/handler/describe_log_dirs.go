@@ -3,6 +3,7 @@ package handler
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -43,7 +44,13 @@ func describeLogDirs(h *Handler, _ context.Context, request *wire.Request, respo
 		})
 		return
 	}
-	wanted := wantedLogs(body)
+	var wanted map[metadata.TopicPartition]bool // nil for all
+	if body.Topics != nil {
+		wanted = map[metadata.TopicPartition]bool{}
+	}
+	for _, p := range askedLogs(body) {
+		wanted[p] = true
+	}
 	cordoned := h.Image().Cordoned(h.NodeID)
 	h.workers.submit(respond, func() { // use a worker, because finding the sizes may block on the disk
 		for _, dir := range h.LogDirs() {
@@ -57,17 +64,7 @@ func describeLogDirs(h *Handler, _ context.Context, request *wire.Request, respo
 
 // checkLogs serves Leat's DescribeLogDirs extension, which is defined in package logcheck.
 func (h *Handler) checkLogs(request *wire.Request, body *kmsg.DescribeLogDirsRequest, action logcheck.Action) logcheck.Report {
-	var partitions []metadata.TopicPartition
-	seen := map[metadata.TopicPartition]bool{}
-	for _, t := range body.Topics {
-		for _, index := range t.Partitions {
-			if p := (metadata.TopicPartition{Topic: t.Topic, Partition: index}); !seen[p] {
-				seen[p] = true
-				partitions = append(partitions, p)
-			}
-		}
-	}
-	report := h.CheckLogs(action, partitions)
+	report := h.CheckLogs(action, askedLogs(body))
 	for _, r := range report.Replicas {
 		if action == logcheck.Repair && r.State == logcheck.Copying {
 			h.Audit.Changed(authorize.AuditClient(request), audit.Change{API: wire.Name(request.Key), Name: r.Topic,
@@ -77,18 +74,14 @@ func (h *Handler) checkLogs(request *wire.Request, body *kmsg.DescribeLogDirsReq
 	return report
 }
 
-// wantedLogs returns the set of requested partitions, or nil if the request asks for all of them.
-func wantedLogs(body *kmsg.DescribeLogDirsRequest) map[metadata.TopicPartition]bool {
-	if body.Topics == nil {
-		return nil
-	}
-	wanted := map[metadata.TopicPartition]bool{}
-	for i := range body.Topics {
-		for _, p := range body.Topics[i].Partitions {
-			wanted[metadata.TopicPartition{Topic: body.Topics[i].Topic, Partition: p}] = true
+// askedLogs returns the partitions that a request names, without repetitions.
+func askedLogs(body *kmsg.DescribeLogDirsRequest) (partitions []metadata.TopicPartition) {
+	for _, t := range body.Topics {
+		for _, p := range t.Partitions {
+			partitions = append(partitions, metadata.TopicPartition{Topic: t.Topic, Partition: p})
 		}
 	}
-	return wanted
+	return slices.DeleteFunc(partitions, seen[metadata.TopicPartition]{}.again)
 }
 
 func describeDir(from *LogDir, wanted map[metadata.TopicPartition]bool) kmsg.DescribeLogDirsResponseDir {

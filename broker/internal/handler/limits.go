@@ -63,19 +63,12 @@ func (h *Handler) admitToGroup(request *wire.Request, group string, body kmsg.Re
 
 // admitOffsets reports whether the offsets fit in the client's share of group memory. If not, it calls refuse with an
 // error code for each partition.
-func (h *Handler) admitOffsets(request *wire.Request, group string, topics []kmsg.OffsetCommitRequestTopic, refuse func(codes []int16)) bool {
+func (h *Handler) admitOffsets(request *wire.Request, group string, topics []kmsg.OffsetCommitRequestTopic) *kerr.Error {
 	err := h.admitToGroup(request, group, &kmsg.OffsetCommitRequest{Topics: topics})
 	if r, ok := request.Body.(*kmsg.TxnOffsetCommitRequest); ok && r.Version < 2 && err == kerr.CoordinatorLoadInProgress {
 		err = kerr.CoordinatorNotAvailable // producers before 2.0 don't handle COORDINATOR_LOAD_IN_PROGRESS
 	}
-	if err != nil {
-		partitions := 0
-		for _, t := range topics {
-			partitions += len(t.Partitions)
-		}
-		refuse(slices.Repeat([]int16{err.Code}, partitions))
-	}
-	return err == nil
+	return err
 }
 
 // checkPattern rejects regular expressions that are expensive to compile, such as several repetitions of (a|b){1000}.

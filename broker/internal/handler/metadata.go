@@ -92,13 +92,12 @@ func controllerFor(image *metadata.Image) int32 {
 
 func metadataByID(image *metadata.Image, who authorize.Caller, body *kmsg.MetadataRequest) []kmsg.MetadataResponseTopic {
 	var topics []kmsg.MetadataResponseTopic
-	seen := make(map[metadata.UUID]bool, len(body.Topics))
+	asked := make(seen[metadata.UUID], len(body.Topics))
 	for i := range body.Topics {
 		id := metadata.UUID(body.Topics[i].TopicID)
-		if seen[id] || id.IsZero() {
+		if asked.again(id) || id.IsZero() {
 			continue
 		}
-		seen[id] = true
 		if _, _, err := resolveTopicFor(who, authorize.Describe, image, true, "", id); err != nil {
 			refused := kmsg.NewMetadataResponseTopic()
 			refused.TopicID = id
@@ -117,16 +116,15 @@ func (h *Handler) metadataByName(image *metadata.Image, who authorize.Caller, bo
 	create := h.Config.AutoCreateTopics && (body.Version < 4 || body.AllowAutoTopicCreation)
 	topics := make([]kmsg.MetadataResponseTopic, 0, len(body.Topics))
 	var missing []string
-	seen := make(map[string]bool, len(body.Topics))
+	asked := make(seen[string], len(body.Topics))
 	for i := range body.Topics {
 		if body.Topics[i].Topic == nil {
 			continue // null with a zero id does not name a topic
 		}
 		name := *body.Topics[i].Topic
-		if seen[name] {
+		if asked.again(name) {
 			continue
 		}
-		seen[name] = true
 		_, _, err := resolveTopicFor(who, authorize.Describe, image, false, name, [16]byte{})
 		if create && err == kerr.UnknownTopicOrPartition {
 			err = who.NeedsToCreate(name)

@@ -2,6 +2,7 @@ package handler
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,10 +18,7 @@ func offsetCommit(h *Handler, _ context.Context, request *wire.Request, respond 
 	response := wire.Refuse(body, kerr.UnknownTopicOrPartition).(*kmsg.OffsetCommitResponse)
 	c := offsetCommitOp{who: h.authorizer.Caller(request), topics: body.Topics, byID: body.Version >= 10, respond: func() { respond(wire.Response{Body: response}) },
 		code: func(topic, partition int) *int16 { return &response.Topics[topic].Partitions[partition].ErrorCode }}
-	h.commitOffsets(&c, func(known []kmsg.OffsetCommitRequestTopic, done func(codes []int16)) {
-		if !h.admitOffsets(request, body.Group, known, done) {
-			return
-		}
+	h.commitOffsets(&c, body.Group, func(known []kmsg.OffsetCommitRequestTopic, done func(codes []int16)) {
 		commit := *body
 		commit.Topics = known
 		h.Groups.OffsetCommit(&commit, done)
@@ -38,7 +36,8 @@ type offsetCommitOp struct {
 
 // commitOffsets refuses partitions that do not exist, and passes the others to commit, which calls
 // done with their error codes.
-func (h *Handler) commitOffsets(c *offsetCommitOp, commit func(known []kmsg.OffsetCommitRequestTopic, done func(codes []int16))) {
+func (h *Handler) commitOffsets(c *offsetCommitOp, group string,
+	commit func(known []kmsg.OffsetCommitRequestTopic, done func(codes []int16))) {
 	wanted := make([]wantedTopic, len(c.topics))
 	for i, t := range c.topics {
 		wanted[i] = wantedTopic{name: t.Topic, id: t.TopicID}
@@ -79,11 +78,16 @@ func (h *Handler) commitOffsets(c *offsetCommitOp, commit func(known []kmsg.Offs
 			c.respond()
 			return
 		}
-		commit(known, func(results []int16) {
+		done := func(results []int16) {
 			for i, code := range results {
 				*codes[i] = code
 			}
 			c.respond()
-		})
+		}
+		if err := h.admitOffsets(c.who.Request(), group, known); err != nil {
+			done(slices.Repeat([]int16{err.Code}, len(codes)))
+			return
+		}
+		commit(known, done)
 	})
 }

@@ -37,10 +37,7 @@ func txnOffsetCommit(h *Handler, _ context.Context, request *wire.Request, respo
 			Topics: []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: metadata.OffsetsTopic, Partitions: []int32{partition}}},
 		}, func(each []*kerr.Error) { done(each[0]) })
 	}
-	h.commitOffsets(&c, func(known []kmsg.OffsetCommitRequestTopic, done func(codes []int16)) {
-		if !h.admitOffsets(request, body.Group, known, done) {
-			return
-		}
+	h.commitOffsets(&c, body.Group, func(known []kmsg.OffsetCommitRequestTopic, done func(codes []int16)) {
 		h.Groups.TxnOffsetCommit(body, known, enlist, done)
 	})
 }

@@ -16,15 +16,11 @@ func writeTxnMarkers(h *Handler, _ context.Context, request *wire.Request, respo
 	body := request.Body.(*kmsg.WriteTxnMarkersRequest)
 	out := body.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 	n := 0
-	for _, m := range body.Markers {
-		for _, t := range m.Topics {
-			n += len(t.Partitions)
-		}
-	}
 	out.Markers = make([]kmsg.WriteTxnMarkersResponseMarker, len(body.Markers))
 	for i, m := range body.Markers {
 		out.Markers[i] = kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID, Topics: make([]kmsg.WriteTxnMarkersResponseMarkerTopic, len(m.Topics))}
 		for j, t := range m.Topics {
+			n += len(t.Partitions)
 			out.Markers[i].Topics[j] = kmsg.WriteTxnMarkersResponseMarkerTopic{Topic: t.Topic, Partitions: make([]kmsg.WriteTxnMarkersResponseMarkerTopicPartition, len(t.Partitions))}
 		}
 	}
