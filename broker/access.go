@@ -75,7 +75,7 @@ func (b *Broker) newQuotaMeter() *limit.Meter {
 	var counters [metadata.QuotaKinds]prometheus.Counter
 	var loggers [metadata.QuotaKinds]zerolog.Logger
 	s := &b.cfg.tuning.Quotas
-	cfg := limit.MeterConfig{Now: b.env.Now, Quotas: func() *metadata.Quotas { return b.node.Log.Published().Quotas() },
+	cfg := limit.MeterConfig{Now: time.Now, Quotas: func() *metadata.Quotas { return b.node.Log.Published().Quotas() },
 		Throttled: func(kind metadata.QuotaKind, clients metadata.QuotaEntity, delay time.Duration) {
 			counters[kind].Inc()
 			if e := loggers[kind].Info(); e.Enabled() {

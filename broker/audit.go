@@ -22,7 +22,7 @@ func (b *Broker) openAudit() error {
 		}
 		b.started("audit file", func(context.Context) error { return file.Close() })
 		logger = zerolog.New(auditFile{file, b.logger}).Hook(zerolog.HookFunc(func(e *zerolog.Event, _ zerolog.Level, _ string) {
-			e.Str("time", b.env.Now().UTC().Format(time.RFC3339Nano))
+			e.Str("time", time.Now().UTC().Format(time.RFC3339Nano))
 		}))
 	}
 	b.audit = audit.New(logger)

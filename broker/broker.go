@@ -16,14 +16,12 @@ package broker
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
 	"path"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/rs/zerolog"
 
@@ -43,7 +41,6 @@ import (
 // Broker is a running broker. All methods are safe for concurrent use.
 type Broker struct {
 	cfg    Config
-	env    environment
 	logger zerolog.Logger
 
 	logLevel    handler.LogLevel
@@ -51,14 +48,13 @@ type Broker struct {
 	limitsKnown atomic.Bool                   // whether limits includes the changes in the metadata
 
 	listeners []*clientListener
-	advertise advertised      // the first listener's advertised address
 	local     *MemoryListener // accepts the in-memory connections of admin port users
 	logins    logins
 	metrics   *metrics
 	audit     *audit.Log
 	quotas    *limit.Meter
 	admin     *adminServer
-	disk      *vfs.Watched // env.FS, with its concrete type
+	disk      *vfs.Watched // all file access goes through it
 	directory *storage.Directory
 	node      *node.Node
 	tasks     tasks           // the node's goroutines
@@ -88,11 +84,9 @@ type Broker struct {
 	failOnce sync.Once
 	err      error
 
-	mu       sync.Mutex
-	parts    []part // running components, in start order
-	closing  bool
-	closed   chan struct{} // closed when all parts have stopped
-	closeErr error
+	parts     []part // running components, in start order
+	closeOnce sync.Once
+	closeErr  error
 
 	limitLogs sync.Map // rate-limited loggers, cached by logLimit
 }
@@ -101,12 +95,6 @@ type Broker struct {
 type part struct {
 	name string
 	stop func(ctx context.Context) error
-}
-
-// advertised is the address for clients.
-type advertised struct {
-	host string
-	port int32
 }
 
 // Start starts a broker and returns once it is ready to serve clients. ctx only applies to startup: the broker keeps
@@ -127,10 +115,9 @@ func startOnce(ctx context.Context, cfg Config) (*Broker, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}
-	b := &Broker{cfg: cfg, failed: make(chan struct{}), closed: make(chan struct{}), unfenced: make(chan struct{})}
+	b := &Broker{cfg: cfg, failed: make(chan struct{}), unfenced: make(chan struct{})}
 	b.stopped, b.stop = context.WithCancel(context.Background())
 	b.disk = vfs.NewWatched(cmp.Or[vfs.FS](sealed.Open(&cfg.sealedTestSettings).Disk, vfs.OS{}))
-	b.env = environment{FS: b.disk, Now: time.Now, Random: rand.Reader}
 	b.setLogger(cfg.Logger)
 	b.limits.Store(&b.cfg.tuning.Limits)
 	b.metrics = newMetrics(b)
@@ -154,7 +141,8 @@ func (b *Broker) ListenAddr() string { return b.listeners[0].socket.Addr().Strin
 
 // Addr returns the HOST:PORT that clients of the first listener connect to.
 func (b *Broker) Addr() string {
-	return net.JoinHostPort(b.advertise.host, fmt.Sprint(b.advertise.port))
+	first := b.listeners[0].registered()
+	return net.JoinHostPort(first.Host, fmt.Sprint(first.Port))
 }
 
 // AdminAddr returns the HOST:PORT of /healthz, /readyz and /metrics, or "" if they are not served.
@@ -227,24 +215,17 @@ func (b *Broker) Close() error { return b.Shutdown(context.Background()) }
 //
 // Further calls wait for the first call to finish, and return the same result.
 func (b *Broker) Shutdown(ctx context.Context) error {
-	b.mu.Lock()
-	first := !b.closing
-	b.closing = true
-	b.mu.Unlock()
-	if !first {
-		<-b.closed
-		return b.closeErr
-	}
-	b.ready.Store(false)
-	var failed []error
-	for n := len(b.parts) - 1; n >= 0; n-- {
-		if err := b.parts[n].stop(ctx); err != nil {
-			failed = append(failed, fmt.Errorf("stop %s: %w", b.parts[n].name, err))
+	b.closeOnce.Do(func() {
+		b.ready.Store(false)
+		var failed []error
+		for n := len(b.parts) - 1; n >= 0; n-- {
+			if err := b.parts[n].stop(ctx); err != nil {
+				failed = append(failed, fmt.Errorf("stop %s: %w", b.parts[n].name, err))
+			}
 		}
-	}
-	b.closeErr = errors.Join(failed...)
-	b.logger.Info().Err(b.closeErr).Msg("broker stopped")
-	close(b.closed)
+		b.closeErr = errors.Join(failed...)
+		b.logger.Info().Err(b.closeErr).Msg("broker stopped")
+	})
 	return b.closeErr
 }
 

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
+	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/properties"
@@ -211,12 +211,11 @@ func (s *consumerGroupSettings) rules() metadata.GroupRules {
 
 // transactionSettings configure transactions.
 type transactionSettings struct {
-	Partitions      int32         // transaction.state.log.num.partitions
-	Replication     int16         // transaction.state.log.replication.factor
-	MinISR          int16         // transaction.state.log.min.isr
-	MaxTimeout      time.Duration // transaction.max.timeout.ms
-	Expiration      time.Duration // transactional.id.expiration.ms
-	ExpirationCheck time.Duration // transaction.remove.expired.transaction.cleanup.interval.ms
+	Partitions  int32 // transaction.state.log.num.partitions
+	Replication int16 // transaction.state.log.replication.factor
+	MinISR      int16 // transaction.state.log.min.isr
+
+	txn.Config // the coordinator's own settings
 }
 
 // cleanerSettings configure log compaction.
@@ -449,16 +448,6 @@ func (c *Config) checkCombinations() error {
 	refuse(cluster.Heartbeat > cluster.Session,
 		"broker.heartbeat.interval.ms", cluster.Heartbeat.String(), "must not exceed broker.session.timeout.ms")
 	return errors.Join(mistakes...)
-}
-
-// gossipKeys decodes the gossip keys. The configuration must already have been validated.
-func (c *Config) gossipKeys() [][]byte {
-	var keys [][]byte
-	for _, text := range c.tuning.GossipKeys {
-		key, _ := base64.StdEncoding.DecodeString(text)
-		keys = append(keys, key)
-	}
-	return keys
 }
 
 // hidden is shown in place of a value that may be a secret.

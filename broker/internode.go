@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"time"
 
 	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/broker/internal/net/peer"
@@ -54,12 +55,12 @@ func (b *Broker) bindInternal() error {
 		return err
 	}
 	if isAnyHost(host) {
-		host = b.advertise.host
+		host = b.listeners[0].registered().Host
 	}
 	b.internalAddress = cmp.Or(b.cfg.tuning.Cluster.Advertise, net.JoinHostPort(host, fmt.Sprint(boundPort)))
 	return b.book.Keep(func(p *node.AddressPage) {
 		p.Internal = bound
-		p.History = p.History.Begin(b.env.Now().UnixMilli())
+		p.History = p.History.Begin(time.Now().UnixMilli())
 	})
 }
 

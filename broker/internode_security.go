@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -27,7 +28,8 @@ const keyCheck = 250 * time.Millisecond
 // secureNodes reads the keys and certificates. internal is the address of the inter-node listener.
 func (b *Broker) secureNodes(internal string) error {
 	s := &b.nodeSecurity
-	s.keys = b.cfg.gossipKeys
+	fixed, _ := certs.ParseGossipKeys(strings.Join(b.cfg.tuning.GossipKeys, " ")) // fails only if there are none
+	s.keys = func() [][]byte { return fixed }
 	if file := b.cfg.tuning.GossipKeyFile; file != "" {
 		if len(b.cfg.tuning.GossipKeys) > 0 {
 			return invalid("gossip.encryption.key.file", file, "gossip.encryption.key is set too: set only one of them")

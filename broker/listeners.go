@@ -155,8 +155,6 @@ func (b *Broker) openListeners(context.Context) (err error) {
 			return invalid("advertised.listeners", b.cfg.Advertise, fmt.Sprintf("clients cannot connect to the listener's address %s: set it to HOST:PORT", l.advertise))
 		}
 	}
-	first := b.listeners[0].registered()
-	b.advertise = advertised{first.Host, first.Port}
 	b.warnIfOpen()
 	return nil
 }

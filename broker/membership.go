@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"net"
 	"slices"
@@ -28,14 +29,14 @@ func (c *Config) mayHaveForgottenItsCluster() bool {
 
 // startMembership finds the other nodes, and returns when this node knows its cluster and its id.
 func (b *Broker) startMembership(ctx context.Context) error {
-	identity, err := readIdentity(b.env.FS, b.cfg.DataDir)
+	identity, err := readIdentity(b.disk, b.cfg.DataDir)
 	if err != nil {
 		return err
 	}
 	if err := identity.admit(&b.cfg); err != nil {
 		return err
 	}
-	b.book, err = node.OpenAddressBook(b.env.FS, b.cfg.DataDir, b.logger)
+	b.book, err = node.OpenAddressBook(b.disk, b.cfg.DataDir, b.logger)
 	if err != nil {
 		return err
 	}
@@ -71,12 +72,12 @@ func (b *Broker) startMembership(ctx context.Context) error {
 			return err
 		}
 	}
-	return identity.keep(b.env.FS, b.cfg.DataDir, outcome)
+	return identity.keep(b.disk, b.cfg.DataDir, outcome)
 }
 
 func (b *Broker) openMembership(identity identity, origin originFunc, known func()) error {
 	controls := slices.Contains(b.cfg.Roles, ControllerRole)
-	cfg := node.MembershipConfig{Runtime: b.runtime(), Random: b.env.Random, Logger: b.logger, Book: b.book, Known: known, Fatal: b.fail,
+	cfg := node.MembershipConfig{Runtime: b.runtime(), Random: rand.Reader, Logger: b.logger, Book: b.book, Known: known, Fatal: b.fail,
 		Voter: b.cfg.tuning.AutoJoin && controls,
 		Meta:  gossip.Meta{Broker: slices.Contains(b.cfg.Roles, BrokerRole), Controller: controls, Rack: b.cfg.Rack, Internal: b.internalAddress, Client: b.Addr()}}
 	if b.cfg.clustered() {
@@ -98,7 +99,7 @@ func (b *Broker) openMembership(identity identity, origin originFunc, known func
 	if b.cfg.mayHaveForgottenItsCluster() {
 		cfg.Listen = b.cfg.tuning.Cluster.Session
 	}
-	cfg.Formation = quorum.FormationConfig{Dir: b.cfg.quorumDir(), FS: b.env.FS, Self: self, Origin: origin}
+	cfg.Formation = quorum.FormationConfig{Dir: b.cfg.quorumDir(), FS: b.disk, Self: self, Origin: origin}
 	var err error
 	b.membership, err = node.OpenMembership(cfg)
 	if err != nil {

@@ -1,6 +1,10 @@
 package broker
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 // BackupMetrics returns a collector of the leat_backup_* metrics, which the admin port also serves. Register it if your
 // program embeds a broker without an admin port, so that you can still alert on a late backup.
@@ -23,7 +27,7 @@ func (m backupMetrics) Collect(out chan<- prometheus.Metric) {
 		description := prometheus.NewDesc("leat_backup_"+name, help, nil, prometheus.Labels{"cluster_id": b.membership.ClusterID()})
 		out <- prometheus.MustNewConstMetric(description, prometheus.GaugeValue, value)
 	}
-	now := b.env.Now()
+	now := time.Now()
 	// Every node reports this, so that an alert also fires if the controller was started without backup.url.
 	gauge("late", truth(status.IsLate(now)), "1 if this node knows of no progress of the backup within six times backup.interval.ms.")
 	if leader, _ := b.node.Log.Leader(); leader != b.node.ID {

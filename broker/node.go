@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"path"
@@ -14,7 +15,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/coordinator/group"
-	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/scheduling"
@@ -32,14 +32,14 @@ func (b *Broker) startNode(context.Context) error {
 	b.quotas = b.newQuotaMeter()
 	replicas := b.cfg.replicas()
 	groups := b.cfg.groups()
-	transactions := b.cfg.transactions()
+	transactions := b.cfg.tuning.Transactions.Config
 	handlers := b.cfg.handlers()
 	replicas.Producers = b.producerLimit()
 	groups.Room = b.groupRoom()
 	transactions.Room = b.transactionRoom()
 	handlers.LogLevel = &b.logLevel
 	b.node, err = node.New(node.Config{
-		Runtime: b.runtime(), Membership: b.membership, Random: b.env.Random, Logger: b.logger, Network: network{b}, Alone: b.peers == nil,
+		Runtime: b.runtime(), Membership: b.membership, Random: rand.Reader, Logger: b.logger, Network: network{b}, Alone: b.peers == nil,
 		Fatal:     b.fail,
 		Directory: b.directory, Disk: b.disk, DiskTimeout: b.cfg.tuning.DiskTimeout,
 		Tick: b.cfg.tuning.Cluster.Tick, Heartbeat: b.cfg.tuning.Cluster.Heartbeat, Registration: registration,
@@ -65,7 +65,7 @@ func (b *Broker) startNode(context.Context) error {
 		b.node.Coordinators.Close()
 		return wait()
 	})
-	cfg := quorum.Config{Dir: b.cfg.quorumDir(), FS: b.env.FS, StateMachine: b.node.Log}
+	cfg := quorum.Config{Dir: b.cfg.quorumDir(), FS: b.disk, StateMachine: b.node.Log}
 	if b.peers != nil {
 		cfg.Transport = b.peers
 	}
@@ -94,7 +94,7 @@ func (b *Broker) runtime() scheduling.Runtime { return scheduling.Real(b.stopped
 
 // registration returns the request that registers the broker.
 func (b *Broker) registration() (*kmsg.BrokerRegistrationRequest, error) {
-	incarnation, err := metadata.NewUUID(b.env.Random)
+	incarnation, err := metadata.NewUUID(rand.Reader)
 	if err != nil {
 		return nil, err
 	}
@@ -121,13 +121,7 @@ func (b *Broker) regainVote(ctx context.Context) error {
 	if !slices.Contains(b.cfg.Roles, ControllerRole) {
 		return nil
 	}
-	voting := make(chan struct{})
-	b.tasks.run(func() {
-		if b.node.AwaitVote() {
-			close(voting)
-		}
-	})
-	return b.awaitCluster(ctx, voting)
+	return b.awaitTask(ctx, b.node.AwaitVote)
 }
 
 // register registers the broker and waits until it is unfenced. Then it leads its partitions.
@@ -138,20 +132,20 @@ func (b *Broker) register(ctx context.Context) error {
 		b.tasks.run(b.node.Transactions.Run)
 		return b.awaitCluster(ctx, b.unfenced)
 	case b.cfg.tuning.ACLs.Enable || b.logins.passwords: // a controller answers clients too, so it needs current ACLs and passwords
-		return b.catchUp(ctx)
+		return b.awaitTask(ctx, b.node.CatchUp)
 	}
 	return nil
 }
 
-// catchUp waits until this node has the active controller's current metadata.
-func (b *Broker) catchUp(ctx context.Context) error {
-	caughtUp := make(chan struct{})
+// awaitTask runs one of the node's blocking functions, and waits until it reports success.
+func (b *Broker) awaitTask(ctx context.Context, task func() bool) error {
+	succeeded := make(chan struct{})
 	b.tasks.run(func() {
-		if b.node.CatchUp() {
-			close(caughtUp)
+		if task() {
+			close(succeeded)
 		}
 	})
-	return b.awaitCluster(ctx, caughtUp)
+	return b.awaitCluster(ctx, succeeded)
 }
 
 // leave hands this broker's partition leaderships to other brokers, if there are any.
@@ -238,17 +232,8 @@ func (c *Config) groups() group.Config {
 	consumer := c.tuning.Groups.Consumer
 	g.ConsumerSessionTimeout = consumer.Session
 	g.ConsumerHeartbeatInterval = consumer.Heartbeat
-	g.MigrationPolicy = group.MigrationPolicy(consumer.Migration)
+	g.MigrationPolicy = consumer.Migration
 	g.ConsumerMaxSize = int(consumer.MaxSize)
 	g.ConsumerAssignors = consumer.Assignors
 	return g
-}
-
-// transactions returns the settings of transactions.
-func (c *Config) transactions() txn.Config {
-	t := txn.DefaultConfig()
-	t.MaxTimeout = c.tuning.Transactions.MaxTimeout
-	t.Expiration = c.tuning.Transactions.Expiration
-	t.ExpirationCheck = c.tuning.Transactions.ExpirationCheck
-	return t
 }

@@ -26,7 +26,8 @@ const (
 // markOutdated marks the data directory as outdated, and returns reason with advice for the operator. reason must
 // wrap [quorum.ErrOutdated].
 func (b *Broker) markOutdated(reason error) error {
-	return errors.Join(b.explainOutdated(reason), vfs.ReplaceFile(b.env.FS, b.cfg.quorumDir(), quorum.OutdatedFile, []byte(reason.Error()+"\n")))
+	marked := vfs.ReplaceFile(b.disk, b.cfg.quorumDir(), quorum.OutdatedFile, []byte(reason.Error()+"\n"))
+	return errors.Join(b.explainOutdated(reason), marked)
 }
 
 func (b *Broker) explainOutdated(reason error) error {
@@ -42,7 +43,7 @@ func (b *Broker) explainOutdated(reason error) error {
 // set, in which case it moves the metadata log aside. The node then receives a new directory ID, so it can't vote
 // until it has caught up, and the controller treats its replicas as lost until they are back in sync.
 func (b *Broker) rejoinIfOutdated() error {
-	disk := b.env.FS
+	disk := b.disk
 	dir := b.cfg.quorumDir()
 	switch err := quorum.OutdatedMark(disk, dir); {
 	case !errors.Is(err, quorum.ErrOutdated):
@@ -111,7 +112,7 @@ func (b *Broker) greetNodes() {
 		if time.Since(extended) >= historyStep {
 			extended = time.Now()
 			clear(shown)
-			if err := b.book.Keep(func(p *node.AddressPage) { p.History = p.History.Extend(b.env.Now().UnixMilli()) }); err != nil {
+			if err := b.book.Keep(func(p *node.AddressPage) { p.History = p.History.Extend(time.Now().UnixMilli()) }); err != nil {
 				b.logger.Warn().Err(err).Msg("cannot store the history of the data directory: other nodes may not recognize an old copy of it")
 			}
 		}

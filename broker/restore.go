@@ -103,7 +103,7 @@ func (b *Broker) planRestore(ctx context.Context) (recovery.Origin, error) {
 				Msg("going back in time. The later instants can still be restored, until backup.retention.ms has passed")
 		}
 	}
-	origin, err := recovery.NewOrigin(catalog, point, b.cfg.Restore.time(), b.env.Now())
+	origin, err := recovery.NewOrigin(catalog, point, b.cfg.Restore.time(), time.Now())
 	origin.Generation.Restore.Loss = b.cfg.Restore.AcceptLoss
 	return origin, err
 }
@@ -128,7 +128,7 @@ func checkTopicDefaults(backedUp, own map[string]string) error {
 
 // seedQuorum writes the first checkpoint of a restored cluster, if this new node is one of its first voters.
 func (b *Broker) seedQuorum(ctx context.Context, formed *quorum.Outcome) error {
-	_, err := b.env.FS.Stat(path.Join(b.cfg.quorumDir(), quorum.EndFile))
+	_, err := b.disk.Stat(path.Join(b.cfg.quorumDir(), quorum.EndFile))
 	if formed.Origin == nil || !errors.Is(err, fs.ErrNotExist) { // an installed seed has that file
 		return nil
 	}
@@ -153,7 +153,7 @@ func (b *Broker) seedQuorum(ctx context.Context, formed *quorum.Outcome) error {
 			return b.restoreError(fmt.Errorf("take the backup over: %w", err))
 		}
 	}
-	return seed.Install(b.env.FS, b.cfg.quorumDir())
+	return seed.Install(b.disk, b.cfg.quorumDir())
 }
 
 var errNeedsRestore = fmt.Errorf("%w: the cluster is being restored from a backup: start this node with the same --restore (restore.url) as the others", ErrConfig)
@@ -167,7 +167,7 @@ func (b *Broker) restoreReplicas(ctx context.Context) error {
 	if b.restoreFrom.bucket == nil && !mayAwaitRestore {
 		return nil
 	}
-	if err := b.catchUp(ctx); err != nil {
+	if err := b.awaitTask(ctx, b.node.CatchUp); err != nil {
 		return err
 	}
 	restored := b.node.Log.Published().Generation().Restore
@@ -185,7 +185,7 @@ func (b *Broker) restoreReplicas(ctx context.Context) error {
 	}
 	logger := b.logger.With().Str("backup", b.restoreFrom.url).Time("instant", time.UnixMilli(restored.Time)).Logger()
 	logger.Info().Msg("restoring this broker's partitions")
-	began := b.env.Now()
+	began := time.Now()
 	logged := began
 	defer b.restoring.Store(nil)
 	// A cluster's brokers all use the value that it was formed with, or replicas could start at different offsets.
@@ -196,7 +196,7 @@ func (b *Broker) restoreReplicas(ctx context.Context) error {
 	loss, err := b.node.RestoreReplicas(b.restoreFrom.store(ctx), accepted, func(done, total int64) {
 		progress := &restoreProgress{done: done, total: total}
 		b.restoring.Store(progress)
-		if now := b.env.Now(); now.Sub(logged) >= restoreLogInterval {
+		if now := time.Now(); now.Sub(logged) >= restoreLogInterval {
 			logged = now
 			logger.Info().Msg(progress.String())
 		}
@@ -211,7 +211,7 @@ func (b *Broker) restoreReplicas(ctx context.Context) error {
 	for _, lost := range loss.Ranges {
 		logger.Warn().Stringer("lost", lost).Msg("records are lost, because the backup is damaged and the loss was accepted")
 	}
-	logger.Info().Stringer("took", b.env.Now().Sub(began).Round(time.Millisecond)).Msg("restored this broker's partitions")
+	logger.Info().Stringer("took", time.Now().Sub(began).Round(time.Millisecond)).Msg("restored this broker's partitions")
 	return nil
 }
 

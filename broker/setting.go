@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"encoding/base64"
 	"fmt"
 	"math"
 	"reflect"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/security/certs"
 )
 
 // setting describes one named setting, and points to the Config field that stores it.
@@ -62,8 +62,8 @@ func isAddress(s string) bool {
 }
 
 func isGossipKey(s string) bool {
-	key, err := base64.StdEncoding.DecodeString(s)
-	return err == nil && slices.Contains([]int{16, 24, 32}, len(key))
+	keys, _ := certs.ParseGossipKeys(s)
+	return len(keys) == 1
 }
 
 // set sets the field to a value in Kafka's notation.

@@ -116,7 +116,8 @@ func (c *Config) brokerSettings() []setting {
 		{"group.consumer.max.heartbeat.interval.ms", &consumer.MaxHeartbeat, 15 * time.Second, between(1, math.MaxInt32), "Upper bound for a group's consumer.heartbeat.interval.ms."},
 		{"group.consumer.max.size", &consumer.MaxSize, 10_000, atLeast(1), "Maximum number of members of a group (consumer protocol)."},
 		{"group.consumer.assignors", &consumer.Assignors, group.Assignors(), oneOf(group.Assignors()...), "Assignors that group members can choose (consumer protocol). The first one is the default."},
-		{"group.consumer.migration.policy", &consumer.Migration, string(group.MigrateBoth), oneOf(migrationPolicies()...), "Whether an active group may upgrade to the consumer protocol, or downgrade to the classic protocol."},
+		{"group.consumer.migration.policy", &consumer.Migration, group.MigrateBoth, oneOf(group.MigrationPolicies()...),
+			"Whether an active group may upgrade to the consumer protocol, or downgrade to the classic protocol."},
 
 		{"transaction.state.log.num.partitions", &transactions.Partitions, 50, between(1, maxPartitions), "Initial partition count for __transaction_state."},
 		{"transaction.state.log.replication.factor", &transactions.Replication, nil, atLeast(1), "Replication factor of __transaction_state when it is created. By default, it is 3, or the number of brokers if there are fewer."},
@@ -177,14 +178,6 @@ func (c *Config) backupSettings() []setting {
 		{"restore.accept.loss", &c.Restore.AcceptLoss, nil, lossID, "Restores a damaged backup without the records that a refused restore has listed. That refusal prints the value."},
 		{"restore.brokers", &c.Restore.Brokers, nil, atLeast(1), "Number of brokers that a restore waits for and spreads the partitions over. Defaults to bootstrap.expect."},
 	}
-}
-
-func migrationPolicies() []string {
-	var names []string
-	for _, p := range group.MigrationPolicies() {
-		names = append(names, string(p))
-	}
-	return names
 }
 
 // Setting describes a setting that [Config.Set] accepts.

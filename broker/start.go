@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"sync"
 	"time"
@@ -12,17 +11,9 @@ import (
 	"github.com/leatlog/leat/broker/internal/access/login"
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/storage"
-	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/broker/internal/net/server"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
-
-// environment holds the system resources that the broker passes to its components.
-type environment struct {
-	FS     vfs.FS
-	Now    func() time.Time
-	Random io.Reader
-}
 
 // start starts the broker's components in order. Even if it fails, Shutdown must be called to stop the components
 // that did start.
@@ -58,11 +49,11 @@ func (b *Broker) start(ctx context.Context) error {
 
 func (b *Broker) openDirectory(context.Context) error {
 	// Opening the directory changes files, so their format must be checked first.
-	if _, err := readIdentity(b.env.FS, b.cfg.DataDir); err != nil {
+	if _, err := readIdentity(b.disk, b.cfg.DataDir); err != nil {
 		return err
 	}
 	files := newFileBudget()
-	directory, err := storage.OpenDirectory(storage.Env{FS: b.env.FS, Now: b.env.Now, Logger: b.logger, Files: storage.NewFileCache(files.logs),
+	directory, err := storage.OpenDirectory(storage.Env{FS: b.disk, Now: time.Now, Logger: b.logger, Files: storage.NewFileCache(files.logs),
 		JournalLogs: files.journaled, Synced: b.metrics.synced, KeepFree: *b.cfg.tuning.MinFree}, b.cfg.DataDir)
 	if err != nil {
 		return err

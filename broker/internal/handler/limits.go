@@ -61,8 +61,7 @@ func (h *Handler) admitToGroup(request *wire.Request, group string, body kmsg.Re
 	return h.Groups.Admit(group, request.Conn.Client(), request.ClientID, body)
 }
 
-// admitOffsets reports whether the offsets fit in the client's share of group memory. If not, it calls refuse with an
-// error code for each partition.
+// admitOffsets returns an error unless the offsets fit in the client's share of group memory.
 func (h *Handler) admitOffsets(request *wire.Request, group string, topics []kmsg.OffsetCommitRequestTopic) *kerr.Error {
 	err := h.admitToGroup(request, group, &kmsg.OffsetCommitRequest{Topics: topics})
 	if r, ok := request.Body.(*kmsg.TxnOffsetCommitRequest); ok && r.Version < 2 && err == kerr.CoordinatorLoadInProgress {

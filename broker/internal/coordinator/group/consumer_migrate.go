@@ -15,7 +15,7 @@ import (
 
 // MigrationPolicy is group.consumer.migration.policy: which groups can change their protocol while
 // they have members.
-type MigrationPolicy string
+type MigrationPolicy = string
 
 // The migration policies. Their values match Kafka's.
 const (
