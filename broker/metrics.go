@@ -47,7 +47,8 @@ func newMetrics(b *Broker) *metrics {
 	took := prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "leat", Name: "request_seconds",
 		Help: "Time from the arrival of a request until its response was sent, by API.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9)}, []string{"api"})
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		m.connections, m.refused, m.received, m.sent, m.syncs, took, newTopicMetrics(b), healthMetrics{b}, backupMetrics{b})
+		m.connections, m.refused, m.received, m.sent, m.syncs, took,
+		collector(b.collectTopics), collector(b.collectHealth), b.BackupMetrics())
 	for key := range m.took {
 		m.took[key] = sync.OnceValue(func() prometheus.Observer { return took.WithLabelValues(wire.Name(int16(key))) })
 	}
@@ -156,4 +157,22 @@ func (m *metrics) RequestServed(key int16, requestBytes, responseBytes int, took
 	if key >= 0 && key < apiKeys {
 		m.took[key]().Observe(took.Seconds())
 	}
+}
+
+// collector computes metrics at scrape time. It announces none in advance, because they depend on what the node
+// knows.
+type collector func(scrape)
+
+func (collector) Describe(chan<- *prometheus.Desc)       {}
+func (c collector) Collect(out chan<- prometheus.Metric) { c(out) }
+
+// scrape receives a collector's samples.
+type scrape chan<- prometheus.Metric
+
+func (s scrape) gauge(name string, labels prometheus.Labels, value float64, help string) {
+	s <- prometheus.MustNewConstMetric(prometheus.NewDesc("leat_"+name, help, nil, labels), prometheus.GaugeValue, value)
+}
+
+func (s scrape) counter(name string, labels prometheus.Labels, value int64, help string) {
+	s <- prometheus.MustNewConstMetric(prometheus.NewDesc("leat_"+name, help, nil, labels), prometheus.CounterValue, float64(value))
 }

@@ -8,24 +8,16 @@ import (
 
 // BackupMetrics returns a collector of the leat_backup_* metrics, which the admin port also serves. Register it if your
 // program embeds a broker without an admin port, so that you can still alert on a late backup.
-func (b *Broker) BackupMetrics() prometheus.Collector { return backupMetrics{b} }
+func (b *Broker) BackupMetrics() prometheus.Collector { return collector(b.collectBackup) }
 
-// backupMetrics exports the backup's part of the health report.
-type backupMetrics struct{ broker *Broker }
-
-// Describe implements prometheus.Collector. It announces nothing, because the metrics depend on what the node knows.
-func (backupMetrics) Describe(chan<- *prometheus.Desc) {}
-
-// Collect implements prometheus.Collector.
-func (m backupMetrics) Collect(out chan<- prometheus.Metric) {
-	b := m.broker
+// collectBackup exports the backup's part of the health report.
+func (b *Broker) collectBackup(out scrape) {
 	status := b.node.Backup.Status()
 	if status == nil {
 		return
 	}
 	gauge := func(name string, value float64, help string) {
-		description := prometheus.NewDesc("leat_backup_"+name, help, nil, prometheus.Labels{"cluster_id": b.membership.ClusterID()})
-		out <- prometheus.MustNewConstMetric(description, prometheus.GaugeValue, value)
+		out.gauge("backup_"+name, prometheus.Labels{"cluster_id": b.membership.ClusterID()}, value, help)
 	}
 	now := time.Now()
 	// Every node reports this, so that an alert also fires if the controller was started without backup.url.

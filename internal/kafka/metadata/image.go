@@ -286,3 +286,11 @@ func brokerConfigName(id int32) string {
 	}
 	return strconv.Itoa(int(id))
 }
+
+// Partition returns the partition with the given index, or nil if there is none. t may be nil.
+func (t *Topic) Partition(index int32) *Partition {
+	if t == nil || index < 0 || int(index) >= len(t.Partitions) {
+		return nil
+	}
+	return &t.Partitions[index]
+}
