@@ -72,9 +72,9 @@ func (h *Handler) enlistIn(r *kmsg.AddPartitionsToTxnRequestTransaction, version
 	var each []*kerr.Error
 	unknown := false
 	for i := range r.Topics {
-		topic, ok := image.Topic(r.Topics[i].Topic)
+		topic, _ := image.Topic(r.Topics[i].Topic)
 		for _, p := range r.Topics[i].Partitions {
-			if ok && p >= 0 && int(p) < len(topic.Partitions) {
+			if topic.Partition(p) != nil {
 				each = append(each, kerr.OperationNotAttempted)
 				continue
 			}

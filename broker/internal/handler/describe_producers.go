@@ -20,12 +20,12 @@ func describeProducers(h *Handler, _ context.Context, request *wire.Request, res
 	for _, t := range body.Topics {
 		topic := kmsg.NewDescribeProducersResponseTopic()
 		topic.Topic = t.Topic
-		known, ok := image.Topic(t.Topic)
+		known, _ := image.Topic(t.Topic)
 		for _, p := range t.Partitions {
 			one := kmsg.NewDescribeProducersResponseTopicPartition()
 			one.Partition = p
 			var err *kerr.Error
-			if !ok || p < 0 || int(p) >= len(known.Partitions) {
+			if known.Partition(p) == nil {
 				err = kerr.UnknownTopicOrPartition
 			} else if partition, missing := h.Partitions.Partition(known.ID, p); missing != nil {
 				err = kerr.NotLeaderForPartition // this broker does not store the partition

@@ -170,8 +170,8 @@ func (item *fetchItem) read(op *fetchOp, who authorize.Caller, image *metadata.I
 }
 
 func partitionExists(image *metadata.Image, id metadata.UUID, index int32) bool {
-	t, ok := image.TopicByID(id)
-	return ok && index >= 0 && int(index) < len(t.Partitions)
+	t, _ := image.TopicByID(id)
+	return t.Partition(index) != nil
 }
 
 // fetchWait is a fetch that is waiting for records. It is woken by its partitions, its deadline or the closing of its

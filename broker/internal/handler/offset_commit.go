@@ -63,7 +63,7 @@ func (h *Handler) commitOffsets(c *offsetCommitOp, group string,
 			}
 			for j, p := range t.Partitions {
 				switch {
-				case ok && p.Partition >= 0 && int(p.Partition) < len(topic.Partitions):
+				case ok && topic.Partition(p.Partition) != nil:
 					kept.Partitions = append(kept.Partitions, p)
 					codes = append(codes, c.code(i, j))
 				case !ok && c.byID:

@@ -112,11 +112,11 @@ func leaderOf(image *metadata.Image, id metadata.UUID, partition int32) (leader,
 	if id == metadata.ClusterTopicID {
 		return image.Controller()
 	}
-	t, ok := image.TopicByID(id)
-	if !ok || partition < 0 || int(partition) >= len(t.Partitions) {
-		return -1, -1
+	t, _ := image.TopicByID(id)
+	if p := t.Partition(partition); p != nil {
+		return p.Leader, p.LeaderEpoch
 	}
-	return t.Partitions[partition].Leader, t.Partitions[partition].LeaderEpoch
+	return -1, -1
 }
 
 // endpoint is the address of a broker.

@@ -68,10 +68,10 @@ type partitionID struct {
 // change is accepted but the sender is not the leader afterward.
 func (c *Controller) alterISR(leader int32, topic *metadata.Topic, rules partitionRules,
 	asked *kmsg.AlterPartitionRequestTopicPartition, answer *kmsg.AlterPartitionResponseTopicPartition) (metadata.Change, *kerr.Error) {
-	if asked.Partition < 0 || int(asked.Partition) >= len(topic.Partitions) {
+	p := topic.Partition(asked.Partition)
+	if p == nil {
 		return nil, kerr.UnknownTopicOrPartition
 	}
-	p := &topic.Partitions[asked.Partition]
 	isr := make([]int32, len(asked.NewEpochISR))
 	for n, member := range asked.NewEpochISR {
 		isr[n] = member.BrokerID

@@ -140,11 +140,11 @@ const mostTold = 5
 
 // partitionOf returns the partition that r describes, or nil if the broker is not one of its replicas.
 func (c *Controller) partitionOf(broker int32, r *LogReport) (*metadata.Topic, *metadata.Partition) {
-	t, known := c.image.TopicByID(r.Topic)
-	if !known || r.Partition < 0 || int(r.Partition) >= len(t.Partitions) || !slices.Contains(t.Partitions[r.Partition].Replicas, broker) {
-		return nil, nil
+	t, _ := c.image.TopicByID(r.Topic)
+	if p := t.Partition(r.Partition); p != nil && slices.Contains(p.Replicas, broker) {
+		return t, p
 	}
-	return t, &t.Partitions[r.Partition]
+	return nil, nil
 }
 
 // takeReports stores a heartbeat's reports. Replicas that may have lost records become ineligible to lead.

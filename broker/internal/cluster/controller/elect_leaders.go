@@ -66,10 +66,10 @@ func (c *Controller) electPartition(name string, id int32, kind int8) (metadata.
 	if !ok {
 		return nil, wire.Errorf(kerr.UnknownTopicOrPartition, "No such topic as %.249s", name)
 	}
-	if id < 0 || int(id) >= len(t.Partitions) {
+	p := t.Partition(id)
+	if p == nil {
 		return nil, wire.Errorf(kerr.UnknownTopicOrPartition, "No such partition as %s-%d", name, id)
 	}
-	p := &t.Partitions[id]
 	edit := editPartition(t.ID, p, c.rules(t))
 	failure := kerr.PreferredLeaderNotAvailable
 	if kind == preferredElection {

@@ -62,10 +62,10 @@ func (c *Controller) reassign(name string, asked *kmsg.AlterPartitionAssignments
 	if !ok {
 		return nil, wire.Errorf(kerr.UnknownTopicOrPartition, "Unable to find a topic named %.249s.", name)
 	}
-	if asked.Partition < 0 || int(asked.Partition) >= len(t.Partitions) {
+	p := t.Partition(asked.Partition)
+	if p == nil {
 		return nil, wire.Errorf(kerr.UnknownTopicOrPartition, "Unable to find partition %s.", partitionName(name, asked.Partition))
 	}
-	p := &t.Partitions[asked.Partition]
 	edit := editPartition(t.ID, p, c.rules(t))
 	if asked.Replicas == nil {
 		if p.Moving() {
@@ -153,8 +153,8 @@ func (c *Controller) startMoves(plan []balance.Move, limit int) (started []metad
 	var changes []metadata.Change
 	for ; len(plan) > 0 && len(changes) < limit; plan = plan[1:] {
 		m := plan[0]
-		t, ok := c.image.Topic(m.Topic)
-		if !ok || int(m.Partition) >= len(t.Partitions) || !slices.Equal(t.Partitions[m.Partition].Replicas, m.From) {
+		t, _ := c.image.Topic(m.Topic)
+		if p := t.Partition(m.Partition); p == nil || !slices.Equal(p.Replicas, m.From) {
 			continue
 		}
 		asked := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: m.Partition, Replicas: m.To}

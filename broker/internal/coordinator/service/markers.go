@@ -165,13 +165,12 @@ func (w *markerWork) byLeader() map[int32][]metadata.TopicPartition {
 		if !w.left[tp] {
 			continue
 		}
-		topic, ok := image.Topic(tp.Topic)
-		switch {
-		case !ok || int(tp.Partition) >= len(topic.Partitions):
+		topic, _ := image.Topic(tp.Topic)
+		switch p := topic.Partition(tp.Partition); {
+		case p == nil:
 			delete(w.left, tp) // the partition was deleted
-		case topic.Partitions[tp.Partition].Leader >= 0:
-			leader := topic.Partitions[tp.Partition].Leader
-			byNode[leader] = append(byNode[leader], tp)
+		case p.Leader >= 0:
+			byNode[p.Leader] = append(byNode[p.Leader], tp)
 		}
 	}
 	return byNode
