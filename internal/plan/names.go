@@ -77,5 +77,18 @@ func AppOfPlan(topic string) (app string, ok bool) {
 	return strings.CutSuffix(topic, ManifestTopicName(""))
 }
 
+// Neighbours returns the other apps that have a plan among the topics, and whose prefix overlaps with the app's: "shop" and
+// "shop-eu" are each other's neighbours. The app's own rebuilds don't count.
+func Neighbours(app string, topics []string) (ids []string) {
+	for _, topic := range topics {
+		id, isPlan := AppOfPlan(topic)
+		overlaps := Owns(app, id) || Owns(id, app)
+		if isPlan && overlaps && !IsOwnTopic(app, topic) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // ProgressTopic returns the name of the topic through which an app's processes share progress reports.
 func ProgressTopic(app string) string { return OwnName(app, "plan", "progress") }

@@ -1,10 +1,18 @@
 package plan
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/leatlog/leat/state"
 )
+
+func TestNeighbours(t *testing.T) {
+	topics := []string{"shop-plan", "shop-eu-plan", "shop-eu-rebuild-0123abcd-plan", "shop-eu-north-plan", "shop-us-plan", "shop-eu-orders"}
+	if got := Neighbours("shop-eu", topics); !slices.Equal(got, []string{"shop", "shop-eu-north"}) {
+		t.Errorf("the neighbours of shop-eu are %v", got)
+	}
+}
 
 func TestOwnTopics(t *testing.T) {
 	rebuild := RebuildApp("shop", "0123abcd")

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -22,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/console"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/rollup/rules"
@@ -171,6 +173,7 @@ func TestTopologyACLs(t *testing.T) {
 	if _, err := caller.Send(ctx, "front", knock{}); err != nil {
 		t.Errorf("the user of the app cannot use its entity: %v", err)
 	}
+	checkOwnConsole(t, p, config)
 	stop()
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -186,6 +189,20 @@ func TestTopologyACLs(t *testing.T) {
 	defer w.Close()
 	if err := w.Write(t.Context(), "", "c"); err == nil || !strings.Contains(err.Error(), "leat topology acls --write words") {
 		t.Errorf("a write to an input returns %v", err)
+	}
+}
+
+// checkOwnConsole checks that the running app shop can show its own dead letters, although it may not read its outputs.
+func checkOwnConsole(t *testing.T, p *topology.Plan, config stream.Config) {
+	pages, err := console.New(p, config, console.Options{User: func(*http.Request) string { return "ann" }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pages.Close()
+	response := httptest.NewRecorder()
+	pages.ServeHTTP(response, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/api/apps/shop/dead-letters", nil))
+	if response.Code != http.StatusOK {
+		t.Errorf("the app's console answers %d: %s", response.Code, response.Body)
 	}
 }
 
@@ -261,6 +278,9 @@ func checkChangesByTheUserOfAnApp(l *leat, p *topology.Plan, settings func(user 
 	l.Run("", "app", "redrive", "letters", "--app", "shop", "--yes", asApp)
 	l.Run("", "app", "prune", "shop", asApp)
 	l.Run("", "app", "restore", savepoint, "--yes", asApp)
+	if report, err := admin.Rescale(t.Context(), p, config, admin.RescaleOptions{Partitions: 4}); err != nil || len(report.Topics) == 0 {
+		t.Errorf("the rescale has returned %v, %v", report, err)
+	}
 	l.Run("", "app", "reset", "shop", "--yes", asApp)
 	l.Refused("not authorized", "topic", "delete", "doors-events", "--yes", asApp)
 }

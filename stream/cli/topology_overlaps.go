@@ -81,21 +81,19 @@ func (o *overlaps) add(name, format string, args ...any) {
 // addTopics notes the apps whose prefix begins with this app's or the other way round, and the other topics with the app's prefix.
 func (o *overlaps) addTopics(topics []string) {
 	app := o.program.App
-	hasRun := slices.Contains(topics, plan.ManifestTopicName(app)) || slices.Contains(topics, plan.ProgressTopic(app))
-	named := o.resources()
-	topics = slices.DeleteFunc(topics, func(topic string) bool {
-		isNamed := slices.ContainsFunc(named, func(r deploy.Resource) bool { return r.Name == topic })
-		return isNamed || (hasRun && plan.IsOwnTopic(app, topic))
-	})
-	for _, topic := range topics {
-		if other, isPlan := plan.AppOfPlan(topic); isPlan && plan.Owns(app, other) {
+	for _, other := range plan.Neighbours(app, topics) {
+		if plan.Owns(app, other) {
 			o.inner = append(o.inner, other)
-		} else if isPlan && plan.Owns(other, app) {
+		} else {
 			o.add(other, "app %q also owns all names of this app", other)
 		}
 	}
+	hasRun := slices.Contains(topics, plan.ManifestTopicName(app)) || slices.Contains(topics, plan.ProgressTopic(app))
+	named := o.resources()
 	for _, topic := range topics {
-		if plan.Owns(app, topic) {
+		isNamed := slices.ContainsFunc(named, func(r deploy.Resource) bool { return r.Name == topic })
+		isCreated := hasRun && plan.IsOwnTopic(app, topic)
+		if plan.Owns(app, topic) && !isNamed && !isCreated {
 			o.add(topic, "the app's user could read, change and delete topic %q", topic)
 		}
 	}
@@ -111,6 +109,8 @@ func (o *overlaps) collides(added, other metadata.ACL) bool {
 		return strings.HasPrefix(other.Name, added.Name) && !slices.ContainsFunc(o.resources(), isWritten)
 	case isPrefixed(added):
 		return strings.HasPrefix(other.Name, added.Name) || strings.HasPrefix(added.Name, other.Name)
+	case !isPrefixed(other) && slices.Contains(o.vaults, added.Name): // apps can share a vault, but then also each other's keys
+		return other.Name == added.Name
 	case added.Operation == kmsg.ACLOperationCreate: // the topics of entities and vaults are the app's, whatever their names
 		return isPrefixed(other) && strings.HasPrefix(added.Name, other.Name) && !plan.Owns(o.program.App, added.Name)
 	}

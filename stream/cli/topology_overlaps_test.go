@@ -52,10 +52,12 @@ func TestOverlapsNeedConsent(t *testing.T) {
 	shop.Globals = []string{"prices"}
 	l.Run("", grant(shop, "User:app", "--apply")...)
 
-	// The prefix now covers a new app, and another app's new entity.
+	// The prefix now covers a new app, and another app's new entity. A vault belongs to its first user.
 	l.Refused("add --accept-overlap=shop", grant(deploy.Description{App: "shop-us"}, "User:eve", "--apply")...)
 	bank := deploy.Description{App: "bank"}
 	l.Run("", grant(bank, "User:eve", "--apply")...)
+	l.Run("", grant(bank, "User:eve", "--apply", "--vault", "people")...)
+	l.Refused("add --accept-overlap=people", grant(shop, "User:app", "--apply", "--vault", "people")...)
 	bank.Entities = []entityinfo.Entity{{Name: "shop-accounts"}}
 	l.Refused("add --accept-overlap=shop", grant(bank, "User:eve", "--apply")...)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
@@ -95,26 +96,12 @@ func (set *Set) keepRewoundPartitions(ctx context.Context, layout *assign.Layout
 }
 
 // missingTopics returns the inputs and outputs that the app cannot start without, and that are neither found nor assumed.
-func (set *Set) missingTopics(found map[string]*client.Topic, assumed []string) (missing []string) {
-	need := func(t plan.Topic) {
-		if set.plan.IsOwnEvents(t.Name) || set.plan.FeedOf(t.Name) != nil {
-			return
-		}
-		if !t.Internal && found[t.Name] == nil && !slices.Contains(assumed, t.Name) && !slices.Contains(missing, t.Name) {
-			missing = append(missing, t.Name)
-		}
-	}
-	for _, s := range set.plan.SubTopologies {
-		for _, source := range s.Sources {
-			if !source.Redrive {
-				need(source.Topic)
-			}
-		}
-		for _, sink := range s.Sinks {
-			need(sink.Topic)
-		}
-	}
-	return missing
+func (set *Set) missingTopics(found map[string]*client.Topic, assumed []string) []string {
+	used := set.Names()
+	return slices.DeleteFunc(deploy.ExternalTopics(set.plan), func(name string) bool {
+		isCreatedLater := set.plan.IsOwnEvents(name) || set.plan.FeedOf(name) != nil
+		return isCreatedLater || found[name] != nil || slices.Contains(assumed, name) || !slices.Contains(used, name)
+	})
 }
 
 // assumeOwnEvents fills in counts for the event topics that don't exist yet, using the partition counts that the Creator

@@ -30,12 +30,8 @@ func CheckNeighbours(ctx context.Context, c *client.Client, m *deploy.Manifest) 
 	if err != nil {
 		return fmt.Errorf("look for other apps with the same topics: %w", err)
 	}
-	for _, name := range names {
-		app, isPlan := plan.AppOfPlan(name)
-		if !isPlan || app == m.App || !slices.ContainsFunc(mine, func(topic string) bool { return plan.Owns(app, topic) }) {
-			continue
-		}
-		if owner, _ := plan.RebuildOwner(app); owner == m.App { // an app shares changelogs with its own rebuilds on purpose
+	for _, app := range plan.Neighbours(m.App, names) {
+		if !slices.ContainsFunc(mine, func(topic string) bool { return plan.Owns(app, topic) }) {
 			continue
 		}
 		other, err := ReadManifest(ctx, c, app)
