@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/operator/stateless"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -29,7 +30,7 @@ func (g *Grouped[K, V]) Cogroup[A any](f func(A, V) A) *Cogrouped[K, A] {
 func (c *Cogrouped[K, A]) Cogroup[V any](g *Grouped[K, V], f func(A, V) A) *Cogrouped[K, A] {
 	op := g.out.pure("into", prop.ByKey, prop.OneEach, f != nil, nil)
 	encodable[K, V](g.out)
-	node := op.add(stateless.Into(inputOf[K, V](g.out, run.Policy{}), func(current **run.Record[K, V]) update[A] {
+	node := op.add(stateless.Into(inputOf[K, V](g.out, plan.Policy{}), func(current **run.Record[K, V]) update[A] {
 		return update[A]{func(a A) A { return f(a, (*current).Value) }}
 	}))
 	return &Cogrouped[K, A]{append(c.parts[:len(c.parts):len(c.parts)], flow{t: g.out.t, node: node, key: g.out.key})}

@@ -141,10 +141,7 @@ func (t *Topology) addFeed(feed plan.Feed, reader *graph.Node, o *options) {
 			t.mistake(feed.Name, "%v", err)
 		}
 	}
-	policy := cmp.Or(o.policy, &t.policy).policy
-	feed.Skip = policy.Skip
-	feed.PauseAfter = policy.PauseAfter
-	feed.DeadLetter = policy.DeadLetter
+	feed.Policy = cmp.Or(o.policy, &t.policy).policy
 	feed.Operator = reader.Name
 	feed.Retention = cmp.Or(o.retention, defaultFeedRetention)
 	t.feeds = append(t.feeds, feed)

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/stateless"
@@ -78,7 +79,7 @@ func (s *Stream[K, V]) GroupByKey[_ onUse]() *Grouped[K, V] {
 func groupByKey[K, V any](s flow) flow {
 	n := keepingValues(pureStep(graph.GroupByKey, prop.SameKeys, prop.Records))
 	n.IgnoresValues = true
-	return s.at(s.t.forward(s.node, string(n.Kind), n, stateless.GroupByKey(inputOf[K, V](s, run.Policy{}))))
+	return s.at(s.t.forward(s.node, string(n.Kind), n, stateless.GroupByKey(inputOf[K, V](s, plan.Policy{}))))
 }
 
 // WindowedGroup is a stream that has been grouped by key and event-time window, and is ready to be aggregated. Create

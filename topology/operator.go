@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -55,7 +56,7 @@ func results[K, V any](s flow, node int) flow {
 // inputOf bundles a flow's serdes with an error policy, for use by an operator at run time.
 //
 //go:noinline
-func inputOf[K, V any](s flow, policy run.Policy) run.Input[K, V] {
+func inputOf[K, V any](s flow, policy plan.Policy) run.Input[K, V] {
 	value, _ := s.value.(Serde[V])
 	return run.Input[K, V]{Policy: policy, Key: s.key.(Serde[K]), Value: value}
 }
@@ -64,7 +65,7 @@ func inputOf[K, V any](s flow, policy run.Policy) run.Input[K, V] {
 //
 //go:noinline
 func anyInputOf[K, V any](s *flow) *run.AnyInput {
-	return run.Erase(inputOf[K, V](*s, run.Policy{}))
+	return run.Erase(inputOf[K, V](*s, plan.Policy{}))
 }
 
 // stored returns a copy of s with the serdes that the operator uses for its store or internal topic.
@@ -152,7 +153,7 @@ func (s flow) also(other flow, n *graph.Node) bool {
 type operator struct {
 	t      *Topology
 	node   graph.Node
-	policy run.Policy
+	policy plan.Policy
 }
 
 // add adds the operator to the topology and returns its node.

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/tables"
@@ -88,7 +89,7 @@ func (s flow) forTopic() (flow, bool) {
 //go:noinline
 func copyable[K, V any](rows flow) {
 	encodable[K, V](rows)
-	spec := inputOf[K, V](rows, run.Policy{})
+	spec := inputOf[K, V](rows, plan.Policy{})
 	rows.t.code[rows.node].Stored = run.Erase(spec)
 	rows.t.code[rows.node].Copy = func(i *run.Instance, n *graph.Node) any { return tables.Table(spec, i, n) }
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/topology/internal/run"
 )
 
 // ErrorPolicy determines what an operator does with a record that it can't process. Create one with [Fail], [Skip],
@@ -15,7 +14,7 @@ import (
 //
 // The policy applies if a record can't be decoded, or if your function returns an error or panics. It also applies if
 // the result can't be encoded, is too large for its store, or is rejected by the cluster.
-type ErrorPolicy struct{ policy run.Policy }
+type ErrorPolicy struct{ policy plan.Policy }
 
 // Fail stops the task when a record fails. This is the default policy. Everything before the record is committed, and
 // other tasks keep running. The task restarts from its last commit, with a backoff that grows after each failure.
@@ -23,7 +22,7 @@ type ErrorPolicy struct{ policy run.Policy }
 func Fail() ErrorPolicy { return ErrorPolicy{} }
 
 // Skip drops and counts a failed record.
-func Skip() ErrorPolicy { return ErrorPolicy{run.Policy{Skip: true}} }
+func Skip() ErrorPolicy { return ErrorPolicy{plan.Policy{Skip: true}} }
 
 // DeadLetter drops and counts a failed record, and writes the original input record to the given topic. It adds
 // headers that describe the failure, such as [HeaderError]. Run `leat app redrive` to process the dead letters again.
@@ -32,7 +31,7 @@ func Skip() ErrorPolicy { return ErrorPolicy{run.Policy{Skip: true}} }
 // contains the record that the failing operator received. That record is encoded with the stream's serdes, or as JSON
 // if they fail.
 func DeadLetter(topic string) ErrorPolicy {
-	return ErrorPolicy{run.Policy{Skip: true, DeadLetter: topic}}
+	return ErrorPolicy{plan.Policy{Skip: true, DeadLetter: topic}}
 }
 
 // Unlimited makes [Retry] try indefinitely, and makes [Retention] keep records forever.
@@ -52,7 +51,7 @@ const Unlimited = math.MaxInt
 // Downstream of a store, where one result can stem from many records, a retry reprocesses everything since the last
 // commit. The attempt count resets if the task moves to another process.
 func Retry(attempts int, backoff time.Duration) ErrorPolicy {
-	return ErrorPolicy{run.Policy{Attempts: attempts, Backoff: backoff}}
+	return ErrorPolicy{plan.Policy{Attempts: attempts, Backoff: backoff}}
 }
 
 // Then sets what happens after the last attempt of a [Retry] policy. Pass [Fail], [Skip] or [DeadLetter].
@@ -103,7 +102,7 @@ func (p ErrorPolicy) complaint() string {
 }
 
 // policyOf validates and returns an operator's error policy, which defaults to the topology's.
-func (t *Topology) policyOf(operator string, o *options) run.Policy {
+func (t *Topology) policyOf(operator string, o *options) plan.Policy {
 	policy := t.policy
 	if o.policy != nil {
 		policy = *o.policy

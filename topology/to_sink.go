@@ -79,7 +79,7 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 	node := s.t.add(n, run.Code{Topic: topic})
 	s.t.targets[node] = &plan.Target{
 		Position: typed.position, Write: typed.write, Close: typed.close, Upserts: n.Upserts, RowKey: typed.rowKey, Serdes: typed.topic,
-		Skip: policy.Skip, Attempts: policy.Attempts, Backoff: policy.Backoff, PauseAfter: policy.PauseAfter, DeadLetter: policy.DeadLetter,
+		Policy: policy,
 	}
 	if ordered, ok := target.(sink.Ordered); ok {
 		s.t.targets[node].Order = new(ordered.Order())

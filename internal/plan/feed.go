@@ -29,11 +29,8 @@ type Feed struct {
 	Serdes any
 	// Types describes the keys and values in the topic.
 	Types []StoredType
-
-	// Skip, PauseAfter and DeadLetter are the error policy, as in [Target].
-	Skip       bool
-	PauseAfter int
-	DeadLetter string
+	// Policy applies to the input that the source rejects, which is never retried.
+	Policy
 }
 
 // LocalSource is implemented by built-in sources whose input can belong to a single process, as standard input does.

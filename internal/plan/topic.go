@@ -170,15 +170,8 @@ type Target struct {
 	Destination string
 	// Serdes is a topology.Topic with the serdes of the records.
 	Serdes any
-
-	// Skip drops a rejected record after Attempts tries. Backoff is the pause before the first retry.
-	Skip     bool
-	Attempts int
-	Backoff  time.Duration
-	// PauseAfter is the number of consecutive records that are dropped before the sink waits, or 0.
-	PauseAfter int
-	// DeadLetter is the topic for dropped records, or "".
-	DeadLetter string
+	// Policy applies to the records that the target rejects.
+	Policy
 }
 
 // SinkBatch is a sink.Batch whose records are still encoded.

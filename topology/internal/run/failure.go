@@ -16,7 +16,7 @@ import (
 
 // site identifies an operator and holds its error policy.
 type site struct {
-	Policy   Policy
+	Policy   plan.Policy
 	I        *Instance
 	node     int
 	Operator string
@@ -29,7 +29,7 @@ type site struct {
 }
 
 //go:noinline
-func newSite(i *Instance, n *graph.Node, policy Policy) *site {
+func newSite(i *Instance, n *graph.Node, policy plan.Policy) *site {
 	s := streakOf(i.Ctx, i.nodes.byID[n.ID], slices.Contains(i.part.Sources, n.ID))
 	return &site{Policy: policy, streak: s, I: i, node: n.ID, Operator: n.Name, lags: n.Lags, sink: i.deadLetters[policy.DeadLetter]}
 }
@@ -59,7 +59,7 @@ func (f *failure) handle() error {
 	}
 	ctx := f.I.Ctx
 	f.countFailure()
-	if pause, again := f.Policy.Pause(ctx.Attempts(f.lags || f.I.record == nil)+1, err); again {
+	if pause, again := RetryPause(f.Policy, ctx.Attempts(f.lags || f.I.record == nil)+1, err); again {
 		e := f.failed(err)
 		e.RetryAfter = pause
 		return e

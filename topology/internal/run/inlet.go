@@ -10,14 +10,14 @@ import (
 
 // Input describes an operator's input: its serdes and error policy. A serde is nil if it is unknown.
 type Input[K, V any] struct {
-	Policy Policy
+	Policy plan.Policy
 	Key    Serde[K]
 	Value  Serde[V]
 }
 
 // AnyInput is an [Input] without its type parameters.
 type AnyInput struct {
-	Policy     Policy
+	Policy     plan.Policy
 	Records    *RecordType
 	key, value *anySerde
 }

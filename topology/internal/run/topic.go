@@ -38,7 +38,7 @@ type Topic struct {
 // Ahead is a limit for event times that are ahead of the clock.
 type Ahead struct {
 	Limit  time.Duration
-	Policy Policy
+	Policy plan.Policy
 }
 
 // latest returns the latest event time that is allowed at the wall time now.

@@ -125,7 +125,7 @@ func (c *batchCall[K, V, R]) Finish(callErr error) error {
 		if !c.answered && !m.record.NullValue {
 			m.result = Result[R]{Err: callErr}
 		}
-		if after, retry := b.spec.Policy.Pause(c.attempts, m.result.Err); retry && m.result.Err != nil {
+		if after, retry := run.RetryPause(b.spec.Policy, c.attempts, m.result.Err); retry && m.result.Err != nil {
 			retried = append(retried, *m)
 			pause = max(pause, after)
 		} else if err := b.settle(m.waiter, &m.record, m.result.Value, m.result.Err); err != nil {

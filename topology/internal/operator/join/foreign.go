@@ -26,7 +26,7 @@ import (
 // KIP-213 sends only the key, and joins once the response is back in A's task. That saves space, but A may have
 // changed in the meantime, so the sequence of updates depends on timing.
 type ForeignJoin[K, A, FK, B, R any] struct {
-	Policy  run.Policy
+	Policy  plan.Policy
 	Key     run.Serde[K]
 	Foreign run.Serde[FK]
 	Value   run.Serde[A]

@@ -13,7 +13,7 @@ import (
 
 // StreamJoin describes a join of two streams.
 type StreamJoin[K, A, B, R any] struct {
-	Policy run.Policy
+	Policy plan.Policy
 	Key    run.Serde[K]
 	A      run.Serde[A]
 	B      run.Serde[B]

@@ -28,13 +28,13 @@ type timerTable struct {
 	*timers.Schedule
 	storeName string
 	byKey     timers.KeyedIndex
-	attach    func(context any, c *Context, n *graph.Node, policy run.Policy)
+	attach    func(context any, c *Context, n *graph.Node, policy plan.Policy)
 }
 
 func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 	s := timers.NewSchedule(i, n)
 	byKey := timers.KeyedIndex{Index: s.Index}
-	return &timerTable{s, n.Store.Name, byKey, func(context any, c *Context, processor *graph.Node, policy run.Policy) {
+	return &timerTable{s, n.Store.Name, byKey, func(context any, c *Context, processor *graph.Node, policy plan.Policy) {
 		var in *run.Inlet
 		decode := run.NewDecoder(t.Key, t.Value)
 		call := func(r *run.Record[K, V]) (err error) {
