@@ -7,7 +7,6 @@ import (
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
-	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
@@ -69,7 +68,7 @@ func readsOutput(g *graph.Graph, sink *graph.Node) bool {
 }
 
 func followsDiscardedWindows(g *graph.Graph, sink *graph.Node) bool {
-	return slices.ContainsFunc(pass.Upstream(g, sink), func(id int) bool { return g.Nodes[id].DiscardsClosed })
+	return slices.ContainsFunc(g.Upstream(sink)[1:], func(n *graph.Node) bool { return n.DiscardsClosed })
 }
 
 // withCollectors returns copies of a topology and its compiled graph in which some sinks fill a store instead of their topic.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/walk"
 )
 
 // upgrade is a conversion registered with [Entity.Upgrade].
@@ -70,15 +71,7 @@ func (d *definition) checkUpgrades() (mistakes []string) {
 
 // predecessorsOf returns the event types that are upgraded to the named type, directly or indirectly.
 func (d *definition) predecessorsOf(name string) []string {
-	replaced := slices.Clone(d.upgradedFrom[name])
-	for i := 0; i < len(replaced); i++ {
-		for _, older := range d.upgradedFrom[replaced[i]] {
-			if !slices.Contains(replaced, older) {
-				replaced = append(replaced, older)
-			}
-		}
-	}
-	return replaced
+	return walk.From(d.upgradedFrom[name], func(older string) []string { return d.upgradedFrom[older] })
 }
 
 // splitTypes returns the sorted names of the types whose events can have several parts.

@@ -492,18 +492,16 @@ func (g *Graph) SourcesOf(id int) []int {
 // BorrowsValues reports whether a node's input values may share memory with state that changes in place. For example, a
 // join can put a cart's map into its result. If the node caches such a value, it must copy it first. Otherwise the cached
 // value would change with the cart's next item.
-func (g *Graph) BorrowsValues(id int) bool {
-	seen := map[int]bool{}
-	var lends func(id int) bool
-	lends = func(id int) bool {
+func (g *Graph) BorrowsValues(id int) (borrows bool) {
+	walk.From(g.Nodes[id].Inputs, func(id int) []int {
 		n := g.Nodes[id]
-		if seen[id] || n.Role == prop.Repartition {
-			return false
+		if n.Role == prop.Repartition {
+			return nil
 		}
-		seen[id] = true
-		return n.InPlace || slices.ContainsFunc(n.Inputs, lends)
-	}
-	return slices.ContainsFunc(g.Nodes[id].Inputs, lends)
+		borrows = borrows || n.InPlace
+		return n.Inputs
+	})
+	return borrows
 }
 
 // Order returns all unmerged nodes in topological order, breaking ties by lowest ID. The graph has no cycles, because

@@ -53,9 +53,6 @@ func mergedWith(g *graph.Graph, n *graph.Node) []int {
 	return slices.DeleteFunc(slices.Clone(g.SubTopologies[n.SubTopology].Sources), func(id int) bool { return !g.Nodes[id].Merged })
 }
 
-// Upstream returns the nodes whose results reach n.
-func Upstream(g *graph.Graph, n *graph.Node) []int { return nodesBefore(g, n.Senders(), false) }
-
 // nodesBefore returns the given nodes and everything upstream of them. A timer can be fired by any input that its
 // task merges, so if byTimers is set, those inputs count as upstream of a node with timers.
 func nodesBefore(g *graph.Graph, ids []int, byTimers bool) []int {

@@ -219,24 +219,20 @@ func (s *stager) feedsOtherInput(n *graph.Node, input int) bool {
 	if len(n.Inputs) == 1 {
 		return false
 	}
-	start := s.partOf(input)
-	reached := map[int]bool{}
-	for next := []int{start}; len(next) > 0; next = next[1:] {
+	downstream := walk.From([]int{s.partOf(input)}, func(part int) (readers []int) {
 		for _, from := range s.g.Nodes {
-			if (from.Role != prop.Repartition && from.Role != prop.Sink) || s.parts.find(from.ID) != next[0] {
+			if (from.Role != prop.Repartition && from.Role != prop.Sink) || s.parts.find(from.ID) != part {
 				continue
 			}
 			for _, to := range s.g.Nodes {
-				part := s.partOf(to.ID)
-				downstream := (to == from && to.Role == prop.Repartition) || feeds(from, to)
-				if downstream && !reached[part] {
-					reached[part] = true
-					next = append(next, part)
+				if (to == from && to.Role == prop.Repartition) || feeds(from, to) {
+					readers = append(readers, s.partOf(to.ID))
 				}
 			}
 		}
-	}
-	return slices.ContainsFunc(n.Inputs, func(other int) bool { return s.partOf(other) != start && reached[s.partOf(other)] })
+		return readers
+	})[1:]
+	return slices.ContainsFunc(n.Inputs, func(other int) bool { return slices.Contains(downstream, s.partOf(other)) })
 }
 
 // cut inserts a topic between n and one of its inputs. If n looks up that input as a table, it gets its own copy of

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -170,20 +171,19 @@ const waitsForItself = "its tasks would wait for their own results, which is a b
 // that the app both writes and reads.
 func fedBy(g *graph.Graph, sub int) map[int]bool {
 	fed := map[int]bool{}
-	var visit func(sub int)
-	visit = func(sub int) {
+	walk.From([]int{sub}, func(sub int) (readers []int) {
 		for _, sink := range g.SubTopologies[sub].Sinks {
 			for reader, s := range g.SubTopologies {
 				for _, source := range s.Sources {
-					if from, to := g.Nodes[sink], g.Nodes[source]; !fed[source] && (from == to || feeds(from, to)) {
+					if sink == source || feeds(g.Nodes[sink], g.Nodes[source]) {
 						fed[source] = true
-						visit(reader)
+						readers = append(readers, reader)
 					}
 				}
 			}
 		}
-	}
-	visit(sub)
+		return readers
+	})
 	return fed
 }
 

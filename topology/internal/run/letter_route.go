@@ -35,20 +35,12 @@ func (i *Instance) routeOf(l *plan.Letter) *letterRoute {
 	for _, n := range i.Graph.Nodes {
 		if n.Name == l.Operator && r.operator == graph.None {
 			r.operator = n.ID
-			i.addWithUpstream(r.upstream, n.ID)
+			for _, upstream := range i.Graph.Upstream(n) {
+				r.upstream[upstream.ID] = true
+			}
 		}
 	}
 	return r
-}
-
-func (i *Instance) addWithUpstream(nodes map[int]bool, id int) {
-	if nodes[id] {
-		return
-	}
-	nodes[id] = true
-	for _, sender := range i.Graph.Nodes[id].Senders() {
-		i.addWithUpstream(nodes, sender)
-	}
 }
 
 // HasPassed reports whether the current record is on its way back to the operator at which it once failed, and the node is
