@@ -178,20 +178,11 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 // describe describes an operator as it appears in sub-topology id. A repartition appears in two sub-topologies: one
 // writes its topic, and the other reads it.
 func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator {
-	o := plan.Operator{Name: n.Name, KindLabel: string(n.Kind), Topic: n.Topic, Detail: n.Detail, Windows: n.Windows, TTL: n.TTL, Formerly: n.Formerly, Chain: g.Nodes[n.Chain].Name}
+	o := plan.Operator{Name: n.Name, KindLabel: string(n.Kind), Topic: n.Topic, Detail: n.Detail, TTL: n.TTL, Chain: g.Nodes[n.Chain].Name}
 	o.Properties = n.Properties
-	o.Lookups = n.Lookups
-	o.ReadsClock = n.ReadsClock
+	o.Traits = n.Traits
 	o.Joins = joinsRecords(n)
 	o.WaitMS = n.Wait.Milliseconds()
-	o.Rules = n.Rules
-	o.Rank = n.Rank
-	o.Version = n.Version
-	o.VersionPast = n.VersionPast
-	o.WithHistory = n.WithHistory
-	o.AppendOnly = n.AppendOnly
-	o.SkipsUpdates = n.SkipsUpdates
-	o.Mergeable = n.Mergeable
 	if n.Role == prop.Sink {
 		o.Output = t.outputOf(g, n)
 	}
@@ -200,10 +191,7 @@ func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator
 	}
 	if n.Store != nil {
 		o.Store = n.Store.Name
-		o.StoreSuffix = n.StoreSuffix
 		o.Layout = cmp.Or(n.Layout, string(n.Kind))
-		o.Fold = n.Fold
-		o.CopyOf = n.CopyOf
 	}
 	if n.Role == prop.Repartition {
 		o.Detail = "write"

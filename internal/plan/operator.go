@@ -12,55 +12,61 @@ type Operator struct {
 	// KindLabel names the DSL function, such as "filter" or "aggregate". It is only for display.
 	KindLabel       string `json:"kind"`
 	prop.Properties `json:"properties"`
+	Traits          `json:"-"`
 	// Inputs are the names of the operators that it reads.
 	Inputs []string `json:"inputs"`
-	// Lookups is the number of trailing Inputs that the operator only looks up, without receiving their records.
-	Lookups int `json:"-"`
-	// ReadsClock is set if the operator has deadlines that follow [Context.Clock].
-	ReadsClock bool `json:"-"`
 	// Joins is set if the operator looks for a match for each stream record.
 	Joins bool `json:"-"`
 	// Topic is the topic that a source reads or a sink writes, or "".
 	Topic string `json:"topic,omitempty"`
 	// Store is the name of its store, or "".
 	Store string `json:"store,omitempty"`
-	// Layout names the row layout in the operator's store. A deploy can reuse a store only for an operator with the same
-	// layout.
-	Layout string `json:"-"`
-	// Fold names the built-in aggregate in the store, such as "count" or "max". It is "" for a user-defined function.
-	Fold string `json:"-"`
-	// CopyOf names the original table's store if this operator is a copy of that table in a later stage.
-	CopyOf string `json:"-"`
-	// SkipsUpdates is set if the operator passes on a table's updates, and may omit the intermediate ones.
-	SkipsUpdates bool `json:"-"`
-	// Mergeable is set for an aggregation that accepts partial aggregates.
-	Mergeable bool `json:"-"`
-	// StoreSuffix is what Leat appends to the user's name to form the store name, or "".
-	StoreSuffix string `json:"-"`
 	// Detail is a description of its settings, such as the windows, or "".
 	Detail string `json:"detail,omitempty"`
-	// Rules describes a metrics rollup's rules, so that a deploy can compare them.
-	Rules []rollupinfo.Rule `json:"-"`
-	// Windows is nil unless the operator is windowed.
-	Windows *Windows `json:"-"`
 	// WaitMS is how long, in event time, the operator can hold a record or update that isn't in a window.
 	WaitMS int64 `json:"-"`
-	// Rank is the compiler's number for the operator's source or timers. See [Rank].
-	Rank int32 `json:"-"`
 	// TTL is the time-to-live for the store's rows.
 	TTL TTL `json:"ttl,omitzero"`
-	// Formerly is a renamed operator's previous name, which its store or internal topic keeps, or "".
-	Formerly string `json:"-"`
-	// Version is the number in topology.Version, or 0 for the first version.
-	Version int `json:"-"`
-	// VersionPast says how the deploy that introduces Version treats earlier records.
-	VersionPast Past `json:"-"`
-	// WithHistory is set for an output that asks for the results of earlier records when a deploy adds it.
-	WithHistory bool `json:"-"`
-	// AppendOnly is set for a sink whose target says that it can't replace or delete rows.
-	AppendOnly bool `json:"-"`
 	// Output is set for a sink.
 	Output Output `json:"-"`
 	// Chain names the first operator in this operator's chain. Operators in a chain call each other directly.
 	Chain string `json:"chain"`
+}
+
+// Traits are the parts of an [Operator] that are the same in the compiler's graph.
+type Traits struct {
+	// Lookups is the number of trailing Inputs that the operator only looks up, without receiving their records.
+	Lookups int
+	// ReadsClock is set if the operator has deadlines that follow [Context.Clock].
+	ReadsClock bool
+	// Layout names the row layout in the operator's store. A deploy can reuse a store only for an operator with the same
+	// layout. A graph node leaves it empty if no other kind of operator shares its layout.
+	Layout string
+	// Fold names the built-in aggregate in the store, such as "count" or "max". It is "" for a user-defined function.
+	Fold string
+	// CopyOf names the original table's store if this operator is a copy of that table in a later stage.
+	CopyOf string
+	// StoreSuffix is what Leat appends to the user's name to form the store name, or "".
+	StoreSuffix string
+	// SkipsUpdates is set if the operator passes on a table's updates, and may omit the intermediate ones because they
+	// would only go to a topic or sink that needs just the latest one.
+	SkipsUpdates bool
+	// Mergeable is set for an aggregation whose partial aggregates can be merged in any order.
+	Mergeable bool
+	// Rules describes a metrics rollup's rules, so that a deploy can compare them.
+	Rules []rollupinfo.Rule
+	// Windows is nil unless the operator is windowed.
+	Windows *Windows
+	// Rank is the compiler's number for the operator's source or timers. See [Rank].
+	Rank int32
+	// Formerly is a renamed operator's previous name, which its store or internal topic keeps, or "".
+	Formerly string
+	// Version is the number in topology.Version, or 0 for the first version.
+	Version int
+	// VersionPast says how the deploy that introduces Version treats earlier records.
+	VersionPast Past
+	// WithHistory is set for an output that asks for the results of earlier records when a deploy adds it.
+	WithHistory bool
+	// AppendOnly is set for a sink whose target says that it can't replace or delete rows.
+	AppendOnly bool
 }

@@ -16,7 +16,6 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
-	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/state"
 )
@@ -62,8 +61,6 @@ type Node struct {
 	Kind Kind
 	// Inputs holds the IDs of the nodes that this node reads. An input's index in this list is called its port.
 	Inputs []int
-	// Lookups is the number of trailing Inputs that the node only queries. Those inputs don't send it records.
-	Lookups int
 	// Tables lists the inputs whose rows the node looks up, whether or not it also receives their updates. Enriches is
 	// set for a stream-table join, whose first input is the stream.
 	Tables   []int
@@ -76,6 +73,8 @@ type Node struct {
 
 	// Properties describe the operator's behavior. Every property must be set.
 	prop.Properties
+	// Traits are set by the DSL, except that the passes set Rank and CopyOf.
+	plan.Traits
 
 	// Attributes, set by the DSL.
 
@@ -83,12 +82,6 @@ type Node struct {
 	Durable bool
 	// Named is set if the user chose the name, but no store or topic is named after it.
 	Named bool
-	// Formerly is a renamed operator's previous name, which its store or internal topic still uses. It is usually "".
-	Formerly string
-	// These fields tell a deploy what to rebuild and backfill. They are documented in [plan.Operator].
-	Version                 int
-	VersionPast             plan.Past
-	WithHistory, AppendOnly bool
 	// Topic is the topic that a Source reads or a Sink writes.
 	Topic string
 	// Partitioner names the partitioner used by the producers of a Source's topic. "" means the default of Kafka's Java
@@ -136,15 +129,10 @@ type Node struct {
 	Punctuates bool
 	// Sorts is set if the program asked for record order to be preserved, even across downstream repartitions.
 	Sorts bool
-	// SkipsUpdates is set if a table may leave out a key's intermediate updates, because they would only go to a topic or
-	// sink that needs just the latest one.
-	SkipsUpdates bool
 	// Encodes is set if the node has serdes for its results, so that a pass can insert a topic after it. TopicDeadLetter
 	// is the dead-letter topic for the inserted node.
 	Encodes         bool
 	TopicDeadLetter string
-	// Mergeable is set for an aggregation whose partial aggregates can be merged in any order.
-	Mergeable bool
 	// Drops is set for an aggregation that can fail on a record, and whose error policy then drops that record. Such an
 	// aggregation needs its records one by one, so they aren't pre-aggregated.
 	Drops bool
@@ -165,12 +153,6 @@ type Node struct {
 	FinalOnly bool
 	// Store is the store of the operator, or nil.
 	Store *state.Spec
-	// Layout names a row layout that is shared with other kinds of operators, which allows them to take over the store.
-	// If it is empty, only the same kind of operator can use the store.
-	Layout string
-	// StoreSuffix is the part of the store's name that Leat has appended to the user's name. Fold names the store's
-	// built-in aggregate, such as "count". CopyOf names the original store if the node is a copy of a table.
-	StoreSuffix, Fold, CopyOf string
 	// Types lists the user types that the node persists: in its store, in its internal topic, or in a topic that a pass
 	// may insert after it.
 	Types []plan.StoredType
@@ -185,8 +167,6 @@ type Node struct {
 	AheadDeadLetter string
 	// CollectsRejectsOf is [plan.Collector.Filters] for a collector in a rebuild.
 	CollectsRejectsOf []string
-	// Windows describes the operator's windows. It is nil if the operator isn't windowed.
-	Windows *plan.Windows
 	// TTL is the time to live for rows in the node's store.
 	TTL plan.TTL
 	// OrdersKeyless is set for a Grouping that sends all of a task's keyless records to one partition, to keep their
@@ -200,8 +180,6 @@ type Node struct {
 	Site string
 	// Detail is a human-readable description.
 	Detail string
-	// Rules lists the rules of a metrics rollup.
-	Rules []rollupinfo.Rule
 	// Origin is the node that supplies this node's code. It equals ID, unless a pass inserted this node on behalf of
 	// another.
 	Origin int
@@ -241,17 +219,14 @@ type Node struct {
 	// Awaited is set if this node, or a downstream node in the same sub-topology, holds back results until the watermark
 	// passes them.
 	Awaited bool
-	// ReadsClock is set if the node has deadlines that follow the task's clock, see run.Clock. ClockIdleMS is the idle time
-	// from the option WallClock. A processor's timers and punctuations each have their own.
-	ReadsClock  bool
+	// ClockIdleMS is the idle time from the option WallClock, for a node with ReadsClock. A processor's timers and
+	// punctuations each have their own.
 	ClockIdleMS int64
 	// InStep is set if the node gets each record while its task merges that record into the order of turns. So no record
 	// is held up on its way from the task's sources to the node.
 	InStep bool
 	// BeforeIdleWindows is set if the node is upstream of windows that close by wall time when the input is idle.
 	BeforeIdleWindows bool
-	// Rank breaks ties between turns with the same time. See plan.Operator.Rank and plan.Source.Rank.
-	Rank int32
 	// Timed is set if this node or a downstream node needs a watermark. ReadsTurns is set if this node or a downstream
 	// node compares the turns of records, as Last does.
 	Timed, ReadsTurns bool
