@@ -15,23 +15,10 @@ type Output interface {
 	Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error
 }
 
-// Config configures a task.
-type Config struct {
+// Shared is the part of a [Config] that is the same for all tasks of a process.
+type Shared struct {
 	// App is the app's ID, which is the prefix of its internal topics.
 	App string
-	// Sub is the sub-topology that the task runs, and ID selects the partition.
-	Sub *plan.SubTopology
-	ID  plan.TaskID
-	// Partitions has each source topic's partition count. The task skips sources that lack its partition.
-	Partitions []int32
-	// TopicIDs has each source topic's ID, or is nil if the IDs are unknown.
-	TopicIDs [][16]byte
-	// Outputs has one output for each sink, in the order of Sub.Sinks.
-	Outputs []Output
-	// Stores has one store for each of Sub.Stores, in their order. The task closes them.
-	Stores []Store
-	// Deployment describes the app's deploys. It can be nil.
-	Deployment *plan.Deployment
 	// Drain is set if the app drains. The task then processes its inputs only up to [plan.Progress.Horizon].
 	Drain bool
 	// Targets returns the input offsets up to which a draining task must process its input in any case. It can be nil.
@@ -47,6 +34,31 @@ type Config struct {
 	Testing bool
 	// Globals are the global tables by topic.
 	Globals map[string]state.Reader
+	// Sparing limits how often the task publishes watermarks.
+	Sparing Sparing
+	// Hurry asks the owner to take offset snapshots more often. It is called while records wait for a snapshot to show
+	// that no earlier ones are coming; see [plan.InputProgress]. Deadlines on the clock call it too. It can be nil.
+	Hurry func()
+	// Tracer is nil unless the app continues traces.
+	Tracer plan.Tracer
+}
+
+// Config configures a task.
+type Config struct {
+	Shared
+	// Sub is the sub-topology that the task runs, and ID selects the partition.
+	Sub *plan.SubTopology
+	ID  plan.TaskID
+	// Partitions has each source topic's partition count. The task skips sources that lack its partition.
+	Partitions []int32
+	// TopicIDs has each source topic's ID, or is nil if the IDs are unknown.
+	TopicIDs [][16]byte
+	// Outputs has one output for each sink, in the order of Sub.Sinks.
+	Outputs []Output
+	// Stores has one store for each of Sub.Stores, in their order. The task closes them.
+	Stores []Store
+	// Deployment describes the app's deploys. It can be nil.
+	Deployment *plan.Deployment
 	// PartitionOf returns the partition of a key among n.
 	PartitionOf func(key []byte, n int32) int32
 	// WallTime returns the current time in milliseconds since the epoch.
@@ -54,11 +66,6 @@ type Config struct {
 	// Progress returns what the latest offset snapshot shows about the sub-topology. If Progress is nil, no partition
 	// becomes idle, and ordered records wait for a quiet source indefinitely.
 	Progress func() plan.Progress
-	// Sparing limits how often the task publishes watermarks.
-	Sparing Sparing
-	// Hurry asks the owner to take offset snapshots more often. It is called while records wait for a snapshot to show
-	// that no earlier ones are coming; see [plan.InputProgress]. Deadlines on the clock call it too. It can be nil.
-	Hurry func()
 	// SortBytes limits the memory for sorting each source, or is 0 for no limit. Further records go to Spill, which
 	// defaults to a [MemorySpill].
 	SortBytes int
@@ -71,8 +78,6 @@ type Config struct {
 	Dropped func(operator string, reason plan.DropReason, err error)
 	// Warn is called for problems that do not stop an operator. It can be nil.
 	Warn func(operator string, err error)
-	// Tracer is nil unless the app continues traces.
-	Tracer plan.Tracer
 	// Interrupt makes Process return after the current record. If it is nil, nothing interrupts Process.
 	Interrupt *atomic.Bool
 	// RowSize returns the size of a row in a changelog, see [plan.Context]. If it is nil, there is no limit.

@@ -17,20 +17,14 @@ import (
 // Config is shared by all workers in a process. If workers or background jobs run concurrently, its functions and
 // interfaces must be safe for concurrent use.
 type Config struct {
-	App  string
+	task.Shared
 	Plan *plan.Physical
 	// ExactlyOnce reports whether the producers use transactions. It must be set if the plan has stores.
 	ExactlyOnce bool
 	// These fields are documented in stream.Config. No defaults are applied here.
 	CommitInterval, TransactionTimeout, CheckpointInterval time.Duration
-	AcceptLostRecords, Drain                               bool
-	// Targets and HasCaughtUp can be nil, see [task.Config].
-	Targets     func() plan.Offsets
-	HasCaughtUp func(sub int) bool
-	// Cut is nil unless the app is a rebuild, see [task.Config].
-	Cut         func() *task.Cut
-	RestartTask func(report.TaskFailure) bool
-	Tracer      plan.Tracer
+	AcceptLostRecords                                      bool
+	RestartTask                                            func(report.TaskFailure) bool
 
 	// Now returns the wall time.
 	Now      func() time.Time
@@ -40,15 +34,9 @@ type Config struct {
 	Backend func(state.Spec) state.Backend
 	// CacheBytes returns the write-back cache budget for a task that is opening.
 	CacheBytes func() int
-	// Globals are the global tables by topic.
-	Globals map[string]state.Reader
 
 	// The remaining fields are optional.
 
-	// Replay is set if the tasks run over recorded input.
-	Replay bool
-	// Testing is set by package streamtest, see [plan.Context].
-	Testing bool
 	// Pause sleeps for d in a background job. It returns false if ctx is canceled first.
 	Pause func(ctx context.Context, d time.Duration) bool
 	// Disk reports whether on-disk stores have free space.
@@ -79,11 +67,6 @@ type Config struct {
 	Spill func() task.Spill
 	// Alignment keeps the process's tasks close together in event time.
 	Alignment *Alignment
-	// Sparing limits how often tasks publish watermarks.
-	Sparing task.Sparing
-	// Hurry requests more frequent offset snapshots. It is called while records are waiting for Topics.Progress to
-	// advance.
-	Hurry func()
 	// OverlapOffsets lets a commit send its offsets concurrently with its records when clients are waiting for replies.
 	OverlapOffsets bool
 	// Listeners receive replies directly, see replies.go.

@@ -237,11 +237,10 @@ func (t *Task) create() (err error) {
 	observer := w.cfg.Observer
 	t.Sub = t.found.sub
 	cfg := task.Config{
-		App: w.cfg.App, Sub: t.Sub, ID: t.ID, PartitionOf: client.PartitionOf, Outputs: t.connect(), RowSize: t.rowSize,
+		Shared: w.cfg.Shared, Sub: t.Sub, ID: t.ID, PartitionOf: client.PartitionOf, Outputs: t.connect(), RowSize: t.rowSize,
 		WallTime:   func() int64 { return w.now.UnixMilli() },
 		Progress:   func() plan.Progress { return w.cfg.Topics.Progress(t.Sub.ID) },
-		CacheBytes: w.cfg.CacheBytes(), OutOfOrder: observer.OutOfOrder, Globals: w.cfg.Globals, Tracer: w.cfg.Tracer,
-		Replay: w.cfg.Replay, Testing: w.cfg.Testing,
+		CacheBytes: w.cfg.CacheBytes(), OutOfOrder: observer.OutOfOrder, Deployment: t.found.deployment,
 		Dropped: observer.Dropped, Warn: observer.Warn, Interrupt: &w.yield, Call: t.queueCall,
 	}
 	if w.cfg.SortBytes != nil {
@@ -250,13 +249,7 @@ func (t *Task) create() (err error) {
 	if w.cfg.Spill != nil {
 		cfg.Spill = w.cfg.Spill()
 	}
-	cfg.Deployment = t.found.deployment
-	cfg.Hurry = w.cfg.Hurry
-	cfg.Sparing = w.cfg.Sparing
 	cfg.Drain = w.cfg.Drain || w.draining
-	cfg.Targets = w.cfg.Targets
-	cfg.HasCaughtUp = w.cfg.HasCaughtUp
-	cfg.Cut = w.cfg.Cut
 	for _, p := range t.Sources {
 		cfg.Partitions = append(cfg.Partitions, t.layout.Partitions[p.Topic])
 		cfg.TopicIDs = append(cfg.TopicIDs, t.found.positions[p].Topic)
