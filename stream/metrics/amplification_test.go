@@ -30,7 +30,11 @@ func attributesIn(number protowire.Number, n int, value string) (encoded []byte)
 }
 
 // The field numbers of the metric types.
-const gaugeField, histogramField, summaryField = 5, 9, 11
+const (
+	gaugeField     = 5
+	histogramField = 9
+	summaryField   = 11
+)
 
 // exportOf encodes an OTLP request with one metric, whose resource has the given attributes.
 func exportOf(attributes []byte, kind protowire.Number, points []byte) []byte {
@@ -72,7 +76,11 @@ func TestWorkIsProportionalToTheRequest(t *testing.T) {
 		Timeseries: slices.Repeat([]*writev2.TimeSeries{{LabelsRefs: []uint32{1, 2}}}, 15_000)}).MarshalVT()
 	must(t, err)
 
-	const accepted, invalid, tooLarge = http.StatusOK, http.StatusBadRequest, http.StatusRequestEntityTooLarge
+	const (
+		accepted = http.StatusOK
+		invalid  = http.StatusBadRequest
+		tooLarge = http.StatusRequestEntityTooLarge
+	)
 	for name, c := range map[string]struct {
 		body        []byte
 		contentType string
@@ -93,9 +101,11 @@ func TestWorkIsProportionalToTheRequest(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, _ := newReceiver(t, Config{})
-			path, encoding, body := otlpPath, "gzip", gzipped(c.body)
+			path, encoding := otlpPath, "gzip"
+			body := gzipped(c.body)
 			if c.contentType == v2Type {
-				path, encoding, body = writePath, "snappy", snappy.Encode(nil, c.body)
+				path, encoding = writePath, "snappy"
+				body = snappy.Encode(nil, c.body)
 			}
 			var status int
 			allocated := allocatedBy(func() { status = post(r, path, body, "Content-Type", c.contentType, "Content-Encoding", encoding).Code })

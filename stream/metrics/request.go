@@ -110,7 +110,11 @@ const refusalBytes = 256
 // labelWork for each label.
 //
 // The densest honest input is an OTLP histogram, whose buckets take 16 bytes each. That pays for about 100 labels.
-const baseWork, workPerByte, labelWork = 16 << 20, 1024, 128
+const (
+	baseWork    = 16 << 20
+	workPerByte = 1024
+	labelWork   = 128
+)
 
 var requests = sync.Pool{New: func() any { return new(request) }}
 

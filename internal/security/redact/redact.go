@@ -35,7 +35,8 @@ func Text(text string) string {
 	}
 	return anyURL.ReplaceAllStringFunc(withoutScheme.ReplaceAllString(text, "the URL$1"), func(url string) string {
 		parts := urlParts.FindStringSubmatch(url)
-		quote, scheme, host := parts[1], parts[2], parts[3]
+		quote, scheme := parts[1], parts[2]
+		host := parts[3]
 		if scheme == "file://" {
 			return url
 		}

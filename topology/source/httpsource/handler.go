@@ -56,7 +56,7 @@ func (s *server[V]) refusal(err error) answer {
 		return answer{r.status, fmt.Sprintf("%.500s", r)} // the text around a rejection isn't meant for the client
 	}
 	status := http.StatusServiceUnavailable
-	if _, panicked := errors.AsType[*plan.PanicError](err); panicked {
+	if _, panicked := err.(*plan.PanicError); panicked { // a panic that is wrapped belongs to one record, which the client must correct
 		status = http.StatusInternalServerError
 	} else if !errors.Is(err, plan.ErrTemporary) {
 		return answer{http.StatusBadRequest, fmt.Sprintf("%.500s", err)}
