@@ -205,6 +205,11 @@ type Config struct {
 	// It also names the operators whose calls a reset or a restore may repeat.
 	AcceptDuplicatesIn []string
 
+	// AllowTopics names further topics that the functions of package admin may read, create or write for the app, but not delete.
+	// The app's user can edit its stored plan and its savepoints, so a topic that is only listed there is refused, unless
+	// the ACLs show that this user has the same access. The refusal names the topics. See docs/guides/savepoints.md.
+	AllowTopics []string
+
 	// RestartTask decides what happens when a task fails with an error that no operator's error policy has handled (see
 	// topology.OnError). If it returns true, the task restarts from its last commit, with a backoff from 100 ms to 10 s,
 	// while other tasks keep running. If it returns false, Run fails with the error. It must return quickly.

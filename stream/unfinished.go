@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
@@ -47,6 +48,11 @@ func (a *App) finishOperation(ctx context.Context, c *client.Client) error {
 }
 
 func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offline.Basis) error {
+	named := slices.Concat(a.cfg.AllowTopics, scope.TopicsOf(deploy.NewManifest(a.plan, app.ID, nil)))
+	ctx, err := scope.Enter(ctx, app.Client, app.ID, named...)
+	if err != nil {
+		return err
+	}
 	switch basis.Unfinished.Kind {
 	case transition.Reset, transition.Prune:
 		op, err := basis.TakeOver(ctx)

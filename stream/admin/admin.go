@@ -12,18 +12,28 @@
 //
 // Each function takes the app's [stream.Config] and opens its own connection. Set the DryRun option to see the report
 // without changing anything.
+//
+// An app's own user can edit the app's stored plan and its savepoints. So even with an administrator's credentials, these
+// functions touch only the app's internal topics, what that user may access, and the topics in the plan that you pass or in
+// [stream.Config.AllowTopics]. They never delete a topic that isn't one of the app's internal ones.
 package admin
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/process/member"
+	"github.com/leatlog/leat/topology"
 )
 
 func connect(cfg stream.Config) (*client.Client, error) {
@@ -43,6 +53,15 @@ func connect(cfg stream.Config) (*client.Client, error) {
 func codec(cfg stream.Config) record.Codec {
 	codec, _ := record.ParseCodec(cmp.Or(cfg.Compression, record.CodecSnappy.String()))
 	return codec
+}
+
+// enterScope returns a context in which the app's stored data can't steer c to other teams' topics. p is the caller's plan, or nil.
+func enterScope(ctx context.Context, c *client.Client, cfg stream.Config, p *topology.Plan) (context.Context, error) {
+	named := cfg.AllowTopics
+	if p != nil {
+		named = slices.Concat(named, scope.TopicsOf(deploy.NewManifest(plan.Open(p).For(cfg.AppID), cfg.AppID, nil)))
+	}
+	return scope.Enter(ctx, c, cfg.AppID, named...)
 }
 
 // connectToApp returns a client for an operation that needs Config.AppID.

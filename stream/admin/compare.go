@@ -42,6 +42,9 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 	defer c.Close()
 	var compared *deploy.Comparison
 	if err = c.Ping(ctx); err == nil {
+		ctx, err = enterScope(ctx, c, cfg, p)
+	}
+	if err == nil {
 		log := cfg.Logger.With().Str("app", cfg.AppID).Logger()
 		ids := topics.NewIDs(c)
 		set := topics.NewSet(topics.Config{App: cfg.AppID, Plan: redrive.WithSources(physical, cfg.AppID), Client: c, IDs: ids})

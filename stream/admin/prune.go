@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
@@ -46,6 +50,10 @@ func Prune(ctx context.Context, cfg stream.Config, options PruneOptions) (*Prune
 		return nil, err
 	}
 	defer c.Close()
+	ctx, err = enterScope(ctx, c, cfg, nil)
+	if err != nil {
+		return nil, err
+	}
 	p := pruner{app: offline.App{ID: cfg.AppID, Client: c, Log: cfg.Logger}, options: options}
 	report, err := p.run(ctx)
 	if err != nil {
@@ -76,7 +84,7 @@ func (p pruner) run(ctx context.Context) (*PruneReport, error) {
 		if basis.Unfinished.HoldsApp() {
 			return nil, basis.Unfinished.Refusal()
 		}
-		report, err := p.survey(ctx, basis.Manifest)
+		report, err := p.survey(ctx, basis)
 		isDone := err == nil && len(report.Deleted) == 0 && basis.Unfinished.Kind == ""
 		if err != nil || p.options.DryRun || isDone {
 			return report, err
@@ -88,7 +96,6 @@ func (p pruner) run(ctx context.Context) (*PruneReport, error) {
 		if err != nil {
 			return nil, err
 		}
-		report.Deleted = op.Obsolete
 		return report, op.Finish(ctx, offline.CleanUp)
 	}
 }
@@ -102,8 +109,9 @@ func (p pruner) begin(ctx context.Context, basis *offline.Basis, topics []string
 	return basis.Commit(ctx, offline.Change{Kind: transition.Prune, Manifest: basis.Record.Manifest, Work: work})
 }
 
-// survey decides which of the unused topics can be deleted. It changes nothing.
-func (p pruner) survey(ctx context.Context, manifest *deploy.Manifest) (*PruneReport, error) {
+// survey decides which of the unused topics can be deleted. It changes nothing. An unfinished prune has already decided.
+func (p pruner) survey(ctx context.Context, basis *offline.Basis) (*PruneReport, error) {
+	manifest := basis.Manifest
 	report := &PruneReport{Deleted: []string{}, Kept: map[string]string{}}
 	unused, err := plantopic.UnusedTopics(ctx, p.app.Client, manifest)
 	if err != nil {
@@ -120,7 +128,11 @@ func (p pruner) survey(ctx context.Context, manifest *deploy.Manifest) (*PruneRe
 			report.Kept[topic] = reason
 		}
 	}
-	return report, nil
+	if basis.Unfinished.Kind == transition.Prune {
+		report.Deleted = append([]string{}, basis.Unfinished.Obsolete...)
+		maps.DeleteFunc(report.Kept, func(topic, _ string) bool { return slices.Contains(report.Deleted, topic) })
+	}
+	return report, client.CheckScope(ctx, client.OnTopics(kmsg.ACLOperationDelete, report.Deleted...)...)
 }
 
 // reasonToKeep returns why an unused topic must stay, or "" if it can be deleted.

@@ -64,6 +64,10 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options R
 		return nil, err
 	}
 	defer c.Close()
+	ctx, err = enterScope(ctx, c, cfg, p)
+	if err != nil {
+		return nil, err
+	}
 	report, err := rescale.Run(ctx, rescale.Config{
 		App: cfg.AppID, Plan: plan.Open(p).For(cfg.AppID), Client: c, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(),
 		Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,

@@ -66,6 +66,10 @@ func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*Reset
 		return nil, err
 	}
 	defer c.Close()
+	ctx, err = enterScope(ctx, c, cfg, options.Plan)
+	if err != nil {
+		return nil, err
+	}
 	var next *deploy.Manifest
 	if options.Plan != nil {
 		next = deploy.NewManifest(plan.Open(options.Plan).For(cfg.AppID), cfg.AppID, nil)

@@ -75,6 +75,8 @@ func Save(ctx context.Context, cfg stream.Config, dir string, options SaveOption
 
 // RestoreOptions configures [Restore].
 type RestoreOptions struct {
+	// Apps names the savepoint's other apps. See [Restore] for when it is needed.
+	Apps []string
 	// DryRun runs all checks and returns the report, but changes nothing.
 	DryRun bool
 }
@@ -82,8 +84,12 @@ type RestoreOptions struct {
 // RestoreReport describes what a [Restore] does. See [report.Restore] for the fields.
 type RestoreReport = report.Restore
 
-// Restore loads the savepoint in dir, so that the stopped app will resume from it. cfg needs the connection settings,
-// and AppID is optional. See docs/guides/savepoints.md.
+// Restore loads the savepoint in dir, so that the stopped app will resume from it. cfg needs the connection settings.
+// See docs/guides/savepoints.md.
+//
+// A savepoint is only a file, so it can't decide which apps are overwritten. If your permissions exceed theirs, name the first
+// app in cfg.AppID, the others in options.Apps, and the topics that their users may not create or write in cfg.AllowTopics.
+// On a cluster without ACLs, or with the app's own credentials, you normally needn't name anything.
 //
 // On the cluster where the savepoint was taken, the app returns to the saved state and reprocesses all later input.
 // Outputs keep their records, so they may receive duplicates. A dry run lists them in [report.Restore.Outputs].
@@ -103,7 +109,7 @@ func Restore(ctx context.Context, cfg stream.Config, dir string, options Restore
 		return nil, err
 	}
 	defer restoring.Client.Close()
-	restored, err := savepoint.Restore(ctx, restoring)
+	restored, err := savepoint.Restore(ctx, restoring, options.Apps)
 	if err != nil {
 		return nil, fmt.Errorf("stream: restore the savepoint in %s: %w", dir, err)
 	}
@@ -118,6 +124,6 @@ func savepointConfig(cfg stream.Config, dir string, dryRun bool) (savepoint.Conf
 	return savepoint.Config{
 		App: cfg.AppID, Dir: dir, Client: c, Log: cfg.Logger, DryRun: dryRun, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg),
 		ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1), Now: time.Now, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
-		Connect: func() (*client.Client, error) { return connect(cfg) },
+		Connect: func() (*client.Client, error) { return connect(cfg) }, AllowTopics: cfg.AllowTopics,
 	}, err
 }

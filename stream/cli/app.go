@@ -18,7 +18,14 @@ import (
 
 // appConfig returns the configuration for running admin operations on the given app.
 func appConfig(s *command.Session, id string) stream.Config {
-	return stream.Config{AppID: id, Bootstrap: s.Cluster.Bootstrap, TLS: s.Cluster.TLS, SASL: s.Cluster.SASL, StartTimeout: s.Timeout}
+	cfg := stream.Config{AppID: id, Bootstrap: s.Cluster.Bootstrap, TLS: s.Cluster.TLS, SASL: s.Cluster.SASL, StartTimeout: s.Timeout}
+	cfg.AllowTopics, _ = s.Cmd.Flags().GetStringSlice("allow-topic") // fails only if the command doesn't have the flag
+	return cfg
+}
+
+// addAllowTopic adds the flag that sets AllowTopics in [appConfig].
+func addAllowTopic(cmd *cobra.Command) {
+	cmd.Flags().StringSlice("allow-topic", nil, "let the command use this `TOPIC`, although no ACL shows that the app's own user may")
 }
 
 func appReset(c *command.Connection) *cobra.Command {
@@ -68,6 +75,7 @@ To remove an app for good, reset it, and then delete its group and the topics AP
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
 	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil,
 		"go ahead even if the downstream app with this `NAME` will count results twice, or this operator will repeat its calls")
+	addAllowTopic(cmd)
 	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "reset the app even if its state can't be recomputed exactly")
 	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
 	return cmd

@@ -61,6 +61,7 @@ If a save is interrupted, run the command again.`,
 	f.BoolVar(&options.WholeCluster, "whole-cluster", false, "also save all other apps and topics")
 	f.StringSliceVar(&options.Apps, "with-app", nil, "also save this `APP`, such as a downstream app")
 	f.StringSliceVar(&options.Topics, "topic", nil, "also save all records of this `TOPIC`")
+	addAllowTopic(cmd)
 	f.BoolVar(&acceptLost, "accept-lost-records", false, "save the app even if the cluster has lost records that the app needs")
 	f.BoolVar(&options.DryRun, "dry-run", false, "only show which topics would be saved")
 	return cmd
@@ -76,7 +77,7 @@ func printSavedTopics(w io.Writer, topics []admin.SavedTopic) {
 
 func appRestore(c *command.Connection) *cobra.Command {
 	var dryRun, yes, acceptLost bool
-	var acceptDuplicatesIn []string
+	var apps, acceptDuplicatesIn []string
 	cmd := &cobra.Command{
 		Use:   "restore DIR",
 		Short: "Restore a stopped app from a savepoint",
@@ -90,17 +91,23 @@ On any other cluster, the command creates the app's topics and writes the saved 
 has already been mirrored to that cluster, the command locates the app's position in the copy. It refuses to
 continue if the mirrored records don't match the savepoint.
 
+Anybody may have edited a savepoint. So on a cluster with ACLs, an administrator must name its apps with --app, and
+with --allow-topic the topics that their own users may not create or write. A refusal lists the missing names.
+
 If a restore is interrupted, run the command again. The app won't start until the restore is complete.`,
-		Example: "  leat app restore before-deploy --dry-run\n  leat app restore moving --bootstrap kafka:9092",
+		Example: "  leat app restore before-deploy --app orders --dry-run\n  leat app restore moving --bootstrap kafka:9092",
 		Args:    cobra.ExactArgs(1),
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) (err error) {
 			cfg := appConfig(s, "")
+			if len(apps) > 0 {
+				cfg.AppID = apps[0]
+			}
 			asked := 0
 			cfg.AcceptLostRecords = acceptLost
 			cfg.AcceptDuplicatesIn = acceptDuplicatesIn
 			var report *admin.RestoreReport
 			if dryRun || !yes {
-				report, err = admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{DryRun: true})
+				report, err = admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{Apps: apps, DryRun: true})
 			}
 			out := s.Cmd.ErrOrStderr()
 			if err == nil && !dryRun && !yes && len(report.Warnings) > 0 {
@@ -111,7 +118,7 @@ If a restore is interrupted, run the command again. The app won't start until th
 				}
 			}
 			if err == nil && !dryRun {
-				report, err = admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{})
+				report, err = admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{Apps: apps})
 			}
 			if err != nil && ctx.Err() != nil { // a canceled command would otherwise exit without an error
 				return errors.New("the restore was interrupted: run it again")
@@ -121,6 +128,8 @@ If a restore is interrupted, run the command again. The app won't start until th
 			return s.Print(report, func(w io.Writer) { printRestore(w, report, dryRun, asked) })
 		}),
 	}
+	cmd.Flags().StringSliceVar(&apps, "app", nil, "`ID` of the app; for a savepoint with several apps, list them all, beginning with the first")
+	addAllowTopic(cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the savepoint, and show what would change")
 	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
 	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil,
@@ -137,6 +146,9 @@ func printRestore(w io.Writer, report *admin.RestoreReport, dryRun bool, confirm
 		return
 	}
 	printSavedTopics(w, report.Written)
+	if len(report.Deleted) > 0 {
+		fmt.Fprintf(w, "note: the restore discards the present contents of %s\n", strings.Join(report.Deleted, ", "))
+	}
 	for _, name := range report.Mirrored {
 		fmt.Fprintf(w, "note: topic %s already contains the savepoint's records, and the app will resume at the verified position\n", name)
 	}

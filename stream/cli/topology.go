@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 )
 
 // IncompatiblePlanError reports that a plan would misread the state of an app.
@@ -59,6 +61,7 @@ To create the file, run the program with --plan=export, or call admin.ComparePla
 	}
 	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app")
 	cmd.Flags().StringVar(&file, "file", "", "compare the exported plan in `FILE`")
+	addAllowTopic(cmd)
 	return cmd
 }
 
@@ -89,6 +92,10 @@ func showPlan(ctx context.Context, s *command.Session, app string, program *depl
 			return fmt.Errorf("app %q has no plan in the cluster: it never ran, was reset, or has another id; `leat app list` shows all apps", app)
 		}
 		return s.Print(running, func(w io.Writer) { fmt.Fprint(w, running) })
+	}
+	ctx, err = scope.Enter(ctx, s.Client, app, slices.Concat(appConfig(s, app).AllowTopics, scope.TopicsOf(program))...)
+	if err != nil {
+		return err
 	}
 	compared, err := deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
 		compared, err := plantopic.Compare(ctx, s.Client, running, edited, plantopic.CompareOptions{})

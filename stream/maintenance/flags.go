@@ -38,6 +38,7 @@ type Flags struct {
 	yes                bool
 	acceptLost, retire bool
 	acceptDuplicatesIn []string
+	allowTopics        []string
 	save, restore      string // savepoint directories
 	restartSource      string
 	events             eventFile
@@ -64,6 +65,8 @@ func AddFlags(set *flag.FlagSet) *Flags {
 	f.define(set, "accept-duplicates-in", "reset, restore or deploy even if the downstream app with this `NAME` will count results twice, "+
 		"or this operator will repeat its calls (Config.AcceptDuplicatesIn)",
 		appendTo(&f.acceptDuplicatesIn))
+	f.define(set, "allow-topic", "let a command use this `TOPIC` outside the topology, although no ACL shows that the app's own user may "+
+		"(Config.AllowTopics)", appendTo(&f.allowTopics))
 
 	f.define(set, "save", "write a savepoint of the app to the new directory `DIR` and exit; with an embedded broker, this includes all topics", storeIn(&f.save))
 	set.BoolVar(&f.retire, "retire", false, "with --save: prevent the app from starting on this cluster again, when moving it to another")

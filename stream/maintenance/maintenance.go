@@ -21,7 +21,7 @@
 //
 // These flags prepare the app's start:
 //
-//	--rescale, --reset, --accept-lost-records, --accept-duplicates-in
+//	--rescale, --reset, --accept-lost-records, --accept-duplicates-in, --allow-topic
 //
 // To maintain an app from Go code instead of a command line, use package admin. See docs/guides/service.md.
 package maintenance
@@ -58,6 +58,7 @@ func (f *Flags) Run(ctx context.Context, p *topology.Plan, cfg *stream.Config) (
 	}
 	cfg.AcceptLostRecords = cfg.AcceptLostRecords || f.acceptLost
 	cfg.AcceptDuplicatesIn = slices.Concat(cfg.AcceptDuplicatesIn, f.acceptDuplicatesIn)
+	cfg.AllowTopics = slices.Concat(cfg.AllowTopics, f.allowTopics)
 	j := f.newJob(p, cfg)
 	switch {
 	case f.given["replay"]:

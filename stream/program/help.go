@@ -19,7 +19,7 @@ var flagGroups = []flagGroup{
 	{"Run the app", []string{"bootstrap", "command-config", "profile", "data-dir", "until-end", "create-topics", "listen"}},
 	{"Watch it", []string{"http", "console", "console-exclude-topics"}},
 	{"Deploy a change", []string{"plan", "drain", "rescale"}},
-	{"Start over or recover", []string{"reset", "yes", "restart-source", "accept-lost-records", "accept-duplicates-in"}},
+	{"Start over or recover", []string{"reset", "yes", "restart-source", "accept-lost-records", "accept-duplicates-in", "allow-topic"}},
 	{"Try a change on recorded input", []string{"replay", "replay-topics", "replay-timeout", "diff", "diff-tolerance", "diff-examples"}},
 	{"Back up or move the app", []string{"backup", "save", "retire", "restore", "restore-time", "restore-accept-loss", "export-events", "import-events"}},
 	{"Set up the query port", []string{"query-listen", "query-advertise", "query-keystore", "query-truststore"}},

@@ -45,7 +45,7 @@ func Remove(ctx context.Context, c *client.Client, app, id string) error {
 	}
 	adopted := owner.OwnTopics()
 	topics = slices.DeleteFunc(topics, func(topic string) bool {
-		return !plan.Owns(rebuildApp, topic) || topic == planTopic || slices.Contains(adopted, topic)
+		return !plan.IsOwnTopic(rebuildApp, topic) || topic == planTopic || slices.Contains(adopted, topic)
 	})
 	if err := offline.DeleteTopics(ctx, c, topics...); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -143,8 +144,8 @@ func (r *rescale) resume(ctx context.Context, basis *offline.Basis) error {
 	if err := r.checkPlan(); err != nil {
 		return fmt.Errorf("%w; %w", basis.Unfinished.Refusal(), err)
 	}
-	if r.DryRun {
-		return nil
+	if err := client.CheckScope(ctx, client.OnTopics(kmsg.ACLOperationAlter, r.topics()...)...); err != nil || r.DryRun {
+		return err
 	}
 	op, err := basis.TakeOver(ctx)
 	if err != nil {

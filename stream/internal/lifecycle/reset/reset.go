@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -50,6 +51,9 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if r.scratchPlan != nil {
+		r.report.Deleted = append(r.report.Deleted, r.scratchPlan.Name)
 	}
 	return &r.report, nil
 }
@@ -136,6 +140,9 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 			partitions = append(partitions, topics[name].All()...)
 		}
 	}
+	if err := r.checkScope(ctx, topics, partitions); err != nil {
+		return err
+	}
 	if err := r.checkEntitiesFit(topics); err != nil {
 		return err
 	}
@@ -149,6 +156,26 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 		return err
 	}
 	return errors.Join(r.checkRisks(ctx, committed), r.checkDownstream(ctx))
+}
+
+// checkScope completes the report's dead-letter topics, and returns an error unless the reset may touch all of its topics.
+func (r *reset) checkScope(ctx context.Context, topics map[string]*client.Topic, inputs []client.Partition) error {
+	redriven, err := plantopic.ReadRedriven(ctx, r.cfg.Client, r.cfg.App)
+	if err != nil {
+		return err
+	}
+	letters := slices.Concat(r.report.DeadLetters, r.replaced.DeadLetters, slices.Collect(maps.Keys(redriven)))
+	letters = slices.DeleteFunc(letters, func(name string) bool { return topics[name] == nil })
+	r.report.DeadLetters = slices.Compact(slices.Sorted(slices.Values(letters)))
+	read := slices.Clone(r.report.DeadLetters)
+	for _, p := range inputs {
+		read = append(read, p.Topic)
+	}
+	return client.CheckScope(ctx, slices.Concat(
+		client.OnTopics(kmsg.ACLOperationDelete, r.report.Deleted...),
+		client.OnTopics(kmsg.ACLOperationRead, read...),
+		client.OnTopics(kmsg.ACLOperationWrite, r.report.DeadLetters...),
+	)...)
 }
 
 // currentOffsets returns the app's offsets. If an earlier reset is unfinished, the ones that it has chosen count.
@@ -328,7 +355,7 @@ func (r *reset) targets(ctx context.Context, partitions []client.Partition) (map
 // rewind describes the reset's work for whoever finishes it.
 func (r *reset) rewind() (offline.Rewind, error) {
 	work := r.replaced
-	work.DeadLetters = slices.Concat(work.DeadLetters, r.report.DeadLetters)
+	work.DeadLetters = r.report.DeadLetters
 	work.Offsets = map[string][]client.Offset{}
 	for _, p := range slices.SortedFunc(maps.Keys(r.offsets), client.Partition.Compare) {
 		encoded, err := plantopic.EncodeOffset(r.offsets[p])

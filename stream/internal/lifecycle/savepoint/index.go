@@ -228,6 +228,9 @@ func readIndex(dir string) (*index, error) {
 	if x.Format != format || len(x.Apps) == 0 {
 		return nil, fmt.Errorf("the savepoint has format %d, but this program knows format %d: use the version of Leat that wrote it", x.Format, format)
 	}
+	if !x.isWellFormed() {
+		return nil, fmt.Errorf("file %s has been edited: use another savepoint", indexFile)
+	}
 	for _, a := range x.Apps {
 		for i := range a.Offsets {
 			if err := a.Offsets[i].decode(); err != nil {

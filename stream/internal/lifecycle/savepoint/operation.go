@@ -1,6 +1,7 @@
 package savepoint
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -28,20 +29,25 @@ type progress struct {
 	Manifests map[string][]byte `json:"manifests,omitempty"`
 }
 
-// Restore restores a savepoint's apps to the cluster, or completes an interrupted restore.
-func Restore(ctx context.Context, cfg Config) (report.Restore, error) {
+// Restore restores a savepoint's apps to the cluster, or completes an interrupted restore. otherApps lists the apps that the
+// operator has named besides cfg.App.
+func Restore(ctx context.Context, cfg Config, otherApps []string) (report.Restore, error) {
 	r := &restore{
 		Config: cfg, present: map[string]*present{}, places: map[client.Partition]*places{}, ids: map[string][16]byte{},
 		progress: progress{Rewound: map[string]int64{}},
 	}
-	err := r.run(ctx)
+	err := r.open(ctx)
+	if err == nil {
+		ctx, err = r.enterScope(ctx, append([]string{cfg.App}, otherApps...))
+	}
+	if err != nil {
+		return r.report, fmt.Errorf("nothing was changed: %w", err)
+	}
+	err = r.run(ctx)
 	return r.report, err
 }
 
 func (r *restore) run(ctx context.Context) error {
-	if err := r.open(ctx); err != nil {
-		return fmt.Errorf("nothing was changed: %w", err)
-	}
 	first, err := r.target(r.apps[0].ID).Read(ctx)
 	if err != nil {
 		return err
@@ -61,6 +67,7 @@ func (r *restore) run(ctx context.Context) error {
 		return r.takeOverAndRelease(ctx, first)
 	}
 	err = r.prepare(ctx)
+	err = cmp.Or(r.checkScope(ctx), err) // one refusal that lists all topics, instead of one for each
 	if err == nil && !wasInterrupted {
 		err = r.checkDownstream(ctx)
 	}

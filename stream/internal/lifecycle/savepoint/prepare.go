@@ -257,6 +257,7 @@ func (r *restore) prepareTopic(ctx context.Context, t *topic) error {
 		return nil
 	case isSame && t.Kind == letters:
 		r.rewound = append(r.rewound, t)
+		r.report.Written = append(r.report.Written, t.report())
 		return nil
 	case !r.isRead(t):
 		return nil

@@ -27,6 +27,9 @@ import (
 //	header   | key | value |
 //	key      | length | bytes |
 
+// windowBytes is the memory that a frame may need for its compression window.
+const windowBytes = 1 << 20
+
 // partFile is a partition's file while it is being written. It is created with its first record.
 type partFile struct {
 	path           string
@@ -89,7 +92,7 @@ func (w *frameWriter) open(first *plan.Record) (err error) {
 	if err != nil {
 		return err
 	}
-	w.encoder, err = zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
+	w.encoder, err = zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(windowBytes))
 	return err
 }
 
@@ -134,8 +137,9 @@ func (w *frameWriter) close() (err error) {
 	return err
 }
 
+// open opens the partition's file. It doesn't follow a link out of the savepoint's directory.
 func (p *part) open(dir string) (*os.File, error) {
-	return os.Open(filepath.Join(dir, filepath.Base(p.File)))
+	return os.OpenInRoot(dir, filepath.Base(p.File))
 }
 
 // verify compares the files with their checksums.
@@ -175,7 +179,7 @@ func eachSaved(dir string, p *part, from int64, f func(*plan.Record) error) erro
 		return err
 	}
 	defer file.Close()
-	decoder, err := zstd.NewReader(io.NewSectionReader(file, 0, p.Bytes), zstd.WithDecoderConcurrency(1))
+	decoder, err := zstd.NewReader(io.NewSectionReader(file, 0, p.Bytes), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(windowBytes))
 	if err != nil {
 		return err
 	}

@@ -170,8 +170,11 @@ func (t *topic) firstSettings() map[string]string {
 
 // applySettings applies the saved settings to the topics that the restore created.
 func (r *restore) applySettings(ctx context.Context) error {
-	for _, name := range r.progress.Created {
-		t := r.topic(name)
+	for _, t := range r.filled {
+		name := t.Name
+		if !slices.Contains(r.progress.Created, name) {
+			continue
+		}
 		resource := client.TopicResource(name)
 		supported, err := r.Client.TopicConfigs(ctx, name)
 		if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -35,6 +36,7 @@ type Config struct {
 	// These come from stream.Config.
 	AcceptLostRecords  bool
 	AcceptDuplicatesIn []string
+	AllowTopics        []string
 	Codec              record.Codec
 	ReplicationFactor  int16
 	Now                func() time.Time
@@ -65,6 +67,8 @@ type save struct {
 	// vaults and copies outlast the passes.
 	vaults map[topicKey]*vaultScan
 	copies map[partKey]*partCopy
+	// mayMissVaults is set if a vault that is out of scope could still be one of the apps'.
+	mayMissVaults bool
 	// files counts the file names that have been used.
 	files atomic.Int64
 }
@@ -91,8 +95,17 @@ type topicKey struct {
 }
 
 // Save writes a savepoint.
-func Save(ctx context.Context, cfg Config, scope Scope) (saved report.Save, err error) {
-	s := &save{Config: cfg, Scope: scope, vaults: map[topicKey]*vaultScan{}, copies: map[partKey]*partCopy{}}
+func Save(ctx context.Context, cfg Config, contents Scope) (saved report.Save, err error) {
+	s := &save{Config: cfg, Scope: contents, vaults: map[topicKey]*vaultScan{}, copies: map[partKey]*partCopy{}}
+	if !s.WholeCluster { // otherwise the operator has named everything
+		apps := append([]string{cfg.App}, contents.Apps...)
+		allowed, err := scope.Load(ctx, cfg.Client, apps, slices.Concat(cfg.AllowTopics, contents.Topics))
+		if err != nil {
+			return saved, err
+		}
+		ctx = client.WithScope(ctx, allowed.Check)
+		s.mayMissVaults = slices.ContainsFunc(apps, func(app string) bool { return !allowed.KnowsUsers(app) })
+	}
 	if err := s.run(ctx); err != nil {
 		return saved, err
 	}

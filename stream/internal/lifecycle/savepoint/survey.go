@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
@@ -62,10 +64,26 @@ func (s *save) survey(ctx context.Context) (err error) {
 		return err
 	}
 	slices.SortFunc(s.index.Topics, func(a, b *topic) int { return strings.Compare(a.Name, b.Name) })
+	if err := s.checkScope(ctx); err != nil {
+		return err
+	}
 	if err := s.noteSettings(ctx); err != nil {
 		return err
 	}
 	return s.noteRanges(ctx)
+}
+
+// checkScope returns an error unless the save may read all of its topics. Of an output, it normally saves only the settings.
+func (s *save) checkScope(ctx context.Context) error {
+	var accesses []client.Access
+	for _, t := range s.index.Topics {
+		operation := kmsg.ACLOperationRead
+		if t.Kind == other && !s.whole[t.Name] {
+			operation = kmsg.ACLOperationDescribe
+		}
+		accesses = append(accesses, client.OnTopics(operation, t.Name)...)
+	}
+	return client.CheckScope(ctx, accesses...)
 }
 
 // findApps returns the ids of the apps to save.
@@ -320,6 +338,10 @@ func (s *save) findVaults(ctx context.Context, apps []string) error {
 		}
 		users, err := s.vaultUsers(ctx, s.found[name])
 		switch {
+		case errors.Is(err, client.ErrNotAuthorized): // an app's user may read the app's vaults
+			if s.mayMissVaults {
+				s.warn("topic %s is left out, although it looks like a vault: if the app uses it, add --allow-topic %[1]s", name)
+			}
 		case err != nil && !errors.Is(err, client.ErrAccess):
 			return err
 		case len(users) > 0 && (t != nil || slices.ContainsFunc(users, func(user string) bool { return slices.Contains(apps, user) })):

@@ -94,6 +94,17 @@ func (s *Scope) loadNeighbours(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
+// TopicsOf returns all topics that a program uses. An operator who runs the program, or passes its exported plan, has named them.
+func TopicsOf(program *deploy.Manifest) []string {
+	topics := createdTopics(program.App, program)
+	for _, r := range program.Resources() {
+		if r.Type == "topic" {
+			topics = append(topics, r.Name)
+		}
+	}
+	return topics
+}
+
 // createdTopics returns the topics that Leat creates for the operators in an app's manifest, which may be nil.
 func createdTopics(app string, m *deploy.Manifest) []string {
 	if m == nil {

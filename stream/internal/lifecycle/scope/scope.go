@@ -45,6 +45,10 @@ type Scope struct {
 // IsLimited reports whether the caller may have permissions that the apps' users lack.
 func (s *Scope) IsLimited() bool { return s.acls != nil }
 
+// KnowsUsers reports whether the scope includes what an app's users may access. It doesn't if no ACL grants the app's plan topic,
+// as when the app runs as a super user, or if a privileged caller may not list the ACLs.
+func (s *Scope) KnowsUsers(app string) bool { return !s.IsLimited() || len(s.users[app]) > 0 }
+
 // Check is a [client.Scope]. Its error lists all resources that are out of scope. If naming them would help, it wraps
 // [client.ErrNotAuthorized], so that a caller can leave out what the app's user wouldn't see either.
 func (s *Scope) Check(accesses ...client.Access) error {
@@ -61,11 +65,11 @@ func (s *Scope) Check(accesses ...client.Access) error {
 	apps := strings.Join(s.apps, ", ")
 	if len(foreign) > 0 {
 		return fmt.Errorf("the stored plan or the savepoint lists %s, which Leat has not created for app %s alone: find out who has edited it, "+
-			"and see docs/operations/security.md", sortedList(foreign, ", "), apps)
+			"and see docs/guides/savepoints.md", sortedList(foreign, ", "), apps)
 	}
 	if len(unnamed) > 0 {
 		return fmt.Errorf("%w: no ACL shows that every user of app %s may use these topics in this way, and its users could have edited "+
-			"the data that lists them: if the app should use them, run the command again with --allow-topic %s",
+			"the data that lists them: if the app should use them, run the command again with --allow-topic %s (Config.AllowTopics)",
 			client.ErrNotAuthorized, apps, sortedList(unnamed, ","))
 	}
 	return nil
