@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -21,6 +22,7 @@ func ReadRedriven(ctx context.Context, c *client.Client, app string) (map[string
 	notes := map[string]string{}
 	planTopic := client.Partition{Topic: plan.ManifestTopicName(app)}
 	err := c.ReadCommitted(ctx, planTopic, 0, client.LatestOffset, collectNotes(RedrivenKey(app, ""), notes))
+	maps.DeleteFunc(notes, func(_, note string) bool { return note == "" }) // tombstones
 	return notes, err
 }
 
