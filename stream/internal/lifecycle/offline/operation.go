@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -71,6 +73,9 @@ func (op *Operation) Finish(ctx context.Context, work func(context.Context, *Ope
 }
 
 func (op *Operation) finish(ctx context.Context, work func(context.Context, *Operation) error) (err error) {
+	if err := client.CheckScope(ctx, client.OnTopics(kmsg.ACLOperationDelete, op.Obsolete...)...); err != nil { // before the first step
+		return err
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	var beating sync.WaitGroup
 	defer beating.Wait()

@@ -21,7 +21,7 @@ import (
 func (x *index) isWellFormed() bool {
 	for _, t := range x.Topics {
 		hasParts := t != nil && len(t.Parts) > 0 && !slices.Contains(t.Parts, nil)
-		if !hasParts || !isName(t.Name) || !slices.Contains(kinds, t.Kind) {
+		if !hasParts || t.Name == "" || plan.CheckNames(t.Name) != nil || !slices.Contains(kinds, t.Kind) {
 			return false
 		}
 	}
@@ -30,7 +30,7 @@ func (x *index) isWellFormed() bool {
 		return t == nil || o.Partition < 0 || int(o.Partition) >= len(t.Parts)
 	}
 	for _, a := range x.Apps {
-		if a == nil || !isName(a.ID) || slices.ContainsFunc(a.Offsets, isUnknown) {
+		if a == nil || a.ID == "" || plan.CheckNames(a.ID) != nil || slices.ContainsFunc(a.Offsets, isUnknown) {
 			return false
 		}
 		for key := range a.Notes {
@@ -41,8 +41,6 @@ func (x *index) isWellFormed() bool {
 	}
 	return true
 }
-
-func isName(name string) bool { return name != "" && plan.ValidName(name) }
 
 // enterScope confines the restore to the scope of its apps. The operator must have named each of them, unless the caller has no more
 // permissions than their users. Even then, an app that isn't named is only rolled back by a savepoint of its own plan topic.
