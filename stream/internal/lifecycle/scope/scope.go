@@ -96,7 +96,9 @@ func (s *Scope) isOwn(app string, a client.Access) bool {
 	id := a.Name
 	switch a.Resource {
 	case kmsg.ACLResourceTypeTopic:
-		return plan.IsOwnTopic(app, a.Name) && !s.taken[a.Name]
+		_, isFeed := plan.FeedName(app, strings.TrimSuffix(a.Name, plan.PositionSuffix))
+		deletesInput := isFeed && a.Operation == kmsg.ACLOperationDelete // no command does, and a neighbour's reset forgets its sources
+		return plan.IsOwnTopic(app, a.Name) && !s.taken[a.Name] && !deletesInput
 	case kmsg.ACLResourceTypeTransactionalId:
 		id, _, _ = strings.Cut(a.Name, plan.TransactionalID("", ""))
 	}

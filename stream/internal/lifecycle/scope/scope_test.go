@@ -52,6 +52,7 @@ func TestTopicsInScope(t *testing.T) {
 		"nothing foreign is deleted even then":      {nil, remove, "payroll", false},
 		"the prefix alone doesn't make it our own":  {acls{prefix}, remove, "shop-payments", false},
 		"a neighbour's changelog":                   {acls{prefix}, remove, "shop-eu-totals-changelog", false},
+		"a source's records":                        {acls{prefix}, remove, "shop-eu-rows-source", false},
 		"a neighbour's plan":                        {acls{prefix}, remove, "shop-eu-plan", false},
 		"an own changelog":                          {acls{prefix}, remove, "shop-totals-changelog", true},
 		"an own changelog that the user only wrote": {acls{plan, allow("ann", write, "shop-a-changelog")}, remove, "shop-a-changelog", true},
