@@ -170,6 +170,7 @@ func TestStoredDataStaysInScope(t *testing.T) {
 			c.checkForgedPlans(grant)
 			c.checkEditedSavepoints()
 			c.checkOrdinaryCommands()
+			c.checkRemedyForAForgedPlan()
 			if after := c.others(); after != before {
 				t.Errorf("the other teams had\n%s\nand have\n%s", before, after)
 			}
@@ -237,6 +238,12 @@ func (c *securedShop) checkOrdinaryCommands() {
 		c.Run("", append(strings.Fields(restore), dir, credentials)...)
 		c.must(c.runApp("shop", "app"))
 	}
+}
+
+func (c *securedShop) checkRemedyForAForgedPlan() {
+	c.admin("topic delete shop-plan --yes")
+	c.admin("app reset shop --yes")
+	c.must(c.runApp("shop", "app"))
 }
 
 // An administrator moves an app by following the refusals.

@@ -79,7 +79,8 @@ func (r *restore) checkScope(ctx context.Context) error {
 	for _, t := range r.Topics {
 		records, _ := t.size()
 		isCompared := r.report.Moved && records > 0
-		if !t.Kind.isOwn() && (r.isRead(t) || isCompared || slices.Contains(r.rewound, t)) {
+		needsRead := r.isRead(t) || isCompared || slices.Contains(r.rewound, t)
+		if needsRead && !t.Kind.isOwn() {
 			need(kmsg.ACLOperationRead, t.Name)
 		}
 	}

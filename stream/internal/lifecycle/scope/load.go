@@ -40,6 +40,10 @@ func Load(ctx context.Context, c *client.Client, apps, named []string) (*Scope, 
 // loadACLs finds out what the apps' users may do. A caller that may not list the ACLs is normally one of those users, so the
 // brokers enforce the limit. If it may read every topic, it is not, and the users' permissions are unknown.
 func (s *Scope) loadACLs(ctx context.Context, c *client.Client) error {
+	isPrivileged, err := c.ReadsEverything(ctx)
+	if err != nil {
+		return err
+	}
 	if !c.ClusterHidden(ctx) { // a denied request would leave an entry in the audit log
 		acls, err := c.ACLs(ctx, metadata.ACLFilter{
 			ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
@@ -49,15 +53,29 @@ func (s *Scope) loadACLs(ctx context.Context, c *client.Client) error {
 			return nil
 		}
 		if !errors.Is(err, client.ErrNotAuthorized) {
+			s.allowsEveryone = isPrivileged && allowsEveryone(ctx, c)
 			s.limitTo(acls)
 			return err
 		}
 	}
-	isPrivileged, err := c.ReadsEverything(ctx)
 	if isPrivileged {
 		s.limitTo(nil)
 	}
-	return err
+	return nil
+}
+
+// allowsEveryone reports whether a broker reveals that allow.everyone.if.no.acl.found is set. After an error, it returns false,
+// so the operator has to name such topics.
+func allowsEveryone(ctx context.Context, c *client.Client) bool {
+	brokers, err := c.Brokers(ctx)
+	i := slices.IndexFunc(brokers, func(b client.BrokerInfo) bool { return !b.Fenced && !b.Absent })
+	if err != nil || i < 0 {
+		return false
+	}
+	settings, err := c.Configs(ctx, client.BrokerResource(brokers[i].ID))
+	return err == nil && slices.ContainsFunc(settings, func(e client.ConfigEntry) bool {
+		return e.Name == "allow.everyone.if.no.acl.found" && e.Value == "true"
+	})
 }
 
 // loadNeighbours finds the topics of the apps whose prefixes overlap with ours. If a neighbour's plan is unreadable, and its

@@ -40,6 +40,8 @@ type Scope struct {
 	// acls is nil if the apps' users may do whatever the caller may. Otherwise users has each app's principals and hosts.
 	acls  *metadata.ACLs
 	users map[string][]metadata.Access
+	// allowsEveryone is set if the cluster lets everybody use the resources that have no ACL.
+	allowsEveryone bool
 }
 
 // IsLimited reports whether the caller may have permissions that the apps' users lack.
@@ -137,17 +139,19 @@ func (s *Scope) limitTo(acls []metadata.ACL) {
 	s.acls = metadata.NewACLs(acls)
 	s.users = map[string][]metadata.Access{}
 	for _, app := range s.apps {
-		s.users[app] = writersOf(s.acls, acls, plan.ManifestTopicName(app))
+		s.users[app] = s.writersOf(acls, plan.ManifestTopicName(app))
 	}
 }
 
 // writersOf returns the principals that may write a topic, once for each host that their ACLs mention.
-func writersOf(set *metadata.ACLs, acls []metadata.ACL, topic string) (writers []metadata.Access) {
-	for _, acl := range acls {
+func (s *Scope) writersOf(acls []metadata.ACL, topic string) (writers []metadata.Access) {
+	anybody := metadata.ACL{Principal: metadata.EveryUser}
+	for _, acl := range append(slices.Clip(acls), anybody) {
 		user := metadata.Access{
 			Principal: acl.Principal, Host: acl.SomeHost(), Operation: kmsg.ACLOperationWrite, Resource: kmsg.ACLResourceTypeTopic,
+			Default: s.allowsEveryone,
 		}
-		if !slices.Contains(writers, user) && set.Allow(&user, topic) {
+		if !slices.Contains(writers, user) && s.acls.Allow(&user, topic) {
 			writers = append(writers, user)
 		}
 	}

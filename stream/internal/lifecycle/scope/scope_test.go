@@ -41,7 +41,9 @@ func from(host string, acl metadata.ACL) metadata.ACL {
 
 func TestTopicsInScope(t *testing.T) {
 	type acls = []metadata.ACL
-	prefix, plan, orders := allow("ann", kmsg.ACLOperationAll, "shop-"), allow("ann", write, "shop-plan"), allow("ann", read, "orders")
+	prefix := allow("ann", kmsg.ACLOperationAll, "shop-")
+	plan := allow("ann", write, "shop-plan")
+	orders := allow("ann", read, "orders")
 	for name, c := range map[string]struct {
 		acls      acls // nil for a cluster without an authorizer
 		operation kmsg.ACLOperation
@@ -78,6 +80,16 @@ func TestTopicsInScope(t *testing.T) {
 		}
 		if err := s.Check(client.OnTopics(c.operation, c.topic)...); (err == nil) != c.want {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestClusterThatAllowsEveryone(t *testing.T) {
+	s := &Scope{apps: []string{"shop"}, allowsEveryone: true}
+	s.limitTo([]metadata.ACL{allow("bob", read, "payroll")})
+	for topic, want := range map[string]bool{"orders": true, "payroll": false} {
+		if err := s.Check(client.OnTopics(read, topic)...); (err == nil) != want {
+			t.Errorf("%s: %v", topic, err)
 		}
 	}
 }
