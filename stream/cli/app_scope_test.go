@@ -243,6 +243,10 @@ func (c *securedShop) checkOrdinaryCommands() {
 func (c *securedShop) checkRemedyForAForgedPlan() {
 	c.admin("topic delete shop-plan --yes")
 	c.admin("app reset shop --yes")
+	if err := c.runApp("shop", "app"); err == nil || !strings.Contains(err.Error(), "leat topic delete shop-counts-changelog") {
+		c.T.Errorf("the next start returns %v", err)
+	}
+	c.admin("topic delete shop-counts-changelog --yes")
 	c.must(c.runApp("shop", "app"))
 }
 
