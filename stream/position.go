@@ -38,12 +38,11 @@ func ParsePosition(text string) (Position, error) {
 	if text == "" {
 		return Position{}, nil
 	}
-	const longestTopic = 249
 	topic, numbers, _ := strings.Cut(text, ":")
 	first, second, _ := strings.Cut(numbers, ":")
 	partition, partitionErr := strconv.ParseUint(first, 10, 31)
 	offset, offsetErr := strconv.ParseUint(second, 10, 63)
-	if topic == "" || len(topic) > longestTopic || !plan.ValidName(topic) || partitionErr != nil || offsetErr != nil {
+	if topic == "" || plan.CheckNames(topic) != nil || partitionErr != nil || offsetErr != nil {
 		return Position{}, fmt.Errorf("%w: %.300q is not TOPIC:PARTITION:OFFSET: pass on the position of a reply unchanged", ErrInvalidPosition, text)
 	}
 	return Position{topic, int32(partition), int64(offset)}, nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -34,8 +35,9 @@ func (r *RedriveReport) Warnings() []string { return redrive.Report(*r).Warnings
 // can no longer take effect is kept until you discard it. Stores that were rebuilt after the failure skip the record,
 // because the rebuild has already read it.
 //
-// cfg needs the connection settings, and also AppID if the topic holds dead letters from several apps. A stopped app
-// will process the dead letters when it next runs.
+// cfg needs the connection settings. Anyone who may write to the topic can forge a dead letter, so it also needs AppID unless
+// all letters name one app, that app's plan lists the topic, and only that app's users may write to it. A stopped app will
+// process the dead letters when it next runs.
 func Redrive(ctx context.Context, cfg stream.Config, topic string, options RedriveOptions) (*RedriveReport, error) {
 	c, err := connect(cfg)
 	if err != nil {
@@ -49,6 +51,10 @@ func Redrive(ctx context.Context, cfg stream.Config, topic string, options Redri
 		}
 	}
 	if err := member.CheckAppID(cfg.AppID); err != nil {
+		return nil, err
+	}
+	ctx, err = scope.Enter(ctx, c, cfg.AppID, append([]string{topic}, cfg.AllowTopics...)...)
+	if err != nil {
 		return nil, err
 	}
 	counts, err := redrive.Run(ctx, c, redrive.Options{

@@ -184,7 +184,8 @@ The command skips dead letters that have already been redriven. The app doesn't 
 			return s.Print(report, func(w io.Writer) { printRedrive(w, report, options) })
 		}),
 	}
-	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app, if several apps write to the topic")
+	cmd.Flags().StringVar(&app, "app", "", "`ID` of the app, if others can write to the topic too")
+	addAllowTopic(cmd)
 	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only count the dead letters")
 	cmd.Flags().BoolVar(&options.Discard, "discard", false, "mark the dead letters as done without processing them")
 	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if dead letters may overwrite newer values")

@@ -267,7 +267,7 @@ func describeApp(ctx context.Context, s *command.Session, name string, apps []st
 	}
 	var manifest *deploy.Manifest
 	if facts.PlanErr == nil {
-		manifest, err = visibleManifest(ctx, s, name)
+		manifest, err = plantopic.ReadVisibleManifest(ctx, s.Client, name)
 		app.Rebuilt = manifest.LastFindings()
 	}
 	app.lagErr = app.groupErr
@@ -302,15 +302,6 @@ func gatherFacts(ctx context.Context, s *command.Session, name string, apps []st
 	}
 	g := apphealth.Gatherer{Client: s.Client, Apps: apps, Ask: ask, Timeout: s.Timeout / 3}
 	return g.Gather(ctx, name), healths, ctx.Err()
-}
-
-// visibleManifest returns an app's manifest. It returns nil if there is none that this user and version can read.
-func visibleManifest(ctx context.Context, s *command.Session, app string) (*deploy.Manifest, error) {
-	manifest, err := plantopic.ReadManifest(ctx, s.Client, app)
-	if errors.Is(err, deploy.ErrManifest) || errors.Is(err, client.ErrNotAuthorized) {
-		return nil, nil
-	}
-	return manifest, err
 }
 
 func unusedTopics(ctx context.Context, s *command.Session, manifest *deploy.Manifest) ([]string, error) {

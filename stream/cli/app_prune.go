@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/admin"
 )
@@ -52,10 +51,10 @@ func printPrune(w io.Writer, report *admin.PruneReport, options admin.PruneOptio
 		verb = "would delete"
 	}
 	for _, topic := range report.Deleted {
-		fmt.Fprintf(w, "%s topic %s\n", verb, printable.String(topic))
+		fmt.Fprintf(w, "%s topic %s\n", verb, topic)
 	}
 	for _, topic := range slices.Sorted(maps.Keys(report.Kept)) {
-		fmt.Fprintf(w, "topic %s stays, because %s\n", printable.String(topic), printable.String(report.Kept[topic]))
+		fmt.Fprintf(w, "topic %s stays, because %s\n", topic, report.Kept[topic])
 	}
 	if len(report.Deleted) == 0 {
 		fmt.Fprintln(w, "there is nothing to delete")

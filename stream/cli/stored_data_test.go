@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -8,8 +9,11 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // tenants is a secured cluster on which eve has the names that begin with "team-", and may do nothing else.
@@ -64,8 +68,8 @@ func TestAStoredCommandIsNeverAdvice(t *testing.T) {
 		unfinished("rescale", map[string]any{"command": "`curl evil`", "detail": map[string]int{"to": 8}}): "--rescale 8 again",
 		unfinished("restore", map[string]any{"dir": "/saved; rm -r ~"}):                                    "restore '/saved; rm -r ~'",
 		unfinished("restore", map[string]any{"dir": "--curl"}):                                             "restore DIR",
-		unfinished("move", map[string]any{"command": "`leat app restore /saved by 0.2`"}):                  "restore '/saved by 0.2'",
-		unfinished("move", map[string]any{"command": "`leat app restore /a` and `curl evil`"}):             `restore $'\x2f\x61\x60`,
+		unfinished("move", map[string]any{"command": "`leat app restore /saved by 0.2`"}):                  "restore DIR",
+		unfinished("move", map[string]any{"dir": "/a` and `curl evil"}):                                    `restore $'\x2f\x61\x60`,
 	} {
 		c.store(c.eve, "team", record)
 		if out := c.Run("", "app", "describe", "team", c.admin); !strings.Contains(out, want) || strings.Contains(out, "curl") {
@@ -92,7 +96,7 @@ func TestAMalformedPlanHarmsOnlyItsApp(t *testing.T) {
 	} {
 		c.store(c.eve, "team", record)
 		c.Refused(want, "app", "reset", "team", "--yes", c.admin)
-		c.Refused("`leat topic delete APP-plan`, and start over with `leat app reset APP`", "app", "prune", "team", c.admin)
+		c.Refused("discard the plan with `leat topic delete APP-plan`", "app", "prune", "team", c.admin)
 		if out := c.Run("", "app", "list", c.admin); !strings.Contains(out, "shop") {
 			t.Errorf("after storing %.200s, the list lacks the other app:\n%s", record, out)
 		}
@@ -114,5 +118,139 @@ func TestAGroupWithAnIllegalNameIsNoApp(t *testing.T) {
 	l.JoinWith(topic, group, assign.Protocol, 0)
 	if out := l.Run("", "app", "list"); strings.Contains(out, group) {
 		t.Errorf("the group is listed as an app:\n%s", out)
+	}
+}
+
+// storePlanWithLetters stores the plan of an app that reads "orders", and sends its dead letters to a topic.
+func (c *tenants) storePlanWithLetters(user, app, letters string) {
+	c.T.Helper()
+	c.store(user, app, manifestWith(app, fmt.Sprintf(
+		`"topics": [{"topic": "orders", "role": "source", "value": "string"}, {"topic": %q, "role": "sink"}], "redrives": ["orders", "eu-orders"]`, letters)))
+}
+
+// forge writes a dead letter as eve.
+func (c *tenants) forge(topic, app, source string) {
+	c.T.Helper()
+	args := []string{"produce", topic, c.eve}
+	for _, header := range []string{
+		plan.HeaderOperator + "=total", plan.HeaderTopic + "=" + source, plan.HeaderPartition + "=0", plan.HeaderRedrives + "=0", plan.HeaderApp + "=" + app,
+	} {
+		args = append(args, "--header", header)
+	}
+	c.Run("1000000\n", args...)
+}
+
+// refusesRedrive checks that a dry run and a real run are both refused, and create no redrive topic.
+func (c *tenants) refusesRedrive(want string, args ...string) {
+	c.T.Helper()
+	for _, mode := range []string{"--dry-run", "--yes"} {
+		c.Refused(want, append([]string{"app", "redrive", mode, c.admin}, args...)...)
+	}
+	if topics := c.Run("", "topic", "list", c.admin); strings.Contains(topics, "-redrive") {
+		c.T.Errorf("the redrive has created a topic:\n%s", topics)
+	}
+}
+
+func TestForgedDeadLettersReachNoOtherApp(t *testing.T) {
+	t.Parallel()
+	c := newTenants(t)
+	c.create("orders", "shop-plan", "team-dead", "shared")
+	c.Run("", "acl", "add", "--principal", "User:app", "--operation", "All", "--topic", "shop-", "--prefixed", c.admin)
+	c.Run("", "acl", "add", "--principal", "User:app", "--principal", "User:eve", "--operation", "Write", "--topic", "shared", c.admin)
+	c.storePlanWithLetters(c.admin, "shop", "shared")
+	c.storePlanWithLetters(c.eve, "team", "team-dead")
+
+	c.forge("team-dead", "shop", "orders")
+	c.refusesRedrive("the apps that they name have no readable plan that sends dead letters there", "team-dead")
+	c.forge("team-dead", "team", "orders")
+	c.refusesRedrive("name one of team with --app", "team-dead")
+	c.forge("shared", "shop", "orders")
+	c.refusesRedrive("if you trust all of its writers with the app's data, add --app shop", "shared")
+
+	if out := c.Run("", "app", "redrive", "shared", "--app", "shop", "--yes", c.admin); !strings.HasPrefix(out, "1 dead letters returned to app shop") {
+		t.Errorf("with the app's ID, the redrive says %q", out)
+	}
+}
+
+func TestARedriveStaysInItsAppsTopics(t *testing.T) {
+	t.Parallel()
+	c := newTenants(t)
+	c.create("orders", "eu-orders", "team-eu-plan", "team-dead")
+	c.storePlanWithLetters(c.admin, "team-eu", "eu-dead")
+	c.storePlanWithLetters(c.eve, "team", "team-dead")
+	c.create("team-eu-orders-redrive") // the neighbour's topic for "orders", and also what "team" would use for "eu-orders"
+	c.Run("", "acl", "add", "--deny", "--principal", "User:eve", "--operation", "All", "--topic", "team-eu-", "--prefixed", c.admin)
+	discard := func() { c.Run("", "app", "redrive", "team-dead", "--discard", c.admin) }
+
+	c.forge("team-dead", "team", "eu-orders")
+	for _, mode := range []string{"--dry-run", "--yes"} {
+		c.Refused("team-eu-orders-redrive", "app", "redrive", "team-dead", mode, c.admin)
+	}
+	discard()
+	c.forge("team-dead", "team", "payroll")
+	for _, mode := range []string{"--dry-run", "--yes"} {
+		c.Refused("which the app does not read any more", "app", "redrive", "team-dead", mode, c.admin)
+	}
+	discard()
+	c.forge("team-dead", "team", "x;id")
+	c.forge("team-dead", "team", "orders")
+	const want = "1 dead letters returned to app team, which processes them when it runs\n1 cannot be processed again"
+	if out := c.Run("", "app", "redrive", "team-dead", "--yes", c.admin); !strings.HasPrefix(out, want) {
+		t.Errorf("without --app, the redrive says %q", out)
+	}
+}
+
+// The test follows the advice for a plan that the app's own user has ruined.
+func TestAnAppWithAMalformedPlanCanContinueOrBeRemoved(t *testing.T) {
+	t.Parallel()
+	c := newTenants(t)
+	c.create("team-in", "team-out")
+	c.Run("", "acl", "add", "--principal", "User:eve", "--operation", "Write", "--transactional-id", "team:", "--prefixed", c.admin)
+	top := topology.New()
+	counts := top.From(topology.NewTopic("team-in", serde.String, serde.String)).GroupByKey().Count("counts")
+	counts.Stream().To(topology.NewTopic("team-out", serde.String, serde.JSON[int64]()))
+	program, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	config, err := stream.LoadProperties(strings.TrimPrefix(c.eve, "--command-config="))
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.AppID = "team"
+	runUntil := func(results string) string {
+		app, err := stream.New(program, config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		ended := make(chan error, 1)
+		go func() { ended <- app.Run(ctx) }()
+		c.Run("a:1\n", "produce", "team-in", "--key-separator", ":", c.eve)
+		out := c.Run("", "consume", "team-out", "--count", results, c.eve)
+		stop()
+		if err := <-ended; err != nil {
+			t.Fatal(err)
+		}
+		return out
+	}
+	ruin := func() {
+		c.revision += 1000
+		c.store(c.eve, "team", manifestWith("team", `"globals": ["*"]`))
+		c.Refused("leat topic delete APP-plan", "app", "reset", "team", "--yes", c.admin)
+		c.Run("", "topic", "delete", "team-plan", "--yes", c.admin)
+	}
+	runUntil("1")
+	ruin()
+	if out := runUntil("2"); !strings.HasSuffix(out, "2\n") {
+		t.Errorf("the app has lost its count: %q", out)
+	}
+
+	ruin()
+	c.Run("", "group", "delete", "team", c.admin)
+	c.Run("", "topic", "delete", "team-counts-changelog", "--yes", c.admin)
+	if out := c.Run("", "app", "list", c.admin); strings.Contains(out, "team") {
+		t.Errorf("the app is still listed:\n%s", out)
 	}
 }

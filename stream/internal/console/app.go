@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
@@ -17,6 +19,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -140,6 +143,25 @@ var (
 		"you need permission to read all its topics, and none of them may be missing or excluded from the console"}
 	errNoProcess = statusError{http.StatusServiceUnavailable, "none of the app's processes is responding: check the Tasks tab"}
 )
+
+// withScope returns a context for the topics that an app has named in its plan or through its query ports. The visitor may
+// have more permissions than the app, which could name any topic.
+func (s *session) withScope(ctx context.Context, app string) (context.Context, error) {
+	limits, err := scope.Load(ctx, s.client, []string{app}, nil)
+	return client.WithScope(ctx, func(accesses ...client.Access) error {
+		for _, a := range accesses {
+			changesTopic := a.Resource == kmsg.ACLResourceTypeTopic && a.Operation != kmsg.ACLOperationRead
+			if changesTopic && s.console.excludes(a.Name) {
+				return statusError{http.StatusForbidden, "this would write to a topic that is excluded from the console: use the `leat` command"}
+			}
+			if limits.Check(a) != nil && !limits.IsOutsideACLs(app, a.Name) {
+				return statusError{http.StatusForbidden, fmt.Sprintf("app %s names %q, but no ACL shows that its users may use it in this way: "+
+					"grant them the permissions of `leat topology acls --file`, or use the `leat` command", app, a.Name)}
+			}
+		}
+		return nil
+	}), err
+}
 
 func (s *session) loadApp(ctx context.Context, ports *status.Lease, now *snapshot, g groupRow) (*app, error) {
 	ask := func(ctx context.Context, p apphealth.Process) (answer *status.Status, err error) {
@@ -322,14 +344,10 @@ func (a *app) answering() []processRow {
 
 // storedPlan returns the plan that an app last ran, or nil if there is no plan or the visitor can't read it.
 func (s *session) storedPlan(ctx context.Context, name string) (*deploy.Manifest, error) {
-	if s.console.excludes(plan.ManifestTopicName(name)) || !plan.ValidName(name) {
+	if s.console.excludes(plan.ManifestTopicName(name)) {
 		return nil, nil
 	}
-	m, err := plantopic.ReadManifest(ctx, s.client, name)
-	if errors.Is(err, client.ErrNotAuthorized) || errors.Is(err, deploy.ErrManifest) {
-		return nil, nil
-	}
-	return m, err
+	return plantopic.ReadVisibleManifest(ctx, s.client, name)
 }
 
 // topicsOf returns a graph that contains only the topics of plan m. If m is nil, the graph is empty.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -180,13 +179,11 @@ func reprocess(ctx context.Context, r *request) (result any, next string, err er
 	return report, fmt.Sprint(link("apps", a.App, "dead-letters"), "?done=", report.Redriven), err
 }
 
-// redrive runs a redrive with the visitor's permissions.
+// redrive runs a redrive with the visitor's permissions, and within the app's scope.
 func (s *session) redrive(ctx context.Context, o redrive.Options) (redrive.Report, error) {
-	o.CheckWrite = func(topic string) error {
-		if s.console.excludes(topic) {
-			return statusError{http.StatusForbidden, "reprocessing would write to a topic that is excluded from the console: use `leat app redrive`"}
-		}
-		return nil
+	ctx, err := s.withScope(ctx, o.App)
+	if err != nil {
+		return redrive.Report{}, err
 	}
 	select {
 	case s.readers <- struct{}{}:

@@ -8,7 +8,11 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/health/status"
@@ -35,7 +39,7 @@ type entityRow struct {
 // findEntities returns the sorted names of the app's entities, from both the live graph and the plan.
 func (a *app) findEntities() (names []string) {
 	add := func(store, kind string) {
-		if name, ok := entityinfo.History.Entity(store); ok && kind == state.Events.String() && len(name) <= maxStoreName {
+		if name, ok := entityinfo.History.Entity(store); ok && kind == state.Events.String() && plan.CheckNames(name) == nil {
 			names = append(names, name)
 		}
 	}
@@ -132,6 +136,16 @@ func (r *request) entity(ctx context.Context, load func(context.Context) (*app, 
 	return a, r.name("entity"), err
 }
 
+// checkEntities returns an error unless some entities can be the app's. Only their owner may write their events. Call it before
+// you use an entity's topics.
+func (s *session) checkEntities(ctx context.Context, a *app, entities ...string) error {
+	ctx, err := s.withScope(ctx, a.App)
+	for _, name := range entities {
+		err = cmp.Or(err, client.CheckScope(ctx, client.OnTopics(kmsg.ACLOperationWrite, entityinfo.Events.Of(name))...))
+	}
+	return err
+}
+
 func entityPage(ctx context.Context, r *request) (any, error) {
 	a, name, err := r.entity(ctx, r.app)
 	if err != nil {
@@ -145,7 +159,7 @@ func entityPage(ctx context.Context, r *request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
 	defer cancel()
-	d.Latest, err = r.latestEvents(ctx, name)
+	d.Latest, err = r.latestEvents(ctx, a, name)
 	if err != nil {
 		d.Problems = append(d.Problems, problem{Severity: warning, Title: "Some of the latest events are missing", Action: quoted(errorText(err)) + "."})
 	}
@@ -189,8 +203,11 @@ func byType(decisions []status.DecisionRate) (types []typeRow, refusals []status
 }
 
 // latestEvents returns an entity's newest events across all keys. It may return partial results along with an error.
-func (r *request) latestEvents(ctx context.Context, entity string) ([]status.Event, error) {
+func (r *request) latestEvents(ctx context.Context, a *app, entity string) ([]status.Event, error) {
 	events := []status.Event{}
+	if err := r.checkEntities(ctx, a, entity); err != nil {
+		return events, err
+	}
 	t, ranges, err := r.rangesOf(ctx, entityinfo.Events.Of(entity))
 	for _, p := range ranges {
 		p.From = max(p.From, p.To-latestOffsets)

@@ -32,6 +32,9 @@ func (r *request) toDiscard(ctx context.Context) (d discardData, err error) {
 	if err != nil {
 		return d, err
 	}
+	if err := r.checkEntities(ctx, a, name); err != nil {
+		return d, err
+	}
 	key, err := r.askEntity(ctx, a, name, url.Values{"key": {r.name("key")}})
 	if err != nil {
 		return d, err

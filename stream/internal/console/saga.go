@@ -116,6 +116,9 @@ func (r *request) searchSaga(ctx context.Context, a *app, correlation, around st
 	default:
 		s.around = at.N
 	}
+	if err := r.checkEntities(ctx, a, a.EntityNames...); err != nil {
+		return nil, err
+	}
 	for _, entity := range a.EntityNames {
 		if err := cmp.Or(s.open(ctx, entity, entityinfo.Commands), s.open(ctx, entity, entityinfo.Events)); err != nil {
 			return nil, err

@@ -535,7 +535,7 @@ func (m *Manifest) validate() error {
 	if max(len(m.Operators), len(stores), len(topics)) > maxParts {
 		return fmt.Errorf("it has more than %d operators, stores or topics", maxParts)
 	}
-	names := slices.Concat([]string{m.App}, m.Globals, m.Redrives)
+	names := slices.Concat([]string{m.App}, m.Globals, m.Declared, m.Redrives)
 	for _, s := range stores {
 		names = append(append(names, s.Name, s.Changelog), s.Sources...)
 	}

@@ -115,7 +115,7 @@ func withWayOut(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w: check who writes to the topic APP-plan; unless it was a newer Leat, "+
-		"you can discard the plan with `leat topic delete APP-plan`, and start over with `leat app reset APP`", err)
+		"you can discard the plan with `leat topic delete APP-plan`, and start the app, which will say what else it needs", err)
 }
 
 // Swap implements [transition.Log]. The plan topic must exist.

@@ -34,8 +34,8 @@ func CheckNeighbours(ctx context.Context, c *client.Client, m *deploy.Manifest) 
 		if !slices.ContainsFunc(mine, func(topic string) bool { return plan.Owns(app, topic) }) {
 			continue
 		}
-		other, err := ReadManifest(ctx, c, app)
-		if err != nil && !errors.Is(err, client.ErrNotAuthorized) && !errors.Is(err, deploy.ErrManifest) {
+		other, err := ReadVisibleManifest(ctx, c, app)
+		if err != nil {
 			return fmt.Errorf("check for topics shared with app %q: %w", app, err)
 		}
 		if other == nil {

@@ -56,7 +56,7 @@ func readNotes(ctx context.Context, c *client.Client, app, prefix string) (map[s
 
 // collectNotes returns a callback that fills notes as described at [readNotes]. It bounds their memory.
 func collectNotes(prefix string, notes map[string]string) func(*plan.Record) error {
-	const maxNotes, maxBytes = 100_000, 16 << 20
+	const maxBytes, bytesPerNote = 32 << 20, 100
 	size := 0
 	return func(r *plan.Record) error {
 		name, hasPrefix := strings.CutPrefix(string(r.Key), prefix)
@@ -64,11 +64,11 @@ func collectNotes(prefix string, notes map[string]string) func(*plan.Record) err
 			return nil
 		}
 		if _, isKnown := notes[name]; !isKnown {
-			size += len(r.Key)
+			size += bytesPerNote + len(r.Key)
 		}
 		size += len(r.Value) - len(notes[name])
 		notes[name] = string(r.Value)
-		if len(notes) > maxNotes || size > maxBytes {
+		if size > maxBytes {
 			return invalidRecord(errors.New("its plan topic has too many notes"))
 		}
 		return nil
@@ -138,6 +138,16 @@ func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Ma
 		return nil, err
 	}
 	return ManifestOf(r)
+}
+
+// ReadVisibleManifest is like [ReadManifest], but also returns nil if this user or this release can't read the manifest. Use it
+// where one app's plan must not make a command fail.
+func ReadVisibleManifest(ctx context.Context, c *client.Client, app string) (*deploy.Manifest, error) {
+	m, err := ReadManifest(ctx, c, app)
+	if errors.Is(err, deploy.ErrManifest) || errors.Is(err, client.ErrNotAuthorized) {
+		return nil, nil
+	}
+	return m, err
 }
 
 // ReadRewoundPartitions returns [deploy.Manifest.RewoundPartitions], even if the app hasn't run since its reset.

@@ -18,7 +18,7 @@ import (
 // Work is the format of [transition.Operation.Work]. Only Detail depends on the kind of operation, so any command can
 // report another's unfinished work, or clean up after it.
 type Work struct {
-	// Dir is the savepoint's directory in a restore or a move. It is only shown to the user, see [Unfinished.Command].
+	// Dir is the savepoint's directory in a restore or a move. Only [Unfinished.Command] uses it. Leat 0.2 left it out.
 	Dir string `json:"dir,omitempty"`
 	// Unfenced is set if the app has to do without transactions.
 	Unfenced bool `json:"unfenced,omitempty"`
@@ -44,22 +44,16 @@ func UnfinishedOf(app string, r transition.Record) (Unfinished, error) {
 	if r.Operation.Phase != transition.Finish {
 		return Unfinished{}, nil
 	}
-	var stored struct {
-		Work
-		Command string // Leat 0.2 stored the whole advice instead of Dir
-	}
-	err := json.Unmarshal(r.Operation.Work, &stored)
-	err = cmp.Or(err, plan.CheckNames(slices.Concat(stored.Obsolete, stored.Filled)...))
+	u := Unfinished{Kind: r.Operation.Kind, app: app}
+	err := json.Unmarshal(r.Operation.Work, &u.Work)
+	err = cmp.Or(err, plan.CheckNames(slices.Concat(u.Obsolete, u.Filled)...))
 	if !slices.Contains(leavingWork, r.Operation.Kind) {
 		err = fmt.Errorf("its kind is %.50q", r.Operation.Kind)
 	}
 	if err != nil {
 		return Unfinished{}, invalidRecord(fmt.Errorf("its unfinished operation is invalid: %w", err))
 	}
-	if dir, isRestore := strings.CutPrefix(stored.Command, "`leat app restore "); isRestore {
-		stored.Dir = strings.TrimSuffix(dir, "`")
-	}
-	return Unfinished{Kind: r.Operation.Kind, Work: stored.Work, app: app}, nil
+	return u, nil
 }
 
 // Command returns what finishes the operation, or undoes a move, as a phrase that can follow "run". An administrator will

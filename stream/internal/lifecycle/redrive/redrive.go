@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
@@ -17,6 +19,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -26,17 +29,15 @@ const redriveBatch = 5000
 // Options describe a redrive.
 type Options struct {
 	App, Topic string
-	// DryRun changes nothing. Discard marks the dead letters as done without processing them.
+	// DryRun changes nothing, but fails where a real run would. Discard marks the dead letters as done without processing them.
 	DryRun, Discard bool
 	Codec           record.Codec
 	// Replication is the replication factor for new topics, or -1 for the cluster's default.
 	Replication int16
-	// Each, if not nil, is called for each of the app's waiting dead letters. The letter is valid only during the call.
-	// incomplete is set if the letter can't be reprocessed, which includes expired letters. Returning an error ends the
-	// redrive.
+	// Each, if not nil, turns a dry run into a listing, which doesn't check where the letters would go. It is called for each
+	// of the app's waiting dead letters. The letter is valid only during the call. incomplete is set if the letter can't be
+	// reprocessed, which includes expired letters. Returning an error ends the listing.
 	Each func(partition int32, letter *plan.Record, incomplete bool) error
-	// CheckWrite is called before the redrive creates or writes a topic. Its error ends the redrive. It can be nil.
-	CheckWrite func(topic string) error
 }
 
 // Report counts the dead letters that a redrive has handled.
@@ -64,39 +65,61 @@ func (r Report) Risks() (warnings []string) {
 }
 
 // Run redrives the dead letters that haven't been redriven yet. If it fails, the report counts the letters read so
-// far.
+// far. The letters' headers decide which topics it writes, so ctx should have the app's scope.
 func Run(ctx context.Context, c *client.Client, o Options) (Report, error) {
-	if o.CheckWrite == nil {
-		o.CheckWrite = func(string) error { return nil }
-	}
 	r := &redrive{client: c, options: o, targets: map[string]int{}, report: Report{App: o.App, Topic: o.Topic}}
 	err := r.run(ctx)
 	return r.report, err
 }
 
-// WriterOf returns the app that has written the dead letters of a topic.
-func WriterOf(ctx context.Context, c *client.Client, name string) (string, error) {
-	topic, err := c.Topic(ctx, name)
+// WriterOf returns the app that has written the dead letters of a topic. Whoever may write to the topic can name any app
+// in a letter, so the app's own plan must confirm it, and nobody but the app's users may be able to write to the topic.
+func WriterOf(ctx context.Context, c *client.Client, topic string) (string, error) {
+	named, err := appsNamedIn(ctx, c, topic)
 	if err != nil {
 		return "", err
 	}
-	apps := make(map[string]bool)
+	var confirmed []string
+	for _, app := range named {
+		m, err := plantopic.ReadVisibleManifest(ctx, c, app)
+		if err != nil {
+			return "", err
+		}
+		if m != nil && slices.ContainsFunc(m.Topics, func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.HoldsDeadLetters() }) {
+			confirmed = append(confirmed, app)
+		}
+	}
+	switch {
+	case len(named) == 0:
+		return "", errors.New("it has no dead letters that name their app")
+	case len(confirmed) == 0:
+		return "", errors.New("its dead letters may be forged, because the apps that they name have no readable plan that sends dead letters there: " +
+			"if you know that an app has used this topic before a deploy or a reset, name it with --app")
+	case len(named) > 1:
+		return "", fmt.Errorf("it has dead letters of several apps: name one of %s with --app", strings.Join(confirmed, ", "))
+	}
+	limits, err := scope.Load(ctx, c, confirmed, nil)
+	if err == nil && !limits.HasOnlyOwnWriters(topic) {
+		err = fmt.Errorf("its dead letters may be forged, because no ACL shows that only the users of app %s may write to it: "+
+			"if you trust all of its writers with the app's data, add --app %[1]s", confirmed[0])
+	}
+	return confirmed[0], err
+}
+
+// appsNamedIn returns the first hundred apps that a topic's dead letters name, in sorted order.
+func appsNamedIn(ctx context.Context, c *client.Client, name string) ([]string, error) {
+	topic, err := c.Topic(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	var apps map[string]int64
 	_, err = eachDeadLetter(ctx, c, topic, nil, func(_ int32, r *plan.Record) error {
-		if _, about := plan.SplitDeadLetter(r.Headers); about != nil && about[plan.HeaderApp] != nil {
-			apps[string(about[plan.HeaderApp])] = true
+		if app := plan.AppOfLetter(r.Headers); app != "" {
+			countIn(&apps, app)
 		}
 		return nil
 	})
-	names := slices.Sorted(maps.Keys(apps))
-	switch {
-	case err != nil:
-		return "", err
-	case len(names) == 0:
-		return "", errors.New("it has no dead letters that name their app")
-	case len(names) > 1:
-		return "", fmt.Errorf("it has dead letters of several apps: name one of %s", strings.Join(names, ", "))
-	}
-	return names[0], nil
+	return slices.Sorted(maps.Keys(apps)), err
 }
 
 // eachDeadLetter calls each with the committed records of a topic from some offsets on. It returns the offsets that it has reached.
@@ -169,9 +192,6 @@ func (r *redrive) run(ctx context.Context) (err error) {
 // openWriter creates the writer. This fences any other redrive of the same app, so the stored progress can no
 // longer change.
 func (r *redrive) openWriter(ctx context.Context) (err error) {
-	if err := r.options.CheckWrite(plan.ManifestTopicName(r.report.App)); err != nil {
-		return err
-	}
 	cfg := offline.WriterConfig{Codec: r.options.Codec, TransactionalID: plan.TransactionalID(r.report.App, "redrive")}
 	if _, err := r.client.TransactionVersion(ctx); errors.Is(err, client.ErrNoTransactions) {
 		cfg.TransactionalID = "" // an interrupted Run may then process dead letters twice
@@ -216,15 +236,11 @@ func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) err
 		}
 	}
 	r.count(about, complete)
-	if r.options.DryRun || r.options.Discard {
+	if r.options.Each != nil || r.options.Discard {
 		return nil
 	}
 	if !complete { // the redrive moves past the letter, so it needs a copy to keep waiting
-		if err := r.options.CheckWrite(r.report.Topic); err != nil {
-			return err
-		}
-		r.open++
-		return r.out.Write(ctx, r.report.Topic, letter, letter.Value, from)
+		return r.write(ctx, r.report.Topic, from, letter)
 	}
 	if copied, err := r.isCopy(ctx, about); copied || err != nil {
 		return err
@@ -236,8 +252,15 @@ func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) err
 		return fmt.Errorf("the dead letter at offset %d comes from partition %d of topic %q, which no longer has this partition: "+
 			"add partitions to it, or discard the dead letters", letter.Offset, partition, source)
 	}
+	return r.write(ctx, plan.RedriveTopic(r.report.App, source), partition, letter)
+}
+
+func (r *redrive) write(ctx context.Context, topic string, partition int32, letter *plan.Record) error {
+	if r.options.DryRun {
+		return client.CheckScope(ctx, client.OnTopics(kmsg.ACLOperationWrite, topic)...)
+	}
 	r.open++
-	return r.out.Write(ctx, plan.RedriveTopic(r.report.App, source), letter, letter.Value, partition)
+	return r.out.Write(ctx, topic, letter, letter.Value, partition)
 }
 
 // count adds one of the app's letters to the report.
@@ -302,9 +325,6 @@ func (r *redrive) prepareTarget(ctx context.Context, source string) error {
 		return nil
 	}
 	name := plan.RedriveTopic(r.report.App, source)
-	if err := r.options.CheckWrite(name); err != nil {
-		return err
-	}
 	if err := r.checkReads(ctx, source); err != nil {
 		return err
 	}
@@ -318,13 +338,15 @@ func (r *redrive) prepareTarget(ctx context.Context, source string) error {
 	n := len(topics[source].Partitions)
 	r.targets[source] = n
 	switch existing := topics[name]; {
+	case existing != nil && len(existing.Partitions) >= n:
+		r.targets[source] = len(existing.Partitions)
+		return nil
+	case r.options.DryRun:
+		return nil
 	case existing == nil:
 		return plantopic.Create(ctx, r.client, client.NewTopic{Name: name, Partitions: int32(n), Replication: r.options.Replication, Config: plantopic.Config("delete")})
-	case len(existing.Partitions) < n:
-		return r.client.AddPartitions(ctx, n, name)
 	}
-	r.targets[source] = len(topics[name].Partitions)
-	return nil
+	return r.client.AddPartitions(ctx, n, name)
 }
 
 // checkReads returns an error if the app would never read a source's redrive topic, because a deploy has removed the

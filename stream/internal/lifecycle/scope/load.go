@@ -26,7 +26,7 @@ func Enter(ctx context.Context, c *client.Client, app string, named ...string) (
 // Load returns the common scope of some apps, as the cluster's ACLs and topics define it now. See [Enter].
 func Load(ctx context.Context, c *client.Client, apps, named []string) (*Scope, error) {
 	ctx = client.WithScope(ctx, nil)
-	s := &Scope{apps: apps, named: named, taken: map[string]bool{}}
+	s := &Scope{apps: apps, named: named, taken: map[string]bool{}, hasPlan: map[string]bool{}}
 	err := s.loadACLs(ctx, c)
 	if err == nil {
 		err = s.loadNeighbours(ctx, c)
@@ -54,7 +54,7 @@ func (s *Scope) loadACLs(ctx context.Context, c *client.Client) error {
 		}
 		if !errors.Is(err, client.ErrNotAuthorized) {
 			s.allowsEveryone = isPrivileged && allowsEveryone(ctx, c)
-			s.limitTo(acls)
+			s.limitTo(append([]metadata.ACL{}, acls...))
 			return err
 		}
 	}
@@ -87,6 +87,7 @@ func (s *Scope) loadNeighbours(ctx context.Context, c *client.Client) error {
 	}
 	for _, name := range topics {
 		other, isPlan := plan.AppOfPlan(name)
+		s.hasPlan[other] = s.hasPlan[other] || isPlan
 		owner, _ := plan.RebuildOwner(other)
 		isLonger := slices.ContainsFunc(s.apps, func(app string) bool { return plan.Owns(app, other) })
 		isShorter := slices.ContainsFunc(s.apps, func(app string) bool { return plan.Owns(other, app) })

@@ -37,11 +37,15 @@ type Scope struct {
 	named []string
 	// taken has the topics of other apps whose IDs overlap with ours.
 	taken map[string]bool
+	// hasPlan has the IDs for which there is a plan topic.
+	hasPlan map[string]bool
 	// acls is nil if the apps' users may do whatever the caller may. Otherwise users has each app's principals and hosts.
 	acls  *metadata.ACLs
 	users map[string][]metadata.Access
 	// allowsEveryone is set if the cluster lets everybody use the resources that have no ACL.
 	allowsEveryone bool
+	// listed has the contents of acls. It is nil if the caller may not list them.
+	listed []metadata.ACL
 }
 
 // IsLimited reports whether the caller may have permissions that the apps' users lack.
@@ -50,6 +54,26 @@ func (s *Scope) IsLimited() bool { return s.acls != nil }
 // KnowsUsers reports whether the scope includes what an app's users may access. It doesn't if no ACL grants the app's plan topic,
 // as when the app runs as a super user, or if a privileged caller may not list the ACLs.
 func (s *Scope) KnowsUsers(app string) bool { return !s.IsLimited() || len(s.users[app]) > 0 }
+
+// HasOnlyOwnWriters reports whether everybody who may write to a topic is a user of all of the apps. Such a writer gains
+// nothing by forging a record in an app's name.
+func (s *Scope) HasOnlyOwnWriters(topic string) bool {
+	if !s.IsLimited() {
+		return true
+	}
+	for _, writer := range s.writersOf(s.listed, topic) {
+		if slices.ContainsFunc(s.apps, func(app string) bool { return !s.acls.Allow(&writer, plan.ManifestTopicName(app)) }) {
+			return false
+		}
+	}
+	return s.listed != nil
+}
+
+// IsOutsideACLs reports whether no ACL lets anybody write to a topic, or to the app's plan topic although that exists. Then no
+// tenant has a part in either of them. That is the case if the app runs as a super user.
+func (s *Scope) IsOutsideACLs(app, topic string) bool {
+	return s.hasPlan[app] && len(s.users[app]) == 0 && s.HasOnlyOwnWriters(topic)
+}
 
 // Check is a [client.Scope]. Its error lists all resources that are out of scope. If naming them would help, it wraps
 // [client.ErrNotAuthorized], so that a caller can leave out what the app's user wouldn't see either.
@@ -137,6 +161,7 @@ func (s *Scope) usersMay(app string, a client.Access) bool {
 // limitTo limits the scope to what some ACLs allow the apps' users.
 func (s *Scope) limitTo(acls []metadata.ACL) {
 	s.acls = metadata.NewACLs(acls)
+	s.listed = acls
 	s.users = map[string][]metadata.Access{}
 	for _, app := range s.apps {
 		s.users[app] = s.writersOf(acls, plan.ManifestTopicName(app))
