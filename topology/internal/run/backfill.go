@@ -37,7 +37,7 @@ func (i *Instance) AddRowSource(n *graph.Node, table RowSource) { i.nodes.byID[n
 // longestCursor is the maximum length of the key prefix that a task commits as its backfill position.
 const longestCursor = 200
 
-// Backfill implements plan.Backfiller.
+// Backfill implements plan.Processor.
 func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int, next []byte, err error) {
 	if b.CopiesTo != "" {
 		return copyRows(i.Ctx.Store(b.CopiesTo), i.Ctx.Store(b.Previous.Name), from, limit)

@@ -115,7 +115,7 @@ func (s *TimerService) fireFirstByClock(node int) (fired bool, err error) {
 	})
 }
 
-// ClockDue implements plan.Holder.
+// ClockDue implements plan.Processor.
 func (i *Instance) ClockDue() (earliest int64) {
 	for _, q := range i.Timers.byClock {
 		due, err := q.Due()

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/prop"
 )
 
-// Count implements plan.Counter. It reads the counters that all outlets keep anyway, so an expectation costs nothing per record.
+// Count implements plan.Processor. It reads the counters that all outlets keep anyway, so an expectation costs nothing per record.
 func (i *Instance) Count(e plan.Expectation) plan.Count {
 	all := i.nodes
 	n := all.ordered[slices.IndexFunc(all.ordered, func(n *node) bool { return n.Name == e.Operator })]

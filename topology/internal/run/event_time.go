@@ -52,7 +52,7 @@ type EventTime struct {
 	written map[int]*stage
 	// lags converts watermarks to event time for each sink that passes time on to other apps. It is keyed like written.
 	lags map[int]*Lag
-	// due is the earliest time at which a held result is due, or 0. See plan.Holder.
+	// due is the earliest time at which a held result is due, or 0. See plan.Processor.Due.
 	due int64
 	// unordered is a counter that keeps the turns from lastTurnAt and BehindLatest unique.
 	unordered int64

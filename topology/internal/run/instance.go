@@ -29,7 +29,7 @@ type Instance struct {
 	// Unflushed is the number of cached entries that have changed since the last flush.
 	Unflushed int
 	// ReadsBack makes the caches decode each value after they write it, so that tests notice a serde that loses data. See
-	// plan.Cached.
+	// plan.Processor.ReadBack.
 	ReadsBack bool
 	Time      EventTime
 	Timers    TimerService

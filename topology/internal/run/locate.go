@@ -45,7 +45,7 @@ func toOperator(node int, to func(AnyRecord) error, r AnyRecord) error {
 	return err
 }
 
-// Locate implements plan.Locator. It reads only fields that never change after [New].
+// Locate implements plan.Processor. It reads only fields that never change after [New].
 func (i *Instance) Locate(stack string) plan.Location {
 	var at plan.Location
 	var source, operator *node

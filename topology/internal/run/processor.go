@@ -5,7 +5,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/prop"
 )
 
-// This file contains the methods that the task calls, which implement plan.Processor, plan.Cached and plan.Holder.
+// This file contains the methods that the task calls, which implement plan.Processor.
 
 // Process implements plan.Processor.
 func (i *Instance) Process(source int, records []plan.Record) (processed int, err error) {
@@ -65,7 +65,7 @@ func (i *Instance) Close() error {
 	return nil
 }
 
-// Caches implements plan.Cached.
+// Caches implements plan.Processor.
 func (i *Instance) Caches(tell func(plan.CacheFigures)) {
 	for _, n := range i.nodes.ordered {
 		for _, s := range n.stateful {
@@ -87,10 +87,10 @@ func (i *Instance) Agents(tell func(plan.AgentFigures)) {
 	}
 }
 
-// ReadBack implements plan.Cached.
+// ReadBack implements plan.Processor.
 func (i *Instance) ReadBack() { i.ReadsBack = true }
 
-// Holding implements plan.Holder.
+// Holding implements plan.Processor.
 func (i *Instance) Holding() (stores []string, err error) {
 	for _, n := range i.nodes.ordered {
 		for _, s := range n.stateful {
@@ -110,5 +110,5 @@ func (i *Instance) Holding() (stores []string, err error) {
 	return stores, nil
 }
 
-// Due implements plan.Holder.
+// Due implements plan.Processor.
 func (i *Instance) Due() int64 { return i.Time.due }

@@ -94,7 +94,7 @@ func (r *Rows) Put(rowKey []byte, c AnyCell, timestamp int64) (size int, err err
 }
 
 // readBack replaces a cell's value with its decoded encoding, which exposes lossy serdes. It does nothing unless
-// plan.Cached.ReadBack was called.
+// plan.Processor.ReadBack was called.
 func (r *Rows) readBack(c AnyCell, encoded []byte) error {
 	if !r.I.ReadsBack {
 		return nil
