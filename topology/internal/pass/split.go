@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -27,12 +28,12 @@ func fuse(g *graph.Graph) []Problem {
 // split finds the parts of the graph that are connected without a repartition topic. It numbers
 // them in the order of their first source.
 func split(g *graph.Graph) []Problem {
-	parts := newUnion(len(g.Nodes))
+	parts := walk.NewUnion(len(g.Nodes))
 	order := g.Order()
 	for _, id := range order {
 		for _, input := range g.Nodes[id].Inputs {
 			if g.Nodes[input].Role != prop.Repartition {
-				parts.join(id, input)
+				parts.Join(id, input)
 			}
 		}
 	}
@@ -41,13 +42,13 @@ func split(g *graph.Graph) []Problem {
 		if g.Nodes[id].Role == prop.Repartition {
 			readers := g.Readers(id)
 			for _, reader := range readers {
-				parts.join(readers[0], reader)
+				parts.Join(readers[0], reader)
 			}
 		}
 	}
 	numbers := map[int]int{}
 	number := func(id int) int {
-		root := parts.find(id)
+		root := parts.Find(id)
 		if _, known := numbers[root]; !known {
 			numbers[root] = len(g.SubTopologies)
 			g.SubTopologies = append(g.SubTopologies, graph.SubTopology{})
@@ -116,7 +117,7 @@ func indexComplaint(g *graph.Graph, n *graph.Node) string {
 func checkCopartitioning(g *graph.Graph) []Problem {
 	for i := range g.SubTopologies {
 		s := &g.SubTopologies[i]
-		together := newUnion(len(s.Sources))
+		together := walk.NewUnion(len(s.Sources))
 		for _, id := range s.Nodes {
 			if !g.Nodes[id].NeedsKey() {
 				continue
@@ -124,43 +125,10 @@ func checkCopartitioning(g *graph.Graph) []Problem {
 			met := g.SourcesOf(id)
 			for _, source := range met {
 				g.Nodes[source].Keyed = true
-				together.join(slices.Index(s.Sources, met[0]), slices.Index(s.Sources, source))
+				together.Join(slices.Index(s.Sources, met[0]), slices.Index(s.Sources, source))
 			}
 		}
-		s.Copartitioned = together.groups()
+		s.Copartitioned = together.Groups()
 	}
 	return nil
-}
-
-// union is a union-find structure over 0..n-1. The root of a set is its lowest member.
-type union []int
-
-func newUnion(n int) union {
-	u := make(union, n)
-	for i := range u {
-		u[i] = i
-	}
-	return u
-}
-
-func (u union) find(i int) int {
-	for u[i] != i {
-		i = u[i]
-	}
-	return i
-}
-
-func (u union) join(i, j int) {
-	i, j = u.find(i), u.find(j)
-	u[max(i, j)] = min(i, j)
-}
-
-// groups returns the sorted sets with at least two members, by their lowest member.
-func (u union) groups() [][]int {
-	members := make([][]int, len(u))
-	for i := range u {
-		root := u.find(i)
-		members[root] = append(members[root], i)
-	}
-	return slices.DeleteFunc(members, func(m []int) bool { return len(m) < 2 })
 }

@@ -145,7 +145,7 @@ type stager struct {
 	paces    map[int]pace
 	// parts tracks the sub-topologies formed so far. A repartition has two elements: id for its writing side, and
 	// len(g.Nodes)+id for its reading side.
-	parts union
+	parts walk.Union
 }
 
 // copyOf identifies the copy of a table for a later stage.
@@ -158,7 +158,7 @@ type copyOf struct {
 // there is no such node.
 func (s *stager) nextCut() (reader *graph.Node, input int) {
 	s.paces = pacesOf(s.g)
-	s.parts = newUnion(2 * len(s.g.Nodes))
+	s.parts = walk.NewUnion(2 * len(s.g.Nodes))
 	for _, id := range orderThroughTopics(s.g) {
 		n := s.g.Nodes[id]
 		for _, input := range n.Inputs {
@@ -169,7 +169,7 @@ func (s *stager) nextCut() (reader *graph.Node, input int) {
 			}
 		}
 		for _, input := range n.Inputs {
-			s.parts.join(id, s.partOf(input))
+			s.parts.Join(id, s.partOf(input))
 		}
 	}
 	return nil, graph.None
@@ -211,7 +211,7 @@ func (s *stager) partOf(id int) int {
 	if s.g.Nodes[id].Role == prop.Repartition {
 		id += len(s.g.Nodes)
 	}
-	return s.parts.find(id)
+	return s.parts.Find(id)
 }
 
 // feedsOtherInput reports whether the sub-topology of an input writes a topic that leads to another input of a node.
@@ -221,7 +221,7 @@ func (s *stager) feedsOtherInput(n *graph.Node, input int) bool {
 	}
 	downstream := walk.From([]int{s.partOf(input)}, func(part int) (readers []int) {
 		for _, from := range s.g.Nodes {
-			if (from.Role != prop.Repartition && from.Role != prop.Sink) || s.parts.find(from.ID) != part {
+			if (from.Role != prop.Repartition && from.Role != prop.Sink) || s.parts.Find(from.ID) != part {
 				continue
 			}
 			for _, to := range s.g.Nodes {

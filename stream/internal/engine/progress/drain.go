@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
@@ -79,8 +80,8 @@ func (s *Snapshot) horizons(p *plan.Physical, app string) Horizons {
 	parts := independentParts(p, app)
 	wanted := map[int]int64{}
 	reached := map[int]int64{}
-	for id, part := range parts {
-		sub := &p.SubTopologies[id]
+	for id := range parts {
+		part, sub := parts.Find(id), &p.SubTopologies[id]
 		for index, source := range sub.Sources {
 			if !source.Timed {
 				continue
@@ -92,30 +93,25 @@ func (s *Snapshot) horizons(p *plan.Physical, app string) Horizons {
 		}
 	}
 	horizons := make(Horizons, len(parts))
-	for id, part := range parts {
-		if wanted[part] > 0 {
+	for id := range parts {
+		if part := parts.Find(id); wanted[part] > 0 {
 			horizons[id] = max(wanted[part], reached[part])
 		}
 	}
 	return horizons
 }
 
-// independentParts returns a number for each sub-topology. Those that are connected through topics get the same number.
-func independentParts(p *plan.Physical, app string) (parts []int) {
+// independentParts puts the sub-topologies that are connected through topics into the same set.
+func independentParts(p *plan.Physical, app string) walk.Union {
+	parts := walk.NewUnion(len(p.SubTopologies))
 	lastUser := map[string]int{}
 	connect := func(id int, topic string) {
 		if other, isShared := lastUser[topic]; isShared {
-			merged := parts[other]
-			for i := range parts {
-				if parts[i] == merged {
-					parts[i] = id
-				}
-			}
+			parts.Join(id, other)
 		}
 		lastUser[topic] = id
 	}
 	for id, sub := range p.SubTopologies {
-		parts = append(parts, id)
 		for _, source := range sub.Sources {
 			if !source.Redrive {
 				connect(id, source.FullName(app))
