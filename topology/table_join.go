@@ -1,6 +1,8 @@
 package topology
 
 import (
+	"slices"
+
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -102,8 +104,7 @@ type GlobalTable[K, V any] struct {
 // arrive, regardless of event time, so a join's result depends on when the lookup happens.
 func (t *Topology) Global[K, V any](topic Topic[K, V]) *GlobalTable[K, V] {
 	t.Declare(topic)
-	if !t.globals[topic.Name] {
-		t.globals[topic.Name] = true
+	if !slices.Contains(t.globalTopics, topic.Name) {
 		t.decodes(topic.Name, topic.Value)
 		t.globalTopics = append(t.globalTopics, topic.Name)
 		t.recoders[topic.Name] = func(r *serde.Registry) plan.Recoder { return plan.NewRecoder(r, topic.Name, topic.Key, topic.Value) }

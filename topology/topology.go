@@ -115,9 +115,8 @@ type Topology struct {
 	problems []pass.Problem
 	policy   ErrorPolicy
 	stores   map[ProcessorStore]int // each store's node ID
-	// globalTopics lists the topics of global tables in declaration order. globals holds the same names as a set.
+	// globalTopics lists the topics of global tables in declaration order.
 	globalTopics []string
-	globals      map[string]bool
 	declared     map[string]plan.TopicSettings
 	targets      map[int]*plan.Target // by node
 	feeds        []plan.Feed
@@ -142,7 +141,7 @@ type Topology struct {
 
 // New returns an empty topology. Pass [OnError] to set the default error policy for all of its operators.
 func New(opts ...ErrorOption) *Topology {
-	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, globals: map[string]bool{}, decoded: map[string]*shape.Object{},
+	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, decoded: map[string]*shape.Object{},
 		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}, keyTypes: map[int]reflect.Type{},
 		topicTypes: map[int][]plan.StoredType{}, windows: map[int]Windows{}, recoders: map[string]func(*serde.Registry) plan.Recoder{}}
 	t.sealedBuilder = sealed.New[bridgeBuilder](builder{t})

@@ -379,11 +379,15 @@ func (g *Graph) Merge(id, into int) {
 
 func (g *Graph) redirect(readers []int, from, to int) {
 	for _, reader := range readers {
-		inputs := g.Nodes[reader].Inputs
-		for port := range inputs {
-			if inputs[port] == from {
-				inputs[port] = to
-			}
+		Replace(g.Nodes[reader].Inputs, from, to)
+	}
+}
+
+// Replace replaces a node in a list of IDs, wherever it occurs.
+func Replace(ids []int, old, with int) {
+	for i, id := range ids {
+		if id == old {
+			ids[i] = with
 		}
 	}
 }

@@ -243,11 +243,11 @@ func (s *stager) cut(n *graph.Node, input int, reason string) {
 	name := s.nameBefore(input) + "-for-" + reason
 	if slices.Contains(n.Tables, input) {
 		table := s.copy(n, input, reason)
-		replace(n.Tables, input, table)
+		graph.Replace(n.Tables, input, table)
 		n.Ordered = true
 		name += "-updates"
 		if !flows { // n doesn't receive updates, so the copy is all it needs
-			replace(n.Inputs, input, table)
+			graph.Replace(n.Inputs, input, table)
 			return
 		}
 		n.Inputs = append(n.Inputs, table)
@@ -266,15 +266,7 @@ func (s *stager) cut(n *graph.Node, input int, reason string) {
 	}
 	topic := s.topic(n, input, name)
 	topic.Place = n.Place
-	replace(n.Inputs, input, topic.ID)
-}
-
-func replace(ids []int, old, with int) {
-	for i, id := range ids {
-		if id == old {
-			ids[i] = with
-		}
-	}
+	graph.Replace(n.Inputs, input, topic.ID)
 }
 
 // topic adds a repartition of the results of a node. reader is the operator that needs it.
