@@ -121,10 +121,10 @@ func widenByWindows(s span, w *plan.Windows) span {
 			s.last = key.End - 1
 		} else {
 			s.first = firstStart(w, s.first)
-			s.last = lastEnd(w, s.last) - 1
+			s.last = w.Reach(s.last)
 		}
 		if s.closes > 0 {
-			s.closes = lastEnd(w, s.closes-1)
+			s.closes = w.Reach(s.closes-1) + 1
 		}
 	}
 	s.closes = max(s.closes, s.last+1) + w.GraceMS
@@ -141,16 +141,6 @@ func firstStart(w *plan.Windows, time int64) int64 {
 		return time
 	case w.Calendar != nil:
 		return w.Calendar.Window(time).Start
-	case time < w.SizeMS:
-		return 0
 	}
-	return ((time-w.SizeMS)/w.AdvanceMS + 1) * w.AdvanceMS
-}
-
-// lastEnd returns the end of the last tumbling, hopping or calendar window that contains time.
-func lastEnd(w *plan.Windows, time int64) int64 {
-	if w.Calendar != nil {
-		return w.Calendar.Window(time).End
-	}
-	return time - time%w.AdvanceMS + w.SizeMS
+	return w.NextEnd(time) - w.SizeMS
 }
