@@ -43,13 +43,7 @@ func NewLayout(p *plan.Physical, app string, existing map[string]int32) (*Layout
 	if err := l.check(p, app); err != nil {
 		return nil, err
 	}
-	for i := range p.SubTopologies {
-		s := &p.SubTopologies[i]
-		for n := range l.taskCount(s, app) {
-			l.Tasks = append(l.Tasks, plan.TaskID{SubTopology: s.ID, Partition: n})
-		}
-	}
-	slices.SortFunc(l.Tasks, CompareTasks)
+	l.Tasks = l.Outline(p, app).Tasks()
 	return l, nil
 }
 
