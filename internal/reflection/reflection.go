@@ -12,3 +12,8 @@ func Addressable(v reflect.Value) reflect.Value {
 	copied.Set(v)
 	return copied
 }
+
+// Implements reports whether a pointer to t implements the interface I, so methods with either kind of receiver count.
+func Implements[I any](t reflect.Type) bool {
+	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/shape"
+	"github.com/leatlog/leat/internal/reflection"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -65,14 +66,17 @@ func (t dataType) decode(data []byte) (_ any, err error) {
 	return value.Elem().Interface(), nil
 }
 
+// pointerTo returns a pointer to a copy of value, which must not be nil.
+func pointerTo(value any) any {
+	return reflection.Addressable(reflect.ValueOf(value)).Addr().Interface()
+}
+
 // marshal encodes a user's value as JSON. It encodes through a pointer, because encoding/json would otherwise ignore
 // pointer-receiver methods, such as big.Int's, and produce JSON that can't be decoded again.
 func marshal(value any) (_ []byte, err error) {
 	defer plan.Catch(&err)
 	if value != nil {
-		pointer := reflect.New(reflect.TypeOf(value))
-		pointer.Elem().Set(reflect.ValueOf(value))
-		value = pointer.Interface()
+		value = pointerTo(value)
 	}
 	return json.Marshal(value)
 }

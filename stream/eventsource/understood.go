@@ -201,9 +201,7 @@ func canonical(value any) (data jsontext.Value, err error) {
 	if value == nil {
 		return nil, nil
 	}
-	pointer := reflect.New(reflect.TypeOf(value)) // so that pointer-receiver JSON methods are used
-	pointer.Elem().Set(reflect.ValueOf(value))
-	if data, err = jsonv2.Marshal(pointer.Interface(), withoutZeros); err == nil {
+	if data, err = jsonv2.Marshal(pointerTo(value), withoutZeros); err == nil { // a pointer, so that all JSON methods are used
 		err = data.Format(jsontext.ReorderRawObjects(true))
 	}
 	return data, err

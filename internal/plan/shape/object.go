@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/leatlog/leat/internal/reflection"
 )
 
 // deepest and mostObjects limit an [Object]'s depth and size, since recursive types would otherwise expand forever.
@@ -100,5 +102,5 @@ func (d *describer) kindOf(t string) Kind {
 }
 
 func decodesItself(t reflect.Type) bool {
-	return implements[json.Unmarshaler](t) || implements[json.UnmarshalerFrom](t)
+	return reflection.Implements[json.Unmarshaler](t) || reflection.Implements[json.UnmarshalerFrom](t)
 }

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/leatlog/leat/internal/jsonfield"
+	"github.com/leatlog/leat/internal/reflection"
 )
 
 // Shape is the structure of a type. The zero value means that nothing is known beyond the serde's name.
@@ -89,12 +90,8 @@ func newDescriber(serde string) *describer {
 	return &describer{format: formatOf(serde), structs: map[string][]Field{}, names: map[any]string{}, open: map[reflect.Type]bool{}}
 }
 
-func implements[I any](t reflect.Type) bool {
-	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
-}
-
 func (d *describer) describe(t reflect.Type) string {
-	if strings.HasPrefix(d.format, "proto") && !strings.Contains(d.format, "json") && implements[proto.Message](t) {
+	if strings.HasPrefix(d.format, "proto") && !strings.Contains(d.format, "json") && reflection.Implements[proto.Message](t) {
 		return d.message(reflect.New(t).Interface().(proto.Message).ProtoReflect().Descriptor())
 	}
 	if t.Kind() == reflect.Struct && t.NumField() > 0 && t.Field(0).Tag.Get("leat") == "sealed" { // personal.Data[T] exposes T through a field of type [0]*T
@@ -111,9 +108,11 @@ func (d *describer) describe(t reflect.Type) string {
 
 func (d *describer) encodesItself(t reflect.Type) bool {
 	if d.format == "json" {
-		return implements[json.Marshaler](t) || implements[json.MarshalerTo](t) || implements[encoding.TextMarshaler](t)
+		return reflection.Implements[json.Marshaler](t) || reflection.Implements[json.MarshalerTo](t) ||
+			reflection.Implements[encoding.TextMarshaler](t)
 	}
-	return t.Kind() == reflect.Struct && (implements[encoding.BinaryMarshaler](t) || implements[encoding.TextMarshaler](t))
+	return t.Kind() == reflect.Struct &&
+		(reflection.Implements[encoding.BinaryMarshaler](t) || reflection.Implements[encoding.TextMarshaler](t))
 }
 
 func (d *describer) structure(t reflect.Type) string {
@@ -143,7 +142,7 @@ func (d *describer) structure(t reflect.Type) string {
 		return fmt.Sprintf("[%d]%s", t.Len(), d.describe(t.Elem()))
 	case reflect.Map:
 		key := basic(t.Key())
-		if key != "string" && implements[encoding.TextMarshaler](t.Key()) {
+		if key != "string" && reflection.Implements[encoding.TextMarshaler](t.Key()) {
 			key = "text"
 		}
 		return "map[" + key + "]" + d.describe(t.Elem())

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/reflection"
 	"github.com/leatlog/leat/internal/schema/exact"
 )
 
@@ -412,7 +413,7 @@ func scalar(b binding) decode {
 		})
 	case t.isBytes() && (isByteArray(b.goType) || isByteSlice(b.goType)):
 		return bytesDecoder(b)
-	case implements[encoding.TextUnmarshaler](b.goType) && fitsTextForm:
+	case reflection.Implements[encoding.TextUnmarshaler](b.goType) && fitsTextForm:
 		return textDecoder(b, func(text string, v reflect.Value) error {
 			return v.Addr().Interface().(encoding.TextUnmarshaler).UnmarshalText([]byte(text))
 		})

@@ -330,7 +330,7 @@ func scalarEncoder(b binding) (func(dst []byte, v reflect.Value) ([]byte, error)
 		return func(dst []byte, v reflect.Value) ([]byte, error) {
 			return t.appendRaw(dst, pointerTo(v).Elem().Bytes())
 		}, b.checkUnit()
-	case implements[encoding.TextMarshaler](b.goType) && fitsTextForm:
+	case reflection.Implements[encoding.TextMarshaler](b.goType) && fitsTextForm:
 		return func(dst []byte, v reflect.Value) ([]byte, error) {
 			text, err := pointerTo(v).Interface().(encoding.TextMarshaler).MarshalText()
 			if err != nil {

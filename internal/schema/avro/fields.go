@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/reflection"
 	"github.com/leatlog/leat/internal/schema/exact"
 )
 
@@ -47,10 +48,6 @@ func withoutPointers(t reflect.Type) reflect.Type {
 	return t
 }
 
-func implements[I any](t reflect.Type) bool {
-	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
-}
-
 func isByteSlice(t reflect.Type) bool {
 	return t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8
 }
@@ -72,7 +69,7 @@ func IsStruct(t reflect.Type) bool {
 		return false
 	}
 	return t.NumField() == 0 || (slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool { return f.IsExported() && !f.Anonymous }) &&
-		!(implements[encoding.TextUnmarshaler](t) && !hasTags(t)))
+		!(reflection.Implements[encoding.TextUnmarshaler](t) && !hasTags(t)))
 }
 
 func hasTags(t reflect.Type) bool {

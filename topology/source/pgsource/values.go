@@ -18,6 +18,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/leatlog/leat/internal/reflection"
 	"github.com/leatlog/leat/topology/internal/pgmap"
 )
 
@@ -25,12 +26,8 @@ import (
 // Snapshots and changes both arrive as text, so they always produce the same values.
 type parser func(text []byte, v reflect.Value) error
 
-func implements[I any](t reflect.Type) bool {
-	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
-}
-
 func parsesItself(t reflect.Type) bool {
-	return implements[sql.Scanner](t) || implements[encoding.TextUnmarshaler](t)
+	return reflection.Implements[sql.Scanner](t) || reflection.Implements[encoding.TextUnmarshaler](t)
 }
 
 func doesNotFit(text []byte, v reflect.Value) error {
@@ -50,7 +47,7 @@ func newParser(t reflect.Type, c pgmap.Type) parser {
 			v.FieldByName("Valid").SetBool(true)
 			return v.Field(0)
 		})
-	case implements[sql.Scanner](t):
+	case reflection.Implements[sql.Scanner](t):
 		return scanParser(c)
 	}
 	parse := valueParser(t, c)
@@ -125,7 +122,7 @@ func valueParser(t reflect.Type, c pgmap.Type) parser {
 	isJSON := !c.Array && (c.OID == pgtype.JSONOID || c.OID == pgtype.JSONBOID)
 	isRawText := t.Kind() == reflect.String || t == reflect.TypeFor[[]byte]()
 	switch {
-	case isJSON && (implements[json.Unmarshaler](t) || !isRawText):
+	case isJSON && (reflection.Implements[json.Unmarshaler](t) || !isRawText):
 		return parseJSON
 	case t.Kind() == reflect.String:
 		return parseString
@@ -149,7 +146,7 @@ func valueParser(t reflect.Type, c pgmap.Type) parser {
 		return parseBytea
 	case t.Kind() == reflect.Array && t.ConvertibleTo(reflect.TypeFor[[16]byte]()) && c.OID == pgtype.UUIDOID:
 		return parseUUID
-	case implements[encoding.TextUnmarshaler](t):
+	case reflection.Implements[encoding.TextUnmarshaler](t):
 		return unmarshalText
 	case t == reflect.TypeFor[[]byte]():
 		return copyText
