@@ -32,17 +32,7 @@ func (c *Client) CreateTopics(ctx context.Context, topics ...NewTopic) error {
 		if err := checkTopics(ctx, kmsg.ACLOperationCreate, t.Name); err != nil {
 			return err
 		}
-		rt := kmsg.NewCreateTopicsRequestTopic()
-		rt.Topic = t.Name
-		rt.NumPartitions = t.Partitions
-		rt.ReplicationFactor = t.Replication
-		for _, name := range slices.Sorted(maps.Keys(t.Config)) {
-			cfg := kmsg.NewCreateTopicsRequestTopicConfig()
-			cfg.Name = name
-			cfg.Value = kmsg.StringPtr(t.Config[name])
-			rt.Configs = append(rt.Configs, cfg)
-		}
-		req.Topics = append(req.Topics, rt)
+		req.Topics = append(req.Topics, t.request())
 	}
 	if len(req.Topics) == 0 {
 		return nil
@@ -228,4 +218,12 @@ func (c *Client) DeleteRecords(ctx context.Context, before map[Partition]int64) 
 		return fmt.Errorf("client: delete records: %w", c.closedOr(err))
 	}
 	return nil
+}
+
+func (t NewTopic) request() kmsg.CreateTopicsRequestTopic {
+	asked := kmsg.CreateTopicsRequestTopic{Topic: t.Name, NumPartitions: t.Partitions, ReplicationFactor: t.Replication}
+	for _, name := range slices.Sorted(maps.Keys(t.Config)) {
+		asked.Configs = append(asked.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(t.Config[name])})
+	}
+	return asked
 }

@@ -223,15 +223,6 @@ func (c *Client) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, 
 // Broker returns a requestor that sends requests to one broker.
 func (c *Client) Broker(id int32) kmsg.Requestor { return kgoOf(c.kgo).Broker(int(id)) }
 
-// requestWith sends a request to a broker once.
-func (c *Client) requestWith(ctx context.Context, k kgoClient, broker int32, req kmsg.Request) (kmsg.Response, error) {
-	resp, err := kgoOf(k).Broker(int(broker)).Request(ctx, req)
-	if err != nil {
-		return nil, c.closedOr(err)
-	}
-	return resp, nil
-}
-
 // closedOr returns [ErrClosed] if err occurred after the client was closed. Otherwise it returns err, with advice
 // added to TLS and SASL errors.
 func (c *Client) closedOr(err error) error {

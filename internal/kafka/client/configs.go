@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -127,14 +126,10 @@ func configEntries(resource Resource, configs []kmsg.DescribeConfigsResponseReso
 	var entries []ConfigEntry
 	for i := range configs {
 		rc := &configs[i]
-		e := ConfigEntry{
-			Name: rc.Name, Default: rc.Source != resource.ownSource(), Source: configSources[rc.Source],
+		entries = append(entries, ConfigEntry{
+			Name: rc.Name, Value: textOf(rc.Value), Default: rc.Source != resource.ownSource(), Source: configSources[rc.Source],
 			ReadOnly: rc.ReadOnly, Sensitive: rc.IsSensitive,
-		}
-		if rc.Value != nil {
-			e.Value = *rc.Value
-		}
-		entries = append(entries, e)
+		})
 	}
 	slices.SortFunc(entries, func(a, b ConfigEntry) int { return strings.Compare(a.Name, b.Name) })
 	return entries
@@ -142,19 +137,24 @@ func configEntries(resource Resource, configs []kmsg.DescribeConfigsResponseReso
 
 // TopicConfigs returns topic settings, keyed by topic and then by setting name. If the topics were just created, call
 // [Client.ExpectTopics] first.
-func (c *Client) TopicConfigs(ctx context.Context, topics ...string) (map[string]map[string]ConfigEntry, error) {
+func (c *Client) TopicConfigs(ctx context.Context, topics ...string) (all map[string]map[string]ConfigEntry, err error) {
 	if len(topics) == 0 {
 		return nil, nil
 	}
+	err = c.patience().retry(ctx, func() error {
+		all, err = c.topicConfigsOnce(ctx, topics)
+		return err
+	})
+	return all, err
+}
+
+func (c *Client) topicConfigsOnce(ctx context.Context, topics []string) (map[string]map[string]ConfigEntry, error) {
 	resources := make([]Resource, len(topics))
 	for i, name := range topics {
 		resources[i] = TopicResource(name)
 	}
-	var all map[Resource][]ConfigEntry
-	if err := c.patience().retry(ctx, func() (err error) {
-		all, err = c.configs(ctx, resources)
-		return err
-	}); err != nil {
+	all, err := c.configs(ctx, resources)
+	if err != nil {
 		return nil, err
 	}
 	out := make(map[string]map[string]ConfigEntry, len(all))
@@ -183,33 +183,27 @@ func (c *Client) AlterConfigs(ctx context.Context, resource Resource, set map[st
 	if err := checkTopics(ctx, kmsg.ACLOperationAlterConfigs, resource.Topic()); err != nil {
 		return err
 	}
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	asked := kmsg.NewIncrementalAlterConfigsRequestResource()
-	asked.ResourceType = resource.kind
-	asked.ResourceName = resource.name
+	resp, err := resource.AlterRequest(set, remove...).RequestWith(ctx, c.kgo)
+	if err != nil {
+		err = known(c.closedOr(err))
+	} else if len(resp.Resources) > 0 {
+		err = messageError(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
+	}
+	if err != nil {
+		return fmt.Errorf("client: change the configuration of %s: %w", resource, err)
+	}
+	return nil
+}
+
+// AlterRequest returns the request that [Client.AlterConfigs] sends, for callers that must choose the broker.
+func (r Resource) AlterRequest(set map[string]string, remove ...string) *kmsg.IncrementalAlterConfigsRequest {
+	type change = kmsg.IncrementalAlterConfigsRequestResourceConfig
+	asked := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: r.kind, ResourceName: r.name}
 	for _, name := range slices.Sorted(maps.Keys(set)) {
-		cfg := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		cfg.Name = name
-		cfg.Op = kmsg.IncrementalAlterConfigOpSet
-		cfg.Value = kmsg.StringPtr(set[name])
-		asked.Configs = append(asked.Configs, cfg)
+		asked.Configs = append(asked.Configs, change{Name: name, Op: kmsg.IncrementalAlterConfigOpSet, Value: new(set[name])})
 	}
 	for _, name := range remove {
-		cfg := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		cfg.Name = name
-		cfg.Op = kmsg.IncrementalAlterConfigOpDelete
-		asked.Configs = append(asked.Configs, cfg)
+		asked.Configs = append(asked.Configs, change{Name: name, Op: kmsg.IncrementalAlterConfigOpDelete})
 	}
-	req.Resources = append(req.Resources, asked)
-	resp, err := req.RequestWith(ctx, c.kgo)
-	if err != nil {
-		return fmt.Errorf("client: change the configuration of %s: %w", resource, known(c.closedOr(err)))
-	}
-	var failed []error
-	for i := range resp.Resources {
-		if err := messageError(resp.Resources[i].ErrorCode, resp.Resources[i].ErrorMessage); err != nil {
-			failed = append(failed, fmt.Errorf("client: change the configuration of %s: %w", resource, err))
-		}
-	}
-	return errors.Join(failed...)
+	return &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{asked}}
 }

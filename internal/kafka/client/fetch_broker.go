@@ -402,9 +402,7 @@ func (p *Cursor) acceptLocked(rp *kmsg.FetchResponseTopicPartition, committed bo
 		d := &Fetched{HighWatermark: end, LogStart: rp.LogStartOffset, raw: raw, from: p.offset, next: next, size: len(raw)}
 		if committed && len(rp.AbortedTransactions) > 0 {
 			d.aborted = slices.Clone(rp.AbortedTransactions) // other cursors may share the response
-			slices.SortFunc(d.aborted, func(x, y kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
-				return int(max(-1, min(1, x.FirstOffset-y.FirstOffset)))
-			})
+			slices.SortFunc(d.aborted, byFirstOffset)
 		}
 		p.offset = next
 		if next >= end {
@@ -470,11 +468,8 @@ func (b *brokerFetcher) resetOffsets(partitions []*Cursor) {
 	f := b.fetcher
 	for _, p := range partitions {
 		ctx, cancel := context.WithTimeout(f.ctx, f.client.cfg.RetryTimeout)
-		start, err := f.client.ListOffset(ctx, p.name, EarliestOffset)
-		var end int64
-		if err == nil {
-			end, err = f.client.ListOffset(ctx, p.name, LatestOffset)
-		}
+		starts, ends, err := f.client.Bounds(ctx, []Partition{p.name}, false)
+		start, end := starts[p.name], ends[p.name]
 		cancel()
 		f.mu.Lock()
 		p.leader = noLeader

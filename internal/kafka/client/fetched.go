@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"sync"
@@ -249,4 +250,8 @@ func (q *Inbox) put(f *Fetched) {
 	q.list = append(q.list, f)
 	q.mu.Unlock()
 	wake.Up(q.ready)
+}
+
+func byFirstOffset(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
+	return cmp.Compare(a.FirstOffset, b.FirstOffset)
 }

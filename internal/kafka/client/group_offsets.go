@@ -227,10 +227,7 @@ func (c *Client) committed(resp *kmsg.OffsetFetchResponse) (map[Partition]Offset
 				if rp.Offset < 0 {
 					continue
 				}
-				o := Offset{Offset: rp.Offset, LeaderEpoch: rp.LeaderEpoch}
-				if rp.Metadata != nil {
-					o.Metadata = *rp.Metadata
-				}
+				o := Offset{Offset: rp.Offset, LeaderEpoch: rp.LeaderEpoch, Metadata: textOf(rp.Metadata)}
 				offsets[Partition{c.metadata.name(rt.Topic, rt.TopicID), rp.Partition}] = o
 			}
 		}

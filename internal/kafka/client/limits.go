@@ -128,23 +128,13 @@ func (p *Producer) learnLimits(ctx context.Context, names []string) {
 // limitsOf fetches the topics' limits. If the request fails, it assumes no limits and leaves validation to the
 // cluster.
 func (c *Client) limitsOf(ctx context.Context, names ...string) map[string]limits {
-	all := make(map[string]limits, len(names))
-	resources := make([]Resource, len(names))
-	for i, name := range names {
-		all[name] = unlimited
-		resources[i] = TopicResource(name)
-	}
-	configs, err := c.configs(ctx, resources)
+	configs, err := c.topicConfigsOnce(ctx, names)
 	if err != nil {
 		c.log.Debug().Err(err).Strs("topics", names).Msg("cannot read topic limits, so records that exceed them will fail later")
-		return all
 	}
-	for i, name := range names {
-		config := make(map[string]ConfigEntry)
-		for _, e := range configs[resources[i]] {
-			config[e.Name] = e
-		}
-		all[name] = limitsOf(config)
+	all := make(map[string]limits, len(names))
+	for _, name := range names {
+		all[name] = limitsOf(configs[name]) // unlimited if the settings are missing
 	}
 	return all
 }
@@ -152,8 +142,8 @@ func (c *Client) limitsOf(ctx context.Context, names ...string) map[string]limit
 // recordOverhead is an upper bound for the size of a record without key, value and headers.
 const recordOverhead = 40
 
-// recordBound returns an upper bound for the size of a record in a batch.
-func recordBound(key, value []byte, headers []record.Header) int {
+// RecordBound returns an upper bound for the size of a record in a batch.
+func RecordBound(key, value []byte, headers []record.Header) int {
 	size := recordOverhead + len(key) + len(value)
 	for i := range headers {
 		size += 10 + len(headers[i].Key) + len(headers[i].Value)

@@ -56,11 +56,7 @@ func (c *Client) askController(ctx context.Context, names []string) (taken, uncl
 	req.TimeoutMillis = 15_000
 	req.ValidateOnly = true
 	for _, name := range names {
-		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic = name
-		t.NumPartitions = 1
-		t.ReplicationFactor = 1
-		req.Topics = append(req.Topics, t)
+		req.Topics = append(req.Topics, NewTopic{Name: name, Partitions: 1, Replication: 1}.request())
 	}
 	if len(names) == 0 {
 		return nil, nil, nil

@@ -300,7 +300,7 @@ func (t *ProducerTopic) Append(partition int32, timestamp int64, key, value []by
 		t.producer.open = append(t.producer.open, pp)
 	}
 	pp.newest = max(pp.newest, timestamp)
-	if size := recordBound(key, value, headers); size > t.limits.batchBytes-pp.builder.Size() {
+	if size := RecordBound(key, value, headers); size > t.limits.batchBytes-pp.builder.Size() {
 		if size > t.limits.batchBytes-record.HeaderSize {
 			return t.appendLarge(pp, timestamp, key, value, headers)
 		}

@@ -86,15 +86,15 @@ func (p *Producer) send(broker int32, req *kmsg.ProduceRequest, partitions []*pr
 			return
 		}
 	}
-	resp, err := p.client.requestWith(p.ctx, p.kgo, broker, req)
+	resp, err := req.RequestWith(p.ctx, kgoOf(p.kgo).Broker(int(broker)))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.inFlight, broker)
 	if err != nil {
 		// The connection may still be reading the request, so its buffers must not be reused.
-		p.lostLocked(partitions, err)
+		p.lostLocked(partitions, p.client.closedOr(err))
 	} else {
-		p.answeredLocked(partitions, resp.(*kmsg.ProduceResponse))
+		p.answeredLocked(partitions, resp)
 	}
 	p.dispatchLocked()
 	p.changed.Broadcast()
@@ -128,23 +128,19 @@ func (p *Producer) retryLocked(pp *producerPartition, err error) {
 }
 
 func (p *Producer) answeredLocked(partitions []*producerPartition, resp *kmsg.ProduceResponse) {
-	type key struct {
-		topic     string
-		partition int32
-	}
-	answers := make(map[key]*kmsg.ProduceResponseTopicPartition, len(partitions))
+	answers := make(map[Partition]*kmsg.ProduceResponseTopicPartition, len(partitions))
 	for i := range resp.Topics {
 		rt := &resp.Topics[i]
 		name := p.client.metadata.name(rt.Topic, rt.TopicID)
 		for j := range rt.Partitions {
-			answers[key{name, rt.Partitions[j].Partition}] = &rt.Partitions[j]
+			answers[Partition{name, rt.Partitions[j].Partition}] = &rt.Partitions[j]
 		}
 	}
 	for _, pp := range partitions {
 		if !pp.sent {
 			continue // this partition didn't fit in the request, so it has no response
 		}
-		rp, ok := answers[key{pp.topic.name, pp.partition}]
+		rp, ok := answers[Partition{pp.topic.name, pp.partition}]
 		if !ok {
 			p.retryLocked(pp, errors.New("the response does not contain the partition"))
 			continue

@@ -88,9 +88,7 @@ func (c *Client) Peek(ctx context.Context, p Peek, each func(*record.Record) boo
 			Err: cmp.Or(err, errors.New("the broker has returned no batch"))}
 	}
 	f := Fetched{aborted: rp.AbortedTransactions}
-	slices.SortFunc(f.aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
-		return cmp.Compare(a.FirstOffset, b.FirstOffset)
-	})
+	slices.SortFunc(f.aborted, byFirstOffset)
 	for len(raw) > 0 && ctx.Err() == nil {
 		var b record.Batch
 		b, raw, _ = split(raw) // wholeBatches has checked it

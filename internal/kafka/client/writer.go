@@ -220,7 +220,7 @@ func (l limits) check(topic string, batchBytes int, records []record.Record) ([]
 	sizes := make([]int64, len(records))
 	for i := range records {
 		r := &records[i]
-		size := recordBound(r.Key, r.Value, r.Headers)
+		size := RecordBound(r.Key, r.Value, r.Headers)
 		if limit := batchBytes - record.HeaderSize; size > limit {
 			return nil, fmt.Errorf("%w: it has %d bytes, but topic %q accepts only %d: make it smaller or increase max.message.bytes of the topic",
 				record.ErrRejected, len(r.Key)+len(r.Value), topic, limit)

@@ -100,17 +100,30 @@ func Errorf(err *kerr.Error, format string, args ...any) *kerr.Error {
 
 // ErrorOf returns a response's error, or nil. If the response has only per-item error codes, it uses the first item's.
 func ErrorOf(response kmsg.Response) *kerr.Error {
+	if code := errorField(response, "ErrorCode"); code.IsValid() {
+		return kerr.TypedErrorForCode(int16(code.Int()))
+	}
+	return nil
+}
+
+// MessageOf returns the message that accompanies the error of [ErrorOf], or nil.
+func MessageOf(response kmsg.Response) *string {
+	if message := errorField(response, "ErrorMessage"); message.IsValid() {
+		return message.Interface().(*string)
+	}
+	return nil
+}
+
+// errorField returns a field of the response or, failing that, of its first item.
+func errorField(response kmsg.Response, name string) reflect.Value {
 	value := reflect.ValueOf(response).Elem()
-	code := value.FieldByName("ErrorCode")
-	for i := 0; !code.IsValid() && i < value.NumField(); i++ {
+	field := value.FieldByName(name)
+	for i := 0; !field.IsValid() && i < value.NumField(); i++ {
 		if list := value.Field(i); list.Kind() == reflect.Slice && list.Len() > 0 && list.Index(0).Kind() == reflect.Struct {
-			code = list.Index(0).FieldByName("ErrorCode")
+			field = list.Index(0).FieldByName(name)
 		}
 	}
-	if !code.IsValid() || code.Int() == 0 {
-		return nil
-	}
-	return kerr.TypedErrorForCode(int16(code.Int()))
+	return field
 }
 
 // Code returns err's numeric code, or 0 if err is nil.

@@ -282,7 +282,7 @@ func (c *topicCopy) append(r broker.BackupRecord) error {
 		p.oldest = r.Timestamp
 	}
 	p.records++
-	p.bytes += storedSizeBound(r)
+	p.bytes += int64(record.HeaderSize + client.RecordBound(r.Key, r.Value, r.Headers)) // at worst, it has a batch of its own
 	c.records++
 	c.readers.noteLetter(r)
 	if time.Since(c.reported) >= copyProgressInterval {
@@ -290,16 +290,6 @@ func (c *topicCopy) append(r broker.BackupRecord) error {
 		fmt.Fprintf(c.Cmd.ErrOrStderr(), "copied %d of at most %d records\n", c.records, c.from.Offsets)
 	}
 	return c.to.Append(r.Partition, r.Timestamp, r.Key, r.Value, r.Headers)
-}
-
-// storedSizeBound returns the most space that a record can take in a log, which is in a batch of its own.
-func storedSizeBound(r broker.BackupRecord) int64 {
-	const recordOverhead, headerOverhead = 40, 10
-	size := record.HeaderSize + recordOverhead + len(r.Key) + len(r.Value)
-	for _, h := range r.Headers {
-		size += headerOverhead + len(h.Key) + len(h.Value)
-	}
-	return int64(size)
 }
 
 func (c *topicCopy) checkOnlyWriter() error {

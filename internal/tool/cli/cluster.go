@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -106,11 +105,7 @@ func clusterUnregister(c *command.Connection) *cobra.Command {
 			}
 			request := kmsg.NewPtrUnregisterBrokerRequest()
 			request.BrokerID = id
-			response, err := request.RequestWith(ctx, s)
-			if err == nil {
-				err = inspect.AnswerError(fmt.Sprintf("unregister broker %d", id), response.ErrorCode, response.ErrorMessage)
-			}
-			if err != nil {
+			if _, err := inspect.Ask(ctx, s, fmt.Sprintf("unregister broker %d", id), request); err != nil {
 				return err
 			}
 			return s.Report(map[string]int32{"unregistered": id}, "broker %d is unregistered", id)
@@ -134,28 +129,13 @@ func cordon(ctx context.Context, s *command.Session, id int32, on bool) error {
 	if len(up) == 0 {
 		return errors.New("no broker is in service")
 	}
-	config := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	config.Name = cordonSetting
-	config.Op = kmsg.IncrementalAlterConfigOpDelete
+	request := client.BrokerResource(id).AlterRequest(nil, cordonSetting)
 	if on {
-		config.Op = kmsg.IncrementalAlterConfigOpSet
-		config.Value = kmsg.StringPtr("*")
+		request = client.BrokerResource(id).AlterRequest(map[string]string{cordonSetting: "*"})
 	}
-	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
-	resource.ResourceType = kmsg.ConfigResourceTypeBroker
-	resource.ResourceName = strconv.Itoa(int(id))
-	resource.Configs = append(resource.Configs, config)
-	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	request.Resources = append(request.Resources, resource)
 	// Pick a live broker. By default the client would send this request to the broker being configured, which may be down.
-	response, err := request.RequestWith(ctx, s.Broker(up[0].ID))
-	if err != nil {
+	if _, err := inspect.Ask(ctx, s.Broker(up[0].ID), fmt.Sprintf("set %s of broker %d", cordonSetting, id), request); err != nil {
 		return err
-	}
-	for _, r := range response.Resources {
-		if err := inspect.AnswerError(fmt.Sprintf("set %s of broker %d", cordonSetting, id), r.ErrorCode, r.ErrorMessage); err != nil {
-			return err
-		}
 	}
 	if !slices.ContainsFunc(up, func(b client.BrokerInfo) bool { return b.ID == id }) {
 		return nil

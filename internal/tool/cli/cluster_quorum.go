@@ -75,14 +75,7 @@ func changeVoter(c *command.Connection, role, result string, request func(*comma
 		if i < 0 {
 			return fmt.Errorf("node %d is not a member with the role %s: `leat cluster quorum describe` shows the members", id, role)
 		}
-		response, err := s.Request(ctx, request(s, d.Members[i]))
-		switch r := response.(type) {
-		case *kmsg.AddRaftVoterResponse:
-			err = inspect.AnswerError(fmt.Sprintf("add node %d", id), r.ErrorCode, r.ErrorMessage)
-		case *kmsg.RemoveRaftVoterResponse:
-			err = inspect.AnswerError(fmt.Sprintf("remove node %d", id), r.ErrorCode, r.ErrorMessage)
-		}
-		if err != nil {
+		if _, err := inspect.Ask(ctx, s, fmt.Sprintf("%s node %d", s.Cmd.Name(), id), request(s, d.Members[i])); err != nil {
 			return err
 		}
 		return s.Report(map[string]any{"node": id, "done": true}, "node %d is %s", id, result)
@@ -108,11 +101,7 @@ func removeVoteOfStopped(ctx context.Context, s *command.Session, id int32) erro
 			continue
 		}
 		request := &kmsg.RemoveRaftVoterRequest{VoterID: id, VoterDirectoryID: m.DirectoryID}
-		response, err := request.RequestWith(ctx, s)
-		if err == nil {
-			err = inspect.AnswerError(fmt.Sprintf("remove node %d from the quorum", id), response.ErrorCode, response.ErrorMessage)
-		}
-		if err != nil {
+		if _, err := inspect.Ask(ctx, s, fmt.Sprintf("remove node %d from the quorum", id), request); err != nil {
 			return err
 		}
 		s.Cmd.PrintErrf("node %d is no longer a voter. To let an observer take its place, run `leat cluster quorum add NODE`\n", id)

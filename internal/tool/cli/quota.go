@@ -92,14 +92,8 @@ func alterQuotas(ctx context.Context, s *command.Session, entity metadata.QuotaE
 		return errors.New("no clients are selected: give --user, --client-id, --ip, or a default such as --default-user")
 	}
 	request := kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{entry}}
-	response, err := request.RequestWith(ctx, s)
-	if err != nil {
+	if _, err := inspect.Ask(ctx, s, "change quotas", &request); err != nil {
 		return err
-	}
-	for _, r := range response.Entries {
-		if err := inspect.AnswerError("change quotas", r.ErrorCode, r.ErrorMessage); err != nil {
-			return err
-		}
 	}
 	return s.Report(map[string]any{"entity": entity, did: args}, "%s %s for %s", did, strings.Join(args, ", "), entity)
 }
@@ -128,15 +122,12 @@ func quotaList(c *command.Connection) *cobra.Command {
 				}
 				request.Components = append(request.Components, component)
 			}
-			response, err := request.RequestWith(ctx, s)
-			if err == nil {
-				err = inspect.AnswerError("list quotas", response.ErrorCode, response.ErrorMessage)
-			}
+			response, err := inspect.Ask(ctx, s, "list quotas", &request)
 			if err != nil {
 				return err
 			}
 			views := []quotaJSON{}
-			for _, entry := range response.Entries {
+			for _, entry := range response.(*kmsg.DescribeClientQuotasResponse).Entries {
 				var entity metadata.QuotaEntity
 				for _, e := range entry.Entity {
 					if part := entity.Part(e.Type); part != nil {

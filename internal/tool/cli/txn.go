@@ -270,7 +270,7 @@ unless you add --force.`,
 			}
 			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
 				if len(args) == 0 {
-					return abortInPartition(ctx, s, &a)
+					return endInPartition(ctx, s, &a, false)
 				}
 				if err := fence(ctx, s, args[0]); err != nil {
 					return err
@@ -302,7 +302,7 @@ of it would be committed, so the command refuses unless you add --force.`,
 			if err := a.check(cmd, nil); err != nil {
 				return err
 			}
-			return c.Run(cmd, func(ctx context.Context, s *command.Session) error { return commitInPartition(ctx, s, &a) })
+			return c.Run(cmd, func(ctx context.Context, s *command.Session) error { return endInPartition(ctx, s, &a, true) })
 		},
 	}
 	a.register(cmd)
@@ -364,51 +364,36 @@ func fence(ctx context.Context, s *command.Session, id string) error {
 	}
 }
 
-// abortInPartition aborts a transaction in one partition (KIP-664).
-func abortInPartition(ctx context.Context, s *command.Session, a *hangingFlags) error {
-	p, owner, err := findOpen(ctx, s, a)
+// endInPartition commits or aborts a transaction in one partition (KIP-664).
+func endInPartition(ctx context.Context, s *command.Session, a *hangingFlags, commit bool) error {
+	if err := checkCoordinators(ctx, s, a); err != nil {
+		return err
+	}
+	p, err := findProducer(ctx, s, a)
 	if err != nil {
 		return err
 	}
-	if owner != nil && !a.force {
+	switch owner, err := ownerOf(ctx, s, p); {
+	case err != nil:
+		return err
+	case owner == nil || a.force:
+	case commit:
+		return fmt.Errorf("the transaction belongs to transactional id %q, which is in the state %s: wait for its coordinator to end it. "+
+			"Add --force only if the state stays PrepareCommit", owner.TxnID, owner.State)
+	default:
 		return fmt.Errorf("the transaction does not hang: it belongs to transactional id %q, whose coordinator aborts it after %v; "+
 			"`leat txn abort %s` aborts it now in all partitions, and --force only in this one",
 			owner.TxnID, time.Duration(owner.TimeoutMillis)*time.Millisecond, printable.Arg(owner.TxnID))
 	}
-	if err := endTransaction(ctx, s, p, false); err != nil {
+	if err := endTransaction(ctx, s, p, commit); err != nil {
 		return err
 	}
-	return s.Report(map[string]any{"aborted": p}, "aborted the transaction of producer %d, epoch %d, that started at offset %d of %s-%d",
-		p.ProducerID, p.Epoch, *p.Start, p.Topic, p.Partition)
-}
-
-// commitInPartition commits a transaction in one partition.
-func commitInPartition(ctx context.Context, s *command.Session, a *hangingFlags) error {
-	p, owner, err := findOpen(ctx, s, a)
-	if err != nil {
-		return err
+	did := "aborted"
+	if commit {
+		did = "committed"
 	}
-	if owner != nil && !a.force {
-		return fmt.Errorf("the transaction belongs to transactional id %q, which is in the state %s: wait for its coordinator to end it. "+
-			"Add --force only if the state stays PrepareCommit", owner.TxnID, owner.State)
-	}
-	if err := endTransaction(ctx, s, p, true); err != nil {
-		return err
-	}
-	return s.Report(map[string]any{"committed": p}, "committed the transaction of producer %d, epoch %d, that started at offset %d of %s-%d",
-		p.ProducerID, p.Epoch, *p.Start, p.Topic, p.Partition)
-}
-
-// findOpen returns the producer of the open transaction that the flags select, and the result of [ownerOf].
-func findOpen(ctx context.Context, s *command.Session, a *hangingFlags) (p producerJSON, owner *kadm.DescribedTransaction, err error) {
-	if err := checkCoordinators(ctx, s, a); err != nil {
-		return p, nil, err
-	}
-	p, err = findProducer(ctx, s, a)
-	if err == nil {
-		owner, err = ownerOf(ctx, s, p)
-	}
-	return p, owner, err
+	return s.Report(map[string]any{did: p}, "%s the transaction of producer %d, epoch %d, that started at offset %d of %s-%d",
+		did, p.ProducerID, p.Epoch, *p.Start, p.Topic, p.Partition)
 }
 
 // checkCoordinators returns an error if a coordinator is offline. Its transactions would look as if they were hanging.

@@ -45,7 +45,8 @@ with --password-stdin. Only a hash of it reaches the cluster. Open connections s
 			for _, m := range mechanisms { // a request can change only one credential per user
 				u, err := m.Salt(user, password, []byte(rand.Text()), iterations)
 				if err == nil {
-					err = alterCredential(ctx, s, fmt.Sprintf("set the password of %q for %s", user, m), &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []scram.Upsertion{u}})
+					_, err = inspect.Ask(ctx, s, fmt.Sprintf("set the password of %q for %s", user, m), &kmsg.AlterUserSCRAMCredentialsRequest{
+						Upsertions: []scram.Upsertion{u}})
 				}
 				if err != nil {
 					return err
@@ -89,7 +90,7 @@ To revoke access immediately, remove the user's ACLs too.`,
 			}
 			var deleted []string
 			for _, m := range mechanisms {
-				err := alterCredential(ctx, s, fmt.Sprintf("delete user %q", args[0]), &kmsg.AlterUserSCRAMCredentialsRequest{
+				_, err := inspect.Ask(ctx, s, fmt.Sprintf("delete user %q", args[0]), &kmsg.AlterUserSCRAMCredentialsRequest{
 					Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: args[0], Mechanism: int8(m)}}})
 				if err == nil {
 					deleted = append(deleted, m.String())
@@ -118,15 +119,12 @@ func userList(c *command.Connection) *cobra.Command {
 		Short: "List the users that have a password",
 		Args:  cobra.NoArgs,
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
-			response, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, s)
-			if err == nil {
-				err = inspect.AnswerError("list users", response.ErrorCode, response.ErrorMessage)
-			}
+			response, err := inspect.Ask(ctx, s, "list users", kmsg.NewPtrDescribeUserSCRAMCredentialsRequest())
 			if err != nil {
 				return err
 			}
 			list := []credential{}
-			for _, r := range response.Results {
+			for _, r := range response.(*kmsg.DescribeUserSCRAMCredentialsResponse).Results {
 				for _, info := range r.CredentialInfos {
 					list = append(list, credential{r.User, scram.Mechanism(info.Mechanism).String(), info.Iterations})
 				}
@@ -151,15 +149,4 @@ func chooseMechanisms(name string) ([]scram.Mechanism, error) {
 		return nil, fmt.Errorf("invalid --mechanism %.40q: use SCRAM-SHA-256 or SCRAM-SHA-512", name)
 	}
 	return []scram.Mechanism{m}, nil
-}
-
-func alterCredential(ctx context.Context, s *command.Session, action string, request *kmsg.AlterUserSCRAMCredentialsRequest) error {
-	response, err := request.RequestWith(ctx, s)
-	if err != nil {
-		return err
-	}
-	for _, r := range response.Results {
-		err = errors.Join(err, inspect.AnswerError(action, r.ErrorCode, r.ErrorMessage))
-	}
-	return err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // QuorumMember is a member of the quorum.
@@ -43,14 +44,12 @@ func (q *Quorum) HasLeader() bool { return q.Leader >= 0 }
 func DescribeQuorum(ctx context.Context, c *client.Client) (*Quorum, error) {
 	request := kmsg.NewPtrDescribeQuorumRequest()
 	request.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: metadata.ClusterTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-	response, err := request.RequestWith(ctx, c.Controller())
+	const action = "describe the quorum"
+	answer, err := Ask(ctx, c.Controller(), action, request)
 	if err != nil {
 		return nil, err
 	}
-	const action = "describe the quorum"
-	if err := AnswerError(action, response.ErrorCode, response.ErrorMessage); err != nil {
-		return nil, err
-	}
+	response := answer.(*kmsg.DescribeQuorumResponse)
 	if len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
 		return nil, errors.New(action + ": the response does not contain exactly one partition")
 	}
@@ -104,4 +103,13 @@ func AnswerError(action string, code int16, message *string) error {
 		return fmt.Errorf("%s: %w: %s", action, err, *message)
 	}
 	return fmt.Errorf("%s: %w", action, err)
+}
+
+// Ask sends a request that has at most one item, and turns a refusal into an error like [AnswerError].
+func Ask(ctx context.Context, to kmsg.Requestor, action string, request kmsg.Request) (kmsg.Response, error) {
+	response, err := to.Request(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	return response, AnswerError(action, wire.Code(wire.ErrorOf(response)), wire.MessageOf(response))
 }
