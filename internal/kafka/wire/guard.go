@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+
+	"github.com/twmb/franz-go/pkg/kbin"
 )
 
 // Errors returned by Decode. As in Kafka, each of them closes the connection.
@@ -257,20 +259,13 @@ func (g *guard) skip(n int) error {
 
 // uvarint reads an unsigned number of at most 32 bits in at most five bytes.
 func (g *guard) uvarint() (uint32, error) {
-	var v uint32
-	for i := range 5 {
-		if i >= len(g.rest) {
-			return 0, errShort
-		}
-		b := g.rest[i]
-		if i == 4 && b > 0x0f {
-			return 0, errVarint
-		}
-		v |= uint32(b&0x7f) << (7 * i)
-		if b < 0x80 {
-			g.rest = g.rest[i+1:]
-			return v, nil
-		}
+	v, n := kbin.Uvarint(g.rest)
+	switch {
+	case n == 0:
+		return 0, errShort
+	case n < 0:
+		return 0, errVarint
 	}
-	return 0, errVarint
+	g.rest = g.rest[n:]
+	return v, nil
 }

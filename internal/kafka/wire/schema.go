@@ -49,12 +49,10 @@ var fixedSizes = map[string]int{"bool": 1, "int8": 1, "int16": 2, "int32": 4, "i
 // compile parses a schema.
 func compile(schema string) (*field, error) {
 	p := schemaParser{rest: "{" + schema + "}"}
-	root, err := p.parseType()
-	if err == nil && p.rest != "" {
-		err = fmt.Errorf("unexpected text %q", p.rest)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("schema %q: %w", schema, err)
+	root := p.parseType()
+	p.expect(p.rest == "", "unexpected text")
+	if p.err != nil {
+		return nil, fmt.Errorf("schema %q: %w", schema, p.err)
 	}
 	return root, nil
 }
@@ -69,7 +67,17 @@ var compiled = func() map[int16]func() (*field, error) {
 	return all
 }()
 
-type schemaParser struct{ rest string }
+type schemaParser struct {
+	rest string
+	err  error // the first mistake
+}
+
+// expect records a mistake unless ok is true.
+func (p *schemaParser) expect(ok bool, mistake string) {
+	if !ok && p.err == nil {
+		p.err = fmt.Errorf("%s before %q", mistake, p.rest)
+	}
+}
 
 func (p *schemaParser) take(prefix string) bool {
 	rest, ok := strings.CutPrefix(p.rest, prefix)
@@ -77,59 +85,46 @@ func (p *schemaParser) take(prefix string) bool {
 	return ok
 }
 
-func isWordByte(c byte) bool {
-	letter := c >= 'a' && c <= 'z'
-	digit := c >= '0' && c <= '9'
-	return letter || digit || c == '_'
+// takeAll consumes and returns the longest prefix that consists of the given characters.
+func (p *schemaParser) takeAll(characters string) string {
+	all := p.rest
+	p.rest = strings.TrimLeft(all, characters)
+	return all[:len(all)-len(p.rest)]
 }
 
 // word reads letters, digits and underscores.
-func (p *schemaParser) word() string {
-	n := 0
-	for n < len(p.rest) && isWordByte(p.rest[n]) {
-		n++
-	}
-	w := p.rest[:n]
-	p.rest = p.rest[n:]
-	return w
-}
+func (p *schemaParser) word() string { return p.takeAll("abcdefghijklmnopqrstuvwxyz0123456789_") }
 
 // number reads a decimal number, or returns the given default if there are no digits.
-func (p *schemaParser) number(otherwise int16) (int16, error) {
-	n := 0
-	for n < len(p.rest) && p.rest[n] >= '0' && p.rest[n] <= '9' {
-		n++
+func (p *schemaParser) number(otherwise int16) int16 {
+	digits := p.takeAll("0123456789")
+	if digits == "" {
+		return otherwise
 	}
-	if n == 0 {
-		return otherwise, nil
-	}
-	v, err := strconv.ParseInt(p.rest[:n], 10, 16)
-	p.rest = p.rest[n:]
-	return int16(v), err
+	v, err := strconv.ParseInt(digits, 10, 16)
+	p.expect(err == nil, "a number is too large")
+	return int16(v)
 }
 
-func (p *schemaParser) parseType() (*field, error) {
+func (p *schemaParser) parseType() *field {
 	f := &field{max: never, nullable: never, tag: -1}
-	var err error
 	switch {
 	case p.take("[]"):
 		f.kind = arrayKind
 		f.memory = sliceMemory
 		if p.take("?") {
-			f.nullable, err = p.number(0)
-			if err != nil {
-				return nil, err
-			}
+			f.nullable = p.number(0)
 		}
-		f.elem, err = p.parseType()
-		return f, err
+		f.elem = p.parseType()
+		return f
 	case p.take("?{"):
 		f.nullable = 0
-		err = p.parseStruct(f)
+		p.parseStruct(f)
 		f.memory += pointerMemory
-		return f, err
+		return f
 	case p.take("{"):
-		return f, p.parseStruct(f)
+		p.parseStruct(f)
+		return f
 	}
 	name := p.word()
 	size, fixed := fixedSizes[name]
@@ -145,71 +140,45 @@ func (p *schemaParser) parseType() (*field, error) {
 		f.kind = bytesKind
 		f.memory = sliceMemory
 	default:
-		return nil, fmt.Errorf("unknown type %q before %q", name, p.rest)
+		p.expect(false, "unknown type "+name)
 	}
 	if p.take("?") {
-		f.nullable, err = p.number(0)
+		f.nullable = p.number(0)
 		if f.kind == stringKind {
 			f.memory += pointerMemory
 		}
 	}
-	return f, err
+	return f
 }
 
-func (p *schemaParser) parseStruct(s *field) error {
+func (p *schemaParser) parseStruct(s *field) {
 	s.kind = structKind
 	s.memory = tagsMemory
-	if p.take("}") {
-		return nil
-	}
-	for {
+	for first := true; p.err == nil && !p.take("}"); first = false {
+		p.expect(first || p.take(","), "a comma is missing")
 		p.take(" ")
-		if p.word() == "" || !p.take(" ") {
-			return fmt.Errorf("the name of a field is missing before %q", p.rest)
-		}
-		f, err := p.parseType()
-		if err != nil {
-			return err
-		}
-		if err := p.parseVersions(f); err != nil {
-			return err
-		}
+		p.expect(p.word() != "" && p.take(" "), "the name of a field is missing")
+		f := p.parseType()
+		p.parseVersions(f)
 		s.memory += (f.memory + 7) &^ 7
 		if f.tag >= 0 {
 			s.tagged = append(s.tagged, *f)
 		} else {
 			s.fields = append(s.fields, *f)
 		}
-		if p.take("}") {
-			return nil
-		}
-		if !p.take(",") {
-			return fmt.Errorf("a comma is missing before %q", p.rest)
-		}
 	}
 }
 
 // parseVersions reads a field's optional version range, such as @3+ or @0-7, and its tag number, such as #1.
-func (p *schemaParser) parseVersions(f *field) (err error) {
+func (p *schemaParser) parseVersions(f *field) {
 	if p.take("@") {
-		f.min, err = p.number(-1)
-		if err != nil {
-			return err
-		}
+		f.min = p.number(-1)
 		if !p.take("+") {
-			if !p.take("-") {
-				return fmt.Errorf("versions end at %q", p.rest)
-			}
-			f.max, err = p.number(-1)
-			if err != nil {
-				return err
-			}
+			p.expect(p.take("-"), "the end of the versions is missing")
+			f.max = p.number(-1)
 		}
 	}
 	if p.take("#") {
-		tag, err := p.number(-1)
-		f.tag = int32(tag)
-		return err
+		f.tag = int32(p.number(-1))
 	}
-	return nil
 }
