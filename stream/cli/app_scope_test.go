@@ -192,6 +192,15 @@ func (c *securedShop) checkForgedPlans(grant string) {
 			c.T.Errorf("a process that finishes the forged reset returns %v", err)
 		}
 	})
+	growing := func(r *transition.Record, _ *deploy.Manifest) {
+		work := `{"detail": {"to": 2, "sources": [{"topic": "payroll", "from": 1}]}}`
+		r.Operation = transition.Operation{Kind: transition.Rescale, Phase: transition.Finish, Work: json.RawMessage(work)}
+	}
+	c.forge(growing, func() {
+		if err := c.runApp("shop", "admin"); err == nil || !strings.Contains(err.Error(), "--allow-topic payroll") {
+			c.T.Errorf("a process that finishes the forged rescale returns %v", err)
+		}
+	})
 	unreadable := []string{"payroll"}
 	if grant == "literal" {
 		unreadable = othersTopics

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/replay"
 )
 
@@ -85,6 +86,10 @@ func (j *job) replay(ctx context.Context, o replayOptions) error {
 		return err
 	}
 	defer c.Close()
+	ctx, err = scope.Enter(ctx, c, j.config.AppID, j.configWithTopology().AllowTopics...) // an entity's catalog says where its states are
+	if err != nil {
+		return fmt.Errorf("replay: %w", err)
+	}
 	j.log.Warn().Msg("the replay writes nothing to the cluster and calls no sink, but the functions of the topology really run: " +
 		"if they call a service or write to a database, they do so now")
 	physical := j.plan
