@@ -97,6 +97,9 @@ func TestAMalformedPlanHarmsOnlyItsApp(t *testing.T) {
 		c.store(c.eve, "team", record)
 		c.Refused(want, "app", "reset", "team", "--yes", c.admin)
 		c.Refused("discard the plan with `leat topic delete APP-plan`", "app", "prune", "team", c.admin)
+		if out := c.Run("", "app", "describe", "team", c.admin); !strings.Contains(out, want) {
+			t.Errorf("after storing %.200s, the description lacks %q:\n%s", record, want, out)
+		}
 		if out := c.Run("", "app", "list", c.admin); !strings.Contains(out, "shop") {
 			t.Errorf("after storing %.200s, the list lacks the other app:\n%s", record, out)
 		}

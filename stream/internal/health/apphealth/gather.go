@@ -151,7 +151,8 @@ func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool)
 	if err == nil && everything {
 		f.Manifest, err = plantopic.ManifestOf(record)
 	}
-	if err != nil && !errors.Is(err, deploy.ErrManifest) {
+	isOtherRelease := errors.Is(err, deploy.ErrManifest) && !errors.Is(err, deploy.ErrMalformed)
+	if err != nil && !isOtherRelease {
 		return err
 	}
 	if !everything {

@@ -93,8 +93,11 @@ func (l *Log) Read(ctx context.Context) (r transition.Record, err error) {
 		}
 	}
 	// Much code takes the app's ID from its manifest, and would act on the other app. Other faults are left to decodeManifest.
-	var named struct{ App string }
-	if json.Unmarshal(r.Manifest, &named) == nil && named.App != "" && named.App != l.app {
+	var named struct {
+		Format int
+		App    string
+	}
+	if json.Unmarshal(r.Manifest, &named) == nil && named.Format == deploy.ManifestFormat && named.App != l.app {
 		return transition.Record{}, invalidRecord(fmt.Errorf("it belongs to app %.100q", named.App))
 	}
 	if r.Generation == 0 && l.seen.hasOldRecord { // otherwise the app would look as if it had never run
