@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/console"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
 )
@@ -82,6 +83,7 @@ func New(p *topology.Plan, cfg stream.Config, options Options) (*Console, error)
 		Visitor: visitor, Prefix: strings.TrimSuffix(options.Prefix, "/"), Secret: sharedSecret(cfg.Query.Token),
 		ExcludeTopics: options.ExcludeTopics, Apps: query.Port(cfg.Query).Credentials(), Logger: cfg.Logger,
 		Schemas: physical.SchemaConverter(cfg.SchemaRegistry), RollupApp: rollupApp(physical, cfg.AppID),
+		OwnOutputs: map[string][]string{cfg.AppID: deploy.NewManifest(physical, cfg.AppID, nil).PureOutputs()},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("console: %w", err)

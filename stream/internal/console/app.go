@@ -199,7 +199,7 @@ func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64
 		a.rebuilds = append(a.rebuilds, rebuild)
 	}
 	topics := a.findPlan()
-	a.Access, err = s.accessTo(ctx, topics.Topics, a.plan)
+	a.Access, err = s.accessTo(ctx, a.App, topics.Topics)
 	if err != nil {
 		return nil, err
 	}
@@ -277,7 +277,7 @@ func (s *session) addOthers(ctx context.Context, a *app) error {
 	for _, p := range a.facts.Others {
 		row := newProcessRow(p)
 		if p.Status != nil {
-			access, err := s.accessTo(ctx, p.Status.Topics, p.Status.Plan)
+			access, err := s.accessTo(ctx, a.App, p.Status.Topics)
 			if err != nil {
 				return err
 			}
@@ -371,13 +371,12 @@ func topicsOf(m *deploy.Manifest) *status.Graph {
 	return g
 }
 
-// accessTo returns what the visitor may see of an app with the given topics and plan m, which may be nil. An app's own user
-// can only write the outputs, and that must be enough to see the records that the app has computed itself.
-func (s *session) accessTo(ctx context.Context, topics []string, m *deploy.Manifest) (string, error) {
+// accessTo returns what the visitor may see of an app with the given topics.
+func (s *session) accessTo(ctx context.Context, app string, topics []string) (string, error) {
 	if len(topics) > maxGraphParts || slices.ContainsFunc(topics, s.console.excludes) {
 		return seeTasks, nil
 	}
-	switch describe, read, err := s.client.TopicAccess(ctx, topics, m.PureOutputs()); {
+	switch describe, read, err := s.client.TopicAccess(ctx, topics, s.console.cfg.OwnOutputs[app]); {
 	case read:
 		return seeRecords, nil
 	case describe:

@@ -106,13 +106,10 @@ func VaultResources(topic string) []Resource {
 	return []Resource{{vaults, topic}, {vaults, entityinfo.Catalog.Of(entityinfo.VaultOwner(topic))}}
 }
 
-// PureOutputs returns the topics that the program writes but never reads. m may be nil.
-func (m *Manifest) PureOutputs() (names []string) {
-	if m == nil {
-		return nil
-	}
-	for _, t := range m.Topics {
-		if !t.HoldsDeadLetters() && m.input(t.Topic) == nil && !slices.Contains(m.Globals, t.Topic) {
+// PureOutputs returns the topics that the program writes but never reads.
+func (d *Description) PureOutputs() (names []string) {
+	for _, t := range d.Topics {
+		if !t.HoldsDeadLetters() && d.input(t.Topic) == nil && !slices.Contains(d.Globals, t.Topic) {
 			names = append(names, t.Topic)
 		}
 	}
