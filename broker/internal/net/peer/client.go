@@ -18,8 +18,6 @@ import (
 type Config struct {
 	// Self is this node.
 	Self Identity
-	// Dial connects to an address, HOST:PORT. Default: TCP.
-	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Address returns a node's inter-node address, or false if it is unknown. It is required, and is called for each new
 	// connection.
 	Address func(node int32) (string, bool)
@@ -60,12 +58,6 @@ type laneKey struct {
 
 // NewClient returns a client without connections.
 func NewClient(cfg Config) *Client {
-	if cfg.Dial == nil {
-		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			var d net.Dialer
-			return d.DialContext(ctx, "tcp", address)
-		}
-	}
 	if cfg.Keys == nil {
 		cfg.Keys = noKeys
 	}
@@ -172,7 +164,7 @@ func (c *Client) connect(ctx context.Context, node int32, lane string) (net.Conn
 	defer cancel()
 	stop := context.AfterFunc(c.ctx, cancel)
 	defer stop()
-	conn, err := c.cfg.Dial(ctx, address)
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, hello{}, fmt.Errorf("%w: node %d at %s: %w", ErrUnreachable, node, address, err)
 	}

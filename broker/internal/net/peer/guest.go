@@ -41,7 +41,7 @@ func (l *Listener) serveGuest(conn net.Conn, lane string) bool {
 	}
 	address, principal, _ := strings.Cut(guest, " ")
 	client, err := netip.ParseAddrPort(address)
-	if err != nil || principal == "" || l.cfg.Guest == nil || writeHello(conn, marshalHello(hello{Lane: lane})) != nil ||
+	if err != nil || principal == "" || l.cfg.Guest == nil || writeHello(conn, hello{Lane: lane}) != nil ||
 		!l.cfg.Guest(conn, principal, net.TCPAddrFromAddrPort(client)) {
 		conn.Close()
 	}

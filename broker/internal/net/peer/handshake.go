@@ -78,7 +78,8 @@ func (s secrets) accept(side string, given, first, second []byte) bool {
 	return accepted
 }
 
-func writeHello(w io.Writer, data []byte) error {
+func writeHello(w io.Writer, h hello) error {
+	data := marshalHello(h)
 	frame := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(data)), uint32(len(data)))
 	_, err := w.Write(append(frame, data...))
 	return err
@@ -107,12 +108,10 @@ func readHello(r io.Reader) (data []byte, h hello, err error) {
 }
 
 // newHello returns a hello with the fields that both sides send.
-func newHello(self Identity, cluster string, to int32) (hello, error) {
-	h := hello{Version: handshakeVersion, Cluster: cluster, Node: self.Node, To: to, Directory: self.Directory, Nonce: make([]byte, nonceBytes)}
-	if _, err := rand.Read(h.Nonce); err != nil {
-		return h, fmt.Errorf("peer: nonce: %w", err)
-	}
-	return h, nil
+func newHello(self Identity, cluster string, to int32) hello {
+	nonce := make([]byte, nonceBytes)
+	rand.Read(nonce) // never fails
+	return hello{Version: handshakeVersion, Cluster: cluster, Node: self.Node, To: to, Directory: self.Directory, Nonce: nonce}
 }
 
 func marshalHello(h hello) []byte {
@@ -135,13 +134,10 @@ func sayHello(ctx context.Context, conn net.Conn, cfg *Config, to int32, lane st
 	if err := conn.SetDeadline(deadline); err != nil {
 		return hello{}, err
 	}
-	mine, err := newHello(self, cluster, to)
-	if err != nil {
-		return hello{}, err
-	}
+	mine := newHello(self, cluster, to)
 	mine.Lane = lane
 	first := marshalHello(mine)
-	if err := writeHello(conn, first); err != nil {
+	if err := writeHello(conn, mine); err != nil {
 		return hello{}, err
 	}
 	_, theirs, err := readHello(conn)
@@ -163,7 +159,7 @@ func sayHello(ctx context.Context, conn net.Conn, cfg *Config, to int32, lane st
 	if cfg.Lineage != nil {
 		last.Lineage = cfg.Lineage()
 	}
-	if err := writeHello(conn, marshalHello(last)); err != nil {
+	if err := writeHello(conn, last); err != nil {
 		return hello{}, err
 	}
 	if _, answer, err := readHello(conn); err != nil {
@@ -189,7 +185,7 @@ func hearHello(conn net.Conn, cfg *ListenerConfig) (hello, error) {
 	keys := secrets(cfg.Keys())
 	verdict := Accepted
 	refuse := func(reason string) (hello, error) {
-		err := writeHello(conn, marshalHello(hello{Version: handshakeVersion, Node: self.Node, Error: reason, Verdict: verdict}))
+		err := writeHello(conn, hello{Version: handshakeVersion, Node: self.Node, Error: reason, Verdict: verdict})
 		return theirs, errors.Join(fmt.Errorf("%w: %s", ErrRefused, reason), err)
 	}
 	switch {
@@ -200,14 +196,11 @@ func hearHello(conn net.Conn, cfg *ListenerConfig) (hello, error) {
 	case theirs.To != self.Node:
 		return refuse(fmt.Sprintf("this is node %d, not %d", self.Node, theirs.To))
 	}
-	mine, err := newHello(self, cluster, theirs.Node)
-	if err != nil {
-		return theirs, err
-	}
+	mine := newHello(self, cluster, theirs.Node)
 	mine.APIs = cfg.APIs()
 	second := marshalHello(mine)
 	mine.Proof = keys.prove("listener", first, second)
-	if err := writeHello(conn, marshalHello(mine)); err != nil {
+	if err := writeHello(conn, mine); err != nil {
 		return theirs, err
 	}
 	_, last, err := readHello(conn)
@@ -223,7 +216,7 @@ func hearHello(conn net.Conn, cfg *ListenerConfig) (hello, error) {
 	if verdict != Accepted {
 		return refuse(fmt.Sprintf("node %d has dialed node %d, but %s", theirs.Node, self.Node, verdict))
 	}
-	if err := writeHello(conn, marshalHello(hello{Node: self.Node})); err != nil {
+	if err := writeHello(conn, hello{Node: self.Node}); err != nil {
 		return theirs, err
 	}
 	return theirs, conn.SetDeadline(time.Time{})
