@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 )
 
 // Version is the format version of entries and snapshots.
@@ -25,9 +24,7 @@ var (
 // Encode encodes changes as the value of a metadata entry. The encoding is deterministic.
 func Encode(changes []Change) []byte {
 	b := make([]byte, 0, 64+160*len(changes))
-	b = append(b, `{"v":`...)
-	b = strconv.AppendInt(b, Version, 10)
-	return appendChanges(b, changes)
+	return appendChanges(fmt.Appendf(b, `{"v":%d`, Version), changes)
 }
 
 // appendChanges appends the member "changes" and closes the object.
@@ -126,13 +123,7 @@ func decodeChange(raw json.RawMessage) (Change, error) {
 func (i *Image) Encode() []byte {
 	changes := i.Changes()
 	b := make([]byte, 0, 96+160*len(changes))
-	b = append(b, `{"v":`...)
-	b = strconv.AppendInt(b, Version, 10)
-	b = append(b, `,"offset":`...)
-	b = strconv.AppendInt(b, i.offset, 10)
-	b = append(b, `,"epoch":`...)
-	b = strconv.AppendInt(b, int64(i.epoch), 10)
-	return appendChanges(b, changes)
+	return appendChanges(fmt.Appendf(b, `{"v":%d,"offset":%d,"epoch":%d`, Version, i.offset, i.epoch), changes)
 }
 
 // DecodeImage reads a snapshot written by [Image.Encode].

@@ -6,11 +6,15 @@ const CordonedLogDirs = "cordoned.log.dirs"
 
 // Cordoned reports whether a broker is closed to new replicas. Existing replicas are unaffected.
 func (i *Image) Cordoned(broker int32) bool {
-	text, ok := i.brokerConfigs[broker][CordonedLogDirs]
-	if !ok {
-		text = i.brokerConfigs[-1][CordonedLogDirs]
+	return len(SplitList(i.brokerSetting(broker, CordonedLogDirs))) > 0
+}
+
+// brokerSetting returns a dynamic setting of the broker, or else the cluster's default for it, or else "".
+func (i *Image) brokerSetting(broker int32, name string) string {
+	if text, ok := i.brokerConfigs[broker][name]; ok {
+		return text
 	}
-	return len(SplitList(text)) > 0
+	return i.brokerConfigs[-1][name]
 }
 
 func checkCordon(list string) string {

@@ -44,11 +44,7 @@ func checkThrottled(list string) string {
 // ThrottleRate returns a broker's replication throttle in bytes per second, or 0 if there is none. name is
 // LeaderThrottle or FollowerThrottle.
 func (i *Image) ThrottleRate(name string, broker int32) int64 {
-	text, ok := i.brokerConfigs[broker][name]
-	if !ok {
-		text = i.brokerConfigs[-1][name]
-	}
-	n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+	n, err := strconv.ParseInt(strings.TrimSpace(i.brokerSetting(broker, name)), 10, 64)
 	if err != nil || n == maxRate {
 		return 0
 	}

@@ -27,6 +27,8 @@ func IsInternal(name string) bool {
 // maxTopicName leaves space for "-<partition>.<hash>-delete" in the name of a directory.
 const maxTopicName = 249
 
+const topicNameCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+
 // ValidateTopicName checks a name by Kafka's rules: it has 1 to 249 ASCII letters, digits, '.', '_'
 // and '-', and is neither "." nor "..".
 func ValidateTopicName(name string) error {
@@ -37,15 +39,8 @@ func ValidateTopicName(name string) error {
 		return fmt.Errorf("topic name cannot be %q", name)
 	case len(name) > maxTopicName:
 		return fmt.Errorf("topic name %.40q... has %d characters, at most %d are allowed", name, len(name), maxTopicName)
-	}
-	for i := 0; i < len(name); i++ {
-		c := name[i]
-		letter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
-		digit := c >= '0' && c <= '9'
-		ok := letter || digit || c == '.' || c == '_' || c == '-'
-		if !ok {
-			return fmt.Errorf("topic name %q contains a character other than ASCII letters, digits, '.', '_' and '-'", name)
-		}
+	case strings.Trim(name, topicNameCharacters) != "":
+		return fmt.Errorf("topic name %q contains a character other than ASCII letters, digits, '.', '_' and '-'", name)
 	}
 	return nil
 }
