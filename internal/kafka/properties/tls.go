@@ -81,9 +81,7 @@ func trusted(s *settings) (*x509.CertPool, error) {
 	if data == nil || err != nil {
 		return nil, err
 	}
-	pool := x509.NewCertPool()
-	found := false
-	add := func(certificate *x509.Certificate) { pool.AddCert(certificate); found = true }
+	var certificates []*x509.Certificate
 	password := s.secret("ssl.truststore.password")
 	if isPEM(data) {
 		for _, block := range pemBlocks(data, "CERTIFICATE") {
@@ -91,19 +89,18 @@ func trusted(s *settings) (*x509.CertPool, error) {
 			if err != nil {
 				return nil, fmt.Errorf("ssl.truststore: %w", err)
 			}
-			add(certificate)
+			certificates = append(certificates, certificate)
 		}
-	} else {
-		certificates, err := pkcs12.DecodeTrustStore(data, password)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w: check ssl.truststore.password, and that the file is a PKCS12 store created by keytool, or use PEM", file, err)
-		}
-		for _, certificate := range certificates {
-			add(certificate)
-		}
+	} else if certificates, err = pkcs12.DecodeTrustStore(data, password); err != nil {
+		return nil, fmt.Errorf("%s: %w: check ssl.truststore.password, and that the file is a PKCS12 store created by keytool, or use PEM",
+			file, err)
 	}
-	if !found {
+	if len(certificates) == 0 {
 		return nil, errors.New("ssl.truststore contains no certificate: add the CA certificate that signed the brokers' certificates")
+	}
+	pool := x509.NewCertPool()
+	for _, certificate := range certificates {
+		pool.AddCert(certificate)
 	}
 	return pool, nil
 }
