@@ -96,7 +96,7 @@ func (n *Node) try(request kmsg.Request, timeout time.Duration) (response kmsg.R
 			return nil, errNoController
 		}
 		return response, nil
-	case leader < 0 || n.cfg.Network == nil:
+	case leader < 0:
 		return nil, errNoController
 	default:
 		response, err = n.cfg.Network.Ask(leader, request, timeout)
@@ -120,11 +120,5 @@ func (n *Node) ask(request kmsg.Request) (kmsg.Response, error) {
 
 // askNode sends a request to another node.
 func (n *Node) askNode(node int32, request kmsg.Request, done func(kmsg.Response, error)) {
-	n.cfg.Go(func() {
-		if n.cfg.Network == nil {
-			done(nil, kerr.BrokerNotAvailable)
-			return
-		}
-		done(n.cfg.Network.Ask(node, request, attemptTimeout))
-	})
+	n.cfg.Go(func() { done(n.cfg.Network.Ask(node, request, attemptTimeout)) })
 }
