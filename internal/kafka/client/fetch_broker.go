@@ -74,7 +74,6 @@ func (b *brokerFetcher) touchLocked(p Partition) {
 
 func (b *brokerFetcher) run() {
 	f := b.fetcher
-	defer f.wait.Done()
 	defer b.close()
 	for f.ctx.Err() == nil {
 		req := b.next()

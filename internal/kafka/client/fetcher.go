@@ -394,13 +394,11 @@ func (f *Fetcher) refreshLocked() {
 		return
 	}
 	f.refreshing = true
-	f.wait.Add(1)
-	go f.refresh()
+	f.wait.Go(f.refresh)
 }
 
 // refresh looks up leaders until every partition has one.
 func (f *Fetcher) refresh() {
-	defer f.wait.Done()
 	for try := 0; ; try++ {
 		if try > 0 && !f.client.sleep(f.ctx, backoff(try)) {
 			return
@@ -479,8 +477,7 @@ func (f *Fetcher) brokerLocked(id int32) *brokerFetcher {
 	if !ok {
 		b = newBrokerFetcher(f, id)
 		f.brokers[id] = b
-		f.wait.Add(1)
-		go b.run()
+		f.wait.Go(b.run)
 	}
 	return b
 }

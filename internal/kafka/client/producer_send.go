@@ -214,12 +214,10 @@ func (p *Producer) refreshLocked() {
 		return
 	}
 	p.refreshing = true
-	p.wait.Add(1)
-	go p.refresh()
+	p.wait.Go(p.refresh)
 }
 
 func (p *Producer) refresh() {
-	defer p.wait.Done()
 	for try := 1; ; try++ {
 		if !p.client.sleep(p.ctx, backoff(try)) {
 			p.fail(ErrClosed) // if only the client was closed, nothing else would end a Flush
