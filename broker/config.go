@@ -15,7 +15,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
+	"github.com/leatlog/leat/broker/internal/coordinator/group"
 	"github.com/leatlog/leat/broker/internal/coordinator/txn"
+	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/properties"
@@ -117,6 +119,7 @@ type Config struct {
 	overrides           []override              // per-listener settings
 	defaultRanks        map[string]int          // precedence of the synonym that set each entry in Topics.Defaults
 	emptyRack           bool                    // broker.rack was given without a value
+	zeroed              map[string]bool         // the settings that were set to zero or false, which would otherwise mean unset
 }
 
 // testSettings is the part of a Config that only package brokertest and our own tests set, with [sealed.Edit].
@@ -140,7 +143,7 @@ type tuning struct {
 	AutoJoin          bool          // controller.quorum.auto.join.enable
 	Rejoin            bool          // rejoin.enable
 	AuditLog          string        // audit.log.file
-	MinFree           *int64        // disk.min.free.bytes
+	MinFree           int64         // disk.min.free.bytes
 	DiskTimeout       time.Duration // disk.timeout.ms
 
 	TLS          tlsSettings
@@ -150,8 +153,7 @@ type tuning struct {
 	Quotas       quotaSettings
 	Groups       groupSettings
 	Transactions transactionSettings
-	Cleaner      cleanerSettings
-	Verify       verifySettings
+	Replicas     replicaSettings
 	Limits       limitSettings
 	Cluster      clusterSettings
 }
@@ -168,45 +170,20 @@ type TopicSettings struct {
 	// Defaults holds the values of topic settings, such as "retention.ms", for topics that don't set their own.
 	Defaults map[string]string
 
-	allowDelete        *bool         // delete.topic.enable
-	offsetsPartitions  int32         // offsets.topic.num.partitions
-	offsetsReplication int16         // offsets.topic.replication.factor
-	retentionCheck     time.Duration // log.retention.check.interval.ms
+	allowDelete        bool  // delete.topic.enable
+	offsetsPartitions  int32 // offsets.topic.num.partitions
+	offsetsReplication int16 // offsets.topic.replication.factor
 }
 
 // groupSettings configure consumer groups.
 type groupSettings struct {
-	InitialRebalanceDelay *time.Duration // group.initial.rebalance.delay.ms
-	MinSession            *time.Duration // group.min.session.timeout.ms
-	MaxSession            time.Duration  // group.max.session.timeout.ms
-	MaxSize               int32          // group.max.size
-	OffsetsRetention      time.Duration  // offsets.retention.minutes
-	OffsetsCheck          time.Duration  // offsets.retention.check.interval.ms
-	OffsetMetadataBytes   *int32         // offset.metadata.max.bytes
-	Consumer              consumerGroupSettings
+	group.Config
+	Min, Max metadata.GroupTimes // bounds for the own settings of a group of the consumer protocol (KIP-848)
 }
 
-// consumerGroupSettings configure groups of the consumer protocol (KIP-848), in which the
-// broker assigns the partitions.
-type consumerGroupSettings struct {
-	Session   time.Duration // group.consumer.session.timeout.ms
-	Heartbeat time.Duration // group.consumer.heartbeat.interval.ms
-	MaxSize   int32         // group.consumer.max.size
-	Assignors []string      // group.consumer.assignors
-	Migration string        // group.consumer.migration.policy
-
-	MinSession   time.Duration // group.consumer.min.session.timeout.ms
-	MaxSession   time.Duration // group.consumer.max.session.timeout.ms
-	MinHeartbeat time.Duration // group.consumer.min.heartbeat.interval.ms
-	MaxHeartbeat time.Duration // group.consumer.max.heartbeat.interval.ms
-}
-
-func (s *consumerGroupSettings) rules() metadata.GroupRules {
-	return metadata.GroupRules{
-		Default: metadata.GroupTimes{Session: s.Session, Heartbeat: s.Heartbeat},
-		Min:     metadata.GroupTimes{Session: s.MinSession, Heartbeat: s.MinHeartbeat},
-		Max:     metadata.GroupTimes{Session: s.MaxSession, Heartbeat: s.MaxHeartbeat},
-	}
+func (s *groupSettings) rules() metadata.GroupRules {
+	times := metadata.GroupTimes{Session: s.ConsumerSessionTimeout, Heartbeat: s.ConsumerHeartbeatInterval}
+	return metadata.GroupRules{Default: times, Min: s.Min, Max: s.Max}
 }
 
 // transactionSettings configure transactions.
@@ -218,93 +195,42 @@ type transactionSettings struct {
 	txn.Config // the coordinator's own settings
 }
 
-// cleanerSettings configure log compaction.
-type cleanerSettings struct {
-	Enable         *bool          // log.cleaner.enable
-	Interval       *time.Duration // log.cleaner.backoff.ms
-	DedupeBytes    int64          // log.cleaner.dedupe.buffer.size
-	BytesPerSecond float64        // log.cleaner.io.max.bytes.per.second
-}
-
-// verifySettings configure log verification, which reads all logs from time to time to find
-// damaged records.
-type verifySettings struct {
-	Enable         *bool         // log.verify.enable
-	Interval       time.Duration // log.verify.interval.ms
-	BytesPerSecond int64         // log.verify.max.bytes.per.second
-}
-
 // limitSettings limit the resources that clients use.
 type limitSettings struct {
 	RequestBytes         int32         // socket.request.max.bytes
 	FetchBytes           int32         // fetch.max.bytes
-	FetchSessions        *int32        // max.incremental.fetch.session.cache.slots
-	Connections          *int32        // max.connections
-	ConnectionsPerIP     *int32        // max.connections.per.ip
+	FetchSessions        int32         // max.incremental.fetch.session.cache.slots
+	Connections          int32         // max.connections
+	ConnectionsPerIP     int32         // max.connections.per.ip
 	ConnectionOverrides  []string      // max.connections.per.ip.overrides
 	RequestMemory        int64         // queued.max.request.bytes
 	RequestReadTimeout   time.Duration // socket.request.read.timeout.ms
 	ConnectionIdle       time.Duration // connections.max.idle.ms
-	ValidateBatches      *bool         // batch.validation.enable
+	ValidateBatches      bool          // batch.validation.enable
 	ProducerIDs          int32         // max.producer.ids
 	TransactionalIDs     int32         // max.transactional.ids
 	GroupBytes           int64         // max.group.bytes
 	ProducerIDExpiration time.Duration // producer.id.expiration.ms
 }
 
+// replicaSettings configure replication, compaction, and verification, which reads all logs from time to time to find
+// damaged records.
+type replicaSettings struct {
+	replica.Config
+	Compact    bool // log.cleaner.enable
+	VerifyLogs bool // log.verify.enable
+}
+
 // clusterSettings configure the metadata quorum, the liveness of brokers, and the balance
 // between them.
 type clusterSettings struct {
-	Advertise string // inter.node.advertised.listener
-
-	Tick       time.Duration // controller.quorum.tick.ms
-	Heartbeat  time.Duration // broker.heartbeat.interval.ms
-	Session    time.Duration // broker.session.timeout.ms
-	ReplicaLag time.Duration // replica.lag.time.max.ms
-
-	RecoveryTimeout     time.Duration // unclean.recovery.timeout.ms
-	WatermarkCheckpoint time.Duration // replica.high.watermark.checkpoint.interval.ms
-
-	LeaderRebalance  *bool         // auto.leader.rebalance.enable
-	ImbalanceCheck   time.Duration // leader.imbalance.check.interval.seconds
-	ImbalancePercent *int32        // leader.imbalance.per.broker.percentage
-
+	controller.Config
+	Advertise          string        // inter.node.advertised.listener
+	Tick               time.Duration // controller.quorum.tick.ms
+	Heartbeat          time.Duration // broker.heartbeat.interval.ms
+	LeaderRebalance    bool          // auto.leader.rebalance.enable
 	PartitionRebalance bool          // auto.partition.rebalance.enable
-	PartitionCheck     time.Duration // partition.imbalance.check.interval.seconds
-	PartitionPercent   *int32        // partition.imbalance.per.broker.percentage
-	PartitionMoves     int32         // partition.rebalance.max.concurrent
-	PartitionMoveRate  int64         // partition.rebalance.max.bytes.per.second
-
-	Heal        *bool         // auto.partition.heal.enable
-	HealTimeout time.Duration // partition.heal.timeout.ms
-}
-
-// imbalance returns the leader rebalancing settings, or the zero value if leader rebalancing is disabled.
-func (c *clusterSettings) imbalance() controller.Imbalance {
-	if !*c.LeaderRebalance {
-		return controller.Imbalance{}
-	}
-	return controller.Imbalance{Check: c.ImbalanceCheck, Percent: *c.ImbalancePercent}
-}
-
-// spread returns the replica rebalancing settings, or the zero value if replica rebalancing is disabled.
-func (c *clusterSettings) spread() controller.Spread {
-	if !c.PartitionRebalance {
-		return controller.Spread{}
-	}
-	return controller.Spread{Check: c.PartitionCheck, Percent: *c.PartitionPercent}
-}
-
-// healAfter returns how long a broker may be down before its replicas are recreated, or 0 if healing is disabled.
-func (c *clusterSettings) healAfter() time.Duration {
-	if !*c.Heal {
-		return 0
-	}
-	return c.HealTimeout
-}
-
-func (c *clusterSettings) moves() controller.Moves {
-	return controller.Moves{AtOnce: int(c.PartitionMoves), Rate: c.PartitionMoveRate}
+	Heal               bool          // auto.partition.heal.enable
 }
 
 // Set changes a setting by name, using the same value syntax as a configuration file. The settings are listed in
@@ -328,7 +254,11 @@ func (c *Config) Set(name, value string) error {
 	}
 	table := c.settings()
 	if n := slices.IndexFunc(table, func(s setting) bool { return s.name == name }); n >= 0 {
-		return table[n].set(value)
+		if err := table[n].set(value); err != nil {
+			return err
+		}
+		c.zeroed = with(c.zeroed, name, table[n].isZeroed())
+		return nil
 	}
 	if rest, ok := strings.CutPrefix(name, overridePrefix); ok {
 		return c.setOverride(rest, value)
@@ -393,8 +323,7 @@ func (c *Config) SetFrom(file io.Reader) error {
 	return errors.Join(mistakes...)
 }
 
-// complete fills in the defaults and checks all settings. Afterwards no pointer to a setting
-// is nil.
+// complete fills in the defaults and checks all settings. Afterwards Topics.AutoCreate is not nil.
 func (c *Config) complete() error {
 	if c.Gossip == "" && (len(c.Join) > 0 || c.BootstrapExpect > 1) {
 		c.Gossip = defaultGossip
@@ -404,7 +333,7 @@ func (c *Config) complete() error {
 	for _, s := range c.settings() {
 		if !checked[s.field] {
 			checked[s.field] = true
-			mistakes = append(mistakes, s.complete())
+			mistakes = append(mistakes, s.complete(c.zeroed[s.name]))
 		}
 	}
 	if _, ok := c.Topics.Defaults[metadata.ProtectedKey]; ok {
@@ -441,10 +370,11 @@ func (c *Config) checkCombinations() error {
 	refuse(c.Restore.Time != "" && c.Restore.URL == "", "restore.time", c.Restore.Time, "there is nothing to restore: set restore.url")
 	refuse(c.Restore.AcceptLoss != "" && c.Restore.URL == "", "restore.accept.loss", c.Restore.AcceptLoss, "there is nothing to restore: set restore.url")
 	refuse(c.Restore.Brokers > 1 && !c.clustered(), "restore.brokers", strconv.Itoa(c.Restore.Brokers), "other brokers can't join this node: set gossip.listener")
-	refuse(*groups.MinSession > groups.MaxSession,
-		"group.min.session.timeout.ms", groups.MinSession.String(), "must not exceed group.max.session.timeout.ms")
-	refuse(groups.Consumer.Heartbeat > groups.Consumer.Session,
-		"group.consumer.heartbeat.interval.ms", groups.Consumer.Heartbeat.String(), "must not exceed group.consumer.session.timeout.ms")
+	refuse(groups.MinSessionTimeout > groups.MaxSessionTimeout,
+		"group.min.session.timeout.ms", groups.MinSessionTimeout.String(), "must not exceed group.max.session.timeout.ms")
+	refuse(groups.ConsumerHeartbeatInterval > groups.ConsumerSessionTimeout,
+		"group.consumer.heartbeat.interval.ms", groups.ConsumerHeartbeatInterval.String(),
+		"must not exceed group.consumer.session.timeout.ms")
 	refuse(cluster.Heartbeat > cluster.Session,
 		"broker.heartbeat.interval.ms", cluster.Heartbeat.String(), "must not exceed broker.session.timeout.ms")
 	return errors.Join(mistakes...)

@@ -13,7 +13,7 @@ func TestDefaultsAreValid(t *testing.T) {
 	if err := c.complete(); err != nil {
 		t.Fatal(err)
 	}
-	if c.Listen != "127.0.0.1:9092" || c.Gossip != "" || c.NodeID != 0 || c.Flush != FlushSync || !*c.Topics.AutoCreate || *c.tuning.Limits.Connections != 50_000 {
+	if c.Listen != "127.0.0.1:9092" || c.Gossip != "" || c.NodeID != 0 || c.Flush != FlushSync || !*c.Topics.AutoCreate || c.tuning.Limits.Connections != 50_000 {
 		t.Errorf("%+v", c)
 	}
 }
@@ -33,12 +33,12 @@ func TestErrorsNameTheSetting(t *testing.T) {
 		"process.roles=king: must be a list of":       func(c *Config) { c.Roles = []string{"king"} },
 		"flush=never: must be one of sync, interval":  func(c *Config) { c.Flush = "never" },
 		"num.partitions=-5: must be":                  func(c *Config) { c.Topics.Partitions = -5 },
-		"max.connections=-5: must be":                 func(c *Config) { c.tuning.Limits.Connections = new(int32(-5)) },
+		"max.connections=-5: must be":                 func(c *Config) { c.tuning.Limits.Connections = -5 },
 		"flush.interval.ms=0: must be":                func(c *Config) { c.FlushInterval = time.Microsecond },
-		"rebalance.delay.ms=-1: must be":              func(c *Config) { c.tuning.Groups.InitialRebalanceDelay = new(time.Duration(-1)) },
+		"rebalance.delay.ms=-1: must be":              func(c *Config) { c.tuning.Groups.InitialRebalanceDelay = -1 },
 		"set it on each topic":                        func(c *Config) { c.Topics.Defaults = map[string]string{"leat.protected": "true"} },
 		"Invalid value x for configuration":           func(c *Config) { c.Topics.Defaults = map[string]string{"retention.ms": "x"} },
-		"group.min.session.timeout.ms=1h0m0s: must n": func(c *Config) { c.tuning.Groups.MinSession = new(time.Hour) },
+		"group.min.session.timeout.ms=1h0m0s: must n": func(c *Config) { c.tuning.Groups.MinSessionTimeout = time.Hour },
 	} {
 		c := Config{DataDir: "data"}
 		change(&c)
@@ -90,7 +90,7 @@ func TestZeroIsKept(t *testing.T) {
 	var zeros []string
 	for _, s := range c.settings() {
 		for _, zero := range []string{"0", "false"} {
-			if s.set(zero) == nil && s.name != "log.dirs" && s.name != "log.dir" && s.name != "broker.rack" && s.name != "cluster.name" {
+			if c.Set(s.name, zero) == nil && s.name != "log.dirs" && s.name != "log.dir" && s.name != "broker.rack" && s.name != "cluster.name" {
 				zeros = append(zeros, s.name)
 			}
 		}
@@ -100,7 +100,7 @@ func TestZeroIsKept(t *testing.T) {
 	}
 	for _, s := range c.settings() {
 		for _, name := range zeros {
-			if value, _ := s.value(); s.name == name && value != "0" && value != "false" && value != "" {
+			if value, _ := s.value(c.zeroed[s.name]); s.name == name && value != "0" && value != "false" && value != "" {
 				t.Errorf("%s is %s after it was set to zero", name, value)
 			}
 		}
@@ -120,7 +120,7 @@ func TestCopiesAreIndependent(t *testing.T) {
 	if err := errors.Join(other.Set("max.connections", "6"), other.Set("log.retention.ms", "6")); err != nil {
 		t.Fatal(err)
 	}
-	if *c.tuning.Limits.Connections != 5 || c.Topics.Defaults["retention.ms"] != "5" {
+	if c.tuning.Limits.Connections != 5 || c.Topics.Defaults["retention.ms"] != "5" {
 		t.Errorf("the copy changed its original: %+v", c)
 	}
 }

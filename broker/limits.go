@@ -60,7 +60,7 @@ func (b *Broker) applyLimits(s *server.Server, changes map[string]string) error 
 			return err
 		}
 	}
-	if *c.tuning.Limits.ConnectionsPerIP == 0 && len(c.tuning.Limits.ConnectionOverrides) == 0 {
+	if c.tuning.Limits.ConnectionsPerIP == 0 && len(c.tuning.Limits.ConnectionOverrides) == 0 {
 		return errors.New("max.connections.per.ip=0 without overrides would also keep out the client that could correct it")
 	}
 	limits, err := b.serverLimits(b.stopped, &c.tuning.Limits)
@@ -94,9 +94,9 @@ func (b *Broker) serverLimits(ctx context.Context, l *limitSettings) (server.Lim
 		if count, ok := overrides[ip]; ok {
 			return count
 		}
-		return int(*l.ConnectionsPerIP)
+		return int(l.ConnectionsPerIP)
 	}
-	connections := min(int(*l.Connections), newFileBudget().connections)
+	connections := min(int(l.Connections), newFileBudget().connections)
 	return server.Limits{RequestBytes: int(l.RequestBytes), Idle: l.ConnectionIdle, RequestTime: l.RequestReadTimeout, Memory: int(l.RequestMemory),
 		Connections: &connections, ConnectionsOfIP: ofIP, Reached: b.limitReached, Waited: b.clientWaited}, nil
 }

@@ -57,7 +57,7 @@ func (b *Broker) newPolicy(listener, protocol string) (p *login.Policy, err erro
 		auth = "none"
 	}
 	p = &login.Policy{CertificateSuffices: auth == "sufficient", Session: c.tuning.SASL.Session, Report: b.loginReporter(listener),
-		Gate: b.logins.gate, MessageBytes: int(c.tuning.SASL.MessageBytes), FailureDelay: *c.tuning.Login.FailureDelay,
+		Gate: b.logins.gate, MessageBytes: int(c.tuning.SASL.MessageBytes), FailureDelay: c.tuning.Login.FailureDelay,
 		Credential: func(user string, m scram.Mechanism) (scram.Credential, bool) {
 			return b.node.Log.Image().Credential(user, m)
 		}}
@@ -132,7 +132,7 @@ func (b *Broker) newTokens(s saslSettings) (*login.Tokens, error) {
 	}
 	stop := background.Go(context.Background(), func(ctx context.Context) { keys.Refresh(ctx, s.KeySetRefresh) })
 	b.started("keys of tokens", neverFails(stop))
-	return &login.Tokens{Keys: keys, Issuer: s.Issuer, Audiences: s.Audiences, UserClaim: s.UserClaim, Skew: *s.ClockSkew}, nil
+	return &login.Tokens{Keys: keys, Issuer: s.Issuer, Audiences: s.Audiences, UserClaim: s.UserClaim, Skew: s.ClockSkew}, nil
 }
 
 // loginReporter returns the function that counts the logins on a listener and audits those that fail.

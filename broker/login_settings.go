@@ -28,20 +28,20 @@ type saslSettings struct {
 	Session      time.Duration // connections.max.reauth.ms
 	MessageBytes int32         // sasl.server.max.receive.size
 
-	KeySet        string         // sasl.oauthbearer.jwks.endpoint.url
-	KeySetRefresh time.Duration  // sasl.oauthbearer.jwks.endpoint.refresh.ms
-	Issuer        string         // sasl.oauthbearer.expected.issuer
-	Audiences     []string       // sasl.oauthbearer.expected.audience
-	UserClaim     string         // sasl.oauthbearer.sub.claim.name
-	ClockSkew     *time.Duration // sasl.oauthbearer.clock.skew.seconds
+	KeySet        string        // sasl.oauthbearer.jwks.endpoint.url
+	KeySetRefresh time.Duration // sasl.oauthbearer.jwks.endpoint.refresh.ms
+	Issuer        string        // sasl.oauthbearer.expected.issuer
+	Audiences     []string      // sasl.oauthbearer.expected.audience
+	UserClaim     string        // sasl.oauthbearer.sub.claim.name
+	ClockSkew     time.Duration // sasl.oauthbearer.clock.skew.seconds
 }
 
 // loginSettings limit the resources that a connection can use before its TLS handshake and login are complete.
 type loginSettings struct {
-	Connections  int32          // login.max.connections
-	Timeout      time.Duration  // login.timeout.ms
-	CPUPercent   int32          // login.max.cpu.percent
-	FailureDelay *time.Duration // connection.failed.authentication.delay.ms
+	Connections  int32         // login.max.connections
+	Timeout      time.Duration // login.timeout.ms
+	CPUPercent   int32         // login.max.cpu.percent
+	FailureDelay time.Duration // connection.failed.authentication.delay.ms
 }
 
 // Kafka defaults to Kerberos and Java key stores, so many configuration files mention them without using them. They
@@ -108,7 +108,7 @@ func (o override) apply(c *Config) (known bool, err error) {
 			if err := s.set(o.value); err != nil {
 				return true, err
 			}
-			return true, s.complete()
+			return true, s.complete(s.isZeroed())
 		}
 	}
 	return false, nil

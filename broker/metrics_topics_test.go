@@ -5,7 +5,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -17,7 +16,9 @@ import (
 func TestTopicMetrics(t *testing.T) {
 	c := testConfig()
 	c.Admin = "127.0.0.1:0"
-	c.tuning.Groups.InitialRebalanceDelay = new(time.Duration(0))
+	if err := c.Set("group.initial.rebalance.delay.ms", "0"); err != nil {
+		t.Fatal(err)
+	}
 	ca, err := certs.NewAuthority()
 	if err != nil {
 		t.Fatal(err)

@@ -16,7 +16,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/coordinator/group"
 	"github.com/leatlog/leat/broker/internal/log/replica"
-	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/wake"
@@ -31,11 +30,12 @@ func (b *Broker) startNode(context.Context) error {
 	}
 	b.quotas = b.newQuotaMeter()
 	replicas := b.cfg.replicas()
-	groups := b.cfg.groups()
+	groups := b.cfg.tuning.Groups.Config
 	transactions := b.cfg.tuning.Transactions.Config
 	handlers := b.cfg.handlers()
 	replicas.Producers = b.producerLimit()
 	groups.Room = b.groupRoom()
+	groups.ConsumerBatchFrom = group.DefaultConfig().ConsumerBatchFrom
 	transactions.Room = b.transactionRoom()
 	handlers.LogLevel = &b.logLevel
 	b.node, err = node.New(node.Config{
@@ -44,11 +44,8 @@ func (b *Broker) startNode(context.Context) error {
 		Directory: b.directory, Disk: b.disk, DiskTimeout: b.cfg.tuning.DiskTimeout,
 		Tick: b.cfg.tuning.Cluster.Tick, Heartbeat: b.cfg.tuning.Cluster.Heartbeat, Registration: registration,
 		Unfenced: func() { close(b.unfenced) }, Audit: b.audit, Quotas: b.quotas,
-		Controller: controller.Config{Partitions: b.cfg.Topics.Partitions, Replication: b.cfg.Topics.Replication,
-			Session: b.cfg.tuning.Cluster.Session, RecoveryTimeout: b.cfg.tuning.Cluster.RecoveryTimeout, TopicDefaults: b.cfg.Topics.Defaults, Groups: b.cfg.tuning.Groups.Consumer.rules(),
-			Imbalance: b.cfg.tuning.Cluster.imbalance(), Spread: b.cfg.tuning.Cluster.spread(),
-			HealAfter: b.cfg.tuning.Cluster.healAfter(), Moves: b.cfg.tuning.Cluster.moves()},
-		Replicas: replicas, Groups: groups, Transactions: transactions, Handlers: handlers, Backup: b.backupConfig(),
+		Controller: b.cfg.controller(), Replicas: replicas, Groups: groups, Transactions: transactions,
+		Handlers: handlers, Backup: b.backupConfig(),
 	})
 	if err != nil {
 		return err
@@ -204,36 +201,35 @@ func (n network) Probe(to int32) error {
 // replicas returns the settings of the replica manager.
 func (c *Config) replicas() replica.Config {
 	flush := map[FlushMode]replica.FlushMode{FlushSync: replica.FlushSync, FlushInterval: replica.FlushInterval, FlushOS: replica.FlushOS}
-	r := replica.Config{Flush: flush[c.Flush], FlushInterval: c.FlushInterval,
-		RetentionInterval: c.Topics.retentionCheck, CleanerInterval: max(*c.tuning.Cleaner.Interval, time.Millisecond),
-		Cleaner:       storage.CleanerConfig{DedupeBytes: c.tuning.Cleaner.DedupeBytes, BytesPerSecond: c.tuning.Cleaner.BytesPerSecond},
-		Verify:        replica.VerifyConfig{Interval: c.tuning.Verify.Interval, BytesPerSecond: c.tuning.Verify.BytesPerSecond},
-		TopicDefaults: c.Topics.Defaults, Lag: c.tuning.Cluster.ReplicaLag,
-		CheckpointInterval: c.tuning.Cluster.WatermarkCheckpoint}
-	if !*c.tuning.Cleaner.Enable {
+	r := c.tuning.Replicas
+	r.Flush = flush[c.Flush]
+	r.FlushInterval = c.FlushInterval
+	r.TopicDefaults = c.Topics.Defaults
+	r.CleanerInterval = max(r.CleanerInterval, time.Millisecond)
+	if !r.Compact {
 		r.CleanerInterval = -1
 	}
-	if !*c.tuning.Verify.Enable {
+	if !r.VerifyLogs {
 		r.Verify.Interval = -1
 	}
-	return r
+	return r.Config
 }
 
-// groups returns the settings of consumer groups.
-func (c *Config) groups() group.Config {
-	g := group.DefaultConfig()
-	g.MinSessionTimeout = *c.tuning.Groups.MinSession
-	g.MaxSessionTimeout = c.tuning.Groups.MaxSession
-	g.InitialRebalanceDelay = *c.tuning.Groups.InitialRebalanceDelay
-	g.MaxSize = int(c.tuning.Groups.MaxSize)
-	g.OffsetsRetention = c.tuning.Groups.OffsetsRetention
-	g.OffsetsRetentionCheck = c.tuning.Groups.OffsetsCheck
-	g.OffsetMetadataMaxSize = int(*c.tuning.Groups.OffsetMetadataBytes)
-	consumer := c.tuning.Groups.Consumer
-	g.ConsumerSessionTimeout = consumer.Session
-	g.ConsumerHeartbeatInterval = consumer.Heartbeat
-	g.MigrationPolicy = consumer.Migration
-	g.ConsumerMaxSize = int(consumer.MaxSize)
-	g.ConsumerAssignors = consumer.Assignors
-	return g
+// controller returns the settings of the controller.
+func (c *Config) controller() controller.Config {
+	s := c.tuning.Cluster
+	s.Partitions = c.Topics.Partitions
+	s.Replication = c.Topics.Replication
+	s.TopicDefaults = c.Topics.Defaults
+	s.Groups = c.tuning.Groups.rules()
+	if !s.LeaderRebalance {
+		s.Imbalance = controller.Imbalance{}
+	}
+	if !s.PartitionRebalance {
+		s.Spread = controller.Spread{}
+	}
+	if !s.Heal {
+		s.HealAfter = 0
+	}
+	return s.Config
 }

@@ -16,8 +16,8 @@ import (
 // setting describes one named setting, and points to the Config field that stores it.
 type setting struct {
 	name string
-	// field points to the Config field that stores the setting. That Config field is itself a pointer if zero is a valid
-	// value but not the default, so that nil can mean unset.
+	// field points to the Config field that stores the setting. A zero there means unset, unless [Config.Set] has stored
+	// it. An exported field whose zero is valid is a pointer, since users can also assign it.
 	field    any
 	standard any // the default; nil if there is none
 	rule     rule
@@ -77,8 +77,8 @@ func (s *setting) set(text string) error {
 }
 
 // complete applies the default if the setting is unset, and otherwise validates its value.
-func (s *setting) complete() error {
-	if text, ok := s.value(); ok {
+func (s *setting) complete(zeroed bool) error {
+	if text, ok := s.value(zeroed); ok {
 		_, err := s.parse(text)
 		return err
 	}
@@ -106,13 +106,19 @@ func (s *setting) assign(v reflect.Value) {
 	field.Set(v)
 }
 
-// value returns the value in Kafka's notation, and whether there is one.
-func (s *setting) value() (text string, ok bool) {
+// value returns the value in Kafka's notation, and whether there is one. zeroed says that 0 or false is a value.
+func (s *setting) value(zeroed bool) (text string, ok bool) {
 	v := reflect.ValueOf(s.field).Elem()
-	if v.IsZero() || (v.Kind() == reflect.Slice && v.Len() == 0) {
+	isEmpty := (v.Kind() == reflect.Slice || v.Kind() == reflect.String) && v.Len() == 0
+	if isEmpty || (v.IsZero() && !zeroed) {
 		return "", false
 	}
 	return s.format(reflect.Indirect(v)), true
+}
+
+// isZeroed reports whether the field, which has just been set, has a zero or false that overrides the default.
+func (s *setting) isZeroed() bool {
+	return s.standard != nil && reflect.ValueOf(s.field).Elem().IsZero()
 }
 
 func (s *setting) format(v reflect.Value) string {

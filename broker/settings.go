@@ -80,10 +80,8 @@ func (c *Config) nodeSettings() []setting {
 func (c *Config) brokerSettings() []setting {
 	topics := &c.Topics
 	groups := &c.tuning.Groups
-	consumer := &c.tuning.Groups.Consumer
 	transactions := &c.tuning.Transactions
-	cleaner := &c.tuning.Cleaner
-	verify := &c.tuning.Verify
+	replicas := &c.tuning.Replicas
 	limits := &c.tuning.Limits
 	cluster := &c.tuning.Cluster
 	return []setting{
@@ -97,26 +95,26 @@ func (c *Config) brokerSettings() []setting {
 		{"delete.topic.enable", &topics.allowDelete, true, onOff, "Whether topics can be deleted."},
 		{"num.partitions", &topics.Partitions, 1, between(1, maxPartitions), "Default partition count for new topics."},
 		{"default.replication.factor", &topics.Replication, nil, atLeast(1), "Default replication factor for new topics. If unset, it is 3, or the number of brokers if there are fewer. Brokers that are down count too."},
-		{"log.retention.check.interval.ms", &topics.retentionCheck, 5 * time.Minute, atLeast(1), "How often to check for expired segments."},
+		{"log.retention.check.interval.ms", &replicas.RetentionInterval, 5 * time.Minute, atLeast(1), "How often to check for expired segments."},
 
 		{"offsets.topic.num.partitions", &topics.offsetsPartitions, 50, between(1, maxPartitions), "Initial partition count for __consumer_offsets."},
 		{"offsets.topic.replication.factor", &topics.offsetsReplication, nil, atLeast(1), "Replication factor of __consumer_offsets when it is created. By default, it is 3, or the number of brokers if there are fewer."},
 		{"offsets.retention.minutes", &groups.OffsetsRetention, 7 * 24 * time.Hour, atLeast(1), "How long an empty group's offsets are kept."},
-		{"offsets.retention.check.interval.ms", &groups.OffsetsCheck, 10 * time.Minute, atLeast(1), "How often to check for expired offsets."},
-		{"offset.metadata.max.bytes", &groups.OffsetMetadataBytes, 4096, atLeast(0), "Maximum size of the text that a client commits with an offset."},
+		{"offsets.retention.check.interval.ms", &groups.OffsetsRetentionCheck, 10 * time.Minute, atLeast(1), "How often to check for expired offsets."},
+		{"offset.metadata.max.bytes", &groups.OffsetMetadataMaxSize, 4096, atLeast(0), "Maximum size of the text that a client commits with an offset."},
 		{"group.initial.rebalance.delay.ms", &groups.InitialRebalanceDelay, 3 * time.Second, between(0, math.MaxInt32), "Time that the first member of an empty group waits for more members."},
-		{"group.min.session.timeout.ms", &groups.MinSession, 6 * time.Second, between(0, math.MaxInt32), "Minimum session timeout of group members."},
-		{"group.max.session.timeout.ms", &groups.MaxSession, 30 * time.Minute, between(1, math.MaxInt32), "Maximum session timeout of group members."},
+		{"group.min.session.timeout.ms", &groups.MinSessionTimeout, 6 * time.Second, between(0, math.MaxInt32), "Minimum session timeout of group members."},
+		{"group.max.session.timeout.ms", &groups.MaxSessionTimeout, 30 * time.Minute, between(1, math.MaxInt32), "Maximum session timeout of group members."},
 		{"group.max.size", &groups.MaxSize, 10_000, atLeast(1), "Maximum number of members of a group."},
-		{"group.consumer.session.timeout.ms", &consumer.Session, 45 * time.Second, between(1, math.MaxInt32), "Time without a heartbeat after which a member is removed from its group (consumer protocol, KIP-848)."},
-		{"group.consumer.heartbeat.interval.ms", &consumer.Heartbeat, 5 * time.Second, between(1, math.MaxInt32), "How often group members send heartbeats (consumer protocol)."},
-		{"group.consumer.min.session.timeout.ms", &consumer.MinSession, 45 * time.Second, between(1, math.MaxInt32), "Lower bound for a group's consumer.session.timeout.ms."},
-		{"group.consumer.max.session.timeout.ms", &consumer.MaxSession, time.Minute, between(1, math.MaxInt32), "Upper bound for a group's consumer.session.timeout.ms."},
-		{"group.consumer.min.heartbeat.interval.ms", &consumer.MinHeartbeat, 5 * time.Second, between(1, math.MaxInt32), "Lower bound for a group's consumer.heartbeat.interval.ms."},
-		{"group.consumer.max.heartbeat.interval.ms", &consumer.MaxHeartbeat, 15 * time.Second, between(1, math.MaxInt32), "Upper bound for a group's consumer.heartbeat.interval.ms."},
-		{"group.consumer.max.size", &consumer.MaxSize, 10_000, atLeast(1), "Maximum number of members of a group (consumer protocol)."},
-		{"group.consumer.assignors", &consumer.Assignors, group.Assignors(), oneOf(group.Assignors()...), "Assignors that group members can choose (consumer protocol). The first one is the default."},
-		{"group.consumer.migration.policy", &consumer.Migration, group.MigrateBoth, oneOf(group.MigrationPolicies()...),
+		{"group.consumer.session.timeout.ms", &groups.ConsumerSessionTimeout, 45 * time.Second, between(1, math.MaxInt32), "Time without a heartbeat after which a member is removed from its group (consumer protocol, KIP-848)."},
+		{"group.consumer.heartbeat.interval.ms", &groups.ConsumerHeartbeatInterval, 5 * time.Second, between(1, math.MaxInt32), "How often group members send heartbeats (consumer protocol)."},
+		{"group.consumer.min.session.timeout.ms", &groups.Min.Session, 45 * time.Second, between(1, math.MaxInt32), "Lower bound for a group's consumer.session.timeout.ms."},
+		{"group.consumer.max.session.timeout.ms", &groups.Max.Session, time.Minute, between(1, math.MaxInt32), "Upper bound for a group's consumer.session.timeout.ms."},
+		{"group.consumer.min.heartbeat.interval.ms", &groups.Min.Heartbeat, 5 * time.Second, between(1, math.MaxInt32), "Lower bound for a group's consumer.heartbeat.interval.ms."},
+		{"group.consumer.max.heartbeat.interval.ms", &groups.Max.Heartbeat, 15 * time.Second, between(1, math.MaxInt32), "Upper bound for a group's consumer.heartbeat.interval.ms."},
+		{"group.consumer.max.size", &groups.ConsumerMaxSize, 10_000, atLeast(1), "Maximum number of members of a group (consumer protocol)."},
+		{"group.consumer.assignors", &groups.ConsumerAssignors, group.Assignors(), oneOf(group.Assignors()...), "Assignors that group members can choose (consumer protocol). The first one is the default."},
+		{"group.consumer.migration.policy", &groups.MigrationPolicy, group.MigrateBoth, oneOf(group.MigrationPolicies()...),
 			"Whether an active group may upgrade to the consumer protocol, or downgrade to the classic protocol."},
 
 		{"transaction.state.log.num.partitions", &transactions.Partitions, 50, between(1, maxPartitions), "Initial partition count for __transaction_state."},
@@ -127,13 +125,13 @@ func (c *Config) brokerSettings() []setting {
 		{"transaction.remove.expired.transaction.cleanup.interval.ms", &transactions.ExpirationCheck, time.Hour, atLeast(1), "How often to check for expired transactional IDs."},
 		{"producer.id.expiration.ms", &limits.ProducerIDExpiration, 24 * time.Hour, atLeast(1), "How long an idle idempotent producer's state is kept."},
 
-		{"log.cleaner.enable", &cleaner.Enable, true, onOff, "Whether topics with cleanup.policy=compact are compacted."},
-		{"log.cleaner.backoff.ms", &cleaner.Interval, 15 * time.Second, atLeast(0), "How often to check for logs to compact."},
-		{"log.cleaner.dedupe.buffer.size", &cleaner.DedupeBytes, 128 << 20, between(1<<20, 1<<40), "Memory for the keys of a log that is being compacted, in bytes."},
-		{"log.cleaner.io.max.bytes.per.second", &cleaner.BytesPerSecond, math.MaxFloat64, atLeast(1), "Rate limit for compaction's reads and writes. Unlimited by default."},
-		{"log.verify.enable", &verify.Enable, true, onOff, "Whether logs are periodically scanned for damaged records."},
-		{"log.verify.interval.ms", &verify.Interval, 7 * 24 * time.Hour, atLeast(1), "How often to verify all logs. The first scan begins a minute after startup."},
-		{"log.verify.max.bytes.per.second", &verify.BytesPerSecond, 16 << 20, atLeast(1), "Rate limit for log verification."},
+		{"log.cleaner.enable", &replicas.Compact, true, onOff, "Whether topics with cleanup.policy=compact are compacted."},
+		{"log.cleaner.backoff.ms", &replicas.CleanerInterval, 15 * time.Second, atLeast(0), "How often to check for logs to compact."},
+		{"log.cleaner.dedupe.buffer.size", &replicas.Cleaner.DedupeBytes, 128 << 20, between(1<<20, 1<<40), "Memory for the keys of a log that is being compacted, in bytes."},
+		{"log.cleaner.io.max.bytes.per.second", &replicas.Cleaner.BytesPerSecond, math.MaxFloat64, atLeast(1), "Rate limit for compaction's reads and writes. Unlimited by default."},
+		{"log.verify.enable", &replicas.VerifyLogs, true, onOff, "Whether logs are periodically scanned for damaged records."},
+		{"log.verify.interval.ms", &replicas.Verify.Interval, 7 * 24 * time.Hour, atLeast(1), "How often to verify all logs. The first scan begins a minute after startup."},
+		{"log.verify.max.bytes.per.second", &replicas.Verify.BytesPerSecond, 16 << 20, atLeast(1), "Rate limit for log verification."},
 
 		{"socket.request.max.bytes", &limits.RequestBytes, 100 << 20, atLeast(1024), "Maximum size of a request."},
 		{"socket.request.read.timeout.ms", &limits.RequestReadTimeout, time.Minute, atLeast(1), "Time limit for receiving a complete request. It also limits how long a request waits for memory."},
@@ -151,19 +149,19 @@ func (c *Config) brokerSettings() []setting {
 
 		{"broker.heartbeat.interval.ms", &cluster.Heartbeat, 2 * time.Second, atLeast(1), "How often a broker sends heartbeats to the controller."},
 		{"broker.session.timeout.ms", &cluster.Session, 9 * time.Second, atLeast(1), "Time without a heartbeat after which a broker is fenced."},
-		{"replica.lag.time.max.ms", &cluster.ReplicaLag, 30 * time.Second, atLeast(1), "Time that a follower may lag behind the leader before it is no longer in sync."},
-		{"replica.high.watermark.checkpoint.interval.ms", &cluster.WatermarkCheckpoint, 5 * time.Second, atLeast(1), "How often high watermarks are saved. After a restart, the broker uses them to detect missing committed records."},
+		{"replica.lag.time.max.ms", &replicas.Lag, 30 * time.Second, atLeast(1), "Time that a follower may lag behind the leader before it is no longer in sync."},
+		{"replica.high.watermark.checkpoint.interval.ms", &replicas.CheckpointInterval, 5 * time.Second, atLeast(1), "How often high watermarks are saved. After a restart, the broker uses them to detect missing committed records."},
 		{"unclean.recovery.timeout.ms", &cluster.RecoveryTimeout, 20 * time.Second, atLeast(1), "How long an election waits for absent replicas after all in-sync replicas have crashed. The most complete available replica then becomes leader, provided that it is undamaged and uses flush=sync."},
 		{"auto.leader.rebalance.enable", &cluster.LeaderRebalance, true, onOff, "Whether the controller moves leadership back to preferred leaders. The preferred leader of a partition is its first replica."},
-		{"leader.imbalance.check.interval.seconds", &cluster.ImbalanceCheck, 5 * time.Minute, atLeast(1), "How often to check for partitions that aren't led by their preferred leader."},
-		{"leader.imbalance.per.broker.percentage", &cluster.ImbalancePercent, 10, between(0, 100), "Leadership moves back to a broker once other brokers lead more than this percentage of its preferred partitions."},
+		{"leader.imbalance.check.interval.seconds", &cluster.Imbalance.Check, 5 * time.Minute, atLeast(1), "How often to check for partitions that aren't led by their preferred leader."},
+		{"leader.imbalance.per.broker.percentage", &cluster.Imbalance.Percent, 10, between(0, 100), "Leadership moves back to a broker once other brokers lead more than this percentage of its preferred partitions."},
 		{"auto.partition.rebalance.enable", &cluster.PartitionRebalance, false, onOff, "Whether the controller evens out the brokers' replica counts, for example after you add a broker."},
-		{"partition.imbalance.check.interval.seconds", &cluster.PartitionCheck, time.Minute, atLeast(1), "How often to check for replicas to move."},
-		{"partition.imbalance.per.broker.percentage", &cluster.PartitionPercent, 10, between(0, 100), "Replicas are moved once the brokers' replica counts differ by more than this percentage of the average."},
-		{"partition.rebalance.max.concurrent", &cluster.PartitionMoves, 20, between(1, 10_000), "Maximum number of partitions that automatic healing and rebalancing move at once."},
-		{"partition.rebalance.max.bytes.per.second", &cluster.PartitionMoveRate, 100 << 20, atLeast(1), "Per-broker rate limit for automatic healing and rebalancing."},
+		{"partition.imbalance.check.interval.seconds", &cluster.Spread.Check, time.Minute, atLeast(1), "How often to check for replicas to move."},
+		{"partition.imbalance.per.broker.percentage", &cluster.Spread.Percent, 10, between(0, 100), "Replicas are moved once the brokers' replica counts differ by more than this percentage of the average."},
+		{"partition.rebalance.max.concurrent", &cluster.Moves.AtOnce, 20, between(1, 10_000), "Maximum number of partitions that automatic healing and rebalancing move at once."},
+		{"partition.rebalance.max.bytes.per.second", &cluster.Moves.Rate, 100 << 20, atLeast(1), "Per-broker rate limit for automatic healing and rebalancing."},
 		{"auto.partition.heal.enable", &cluster.Heal, true, onOff, "Whether the controller recreates a dead broker's replicas elsewhere. It does nothing while several brokers are down."},
-		{"partition.heal.timeout.ms", &cluster.HealTimeout, 15 * time.Minute, atLeast(1), "How long a broker must be down before its replicas are recreated."},
+		{"partition.heal.timeout.ms", &cluster.HealAfter, 15 * time.Minute, atLeast(1), "How long a broker must be down before its replicas are recreated."},
 	}
 }
 
@@ -201,7 +199,7 @@ func Settings() []Setting {
 func (c *Config) describe() []handler.BrokerSetting {
 	var list []handler.BrokerSetting
 	for _, s := range c.settings() {
-		value, ok := s.value()
+		value, ok := s.value(c.zeroed[s.name])
 		if !ok {
 			value = s.defaultText()
 		}

@@ -23,7 +23,7 @@ func (b *Broker) start(ctx context.Context) error {
 		b.logger.Warn().Msg("broker.rack is empty, so all replicas of a partition may end up in one zone. Set it to this node's zone. " +
 			"On Kubernetes, check that the pod has the label topology.kubernetes.io/zone")
 	}
-	if !*b.cfg.tuning.Limits.ValidateBatches {
+	if !b.cfg.tuning.Limits.ValidateBatches {
 		b.logger.Warn().Msg("batch.validation.enable is false: a faulty producer can store records that consumers cannot read")
 	}
 	if b.cfg.Flush != FlushSync {
@@ -54,7 +54,7 @@ func (b *Broker) openDirectory(context.Context) error {
 	}
 	files := newFileBudget()
 	directory, err := storage.OpenDirectory(storage.Env{FS: b.disk, Now: time.Now, Logger: b.logger, Files: storage.NewFileCache(files.logs),
-		JournalLogs: files.journaled, Synced: b.metrics.synced, KeepFree: *b.cfg.tuning.MinFree}, b.cfg.DataDir)
+		JournalLogs: files.journaled, Synced: b.metrics.synced, KeepFree: b.cfg.tuning.MinFree}, b.cfg.DataDir)
 	if err != nil {
 		return err
 	}
@@ -136,10 +136,10 @@ const drainTimeout = 5 * time.Second
 
 // handlers returns the settings of the request handlers.
 func (c *Config) handlers() handler.Config {
-	return handler.Config{AutoCreateTopics: *c.Topics.AutoCreate, DeleteTopics: *c.Topics.allowDelete,
+	return handler.Config{AutoCreateTopics: *c.Topics.AutoCreate, DeleteTopics: c.Topics.allowDelete,
 		Authorization: c.tuning.ACLs.authorization(), DefaultPartitions: c.Topics.Partitions, DefaultReplication: c.Topics.Replication,
 		OffsetsPartitions: c.Topics.offsetsPartitions, OffsetsReplication: c.Topics.offsetsReplication, RackAware: c.tuning.RackAware,
 		TransactionsPartitions: c.tuning.Transactions.Partitions, TransactionsReplication: c.tuning.Transactions.Replication, TransactionsMinISR: c.tuning.Transactions.MinISR,
-		Limits: handler.Limits{TrustBatches: !*c.tuning.Limits.ValidateBatches}, FetchMaxBytes: c.tuning.Limits.FetchBytes, FetchSessions: int(*c.tuning.Limits.FetchSessions),
-		TopicDefaults: c.Topics.Defaults, GroupDefaults: c.tuning.Groups.Consumer.rules().Default, Broker: c.describe()}
+		Limits: handler.Limits{TrustBatches: !c.tuning.Limits.ValidateBatches}, FetchMaxBytes: c.tuning.Limits.FetchBytes, FetchSessions: int(c.tuning.Limits.FetchSessions),
+		TopicDefaults: c.Topics.Defaults, GroupDefaults: c.tuning.Groups.rules().Default, Broker: c.describe()}
 }

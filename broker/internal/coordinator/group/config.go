@@ -19,7 +19,7 @@ type Config struct {
 	// more members after the first one.
 	InitialRebalanceDelay time.Duration
 	// MaxSize is group.max.size.
-	MaxSize int
+	MaxSize int32
 	// Room enforces max.group.bytes. If nil, there is no limit.
 	Room *Room
 	// OffsetsRetention is offsets.retention.minutes.
@@ -27,14 +27,14 @@ type Config struct {
 	// OffsetsRetentionCheck is offsets.retention.check.interval.ms.
 	OffsetsRetentionCheck time.Duration
 	// OffsetMetadataMaxSize is offset.metadata.max.bytes.
-	OffsetMetadataMaxSize int
+	OffsetMetadataMaxSize int32
 	// ConsumerSessionTimeout is group.consumer.session.timeout.ms.
 	ConsumerSessionTimeout time.Duration
 	// ConsumerHeartbeatInterval is group.consumer.heartbeat.interval.ms: the interval that members
 	// of the consumer protocol are told to use.
 	ConsumerHeartbeatInterval time.Duration
 	// ConsumerMaxSize is group.consumer.max.size.
-	ConsumerMaxSize int
+	ConsumerMaxSize int32
 	// ConsumerBatchFrom is the group size at which the coordinator starts to batch changes, computing at most one
 	// assignment per second. Zero disables batching.
 	ConsumerBatchFrom int

@@ -30,7 +30,7 @@ func (s *Shard) joinConsumers(g *group, r *JoinRequest, now time.Time, respond f
 		result.Records = append(records, result.Records...)
 		return result
 	}
-	if g.consumer.placeOf(r.MemberID, r.InstanceID) == nil && len(g.consumer.members) >= s.cfg.ConsumerMaxSize {
+	if g.consumer.placeOf(r.MemberID, r.InstanceID) == nil && len(g.consumer.members) >= int(s.cfg.ConsumerMaxSize) {
 		return fail(kerr.GroupMaxSizeReached, "")
 	}
 	id := r.MemberID
@@ -46,7 +46,8 @@ func (s *Shard) joinConsumers(g *group, r *JoinRequest, now time.Time, respond f
 	}
 	e := s.edit(g, now)
 	if r.InstanceID != nil && r.MemberID == "" {
-		if held := e.staticMember(*r.InstanceID); held != nil && len(e.members) < s.cfg.MaxSize && s.downgrades(g.consumer, []string{held.id}, 1) {
+		if held := e.staticMember(*r.InstanceID); held != nil && len(e.members) < int(s.cfg.MaxSize) &&
+			s.downgrades(g.consumer, []string{held.id}, 1) {
 			return s.replaceAndDowngrade(g, held, r, now, respond)
 		}
 	}

@@ -137,7 +137,7 @@ func (s *Shard) consumerBeat(r *ConsumerHeartbeatRequest, now time.Time) (coordi
 	}
 	id := r.MemberID
 	isNew := e.members[id] == nil && (r.InstanceID == nil || e.staticMember(*r.InstanceID) == nil)
-	if len(e.members) >= s.cfg.ConsumerMaxSize && isNew {
+	if len(e.members) >= int(s.cfg.ConsumerMaxSize) && isNew {
 		return nothing, none, refuse(kerr.GroupMaxSizeReached, "group %s is full (%d members)", r.Group, s.cfg.ConsumerMaxSize)
 	}
 	if id == "" {

@@ -90,7 +90,7 @@ func (s *Shard) classicAssignment(m *consumerMember, a assignment) []byte {
 func (s *Shard) upgrade(g *group, now time.Time) (*edit, *refusal) {
 	p := s.cfg.MigrationPolicy
 	allowed := p == MigrateBoth || p == Upgrade
-	if !allowed || g.protocolType != "consumer" || len(g.members) > s.cfg.ConsumerMaxSize {
+	if !allowed || g.protocolType != "consumer" || len(g.members) > int(s.cfg.ConsumerMaxSize) {
 		return nil, refuse(kerr.GroupIDNotFound, "group %s uses the classic protocol and cannot be upgraded", g.id)
 	}
 	e := s.edit(g, now)
@@ -232,7 +232,7 @@ func (s *Shard) downgrades(c *consumerGroup, gone []string, joining int) bool {
 			left++
 		}
 	}
-	return left > 0 && left <= s.cfg.MaxSize
+	return left > 0 && left <= int(s.cfg.MaxSize)
 }
 
 // becomeClassic changes the group to the classic protocol without the members in gone. The group

@@ -43,7 +43,7 @@ func TestRandomRequests(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := newScript(rt)
 		s.cfg.InitialRebalanceDelay = rapid.SampledFrom([]time.Duration{0, 3 * time.Second}).Draw(rt, "initial delay")
-		s.cfg.MaxSize = rapid.SampledFrom([]int{2, 100}).Draw(rt, "max size")
+		s.cfg.MaxSize = rapid.SampledFrom([]int32{2, 100}).Draw(rt, "max size")
 		s.cfg.OffsetsRetention = 2 * time.Minute
 		s.cfg.OffsetsRetentionCheck = 30 * time.Second
 		s.topics.set("t", 3)

@@ -38,7 +38,7 @@ func (s *Shard) Join(r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroup
 	defer s.scheduleJoin(g, g.state, g.generation, now.Add(min(session, newMemberJoinTimeout)))
 	// Existing members keep their place, even if the limit was lowered. This differs from Kafka, where a newcomer can
 	// displace a member by joining the rebalance first.
-	if g.members[g.static.placeOf(r.MemberID, r.InstanceID)] == nil && len(g.members) >= s.cfg.MaxSize {
+	if g.members[g.static.placeOf(r.MemberID, r.InstanceID)] == nil && len(g.members) >= int(s.cfg.MaxSize) {
 		fail(kerr.GroupMaxSizeReached, "")
 		delete(g.pending, r.MemberID)
 		return s.maybeCompleteJoin(g, now)

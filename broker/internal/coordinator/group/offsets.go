@@ -29,7 +29,7 @@ func (s *Shard) Commit(r *CommitRequest, now time.Time, respond func(*kerr.Error
 			errs[i] = kerr.UnknownTopicOrPartition
 			continue
 		}
-		if len(o.Metadata) > s.cfg.OffsetMetadataMaxSize {
+		if len(o.Metadata) > int(s.cfg.OffsetMetadataMaxSize) {
 			errs[i] = kerr.OffsetMetadataTooLarge
 			continue
 		}

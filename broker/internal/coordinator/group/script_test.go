@@ -294,7 +294,7 @@ func (s *script) records() {
 // configure is the command that begins a script, if its settings are not Kafka's.
 func (s *script) configure(a arguments) {
 	s.cfg.InitialRebalanceDelay = a.duration("initial-delay", s.cfg.InitialRebalanceDelay.String())
-	s.cfg.MaxSize = a.number("max-size", s.cfg.MaxSize)
+	s.cfg.MaxSize = int32(a.number("max-size", int(s.cfg.MaxSize)))
 	s.cfg.OffsetsRetention = a.duration("retention", s.cfg.OffsetsRetention.String())
 	s.cfg.OffsetsRetentionCheck = a.duration("retention-check", s.cfg.OffsetsRetentionCheck.String())
 }
