@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/cluster/controller"
 	"github.com/leatlog/leat/broker/internal/coordinator/group"
 	"github.com/leatlog/leat/broker/internal/coordinator/txn"
+	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
@@ -132,7 +133,6 @@ type sealedTestSettings = sealed.Value[testSettings]
 
 // tuning holds the less common settings, which can only be changed through [Config.Set].
 type tuning struct {
-	RackAware         bool          // replica.selector.class
 	ListenerProtocols []string      // listener.security.protocol.map
 	AdminProtocol     string        // admin.security.protocol
 	AdminHosts        []string      // admin.allowed.hosts
@@ -152,7 +152,8 @@ type tuning struct {
 	Login        loginSettings
 	Quotas       quotaSettings
 	Groups       groupSettings
-	Transactions transactionSettings
+	Transactions txn.Config
+	Handlers     handler.Config
 	Replicas     replicaSettings
 	Limits       limitSettings
 	Cluster      clusterSettings
@@ -169,10 +170,6 @@ type TopicSettings struct {
 	Replication int16 // default.replication.factor
 	// Defaults holds the values of topic settings, such as "retention.ms", for topics that don't set their own.
 	Defaults map[string]string
-
-	allowDelete        bool  // delete.topic.enable
-	offsetsPartitions  int32 // offsets.topic.num.partitions
-	offsetsReplication int16 // offsets.topic.replication.factor
 }
 
 // groupSettings configure consumer groups.
@@ -186,19 +183,9 @@ func (s *groupSettings) rules() metadata.GroupRules {
 	return metadata.GroupRules{Default: times, Min: s.Min, Max: s.Max}
 }
 
-// transactionSettings configure transactions.
-type transactionSettings struct {
-	Partitions  int32 // transaction.state.log.num.partitions
-	Replication int16 // transaction.state.log.replication.factor
-	MinISR      int16 // transaction.state.log.min.isr
-
-	txn.Config // the coordinator's own settings
-}
-
 // limitSettings limit the resources that clients use.
 type limitSettings struct {
 	RequestBytes         int32         // socket.request.max.bytes
-	FetchBytes           int32         // fetch.max.bytes
 	FetchSessions        int32         // max.incremental.fetch.session.cache.slots
 	Connections          int32         // max.connections
 	ConnectionsPerIP     int32         // max.connections.per.ip

@@ -65,7 +65,7 @@ func TestSet(t *testing.T) {
 	if err := c.complete(); err != nil {
 		t.Fatal(err)
 	}
-	if c.NodeID != 7 || c.Listen != "localhost:1" || c.Advertise != "h:2" || c.DataDir != "/d" || c.Flush != FlushOS || !c.tuning.RackAware ||
+	if c.NodeID != 7 || c.Listen != "localhost:1" || c.Advertise != "h:2" || c.DataDir != "/d" || c.Flush != FlushOS || !c.tuning.Handlers.RackAware ||
 		*c.Topics.AutoCreate || c.tuning.Groups.OffsetsRetention != 5*time.Minute || len(c.ignored) != 1 || len(c.Roles) != 2 {
 		t.Errorf("%+v", c)
 	}

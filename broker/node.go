@@ -31,7 +31,7 @@ func (b *Broker) startNode(context.Context) error {
 	b.quotas = b.newQuotaMeter()
 	replicas := b.cfg.replicas()
 	groups := b.cfg.tuning.Groups.Config
-	transactions := b.cfg.tuning.Transactions.Config
+	transactions := b.cfg.tuning.Transactions
 	handlers := b.cfg.handlers()
 	replicas.Producers = b.producerLimit()
 	groups.Room = b.groupRoom()

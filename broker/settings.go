@@ -34,7 +34,7 @@ func (c *Config) nodeSettings() []setting {
 		{"broker.id", &c.NodeID, nil, atLeast(1), "Alias for node.id."},
 		{"process.roles", &c.Roles, []string{BrokerRole, ControllerRole}, oneOf(BrokerRole, ControllerRole), "Roles of the node. Brokers store partitions, controllers vote on metadata."},
 		{"broker.rack", &c.Rack, nil, upToBytes(200), "Rack or availability zone of the node."},
-		{"replica.selector.class", &c.tuning.RackAware, false, oneOf("org.apache.kafka.common.replica.LeaderSelector", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
+		{"replica.selector.class", &c.tuning.Handlers.RackAware, false, oneOf("org.apache.kafka.common.replica.LeaderSelector", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
 			"Whether consumers read from the leader, or prefer an in-sync replica in their own rack (client.rack)."},
 
 		{"listeners", &c.Listen, "127.0.0.1:9092", listener, "Addresses that clients connect to. NAME is PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL or a name in listener.security.protocol.map. Port 0 chooses a free port."},
@@ -82,6 +82,7 @@ func (c *Config) brokerSettings() []setting {
 	groups := &c.tuning.Groups
 	transactions := &c.tuning.Transactions
 	replicas := &c.tuning.Replicas
+	handlers := &c.tuning.Handlers
 	limits := &c.tuning.Limits
 	cluster := &c.tuning.Cluster
 	return []setting{
@@ -92,13 +93,13 @@ func (c *Config) brokerSettings() []setting {
 		{"disk.timeout.ms", &c.tuning.DiskTimeout, 15 * time.Second, atLeast(100), "Time after which a disk operation counts as hung. The node then hands its partitions over and fails its health check, until the operation returns."},
 
 		{"auto.create.topics.enable", &topics.AutoCreate, true, onOff, "Whether a metadata request for an unknown topic creates it."},
-		{"delete.topic.enable", &topics.allowDelete, true, onOff, "Whether topics can be deleted."},
+		{"delete.topic.enable", &handlers.DeleteTopics, true, onOff, "Whether topics can be deleted."},
 		{"num.partitions", &topics.Partitions, 1, between(1, maxPartitions), "Default partition count for new topics."},
 		{"default.replication.factor", &topics.Replication, nil, atLeast(1), "Default replication factor for new topics. If unset, it is 3, or the number of brokers if there are fewer. Brokers that are down count too."},
 		{"log.retention.check.interval.ms", &replicas.RetentionInterval, 5 * time.Minute, atLeast(1), "How often to check for expired segments."},
 
-		{"offsets.topic.num.partitions", &topics.offsetsPartitions, 50, between(1, maxPartitions), "Initial partition count for __consumer_offsets."},
-		{"offsets.topic.replication.factor", &topics.offsetsReplication, nil, atLeast(1), "Replication factor of __consumer_offsets when it is created. By default, it is 3, or the number of brokers if there are fewer."},
+		{"offsets.topic.num.partitions", &handlers.OffsetsPartitions, 50, between(1, maxPartitions), "Initial partition count for __consumer_offsets."},
+		{"offsets.topic.replication.factor", &handlers.OffsetsReplication, nil, atLeast(1), "Replication factor of __consumer_offsets when it is created. By default, it is 3, or the number of brokers if there are fewer."},
 		{"offsets.retention.minutes", &groups.OffsetsRetention, 7 * 24 * time.Hour, atLeast(1), "How long an empty group's offsets are kept."},
 		{"offsets.retention.check.interval.ms", &groups.OffsetsRetentionCheck, 10 * time.Minute, atLeast(1), "How often to check for expired offsets."},
 		{"offset.metadata.max.bytes", &groups.OffsetMetadataMaxSize, 4096, atLeast(0), "Maximum size of the text that a client commits with an offset."},
@@ -117,9 +118,9 @@ func (c *Config) brokerSettings() []setting {
 		{"group.consumer.migration.policy", &groups.MigrationPolicy, group.MigrateBoth, oneOf(group.MigrationPolicies()...),
 			"Whether an active group may upgrade to the consumer protocol, or downgrade to the classic protocol."},
 
-		{"transaction.state.log.num.partitions", &transactions.Partitions, 50, between(1, maxPartitions), "Initial partition count for __transaction_state."},
-		{"transaction.state.log.replication.factor", &transactions.Replication, nil, atLeast(1), "Replication factor of __transaction_state when it is created. By default, it is 3, or the number of brokers if there are fewer."},
-		{"transaction.state.log.min.isr", &transactions.MinISR, nil, atLeast(1), "Value of min.insync.replicas for __transaction_state when it is created. By default, it is the same as for other topics."},
+		{"transaction.state.log.num.partitions", &handlers.TransactionsPartitions, 50, between(1, maxPartitions), "Initial partition count for __transaction_state."},
+		{"transaction.state.log.replication.factor", &handlers.TransactionsReplication, nil, atLeast(1), "Replication factor of __transaction_state when it is created. By default, it is 3, or the number of brokers if there are fewer."},
+		{"transaction.state.log.min.isr", &handlers.TransactionsMinISR, nil, atLeast(1), "Value of min.insync.replicas for __transaction_state when it is created. By default, it is the same as for other topics."},
 		{"transaction.max.timeout.ms", &transactions.MaxTimeout, 15 * time.Minute, between(1, math.MaxInt32), "Maximum transaction timeout that a client can ask for."},
 		{"transactional.id.expiration.ms", &transactions.Expiration, 7 * 24 * time.Hour, atLeast(1), "How long an unused transactional ID is kept."},
 		{"transaction.remove.expired.transaction.cleanup.interval.ms", &transactions.ExpirationCheck, time.Hour, atLeast(1), "How often to check for expired transactional IDs."},
@@ -136,7 +137,7 @@ func (c *Config) brokerSettings() []setting {
 		{"socket.request.max.bytes", &limits.RequestBytes, 100 << 20, atLeast(1024), "Maximum size of a request."},
 		{"socket.request.read.timeout.ms", &limits.RequestReadTimeout, time.Minute, atLeast(1), "Time limit for receiving a complete request. It also limits how long a request waits for memory."},
 		{"queued.max.request.bytes", &limits.RequestMemory, 512 << 20, between(1<<20, 1<<40), "Memory for all clients' requests and responses. When it runs short, the heaviest client has to wait."},
-		{"fetch.max.bytes", &limits.FetchBytes, 55 << 20, atLeast(1024), "Maximum size of a fetch response."},
+		{"fetch.max.bytes", &handlers.FetchMaxBytes, 55 << 20, atLeast(1024), "Maximum size of a fetch response."},
 		{"max.incremental.fetch.session.cache.slots", &limits.FetchSessions, 1000, atLeast(0), "Maximum number of incremental fetch sessions (KIP-227)."},
 		{"max.connections", &limits.Connections, 50_000, atLeast(0), "Maximum number of client connections, capped at two thirds of the open file limit. At the limit, the address with the most connections loses one."},
 		{"max.connections.per.ip", &limits.ConnectionsPerIP, math.MaxInt32, atLeast(0), "Maximum number of client connections from one IP address."},

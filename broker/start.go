@@ -136,10 +136,15 @@ const drainTimeout = 5 * time.Second
 
 // handlers returns the settings of the request handlers.
 func (c *Config) handlers() handler.Config {
-	return handler.Config{AutoCreateTopics: *c.Topics.AutoCreate, DeleteTopics: c.Topics.allowDelete,
-		Authorization: c.tuning.ACLs.authorization(), DefaultPartitions: c.Topics.Partitions, DefaultReplication: c.Topics.Replication,
-		OffsetsPartitions: c.Topics.offsetsPartitions, OffsetsReplication: c.Topics.offsetsReplication, RackAware: c.tuning.RackAware,
-		TransactionsPartitions: c.tuning.Transactions.Partitions, TransactionsReplication: c.tuning.Transactions.Replication, TransactionsMinISR: c.tuning.Transactions.MinISR,
-		Limits: handler.Limits{TrustBatches: !c.tuning.Limits.ValidateBatches}, FetchMaxBytes: c.tuning.Limits.FetchBytes, FetchSessions: int(c.tuning.Limits.FetchSessions),
-		TopicDefaults: c.Topics.Defaults, GroupDefaults: c.tuning.Groups.rules().Default, Broker: c.describe()}
+	h := c.tuning.Handlers
+	h.AutoCreateTopics = *c.Topics.AutoCreate
+	h.DefaultPartitions = c.Topics.Partitions
+	h.DefaultReplication = c.Topics.Replication
+	h.TopicDefaults = c.Topics.Defaults
+	h.GroupDefaults = c.tuning.Groups.rules().Default
+	h.Authorization = c.tuning.ACLs.authorization()
+	h.TrustBatches = !c.tuning.Limits.ValidateBatches
+	h.FetchSessions = int(c.tuning.Limits.FetchSessions)
+	h.Broker = c.describe()
+	return h
 }

@@ -82,7 +82,7 @@ type Config struct {
 	// GroupDefaults holds the default session timeout and heartbeat interval for groups.
 	GroupDefaults metadata.GroupTimes
 	Authorization authorize.Config
-	Limits        Limits
+	TrustBatches  bool      // the opposite of batch.validation.enable
 	LogLevel      *LogLevel // nil if clients cannot change it
 	// Broker contains the settings of the broker for DescribeConfigs, sorted by name.
 	Broker []BrokerSetting

@@ -11,11 +11,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// Limits configures the checks on client-supplied data.
-type Limits struct {
-	TrustBatches bool // the opposite of batch.validation.enable
-}
-
 const (
 	// maxProtocols limits how many protocols a member may list, because the coordinator compares them pairwise.
 	maxProtocols = 32

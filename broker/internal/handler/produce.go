@@ -133,7 +133,7 @@ func (op *produceOp) check(topicErr *kerr.Error, name string, id metadata.UUID, 
 		op.refuse(tag, err, "")
 		return nil
 	}
-	if !op.h.Config.Limits.TrustBatches {
+	if !op.h.Config.TrustBatches {
 		if err := target.Validate(p.Records, op.request.Conn.Line); err != nil {
 			op.refuse(tag, err, err.Description)
 			return nil
