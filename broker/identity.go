@@ -73,29 +73,19 @@ func (i identity) keep(files vfs.FS, dir string, o *quorum.Outcome) error {
 }
 
 func parseIdentity(content string) (identity, error) {
-	var i identity
-	format, node := "", ""
+	values := map[string]string{}
 	for line := range strings.Lines(content) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
-		switch name {
-		case "leat.format":
-			format = value
-		case "node.id":
-			node = value
-		case "cluster.id":
-			i.cluster = value
-		case "directory.id":
-			i.directory = value
-		}
+		values[name] = value
 	}
-	if format != dataFormat {
-		return i, fmt.Errorf("leat.format is %.20q, but this program reads only %q. Apache Kafka or another version of Leat wrote the directory: "+
-			"start that program with it, or use an empty directory", format, dataFormat)
+	if format := values["leat.format"]; format != dataFormat {
+		return identity{}, fmt.Errorf("leat.format is %.20q, but this program reads only %q. "+
+			"Apache Kafka or another version of Leat wrote the directory: start that program with it, or use an empty directory",
+			format, dataFormat)
 	}
-	id, err := strconv.ParseInt(node, 10, 32)
+	id, err := strconv.ParseInt(values["node.id"], 10, 32)
 	if err != nil {
-		return i, fmt.Errorf("node.id %.20q is not a number", node)
+		return identity{}, fmt.Errorf("node.id %.20q is not a number", values["node.id"])
 	}
-	i.node = int32(id)
-	return i, nil
+	return identity{node: int32(id), cluster: values["cluster.id"], directory: values["directory.id"]}, nil
 }
