@@ -218,10 +218,7 @@ func (c *Config) describe() []handler.BrokerSetting {
 		if len(k.Synonyms) == 0 {
 			continue
 		}
-		value, ok := c.Topics.Defaults[k.Name]
-		if !ok {
-			value = k.Default
-		}
+		value := metadata.TopicSetting(k.Name, c.Topics.Defaults)
 		list = append(list, handler.BrokerSetting{Name: k.Synonyms[0].Name, Value: value, Default: k.Default, Doc: "Default of " + k.Name + " for topics. " + k.Doc, Type: k.Type})
 	}
 	for name, s := range c.ignored {

@@ -239,12 +239,17 @@ func ParseTopicConfig(layers ...map[string]string) (TopicConfig, error) {
 // values maps the names of explicitly set settings to their normalized values.
 type values map[string]string
 
-func (v values) text(name string) string {
-	if value, ok := v[name]; ok {
-		return value
+func (v values) text(name string) string { return TopicSetting(name, v) }
+
+// TopicSetting returns the value of a known topic setting in the first layer that has one, or else Kafka's default.
+func TopicSetting(name string, layers ...map[string]string) string {
+	for _, layer := range layers {
+		if value, ok := layer[name]; ok {
+			return value
+		}
 	}
-	k, _ := LookupTopicKey(name)
-	return k.Default
+	key, _ := LookupTopicKey(name)
+	return key.Default
 }
 
 func (v values) number(name string) int64 {

@@ -33,13 +33,7 @@ type copySettings struct{ own, defaults map[string]string }
 
 // original returns the value that applied to the backed-up topic.
 func (s copySettings) original(name string) string {
-	for _, layer := range []map[string]string{s.own, s.defaults} {
-		if value, ok := layer[name]; ok {
-			return value
-		}
-	}
-	key, _ := metadata.LookupTopicKey(name)
-	return key.Default
+	return metadata.TopicSetting(name, s.own, s.defaults)
 }
 
 // whileCopying returns the settings to create the copy with.

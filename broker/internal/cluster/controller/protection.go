@@ -91,12 +91,5 @@ func isTighter(limit, other string) bool {
 
 // effective returns a topic's own value for a known setting, or else the default.
 func (c *Controller) effective(config map[string]string, name string) string {
-	if value, ok := config[name]; ok {
-		return value
-	}
-	if value, ok := c.topicDefaults()[name]; ok {
-		return value
-	}
-	key, _ := metadata.LookupTopicKey(name)
-	return key.Default
+	return metadata.TopicSetting(name, config, c.topicDefaults())
 }
