@@ -86,6 +86,9 @@ func (e *Env) fill() {
 	if e.BulkBytes == 0 || e.BulkBytes > journaledBytes {
 		e.BulkBytes = journaledBytes
 	}
+	if e.Files == nil {
+		e.Files = NewFileCache(DefaultOpenFiles)
+	}
 	if e.Go == nil {
 		e.Go = func(f func()) { go f() }
 	}

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -74,9 +75,6 @@ type Directory struct {
 // process is using it.
 func OpenDirectory(env Env, root string) (*Directory, error) {
 	env.fill()
-	if env.Files == nil {
-		env.Files = NewFileCache(DefaultOpenFiles)
-	}
 	d := &Directory{env: env, root: root, logs: make(map[string]*Log)}
 	d.env.directory = d
 	d.epoch.Store(-1)
@@ -208,10 +206,7 @@ func (d *Directory) List() ([]LogID, error) {
 		list = append(list, LogID{Topic: topic, Partition: partition, TopicID: id})
 	}
 	slices.SortFunc(list, func(a, b LogID) int {
-		if c := strings.Compare(a.Topic, b.Topic); c != 0 {
-			return c
-		}
-		return int(a.Partition) - int(b.Partition)
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	return list, nil
 }
@@ -351,17 +346,12 @@ func (d *Directory) Close() error {
 	}
 	d.closed = true
 	d.remover.close()
-	var failed []error
-	if err := d.closeTogether(); err != nil {
-		failed = append(failed, err)
-	}
+	failed := []error{d.closeTogether()}
 	for _, name := range slices.Sorted(maps.Keys(d.logs)) {
-		if err := d.logs[name].Close(); err != nil {
-			failed = append(failed, err)
-		}
+		failed = append(failed, d.logs[name].Close())
 	}
 	d.journal.close()
-	if len(failed) == 0 && d.Damaged() == nil {
+	if errors.Join(failed...) == nil && d.Damaged() == nil {
 		if err := d.removeJournal(); err != nil {
 			failed = append(failed, fmt.Errorf("storage: remove the journal of %s: %w", d.root, err))
 		} else if err := vfs.ReplaceFile(d.env.FS, d.root, cleanName, fmt.Appendf(nil, cleanFormat, d.BrokerEpoch())); err != nil {

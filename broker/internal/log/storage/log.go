@@ -125,9 +125,6 @@ type Log struct {
 // Records before the damage remain readable. [Log.ResetTo] empties the log so that it can be recopied.
 func Open(env Env, dir string, cfg Config) (*Log, error) {
 	env.fill()
-	if env.Files == nil {
-		env.Files = NewFileCache(DefaultOpenFiles)
-	}
 	return open(&env, dir, cfg)
 }
 

@@ -58,11 +58,7 @@ func (l *Log) rebuildIndexes(s *segment, reason string) error {
 		return err
 	}
 	defer s.file.release()
-	fresh := segment{base: s.base, firstTime: -1}
-	fresh.maxTime.Store(-1)
-	fresh.maxOffset.Store(-1)
-	fresh.index.entry = indexEntrySize
-	fresh.times.entry = timeEntrySize
+	fresh := l.newSegment(s.base)
 	fresh.index.inMemory = true
 	fresh.times.inMemory = true
 	next := s.base
