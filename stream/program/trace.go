@@ -3,6 +3,7 @@ package program
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -34,10 +35,9 @@ func (p *Program) tracer() (last stream.Tracer) {
 func traced(t stream.Tracer, pages http.Handler) http.Handler {
 	inSpan := t.Handler(pages)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case "/livez", "/readyz", "/health", "/metrics":
+		if slices.Contains(ownPages, r.URL.Path) {
 			pages.ServeHTTP(w, r)
-		default:
+		} else {
 			inSpan.ServeHTTP(w, r)
 		}
 	})

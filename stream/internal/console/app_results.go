@@ -36,11 +36,13 @@ func resultsPage(ctx context.Context, r *request, a *app) (any, error) {
 }
 
 // Selector returns the PromQL selector for the given metric name.
-func (resultsData) Selector(name string) string {
-	if plainName.MatchString(name) {
-		return name
+func (resultsData) Selector(name string) string { return selectorOf(name) }
+
+func selectorOf(metric string) string {
+	if plainName.MatchString(metric) {
+		return metric
 	}
-	return "{" + strconv.Quote(name) + "}"
+	return "{" + strconv.Quote(metric) + "}"
 }
 
 // resultChart is a line chart of rollup results, which can have any magnitude or sign. Scale holds the top, middle

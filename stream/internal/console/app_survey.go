@@ -211,9 +211,6 @@ func ruleText(metric string, without []string, taken map[string]bool) string {
 		name = fmt.Sprint(base, "_", n)
 	}
 	taken[name] = true
-	if !plainName.MatchString(metric) {
-		metric = "{" + strconv.Quote(metric) + "}"
-	}
 	return fmt.Sprintf("  - name: %s\n    match: %s\n    without: [%s]\n    every: 1m\n    outputs: total\n    as: '{metric}'\n",
-		name, quote(metric), strings.Join(without, ", "))
+		name, quote(selectorOf(metric)), strings.Join(without, ", "))
 }

@@ -79,10 +79,7 @@ func (d *resetData) preview(ctx context.Context, r *request, committed map[clien
 		if err != nil {
 			return err
 		}
-		partitions = nil
-		for p := range partitionsOf(t) {
-			partitions = append(partitions, p)
-		}
+		partitions = t.All()
 	}
 	if only := r.FormValue("partition"); only != "" {
 		partitions = slices.DeleteFunc(partitions, func(p client.Partition) bool { return fmt.Sprint(p.Partition) != only })
