@@ -273,24 +273,15 @@ func (l *Log) lastWithin(s *segment, w *window, first record.Batch, position, bo
 // shortcut uses the index to skip ahead to a batch between position and bound, and returns that batch's position and
 // offset. If there is no usable entry, it returns position and 0.
 func (l *Log) shortcut(s *segment, w *window, position, bound, size, limit int64) (at, offset int64) {
-	scratch := scratches.Get().(*[]byte)
-	defer scratches.Put(scratch)
-	entry, ok, err := s.index.search(*scratch, func(e []byte) bool {
-		relative, at := indexEntry(e)
-		return int64(at) > bound || s.base+int64(relative) >= limit
-	})
-	if err != nil || !ok {
+	last, start, ok, _ := s.lastIndexed(func(last, start int64) bool { return start > bound || last >= limit })
+	if !ok || start <= position || start >= size {
 		return position, 0
 	}
-	relative, start := indexEntry(entry)
-	if int64(start) <= position || int64(start) >= size {
+	h, err := w.header(start, size)
+	if err != nil || h.LastOffset() != last {
 		return position, 0
 	}
-	h, err := w.header(int64(start), size)
-	if err != nil || h.LastOffset() != s.base+int64(relative) {
-		return position, 0
-	}
-	return int64(start), h.BaseOffset()
+	return start, h.BaseOffset()
 }
 
 // lookup uses the index to find a position at or before the batch that contains offset. It rebuilds the index if that
@@ -300,22 +291,13 @@ func (l *Log) lookup(s *segment, w *window, offset, size int64) (int64, error) {
 		return 0, err
 	}
 	for range 2 {
-		scratch := scratches.Get().(*[]byte)
-		entry, ok, err := s.index.search(*scratch, func(e []byte) bool {
-			relative, _ := indexEntry(e)
-			return s.base+int64(relative) > offset
-		})
-		relative, position := int32(0), int32(0)
-		if ok {
-			relative, position = indexEntry(entry)
-		}
-		scratches.Put(scratch)
+		last, position, ok, err := s.lastIndexed(func(last, _ int64) bool { return last > offset })
 		if err == nil && !ok {
 			return 0, nil
 		}
-		if err == nil && int64(position) < size {
-			if h, err := w.header(int64(position), size); err == nil && h.LastOffset() == s.base+int64(relative) {
-				return int64(position), nil
+		if err == nil && position < size {
+			if h, err := w.header(position, size); err == nil && h.LastOffset() == last {
+				return position, nil
 			}
 		}
 		if s == l.active() {

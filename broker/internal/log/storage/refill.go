@@ -129,28 +129,17 @@ func (l *Log) bytesBefore(s *segment, offset int64) (int64, error) {
 	}
 	// While the log is being opened, the active segment's size is unknown. Estimate it from the index, which covers the
 	// segment's durable part.
-	entry, ok, err := s.index.search(make([]byte, windowBytes), func(e []byte) bool {
-		relative, _ := indexEntry(e)
-		return s.base+int64(relative) >= offset
-	})
-	if err != nil || !ok {
-		return 0, err
-	}
-	_, at := indexEntry(entry)
-	return int64(at), nil
+	_, position, _, err := s.lastIndexed(func(last, _ int64) bool { return last >= offset })
+	return position, err
 }
 
 // entryBefore returns the position of the last index entry at or before position, or 0 if there is
 // no valid one.
 func (l *Log) entryBefore(s *segment, position int64) (int64, error) {
-	entry, ok, err := s.index.search(make([]byte, windowBytes), func(e []byte) bool {
-		_, at := indexEntry(e)
-		return int64(at) > position
-	})
+	last, at, ok, err := s.lastIndexed(func(_, at int64) bool { return at > position })
 	if err != nil || !ok {
 		return 0, nil // the next use of the index checks it again
 	}
-	relative, at := indexEntry(entry)
 	f, err := s.file.acquire()
 	if err != nil {
 		return 0, err
@@ -162,10 +151,10 @@ func (l *Log) entryBefore(s *segment, position int64) (int64, error) {
 	}
 	w := windowOn(f)
 	defer windows.Put(w)
-	if h, err := w.header(int64(at), size); err != nil || h.LastOffset() != s.base+int64(relative) {
+	if h, err := w.header(at, size); err != nil || h.LastOffset() != last {
 		return 0, nil
 	}
-	return int64(at), nil
+	return at, nil
 }
 
 // noteHeaders collects a segment's batches, from a file position up to an offset. It stops silently at an invalid

@@ -262,3 +262,19 @@ func (s *segment) noteTime() {
 
 // accepts reports whether an offset can be stored as an int32 relative to the segment's base offset.
 func (s *segment) accepts(last int64) bool { return last-s.base <= math.MaxInt32 }
+
+// lastIndexed searches the offset index for the last entry before those that satisfy after. An entry has the last
+// offset of a batch, and the position of that batch.
+func (s *segment) lastIndexed(after func(offset, position int64) bool) (offset, position int64, ok bool, err error) {
+	scratch := scratches.Get().(*[]byte)
+	defer scratches.Put(scratch)
+	entry, ok, err := s.index.search(*scratch, func(e []byte) bool {
+		relative, at := indexEntry(e)
+		return after(s.base+int64(relative), int64(at))
+	})
+	if err != nil || !ok {
+		return 0, 0, false, err
+	}
+	relative, at := indexEntry(entry)
+	return s.base + int64(relative), int64(at), true, nil
+}
