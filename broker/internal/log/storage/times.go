@@ -104,27 +104,23 @@ func (l *Log) OffsetForTimestamp(at int64) (offset, timestamp int64, epoch int32
 		if newest < at {
 			continue
 		}
-		offset, timestamp, epoch, err = l.findTime(s, max(from, s.base), at)
-		if err != nil || offset >= 0 {
-			return offset, timestamp, epoch, err
+		if found, err := l.findTime(s, max(from, s.base), at); err != nil || found != noRecord {
+			return found.offset, found.timestamp, found.epoch, err
 		}
 	}
 	return -1, -1, -1, nil
 }
 
 // findTime searches one segment for the first record at or after both the given offset and the given time.
-func (l *Log) findTime(s *segment, from, at int64) (offset, timestamp int64, epoch int32, err error) {
-	none := func(err error) (int64, int64, int32, error) { return -1, -1, -1, err }
+func (l *Log) findTime(s *segment, from, at int64) (timed, error) {
 	if err := l.ensureIndexes(s); err != nil {
-		return none(err)
+		return noRecord, err
 	}
 	start, err := l.startOfTime(s, from, at)
 	if err != nil {
-		return none(err)
+		return noRecord, err
 	}
-	offset = -1
-	timestamp = -1
-	epoch = -1
+	found := noRecord
 	err = l.eachHeader(s, start, func(h record.Batch, position int64) (bool, error) {
 		if h.MaxTimestamp() < at || h.IsControl() {
 			return true, nil
@@ -133,18 +129,12 @@ func (l *Log) findTime(s *segment, from, at int64) (offset, timestamp int64, epo
 		if err != nil {
 			return false, err
 		}
-		if offset, timestamp, err = firstAt(batch, from, at); err != nil {
+		if found, err = firstAt(batch, from, at); err != nil {
 			return false, l.searchFailed(s, position, batch, err)
 		}
-		if offset >= 0 {
-			epoch = batch.LeaderEpoch()
-		}
-		return offset < 0, nil
+		return found == noRecord, nil
 	})
-	if err != nil {
-		return none(err)
-	}
-	return offset, timestamp, epoch, nil
+	return found, err
 }
 
 // startOfTime returns the offset at which to start a search by time. All records that it skips are older than the
@@ -193,17 +183,17 @@ func (l *Log) indexedByTime(s *segment, after func(timestamp, offset int64) bool
 	return nil, nil
 }
 
-// firstAt returns the batch's first record at or after both the given offset and the given time, or -1 if there is
-// none.
-func firstAt(batch record.Batch, from, at int64) (offset, timestamp int64, err error) {
+// firstAt returns the batch's first record at or after both the given offset and the given time, or noRecord if there
+// is none.
+func firstAt(batch record.Batch, from, at int64) (timed, error) {
 	it := record.NewIterator(batch, record.MaxRecordsBytes)
 	defer it.Close()
 	for it.Next() {
 		if r := it.Record(); r.Offset >= from && r.Timestamp >= at {
-			return r.Offset, r.Timestamp, nil
+			return timed{r.Offset, r.Timestamp, batch.LeaderEpoch()}, nil
 		}
 	}
-	return -1, -1, it.Err()
+	return noRecord, it.Err()
 }
 
 // searchFailed returns the error for a search by time that ran into an undecodable batch. Clients see only an error
