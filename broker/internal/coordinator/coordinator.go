@@ -33,7 +33,7 @@ type Result struct {
 	Records []Record
 	// Several allows Records to be split across several batches.
 	Several bool
-	// Lazy means that no client is waiting for the records, so a [LazyLog] may delay their sync until the next append.
+	// Lazy means that no client is waiting for the records, so the [Log] may delay their sync until the next append.
 	Lazy bool
 	// Certain marks a response that must not come from a stale coordinator. If this node may have lost leadership, the
 	// runtime appends a no-op record (Shard.Nothing) before calling Done. Only the current coordinator can commit that
@@ -100,21 +100,17 @@ type TransactionalLog interface {
 	TransactionState(producerID int64, epoch int16) (open bool, ended uint32)
 }
 
-// LazyLog is a [Log] that can delay a sync. A batch is still not committed until it has been synced.
-type LazyLog interface {
-	Log
-	// AppendLazily is like Append, but requests no sync until the next Append or Hurry, or until a short time has passed.
-	AppendLazily(batch []byte, done func(err error))
-	// Hurry starts any delayed sync immediately.
-	Hurry()
-}
-
 // Log is the partition that stores a shard's records.
 type Log interface {
 	// Append appends a record batch, and does not keep the slice. It calls done once when the batch
 	// is committed, which means synced on every in-sync replica, or has failed. done may be called
 	// on any goroutine and before Append returns. A failed batch may still be committed later.
 	Append(batch []byte, done func(err error))
+	// AppendLazily is like Append, but requests no sync until the next Append or Hurry, or until a short time has passed.
+	// The batch is still not committed until it has been synced.
+	AppendLazily(batch []byte, done func(err error))
+	// Hurry starts any delayed sync immediately.
+	Hurry()
 	// Read appends whole committed batches to dst, starting at offset. It reads at most maxBytes, except that the first
 	// batch is returned regardless of its size.
 	Read(dst []byte, offset int64, maxBytes int) ([]byte, error)

@@ -307,8 +307,8 @@ func (h *host) take(result Result) {
 func (h *host) answerAfterEarlier(done func(time.Time, error) Result) {
 	if !h.follow(&outcome{follows: true, settled: true, done: done}) {
 		h.take(done(h.runtime.cfg.Now(), nil))
-	} else if log, ok := h.log.(LazyLog); ok {
-		log.Hurry()
+	} else {
+		h.log.Hurry()
 	}
 }
 
@@ -355,8 +355,8 @@ func (h *host) append(records []Record, transaction *Transaction, o *outcome) er
 		return nil
 	}
 	settle := func(err error) { h.settle(o, err) }
-	if log, ok := h.log.(LazyLog); ok && o.lazy {
-		log.AppendLazily(batch, settle)
+	if o.lazy {
+		h.log.AppendLazily(batch, settle)
 	} else {
 		h.log.Append(batch, settle)
 	}

@@ -29,6 +29,9 @@ type memoryLog struct {
 
 func (l *memoryLog) Current() bool { return !l.doubtful }
 
+func (l *memoryLog) AppendLazily(batch []byte, done func(error)) { l.Append(batch, done) }
+func (l *memoryLog) Hurry()                                      {}
+
 func (l *memoryLog) Append(batch []byte, done func(error)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

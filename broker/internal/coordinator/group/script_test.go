@@ -37,6 +37,9 @@ type memoryLog struct {
 	producers map[int64]logProducer
 }
 
+func (l *memoryLog) AppendLazily(batch []byte, done func(error)) { l.Append(batch, done) }
+func (l *memoryLog) Hurry()                                      {}
+
 func (l *memoryLog) Append(batch []byte, done func(error)) {
 	if l.failing != nil {
 		done(l.failing)

@@ -15,6 +15,8 @@ import (
 type emptyLog struct{}
 
 func (emptyLog) Append(_ []byte, done func(error))       { done(nil) }
+func (emptyLog) AppendLazily(_ []byte, done func(error)) { done(nil) }
+func (emptyLog) Hurry()                                  {}
 func (emptyLog) Read([]byte, int64, int) ([]byte, error) { return nil, nil }
 func (emptyLog) Current() bool                           { return true }
 func (emptyLog) Offsets() (start, end int64)             { return 0, 0 }
