@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -39,12 +40,7 @@ It is safe to run while the broker is running.`,
 				if len(paths) > 1 && !options.JSON {
 					fmt.Fprintf(out, "%s\n", path)
 				}
-				err := dumpFile(out, path, options)
-				flushed := out.Flush()
-				if err == nil {
-					err = flushed
-				}
-				if err != nil {
+				if err := cmp.Or(dumpFile(out, path, options), out.Flush()); err != nil {
 					return err
 				}
 			}
