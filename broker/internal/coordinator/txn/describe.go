@@ -3,36 +3,32 @@ package txn
 import (
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-
-	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // Description describes a transactional id.
-type Description struct {
-	Err             *kerr.Error // nil, or TRANSACTIONAL_ID_NOT_FOUND
-	TransactionalID string
-	State           State
-	ProducerID      int64
-	Epoch           int16
-	Timeout         time.Duration
-	Started         int64                     // Unix milliseconds, or -1 if there is no transaction
-	Partitions      []metadata.TopicPartition // sorted
-}
+type Description = kmsg.DescribeTransactionsResponseTransactionState
 
 func (s *Shard) Describe(id string) Description {
-	t := s.ids[id]
-	if t == nil {
-		return Description{Err: kerr.TransactionalIDNotFound, TransactionalID: id, ProducerID: -1, Epoch: -1, Started: -1}
+	if t := s.ids[id]; t != nil {
+		return t.describe()
 	}
-	return t.describe()
+	return Description{ErrorCode: kerr.TransactionalIDNotFound.Code, TransactionalID: id}
 }
 
 func (t *transaction) describe() Description {
-	return Description{TransactionalID: t.id, State: t.state, ProducerID: t.producerID, Epoch: t.epoch, Timeout: t.timeout,
-		Started: t.started, Partitions: sorted(t.members())}
+	d := Description{TransactionalID: t.id, State: t.state.String(), ProducerID: t.producerID, ProducerEpoch: t.epoch,
+		TimeoutMillis: int32(t.timeout.Milliseconds()), StartTimestamp: t.started}
+	for _, p := range sorted(t.members()) {
+		if n := len(d.Topics); n == 0 || d.Topics[n-1].Topic != p.Topic {
+			d.Topics = append(d.Topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: p.Topic})
+		}
+		last := &d.Topics[len(d.Topics)-1]
+		last.Partitions = append(last.Partitions, p.Partition)
+	}
+	return d
 }
 
 // List describes all transactional ids, sorted.

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
@@ -18,9 +19,9 @@ func (b *bench) transact(partitions ...int32) (records, bytes int) {
 	d := b.shard.Describe("app")
 	from := len(b.log)
 	for _, p := range partitions {
-		b.check(step{b.add(d.ProducerID, d.Epoch, V2, p), "ok"})
+		b.check(step{b.add(d.ProducerID, d.ProducerEpoch, V2, p), "ok"})
 	}
-	b.end(d.ProducerID, d.Epoch, V2, true)
+	b.end(d.ProducerID, d.ProducerEpoch, V2, true)
 	if len(b.prepared) != 1 || len(b.prepared[0].Partitions) != len(partitions) {
 		b.t.Fatalf("%d partitions have joined, but this was prepared: %s", len(partitions), b.told())
 	}
@@ -57,7 +58,7 @@ func TestListedPartitionsJoinOnlyWhenTheyAreAdded(t *testing.T) {
 	b := newBench(t)
 	b.init(-1, -1)
 	b.transact(0, 1, 2)
-	listed := func() string { return fmt.Sprint(b.shard.Describe("app").Partitions) }
+	listed := func() string { return b.described() }
 	b.check(
 		step{b.add(100, 1, V2, 1), "ok"},
 		step{b.verify(100, 1, 2), "TRANSACTION_ABORTABLE"},
@@ -113,9 +114,9 @@ func TestUsualPartitionsAreForgotten(t *testing.T) {
 			}
 		}
 		d := b.shard.Describe("app")
-		b.add(d.ProducerID, d.Epoch, V2, 0)
+		b.add(d.ProducerID, d.ProducerEpoch, V2, 0)
 		b.load()
-		b.check(step{fmt.Sprint(b.shard.Describe("app").Partitions), "[{t 0}]"})
+		b.check(step{b.described(), "[{t 0}]"})
 	}
 }
 
@@ -127,7 +128,7 @@ func TestListingAheadMakesNoRecordTooLarge(t *testing.T) {
 	b.shard.ids["app"].entries = int(b.partitions)
 	b.add(100, 0, V2, 1)
 	b.load()
-	b.check(step{fmt.Sprint(b.shard.Describe("app").Partitions), "[{t 0} {t 1}]"})
+	b.check(step{b.described(), "[{t 0} {t 1}]"})
 }
 
 // No timer fires here.
@@ -162,4 +163,15 @@ func TestNextTransactionBeginsWhenTheLastIsComplete(t *testing.T) {
 	if before != "nothing" || got != "ok" {
 		t.Errorf("the answer is %s before the markers are written, and %s afterwards", before, got)
 	}
+}
+
+// described returns the partitions that DescribeTransactions lists.
+func (b *bench) described() string {
+	var list []metadata.TopicPartition
+	for _, t := range b.shard.Describe("app").Topics {
+		for _, p := range t.Partitions {
+			list = append(list, metadata.TopicPartition{Topic: t.Topic, Partition: p})
+		}
+	}
+	return fmt.Sprint(list)
 }

@@ -224,35 +224,14 @@ func (s *Service) Complete(partition int32, p *Prepared, done func(*kerr.Error))
 func (s *Service) DescribeTransactions(r *kmsg.DescribeTransactionsRequest, respond func(*kmsg.DescribeTransactionsResponse)) {
 	out := r.ResponseKind().(*kmsg.DescribeTransactionsResponse)
 	for _, id := range r.TransactionalIDs {
-		var d Description
-		if id == "" {
-			d.Err = kerr.InvalidRequest
-		} else {
+		d := Description{ErrorCode: kerr.InvalidRequest.Code, TransactionalID: id}
+		if id != "" {
 			s.shards.For(id, func(shard *Shard, _ time.Time) coordinator.Result {
 				d = shard.Describe(id)
 				return coordinator.Result{}
-			}, func(err *kerr.Error) { d.Err = err })
+			}, func(err *kerr.Error) { d = Description{ErrorCode: err.Code, TransactionalID: id} })
 		}
-		one := kmsg.NewDescribeTransactionsResponseTransactionState()
-		one.ErrorCode = wire.Code(d.Err)
-		one.TransactionalID = id
-		if d.Err == nil {
-			one.State = d.State.String()
-			one.ProducerID = d.ProducerID
-			one.ProducerEpoch = d.Epoch
-			one.TimeoutMillis = int32(d.Timeout.Milliseconds())
-			one.StartTimestamp = d.Started
-			for _, p := range d.Partitions {
-				if n := len(one.Topics); n == 0 || one.Topics[n-1].Topic != p.Topic {
-					topic := kmsg.NewDescribeTransactionsResponseTransactionStateTopic()
-					topic.Topic = p.Topic
-					one.Topics = append(one.Topics, topic)
-				}
-				last := &one.Topics[len(one.Topics)-1]
-				last.Partitions = append(last.Partitions, p.Partition)
-			}
-		}
-		out.TransactionStates = append(out.TransactionStates, one)
+		out.TransactionStates = append(out.TransactionStates, d)
 	}
 	respond(out)
 }
@@ -261,7 +240,7 @@ func (s *Service) DescribeTransactions(r *kmsg.DescribeTransactionsRequest, resp
 func (s *Service) ListTransactions(r *kmsg.ListTransactionsRequest, now int64, respond func(*kmsg.ListTransactionsResponse)) {
 	out := r.ResponseKind().(*kmsg.ListTransactionsResponse)
 	for _, f := range r.StateFilters {
-		if !slices.Contains(stateNames, f) {
+		if !slices.Contains(kmsg.TransactionStateStrings(), f) {
 			out.UnknownStateFilters = append(out.UnknownStateFilters, f)
 		}
 	}
@@ -282,16 +261,16 @@ func (s *Service) ListTransactions(r *kmsg.ListTransactionsRequest, now int64, r
 	for _, d := range list {
 		filtersByDuration := r.Version >= 1 && r.DurationFilterMillis >= 0
 		switch {
-		case len(r.StateFilters) > 0 && !slices.Contains(r.StateFilters, d.State.String()),
+		case len(r.StateFilters) > 0 && !slices.Contains(r.StateFilters, d.State),
 			len(r.ProducerIDFilters) > 0 && !slices.Contains(r.ProducerIDFilters, d.ProducerID),
 			!matches(d.TransactionalID),
-			filtersByDuration && (d.Started < 0 || now-d.Started <= r.DurationFilterMillis):
+			filtersByDuration && (d.StartTimestamp < 0 || now-d.StartTimestamp <= r.DurationFilterMillis):
 			continue
 		}
 		one := kmsg.NewListTransactionsResponseTransactionState()
 		one.TransactionalID = d.TransactionalID
 		one.ProducerID = d.ProducerID
-		one.TransactionState = d.State.String()
+		one.TransactionState = d.State
 		out.TransactionStates = append(out.TransactionStates, one)
 	}
 	respond(out)

@@ -160,7 +160,7 @@ func (b *bench) complete() {
 	b.prepared = nil
 }
 
-func (b *bench) state() string { return b.shard.Describe("app").State.String() }
+func (b *bench) state() string { return b.shard.Describe("app").State }
 
 // step holds an action's actual and expected results.
 type step struct {
@@ -348,7 +348,7 @@ func TestTimeouts(t *testing.T) {
 	b.complete()
 	b.now = b.now.Add(8 * 24 * time.Hour)
 	b.take(b.shard.Expire(b.now))
-	if d := b.shard.Describe("app"); d.Err != kerr.TransactionalIDNotFound {
+	if d := b.shard.Describe("app"); d.ErrorCode != kerr.TransactionalIDNotFound.Code {
 		t.Errorf("an id without use is kept: %+v", d)
 	}
 	b.load()
@@ -380,9 +380,9 @@ func TestLoadedShardGoesOn(t *testing.T) {
 			case 0:
 				b.init(-1, -1)
 			case 1, 2:
-				b.add(d.ProducerID, d.Epoch, version, random.Int32N(4))
+				b.add(d.ProducerID, d.ProducerEpoch, version, random.Int32N(4))
 			case 3:
-				b.end(d.ProducerID, d.Epoch, version, random.IntN(2) == 0)
+				b.end(d.ProducerID, d.ProducerEpoch, version, random.IntN(2) == 0)
 			case 4:
 				b.complete()
 			case 5:

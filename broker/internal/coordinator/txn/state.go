@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/leatlog/leat/broker/internal/timerqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
@@ -22,15 +24,8 @@ const (
 	CompleteAbort  State = 5
 )
 
-var stateNames = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence"}
-
 // String returns Kafka's name for the state.
-func (s State) String() string {
-	if s < 0 || int(s) >= len(stateNames) {
-		return "Unknown"
-	}
-	return stateNames[s]
-}
+func (s State) String() string { return kmsg.TransactionState(s).String() }
 
 // preparing reports whether the outcome is decided and the markers are being written.
 func (s State) preparing() bool { return s == PrepareCommit || s == PrepareAbort }
