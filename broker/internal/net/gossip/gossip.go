@@ -66,10 +66,8 @@ type Config struct {
 	// Join lists other nodes' gossip addresses. This node keeps contacting any of them that aren't currently members.
 	Join []string
 	Meta Meta
-	// Changed is called when a member joins, leaves or changes. Like Gone and Received, it runs on one of memberlist's
-	// goroutines and must not block.
-	Changed func()
-	// Gone is called when a member leaves or fails.
+	// Gone is called when a member leaves or fails. Like Received, it runs on one of memberlist's goroutines and must not
+	// block.
 	Gone func(Meta)
 	// Received is called for each message from another member.
 	Received func(from string, message []byte)
@@ -108,9 +106,6 @@ type Gossip struct {
 
 // Start joins the network. It does not wait until another node answers.
 func Start(cfg Config) (*Gossip, error) {
-	if cfg.Changed == nil {
-		cfg.Changed = func() {}
-	}
 	if cfg.Gone == nil {
 		cfg.Gone = func(Meta) {}
 	}
@@ -406,7 +401,6 @@ func (g *Gossip) NotifyLeave(n *memberlist.Node) {
 	was := g.members[n.Name]
 	delete(g.members, n.Name)
 	g.mu.Unlock()
-	g.cfg.Changed()
 	g.cfg.Gone(was.Meta)
 }
 
@@ -419,7 +413,6 @@ func (g *Gossip) note(n *memberlist.Node) {
 	g.mu.Lock()
 	g.members[m.Name] = m
 	g.mu.Unlock()
-	g.cfg.Changed()
 }
 
 func memberOf(n *memberlist.Node) (Member, error) {

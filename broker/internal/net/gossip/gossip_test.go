@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rs/zerolog"
 	"go.uber.org/goleak"
@@ -15,19 +14,11 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // network collects the nodes of a test.
-type network struct {
-	t       *testing.T
-	changed chan struct{}
-}
+type network struct{ t *testing.T }
 
 func (n *network) start(name string, change func(*Config)) *Gossip {
 	n.t.Helper()
-	c := Config{Name: name, Bind: "127.0.0.1:0", Meta: Meta{Node: -1}, Logger: zerolog.Nop(), Changed: func() {
-		select {
-		case n.changed <- struct{}{}:
-		default:
-		}
-	}}
+	c := Config{Name: name, Bind: "127.0.0.1:0", Meta: Meta{Node: -1}, Logger: zerolog.Nop()}
 	if change != nil {
 		change(&c)
 	}
@@ -41,17 +32,10 @@ func (n *network) start(name string, change func(*Config)) *Gossip {
 // until waits until the condition holds, which changes of members bring about.
 func (n *network) until(what string, holds func() bool) {
 	n.t.Helper()
-	limit := time.After(await.Timeout)
-	for !holds() {
-		select {
-		case <-n.changed:
-		case <-limit:
-			n.t.Fatal("never saw: " + what)
-		}
-	}
+	await.True(n.t, what, holds)
 }
 
-func newNetwork(t *testing.T) *network { return &network{t, make(chan struct{}, 1)} }
+func newNetwork(t *testing.T) *network { return &network{t} }
 
 func TestLostUpdateIsRepeated(t *testing.T) {
 	n := newNetwork(t)
