@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -167,14 +168,11 @@ func (d *batches) headers(headers []record.Header) field {
 		}
 		return field{"headers", list}
 	}
-	out := ""
-	for i, h := range headers {
-		if i > 0 {
-			out += ","
-		}
-		out += text(h.Key) + "=" + text(h.Value)
+	var pairs []string
+	for _, h := range headers {
+		pairs = append(pairs, text(h.Key)+"="+text(h.Value))
 	}
-	return field{"headers", word(out)}
+	return field{"headers", word(strings.Join(pairs, ","))}
 }
 
 // control decodes a control record's type and coordinator epoch.

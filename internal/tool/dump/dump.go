@@ -15,6 +15,7 @@
 package dump
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -61,10 +62,7 @@ func File(w io.Writer, path string, file io.ReaderAt, size int64, options Option
 	default:
 		_, err = io.Copy(w, io.NewSectionReader(file, 0, size))
 	}
-	if err == nil {
-		err = p.err
-	}
-	if err != nil {
+	if err = cmp.Or(err, p.err); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
