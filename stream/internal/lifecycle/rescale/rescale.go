@@ -144,6 +144,9 @@ func (r *rescale) resume(ctx context.Context, basis *offline.Basis) error {
 	if err := r.checkPlan(); err != nil {
 		return fmt.Errorf("%w; %w", basis.Unfinished.Refusal(), err)
 	}
+	if !r.fitsPlan() {
+		return errors.New("the stored progress of the rescale doesn't fit the app's plan: find out who has edited it, and restore or reset the app")
+	}
 	if err := client.CheckScope(ctx, client.OnTopics(kmsg.ACLOperationAlter, r.topics()...)...); err != nil || r.DryRun {
 		return err
 	}
@@ -152,6 +155,15 @@ func (r *rescale) resume(ctx context.Context, basis *offline.Basis) error {
 		return err
 	}
 	return op.Finish(ctx, r.runSteps)
+}
+
+// fitsPlan reports whether stored work splits only the plan's topics, as a survey would. The app's user may have edited it.
+func (r *rescale) fitsPlan() bool {
+	read, _, changelogs := r.Plan.Topics(r.App)
+	splitsEvenly := func(from int32) bool { return from > 0 && from <= r.work.To && r.work.To%from == 0 }
+	isForeignSource := func(s *source) bool { return s == nil || !slices.Contains(read, s.Topic) || !splitsEvenly(s.From) }
+	isForeignStore := func(s *store) bool { return s == nil || !slices.Contains(changelogs, s.Topic) || !splitsEvenly(s.From) }
+	return r.work.Done >= 0 && !slices.ContainsFunc(r.work.Sources, isForeignSource) && !slices.ContainsFunc(r.work.Stores, isForeignStore)
 }
 
 func (r *rescale) run(ctx context.Context) error {
