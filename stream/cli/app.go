@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -234,4 +235,7 @@ func printRedrive(w io.Writer, report *admin.RedriveReport, options admin.Redriv
 		fmt.Fprintf(w, "%d records are not dead letters of this app\n", report.Others)
 	}
 	printWarnings(w, report.Warnings())
+	if options.DryRun && len(report.Written) > 0 {
+		fmt.Fprintf(w, "the redrive would write to %s\n", strings.Join(report.Written, ", "))
+	}
 }

@@ -69,6 +69,8 @@ type Redrive struct {
 	Overwrites map[string]int64 `json:"overwrites,omitempty"`
 	// ExpiredAt breaks down Expired by operator.
 	ExpiredAt map[string]int64 `json:"expired_at,omitempty"`
+	// Written lists the topics to which the redrive copies dead letters. A dry run lists them too.
+	Written []string `json:"written,omitempty"`
 }
 
 // SavedTopic describes one topic in a savepoint.

@@ -256,6 +256,9 @@ func (r *redrive) take(ctx context.Context, from int32, letter *plan.Record) err
 }
 
 func (r *redrive) write(ctx context.Context, topic string, partition int32, letter *plan.Record) error {
+	if !slices.Contains(r.report.Written, topic) {
+		r.report.Written = append(r.report.Written, topic)
+	}
 	if r.options.DryRun {
 		return client.CheckScope(ctx, client.OnTopics(kmsg.ACLOperationWrite, topic)...)
 	}
