@@ -101,11 +101,15 @@ func checkHistoryOutputs(ctx context.Context, c *client.Client, compared *deploy
 	if r == nil || len(r.Outputs) == 0 {
 		return nil
 	}
+	rebuild := plan.RebuildApp(compared.App, r.ID)
+	if begun, err := ReadManifest(ctx, c, rebuild); err != nil || begun != nil {
+		return err // the app's user normally may not read its outputs, and the broker would audit the attempt
+	}
 	written, err := FirstWritten(ctx, c, compared.App, r.Outputs)
 	if err != nil || written == "" {
 		return err
 	}
-	begun, err := ReadManifest(ctx, c, plan.RebuildApp(compared.App, r.ID))
+	begun, err := ReadManifest(ctx, c, rebuild) // another process may have begun it meanwhile
 	if err == nil && begun == nil {
 		compared.RefuseHistory(written)
 	}
