@@ -31,10 +31,16 @@ func To(dir string) brokertest.Option {
 // restores it.
 func Await(t testing.TB, address string) (newest time.Time) {
 	t.Helper()
-	began := time.Now()
 	c, err := client.New(client.Config{Bootstrap: []string{address}})
 	must(t, err)
 	defer c.Close()
+	return AwaitAs(t, c)
+}
+
+// AwaitAs is like [Await], for a cluster that demands a login.
+func AwaitAs(t testing.TB, c *client.Client) (newest time.Time) {
+	t.Helper()
+	began := time.Now()
 	brokers, err := c.Brokers(t.Context())
 	must(t, err)
 	await.True(t, "the backup catches up", func() bool {

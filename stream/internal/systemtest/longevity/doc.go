@@ -11,6 +11,8 @@
 // and a seed selects a sequence of steps and a generated program. Every step must either be refused before it changes
 // anything, or keep the results equal to the model's.
 //
+// Every life runs on a secured cluster, with only the permissions that `leat topology acls` has printed.
+//
 // docs/contributing/generator.md shows how to run the tests and how to add a step.
 //
 // # Upgrades and load

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/backups"
+	"github.com/leatlog/leat/internal/testenv/secured"
 	"github.com/leatlog/leat/stream/internal/testenv/generate"
 	"github.com/leatlog/leat/stream/internal/testenv/model"
 )
@@ -22,6 +23,10 @@ type cluster struct {
 	// broker is nil for Apache Kafka, which all lives share. backup is the directory with its backup, or "".
 	broker *brokertest.Broker
 	backup string
+	// secure has the broker's options for logins, permissions and its audit log.
+	secure []brokertest.Option
+	// granted lists the [life.outsideUses] for which the app's user has permissions.
+	granted []string
 }
 
 // hostile has defaults that would break an app if they applied to its internal topics.
@@ -35,29 +40,33 @@ var hostile = []brokertest.Option{
 var keepsAll = map[string]string{"message.timestamp.type": "CreateTime", "retention.ms": "-1", "retention.bytes": "-1", "segment.ms": "604800000"}
 
 func (c cluster) brokerOptions() []brokertest.Option {
-	options := append([]brokertest.Option{brokertest.InMemoryDisk(), brokertest.Set("flush", "os")}, hostile...)
+	options := slices.Concat([]brokertest.Option{brokertest.InMemoryDisk(), brokertest.Set("flush", "os")}, hostile, c.secure)
 	if c.backup != "" {
 		options = append(options, backups.To(c.backup))
 	}
 	return options
 }
 
-// newCluster starts a broker, unless kafka has an address.
-func (l *life) newCluster(kafka string) cluster {
+// useCluster prepares a cluster for the app. It starts a broker, unless kafka has an address.
+func (l *life) useCluster(kafka string) {
 	c := cluster{address: kafka}
 	if kafka == "" {
 		if l.backsUp {
 			c.backup = l.newPath("backup")
 		}
+		audit := l.newPath("audit")
+		c.secure = append(secured.Options(l.t, l.user), brokertest.Set("audit.log.file", audit))
+		l.t.Cleanup(func() { l.checkDenials(audit) })
 		c.broker = brokertest.Start(l.t, c.brokerOptions()...)
 		c.address = c.broker.Addr()
 	}
 	var err error
-	c.client, err = client.New(client.Config{Bootstrap: []string{c.address}})
+	c.client, err = client.New(client.Config{Bootstrap: []string{c.address}, SASL: secured.Login(secured.Tester)})
 	l.must(err)
 	c.client.ExpectTopics()
 	l.t.Cleanup(c.client.Close)
-	return c
+	l.cluster = c
+	l.grantPrefix()
 }
 
 func (l *life) topic(step int) string { return l.prefix + l.whole.Topic(step) }

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/secured"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -31,6 +32,11 @@ type life struct {
 	cluster
 	prefix, app, dir string
 	settings         stream.Config
+	// user is the app's user. commands counts the commands, for [life.operator].
+	user     string
+	commands uint64
+	// vaults has the topics of the vaults that the app opens.
+	vaults []string
 	// kafka is the address of an Apache Kafka to which the app can move, or "". backsUp is set if brokers need a backup.
 	kafka   string
 	backsUp bool
@@ -99,19 +105,22 @@ func newLife(t *testing.T, seed uint64, kafka string, chosen []step) *life {
 	for _, s := range chosen {
 		needs |= s.needs
 		l.backsUp = l.backsUp || s.name == "broker-from-backup"
-		if s.name == "move" && kafka != "" {
+		if strings.HasSuffix(s.name, "move") && kafka != "" {
 			l.kafka = kafka
 			kafka = ""
 		}
 	}
 	l.whole = generate.ForLife(seed, needs)
 	l.app = l.prefix + "app"
+	l.user = userOf(seed)
+	l.commands = seed
 	l.program = l.whole
 	l.feed = generate.NewFeed(l.whole)
 	l.partitions = l.whole.Partitions
 	l.portion = 1 + l.feed.Left()/(3*len(chosen)+1)
 	l.settings = stream.Config{
-		Workers: 1 + l.IntN(2), StandbyReplicas: l.IntN(4) / 3, MemoryBytes: 256 << 20, Query: stream.QueryPort{Listen: "off"},
+		Workers: 1 + l.IntN(2), StandbyReplicas: l.IntN(4) / 3, MemoryBytes: 256 << 20,
+		SASL: secured.Login(l.user), Query: stream.QueryPort{Listen: "off", Token: strings.Repeat("token", 8)},
 		CommitInterval: 20 * time.Millisecond, CheckpointInterval: 300 * time.Millisecond, SessionTimeout: timeout, TransactionTimeout: timeout,
 		OrderDelay: 10 * time.Millisecond, IdleTimeout: shortIdleTime,
 	}
@@ -132,7 +141,7 @@ func newLife(t *testing.T, seed uint64, kafka string, chosen []step) *life {
 				l.feed.Into(l.program).Listing(), text[max(0, len(text)-30_000):])
 		}
 	})
-	l.cluster = l.newCluster(kafka)
+	l.useCluster(kafka)
 	return l
 }
 
@@ -312,6 +321,7 @@ func (l *life) end() {
 	final := l.feed.Into(l.program)
 	l.awaitResults(final)
 	l.await("no process reports a stall", func() bool { return !l.reports(stalls...) })
+	l.checkConsole()
 	l.stopAll()
 	l.expire()
 	l.must(final.Expect().Compare(l.results))

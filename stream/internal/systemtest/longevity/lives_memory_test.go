@@ -192,7 +192,7 @@ func (m memoryLife) carryOut(p *proposal, facts generate.Facts) {
 }
 
 func (m memoryLife) compare(next generate.Case) *deploy.Comparison {
-	compared, err := m.memory().Compare(plan.Open(m.build(next)))
+	compared, err := m.memory().Compare(plan.Open(m.compile(next)))
 	m.must(err)
 	return compared.Comparison
 }

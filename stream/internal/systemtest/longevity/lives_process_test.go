@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/leatlog/leat/internal/sealed"
+	"github.com/leatlog/leat/internal/testenv/secured"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/testenv/generate"
 	"github.com/leatlog/leat/topology"
@@ -52,7 +53,15 @@ func (l *life) config(name string, n *line) stream.Config {
 	return cfg
 }
 
+// build builds a program, and gives the app's user the permissions for it.
 func (l *life) build(c generate.Case) *topology.Plan {
+	l.t.Helper()
+	built := l.compile(c)
+	l.grantOutside(built)
+	return built
+}
+
+func (l *life) compile(c generate.Case) *topology.Plan {
 	l.t.Helper()
 	built, err := c.Build(l.prefix).Build()
 	l.must(err)
@@ -257,10 +266,13 @@ func (l *life) startAll() {
 func (l *life) command(name string, requests int, run func(context.Context, stream.Config) error) error {
 	for kills := l.IntN(2) * (1 + l.IntN(3)); ; kills-- {
 		fuse := min(kills, 1) * (1 + l.IntN(requests))
-		l.say("the command %s runs with a fuse of %d", name, fuse)
+		user := l.operator()
+		l.say("the command %s runs as %s with a fuse of %d", name, user, fuse)
 		n := newLine(fuse)
 		n.countsAll = name == "save" // it changes a directory, and hardly the cluster
-		err := run(n.dead, l.config(name, n))
+		cfg := l.config(name, n)
+		cfg.SASL = secured.Login(user)
+		err := run(n.dead, cfg)
 		killed := n.isCut()
 		n.cut()
 		if !killed {

@@ -24,13 +24,17 @@ func (l *life) save(options admin.SaveOptions) string {
 	unchanged := l.unchanged()
 	l.say("the options of the save are %+v", options)
 	saved := false
-	l.must(l.command("save", 60, func(ctx context.Context, cfg stream.Config) (err error) {
+	save := func(ctx context.Context, cfg stream.Config) (err error) {
 		if !saved { // a kill can come when the command has nothing more to do
 			_, err = admin.Save(ctx, cfg, dir, options)
 			saved = err == nil
 		}
 		return err
-	}))
+	}
+	if options.WholeTopics { // the app's user may not read the outputs
+		save = l.namingTopics(save)
+	}
+	l.must(l.command("save", 60, save))
 	if !options.Retire {
 		unchanged()
 	}
@@ -40,18 +44,28 @@ func (l *life) save(options admin.SaveOptions) string {
 // restore restores a savepoint, and returns what a dry run has announced.
 func (l *life) restore(dir string) *admin.RestoreReport {
 	unchanged := l.unchanged()
-	announced, err := admin.Restore(l.t.Context(), l.config("dry-run", newLine(0)), dir, admin.RestoreOptions{DryRun: true})
+	var announced admin.RestoreReport
+	dryRun := true
+	restore := func(ctx context.Context, cfg stream.Config) error {
+		restored, err := admin.Restore(ctx, cfg, dir, admin.RestoreOptions{DryRun: dryRun})
+		if err == nil && dryRun {
+			announced = *restored
+		}
+		return err
+	}
+	if isNewCluster := len(l.partitionsOf()) == 0; isNewCluster { // the app's user may not create the inputs and outputs
+		restore = l.namingTopics(restore)
+	}
+	err := restore(l.t.Context(), l.config("dry-run", newLine(0)))
 	if l.acceptsCalls(err) {
-		announced, err = admin.Restore(l.t.Context(), l.config("dry-run", newLine(0)), dir, admin.RestoreOptions{DryRun: true})
+		err = restore(l.t.Context(), l.config("dry-run", newLine(0)))
 	}
 	l.must(err)
 	unchanged()
-	l.say("announced: %+v", *announced)
-	l.must(l.command("restore", 30, func(ctx context.Context, cfg stream.Config) error {
-		_, err := admin.Restore(ctx, cfg, dir, admin.RestoreOptions{})
-		return err
-	}))
-	return announced
+	l.say("announced: %+v", announced)
+	dryRun = false
+	l.must(l.command("restore", 30, restore))
+	return &announced
 }
 
 func undoAnyStep(l *life) {
@@ -115,6 +129,8 @@ func (l *life) undoWithSavepoint(step func()) {
 
 // move moves the app to a new cluster. The results on both clusters together are those of the model.
 func move(l *life) {
+	built := l.build(l.program)
+	exported := l.export(built)
 	l.stopAll()
 	whole := l.oneIn(2) || l.feed.Compacted() != nil
 	dir := l.save(admin.SaveOptions{Retire: true, WholeTopics: whole})
@@ -129,8 +145,9 @@ func move(l *life) {
 			outputs[l.topic(id)] = len(l.read(l.topic(id), nil))
 		}
 	}
-	l.cluster = l.newCluster(l.kafka)
+	l.useCluster(l.kafka)
 	l.kafka = ""
+	l.grant(built, exported)
 	l.restore(dir)
 	l.expire()
 	for topic, want := range outputs {
@@ -157,7 +174,7 @@ func restoreBroker(l *life) {
 	if keepsRunning {
 		l.settle() // a process that continues must be able to finish its input
 	}
-	instant := backups.Await(l.t, l.address)
+	instant := backups.AwaitAs(l.t, l.client)
 	l.say("the broker has written a backup")
 	mark := l.feed.Mark()
 	l.write()

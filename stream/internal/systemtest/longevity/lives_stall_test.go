@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/internal/testenv/secured"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -48,7 +49,7 @@ func (l *life) importer() string { return l.prefix + "importer" }
 
 // openTransaction lets another producer write a record to each of a topic's first partitions.
 func (l *life) openTransaction(topic string, partitions int32) (abort func()) {
-	other, err := kgo.NewClient(kgo.SeedBrokers(l.address), kgo.TransactionalID(l.importer()),
+	other, err := kgo.NewClient(kgo.SeedBrokers(l.address), kgo.SASL(secured.Login(secured.Tester)), kgo.TransactionalID(l.importer()),
 		kgo.TransactionTimeout(10*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	l.must(err)
 	l.t.Cleanup(other.Close)

@@ -68,6 +68,11 @@ var steps = []step{
 	{name: "rescale-while-running", run: rescaleWhileRunning, needs: generate.Growth},
 	{name: "undo-bad-rows", run: undoBadRows},
 	{name: "overtaken-by-retention", run: overtakeByRetention},
+	{name: "service-restart", run: withService(restartWithoutState)},
+	{name: "service-reset", run: withService(reset)},
+	{name: "service-savepoint", run: withService(func(l *life) { l.undoWithSavepoint(func() { restart(l) }) })},
+	{name: "service-rescale", run: withService(rescale), needs: generate.Growth},
+	{name: "service-move", run: withService(move)},
 }
 
 func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
@@ -131,10 +136,15 @@ func (l *life) followInputs() {
 func (l *life) tryRescale(next generate.Case, options admin.RescaleOptions) error {
 	unchanged := l.unchanged()
 	var report *admin.RescaleReport
-	err := l.command(fmt.Sprintf("rescale %+v", options), 40, func(ctx context.Context, cfg stream.Config) (err error) {
-		report, err = admin.Rescale(ctx, l.build(next), cfg, options)
+	built := l.build(next)
+	rescale := func(ctx context.Context, cfg stream.Config) (err error) {
+		report, err = admin.Rescale(ctx, built, cfg, options)
 		return err
-	})
+	}
+	if options.AddToInputs {
+		rescale = asAdmin(rescale)
+	}
+	err := l.command(fmt.Sprintf("rescale %+v", options), 40, rescale)
 	if err == nil {
 		l.say("rescaled: %+v", *report)
 		l.program = next

@@ -13,9 +13,8 @@ import (
 	"testing"
 	"text/tabwriter"
 
-	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/secured"
 	"github.com/leatlog/leat/internal/testenv/slow"
-	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
 // LEAT_TEST_LIVES is the number of lives, LEAT_SEED the seed of the first one, and LEAT_TEST_STEPS limits the steps to a list of names.
@@ -42,10 +41,14 @@ func TestFoundLives(t *testing.T) {
 }
 
 func TestLivesOnKafka(t *testing.T) {
-	address := brokertest.FreeAddress(t)
-	thirdparty.StartKafka(t, address, brokertest.FreeAddress(t), "group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false",
+	chosen := seeds(t, len(steps))
+	var users []string
+	for _, seed := range chosen {
+		users = append(users, userOf(seed))
+	}
+	address := secured.StartKafka(t, users, "group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false",
 		"log.cleaner.backoff.ms=200")
-	runLives(t, seeds(t, 30), steps, address)
+	runLives(t, chosen, steps, address)
 }
 
 func number(t *testing.T, variable string, standard int) uint64 {
