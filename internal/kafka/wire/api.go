@@ -1,7 +1,9 @@
 package wire
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -34,17 +36,13 @@ type Table struct {
 // NewTable returns the table for rows. It fails if a key appears twice, has no schema, or has
 // versions that kmsg does not know.
 func NewTable(rows []API) (*Table, error) {
-	t := &Table{at: make([]int8, kmsg.MaxKey+1)}
-	for i := range t.at {
-		t.at[i] = -1
-	}
-	byKey := make([]*API, len(t.at))
-	for i := range rows {
-		r := &rows[i]
+	t := &Table{at: slices.Repeat([]int8{-1}, kmsg.MaxKey+1)}
+	t.rows = slices.SortedFunc(slices.Values(rows), func(a, b API) int { return cmp.Compare(a.Key, b.Key) })
+	for i, r := range t.rows {
 		if r.Key < 0 || int(r.Key) >= len(t.at) {
 			return nil, fmt.Errorf("api key %d does not exist", r.Key)
 		}
-		if byKey[r.Key] != nil {
+		if t.at[r.Key] >= 0 {
 			return nil, fmt.Errorf("api key %d (%s) is in the table twice", r.Key, kmsg.NameForKey(r.Key))
 		}
 		if _, ok := schemas[r.Key]; !ok {
@@ -53,18 +51,11 @@ func NewTable(rows []API) (*Table, error) {
 		if known := kmsg.RequestForKey(r.Key).MaxVersion(); r.Min < 0 || r.Min > r.Max || r.Max > known {
 			return nil, fmt.Errorf("api key %d (%s): versions %d to %d are not within 0 to %d", r.Key, kmsg.NameForKey(r.Key), r.Min, r.Max, known)
 		}
-		byKey[r.Key] = r
-	}
-	for key, r := range byKey {
-		if r == nil {
-			continue
-		}
 		root, err := compiled[r.Key]()
 		if err != nil {
 			return nil, err
 		}
-		t.at[key] = int8(len(t.rows))
-		t.rows = append(t.rows, *r)
+		t.at[r.Key] = int8(i)
 		t.roots = append(t.roots, root)
 	}
 	return t, nil
