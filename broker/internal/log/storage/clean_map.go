@@ -96,7 +96,7 @@ func (v *cleanedSegments) isAborted(b record.Batch) bool {
 // buildMap stores the last offset of each key within [from, bound) until the map is full. It
 // returns the offset below which the map is complete.
 func (c *Cleaner) buildMap(l *Log, v *cleanedSegments, from, bound int64) (m *offsetMap, end int64, err error) {
-	m = newOffsetMap(bound-from, c.cfg.DedupeBytes, c.cfg.LoadFactor)
+	m = newOffsetMap(bound-from, c.cfg.DedupeBytes, loadFactor)
 	end = from
 	full := false
 	for i, s := range v.segments {

@@ -15,14 +15,14 @@ import (
 // cleanBufferBytes is the size of the cleaner's read and write buffers.
 const cleanBufferBytes = 512 << 10
 
+// loadFactor is the share of CleanerConfig.DedupeBytes that is used.
+const loadFactor = 0.9
+
 // CleanerConfig configures a [Cleaner]. Zero fields have Kafka's defaults.
 type CleanerConfig struct {
 	// DedupeBytes limits the memory for the keys of a pass, which take 24 bytes each
 	// (log.cleaner.dedupe.buffer.size). Default 128 MiB.
 	DedupeBytes int64
-	// LoadFactor is the share of DedupeBytes that is used (log.cleaner.io.buffer.load.factor).
-	// Default 0.9.
-	LoadFactor float64
 	// BytesPerSecond limits reads and writes together (log.cleaner.io.max.bytes.per.second).
 	// Default 0: no limit.
 	BytesPerSecond float64
@@ -63,9 +63,6 @@ type CleanerStats struct {
 func NewCleaner(cfg CleanerConfig) *Cleaner {
 	if cfg.DedupeBytes <= 0 {
 		cfg.DedupeBytes = 128 << 20
-	}
-	if cfg.LoadFactor <= 0 || cfg.LoadFactor > 1 {
-		cfg.LoadFactor = 0.9
 	}
 	return &Cleaner{cfg: cfg, stop: make(chan struct{})}
 }
