@@ -410,7 +410,7 @@ func (r route) checkPartials() obstacle {
 	}
 	for _, store := range stores {
 		accepts := func(o *ManifestOperator) bool {
-			isMergeable := o.Mergeable || now.mergingStore() == store // a manifest from a file lacks Mergeable
+			isMergeable := o.Mergeable || (now != nil && now.mergingStore() == store) // a manifest from a file lacks Mergeable
 			canMerge := isMergeable && !r.isAdded(o)
 			return o.Store == store && (canMerge || r.isRebuilt(store))
 		}
