@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
@@ -91,7 +91,7 @@ func Apply(t testing.TB, c *client.Client, printed string) {
 	await.True(t, "the broker knows the permissions", func() bool {
 		known := ACLs(t, c)
 		return !slices.ContainsFunc(request.Creations, func(a kmsg.CreateACLsRequestCreation) bool {
-			return !slices.Contains(known, kadm.DescribedACL{
+			return !slices.Contains(known, ACL{
 				Principal: a.Principal, Host: a.Host, Type: a.ResourceType, Name: a.ResourceName, Pattern: a.ResourcePatternType,
 				Operation: a.Operation, Permission: a.PermissionType,
 			})
@@ -144,14 +144,32 @@ func parseCommand(t testing.TB, arguments []string) (acls []kmsg.CreateACLsReque
 	return acls
 }
 
+// ACL is one entry in a cluster's list of permissions.
+type ACL struct {
+	Principal, Host, Name string
+	Type                  kmsg.ACLResourceType
+	Pattern               kmsg.ACLResourcePatternType
+	Operation             kmsg.ACLOperation
+	Permission            kmsg.ACLPermissionType
+}
+
 // ACLs returns all of a cluster's ACLs.
-func ACLs(t testing.TB, c *client.Client) []kadm.DescribedACL {
+func ACLs(t testing.TB, c *client.Client) (all []ACL) {
 	t.Helper()
-	all := kadm.NewACLs().AnyResource().ResourcePatternType(kadm.ACLPatternAny).Operations().Allow().AllowHosts().Deny().DenyHosts()
-	results, err := client.Admin(c).DescribeACLs(t.Context(), all)
+	request := kmsg.NewPtrDescribeACLsRequest()
+	request.ResourceType = kmsg.ACLResourceTypeAny
+	request.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
+	request.Operation = kmsg.ACLOperationAny
+	request.PermissionType = kmsg.ACLPermissionTypeAny
+	response, err := request.RequestWith(t.Context(), c)
 	must(t, err)
-	must(t, results[0].Err)
-	return results[0].Described
+	must(t, kerr.ErrorForCode(response.ErrorCode))
+	for _, r := range response.Resources {
+		for _, a := range r.ACLs {
+			all = append(all, ACL{a.Principal, a.Host, r.ResourceName, r.ResourceType, r.ResourcePatternType, a.Operation, a.PermissionType})
+		}
+	}
+	return all
 }
 
 // Denials returns the lines in a Leat broker's audit.log.file that record a denied request of a user.

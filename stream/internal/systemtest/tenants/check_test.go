@@ -14,7 +14,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -32,7 +31,7 @@ func isOwn(name string) bool {
 // trial is a copy of the template in which the tenant has forged its data.
 type trial struct {
 	*cluster
-	acls []kadm.DescribedACL
+	acls []secured.ACL
 	// names has the topics' names by their IDs in hexadecimal.
 	names map[string]string
 	// others is the result of describeOthers before the first action.
@@ -171,7 +170,7 @@ func (r *trial) allows(a action, use access) bool {
 
 // tenantMay reports whether an ACL allows the tenant an operation on exactly this resource.
 func (r *trial) tenantMay(use access, operation kmsg.ACLOperation) bool {
-	return slices.ContainsFunc(r.acls, func(acl kadm.DescribedACL) bool {
+	return slices.ContainsFunc(r.acls, func(acl secured.ACL) bool {
 		isForTenant := acl.Principal == "User:"+tenant && acl.Permission == kmsg.ACLPermissionTypeAllow
 		isForResource := acl.Type == use.resource && acl.Name == use.name && acl.Pattern == kmsg.ACLResourcePatternTypeLiteral
 		return isForTenant && isForResource && (acl.Operation == operation || acl.Operation == kmsg.ACLOperationAll)
@@ -194,7 +193,8 @@ func (r *trial) checkShellCommands(a action, output string) {
 		shell := exec.CommandContext(r.t.Context(), "sh", "-c", command)
 		shell.Dir = r.t.TempDir()
 		shell.Env = []string{"PATH=" + shell.Dir}
-		if err := shell.Run(); shell.ProcessState == nil {
+		err := shell.Run()
+		if shell.ProcessState == nil { // the shell hasn't started
 			r.t.Fatal(err)
 		}
 		if created, err := os.ReadDir(shell.Dir); err != nil || len(created) > 0 {
