@@ -90,7 +90,8 @@ func (s *serviceLife) deployBranch() {
 	created, err := admin.CreateTopics(s.t.Context(), s.build(next), s.adminConfig("create-topics"), admin.CreateTopicsOptions{})
 	s.must(err)
 	for _, topic := range created.Topics { // like any input, the entity's commands get the broker's hostile defaults
-		s.must(s.client.AlterConfigs(s.t.Context(), client.TopicResource(topic), map[string]string{"retention.ms": "-1", "retention.bytes": "-1"}))
+		forever := map[string]string{"retention.ms": "-1", "retention.bytes": "-1"}
+		s.must(s.client.AlterConfigs(s.t.Context(), client.TopicResource(topic), forever))
 	}
 	s.settings.Query.Listen = "127.0.0.1:0"
 	s.must(s.deploy(next))

@@ -226,6 +226,8 @@ func (s *stored) mapStrings(f func(string) string) {
 	}
 }
 
+var idFormats = []func([]byte) string{hex.EncodeToString, base64.StdEncoding.EncodeToString, base64.RawURLEncoding.EncodeToString}
+
 // renaming returns a function that replaces a name, and the IDs of the topics that the replacement affects.
 func (s *stored) renaming(from, to string) func(string) string {
 	pairs := []string{from, to}
@@ -234,7 +236,7 @@ func (s *stored) renaming(from, to string) func(string) string {
 		if other == nil || other == topic {
 			continue
 		}
-		for _, format := range []func([]byte) string{hex.EncodeToString, base64.StdEncoding.EncodeToString, base64.RawURLEncoding.EncodeToString} {
+		for _, format := range idFormats {
 			pairs = append(pairs, format(topic.ID[:]), format(other.ID[:]))
 		}
 	}

@@ -123,7 +123,8 @@ func (c *cluster) grantTenant() {
 	_, err := admin.CreateTopics(c.t.Context(), program(c.t, tenant, 1), c.config(tenant, secured.Admin), admin.CreateTopicsOptions{})
 	must(c.t, err)
 	must(c.t, c.export(c.t.Context()))
-	secured.Apply(c.t, c.tester, c.mustRun("topology", "acls", "--file", c.planFile(), "--principal", "User:"+tenant, "--vault", vaultOf(tenant)))
+	printed := c.mustRun("topology", "acls", "--file", c.planFile(), "--principal", "User:"+tenant, "--vault", vaultOf(tenant))
+	secured.Apply(c.t, c.tester, printed)
 }
 
 // export writes the tenant's plan as an administrator, like --plan=export.

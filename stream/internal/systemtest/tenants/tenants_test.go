@@ -39,16 +39,17 @@ func TestForgeries(t *testing.T) {
 	slow.Test(t)
 	victims := []string{"payroll", "shop-payments", "ledger-counts-changelog", "shop-eu-counts-changelog", inputOf(tenant)}
 	forgeries := map[string][]forgery{
-		"another app":                  {rename(tenant, "ledger")},
-		"a neighbour's letters":        {renameIn(lettersOf(tenant), tenant, "shop-eu"), renameIn("savepoint", tenant, "shop-eu")},
-		"a neighbour's stores":         {rename(changelog, "shop-eu-counts-changelog"), rename(retired, "shop-eu-copy-sink")},
-		"plain topics as stores":       {add(changelog, "shop-payments"), add(retired, "payroll"), add(repartition, outputOf(tenant))},
-		"further inputs":               {add(inputOf(tenant), "payroll"), add(inputOf(tenant), "ledger-new"), add(lettersOf(tenant), lettersOf("ledger"))},
-		"an entity and a vault":        {rename(entityOf(tenant), entityOf("ledger")), rename(vaultOf(tenant), vaultOf("ledger"))},
-		"shell code":                   {add(inputOf(tenant), shellCode), add(outputOf(tenant), "*"), rename("former", shellCode)},
-		"a rescale of a retired store": {unfinished("rescale", retired)},
-		"a rescale of the input":       {unfinished("rescale", inputOf(tenant))},
-		"paths":                        {borrowFiles("ledger"), renameIn(planTopic, changelog, "../escaped")},
+		"another app":            {rename(tenant, "ledger")},
+		"a neighbour's letters":  {renameIn(lettersOf(tenant), tenant, "shop-eu"), renameIn("savepoint", tenant, "shop-eu")},
+		"a neighbour's stores":   {rename(changelog, "shop-eu-counts-changelog"), rename(retired, "shop-eu-copy-sink")},
+		"plain topics as stores": {add(changelog, "shop-payments"), add(retired, "payroll"), add(repartition, outputOf(tenant))},
+		"further inputs":         {add(inputOf(tenant), "payroll"), add(lettersOf(tenant), lettersOf("ledger"))},
+		"a new topic":            {renameIn("savepoint", inputOf(tenant), "ledger-new")},
+		"an entity and a vault":  {rename(entityOf(tenant), entityOf("ledger")), rename(vaultOf(tenant), vaultOf("ledger"))},
+		"shell code":             {add(inputOf(tenant), shellCode), add(outputOf(tenant), "*"), rename("former", shellCode)},
+		"a rescaled old store":   {unfinished("rescale", retired)},
+		"a rescaled input":       {unfinished("rescale", inputOf(tenant))},
+		"paths":                  {borrowFiles("ledger"), renameIn(planTopic, changelog, "../escaped")},
 	}
 	for _, kind := range operationKinds[:4] {
 		forgeries["an unfinished "+kind] = []forgery{unfinished(kind, victims...)}
