@@ -53,12 +53,11 @@ func ChangelogTopic(app string, store state.Spec) string {
 // createdSuffixes lists how the names of the topics end that Leat creates for an app's operators.
 var createdSuffixes = []string{"-changelog", "-repartition", "-sink", "-redrive", FeedSuffix, FeedSuffix + PositionSuffix}
 
-// IsOwnTopic reports whether a topic is named like one that Leat creates for an app or for one of its rebuilds. The name alone
-// doesn't tell the changelog of the store "eu-totals" in the app "shop" from that of the store "totals" in the app "shop-eu".
-func IsOwnTopic(app, topic string) bool {
+// IsCreatedName reports whether a topic is named like one that Leat creates for an app or for one of its rebuilds. The name
+// alone doesn't tell the changelog of the store "eu-totals" in the app "shop" from that of the store "totals" in the app "shop-eu".
+func IsCreatedName(app, topic string) bool {
 	if id, isPlan := AppOfPlan(strings.TrimSuffix(topic, "-progress")); isPlan {
-		owner, isRebuild := RebuildOwner(id)
-		return id == app || (isRebuild && owner == app)
+		return IsAppOrRebuild(app, id)
 	}
 	return Owns(app, topic) && slices.ContainsFunc(createdSuffixes, func(suffix string) bool { return strings.HasSuffix(topic, suffix) })
 }
@@ -74,20 +73,29 @@ func ManifestTopicName(app string) string { return OwnName(app, "plan") }
 
 // AppOfPlan is the inverse of [ManifestTopicName]. ok is false if the topic's name has another form.
 func AppOfPlan(topic string) (app string, ok bool) {
-	return strings.CutSuffix(topic, ManifestTopicName(""))
+	app, ok = strings.CutSuffix(topic, ManifestTopicName(""))
+	return app, ok && app != ""
 }
 
-// Neighbours returns the other apps that have a plan among the topics, and whose prefix overlaps with the app's: "shop" and
-// "shop-eu" are each other's neighbours. The app's own rebuilds don't count.
-func Neighbours(app string, topics []string) (ids []string) {
+// Apps returns the sorted IDs of the apps and rebuilds that have a plan among the topics. It goes by the names, so a topic
+// "meal-plan" yields the ID "meal". Only the topic's records can show that there is no such app.
+func Apps(topics []string) (ids []string) {
 	for _, topic := range topics {
-		id, isPlan := AppOfPlan(topic)
-		overlaps := Owns(app, id) || Owns(id, app)
-		if isPlan && overlaps && !IsOwnTopic(app, topic) {
+		if id, isPlan := AppOfPlan(topic); isPlan {
 			ids = append(ids, id)
 		}
 	}
+	slices.Sort(ids)
 	return ids
+}
+
+// Neighbours returns the other [Apps] whose prefix overlaps with the app's: "shop" and "shop-eu" are each other's neighbours. The
+// app's rebuilds don't count.
+func Neighbours(app string, topics []string) []string {
+	return slices.DeleteFunc(Apps(topics), func(id string) bool {
+		overlaps := Owns(app, id) || Owns(id, app)
+		return !overlaps || IsAppOrRebuild(app, id)
+	})
 }
 
 // ProgressTopic returns the name of the topic through which an app's processes share progress reports.

@@ -14,20 +14,20 @@ func TestNeighbours(t *testing.T) {
 	}
 }
 
-func TestOwnTopics(t *testing.T) {
+func TestCreatedNames(t *testing.T) {
 	rebuild := RebuildApp("shop", "0123abcd")
 	for _, app := range []string{"shop", rebuild} {
 		for _, topic := range []string{
 			RepartitionTopic(app, "a"), SinkTopic(app, "a"), ChangelogTopic(app, state.Spec{Name: "a"}), RedriveTopic(app, "orders"),
 			FeedTopic(app, "a"), PositionTopic(app, "a"), ManifestTopicName(app), ProgressTopic(app),
 		} {
-			if !Owns("shop", topic) || !IsOwnTopic("shop", topic) {
+			if !Owns("shop", topic) || !IsCreatedName("shop", topic) {
 				t.Errorf("%s doesn't count as a topic of app shop", topic)
 			}
 		}
 	}
 	for _, topic := range []string{"shop", "shop-payments", "shop-eu-plan", "shop-eu-plan-progress", "shopping-a-changelog", "payroll"} {
-		if IsOwnTopic("shop", topic) {
+		if IsCreatedName("shop", topic) {
 			t.Errorf("%s counts as a topic that Leat has created for app shop", topic)
 		}
 	}

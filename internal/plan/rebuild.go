@@ -29,6 +29,12 @@ func RebuildOwner(id string) (app string, ok bool) {
 	return match[1], true
 }
 
+// IsAppOrRebuild reports whether id is the ID of the app itself or of one of its rebuilds.
+func IsAppOrRebuild(app, id string) bool {
+	owner, isRebuild := RebuildOwner(id)
+	return id == app || (isRebuild && owner == app)
+}
+
 // RebuildOfChangelog returns the rebuild's ID in a changelog's name, or false unless the topic is named like the changelog
 // of one of app's rebuilds.
 func RebuildOfChangelog(app, topic string) (id string, ok bool) {

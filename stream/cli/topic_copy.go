@@ -55,11 +55,11 @@ func (Apps) CheckUndelete(ctx context.Context, s *command.Session, topic string)
 // remedyForOwnTopic says how an app recovers from a topic's deletion, or returns "" if the topic isn't the app's own. Without a
 // manifest, the topic's name decides.
 func remedyForOwnTopic(app string, manifest *deploy.Manifest, topic string) string {
-	isOwn := plan.IsOwnTopic(app, topic)
+	isOwn := plan.IsCreatedName(app, topic)
 	isDispensable := isOwn && (strings.HasSuffix(topic, "-redrive") || topic == plan.ManifestTopicName(app) || topic == plan.ProgressTopic(app))
 	feed, isFeed := plan.FeedName(app, strings.TrimSuffix(topic, plan.PositionSuffix))
 	if manifest != nil {
-		isOwn = isOwn && slices.Contains(manifest.OwnTopics(), topic)
+		isOwn = isOwn && slices.Contains(manifest.InternalTopics(), topic)
 		isFeed = isFeed && slices.ContainsFunc(manifest.Topics, func(t deploy.ManifestTopic) bool { return t.Feed == feed })
 	}
 	switch {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/tool/command"
@@ -68,7 +69,7 @@ func (d database) isEndangeredBy(set map[string]string, remove []string) bool {
 // only safeguard, and its error gives the advice in otherwise.
 func guard(ctx context.Context, s *command.Session, d database, otherwise string) error {
 	settings, _ := s.TopicConfigs(ctx, d.topic) // if the settings can't be read, the command is refused
-	switch settings[d.topic][plantopic.ProtectedSetting].Value {
+	switch settings[d.topic][metadata.ProtectedKey].Value {
 	case "false":
 		return nil
 	case "true":

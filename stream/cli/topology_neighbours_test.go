@@ -141,7 +141,7 @@ func checkNeighbours(t *testing.T, address, mechanism string) {
 	}
 	_, err = eu.CommittedSoFar(t.Context(), "shop", nil)
 	denied("the group shop", err)
-	for _, name := range append(outer.OwnTopics(), "shop-plan", "shop-totals", "shop-letters") {
+	for _, name := range append(outer.InternalTopics(), "shop-plan", "shop-totals", "shop-letters") {
 		_, err := eu.Topics(t.Context(), name) // every other permission includes this one
 		denied("topic "+name, err)
 	}

@@ -92,7 +92,7 @@ func (o *overlaps) addTopics(topics []string) {
 	named := o.resources()
 	for _, topic := range topics {
 		isNamed := slices.ContainsFunc(named, func(r deploy.Resource) bool { return r.Name == topic })
-		isCreated := hasRun && plan.IsOwnTopic(app, topic)
+		isCreated := hasRun && plan.IsCreatedName(app, topic)
 		if plan.Owns(app, topic) && !isNamed && !isCreated {
 			o.add(topic, "the app's user could read, change and delete topic %q", topic)
 		}

@@ -54,7 +54,7 @@ func TestTopologyPlan(t *testing.T) {
 	}
 
 	l.writePlan(app, manifest("int64"))
-	for _, topic := range manifest("int64").OwnTopics() {
+	for _, topic := range manifest("int64").InternalTopics() {
 		l.Run("", "topic", "create", topic)
 	}
 	out := l.Run("", "topology", "plan", "--app", app)

@@ -169,3 +169,9 @@ func (c *ACLChange) apply(a *applier) error {
 	a.acls[c.ACL] = !c.Removed
 	return nil
 }
+
+// AnyACL is the filter that matches all ACLs.
+var AnyACL = ACLFilter{
+	ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+	Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
+}

@@ -42,8 +42,8 @@ func (f *ACLFlags) Matching() ([]metadata.ACLFilter, error) {
 // filters returns one filter for each combination of flag values. An omitted flag matches everything. The pattern and
 // permission arguments are defaults, which --prefixed and --deny override.
 func (f *ACLFlags) filters(pattern kmsg.ACLResourcePatternType, permission kmsg.ACLPermissionType) ([]metadata.ACLFilter, error) {
-	base := metadata.ACLFilter{ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
-		Operation: kmsg.ACLOperationAny, PermissionType: permission}
+	base := metadata.AnyACL
+	base.PermissionType = permission
 	if f.Deny {
 		base.PermissionType = kmsg.ACLPermissionTypeDeny
 	}

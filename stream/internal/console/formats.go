@@ -75,7 +75,7 @@ func (s *session) declared(now *snapshot) declarations {
 // ownTopics returns an app's internal topics. Any client can write a manifest, so only topics prefixed with the app's
 // ID are accepted.
 func ownTopics(app string, m *deploy.Manifest) []string {
-	topics := append(m.OwnTopics(), plan.ManifestTopicName(app))
+	topics := append(m.InternalTopics(), plan.ManifestTopicName(app))
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
 		topics = append(topics, plan.RedriveTopic(app, t.Topic))
 	}

@@ -98,9 +98,9 @@ func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
 	return slices.Compact(topics), places
 }
 
-// OwnTopics returns the topics that a snapshot of the rebuild must include. places lists the repartition topics among
+// InternalTopics returns the topics that a snapshot of the rebuild must include. places lists the repartition topics among
 // them, which must also be inspected for unread records.
-func (r *Rebuild) OwnTopics() (topics []string, places []deploy.Place) {
+func (r *Rebuild) InternalTopics() (topics []string, places []deploy.Place) {
 	places = r.own.RepartitionPlaces()
 	return slices.Concat(r.inputs, deploy.TopicsOf(places)), places
 }
@@ -161,7 +161,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed pl
 			cut.Ends[topic] = append(cut.Ends[topic], cut.ReadUntil(topic, int32(partition)))
 		}
 	}
-	all, repartitions := r.OwnTopics()
+	all, repartitions := r.InternalTopics()
 	for _, topic := range deploy.TopicsOf(repartitions) {
 		if p.hasEnded(r.feeds[topic]) {
 			cut.Ends[topic] = rebuilt.Ends(topic)
@@ -343,14 +343,14 @@ func (p *Position) hasConfirmed(topic string, step checkpoint.Step) bool {
 
 // Complete reports whether the rebuilt changelogs hold exactly the results of the cut, and will stay as they are.
 func (p *Position) Complete() bool {
-	topics, _ := p.OwnTopics()
+	topics, _ := p.InternalTopics()
 	return p.Cut.Step.Rests && !slices.ContainsFunc(topics, func(topic string) bool { return !p.hasConfirmed(topic, p.Cut.Step) })
 }
 
 // Outcome returns what the app has to record when it adopts a complete rebuild.
 func (p *Position) Outcome() deploy.Outcome {
 	outcome := deploy.Outcome{CoversAll: !p.pending.LacksInput, LatestTurns: p.latestTurns(), Preloaded: p.preloaded()}
-	topics, _ := p.OwnTopics()
+	topics, _ := p.InternalTopics()
 	for _, topic := range topics {
 		for _, at := range p.rebuilt.Topics[topic] {
 			outcome.CoversAll = outcome.CoversAll && len(at.Checkpoint.Input.Failures) == 0

@@ -270,7 +270,7 @@ func TestSucceedAndForget(t *testing.T) {
 	if got := names(third); !slices.Equal(got, []string{"joined", "totals", "shop-by-user-repartition"}) {
 		t.Errorf("retired are %q", got)
 	}
-	if got, want := third.OwnTopics(), first.OwnTopics(); !slices.Equal(got, want) {
+	if got, want := third.InternalTopics(), first.InternalTopics(); !slices.Equal(got, want) {
 		t.Errorf("topics %q, want %q", got, want)
 	}
 	third.Forget(func(topic string) bool { return topic == "shop-joined-changelog" })

@@ -396,9 +396,9 @@ func (m *Manifest) SinkTopics() (names []string) {
 	return names
 }
 
-// OwnTopics returns the sorted names of the internal topics, including retired ones but excluding permanent stores'
+// InternalTopics returns the sorted names of the internal topics, including retired ones but excluding permanent stores'
 // topics.
-func (m *Manifest) OwnTopics() []string {
+func (m *Manifest) InternalTopics() []string {
 	var names []string
 	for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
 		if s.Changelog != "" && !s.Permanent {
@@ -419,6 +419,34 @@ func (d *Description) RedriveTopics() (topics []string) {
 		if t.Role != "sink" && hasLetters {
 			topics = append(topics, plan.RedriveTopic(d.App, t.Topic))
 		}
+	}
+	return topics
+}
+
+// CreatedTopics returns all topics that Leat may have created for the app. Their names satisfy [plan.IsCreatedName], except for
+// the changelogs of permanent stores, which the program names.
+func (m *Manifest) CreatedTopics() []string {
+	topics := slices.Concat(m.InternalTopics(), m.RedriveTopics(), []string{plan.ManifestTopicName(m.App), plan.ProgressTopic(m.App)})
+	for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
+		if s.Permanent {
+			topics = append(topics, s.Changelog)
+		}
+	}
+	for _, t := range m.Topics {
+		if t.Feed != "" {
+			topics = append(topics, t.Topic, plan.PositionTopic(m.App, t.Feed))
+		}
+	}
+	return topics
+}
+
+// DisposableTopics returns the topics that a reset or a restore deletes if they exist: the internal topics of m, which may be nil,
+// the progress topic, and all redrive topics. read lists the topics that this program or an earlier one has read.
+func DisposableTopics(app string, m *Manifest, read []string) []string {
+	internal := cmp.Or(m, &Manifest{}).InternalTopics()
+	topics := append(slices.Clip(internal), plan.ProgressTopic(app))
+	for _, source := range slices.Concat(internal, read) {
+		topics = append(topics, plan.RedriveTopic(app, source))
 	}
 	return topics
 }

@@ -59,9 +59,9 @@ func TestFormerly(t *testing.T) {
 	if differences := deploy.Compare(old, now); deploy.ClassOf(differences) != deploy.Safe || len(differences) == 0 {
 		t.Errorf("the differences are %v", differences)
 	}
-	if topics := old.OwnTopics(); !slices.Equal(topics, now.OwnTopics()) || !slices.Contains(topics, "app-before-foreign-subscriptions-changelog") ||
+	if topics := old.InternalTopics(); !slices.Equal(topics, now.InternalTopics()) || !slices.Contains(topics, "app-before-foreign-subscriptions-changelog") ||
 		!slices.Contains(topics, "app-before-by-repartition") {
-		t.Errorf("topics %q, and then %q", topics, now.OwnTopics())
+		t.Errorf("topics %q, and then %q", topics, now.InternalTopics())
 	}
 }
 

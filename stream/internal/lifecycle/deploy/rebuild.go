@@ -141,7 +141,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 			c.fillIn(r, s, &replacement{catchesUp: true, missingUntil: c.old.entryOfPrevious(o.Store).MissedUntil})
 			r.LacksInput = true
 			last = append(last, o.Name)
-		case action == StartEmpty && slices.Contains(c.old.OwnTopics(), s.Changelog):
+		case action == StartEmpty && slices.Contains(c.old.InternalTopics(), s.Changelog):
 			s.setRebuild(c.new.App, emptyID)
 			c.replacements[s.Name] = &replacement{isEmpty: true}
 		}

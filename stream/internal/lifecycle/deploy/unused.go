@@ -9,7 +9,7 @@ import (
 // UnusedTopics returns the internal topics that earlier programs have left behind, in sorted order. Some may already
 // be deleted. Permanent stores, which include an entity's topics, never count as unused.
 func (m *Manifest) UnusedTopics() []string {
-	return slices.DeleteFunc(m.OwnTopics(), func(name string) bool { return m.isPermanent(name) || m.Uses(name) })
+	return slices.DeleteFunc(m.InternalTopics(), func(name string) bool { return m.isPermanent(name) || m.Uses(name) })
 }
 
 // isPermanent reports whether a topic belongs to a Permanent store of this program or an earlier one.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -65,7 +66,7 @@ func CheckDeletable(ctx context.Context, c *client.Client, names []string) error
 		case errors.Is(err, client.ErrUnknownTopic), errors.Is(err, client.ErrNotAuthorized): // deleting doesn't require that permission
 		case err != nil:
 			return err
-		case settings[name][plantopic.ProtectedSetting].Value == "true":
+		case settings[name][metadata.ProtectedKey].Value == "true":
 			refusals = append(refusals, fmt.Errorf("topic %s must be deleted, but it is protected: have an administrator run `%s`", name, plantopic.ProtectCommand(name, false)))
 		}
 	}

@@ -94,7 +94,7 @@ func (op *Operation) keepWrittenRows(ctx context.Context, obsolete map[string]*c
 	for _, store := range lasting.WrittenRows() {
 		for _, changelog := range obsolete {
 			// The app's own user can write the manifest, so it must not direct this command to another app's topics.
-			areOwn := plan.IsOwnTopic(op.app.ID, changelog.Name) && plan.IsOwnTopic(op.app.ID, store.Changelog)
+			areOwn := plan.IsCreatedName(op.app.ID, changelog.Name) && plan.IsCreatedName(op.app.ID, store.Changelog)
 			if !areOwn || store.Rebuild != deploy.CopyID(changelog.Name, changelog.ID) {
 				continue
 			}

@@ -154,7 +154,7 @@ func findLeftovers(ctx context.Context, c *client.Client, compared *deploy.Compa
 // readdedTopics has a refusal for each re-added topic whose records the program could neither process nor skip.
 func readdedTopics(compared *deploy.Comparison) (refusals []deploy.Difference) {
 	for _, t := range compared.Running.RetiredRepartitions {
-		if compared.Abandoning(deploy.Place{Operator: t.Operator, Topic: t.Topic}) != nil && slices.Contains(compared.Program.OwnTopics(), t.Topic) {
+		if compared.Abandoning(deploy.Place{Operator: t.Operator, Topic: t.Topic}) != nil && slices.Contains(compared.Program.InternalTopics(), t.Topic) {
 			refusals = append(refusals, deploy.Difference{
 				Class: deploy.Incompatible, Operator: t.Operator, Topics: []string{t.Topic},
 				What:    fmt.Sprintf("it was re-added, but topic %s still has the records that were dropped with it", t.Topic),
@@ -197,7 +197,7 @@ func noteInFlight(ctx context.Context, c *client.Client, compared *deploy.Compar
 // ForgetDeleted removes stores and repartitions from m if their topics have been deleted. A broker may not have heard
 // of a new topic yet, so each missing topic is confirmed with the controller.
 func ForgetDeleted(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
-	names := m.OwnTopics()
+	names := m.InternalTopics()
 	if len(names) == 0 {
 		return nil
 	}

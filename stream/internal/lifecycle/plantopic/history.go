@@ -122,7 +122,7 @@ func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *d
 	if err != nil {
 		return err
 	}
-	own := program.OwnTopics()
+	own := program.InternalTopics()
 	mayBeCopy := !original || copied != ""
 	if !h.AtHome && len(own) > 0 && mayBeCopy {
 		topics, err := c.Topics(ctx, own...)

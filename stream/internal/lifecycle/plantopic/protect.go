@@ -8,15 +8,12 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
-
-// ProtectedSetting is the topic setting that makes Leat brokers refuse requests that would lose the topic's records.
-// Brokers report it only if it has been set.
-const ProtectedSetting = "leat.protected"
 
 // ProtectCommand returns the command that protects a topic or lifts its protection.
 func ProtectCommand(topic string, protected bool) string {
-	return fmt.Sprintf("leat topic alter %s --config %s=%t", topic, ProtectedSetting, protected)
+	return fmt.Sprintf("leat topic alter %s --config %s=%t", topic, metadata.ProtectedKey, protected)
 }
 
 // Protect asks the cluster to protect existing topics whose records can't be recomputed. Correct their other settings
@@ -46,11 +43,11 @@ func protect(ctx context.Context, c *client.Client, topic string) error {
 	if err != nil {
 		return err
 	}
-	switch found[topic][ProtectedSetting].Value {
+	switch found[topic][metadata.ProtectedKey].Value {
 	case "true":
 		return nil
 	case "false":
 		return errors.New("an operator has lifted the protection")
 	}
-	return c.AlterConfigs(ctx, client.TopicResource(topic), map[string]string{ProtectedSetting: "true"})
+	return c.AlterConfigs(ctx, client.TopicResource(topic), map[string]string{metadata.ProtectedKey: "true"})
 }

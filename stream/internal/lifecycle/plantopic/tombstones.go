@@ -35,7 +35,7 @@ func ReadTombstoneRetention(ctx context.Context, c *client.Client, changelogs ..
 
 // lostTombstones returns [deploy.History.LostTombstones].
 func lostTombstones(ctx context.Context, c *client.Client, running *deploy.Manifest, losses map[string]deploy.Loss) (lost []string, _ error) {
-	isGone := func(changelog string) bool { return !slices.Contains(running.OwnTopics(), changelog) }
+	isGone := func(changelog string) bool { return !slices.Contains(running.InternalTopics(), changelog) }
 	for _, output := range running.Entries {
 		retention, err := ReadTombstoneRetention(ctx, c, slices.DeleteFunc(slices.Collect(maps.Values(output.Changelogs)), isGone)...)
 		if err != nil {

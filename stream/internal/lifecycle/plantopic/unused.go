@@ -37,7 +37,7 @@ func UnusedTopics(ctx context.Context, c *client.Client, m *deploy.Manifest) ([]
 // abandonedCopies returns the changelogs that a rescale has created, if the app hasn't adopted them and nobody is filling
 // them. They are named like those of a rebuild, but a rebuild has a plan topic.
 func abandonedCopies(ctx context.Context, c *client.Client, m *deploy.Manifest, existing []string) (copies []string, err error) {
-	known := m.OwnTopics()
+	known := m.InternalTopics()
 	for _, topic := range existing {
 		id, isRebuilt := plan.RebuildOfChangelog(m.App, topic)
 		group := plan.RebuildApp(m.App, id)

@@ -172,7 +172,7 @@ func (f *Follower) mayFinish() bool {
 // Resting tasks don't commit past transaction markers, so a finishing rebuild must inspect its topics to find them empty.
 // That can wait for an open transaction in each topic. Doing so at other times would hold up the cut, and the tasks with it.
 func (f *Follower) ownSnapshot(ctx context.Context) (*progress.Snapshot, error) {
-	topics, places := f.rebuild.OwnTopics()
+	topics, places := f.rebuild.InternalTopics()
 	s, err := plantopic.ReadSnapshot(ctx, f.cfg.Client, f.app, plantopic.Query{Ends: topics}, time.Now)
 	if err != nil || !f.mayFinish() {
 		return s, err
@@ -284,7 +284,7 @@ func (f *Follower) Poll(ctx context.Context) (Status, error) {
 	position.EachAwaited(func(topic string, partition int32, at progress.Partition) {
 		s.Awaited[client.Partition{Topic: topic, Partition: partition}] = readerOf(at)
 	})
-	topics, _ := f.rebuild.OwnTopics()
+	topics, _ := f.rebuild.InternalTopics()
 	for _, topic := range topics {
 		served := position.Cut.Inputs[topic]
 		for i, at := range own.Topics[topic] {

@@ -15,9 +15,8 @@ import (
 // List returns the IDs of an app's rebuilds that haven't been removed.
 func List(ctx context.Context, c *client.Client, app string) (ids []string, err error) {
 	topics, err := c.TopicNames(ctx)
-	for _, topic := range topics {
-		id, isPlan := plan.AppOfPlan(topic)
-		if owner, _ := plan.RebuildOwner(id); isPlan && owner == app {
+	for _, id := range plan.Apps(topics) {
+		if owner, _ := plan.RebuildOwner(id); owner == app {
 			ids = append(ids, strings.TrimPrefix(id, plan.RebuildApp(app, "")))
 		}
 	}
@@ -43,9 +42,9 @@ func Remove(ctx context.Context, c *client.Client, app, id string) error {
 	if err := c.DeleteGroups(ctx, rebuildApp); err != nil && !errors.Is(err, client.ErrUnknownGroup) {
 		return err
 	}
-	adopted := owner.OwnTopics()
+	adopted := owner.InternalTopics()
 	topics = slices.DeleteFunc(topics, func(topic string) bool {
-		return !plan.IsOwnTopic(rebuildApp, topic) || topic == planTopic || slices.Contains(adopted, topic)
+		return !plan.IsCreatedName(rebuildApp, topic) || topic == planTopic || slices.Contains(adopted, topic)
 	})
 	if err := offline.DeleteTopics(ctx, c, topics...); err != nil {
 		return err

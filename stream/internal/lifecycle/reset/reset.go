@@ -100,15 +100,8 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 	if r.manifest == nil && !committed.HasCheckpoint() && r.basis.Unfinished.Kind == "" && !r.basis.Copied {
 		return plantopic.ErrNoApp
 	}
-	own := map[string]bool{plan.ProgressTopic(r.cfg.App): true}
-	for _, name := range r.basis.Unfinished.Obsolete {
-		own[name] = true
-	}
 	inputs := make(map[string]bool)
 	if r.manifest != nil {
-		for _, name := range r.manifest.OwnTopics() {
-			own[name] = true
-		}
 		for _, t := range r.manifest.Topics {
 			inputs[t.Topic] = inputs[t.Topic] || t.Role == "source"
 			if t.HoldsDeadLetters() {
@@ -122,9 +115,9 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 	for p := range committed {
 		inputs[p.Topic] = true
 	}
-	for _, name := range slices.Concat(slices.Collect(maps.Keys(own)), slices.Collect(maps.Keys(inputs))) {
-		own[plan.RedriveTopic(r.cfg.App, name)] = true // see risksOfQueuedRedrives
-	}
+	obsolete := r.basis.Unfinished.Obsolete
+	read := slices.AppendSeq(slices.Clone(obsolete), maps.Keys(inputs))
+	disposable := slices.Concat(obsolete, deploy.DisposableTopics(r.cfg.App, r.manifest, read)) // see risksOfQueuedRedrives
 	topics, err := r.cfg.Client.Topics(ctx)
 	if err != nil {
 		return err
@@ -134,7 +127,7 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 	}
 	var partitions []client.Partition
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
-		if own[name] {
+		if slices.Contains(disposable, name) {
 			r.report.Deleted = append(r.report.Deleted, name)
 		} else if inputs[name] {
 			partitions = append(partitions, topics[name].All()...)

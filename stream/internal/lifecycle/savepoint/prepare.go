@@ -198,10 +198,7 @@ func (r *restore) findDeleted(a *app) {
 	for p := range now.Offsets {
 		sources = append(sources, p.Topic)
 	}
-	own := slices.Concat(a.plan().OwnTopics(), now.manifest.OwnTopics(), now.Unfinished.Obsolete, []string{plan.ProgressTopic(a.ID)})
-	for _, name := range sources {
-		own = append(own, plan.RedriveTopic(a.ID, name))
-	}
+	own := slices.Concat(a.plan().InternalTopics(), now.Unfinished.Obsolete, deploy.DisposableTopics(a.ID, now.manifest, sources))
 	own = slices.DeleteFunc(own, func(name string) bool { return r.found[name] == nil || r.kept[name] })
 	for _, s := range now.manifest.WrittenRows() {
 		own = slices.DeleteFunc(own, func(name string) bool { return name == s.Changelog })

@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
@@ -187,7 +188,7 @@ func (r *restore) applySettings(ctx context.Context) error {
 			}
 		}
 		settings := maps.Clone(t.Settings)
-		delete(settings, plantopic.ProtectedSetting) // only some clusters know it
+		delete(settings, metadata.ProtectedKey) // only some clusters know it
 		if err = r.Client.AlterConfigs(ctx, resource, settings, remove...); !errors.Is(err, client.ErrInvalidConfig) {
 			if err != nil {
 				return err
@@ -219,7 +220,7 @@ func (r *restore) protect(ctx context.Context) {
 	}
 	var protected []string
 	for _, t := range r.filled {
-		if entityinfo.IsProtected(entities, t.Name) || t.Kind == vault || t.Settings[plantopic.ProtectedSetting] == "true" {
+		if entityinfo.IsProtected(entities, t.Name) || t.Kind == vault || t.Settings[metadata.ProtectedKey] == "true" {
 			protected = append(protected, t.Name)
 		}
 	}

@@ -103,12 +103,10 @@ func (s *save) findApps(ctx context.Context) ([]string, error) {
 				s.warn("the savepoint lacks the offsets of group %q, which is not an app", g.Group)
 			}
 		}
-		for name := range s.found { // also look for plan topics, because a stopped app's group expires
-			if id, ok := plan.AppOfPlan(name); ok {
-				// Without a manifest, the name only looks like a plan topic's.
-				if m, err := plantopic.ReadManifest(ctx, s.Client, id); m != nil || errors.Is(err, deploy.ErrOldManifest) {
-					more = append(more, id)
-				}
+		for _, id := range plan.Apps(slices.Collect(maps.Keys(s.found))) { // a stopped app's group expires
+			// Without a manifest, the name only looks like a plan topic's.
+			if m, err := plantopic.ReadManifest(ctx, s.Client, id); m != nil || errors.Is(err, deploy.ErrOldManifest) {
+				more = append(more, id)
 			}
 		}
 	}
@@ -183,7 +181,7 @@ func (a *app) sources() (names []string) {
 // needsOffsets reports whether a topic's offsets should be saved. Inputs that the app no longer reads are left out,
 // because they can be large.
 func (a *app) needsOffsets(name string) bool {
-	return a.Manifest == nil || slices.Contains(a.Manifest.OwnTopics(), name) ||
+	return a.Manifest == nil || slices.Contains(a.Manifest.InternalTopics(), name) ||
 		slices.ContainsFunc(a.sources(), func(source string) bool { return name == source || name == plan.RedriveTopic(a.ID, source) })
 }
 

@@ -50,8 +50,7 @@ func (r *restore) enterScope(ctx context.Context, named []string) (context.Conte
 		return ctx, err
 	}
 	for _, a := range r.apps {
-		owner, isRebuild := plan.RebuildOwner(a.ID)
-		isNamed := slices.Contains(named, a.ID) || (isRebuild && slices.Contains(named, owner))
+		isNamed := slices.ContainsFunc(named, func(app string) bool { return plan.IsAppOrRebuild(app, a.ID) })
 		found := r.found[plan.ManifestTopicName(a.ID)]
 		isStranger := !r.report.Moved && found != nil && string(found.ID[:]) != string(a.PlanID)
 		if !isNamed && (allowed.IsLimited() || isStranger) {

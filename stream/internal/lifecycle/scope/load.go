@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
@@ -45,10 +44,7 @@ func (s *Scope) loadACLs(ctx context.Context, c *client.Client) error {
 		return err
 	}
 	if !c.ClusterHidden(ctx) { // a denied request would leave an entry in the audit log
-		acls, err := c.ACLs(ctx, metadata.ACLFilter{
-			ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
-			Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
-		})
+		acls, err := c.ACLs(ctx, metadata.AnyACL)
 		if errors.Is(err, kerr.SecurityDisabled) {
 			return nil
 		}
@@ -85,28 +81,25 @@ func (s *Scope) loadNeighbours(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range topics {
-		other, isPlan := plan.AppOfPlan(name)
-		s.hasPlan[other] = s.hasPlan[other] || isPlan
-		owner, _ := plan.RebuildOwner(other)
-		isLonger := slices.ContainsFunc(s.apps, func(app string) bool { return plan.Owns(app, other) })
-		isShorter := slices.ContainsFunc(s.apps, func(app string) bool { return plan.Owns(other, app) })
-		isOurs := slices.Contains(s.apps, other) || slices.Contains(s.apps, owner)
-		isNeighbour := isPlan && !isOurs && (isLonger || isShorter)
-		if !isNeighbour {
-			continue
-		}
-		m, err := plantopic.ReadManifest(ctx, c, other)
-		isUnreadable := errors.Is(err, client.ErrNotAuthorized) || errors.Is(err, deploy.ErrManifest)
-		if err != nil && !isUnreadable {
-			return err
-		}
-		used := createdTopics(other, m)
-		for _, topic := range topics {
-			_, isRebuilt := plan.RebuildOfChangelog(other, topic)
-			isPresumed := isLonger && (isUnreadable || isRebuilt)
-			if plan.Owns(other, topic) && (isPresumed || slices.Contains(used, topic)) {
-				s.taken[topic] = true
+	for _, id := range plan.Apps(topics) {
+		s.hasPlan[id] = true
+	}
+	for _, app := range s.apps {
+		for _, id := range plan.Neighbours(app, topics) {
+			if slices.ContainsFunc(s.apps, func(ours string) bool { return plan.IsAppOrRebuild(ours, id) }) {
+				continue
+			}
+			other, err := plantopic.ReadOther(ctx, c, id)
+			if err != nil {
+				return err
+			}
+			created := other.CreatedTopics()
+			for _, topic := range topics {
+				_, isRebuilt := plan.RebuildOfChangelog(id, topic)
+				isPresumed := plan.Owns(app, id) && (other.Unreadable != nil || isRebuilt)
+				if plan.Owns(id, topic) && (isPresumed || slices.Contains(created, topic)) {
+					s.taken[topic] = true
+				}
 			}
 		}
 	}
@@ -115,27 +108,10 @@ func (s *Scope) loadNeighbours(ctx context.Context, c *client.Client) error {
 
 // TopicsOf returns all topics that a program uses. An operator who runs the program, or passes its exported plan, has named them.
 func TopicsOf(program *deploy.Manifest) []string {
-	topics := createdTopics(program.App, program)
+	topics := program.CreatedTopics()
 	for _, r := range program.Resources() {
 		if r.Type == "topic" {
 			topics = append(topics, r.Name)
-		}
-	}
-	return topics
-}
-
-// createdTopics returns the topics that Leat creates for the operators in an app's manifest, which may be nil.
-func createdTopics(app string, m *deploy.Manifest) []string {
-	if m == nil {
-		return nil
-	}
-	topics := slices.Concat(m.OwnTopics(), m.RedriveTopics())
-	for _, store := range slices.Concat(m.Stores, m.RetiredStores) {
-		topics = append(topics, store.Changelog) // also if it is permanent
-	}
-	for _, t := range m.Topics {
-		if t.Feed != "" {
-			topics = append(topics, t.Topic, plan.PositionTopic(app, t.Feed))
 		}
 	}
 	return topics

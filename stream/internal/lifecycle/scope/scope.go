@@ -124,12 +124,11 @@ func (s *Scope) isOwn(app string, a client.Access) bool {
 	case kmsg.ACLResourceTypeTopic:
 		_, isFeed := plan.FeedName(app, strings.TrimSuffix(a.Name, plan.PositionSuffix))
 		deletesInput := isFeed && a.Operation == kmsg.ACLOperationDelete // no command does, and a neighbour's reset forgets its sources
-		return plan.IsOwnTopic(app, a.Name) && !s.taken[a.Name] && !deletesInput
+		return plan.IsCreatedName(app, a.Name) && !s.taken[a.Name] && !deletesInput
 	case kmsg.ACLResourceTypeTransactionalId:
 		id, _, _ = strings.Cut(a.Name, plan.TransactionalID("", ""))
 	}
-	owner, _ := plan.RebuildOwner(id)
-	return id == app || owner == app
+	return plan.IsAppOrRebuild(app, id)
 }
 
 // isWithheld reports whether the ACLs contradict a topic's name. If shop's users have a grant for each of their topics, but none

@@ -127,8 +127,8 @@ func (d *Deployer) createBeforeManifest(ctx context.Context, v *verdict) error {
 	}
 	needed := v.change.ReplacedChangelogs()
 	if v.previous.IsRecorded() {
-		existing := v.previous.OwnTopics()
-		needed = slices.DeleteFunc(v.manifest.OwnTopics(), func(topic string) bool { return slices.Contains(existing, topic) })
+		existing := v.previous.InternalTopics()
+		needed = slices.DeleteFunc(v.manifest.InternalTopics(), func(topic string) bool { return slices.Contains(existing, topic) })
 	}
 	isUnneeded := func(t client.NewTopic) bool { return !slices.Contains(needed, t.Name) }
 	return d.creator.CreateInternal(ctx, slices.DeleteFunc(d.creator.InternalTopics(), isUnneeded))

@@ -21,7 +21,7 @@ func (c *Checker) compareWithoutPlan(ctx context.Context, v *verdict, at stage) 
 	if err != nil {
 		return err
 	}
-	own := deploy.NewManifest(c.topics.Plan().WithRebuilds(nil), c.app, nil).OwnTopics()
+	own := deploy.NewManifest(c.topics.Plan().WithRebuilds(nil), c.app, nil).InternalTopics()
 	isPlanLost := slices.ContainsFunc(own, func(topic string) bool { return slices.Contains(existing, topic) })
 
 	// If the app has offsets but none of its stores, as after a reset that had to keep some offsets, the stores have missed records.
@@ -38,7 +38,7 @@ func (c *Checker) compareWithoutPlan(ctx context.Context, v *verdict, at stage) 
 		v.compared.Refuse(fmt.Sprintf("the plan in topic %s is gone, and %s: "+
 			"restore a savepoint; or, only if the inputs still have all of their records, "+
 			"start over by deleting those of the topics %v that exist and running `leat app reset %s`",
-			plan.ManifestTopicName(c.app), lost, mine.OwnTopics(), c.app))
+			plan.ManifestTopicName(c.app), lost, mine.InternalTopics(), c.app))
 	}
 
 	v.restructures = true
@@ -77,7 +77,7 @@ func lostWithPlan(m *deploy.Manifest, read, existing []string, commits deploy.Co
 		return "only it said which changelogs a rebuild has replaced"
 	case commits.FollowReset(): // another process is creating the topics
 		return ""
-	case slices.ContainsFunc(m.OwnTopics(), isMissing):
+	case slices.ContainsFunc(m.InternalTopics(), isMissing):
 		return "so are some of the app's other topics"
 	case slices.ContainsFunc(read, mayBeImported):
 		return "so are the offsets that say which events the stores include"

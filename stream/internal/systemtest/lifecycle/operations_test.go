@@ -165,7 +165,7 @@ func TestCommandsFreezeAtEveryStep(t *testing.T) {
 func (c *cluster) fingerprint() string {
 	h := get(plantopic.ReadHistory(c.Context(), c.client, "shop"))(c)
 	topics := map[string]string{}
-	for name, topic := range get(c.client.Topics(c.Context(), h.Manifest.OwnTopics()...))(c) {
+	for name, topic := range get(c.client.Topics(c.Context(), h.Manifest.InternalTopics()...))(c) {
 		topics[name] = fmt.Sprintf("%x %d %q", topic.ID, len(topic.Partitions), c.values(name))
 	}
 	consumed := get(plantopic.ConsumedID(c.Context(), c.client, "shop", in.Name))(c)

@@ -46,7 +46,7 @@ func (r *rescaleRig) awaitRunning(app *stream.App) {
 func (r *rescaleRig) wantPartitions(want int) {
 	r.Helper()
 	manifest := get(plantopic.ReadManifest(r.Context(), r.client, r.config.AppID))(r.T)
-	names := slices.DeleteFunc(manifest.OwnTopics(), func(name string) bool { return !manifest.Uses(name) })
+	names := slices.DeleteFunc(manifest.InternalTopics(), func(name string) bool { return !manifest.Uses(name) })
 	for name, topic := range get(r.client.Topics(r.Context(), names...))(r.T) {
 		if len(topic.Partitions) != want {
 			r.Errorf("topic %s has %d partitions, want %d", name, len(topic.Partitions), want)
@@ -155,7 +155,7 @@ func TestAbandonedCopyIsResumed(t *testing.T) {
 		t.Errorf("the prune has deleted %q, want only %s", deleted, original)
 	}
 	if manifest := get(plantopic.ReadManifest(t.Context(), r.client, r.config.AppID))(t); !manifest.Uses(group + "-all-changelog") {
-		t.Errorf("the app doesn't use the first copy, but %q", manifest.OwnTopics())
+		t.Errorf("the app doesn't use the first copy, but %q", manifest.InternalTopics())
 	}
 }
 

@@ -92,7 +92,7 @@ func (r *Rebuild) Discard() {
 	for _, topic := range written {
 		clear(c.Log[topic])
 	}
-	for _, topic := range c.Manifest.OwnTopics() {
+	for _, topic := range c.Manifest.InternalTopics() {
 		delete(c.Log, topic)
 	}
 }

@@ -150,7 +150,7 @@ func (w *Watcher) watchedTopics(n int) []string {
 	case reported != 0, n%seldom == 0, len(w.cfg.Topics.Layout().Tasks) <= few:
 		return w.cfg.Topics.Names()
 	}
-	own := w.cfg.Topics.Manifest().OwnTopics()
+	own := w.cfg.Topics.Manifest().InternalTopics()
 	return slices.DeleteFunc(w.cfg.Topics.Names(), func(name string) bool { return slices.Contains(own, name) })
 }
 
