@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -24,6 +25,14 @@ func ReadRedriven(ctx context.Context, c *client.Client, app string) (map[string
 	err := c.ReadCommitted(ctx, planTopic, 0, client.LatestOffset, collectNotes(RedrivenKey(app, ""), notes))
 	maps.DeleteFunc(notes, func(_, note string) bool { return note == "" }) // tombstones
 	return notes, err
+}
+
+// RedrivenTopics returns the dead-letter topics that have redrive progress. Unlike [ReadRedriven], it doesn't wait for open
+// transactions, so a command can call it before it has fenced an interrupted one.
+func RedrivenTopics(ctx context.Context, c *client.Client, app string) ([]string, error) {
+	notes, err := readNotes(ctx, c, app, RedrivenKey(app, ""))
+	maps.DeleteFunc(notes, func(_, note string) bool { return note == "" }) // tombstones
+	return slices.Collect(maps.Keys(notes)), err
 }
 
 // DecodeRedriven returns the offsets in a note under [RedrivenKey]. They are all 0 if the note is "", or concerns an

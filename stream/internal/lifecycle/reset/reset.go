@@ -153,11 +153,11 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 
 // checkScope completes the report's dead-letter topics, and returns an error unless the reset may touch all of its topics.
 func (r *reset) checkScope(ctx context.Context, topics map[string]*client.Topic, inputs []client.Partition) error {
-	redriven, err := plantopic.ReadRedriven(ctx, r.cfg.Client, r.cfg.App)
+	redriven, err := plantopic.RedrivenTopics(ctx, r.cfg.Client, r.cfg.App)
 	if err != nil {
 		return err
 	}
-	letters := slices.Concat(r.report.DeadLetters, r.replaced.DeadLetters, slices.Collect(maps.Keys(redriven)))
+	letters := slices.Concat(r.report.DeadLetters, r.replaced.DeadLetters, redriven)
 	letters = slices.DeleteFunc(letters, func(name string) bool { return topics[name] == nil })
 	r.report.DeadLetters = slices.Compact(slices.Sorted(slices.Values(letters)))
 	read := slices.Clone(r.report.DeadLetters)
