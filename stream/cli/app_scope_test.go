@@ -197,7 +197,7 @@ func (c *securedShop) checkForgedPlans(grant string) {
 		r.Operation = transition.Operation{Kind: transition.Rescale, Phase: transition.Finish, Work: json.RawMessage(work)}
 	}
 	c.forge(growing, func() {
-		if err := c.runApp("shop", "admin"); err == nil || !strings.Contains(err.Error(), "--allow-topic payroll") {
+		if err := c.runApp("shop", "admin"); err == nil || !strings.Contains(err.Error(), "doesn't fit the app's plan") {
 			c.T.Errorf("a process that finishes the forged rescale returns %v", err)
 		}
 	})
