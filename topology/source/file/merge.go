@@ -1,7 +1,6 @@
 package file
 
 import (
-	"container/heap"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +8,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/leatlog/leat/internal/minheap"
 )
 
 // longWait is how long lines may wait for another file's event time before the source reports a problem.
@@ -23,7 +24,7 @@ const longWait = time.Minute
 type merge struct {
 	*reader
 	files []*diskFile
-	queue queue
+	queue minheap.Heap[*turn]
 	logs  map[string]*logClock
 	// slowest is the earliest active log that has nothing more to read, or nil.
 	slowest *logClock
@@ -67,6 +68,11 @@ type turn struct {
 	scanner *scanner
 }
 
+// Before orders the queue.
+func (t *turn) Before(other *turn) bool {
+	return t.at < other.at || (t.at == other.at && t.index < other.index)
+}
+
 func newMerge(r *reader, files []*diskFile) *merge {
 	m := &merge{reader: r, files: files, logs: map[string]*logClock{}}
 	for i, f := range files {
@@ -85,11 +91,10 @@ func newMerge(r *reader, files []*diskFile) *merge {
 		if r.eventTime != nil {
 			t.at = r.peek(f, files)
 		}
-		m.queue = append(m.queue, t)
+		m.queue.Push(t)
 		log.queued++
 	}
 	r.previousLogs = m.logs
-	heap.Init(&m.queue)
 	for _, log := range m.logs {
 		m.holdBackFor(log)
 	}
@@ -141,11 +146,11 @@ func (m *merge) run(ctx context.Context) error {
 		isDue := m.isCheckpointDueWithinFile()
 		switch err := m.fetch(t); {
 		case err == nil:
-			heap.Fix(&m.queue, 0)
+			m.queue.FixFirst()
 		case errors.Is(err, errRotated):
 			return errRotated
 		default:
-			heap.Pop(&m.queue)
+			m.queue.Pop()
 			m.finish(t, err)
 			if m.tracker.table && t.file.failure != nil { // an incomplete table must not be committed
 				return t.file.failure
@@ -296,26 +301,4 @@ func (r *reader) updateBacklog(m *merge) error {
 		}
 	}
 	return nil
-}
-
-// queue implements heap.Interface.
-type queue []*turn
-
-func (q queue) Len() int      { return len(q) }
-func (q queue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *queue) Push(t any)   { *q = append(*q, t.(*turn)) }
-
-func (q queue) Less(i, j int) bool {
-	if q[i].at != q[j].at {
-		return q[i].at < q[j].at
-	}
-	return q[i].index < q[j].index
-}
-
-func (q *queue) Pop() any {
-	last := len(*q) - 1
-	t := (*q)[last]
-	(*q)[last] = nil // frees the file's buffers
-	*q = (*q)[:last]
-	return t
 }

@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
+	"github.com/leatlog/leat/internal/minheap"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/backlog"
-	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
 // backlogPerCall is how many records may wait for each concurrent call. Records with the same key are handled one at
@@ -50,7 +50,7 @@ type caller[K, V, R any] struct {
 	// Otherwise a trickle of records would spend a rate limit on batches of one.
 	partial *plan.CallSlot
 	// ready holds the records that are first in line for their key and whose call hasn't started.
-	ready   timers.MinHeap[*backlog.Waiter]
+	ready   minheap.Heap[*backlog.Waiter]
 	running int
 	blocks  bool
 	out     run.Record[K, R]

@@ -4,11 +4,11 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/leatlog/leat/internal/minheap"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
-	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
 // StreamJoin describes a join of two streams.
@@ -66,7 +66,7 @@ type streamJoiner[K, A, B, R any] struct {
 	// first row.
 	overflow map[fullKey]int64
 	// due holds the records that will be emitted unmatched unless a partner arrives in time.
-	due timers.MinHeap[dueRecord]
+	due minheap.Heap[dueRecord]
 	// pendingDrops counts the records that will be dropped unless they find a partner, as in an inner join. It is keyed
 	// by row start, because the drops are reported when those rows expire.
 	pendingDrops map[int64]int

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/minheap"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -85,7 +86,7 @@ type pieceQueue struct {
 	tag   byte
 	// heap holds the pieces before horizon, or all pieces if horizon is nil. It is refilled as soon as it runs empty.
 	// pending lists the pieces in heap that haven't been stored yet.
-	heap         timers.MinHeap[*piece]
+	heap         minheap.Heap[*piece]
 	horizon      *piece
 	pending      []*piece
 	bytes, limit int

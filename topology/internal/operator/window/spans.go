@@ -9,6 +9,7 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/leatlog/leat/internal/minheap"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
@@ -16,7 +17,6 @@ import (
 	"github.com/leatlog/leat/topology/internal/operator/aggregate"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
-	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
 // span is a window of one key whose bounds come from its records: a session or a sliding window.
@@ -88,7 +88,7 @@ type spans struct {
 	keys                     map[string]*spansOf
 	// due queues the open windows that aren't spilled, in closing order. old lists the closed windows that new records
 	// may still need, sorted by end.
-	due timers.MinHeap[dueSpan]
+	due minheap.Heap[dueSpan]
 	old []*span
 	// dirty and loaded list spans in the order they were modified or loaded. held counts the entries in loaded that
 	// haven't been released since.

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/minheap"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
-	"github.com/leatlog/leat/topology/internal/run/timers"
 )
 
 // The store of a suppression has a row for each key with a suppressed update. Numbers are big-endian, and times are in
@@ -76,7 +76,7 @@ type suppressor struct {
 	horizon *heldUpdate
 	budget  int
 	held    map[string]*heldUpdate
-	due     timers.MinHeap[*heldUpdate]
+	due     minheap.Heap[*heldUpdate]
 	// dirty has the updates in the order in which they became dirty.
 	dirty []*heldUpdate
 	// count is the number of all suppressed updates, and heldBytes the size of their keys and values. memory is the size of

@@ -2,5 +2,5 @@
 //
 // An [Index] keeps time-ordered entries in a store, and a [KeyedIndex] allows at most one entry per ID. A [Schedule]
 // fires an index's entries when they are due, using the task's run.TimerService. Timers, Delay, table expiry and the
-// waiting join are built on these types. If the entries fit into memory, a [MinHeap] is enough.
+// waiting join are built on these types. If the entries fit into memory, a [minheap.Heap] is enough.
 package timers

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/leatlog/leat/internal/minheap"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -25,7 +26,7 @@ type Index struct {
 	store               plan.Store
 
 	// head contains the key of every entry before bound. It may also contain duplicates and the keys of removed entries.
-	head  MinHeap[pendingKey]
+	head  minheap.Heap[pendingKey]
 	bound pendingKey
 }
 
