@@ -36,6 +36,8 @@ type engine struct {
 	failed     error       // once set, all writes fail with this error
 	ended      bool        // the store was closed or suspended
 
+	position  atomic.Pointer[state.Position] // the last checkpoint's, or nil
+	closed    atomic.Bool
 	buffered  atomic.Int64 // this buffer's contribution to Backend.buffered
 	scans     atomic.Int64 // number of scans since the last checkpoint
 	isDamaged atomic.Bool  // a read has failed
@@ -45,14 +47,11 @@ type engine struct {
 	view   sync.RWMutex
 	buffer *rowtable.Table
 
-	mu         sync.Mutex // guards the fields below
-	idle       *sync.Cond // signals that a snapshot was released
-	snapshot   *snapshot  // nil during Clear and once closed; changing it also requires e.writing
-	readers    int        // number of snapshots in use, including old ones
-	closed     bool
-	full       error // set if the store was suspended because of a full disk
-	position   state.Position
-	positioned bool
+	mu       sync.Mutex // guards the fields below
+	idle     *sync.Cond // signals that a snapshot was released
+	snapshot *snapshot  // nil during Clear and once closed; changing it also requires e.writing
+	readers  int        // number of snapshots in use, including old ones
+	full     error      // set if the store was suspended because of a full disk
 }
 
 var (
@@ -95,7 +94,7 @@ func (e *engine) openVerified(ctx context.Context) error {
 
 // openEmpty removes all files and opens an empty store.
 func (e *engine) openEmpty() error {
-	e.forgetPosition()
+	e.position.Store(nil)
 	if err := startOver(e.dir); err != nil {
 		return fmt.Errorf("remove the store's files: %w", err)
 	}
@@ -176,10 +175,7 @@ const smallWrite = 4 << 10
 
 // writable returns an error if no writes are possible.
 func (e *engine) writable(size int64) error {
-	e.mu.Lock()
-	closed := e.closed
-	e.mu.Unlock()
-	if closed {
+	if e.closed.Load() {
 		return state.ErrClosed
 	}
 	e.pollMerge()
@@ -295,10 +291,10 @@ func (e *engine) record(p state.Position) error {
 func (e *engine) recordAgain() error {
 	first, next := e.buffer.Segments()
 	unchanged := first == e.saved.first && next == e.saved.next && reflect.DeepEqual(infosOf(e.snapshot.runs), infosOf(e.recorded))
-	if !e.positioned || unchanged {
-		return nil
+	if p := e.position.Load(); p != nil && !unchanged {
+		return e.record(*p)
 	}
-	return e.record(e.position)
+	return nil
 }
 
 func infosOf(runs []run) (infos []runInfo) {
@@ -311,10 +307,7 @@ func infosOf(runs []run) (infos []runInfo) {
 // remember makes c the last checkpoint.
 func (e *engine) remember(c *checkpoint) {
 	e.saved = c.buffer
-	e.mu.Lock()
-	e.position = c.position
-	e.positioned = true
-	e.mu.Unlock()
+	e.position.Store(new(c.position))
 }
 
 // Clear implements state.Engine.
@@ -327,7 +320,7 @@ func (e *engine) Clear() error {
 	if err := e.writable(0); err != nil {
 		return err
 	}
-	e.forgetPosition()
+	e.position.Store(nil)
 	e.unload()
 	if err := e.openEmpty(); err != nil {
 		return e.fail("clear the store", err)
@@ -335,18 +328,12 @@ func (e *engine) Clear() error {
 	return nil
 }
 
-func (e *engine) forgetPosition() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.position = state.Position{}
-	e.positioned = false
-}
-
 // Position implements state.Engine.
 func (e *engine) Position() (state.Position, bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.position, e.positioned
+	if p := e.position.Load(); p != nil {
+		return *p, true
+	}
+	return state.Position{}, false
 }
 
 // Size implements state.Engine. It adds up the buffer and the files of the runs.
@@ -368,13 +355,9 @@ func (e *engine) Size() int64 {
 
 // Close implements state.Engine.
 func (e *engine) Close() error {
-	e.mu.Lock()
-	if e.closed {
-		e.mu.Unlock()
+	if e.closed.Swap(true) {
 		return state.ErrClosed
 	}
-	e.closed = true
-	e.mu.Unlock()
 	e.writing.Lock()
 	defer e.writing.Unlock()
 	if !e.ended { // a suspended store has already been unloaded

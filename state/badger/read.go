@@ -58,7 +58,7 @@ func (e *engine) drop(s *snapshot) {
 func (e *engine) acquire() (*snapshot, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.closed {
+	if e.closed.Load() {
 		return nil, state.ErrClosed
 	}
 	if e.full != nil {

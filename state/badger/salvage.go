@@ -55,7 +55,7 @@ func (e *engine) salvage() (found bool, _ error) {
 		return false, nil
 	}
 	e.publish(readable)
-	e.forgetPosition()
+	e.position.Store(nil)
 	e.failed = errSalvaged
 	e.log.Warn().Str("directory", e.dir).
 		Msg("an event store is damaged: its readable events are kept until they have been compared with the events topic")

@@ -61,9 +61,7 @@ type engine struct {
 	tree    atomic.Pointer[tree] // nil if it is closed
 	release func()
 
-	mu         sync.Mutex // guards position and positioned
-	position   state.Position
-	positioned bool
+	position atomic.Pointer[state.Position] // nil without a checkpoint
 }
 
 var _ state.Engine = (*engine)(nil)
@@ -172,18 +170,16 @@ func (e *engine) Checkpoint(p state.Position) error {
 	if e.tree.Load() == nil {
 		return state.ErrClosed
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.position = p
-	e.positioned = true
+	e.position.Store(&p)
 	return nil
 }
 
 // Position implements state.Engine.
 func (e *engine) Position() (state.Position, bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.position, e.positioned
+	if p := e.position.Load(); p != nil {
+		return *p, true
+	}
+	return state.Position{}, false
 }
 
 // Clear implements state.Engine.
@@ -192,10 +188,7 @@ func (e *engine) Clear() error {
 		return state.ErrClosed
 	}
 	e.tree.Store(newTree())
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.position = state.Position{}
-	e.positioned = false
+	e.position.Store(nil)
 	return nil
 }
 
