@@ -17,6 +17,8 @@ import (
 
 	"github.com/leatlog/leat/internal/durable"
 	"github.com/leatlog/leat/state"
+
+	"golang.org/x/sync/semaphore"
 )
 
 // Config configures a [Backend]. Dir is required.
@@ -84,7 +86,8 @@ type Backend struct {
 	readWait      atomic.Int64 // see ReadWait
 
 	// spills and merges are semaphores that limit how many runs are written concurrently.
-	spills, merges chan struct{}
+	spills chan struct{}
+	merges *semaphore.Weighted
 
 	stopWatching func()
 
@@ -114,12 +117,10 @@ func New(config Config) (*Backend, error) {
 		return nil, errors.Join(fmt.Errorf("badger: lock %s: %w: another process uses this state directory: "+
 			"stop it or choose another directory", path, err), lock.Close())
 	}
-	b := &Backend{config: config, lock: lock, open: map[string]*engine{}}
-	b.closedAt = map[string]time.Time{}
-	b.createdAt = time.Now()
+	b := &Backend{config: config, lock: lock, open: map[string]*engine{}, closedAt: map[string]time.Time{}, createdAt: time.Now()}
 	spills, merges := b.writers()
 	b.spills = make(chan struct{}, spills)
-	b.merges = make(chan struct{}, merges)
+	b.merges = semaphore.NewWeighted(int64(merges))
 	b.stopWatching = b.watch()
 	return b, nil
 }

@@ -229,12 +229,10 @@ func writeCheckpoint(dir string, c *checkpoint) error {
 	return durable.SyncDir(dir)
 }
 
-// removeCheckpoint removes the checkpoint, so that the next open starts with an empty store.
+// removeCheckpoint removes the checkpoint, so that the next open starts with an empty store. It returns fs.ErrNotExist
+// if there is none.
 func removeCheckpoint(dir string) error {
 	if err := os.Remove(filepath.Join(dir, checkpointName)); err != nil {
-		if errors.Is(err, os.ErrNotExist) {
-			return nil
-		}
 		return err
 	}
 	return durable.SyncDir(dir)

@@ -92,12 +92,10 @@ func (e *engine) startMerge() {
 
 // runMerge creates the run that replaces the inputs.
 func (e *engine) runMerge(ctx context.Context, inputs []run, source runSource) ([]run, error) {
-	select {
-	case e.backend.merges <- struct{}{}:
-		defer func() { <-e.backend.merges }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := e.backend.merges.Acquire(ctx, 1); err != nil {
+		return nil, err
 	}
+	defer e.backend.merges.Release(1)
 	// Merging matters most when the disk is nearly full, and the result is often much smaller than the inputs. So start
 	// as long as the largest input would fit, and abort if free space approaches the reserve.
 	var largest int64

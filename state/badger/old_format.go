@@ -42,12 +42,10 @@ func (e *engine) convertDatabases(ctx context.Context, c *checkpoint) error {
 
 // convertDatabase replaces one of a checkpoint's runs. It needs as much memory and disk space as a merge, so it counts as one.
 func (e *engine) convertDatabase(ctx context.Context, c *checkpoint, m *runInfo) error {
-	select {
-	case e.backend.merges <- struct{}{}:
-		defer func() { <-e.backend.merges }()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := e.backend.merges.Acquire(ctx, 1); err != nil {
+		return err
 	}
+	defer e.backend.merges.Release(1)
 	dir := runDir(e.dir, m.number)
 	for _, f := range m.files {
 		if _, err := readVerified(dir, f); err != nil || ctx.Err() != nil {

@@ -17,8 +17,9 @@ type snapshot struct {
 }
 
 // publish makes new readers see these runs.
-func (e *engine) publish(runs []run) {
-	next := &snapshot{runs: retain(runs), holders: 1}
+func (e *engine) publish(runs []run) { e.replaceSnapshot(&snapshot{runs: retain(runs), holders: 1}) }
+
+func (e *engine) replaceSnapshot(next *snapshot) {
 	e.mu.Lock()
 	old := e.snapshot
 	e.snapshot = next
@@ -28,11 +29,7 @@ func (e *engine) publish(runs []run) {
 
 // publishNone makes new reads fail, and waits for current readers.
 func (e *engine) publishNone() {
-	e.mu.Lock()
-	old := e.snapshot
-	e.snapshot = nil
-	e.mu.Unlock()
-	e.drop(old)
+	e.replaceSnapshot(nil)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for e.readers > 0 {
