@@ -32,28 +32,20 @@ func (t *Type) ToJSON(data []byte) ([]byte, error) {
 
 type jsonOutput struct {
 	*reader
-	text []byte
+	text exact.JSONText
 }
 
-func (o *jsonOutput) quote(s string) {
-	o.text, _ = jsontext.AppendQuote(o.text, s) // invalid UTF-8 is replaced
-}
-
-// next begins an element of an array or an object.
-func (o *jsonOutput) next() {
-	if last := o.text[len(o.text)-1]; last != '[' && last != '{' {
-		o.text = append(o.text, ',')
-	}
+// element appends a value within an array or an object.
+func (o *jsonOutput) element(t *Type) {
 	if len(o.text) > maxJSON {
 		o.fail(fmt.Errorf("its JSON is larger than %d MiB", maxJSON>>20))
 	}
+	o.value(t)
 }
 
 func (o *jsonOutput) member(name string, t *Type) {
-	o.next()
-	o.quote(name)
-	o.text = append(o.text, ':')
-	o.value(t)
+	o.text.Name(name)
+	o.element(t)
 }
 
 func (o *jsonOutput) enclose(brackets string, write func()) {
@@ -66,7 +58,7 @@ func (o *jsonOutput) value(t *Type) {
 	switch {
 	case t.hasText() || t.isInteger():
 		if text, usual := o.reader.text(t); usual && t.token() == '"' {
-			o.quote(text)
+			o.text.Quote(text)
 		} else {
 			o.text = append(o.text, text...)
 		}
@@ -91,7 +83,7 @@ func (o *jsonOutput) value(t *Type) {
 	case t.Kind == Map:
 		o.enclose("{}", func() { o.items(func() { o.member(string(o.bytes(stringType)), t.items) }) })
 	case t.Kind == Array:
-		o.enclose("[]", func() { o.items(func() { o.next(); o.value(t.items) }) })
+		o.enclose("[]", func() { o.items(func() { o.text.Next(); o.element(t.items) }) })
 	default:
 		i := o.index(len(t.Branches))
 		if i < 0 || !o.spend(len(t.Branches)/64) {
@@ -124,11 +116,11 @@ var nonFinite = map[string]float64{"NaN": math.NaN(), "Infinity": math.Inf(1), "
 func (o *jsonOutput) number(f float64, bits int) {
 	switch {
 	case math.IsNaN(f):
-		o.quote("NaN")
+		o.text.Quote("NaN")
 	case math.IsInf(f, 1):
-		o.quote("Infinity")
+		o.text.Quote("Infinity")
 	case math.IsInf(f, -1):
-		o.quote("-Infinity")
+		o.text.Quote("-Infinity")
 	default:
 		o.text = jsontext.AppendFloat(o.text, f, bits)
 	}

@@ -103,3 +103,23 @@ func JSONTree(text []byte) (tree any, err error) {
 	err = d.Decode(&tree)
 	return tree, err
 }
+
+// JSONText builds JSON by appending to it.
+type JSONText []byte
+
+// Quote appends a string. It replaces invalid UTF-8.
+func (t *JSONText) Quote(s string) { *t, _ = jsontext.AppendQuote(*t, s) }
+
+// Next begins an element of an array or an object.
+func (t *JSONText) Next() {
+	if last := (*t)[len(*t)-1]; last != '[' && last != '{' {
+		*t = append(*t, ',')
+	}
+}
+
+// Name begins a member of an object.
+func (t *JSONText) Name(name string) {
+	t.Next()
+	t.Quote(name)
+	*t = append(*t, ':')
+}

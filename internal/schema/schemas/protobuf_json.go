@@ -42,7 +42,7 @@ func (f *files) toJSON(m protoreflect.MessageDescriptor, data []byte) ([]byte, e
 
 type protoOutput struct {
 	*files
-	text  []byte
+	text  exact.JSONText
 	depth int // nesting depth of Any messages
 	err   error
 }
@@ -53,30 +53,13 @@ func (o *protoOutput) decode(of protoreflect.MessageDescriptor, data []byte) pro
 	return m
 }
 
-func (o *protoOutput) quote(s string) {
-	o.text, _ = jsontext.AppendQuote(o.text, s) // invalid UTF-8 is replaced
-}
-
-// next begins an element of an array or an object.
-func (o *protoOutput) next() {
-	if last := o.text[len(o.text)-1]; last != '[' && last != '{' {
-		o.text = append(o.text, ',')
-	}
-}
-
-func (o *protoOutput) name(name string) {
-	o.next()
-	o.quote(name)
-	o.text = append(o.text, ':')
-}
-
 func (o *protoOutput) message(m protoreflect.Message) {
 	d := m.Descriptor()
 	if len(o.text) > 32*maxProtobuf {
 		o.err = cmp.Or(o.err, errors.New("its JSON is too large"))
 	}
 	if text, ok := shortText(m); ok || o.err != nil {
-		o.quote(text)
+		o.text.Quote(text)
 		return
 	}
 	if hasOwnJSON(d) && d.FullName() != anyName {
@@ -99,15 +82,15 @@ func (o *protoOutput) packed(url string, data []byte) {
 	if url == "" && len(data) == 0 {
 		return
 	}
-	o.name("@type")
-	o.quote(url)
+	o.text.Name("@type")
+	o.text.Quote(url)
 	found, err := o.FindMessageByURL(url)
 	o.depth++
 	if err != nil || o.depth > 10 {
-		o.name("value")
-		o.quote(base64.StdEncoding.EncodeToString(data))
+		o.text.Name("value")
+		o.text.Quote(base64.StdEncoding.EncodeToString(data))
 	} else if m := o.decode(found.Descriptor(), data); hasOwnJSON(m.Descriptor()) {
-		o.name("value")
+		o.text.Name("value")
 		o.message(m)
 	} else {
 		o.fields(m)
@@ -121,7 +104,7 @@ func (o *protoOutput) fields(m protoreflect.Message) {
 		if !m.Has(f) && (f.HasPresence() || f.Kind() == 0) {
 			continue
 		}
-		o.name(string(f.Name()))
+		o.text.Name(string(f.Name()))
 		v := m.Get(f)
 		switch {
 		case f.IsMap():
@@ -131,14 +114,14 @@ func (o *protoOutput) fields(m protoreflect.Message) {
 			}
 			o.text = append(o.text, '{')
 			for _, key := range slices.Sorted(maps.Keys(entries)) {
-				o.name(key)
+				o.text.Name(key)
 				o.value(f.MapValue(), entries[key])
 			}
 			o.text = append(o.text, '}')
 		case f.IsList():
 			o.text = append(o.text, '[')
 			for i := range v.List().Len() {
-				o.next()
+				o.text.Next()
 				o.value(f, v.List().Get(i))
 			}
 			o.text = append(o.text, ']')
@@ -153,8 +136,8 @@ func (o *protoOutput) fields(m protoreflect.Message) {
 		rest = rest[size:]
 	}
 	for _, number := range slices.Sorted(maps.Keys(unknown)) {
-		o.name(fmt.Sprint("#", number))
-		o.quote(base64.StdEncoding.EncodeToString(unknown[number]))
+		o.text.Name(fmt.Sprint("#", number))
+		o.text.Quote(base64.StdEncoding.EncodeToString(unknown[number]))
 	}
 }
 
@@ -165,14 +148,14 @@ func (o *protoOutput) value(f protoreflect.FieldDescriptor, v protoreflect.Value
 		o.message(x)
 	case protoreflect.EnumNumber:
 		if symbol := f.Enum().Values().ByNumber(x); symbol != nil {
-			o.quote(string(symbol.Name()))
+			o.text.Quote(string(symbol.Name()))
 		} else {
 			o.text = fmt.Append(o.text, x)
 		}
 	case string, int64, uint64: // quote 64-bit integers too, because JavaScript would round them
-		o.quote(v.String())
+		o.text.Quote(v.String())
 	case []byte:
-		o.quote(base64.StdEncoding.EncodeToString(x))
+		o.text.Quote(base64.StdEncoding.EncodeToString(x))
 	case float32:
 		scalar = wrapperspb.Float(x)
 	case float64:
