@@ -10,6 +10,8 @@ import (
 	"math/big"
 	"reflect"
 	"time"
+
+	"github.com/leatlog/leat/internal/schema/exact"
 )
 
 // JSON loses the dynamic type of a field of type any: an int64 decodes as a rounded float64, and bytes decode as a
@@ -19,10 +21,10 @@ import (
 
 var (
 	onlyUTF8  = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false))
-	withTimes = jsonv2.JoinOptions(onlyUTF8, jsonv2.WithMarshalers(jsonv2.MarshalToFunc(marshalTime)))
+	withTimes = jsonv2.JoinOptions(onlyUTF8, jsonv2.WithMarshalers(exact.MarshalTime))
 	withTypes = jsonv2.JoinOptions(onlyUTF8,
 		jsonv2.WithMarshalers(jsonv2.JoinMarshalers(jsonv2.MarshalToFunc(marshalAny), jsonv2.MarshalToFunc(marshalRaw), jsonv2.MarshalToFunc(marshalNumber),
-			jsonv2.MarshalToFunc(marshalTime))),
+			exact.MarshalTime)),
 		jsonv2.WithUnmarshalers(jsonv2.JoinUnmarshalers(jsonv2.UnmarshalFromFunc(unmarshalAny), jsonv2.UnmarshalFromFunc(unmarshalRaw),
 			jsonv2.UnmarshalFromFunc(unmarshalNumber))))
 )
@@ -91,15 +93,6 @@ func unmarshalAny(d *jsontext.Decoder, v *any) error {
 	err = jsonv2.Unmarshal(typed.Value, value.Interface(), d.Options())
 	*v = value.Elem().Interface()
 	return err
-}
-
-// marshalTime writes a time in UTC if its offset isn't a whole number of minutes, as for the zero time in Berlin. The
-// usual format would drop the offset's seconds, and so change the instant.
-func marshalTime(e *jsontext.Encoder, at *time.Time) error {
-	if _, offset := at.Zone(); offset%60 == 0 {
-		return errors.ErrUnsupported
-	}
-	return jsonv2.MarshalEncode(e, at.UTC())
 }
 
 func marshalRaw(e *jsontext.Encoder, raw *json.RawMessage) error {
