@@ -17,3 +17,16 @@ func Addressable(v reflect.Value) reflect.Value {
 func Implements[I any](t reflect.Type) bool {
 	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
 }
+
+// WithoutPointers returns the type that t points to, through any number of pointers. It returns other types, and nil, unchanged.
+func WithoutPointers(t reflect.Type) reflect.Type {
+	for t != nil && t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t
+}
+
+// HoldsNull reports whether values of a kind can stand for a null by being nil.
+func HoldsNull(kind reflect.Kind) bool {
+	return kind == reflect.Pointer || kind == reflect.Interface || kind == reflect.Slice || kind == reflect.Map
+}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/jsonfield"
+	"github.com/leatlog/leat/internal/reflection"
 )
 
 // Check returns an error if a serde is known to lose or alter data in a round trip. It calls the serde's "Check()
@@ -181,10 +182,10 @@ func (c *jsonCheck) promoted(path string, t reflect.Type) {
 	}
 	whole, err := marshalZero(t)
 	for _, f := range stored {
-		if len(stored) < 2 || err != nil || !f.Anonymous || !marshals(reflect.PointerTo(withoutPointer(f.Type))) {
+		if len(stored) < 2 || err != nil || !f.Anonymous || !marshals(reflect.PointerTo(reflection.WithoutPointers(f.Type))) {
 			continue
 		}
-		if part, err := marshalZero(withoutPointer(f.Type)); err == nil && bytes.Equal(part, whole) {
+		if part, err := marshalZero(reflection.WithoutPointers(f.Type)); err == nil && bytes.Equal(part, whole) {
 			c.lose("%s embeds %v, whose marshal method leaves out the other fields: give the embedded field a name", path, f.Type)
 		}
 	}
@@ -222,13 +223,6 @@ func (c *jsonCheck) fields(path string, t reflect.Type, addressable bool, names 
 // isLeftOut reports whether a field has nothing that should be stored.
 func isLeftOut(f reflect.StructField) bool {
 	return jsonfield.Parse(f, "json").Excluded || f.Name == "_" || f.Type.Size() == 0
-}
-
-func withoutPointer(t reflect.Type) reflect.Type {
-	if t.Kind() == reflect.Pointer {
-		return t.Elem()
-	}
-	return t
 }
 
 var errPanicked = errors.New("a method of the type has panicked")

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/leatlog/leat/internal/reflection"
 	"github.com/leatlog/leat/internal/schema/exact"
 )
 
@@ -91,7 +92,7 @@ func ConnectTypeFor(goType reflect.Type, names []string, o Options) *Type {
 
 // guess returns a union of all the JSON values that might be decoded into a field of type goType.
 func guess(goType reflect.Type, depth int) *Type {
-	goType = withoutPointers(goType)
+	goType = reflection.WithoutPointers(goType)
 	text, number := &Type{Kind: String}, &Type{Kind: Double}
 	t := &Type{Kind: Union, Branches: []*Type{nullType, {Kind: Boolean}, {Kind: Long}, text, number, variableDecimal}}
 	parser, parses := reflect.New(goType).Interface().(encoding.TextUnmarshaler)

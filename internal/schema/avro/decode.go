@@ -68,11 +68,10 @@ func (d *decoders) of(b binding) decode {
 func (d *decoders) create(b binding) decode {
 	t := b.t
 	kind := b.goType.Kind()
-	canBeNil := kind == reflect.Pointer || kind == reflect.Interface || kind == reflect.Slice || kind == reflect.Map
 	switch {
 	case t.Kind == Union:
 		return d.union(b)
-	case t.Kind == Null && canBeNil:
+	case t.Kind == Null && reflection.HoldsNull(kind):
 		return func(*reader, reflect.Value) {}
 	case t.Kind == Null && d.Key:
 		return refusal(errField("of the key is null, which would become the same key as a zero: make it a pointer"))
@@ -153,7 +152,7 @@ func (d *decoders) union(b binding) decode {
 		record, err = d.recordFor(b, false)
 	}
 	all := d.variantsOf(b)
-	target := withoutPointers(b.goType)
+	target := reflection.WithoutPointers(b.goType)
 	needsLabels := (target.Kind() == reflect.Interface || isStringMap(target)) && b.t.needsLabels()
 	reads := make([]decode, len(b.t.Branches))
 	for i, branch := range b.t.Branches {
@@ -359,7 +358,7 @@ func (d *decoders) missing(f goField, defined *Field) decode {
 // defaultField returns a Field whose default comes from f's struct tag. The default is written as JSON, except that
 // strings don't need quotes.
 func (o Options) defaultField(f goField) *Field {
-	goType := withoutPointers(f.goType)
+	goType := reflection.WithoutPointers(f.goType)
 	g := &Field{Type: guess(goType, 0), hasDefault: true}
 	for _, branch := range g.Type.Branches {
 		isTime := goType == timeType || goType == durationType

@@ -169,7 +169,7 @@ func (e encoders) union(b binding) (encode, error) {
 		switch write, err := e.of(binding{branch, b.own, b.goType}); {
 		case err != nil:
 			reason = cmp.Or(reason, err)
-		case withoutPointers(branch.natural()) == b.goType, branch.Kind == Long && b.goType == reflect.TypeFor[int]():
+		case reflection.WithoutPointers(branch.natural()) == b.goType, branch.Kind == Long && b.goType == reflect.TypeFor[int]():
 			choices = slices.Insert(choices, 0, choice{i, write})
 		default:
 			choices = append(choices, choice{i, write})

@@ -41,13 +41,6 @@ var (
 	bigFloatType = reflect.TypeFor[big.Float]()
 )
 
-func withoutPointers(t reflect.Type) reflect.Type {
-	for t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
-	return t
-}
-
 func isByteSlice(t reflect.Type) bool {
 	return t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8
 }
@@ -64,7 +57,7 @@ func isPeriod(t reflect.Type) bool {
 
 // IsStruct reports whether a Go type maps to an Avro record. Opaque structs such as time.Time and big.Rat don't.
 func IsStruct(t reflect.Type) bool {
-	t = withoutPointers(t)
+	t = reflection.WithoutPointers(t)
 	if t.Kind() != reflect.Struct {
 		return false
 	}
@@ -100,7 +93,7 @@ var tagOptions = regexp.MustCompile(`default=.*|(?:\([^)]*\)|\[[^\]]*\]|[^,])+`)
 // fieldsOf returns a struct's fields, including the fields of embedded structs. If several share a name, tagged
 // fields take precedence, then the least deeply nested.
 func (o Options) fieldsOf(t reflect.Type) []goField {
-	all := o.collect(withoutPointers(t), nil, nil)
+	all := o.collect(reflection.WithoutPointers(t), nil, nil)
 	return slices.DeleteFunc(slices.Clone(all), func(f goField) bool {
 		return slices.ContainsFunc(all, func(g goField) bool {
 			winsByTag := g.tagged && !f.tagged
@@ -118,7 +111,7 @@ func (o Options) collect(t reflect.Type, index []int, outer []reflect.Type) (fie
 	for sf := range t.Fields() {
 		name, options, _ := strings.Cut(sf.Tag.Get(key), ",")
 		f := goField{name: cmp.Or(name, sf.Name), tagged: name != "", index: slices.Concat(index, sf.Index), goType: sf.Type}
-		inner := withoutPointers(sf.Type)
+		inner := reflection.WithoutPointers(sf.Type)
 		inlined := name == "" && (sf.Anonymous || options == "inline")
 		settable := sf.IsExported() || (sf.Anonymous && inner == sf.Type)
 		switch {
@@ -251,7 +244,7 @@ func (b binding) mismatch() error {
 // else the only record whose fields match. Tying the struct to one record prevents mix-ups, such as silently decoding
 // a Withdrawn event into a Deposited struct.
 func (o Options) recordFor(b binding, writes bool) (*Type, error) {
-	goType := withoutPointers(b.goType)
+	goType := reflection.WithoutPointers(b.goType)
 	records := slices.DeleteFunc(slices.Clone(b.t.Branches), func(t *Type) bool { return t.Kind != Record })
 	narrow := func(keep func(*Type) bool) {
 		if kept := slices.DeleteFunc(slices.Clone(records), func(t *Type) bool { return !keep(t) }); len(kept) > 0 {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/reflection"
 	"github.com/leatlog/leat/internal/schema/exact"
 )
 
@@ -46,7 +47,7 @@ func (o Options) variantsOf(b binding) *variants {
 	if b.t.Kind == Record {
 		branches = []*Type{b.t}
 	}
-	goType := withoutPointers(b.goType)
+	goType := reflection.WithoutPointers(b.goType)
 	fields := o.fieldsOf(goType)
 	for _, branch := range branches {
 		lacksField := slices.ContainsFunc(fields, func(f goField) bool { return o.fieldFor(f, branch) == nil })
@@ -77,7 +78,7 @@ func (o Options) variantsOf(b binding) *variants {
 func branchesNamedBy(f goField, branches []*Type) []*Type {
 	names := append([]string{f.name}, f.aliases...)
 	if !f.tagged && IsStruct(f.goType) {
-		names = append(names, withoutPointers(f.goType).Name())
+		names = append(names, reflection.WithoutPointers(f.goType).Name())
 	}
 	for _, name := range names {
 		isSimilar := func(label string) bool { return label == name || exact.SimilarNames(shortName(label), name) }
@@ -119,7 +120,7 @@ func (d *decoders) variant(b binding, all *variants, branch *Type) decode {
 	if unused, found := all.pointerFor(nil); found {
 		d.lacked = cmp.Or(d.lacked, unused.name)
 	}
-	size := withoutPointers(b.goType).Size()
+	size := reflection.WithoutPointers(b.goType).Size()
 	switch p, found := all.pointerFor(branch); {
 	case all.err != nil:
 		return refusal(all.err)
@@ -199,7 +200,7 @@ func (t *Type) takesLabel() bool { return t.isNamed() || t.Kind == Map }
 
 // labeled returns the function that reads a branch into an interface or a map, under the branch's label.
 func (d *decoders) labeled(b binding, branch *Type) decode {
-	if !anyMapType.AssignableTo(withoutPointers(b.goType)) {
+	if !anyMapType.AssignableTo(reflection.WithoutPointers(b.goType)) {
 		return refusal(errField("is a %.100q, which a %v can't tell from the other branches of its union: use a struct with a pointer for each",
 			branch.Label(), b.goType))
 	}

@@ -11,6 +11,8 @@ import (
 	"math/big"
 	"reflect"
 	"time"
+
+	"github.com/leatlog/leat/internal/reflection"
 )
 
 // UnmarshalJSON is a lossless version of json.Unmarshal. It returns an error for:
@@ -60,7 +62,7 @@ func unmarshalExactly(d *jsontext.Decoder, to any) error {
 	isInteger := v.CanInt() || v.CanUint()
 	isAny := kind == reflect.Interface && v.NumMethod() == 0
 	switch {
-	case token == 'n' && kind != reflect.Pointer && kind != reflect.Interface && kind != reflect.Slice && kind != reflect.Map:
+	case token == 'n' && !reflection.HoldsNull(kind):
 		return errors.New("it has no null: make the field a pointer")
 	case token == '0' && isInteger && !fromText:
 		text, err := d.ReadValue()

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/jsonfield"
+	"github.com/leatlog/leat/internal/reflection"
 )
 
 // SimilarNames reports whether two names differ at most in case, underscores and hyphens, such as CustomerID and customer_id.
@@ -39,9 +40,7 @@ type caseFilter struct {
 
 // value scans one JSON value. t is its destination type, or nil if it has no destination.
 func (f *caseFilter) value(t reflect.Type) error {
-	for t != nil && t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
+	t = reflection.WithoutPointers(t)
 	switch token := f.PeekKind(); {
 	case t == nil || decodesItself(reflect.New(t).Interface()):
 	case token == '{' && t.Kind() == reflect.Struct:

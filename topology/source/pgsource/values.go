@@ -58,15 +58,11 @@ func newParser(t reflect.Type, c pgmap.Type) parser {
 		if text != nil {
 			return parse(text, v)
 		}
-		if !canBeNil(v) {
+		if !reflection.HoldsNull(t.Kind()) {
 			return fmt.Errorf("a %v can't hold NULL: use a pointer", t)
 		}
 		return nil
 	}
-}
-
-func canBeNil(v reflect.Value) bool {
-	return v.Kind() == reflect.Slice || v.Kind() == reflect.Map || v.Kind() == reflect.Interface
 }
 
 // nullable returns a parser for a wrapper type whose zero value means NULL. content marks the wrapper as non-NULL,
