@@ -419,17 +419,13 @@ func scalar(b binding) decode {
 	case zero.Kind() == reflect.String && isPlainText && b.goType != numberType:
 		return func(r *reader, v reflect.Value) { v.SetString(string(r.bytes(t))) }
 	case b.goType == numberType && (isPlainNumber || t.Kind == String):
-		return textDecoder(b, func(text string, v reflect.Value) error {
-			return exact.UnmarshalJSON([]byte(text), v.Addr().Interface())
-		})
+		return textDecoder(b, setJSON)
 	case zero.Kind() == reflect.String && t.hasText() && b.goType != numberType:
 		return textDecoder(b, func(text string, v reflect.Value) error { v.SetString(text); return nil })
 	case t.Kind == String && isByteSlice(b.goType):
 		return bytesDecoder(b)
 	case t.meaning == embeddedJSON:
-		return textDecoder(b, func(text string, v reflect.Value) error {
-			return exact.UnmarshalJSON([]byte(text), v.Addr().Interface())
-		})
+		return textDecoder(b, setJSON)
 	case t.meaning == uuid && isByteArray(b.goType) && zero.Len() == 16:
 		return textDecoder(b, func(text string, v reflect.Value) error {
 			_, err := (&Type{Kind: Fixed, size: 16, logical: t.logical}).appendText(v.Bytes()[:0], text)
@@ -445,6 +441,10 @@ func scalar(b binding) decode {
 		return numberDecoder(b)
 	}
 	return nil
+}
+
+func setJSON(text string, v reflect.Value) error {
+	return exact.UnmarshalJSON([]byte(text), v.Addr().Interface())
 }
 
 func textDecoder(b binding, set func(text string, v reflect.Value) error) decode {

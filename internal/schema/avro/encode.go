@@ -41,6 +41,14 @@ type encoded struct {
 	err   error
 }
 
+// nested encodes a value that may contain itself.
+func (e *encoded) nested(dst []byte, v reflect.Value, depth int) ([]byte, error) {
+	if e.err != nil || depth > maxDepth {
+		return nil, cmp.Or(e.err, errTooDeep)
+	}
+	return e.write(dst, v, depth+1)
+}
+
 func (e encoders) of(b binding) (encode, error) {
 	b = b.narrowed()
 	known := e[b]
@@ -49,12 +57,7 @@ func (e encoders) of(b binding) (encode, error) {
 		e[b] = known
 		known.write, known.err = e.create(b)
 	} else if known.write == nil && known.err == nil { // recursive type
-		return func(dst []byte, v reflect.Value, depth int) ([]byte, error) {
-			if known.err != nil || depth > maxDepth {
-				return nil, cmp.Or(known.err, errTooDeep)
-			}
-			return known.write(dst, v, depth+1)
-		}, nil
+		return known.nested, nil
 	}
 	return known.write, known.err
 }
@@ -133,13 +136,9 @@ func dynamicEncoder(b binding) encode {
 		found, ok := byType.Load(v.Type())
 		if !ok {
 			write, err := encoders{}.of(binding{b.t, b.own, v.Type()})
-			found, _ = byType.LoadOrStore(v.Type(), encoded{write, err})
+			found, _ = byType.LoadOrStore(v.Type(), &encoded{write, err})
 		}
-		known := found.(encoded)
-		if known.err != nil || depth > maxDepth {
-			return nil, cmp.Or(known.err, errTooDeep)
-		}
-		return known.write(dst, v, depth+1)
+		return found.(*encoded).nested(dst, v, depth)
 	}
 }
 

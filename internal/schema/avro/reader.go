@@ -138,18 +138,14 @@ func (r *reader) boolean() bool {
 }
 
 func (r *reader) float(t *Type) float64 {
-	if t.Kind == Float {
-		b := r.take(4)
-		if r.err == nil {
-			return float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))
-		}
-	} else {
-		b := r.take(8)
-		if r.err == nil {
-			return math.Float64frombits(binary.LittleEndian.Uint64(b))
-		}
+	b := r.take(int64(t.bits() / 8))
+	switch {
+	case r.err != nil:
+		return 0
+	case t.Kind == Float:
+		return float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))
 	}
-	return 0
+	return math.Float64frombits(binary.LittleEndian.Uint64(b))
 }
 
 // bytes reads bytes, a string or a fixed type. The result shares memory with the data.

@@ -102,8 +102,8 @@ func (t *Type) Field(names ...string) *Field {
 		return nil
 	}
 	for _, name := range names {
-		if i := slices.IndexFunc(t.Fields, func(f Field) bool { return f.Name == name }); i >= 0 {
-			return &t.Fields[i]
+		if f := t.findField(func(f *Field) bool { return f.Name == name }); f != nil {
+			return f
 		}
 	}
 	return nil
