@@ -128,7 +128,7 @@ const selectFingerprints = `WITH RECURSIVE tree (n, oid, attachment) AS (
 // disk, so it can report a renamed column while the catalog still shows the old name.
 func (r *reader) awaitVisible(ctx context.Context, xid uint32) error {
 	const query = `SELECT NOT EXISTS (SELECT FROM pg_locks WHERE transactionid = $1::xid)`
-	for running := true; running; running = pause.For(ctx, probeInterval) {
+	for range pause.Every(ctx, probeInterval) {
 		var visible bool
 		if err := r.pool.QueryRow(ctx, query, xid).Scan(&visible); err != nil || visible {
 			return err

@@ -109,18 +109,13 @@ func (db *database) runsAllMembers() bool {
 }
 
 // warnOfReload reports why a table is being reloaded, or what its load is waiting for. nil ends the warning.
-func (m *member) warnOfReload(host source.Host, err error) {
-	m.warningsMu.Lock()
-	defer m.warningsMu.Unlock()
-	m.reloadWarning = err
-	host.Warn(errors.Join(m.reloadWarning, m.slotWarning))
-}
+func (m *member) warnOfReload(host source.Host, err error) { m.setWarning(host, &m.reloadWarning, err) }
 
-// warnOfSlots reports trouble with the database's slots. nil ends the warning.
-func (m *member) warnOfSlots(host source.Host, err error) {
+// setWarning changes one of the member's warnings, and reports them all. nil ends the warning.
+func (m *member) setWarning(host source.Host, warning *error, err error) {
 	m.warningsMu.Lock()
 	defer m.warningsMu.Unlock()
-	m.slotWarning = err
+	*warning = err
 	host.Warn(errors.Join(m.reloadWarning, m.slotWarning))
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pglogrepl"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/wake"
 )
 
@@ -87,7 +88,7 @@ func (s *session) startLead(ctx context.Context) error {
 		return err
 	})
 	s.running.Go(func() {
-		err := l.run(ctx)
+		err := l.run()
 		l.stream.close()
 		// The server can never decode the changes from a time at which a publication didn't exist. Only a new slot gets past them.
 		if hasCode(err, undefinedObject) && !l.readsCopy() {
@@ -101,12 +102,8 @@ func (s *session) startLead(ctx context.Context) error {
 func (l *lead) readsCopy() bool { return l.stream.slot != l.db.names.slot }
 
 // run only returns with an error.
-func (l *lead) run(ctx context.Context) error {
-	select {
-	case <-l.gathered:
-	case <-time.After(gatherTime):
-	case <-ctx.Done():
-	}
+func (l *lead) run() error {
+	pause.For(l.gathering, gatherTime)
 	var b batch
 	for {
 		e, ok, err := l.stream.next()

@@ -88,7 +88,7 @@ func (r *replication) sendStatus(ctx context.Context, confirmed pglogrepl.LSN) e
 
 // keepAlive sends statuses that confirm nothing, until ctx ends.
 func (r *replication) keepAlive(ctx context.Context) error {
-	for running := true; running; running = pause.For(ctx, probeInterval) {
+	for range pause.Every(ctx, probeInterval) {
 		if err := r.sendStatus(ctx, 0); err != nil {
 			return err
 		}

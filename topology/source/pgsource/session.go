@@ -38,9 +38,10 @@ type session struct {
 	slotLoss string
 
 	mu sync.Mutex
-	// awaited lists the members that may still want to join the lead at its start. gathered is closed once it is empty.
-	awaited  []*member
-	gathered chan struct{}
+	// awaited lists the members that may still want to join the lead at its start. gathering ends once it is empty, or with the session.
+	awaited      []*member
+	gathering    context.Context
+	endGathering context.CancelFunc
 }
 
 // step is work that a session does once.
@@ -97,10 +98,10 @@ func (db *database) newSession() (*session, error) {
 	}
 	s := &session{
 		db: db, pool: pool, identifying: step{done: make(chan struct{})}, leading: step{done: make(chan struct{})},
-		awaited:  slices.DeleteFunc(slices.Clone(db.members), (*member).isAwayFromLead),
-		gathered: make(chan struct{}),
+		awaited: slices.DeleteFunc(slices.Clone(db.members), (*member).isAwayFromLead),
 	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
+	s.gathering, s.endGathering = context.WithCancel(s.ctx)
 	s.holders.Store(2)
 	return s, nil
 }
@@ -148,12 +149,8 @@ func (s *session) stopWaitingFor(m *member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.awaited = slices.DeleteFunc(s.awaited, func(other *member) bool { return other == m })
-	select {
-	case <-s.gathered:
-	default:
-		if len(s.awaited) == 0 {
-			close(s.gathered)
-		}
+	if len(s.awaited) == 0 {
+		s.endGathering()
 	}
 }
 

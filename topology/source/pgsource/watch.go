@@ -41,7 +41,7 @@ const selectSlotSizes = `SELECT slot_name, greatest(wal - restart_lsn, 0)::bigin
 //
 // It doesn't need a session, because a slot grows fastest while its sources are failing or have stopped.
 func (db *database) watchSlots(ctx context.Context, m *member, host source.Host) {
-	for running := true; running; running = pause.For(ctx, watchInterval) {
+	for range pause.Every(ctx, watchInterval) {
 		err := db.watchOverOneConnection(ctx, m, host)
 		host.Logger.Debug("can't measure the replication slots", "error", err) // the sources report the same failure
 	}
@@ -54,7 +54,7 @@ func (db *database) watchOverOneConnection(ctx context.Context, m *member, host 
 		return err
 	}
 	defer conn.Close(ctx)
-	for running := true; running; running = pause.For(ctx, watchInterval) {
+	for range pause.Every(ctx, watchInterval) {
 		limited, cancel := context.WithTimeout(ctx, answerTimeout)
 		rows, _ := conn.Query(limited, selectSlotSizes, db.names.slot, db.names.ownSlotPrefix()) // CollectRows returns the error
 		slots, err := pgx.CollectRows(rows, pgx.RowToStructByPos[slotSize])
@@ -69,7 +69,7 @@ func (db *database) watchOverOneConnection(ctx context.Context, m *member, host 
 		}
 		host.Report("retained_wal_bytes", float64(retained))
 		host.Report("unconfirmed_wal_bytes", float64(unconfirmed))
-		m.warnOfSlots(host, db.assess(slots))
+		m.setWarning(host, &m.slotWarning, db.assess(slots))
 	}
 	return ctx.Err()
 }

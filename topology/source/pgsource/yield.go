@@ -64,7 +64,7 @@ func (db *database) endOnceBlocking(ctx context.Context, b backend, isEnding *at
 		return err
 	}
 	defer conn.Close(ctx)
-	for running := true; running; running = pause.For(ctx, yieldInterval) {
+	for range pause.Every(ctx, yieldInterval) {
 		var isBlocking bool
 		if err := conn.QueryRow(ctx, selectIsBlocking, b.pid).Scan(&isBlocking); err != nil {
 			return err
