@@ -3,6 +3,7 @@
 package pause
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -25,4 +26,12 @@ func Every(ctx context.Context, d time.Duration) func(yield func() bool) {
 		for yield() && For(ctx, d) {
 		}
 	}
+}
+
+// Since returns when a condition began to hold, or the zero time if it doesn't hold now. previous is the result of the last call.
+func Since(previous time.Time, holds bool, now time.Time) time.Time {
+	if !holds {
+		return time.Time{}
+	}
+	return cmp.Or(previous, now)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/minheap"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // longWait is how long lines may wait for another file's event time before the source reports a problem.
@@ -40,15 +41,6 @@ type logClock struct {
 	time int64
 	// untimedSince is when the log's lines stopped having event times. It is zero if the last line had one.
 	untimedSince time.Time
-}
-
-// noteLine records whether the line that was just read had an event time.
-func (l *logClock) noteLine(at int64, now time.Time) {
-	if at != untimed {
-		l.untimedSince = time.Time{}
-	} else if l.untimedSince.IsZero() {
-		l.untimedSince = now
-	}
 }
 
 // hasStopped reports whether the log's lines have had no event times for quietTime. A stack trace doesn't take that long, but a
@@ -141,7 +133,7 @@ func (m *merge) run(ctx context.Context) error {
 				return err
 			}
 			m.unstored += len(t.scanner.split.raw)
-			t.log.noteLine(t.scanner.at, m.last.began)
+			t.log.untimedSince = pause.Since(t.log.untimedSince, t.scanner.at == untimed, m.last.began)
 		}
 		isDue := m.isCheckpointDueWithinFile()
 		switch err := m.fetch(t); {

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // tombstoneLife is Kafka's default for delete.retention.ms. Reading the topic's real setting would need another permission.
@@ -49,11 +51,7 @@ func newPartition(id int, next cursor) *partition {
 func (p *partition) setLeader(leader, epoch int32) {
 	p.leader = leader
 	p.leaderEpoch = epoch
-	if !p.isLeaderless() {
-		p.leaderlessSince = time.Time{}
-	} else if p.leaderlessSince.IsZero() {
-		p.leaderlessSince = time.Now()
-	}
+	p.leaderlessSince = pause.Since(p.leaderlessSince, p.isLeaderless(), time.Now())
 }
 
 func (p *partition) isLeaderless() bool { return p.leader < 0 }

@@ -118,11 +118,7 @@ func (n names) ownSlotPrefix() string { return fmt.Sprintf("leat_%.48s", forSlot
 func (db *database) setContested(isContested bool) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
-	if !isContested {
-		db.contestedSince = time.Time{}
-	} else if db.contestedSince.IsZero() {
-		db.contestedSince = time.Now()
-	}
+	db.contestedSince = pause.Since(db.contestedSince, isContested, time.Now())
 }
 
 func (db *database) setUnread(tables []string) {
