@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/klauspost/compress/gzip"
@@ -219,4 +220,9 @@ func (g *guardedReader) Read(p []byte) (int, error) {
 	g.offset += int64(n)
 	g.previous = lastBytes(append(g.previous, lastBytes(p[:n])...))
 	return n, nil
+}
+
+// areAllEmpty reports whether the listing shows that none of the files has any content.
+func areAllEmpty(files []*diskFile) bool {
+	return !slices.ContainsFunc(files, func(f *diskFile) bool { return f.stamp.Size > 0 || f.failure != nil })
 }

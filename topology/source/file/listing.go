@@ -282,15 +282,7 @@ func (l *listing) addRenamed(c *cursor, covers func(path string) bool) {
 
 // oldestFirst orders files by name, but puts the rotated copies of a file before it, in the order in which they were written.
 func oldestFirst(a, b *diskFile) int {
-	switch {
-	case a.log != b.log:
-		return cmp.Compare(a.log, b.log)
-	case a.stage != live && b.stage == live:
-		return -1
-	case a.stage == live && b.stage != live:
-		return 1
-	case a.stamp.Modified != b.stamp.Modified:
-		return cmp.Compare(a.stamp.Modified, b.stamp.Modified)
-	}
-	return cmp.Compare(b.path, a.path) // app.log.2 is older than app.log.1
+	liveLast := cmp.Compare(min(b.stage, rotated), min(a.stage, rotated))
+	higherNumberFirst := cmp.Compare(b.path, a.path) // app.log.2 is older than app.log.1
+	return cmp.Or(cmp.Compare(a.log, b.log), liveLast, cmp.Compare(a.stamp.Modified, b.stamp.Modified), higherNumberFirst)
 }

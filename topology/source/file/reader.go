@@ -114,8 +114,7 @@ func (r *reader) pass(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	hasContent := slices.ContainsFunc(files, func(f *diskFile) bool { return f.stamp.Size > 0 || f.failure != nil })
-	if r.tracker.table && !r.follow && !hasContent { // probably a failed export, so the deletions must not be committed
+	if r.tracker.table && !r.follow && areAllEmpty(files) { // probably a failed export, so the deletions must not be committed
 		return fmt.Errorf("%s: %w", r.pattern, errNoTableInput)
 	}
 	if err := failureOf(files); err != nil && r.tracker.table {

@@ -32,7 +32,6 @@ type scanner struct {
 	emitter
 	progress
 	reader  *reader
-	path    string
 	file    *diskFile
 	content io.Closer
 	split   *splitter
@@ -52,7 +51,7 @@ func (r *reader) openScanner(f *diskFile, listing []*diskFile) (*scanner, error)
 	if r.follow {
 		name = f.log
 	}
-	s := &scanner{emitter: r.newEmitter(name, f.path), reader: r, path: f.path, file: f}
+	s := &scanner{emitter: r.newEmitter(name, f.path), reader: r, file: f}
 	if r.separator != 0 && c.Offset > 0 {
 		if err := s.rereadHeader(); err != nil {
 			return nil, fmt.Errorf("read the header of %s: %w", f.path, err)
@@ -120,9 +119,9 @@ func (s *scanner) fetch() error {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return s.file.damageError(err)
 	case err != nil && !atEnd:
-		return fmt.Errorf("read %s after line %d: %w", s.path, e.line-1, err)
+		return fmt.Errorf("read %s after line %d: %w", s.file.path, e.line-1, err)
 	case isFirst && s.reader.separator != 0 && hasOnlyCarriageReturns(e.text):
-		return fmt.Errorf("%s: %w", s.path, errCarriageReturns) // don't wait for a line ending that will never come
+		return fmt.Errorf("%s: %w", s.file.path, errCarriageReturns) // don't wait for a line ending that will never come
 	case atEnd && s.split.inQuotes.Load():
 		return io.EOF
 	case atEnd && (len(s.split.raw) == 0 || !s.split.isComplete()):
@@ -142,7 +141,7 @@ func (s *scanner) fetch() error {
 	if s.next.mistake == nil {
 		s.at = s.reader.timeOf(s.emitter)
 	} else if errors.Is(s.next.mistake, errBadHeader) {
-		return fmt.Errorf("%s: %w", s.path, s.next.mistake)
+		return fmt.Errorf("%s: %w", s.file.path, s.next.mistake)
 	}
 	return nil
 }

@@ -88,8 +88,7 @@ func (t *tracker) scan() ([]*diskFile, error) {
 	if len(files) == 0 && !t.follow {
 		return nil, fmt.Errorf("no file matches %s: check the path, or use file.Follow to wait for files", t.pattern)
 	}
-	hasContent := slices.ContainsFunc(files, func(f *diskFile) bool { return f.stamp.Size > 0 || f.failure != nil })
-	if t.table && t.follow && !hasContent {
+	if t.table && t.follow && areAllEmpty(files) {
 		return nil, nil // the table keeps its rows and cursors until the new file arrives
 	}
 	t.reuseFindings(files)
