@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // values calls a function for each of a request's values, until that function fails. It can be called repeatedly.
@@ -34,7 +36,8 @@ func listedValues[V any](list []V) values[V] {
 
 // decode runs the handler, if there is one, and checks the records, so that a bad request can neither fail a commit
 // nor stop the app.
-func (s *Source[K, V]) decode(r *http.Request, body []byte) (*request[V], error) {
+func (s *Source[K, V]) decode(r *http.Request, body []byte) (_ *request[V], err error) {
+	defer plan.Catch(&err) // a request on which the user's functions panic must be counted and answered too
 	decoded := &request[V]{key: r.Header.Get(keyHeader), bodyHash: xxhash.Sum64(body), values: jsonValues[V](body), done: make(chan answer, 1)}
 	if s.hasHandler {
 		list, key, err := s.handler(r, body)
@@ -45,7 +48,7 @@ func (s *Source[K, V]) decode(r *http.Request, body []byte) (*request[V], error)
 		decoded.values = listedValues(list)
 	}
 	check := *s.check.Load()
-	err := decoded.values(func(v V) error {
+	err = decoded.values(func(v V) error {
 		decoded.records++
 		return check(s.record(v), time.Now()) // if the key function panics, only this request fails
 	})

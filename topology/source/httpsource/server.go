@@ -17,7 +17,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/topology/source"
@@ -242,7 +241,7 @@ func (s *server[V]) submit(ctx context.Context, m message, memory *reservation) 
 	default:
 		return answer{http.StatusUnsupportedMediaType, fmt.Sprintf("the encoding %.50q isn't supported: use gzip, or don't compress the body", encoding)}
 	}
-	r, err := s.decodeSafely(m.request(ctx), body)
+	r, err := s.decode(m.request(ctx), body)
 	if err != nil {
 		return s.refusal(err)
 	}
@@ -259,12 +258,6 @@ func (s *server[V]) submit(ctx context.Context, m message, memory *reservation) 
 	case <-ctx.Done():
 		return outcomeUnknown
 	}
-}
-
-// decodeSafely turns a panic in the user's functions into an error, so that the request is counted and answered.
-func (s *server[V]) decodeSafely(r *http.Request, body []byte) (decoded *request[V], err error) {
-	defer plan.Catch(&err)
-	return s.decode(r, body)
 }
 
 // gather returns a request together with the others that are waiting.

@@ -172,19 +172,16 @@ func (r *reader[K, V]) emitMerged() error {
 
 // emitFirst emits a partition's first queued record, unless it is a transaction marker.
 func (r *reader[K, V]) emitFirst(p *partition) error {
+	defer p.pop()
 	raw := p.queue[0]
 	if raw.Attrs.IsControl() {
-		p.pop()
 		return nil
 	}
 	record, err := r.decode(raw)
-	if err == nil {
-		err = r.out.Emit(record)
-	} else {
-		err = r.reject(raw, err)
+	if err != nil {
+		return r.reject(raw, err)
 	}
-	p.pop()
-	return err
+	return r.out.Emit(record)
 }
 
 // reject checkpoints first, so that the previous records are kept if the error policy stops the source.
