@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
@@ -108,17 +109,12 @@ func newDisk(config stream.Config, f *File) (d *disk, err error) {
 // run watches the queues until ctx ends.
 func (d *disk) run(ctx context.Context) {
 	defer d.client.Close()
-	for tick := time.Tick(measureInterval); ; {
+	for range pause.Every(ctx, measureInterval) {
 		limited, cancel := context.WithTimeout(ctx, time.Minute)
 		if err := d.tidy(limited, d.file.Load()); err != nil && ctx.Err() == nil {
 			d.seldom(d.log.Warn().Err(err), "could not delete old samples, so the topics may grow beyond samples.max_bytes")
 		}
 		cancel()
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick:
-		}
 	}
 }
 

@@ -78,12 +78,8 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 				"max_delay": func(n node) { f.rollup.MaxDelay = r.duration(n) },
 			})
 		},
-		"rules": func(n node) {
-			for _, item := range r.list(n) {
-				rules = append(rules, f.readRule(r, item))
-			}
-		},
-		"send": func(n node) { f.readSend(r, n) },
+		"rules": r.each(func(n node) { rules = append(rules, f.readRule(r, n)) }),
+		"send":  func(n node) { f.readSend(r, n) },
 	})
 	if top.values["send"] == nil {
 		f.page = true
