@@ -116,7 +116,6 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 	// The repartition already uses the store's name, so this node needs a different one.
 	subscribers.Name = t.defaultName(name + ".subscribers")
 	subscribers.Durable = false
-	joined := inputOf[K, R](out, policy)
 	resultRows := append(out.types(), foreignKeys)
 	responses := t.add(part("-responses", graph.Node{Inputs: []int{t.add(subscribers, run.Code{Compile: spec.Subscribers})}, Types: resultRows}, nil),
 		groupingCode(run.Input[K, join.Response[R]]{Policy: policy, Key: spec.Key, Value: join.ResponseSerde[R]{Result: spec.Result}}))
@@ -126,13 +125,11 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 		Rewrite: join.OriginValues(out.value),
 	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: "origins(" + out.value.Name() + ")"}), run.Code{Compile: spec.Origins})
 
-	out.node = t.add(part("", graph.Node{
+	resultTable := part("", graph.Node{
 		Kind: kind, Properties: graph.PlainTables, Inputs: []int{origins}, Types: out.types(), Routing: routedBy(stores.TableOwner(state.KeyValue), a.key),
 		Rewrite: stores.TableValues(state.KeyValue, out.value),
-	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: out.value.Name(), Topic: o.permanent}), run.Code{
-		Compile: func(i *run.Instance, n *graph.Node) any { return tables.Table(joined, i, n) },
-		Rows:    plan.NewRowFormat(joined.Key, joined.Value),
-	})
+	}, &state.Spec{KeyFormat: a.key.Name(), ValueFormat: out.value.Name(), Topic: o.permanent})
+	out.node = t.add(resultTable, tableCode(inputOf[K, R](out, policy), tables.Table[K, R]))
 	copyable[K, R](out)
 	return newTable[K, R](table{out: out, hasStore: true})
 }

@@ -136,11 +136,7 @@ func (t *Topology) addFeed(feed plan.Feed, reader *graph.Node, o *options) {
 	if s, ok := feed.Source.(plan.ReloadingSource); ok && s.Reloads() && !feed.Table {
 		t.mistake(feed.Name, "this source can't be read as a stream: use TableFromSource, and call Stream on the result")
 	}
-	if v, ok := feed.Source.(interface{ Validate() error }); ok {
-		if err := v.Validate(); err != nil {
-			t.mistake(feed.Name, "%v", err)
-		}
-	}
+	t.validate(feed.Name, feed.Source)
 	feed.Policy = cmp.Or(o.policy, &t.policy).policy
 	feed.Operator = reader.Name
 	feed.Retention = cmp.Or(o.retention, defaultFeedRetention)

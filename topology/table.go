@@ -100,12 +100,8 @@ func (s *Stream[K, V]) ToVersionedTable[_ onUse](name string, history time.Durat
 //go:noinline
 func tableOf[K, V any](s flow, name string, kind graph.Kind, store state.Spec, compile func(run.Input[K, V], *run.Instance, *graph.Node) any, o *options) table {
 	op, rows := s.toTable(name, kind, store, o)
-	spec := inputOf[K, V](rows, op.policy)
 	encodable[K, V](rows)
-	rows.node = op.addCode(run.Code{
-		Compile: func(i *run.Instance, n *graph.Node) any { return compile(spec, i, n) },
-		Rows:    plan.NewRowFormat(spec.Key, spec.Value),
-	})
+	rows.node = op.addCode(tableCode(inputOf[K, V](rows, op.policy), compile))
 	encodable[K, V](rows)
 	if store.Kind != state.Versioned {
 		copyable[K, V](rows)
@@ -178,4 +174,12 @@ func (t *table) transformation(kind graph.Kind, given bool, opts []Option) *oper
 	op.node.Tables = []int{t.out.node}
 	op.node.Optional = t.whyNotQueryable() == nil // the table may exist only to be queried, so it needs no readers
 	return op
+}
+
+// tableCode returns the code of a node that stores its input as a table's rows.
+func tableCode[K, V any](spec run.Input[K, V], compile func(run.Input[K, V], *run.Instance, *graph.Node) any) run.Code {
+	return run.Code{
+		Compile: func(i *run.Instance, n *graph.Node) any { return compile(spec, i, n) },
+		Rows:    plan.NewRowFormat(spec.Key, spec.Value),
+	}
 }

@@ -113,11 +113,7 @@ func extremeOfGroups[K, V any, N cmp.Ordered](g *groupedFlow, name string, kind 
 	sorted := values.add(tables.Extremes(inputOf[K, tables.Change[V]](g.changes, values.policy), f, kind == "max"))
 	op, rows := flow{g.changes.t, sorted, g.changes.key, serde.For[N]()}.toTable(name, kind+"-table", state.Spec{}, o)
 	op.node.Layout = "" // the rows are valid only together with the sorted values, so no other operator can take them over
-	spec := inputOf[K, N](rows, op.policy)
-	rows.node = op.addCode(run.Code{
-		Compile: func(i *run.Instance, n *graph.Node) any { return tables.Table(spec, i, n) },
-		Rows:    plan.NewRowFormat(spec.Key, spec.Value),
-	})
+	rows.node = op.addCode(tableCode(inputOf[K, N](rows, op.policy), tables.Table[K, N]))
 	copyable[K, N](rows)
 	return table{out: rows, hasStore: true}
 }

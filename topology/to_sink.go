@@ -48,11 +48,7 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 		s.t.graph.Nodes[s.node].Optional = true // don't also report the input as unused
 		return
 	}
-	if v, ok := target.(interface{ Validate() error }); ok {
-		if err := v.Validate(); err != nil {
-			s.t.mistake(name, "%v", err)
-		}
-	}
+	s.t.validate(name, target)
 	o := collect(opts).forTopic()
 	policy := s.t.policyOf(name, o)
 	in := inputOf[K, V](s.stored(name, o), policy)
