@@ -38,7 +38,7 @@ func imageOf(t testing.TB, e *engine, rows storetest.Model) image {
 	defer e.writing.Unlock()
 	info, err := os.Stat(filepath.Join(e.dir, checkpointName))
 	must(t, err)
-	i := image{t.TempDir(), e.position.Offset, rows, append(slices.Clone(e.saved.files), fileSum{name: checkpointName, size: info.Size()})}
+	i := image{t.TempDir(), e.position.Load().Offset, rows, append(slices.Clone(e.saved.files), fileSum{name: checkpointName, size: info.Size()})}
 	for _, r := range e.recorded {
 		for _, f := range r.files {
 			i.files = append(i.files, fileSum{name: filepath.Join(runDir("", r.number), f.name), size: f.size})

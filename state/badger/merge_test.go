@@ -1,6 +1,7 @@
 package badger
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -37,13 +38,12 @@ func settle(t *testing.T, e *engine) []run {
 
 // pauseMerges keeps merges from running until resume is called.
 func pauseMerges(b *Backend) (resume func()) {
-	for range cap(b.merges) {
-		b.merges <- struct{}{}
+	_, merges := b.writers()
+	if err := b.merges.Acquire(context.Background(), int64(merges)); err != nil {
+		panic(err)
 	}
 	return func() {
-		for range cap(b.merges) {
-			<-b.merges
-		}
+		b.merges.Release(int64(merges))
 	}
 }
 
