@@ -64,10 +64,8 @@ func (e *EarlyLookups) countMiss(join string, timestamp int64) error {
 		}
 	}
 	// No row has arrived since the task started, but the store may hold earlier ones. Check that it is really empty.
-	err := e.i.Ctx.Store(e.table.Store.Name).Scan(nil, nil, false, func(_, _ []byte) bool {
-		e.open = false
-		return false
-	})
+	isEmpty, err := IsEmpty(e.i.Ctx.Store(e.table.Store.Name), nil, nil)
+	e.open = isEmpty
 	if e.open && err == nil {
 		e.missed = append(e.missed, &plan.EarlyLookupsError{Join: join, Table: e.table.Name, Records: 1, Earliest: timestamp})
 	}

@@ -89,3 +89,13 @@ func InOrder(steps ...func() error) error {
 	}
 	return nil
 }
+
+// IsEmpty reports whether a store has no rows in [from, to). A nil bound is open.
+func IsEmpty(store plan.Store, from, to []byte) (isEmpty bool, err error) {
+	isEmpty = true
+	err = store.Scan(from, to, false, func(_, _ []byte) bool {
+		isEmpty = false
+		return false
+	})
+	return isEmpty, err
+}

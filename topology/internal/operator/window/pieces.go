@@ -241,17 +241,14 @@ type currentPieces struct {
 
 func currentKey(key string) []byte { return append([]byte{currentRow}, key...) }
 
-func (c *currentPieces) open() error {
+func (c *currentPieces) open() (err error) {
 	c.known = map[string]*piece{}
 	c.isChanged = map[string]bool{}
-	c.complete = true
 	if err := c.ends.load(&piece{}); err != nil {
 		return err
 	}
-	return c.ends.store.Scan([]byte{currentRow}, []byte{currentRow + 1}, false, func(_, _ []byte) bool {
-		c.complete = false
-		return false
-	})
+	c.complete, err = run.IsEmpty(c.ends.store, []byte{currentRow}, []byte{currentRow + 1})
+	return err
 }
 
 // get returns the piece of a key, or nil.

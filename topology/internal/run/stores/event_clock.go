@@ -149,12 +149,8 @@ func (c *EventClock) DropLate(timestamp, closed int64) {
 // a commit, so that queries don't keep seeing them while the task is idle.
 func (c *EventClock) DeleteRestored(before int64) error {
 	bound := statekey.WindowKey(nil, max(0, before), nil)
-	found := false
-	err := c.store.Scan(nil, bound, false, func(_, _ []byte) bool {
-		found = true
-		return false
-	})
-	if found && err == nil {
+	isEmpty, err := run.IsEmpty(c.store, nil, bound)
+	if !isEmpty && err == nil {
 		c.i.Ctx.Changed()
 		err = c.store.DeleteBefore(bound)
 	}

@@ -75,15 +75,12 @@ func (c *KeyValueCache) beforeLookup() {
 func (c *KeyValueCache) lookedUp(e *Entry) { e.stored = e.stored || (e.Present && c.hasReceivers) }
 
 // Open finds out whether the store is empty. If it is, the cache never needs to read it.
-func (c *KeyValueCache) Open() error {
+func (c *KeyValueCache) Open() (err error) {
 	if s, ok := c.Store.(interface{ Size() int64 }); ok && s.Size() > 1<<20 {
 		return nil // it is unlikely to be empty, and starting a scan of a large store is slow
 	}
-	c.page.Complete = true
-	return c.Broken(c.Store.Scan(nil, nil, false, func(_, _ []byte) bool {
-		c.page.Complete = false
-		return false
-	}))
+	c.page.Complete, err = run.IsEmpty(c.Store, nil, nil)
+	return c.Broken(err)
 }
 
 // Figures returns the cache's size and statistics. A write-only cache reports no misses, because more memory wouldn't
