@@ -107,3 +107,11 @@ func (r *Redrive) Count() int {
 	}
 	return r.redrives
 }
+
+// recordsFor returns how many records the current one stands for at an operator.
+func (p *Partial) recordsFor(operator string) int64 {
+	if p.isFor(operator) {
+		return p.Records
+	}
+	return 1
+}

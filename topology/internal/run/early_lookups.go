@@ -26,9 +26,6 @@ type EarlyLookups struct {
 
 // EarlyLookups returns the EarlyLookups that a table shares with its joins.
 func (i *Instance) EarlyLookups(table *graph.Node) *EarlyLookups {
-	if i.earlyLookups == nil {
-		i.earlyLookups = map[int]*EarlyLookups{}
-	}
 	if i.earlyLookups[table.ID] == nil {
 		i.earlyLookups[table.ID] = &EarlyLookups{i: i, table: table, started: i.Ctx.WallTime()}
 	}

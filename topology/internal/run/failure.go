@@ -89,11 +89,7 @@ func (f *failure) recordLoss() {
 	if f.isUndecoded() {
 		time = i.record.Timestamp
 	}
-	records := int64(1)
-	if i.Partial.isFor(f.Operator) {
-		records = i.Partial.Records
-	}
-	i.Ctx.Failed(operator, max(0, time), records)
+	i.Ctx.Failed(operator, max(0, time), i.Partial.recordsFor(f.Operator))
 }
 
 // putAside writes the dead letter to a sink.

@@ -73,7 +73,8 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	i := &Instance{
 		Ctx: ctx, Graph: g, Registry: registry, Tables: map[int]any{}, LateCopies: map[int][]any{}, part: part, code: code, nodes: newNodes(g, part),
 		sinks: sinks, deadLetters: deadLetters, entries: map[string]*Inlet{}, standIns: map[AnyRecord]func() encodedInput{},
-		collectedSinks: map[string]*collectedSink{},
+		collectedSinks: map[string]*collectedSink{}, earlyLookups: map[int]*EarlyLookups{},
+		before: map[int]func(*plan.Record) (bool, error){},
 	}
 	if _, provisional := ctx.(plan.ProvisionalContext); !provisional {
 		i.Tracer = ctx.Tracer()
@@ -135,9 +136,6 @@ func (i *Instance) AfterFlush(f func() error) {
 // BeforeRecords registers f to run before each of a source's records. If f returns
 // false, the task offers the record again, possibly after a commit.
 func (i *Instance) BeforeRecords(source int, f func(*plan.Record) (done bool, err error)) {
-	if i.before == nil {
-		i.before = map[int]func(*plan.Record) (bool, error){}
-	}
 	i.before[source] = f
 }
 
@@ -185,11 +183,7 @@ func (i *Instance) Drop(operator string, reason plan.DropReason, err error) {
 	if i.Trace != nil && err != nil {
 		i.dropped = err
 	}
-	records := int64(1)
-	if i.Partial.isFor(operator) {
-		records = i.Partial.Records
-	}
-	for range records {
+	for range i.Partial.recordsFor(operator) {
 		i.Ctx.Dropped(operator, reason, err)
 	}
 }
