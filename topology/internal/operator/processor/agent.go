@@ -72,10 +72,7 @@ func (a *agentRunner) step(f func() (bool, error)) (worked bool, err error) {
 	c := a.c
 	err = c.i.Timers.Aside(a.node, func() (err error) {
 		c.i.Stamp = c.i.Time.Unordered()
-		c.key = nil
-		c.now = c.WallTime()
-		c.headers = nil
-		c.changed = false
+		c.beginWithoutRecord(c.WallTime())
 		worked, err = f()
 		if c.changed {
 			c.i.Ctx.Changed()

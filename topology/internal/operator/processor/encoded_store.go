@@ -44,25 +44,23 @@ type encodedTable struct {
 	runner *agentRunner // nil if the store has no agent
 }
 
-func (t *encodedTable) check(err error) error { return t.c.Fail(err) }
-
 func (t *encodedTable) Get(dst, key []byte) ([]byte, bool, error) {
 	value, found, err := t.store.Get(dst, key)
-	return value, found, t.check(err)
+	return value, found, t.c.Fail(err)
 }
 
 func (t *encodedTable) Scan(from, to []byte, reverse bool, fn func(key, value []byte) bool) error {
-	return t.check(t.store.Scan(from, to, reverse, fn))
+	return t.c.Fail(t.store.Scan(from, to, reverse, fn))
 }
 
 func (t *encodedTable) Put(key, value []byte, timestamp int64) error {
 	t.c.changed = true
-	return t.check(t.store.Put(key, value, timestamp))
+	return t.c.Fail(t.store.Put(key, value, timestamp))
 }
 
 func (t *encodedTable) Delete(key []byte, timestamp int64) error { return t.Put(key, nil, timestamp) }
 
 func (t *encodedTable) DeleteBefore(bound []byte) error {
 	t.c.changed = true
-	return t.check(t.store.DeleteBefore(bound))
+	return t.c.Fail(t.store.DeleteBefore(bound))
 }

@@ -47,7 +47,7 @@ func (c *Context) Tasks() int32 { return c.i.Ctx.Tasks() }
 func (c *Context) Drop(err error) { c.i.Drop(c.operator, plan.DropError, redact.Error(err)) }
 
 // Fail stops the task with err, regardless of the error policy. It does nothing if err is nil.
-func (c *Context) Fail(err error) error { return c.failIf(run.Broken(c.i, c.operator, err)) }
+func (c *Context) Fail(err error) error { return c.fail(run.Broken(c.i, c.operator, err)) }
 
 // StreamTime returns the time of the current turn, or the zero time before the first record.
 func (c *Context) StreamTime() time.Time {
@@ -61,7 +61,7 @@ func (c *Context) StreamTime() time.Time {
 func (c *Context) WallTime() time.Time { return time.UnixMilli(c.i.Ctx.WallTime()).UTC() }
 
 // fail converts an error from a store or a downstream operator into the error that the processor sees. Anything other
-// than a [run.RecordError] also stops the task.
+// than a [run.RecordError] also stops the task. It does nothing if err is nil.
 func (c *Context) fail(err error) error {
 	if e, ok := err.(run.RecordError); ok {
 		return e.Err
@@ -239,10 +239,7 @@ func (p *processing[C]) runTicks() error {
 
 func (t *tick[C]) run(now int64) error {
 	p := t.p
-	p.c.key = nil
-	p.c.now = run.At(now)
-	p.c.headers = nil
-	p.c.changed = false
+	p.c.beginWithoutRecord(run.At(now))
 	err := t.F(p.context, p.c.now)
 	switch {
 	case p.c.failed != nil:
@@ -280,10 +277,7 @@ func Send[K, V any](c *Context, output any, name string, r *run.Record[K, V]) er
 		return c.undeclared("output", name)
 	}
 	c.changed = true
-	if err := run.Side[K, V](c.i, c.outputNodes[j]).Send(r); err != nil {
-		return c.fail(err)
-	}
-	return nil
+	return c.fail(run.Side[K, V](c.i, c.outputNodes[j]).Send(r))
 }
 
 // SendNow forwards a key and value with the current record's timestamp and headers.
@@ -310,4 +304,12 @@ func SendRecord[K, V any](c *Context, output any, name string, r *run.Record[K, 
 	rounded := *r
 	rounded.Time = run.At(timestamp)
 	return Send(c, output, name, &rounded)
+}
+
+// beginWithoutRecord prepares the context for a punctuation or an agent's step.
+func (c *Context) beginWithoutRecord(now time.Time) {
+	c.key = nil
+	c.now = now
+	c.headers = nil
+	c.changed = false
 }

@@ -69,10 +69,8 @@ func (s *KeyValueStore[K, V]) Get(c *Context, key K) (value V, found bool, err e
 	if err != nil {
 		return value, false, err
 	}
-	if value, found, err = t.Lookup(key, stores.Latest); err != nil {
-		return value, false, c.fail(err)
-	}
-	return value, found, nil
+	value, found, err = t.Lookup(key, stores.Latest)
+	return value, found && err == nil, c.fail(err)
 }
 
 // Put sets the value of key, or deletes the key if remove is true.
@@ -99,10 +97,7 @@ func (s *KeyValueStore[K, V]) Put(c *Context, key K, value V, remove bool) error
 		t.Set(e, value, c.now.UnixMilli())
 	}
 	c.changed = true
-	if err := t.Cache.Relieve(); err != nil {
-		return c.fail(err)
-	}
-	return nil
+	return c.fail(t.Cache.Relieve())
 }
 
 // Scan calls f for each row, ordered by encoded key, until f returns false.
@@ -128,7 +123,7 @@ func (s *KeyValueStore[K, V]) scan(c *Context, from, to []byte, f func(K, V) boo
 	if err != nil {
 		return err
 	}
-	return c.failIf(stores.ScanTable(t, from, to, f))
+	return c.fail(stores.ScanTable(t, from, to, f))
 }
 
 // VersionedStore implements topology.VersionedStore.
@@ -164,10 +159,7 @@ func (s *VersionedStore[K, V]) Put(c *Context, key K, value V, remove bool, at t
 		c.changed = c.changed || stored
 		err = v.Relieve()
 	}
-	if err != nil {
-		return false, c.fail(err)
-	}
-	return stored, nil
+	return stored && err == nil, c.fail(err)
 }
 
 // Get returns the value that key had at the given time, along with that version's validity interval.
@@ -177,7 +169,7 @@ func (s *VersionedStore[K, V]) Get(c *Context, key K, at int64) (value V, from, 
 		return value, from, to, false, err
 	}
 	value, from, to, found, err = v.Version(key, at)
-	return value, from, to, found, c.failIf(err)
+	return value, from, to, found, c.fail(err)
 }
 
 // Versions calls f for the versions of a key that are valid between from and to, the newest first, until it
@@ -187,7 +179,7 @@ func (s *VersionedStore[K, V]) Versions(c *Context, key K, from, to time.Time, f
 	if err != nil {
 		return err
 	}
-	return c.failIf(v.Versions(key, from.UnixMilli(), to.UnixMilli(), f))
+	return c.fail(v.Versions(key, from.UnixMilli(), to.UnixMilli(), f))
 }
 
 // CheckSameKey returns an error if key differs from the key of the record or timer being processed. A punctuation has

@@ -112,7 +112,7 @@ func (t *Timers[C, K, V]) Set(c *Context, key K, at time.Time, value V) error {
 	if err != nil {
 		return fmt.Errorf("timer %q, key %s: %w", t.Name, run.KeyText(key), err)
 	}
-	return c.failIf(table.byKey.Set(table.Arm(due), id, row))
+	return c.fail(table.byKey.Set(table.Arm(due), id, row))
 }
 
 // Cancel removes the timer of a key.
@@ -121,7 +121,7 @@ func (t *Timers[C, K, V]) Cancel(c *Context, key K) error {
 	if err != nil {
 		return err
 	}
-	return c.failIf(table.byKey.Set(0, id, nil))
+	return c.fail(table.byKey.Set(0, id, nil))
 }
 
 // When returns the time at which key's timer is due.
@@ -132,15 +132,7 @@ func (t *Timers[C, K, V]) When(c *Context, key K) (at time.Time, set bool, err e
 	}
 	due, set, err := table.byKey.Find(id)
 	if !set {
-		return at, false, c.failIf(err)
+		return at, false, c.fail(err)
 	}
 	return time.UnixMilli(due).UTC(), true, nil
-}
-
-// failIf calls fail if err is not nil.
-func (c *Context) failIf(err error) error {
-	if err == nil {
-		return nil
-	}
-	return c.fail(err)
 }
