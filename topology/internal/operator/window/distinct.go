@@ -21,7 +21,6 @@ type distinct struct {
 	spare  stores.Cell[struct{}, []byte]
 	within int64
 	// instance has the current record's stamp.
-	instance *run.Instance
 }
 
 // Distinct forwards a record, and then drops records with the same key for a period of event time. within is the
@@ -60,7 +59,6 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 // make every user program instantiate the generic cell type.
 func newDistinct(i *run.Instance, n *graph.Node, within int64) (*stores.EventClock, func(raw []byte, eventTime int64) (bool, error)) {
 	d := &distinct{WindowCache: stores.NewWindowCache(i, n, stores.NewCellType[struct{}](nil, serde.Bytes), 2*within, within), within: within}
-	d.instance = i
 	i.Register(d)
 	return &d.Clock, d.admit
 }
@@ -78,7 +76,7 @@ func (d *distinct) admit(raw []byte, eventTime int64) (bool, error) {
 		return false, err
 	}
 	now := d.Clock.Time
-	if d.instance.Stamp.Letter != nil {
+	if d.I.Stamp.Letter != nil {
 		return d.admitRedriven(raw, row, min(eventTime, now))
 	}
 	if row.latest != never && now-row.latest < d.within {

@@ -1,6 +1,7 @@
 package window
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/leatlog/leat/topology/internal/run"
@@ -217,8 +218,6 @@ func (a *slidingAggregation) leftOf(timestamp int64) (start, previous int64) {
 
 // begins reports whether a window of the key starts at start.
 func (a *slidingAggregation) begins(start int64) bool {
-	_, found := slices.BinarySearchFunc(a.near.all, start, func(p *span, start int64) int {
-		return int(min(1, max(-1, p.window.Start-start)))
-	})
+	_, found := slices.BinarySearchFunc(a.near.all, start, func(p *span, start int64) int { return cmp.Compare(p.window.Start, start) })
 	return found
 }

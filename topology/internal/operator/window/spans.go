@@ -114,10 +114,9 @@ func newSpans(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *spa
 // rowKey returns the key of a window in the store. It is valid until the next call.
 func (s *spans) rowKey(w run.Window, raw string) []byte {
 	if s.kind == state.Session {
-		s.KeyBuf = binary.BigEndian.AppendUint64(s.KeyBuf[:0], uint64(w.End))
-		s.KeyBuf = binary.BigEndian.AppendUint64(s.KeyBuf, uint64(w.Start))
+		s.KeyBuf = statekey.SessionKey(s.KeyBuf[:0], w.Start, w.End, nil)
 	} else {
-		s.KeyBuf = binary.BigEndian.AppendUint64(s.KeyBuf[:0], uint64(w.Start))
+		s.KeyBuf = statekey.WindowKey(s.KeyBuf[:0], w.Start, nil)
 	}
 	s.KeyBuf = append(s.KeyBuf, raw...)
 	return s.KeyBuf
