@@ -87,9 +87,7 @@ func joinForeign[K, A, FK, B, R any](name string, kind graph.Kind, first, second
 			n.Kind = graph.GroupBy
 			n.Properties = grouping
 		}
-		if o.formerly != nil {
-			t.formerly(&n, *o.formerly+suffix)
-		}
+		t.setFormerName(&n, o.formerNameOf(suffix))
 		return n
 	}
 	step := graph.PlainTables

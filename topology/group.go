@@ -30,7 +30,7 @@ func (s flow) regroup(n graph.Node, o *options) (*operator, flow) {
 	n.Inputs = []int{s.node}
 	n.Partitions = o.partitions
 	n.DeadLetter = policy.DeadLetter
-	s.t.setFormerName(&n, o)
+	s.t.setFormerName(&n, o.formerly)
 	s.t.setVersion(&n, o)
 	s = s.stored(n.Name, o)
 	n.Types = s.types()

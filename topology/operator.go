@@ -215,7 +215,7 @@ func (t *Topology) withStore(n graph.Node, o *options, store state.Spec) graph.N
 	store.Topic = o.permanent
 	n.Durable = true
 	n.Store = &store
-	t.setFormerName(&n, o)
+	t.setFormerName(&n, o.formerly)
 	t.setClock(&n, o)
 	t.setTTL(&n, o)
 	t.setVersion(&n, o)

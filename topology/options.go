@@ -298,21 +298,26 @@ func Formerly(name string) interface {
 }
 
 // setFormerName applies [Formerly] to a node.
-func (t *Topology) setFormerName(n *graph.Node, o *options) {
-	if o.formerly != nil {
-		t.formerly(n, *o.formerly)
+func (t *Topology) setFormerName(n *graph.Node, name *string) {
+	if name == nil {
+		return
 	}
-}
-
-func (t *Topology) formerly(n *graph.Node, name string) {
-	if name == "" {
+	if *name == "" {
 		t.mistake(n.Name, "the name in Formerly is empty: pass the previous name, or remove the option")
 	}
-	n.Formerly = name
+	n.Formerly = *name
 	if n.Store != nil {
 		n.Store.Name = n.DurableName()
 	}
 	if n.Role == prop.Repartition {
 		n.Topic = n.DurableName()
 	}
+}
+
+// formerNameOf returns the former name of one of an operator's parts, or nil if the operator hasn't been renamed.
+func (o *options) formerNameOf(suffix string) *string {
+	if o.formerly == nil {
+		return nil
+	}
+	return new(*o.formerly + suffix)
 }

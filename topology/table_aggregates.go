@@ -129,10 +129,7 @@ func (g *groupedFlow) sortedValues(name string, kind graph.Kind, given bool, val
 	if o.permanent != "" {
 		t.mistake(name, "Permanent would keep only one of the two stores that Min and Max need: remove it")
 	}
-	own := &options{policy: o.policy, inMemory: o.inMemory}
-	if o.formerly != nil {
-		own.formerly = new(*o.formerly + suffix)
-	}
+	own := &options{policy: o.policy, inMemory: o.inMemory, formerly: o.formerNameOf(suffix)}
 	n := graph.Node{
 		Name: name + suffix, Kind: kind + suffix, StoreSuffix: suffix, Properties: graph.PlainTables,
 		Types: []plan.StoredType{stores.KeyType("keys", key), stores.KeyType("sorted values", values)}, Routing: routedBy(stores.SizedKey, key),

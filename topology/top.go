@@ -82,11 +82,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 
 // forCandidates returns the subset of Top's options that apply to its repartition.
 func (o *options) forCandidates() *options {
-	c := &options{policy: o.policy}
-	if o.formerly != nil {
-		c.formerly = new(*o.formerly + "-candidates")
-	}
-	return c
+	return &options{policy: o.policy, formerly: o.formerNameOf("-candidates")}
 }
 
 func (t table) checkTop(name string, n int, given bool) {
