@@ -132,11 +132,8 @@ func (c *cell) append(dst []byte) []byte {
 		quantiles, _ = c.quantiles.MarshalText() // it never fails
 	}
 	dst = appendOptional(metric.AppendText(dst, quantiles), c.histogram)
-	dst = metric.AppendInts(metric.AppendFloat(dst, c.withheld, 0), c.measured, c.reach, int64(len(c.rates)))
-	for i := range c.rates {
-		dst = c.rates[i].append(dst)
-	}
-	return dst
+	dst = metric.AppendInts(metric.AppendFloat(dst, c.withheld, 0), c.measured, c.reach)
+	return appendList(dst, c.rates, (*rateSum).append)
 }
 
 func readCell(d *metric.Decoder) cell {
@@ -151,9 +148,7 @@ func readCell(d *metric.Decoder) cell {
 	c.withheld = d.Float(0)
 	c.measured = d.Int()
 	c.reach = d.Int()
-	for range d.Count() {
-		c.rates = append(c.rates, readRateSum(d))
-	}
+	c.rates = readList(d, readRateSum)
 	return c
 }
 
@@ -224,17 +219,23 @@ func (cs *cells) drop(n int) {
 	}
 }
 
-func (cs cells) append(dst []byte) []byte {
-	dst = metric.AppendInts(dst, int64(len(cs)))
-	for i := range cs {
-		dst = cs[i].append(dst)
+func (cs cells) append(dst []byte) []byte { return appendList(dst, cs, (*cell).append) }
+
+func readCells(d *metric.Decoder) cells { return readList(d, readCell) }
+
+// appendList appends the number of items, followed by the items.
+func appendList[T any](dst []byte, items []T, appendItem func(*T, []byte) []byte) []byte {
+	dst = metric.AppendInts(dst, int64(len(items)))
+	for i := range items {
+		dst = appendItem(&items[i], dst)
 	}
 	return dst
 }
 
-func readCells(d *metric.Decoder) (cs cells) {
+// readList is the inverse of appendList.
+func readList[T any](d *metric.Decoder, readItem func(*metric.Decoder) T) (items []T) {
 	for range d.Count() {
-		cs = append(cs, readCell(d))
+		items = append(items, readItem(d))
 	}
-	return cs
+	return items
 }

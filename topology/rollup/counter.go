@@ -428,19 +428,12 @@ func (d *doubt) append(dst []byte) []byte {
 		dst = metric.AppendFloat(dst, f, 0)
 	}
 	dst = metric.AppendInts(dst, d.since, d.holdUntil, d.interval, d.returns, d.samples)
-	dst = metric.AppendInts(dst, flag(d.uneven), flag(d.colliding), int64(len(d.counted)))
-	for i := range d.counted {
-		dst = d.counted[i].append(dst)
-	}
-	return dst
+	dst = metric.AppendInts(dst, flag(d.uneven), flag(d.colliding))
+	return appendList(dst, d.counted, (*growth).append)
 }
 
 func readDoubt(from *metric.Decoder) *doubt {
-	d := &doubt{peak: readGrowth(from), base: from.Float(0), jump: from.Float(0), low: from.Float(0),
+	return &doubt{peak: readGrowth(from), base: from.Float(0), jump: from.Float(0), low: from.Float(0),
 		since: from.Int(), holdUntil: from.Int(), interval: from.Int(), returns: from.Int(), samples: from.Int(),
-		uneven: from.Int() != 0, colliding: from.Int() != 0}
-	for range from.Count() {
-		d.counted = append(d.counted, readGrowth(from))
-	}
-	return d
+		uneven: from.Int() != 0, colliding: from.Int() != 0, counted: readList(from, readGrowth)}
 }

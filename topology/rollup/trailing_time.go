@@ -56,17 +56,10 @@ func (t *trailingTime) follow(value, clock int64, l limits) {
 }
 
 func (t *trailingTime) append(dst []byte) []byte {
-	dst = metric.AppendInts(dst, t.Time, int64(len(t.Rises)))
-	for _, r := range t.Rises {
-		dst = metric.AppendInts(dst, r.To, r.At)
-	}
-	return dst
+	appendRise := func(r *rise, dst []byte) []byte { return metric.AppendInts(dst, r.To, r.At) }
+	return appendList(metric.AppendInts(dst, t.Time), t.Rises, appendRise)
 }
 
 func readTrailingTime(d *metric.Decoder) trailingTime {
-	t := trailingTime{Time: d.Int()}
-	for range d.Count() {
-		t.Rises = append(t.Rises, rise{To: d.Int(), At: d.Int()})
-	}
-	return t
+	return trailingTime{Time: d.Int(), Rises: readList(d, func(d *metric.Decoder) rise { return rise{To: d.Int(), At: d.Int()} })}
 }
