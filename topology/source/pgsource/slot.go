@@ -139,43 +139,40 @@ func (s *session) dropSlot(ctx context.Context, name string) error {
 	return nil
 }
 
-// openSlot starts to read a permanent slot. The caller must close the result.
-func (s *session) openSlot(ctx context.Context, name string, publications ...string) (*replication, error) {
-	conn, err := s.connectForReplication(ctx)
-	if err != nil {
-		return nil, err
-	}
-	stream := newReplication(ctx, conn, name)
-	if err := stream.begin(ctx, publications); err != nil {
-		stream.close()
-		return nil, err
-	}
-	// Only now that we hold the slot can nobody else move it.
-	slot, err := s.lookUpSlot(ctx, name)
-	if err != nil {
-		stream.close()
-		return nil, err
-	}
-	stream.start = slot.confirmed
-	return stream, nil
+// openSlot starts to read the permanent slot. The caller must close the result.
+func (s *session) openSlot(ctx context.Context) (*replication, error) {
+	return s.openStream(ctx, s.db.names.slot, func(stream *replication) error {
+		if err := stream.begin(ctx, s.db.names.publications()); err != nil {
+			return err
+		}
+		// Only now that we hold the slot can nobody else move it.
+		slot, err := s.lookUpSlot(ctx, stream.slot)
+		stream.start = slot.confirmed
+		return err
+	})
 }
 
 // openCopy starts to read a temporary copy of the app's slot. The caller must close the result, which drops the copy.
 func (s *session) openCopy(ctx context.Context) (*replication, error) {
+	return s.openStream(ctx, s.db.names.newTemporarySlot(), func(stream *replication) error {
+		query := fmt.Sprintf(`SELECT lsn FROM pg_copy_logical_replication_slot('%s', '%s', true)`, s.db.names.slot, stream.slot)
+		results, err := stream.conn.Exec(ctx, query).ReadAll()
+		if err != nil {
+			return fmt.Errorf("make a temporary copy of replication slot %s: %w", s.db.names.slot, err)
+		}
+		stream.start, err = pglogrepl.ParseLSN(string(results[0].Rows[0][0]))
+		return errors.Join(err, stream.begin(ctx, s.db.names.publications()))
+	})
+}
+
+// openStream connects for a slot and calls start. It closes the connection if start fails.
+func (s *session) openStream(ctx context.Context, slot string, start func(*replication) error) (*replication, error) {
 	conn, err := s.connectForReplication(ctx)
 	if err != nil {
 		return nil, err
 	}
-	stream := newReplication(ctx, conn, s.db.names.newTemporarySlot())
-	query := fmt.Sprintf(`SELECT lsn FROM pg_copy_logical_replication_slot('%s', '%s', true)`, s.db.names.slot, stream.slot)
-	results, err := conn.Exec(ctx, query).ReadAll()
-	if err != nil {
-		stream.close()
-		return nil, fmt.Errorf("make a temporary copy of replication slot %s: %w", s.db.names.slot, err)
-	}
-	var badLSN error
-	stream.start, badLSN = pglogrepl.ParseLSN(string(results[0].Rows[0][0]))
-	if err := errors.Join(badLSN, stream.begin(ctx, s.db.names.publications())); err != nil {
+	stream := newReplication(ctx, conn, slot)
+	if err := start(stream); err != nil {
 		stream.close()
 		return nil, err
 	}
