@@ -42,8 +42,7 @@ func (t *Topology) withChangelogInputs(whole *graph.Graph, inputs []plan.Changel
 		}
 		e.connect(e.g.Nodes[id], in, owner)
 	}
-	for _, id := range e.g.Order() {
-		n := e.g.Nodes[id]
+	for _, n := range e.g.Order() {
 		for _, input := range n.Senders() {
 			n.FromChangelog = n.FromChangelog || e.g.Nodes[input].FromChangelog
 		}

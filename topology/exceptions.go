@@ -14,9 +14,8 @@ import (
 // four exceptions in docs/concepts/time.md, and omits those that apply to no operator.
 func exceptionsOf(g *graph.Graph) (exceptions []string) {
 	var counted, asked, skipped, trusted []string
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
-		if n.Origin != id {
+	for _, n := range g.Order() {
+		if n.Origin != n.ID {
 			continue
 		}
 		timedSource := n.Role == prop.Source && n.Timed && !n.TimedForOthers

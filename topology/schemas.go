@@ -38,8 +38,7 @@ func (t *Topology) declareSchemas(operator, topic string, key, value run.Format,
 
 // checkRecoded reports schema-encoded inputs that would lose data when they are re-encoded for a repartition topic.
 func (t *Topology) checkRecoded(g *graph.Graph) (problems []pass.Problem) {
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
+	for _, n := range g.Order() {
 		if n.Role != prop.Repartition || g.Nodes[n.Origin].Role != prop.Source {
 			continue
 		}

@@ -485,28 +485,27 @@ func (g *Graph) BorrowsValues(id int) (borrows bool) {
 
 // Order returns all unmerged nodes in topological order, breaking ties by lowest ID. The graph has no cycles, because
 // the DSL adds inputs before their readers.
-func (g *Graph) Order() []int {
+func (g *Graph) Order() []*Node {
 	done := make([]bool, len(g.Nodes))
 	ready := func(n *Node) bool {
 		return n.MergedInto == None && !done[n.ID] &&
 			!slices.ContainsFunc(n.Inputs, func(input int) bool { return !done[input] })
 	}
-	var order []int
+	var order []*Node
 	for {
 		next := slices.IndexFunc(g.Nodes, ready)
 		if next < 0 {
 			return order
 		}
 		done[next] = true
-		order = append(order, next)
+		order = append(order, g.Nodes[next])
 	}
 }
 
 // String returns the text form.
 func (g *Graph) String() string {
 	var b strings.Builder
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
+	for _, n := range g.Order() {
 		fmt.Fprintf(&b, "%s: %s", n.Name, n.Kind)
 		for i, input := range n.Inputs {
 			separator := ", "

@@ -16,8 +16,7 @@ const maxTopicLength = 249
 func checkNames(g *graph.Graph) []Problem {
 	var problems []Problem
 	first := map[string]*graph.Node{}
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
+	for _, n := range g.Order() {
 		if n.Durable {
 			if complaint := nameComplaint(n.Name, state.MaxNameLength); complaint != "" {
 				problems = append(problems, At(n, fmt.Sprintf("the name of this %s %s", n.Kind, complaint)))
@@ -45,8 +44,7 @@ func checkFormerNames(g *graph.Graph, byName map[string]*graph.Node) []Problem {
 		taken[n.Formerly] = n
 		return nil
 	}
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
+	for _, n := range g.Order() {
 		if n.Formerly == "" {
 			continue
 		}
@@ -94,8 +92,7 @@ func nameComplaint(name string, limit int) string {
 func checkTopics(g *graph.Graph) []Problem {
 	var problems []Problem
 	readBy := map[string]string{}
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
+	for _, n := range g.Order() {
 		if n.Role != prop.Source && n.Role != prop.Sink {
 			continue
 		}
@@ -112,8 +109,7 @@ func checkTopics(g *graph.Graph) []Problem {
 		}
 		readBy[n.Topic] = n.Name
 	}
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
+	for _, n := range g.Order() {
 		for _, topic := range n.DeadLetters() {
 			if complaint := nameComplaint(topic, maxTopicLength); complaint != "" {
 				problems = append(problems, At(n, fmt.Sprintf("the dead-letter topic's name %s", complaint)))

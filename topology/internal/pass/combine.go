@@ -22,8 +22,8 @@ import (
 // In all these cases the aggregation still accepts partial aggregates. This lets a deploy add a second aggregation
 // while the topic still holds partial aggregates from the previous version.
 func combine(g *graph.Graph) []Problem {
-	for _, id := range g.Order() {
-		n, readers := g.Nodes[id], g.Readers(id)
+	for _, n := range g.Order() {
+		readers := g.Readers(n.ID)
 		if n.Role != prop.Repartition || g.Nodes[n.Origin].Role != prop.Grouping {
 			continue
 		}

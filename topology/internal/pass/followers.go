@@ -18,14 +18,13 @@ import (
 // sources whose records wait downstream for its results. It ignores other sources, because an unrelated topic that is
 // far ahead would close windows prematurely.
 func findLeaders(g *graph.Graph) []Problem {
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
+	for _, n := range g.Order() {
 		if !n.Timed || !n.Held {
 			continue
 		}
-		meeting := []int{id}
+		meeting := []int{n.ID}
 		if n.Role == prop.Repartition && n.Merged {
-			meeting = mergedWith(g, g.Nodes[g.Readers(id)[0]])
+			meeting = mergedWith(g, g.Nodes[g.Readers(n.ID)[0]])
 		}
 		leaders := slices.DeleteFunc(sourcesBefore(g, meeting, true), func(source int) bool { return g.Nodes[source].LoadFirst })
 		holders := slices.DeleteFunc(nodesBefore(g, n.Senders(), false), func(id int) bool { return !g.Nodes[id].HoldsResults })

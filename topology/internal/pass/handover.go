@@ -21,17 +21,16 @@ func trackHandovers(g *graph.Graph) []Problem {
 	}
 	paces := pacesOf(g)
 	leads := map[int]bool{}
-	for _, id := range slices.Backward(g.Order()) {
-		n := g.Nodes[id]
+	for _, n := range slices.Backward(g.Order()) {
 		if n.Role == prop.Sink {
 			n.Handover = n.Handover && !without[n.Topic]
-			leads[id] = n.Handover
+			leads[n.ID] = n.Handover
 			if n.Handover {
 				n.InSequence, n.AsArrived = followsState(g, n, paces)
 			}
 			n.ByTimestamp = n.Handover && sortsByTimestamp(g, n)
 		}
-		if leads[id] {
+		if leads[n.ID] {
 			n.TimedForOthers = !n.Timed
 			n.Timed = true
 			for _, input := range n.Senders() {
@@ -58,14 +57,13 @@ func sortsByTimestamp(g *graph.Graph, n *graph.Node) bool {
 // plan.Source.Meets.
 func Meets(g *graph.Graph, source *graph.Node) bool {
 	own, other := map[int]bool{source.ID: true}, map[int]bool{}
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
-		other[id] = n.Role == prop.Source && n != source && !n.LoadFirst
+	for _, n := range g.Order() {
+		other[n.ID] = n.Role == prop.Source && n != source && !n.LoadFirst
 		for _, input := range n.Inputs {
-			own[id] = own[id] || own[input]
-			other[id] = other[id] || other[input]
+			own[n.ID] = own[n.ID] || own[input]
+			other[n.ID] = other[n.ID] || other[input]
 		}
-		if n.Ordered && own[id] && other[id] {
+		if n.Ordered && own[n.ID] && other[n.ID] {
 			return source.Role == prop.Source
 		}
 	}

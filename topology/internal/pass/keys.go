@@ -31,12 +31,11 @@ func mergeRepartitions(g *graph.Graph) []Problem {
 // declaration order. The repartition topic is named after the source's topic, which no other source reads.
 func repartitionSources(g *graph.Graph) []Problem {
 	var problems []Problem
-	for _, id := range g.Order() {
-		source := g.Nodes[id]
+	for _, source := range g.Order() {
 		if source.Role != prop.Source || source.Partitioner == "" {
 			continue
 		}
-		readers := g.Readers(id)
+		readers := g.Readers(source.ID)
 		for len(readers) > 0 && !leadsToKeyed(g, readers[0]) {
 			readers = readers[1:]
 		}
@@ -58,10 +57,10 @@ func repartitionSources(g *graph.Graph) []Problem {
 				source.Name, source.Topic, other.Kind, instead)))
 			continue
 		}
-		inserted := g.Insert(id, readers, graph.Node{
+		inserted := g.Insert(source.ID, readers, graph.Node{
 			Name: source.Name + ".repartition", Kind: graph.Repartition, Properties: graph.Repartitions, Topic: source.Topic, DeadLetter: source.DeadLetter,
 		})
-		g.Nodes[inserted].Origin = id
+		g.Nodes[inserted].Origin = source.ID
 	}
 	return problems
 }
@@ -80,8 +79,8 @@ func leadsToKeyed(g *graph.Graph, id int) bool {
 
 // repartitionNamed returns the operator that has or can get a repartition topic with this name, or nil.
 func repartitionNamed(g *graph.Graph, name string) *graph.Node {
-	for _, id := range g.Order() {
-		switch n := g.Nodes[id]; n.Role {
+	for _, n := range g.Order() {
+		switch n.Role {
 		case prop.Grouping, prop.Repartition:
 			if n.Durable && n.DurableName() == name {
 				return n
@@ -94,14 +93,13 @@ func repartitionNamed(g *graph.Graph, name string) *graph.Node {
 // trackKeys sets KeyChangedBy. Records are known to be partitioned by key when they leave a source (see
 // repartitionSources), a repartition or a keyed operator.
 func trackKeys(g *graph.Graph) []Problem {
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
+	for _, n := range g.Order() {
 		n.KeyChangedBy = graph.None
 		switch {
 		case n.Role == prop.Repartition || n.NeedsKey():
 			continue
 		case n.ChangesKey():
-			n.KeyChangedBy = id
+			n.KeyChangedBy = n.ID
 			continue
 		}
 		for _, input := range n.Inputs {
@@ -119,8 +117,7 @@ func trackKeys(g *graph.Graph) []Problem {
 func insertRepartitions(g *graph.Graph) []Problem {
 	var problems []Problem
 	scattered := map[int]bool{}
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
+	for _, n := range g.Order() {
 		if !n.NeedsKey() {
 			continue
 		}
@@ -140,24 +137,22 @@ func insertRepartitions(g *graph.Graph) []Problem {
 	if len(problems) > 0 {
 		return problems
 	}
-	for _, id := range g.Order() {
-		if !scattered[id] {
+	for _, group := range g.Order() {
+		if !scattered[group.ID] {
 			continue
 		}
-		group := g.Nodes[id]
-		inserted := g.Insert(id, g.Readers(id), graph.Node{
+		inserted := g.Insert(group.ID, g.Readers(group.ID), graph.Node{
 			Name: group.Name + ".repartition", Kind: graph.Repartition, Properties: graph.Repartitions,
 			Topic: group.DurableName(), Formerly: group.Formerly, Partitions: group.Partitions, DeadLetter: group.DeadLetter,
 		})
-		g.Nodes[inserted].Origin = id
+		g.Nodes[inserted].Origin = group.ID
 	}
 	return trackKeys(g)
 }
 
 // trackLag sets Lags on the nodes that receive records during cache flushes.
 func trackLag(g *graph.Graph) []Problem {
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
+	for _, n := range g.Order() {
 		n.Lags = slices.ContainsFunc(n.Flows(), func(input int) bool {
 			before := g.Nodes[input]
 			mayCache := before.Store != nil && before.Past != prop.OwnResults // a Distinct forwards each record at once

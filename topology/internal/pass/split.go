@@ -12,9 +12,8 @@ import (
 // fuse sets Chain. A node belongs to the chain of its input if it has only one, and there is no
 // topic or store between them.
 func fuse(g *graph.Graph) []Problem {
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
-		n.Chain = id
+	for _, n := range g.Order() {
+		n.Chain = n.ID
 		if len(n.Inputs) != 1 || n.Store != nil {
 			continue
 		}
@@ -30,17 +29,17 @@ func fuse(g *graph.Graph) []Problem {
 func split(g *graph.Graph) []Problem {
 	parts := walk.NewUnion(len(g.Nodes))
 	order := g.Order()
-	for _, id := range order {
-		for _, input := range g.Nodes[id].Inputs {
+	for _, n := range order {
+		for _, input := range n.Inputs {
 			if g.Nodes[input].Role != prop.Repartition {
-				parts.Join(id, input)
+				parts.Join(n.ID, input)
 			}
 		}
 	}
 	// All readers of a repartition topic are in one sub-topology, because an app reads each topic once.
-	for _, id := range order {
-		if g.Nodes[id].Role == prop.Repartition {
-			readers := g.Readers(id)
+	for _, n := range order {
+		if n.Role == prop.Repartition {
+			readers := g.Readers(n.ID)
 			for _, reader := range readers {
 				parts.Join(readers[0], reader)
 			}
@@ -55,21 +54,20 @@ func split(g *graph.Graph) []Problem {
 		}
 		return numbers[root]
 	}
-	for _, id := range order {
-		n := g.Nodes[id]
-		n.SubTopology = number(id)
+	for _, n := range order {
+		n.SubTopology = number(n.ID)
 		s := &g.SubTopologies[n.SubTopology]
-		s.Nodes = append(s.Nodes, id)
+		s.Nodes = append(s.Nodes, n.ID)
 		switch n.Role {
 		case prop.Source:
-			s.Sources = append(s.Sources, id)
+			s.Sources = append(s.Sources, n.ID)
 		case prop.Sink:
-			s.Sinks = append(s.Sinks, id)
+			s.Sinks = append(s.Sinks, n.ID)
 		case prop.Repartition:
-			s.Sinks = append(s.Sinks, id)
-			if readers := g.Readers(id); len(readers) > 0 {
+			s.Sinks = append(s.Sinks, n.ID)
+			if readers := g.Readers(n.ID); len(readers) > 0 {
 				reading := number(readers[0])
-				g.SubTopologies[reading].Sources = append(g.SubTopologies[reading].Sources, id)
+				g.SubTopologies[reading].Sources = append(g.SubTopologies[reading].Sources, n.ID)
 			}
 		}
 	}

@@ -47,18 +47,18 @@ const (
 // pacesOf returns the pace of each node.
 func pacesOf(g *graph.Graph) map[int]pace {
 	paces := map[int]pace{}
-	for _, id := range g.Order() {
-		switch n := g.Nodes[id]; {
+	for _, n := range g.Order() {
+		switch {
 		case n.Role == prop.Repartition:
-			paces[id] = merged
+			paces[n.ID] = merged
 		case n.Role == prop.LateOutput:
-			paces[id] = paceOfInputs(g, g.Nodes[n.Inputs[0]], paces)
+			paces[n.ID] = paceOfInputs(g, g.Nodes[n.Inputs[0]], paces)
 		case n.Holds == prop.HoldsWindows && n.Emits == prop.Rows:
-			paces[id] = pace(id)
+			paces[n.ID] = pace(n.ID)
 		case n.Final() && !firesTimers(n), n.Holds == prop.HoldsCalls:
-			paces[id] = mixed
+			paces[n.ID] = mixed
 		default:
-			paces[id] = paceOfInputs(g, n, paces)
+			paces[n.ID] = paceOfInputs(g, n, paces)
 		}
 	}
 	return paces

@@ -17,12 +17,11 @@ import (
 func rank(g *graph.Graph) []Problem {
 	depth := map[int]int{}
 	var sources []*graph.Node
-	for _, id := range slices.Backward(g.Order()) {
-		n := g.Nodes[id]
+	for _, n := range slices.Backward(g.Order()) {
 		for port, input := range n.Inputs {
-			depth[input] = max(depth[input], depth[id])
+			depth[input] = max(depth[input], depth[n.ID])
 			if n.Enriches && port > 0 {
-				depth[input] = max(depth[input], depth[id]+1)
+				depth[input] = max(depth[input], depth[n.ID]+1)
 			}
 		}
 		if n.Role == prop.Source {
@@ -56,23 +55,22 @@ func rank(g *graph.Graph) []Problem {
 func findOrdered(g *graph.Graph) {
 	seen, lookedUp := map[int]bool{}, map[int]bool{} // tables whose updates are observed, and tables with ordered lookups
 	sorted := map[int]bool{}                         // the nodes whose results reach an ordered operator
-	for _, id := range slices.Backward(g.Order()) {
-		n := g.Nodes[id]
-		updates := n.Emits == prop.Rows && seen[id] && !n.Final()
+	for _, n := range slices.Backward(g.Order()) {
+		updates := n.Emits == prop.Rows && seen[n.ID] && !n.Final()
 		n.Eager = (updates && n.Store != nil) || n.Holds == prop.HoldsUpdates
-		lookupsNeedOrder := n.Emits == prop.Rows && lookedUp[id]
-		updatesNeedOrder := updates && (n.Order == prop.AnyOrder || sorted[id])
+		lookupsNeedOrder := n.Emits == prop.Rows && lookedUp[n.ID]
+		updatesNeedOrder := updates && (n.Order == prop.AnyOrder || sorted[n.ID])
 		n.Ordered = n.Ordered || n.Order == prop.TimeOrder || lookupsNeedOrder || updatesNeedOrder
 		sees := !n.SkipsUpdates
 		if n.Emits == prop.MappedRows || (n.Emits == prop.Rows && n.Store == nil) {
-			sees = seen[id] // n only forwards updates, so they are observed only if n's own are
+			sees = seen[n.ID] // n only forwards updates, so they are observed only if n's own are
 		}
 		for _, input := range n.Flows() {
 			seen[input] = seen[input] || sees
-			sorted[input] = sorted[input] || n.Ordered || sorted[id]
+			sorted[input] = sorted[input] || n.Ordered || sorted[n.ID]
 		}
 		for _, table := range n.Tables {
-			lookedUp[table] = lookedUp[table] || n.Ordered || lookedUp[id]
+			lookedUp[table] = lookedUp[table] || n.Ordered || lookedUp[n.ID]
 		}
 	}
 }
@@ -81,22 +79,20 @@ func findOrdered(g *graph.Graph) {
 // Package watermark explains the design.
 func trackOrder(g *graph.Graph) (problems []Problem) {
 	needed, sorted := map[int]bool{}, map[int]bool{}
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
-		sorted[id] = n.Sorts || (n.State != prop.FromInputs && slices.ContainsFunc(n.Senders(), func(input int) bool { return sorted[input] }))
+	for _, n := range g.Order() {
+		sorted[n.ID] = n.Sorts || (n.State != prop.FromInputs && slices.ContainsFunc(n.Senders(), func(id int) bool { return sorted[id] }))
 	}
-	for _, id := range slices.Backward(g.Order()) {
-		n := g.Nodes[id]
-		inputs := g.Nodes[id].Inputs
+	for _, n := range slices.Backward(g.Order()) {
+		inputs := n.Inputs
 		switch {
 		case n.Role == prop.Source || n.Role == prop.Repartition:
-			n.Merged = (needed[id] || sorted[id] || n.Disorder > 0) && !n.Feedback
+			n.Merged = (needed[n.ID] || sorted[n.ID] || n.Disorder > 0) && !n.Feedback
 			continue
 		case n.Role == prop.LateOutput:
 			inputs = g.Nodes[inputs[0]].Inputs
 		}
 		for _, input := range inputs {
-			needed[input] = needed[input] || n.Ordered || (needed[id] && !n.Final())
+			needed[input] = needed[input] || n.Ordered || (needed[n.ID] && !n.Final())
 		}
 	}
 	paces := pacesOf(g)
@@ -196,24 +192,22 @@ func feeds(sink, source *graph.Node) bool {
 // repartition topics that are Timed get watermarks.
 func trackTime(g *graph.Graph) []Problem {
 	leastRank := map[int]int32{}
-	for _, id := range g.Order() {
-		n := g.Nodes[id]
+	for _, n := range g.Order() {
 		n.HoldsResults = n.Holds == prop.HoldsWindows || (firesTimers(n) && (n.Emits != prop.Rows || n.Eager))
 		n.Held = n.Final() || n.HoldsResults
-		leastRank[id] = plan.LastRank
+		leastRank[n.ID] = plan.LastRank
 		if n.Role == prop.Source {
-			leastRank[id] = n.Rank
+			leastRank[n.ID] = n.Rank
 		}
 		for _, input := range n.Senders() {
 			n.Held = n.Held || g.Nodes[input].Held
-			leastRank[id] = min(leastRank[id], leastRank[input])
+			leastRank[n.ID] = min(leastRank[n.ID], leastRank[input])
 		}
 		if n.Role == prop.Repartition {
-			n.Rank = leastRank[id]
+			n.Rank = leastRank[n.ID]
 		}
 	}
-	for _, id := range slices.Backward(g.Order()) {
-		n := g.Nodes[id]
+	for _, n := range slices.Backward(g.Order()) {
 		n.Timed = n.Timed || n.Merged || n.LoadFirst || n.Time == prop.Watermark || n.Holds == prop.HoldsWindows
 		storeFiresTimers := slices.ContainsFunc(n.Inputs, func(id int) bool {
 			return g.Nodes[id].Role == prop.Store && firesTimers(g.Nodes[id])
