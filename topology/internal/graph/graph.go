@@ -359,11 +359,12 @@ func (n *Node) IndexStore() *state.Spec {
 	return &state.Spec{Name: n.Store.Name + plan.IndexSuffix, InMemory: n.Store.InMemory, KeyFormat: plan.IndexFormat, ValueFormat: "none"}
 }
 
-// Insert adds n between a node and some of its readers.
+// Insert adds n between a node and some of its readers. That node becomes its Origin.
 func (g *Graph) Insert(node int, readers []int, n Node) int {
 	n.Inputs = []int{node}
 	n.Site = g.Nodes[node].Site
 	id := g.Add(n)
+	g.Nodes[id].Origin = node
 	if len(readers) > 0 {
 		g.Nodes[id].Place = g.Nodes[readers[0]].Place
 	}

@@ -57,10 +57,9 @@ func repartitionSources(g *graph.Graph) []Problem {
 				source.Name, source.Topic, other.Kind, instead)))
 			continue
 		}
-		inserted := g.Insert(source.ID, readers, graph.Node{
+		g.Insert(source.ID, readers, graph.Node{
 			Name: source.Name + ".repartition", Kind: graph.Repartition, Properties: graph.Repartitions, Topic: source.Topic, DeadLetter: source.DeadLetter,
 		})
-		g.Nodes[inserted].Origin = source.ID
 	}
 	return problems
 }
@@ -141,11 +140,10 @@ func insertRepartitions(g *graph.Graph) []Problem {
 		if !scattered[group.ID] {
 			continue
 		}
-		inserted := g.Insert(group.ID, g.Readers(group.ID), graph.Node{
+		g.Insert(group.ID, g.Readers(group.ID), graph.Node{
 			Name: group.Name + ".repartition", Kind: graph.Repartition, Properties: graph.Repartitions,
 			Topic: group.DurableName(), Formerly: group.Formerly, Partitions: group.Partitions, DeadLetter: group.DeadLetter,
 		})
-		g.Nodes[inserted].Origin = group.ID
 	}
 	return trackKeys(g)
 }
