@@ -537,65 +537,52 @@ func (g *Graph) String() string {
 	return b.String()
 }
 
-func (n *Node) attributes() []string {
-	var words []string
-	flag := func(name string, set bool) {
-		if set {
-			words = append(words, name)
-		}
-	}
-	value := func(name, v string) {
-		if v != "" {
-			words = append(words, name+"="+v)
-		}
-	}
-	value("topic", n.Topic)
-	value("partitioner", n.Partitioner)
-	flag("durable", n.Durable)
-	value("formerly", n.Formerly)
-	flag("changes-key", n.ChangesKey())
-	flag("by-key", n.NeedsKey())
-	flag("ordered", n.Order == prop.TimeOrder)
-	flag("mergeable", n.Mergeable)
+func (n *Node) attributes() (w words) {
+	w.value("topic", n.Topic)
+	w.value("partitioner", n.Partitioner)
+	w.flag("durable", n.Durable)
+	w.value("formerly", n.Formerly)
+	w.flag("changes-key", n.ChangesKey())
+	w.flag("by-key", n.NeedsKey())
+	w.flag("ordered", n.Order == prop.TimeOrder)
+	w.flag("mergeable", n.Mergeable)
 	if n.Store != nil {
-		value("store", n.Store.Name)
+		w.value("store", n.Store.Name)
 	}
-	value("dead-letter", n.DeadLetter)
-	value("ahead-letter", n.AheadDeadLetter)
+	w.value("dead-letter", n.DeadLetter)
+	w.value("ahead-letter", n.AheadDeadLetter)
 	if n.Partitions > 0 {
-		value("partitions", fmt.Sprint(n.Partitions))
+		w.value("partitions", fmt.Sprint(n.Partitions))
 	}
-	return words
+	return w
 }
 
-func (g *Graph) facts(n *Node) []string {
-	var words []string
+func (g *Graph) facts(n *Node) (w words) {
 	if n.KeyChangedBy != None {
-		words = append(words, "key-changed-by="+g.Nodes[n.KeyChangedBy].Name)
+		w.value("key-changed-by", g.Nodes[n.KeyChangedBy].Name)
 	}
-	if n.Lags {
-		words = append(words, "lags")
-	}
-	if n.Eager {
-		words = append(words, "eager")
-	}
-	if n.Merged {
-		words = append(words, fmt.Sprintf("merged-at-rank=%d", n.Rank))
-	}
-	if n.Timed && n.Role == prop.Repartition {
-		words = append(words, "watermarks")
-	}
-	if n.Combined {
-		words = append(words, "combined")
-	}
+	w.flag("lags", n.Lags)
+	w.flag("eager", n.Eager)
+	w.flag(fmt.Sprintf("merged-at-rank=%d", n.Rank), n.Merged)
+	w.flag("watermarks", n.Timed && n.Role == prop.Repartition)
+	w.flag("combined", n.Combined)
 	if n.Chain != None {
-		words = append(words, "chain="+g.Nodes[n.Chain].Name)
+		w.value("chain", g.Nodes[n.Chain].Name)
 	}
-	if n.SubTopology != None {
-		words = append(words, fmt.Sprintf("sub-topology=%d", n.SubTopology))
-	}
-	return words
+	w.flag(fmt.Sprintf("sub-topology=%d", n.SubTopology), n.SubTopology != None)
+	return w
 }
+
+// words lists the properties of a node for the text form. It leaves out those that aren't set.
+type words []string
+
+func (w *words) flag(word string, set bool) {
+	if set {
+		*w = append(*w, word)
+	}
+}
+
+func (w *words) value(name, v string) { w.flag(name+"="+v, v != "") }
 
 func (g *Graph) names(ids []int) string {
 	names := make([]string, len(ids))
