@@ -1,6 +1,7 @@
 package pass
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -36,26 +37,20 @@ func checkNames(g *graph.Graph) []Problem {
 // both operators would write the same topics. byName indexes the nodes by their current names.
 func checkFormerNames(g *graph.Graph, byName map[string]*graph.Node) []Problem {
 	var problems []Problem
-	topics, stores := map[string]*graph.Node{}, map[string]*graph.Node{}
-	claim := func(taken map[string]*graph.Node, n *graph.Node) *graph.Node {
-		if other := taken[n.Formerly]; other != nil {
-			return other
-		}
-		taken[n.Formerly] = n
-		return nil
+	type claim struct {
+		name    string
+		isStore bool // a store and a topic may have the same name
 	}
+	claimed := map[claim]*graph.Node{}
 	for _, n := range g.Order() {
 		if n.Formerly == "" {
 			continue
 		}
 		other := byName[n.Formerly]
-		if other != nil && !other.Durable && other.Store == nil {
-			other = nil // no conflict, because that operator has no store or topic
-		}
-		if n.Store != nil && other == nil {
-			other = claim(stores, n)
-		} else if other == nil {
-			other = claim(topics, n)
+		if other == nil || (!other.Durable && other.Store == nil) { // an operator without a store or topic is no conflict
+			c := claim{n.Formerly, n.Store != nil}
+			other = claimed[c]
+			claimed[c] = cmp.Or(other, n)
 		}
 		switch complaint := nameComplaint(n.Formerly, state.MaxNameLength); {
 		case complaint != "":
