@@ -51,16 +51,15 @@ func canBeTooLateFor(g *graph.Graph, n *graph.Node) bool {
 	if n.Expires && n.Role != prop.Store {
 		return true
 	}
-	for next := slices.Clone(n.Tables); len(next) > 0 && n.Enriches; next = next[1:] {
-		table := g.Nodes[next[0]]
-		if table.Expires {
-			return true
-		}
-		if table.Store == nil {
-			next = append(next, table.Tables...)
-		}
-	}
-	return false
+	return n.Enriches && anyExpires(g, n.Tables)
+}
+
+// anyExpires reports whether any of the tables expires its rows, or is derived from one that does.
+func anyExpires(g *graph.Graph, tables []int) bool {
+	return slices.ContainsFunc(tables, func(id int) bool {
+		table := g.Nodes[id]
+		return table.Expires || (table.Store == nil && anyExpires(g, table.Tables))
+	})
 }
 
 // keep writes an expired record back to a dead-letter topic, preferably the one it came from.

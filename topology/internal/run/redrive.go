@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -40,14 +41,13 @@ func RedrivesThrough(g *graph.Graph, n *graph.Node) (topics []string) {
 	if n.Role != prop.Repartition || !followsSource(g, n) {
 		return nil
 	}
-	for next, j := []*graph.Node{n}, 0; j < len(next); j++ {
-		for _, reader := range g.Receivers(next[j].ID) {
+	walk.From([]*graph.Node{n}, func(n *graph.Node) []*graph.Node {
+		readers := g.Receivers(n.ID)
+		for _, reader := range readers {
 			topics = append(topics, reader.DeadLetters()...)
-			if canBePassed(reader) && !slices.Contains(next, reader) {
-				next = append(next, reader)
-			}
 		}
-	}
+		return slices.DeleteFunc(readers, func(reader *graph.Node) bool { return !canBePassed(reader) })
+	})
 	return topics[:min(1, len(topics))]
 }
 
