@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -101,5 +102,47 @@ func TestFailuresKeepTheirURLsSecret(t *testing.T) {
 	}
 	if !strings.Contains(places["query port"], h.server) {
 		t.Errorf("the query port lacks the errors: %s", places["query port"])
+	}
+}
+
+func TestPagesWithoutALoginShowNoRecords(t *testing.T) {
+	t.Parallel()
+	type record = topology.Record[string, string]
+	h := hook{"http://" + brokertest.FreeAddress(t)}
+	top := topology.New()
+	var inputs []topology.Topic[string, string]
+	from := func(name string) *topology.Stream[string, string] {
+		inputs = append(inputs, topology.NewTopic(name, serde.String, serde.String))
+		return top.From(inputs[len(inputs)-1])
+	}
+	from("delivered").ToSink("hook", h)
+	from("poisoned").PeekRecord(func(r *record) error { return fmt.Errorf("poison in %s", r.Key) })
+	from("blocked").PeekRecord(func(*record) error { <-t.Context().Done(); return nil })
+	top.FromSource("feed", h).ToTable("fed")
+
+	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("group.initial.rebalance.delay.ms", "0"))
+	p := startProbed(t, top, b.Addr(), program.Configure(func(c *stream.Config) { sealed.Edit(c).Patience = time.Second }))
+	await.True(t, "the program is ready", func() bool { return p.is("/readyz") })
+	for i, awaited := range []string{"sink failed", "poison in private-key", `"stuck":true`} {
+		writer, err := stream.NewWriter(stream.Config{Bootstrap: []string{b.Addr()}}, inputs[i])
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer writer.Close()
+		if err := writer.Write(t.Context(), "private-key", "private-value"); err != nil {
+			t.Fatal(err)
+		}
+		await.True(t, "the query port shows "+awaited, func() bool {
+			details := p.details()
+			return strings.Contains(details, awaited) && strings.Contains(details, "source failed")
+		})
+		for _, path := range []string{"/health", "/readyz", "/livez", "/metrics"} {
+			_, page := p.get(path)
+			for _, private := range []string{"private-", "poison in", "failed: Get", h.server, "secrets_test.go"} {
+				if strings.Contains(page, private) {
+					t.Errorf("%s shows %q: %s", path, private, page)
+				}
+			}
+		}
 	}
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/stream/tracing"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/sink"
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
@@ -301,4 +302,39 @@ func TestARequestKeepsItsBaggageAndItsPanic(t *testing.T) {
 	request := httptest.NewRequest(http.MethodGet, "/orders/1", nil)
 	request.Header.Set("Baggage", "tenant=7")
 	tracing.New(sdk.NewTracerProvider(sdk.WithSpanProcessor(spans))).Handler(pages).ServeHTTP(httptest.NewRecorder(), request)
+}
+
+// unreachable is a sink's target whose error has a secret in its URL.
+type unreachable struct{}
+
+func (unreachable) call() error {
+	_, err := http.Get("localhost:1/hooks/t0ken?key=t0ken")
+	return err
+}
+
+func (unreachable) Position(context.Context, sink.Partition) (int64, error) {
+	return 0, sink.ErrNoPosition
+}
+func (u unreachable) Write(context.Context, sink.Batch[string, string]) error { return u.call() }
+
+func TestSpansKeepURLsSecret(t *testing.T) {
+	type record = topology.Record[string, string]
+	var hook unreachable
+	skip := topology.OnError(topology.Skip())
+	top := topology.New()
+	records := top.From(orders)
+	records.PeekRecord(func(*record) error { return hook.call() }, skip)
+	records.MapValuesAsync("pay", func(context.Context, *record) (int64, error) { return 0, hook.call() }, skip).To(totals)
+	records.ToSink("hook", hook)
+	r := newRig(t, top)
+	r.run()
+	id := r.request("ann", "tea")
+	for _, last := range [][]string{nil, {"call pay"}, {"write hook"}} {
+		path := r.awaitPath(id, append([]string{"request", "send orders", "process orders"}, last...)...)
+		span := path[len(path)-1]
+		text := fmt.Sprint(span.Status(), span.Attributes(), span.Events())
+		if strings.Contains(text, "t0ken") || !strings.Contains(text, "unsupported protocol scheme") {
+			t.Errorf("the span %q has %s", span.Name(), text)
+		}
+	}
 }

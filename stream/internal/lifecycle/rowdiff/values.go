@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/shape"
 	"github.com/leatlog/leat/internal/schema/exact"
+	"github.com/leatlog/leat/internal/security/redact"
 )
 
 // mismatch is the result of comparing two values. field is "" unless a particular field differs.
@@ -71,6 +72,7 @@ func decodeWith(serde any, encoded []byte) (_ any, err error) {
 		if cause := recover(); cause != nil { // the serde wasn't written for the previous format
 			err = fmt.Errorf("%w: %v", errUnknownFormat, cause)
 		}
+		err = redact.Error(err)
 	}()
 	results := reflect.ValueOf(serde).MethodByName("Decode").Call([]reflect.Value{reflect.ValueOf(encoded)})
 	if err, hasFailed := results[1].Interface().(error); hasFailed {

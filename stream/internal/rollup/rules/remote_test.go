@@ -12,10 +12,14 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/metrics"
+	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
+	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
 )
 
@@ -46,6 +50,32 @@ func TestResultsAreStoredOrReported(t *testing.T) {
 		}
 		return to.count("welcome") > 1 && strings.Contains(r.details(), "409 Conflict")
 	})
+}
+
+func TestAFailingRemoteWriteKeepsItsURLSecret(t *testing.T) {
+	t.Parallel()
+	server := brokertest.FreeAddress(t)
+	r := start(t, "receive: {listen: ADDRESS}\nsamples: {partitions: 1}\nwait: {grace: 100ms}\nrules: {name: r, match: x, every: 1s, outputs: last}\n"+
+		`send: {remote_write: {url: "http://t0ken:t0ken@`+server+`/t0ken/write?u=t0ken&p=t0ken"}}`)
+	await.True(t, "the sink reports its failure", func() bool {
+		must(t, r.send(rollup.Sample{Labels: rollup.NewLabels("x", nil), Time: time.Now()}))
+		return strings.Contains(r.details(), "connection refused") && strings.Contains(r.log(), server)
+	})
+	public := r.page("/health") + r.page("/readyz") + r.page("/metrics")
+	if strings.Contains(public, "connection refused") || !strings.Contains(public, `"attempts"`) {
+		t.Errorf("the pages without a login show %s", public)
+	}
+	var stored strings.Builder
+	plan := topology.NewTopic("rollup-plan", serde.String, serde.String)
+	for record, err := range stream.Read(t.Context(), stream.Config{Bootstrap: []string{r.bootstrap}}, plan, stream.UntilEnd()) {
+		must(t, err)
+		fmt.Fprintln(&stored, record.Key, record.Value)
+	}
+	for place, text := range map[string]string{"log": r.log(), "pages": public, "query port": r.details(), "plan": stored.String()} {
+		if text == "" || strings.Contains(text, "t0ken") {
+			t.Errorf("the %s has %q", place, text)
+		}
+	}
 }
 
 func TestLogins(t *testing.T) {
