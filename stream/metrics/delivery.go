@@ -118,7 +118,7 @@ func (t *remoteTarget) write(ctx context.Context, b span, samples []outgoing) (e
 // sendAll divides samples into requests.
 func (d *delivery) sendAll(ctx context.Context, samples []outgoing, send func(context.Context, string, []outgoing) error) (err error) {
 	for tenant, rest := range d.tenants.split(ctx, samples) {
-		if d.repeated && err == nil {
+		if d.repeated && !rest[0].Recomputed && err == nil { // recomputed results are sent separately, and never searched
 			rest, err = d.resend(ctx, tenant, rest)
 		}
 		for len(rest) > 0 && err == nil {
@@ -268,7 +268,11 @@ func (t *remoteTarget) post(ctx context.Context, tenant string, samples []outgoi
 	if tenant != "" {
 		server += " for tenant " + tenant
 	}
-	return &answerError{server, strings.TrimSpace(string(body)), response.StatusCode, retryAfter(response.Header)}
+	text := strings.TrimSpace(string(body))
+	if uri := request.URL.RequestURI(); uri != "/" { // some servers quote it, and it can contain a password
+		text = strings.ReplaceAll(text, uri, "/...")
+	}
+	return &answerError{server, text, response.StatusCode, retryAfter(response.Header)}
 }
 
 // retryAfter parses the Retry-After header, which holds either seconds or a date. It returns 0 if the header is

@@ -38,11 +38,10 @@ func grpcMessage(body []byte, h http.Header) (message []byte, encoding string, e
 	if len(body) < grpcPrefix || body[0] > 1 || int64(binary.BigEndian.Uint32(body[1:])) != int64(len(body)-grpcPrefix) {
 		return nil, "", errors.New("the body is not a single gRPC message")
 	}
-	encoding = "identity"
-	if body[0] == 1 {
-		encoding = h.Get("Grpc-Encoding")
+	if body[0] == 0 {
+		return body[grpcPrefix:], "identity", nil
 	}
-	if body[0] == 1 && encoding != "gzip" {
+	if encoding = h.Get("Grpc-Encoding"); encoding != "gzip" {
 		return nil, "", statusError{http.StatusUnsupportedMediaType, fmt.Errorf("the compression is %.50q: use gzip or none", encoding)}
 	}
 	return body[grpcPrefix:], encoding, nil

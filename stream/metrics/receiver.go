@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -274,37 +275,26 @@ func (r *Receiver) findPartitions(ctx context.Context) error {
 	if found {
 		return nil
 	}
-	keys, err := partitionKeys(ctx, r.writer)
+	n, err := r.writer.Partitions(ctx)
 	if err != nil {
 		return err
 	}
+	if n == 0 {
+		return errors.New("the topic of samples has no partitions yet")
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.keys == nil {
-		r.keys = keys
-		r.written = make([]lastRecord, len(keys))
+	if r.keys != nil { // another request was faster
+		return nil
+	}
+	r.keys = make([]string, n)
+	r.written = make([]lastRecord, n)
+	for number := 0; slices.Contains(r.keys, ""); number++ {
+		key := strconv.Itoa(number)
+		p := client.PartitionOf([]byte(key), int32(n))
+		r.keys[p] = cmp.Or(r.keys[p], key)
 	}
 	return nil
-}
-
-// partitionKeys returns a key for each partition of a topic.
-func partitionKeys(ctx context.Context, w Writer) ([]string, error) {
-	n, err := w.Partitions(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if n == 0 {
-		return nil, errors.New("the topic of samples has no partitions yet")
-	}
-	keys := make([]string, n)
-	for number, missing := 0, n; missing > 0; number++ {
-		key := strconv.Itoa(number)
-		if p := client.PartitionOf([]byte(key), int32(n)); keys[p] == "" {
-			keys[p] = key
-			missing--
-		}
-	}
-	return keys, nil
 }
 
 // pack groups q's samples into records by partition. The records are valid until q is released.

@@ -149,19 +149,8 @@ func (d *delivery) offerRecomputed(ctx context.Context, samples []outgoing) ([]o
 			recomputed = append(recomputed, samples[i])
 		}
 	}
-	if len(recomputed) == 0 {
-		return samples, nil
-	}
-	for tenant, rest := range d.tenants.split(ctx, recomputed) {
-		for len(rest) > 0 {
-			n := d.fitIntoRequest(rest)
-			if err := d.offer(ctx, tenant, rest[:n]); err != nil {
-				return nil, err
-			}
-			rest = rest[n:]
-		}
-	}
-	return slices.DeleteFunc(samples, func(s outgoing) bool { return s.Recomputed }), nil
+	err := d.sendAll(ctx, recomputed, d.offer)
+	return slices.DeleteFunc(samples, func(s outgoing) bool { return s.Recomputed }), err
 }
 
 // offer sends recomputed results, and only logs a rejection.

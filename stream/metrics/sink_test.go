@@ -209,3 +209,15 @@ func TestErrorsOmitTheSecretsInTheAddress(t *testing.T) {
 		t.Errorf("the error is %v", err)
 	}
 }
+
+func TestAnAnswerThatQuotesTheURLIsRedacted(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		http.Error(w, "requestURI: "+request.RequestURI+"; unsupported path", http.StatusNotFound)
+	}))
+	defer server.Close()
+	batch := sink.Batch[string, rollup.Sample]{Records: recordsOf(sample("x", 1, 1))}
+	err := RemoteWrite(server.URL+"/t0ken?u=me&p=t0ken").Write(t.Context(), batch)
+	if text := fmt.Sprint(err); strings.Contains(text, "t0ken") || !strings.Contains(text, "unsupported path") {
+		t.Errorf("the error is %s", text)
+	}
+}
