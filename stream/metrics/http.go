@@ -137,8 +137,6 @@ func (r *Receiver) handler(choose func(contentType string) (protocol, error), en
 		consequence := "a request was refused, and its samples are lost"
 		if e, ok := errors.AsType[statusError](err); ok {
 			status = e.status
-		} else if errors.Is(err, errTooLarge) {
-			status = http.StatusRequestEntityTooLarge
 		}
 		shown := err
 		if status == http.StatusServiceUnavailable { // the other errors only describe the sender's own request
@@ -230,13 +228,11 @@ func (r *Receiver) decode(ctx context.Context, p protocol, body []byte, encoding
 	if err != nil {
 		return err
 	}
-	q.work = baseWork + workPerByte*int64(len(plain))
-	if err := p.decode(plain, q); err != nil && !errors.Is(err, errTooLarge) {
-		return fmt.Errorf("the body is not valid for %s: %.300s", p.name(), strings.ToValidUTF8(err.Error(), "?"))
-	} else if err != nil {
+	err = cmp.Or(p.decode(plain, q), q.full())
+	if _, hasStatus := errors.AsType[statusError](err); err == nil || hasStatus {
 		return err
 	}
-	return q.full()
+	return fmt.Errorf("the body is not valid for %s: %.300s", p.name(), strings.ToValidUTF8(err.Error(), "?"))
 }
 
 func (q *request) decompress(body []byte, encoding string) (plain []byte, err error) {

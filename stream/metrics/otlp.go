@@ -77,11 +77,11 @@ func (p otlp) answer(w http.ResponseWriter, status int, body []byte) {
 
 func (p otlp) decode(body []byte, q *request) (err error) {
 	if p.contentType == jsonType {
-		if body, err = protobufOfJSON(body, q.room); err != nil {
+		if body, err = protobufOfJSON(body, q); err != nil {
 			return err
 		}
 	}
-	t := translator{q: q, names: map[string]string{}, equal: map[equalDeltas]int64{}, messages: q.room / messageBytes}
+	t := translator{q: q, names: map[string]string{}, equal: map[equalDeltas]int64{}}
 	if err := cmp.Or(t.each(body, otlpResources, t.addResource), q.full()); err != nil {
 		return err
 	}
@@ -111,10 +111,8 @@ type translator struct {
 	isDense  bool
 	resource []pair
 	scope    string
-	// messages is the number of protobuf messages that may still be decoded for this request. rest holds the current data
-	// point's fields, excluding attributes and exemplars.
-	messages int
-	rest     []byte
+	// rest holds the current data point's fields, excluding attributes and exemplars.
+	rest []byte
 
 	// name and delta belong to the current metric, and the other fields to its current data point.
 	name        string
@@ -172,6 +170,7 @@ func (t *translator) ownLabels() []pair {
 		if !known {
 			name, _ = (&otlptranslator.LabelNamer{}).Build(a.name) // on error, the empty name gets the series refused
 			t.names[a.name] = name
+			t.q.work -= visitWork + parseWork*len(a.name)
 		}
 		t.own[i].name = name
 	}
@@ -182,6 +181,7 @@ func (t *translator) ownLabels() []pair {
 			labels = append(labels, p)
 		} else if len(labels[last].value) <= metric.MaxLabelBytes { // stop joining once the label is too long, since the series will be refused
 			labels[last].value += ";" + p.value
+			t.q.work -= len(labels[last].value)
 		}
 	}
 	return labels
@@ -252,7 +252,7 @@ func (t *translator) beginPoint(start, time uint64, flags uint32) {
 // add adds a sample for the current data point. more may hold one extra label, whose name must sort after
 // metric.NameLabel.
 func (t *translator) add(suffix string, value float64, h *metric.Histogram, more ...pair) {
-	if t.q.full() != nil {
+	if t.q.spend(visitWork) != nil {
 		return
 	}
 	name := t.name

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/leatlog/leat/internal/plan/metric"
 )
 
 // This file decodes OTLP messages. The generated code allocates five times per attribute, which would account for two
@@ -52,14 +54,14 @@ var otlpKinds = map[uint32]otlpKind{
 	11: {otlptranslator.MetricTypeSummary, 7, 0, 8, decoded((*translator).addSummary)},
 }
 
-// messageBytes estimates the memory used by a decoded message, which may take as little as two bytes on the wire.
 // maxDepth limits attribute nesting.
-const messageBytes, maxDepth = 128, 32
+const maxDepth = 32
 
-// protobufOfJSON converts a JSON request to protobuf. It fails if decoding would need more than room bytes of memory.
-func protobufOfJSON(body []byte, room int) ([]byte, error) {
-	if messageBytes*bytes.Count(body, []byte("{")) > room {
-		return nil, errTooLarge
+// protobufOfJSON converts a JSON request to protobuf. The conversion can't be interrupted, so it is charged in advance.
+func protobufOfJSON(body []byte, q *request) ([]byte, error) {
+	values := bytes.Count(body, []byte("{")) + bytes.Count(body, []byte(","))
+	if err := q.spend(visitWork * values); err != nil {
+		return nil, err
 	}
 	var export collectorpb.ExportMetricsServiceRequest
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: maxDepth}).Unmarshal(body, &export); err != nil {
@@ -68,45 +70,33 @@ func protobufOfJSON(body []byte, room int) ([]byte, error) {
 	return proto.Marshal(&export)
 }
 
-// count counts a message. It fails if the request is too large.
-func (t *translator) count() error {
-	t.messages--
-	if t.messages < 0 {
-		return errTooLarge
-	}
-	return t.q.full()
-}
-
 // each calls f for the messages in a field.
 func (t *translator) each(data []byte, number uint32, f func([]byte) error) error {
-	return eachMessage(data, number, number, func(_ uint32, inner []byte) error {
-		if err := t.count(); err != nil {
-			return err
-		}
-		return f(inner)
-	})
+	return t.q.eachMessage(data, number, number, func(_ uint32, inner []byte) error { return f(inner) })
 }
 
-// unmarshal decodes a message with the generated code, if the request has room for it.
+// unmarshal decodes a message with the generated code. That can't be interrupted, so it is charged in advance.
 func (t *translator) unmarshal(data []byte, into proto.Message) error {
-	if err := t.countAll(data, into.ProtoReflect().Descriptor(), 0); err != nil {
+	t.q.work -= parseWork * len(data)
+	if err := t.chargeNested(data, into.ProtoReflect().Descriptor(), 0); err != nil {
 		return err
 	}
 	return proto.Unmarshal(data, into)
 }
 
-func (t *translator) countAll(data []byte, of protoreflect.MessageDescriptor, depth int) (err error) {
+// chargeNested charges for a message and for all messages in it.
+func (t *translator) chargeNested(data []byte, of protoreflect.MessageDescriptor, depth int) (err error) {
 	if depth > maxDepth {
 		return errors.New("its attributes are nested too deeply")
 	}
 	var field easyproto.FieldContext
-	for err = t.count(); len(data) > 0 && err == nil; {
+	for err = t.q.spend(visitWork); len(data) > 0 && err == nil; {
 		if data, err = field.NextField(data); err != nil {
 			break
 		}
 		if inner, ok := field.MessageData(); ok {
 			if described := of.Fields().ByNumber(protoreflect.FieldNumber(field.FieldNum)); described != nil && described.Message() != nil {
-				err = t.countAll(inner, described.Message(), depth+1)
+				err = t.chargeNested(inner, described.Message(), depth+1)
 			}
 		}
 	}
@@ -146,6 +136,9 @@ func (t *translator) addResource(data []byte) error {
 func (t *translator) addAttribute(data []byte) error {
 	if len(t.own) == maxLabels {
 		return fmt.Errorf("a resource or a data point has more than %d attributes: remove some", maxLabels)
+	}
+	if err := t.q.spend(visitWork + 2*len(t.own)); err != nil { // it will be sorted twice among the attributes before it
+		return err
 	}
 	key, _, keyErr := easyproto.GetString(data, otlpKey)
 	value, _, err := easyproto.GetMessageData(data, otlpValue)
@@ -196,14 +189,18 @@ func (t *translator) addMetric(data []byte) (err error) {
 	if grows && m.Type == otlptranslator.MetricTypeNonMonotonicCounter {
 		m.Type = otlptranslator.MetricTypeMonotonicCounter
 	}
-	t.name, _ = (&otlptranslator.MetricNamer{WithMetricSuffixes: true}).Build(m) // on error, the empty name gets the series refused
+	t.name = m.Name + m.Unit // if this is too long to be worth translating, its length gets the series refused
+	if len(t.name) <= metric.MaxLabelBytes {
+		t.name, _ = (&otlptranslator.MetricNamer{WithMetricSuffixes: true}).Build(m) // on error, the empty name gets the series refused
+	}
+	t.q.work -= 2*visitWork + parseWork*(len(m.Name)+len(m.Unit))
 	t.delta = temporality == int64(metricspb.AggregationTemporality_AGGREGATION_TEMPORALITY_DELTA)
 	// Each point copies the resource's labels. Charging for that in advance rejects a flood of points before any is expanded.
-	unaffordable := eachMessage(points, otlpPoints, otlpPoints, func(uint32, []byte) error {
-		t.q.work -= int64(labelWork / 4 * len(t.resource))
-		return t.q.full()
-	})
-	return cmp.Or(temporalityErr, growsErr, unaffordable, t.each(points, otlpPoints, func(point []byte) error { return t.addPoint(point, &kind) }))
+	err = t.each(points, otlpPoints, func([]byte) error { return t.q.spend(labelOverhead * len(t.resource)) })
+	if err := cmp.Or(temporalityErr, growsErr, err); err != nil {
+		return err
+	}
+	return t.each(points, otlpPoints, func(point []byte) error { return t.addPoint(point, &kind) })
 }
 
 func (t *translator) addPoint(data []byte, kind *otlpKind) (err error) {
@@ -221,7 +218,7 @@ func (t *translator) addPoint(data []byte, kind *otlpKind) (err error) {
 		case kind.attributes:
 			var attribute []byte
 			attribute, ok = field.MessageData()
-			err = cmp.Or(t.count(), t.addAttribute(attribute))
+			err = t.addAttribute(attribute)
 		case otlpStart:
 			start, ok = field.Fixed64()
 		case otlpTime:

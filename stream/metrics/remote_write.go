@@ -42,6 +42,9 @@ const (
 // hundredfold.
 const maxMessageBytes = 1 << 20
 
+var errLargeSeries = statusError{http.StatusRequestEntityTooLarge,
+	errors.New("a series or a histogram is larger than 1 MiB: send fewer samples at a time, or lower the histogram's resolution")}
+
 func remoteWriteOf(contentType string) (protocol, error) {
 	media, parameters, _ := mime.ParseMediaType(cmp.Or(contentType, protobufType))
 	switch message := parameters["proto"]; {
@@ -76,7 +79,8 @@ func (remoteWrite) failed(w http.ResponseWriter, status int, err error) {
 var errWireType = errors.New("a field has the wrong type")
 
 // eachMessage calls f for each field in data whose number is a or b. These fields must be messages or strings.
-func eachMessage(data []byte, a, b uint32, f func(number uint32, data []byte) error) (err error) {
+// It charges for each of them, and stops once the request has used up its allowance.
+func (q *request) eachMessage(data []byte, a, b uint32, f func(number uint32, data []byte) error) (err error) {
 	var field easyproto.FieldContext
 	for len(data) > 0 && err == nil {
 		if data, err = field.NextField(data); err == nil && (field.FieldNum == a || field.FieldNum == b) {
@@ -84,7 +88,9 @@ func eachMessage(data []byte, a, b uint32, f func(number uint32, data []byte) er
 			if !ok {
 				return errWireType
 			}
-			err = f(field.FieldNum, inner)
+			if err = q.spend(visitWork); err == nil {
+				err = f(field.FieldNum, inner)
+			}
 		}
 	}
 	return err
@@ -95,7 +101,7 @@ func (p remoteWrite) decode(body []byte, q *request) error {
 		return decodeV2(body, q)
 	}
 	pending := v1Pending{tenant: keyOfBytes([]byte(q.tenant))}
-	err := eachMessage(body, v1Series, v2Series, func(number uint32, series []byte) error {
+	err := q.eachMessage(body, v1Series, v2Series, func(number uint32, series []byte) error {
 		if number == v2Series {
 			return errors.New("it is a request of version 2.0: add proto=io.prometheus.write.v2.Request to its Content-Type")
 		}
@@ -193,8 +199,8 @@ func decodeV1Series(series []byte, key uint64, q *request) (err error) {
 		label, ok := field.MessageData()
 		name, _, nameErr := easyproto.GetString(label, v1Name)
 		text, _, textErr := easyproto.GetString(label, v1Text)
-		if !ok || nameErr != nil || textErr != nil {
-			return cmp.Or(nameErr, textErr, errWireType)
+		if err = cmp.Or(nameErr, textErr, q.spend(visitWork)); !ok || err != nil {
+			return cmp.Or(err, errWireType)
 		}
 		if len(q.pairs) <= maxLabels { // any more labels would exceed the size limit anyway
 			q.pairs = append(q.pairs, pair{name, text})
@@ -202,7 +208,7 @@ func decodeV1Series(series []byte, key uint64, q *request) (err error) {
 	}
 	q.beginSeries()
 	q.current.key = cmp.Or(key, q.current.key)
-	return eachMessage(samples, v1Sample, v1Histogram, func(number uint32, data []byte) error {
+	return q.eachMessage(samples, v1Sample, v1Histogram, func(number uint32, data []byte) error {
 		if number == v1Sample {
 			var s writev2.Sample // wire-compatible with 1.0
 			err := s.UnmarshalVT(data)
@@ -210,7 +216,7 @@ func decodeV1Series(series []byte, key uint64, q *request) (err error) {
 			return err
 		}
 		if len(data) > maxMessageBytes {
-			return errTooLarge
+			return errLargeSeries
 		}
 		var h writev2.Histogram
 		err := h.UnmarshalVT(data)
@@ -221,21 +227,20 @@ func decodeV1Series(series []byte, key uint64, q *request) (err error) {
 
 func decodeV2(body []byte, q *request) error {
 	var symbols []string
-	err := eachMessage(body, v2Symbol, v1Series, func(number uint32, symbol []byte) error {
+	err := q.eachMessage(body, v2Symbol, v1Series, func(number uint32, symbol []byte) error {
 		if number == v1Series {
 			return errors.New("it is a request of version 1.0: remove proto=io.prometheus.write.v2.Request from its Content-Type")
 		}
 		symbols = append(symbols, string(symbol))
-		q.room -= 16
-		return q.full()
+		return nil
 	})
 	if err != nil {
 		return err
 	}
 	var s writev2.TimeSeries
-	return eachMessage(body, v2Series, v2Series, func(_ uint32, series []byte) error {
+	return q.eachMessage(body, v2Series, v2Series, func(_ uint32, series []byte) error {
 		if len(series) > maxMessageBytes {
-			return errTooLarge
+			return errLargeSeries
 		}
 		s = writev2.TimeSeries{LabelsRefs: s.LabelsRefs[:0], Samples: s.Samples[:0]}
 		if err := s.UnmarshalVT(series); err != nil {
@@ -254,7 +259,7 @@ func decodeV2(body []byte, q *request) error {
 		for _, h := range s.Histograms {
 			addNativeHistogram(h, cmp.Or(startOf(h.ProtoReflect().GetUnknown(), histogramStart), s.CreatedTimestamp), q)
 		}
-		return q.full()
+		return q.spend(visitWork * len(s.Exemplars))
 	})
 }
 
@@ -268,6 +273,10 @@ func startOf(unknownFields []byte, number uint32) int64 {
 }
 
 func addNativeHistogram(h *writev2.Histogram, start int64, q *request) {
+	spans := len(h.PositiveSpans) + len(h.NegativeSpans)
+	if q.spend(visitWork*(1+spans)+2*parseWork*(len(h.PositiveDeltas)+len(h.NegativeDeltas))) != nil { // a delta is parsed, and then converted
+		return
+	}
 	if metric.IsStale(h.Sum) {
 		q.staleHistograms++
 		q.add(metric.Reading{Time: h.Timestamp, Value: h.Sum})

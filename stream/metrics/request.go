@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -49,8 +49,9 @@ type request struct {
 	// room is the remaining memory allowance for decoded samples, in bytes. It guards against a small request that
 	// expands by repeating long labels a million times.
 	room int
-	// work is the remaining allowance for decoding. See workPerByte.
-	work int64
+	// work is the remaining allowance for decoding, which all decoders charge for everything they visit. It starts equal
+	// to room, whatever the request's size, because compression makes padding free.
+	work int
 
 	refused            map[string]*refused // by reason
 	floats, histograms int                 // numbers of admitted samples
@@ -95,8 +96,12 @@ const (
 // unselected is the result label for samples that are dropped because too many series match no rule.
 const unselected = "unselected"
 
-// maxLabels is the most labels that can fit into metric.MaxLabelBytes.
-const maxLabels = metric.MaxLabelBytes / 4
+// labelOverhead is the space for the lengths of a label's name and value. maxLabels is the most labels that can fit into
+// metric.MaxLabelBytes.
+const (
+	labelOverhead = 4
+	maxLabels     = metric.MaxLabelBytes / labelOverhead
+)
 
 // expansion limits a request's decoded size, as a multiple of Config.MaxRequestBytes.
 const expansion = 8
@@ -105,23 +110,21 @@ const expansion = 8
 // counts each one, so a small request with millions of them would delay all results.
 const refusalBytes = 256
 
-// A request can state labels once, and use them for many samples. So that the CPU time stays proportional to the request's
-// size, decoding may do baseWork, plus workPerByte for each decompressed byte. A series costs the size of its labels, plus
-// labelWork for each label.
-//
-// The densest honest input is an OTLP histogram, whose buckets take 16 bytes each. That pays for about 100 labels.
+// These prices make a hostile request use up request.work in about the time that the largest honest request takes.
 const (
-	baseWork    = 16 << 20
-	workPerByte = 1024
-	labelWork   = 128
+	// visitWork is charged for each message, label, symbol or JSON value, which can be as small as two bytes.
+	visitWork = 64
+	// parseWork is charged for each byte that is taken apart and not just copied, such as a name or packed numbers.
+	parseWork = 8
 )
 
 var requests = sync.Pool{New: func() any { return new(request) }}
 
 func (r *Receiver) newRequest() *request {
 	q := requests.Get().(*request)
-	*q = request{config: &r.config, series: &r.series, now: r.now(), room: expansion * r.config.MaxRequestBytes, work: math.MaxInt64,
+	*q = request{config: &r.config, series: &r.series, now: r.now(), room: expansion * r.config.MaxRequestBytes,
 		points: q.points[:0], sorted: q.sorted[:0], passing: q.passing[:0], labels: q.labels[:0], plain: q.plain[:0]}
+	q.work = q.room
 	q.latest = q.now.Add(maxAhead).UnixMilli()
 	return q
 }
@@ -133,10 +136,16 @@ func (q *request) release() {
 	}
 }
 
-// errTooLarge causes a 413 response.
-var errTooLarge = errors.New("the request is too large: send fewer samples at a time, or raise max_request_bytes")
+var errTooLarge error = statusError{http.StatusRequestEntityTooLarge,
+	errors.New("the request is too large: send fewer samples at a time, or raise max_request_bytes")}
 
-// full returns an error if the samples take too much memory or work. Decoders call it after each series.
+// spend charges work to the request. Decoders call it before each step, and stop if it fails.
+func (q *request) spend(work int) error {
+	q.work -= work
+	return q.full()
+}
+
+// full returns an error if the request takes too much memory or work.
 func (q *request) full() error {
 	if q.room < 0 || q.work < 0 {
 		return errTooLarge
@@ -159,11 +168,11 @@ func (q *request) beginSeries() {
 	ascending := true
 	longest := 0
 	for i, p := range pairs {
-		size, longest = size+len(p.name)+len(p.value)+4, max(longest, len(p.name), len(p.value))
+		size += len(p.name) + len(p.value) + labelOverhead
+		longest = max(longest, len(p.name), len(p.value))
 		ascending = ascending && (i == 0 || pairs[i-1].name < p.name)
 	}
 	q.room -= size
-	q.work -= int64(size + labelWork*len(pairs))
 	if size > metric.MaxLabelBytes {
 		q.invalid = fmt.Errorf("the labels of a series have %d bytes: shorten them to %d", size, metric.MaxLabelBytes)
 		return

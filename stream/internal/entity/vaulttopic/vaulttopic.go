@@ -123,7 +123,8 @@ func (s Schedule) Check(ctx context.Context, c *client.Client, topic *client.Top
 		ms, err := strconv.ParseInt(e.Value, 10, 64)
 		withinLimit := limited && err == nil && ms <= limit
 		if shown && e.Value != settings[name] && !withinLimit {
-			wrong, fixes = append(wrong, name+"="+e.Value), append(fixes, "--config "+name+"="+settings[name])
+			wrong = append(wrong, name+"="+e.Value)
+			fixes = append(fixes, "--config "+name+"="+settings[name])
 		}
 	}
 	if len(wrong) == 0 {
