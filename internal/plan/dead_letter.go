@@ -105,8 +105,8 @@ func AppOfLetter(headers []Header) string {
 func RedriveTopic(app, source string) string {
 	// A repartition topic's name already starts with the app ID. An input's name may too, but it still needs the prefix:
 	// if apps "shop" and "shop-eu" both read "shop-eu-orders", they must not share a redrive topic.
-	if Owns(app, source) && strings.HasSuffix(source, "-repartition") {
-		return source + "-redrive"
+	if Owns(app, source) && strings.HasSuffix(source, repartitionSuffix) {
+		return source + RedriveSuffix
 	}
-	return OwnName(app, source, "redrive")
+	return OwnName(app, source) + RedriveSuffix
 }

@@ -15,12 +15,15 @@ func ValidName(s string) bool {
 	return strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""
 }
 
+// MaxTopicLength is Kafka's limit for the length of a topic's name.
+const MaxTopicLength = 249
+
 // CheckNames returns an error unless all names are valid, and short enough for a topic. Decoders call it for the names in
-// stored data, so that other code can print those names, even in shell commands, without escaping them.
+// stored data, so that other code can print those names, even in shell commands, without escaping them. It accepts "", which
+// stands for an absent name.
 func CheckNames(names ...string) error {
-	const longestTopic = 249
 	for _, name := range names {
-		if !ValidName(name) || len(name) > longestTopic {
+		if !ValidName(name) || len(name) > MaxTopicLength {
 			return fmt.Errorf("%.100q is not a legal name", name)
 		}
 	}
@@ -40,18 +43,25 @@ func Owns(app, name string) bool { return strings.HasPrefix(name, OwnName(app)) 
 func TransactionalID(app, name string) string { return app + ":" + name }
 
 // RepartitionTopic returns the name of an internal repartition topic.
-func RepartitionTopic(app, name string) string { return OwnName(app, name, "repartition") }
+func RepartitionTopic(app, name string) string { return OwnName(app, name) + repartitionSuffix }
 
 // ChangelogTopic returns the name of the changelog topic of a store.
 func ChangelogTopic(app string, store state.Spec) string {
 	if store.Rebuild != "" {
 		app = RebuildApp(app, store.Rebuild)
 	}
-	return cmp.Or(store.Topic, OwnName(app, store.Name, "changelog"))
+	return cmp.Or(store.Topic, OwnName(app, store.Name)+changelogSuffix)
 }
 
-// createdSuffixes lists how the names of the topics end that Leat creates for an app's operators.
-var createdSuffixes = []string{"-changelog", "-repartition", "-sink", "-redrive", FeedSuffix, FeedSuffix + PositionSuffix}
+// These suffixes end the names of the topics that Leat creates for an app's operators. So do [FeedSuffix] and [PositionSuffix].
+const (
+	changelogSuffix   = "-changelog"
+	repartitionSuffix = "-repartition"
+	sinkSuffix        = "-sink"
+	RedriveSuffix     = "-redrive"
+)
+
+var createdSuffixes = []string{changelogSuffix, repartitionSuffix, sinkSuffix, RedriveSuffix, FeedSuffix, FeedSuffix + PositionSuffix}
 
 // IsCreatedName reports whether a topic is named like one that Leat creates for an app or for one of its rebuilds. The name
 // alone doesn't tell the changelog of the store "eu-totals" in the app "shop" from that of the store "totals" in the app "shop-eu".
@@ -63,10 +73,10 @@ func IsCreatedName(app, topic string) bool {
 }
 
 // SinkTopic returns the name of the internal topic in which records wait for the target of a sink.
-func SinkTopic(app, name string) string { return OwnName(app, name, "sink") }
+func SinkTopic(app, name string) string { return OwnName(app, name) + sinkSuffix }
 
 // IsSinkTopic reports whether one of an app's internal topics is a [SinkTopic].
-func IsSinkTopic(topic string) bool { return strings.HasSuffix(topic, "-sink") }
+func IsSinkTopic(topic string) bool { return strings.HasSuffix(topic, sinkSuffix) }
 
 // ManifestTopicName returns the name of the compacted topic that stores an app's manifest.
 func ManifestTopicName(app string) string { return OwnName(app, "plan") }

@@ -41,7 +41,7 @@ func RebuildOfChangelog(app, topic string) (id string, ok bool) {
 	rest, hasPrefix := strings.CutPrefix(topic, RebuildApp(app, ""))
 	id, _, _ = strings.Cut(rest, "-")
 	_, isID := RebuildOwner(RebuildApp(app, id))
-	return id, hasPrefix && isID && strings.HasSuffix(topic, "-changelog")
+	return id, hasPrefix && isID && strings.HasSuffix(topic, changelogSuffix)
 }
 
 // WithRebuilds returns a copy of the plan whose stores use the changelogs that rebuilds have written. ids maps store

@@ -165,7 +165,7 @@ func (a *appJSON) problemCell() string {
 // findApps returns the apps that have a plan, committed offsets or group members in the cluster. It may return a
 // partial list along with an error.
 func findApps(ctx context.Context, s *command.Session) ([]string, error) {
-	topics, err := s.Topics(ctx)
+	topics, err := s.TopicNames(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +175,7 @@ func findApps(ctx context.Context, s *command.Session) ([]string, error) {
 	}
 	failed := []error{err}
 	candidates := make(map[string]bool)
-	for _, id := range appsWithPlans(topics) {
+	for _, id := range plan.Apps(topics) {
 		candidates[id] = true
 	}
 	for _, g := range groups {
@@ -190,17 +190,6 @@ func findApps(ctx context.Context, s *command.Session) ([]string, error) {
 		failed = append(failed, err)
 	}
 	return apps, errors.Join(failed...)
-}
-
-// appsWithPlans returns, in sorted order, the app ID of each topic that is named like a plan topic.
-func appsWithPlans(topics map[string]*client.Topic) (ids []string) {
-	for name := range topics {
-		if id, ok := plan.AppOfPlan(name); ok && id != "" {
-			ids = append(ids, id)
-		}
-	}
-	slices.Sort(ids)
-	return ids
 }
 
 func appDescribe(c *command.Connection) *cobra.Command {
@@ -222,11 +211,11 @@ health is reported as unknown.`,
 			if !is {
 				return fmt.Errorf("app %q: %w", args[0], stream.ErrNoApp)
 			}
-			topics, err := s.Topics(ctx)
+			topics, err := s.TopicNames(ctx)
 			if err != nil {
 				return err
 			}
-			app, err := describeApp(ctx, s, args[0], appsWithPlans(topics))
+			app, err := describeApp(ctx, s, args[0], plan.Apps(topics))
 			if err != nil {
 				return err
 			}

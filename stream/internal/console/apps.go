@@ -20,7 +20,7 @@ import (
 const appsPatience = 150 * time.Millisecond
 
 // searchedStores and maxStoreName limit the number and length of store names that a session indexes per app.
-const searchedStores, maxStoreName = 100, 249
+const searchedStores, maxStoreName = 100, plan.MaxTopicLength
 
 // appRow is a row in the table of apps. Its rates count only external topics.
 type appRow struct {

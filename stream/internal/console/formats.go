@@ -8,7 +8,6 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
@@ -60,8 +59,10 @@ func (s *session) declared(now *snapshot) declarations {
 		for _, app := range slices.Sorted(maps.Keys(plans)) {
 			if m, _ := plantopic.ReadManifest(ctx, s.client, app); m != nil {
 				maps.Copy(f.formats, declaredFormats(m))
-				for _, topic := range ownTopics(app, m) {
-					f.owners[topic] = app
+				for _, topic := range m.CreatedTopics() {
+					if plan.IsCreatedName(app, topic) { // a manifest could claim any topic
+						f.owners[topic] = app
+					}
 				}
 			}
 		}
@@ -70,14 +71,4 @@ func (s *session) declared(now *snapshot) declarations {
 		}
 	}
 	return f.declarations
-}
-
-// ownTopics returns an app's internal topics. Any client can write a manifest, so only topics prefixed with the app's
-// ID are accepted.
-func ownTopics(app string, m *deploy.Manifest) []string {
-	topics := append(m.InternalTopics(), plan.ManifestTopicName(app))
-	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
-		topics = append(topics, plan.RedriveTopic(app, t.Topic))
-	}
-	return slices.DeleteFunc(topics, func(name string) bool { return !plan.Owns(app, name) })
 }

@@ -3,15 +3,12 @@ package pass
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
-
-// maxTopicLength is Kafka's limit for the length of a topic name.
-const maxTopicLength = 249
 
 // checkNames reports names that are not valid or not unique.
 func checkNames(g *graph.Graph) []Problem {
@@ -76,7 +73,7 @@ func nameComplaint(name string, limit int) string {
 		return fmt.Sprintf("has %d bytes: shorten it to %d", len(name), limit)
 	}
 	for _, r := range name {
-		if !strings.ContainsRune("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-", r) {
+		if !plan.ValidName(string(r)) {
 			return fmt.Sprintf("has a %q: use letters, digits, '.', '_' and '-'", r)
 		}
 	}
@@ -91,7 +88,7 @@ func checkTopics(g *graph.Graph) []Problem {
 		if n.Role != prop.Source && n.Role != prop.Sink {
 			continue
 		}
-		if complaint := nameComplaint(n.Topic, maxTopicLength); complaint != "" {
+		if complaint := nameComplaint(n.Topic, plan.MaxTopicLength); complaint != "" {
 			problems = append(problems, At(n, fmt.Sprintf("the topic's name %s", complaint)))
 		}
 		if n.Role != prop.Source {
@@ -106,7 +103,7 @@ func checkTopics(g *graph.Graph) []Problem {
 	}
 	for _, n := range g.Order() {
 		for _, topic := range n.DeadLetters() {
-			if complaint := nameComplaint(topic, maxTopicLength); complaint != "" {
+			if complaint := nameComplaint(topic, plan.MaxTopicLength); complaint != "" {
 				problems = append(problems, At(n, fmt.Sprintf("the dead-letter topic's name %s", complaint)))
 			}
 			if source, taken := readBy[topic]; taken {
@@ -128,7 +125,7 @@ func checkPermanentTopics(g *graph.Graph) (problems []Problem) {
 		if n.Store == nil || n.Store.Topic == "" {
 			continue
 		}
-		if complaint := nameComplaint(n.Store.Topic, maxTopicLength); complaint != "" {
+		if complaint := nameComplaint(n.Store.Topic, plan.MaxTopicLength); complaint != "" {
 			problems = append(problems, At(n, "the name of its permanent topic "+complaint))
 		}
 		for _, other := range g.Nodes {

@@ -132,7 +132,8 @@ var errLiftDenied = wire.Errorf(kerr.ClusterAuthorizationFailed,
 // needsToSet returns an error if a setting would lift a topic's protection, and the caller is no administrator. An app's user
 // may alter its own topics, so the topic's permission isn't enough. The controller refuses all other ways to end a protection.
 //
-// It doesn't matter whether the topic is protected now. This node's metadata may be stale, and an app never overrides a "false".
+// The check also applies to a topic that isn't protected yet. This node may not have heard of a new protection. Besides, an app
+// takes "false" for an administrator's decision and doesn't protect such a topic, so a tenant could otherwise prevent the protection.
 func (c Caller) needsToSet(name string, value *string) *kerr.Error {
 	lifts := name == metadata.ProtectedKey && value != nil && !strings.EqualFold(*value, "true")
 	if lifts && c.Needs(Alter, OnCluster, TheCluster) != nil {

@@ -55,8 +55,8 @@ type Resource struct {
 // Resources lists everything that the program uses apart from the app's internal topics, groups and transactional IDs. A name
 // appears once for each of its uses, and may have the app's prefix.
 //
-// This is the only such list. A starting app looks for the topics in it, and `leat topology acls` grants it. It depends on nothing
-// but the program, so earlier deploys and rebuilds add nothing to it.
+// A starting app looks for these topics, and `leat topology acls` grants them. The list depends on nothing but the program, so
+// earlier deploys and rebuilds add nothing to it. [Manifest.CreatedTopics] lists the topics that Leat creates.
 func (d *Description) Resources() (all []Resource) {
 	add := func(use *Use, names ...string) {
 		for _, name := range names {

@@ -145,3 +145,14 @@ func (l *life) checkDenials(auditFile string) {
 		l.t.Errorf("the broker has denied requests of the app's user:\n%s", strings.Join(slices.Compact(denials), ""))
 	}
 }
+
+// checkTopicNames fails the test if Leat has created a topic under the app's prefix that commands wouldn't recognize as the app's.
+func (l *life) checkTopicNames() {
+	topics, err := l.client.TopicNames(l.t.Context())
+	l.must(err)
+	for _, topic := range topics {
+		if plan.Owns(l.app, topic) && !plan.IsCreatedName(l.app, topic) {
+			l.t.Errorf("plan.IsCreatedName doesn't recognize topic %s", topic)
+		}
+	}
+}

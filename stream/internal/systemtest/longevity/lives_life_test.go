@@ -322,6 +322,7 @@ func (l *life) end() {
 	l.awaitResults(final)
 	l.await("no process reports a stall", func() bool { return !l.reports(stalls...) })
 	l.checkConsole()
+	l.checkTopicNames()
 	l.stopAll()
 	l.expire()
 	l.must(final.Expect().Compare(l.results))
