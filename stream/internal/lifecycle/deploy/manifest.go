@@ -573,7 +573,23 @@ func (m *Manifest) validate() error {
 	for _, e := range m.Entities {
 		names = append(names, e.Name)
 	}
-	return plan.CheckNames(names...)
+	return cmp.Or(plan.CheckNames(names...), m.checkReferences())
+}
+
+// checkReferences returns an error if an operator refers to a topic or to another operator that the description lacks.
+func (d *Description) checkReferences() error {
+	isOperator := map[string]bool{}
+	for _, o := range d.Operators {
+		isOperator[o.Name] = true
+	}
+	for _, o := range d.Operators {
+		lacksInput := o.Role == prop.Source && d.input(o.Topic) == nil
+		lacksOutput := o.writesTopic() && d.topic(ManifestTopic{Topic: o.Topic, Role: "sink"}) == nil
+		if lacksInput || lacksOutput || slices.ContainsFunc(o.Inputs, func(name string) bool { return !isOperator[name] }) {
+			return fmt.Errorf("operator %.100q refers to a topic or an operator that the plan doesn't list", o.Name)
+		}
+	}
+	return nil
 }
 
 // linkOperators gives each operator the name and the windows of its store.

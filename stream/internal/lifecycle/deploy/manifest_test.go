@@ -3,8 +3,10 @@ package deploy_test
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"os"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -66,4 +68,29 @@ func TestExpectationsAreNotInTheManifest(t *testing.T) {
 	if !reflect.DeepEqual(with, manifest(nil, nil)) {
 		t.Error("the expectations have changed the manifest")
 	}
+}
+
+// A comparison looks up each operator's topic and inputs, and would panic without them.
+func TestManifestWithDanglingReferencesIsMalformed(t *testing.T) {
+	top := topology.New()
+	top.From(in).GroupByKey().Count("counts").To(counts)
+	for name, edit := range map[string]func(*deploy.Manifest){
+		"an input":    func(m *deploy.Manifest) { m.Topics = slices.DeleteFunc(m.Topics, hasRole("source")) },
+		"an output":   func(m *deploy.Manifest) { m.Topics = slices.DeleteFunc(m.Topics, hasRole("sink")) },
+		"an operator": func(m *deploy.Manifest) { m.Operators[0].Inputs = []string{"unknown"} },
+	} {
+		m := manifestOf(t, top)
+		edit(m)
+		encoded, err := m.Encode()
+		if err == nil {
+			_, err = deploy.DecodeManifest(encoded)
+		}
+		if !errors.Is(err, deploy.ErrMalformed) {
+			t.Errorf("without %s: %v", name, err)
+		}
+	}
+}
+
+func hasRole(role string) func(deploy.ManifestTopic) bool {
+	return func(t deploy.ManifestTopic) bool { return t.Role == role }
 }
