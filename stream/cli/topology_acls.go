@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/process/member"
 )
 
 func topologyACLs(c *command.Connection) *cobra.Command {
@@ -61,7 +62,7 @@ Clusters older than Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 	f.StringVar(&file, "file", "", "use the exported plan in `FILE`")
 	f.StringVar(&g.principal, "principal", "", "`USER` that the app logs in as, such as User:orders")
 	f.BoolVar(&g.apply, "apply", false, "add the permissions to the cluster instead of printing commands")
-	f.StringArrayVar(&g.accepted, "accept-overlap", nil, "grant the permissions although they overlap with `NAME`; may be repeated")
+	f.StringArrayVar(&g.accepted, "accept-overlap", nil, "grant the permissions although they overlap with the app, topic, group or user `NAME`; may be repeated")
 	f.StringSliceVar(&g.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
 	f.StringSliceVar(&g.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
 	f.StringSliceVar(&g.vaults, "vault", nil, "`TOPIC` that the program passes to personal.OpenVault; may be repeated")
@@ -107,8 +108,8 @@ func (g *grant) resources() []deploy.Resource {
 // if the app owns its name, so that the operator sees everything that the plan has asked for.
 func (g *grant) permissions() ([]permission, error) {
 	app := g.program.App
-	if !plan.ValidName(app) {
-		return nil, fmt.Errorf("invalid app ID %q: use letters, digits, '.', '_' and '-'", app)
+	if err := member.CheckAppID(app); err != nil {
+		return nil, err
 	}
 	all := []permission{
 		{deploy.OwnTopics, "prefixed", []string{plan.OwnName(app)}},

@@ -273,7 +273,8 @@ func checkChangesByTheUserOfAnApp(l *leat, p *topology.Plan, settings func(user 
 		t.Errorf("the other app has got permissions:\n%s", all)
 	}
 	other.Entities[0].FormerApp = "shop"
-	l.Run("", grant()...)
+	l.Refused("add --accept-overlap=User:app", grant()...)
+	l.Run("", append(grant(), "--accept-overlap=User:app")...)
 
 	l.Run("", "app", "redrive", "letters", "--app", "shop", "--yes", asApp)
 	l.Run("", "app", "prune", "shop", asApp)

@@ -98,7 +98,7 @@ func checkNeighbours(t *testing.T, address, mechanism string) {
 	var outer *deploy.Manifest
 	for _, a := range []struct{ id, user, consent string }{
 		{"shop", "shop", "--accept-overlap=shop-eu-letters --accept-overlap=shop-eu-totals"},
-		{"shop-eu", "eu", "--accept-overlap=shop --accept-overlap=shop-eu-orders"},
+		{"shop-eu", "eu", "--accept-overlap=User:shop --accept-overlap=shop"},
 	} {
 		p, manifest, file := build(a.id, "counts")
 		outer = cmp.Or(outer, manifest)

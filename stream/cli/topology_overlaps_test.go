@@ -28,7 +28,8 @@ func TestOverlapsNeedConsent(t *testing.T) {
 	settings, _ := l.startSecured()
 	asAdmin := "--command-config=" + settings("admin")
 	l.Run("", "topic", "create", "shop-orders", "shop-totals", "shop-payments", "shop-audit-sink", "shop-eu-plan", "shop-eu-a-changelog",
-		"shopping", "--partitions", "1", asAdmin)
+		"shop-meal-plan", "shop-meal-times", "shopping", "--partitions", "1", asAdmin)
+	l.Run("shop-eu/lifecycle/1/x|a later release's plan\n", "produce", "shop-eu-plan", "--key-separator", "|", asAdmin)
 	l.Run("", "group", "reset-offsets", "shop-readers", "--topic", "shopping", "--to", "start", asAdmin)
 	l.Run("", "acl", "add", "--principal", "User:eve", "--operation", "read", "--topic", "shop-totals", "--topic", "shop-later", asAdmin)
 	shop := deploy.Description{App: "shop", Topics: []deploy.ManifestTopic{
@@ -38,8 +39,8 @@ func TestOverlapsNeedConsent(t *testing.T) {
 		return append([]string{"topology", "acls", exportedPlan(t, d), "--principal", principal, asAdmin}, more...)
 	}
 
-	const consent = "--accept-overlap=shop-audit-sink --accept-overlap=shop-eu --accept-overlap=shop-later " +
-		"--accept-overlap=shop-payments --accept-overlap=shop-readers"
+	const consent = "--accept-overlap=User:eve --accept-overlap=shop-audit-sink --accept-overlap=shop-eu --accept-overlap=shop-meal-plan " +
+		"--accept-overlap=shop-meal-times --accept-overlap=shop-payments --accept-overlap=shop-readers"
 	if printed := l.Run("", grant(shop, "User:app")...); !strings.Contains(printed, "add "+consent+"\n") {
 		t.Errorf("the printed commands come without the overlaps:\n%s", printed)
 	}
@@ -52,14 +53,50 @@ func TestOverlapsNeedConsent(t *testing.T) {
 	shop.Globals = []string{"prices"}
 	l.Run("", grant(shop, "User:app", "--apply")...)
 
+	// A second user takes one consent, and nothing that was accepted for the first user is asked again.
+	l.Refused("another\nif both users should have access, add --accept-overlap=User:app", grant(shop, "User:next", "--apply")...)
+	l.Run("", grant(shop, "User:next", "--apply", "--accept-overlap=User:app")...)
+	l.Run("", "acl", "remove", "--principal", "User:next", asAdmin)
+
 	// The prefix now covers a new app, and another app's new entity. A vault belongs to its first user.
-	l.Refused("add --accept-overlap=shop", grant(deploy.Description{App: "shop-us"}, "User:eve", "--apply")...)
+	l.Refused("add --accept-overlap=User:app", grant(deploy.Description{App: "shop-us"}, "User:eve", "--apply")...)
 	bank := deploy.Description{App: "bank"}
 	l.Run("", grant(bank, "User:eve", "--apply")...)
 	l.Run("", grant(bank, "User:eve", "--apply", "--vault", "people")...)
-	l.Refused("add --accept-overlap=people", grant(shop, "User:app", "--apply", "--vault", "people")...)
+	l.Refused("add --accept-overlap=User:eve", grant(shop, "User:app", "--apply", "--vault", "people")...)
 	bank.Entities = []entityinfo.Entity{{Name: "shop-accounts"}}
-	l.Refused("add --accept-overlap=shop", grant(bank, "User:eve", "--apply")...)
+	l.Refused("add --accept-overlap=User:app", grant(bank, "User:eve", "--apply")...)
+}
+
+func TestPrivateTopicsNeedConsent(t *testing.T) {
+	t.Parallel()
+	l := leatAt(t, "")
+	settings, _ := l.startSecured()
+	asAdmin := "--command-config=" + settings("admin")
+	l.Run("", "topic", "create", "bank-plan", "bank-totals", "accounts-catalog", "payroll", "--partitions", "1", asAdmin)
+	l.Run("", "topic", "create", "people", "--partitions", "1", "--config", "cleanup.policy=compact",
+		"--config", "message.timestamp.type=LogAppendTime", asAdmin)
+	for topic, key := range map[string]string{
+		"bank-plan": "bank/lifecycle/1/x", "accounts-catalog": "accounts", "people": entityinfo.VaultHeartbeat + "bank",
+	} {
+		l.Run(key+"|x\n", "produce", topic, "--key-separator", "|", asAdmin)
+	}
+	l.Run("", "acl", "add", "--principal", "User:eve", "--operation", "write", "--topic", "payroll", asAdmin)
+	l.Run("", "acl", "add", "--principal", "User:prometheus", "--operation", "describe", "--topic", "*", "--group", "shop", asAdmin)
+	grant := func(d deploy.Description, more ...string) []string {
+		d.App = "shop"
+		return append([]string{"topology", "acls", exportedPlan(t, d), "--principal", "User:app", "--apply", asAdmin}, more...)
+	}
+
+	for _, topic := range []string{"people", "bank-counts-changelog", "bank-plan", "accounts-pending", "__consumer_offsets"} {
+		l.Refused("add --accept-overlap="+topic, grant(deploy.Description{Globals: []string{topic}})...)
+	}
+	l.Refused("add --accept-overlap=accounts-events", grant(deploy.Description{}, "--write", "accounts-events")...)
+	windows := deploy.ManifestStore{Name: "windows", Kind: "window", Permanent: true, Changelog: "payroll"}
+	l.Refused("add --accept-overlap=User:eve", grant(deploy.Description{Stores: []deploy.ManifestStore{windows}})...)
+
+	// It is normal to read what others write.
+	l.Run("", grant(deploy.Description{Globals: []string{"payroll", "bank-totals", "accounts-events"}}, "--vault", "people")...)
 }
 
 func TestGrantsTakeOnlyLegalNamesFromTheOperator(t *testing.T) {
