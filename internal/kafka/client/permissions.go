@@ -11,24 +11,22 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// TopicAccess reports whether the client may describe all the named topics, and whether it may read them all
-// (KIP-430). For the topics in outputs, permission to write counts as well. read is false if the cluster doesn't report
-// permissions, for example because a topic doesn't exist.
-func (c *Client) TopicAccess(ctx context.Context, names, outputs []string) (describe, read bool, err error) {
+// TopicAccess reports whether the client may describe all the named topics, and lists those that it may not read (KIP-430). For
+// the topics in outputs, permission to write counts as well. A topic also counts as unreadable if the cluster doesn't report its
+// permissions, for example because it doesn't exist.
+func (c *Client) TopicAccess(ctx context.Context, names, outputs []string) (describe bool, unreadable []string, err error) {
 	if len(names) == 0 {
-		return true, true, nil
+		return true, nil, nil
 	}
 	topics, err := c.topicPermissions(ctx, names)
-	if err != nil {
-		return false, false, err
-	}
-	describe, read = true, len(topics) == len(names)
+	describe = err == nil
+	readable := map[string]bool{}
 	for _, t := range topics {
 		describe = describe && t.ErrorCode != kerr.TopicAuthorizationFailed.Code
 		writesOutput := slices.Contains(outputs, textOf(t.Topic)) && t.AuthorizedOperations&(1<<kmsg.ACLOperationWrite) != 0
-		read = read && describe && (writesOutput || t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) != 0)
+		readable[textOf(t.Topic)] = writesOutput || t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) != 0
 	}
-	return describe, read, nil
+	return describe, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return readable[name] }), err
 }
 
 // Undeletable returns the named topics that the client isn't allowed to delete (KIP-430), in sorted order. It omits

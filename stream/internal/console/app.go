@@ -65,6 +65,8 @@ type appHead struct {
 // app describes a stream app, restricted to what the visitor may see.
 type app struct {
 	appHead
+	// unreadable lists the topics that keep the visitor from seeing records, if Access is seeFigures.
+	unreadable []string
 	lag        *int64
 	facts      *apphealth.Facts
 	assessment apphealth.Assessment
@@ -133,16 +135,12 @@ func (r *request) app(ctx context.Context) (*app, error) {
 func (r *request) appWithRecords(ctx context.Context) (*app, error) {
 	a, err := r.app(ctx)
 	if err == nil && a.Access != seeRecords {
-		return nil, errAppRecords
+		return nil, a.errHidden()
 	}
 	return a, err
 }
 
-var (
-	errAppRecords = statusError{http.StatusForbidden, "this app's records are hidden: " +
-		"you need permission to read all its topics, and none of them may be missing or excluded from the console"}
-	errNoProcess = statusError{http.StatusServiceUnavailable, "none of the app's processes is responding: check the Tasks tab"}
-)
+var errNoProcess = statusError{http.StatusServiceUnavailable, "none of the app's processes is responding: check the Tasks tab"}
 
 // withScope returns a context for the topics that an app has named in its plan or through its query ports. The visitor may
 // have more permissions than the app, which could name any topic.
@@ -199,7 +197,7 @@ func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64
 		a.rebuilds = append(a.rebuilds, rebuild)
 	}
 	topics := a.findPlan()
-	a.Access, err = s.accessTo(ctx, a.App, topics.Topics)
+	a.Access, a.unreadable, err = s.accessTo(ctx, a.App, topics.Topics)
 	if err != nil {
 		return nil, err
 	}
@@ -277,7 +275,7 @@ func (s *session) addOthers(ctx context.Context, a *app) error {
 	for _, p := range a.facts.Others {
 		row := newProcessRow(p)
 		if p.Status != nil {
-			access, err := s.accessTo(ctx, a.App, p.Status.Topics)
+			access, _, err := s.accessTo(ctx, a.App, p.Status.Topics)
 			if err != nil {
 				return err
 			}
@@ -371,19 +369,31 @@ func topicsOf(m *deploy.Manifest) *status.Graph {
 	return g
 }
 
-// accessTo returns what the visitor may see of an app with the given topics.
-func (s *session) accessTo(ctx context.Context, app string, topics []string) (string, error) {
+// accessTo returns what the visitor may see of an app with the given topics. With seeFigures, it also says what hides the records.
+func (s *session) accessTo(ctx context.Context, app string, topics []string) (access string, unreadable []string, err error) {
 	if len(topics) > maxGraphParts || slices.ContainsFunc(topics, s.console.excludes) {
-		return seeTasks, nil
+		return seeTasks, nil, nil
 	}
-	switch describe, read, err := s.client.TopicAccess(ctx, topics, s.console.cfg.OwnOutputs[app]); {
-	case read:
-		return seeRecords, nil
-	case describe:
-		return seeFigures, nil
-	default:
-		return seeTasks, err
+	switch describe, unreadable, err := s.client.TopicAccess(ctx, topics, s.console.cfg.OwnOutputs[app]); {
+	case !describe:
+		return seeTasks, nil, err
+	case len(unreadable) > 0:
+		return seeFigures, unreadable, nil
 	}
+	return seeRecords, nil, nil
+}
+
+func (a *app) errHidden() error {
+	return statusError{http.StatusForbidden, "this app's records are hidden. " + a.whyHidden()}
+}
+
+// whyHidden says why the visitor may not see the app's records, and what to do about it.
+func (a *app) whyHidden() string {
+	if a.Access == seeTasks {
+		return "The app uses a topic that you may not describe, or that is excluded from the console."
+	}
+	return "You need permission to read all of the app's topics, but these are unreadable or missing: " + quoted(strings.Join(a.unreadable, ", ")) +
+		". An app's own user may only write its outputs, unless an administrator passes them to `leat topology acls` with --read."
 }
 
 // combine merges the processes' reports into one graph and one total lag.
@@ -446,9 +456,9 @@ func (a *app) gaps() []problem {
 	problems := a.unchecked()
 	switch {
 	case a.Access == seeTasks:
-		problems = append(problems, problem{Severity: info, Title: "The topology is hidden", Action: "The app uses a topic that you may not describe, or that is excluded from the console."})
+		problems = append(problems, problem{Severity: info, Title: "The topology is hidden", Action: a.whyHidden()})
 	case a.Access == seeFigures:
-		problems = append(problems, problem{Severity: info, Title: "Records, keys and errors are hidden", Action: "To see them, you need permission to read all of the app's topics, including the internal ones."})
+		problems = append(problems, problem{Severity: info, Title: "Records, keys and errors are hidden", Action: a.whyHidden()})
 	case slices.ContainsFunc(a.answering(), func(p processRow) bool { return p.status.Withheld }):
 		problems = append(problems, problem{Severity: info, Title: "The app is withholding records, keys and errors", Action: "Its cluster is secured. Give the app and the console the same `LEAT_QUERY_TOKEN`."})
 	}

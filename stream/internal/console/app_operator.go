@@ -177,7 +177,7 @@ func operatorPage(ctx context.Context, r *request, a *app) (any, error) {
 			d.Outputs = append(d.Outputs, e.To)
 		}
 	}
-	var err error = errAppRecords
+	var err error = a.errHidden()
 	if a.Access == seeRecords {
 		d.Samples, err = r.samples(ctx, a, sampled)
 	}
@@ -191,7 +191,7 @@ func operatorPage(ctx context.Context, r *request, a *app) (any, error) {
 func (a *app) lacks(kind, name string) error {
 	switch {
 	case a.Access == seeTasks:
-		return errAppRecords
+		return a.errHidden()
 	case len(a.answering()) == 0:
 		return errNoProcess
 	}

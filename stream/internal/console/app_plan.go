@@ -53,7 +53,7 @@ func (r *request) runningPlan(ctx context.Context) (planData, error) {
 	if err != nil {
 		return planData{}, err
 	}
-	access, err := r.accessTo(ctx, a.App, topicsOf(stored).Topics) // check again: during a deploy, the stored plan may name other topics
+	access, _, err := r.accessTo(ctx, a.App, topicsOf(stored).Topics) // check again: during a deploy, the stored plan may name other topics
 	if err == nil && (a.Access == seeTasks || access == seeTasks) {
 		return planData{}, statusError{http.StatusForbidden, "the plan is hidden: the app uses a topic that you may not describe, or that is excluded from the console"}
 	}

@@ -60,6 +60,7 @@ func TestACLsGuardTheRecordsOfApps(t *testing.T) {
 	must(t, err)
 	a.until("/api/apps/revenue", `"access": "figures"`)
 	a.until("/apps/revenue", "payouts")
+	a.until("/api/apps/revenue/stores/totals", "unreadable or missing: payouts. ")
 	a.hides("Atlantis")
 
 	stop()

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -70,6 +71,9 @@ func clusterPage(ctx context.Context, r *request, s *snapshot) (any, error) {
 }
 
 func (s *snapshot) moves(ctx context.Context, c *client.Client) (moves []moveRow, err error) {
+	if c.ClusterHidden(ctx) { // a denied request would leave an entry in the audit log
+		return nil, fmt.Errorf("list reassignments: %w: you may not describe the cluster", client.ErrNotAuthorized)
+	}
 	response, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, c.Controller())
 	if err != nil {
 		return nil, err
